@@ -68,6 +68,7 @@ fusefs_sources = files(
   'core/mapped.c',
   'core/moved.c',
   'core/name_cache.c',
+  'core/name_cache_kernel.c',
   'core/pending.c',
   'core/request.c',
   'core/settle.c',

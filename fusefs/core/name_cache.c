@@ -1,4 +1,5 @@
-/* Each name that the kernel may keep has a record here. When a watch ends, the kernel forgets in two steps:
+/* The rules of the name cache. name_cache_kernel.c has the task and the workers, which call the kernel.
+ * Each name that the kernel may keep has a record here. When a watch ends, the kernel forgets in two steps:
  *
  *  1. A task drops the attributes of the directory and its files, and its listing. That needs no lock of the kernel's.
  *  2. A worker expires the names one by one, the recalled one first. That takes the directory's lock.
@@ -23,149 +24,46 @@
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
  */
-#include "core/name_cache.h"
-
 #include <assert.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/queue.h>
-#include <sys/stat.h>
-#include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/name_cache_state.h"
 #include "core/request.h"
-#include "guarded.h"
-#include "map.h"
 #include "mount/clone.h"
-#include "mount/numbers.h"
-#include "mount/session.h"
-#include "node/task.h"
 #include "scope.h"
-#include "watched.h"
 
-#define WORKERS_MAX 64
-#define ABSENT_MAX 65536U /* missing names; the kernel does not tell when it drops one */
-#define MISSES 4096U
+#define ABSENT_MAX 65536U     /* missing names; the kernel does not tell when it drops one */
 #define LOOKUPS_BEFORE_KEPT 2 /* a call that removes or renames a name repeats its lookup once */
-#define RETRY_MS 50
 
-enum name_state { KEPT, WANTED, OUTDATED, DUE };
-enum doubt { NO_DOUBT, DOUBT, DOUBT_MAY_END };
-
-TAILQ_HEAD(names, fsd_kept_name);
-
-struct fsd_kept_name {
-	uint64_t hash;
-	TAILQ_ENTRY(fsd_kept_name) link; /* in the list of its state */
-	struct dir *dir;
-	struct fsd_inode *inode; /* no reference; or NULL */
-	char *path;		 /* WANTED: owned */
-	enum name_state state : 2;
-	bool is_barring : 1;
-	bool is_absent : 1, is_stray : 1;
-	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
-	bool is_awaited : 1; /* by a recall */
-	char text[];
-};
-
-struct dir {
-	fuse_ino_t number;
-	uint64_t id;
-	LIST_ENTRY(dir) in_slot;
-	TAILQ_ENTRY(dir) ready, outdated, holding;
-	bool is_ready, is_outdated; /* it is in that list */
-	bool is_forgotten;	    /* by the kernel */
-	struct names kept, wanted, due;
-	unsigned names, strays, bars;
-
-	pid_t worker;		       /* 0: it has none */
-	struct fsd_kept_name *current; /* the worker's, until it has the lock again */
-	bool expires_current, has_granted;
-
-	STAILQ_HEAD(, fsd_pend) held;
-	uint64_t held_since_ms;
-	bool has_given_up; /* on the present bars */
-
-	enum { LISTING_UNKNOWN, LISTING_SUITS, LISTING_KEPT } listing;
-	uint32_t generation;
-	unsigned handles, old_handles;
-};
-
-struct slot {
-	LIST_HEAD(, dir) dirs;
-	_Atomic uint32_t recalls;
-	unsigned outdated; /* names and directories that the first step has yet to finish */
-	unsigned renames;  /* under way, out of its directories */
-	bool is_used;	   /* the kernel has got something under the present watch */
-};
-
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* only that of the tasks comes after it */
-static pthread_cond_t granted = PTHREAD_COND_INITIALIZER; /* `grants` has become 0 */
-
-static struct {
-	struct fsd *_Atomic fs; /* NULL: nothing is kept */
-	struct fsd_task task;
-	_Atomic uint32_t side_changes;
-	_Atomic pid_t workers[WORKERS_MAX];
-	_Atomic unsigned worker_count;
-	_Atomic unsigned obstacles; /* bars and stray names */
-
-	/* The lock guards the rest. */
-	struct wrep_map names, dirs; /* by hash; by number */
-	struct names outdated_names;
-	TAILQ_HEAD(, dir) ready, outdated, holding;
-	bool is_stopped; /* no request is held any more */
-	unsigned absent;
-	unsigned grants;       /* timeouts that are on their way to a worker */
-	unsigned stray_waits;  /* workers that wait for those */
-	int device_fd, top_fd; /* while there are workers, which may outlive the session */
-	uint32_t misses[MISSES];
-	struct slot slots[WREP_WATCH_SLOTS];
-} all = {
-	.outdated_names = TAILQ_HEAD_INITIALIZER(all.outdated_names),
-	.ready = TAILQ_HEAD_INITIALIZER(all.ready),
-	.outdated = TAILQ_HEAD_INITIALIZER(all.outdated),
-	.holding = TAILQ_HEAD_INITIALIZER(all.holding),
+struct fsd_names fsd_names = {
+	.lock = PTHREAD_MUTEX_INITIALIZER,
+	.outdated_names = TAILQ_HEAD_INITIALIZER(fsd_names.outdated_names),
+	.ready = TAILQ_HEAD_INITIALIZER(fsd_names.ready),
+	.outdated = TAILQ_HEAD_INITIALIZER(fsd_names.outdated),
+	.holding = TAILQ_HEAD_INITIALIZER(fsd_names.holding),
 };
 
 static void wake_task(void)
 {
-	fsd_task_schedule(&all.task, 0);
-}
-
-static void drop_attributes(fuse_ino_t number)
-{
-	struct fsd *fs = all.fs;
-
-	if (fsd_clone_is_there(fs->clone))
-		fsd_session_invalidate(fs->session, number, FSD_ATTRIBUTES_ONLY, 0);
+	fsd_task_schedule(&fsd_names.task, 0);
 }
 
 /* ---- directories -------------------------------------------------------------------------------- */
-
-static struct slot *slot_of(uint64_t dir_id)
-{
-	return &all.slots[wrep_watch_slot(dir_id)];
-}
 
 static bool has_number(const void *dir, const void *number)
 {
 	return ((const struct dir *)dir)->number == *(const fuse_ino_t *)number;
 }
 
-static struct dir *find_dir(fuse_ino_t number) REQUIRES(lock)
+static struct dir *find_dir(fuse_ino_t number) REQUIRES(fsd_names.lock)
 {
-	return wrep_map_find(&all.dirs, &number, sizeof number, has_number);
+	return wrep_map_find(&fsd_names.dirs, &number, sizeof number, has_number);
 }
 
 /* NULL: out of memory. */
-static struct dir *dir_of(const struct fsd_look *look) REQUIRES(lock)
+static struct dir *dir_of(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
 	struct dir *dir = find_dir(look->number);
 
@@ -174,7 +72,7 @@ static struct dir *dir_of(const struct fsd_look *look) REQUIRES(lock)
 		return dir;
 	}
 	dir = malloc(sizeof *dir);
-	if (!dir || wrep_map_add(&all.dirs, &look->number, sizeof look->number, dir)) {
+	if (!dir || wrep_map_add(&fsd_names.dirs, &look->number, sizeof look->number, dir)) {
 		free(dir);
 		return NULL;
 	}
@@ -188,7 +86,7 @@ static struct dir *dir_of(const struct fsd_look *look) REQUIRES(lock)
 }
 
 /* The same if the look's watch still lasts; else NULL. */
-static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(lock)
+static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
 	struct slot *slot = slot_of(look->dir_id);
 
@@ -199,17 +97,17 @@ static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(lock)
 }
 
 /* The same if nothing has happened to a side file since the look. */
-static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(lock)
+static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
-	return look->side_changes == all.side_changes ? dir_of(look) : NULL;
+	return look->side_changes == fsd_names.side_changes ? dir_of(look) : NULL;
 }
 
-static void free_if_unused(struct dir *dir) REQUIRES(lock)
+void fsd_names_free_if_unused(struct dir *dir)
 {
 	if (!dir->is_forgotten || dir->names || dir->worker || dir->is_ready || dir->is_outdated ||
 	    !STAILQ_EMPTY(&dir->held))
 		return;
-	wrep_map_remove(&all.dirs, &dir->number, sizeof dir->number, dir);
+	wrep_map_remove(&fsd_names.dirs, &dir->number, sizeof dir->number, dir);
 	LIST_REMOVE(dir, in_slot);
 	free(dir);
 }
@@ -220,7 +118,7 @@ static bool is_barred(const struct dir *dir)
 }
 
 /* The task is to drop its attributes and its listing. */
-static void outdate_dir(struct dir *dir) REQUIRES(lock)
+static void outdate_dir(struct dir *dir) REQUIRES(fsd_names.lock)
 {
 	dir->listing = LISTING_UNKNOWN;
 	dir->generation += dir->generation == UINT32_MAX ? 2 : 1;
@@ -230,11 +128,11 @@ static void outdate_dir(struct dir *dir) REQUIRES(lock)
 		return;
 	dir->is_outdated = true;
 	slot_of(dir->id)->outdated++;
-	TAILQ_INSERT_TAIL(&all.outdated, dir, outdated);
+	TAILQ_INSERT_TAIL(&fsd_names.outdated, dir, outdated);
 	wake_task();
 }
 
-static void outdate_listing(struct dir *dir) REQUIRES(lock)
+static void outdate_listing(struct dir *dir) REQUIRES(fsd_names.lock)
 {
 	if (dir && dir->listing != LISTING_UNKNOWN)
 		outdate_dir(dir);
@@ -247,29 +145,30 @@ static bool has_hash(const void *name, const void *hash)
 	return ((const struct fsd_kept_name *)name)->hash == *(const uint64_t *)hash;
 }
 
-static struct fsd_kept_name *find_hash(uint64_t hash) REQUIRES(lock)
+static struct fsd_kept_name *find_hash(uint64_t hash) REQUIRES(fsd_names.lock)
 {
-	return wrep_map_find(&all.names, &hash, sizeof hash, has_hash);
+	return wrep_map_find(&fsd_names.names, &hash, sizeof hash, has_hash);
 }
 
-static struct fsd_kept_name *find_name(const struct dir *dir, const char *text) REQUIRES(lock)
+static struct fsd_kept_name *find_name(const struct dir *dir, const char *text)
+	REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name = dir ? find_hash(wrep_watch_name(dir->id, text)) : NULL;
 
 	return name && name->dir == dir && !strcmp(name->text, text) ? name : NULL;
 }
 
-static struct names *list_of(struct fsd_kept_name *name) REQUIRES(lock)
+static struct names *list_of(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	struct names *const lists[] = {[KEPT] = &name->dir->kept,
 				       [WANTED] = &name->dir->wanted,
-				       [OUTDATED] = &all.outdated_names,
+				       [OUTDATED] = &fsd_names.outdated_names,
 				       [DUE] = &name->dir->due};
 
 	return lists[name->state];
 }
 
-static void unlist(struct fsd_kept_name *name) REQUIRES(lock)
+static void unlist(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	struct names *list = list_of(name);
 
@@ -279,7 +178,8 @@ static void unlist(struct fsd_kept_name *name) REQUIRES(lock)
 	name->path = NULL;
 }
 
-static void enlist(struct fsd_kept_name *name, enum name_state state, bool is_first) REQUIRES(lock)
+static void enlist(struct fsd_kept_name *name, enum name_state state, bool is_first)
+	REQUIRES(fsd_names.lock)
 {
 	struct dir *dir = name->dir;
 	struct names *list;
@@ -294,23 +194,23 @@ static void enlist(struct fsd_kept_name *name, enum name_state state, bool is_fi
 	if (state == KEPT || state == OUTDATED || dir->worker || (dir->is_ready && !is_first))
 		return;
 	if (dir->is_ready)
-		TAILQ_REMOVE(&all.ready, dir, ready);
+		TAILQ_REMOVE(&fsd_names.ready, dir, ready);
 	dir->is_ready = true;
 	if (is_first)
-		TAILQ_INSERT_HEAD(&all.ready, dir, ready);
+		TAILQ_INSERT_HEAD(&fsd_names.ready, dir, ready);
 	else
-		TAILQ_INSERT_TAIL(&all.ready, dir, ready);
+		TAILQ_INSERT_TAIL(&fsd_names.ready, dir, ready);
 	wake_task();
 }
 
-static void move(struct fsd_kept_name *name, enum name_state state, bool is_first) REQUIRES(lock)
+void fsd_names_move(struct fsd_kept_name *name, enum name_state state, bool is_first)
 {
 	unlist(name);
 	enlist(name, state, is_first);
 }
 
 /* Finds or adds it. NULL: out of memory, or another name has its hash. */
-static struct fsd_kept_name *name_of(struct dir *dir, const char *text) REQUIRES(lock)
+static struct fsd_kept_name *name_of(struct dir *dir, const char *text) REQUIRES(fsd_names.lock)
 {
 	const uint64_t hash = wrep_watch_name(dir->id, text);
 	const size_t size = strlen(text) + 1;
@@ -319,7 +219,7 @@ static struct fsd_kept_name *name_of(struct dir *dir, const char *text) REQUIRES
 	if (find_hash(hash))
 		return find_name(dir, text);
 	name = malloc(sizeof *name + size);
-	if (!name || wrep_map_add(&all.names, &hash, sizeof hash, name)) {
+	if (!name || wrep_map_add(&fsd_names.names, &hash, sizeof hash, name)) {
 		free(name);
 		return NULL;
 	}
@@ -331,11 +231,12 @@ static struct fsd_kept_name *name_of(struct dir *dir, const char *text) REQUIRES
 }
 
 /* Returns the number of the inode that the name has led to before, if that was another one; else 0. */
-static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode) REQUIRES(lock)
+static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
+	REQUIRES(fsd_names.lock)
 {
 	struct fsd_inode *before = name->inode;
 
-	all.absent -= name->is_absent;
+	fsd_names.absent -= name->is_absent;
 	name->is_absent = false;
 	if (before)
 		before->kept.name = NULL;
@@ -346,17 +247,17 @@ static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode) 
 	return before && before != inode ? before->id : 0;
 }
 
-static void name_free(struct fsd_kept_name *name) REQUIRES(lock)
+void fsd_names_free(struct fsd_kept_name *name)
 {
 	struct dir *dir = name->dir;
 
 	unlist(name);
 	point_to(name, NULL);
-	wrep_map_remove(&all.names, &name->hash, sizeof name->hash, name);
+	wrep_map_remove(&fsd_names.names, &name->hash, sizeof name->hash, name);
 	dir->names--;
 	dir->strays -= name->is_stray;
 	dir->bars -= name->is_barring;
-	all.obstacles -= name->is_stray + name->is_barring;
+	fsd_names.obstacles -= name->is_stray + name->is_barring;
 	dir->has_given_up &= is_barred(dir);
 	if (name->state >= OUTDATED &&
 	    (name->is_barring || name->is_awaited || TAILQ_EMPTY(&dir->due)))
@@ -365,253 +266,29 @@ static void name_free(struct fsd_kept_name *name) REQUIRES(lock)
 }
 
 /* A name with an inode has its attributes dropped first. */
-static void expire_soon(struct fsd_kept_name *name) REQUIRES(lock)
+static void expire_soon(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	if (name->state == DUE || !name->inode) {
-		move(name, DUE, true);
+		fsd_names_move(name, DUE, true);
 		return;
 	}
-	move(name, OUTDATED, true);
+	fsd_names_move(name, OUTDATED, true);
 	wake_task();
 }
 
-static void bar(struct fsd_kept_name *name) REQUIRES(lock)
+static void bar(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	if (name->is_barring)
 		return;
 	name->is_barring = true;
 	name->dir->bars++;
-	all.obstacles++;
-	drop_attributes(name->dir->number);
-}
-
-/* ---- the workers -------------------------------------------------------------------------------- */
-
-bool fsd_name_cache_is_own(fuse_req_t req)
-{
-	const pid_t tid = all.worker_count ? fuse_req_ctx(req)->pid : 0;
-
-	for (unsigned i = 0; tid && i < WORKERS_MAX; i++)
-		if (all.workers[i] == tid)
-			return true;
-	return false;
-}
-
-/* A timeout on its way may follow the name that a rename has moved. It arrives without waiting for anything. */
-static void await_grants(void) REQUIRES(lock)
-{
-	all.stray_waits++;
-	while (all.grants)
-		pthread_cond_wait(&granted, &lock);
-	all.stray_waits--;
-}
-
-/* An error means that the kernel does not know the name, or that the mount has gone. */
-static void expire_first(struct dir *dir) REQUIRES(lock)
-{
-	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->due);
-	const int device_fd = all.device_fd;
-
-	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
-	if (name->is_stray)
-		await_grants();
-	dir->expires_current = true;
-	pthread_mutex_unlock(&lock);
-	fsd_expire_name(device_fd, dir->number, name->text);
-	pthread_mutex_lock(&lock);
-	if (dir->expires_current)
-		name_free(name);
-}
-
-static void look_up_first(struct dir *dir) REQUIRES(lock)
-{
-	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->wanted);
-	const int top_fd = all.top_fd;
-	char *path = name->path;
-	struct statx unused;
-
-	name->path = NULL;
-	move(name, KEPT, false);
-	dir->expires_current = false;
-	pthread_mutex_unlock(&lock);
-	statx(top_fd, path, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &unused);
-	free(path);
-	pthread_mutex_lock(&lock);
-	if (dir->has_granted && --all.grants == 0)
-		pthread_cond_broadcast(&granted);
-	dir->has_granted = false;
-}
-
-static void close_descriptors(void) REQUIRES(lock)
-{
-	if (all.device_fd >= 0)
-		close(all.device_fd);
-	if (all.top_fd >= 0)
-		close(all.top_fd);
-}
-
-static void *worker_main(void *arg)
-{
-	_Atomic pid_t *place = arg;
-	struct dir *dir;
-
-	prctl(PR_SET_NAME, "fsd-kept");
-	pthread_mutex_lock(&lock);
-	*place = gettid();
-	while ((dir = TAILQ_FIRST(&all.ready))) {
-		TAILQ_REMOVE(&all.ready, dir, ready);
-		dir->is_ready = false;
-		dir->worker = *place;
-		while (!TAILQ_EMPTY(&dir->due) || !TAILQ_EMPTY(&dir->wanted)) {
-			if (TAILQ_EMPTY(&dir->due))
-				look_up_first(dir);
-			else
-				expire_first(dir);
-			dir->current = NULL;
-		}
-		dir->worker = 0;
-		free_if_unused(dir);
-	}
-	*place = 0;
-	if (--all.worker_count == 0)
-		close_descriptors();
-	pthread_mutex_unlock(&lock);
-	return NULL;
-}
-
-/* False: there is no place, descriptor or thread for it. */
-static bool worker_start(struct fsd *fs) REQUIRES(lock)
-{
-	_Atomic pid_t *place = all.workers;
-	pthread_t thread;
-
-	if (all.worker_count == WORKERS_MAX)
-		return false;
-	while (*place)
-		place++;
-	if (!all.worker_count) {
-		all.top_fd = fsd_clone_dir(fs->clone);
-		all.device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);
-	}
-	if (all.top_fd < 0 || all.device_fd < 0 ||
-	    pthread_create(&thread, NULL, worker_main, place)) {
-		if (!all.worker_count)
-			close_descriptors();
-		return false;
-	}
-	pthread_detach(thread);
-	*place = -1;
-	all.worker_count++;
-	return true;
-}
-
-/* ---- the task ----------------------------------------------------------------------------------- */
-
-/* Each directory that is ready gets a worker, because any other one may be waiting for a lock. */
-static void start_workers(struct fsd *fs) REQUIRES(lock)
-{
-	struct dir *dir = TAILQ_FIRST(&all.ready);
-
-	for (unsigned i = 0; i < WORKERS_MAX && dir; i++)
-		if (all.workers[i] < 0) /* it has yet to take one */
-			dir = TAILQ_NEXT(dir, ready);
-	while (dir && worker_start(fs))
-		dir = TAILQ_NEXT(dir, ready);
-}
-
-static void drop_unlocked(struct fsd *fs, struct slot *slot, fuse_ino_t number, uint64_t from)
-	REQUIRES(lock)
-{
-	slot->outdated++;
-	pthread_mutex_unlock(&lock);
-	fsd_session_invalidate(fs->session, number, from, 0);
-	pthread_mutex_lock(&lock);
-	slot->outdated--;
-}
-
-static void drop_outdated(struct fsd *fs) REQUIRES(lock)
-{
-	struct fsd_kept_name *name;
-	struct dir *dir;
-
-	while ((name = TAILQ_FIRST(&all.outdated_names))) {
-		move(name, DUE, name->is_awaited);
-		if (name->inode && name->inode->file)
-			drop_unlocked(fs, slot_of(name->dir->id), name->inode->id,
-				      FSD_ATTRIBUTES_ONLY);
-	}
-	while ((dir = TAILQ_FIRST(&all.outdated))) {
-		const fuse_ino_t number = dir->number;
-		struct slot *slot = slot_of(dir->id);
-
-		TAILQ_REMOVE(&all.outdated, dir, outdated);
-		dir->is_outdated = false;
-		slot->outdated--;
-		free_if_unused(dir);
-		drop_unlocked(fs, slot, number, 0);
-	}
-}
-
-/* A request that no longer has to wait, or NULL. */
-static struct fsd_pend *take_released(void) REQUIRES(lock)
-{
-	const unsigned limit_ms = all.fs->names_timeout_ms / 8; /* half an election timeout */
-	struct fsd_pend *pend;
-	struct dir *dir;
-
-	TAILQ_FOREACH(dir, &all.holding, holding) {
-		dir->has_given_up |=
-			is_barred(dir) && rlog_clock_ms() - dir->held_since_ms >= limit_ms;
-		if (!is_barred(dir) || dir->has_given_up || all.is_stopped)
-			break;
-	}
-	if (!dir)
-		return NULL;
-	pend = STAILQ_FIRST(&dir->held);
-	STAILQ_REMOVE_HEAD(&dir->held, queued);
-	if (STAILQ_EMPTY(&dir->held))
-		TAILQ_REMOVE(&all.holding, dir, holding);
-	free_if_unused(dir);
-	return pend;
-}
-
-static void resume_released(struct fsd *fs) REQUIRES(lock)
-{
-	struct fsd_pend *pend;
-
-	while ((pend = take_released())) {
-		pthread_mutex_unlock(&lock);
-		if (!fsd_errands_push(fs->caught_up, pend))
-			fsd_request_run(fsd_pend_ref(pend), pend->kind);
-		fsd_pend_unref(pend);
-		pthread_mutex_lock(&lock);
-	}
-}
-
-static int run_task(void *arg)
-{
-	struct fsd *fs = arg;
-	const bool is_inside = fsd_enter_as(fs, NULL, true);
-	bool is_idle;
-
-	pthread_mutex_lock(&lock);
-	if (is_inside) {
-		drop_outdated(fs);
-		start_workers(fs);
-	}
-	resume_released(fs);
-	is_idle = TAILQ_EMPTY(&all.holding) && (TAILQ_EMPTY(&all.ready) || !is_inside);
-	pthread_mutex_unlock(&lock);
-	if (is_inside) {
-		wrep_watches_review(fs->wrep);
-		fsd_leave(fs);
-	}
-	return is_idle ? FSD_TASK_IDLE : RETRY_MS;
+	fsd_names.obstacles++;
+	fsd_names.drop_attributes(name->dir->number);
 }
 
 /* ---- recalls ------------------------------------------------------------------------------------ */
 
-static void outdate_slot(struct slot *slot) REQUIRES(lock)
+static void outdate_slot(struct slot *slot) REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name;
 	struct dir *dir;
@@ -620,16 +297,16 @@ static void outdate_slot(struct slot *slot) REQUIRES(lock)
 	LIST_FOREACH(dir, &slot->dirs, in_slot) {
 		outdate_dir(dir);
 		while ((name = TAILQ_FIRST(&dir->kept)) || (name = TAILQ_FIRST(&dir->wanted)))
-			move(name, OUTDATED, false);
+			fsd_names_move(name, OUTDATED, false);
 	}
 }
 
 bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 {
-	struct slot *slot = &all.slots[slot_number];
+	struct slot *slot = &fsd_names.slots[slot_number];
 	struct fsd_kept_name *name;
 	struct dir *dir;
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	slot->recalls++;
 	if (slot->is_used)
@@ -650,11 +327,11 @@ bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 	return !slot->outdated && (!name || name->is_barring);
 }
 
-static void forget_inode(struct fsd_inode *inode)
+void fsd_names_forget_inode(struct fsd_inode *inode)
 {
 	struct fsd_kept_name *name, *next;
 	struct dir *dir;
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	name = inode->kept.name;
 	if (name && name == name->dir->current) {
@@ -662,8 +339,8 @@ static void forget_inode(struct fsd_inode *inode)
 		expire_soon(name);
 	} else if (name) {
 		dir = name->dir;
-		name_free(name);
-		free_if_unused(dir);
+		fsd_names_free(name);
+		fsd_names_free_if_unused(dir);
 	}
 	dir = inode->dir ? find_dir(inode->id) : NULL;
 	if (!dir)
@@ -673,31 +350,11 @@ static void forget_inode(struct fsd_inode *inode)
 		if (name == dir->current)
 			expire_soon(name);
 		else
-			name_free(name);
+			fsd_names_free(name);
 	}
 	dir->is_forgotten = true;
 	dir->listing = LISTING_UNKNOWN;
-	free_if_unused(dir);
-}
-
-void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn)
-{
-	if (!fs->keeps_names || fs->strict_reads || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
-		return;
-	fsd_task_start(&all.task, FSD_ON_WORKER, run_task, fs, FSD_TASK_IDLE);
-	fsd_inodes_report(fs, forget_inode);
-	all.fs = fs;
-}
-
-void fsd_name_cache_stop(struct fsd *fs)
-{
-	if (!all.fs)
-		return;
-	fsd_task_stop(&all.task);
-	pthread_mutex_lock(&lock);
-	all.is_stopped = true;
-	resume_released(fs);
-	pthread_mutex_unlock(&lock);
+	fsd_names_free_if_unused(dir);
 }
 
 /* ---- names -------------------------------------------------------------------------------------- */
@@ -705,8 +362,8 @@ void fsd_name_cache_stop(struct fsd *fs)
 /* A look that tells only which directory it is. */
 static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
 {
-	struct fsd_look look = {.number = all.fs && fsd_clone_expires_names(fs->clone) ? directory
-										       : 0};
+	struct fsd_look look = {
+		.number = fsd_names.fs && fsd_clone_expires_names(fs->clone) ? directory : 0};
 	struct fsd_inode *inode;
 
 	if (!look.number || directory == FUSE_ROOT_ID)
@@ -728,37 +385,47 @@ struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 	if (!look.number)
 		return look;
 	look.recalls = slot_of(look.dir_id)->recalls;
-	look.side_changes = all.side_changes;
+	look.side_changes = fsd_names.side_changes;
 	look.is_watched = wrep_watch_look(fs->wrep, look.dir_id, fs->name_cache_ms);
 	return look;
 }
 
 /* The record of a name that is to be kept, or NULL. */
-static struct fsd_kept_name *admit(struct dir *dir, const char *text) REQUIRES(lock)
+static struct fsd_kept_name *admit(struct dir *dir, const char *text) REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name = dir ? name_of(dir, text) : NULL;
 
 	return name && name->state < OUTDATED ? name : NULL;
 }
 
+bool fsd_name_cache_is_own(fuse_req_t req)
+{
+	const pid_t tid = fsd_names.worker_count ? fuse_req_ctx(req)->pid : 0;
+
+	for (unsigned i = 0; tid && i < WORKERS_MAX; i++)
+		if (fsd_names.workers[i] == tid)
+			return true;
+	return false;
+}
+
 static bool grant_to_worker(pid_t tid, const struct fsd_look *look, const char *text,
 			    const struct fsd_inode *inode)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = find_dir(look->number);
 	const struct fsd_kept_name *name = find_name(dir, text);
 
 	if (!name || dir->worker != tid || name != dir->current || name->state >= OUTDATED ||
-	    name->inode != inode || all.stray_waits)
+	    name->inode != inode || fsd_names.stray_waits)
 		return false;
-	all.grants += !dir->has_granted;
+	fsd_names.grants += !dir->has_granted;
 	dir->has_granted = true;
 	return true;
 }
 
 static bool is_asked_for_again(struct fsd_inode *inode)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	if (++inode->kept.lookups < LOOKUPS_BEFORE_KEPT)
 		return false;
@@ -812,21 +479,21 @@ static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode
 	struct fsd_kept_name *name = NULL;
 	fuse_ino_t before = 0;
 
-	pthread_mutex_lock(&lock);
+	pthread_mutex_lock(&fsd_names.lock);
 	if (!slot->renames && look->recalls == slot->recalls &&
 	    (!inode->kept.name || inode->kept.name == find_name(find_dir(look->number), text)))
 		name = admit(is_side_file ? dir_of_side_file(look) : watched_dir(look), text);
 	if (name)
 		before = point_to(name, inode);
 	if (name && path) {
-		move(name, WANTED, false);
+		fsd_names_move(name, WANTED, false);
 		name->path = path;
 	} else {
 		free(path);
 	}
-	pthread_mutex_unlock(&lock);
+	pthread_mutex_unlock(&fsd_names.lock);
 	if (before)
-		drop_attributes(before);
+		fsd_names.drop_attributes(before);
 	return name;
 }
 
@@ -854,12 +521,12 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 }
 
 /* Most names are missed once, just before they are created. */
-static bool is_missed_again(uint64_t hash) REQUIRES(lock)
+static bool is_missed_again(uint64_t hash) REQUIRES(fsd_names.lock)
 {
-	const uint32_t before = all.misses[hash % MISSES];
+	const uint32_t before = fsd_names.misses[hash % MISSES];
 
-	all.misses[hash % MISSES] = (uint32_t)(hash / MISSES);
-	return before == all.misses[hash % MISSES];
+	fsd_names.misses[hash % MISSES] = (uint32_t)(hash / MISSES);
+	return before == fsd_names.misses[hash % MISSES];
 }
 
 bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *text)
@@ -869,8 +536,8 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 	fuse_ino_t before = 0;
 	bool is_full;
 
-	pthread_mutex_lock(&lock);
-	is_full = all.absent >= ABSENT_MAX;
+	pthread_mutex_lock(&fsd_names.lock);
+	is_full = fsd_names.absent >= ABSENT_MAX;
 	if (absence == WREP_ABSENT_BESIDE_DATABASE)
 		name = admit(dir_of_side_file(look), text);
 	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_watched && !is_full &&
@@ -880,11 +547,11 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 		before = point_to(name, NULL);
 		name->may_lead_on = false;
 		name->is_absent = absence == WREP_ABSENT_WHILE_WATCHED;
-		all.absent += name->is_absent;
+		fsd_names.absent += name->is_absent;
 	}
-	pthread_mutex_unlock(&lock);
+	pthread_mutex_unlock(&fsd_names.lock);
 	if (before)
-		drop_attributes(before);
+		fsd_names.drop_attributes(before);
 	if (is_full)
 		wrep_watches_recall(fs->wrep);
 	return name;
@@ -893,7 +560,7 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
 				   const char *text)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	const struct fsd_kept_name *name = inode->kept.name;
 
 	return name && (name->dir->number != parent || strcmp(name->text, text) != 0);
@@ -901,7 +568,7 @@ bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t par
 
 /* The rename holds the locks of both directories, so both expiries come after it. */
 static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to,
-			 const char *new_text, fuse_ino_t inodes[2]) REQUIRES(lock)
+			 const char *new_text, fuse_ino_t inodes[2]) REQUIRES(fsd_names.lock)
 {
 	struct dir *dir = dir_of(to);
 	struct fsd_kept_name *target = dir ? name_of(dir, new_text) : NULL;
@@ -913,7 +580,7 @@ static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to
 	expire_soon(source);
 	expire_soon(target);
 	dir->strays += !target->is_stray;
-	all.obstacles += !target->is_stray;
+	fsd_names.obstacles += !target->is_stray;
 	target->is_stray = target->may_lead_on = true;
 	if (target == dir->current) /* that expiry may have come before the rename */
 		dir->expires_current = false;
@@ -931,33 +598,33 @@ int fsd_name_cache_renames(struct fsd_pend *pend)
 
 	if (!from.number || !to.number)
 		return 0;
-	pthread_mutex_lock(&lock);
+	pthread_mutex_lock(&fsd_names.lock);
 	if (!pend->off) {
 		pend->off = 1 + wrep_watch_slot(from.dir_id);
-		all.slots[pend->off - 1].renames++;
+		fsd_names.slots[pend->off - 1].renames++;
 	}
 	source = find_name(find_dir(pend->parent), pend->name);
 	if (source && !source->may_lead_on)
 		source = NULL;
 	rv = source ? follow_rename(source, &to, pend->new_name, inodes) : 0;
-	pthread_mutex_unlock(&lock);
+	pthread_mutex_unlock(&fsd_names.lock);
 	if (!source || rv)
 		return rv;
-	drop_attributes(pend->new_parent);
+	fsd_names.drop_attributes(pend->new_parent);
 	for (unsigned i = 0; i < 2; i++)
 		if (inodes[i])
-			drop_attributes(inodes[i]);
+			fsd_names.drop_attributes(inodes[i]);
 	return 0;
 }
 
 /* A lookup that has found the previous name may be answered later still. */
 void fsd_name_cache_renamed(struct fsd_pend *pend)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	if (pend->off) {
-		all.slots[pend->off - 1].renames--;
-		all.slots[pend->off - 1].recalls++;
+		fsd_names.slots[pend->off - 1].renames--;
+		fsd_names.slots[pend->off - 1].recalls++;
 	}
 }
 
@@ -967,9 +634,10 @@ void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 	struct fsd_kept_name *name;
 	struct dir *dir;
 
-	if (!all.fs || !result || result == -EEXIST || result == -ENOENT || result == -ENOTEMPTY)
+	if (!fsd_names.fs || !result || result == -EEXIST || result == -ENOENT ||
+	    result == -ENOTEMPTY)
 		return;
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	dir = find_dir(parent);
 	name = find_name(dir, text);
 	if (name)
@@ -979,7 +647,8 @@ void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 
 /* ---- side files --------------------------------------------------------------------------------- */
 
-static void expire_side_file(uint64_t dir_id, const char *text, bool is_urgent) REQUIRES(lock)
+static void expire_side_file(uint64_t dir_id, const char *text, bool is_urgent)
+	REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name = find_hash(wrep_watch_name(dir_id, text));
 
@@ -993,7 +662,7 @@ static void expire_side_files(uint64_t dir_id, const char *database, bool is_urg
 {
 	static const char *const suffixes[] = {"-journal", "-wal"};
 	char text[FSD_PATH_SIZE];
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	for (unsigned i = 0; i < 2; i++) {
 		snprintf(text, sizeof text, "%s%s", database, suffixes[i]);
@@ -1010,12 +679,12 @@ void fsd_name_cache_created(struct fsd *fs, const char *path)
 	uint64_t id;
 
 	snprintf(above, sizeof above, "%.*s", slash ? (int)(slash - path) : 0, path);
-	if (!all.fs || (slash && wrep_dir_lookup(fs->wrep, above, &parent)))
+	if (!fsd_names.fs || (slash && wrep_dir_lookup(fs->wrep, above, &parent)))
 		return;
 	id = wrep_dir_id(parent);
 	wrep_dir_unref(parent);
-	LOCK_SCOPE(lock);
-	all.side_changes++;
+	LOCK_SCOPE(fsd_names.lock);
+	fsd_names.side_changes++;
 	expire_side_file(id, slash ? slash + 1 : path, true);
 	LIST_FOREACH(dir, &slot_of(id)->dirs, in_slot)
 		outdate_listing(dir);
@@ -1023,8 +692,8 @@ void fsd_name_cache_created(struct fsd *fs, const char *path)
 
 void fsd_name_cache_replaced(uint64_t dir_id, const char *name)
 {
-	all.side_changes++;
-	if (all.fs)
+	fsd_names.side_changes++;
+	if (fsd_names.fs)
 		expire_side_files(dir_id, name, true);
 }
 
@@ -1036,7 +705,7 @@ void fsd_name_cache_removes(struct fsd *fs, fuse_ino_t parent, const char *name)
 	if (!look.number)
 		return;
 	expire_side_files(look.dir_id, name, false);
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	kept = find_name(find_dir(parent), name);
 	if (kept && kept->inode && is_journal(kept->inode))
 		point_to(kept, NULL); /* its handles go on */
@@ -1047,7 +716,7 @@ void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name
 {
 	struct fsd_look look;
 
-	if (!all.fs || !inode->file || !wrep_file_is_ordinary(inode->file))
+	if (!fsd_names.fs || !inode->file || !wrep_file_is_ordinary(inode->file))
 		return;
 	look = identify(fs, parent);
 	if (look.number)
@@ -1058,7 +727,7 @@ void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name
 
 enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	if (inode->kept.name && inode->kept.name->state < OUTDATED)
 		return FSD_COVERED;
@@ -1068,7 +737,7 @@ enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode)
 /* A call that has used the name began before the name expired. So it needs nothing that was committed after that. */
 bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	if (!inode->kept.name && inode->kept.doubt)
 		inode->kept.doubt = DOUBT_MAY_END;
@@ -1077,7 +746,7 @@ bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode)
 
 void fsd_name_cache_doubt_ends(struct fsd_inode *inode)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	if (inode->kept.doubt == DOUBT_MAY_END)
 		inode->kept.doubt = NO_DOUBT;
@@ -1087,9 +756,9 @@ enum fsd_passage fsd_name_cache_passage(fuse_ino_t directory)
 {
 	const struct dir *dir;
 
-	if (!all.obstacles)
+	if (!fsd_names.obstacles)
 		return FSD_PASSES;
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	dir = find_dir(directory);
 	if (dir && dir->strays)
 		return FSD_CATCHES_UP;
@@ -1102,18 +771,18 @@ bool fsd_name_cache_holds(struct fsd_pend *pend)
 	bool holds, breaks;
 	struct dir *dir;
 
-	pthread_mutex_lock(&lock);
+	pthread_mutex_lock(&fsd_names.lock);
 	dir = find_dir(pend->ino);
-	holds = dir && is_barred(dir) && !dir->has_given_up && !all.is_stopped;
+	holds = dir && is_barred(dir) && !dir->has_given_up && !fsd_names.is_stopped;
 	breaks = dir && is_barred(dir) && !holds;
 	if (holds && STAILQ_EMPTY(&dir->held)) {
 		dir->held_since_ms = rlog_clock_ms();
-		TAILQ_INSERT_TAIL(&all.holding, dir, holding);
-		fsd_task_schedule(&all.task, RETRY_MS);
+		TAILQ_INSERT_TAIL(&fsd_names.holding, dir, holding);
+		fsd_task_schedule(&fsd_names.task, RETRY_MS);
 	}
 	if (holds)
 		STAILQ_INSERT_TAIL(&dir->held, pend, queued);
-	pthread_mutex_unlock(&lock);
+	pthread_mutex_unlock(&fsd_names.lock);
 	if (breaks && fsd_enter_as(fs, pend->req, false)) {
 		wrep_watch_break(fs->wrep);
 		fsd_leave(fs);
@@ -1123,9 +792,31 @@ bool fsd_name_cache_holds(struct fsd_pend *pend)
 	return holds;
 }
 
+struct fsd_pend *fsd_names_take_released(void)
+{
+	const unsigned limit_ms = fsd_names.fs->names_timeout_ms / 8; /* half an election timeout */
+	struct fsd_pend *pend;
+	struct dir *dir;
+
+	TAILQ_FOREACH(dir, &fsd_names.holding, holding) {
+		dir->has_given_up |=
+			is_barred(dir) && rlog_clock_ms() - dir->held_since_ms >= limit_ms;
+		if (!is_barred(dir) || dir->has_given_up || fsd_names.is_stopped)
+			break;
+	}
+	if (!dir)
+		return NULL;
+	pend = STAILQ_FIRST(&dir->held);
+	STAILQ_REMOVE_HEAD(&dir->held, queued);
+	if (STAILQ_EMPTY(&dir->held))
+		TAILQ_REMOVE(&fsd_names.holding, dir, holding);
+	fsd_names_free_if_unused(dir);
+	return pend;
+}
+
 bool fsd_name_cache_attributes(const struct fsd_look *look)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	return watched_dir(look);
 }
@@ -1135,7 +826,7 @@ bool fsd_name_cache_attributes(const struct fsd_look *look)
 /* A recall makes the listing unknown. */
 uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = find_dir(directory);
 
 	if (!dir || dir->listing == LISTING_UNKNOWN || dir->old_handles)
@@ -1148,7 +839,7 @@ uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_inf
 
 void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = find_dir(directory);
 
 	assert(dir); /* the handle has a reference to the inode */
@@ -1161,7 +852,7 @@ void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 /* The open of a handle has emptied the cache, unless that was current. */
 void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = suits ? watched_dir(look) : NULL;
 
 	if (!dir)
@@ -1174,7 +865,7 @@ void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, boo
 
 bool fsd_name_cache_listing_may_end(fuse_ino_t directory, uint32_t generation)
 {
-	LOCK_SCOPE(lock);
+	LOCK_SCOPE(fsd_names.lock);
 
 	return generation == find_dir(directory)->generation;
 }

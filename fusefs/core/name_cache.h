@@ -1,4 +1,4 @@
-/* What the kernel keeps of directories that this node watches (watched.h): names, missing names, attributes and listings.
+/* The name cache: what the kernel keeps of directories that this node watches (watched.h): names, missing names, attributes and listings.
  * It also keeps the absence of a database's -journal and -wal, and an empty -journal, without a watch. name_cache.c explains how it forgets them.
  *
  * Any thread may call these functions. Those with `fs` may call walrepl, so only once inside (admission.h).
@@ -29,7 +29,7 @@ void fsd_name_cache_stop(struct fsd *fs);
 
 /* As `recall` of struct wrep_host. */
 bool fsd_name_cache_recall(unsigned slot, uint64_t name, bool is_urgent);
-/* Is it a request of a thread of name_cache.c? Such a request must wait for nothing. */
+/* Is it a request of a worker of the name cache? Such a request must wait for nothing. */
 bool fsd_name_cache_is_own(fuse_req_t req);
 
 /* A request's look at a directory. The request takes it before it reads anything there. */

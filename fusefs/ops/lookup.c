@@ -445,7 +445,7 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	return true;
 }
 
-/* The lookup of an application, or of a thread of name_cache.c. */
+/* The lookup of an application, or of a worker of the name cache. */
 static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	const struct fsd_look look =

@@ -1,0 +1,237 @@
+/* The calls by which the name cache makes the kernel forget or look up a name. name_cache.c decides which are due. */
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "core/admission.h"
+#include "core/inode.h"
+#include "core/name_cache_state.h"
+#include "core/request.h"
+#include "mount/clone.h"
+#include "mount/numbers.h"
+#include "mount/session.h"
+
+static pthread_cond_t granted = PTHREAD_COND_INITIALIZER; /* `grants` has become 0 */
+/* These are open while there are workers, which may outlive the session. */
+static int worker_device_fd GUARDED_BY(fsd_names.lock), worker_top_fd GUARDED_BY(fsd_names.lock);
+
+static void drop_attributes(fuse_ino_t number)
+{
+	struct fsd *fs = fsd_names.fs;
+
+	if (fsd_clone_is_there(fs->clone))
+		fsd_session_invalidate(fs->session, number, FSD_ATTRIBUTES_ONLY, 0);
+}
+
+/* ---- the workers -------------------------------------------------------------------------------- */
+
+/* A timeout on its way may follow the name that a rename has moved. It arrives without waiting for anything. */
+static void await_grants(void) REQUIRES(fsd_names.lock)
+{
+	fsd_names.stray_waits++;
+	while (fsd_names.grants)
+		pthread_cond_wait(&granted, &fsd_names.lock);
+	fsd_names.stray_waits--;
+}
+
+/* An error means that the kernel does not know the name, or that the mount has gone. */
+static void expire_first(struct dir *dir) REQUIRES(fsd_names.lock)
+{
+	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->due);
+	const int device_fd = worker_device_fd;
+
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
+	if (name->is_stray)
+		await_grants();
+	dir->expires_current = true;
+	pthread_mutex_unlock(&fsd_names.lock);
+	fsd_expire_name(device_fd, dir->number, name->text);
+	pthread_mutex_lock(&fsd_names.lock);
+	if (dir->expires_current)
+		fsd_names_free(name);
+}
+
+static void look_up_first(struct dir *dir) REQUIRES(fsd_names.lock)
+{
+	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->wanted);
+	const int top_fd = worker_top_fd;
+	char *path = name->path;
+	struct statx unused;
+
+	name->path = NULL;
+	fsd_names_move(name, KEPT, false);
+	dir->expires_current = false;
+	pthread_mutex_unlock(&fsd_names.lock);
+	statx(top_fd, path, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &unused);
+	free(path);
+	pthread_mutex_lock(&fsd_names.lock);
+	if (dir->has_granted && --fsd_names.grants == 0)
+		pthread_cond_broadcast(&granted);
+	dir->has_granted = false;
+}
+
+static void close_descriptors(void) REQUIRES(fsd_names.lock)
+{
+	if (worker_device_fd >= 0)
+		close(worker_device_fd);
+	if (worker_top_fd >= 0)
+		close(worker_top_fd);
+}
+
+static void *worker_main(void *arg)
+{
+	_Atomic pid_t *place = arg;
+	struct dir *dir;
+
+	prctl(PR_SET_NAME, "fsd-kept");
+	pthread_mutex_lock(&fsd_names.lock);
+	*place = gettid();
+	while ((dir = TAILQ_FIRST(&fsd_names.ready))) {
+		TAILQ_REMOVE(&fsd_names.ready, dir, ready);
+		dir->is_ready = false;
+		dir->worker = *place;
+		while (!TAILQ_EMPTY(&dir->due) || !TAILQ_EMPTY(&dir->wanted)) {
+			if (TAILQ_EMPTY(&dir->due))
+				look_up_first(dir);
+			else
+				expire_first(dir);
+			dir->current = NULL;
+		}
+		dir->worker = 0;
+		fsd_names_free_if_unused(dir);
+	}
+	*place = 0;
+	if (--fsd_names.worker_count == 0)
+		close_descriptors();
+	pthread_mutex_unlock(&fsd_names.lock);
+	return NULL;
+}
+
+/* False: there is no place, descriptor or thread for it. */
+static bool worker_start(struct fsd *fs) REQUIRES(fsd_names.lock)
+{
+	_Atomic pid_t *place = fsd_names.workers;
+	pthread_t thread;
+
+	if (fsd_names.worker_count == WORKERS_MAX)
+		return false;
+	while (*place)
+		place++;
+	if (!fsd_names.worker_count) {
+		worker_top_fd = fsd_clone_dir(fs->clone);
+		worker_device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);
+	}
+	if (worker_top_fd < 0 || worker_device_fd < 0 ||
+	    pthread_create(&thread, NULL, worker_main, place)) {
+		if (!fsd_names.worker_count)
+			close_descriptors();
+		return false;
+	}
+	pthread_detach(thread);
+	*place = -1;
+	fsd_names.worker_count++;
+	return true;
+}
+
+/* ---- the task ----------------------------------------------------------------------------------- */
+
+/* Each directory that is ready gets a worker, because any other one may be waiting for a lock. */
+static void start_workers(struct fsd *fs) REQUIRES(fsd_names.lock)
+{
+	struct dir *dir = TAILQ_FIRST(&fsd_names.ready);
+
+	for (unsigned i = 0; i < WORKERS_MAX && dir; i++)
+		if (fsd_names.workers[i] < 0) /* it has yet to take one */
+			dir = TAILQ_NEXT(dir, ready);
+	while (dir && worker_start(fs))
+		dir = TAILQ_NEXT(dir, ready);
+}
+
+static void drop_unlocked(struct fsd *fs, struct slot *slot, fuse_ino_t number, uint64_t from)
+	REQUIRES(fsd_names.lock)
+{
+	slot->outdated++;
+	pthread_mutex_unlock(&fsd_names.lock);
+	fsd_session_invalidate(fs->session, number, from, 0);
+	pthread_mutex_lock(&fsd_names.lock);
+	slot->outdated--;
+}
+
+static void drop_outdated(struct fsd *fs) REQUIRES(fsd_names.lock)
+{
+	struct fsd_kept_name *name;
+	struct dir *dir;
+
+	while ((name = TAILQ_FIRST(&fsd_names.outdated_names))) {
+		fsd_names_move(name, DUE, name->is_awaited);
+		if (name->inode && name->inode->file)
+			drop_unlocked(fs, slot_of(name->dir->id), name->inode->id,
+				      FSD_ATTRIBUTES_ONLY);
+	}
+	while ((dir = TAILQ_FIRST(&fsd_names.outdated))) {
+		const fuse_ino_t number = dir->number;
+		struct slot *slot = slot_of(dir->id);
+
+		TAILQ_REMOVE(&fsd_names.outdated, dir, outdated);
+		dir->is_outdated = false;
+		slot->outdated--;
+		fsd_names_free_if_unused(dir);
+		drop_unlocked(fs, slot, number, 0);
+	}
+}
+
+static void resume_released(struct fsd *fs) REQUIRES(fsd_names.lock)
+{
+	struct fsd_pend *pend;
+
+	while ((pend = fsd_names_take_released())) {
+		pthread_mutex_unlock(&fsd_names.lock);
+		if (!fsd_errands_push(fs->caught_up, pend))
+			fsd_request_run(fsd_pend_ref(pend), pend->kind);
+		fsd_pend_unref(pend);
+		pthread_mutex_lock(&fsd_names.lock);
+	}
+}
+
+static int run_task(void *arg)
+{
+	struct fsd *fs = arg;
+	const bool is_inside = fsd_enter_as(fs, NULL, true);
+	bool is_idle;
+
+	pthread_mutex_lock(&fsd_names.lock);
+	if (is_inside) {
+		drop_outdated(fs);
+		start_workers(fs);
+	}
+	resume_released(fs);
+	is_idle = TAILQ_EMPTY(&fsd_names.holding) && (TAILQ_EMPTY(&fsd_names.ready) || !is_inside);
+	pthread_mutex_unlock(&fsd_names.lock);
+	if (is_inside) {
+		wrep_watches_review(fs->wrep);
+		fsd_leave(fs);
+	}
+	return is_idle ? FSD_TASK_IDLE : RETRY_MS;
+}
+
+void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn)
+{
+	if (!fs->keeps_names || fs->strict_reads || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
+		return;
+	fsd_names.drop_attributes = drop_attributes;
+	fsd_task_start(&fsd_names.task, FSD_ON_WORKER, run_task, fs, FSD_TASK_IDLE);
+	fsd_inodes_report(fs, fsd_names_forget_inode);
+	fsd_names.fs = fs;
+}
+
+void fsd_name_cache_stop(struct fsd *fs)
+{
+	if (!fsd_names.fs)
+		return;
+	fsd_task_stop(&fsd_names.task);
+	pthread_mutex_lock(&fsd_names.lock);
+	fsd_names.is_stopped = true;
+	resume_released(fs);
+	pthread_mutex_unlock(&fsd_names.lock);
+}

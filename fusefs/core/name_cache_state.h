@@ -1,0 +1,106 @@
+/* The records of the name cache. Private to name_cache.c, which explains them, and name_cache_kernel.c. */
+#ifndef FUSEFS_CORE_NAME_CACHE_STATE_H
+#define FUSEFS_CORE_NAME_CACHE_STATE_H
+
+#include <sys/queue.h>
+#include "core/name_cache.h"
+#include "guarded.h"
+#include "map.h"
+#include "node/task.h"
+#include "watched.h"
+
+#define WORKERS_MAX 64
+#define MISSES 4096U
+#define RETRY_MS 50
+
+enum name_state { KEPT, WANTED, OUTDATED, DUE };
+enum doubt { NO_DOUBT, DOUBT, DOUBT_MAY_END };
+
+TAILQ_HEAD(names, fsd_kept_name);
+
+struct fsd_kept_name {
+	uint64_t hash;
+	TAILQ_ENTRY(fsd_kept_name) link; /* in the list of its state */
+	struct dir *dir;
+	struct fsd_inode *inode; /* no reference; or NULL */
+	char *path;		 /* WANTED: owned */
+	enum name_state state : 2;
+	bool is_barring : 1;
+	bool is_absent : 1, is_stray : 1;
+	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
+	bool is_awaited : 1; /* by a recall */
+	char text[];
+};
+
+struct dir {
+	fuse_ino_t number;
+	uint64_t id;
+	LIST_ENTRY(dir) in_slot;
+	TAILQ_ENTRY(dir) ready, outdated, holding;
+	bool is_ready, is_outdated; /* it is in that list */
+	bool is_forgotten;	    /* by the kernel */
+	struct names kept, wanted, due;
+	unsigned names, strays, bars;
+
+	pid_t worker;		       /* 0: it has none */
+	struct fsd_kept_name *current; /* the worker's, until it has the lock again */
+	bool expires_current, has_granted;
+
+	STAILQ_HEAD(, fsd_pend) held;
+	uint64_t held_since_ms;
+	bool has_given_up; /* on the present bars */
+
+	enum { LISTING_UNKNOWN, LISTING_SUITS, LISTING_KEPT } listing;
+	uint32_t generation;
+	unsigned handles, old_handles;
+};
+
+struct slot {
+	LIST_HEAD(, dir) dirs;
+	_Atomic uint32_t recalls;
+	unsigned outdated; /* names and directories that the first step has yet to finish */
+	unsigned renames;  /* under way, out of its directories */
+	bool is_used;	   /* the kernel has got something under the present watch */
+};
+
+extern struct fsd_names {
+	struct fsd *_Atomic fs; /* NULL: nothing is kept */
+	struct fsd_task task;
+	void (*drop_attributes)(fuse_ino_t number); /* needs no lock of the kernel's */
+	_Atomic uint32_t side_changes;
+	_Atomic unsigned obstacles; /* bars and stray names */
+
+	/* It also guards the slots, directories and names. Only the lock of the tasks comes after it. */
+	pthread_mutex_t lock;
+	struct wrep_map names GUARDED_BY(lock), dirs GUARDED_BY(lock); /* by hash; by number */
+	struct names outdated_names GUARDED_BY(lock);
+	TAILQ_HEAD(, dir) ready GUARDED_BY(lock), outdated GUARDED_BY(lock);
+	TAILQ_HEAD(, dir) holding GUARDED_BY(lock);
+	bool is_stopped GUARDED_BY(lock); /* no request is held any more */
+	unsigned absent GUARDED_BY(lock);
+	unsigned grants GUARDED_BY(lock);      /* timeouts that are on their way to a worker */
+	unsigned stray_waits GUARDED_BY(lock); /* workers that wait for those */
+	uint32_t misses[MISSES] GUARDED_BY(lock);
+	struct slot slots[WREP_WATCH_SLOTS];
+	_Atomic pid_t workers[WORKERS_MAX];
+	_Atomic unsigned worker_count;
+} fsd_names;
+
+static inline struct slot *slot_of(uint64_t dir_id)
+{
+	return &fsd_names.slots[wrep_watch_slot(dir_id)];
+}
+
+/* Puts the name into the list of `state`. A WANTED or DUE name makes its directory ready for a worker. */
+void fsd_names_move(struct fsd_kept_name *name, enum name_state state, bool is_first)
+	REQUIRES(fsd_names.lock);
+/* The kernel no longer keeps the name. */
+void fsd_names_free(struct fsd_kept_name *name) REQUIRES(fsd_names.lock);
+/* Frees the directory if the kernel has forgotten it, and nothing is left to do for it. */
+void fsd_names_free_if_unused(struct dir *dir) REQUIRES(fsd_names.lock);
+/* The kernel has forgotten the inode. Takes the lock. */
+void fsd_names_forget_inode(struct fsd_inode *inode);
+/* A request that no longer has to wait, or NULL. */
+struct fsd_pend *fsd_names_take_released(void) REQUIRES(fsd_names.lock);
+
+#endif
