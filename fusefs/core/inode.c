@@ -54,11 +54,9 @@ static uint64_t number_in(struct fsd *fs, _Atomic(void *) *slot, bool database)
 
 uint64_t fsd_inode_number(struct fsd *fs, struct wrep_file *file)
 {
-	enum wrep_kind kind = wrep_file_kind(file);
-
 	/* An empty local file may become a database, and keeps its number. */
 	return number_in(fs, wrep_file_host_data(file),
-			 kind == WREP_DB || (kind == WREP_LOCAL && wrep_file_is_ordinary(file)));
+			 wrep_file_kind(file) == WREP_DB || wrep_file_is_ordinary(file));
 }
 
 uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir)

@@ -143,14 +143,11 @@ static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool wait
 static int check_parents(struct fsd_pend *pend, const char *path)
 {
 	struct wrep_pinned_name source = {0};
-	enum wrep_kind kind = WREP_LOCAL;
 	uid_t owner;
 	int rv;
 
-	if (pend->parent == FUSE_ROOT_ID && !pend->new_parent)
-		return 0;
-	wrep_name_kind(pend->fs->wrep, path, &kind);
-	if (kind != WREP_DB && kind != WREP_LOCAL)
+	if ((pend->parent == FUSE_ROOT_ID && !pend->new_parent) ||
+	    wrep_name_is_side_file(pend->fs->wrep, path))
 		return 0;
 	if (fsd_moved_misleads(pend->fs, pend->parent, pend->tid))
 		fsd_moved_misled(pend->tid, pend->parent);

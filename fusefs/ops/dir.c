@@ -216,7 +216,6 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 		    bool *is_watchable)
 {
 	char full[FSD_PATH_SIZE];
-	char target[WREP_LINK_MAX + 1];
 	struct wrep_file *file;
 	const char *slash;
 
@@ -235,9 +234,7 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 		return true;
 	if (wrep_lookup(fs->wrep, full, &file))
 		return false;
-	/* Only a local file can be a socket or a named pipe. */
-	if (wrep_file_kind(file) != WREP_LOCAL || wrep_file_stat(file, st))
-		st->st_mode = wrep_file_readlink(file, target) ? S_IFREG : S_IFLNK;
+	st->st_mode = wrep_file_type(file);
 	st->st_ino = fsd_inode_number(fs, file);
 	*is_watchable = *is_watchable && wrep_file_is_watchable(file);
 	wrep_file_unref(file);

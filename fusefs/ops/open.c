@@ -211,7 +211,7 @@ static int create_without_writing(struct fsd_pend *pend)
 	static struct fsd_log_limit limit;
 	const struct wrep_new_file as = {pend->asked.mode, pend->asked.uid, pend->asked.gid, pend->flags};
 	struct wrep *w = pend->fs->wrep;
-	enum wrep_kind kind = WREP_LOCAL;
+	enum wrep_kind kind;
 
 	if (wrep_placeholder_suits(w, pend->kept, pend->flags))
 		return wrep_placeholder_create(w, pend->kept, &as, &pend->op);

@@ -68,7 +68,7 @@ struct wrep_file {
 /* What a request for `f` is about: an empty local file may have become a database's (local/local.h). */
 static inline struct wrep_file *wrep_file_now(struct wrep_file *f)
 {
-	struct wrep_file *became = f->kind == WREP_LOCAL ? atomic_load(&f->became) : NULL;
+	struct wrep_file *became = atomic_load(&f->became);
 
 	return became ? became : f;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/difference.h"
 #include "db/table.h"
 #include "sqlite/names.h"
 
@@ -74,6 +75,23 @@ bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind)
 	return !is_second_wal(w, name) &&
 	       (*kind != WREP_LOCAL || wrep_names_split(name, &of, base) ||
 		wrep_name_is_local(w, name));
+}
+
+bool wrep_name_is_side_file(struct wrep *w, const char *name)
+{
+	const enum wrep_kind kind = wrep_name_resolve(w, name, NULL);
+
+	return kind != WREP_DB && kind != WREP_LOCAL;
+}
+
+bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data)
+{
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, path, &db);
+	const bool is_used = db && ((kind == WREP_DB && is_in_data) || wrep_difference_of(db));
+
+	wrep_db_unref(db);
+	return kind != WREP_LOCAL && !is_used;
 }
 
 int wrep_name_admits_directory(struct wrep *w, const char *path)

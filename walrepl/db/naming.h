@@ -26,6 +26,8 @@ bool wrep_name_is_for_local(const struct wrep *w, const char *name);
 bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name);
 /* Can there be one: is it no name of a database's file? (A socket, or what was made under other options.) */
 bool wrep_name_may_be_local(struct wrep *w, const char *name);
+/* Is a file in the data directory, or else on the tmpfs, named like a database's, although no restored database needs it? */
+bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data);
 /* May a directory be called so? 0, -EPERM: like the side file of a database; or what is wrong with the name. */
 int wrep_name_admits_directory(struct wrep *w, const char *path);
 

@@ -12,7 +12,6 @@
 #include "db/table.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"
-#include "local/local.h"
 #include "reads.h"
 
 #define BUSY_LIMIT_MS 30000U /* for an applier that is at work, perhaps on a very large file */
@@ -244,24 +243,6 @@ int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, stru
 bool wrep_catches_up(struct wrep *w)
 {
 	return wrep_fresh_is_wanted(w->fresh) && wrep_is_ready(w) && !wrep_stopping(w);
-}
-
-/* A lock file that exists here, for example. While it does not, a replicated directory may have the name. */
-static bool is_local_file(struct wrep *w, const char *path)
-{
-	struct wrep_file *f;
-
-	if (!wrep_name_is_for_local(w, path) || wrep_local_find(w, path, &f))
-		return false;
-	wrep_file_unref(f);
-	return true;
-}
-
-bool wrep_name_is_shared(struct wrep *w, const char *path)
-{
-	const enum wrep_kind kind = wrep_name_resolve(w, path, NULL);
-
-	return kind == WREP_DB || (kind == WREP_LOCAL && !is_local_file(w, path));
 }
 
 bool wrep_arrivals_hold_up_requests(const struct wrep *w)

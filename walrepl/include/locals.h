@@ -9,6 +9,9 @@
  * it never has anything to do. [any thread, no lock held] */
 int wrep_locals_sync(struct wrep *w, const char *path);
 
+/* The S_IFMT bits of any file, for a listing. Only a local one can be a socket or a named pipe. [any thread] */
+mode_t wrep_file_type(struct wrep_file *f);
+
 /* Is it named like a side file, although it belongs to no database? [any thread] */
 bool wrep_file_is_orphan(const struct wrep_file *f);
 

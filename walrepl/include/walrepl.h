@@ -128,6 +128,8 @@ void wrep_serve(struct wrep *w, int fd);
 bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind);
 /* Why: -ENAMETOOLONG where a shorter one would be, else -EPERM. [any thread] */
 int wrep_name_refusal(const char *name);
+/* Is it the name of a database's side file or super-journal, or of rsync's copy of one? [any thread] */
+bool wrep_name_is_side_file(struct wrep *w, const char *name);
 
 /* The globs of names, without directories, whose files are this node's alone; NULL behind the last. [any thread] */
 const char *wrep_local_glob(const struct wrep *w, size_t i);

@@ -11,6 +11,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "local/inside.h"
+#include "locals.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -224,6 +225,16 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */
 	return 0;
+}
+
+mode_t wrep_file_type(struct wrep_file *f)
+{
+	struct stat st;
+
+	f = wrep_file_now(f);
+	if (f->kind == WREP_LOCAL)
+		return wrep_local_stat(f, &st) ? S_IFREG : st.st_mode & S_IFMT;
+	return f->kind == WREP_DB && f->db->link ? S_IFLNK : S_IFREG;
 }
 
 static int set_by_name(struct wrep_local_place at, const struct wrep_attr *attr)

@@ -14,8 +14,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/attr.h"
+#include "db/naming.h"
 #include "local/inside.h"
 #include "locals.h"
+#include "reads.h"
 #include "scope.h"
 #include "sqlite/names.h"
 
@@ -336,4 +338,22 @@ bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1])
 	LOCK_SCOPE(f->w->locals->lock);
 
 	return !one->is_gone && snprintf(name, WREP_PATH_MAX + 1, "%s", one->path) <= WREP_PATH_MAX;
+}
+
+/* A lock file that exists here, for example. While it does not, a replicated directory may have the name. */
+static bool is_local_file(struct wrep *w, const char *path)
+{
+	struct wrep_file *f;
+
+	if (!wrep_name_is_for_local(w, path) || wrep_local_find(w, path, &f))
+		return false;
+	wrep_file_unref(f);
+	return true;
+}
+
+bool wrep_name_is_shared(struct wrep *w, const char *path)
+{
+	const enum wrep_kind kind = wrep_name_resolve(w, path, NULL);
+
+	return kind == WREP_DB || (kind == WREP_LOCAL && !is_local_file(w, path));
 }

@@ -513,9 +513,7 @@ static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data);
 /* One name: `path` from the top, `name` in the open directory `dir_fd`. */
 static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *name, bool data)
 {
-	struct wrep_db *db = NULL;
 	struct wrep_dir *d = NULL;
-	enum wrep_kind kind;
 	struct stat st, parent;
 	bool known;
 	int rc;
@@ -533,11 +531,7 @@ static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *n
 			unlinkat(dir_fd, name, AT_REMOVEDIR);
 		return rc;
 	}
-	kind = wrep_name_resolve(w, path, &db);
-	known = kind == WREP_LOCAL /* somebody else's */ || (kind == WREP_DB && data && db) ||
-		(db && wrep_difference_of(db));
-	wrep_db_unref(db);
-	return !known && unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
+	return wrep_name_is_left_over(w, path, data) && unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
 }
 
 /* Remove what is named like a file of a database from the directory `path` ("": the top) and those in it,
