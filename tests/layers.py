@@ -29,7 +29,7 @@ FLOORS = {
         "include",
         "base",
         "sqlite",
-        "record",
+        "record kind",
         "pages",
         "state delegation",
         "db inspect copies",

@@ -18,7 +18,7 @@
 #include "sqlite/wal_index.h"
 #include "walrepl.h"
 
-/* As walrepl/file/flush.c does it. 1: the wal-index lagged, and is invalid now; 0; -errno. */
+/* As walrepl/file/shm.c does it. 1: the wal-index lagged, and is invalid now; 0; -errno. */
 static int repair(int shm_fd, uint32_t frames, const uint32_t salt[2])
 {
 	struct wrep_wal_index_head head;

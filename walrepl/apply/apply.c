@@ -797,7 +797,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 		open = false;
 	}
 	rc = open ? -EBUSY : wrep_fence_last_checkpoint(db);
-	/* Without a fence, opens of a database that lags come through this thread (file/open.c): nobody gets in. */
+	/* Without a fence, opens of a database that lags come through this thread (file/database.c): nobody gets in. */
 	pthread_mutex_lock(&db->lock);
 	db->apply.found_unused = false;
 	pthread_mutex_unlock(&db->lock);

@@ -2,16 +2,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 #include "base/attr.h"
-#include "db/db.h"
+#include "base/phase.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
 #include "fresh/stale.h"
-#include "local/local.h"
 #include "pages/overlay.h"
 #include "scope.h"
 #include "txn/plain.h"
@@ -32,16 +30,12 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 	wrep_kept_attr_show(db, st);
 }
 
-int wrep_file_stat(struct wrep_file *f, struct stat *st)
+int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 {
-	struct wrep_db *db;
+	struct wrep_db *db = f->db;
 	bool stale = false;
 	int rc = 0;
 
-	f = wrep_file_now(f);
-	db = f->db;
-	if (f->kind == WREP_LOCAL)
-		return wrep_local_stat(f, st);
 	pthread_mutex_lock(&db->lock);
 	/* The file of a retired database is as long as the fetch has come: told of that, the kernel would end
 	 * a read early, and SQLite take what is missing for zeros. */
@@ -99,7 +93,7 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 		wrep_dir_unref(dir);
 	} else if (wrep_lookup(w, name, &f) == 0) {
 		id = f->kind == WREP_DB ? f->db->id : 0;
-		rc = id ? wrep_file_stat(f, &st) : 0;
+		rc = id ? wrep_db_file_stat(f, &st) : 0;
 		wrep_file_unref(f);
 	}
 	*pin = (struct wrep_pinned_name){.is_set = true, .id = id};
@@ -107,9 +101,7 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 	return rc == -ESTALE ? WREP_OUTDATED : rc;
 }
 
-static bool is_database(struct wrep_db *db) REQUIRES(db->lock);
-
-static bool is_database(struct wrep_db *db)
+static bool is_database(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->state.sum.page_count && !wrep_db_is_plain(db);
 }
@@ -127,14 +119,11 @@ bool wrep_file_is_database(struct wrep_file *f)
 	return is;
 }
 
-enum wrep_validity wrep_file_validity(struct wrep_file *f)
+enum wrep_validity wrep_db_file_validity(struct wrep_file *f)
 {
 	bool is_revoked, is_removed, is_replaced;
 	struct wrep_db *successor;
 
-	f = wrep_file_now(f);
-	if (f->kind == WREP_LOCAL)
-		return wrep_local_is_revoked(f) ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
 	pthread_mutex_lock(&f->db->lock);
 	is_revoked = f->revoked || f->db->life == WREP_RETIRED || (f->kind == WREP_DB && f->lost);
 	is_removed = f->db->life == WREP_REMOVED && is_database(f->db);
@@ -150,9 +139,7 @@ enum wrep_validity wrep_file_validity(struct wrep_file *f)
 
 /* May an SQLite have `f` open, a file of `db`? `*is_empty`: as a database yet to be. */
 static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool *is_empty)
-	REQUIRES(db->lock);
-
-static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool *is_empty)
+	REQUIRES(db->lock)
 {
 	struct stat st;
 
@@ -185,21 +172,6 @@ bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid)
 		wrep_users_log_stranger(now, tid, "a transaction");
 	pthread_mutex_unlock(&now->lock);
 	wrep_db_unref(now);
-	return is;
-}
-
-bool wrep_file_is_ordinary(struct wrep_file *f)
-{
-	bool is;
-
-	f = wrep_file_now(f);
-	if (f->kind != WREP_DB)
-		return wrep_local_is(f, WREP_LOCAL_ORDINARY) ||
-		       wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
-	pthread_mutex_lock(&f->db->lock);
-	is = wrep_db_is_plain(f->db) ||
-	     (f->db->w->config.replicates_files && !f->db->state.sum.page_count);
-	pthread_mutex_unlock(&f->db->lock);
 	return is;
 }
 
@@ -266,46 +238,28 @@ static bool concerns_set_id(const struct wrep_file *f, const struct wrep_attr *a
 	       ((attr->valid & WREP_ATTR_UID) && attr->uid == (uid_t)-1);
 }
 
-int wrep_file_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op)
+int wrep_replicated_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op)
 {
-	struct wrep_db *db;
-	int rc = 0;
+	struct wrep_db *db = f->db;
+	struct wrep_attr rest = *attr;
+	bool revoked;
 
-	f = wrep_file_now(f);
-	db = f->db;
-	if (f->kind == WREP_LOCAL) {
-		rc = wrep_local_setattr(f, attr);
-		return rc == -EAGAIN ? wrep_file_setattr(f, attr, op) : rc;
-	}
-	if (f->kind == WREP_DB) {
-		struct wrep_attr rest = *attr;
-		bool revoked;
-
-		if (wrep_db_is_removed(db))
-			return set_on_removed(f, attr);
-		if (!wrep_writers_may_go_on(db->w))
-			return -EROFS;
-		pthread_mutex_lock(&db->lock);
-		revoked = f->revoked;
-		wrep_unjournaled_set_times(db, attr);
-		drop_needless(f, &rest);
-		if (rest.valid && !concerns_set_id(f, &rest) &&
-		    wrep_kept_attr_add(db, &rest, op->tid))
-			rest.valid = 0;
-		pthread_mutex_unlock(&db->lock);
-		if (revoked)
-			return -ESTALE;
-		if (!rest.valid)
-			return 0;
-		wrep_kept_attr_end(db);
-		return wrep_set_unless_unchanged(db, NULL, &rest, op);
-	}
+	if (wrep_db_is_removed(db))
+		return set_on_removed(f, attr);
+	if (!wrep_writers_may_go_on(db->w))
+		return -EROFS;
 	pthread_mutex_lock(&db->lock);
-	rc = wrep_db_pin(db, false);
+	revoked = f->revoked;
+	wrep_unjournaled_set_times(db, attr);
+	drop_needless(f, &rest);
+	if (rest.valid && !concerns_set_id(f, &rest) &&
+	    wrep_kept_attr_add(db, &rest, op->tid))
+		rest.valid = 0;
 	pthread_mutex_unlock(&db->lock);
-	if (rc)
-		return wrep_file_cannot_open(db, rc);
-	rc = f->fd < 0 ? -ESTALE : wrep_attr_set(f->fd, attr);
-	wrep_file_unpin_db(db);
-	return rc;
+	if (revoked)
+		return -ESTALE;
+	if (!rest.valid)
+		return 0;
+	wrep_kept_attr_end(db);
+	return wrep_set_unless_unchanged(db, NULL, &rest, op);
 }

@@ -4,19 +4,16 @@
 #include <errno.h>
 #include <string.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
-#include "base/wrep.h"
-#include "db/attach.h"
-#include "db/db.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "local/local.h"
 #include "local/undecided.h"
-#include "record/entry.h"
 #include "scope.h"
 #include "sqlite/names.h"
-#include "txn/txn.h"
+#include "txn/sender.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
@@ -121,10 +118,19 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 	return in_use ? -EBUSY : 0;
 }
 
-int wrep_file_refuse_write(struct wrep_db *db, const char *what)
+bool wrep_file_is_ordinary(struct wrep_file *f)
 {
-	wrep_logf(db->w, 'W', "write refused: %s database=%s", what, db->name);
-	return -EPERM;
+	bool is;
+
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return wrep_local_is(f, WREP_LOCAL_ORDINARY) ||
+		       wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
+	pthread_mutex_lock(&f->db->lock);
+	is = wrep_db_is_plain(f->db) ||
+	     (f->db->w->config.replicates_files && !f->db->state.sum.page_count);
+	pthread_mutex_unlock(&f->db->lock);
+	return is;
 }
 
 bool wrep_file_rollback_pending(const struct wrep_db *db)
@@ -142,7 +148,31 @@ bool wrep_file_is_unlinked(const struct wrep_file *f)
 	return f->db->files[f->kind] != f;
 }
 
-bool wrep_file_is_rollback(const struct wrep_db *db)
+int wrep_file_ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off)
 {
-	return !wrep_db_may_write(db) && !wrep_txn_lacks_journal(db);
+	return wrep_space_is_short(f->db->w, len)
+		       ? wrep_ask_to_grow(f->fd, off + len, WREP_LOG_NEEDS)
+		       : 0;
+}
+
+int wrep_file_admit_open(struct wrep_file *f)
+{
+	if (wrep_file_is_unlinked(f) && !wrep_seen_is(f->db, f) && !wrep_file_lingers(f, false))
+		return -ESTALE;
+	return f->db->local.damaged ? -EBADMSG : 0;
+}
+
+void wrep_db_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal,
+			  wrep_release_fn *first)
+{
+	struct wrep_db *db = f->db;
+
+	pthread_mutex_lock(&db->lock);
+	if (first)
+		first(f, handle, internal);
+	wrep_db_ref(db);
+	wrep_file_unpin(f);
+	wrep_txn_unlock(db);
+	wrep_waits_look(db->w);
+	wrep_db_unref(db);
 }

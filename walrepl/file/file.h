@@ -1,23 +1,14 @@
-/* The operations that fusefs calls, one file for each. This header has what those files share. Where a request needs the
- * cluster's agreement, txn/ takes it over; where it needs SQLite's locks, the applier does.
- *
- * What a write means for each kind of file:
- *   -wal      pages/capture.c judges it. All but the last write of a transaction go straight to the backing file.
- *   database  In WAL mode a checkpoint writes here, and only content that is committed already passes. In rollback mode, under a
- *             hot journal, the pages gather in the overlay. So do those that come without a journal (txn/unjournaled.c).
- *   -journal  It goes to the backing file. Removing, truncating or zeroing the journal is the commit.
- *   -shm      It never comes here: the kernel passes it through to the backing file.
- *   local     It goes to the backing file (local/local.h), unless it decides an undecided file. Removing a super-journal is the
- *             commit of several databases.
- */
+/* What the files of this folder share. Operations on a name have one file each; those on a file go through the table of its kind
+ * (ops.h). Where a request needs the cluster's agreement, txn/ takes it over; where it needs SQLite's locks, the applier does. */
 #ifndef WALREPL_FILE_FILE_H
 #define WALREPL_FILE_FILE_H
 
 #include <time.h>
 #include "db/db.h"
 #include "guarded.h"
-#include "pages/capture.h"
+#include "kind/kind.h"
 #include "txn/commit.h"
+#include "txn/writer.h"
 #include "walrepl.h"
 
 /* ---- file.c ------------------------------------------------------------------------------------ */
@@ -26,8 +17,6 @@
 int wrep_file_cannot_open(struct wrep_db *db, int rc);
 /* wrep_db_unpin(), with no lock held. */
 void wrep_file_unpin_db(struct wrep_db *db);
-/* Logs the refusal, and returns -EPERM. */
-int wrep_file_refuse_write(struct wrep_db *db, const char *what);
 /* A program writes while the overlay waits for Raft. After a commit by close, the next writer may be at work already, and has
  * to wait: WREP_AGAIN. Under a journal and in fsync SQLite itself waits, so the writer is another program: -EIO. */
 int wrep_file_write_later(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
@@ -37,15 +26,33 @@ bool wrep_file_is_unlinked(const struct wrep_file *f) REQUIRES(f->db->lock);
 /* Does the overlay belong to a transaction that waits for Raft? In WAL mode, a checkpoint continues beside another process's
  * commit. */
 bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
-/* May a write be a rollback by a journal, on a node that may not write? Such a node accepts a rollback, because that restores
- * what the database file holds already. A journal that is older than the file is refused, because its pages differ. */
-bool wrep_file_is_rollback(const struct wrep_db *db) REQUIRES(db->lock);
+/* May an application open this file of a database? 0, -ESTALE or -EBADMSG. */
+int wrep_file_admit_open(struct wrep_file *f) REQUIRES(f->db->lock);
+/* Ends a handle of a database's file. `first`, unless it is NULL, runs under db->lock before. No lock held. */
+typedef void wrep_release_fn(struct wrep_file *f, struct wrep_handle *handle, bool internal);
+void wrep_db_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal,
+			  wrep_release_fn *first);
 
-/* ---- open.c ------------------------------------------------------------------------------------ */
+/* Bytes that applications leave free, so that uncommitted writes cannot stop the Raft log before it can be cut. */
+#define WREP_LOG_NEEDS (4u << 20)
+/* Does a write of `len` bytes at `off` leave that much? 0 or -ENOSPC. */
+int wrep_file_ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off);
 
-/* `f` may be NULL: a database whose CREATE is still on its way through the applier. */
-int wrep_file_open_with(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
-			struct wrep_op *op);
+/* ---- attr.c: as wrep_file_stat() and so on, for files that are not local ----------------------- */
+
+int wrep_db_file_stat(struct wrep_file *f, struct stat *st);
+enum wrep_validity wrep_db_file_validity(struct wrep_file *f);
+int wrep_replicated_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op);
+
+/* ---- replicated.c ------------------------------------------------------------------------------ */
+
+/* Submits the CREATE entry of a replicated file. After success the application has op->file open. `begun`: the application has
+ * begun to write, so a pause of the writers does not stop it. WREP_PENDING or -errno. */
+int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
+			 bool begun, struct wrep_op *op);
+/* As wrep_file_open(). `f` may be NULL: a database whose CREATE is still on its way through the applier. */
+int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
+			 struct wrep_op *op);
 
 /* ---- read.c ------------------------------------------------------------------------------------ */
 
@@ -58,17 +65,6 @@ bool wrep_file_is_incomplete(const struct wrep_db *db) REQUIRES(db->lock);
  * wrep_file_check_name(), the second also -EIO. No lock held. */
 int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_stale_admit_change(struct wrep_file *f, struct wrep_op *op);
-
-/* ---- create.c ---------------------------------------------------------------------------------- */
-
-/* Submits the CREATE entry of a replicated file. After success the application has op->file open. `begun`: the application has
- * begun to write, so a pause of the writers does not stop it. WREP_PENDING or -errno. */
-int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new_file *as,
-			 bool begun, struct wrep_op *op);
-
-/* The empty local file `f` becomes a database, because of the request `op`. `flags` are those by which such a request would
- * have opened it. WREP_AGAIN or -errno. */
-int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op);
 
 /* ---- link.c: symbolic links -------------------------------------------------------------------- */
 
@@ -83,21 +79,14 @@ struct wrep_link {
 int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct wrep_new_file *as,
 		     struct wrep_op *op);
 
-/* ---- undecided.c: which operation makes a database of an empty local file ---------------------- */
+/* ---- undecided.c: an empty local file becomes a replicated one --------------------------------- */
 
-/* What a first change makes of a local file. */
-enum wrep_decision {
-	WREP_DECIDED,	  /* it is not the first */
-	WREP_IS_ORDINARY, /* it stays a local file */
-	WREP_IS_REFUSED,  /* the mount allows no such file; that is logged */
-	WREP_IS_PLAIN,	  /* a replicated regular file */
-	WREP_IS_COPY,	  /* a database, by its header */
-	WREP_IS_DATABASE, /* a database, which SQLite begins under its lock */
-};
+/* The empty local file `f` becomes a database, because of the request `op`. `flags` are those by which such a request would
+ * have opened it. WREP_AGAIN or -errno. */
+int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op);
 
-/* What will `len` bytes at `off` make of it? `buf` NULL: it is made that long. */
-enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, size_t len,
-					uint64_t off, const struct wrep_op *op);
+/* The kind that a write or a new size gives an undecided file. WREP_IS_REFUSED is logged. */
+enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 
 /* Does a new file of that name reach all nodes, whatever is written to it? */
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
@@ -124,8 +113,8 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
 
-/* 0; -ESTALE: the file is played, and a program that may be SQLite must not see it. */
-int wrep_orphan_admit_open(struct wrep_file *f, int flags, const struct wrep_op *op);
+/* As wrep_file_open(). -ESTALE: the file is played, and a program that may be SQLite must not see it. */
+int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
 /* As wrep_file_flush(). */
 int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
@@ -144,41 +133,12 @@ bool wrep_promotion_is_staging(const char *path);
 int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op);
 
-/* ---- wal.c: what may be done to a -wal, and by a checkpoint ------------------------------------ */
+/* ---- wal.c: what a checkpoint may do to the database file -------------------------------------- */
 
-/* The capture of the -wal, should there be one. */
-struct wrep_capture *wrep_wal_capture(struct wrep_db *db) REQUIRES(db->lock);
-/* Makes the capture read the -wal again, if that may hold more by now, and returns whether it may. Under a closed fence the
- * daemon writes the -wal, and tells the capture afterwards. An application's checkpoint may be quicker. */
-bool wrep_wal_look_again(struct wrep_db *db) REQUIRES(db->lock);
 /* A checkpoint copies committed pages into the database file. 0 if the write holds only such pages, else -EPERM. */
 int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* May the -wal be removed, emptied or restarted? SQLite does that only after a complete checkpoint. Anything else, such as `rm`,
- * would take this node's files back to older pages, on which the next transactions would be built. */
-bool wrep_wal_may_go(struct wrep_db *db) REQUIRES(db->lock);
-/* Would a -wal of `size` bytes lack committed frames? PRAGMA journal_size_limit cuts only after them. */
-bool wrep_wal_is_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
-/* The -wal was written up to `end`. If it ends there, extends it with zeros, so that the kernel can cache pages before they are
- * written (fusefs/core/after_write.c). Returns the new size, a multiple of 64 KiB, or 0. */
-uint64_t wrep_wal_lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db->lock);
-/* Judges an application's write to the -wal as wrep_capture_write() does, and also refuses what could not be
- * replicated although the capture accepts it. Logs the cause of a refusal. Returns 0, 1, -EPERM, -EBUSY, -EFBIG,
- * -EIO, -ENOMEM or -ENOSPC. */
-int wrep_wal_judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
-		   const struct wrep_wal_txn **txn) REQUIRES(db->lock);
-/* Does the write replace the header of a -wal by another, so that its frames count no more? */
-bool wrep_wal_starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off);
-
-/* ---- journal.c: the end of a -journal commits -------------------------------------------------- */
-
-/* The -journal is being removed, truncated or zeroed, as `how` says, which commits the overlay. 0: there is nothing to
- * commit, and the caller does what was asked; WREP_PENDING; -errno. wrep_txn_unlock() is to follow. */
-int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
-	REQUIRES(db->lock);
-/* A journal that is zeroed at its start while the overlay holds pages: journal_mode=PERSIST
- * commits. 0, WREP_PENDING, -errno. No lock held. */
-int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,
-		       struct wrep_op *op);
+/* May a checkpoint cut the file to `size` bytes? */
+bool wrep_wal_is_checkpoint_size(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
 
 #endif

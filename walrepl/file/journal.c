@@ -1,18 +1,51 @@
-/* An application writes its -journal, which may be its commit. */
+/* The -journal of a database. Writes go to the backing file. Removing, truncating or zeroing it commits the overlay. */
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
-#include "db/db.h"
+#include <unistd.h>
+#include "base/report.h"
 #include "db/users.h"
-#include "file/file.h"
+#include "file/ops.h"
+#include "local/local.h"
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/journal_guard.h"
 #include "txn/sender.h"
+#include "txn/side_files.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
+#include "txn/unjournaled.h"
 #include "whole.h"
 
-int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
+/* Any program may open a journal that belongs to no transaction. admit_emptying() judges O_TRUNC. */
+static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIRES(f->db->lock)
+{
+	struct wrep_db *db = f->db;
+	int rc = 0;
+
+	if (!wrep_side_only_reads(flags) && !(flags & O_TRUNC) &&
+	    (db->overlay || wrep_journal_is_hot(db)) && wrep_users_may_mistake(db, op->tid))
+		rc = wrep_side_refuse_stranger(f, flags, "the -journal", op);
+	if (rc || (flags & O_ACCMODE) == O_RDONLY)
+		return rc;
+	return wrep_journal_admit_open(db, wrep_opens_as_copier(flags) ? -EBUSY : -EISDIR, op);
+}
+
+static int admit_emptying(struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	return f->db->overlay || f->db->pending ? wrep_side_refuse_emptying(f) : 0;
+}
+
+static int journal_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+{
+	static const struct wrep_side_checks checks = {admit_open, admit_emptying};
+
+	return wrep_side_open(f, flags, internal, op, &checks);
+}
+
+/* The journal ends as `how` says. 0: there is nothing to commit, and the caller does what was asked; WREP_PENDING; -errno. */
+static int end_journal(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
+	REQUIRES(db->lock)
 {
 	/* Any other overlay is an earlier writer's, so this journal has covered no page yet. */
 	const bool commits = db->txn.kind == WREP_TXN_JOURNALED;
@@ -30,9 +63,9 @@ int wrep_journal_end(struct wrep_db *db, const struct wrep_commit *how, struct w
 	return rc ? rc : wrep_commit_journaled(db, how, op);
 }
 
-/* As wrep_journal_end(), of any write. */
-static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
-		 struct wrep_op *op) REQUIRES(db->lock)
+/* Returns as end_journal(). With journal_mode=PERSIST, zeros at the start are the commit. */
+static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
+		       struct wrep_op *op) REQUIRES(db->lock)
 {
 	static const uint8_t zero[WREP_JOURNAL_MAGIC_BYTES];
 	const struct wrep_commit how = {.trigger = WREP_TRIGGER_WRITE,
@@ -44,7 +77,7 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 
 	if (!off && len >= sizeof zero && !memcmp(buf, zero, sizeof zero) &&
 	    !wrep_journal_header_parse(buf, len, &header))
-		return wrep_journal_end(db, &how, op);
+		return end_journal(db, &how, op);
 	/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */
 	if (has_magic && wrep_users_may_mistake(db, op->tid)) {
 		wrep_users_log_stranger(db, op->tid, "a journal");
@@ -56,20 +89,86 @@ static int admit(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t of
 	return rc;
 }
 
-int wrep_journal_write(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off,
-		       struct wrep_op *op)
+static int journal_write(const struct wrep_write *w)
 {
+	struct wrep_file *f = w->file;
 	struct wrep_db *db = f->db;
-	int rc;
+	struct wrep *replica = db->w; /* the file may go when `op` is done */
+	int rc = wrep_file_ask_to_grow(f, w->len, w->off);
+
+	if (rc)
+		return wrep_space_asked(replica, rc);
+	pthread_mutex_lock(&db->lock);
+	rc = wrep_file_is_unlinked(f) || f->lost ? -EIO
+						 : admit_write(db, w->bytes, w->len, w->off, w->op);
+	if (rc == 0)
+		rc = wrep_super_admit_write(db, w->len, w->off, w->op);
+	if (rc == 0)
+		rc = rlog_write_all(f->fd, w->bytes, w->len, w->off);
+	if (rc == 0)
+		rc = wrep_super_check_written(db, w->bytes, w->len, w->off);
+	wrep_txn_unlock(db);
+	return wrep_space_asked(replica, rc);
+}
+
+static int journal_truncate(const struct wrep_write *w)
+{
+	const struct wrep_commit how = {.trigger = WREP_TRIGGER_TRUNCATE, .journal.size = w->off};
+	struct wrep_file *f = w->file;
+	struct wrep_db *db = f->db;
+	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
-	rc = wrep_file_is_unlinked(f) || f->lost ? -EIO : admit(db, buf, len, off, op);
-	if (rc == 0)
-		rc = wrep_super_admit_write(db, len, off, op);
-	if (rc == 0)
-		rc = rlog_write_all(f->fd, buf, len, off);
-	if (rc == 0)
-		rc = wrep_super_check_written(db, buf, len, off);
+	if (wrep_file_is_unlinked(f) || f->lost)
+		rc = -EIO; /* it may be a commit */
+	else if (w->off < WREP_JOURNAL_MAGIC_BYTES)
+		rc = end_journal(db, &how, w->op);
+	if (!rc && ftruncate(f->fd, (off_t)w->off) < 0)
+		rc = -errno;
 	wrep_txn_unlock(db);
 	return rc;
 }
+
+static int journal_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (db->pending && !wrep_unjournaled_is_ending(db))
+		return -EBUSY;
+	/* The owner of a journal closes it before it removes it, so a commit does not pay for this. */
+	if (db->extra->journal.is_open && wrep_side_is_mistaken(db, op))
+		return -EBUSY;
+	if (db->files[WREP_JOURNAL]->lost)
+		return -EIO;
+	return end_journal(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_UNLINK}, op);
+}
+
+static int journal_flush(struct wrep_file *f, struct wrep_op *op)
+{
+	pthread_mutex_lock(&f->db->lock);
+	wrep_txn_note_journal_closed(f, op->handle);
+	wrep_journal_note_close(f->db, op->handle, op);
+	wrep_txn_unlock(f->db);
+	return 0;
+}
+
+static void note_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
+	REQUIRES(f->db->lock)
+{
+	if (!internal && !handle) /* no flush has come before */
+		wrep_txn_note_journal_closed(f, NULL);
+	wrep_journal_note_close(f->db, handle, NULL);
+}
+
+static void journal_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
+{
+	wrep_db_file_release(f, handle, internal, note_release);
+}
+
+const struct wrep_file_ops wrep_journal_ops = {
+	.open = journal_open,
+	.write = journal_write,
+	.truncate = journal_truncate,
+	.setattr = wrep_side_setattr,
+	.release = journal_release,
+	.flush = journal_flush,
+	.admit_unlink = journal_admit_unlink,
+};

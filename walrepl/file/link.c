@@ -75,14 +75,3 @@ int wrep_symlink(struct wrep *w, const char *target, const char *name,
 	clock_gettime(CLOCK_REALTIME, &link.mtime);
 	return wrep_link_create(w, &link, as, op);
 }
-
-int wrep_file_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1])
-{
-	f = wrep_file_now(f);
-	if (f->kind == WREP_LOCAL)
-		return wrep_local_readlink(f, target);
-	if (f->kind != WREP_DB || !f->db->link)
-		return -EINVAL;
-	strcpy(target, f->db->link);
-	return 0;
-}

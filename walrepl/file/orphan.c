@@ -36,7 +36,7 @@ static bool is_user(struct wrep *w, const char *name, pid_t tid)
 	return is;
 }
 
-int wrep_orphan_admit_open(struct wrep_file *f, int flags, const struct wrep_op *op)
+int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
 	/* An SQLite whose database was replaced is no user of the new one. It would commit into this file. */
 	const bool is_like_sqlite = (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags);
@@ -44,7 +44,7 @@ int wrep_orphan_admit_open(struct wrep_file *f, int flags, const struct wrep_op 
 
 	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) ||
 	    !(is_like_sqlite || is_user(f->w, name, op->tid)))
-		return 0;
+		return wrep_local_open(f, flags, internal);
 	wrep_local_unlink(f, NULL);
 	return -ESTALE; /* SQLite then finds no such file */
 }

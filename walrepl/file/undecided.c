@@ -1,103 +1,159 @@
-/* What is a database is decided by what is done to it. A new file whose name says nothing (db/naming.h) is a local
- * one, and *undecided* as long as it is empty. The first of these makes it a database, before it has any content:
+/* An empty local file becomes a replicated one. kind/kind.h says when; this file gathers the facts, and carries that out.
  *
- *   its -journal or -wal is made      by a process that has it open. SQLite begins every transaction so that writes a
- *                                     new database, but for journal_mode MEMORY and OFF
- *   it is written under EXCLUSIVE     that is how these two begin; also where what comes first is no header
- *   its header is written             by cp, rsync and the like
+ * The request waits for a CREATE entry. The applier converts the file beneath its handles, and the request is repeated.
  *
- * Any other first write makes it an ordinary file: with --files=replicate one that all nodes have (txn/plain.h), and then
- * so does its close, if it was made and stays empty. One that is emptied is undecided again. What an SQLite encrypts has no
- * header: it becomes a database by one of the first two, and its first commit is refused as that of any such one.
+ *  - The file has no content until then. So it begins empty, as the Raft log says, and every write to it is captured.
+ *  - If two nodes or processes race, the Raft log decides. The loser's file becomes the winner's, and its SQLite finds what
+ *    the other wrote, or a lock.
+ *  - A request that is refused, or whose outcome is unknown, has written nothing, and is told so. If the entry commits later
+ *    there is an empty file, as after an application that opens a database and writes nothing.
  *
- * A file lock over everything, which programs use as a mutex, covers SQLite's bytes as well: only who holds those and
- * not the first byte is an SQLite.
+ * An encrypted database has no header. It becomes a database by its journal or its lock, and its first commit is refused.
  */
 #include <errno.h>
 #include <fcntl.h>
-#include <string.h>
+#include <stdlib.h>
+#include "advice.h"
 #include "apply/fence.h"
+#include "base/phase.h"
 #include "base/report.h"
-#include "base/wrep.h"
-#include "db/db.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "file/file.h"
+#include "file/ops.h"
+#include "kind/kind.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/plain.h"
+#include "txn/waits.h"
 #include "whole.h"
 
 #define MIN_PAGE_BYTES 512u
 
-/* Can there be a database of that name? */
+/* ---- the CREATE entry -------------------------------------------------------------------------- */
+
+struct becoming {
+	struct wrep_op op;	/* first */
+	struct wrep_file *file; /* a reference */
+	struct wrep_request *request;
+};
+
+static void finish(struct becoming *b, int result)
+{
+	wrep_local_end_creation(b->file);
+	wrep_wait_wake(b->file->w, b->request, result);
+	wrep_file_unref(b->file);
+	free(b);
+}
+
+static void became(struct wrep_op *op, int result)
+{
+	struct becoming *b = (struct becoming *)op;
+	const bool is_local = wrep_file_now(b->file) == b->file;
+
+	/* Its directory was renamed or removed, or the open has met others. The next attempt sees what is left to do. */
+	if (result == WREP_OUTDATED || result == WREP_AGAIN) {
+		result = 0;
+	} else if (!result) { /* the entry comes with an open, which is not needed */
+		wrep_replicated_ops.release(op->file, NULL, false);
+		wrep_file_unref(op->file);
+		result = is_local ? -ESTALE : 0;
+	}
+	if (result && is_local)
+		wrep_local_refused(b->file);
+	finish(b, result);
+}
+
+/* Only for a copy: fusefs logs a -journal that could not be made. */
+static int refuse_copy(struct wrep_file *f, const char *name, int rc)
+{
+	if (rc == -EROFS && wrep_local_tell_once(f))
+		wrep_logf(f->w, 'W', "refused to create a database: %s name=%s",
+			  wrep_why_no_writes(f->w), name);
+	return rc;
+}
+
+int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
+{
+	struct becoming *b = malloc(sizeof *b);
+	const bool copies = wrep_opens_as_copier(flags);
+	char name[WREP_PATH_MAX + 1];
+	struct wrep_new_file as;
+	struct stat st;
+	int rc;
+
+	if (!b)
+		return -ENOMEM;
+	*b = (struct becoming){{.done = became, .tid = op->tid, .in_vain = op->in_vain},
+			       wrep_file_ref(f),
+			       wrep_wait_for_step(op)};
+	wrep_local_begin_creation(f);
+	rc = wrep_local_name(f, name) ? wrep_local_stat(f, &st) : -ESTALE;
+	if (!rc) {
+		as = (struct wrep_new_file){st.st_mode & 07777, st.st_uid, st.st_gid, flags};
+		rc = wrep_database_create(f->w, name, &as, !copies, &b->op);
+		if (copies)
+			rc = refuse_copy(f, name, rc);
+	}
+	if (rc == WREP_PENDING)
+		return WREP_AGAIN;   // NOLINT(clang-analyzer-unix.Malloc): became() frees it
+	if (wrep_file_now(f) != f) { /* another request's entry has just converted it */
+		finish(b, 0);
+		return WREP_AGAIN;
+	}
+	wrep_local_end_creation(f);
+	wrep_file_unref(f);
+	free(b);
+	return rc;
+}
+
+/* ---- the decision ------------------------------------------------------------------------------ */
+
+static struct wrep_kind_facts facts_of(struct wrep *w, const char *name, enum wrep_kind_event event)
+{
+	return (struct wrep_kind_facts){.kind = WREP_IS_UNDECIDED,
+					.event = event,
+					.replicates_files = w->config.replicates_files,
+					.name = name,
+					.must_be_local = wrep_name_is_for_local(w, name)};
+}
+
 static bool may_be_database(struct wrep *w, const char *name)
 {
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
+	const struct wrep_kind_facts facts = facts_of(w, name, WREP_ON_SIDE_FILE);
 
-	return wrep_names_split(name, &kind, base) && kind == WREP_DB &&
-	       !wrep_name_is_for_local(w, name);
+	return wrep_kind_decide(&facts) == WREP_IS_DATABASE;
 }
 
-/* Is it a side file? A -wal may be copied before its database; and who reads a database that is a local file makes a
- * -shm, which begins with anything. */
-static bool is_side_file(const char *name, enum wrep_content content)
+enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change)
 {
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
+	struct wrep *w = change->file->w;
+	char name[WREP_PATH_MAX + 1];
+	struct wrep_kind_facts facts;
+	enum wrep_content_kind kind;
 
-	return (wrep_names_split(name, &kind, base) && kind == WREP_SHM) ||
-	       (wrep_names_is_side(name) &&
-		(content == WREP_CONTENT_SIDE_FILE || content == WREP_CONTENT_ZEROS));
-}
-
-static bool is_refused(struct wrep_file *f, const char *name, enum wrep_content content)
-{
-	struct wrep *w = f->w;
-
-	if (wrep_name_is_local(w, name) || is_side_file(name, content))
-		return false;
-	if (wrep_local_tell_once(f))
+	if (!wrep_local_name(change->file, name)) /* nobody else will ever see it */
+		return WREP_IS_LOCAL;
+	facts = facts_of(w, name, WREP_ON_WRITE);
+	facts.may_be_local = wrep_name_is_local(w, name);
+	facts.is_short = change->bytes && !change->off && change->len < MIN_PAGE_BYTES;
+	kind = wrep_kind_of_first_write(w, change, facts);
+	if (kind == WREP_IS_REFUSED && wrep_local_tell_once(change->file))
 		wrep_logf(w, 'W',
 			  "refused to write a file that is not a database name=%s: " WREP_NAME_RULE,
 			  name);
-	return true;
-}
-
-enum wrep_decision wrep_undecided_judge(struct wrep_file *f, const void *buf, size_t len,
-					uint64_t off, const struct wrep_op *op)
-{
-	char name[WREP_PATH_MAX + 1];
-	enum wrep_content content;
-
-	if (!wrep_local_is_undecided(f))
-		return WREP_DECIDED;
-	if (!wrep_local_name(f, name)) /* nobody else will ever see it */
-		return WREP_IS_ORDINARY;
-	content = buf ? wrep_first_bytes(buf, len, off) : WREP_CONTENT_OTHER;
-	if (may_be_database(f->w, name)) {
-		/* (SQLite begins with no less than a page. To look for a lock takes a while.) */
-		if ((off || !buf || len >= MIN_PAGE_BYTES) &&
-		    wrep_hold_is_exclusive(wrep_hold_of(f->w, wrep_plain_suspect(op), f)))
-			return WREP_IS_DATABASE;
-		if (content == WREP_CONTENT_DATABASE)
-			return WREP_IS_COPY;
-	}
-	if (f->w->config.replicates_files && may_be_database(f->w, name) &&
-	    !is_side_file(name, content))
-		return WREP_IS_PLAIN;
-	return is_refused(f, name, content) ? WREP_IS_REFUSED : WREP_IS_ORDINARY;
+	return kind;
 }
 
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name)
 {
-	return w->config.replicates_files && may_be_database(w, name) && !wrep_names_is_side(name);
+	const struct wrep_kind_facts facts = facts_of(w, name, WREP_ON_COMMIT);
+
+	return wrep_kind_decide(&facts) == WREP_IS_EMPTY;
 }
 
 bool wrep_undecided_is_replicated(struct wrep_file *f)
@@ -180,7 +236,7 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	return -EISDIR; /* after any other error SQLite tries to open it for reading */
 }
 
-/* Does this node show the file as empty? Its first commit may be waiting for the applier. db->lock held. */
+/* Does this node show the file as empty? Its first commit may be waiting for the applier. */
 static bool shows_nothing(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct stat st;
@@ -223,7 +279,6 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 	return f;
 }
 
-/* db->lock held. */
 static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !wrep_db_is_fenced(db) && !db->txn.kind &&

@@ -1,27 +1,20 @@
 /* An application removes a file. */
 #include <errno.h>
-#include <string.h>
 #include <unistd.h>
-#include "base/wrep.h"
-#include "db/db.h"
+#include "base/phase.h"
 #include "db/files.h"
 #include "db/naming.h"
-#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "file/file.h"
+#include "file/ops.h"
 #include "local/local.h"
 #include "local/lock_file.h"
 #include "names/names.h"
 #include "record/entry.h"
 #include "snapshot/snapshotter.h"
-#include "sqlite/names.h"
-#include "txn/commit.h"
 #include "txn/lost.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
-#include "txn/super_journal.h"
-#include "txn/unjournaled.h"
 
 static int unlink_local(struct wrep *w, const char *name, enum wrep_kind kind, struct wrep_op *op)
 {
@@ -29,40 +22,9 @@ static int unlink_local(struct wrep *w, const char *name, enum wrep_kind kind, s
 	int rc = wrep_local_lookup(w, name, kind, &f);
 
 	if (!rc)
-		rc = wrep_local_is(f, WREP_LOCAL_SUPER_JOURNAL) ? wrep_super_unlink(f, op)
-								: wrep_local_unlink(f, op);
+		rc = wrep_file_ops_of(f)->unlink(f, op);
 	wrep_file_unref(f);
 	return rc;
-}
-
-/* May this side file go now? 0, WREP_PENDING, -errno; `*put_off`: when the manifest needs the -wal no more.
- * db->lock held; wrep_txn_unlock() is to follow. */
-static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op, bool *put_off)
-	REQUIRES(db->lock);
-
-static int admit_removal(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op, bool *put_off)
-{
-	/* Under the fence the daemon's SQLite has -wal and -shm open. */
-	if ((db->pending && !(kind == WREP_JOURNAL && wrep_unjournaled_is_ending(db))) ||
-	    (wrep_db_is_fenced(db) && db->local.wal_mode && kind != WREP_JOURNAL))
-		return -EBUSY;
-	/* Who has them open would go on with those, and who opens the database next make new ones. */
-	if (kind != WREP_JOURNAL && db->opens && wrep_users_is_stranger(db, op->tid))
-		return -EBUSY;
-	/* The owner of a journal closes it before it removes it, so a commit does not pay for this. */
-	if ((kind == WREP_JOURNAL ? db->extra->journal.is_open : db->opens > 0) &&
-	    wrep_previous_has_writer(db, op->tid, true)) {
-		wrep_users_log_stranger(db, op->tid, "the removal of a side file");
-		return -EBUSY;
-	}
-	if (kind == WREP_WAL && !wrep_wal_may_go(db))
-		return -EBUSY;
-	if (kind == WREP_JOURNAL && db->files[kind]->lost)
-		return -EIO;
-	*put_off = kind == WREP_WAL && db->sync.wal_hold == WREP_WAL_HELD;
-	if (kind != WREP_JOURNAL)
-		return 0;
-	return wrep_journal_end(db, &(struct wrep_commit){.trigger = WREP_TRIGGER_UNLINK}, op);
 }
 
 static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char *name,
@@ -70,7 +32,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 {
 	struct wrep *w = db->w;
 	struct wrep_file *f = NULL;
-	bool put_off = false;
+	bool put_off; /* until the manifest needs the -wal no more */
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
@@ -80,7 +42,8 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 		return wrep_file_cannot_open(db, rc);
 	}
 	f = wrep_db_file(db, kind);
-	rc = f ? admit_removal(db, kind, op, &put_off) : unlink_local(w, name, kind, op);
+	rc = f ? wrep_file_ops_of(f)->admit_unlink(db, op) : unlink_local(w, name, kind, op);
+	put_off = f && !rc && kind == WREP_WAL && db->sync.wal_hold == WREP_WAL_HELD;
 	if (f && !rc && !put_off) {
 		rc = unlinkat(wrep_dir_fd(w, kind), name, 0) < 0 ? -errno : 0;
 		if (!rc)

@@ -75,7 +75,7 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 	if (!may_be_called(wish->name) || strlen(wish->name) > WREP_XATTR_NAME_MAX)
 		return -EOPNOTSUPP;
 	f = f ? wrep_file_now(f) : NULL;
-	if (f && f->kind == WREP_LOCAL && wrep_undecided_is_replicated(f))
+	if (f && wrep_undecided_is_replicated(f))
 		return set_undecided(f, wish, op);
 	if (!find_owner(f, d, &o))
 		return -EOPNOTSUPP;

@@ -1,5 +1,5 @@
 /* Undecided files: ordinary local files (local.h) without content, and placeholders. The first operation on such a file may make
- * a database of it; file/undecided.c says which operations do.
+ * a database of it; kind/kind.h says which operations do.
  *
  * The file becomes a database when the Raft log says that one has its name, whichever node asked for that. The applier then
  * turns it into the database's file (wrep_local_becomes()). A program that has the one open has the other open, through the same

@@ -670,7 +670,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		return -EIO; /* built on a state that is no longer the database's */
 	}
-	/* Its writes were counted (file/write.c); a file that grew by truncation was not. */
+	/* Its writes were counted (file/database.c); a file that grew by truncation was not. */
 	if ((uint64_t)c->change_count * c->page_size > db->w->config.max_transaction_bytes)
 		return wrep_refuse_large(db);
 	take_streamed(db, c);

@@ -145,31 +145,42 @@ static bool may_hide_commit(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->sender.may_return || (db->w->config.eventual_reads && wrep_delegating(db->w));
 }
 
-static bool is_sqlite(struct wrep_file *f, pid_t tid)
+/* A lock of the whole file covers SQLite's bytes too, but does not count. */
+static bool is_sqlite(struct wrep *w, const struct wrep_write *change)
 {
-	return wrep_hold_is_exclusive(wrep_hold_of(f->db->w, tid, f));
+	const struct wrep_op *op = change->op;
+
+	return !op->notes.is_plain &&
+	       (!op->handle || wrep_kind_suspects_sqlite(op->handle->flags)) &&
+	       wrep_hold_is_exclusive(wrep_hold_of(w, op->tid, change->file));
 }
 
-pid_t wrep_plain_suspect(const struct wrep_op *op)
+enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wrep_write *change,
+						struct wrep_kind_facts facts)
 {
-	const int flags = op->handle ? op->handle->flags : 0;
-
-	return op->notes.is_plain || (flags & O_ACCMODE) == O_WRONLY ||
-			       (flags & (O_APPEND | O_TRUNC))
-		       ? 0
-		       : op->tid;
+	facts.content = wrep_first_bytes(change->bytes, change->len, change->off);
+	facts.flags = change->op->handle ? change->op->handle->flags : 0;
+	if (wrep_kind_decide(&facts) == WREP_IS_UP_TO_LOCK && is_sqlite(w, change))
+		return WREP_IS_DATABASE;
+	facts.lacks_lock = true;
+	return wrep_kind_decide(&facts);
 }
 
-bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid)
+bool wrep_plain_takes(const struct wrep_write *w)
 {
-	struct wrep_db *db = f->db;
+	struct wrep_db *db = w->file->db;
 
-	if (wrep_db_is_plain(db) || (is_removed(f) && is_open_to_all(db)))
+	if (wrep_db_is_plain(db) || (is_removed(w->file) && is_open_to_all(db)))
 		return true;
-	return is_open_to_all(db) && (len || (may_hide_commit(db) && !db->capture)) &&
-	       !wrep_journal_is_hot(db) &&
-	       !(buf && wrep_first_bytes(buf, len, off) == WREP_CONTENT_DATABASE) &&
-	       !is_sqlite(f, tid);
+	if (!is_open_to_all(db) || !(w->len || w->off || (may_hide_commit(db) && !db->capture)))
+		return false;
+	const struct wrep_kind_facts facts = {
+		.kind = WREP_IS_EMPTY,
+		.event = wrep_journal_is_hot(db) ? WREP_ON_SIDE_FILE : WREP_ON_WRITE,
+		.replicates_files = db->w->config.replicates_files,
+	};
+
+	return wrep_kind_of_first_write(db->w, w, facts) == WREP_IS_REGULAR;
 }
 
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags)
@@ -258,8 +269,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
-	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain &&
-	    is_sqlite(w->file, wrep_plain_suspect(w->op)))
+	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain && is_sqlite(db->w, w))
 		return refuse_sqlite(db);
 	if (begun && begins_database(db, w))
 		return commit_first(db, w->op);

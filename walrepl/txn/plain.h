@@ -25,6 +25,7 @@
 
 #include <sys/stat.h>
 #include "db/db.h"
+#include "kind/kind.h"
 #include "txn/writer.h"
 
 /* ---- deferred attributes ------------------------------------------------------------------------ */
@@ -53,14 +54,12 @@ void wrep_kept_attr_end(struct wrep_db *db);
 
 #define WREP_PLAIN_LATE_MS 5000
 
-/* The thread whose locks would tell that the request is SQLite's. 0 if the flags of its handle rule that out: looking for
- * locks costs a system call for each descriptor of the process. */
-pid_t wrep_plain_suspect(const struct wrep_op *op);
+/* wrep_kind_decide() for the first change of an empty file. Adds the content, the flags and the writer's lock to `facts`. */
+enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wrep_write *change,
+						struct wrep_kind_facts facts);
 
-/* Is it a regular file, or does this make it one: `len` bytes that thread `tid` writes at `off`, or (`buf` NULL) to
- * have it that long? db->lock held. */
-bool wrep_plain_takes(struct wrep_file *f, const void *buf, size_t len, uint64_t off, pid_t tid)
-	REQUIRES(f->db->lock);
+/* Is it a regular file, or does the change make it one? */
+bool wrep_plain_takes(const struct wrep_write *w) REQUIRES(w->file->db->lock);
 /* The same for an open that empties it, on which nothing hangs yet. */
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->lock);
 

@@ -10,7 +10,7 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 	REQUIRES(db->lock);
 /* The page count of that shape, with the committed pages behind it that the file still has. SQLite cuts a shrunken
  * database only when nothing can undo the transaction, and does not journal those pages. So they stay until that
- * truncation, which is a commit of its own (file/write.c). db->lock held. */
+ * truncation, which is a commit of its own (file/database.c). db->lock held. */
 uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size, uint32_t page_count)
 	REQUIRES(db->lock);
 /* The shape of an ordinary file; `tail` as in struct wrep_entry. db->lock held. */

@@ -11,6 +11,7 @@
 #include "base/report.h"
 #include "db/files.h"
 #include "db/users.h"
+#include "kind/kind.h"
 #include "pages/overlay.h"
 #include "txn/inside.h"
 #include "txn/lost.h"
@@ -50,6 +51,17 @@ bool wrep_txn_is_detached(struct wrep_db *db)
 	return true;
 }
 
+/* The kind of the file during a transaction of that kind. */
+static enum wrep_content_kind kind_during(const struct wrep_db *db, enum wrep_txn_kind txn)
+	REQUIRES(db->lock)
+{
+	if (txn == WREP_TXN_COPY)
+		return WREP_IS_COPY;
+	if (txn == WREP_TXN_PLAIN || (!txn && wrep_db_is_plain(db)))
+		return WREP_IS_REGULAR;
+	return txn || db->state.sum.page_count ? WREP_IS_DATABASE : WREP_IS_EMPTY;
+}
+
 int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 {
 	struct stat st;
@@ -58,6 +70,7 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	assert(kind != WREP_TXN_NONE);
 	assert(!db->overlay);
 	assert(db->txn.state == WREP_TXN_IDLE);
+	assert(wrep_kind_may_change(kind_during(db, WREP_TXN_NONE), kind_during(db, kind)));
 	if (kind == WREP_TXN_UNJOURNALED && wrep_txn_is_detached(db))
 		return -EIO;
 	wrep_streaming_forget(db);

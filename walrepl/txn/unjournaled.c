@@ -35,6 +35,7 @@
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/users.h"
+#include "kind/kind.h"
 #include "local/orphan.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
@@ -143,20 +144,31 @@ bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end)
 	       (end < wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db));
 }
 
-/* A copier may put something else in the place of a database, which is an ordinary file from then on. (What begins with
- * zeros may be a copy that was given up.) An ordinary file that is written over with all of a database becomes one, unless
- * it had more than 1 GiB: the checksum of a database knows no page where SQLite locks, and could not drop that page. */
-static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
+/* The content may turn a copy into a regular file, or the reverse (kind/kind.h). */
+static void judge_content(struct wrep_db *db, enum wrep_kind_event event) REQUIRES(db->lock)
 {
 	struct wrep_txn *t = &db->txn;
+	const bool copies = t->kind == WREP_TXN_COPY;
+	struct wrep_kind_facts facts = {
+		.kind = copies ? WREP_IS_COPY : WREP_IS_REGULAR,
+		.event = event,
+		.replicates_files = db->w->config.replicates_files,
+		.has_failed = t->failed,
+		.committed_pages = db->state.sum.page_count,
+		.lock_page = wrep_lock_page(WREP_PLAIN_PAGE_BYTES),
+	};
 
-	if (t->kind == WREP_TXN_COPY && db->w->config.replicates_files && !t->failed &&
-	    content_of(db) == WREP_CONTENT_OTHER) {
+	if (!copies && t->kind != WREP_TXN_PLAIN)
+		return;
+	facts.is_whole = wrep_unjournaled_is_whole(db);
+	if (event == WREP_ON_COMMIT && (copies ? !t->failed : facts.is_whole))
+		facts.content = content_of(db);
+	if (wrep_kind_decide(&facts) == facts.kind)
+		return;
+	if (copies) {
 		t->kind = WREP_TXN_PLAIN;
 		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
-	} else if (t->kind == WREP_TXN_PLAIN && wrep_unjournaled_is_whole(db) &&
-		   content_of(db) == WREP_CONTENT_DATABASE &&
-		   db->state.sum.page_count < wrep_lock_page(WREP_PLAIN_PAGE_BYTES)) {
+	} else {
 		t->kind = WREP_TXN_COPY;
 		/* A copy has one writer. If it is refused, all handles are revoked, so the others learn of that too. */
 		while (wrep_txn_owner(db) && LIST_NEXT(wrep_txn_owner(db), writers))
@@ -198,7 +210,7 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		return 0;
 	if (drop_rollback(db)) /* it may be a commit (journal_mode=OFF rolls nothing back) */
 		return -EIO;
-	judge_content(db);
+	judge_content(db, WREP_ON_COMMIT);
 	if (t->kind == WREP_TXN_COPY && !t->failed) {
 		bool strays = t->strays;
 
@@ -327,16 +339,9 @@ bool wrep_unjournaled_tick(struct wrep_db *db)
 
 void wrep_unjournaled_abandoned(struct wrep_db *db)
 {
-	struct wrep_txn *t = &db->txn;
-
 	if (roll_back_if_cut_short(db))
 		return;
-	/* No close can report that a copy is incomplete. A new file keeps its bytes, as a regular one. */
-	if (t->kind == WREP_TXN_COPY && !t->failed && !db->state.sum.page_count &&
-	    db->w->config.replicates_files && !wrep_unjournaled_is_whole(db)) {
-		t->kind = WREP_TXN_PLAIN;
-		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
-	}
+	judge_content(db, WREP_ON_ABANDON);
 	wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 }
 
@@ -430,10 +435,6 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 	const struct wrep_txn *t = &db->txn;
 
 	switch (t->kind) {
-	case WREP_TXN_PLAIN:
-		return wrep_handle_may_write(op->handle)
-			       ? wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op)
-			       : 0;
 	case WREP_TXN_COPY:
 		return flush_copy(db, wrep_users_process_of(db, op->tid), op);
 	case WREP_TXN_UNJOURNALED:
@@ -446,6 +447,7 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 		    wrep_users_process_of(db, op->tid) == t->process)
 			return flush_sqlite(db, op);
 		break;
+	case WREP_TXN_PLAIN: /* file/regular.c commits it */
 	case WREP_TXN_NONE:
 	case WREP_TXN_JOURNALED:
 		break;

@@ -1,0 +1,323 @@
+/* The main file of a database. In WAL mode a checkpoint writes here, and only content that is committed already passes. In
+ * rollback mode the pages gather in the overlay, until the end of the -journal commits them (journal.c). Without a journal,
+ * fsync or close commits (txn/unjournaled.c). */
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+#include "apply/fence.h"
+#include "apply/last_close.h"
+#include "base/io.h"
+#include "base/report.h"
+#include "db/attach.h"
+#include "db/permission.h"
+#include "db/table.h"
+#include "db/users.h"
+#include "delegation/delegation.h"
+#include "file/ops.h"
+#include "file/unseen_close.h"
+#include "fresh/reader.h"
+#include "pages/overlay.h"
+#include "reads.h"
+#include "txn/abort.h"
+#include "txn/commit.h"
+#include "txn/fate.h"
+#include "txn/journal_guard.h"
+#include "txn/outdated.h"
+#include "txn/plain.h"
+#include "txn/side_files.h"
+#include "txn/streaming.h"
+#include "txn/super_journal.h"
+#include "txn/txn.h"
+#include "txn/unjournaled.h"
+#include "txn/waits.h"
+#include "whole.h"
+
+/* ---- open -------------------------------------------------------------------------------------- */
+
+/* Is the fence as it is going to stay? A program without a busy timeout must not meet one that the applier is about to open,
+ * nor the locks of a connection that it is closing. */
+static bool fence_is_settled(struct wrep_db *db) REQUIRES(db->lock)
+{
+	enum wrep_claim_state state;
+
+	if (wrep_db_needs_no_fence(db) || wrep_users_lack_sqlite(db))
+		return !wrep_db_lags(db) && !db->conn;
+	state = wrep_delegation_state(db->w, db->id);
+	return wrep_db_is_fenced(db) && state != WREP_CLAIM_GRANTED && state != WREP_CLAIM_HELD;
+}
+
+static int database_open(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!wrep_reader_is_current(db) && wrep_catches_up(db->w))
+		return WREP_PENDING;
+	return fence_is_settled(db) && (db->opens || !wrep_last_close_is_due(db)) ? 0
+										  : WREP_PENDING;
+}
+
+/* ---- write ------------------------------------------------------------------------------------- */
+
+static int refuse_write(struct wrep_db *db, const char *what)
+{
+	wrep_logf(db->w, 'W', "write refused: %s database=%s", what, db->name);
+	return -EPERM;
+}
+
+/* May a write be a rollback by a journal, on a node that may not write? Such a node accepts a rollback, because that restores
+ * what the database file holds already. A journal that is older than the file is refused, because its pages differ. */
+static bool is_rollback(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !wrep_db_may_write(db) && !wrep_txn_lacks_journal(db);
+}
+
+/* Does the database file hold these bytes already? */
+static bool restores(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
+{
+	uint8_t bytes[4096];
+
+	while (len) {
+		size_t part = len < sizeof bytes ? len : sizeof bytes;
+
+		if (pread(f->fd, bytes, part, (off_t)off) != (ssize_t)part ||
+		    memcmp(bytes, buf, part))
+			return false;
+		buf += part;
+		off += part;
+		len -= part;
+	}
+	return true;
+}
+
+/* A commit needs room in the Raft log, and then in the file. On a nearly full disk each page checks that, because SQLite
+ * reports a failed write as a full disk, but a failed end of the journal only as an I/O error. 0 or -ENOSPC. */
+static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) REQUIRES(f->db->lock)
+{
+	const struct wrep_db *db = f->db;
+	struct rlog_status log;
+	uint64_t bytes;
+
+	if (!wrep_space_is_short(db->w, len))
+		return 0;
+	bytes = wrep_overlay_bytes_with(db->overlay, len, off);
+	rlog_status(db->w->log, &log);
+	/* The Raft log may not know yet that there is space again. */
+	if (log.log_room < bytes && bytes > wrep_overlay_bytes_with(db->overlay, 0, 0) &&
+	    wrep_ask_room(f->fd, bytes + WREP_LOG_NEEDS))
+		return -ENOSPC;
+	return wrep_ask_to_grow(f->fd, off + len, WREP_LOG_NEEDS);
+}
+
+/* A write into the overlay, unless the transaction becomes too large by it. Its rollback must always
+ * come through: it brings pages back that may not even have been written yet. */
+static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *buf, size_t len,
+			 uint64_t off) REQUIRES(db->lock)
+{
+	bool again = wrep_overlay_holds(db->overlay, off);
+	int rc;
+
+	if (wrep_overlay_bytes_with(db->overlay, len, off) > db->w->config.max_transaction_bytes &&
+	    !restores(f, buf, len, off)) {
+		wrep_streaming_stop(db);
+		return wrep_refuse_large(db);
+	}
+	rc = wrep_space_asked(db->w, look_for_room(f, len, off));
+	if (rc && !restores(f, buf, len, off))
+		return rc;
+	if ((!db->txn.differs || db->extra->journal.announces) && !restores(f, buf, len, off))
+		wrep_txn_differs(db);
+	rc = wrep_space_asked(db->w, wrep_overlay_write(db->overlay, f->fd, buf, len, off));
+	if (!rc && !again)
+		wrep_streaming_wrote_overlay(db, len, off);
+	return rc;
+}
+
+/* Are these zeros beyond the end of the file? SQLite extends a file with them before it copies pages there
+ * (SQLITE_FCNTL_SIZE_HINT), and to a multiple of SQLITE_FCNTL_CHUNK_SIZE. Outside a transaction that changes only the size: any
+ * page of the database beyond the end of the file is in the -wal. No other node learns of it, and the next truncation may
+ * remove the zeros. */
+static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
+	REQUIRES(f->db->lock)
+{
+	struct stat st;
+
+	return f->db->state.sum.page_count && fstat(f->fd, &st) == 0 &&
+	       off >= (uint64_t)st.st_size && buf[0] == 0 && memcmp(buf, buf + 1, len - 1) == 0;
+}
+
+/* Content of a transaction that is not committed yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
+static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	int rc = wrep_writer_admit(db, w);
+
+	if (!rc && wrep_outdated_refuses_write(db, w->bytes, w->len, w->off))
+		rc = -EIO;
+	if (!rc) {
+		wrep_fate_note_write(db, w->bytes, w->len, w->off);
+		rc = write_overlay(db, w->file, w->bytes, w->len, w->off);
+	}
+	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
+}
+
+static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_file *f = w->file;
+	bool outside, wal;
+
+	if (wrep_file_is_unlinked(f)) {
+		w->op->forget_file =
+			true; /* the applier may not have dropped the writer's pages yet */
+		return -EIO;
+	}
+	if (!w->off)
+		wrep_users_note_header(db);
+	if (wrep_file_rollback_pending(db))
+		return wrep_file_write_later(db, w->op);
+	if (wrep_journal_admit_page(db, w->op))
+		return -EPERM;
+	if (db->txn.state == WREP_TXN_UNDONE && restores(f, w->bytes, w->len, w->off)) {
+		wrep_writer_restored(db, w);
+		return 0;
+	}
+	outside = !db->overlay && !wrep_journal_is_hot(db);
+	wal = outside && db->local.wal_mode;
+	if ((outside && only_grows(f, w->bytes, w->len, w->off)) ||
+	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
+		db->sync.unsynced = true;
+		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
+	}
+	if (wal && wrep_wal_has_frames(db))
+		return refuse_write(db, "content that no transaction has committed");
+	/* Without a journal, page 1 may begin a commit that has the same bytes as another node's (txn/outdated.h). */
+	if (is_rollback(db) && (w->off || !outside || w->op->handle->refused) &&
+	    restores(f, w->bytes, w->len, w->off))
+		return db->overlay
+			       ? wrep_overlay_write(db->overlay, f->fd, w->bytes, w->len, w->off)
+			       : 0;
+	return write_uncommitted(db, w);
+}
+
+static int database_refuse_bytes(struct wrep_db *db, const struct wrep_write *w, int error)
+	REQUIRES(db->lock)
+{
+	if (!wrep_file_is_unlinked(w->file))
+		return wrep_writer_failed(db, w, error);
+	w->op->forget_file = true;
+	return error;
+}
+
+/* ---- truncate ---------------------------------------------------------------------------------- */
+
+/* A truncation that is not committed yet. As wrep_writer_admit(). */
+static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const bool begins = !db->txn.kind;
+	int rc = wrep_writer_admit(db, w);
+
+	if (!rc) {
+		if (wrep_overlay_size(db->overlay) != w->off)
+			wrep_txn_differs(db);
+		rc = wrep_overlay_truncate(db->overlay, w->off);
+		if (rc && !w->op->handle)
+			wrep_txn_drop(db, WREP_TXN_IDLE);
+	}
+	if (!w->op->handle)
+		return rc ? rc : wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, w->op);
+	/* SQLite cuts off the pages that its commit has freed, and no fsync follows. */
+	if (!rc && begins && w->off && db->txn.kind == WREP_TXN_UNJOURNALED &&
+	    wrep_unjournaled_is_whole(db))
+		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, w->op);
+	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
+}
+
+/* The file has that size already, unless another node has written it. SQLite learns of that when it commits. */
+static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+	const bool may_be_regular = wrep_delegating(db->w) && !w->off && !db->capture;
+
+	if (handle && (handle->is_sqlite || !may_be_regular))
+		return 0;
+	if (may_be_regular && (wrep_db_lags(db) || wrep_plain_size_is_doubtful(db)))
+		return wrep_delegation_ask(db);
+	return wrep_db_may_begin(db) ? 0 : wrep_delegation_ask(db);
+}
+
+static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const bool written = db->overlay || wrep_journal_is_hot(db), opened = w->op->handle;
+	const uint64_t size = w->off;
+	struct wrep_file *f = w->file;
+	struct stat st;
+
+	if (wrep_file_is_unlinked(f))
+		return -EIO;
+	if (wrep_file_rollback_pending(db))
+		return wrep_file_write_later(db, w->op);
+	if (wrep_journal_admit_page(db, w->op))
+		return -EPERM;
+	if (fstat(f->fd, &st) < 0)
+		return opened ? wrep_writer_failed(db, w, -errno) : -errno;
+	if (!written && (uint64_t)st.st_size == size)
+		return keep_size(db, w);
+	if (!written && (size > (uint64_t)st.st_size
+				 ? opened && db->state.sum.page_count /* as only_grows() */
+				 : db->local.wal_mode && wrep_wal_is_checkpoint_size(db, size))) {
+		db->sync.unsynced = true;
+		return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
+	}
+	if (!written && db->local.wal_mode && wrep_wal_has_frames(db))
+		return refuse_write(db, "a truncation outside of a transaction");
+	if (opened && is_rollback(db) && (uint64_t)st.st_size == size)
+		return db->overlay ? wrep_overlay_truncate(db->overlay, size) : 0;
+	if (!opened && db->opens && !wrep_wait_is_late(w->op))
+		return wrep_wait_closed(w->op, db, 0);
+	if (!opened && (written || db->opens))
+		return -EBUSY; /* truncate(2), beside a writer */
+	return truncate_uncommitted(db, w);
+}
+
+static int database_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	return wrep_unseen_change(db, w, truncate_locked);
+}
+
+/* ---- close and fsync --------------------------------------------------------------------------- */
+
+static int database_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	if (db->opens == 1 && !wrep_file_is_unlinked(f))
+		wrep_delegation_closing(db->w, db->id);
+	if (wrep_handle_may_write(op->handle) && wrep_txn_reports_loss(db, f, op, false))
+		return -EIO;
+	return !wrep_file_is_unlinked(f) || op->handle->writes ? wrep_unjournaled_flush(db, op) : 0;
+}
+
+static int database_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	if (op->handle->writes && db->txn.kind == WREP_TXN_JOURNALED) {
+		const int rc = wrep_journal_admit_sync(db, op);
+
+		return rc ? rc : wrep_super_sync(db, op);
+	}
+	/* Any handle of the file commits a copy. */
+	if (op->handle->writes || (db->txn.kind == WREP_TXN_COPY && !wrep_file_is_unlinked(f)))
+		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
+	return 0;
+}
+
+static void database_release(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (wrep_db_is_fenced(db) || !wrep_db_may_begin(db))
+		wrep_fence_idle(db);
+}
+
+const struct wrep_content_ops wrep_database_ops = {
+	.open = database_open,
+	.write = database_write,
+	.truncate = database_truncate,
+	.refuse_bytes = database_refuse_bytes,
+	.flush = database_flush,
+	.sync = database_sync,
+	.release = database_release,
+};

@@ -1,0 +1,107 @@
+/* The -shm of a database. No write comes here: the kernel passes them through to the backing file. A close shows whether a
+ * writer has died between its commit and the wal-index. */
+#include <errno.h>
+#include <unistd.h>
+#include "base/report.h"
+#include "db/shm.h"
+#include "db/users.h"
+#include "file/ops.h"
+#include "pages/capture.h"
+#include "sqlite/wal_index.h"
+#include "txn/sender.h"
+
+static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIRES(f->db->lock)
+{
+	int rc;
+
+	/* SQLite retries a refused -shm for reading, and would follow another database's wal-index. */
+	if (wrep_side_only_reads(flags))
+		return wrep_users_retries(f->db, op->tid) ? -EISDIR : 0;
+	if (!wrep_users_is_stranger(f->db, op->tid))
+		return 0;
+	rc = wrep_side_refuse_stranger(f, flags, "the -journal", op);
+	if (rc == -EISDIR)
+		wrep_users_refuse(f->db, op->tid);
+	return rc;
+}
+
+/* Not while a connection may have it mapped. */
+static int admit_emptying(struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	return f->db->opens || wrep_db_is_fenced(f->db) ? wrep_side_refuse_emptying(f) : 0;
+}
+
+static int shm_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+{
+	static const struct wrep_side_checks checks = {admit_open, admit_emptying};
+
+	return wrep_side_open(f, flags, internal, op, &checks);
+}
+
+static int shm_truncate(const struct wrep_write *w)
+{
+	return ftruncate(w->file->fd, (off_t)w->off) < 0 ? -errno : 0;
+}
+
+/* The kernel writes a cached -shm back before it tells of a close, so even the backing file has what the closing process
+ * published. */
+static bool index_lags(struct wrep_file *shm, const struct wrep_wal_position *at)
+{
+	struct wrep_wal_index_head head;
+
+	wrep_shm_read_head(shm, &head);
+	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
+}
+
+/* Under the fence only the daemon's SQLite writes, which cannot die without the daemon. */
+static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position *at)
+	REQUIRES(f->db->lock)
+{
+	struct wrep_db *db = f->db;
+
+	return db->files[WREP_SHM] == f && !wrep_db_is_fenced(db) && db->capture && !db->pending &&
+	       wrep_wal_content_position(db->capture, at) == 0 && at->frame_count > 0 &&
+	       index_lags(f, at);
+}
+
+/* db->lock held, and released while the host looks for the writer. */
+static void recover_if_writer_died(struct wrep_file *f, struct wrep_op *op) UNCHECKED
+{
+	struct wrep_db *db = f->db;
+	struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	const uint64_t version = db->local.version;
+	struct wrep_wal_position at;
+	pid_t holder;
+
+	if (!commit_is_unpublished(f, &at))
+		return;
+	pthread_mutex_unlock(&db->lock);
+	holder = host->lock_holder(ctx, f, WREP_SHM_WRITE);
+	pthread_mutex_lock(&db->lock);
+	/* Another process that holds the WAL write lock is about to update the wal-index itself. */
+	if (holder > 0 && holder != host->process_of(ctx, op->tid))
+		return;
+	if (db->local.version == version && commit_is_unpublished(f, &at) && wrep_shm_spoil(f) == 0)
+		wrep_logf(db->w, 'I',
+			  "a writer died between its commit and the wal-index; the next "
+			  "reader recovers it database=%s frames=%u",
+			  db->name, at.frame_count);
+}
+
+static int shm_flush(struct wrep_file *f, struct wrep_op *op)
+{
+	pthread_mutex_lock(&f->db->lock);
+	recover_if_writer_died(f, op);
+	wrep_txn_unlock(f->db);
+	return 0;
+}
+
+const struct wrep_file_ops wrep_shm_ops = {
+	.open = shm_file_open,
+	.truncate = shm_truncate,
+	.setattr = wrep_side_setattr,
+	.release = wrep_side_release,
+	.flush = shm_flush,
+	.admit_unlink = wrep_side_admit_unlink,
+};

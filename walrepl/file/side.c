@@ -1,0 +1,132 @@
+/* What the -wal, the -shm and the -journal of a database have in common. See ops.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+#include "apply/opening.h"
+#include "base/attr.h"
+#include "base/report.h"
+#include "db/files.h"
+#include "db/previous.h"
+#include "db/users.h"
+#include "file/ops.h"
+#include "local/local.h"
+#include "txn/waits.h"
+
+bool wrep_side_only_reads(int flags)
+{
+	return (flags & O_ACCMODE) == O_RDONLY && !wrep_opens_as_copier(flags);
+}
+
+/* What a stranger copies there would count as the applications' transactions. If it is an SQLite, it takes the file for that of
+ * another database: it would play the journal back, and remove it. */
+int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, struct wrep_op *op)
+{
+	struct wrep_db *db = f->db;
+
+	if (!wrep_opens_as_copier(flags)) {
+		wrep_users_log_stranger(db, op->tid, what);
+		return -EISDIR; /* after any other error SQLite tries to open it for reading */
+	}
+	if (db->opens && !wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
+	wrep_logf(
+		db->w, 'W',
+		"refused to write over a file that is in use name=%s: close the database, and copy "
+		"the database itself first",
+		f->name);
+	return -EBUSY;
+}
+
+int wrep_side_refuse_emptying(const struct wrep_file *f)
+{
+	wrep_logf(f->db->w, 'W',
+		  "refused to empty a file that holds transactions, or is in use name=%s: "
+		  "close the database, and copy the database itself first",
+		  f->name);
+	return -EBUSY;
+}
+
+/* O_TRUNC comes from programs that copy files, and from some programs' own VFS. */
+static int empty(struct wrep_file *f, const struct wrep_side_checks *checks) REQUIRES(f->db->lock)
+{
+	struct stat st;
+	int rc;
+
+	if (fstat(f->fd, &st) < 0)
+		return -errno;
+	if (!st.st_size)
+		return 0;
+	rc = checks->admit_emptying(f);
+	return !rc && ftruncate(f->fd, 0) < 0 ? -errno : rc;
+}
+
+static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
+			const struct wrep_side_checks *checks) REQUIRES(f->db->lock)
+{
+	int rc = wrep_file_admit_open(f);
+
+	if (!rc)
+		rc = checks->admit(f, flags, op);
+	if (!rc)
+		rc = wrep_file_opened(f, flags, false, op);
+	if (rc || !(flags & O_TRUNC))
+		return rc;
+	rc = empty(f, checks);
+	if (rc)
+		wrep_db_unpin(f->db);
+	return rc;
+}
+
+int wrep_side_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op,
+		   const struct wrep_side_checks *checks)
+{
+	struct wrep_db *db = f->db;
+	int rc = internal ? 0 : wrep_stale_admit_open(db, f, flags, op);
+
+	if (!rc) {
+		pthread_mutex_lock(&db->lock);
+		rc = internal ? wrep_file_opened(f, flags, true, op)
+			      : open_checked(f, flags, op, checks);
+		pthread_mutex_unlock(&db->lock);
+	}
+	return wrep_file_cannot_open(db, rc);
+}
+
+int wrep_side_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op)
+{
+	struct wrep_db *db = f->db;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = wrep_db_pin(db, false);
+	pthread_mutex_unlock(&db->lock);
+	if (rc)
+		return wrep_file_cannot_open(db, rc);
+	rc = f->fd < 0 ? -ESTALE : wrep_attr_set(f->fd, attr);
+	wrep_file_unpin_db(db);
+	return rc;
+}
+
+void wrep_side_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
+{
+	wrep_db_file_release(f, handle, internal, NULL);
+}
+
+bool wrep_side_is_mistaken(struct wrep_db *db, const struct wrep_op *op)
+{
+	if (!wrep_previous_has_writer(db, op->tid, true))
+		return false;
+	wrep_users_log_stranger(db, op->tid, "the removal of a side file");
+	return true;
+}
+
+int wrep_side_admit_unlink(struct wrep_db *db, struct wrep_op *op)
+{
+	/* Under the fence the daemon's SQLite has both open. */
+	if (db->pending || (wrep_db_is_fenced(db) && db->local.wal_mode))
+		return -EBUSY;
+	/* Open connections would go on with the old files, and the next one would make new files. */
+	if (db->opens && (wrep_users_is_stranger(db, op->tid) || wrep_side_is_mistaken(db, op)))
+		return -EBUSY;
+	return 0;
+}

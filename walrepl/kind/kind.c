@@ -1,0 +1,103 @@
+/* See kind.h. */
+#include "kind/kind.h"
+
+#include <assert.h>
+#include <fcntl.h>
+#include "sqlite/names.h"
+
+#define TO(kind) (1u << WREP_IS_##kind)
+
+/* SQLite never writes a regular file, and nothing that is replicated becomes local. */
+static const unsigned allowed[] = {
+	[WREP_IS_UNDECIDED] = TO(LOCAL) | TO(EMPTY) | TO(REGULAR) | TO(COPY) | TO(DATABASE),
+	[WREP_IS_LOCAL] = 0,
+	[WREP_IS_EMPTY] = TO(REGULAR) | TO(COPY) | TO(DATABASE),
+	[WREP_IS_REGULAR] = TO(COPY),
+	[WREP_IS_COPY] = TO(REGULAR),
+	[WREP_IS_DATABASE] = TO(COPY),
+};
+
+bool wrep_kind_may_change(enum wrep_content_kind from, enum wrep_content_kind to)
+{
+	assert(from <= WREP_IS_DATABASE);
+	return from == to || (allowed[from] & 1u << to);
+}
+
+bool wrep_kind_suspects_sqlite(int flags)
+{
+	return (flags & O_ACCMODE) != O_WRONLY && !(flags & (O_APPEND | O_TRUNC));
+}
+
+static bool may_hold_lock(const struct wrep_kind_facts *f)
+{
+	return !f->lacks_lock && wrep_kind_suspects_sqlite(f->flags);
+}
+
+static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind suffix;
+	const bool is_valid = wrep_names_split(f->name, &suffix, base);
+	const bool may_be_database = is_valid && suffix == WREP_DB && !f->must_be_local;
+	const bool may_be_regular = may_be_database && f->replicates_files;
+
+	if (f->event == WREP_ON_SIDE_FILE)
+		return may_be_database ? WREP_IS_DATABASE : WREP_IS_UNDECIDED;
+	if (f->event != WREP_ON_WRITE)
+		return may_be_regular && !wrep_names_is_side(f->name) ? WREP_IS_EMPTY
+								      : WREP_IS_UNDECIDED;
+	if (may_be_database && !f->is_short && may_hold_lock(f))
+		return WREP_IS_UP_TO_LOCK;
+	if (may_be_database && f->content == WREP_CONTENT_DATABASE)
+		return WREP_IS_COPY;
+	/* A reader of a local database makes a -shm, which may begin with anything. A -wal may be copied before its database. */
+	if ((is_valid && suffix == WREP_SHM) ||
+	    (wrep_names_is_side(f->name) &&
+	     (f->content == WREP_CONTENT_SIDE_FILE || f->content == WREP_CONTENT_ZEROS)))
+		return WREP_IS_LOCAL;
+	if (may_be_regular)
+		return WREP_IS_REGULAR;
+	return f->may_be_local ? WREP_IS_LOCAL : WREP_IS_REFUSED;
+}
+
+/* A COPY whose writer turns out to hold the lock begins as SQLite's transaction instead (txn/writer.c). */
+static enum wrep_content_kind from_empty(const struct wrep_kind_facts *f)
+{
+	if (f->event != WREP_ON_WRITE)
+		return f->event == WREP_ON_SIDE_FILE ? WREP_IS_DATABASE : WREP_IS_EMPTY;
+	if (f->content == WREP_CONTENT_DATABASE || !f->replicates_files)
+		return WREP_IS_COPY;
+	return may_hold_lock(f) ? WREP_IS_UP_TO_LOCK : WREP_IS_REGULAR;
+}
+
+/* Not a file that had more than 1 GiB: the checksum of a database knows no lock page, and could not drop that page. */
+static bool becomes_copy(const struct wrep_kind_facts *f)
+{
+	return f->event == WREP_ON_COMMIT && f->is_whole && f->content == WREP_CONTENT_DATABASE &&
+	       f->committed_pages < f->lock_page;
+}
+
+/* Content that begins with zeros may be a copy that was given up. An abandoned new file keeps its bytes. */
+static bool becomes_regular(const struct wrep_kind_facts *f)
+{
+	if (!f->replicates_files || f->has_failed)
+		return false;
+	return (f->event == WREP_ON_COMMIT && f->content == WREP_CONTENT_OTHER) ||
+	       (f->event == WREP_ON_ABANDON && !f->committed_pages && !f->is_whole);
+}
+
+enum wrep_content_kind wrep_kind_decide(const struct wrep_kind_facts *facts)
+{
+	enum wrep_content_kind kind = facts->kind;
+
+	if (kind == WREP_IS_UNDECIDED)
+		kind = from_undecided(facts);
+	else if (kind == WREP_IS_EMPTY)
+		kind = from_empty(facts);
+	else if (kind == WREP_IS_REGULAR && becomes_copy(facts))
+		kind = WREP_IS_COPY;
+	else if (kind == WREP_IS_COPY && becomes_regular(facts))
+		kind = WREP_IS_REGULAR;
+	assert(kind > WREP_IS_DATABASE || wrep_kind_may_change(facts->kind, kind));
+	return kind;
+}
