@@ -11,18 +11,19 @@
  * - A base gets its name after the files with the entries that complete it.
  * - A restore applies the log as a node does after a restart. Each database must then have the checksum of its last entry.
  */
-#include "backup/archiver.h"
-
 #include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 #include "backup/archive.h"
+#include "backup/backup.h"
+#include "backup/destination.h"
 #include "backup/remote.h"
 #include "backup/report.h"
 #include "backup/tar.h"
@@ -36,6 +37,7 @@
 #include "scope.h"
 
 #define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
+#define LOCK_LOOKS 20	      /* `restore` takes the lock for a moment, to see whether it is held */
 #define LOOK_MS 1000
 #define COURIER_MS 200
 #define RETRY_MS 1000
@@ -794,28 +796,53 @@ static int run(struct archive *a)
 	return end(a) || a->seam.is_parted ? FSD_EXIT_FAILED : 0;
 }
 
-int fsd_archiver_run(const struct fsd_archiver_options *o)
+/* Returns the locked directory, or -errno after a line. */
+static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
 {
+	const int fd = fsd_destination_open(dir, 0700, mount);
+
+	for (int i = 0; fd >= 0 && flock(fd, LOCK_EX | LOCK_NB); i++) {
+		if (i == LOCK_LOOKS) {
+			fsd_complain("another 'dqlitefs archive' writes to %s", dir);
+			close(fd);
+			return -EBUSY;
+		}
+		usleep(10000);
+	}
+	return fd;
+}
+
+int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_mountinfo *mount,
+		     const char *dir)
+{
+	AUTO_CLOSE const int dir_fd = open_archive(o->dir, mount);
 	struct archive a =
-		{.data = o->data,
-		 .dir_fd = o->dir_fd,
+		{.data = mount->source,
+		 .dir_fd = dir_fd,
 		 .interval_ms = o->interval_ms,
 		 .base_every_ms = o->base_every_ms,
-		 .upkeep = {.data = o->data,
-			    .dir = o->dir,
-			    .dir_fd = o->dir_fd,
+		 .upkeep = {.data = mount->source,
+			    .dir = dir,
+			    .dir_fd = dir_fd,
 			    .is_uploaded = o->command,
 			    .list = o->list,
 			    .delete = o->delete,
 			    .every_ms = MIN(IDLE_UPLOAD_INTERVALS * o->interval_ms, UPKEEP_MS),
 			    .keep_ms = o->keep_ms},
 		 .courier = {.command = o->command,
-			     .dir = o->dir,
-			     .dir_fd = o->dir_fd,
+			     .dir = dir,
+			     .dir_fd = dir_fd,
 			     .idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
-		 .report = {.data = o->data, .dir = o->dir, .interval_ms = o->interval_ms}};
-	const int code = run(&a);
+		 .report = {.data = mount->source, .dir = dir, .interval_ms = o->interval_ms}};
+	int code;
 
+	if (dir_fd < 0)
+		return FSD_EXIT_FAILED;
+	if (o->command && o->keep_ms && !o->delete)
+		fsd_log('W',
+			"--keep has no effect with --command: uploaded files are never removed "
+			"without --list and --delete");
+	code = run(&a);
 	hang_up(&a);
 	fsd_log_part_clear(&a.part);
 	return code;

@@ -24,7 +24,6 @@
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
-#include "backup/archiver.h"
 #include "backup/destination.h"
 #include "backup/inventory.h"
 #include "backup/output.h"

@@ -1,5 +1,10 @@
-/* choice.c chooses a base and an entry. Only that base and the parts of the log up to that entry are downloaded, and they are
- * checked before anything is written. They then become a data directory whose log ends with that entry, and replay.c applies it.
+/* What `restore --to` reads of an archive (archive.h):
+ * 1. The names of all files, and the few stamps that have their values inside (source.c).
+ * 2. For a time, the parts of the log that may hold it (times.c). choice.c then chooses the line, the entry and the base.
+ * 3. A part or a base whose name suggests a second history (twins.c).
+ * 4. The last base that is complete at that entry, and the parts of the log from there up to the entry.
+ *
+ * Those of step 4 are checked before anything is written. They become a data directory, to which replay.c applies the log.
  */
 #include "backup/point_in_time.h"
 

@@ -2,9 +2,9 @@
 #ifndef FUSEFS_BACKUP_POINT_IN_TIME_H
 #define FUSEFS_BACKUP_POINT_IN_TIME_H
 
-#include "backup/choice.h"
-#include "backup/source.h"
+#include "backup/backup.h"
 #include "backup/staging.h"
+#include "node/origin.h"
 
 struct fsd_restored {
 	uint64_t index;	 /* as of this entry */

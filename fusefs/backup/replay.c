@@ -4,7 +4,6 @@
 #include "backup/replay.h"
 
 #include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/xattr.h>

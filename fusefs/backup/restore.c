@@ -311,15 +311,23 @@ static int select_members(struct restore *r)
 	return -ENOENT;
 }
 
-static int judge(struct restore *r)
+static void find_obstacles(struct restore *r, bool has_mount)
 {
 	for (size_t i = 0; i < r->count; i++) {
 		const char *why = contradiction(r, &r->members[i]);
 
-		why = why ? why : obstacle(r, &r->members[i]);
+		if (!has_mount)
+			r->new_bytes += r->members[i].bytes;
+		else if (!why)
+			why = obstacle(r, &r->members[i]);
 		if (why && r->obstacles++ < SHOWN)
 			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
 	}
+}
+
+static int judge(struct restore *r)
+{
+	find_obstacles(r, true);
 	check_room(r);
 	if (r->present)
 		fsd_complain(
@@ -329,12 +337,6 @@ static int judge(struct restore *r)
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
 	return r->present || r->obstacles ? -ECANCELED : 0;
-}
-
-static int first_pass(struct restore *r)
-{
-	return read_source(r, "checking", note_member) ||
-	       (r->tar && use_list(r, fsd_tar_list(r->tar))) || select_members(r);
 }
 
 /* ---- --if-empty ---------------------------------------------------------------------------------- */
@@ -660,15 +662,7 @@ static int record_origin(const struct restore *r)
 /* These functions return the exit code. */
 static int check_source(struct restore *r)
 {
-	if (first_pass(r))
-		return FSD_EXIT_FAILED;
-	for (size_t i = 0; i < r->count; i++) {
-		const char *why = contradiction(r, &r->members[i]);
-
-		r->new_bytes += r->members[i].bytes;
-		if (why && r->obstacles++ < SHOWN)
-			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
-	}
+	find_obstacles(r, false);
 	if (r->obstacles || read_source(r, "checking databases", check_member) || r->unsound)
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
@@ -680,8 +674,6 @@ static int restore_source(struct restore *r)
 	const bool is_marked = r->marker_fd >= 0 || r->defers;
 	int rv;
 
-	if (first_pass(r))
-		return FSD_EXIT_FAILED;
 	if (is_marked && !r->resumes && !source_has_data(r))
 		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
 	rv = r->defers ? claim(r) : 0;
@@ -707,11 +699,17 @@ static int restore_source(struct restore *r)
 	       r->unsound;
 }
 
-static void forget_members(struct restore *r)
+/* Makes the first pass, and leaves the rest to `use`. */
+static int use_source(struct restore *r, int (*use)(struct restore *r))
 {
+	const bool has_failed = read_source(r, "checking", note_member) ||
+				(r->tar && use_list(r, fsd_tar_list(r->tar))) || select_members(r);
+	const int code = has_failed ? FSD_EXIT_FAILED : use(r);
+
 	for (size_t i = 0; i < r->count; i++)
 		free(r->members[i].path);
 	free(r->members);
+	return code;
 }
 
 static int use_backup(struct restore *r, const char *file, int (*use)(struct restore *r))
@@ -722,9 +720,8 @@ static int use_backup(struct restore *r, const char *file, int (*use)(struct res
 	r->source_fd = fd;
 	r->tar = fd < 0 ? NULL : fsd_tar_read(fd, r->progress);
 	fsd_tar_name_source(r->tar, strcmp(file, "-") ? file : "on standard input");
-	code = r->tar ? use(r) : FSD_EXIT_FAILED;
+	code = r->tar ? use_source(r, use) : FSD_EXIT_FAILED;
 	fsd_tar_free(r->tar);
-	forget_members(r);
 	return code;
 }
 
@@ -740,14 +737,10 @@ static const char *moment_text(const struct fsd_restored *restored, char out[FSD
 static int use_tree(struct restore *r, int root_fd, const struct fsd_restored *restored,
 		    int (*use)(struct restore *r))
 {
-	int code;
-
 	r->source_fd = root_fd;
 	r->restored = restored;
 	moment_text(restored, r->taken);
-	code = use(r);
-	forget_members(r);
-	return code;
+	return use_source(r, use);
 }
 
 static int check_tree(void *restore, int root_fd, const struct fsd_restored *restored)

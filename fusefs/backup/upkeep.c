@@ -12,7 +12,6 @@
 #include "client/client.h"
 #include "node/log.h"
 #include "node/values.h"
-#include "scope.h"
 
 #define AGES "%08" PRIx32 "-ages"
 #define SAVE_MS 60000

@@ -1,20 +1,15 @@
-/* dqlitefs archive MOUNTPOINT DIR: reads the options, locks the directory, and runs the archiver (archiver.c). */
+/* dqlitefs archive MOUNTPOINT DIR: reads the options, and runs the archiver. */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
 #include <unistd.h>
 #include "backup/backup.h"
-#include "backup/destination.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "client/cli.h"
 #include "client/client.h"
-#include "node/log.h"
 #include "node/parse.h"
 #include "node/paths.h"
-
-#define LOCK_LOOKS 20 /* `restore` takes the lock for a moment, to see whether it is held */
 
 /* From the command line, or from a file. NULL or 0: not given. */
 struct given {
@@ -135,22 +130,6 @@ static bool parse(int argc, char **argv, struct given *g, const char **mountpoin
 	return false;
 }
 
-/* Returns the locked directory, or -errno after a line. */
-static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
-{
-	const int fd = fsd_destination_open(dir, 0700, mount);
-
-	for (int i = 0; fd >= 0 && flock(fd, LOCK_EX | LOCK_NB); i++) {
-		if (i == LOCK_LOOKS) {
-			fsd_complain("another 'dqlitefs archive' writes to %s", dir);
-			close(fd);
-			return -EBUSY;
-		}
-		usleep(10000);
-	}
-	return fd;
-}
-
 /* Makes the daemon stop watching the archive in `dir`. 0, or -errno after a line. */
 static int forget(const char *data, const char *dir)
 {
@@ -169,7 +148,7 @@ int fsd_cmd_archive(int argc, char **argv)
 	struct fsd_mountinfo mount;
 	struct given g = {0};
 	const char *mountpoint;
-	int rv, code;
+	int rv;
 
 	if (!parse(argc, argv, &g, &mountpoint))
 		return FSD_EXIT_USAGE;
@@ -184,16 +163,5 @@ int fsd_cmd_archive(int argc, char **argv)
 		fsd_complain("cannot open the directory %s: %s", g.options.dir, strerror(-rv));
 		return FSD_EXIT_FAILED;
 	}
-	g.options.dir_fd = open_archive(g.options.dir, &mount);
-	if (g.options.dir_fd < 0)
-		return FSD_EXIT_FAILED;
-	if (g.options.command && g.options.keep_ms && !g.options.delete)
-		fsd_log('W',
-			"--keep has no effect with --command: uploaded files are never removed "
-			"without --list and --delete");
-	g.options.data = mount.source;
-	g.options.dir = dir;
-	code = fsd_archiver_run(&g.options);
-	close(g.options.dir_fd);
-	return code;
+	return fsd_archiver_run(&g.options, &mount, dir);
 }
