@@ -48,7 +48,6 @@
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
-#include "daemon/wish.h"
 #include "node/secret.h"
 #include "node/stop.h"
 #include "node/values.h"

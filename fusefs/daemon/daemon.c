@@ -25,7 +25,6 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "node/stop.h"
-#include "ops/ops.h"
 
 static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 {

@@ -94,14 +94,6 @@ void fsd_follow_try(struct fsd_follow *f)
 
 /* ---- what it tells ------------------------------------------------------------------------------ */
 
-static void tell(struct fsd_follow *f, uint64_t node, const struct fsd_note *note)
-{
-	struct rlog_note bytes;
-
-	fsd_note_write(note, &bytes);
-	rlog_tell(wrep_log(f->fs->wrep), node, &bytes); /* who is not reached is told again */
-}
-
 void fsd_follow_pin(struct fsd_follow *f, unsigned ms)
 {
 	const struct fsd_note note = {.kind = FSD_NOTE_PIN, .a = ms};
@@ -113,7 +105,7 @@ void fsd_follow_pin(struct fsd_follow *f, unsigned ms)
 	rlog_status(wrep_log(f->fs->wrep), &status);
 	for (unsigned i = 0; i < status.member_count; i++)
 		if (status.members[i].id != f->fs->daemon->identity.node)
-			tell(f, status.members[i].id, &note);
+			fsd_note_send(wrep_log(f->fs->wrep), status.members[i].id, &note);
 }
 
 /* Those who do not get it learn why, once for each reason. */
@@ -124,8 +116,8 @@ static void answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f-
 
 	pthread_mutex_unlock(&f->lock);
 	for (unsigned i = 0; i < count; i++)
-		tell(f, told[i].node,
-		     &(struct fsd_note){.kind = FSD_NOTE_ANSWER, .a = told[i].told});
+		fsd_note_send(wrep_log(f->fs->wrep), told[i].node,
+			      &(struct fsd_note){.kind = FSD_NOTE_ANSWER, .a = told[i].told});
 	pthread_mutex_lock(&f->lock);
 }
 

@@ -5,15 +5,16 @@
 
 #define HEAD_BYTES 16u /* kind, a, b and c; the text follows */
 
-void fsd_note_write(const struct fsd_note *note, struct rlog_note *out)
+int fsd_note_send(struct rlog *log, uint64_t to, const struct fsd_note *note)
 {
-	memset(out, 0, sizeof(*out));
-	out->len = HEAD_BYTES + (unsigned)strlen(note->text);
-	rlog_put32(out->bytes, note->kind);
-	rlog_put32(out->bytes + 4, note->a);
-	rlog_put32(out->bytes + 8, note->b);
-	rlog_put32(out->bytes + 12, note->c);
-	memcpy(out->bytes + HEAD_BYTES, note->text, strlen(note->text));
+	struct rlog_note out = {.len = HEAD_BYTES + (unsigned)strlen(note->text)};
+
+	rlog_put32(out.bytes, note->kind);
+	rlog_put32(out.bytes + 4, note->a);
+	rlog_put32(out.bytes + 8, note->b);
+	rlog_put32(out.bytes + 12, note->c);
+	memcpy(out.bytes + HEAD_BYTES, note->text, strlen(note->text));
+	return rlog_tell(log, to, &out);
 }
 
 bool fsd_note_read(const struct rlog_note *bytes, struct fsd_note *out)

@@ -33,7 +33,8 @@ struct fsd_note {
 	char text[FSD_NOTE_TEXT];
 };
 
-void fsd_note_write(const struct fsd_note *note, struct rlog_note *out);
+/* As rlog_tell(): the note may get lost. */
+int fsd_note_send(struct rlog *log, uint64_t to, const struct fsd_note *note);
 bool fsd_note_read(const struct rlog_note *bytes,
 		   struct fsd_note *out); /* false: it is too short */
 

@@ -120,14 +120,6 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 
 /* ---- asking ------------------------------------------------------------------------------------- */
 
-static int tell(struct fsd_questions *q, uint64_t node, const struct fsd_note *note)
-{
-	struct rlog_note bytes;
-
-	fsd_note_write(note, &bytes);
-	return rlog_tell(wrep_log(q->fs->wrep), node, &bytes);
-}
-
 static void forget(struct fsd_questions *q, const struct asking *a) REQUIRES(q->lock)
 {
 	struct asking **at = &q->askings;
@@ -154,7 +146,7 @@ static unsigned ask(struct fsd_questions *q, struct asking *a, const struct fsd_
 	q->askings = a;
 	pthread_mutex_unlock(&q->lock);
 	for (unsigned i = 0; i < a->count; i++)
-		unreached += tell(q, a->asked[i].node, &note) != 0;
+		unreached += fsd_note_send(wrep_log(q->fs->wrep), a->asked[i].node, &note) != 0;
 	pthread_mutex_lock(&q->lock);
 	while (a->left > unreached && !q->stop && !rv)
 		rv = rlog_cond_wait(&q->changed, &q->lock, until_ns);
@@ -371,7 +363,7 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 	} else {
 		return; /* a later version's */
 	}
-	tell(q, w->from, &reply);
+	fsd_note_send(wrep_log(q->fs->wrep), w->from, &reply);
 }
 
 static void *questions_main(void *arg)

@@ -6,7 +6,6 @@
  */
 #include "daemon/wish.h"
 
-#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -225,7 +224,6 @@ static void ask(struct fsd_wish *w)
 {
 	struct rlog *log = wrep_log(w->fs->wrep);
 	struct rlog_status status;
-	struct rlog_note bytes;
 	enum fsd_answer why_not;
 	struct fsd_note note;
 	bool sends;
@@ -243,11 +241,8 @@ static void ask(struct fsd_wish *w)
 	pthread_mutex_lock(&w->lock);
 	sends = begin_to_send(w, status.view.leader_id, &note);
 	pthread_mutex_unlock(&w->lock);
-	if (!sends)
-		return;
-	fsd_note_write(&note, &bytes);
-	rlog_tell(log, status.view.leader_id,
-		  &bytes); /* what gets lost comes with the next attempt */
+	if (sends) /* what gets lost comes with the next attempt */
+		fsd_note_send(log, status.view.leader_id, &note);
 }
 
 /* ---- listening ---------------------------------------------------------------------------------- */

@@ -1,11 +1,11 @@
-#include "monitor/history.h"
-
+/* The commit history of /history, as docs/reference/formats.md describes it. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include "delays.h"
 #include "guarded.h"
+#include "monitor/internal.h"
 
 struct sample {
 	float rate, mean_ms, p99_ms; /* the latter two below 0: nothing was submitted */

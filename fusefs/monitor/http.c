@@ -8,7 +8,7 @@
  *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
  *   /events    what has happened: events.h; ?after=N: since then
- *   /history   how much was committed: history.h; the same
+ *   /history   how much was committed: history.c; the same
  *
  * The server runs from before the node looks for its peers. Each connection has a thread, so a probe never waits behind a
  * request that lists the databases. Such requests take turns. The probes take no readings (readings.h), which may wait.
@@ -21,7 +21,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "monitor/history.h"
 #include "monitor/internal.h"
 #include "node/addr.h"
 

@@ -1,6 +1,4 @@
-/* The daemon never runs the file. It searches the file for the marker below, as what(1) does. */
-#include "monitor/installed.h"
-
+/* The installed program's version. The daemon never runs the file, but searches it for the marker below, as what(1) does. */
 #include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
@@ -11,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "guarded.h"
+#include "monitor/internal.h"
 #include "node/version.h"
 
 /* Every later release must contain this marker, because running daemons search for it. */

@@ -17,6 +17,28 @@ const char *fsd_freshness_reason(enum wrep_staleness staleness);
 /* A new array for the status field "archives". */
 json_t *fsd_archives_json(int state_fd);
 
+/* The file that is now at the path from which this daemon was started. */
+struct fsd_installed {
+	char version
+		[RLOG_VERSION_SIZE]; /* empty: the file is gone, or is not of release 0.2.0 or later */
+	bool is_newer;		     /* than the running program */
+};
+
+/* Remembers the path. Call it at the start, before any other thread exists. */
+void fsd_installed_init(void);
+/* Reads the file only if it has changed since the last call. */
+void fsd_installed_get(struct fsd_installed *out);
+
+/* The commits of the last hour, for the plots of the web page. */
+#define FSD_HISTORY_SECONDS 2 /* of a sample */
+#define FSD_HISTORY_SAMPLES 1800
+
+struct fsd_history *fsd_history_new(struct fsd *fs); /* NULL: out of memory */
+/* Takes a sample. `committed` is the commit index. [one thread] */
+void fsd_history_look(struct fsd_history *h, uint64_t committed);
+/* The samples after number `after` as the text of /history, to be freed; NULL: out of memory. */
+char *fsd_history_json(struct fsd_history *h, uint64_t after);
+
 /* page.html and its Content-Security-Policy, as embed.py makes them. */
 extern const char fsd_page[], fsd_page_policy[];
 

@@ -6,7 +6,6 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "delays.h"
-#include "monitor/installed.h"
 #include "monitor/internal.h"
 #include "node/escape.h"
 #include "node/values.h"

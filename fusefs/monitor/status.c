@@ -3,7 +3,6 @@
 #include <time.h>
 #include <unistd.h>
 #include "locks.h"
-#include "monitor/installed.h"
 #include "monitor/internal.h"
 #include "node/process.h"
 #include "node/values.h"

@@ -11,8 +11,6 @@
 #include <time.h>
 #include "core/handle.h"
 #include "guarded.h"
-#include "monitor/history.h"
-#include "monitor/installed.h"
 #include "monitor/internal.h"
 #include "monitor/vitals.h"
 #include "node/log.h"
