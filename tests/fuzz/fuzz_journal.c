@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
+#include "../rig/wal_encode.h"
 #include "fuzz.h"
 #include "pages/playback.h"
 #include "sqlite/formats.h"
@@ -78,9 +79,9 @@ static void seed_wal(void)
 	uint8_t bytes[WREP_WAL_HEADER_BYTES];
 	static struct fuzz_bytes wal;
 
-	wrep_wal_header_encode(&header, bytes);
+	wal_header_encode(&header, bytes);
 	fuzz_append(&wal, bytes, WREP_WAL_HEADER_BYTES);
-	wrep_wal_frame_encode(&header, header.sum, &frame, database, bytes);
+	wal_frame_encode(&header, header.sum, &frame, database, bytes);
 	fuzz_append(&wal, bytes, WREP_FRAME_HEADER_BYTES);
 	fuzz_append(&wal, database, PAGE);
 	fuzz_seed(wal.data, wal.len);

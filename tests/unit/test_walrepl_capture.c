@@ -24,6 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
+#include "../rig/wal_encode.h"
 #include "pages/capture.h"
 #include "sqlite/formats.h"
 
@@ -820,7 +821,7 @@ static void synth_header(bool big_endian, uint8_t salt)
 	s.header.big_endian = big_endian;
 	s.header.checkpoint_seq = salt;
 	memset(s.header.salt, salt, sizeof(s.header.salt));
-	wrep_wal_header_encode(&s.header, s.bytes);
+	wal_header_encode(&s.header, s.bytes);
 	s.running[0] = s.header.sum[0];
 	s.running[1] = s.header.sum[1];
 	s.frames = 0;
@@ -843,7 +844,7 @@ static void synth_frame(uint32_t pgno, uint32_t page_count, uint8_t fill)
 	uint8_t *p = s.bytes + frame_at(s.frames);
 
 	memset(p + 24, fill, S_PAGE);
-	wrep_wal_frame_encode(&s.header, s.running, &frame, p + 24, p);
+	wal_frame_encode(&s.header, s.running, &frame, p + 24, p);
 	memcpy(s.running, frame.sum, sizeof(s.running));
 	s.frames++;
 }

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
+#include "../rig/wal_encode.h"
 #include "apply/opening.h"
 #include "db/db.h"
 #include "sqlite/formats.h"
@@ -62,9 +63,9 @@ static void commit_without_pages_passes_an_undecided_one(void **state)
 	o = (struct op){.op.done = op_done, .result = 1};
 	assert_int_equal(wrep_create(w, "a.db-wal", &new, false, &o.op), 0);
 	wal = o.op.file;
-	wrep_wal_header_encode(&header, bytes);
+	wal_header_encode(&header, bytes);
 	fill_page(bytes + 32 + 24, 2, 2);
-	wrep_wal_frame_encode(&header, header.sum, &frame, bytes + 32 + 24, bytes + 32);
+	wal_frame_encode(&header, header.sum, &frame, bytes + 32 + 24, bytes + 32);
 	assert_int_equal(write_file(wal, bytes, sizeof bytes, 0, &o.op), WREP_PENDING);
 	e.db_id = file->db->id;
 	e.checksum = file->db->state.sum.sum;

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../rig/wal_encode.h"
 #include "pages/playback.h"
 #include "sqlite/formats.h"
 
@@ -85,7 +86,7 @@ static void write_wal(struct files *f, uint32_t page_size, const struct frame *f
 	uint8_t bytes[WREP_FRAME_HEADER_BYTES], page[8192];
 	uint32_t sum[2];
 
-	wrep_wal_header_encode(&h, page);
+	wal_header_encode(&h, page);
 	assert_int_equal(pwrite(f->side_fd, page, WREP_WAL_HEADER_BYTES, 0), WREP_WAL_HEADER_BYTES);
 	memcpy(sum, h.sum, sizeof sum);
 	for (unsigned i = 0; i < count; i++) {
@@ -94,7 +95,7 @@ static void write_wal(struct files *f, uint32_t page_size, const struct frame *f
 		off_t at = (off_t)wrep_wal_frame_offset(page_size, i);
 
 		memset(page, frames[i].with, page_size);
-		wrep_wal_frame_encode(&h, sum, &frame, page, bytes);
+		wal_frame_encode(&h, sum, &frame, page, bytes);
 		memcpy(sum, frame.sum, sizeof sum);
 		assert_int_equal(pwrite(f->side_fd, bytes, sizeof bytes, at), sizeof bytes);
 		assert_int_equal(pwrite(f->side_fd, page, page_size, at + (off_t)sizeof bytes),

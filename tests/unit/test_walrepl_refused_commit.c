@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
+#include "../rig/wal_encode.h"
 #include "db/db.h"
 #include "pages/capture.h"
 #include "sqlite/formats.h"
@@ -20,7 +21,7 @@ static void lay_out(void)
 	struct wrep_wal_header header = {.page_size = PAGE, .salt = {1, 2}};
 	uint32_t running[2];
 
-	wrep_wal_header_encode(&header, bytes);
+	wal_header_encode(&header, bytes);
 	memcpy(running, header.sum, sizeof running);
 	for (uint32_t i = 0; i < FRAMES; i++) {
 		struct wrep_wal_frame frame = {.pgno = i + 1,
@@ -30,7 +31,7 @@ static void lay_out(void)
 		memset(p + 24, 'a', i + 1 == FRAMES ? CONTENT : PAGE);
 		if (i == 0) /* page 1 says WAL mode */
 			memset(p + 24 + 18, 2, 2);
-		wrep_wal_frame_encode(&header, running, &frame, p + 24, p);
+		wal_frame_encode(&header, running, &frame, p + 24, p);
 		memcpy(running, frame.sum, sizeof running);
 	}
 }

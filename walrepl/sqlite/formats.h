@@ -112,12 +112,6 @@ bool wrep_wal_frame_parse(const struct wrep_wal_header *h, const uint32_t before
 void wrep_wal_frame_header(const struct wrep_wal_header *h, uint32_t pgno, uint32_t page_count,
 			   const uint32_t sum[2], uint8_t bytes[WREP_FRAME_HEADER_BYTES]);
 
-/* The counterparts of parsing, for tests. They fill in `sum`. */
-void wrep_wal_header_encode(struct wrep_wal_header *h, uint8_t bytes[WREP_WAL_HEADER_BYTES]);
-void wrep_wal_frame_encode(const struct wrep_wal_header *h, const uint32_t before[2],
-			   struct wrep_wal_frame *frame, const uint8_t *page,
-			   uint8_t bytes[WREP_FRAME_HEADER_BYTES]);
-
 static inline uint64_t wrep_wal_frame_bytes(uint32_t page_size)
 {
 	return (uint64_t)WREP_FRAME_HEADER_BYTES + page_size;
