@@ -12,7 +12,6 @@
 #include "client/cli.h"
 #include "durable.h"
 #include "node/log.h"
-#include "raftlog.h"
 #include "scope.h"
 #include "whole.h"
 

@@ -10,7 +10,6 @@
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include "client/cli.h"
-#include "raftlog.h"
 #include "scope.h"
 
 #define PATIENCE_MS 30000

@@ -23,7 +23,6 @@
 #include "inspect.h"
 #include "node/identity.h"
 #include "node/values.h"
-#include "walrepl.h"
 
 struct recovery {
 	struct fsd_stopped node;

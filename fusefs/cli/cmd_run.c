@@ -23,7 +23,6 @@
 #include "mount/numbers.h"
 #include "node/open_files.h"
 #include "node/paths.h"
-#include "raftlog.h"
 #include "scope.h"
 
 #define LOOK_MS 100

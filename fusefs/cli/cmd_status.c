@@ -12,7 +12,6 @@
 #include "client/health.h"
 #include "node/values.h"
 #include "node/version.h"
-#include "raftlog.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 

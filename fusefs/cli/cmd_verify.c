@@ -6,7 +6,6 @@
  * The daemons do the reading, half a second at a time, so that this program can tell how far they are and be interrupted.
  * Two copies of one version must have the same checksum; while applications write, nodes are at different versions.
  */
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

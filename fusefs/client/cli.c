@@ -1,14 +1,11 @@
 /* Options and arguments, with one line for everything that is wrong with them. */
 #include "client/cli.h"
 
-#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include "node/addr.h"
 #include "node/escape.h"
-#include "node/parse.h"
 
 static const char *place; /* NULL: the command line */
 

@@ -20,7 +20,6 @@
 #include "node/paths.h"
 #include "node/process.h"
 #include "node/secret.h"
-#include "raftlog.h"
 #include "scope.h"
 #include "tls.h"
 

@@ -29,7 +29,6 @@
 #include <time.h>
 #include <unistd.h>
 #include "core/inode.h"
-#include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"

@@ -11,7 +11,6 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include "walrepl.h"
 
 /* The node's identity holds its addresses as JSON strings without escapes. */
 static bool needs_no_escape(const char *host)

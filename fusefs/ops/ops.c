@@ -36,7 +36,6 @@
 #include "core/signals.h"
 #include "mount/session.h"
 #include "node/log.h"
-#include "ops/lookup.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
 

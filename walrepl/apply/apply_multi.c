@@ -4,14 +4,12 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
-#include <unistd.h>
 #include "apply/apply.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
-#include "db/attach.h"
 #include "db/db.h"
 #include "db/difference.h"
 #include "db/files.h"

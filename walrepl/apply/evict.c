@@ -1,9 +1,7 @@
 /* Takes every replicated file away from the applications that have it open. */
 #include <pthread.h>
-#include <stdlib.h>
 #include "base/work.h"
 #include "base/wrep.h"
-#include "db/attach.h"
 #include "db/db.h"
 #include "db/table.h"
 #include "txn/abort.h"

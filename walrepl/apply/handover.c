@@ -6,12 +6,9 @@
  */
 #include "apply/handover.h"
 
-#include <errno.h>
-#include <stdlib.h>
 #include "apply/fence.h"
 #include "apply/inside.h"
 #include "base/io.h"
-#include "base/phase.h"
 #include "base/work.h"
 #include "db/table.h"
 #include "delegation/delegation.h"

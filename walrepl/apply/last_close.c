@@ -14,9 +14,7 @@
 #include "apply/last_close.h"
 
 #include <assert.h>
-#include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/fence.h"

@@ -21,7 +21,6 @@
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
-#include "db/backlog.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/table.h"

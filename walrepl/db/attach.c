@@ -6,7 +6,6 @@
 #include <malloc.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/phase.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"

@@ -16,7 +16,6 @@
 #include "base/io.h"
 #include "bytes.h"
 #include "db/files.h"
-#include "db/table.h"
 #include "pages/capture.h"
 #include "scope.h"
 #include "sqlite/btree.h"

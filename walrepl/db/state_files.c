@@ -2,7 +2,6 @@
 #include "db/state_files.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -10,7 +9,6 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "pages/pagesum.h"
-#include "sqlite/names.h"
 
 #ifndef RENAME_NOREPLACE
 #define RENAME_NOREPLACE 1

@@ -8,7 +8,6 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "db/db.h"
-#include "db/naming.h"
 #include "db/table.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"

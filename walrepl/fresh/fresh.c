@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/io.h"
-#include "base/report.h"
 #include "format.h"
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"

@@ -6,7 +6,6 @@
 #include "fresh/reader.h"
 
 #include <stddef.h>
-#include <stdlib.h>
 #include "base/io.h"
 #include "base/report.h"
 #include "base/work.h"

@@ -17,7 +17,6 @@
 #include "state/parts.h"
 #include "state/state.h"
 #include "state/version.h"
-#include "walrepl.h"
 
 static_assert((int)WREP_REFUSED == (int)WREP_HISTORY_PASSED_OVER, "a verdict is what is told");
 static_assert((int)WREP_TAKES_EFFECT == (int)WREP_HISTORY_TAKES_EFFECT,

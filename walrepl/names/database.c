@@ -2,7 +2,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -13,7 +12,6 @@
 #include "apply/opening.h"
 #include "base/attr.h"
 #include "base/io.h"
-#include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -38,7 +36,6 @@
 #include "snapshot/restore.h"
 #include "state/parts.h"
 #include "state/version.h"
-#include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"

@@ -51,7 +51,6 @@
 #include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"
-#include "sqlite/names.h"
 #include "state/state.h"
 #include "txn/proposal.h"
 #include "txn/super_journal.h"

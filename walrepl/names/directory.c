@@ -2,7 +2,6 @@
  * the applier does then. */
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "apply/applier.h"

@@ -81,8 +81,6 @@
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "snapshot/wal_hold.h"
-#include "sqlite/names.h"
-#include "state/name_tree.h"
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/abort.h"

@@ -85,7 +85,6 @@
 #include "snapshot/snapshotter.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/formats.h"
-#include "sqlite/wal_index.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"

@@ -55,7 +55,6 @@
 #include "db/xattr.h"
 #include "durable.h"
 #include "hash.h"
-#include "local/local.h"
 #include "local/tree.h"
 #include "local/undecided.h"
 #include "pages/pagesum.h"

@@ -3,10 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
-#include "base/report.h"
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"

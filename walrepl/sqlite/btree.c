@@ -2,7 +2,6 @@
 #include "sqlite/btree.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <xxhash.h>
 #include "bytes.h"
 #include "scope.h"

@@ -38,7 +38,6 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/permission.h"
-#include "db/table.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
