@@ -30,6 +30,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "apply/applier.h"
+#include "base/array.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -518,12 +519,8 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	if (n->is_dir || !wrep_path_is_below(n->path, g->path))
 		return;
 	db = wrep_db_by_id(r->dir->w, n->id);
-	if (r->count == g->room) {
-		g->room = g->room ? 2 * g->room : 16;
-		r->dbs = reallocarray(r->dbs, g->room, sizeof *r->dbs);
-		if (!r->dbs)
-			abort(); /* as wrep_work_make() */
-	}
+	if (wrep_array_reserve(&r->dbs, &g->room, r->count + 1, sizeof *r->dbs))
+		abort(); /* as wrep_work_make() */
 	r->dbs[r->count++] = (struct moved){.db = db, .fd = -1};
 	pthread_mutex_lock(&db->lock);
 	db->names.renames_pending++;
