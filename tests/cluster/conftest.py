@@ -11,6 +11,7 @@ refuse writes.
 """
 
 import faulthandler
+import gc
 import os
 import re
 import signal
@@ -22,6 +23,8 @@ import pytest
 HERE = Path(__file__).resolve().parent
 # A test file imports another one by its name alone, whatever its subject.
 sys.path[:0] = map(str, [HERE, *sorted({file.parent for file in HERE.glob("*/test_*.py")})])
+# To compile the test files takes longer than to run many of them. Keep the result, outside the sources.
+sys.pycache_prefix, sys.dont_write_bytecode = str(HERE.parents[1] / "build" / "pycache"), False
 import harness  # noqa: E402
 import requirements  # noqa: E402
 
@@ -45,6 +48,15 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "soak: runs with --soak only")
     config.addinivalue_line("markers", "leader_only: its cluster is mounted with --follow-writer=off")
     config.addinivalue_line("markers", "limit(seconds): the time limit of this test")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection():
+    """Modules and tests stay until the end, so the garbage collector need not search them."""
+    gc.disable()
+    yield
+    gc.freeze()
+    gc.enable()
 
 
 def share_of(items, share):

@@ -947,8 +947,8 @@ class Cluster:
     def check_sound(self, db, timeout=PATIENCE):
         """Equal by status, equal by content, and integrity_check ok, on all running nodes."""
         self.wait_equal(timeout)
-        self.wait_same(db, ".sha3sum --schema", timeout)
-        assert self.wait_same(db, "PRAGMA integrity_check", timeout) == "ok"
+        answer = self.wait_same(db, ".sha3sum --schema\nPRAGMA integrity_check", timeout)
+        assert answer.splitlines()[1:] == ["ok"], answer
 
     def check_rows(self, db, writers, timeout=PATIENCE):
         """check_sound, and each node holds every acknowledged row of these writers, and every
