@@ -103,6 +103,9 @@ FUZZERS_THAT_MOUNT = ("control", "http", "page_server")
 # The default quarantine of 256 MiB doubles the time of the tests that allocate much.
 SANITIZERS = {"ASAN_OPTIONS": "quarantine_size_mb=32", "UBSAN_OPTIONS": "print_stacktrace=1"}
 
+# Huge pages and longer free lists, for compilers, linters and simulators. Nodes run without, as they do for users.
+FAST_MALLOC = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000"}
+
 
 class Catalog:
     """Has one method for each kind of suite."""
@@ -121,7 +124,7 @@ class Catalog:
         return [*self.steps.values(), *suites]
 
     def step(self, name: str, command: list[str], guess: int, **env: str) -> Suite:
-        return self.steps.setdefault(name, Suite(name, command, count_status, 1800, guess, env=env))
+        return self.steps.setdefault(name, Suite(name, command, count_status, 1800, guess, env=env | FAST_MALLOC))
 
     def build(self, build: builds.Build) -> Suite:
         return self.step(f"build/{build.name}", ["scripts/instrument", build.name], 100)
@@ -151,7 +154,8 @@ class Catalog:
 
     def source(self) -> Iterator[Suite]:
         yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20)
-        yield Suite("lint", ["scripts/lint", *([] if self.soak else ["--quick"])], count_summary, 1800, 200)
+        lint = ["scripts/lint", *([] if self.soak else ["--quick"])]
+        yield Suite("lint", lint, count_summary, 1800, 300, env=FAST_MALLOC)
         yield from self.pytest_folder("scripts", 30)
 
     def sim(self) -> Iterator[Suite]:
@@ -167,10 +171,12 @@ class Catalog:
             for title, directory, first, count in runs:
                 needs = [] if directory == builds.RELEASE else [self.build(self.instrumented)]
                 command = [directory / program, *options, "--first", first, "--seeds", count]
-                yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, 60 + count, needs, SANITIZERS)
+                guess, env = 60 + count * (10 if needs else 1), SANITIZERS | FAST_MALLOC
+                yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, guess, needs, env)
         if not self.options.coverage:
             plants = self.pytest("simulator/plants", TOP / "tests" / "test_plants.py")
             plants.guess = 200 if self.soak else 60
+            plants.env |= FAST_MALLOC
             yield plants
 
     def fuzz(self) -> Iterator[Suite]:
