@@ -75,7 +75,7 @@ class Machine:
         self.make_disks(kernel, program, machine, system)
         self.port, theirs = socket.socketpair()
         qemu = f"qemu-system-{machine}"
-        assert shutil.which(qemu), f"{qemu} is missing: run scripts/setup --for-tests"
+        assert shutil.which(qemu), f"{qemu} is missing: run scripts/setup --for-soak"
         command = [qemu, "-machine", board, *processor(machine), "-smp", "2", "-m", "1024"]
         command += ["-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", "stdio"]
         command += ["-kernel", kernel.directory() / "vmlinuz", "-initrd", "initramfs.cpio"]
