@@ -196,13 +196,25 @@ wrapped = {
 # These spend their time in loops of their own. The sanitized build optimizes nothing else.
 optimized = ['test_raftlog_compact', 'test_raftlog_log', 'test_walrepl_capture', 'test_walrepl_overlay']
 
+# Each extra source is compiled once for all its tests.
+compiled = {}
+
 foreach name, library : unit_tests
+  settings = {
+    'include_directories': include_directories('../fuzz', '../sim'),
+    'c_args': name in optimized ? ['-O2'] : [],
+    'dependencies': library + [cmocka],
+  }
+  extras = []
+  foreach source : extra_sources.get(name, [])
+    key = import('fs').stem(source) + ''.join(settings['c_args'])
+    if key not in compiled
+      compiled += {key: static_library(key, source, kwargs: settings)}
+    endif
+    extras += compiled[key].extract_objects(source)
+  endforeach
   test(name,
-    executable(name, [name + '.c', extra_sources.get(name, [])],
-      include_directories: include_directories('../fuzz', '../sim'),
-      c_args: name in optimized ? ['-O2'] : [],
-      link_args: wrapped.get(name, []),
-      dependencies: library + [cmocka]),
+    executable(name, name + '.c', objects: extras, link_args: wrapped.get(name, []), kwargs: settings),
     suite: 'unit',
     protocol: 'tap',
     env: ['CMOCKA_MESSAGE_OUTPUT=TAP'],

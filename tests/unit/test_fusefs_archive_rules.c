@@ -378,6 +378,12 @@ static void poll_node(struct cluster *c, int64_t label_ms)
 		c->first = c->last + 1;
 		write_base(c, c->last);
 	}
+	/* A part would grow by megabytes, which takes AddressSanitizer longer than all the rules. */
+	if (!c->part.room) {
+		c->part.room = INDEXES * ENTRY_BYTES;
+		c->part.entries = malloc(c->part.room);
+		CHECK(c->part.entries);
+	}
 	while (c->taken < c->index) {
 		uint8_t entry[ENTRY_BYTES] = {0};
 
