@@ -81,7 +81,6 @@ def test_local_file_that_was_found_can_be_read_until_it_is_forgotten(shared_node
     until("it is closed", lambda: not keeps_removed(shared_node, path.name))
 
 
-@pytest.mark.soak
 def test_found_file_outlasts_one_that_nobody_uses(shared_cluster):
     here, there = shared_cluster.nodes[:2]
     for name in "used", "unused":

@@ -86,7 +86,6 @@ def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(works
     assert reader(f"flock(fd, SH), {COUNT}") == "(None, 1)"
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("command, in_child", [(fcntl.F_OFD_SETLK, False), (fcntl.F_SETLK, True)], ids=["ofd", "child"])
 def test_ofd_reader_and_child_of_a_reader_are_refused_too(workspace, agents, command, in_child):  # noqa: F811
     cluster = start_cluster(workspace, *OPTIONS)
@@ -107,7 +106,6 @@ def test_ofd_reader_and_child_of_a_reader_are_refused_too(workspace, agents, com
     wait_serving(node, seen)
 
 
-@pytest.mark.soak
 def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(workspace, agents):  # noqa: F811
     here, there = start_cluster(workspace, "--locks=cluster").followers()
     write(there, "a.db", "CREATE TABLE t(x)")
