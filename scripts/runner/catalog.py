@@ -29,14 +29,15 @@ SECONDS = {
     "test_applications": 60,
     "test_attach": 160,
     "test_bad_input": 25,
-    "test_catch_up": 130,
+    "test_catch_up": 90,
     "test_copy_on_write": 70,
     "test_create_elsewhere": 30,
     "test_crowd": 70,
-    "test_durable_points": 150,
+    "test_durable_points": 80,
     "test_failover": 80,
+    "test_flock_faults": 50,
     "test_footguns": 50,
-    "test_former_landing": 100,
+    "test_former_landing": 70,
     "test_former_mount": 60,
     "test_forwarding": 40,
     "test_full_disk": 110,
@@ -45,28 +46,32 @@ SECONDS = {
     "test_many_databases": 100,
     "test_members": 90,
     "test_moves": 120,
+    "test_names_across_transfer": 70,
     "test_no_majority_at_start": 60,
+    "test_open_during_transfer": 90,
     "test_posix_model": 45,
     "test_power_loss": 120,
     "test_power_loss_follower": 120,
     "test_previous_release": 30,
     "test_quorum": 170,
     "test_reads_that_end": 130,
-    "test_recover": 100,
+    "test_recover": 65,
     "test_replaced_databases": 60,
     "test_sick_nodes": 50,
-    "test_streamed_transactions": 160,
+    "test_streamed_transactions": 70,
     "test_strict_reads": 45,
     "test_tls": 70,
+    "test_tls_expiry": 25,
     "test_torture": 50,
-    "test_unchanged": 140,
+    "test_unchanged": 45,
+    "test_verify": 35,
     "test_without_fsync": 150,
     "test_without_journal": 130,
 }
 SHARE = 90
 
 # The files of cluster tests that run an earlier commit's program.
-NEED_FORMER = ("test_former_landing", "test_previous_release", "test_upgrade")
+NEED_FORMER = ("test_former_landing", "test_open_during_transfer", "test_previous_release", "test_upgrade")
 
 # The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.
 THREAD_TESTS = """
@@ -149,14 +154,16 @@ class Catalog:
         env = self.env | SANITIZERS | {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
         for source in sorted(TOP.glob("tests/unit/test_*.c")):
             program = self.instrumented.directory / "tests" / "unit" / source.stem
-            guess = source.stat().st_size / 500
+            guess = source.stat().st_size / 1500  # they never wait, so they fill the end of a run
             yield Suite(source.stem, [program], count_tap, self.limit, guess, [self.build(self.instrumented)], env)
 
     def source(self) -> Iterator[Suite]:
         yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20)
         lint = ["scripts/lint", *([] if self.soak else ["--quick"])]
         yield Suite("lint", lint, count_summary, 1800, 300, env=FAST_MALLOC)
-        yield from self.pytest_folder("scripts", 30)
+        for suite in self.pytest_folder("scripts", 30):
+            suite.env |= FAST_MALLOC
+            yield suite
 
     def sim(self) -> Iterator[Suite]:
         """The instrumented build runs other seeds than the release build. With --coverage it runs those instead."""
