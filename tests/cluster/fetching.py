@@ -6,6 +6,8 @@ import re
 from harness import sql, until
 
 PAGE = 4096
+# For a load of which only the bytes matter: SQLite makes several FUSE requests for each page, whatever its size.
+LARGE_PAGES = "PRAGMA page_size=65536;"
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 DONE = re.compile(
     # The second wording is that of release 0.1.0.
@@ -34,7 +36,7 @@ def push(node, db, what, enough):
     sql(
         node,
         db,
-        "PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS t(i INTEGER PRIMARY KEY, x);",
+        f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS t(i INTEGER PRIMARY KEY, x);",
         busy_ms=20000,
     )
     for _ in range(40):
@@ -72,7 +74,7 @@ def outgrow(node, db):
 def flood(node, db):
     """Write more than the node's queue and both sockets hold for a paused peer, which then gets no later entry."""
     script = "CREATE TABLE IF NOT EXISTS flood(x);" + "REPLACE INTO flood(rowid, x) VALUES(1, randomblob(4000000));" * 12
-    sql(node, db, "PRAGMA journal_mode=WAL;" + script, timeout=180, busy_ms=60000)
+    sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; {script}", timeout=180, busy_ms=60000)
 
 
 def segments(node):

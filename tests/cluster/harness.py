@@ -1159,8 +1159,8 @@ class Workspace:
             for node in self.nodes:
                 node.check_no_crash()
         finally:
-            for point, _ in reversed(mounts_under(self.base)):
-                run(["umount", "-l", point])
+            if points := [point for point, _ in reversed(mounts_under(self.base))]:
+                run(["umount", "-l", *points])
             for point in mounts_from(self.base):
                 run(["umount", "-l", point])
                 run(["rmdir", point])

@@ -109,7 +109,7 @@ def test_log_stays_small_beside_a_writer_that_never_rests(workspace, db):
     """A point is due again when one has been taken, if that much came meanwhile."""
     cluster = Cluster(workspace, options=OPTIONS).start()
     leader = cluster.wait_follows()
-    make(leader, db, 4)
+    make(leader, db, 4, page_size=65536)
     stop = threading.Event()
 
     def write():
@@ -158,7 +158,7 @@ def test_long_reader_neither_stops_writers_nor_lets_the_log_grow(small_log, db):
 
 def test_idle_database_beside_a_busy_one_stays_as_it_was(small_log):
     make(small_log, "idle.db", 2)
-    make(small_log, "busy.db", 4)
+    make(small_log, "busy.db", 4, page_size=65536)
     idle = total(small_log, "idle.db")
     version = small_log.database("idle.db")["version"]
     rewrite(small_log, "busy.db", 32)
@@ -175,7 +175,7 @@ def test_idle_database_beside_a_busy_one_stays_as_it_was(small_log):
 def test_restart_finds_names_and_attributes_as_they_were(small_log):
     make(small_log, "kept.db", 1)
     make(small_log, "gone.db", 1)
-    make(small_log, "busy.db", 4)
+    make(small_log, "busy.db", 4, page_size=65536)
     rewrite(small_log, "busy.db", 32)
     wait_compacted(small_log)
     os.chmod(small_log.path("kept.db"), 0o640)

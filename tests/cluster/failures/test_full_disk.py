@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 
 import pytest
-from fetching import Fetches, fill, push_log, segments
+from fetching import LARGE_PAGES, Fetches, fill, push_log, segments
 from harness import (
     PROGRAM,
     Cluster,
@@ -282,7 +282,7 @@ def test_failed_transaction_leaves_what_the_others_need(workspace, disks, db):
     disk = disks(node, 150)
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    sql(node, db, "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES('a');")
+    sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES('a');")
     with Connection(node, db, busy_ms=5000, timeout=90) as connection:
         connection.execute("PRAGMA cache_size=-1000")
         with pytest.raises(SqlError, match=FULL):
@@ -353,7 +353,7 @@ def try_sql(node, db, script):
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 def test_transaction_that_is_larger_than_the_disk_is_refused_alone(small, db, mode):
     node, disk = small
-    sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); INSERT INTO t VALUES(0, 'a');")
+    sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); INSERT INTO t VALUES(0, 'a');")
     disk.take(60 * MIB)
     with pytest.raises(SqlError, match=FULL):
         sql(

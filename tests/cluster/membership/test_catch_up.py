@@ -188,7 +188,7 @@ def test_new_node_of_a_compacted_log_fetches(workspace, db):
     cluster.wait_voters(2, 60)
     compared, fetched = seen.wait()
     assert (seen.begun(), len(seen.done())) == (1, 1), seen.text()
-    pages = sum(first.database(name)["pages"] for name in (db, "pushed.db"))
+    pages = sum(first.path(name).stat().st_size // PAGE for name in (db, "pushed.db"))
     assert fetched == compared == pages
     assert not mark(second).exists()
     for name in (db, "pushed.db"):

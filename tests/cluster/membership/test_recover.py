@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import PROGRAM, Cluster, Node, Writer, free_port, is_mounted, run, sql, stored, tree, until
 
 
@@ -240,7 +241,7 @@ def test_recovery_beside_a_living_majority_disturbs_neither(workspace, db):
 def test_compacted_log_is_recovered(workspace, db):
     cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
     leader = cluster.leader()
-    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
+    sql(leader, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     sql(leader, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
     for i in range(12):
         blob = f"INSERT INTO t VALUES(randomblob({1 << 20}));"

@@ -439,11 +439,11 @@ def test_many_make_it_at_once(shared_cluster, unnamed):
         assert shared_cluster.wait_same(name, "SELECT count(*) FROM t") == "8"
 
 
-def test_databases_are_made_everywhere_while_the_lead_moves(cluster):
+def test_databases_are_made_everywhere_while_the_lead_moves(cluster, soak):
     """No node ever has one of its own, and no acknowledged row is lost."""
     script = """
         import random, sqlite3, sys, time
-        who, rng, end = sys.argv[1], random.Random(sys.argv[2]), time.monotonic() + 10
+        who, rng, end = sys.argv[1], random.Random(sys.argv[2]), time.monotonic() + int(sys.argv[3])
         done = 0
         for n in range(1 << 30):
             if time.monotonic() > end and done >= 6:
@@ -451,7 +451,7 @@ def test_databases_are_made_everywhere_while_the_lead_moves(cluster):
             name = f"turndb{rng.randrange(1000)}"
             db = sqlite3.connect(name, timeout=rng.choice([0, 0.2, 5]), isolation_level=None)
             try:
-                db.execute(f"PRAGMA journal_mode={rng.choice(sys.argv[3:])}")
+                db.execute(f"PRAGMA journal_mode={rng.choice(sys.argv[4:])}")
                 db.execute("BEGIN IMMEDIATE")
                 db.execute("CREATE TABLE IF NOT EXISTS t(a)")
                 db.execute("INSERT INTO t VALUES(?)", (f"{who}-{n}",))
@@ -466,7 +466,7 @@ def test_databases_are_made_everywhere_while_the_lead_moves(cluster):
     print(f"seed {seed}")  # of the names; who leads when is not repeated
     modes = ["DELETE", "TRUNCATE", "MEMORY"]
     writers = [
-        spawn(node, script, f"{node}{i}", f"{seed}{node}{i}", *modes)
+        spawn(node, script, f"{node}{i}", f"{seed}{node}{i}", "10" if soak else "4", *modes)
         for node in cluster.nodes
         for i in range(2)
     ]

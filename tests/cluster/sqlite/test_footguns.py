@@ -4,6 +4,7 @@ import subprocess
 import textwrap
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import PYTHON, Connection, Node, sql, until
 
 ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<4000)"
@@ -18,6 +19,7 @@ def test_wal_that_grows_is_told_of_once_and_by_status(workspace, db, reads):
     node = Node(workspace, "n1", options=["--log-size", "16M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     with Connection(node, db) as reader, Connection(node, db, busy_ms=5000, timeout=60) as writer:
+        writer.execute(LARGE_PAGES)
         writer.execute("PRAGMA journal_mode=WAL")
         writer.execute("CREATE TABLE t(a, b)")
         if reads:

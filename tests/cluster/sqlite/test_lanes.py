@@ -5,6 +5,7 @@ import textwrap
 import time
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, change_journal_mode, run, sql, until
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
@@ -98,7 +99,7 @@ def test_reader_does_not_make_the_log_grow(workspace, mode, size):
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     for db in ("a.db", "b.db"):
-        sql(leader, db, MAKE)
+        sql(leader, db, LARGE_PAGES + MAKE)
         wait_count(follower, db, 1)
     busy = "b.db" if mode == "of_another" else "a.db"
     count = 24_000_000 // size  # twice what the log may hold below

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from fetching import LARGE_PAGES
 from harness import (
     PROGRAM,
     Connection,
@@ -30,15 +31,15 @@ PAGES = 24 << 8  # of a transaction whose parts leave while it is written: from 
 
 
 def load(pages, first=1):
-    """A statement that fills that many pages."""
+    """A statement that fills that many pages of 4 KiB."""
     return (
         f"WITH RECURSIVE n(i) AS (SELECT {first} UNION ALL SELECT i + 1 FROM n"
         f" WHERE i < {first + pages - 1}) INSERT INTO t SELECT i, randomblob(4000) FROM n;"
     )
 
 
-def make(node, db, mode):
-    answer = sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); SELECT 1")
+def make(node, db, mode, pragmas=""):
+    answer = sql(node, db, f"{pragmas} PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); SELECT 1")
     assert answer == f"{mode.lower()}\n1"
 
 
@@ -189,7 +190,7 @@ def check_whole_or_nothing(cluster):
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_leader_killed_between_parts_leaves_nothing_or_all(cluster, mode):
     leader = cluster.wait_follows()
-    make(leader, "a.db", mode)
+    make(leader, "a.db", mode, LARGE_PAGES)
     sql(leader, "a.db", "INSERT INTO t VALUES (0, 'before')")
     loader = Loader(leader, "a.db", PAGES)
     loader.wait_parts(4)
@@ -205,7 +206,7 @@ def test_leader_killed_between_parts_leaves_nothing_or_all(cluster, mode):
 
 def test_leader_transferred_between_parts_leaves_nothing_or_all(cluster):
     leader = cluster.wait_follows()
-    make(leader, "a.db", "WAL")
+    make(leader, "a.db", "WAL", LARGE_PAGES)
     sql(leader, "a.db", "INSERT INTO t VALUES (0, 'before')")
     for _ in range(2):
         leader = cluster.wait_follows()

@@ -6,6 +6,7 @@ import threading
 import time
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import (
     PROGRAM,
     TOP,
@@ -235,7 +236,7 @@ def test_rolled_back_transaction_leaves_nothing(shared_cluster, mode):
 def test_application_that_dies_leaves_nothing(shared_cluster, mode):
     cluster, db = shared_cluster, f"died-{mode.lower()}.db"
     leader = cluster.wait_follows()
-    make(leader, db, mode)
+    make(leader, db, mode, LARGE_PAGES)
     sql(leader, db, "INSERT INTO t VALUES (0, 'before')")
     for last_try in (False, False, True):
         base = commit_index(cluster)
@@ -290,7 +291,7 @@ def transfer(cluster, to=None):
 @pytest.mark.limit(180)
 def test_transaction_outlives_a_transfer_that_discards_its_parts(shared_cluster, db):
     cluster, leader = shared_cluster, shared_cluster.wait_follows()
-    make(leader, db, "WAL")
+    make(leader, db, "WAL", LARGE_PAGES)
     with connect(leader, db) as writer:
         base = commit_index(cluster)
         begin(writer, LARGE)
@@ -306,7 +307,7 @@ def test_transaction_outlives_a_transfer_that_discards_its_parts(shared_cluster,
 @pytest.mark.limit(180)
 def test_transfer_leaves_nothing_and_a_leader_that_is_back_sends_it_anew(cluster):
     leader = cluster.wait_follows()
-    make(leader, "a.db", "WAL")
+    make(leader, "a.db", "WAL", LARGE_PAGES)
     with connect(leader, "a.db") as writer:
         base = commit_index(cluster)
         begin(writer, LARGE)
@@ -370,7 +371,7 @@ def small_log_cluster(workspace):
     cluster = Cluster(workspace, options=OPTIONS).start()
     leader = cluster.wait_follows()
     for db in ("a.db", "other.db"):
-        make(leader, db, "WAL")
+        make(leader, db, "WAL", LARGE_PAGES)
     sql(leader, "other.db", load(1000))
     return cluster
 

@@ -9,7 +9,7 @@ import json
 
 import former
 import pytest
-from fetching import Fetches, fill, push_log, segments
+from fetching import LARGE_PAGES, Fetches, fill, push_log, segments
 from harness import PROGRAM, PYTHON, Cluster, Connection, Node, Writer, run, sql, until
 
 # The first test may have to build the program.
@@ -69,7 +69,7 @@ def shell(*words):
 def write_all_kinds(node, db):
     """Everything that leads to an entry of a kind of its own. Returns the databases that are there then."""
     wal, journal, moved = f"wal_{db}", f"journal_{db}", f"moved_{db}"
-    sql(node, wal, "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1);")
+    sql(node, wal, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1);")
     sql(node, journal, "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
     sql(node, journal, "INSERT INTO t VALUES(2);")
     # several parts, and those of one that was sent in part when it was taken back
