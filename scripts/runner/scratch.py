@@ -42,7 +42,7 @@ class Scratch:
             image.truncate(MEMORY_DISK)
             commands = (
                 ["mkfs.ext4", "-q", "-m", "0", image.name],
-                ["mount", "-o", "loop,discard", image.name, str(self.path)],
+                ["mount", "-o", "loop,discard,nobarrier", image.name, str(self.path)],
             )
             return all(map(succeeds, commands))
 

@@ -24,7 +24,8 @@ exec env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive chroot . sh -
 @pytest.fixture(scope="module")
 def made():
     """The paths that scripts/package prints, by their label."""
-    lines = output(TOP / "scripts/package", "--no-build", timeout=600).splitlines()
+    quickly = ["env", "DPKG_DEB_COMPRESSOR_LEVEL=1"]
+    lines = output(*quickly, TOP / "scripts/package", "--no-build", timeout=600).splitlines()
     return {label: Path(path) for label, path in (line.split(": ", 1) for line in lines)}
 
 

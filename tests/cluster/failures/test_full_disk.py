@@ -553,6 +553,7 @@ def test_disk_that_runs_full_while_the_node_fetches_delays_it(workspace, disks, 
     first = Node(workspace, "n1", options=OPTIONS).start()
     until("the node leads", lambda: first.status()["role"] == "leader")
     beginning = segments(first)
+    sql(first, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL")
     fill(first, db, 12000)
     push_log(first, "pushed.db", beginning)
     second = Node(workspace, "n2", options=OPTIONS)
