@@ -70,6 +70,7 @@ fusefs_sources = files(
   'core/name_cache.c',
   'core/name_cache_kernel.c',
   'core/pending.c',
+  'core/reparent.c',
   'core/request.c',
   'core/settle.c',
   'core/shm.c',

@@ -24,6 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "core/inode.h"
+#include "core/reparent.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -106,7 +107,11 @@ static bool look_up_new_name(struct lane *lane, struct change *c)
 {
 	struct stat st;
 
-	if (fstatat(lane->top_fd, c->path, &st, AT_SYMLINK_NOFOLLOW) == 0 || errno != ESTALE)
+	if (fstatat(lane->top_fd, c->path, &st, AT_SYMLINK_NOFOLLOW) == 0) {
+		fsd_reparent_end(st.st_ino);
+		return true;
+	}
+	if (errno != ESTALE)
 		return true;
 	if (++c->retries == RETRIES_MAX) {
 		complain(c->path, ESTALE);

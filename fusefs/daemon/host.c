@@ -14,6 +14,7 @@
 #include "core/cache.h"
 #include "core/inode.h"
 #include "core/moved.h"
+#include "core/reparent.h"
 #include "core/settle.h"
 #include "core/shm.h"
 #include "daemon/daemon.h"
@@ -185,6 +186,11 @@ static void name_changed(void *ctx, struct wrep_dir *parent, const char *name)
 static void dir_moved(void *ctx, struct wrep_dir *parent, const char *name)
 {
 	fsd_moved_dir(ctx, parent, name);
+}
+
+static void dir_left(void *ctx, struct wrep_dir *dir, const char *from)
+{
+	fsd_reparent_begin(ctx, dir, from);
 }
 
 static void file_moved(void *ctx, struct wrep_file *file)
@@ -443,6 +449,7 @@ const struct wrep_host fsd_host_calls = {
 	.read_cached = read_cached,
 	.spoil_cached = spoil_cached,
 	.name_changed = name_changed,
+	.dir_left = dir_left,
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,
 	.prune = prune,

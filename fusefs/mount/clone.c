@@ -189,7 +189,7 @@ static int open_in_directory(struct fsd_clone *c, uint64_t number, int flags)
 	if (fd < 0)
 		fd = -errno;
 	/* A cached name would keep the inode, and so the backing file, after the file is removed. */
-	fsd_session_drop_name(c->session, FSD_BY_NUMBER_ID, name);
+	fsd_drop_name(fsd_session_device(c->session), FSD_BY_NUMBER_ID, name);
 	close(dir_fd);
 	return fd;
 }

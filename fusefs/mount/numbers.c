@@ -120,10 +120,10 @@ int fsd_prune_inode(int device, uint64_t number)
 	return write(device, &note, sizeof(note)) < 0 ? -errno : 0;
 }
 
-int fsd_expire_name(int device, uint64_t parent, const char *name)
+static int invalidate_name(int device, uint64_t parent, const char *name, uint32_t flags)
 {
 	const size_t len = strlen(name);
-	struct fuse_notify_inval_entry_out entry = {parent, (uint32_t)len, FUSE_EXPIRE_ONLY};
+	struct fuse_notify_inval_entry_out entry = {parent, (uint32_t)len, flags};
 	struct fuse_out_header header = {.len = (uint32_t)(sizeof(header) + sizeof(entry) + len +
 							   1),
 					 .error = FUSE_NOTIFY_INVAL_ENTRY};
@@ -134,6 +134,16 @@ int fsd_expire_name(int device, uint64_t parent, const char *name)
 	};
 
 	return writev(device, parts, 3) < 0 ? fsd_notify_result(device, -errno) : 0;
+}
+
+int fsd_expire_name(int device, uint64_t parent, const char *name)
+{
+	return invalidate_name(device, parent, name, FUSE_EXPIRE_ONLY);
+}
+
+int fsd_drop_name(int device, uint64_t parent, const char *name)
+{
+	return invalidate_name(device, parent, name, 0);
 }
 
 /* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */

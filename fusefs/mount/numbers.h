@@ -71,6 +71,8 @@ int fsd_prune_inode(int device, uint64_t number);
 /* Make the kernel look a name up at its next use. A name that is still right stays as it is, with what is cached and mounted
  * below it. Takes the lock of the directory, and needs no session. 0 or -errno. */
 int fsd_expire_name(int device, uint64_t parent, const char *name);
+/* The same, but the name goes at once, with all that is below it. */
+int fsd_drop_name(int device, uint64_t parent, const char *name);
 
 /* What SQLite has read itself it goes on to use, in WAL mode, as long as the wal-index says so: make that of each
  * -shm invalid. `dir` is the directory of their backing files. */

@@ -60,11 +60,6 @@ int fsd_session_retrieve(struct fsd_session *s, uint64_t number, size_t len, voi
 	return fuse_lowlevel_notify_retrieve(s->fuse, number, len, 0, cookie);
 }
 
-int fsd_session_drop_name(struct fsd_session *s, uint64_t parent, const char *name)
-{
-	return fuse_lowlevel_notify_inval_entry(s->fuse, parent, name, strlen(name));
-}
-
 int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end)
 {
 	static char zeros[256u << 10];

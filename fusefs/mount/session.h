@@ -42,9 +42,6 @@ int fsd_session_invalidate(struct fsd_session *s, uint64_t number, uint64_t off,
  * retrieve_reply, with `cookie`. 0, or -errno: nothing will come. Never waits. [any thread] */
 int fsd_session_retrieve(struct fsd_session *s, uint64_t number, size_t len, void *cookie);
 
-/* Drop a name from the kernel's cache. Takes the lock of directory `parent`. [any thread that serves no request] */
-int fsd_session_drop_name(struct fsd_session *s, uint64_t parent, const char *name);
-
 /* Put zeros into the kernel's cache of the inode, from `off` to `end`, both at the beginning of a page. Its file is
  * no shorter than that from then on, for the kernel. Waits as above. [any thread that serves no request] */
 int fsd_session_store_zeros(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t end);

@@ -33,6 +33,7 @@
 #include "core/catch_up.h"
 #include "core/inode.h"
 #include "core/moved.h"
+#include "core/reparent.h"
 #include "core/request.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -228,6 +229,30 @@ static bool is_misled(struct fsd *fs, pid_t tid, fuse_ino_t parent, const struct
 }
 
 static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name);
+static void reply_ready(struct fsd_pend *pend, int result);
+
+static int start_reparenting(struct fsd_pend *pend)
+{
+	const bool waits = fsd_reparent_holds_lookup(pend->fs, pend->ino, pend->tid);
+
+	return waits ? wrep_wait_change(&pend->op, NULL, 0, 1) : 0;
+}
+
+/* True: the lookup is answered later. */
+static bool waits_for_reparenting(fuse_req_t req, fuse_ino_t parent, const char *name,
+				  const struct fsd_inode *inode)
+{
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
+						     .start = start_reparenting,
+						     .reply = reply_ready};
+
+	if (!inode->dir ||
+	    !fsd_reparent_holds_lookup(fsd_of(req), inode->id, fuse_req_ctx(req)->pid))
+		return false;
+	fsd_request_begin(req, &kind,
+			  &(struct fsd_pend){.ino = inode->id, .parent = parent, .name = name});
+	return true;
+}
 
 /* `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
 static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
@@ -242,6 +267,10 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (rv == -EAGAIN &&
 	    (waited ? !waited->request.reads_names : look && !fsd_name_cache_is_own(req))) {
 		answer_when_ready(req, parent, name);
+		return;
+	}
+	if (!rv && waits_for_reparenting(req, parent, name, inode)) {
+		fsd_inode_unref(fs, inode);
 		return;
 	}
 	if (rv == -EAGAIN) /* the node does not know the name yet: whoever asks again waits */
@@ -359,7 +388,8 @@ static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, 
 			&(struct fsd_pend){.parent = parent,
 					   .name = name,
 					   .new_name = path,
-					   .flags = parent != FUSE_ROOT_ID && fsd_moved_may_be_late(fs)});
+					   .flags = parent != FUSE_ROOT_ID &&
+						    fsd_moved_may_be_late(fs)});
 	return true;
 }
 

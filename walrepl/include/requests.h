@@ -82,7 +82,12 @@ struct wrep_wait {
 };
 
 /* What a request has found by a path. */
-enum wrep_subject { WREP_SUBJECT_FILE, WREP_SUBJECT_DIR, WREP_SUBJECT_TARGET_DIR, WREP_SUBJECT_COUNT };
+enum wrep_subject {
+	WREP_SUBJECT_FILE,
+	WREP_SUBJECT_DIR,
+	WREP_SUBJECT_TARGET_DIR,
+	WREP_SUBJECT_COUNT
+};
 
 /* The host provides the memory, zeroed but for the fields above `wait`, until the request is answered. */
 struct wrep_request {
@@ -118,6 +123,10 @@ bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *resul
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op);
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op);
 
+/* Until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes it calls
+ * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
+int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
+		     unsigned within_ms);
 /* 0 if this node has caught up; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);
 /* Notes whether the node has made progress in catching up. The host calls it now and then. [any thread] */

@@ -71,12 +71,14 @@ struct wrep_host {
 	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
 	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
 	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
-	/* These three report changes that no application of this node asked for, so the kernel has not seen them. They wait for
+	/* These four report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
 	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
+	 *   dir_left      `dir` had the path `from`; dir_moved follows
 	 *   dir_moved     a directory is called `name` in `parent` now
 	 *   file_moved    `file` has another path, and is the same incarnation */
 	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*dir_left)(void *ctx, struct wrep_dir *dir, const char *from);
 	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*file_moved)(void *ctx, struct wrep_file *file);
 	/* Asks the kernel to forget a removed file, unless it is in use. False: the kernel cannot, or does not know the file.

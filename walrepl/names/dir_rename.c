@@ -356,8 +356,11 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 /* Another node has renamed it. */
 static void announce(struct dir_rename *r, const struct wrep_move *m)
 {
+	const struct wrep_config *config = &r->dir->w->config;
 	const bool is_stale = wrep_stale_now(r->dir->w);
 
+	if (config->host.dir_left)
+		config->host.dir_left(config->host_ctx, r->dir, m->from);
 	for (size_t i = 0; i < r->count; i++)
 		if (r->dbs[i].goes_on && is_stale)
 			wrep_announce_file(r->dbs[i].db);

@@ -22,10 +22,6 @@ bool wrep_wait_is_late(struct wrep_op *op);
 int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens);
 /* Until `holds`, which is called with db->lock held. The code that makes it true calls wrep_waits_look(). WREP_AGAIN. */
 int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db));
-/* Until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes it calls
- * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
-int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
-		     unsigned within_ms);
 /* As after -EROFS, for `limit_ms` from the arrival on, but the attempt itself learns when the wait is over. True: it must return
  * WREP_AGAIN. False: the right to write has not come. No lock of a database held. */
 bool wrep_wait_right(struct wrep *w, struct wrep_op *op, unsigned limit_ms);

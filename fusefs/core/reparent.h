@@ -1,0 +1,20 @@
+/* A directory that another node has moved to another parent.
+ *
+ * The kernel has one dentry for a directory. A lookup of the new name must move that, and only tries the locks that this
+ * needs (__d_unalias() in fs/dcache.c). It therefore fails with ESTALE while any program renames between two directories.
+ * So an application's lookup first has the previous name dropped. That frees the dentry, unless a program is using it.
+ */
+#ifndef FUSEFS_CORE_REPARENT_H
+#define FUSEFS_CORE_REPARENT_H
+
+#include "mount/mount.h"
+
+/* As dir_left of struct wrep_host. [applier] */
+void fsd_reparent_begin(struct fsd *fs, struct wrep_dir *dir, const char *from);
+/* The kernel has the directory with that inode number in its new place. [any thread] */
+void fsd_reparent_end(uint64_t number);
+/* Thread `tid` has looked the directory up. True: its previous name is being dropped, and the answer should wait.
+ * That lasts a second at most, because the drop needs a lock that this very call may hold. [any thread, once inside] */
+bool fsd_reparent_holds_lookup(struct fsd *fs, uint64_t number, pid_t tid);
+
+#endif

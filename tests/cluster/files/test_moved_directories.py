@@ -1,0 +1,26 @@
+"""Linux cannot move a cached directory to another parent during a lookup while any program renames between directories."""
+
+from test_files_on_any_node import Program, wait_delegating
+
+RENAME_UNTIL_TOLD = """
+    close(open(f'left/{me}', O_CREAT | O_WRONLY))
+    while not path.exists('enough'):
+        rename(f'left/{me}', f'right/{me}')
+        rename(f'right/{me}', f'left/{me}')
+"""
+
+
+def test_directory_that_another_node_has_moved_is_found_beside_renames(cluster):
+    wait_delegating(cluster)
+    mover, reader = Program(cluster.nodes[0]), Program(cluster.nodes[1])
+    mover.do("for name in 'left', 'right', 'from/d/inner', 'to': makedirs(name)")
+    renamers = [Program(cluster.nodes[1]) for _ in range(3)]
+    for me, renamer in enumerate(renamers):
+        renamer.do(f"me = {me}")
+        renamer.send(RENAME_UNTIL_TOLD)
+    for old, new in [("from", "to"), ("to", "from")] * 5:
+        assert reader.value(f"listdir('{old}/d/inner')") == []
+        mover.do(f"rename('{old}/d', '{new}/d')")
+        assert reader.value(f"listdir('{new}/d')") == ["inner"]
+    mover.do("mkdir('enough')")
+    assert [renamer.receive() for renamer in renamers] == [None] * 3
