@@ -94,6 +94,7 @@ walrepl_sources = files(
   'file/link.c',
   'file/list.c',
   'file/local.c',
+  'file/lookup.c',
   'file/ops.c',
   'file/orphan.c',
   'file/promotion.c',

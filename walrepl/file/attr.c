@@ -7,7 +7,6 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/table.h"
-#include "db/users.h"
 #include "file/file.h"
 #include "fresh/stale.h"
 #include "pages/overlay.h"
@@ -99,93 +98,6 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 	*pin = (struct wrep_pinned_name){.is_set = true, .id = id};
 	*owner = st.st_uid;
 	return rc == -ESTALE ? WREP_OUTDATED : rc;
-}
-
-static bool is_database(struct wrep_db *db) REQUIRES(db->lock)
-{
-	return db->state.sum.page_count && !wrep_db_is_plain(db);
-}
-
-bool wrep_file_is_database(struct wrep_file *f)
-{
-	bool is;
-
-	f = wrep_file_now(f);
-	if (f->kind != WREP_DB || f->passing)
-		return false;
-	pthread_mutex_lock(&f->db->lock);
-	is = is_database(f->db);
-	pthread_mutex_unlock(&f->db->lock);
-	return is;
-}
-
-enum wrep_validity wrep_db_file_validity(struct wrep_file *f)
-{
-	bool is_revoked, is_removed, is_replaced;
-	struct wrep_db *successor;
-
-	pthread_mutex_lock(&f->db->lock);
-	is_revoked = f->revoked || f->db->life == WREP_RETIRED || (f->kind == WREP_DB && f->lost);
-	is_removed = f->db->life == WREP_REMOVED && is_database(f->db);
-	pthread_mutex_unlock(&f->db->lock);
-	if (is_revoked || !is_removed)
-		return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
-	successor = wrep_db_by_name(f->db->w, f->db->name);
-	is_replaced = f->kind == WREP_DB && successor && successor != f->db;
-	if (successor)
-		wrep_db_unref(successor);
-	return is_replaced ? WREP_HANDLES_REPLACED : WREP_HANDLES_REMOVED;
-}
-
-/* May an SQLite have `f` open, a file of `db`? `*is_empty`: as a database yet to be. */
-static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool *is_empty)
-	REQUIRES(db->lock)
-{
-	struct stat st;
-
-	*is_empty = f && f->fd >= 0 && fstat(f->fd, &st) == 0 && !st.st_size;
-	return *is_empty || is_database(db);
-}
-
-bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid)
-{
-	bool is, was_empty, is_empty, seeks_wal;
-	struct wrep_db *now;
-
-	f = wrep_file_now(f);
-	if (f->kind != WREP_DB)
-		return false;
-	pthread_mutex_lock(&f->db->lock);
-	is = may_be_database(f->db, f, &was_empty);
-	/* An unseen thread gets the -wal as soon as any program has the new database open. */
-	seeks_wal = !tid && f->db->local.wal_mode;
-	pthread_mutex_unlock(&f->db->lock);
-	now = is ? wrep_db_by_name(f->db->w, f->db->name) : NULL;
-	if (!now)
-		return false;
-	pthread_mutex_lock(&now->lock);
-	/* An SQLite that has an empty file open removes a -wal or -journal that it finds. */
-	is = now != f->db && may_be_database(now, now->files[WREP_DB], &is_empty) &&
-	     !(was_empty && is_empty) &&
-	     (seeks_wal || (now->opens && !wrep_users_is_stranger(now, tid)));
-	if (is)
-		wrep_users_log_stranger(now, tid, "a transaction");
-	pthread_mutex_unlock(&now->lock);
-	wrep_db_unref(now);
-	return is;
-}
-
-bool wrep_file_is_regular(struct wrep_file *f)
-{
-	bool is;
-
-	f = wrep_file_now(f);
-	if (f->kind != WREP_DB)
-		return false;
-	pthread_mutex_lock(&f->db->lock);
-	is = wrep_db_is_plain(f->db);
-	pthread_mutex_unlock(&f->db->lock);
-	return is;
 }
 
 /* What is so already needs no entry, nor a time that goes along with what is written: tar, cp and rsync set all that there

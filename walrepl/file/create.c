@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include "apply/opening.h"
 #include "base/attr.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "db/files.h"
 #include "db/naming.h"
@@ -196,7 +197,8 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
 	if (rc)
 		return rc;
-	if (!wrep_undecided_may_make(w, name, as->flags) && !is_local(w, name))
+	if (is_shared && wrep_opens_as_copier(as->flags) && !wrep_writers_may_go_on(w) &&
+	    !is_local(w, name))
 		return -EROFS;
 	if (is_shared && !is_local(w, name)) {
 		if (is_created_by_log(w, as->flags))

@@ -163,8 +163,8 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	bool outside, wal;
 
 	if (wrep_file_is_unlinked(f)) {
-		w->op->forget_file =
-			true; /* the applier may not have dropped the writer's pages yet */
+		/* The applier may not have dropped the writer's pages yet. */
+		w->op->forget_file = true;
 		return -EIO;
 	}
 	if (!w->off)

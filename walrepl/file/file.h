@@ -41,7 +41,6 @@ int wrep_file_ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off);
 /* ---- attr.c: as wrep_file_stat() and so on, for files that are not local ----------------------- */
 
 int wrep_db_file_stat(struct wrep_file *f, struct stat *st);
-enum wrep_validity wrep_db_file_validity(struct wrep_file *f);
 int wrep_replicated_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op);
 
 /* ---- replicated.c ------------------------------------------------------------------------------ */
@@ -54,7 +53,7 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			 struct wrep_op *op);
 
-/* ---- read.c ------------------------------------------------------------------------------------ */
+/* ---- lookup.c ---------------------------------------------------------------------------------- */
 
 /* Is it a removed regular file whose last commits this node has given up, for lack of space? */
 bool wrep_file_is_incomplete(const struct wrep_db *db) REQUIRES(db->lock);
@@ -92,9 +91,6 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is it to be on all nodes, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
-/* May a program create a file of that name with `flags`? A copier may not if the file would be replicated, and this node may not
- * write. */
-bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags);
 
 /* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);

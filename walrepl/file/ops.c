@@ -171,14 +171,6 @@ int wrep_file_stat(struct wrep_file *f, struct stat *st)
 	return f->kind == WREP_LOCAL ? wrep_local_stat(f, st) : wrep_db_file_stat(f, st);
 }
 
-enum wrep_validity wrep_file_validity(struct wrep_file *f)
-{
-	f = wrep_file_now(f);
-	if (f->kind != WREP_LOCAL)
-		return wrep_db_file_validity(f);
-	return wrep_local_is_revoked(f) ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
-}
-
 int wrep_file_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1])
 {
 	f = wrep_file_now(f);

@@ -1,17 +1,10 @@
 /* An application reads a file. */
 #include <errno.h>
 #include "db/db.h"
-#include "db/table.h"
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
 #include "whole.h"
-
-bool wrep_file_is_incomplete(const struct wrep_db *db)
-{
-	return db->names.removal_applied && db->local.version < db->state.version &&
-	       wrep_db_is_passed_over(db) && wrep_db_is_plain(db) && !db->names.was_database;
-}
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 {

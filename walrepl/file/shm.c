@@ -43,25 +43,19 @@ static int shm_truncate(const struct wrep_write *w)
 	return ftruncate(w->file->fd, (off_t)w->off) < 0 ? -errno : 0;
 }
 
-/* The kernel writes a cached -shm back before it tells of a close, so even the backing file has what the closing process
- * published. */
-static bool index_lags(struct wrep_file *shm, const struct wrep_wal_position *at)
-{
-	struct wrep_wal_index_head head;
-
-	wrep_shm_read_head(shm, &head);
-	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
-}
-
-/* Under the fence only the daemon's SQLite writes, which cannot die without the daemon. */
+/* The kernel writes a cached -shm back before it reports a close, so the backing file has what the closing process published.
+ * Under the fence only the daemon's SQLite writes, which cannot die without the daemon. */
 static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position *at)
 	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
+	struct wrep_wal_index_head head;
 
-	return db->files[WREP_SHM] == f && !wrep_db_is_fenced(db) && db->capture && !db->pending &&
-	       wrep_wal_content_position(db->capture, at) == 0 && at->frame_count > 0 &&
-	       index_lags(f, at);
+	if (wrep_file_is_unlinked(f) || wrep_db_is_fenced(db) || !db->capture || db->pending ||
+	    wrep_wal_content_position(db->capture, at) || !at->frame_count)
+		return false;
+	wrep_shm_read_head(f, &head);
+	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
 }
 
 /* db->lock held, and released while the host looks for the writer. */

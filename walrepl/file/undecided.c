@@ -164,12 +164,6 @@ bool wrep_undecided_is_replicated(struct wrep_file *f)
 	       wrep_undecided_name_is_replicated(f->w, name);
 }
 
-bool wrep_undecided_may_make(struct wrep *w, const char *name, int flags)
-{
-	return !wrep_opens_as_copier(flags) || wrep_writers_may_go_on(w) ||
-	       !wrep_undecided_name_is_replicated(w, name);
-}
-
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -248,16 +242,16 @@ static bool shows_nothing(const struct wrep_db *db) REQUIRES(db->lock)
 		fstat(db->files[WREP_DB]->fd, &st) == 0 && !st.st_size);
 }
 
-/* The empty replicated file, open on this node, whose -journal or -wal is `name`; with a reference, or NULL. */
-static struct wrep_file *replicated_beside(struct wrep *w, const char *name)
+/* The undecided or empty file, open on this node, whose -journal or -wal is `name`; with a reference, or NULL. */
+static struct wrep_file *empty_beside(struct wrep *w, const char *name)
 {
 	char base[WREP_PATH_MAX + 1];
-	struct wrep_file *f = NULL;
+	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
 	enum wrep_kind kind;
 	struct wrep_db *db;
 
-	if (!wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
-		return NULL;
+	if (f || !wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
+		return f;
 	db = wrep_db_by_name(w, base);
 	if (!db)
 		return NULL;
@@ -271,10 +265,8 @@ static struct wrep_file *replicated_beside(struct wrep *w, const char *name)
 
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 {
-	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
+	struct wrep_file *f = empty_beside(w, name);
 
-	if (!f)
-		f = replicated_beside(w, name);
 	wrep_file_unref(f);
 	return f;
 }
@@ -318,11 +310,9 @@ static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
 
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 {
-	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
+	struct wrep_file *f = empty_beside(w, name);
 	int rc = 0;
 
-	if (!f)
-		f = replicated_beside(w, name);
 	/* A daemon that stops takes no write, and may have no applier to close a fence. */
 	if (f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
 	    !wrep_closing(w))
