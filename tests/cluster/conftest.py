@@ -78,7 +78,8 @@ def pytest_collection_modifyitems(config, items):
     mark_listed(items)
     # asked for by an option, so not missing without it
     if not soaking(config):
-        longer = [item for item in items if item.get_closest_marker("soak")]
+        named = {word.partition("::")[2] for word in config.args}
+        longer = [item for item in items if item.get_closest_marker("soak") and item.name not in named]
         if longer:
             config.hook.pytest_deselected(items=longer)
             items[:] = [item for item in items if item not in longer]
