@@ -94,11 +94,7 @@ static int mounted_open(void *ctx, const char *name, int flags)
 
 	if (rv)
 		return rv;
-	rv = wrep_lookup(fs->wrep, name, &file);
-	if (!rv && wrep_file_is_orphan(file)) {
-		wrep_file_unref(file);
-		rv = -ENOENT;
-	}
+	rv = wrep_lookup_internal(fs->wrep, name, &file);
 	if (rv == -ENOENT && (flags & O_CREAT)) {
 		rv = create_like_database(fs, name, flags, &file);
 		created = !rv;

@@ -8,6 +8,7 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/undecided.h"
+#include "locals.h"
 #include "scope.h"
 #include "sqlite/names.h"
 
@@ -42,6 +43,16 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 	wrep_file_unref(*out);
 	*out = NULL;
 	return -EAGAIN;
+}
+
+int wrep_lookup_internal(struct wrep *w, const char *name, struct wrep_file **out)
+{
+	const int rc = wrep_lookup(w, name, out);
+
+	if (rc || !wrep_local_is(*out, WREP_LOCAL_ORPHAN))
+		return rc;
+	wrep_file_unref(TAKE_POINTER(*out));
+	return -ENOENT;
 }
 
 int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_database)

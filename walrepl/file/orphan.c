@@ -13,7 +13,6 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/orphan.h"
-#include "locals.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
@@ -150,8 +149,8 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_file *f;
-	const int rc =
-		!wrep_local_find(w, name, &f) && wrep_file_is_orphan(f) ? pair(w, f, name, op) : 0;
+	const bool is_orphan = !wrep_local_find(w, name, &f) && wrep_local_is(f, WREP_LOCAL_ORPHAN);
+	const int rc = is_orphan ? pair(w, f, name, op) : 0;
 
 	wrep_file_unref(f);
 	return rc;

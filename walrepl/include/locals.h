@@ -12,7 +12,7 @@ int wrep_locals_sync(struct wrep *w, const char *path);
 /* The S_IFMT bits of any file, for a listing. Only a local one can be a socket or a named pipe. [any thread] */
 mode_t wrep_file_type(struct wrep_file *f);
 
-/* Is it named like a side file, although it belongs to no database? [any thread] */
-bool wrep_file_is_orphan(const struct wrep_file *f);
+/* As wrep_lookup(), for the daemon's own SQLite, which must not find an orphaned side file. [any thread] */
+int wrep_lookup_internal(struct wrep *w, const char *name, struct wrep_file **out);
 
 #endif

@@ -16,7 +16,6 @@
 #include "base/attr.h"
 #include "db/naming.h"
 #include "local/inside.h"
-#include "locals.h"
 #include "reads.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -24,11 +23,6 @@
 bool wrep_local_is(const struct wrep_file *f, enum wrep_local_tag tag)
 {
 	return f->kind == WREP_LOCAL && f->local->tag == tag;
-}
-
-bool wrep_file_is_orphan(const struct wrep_file *f)
-{
-	return wrep_local_is(f, WREP_LOCAL_ORPHAN);
 }
 
 /* ---- backing files -------------------------------------------------------------------------------- */

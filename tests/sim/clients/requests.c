@@ -429,12 +429,8 @@ int request_open_own(struct mount *m, const char *name, int flags, struct open_f
 	struct inode *inode;
 	bool is_created;
 	struct request r = {0};
-	int rv = wrep_lookup(m->wrep, name, &file);
+	int rv = wrep_lookup_internal(m->wrep, name, &file);
 
-	if (!rv && wrep_file_is_orphan(file)) {
-		wrep_file_unref(file);
-		rv = -ENOENT;
-	}
 	is_created = rv == -ENOENT && (flags & O_CREAT);
 	if (is_created) {
 		begin(&r, m, false);
