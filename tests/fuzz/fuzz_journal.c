@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
-#include "../rig/wal_encode.h"
+#include "../rig/replica_wal.h"
 #include "fuzz.h"
 #include "pages/playback.h"
 #include "sqlite/formats.h"

@@ -24,7 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
-#include "../rig/wal_encode.h"
+#include "../rig/replica_wal.h"
 #include "pages/capture.h"
 #include "sqlite/formats.h"
 

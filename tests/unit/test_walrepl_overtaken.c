@@ -3,7 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
-#include "../rig/wal_encode.h"
+#include "../rig/replica_wal.h"
 #include "apply/opening.h"
 #include "db/db.h"
 #include "sqlite/formats.h"

@@ -13,7 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "../rig/wal_encode.h"
+#include "../rig/replica_wal.h"
 #include "pages/playback.h"
 #include "sqlite/formats.h"
 

@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
-#include "../rig/wal_encode.h"
+#include "../rig/replica_wal.h"
 #include "db/db.h"
 #include "pages/capture.h"
 #include "sqlite/formats.h"

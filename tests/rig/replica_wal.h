@@ -1,6 +1,6 @@
 /* Encodes the header and the frames of a -wal, as SQLite does. Both functions fill in `sum`. */
-#ifndef TESTS_RIG_WAL_ENCODE_H
-#define TESTS_RIG_WAL_ENCODE_H
+#ifndef TESTS_RIG_REPLICA_WAL_H
+#define TESTS_RIG_REPLICA_WAL_H
 
 #include <string.h>
 #include "bytes.h"
