@@ -19,7 +19,7 @@ static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIR
 		return wrep_users_retries(f->db, op->tid) ? -EISDIR : 0;
 	if (!wrep_users_is_stranger(f->db, op->tid))
 		return 0;
-	rc = wrep_side_refuse_stranger(f, flags, "the -journal", op);
+	rc = wrep_side_refuse_stranger(f, flags, "the -shm", op);
 	if (rc == -EISDIR)
 		wrep_users_refuse(f->db, op->tid);
 	return rc;
