@@ -20,6 +20,7 @@ struct move {
 	LIST_ENTRY(move) link;
 	uint64_t number, parent, since_ms;
 	int device_fd;	  /* -1 until a thread drops the name; that thread then frees the move */
+	bool is_tried;	  /* a lookup has let the kernel try to move the dentry */
 	const char *name; /* the end of `from` */
 	char from[];
 };
@@ -80,6 +81,7 @@ void fsd_reparent_begin(struct fsd *fs, struct wrep_dir *dir, const char *from)
 	m->number = fsd_inode_number_of_dir(fs, dir);
 	m->since_ms = rlog_clock_ms();
 	m->device_fd = -1;
+	m->is_tried = false;
 	LOCK_SCOPE(lock);
 	LIST_INSERT_HEAD(&moves, m, link);
 	move_count++;
@@ -113,19 +115,24 @@ static bool start_drop(struct fsd *fs, struct move *m) REQUIRES(lock)
 
 bool fsd_reparent_holds_lookup(struct fsd *fs, uint64_t number, pid_t tid)
 {
-	bool holds = false;
+	bool holds = false, is_own;
 
-	if (!move_count || !tgkill(getpid(), tid, 0)) /* the daemon's own threads try again */
+	if (!move_count)
 		return false;
+	is_own = !tgkill(getpid(), tid, 0); /* the daemon's own threads try again */
 	LOCK_SCOPE(lock);
 	for (struct move *m = LIST_FIRST(&moves), *next; m; m = next) {
 		next = LIST_NEXT(m, link);
 		if (m->number != number)
 			continue;
-		if (m->device_fd >= 0 || start_drop(fs, m))
-			holds |= rlog_clock_ms() < m->since_ms + PATIENCE_MS;
-		else
+		if (is_own || !m->is_tried)
+			m->is_tried = true;
+		else if (m->device_fd < 0 && !start_drop(fs, m))
 			forget(m);
+		else if (rlog_clock_ms() < m->since_ms + PATIENCE_MS)
+			holds = true;
+		else
+			return false; /* later moves must not prolong the wait */
 	}
 	return holds;
 }
