@@ -109,9 +109,9 @@ void rlog_log_spread(struct rlog_log *l, uint64_t index);
 
 /* ---- spare segments, and room ---- */
 
-/* Optional: prepares the next segment, so that no write has to wait for one. spare_begin() returns true and fills `s`
- * when one is wanted. Any thread may then call spare_make(), which only makes a file, and the log's owner reports its
- * result with spare_end(). If no spare is ready in time, rlog_log_write_begin() makes the segment itself. */
+/* Optional: prepares the next segment, so that no write has to wait for one. rlog_log_spare_begin() returns true and fills `s`
+ * when one is wanted. Any thread may then call rlog_log_spare_make(), which only makes a file, and the log's owner reports its
+ * result with rlog_log_spare_end(). If no spare is ready in time, rlog_log_write_begin() makes the segment itself. */
 struct rlog_log_spare {
 	char name[32];
 	uint64_t bytes;
@@ -123,11 +123,11 @@ struct rlog_log_spare {
 bool rlog_log_spare_begin(struct rlog_log *l, struct rlog_log_spare *s);
 int rlog_log_spare_make(struct rlog_disk *d, const struct rlog_log_spare *s);
 void rlog_log_spare_end(struct rlog_log *l, int result);
-/* Makes a spare now, so that the next segment cannot fail for lack of space. Not between spare_begin() and spare_end().
- * Returns 0 or -errno. */
+/* Makes a spare now, so that the next segment cannot fail for lack of space. Not between rlog_log_spare_begin() and
+ * rlog_log_spare_end(). Returns 0 or -errno. */
 int rlog_log_spare_now(struct rlog_log *l);
 
-/* Lets spare_begin() try again after a failure. */
+/* Lets rlog_log_spare_begin() try again after a failure. */
 void rlog_log_spare_again(struct rlog_log *l);
 
 /* What may still be staged so that rlog_log_write_begin() will not fail for lack of space. */

@@ -9,7 +9,7 @@
  * recorded here. The file may hold any mixture of what v and later versions wrote. A restart writes the pages of all
  * records, from the first to that of u, into it, one after the other: whole pages, so every page that changed
  * since v ends as of u, whatever it held, and no other page did change. Then the log goes on, which holds all that came
- * behind u, and so on as restore.c says.
+ * behind u, and so on as snapshot/restore.c says.
  *
  * A file covers one time of lagging. When the database has caught up the next time begins another, and the former goes when
  * no manifest needs it any more.

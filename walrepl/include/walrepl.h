@@ -123,7 +123,7 @@ void wrep_serve(struct wrep *w, int fd);
 
 /* What is, or would be, a file of that name? One of a database by the naming rule (*.db, *.sqlite, *.sqlite3, *.db3, the
  * configured globs), or because there is such a database, each with -wal, -shm, -journal, -mjXXXXXX9XX; STRAY for
- * rsync's copy of a side file; else LOCAL: what is done to it first decides (file/undecided.c). False: nothing may be
+ * rsync's copy of a side file; else LOCAL: what is done to it first decides (kind/kind.h). False: nothing may be
  * called so. */
 bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind);
 /* Why: -ENAMETOOLONG where a shorter one would be, else -EPERM. [any thread] */

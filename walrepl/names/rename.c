@@ -37,7 +37,7 @@
  * rename begins from what the one before has left for good: the new a, made after the first manifest, is
  * not in it, so it is removed, and made again by its entry; and step 2 of the second is durable before
  * its manifest, and so is all that came before it. The content is not touched by any of this: it is as of
- * the version that the manifest says or newer, and applying the log again makes it right (restore.c).
+ * the version that the manifest says or newer, and applying the log again makes it right (snapshot/restore.c).
  *
  * A file that the last manifest does not name needs neither the syncs of step 2 nor step 3. A restart creates and renames
  * it again, and finds under its new name what it would find after a removal and a creation.

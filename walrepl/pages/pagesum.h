@@ -60,7 +60,7 @@ void wrep_pagesum_close(struct wrep_pagesum *s);
  *
  * DATA/.dqlitefs/sums-ID: the 8-byte hash of page 1, of page 2, ..., little-endian, nothing else. It
  * is written in place and may be torn by a crash, or be ahead of the durable version: a hash that
- * differs from that version's belongs to a page which the log's tail writes again (restore.c).
+ * differs from that version's belongs to a page which the log's tail writes again (snapshot/restore.c).
  *
  * An empty database needs no such file. From format level 6 on, neither does one with a single page (record/manifest.h).
  */

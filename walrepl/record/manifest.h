@@ -13,7 +13,7 @@
 
 #define WREP_WITHOUT_SUMFILE_LEVEL 6u
 
-/* One database: its file on disk holds everything up to `version`, and perhaps more (restore.c). */
+/* One database: its file on disk holds everything up to `version`, and perhaps more (snapshot/restore.c). */
 struct wrep_manifest_db {
 	const char *name; /* see wrep_manifest_keep() */
 	uint64_t id;

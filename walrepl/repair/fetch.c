@@ -20,7 +20,7 @@
  * Why that gives the right databases. Every page here is, like every hash, as of the leader's snapshot S
  * or newer, up to the entry R that the leader names at the end. raftlog delivers from S + 1 on. Applying
  * what lies between gives every page and hash that changed after S its last content; those that did not
- * were right from the start. It is the argument of restore.c with R for the end of the redo, and ends in
+ * were right from the start. It is the argument of snapshot/restore.c with R for the end of the redo, and ends in
  * the same proof: no database is shown before its hashes add up to the checksum that its last entry
  * names, and every hash was computed here, from the bytes that were written.
  *
@@ -804,7 +804,7 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
 /* ---- retiring and keeping -------------------------------------------------------------------------- */
 
 /* Nobody sees the files of `db` any more. They stay where they are: what the fetch does not replace goes
- * at its end (restore.c). `cause` is for the applications that have it open. */
+ * at its end (snapshot/restore.c). `cause` is for the applications that have it open. */
 static void retire(struct wrep_db *db, const char *cause)
 {
 	struct wrep *w = db->w;

@@ -4,7 +4,7 @@
  * hashes and the pages that the peer asks for. Nothing is frozen for it: every page is handed out as
  * newly committed as it is at that moment, so never older than the snapshot says, and the index told
  * at the end is one that no page was newer than. The peer gets all pages right by applying the entries
- * between the two again, as after a crash (restore.c). So a fetch holds up neither readers nor writers,
+ * between the two again, as after a crash (snapshot/restore.c). So a fetch holds up neither readers nor writers,
  * and keeps nothing but the log's entries from the snapshot on.
  *
  * The peer's appetite is bounded: while applications commit, pauses between the answers leave them
