@@ -1,13 +1,15 @@
 """What tests of catching up and of damage share: databases that are large enough, logs that reach back
 no further, and what a node says of its fetches."""
 
+import os
 import re
 
 from harness import sql, until
 
 PAGE = 4096
 # For a load of which only the bytes matter: SQLite makes several FUSE requests for each page, whatever its size.
-LARGE_PAGES = "PRAGMA page_size=65536;"
+# scripts/test --soak uses the default size.
+LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1' else 65536};"
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 DONE = re.compile(
     # The second wording is that of release 0.1.0.
