@@ -238,16 +238,17 @@ static int start_reparenting(struct fsd_pend *pend)
 	return waits ? wrep_wait_change(&pend->op, NULL, 0, 1) : 0;
 }
 
-/* True: the lookup is answered later. */
+/* True: the lookup is answered later. That of a rename is not: it may hold the lock that the drop needs. */
 static bool waits_for_reparenting(fuse_req_t req, fuse_ino_t parent, const char *name,
 				  const struct fsd_inode *inode)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start_reparenting,
 						     .reply = reply_ready};
+	const pid_t tid = fuse_req_ctx(req)->pid;
 
-	if (!inode->dir ||
-	    !fsd_reparent_holds_lookup(fsd_of(req), inode->id, fuse_req_ctx(req)->pid))
+	if (!inode->dir || !fsd_reparent_holds_lookup(fsd_of(req), inode->id, tid) ||
+	    (tid && fsd_process_may_be_renaming(tid)))
 		return false;
 	fsd_request_begin(req, &kind,
 			  &(struct fsd_pend){.ino = inode->id, .parent = parent, .name = name});
