@@ -188,6 +188,13 @@ bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode)
 	return inode->lookups;
 }
 
+bool fsd_inode_may_be_open(struct fsd *fs, const struct fsd_inode *inode)
+{
+	LOCK_SCOPE(fs->inodes->lock);
+
+	return inode->refs > 1;
+}
+
 void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups)
 {
 	struct fsd_inode *inode, *dead = NULL;

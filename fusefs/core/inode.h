@@ -70,6 +70,8 @@ void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode);
 void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups);
 /* Has it any? */
 bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode);
+/* Has a handle or another request a reference, besides the caller? */
+bool fsd_inode_may_be_open(struct fsd *fs, const struct fsd_inode *inode);
 
 /* The attributes that applications see. 0 or -errno. */
 int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);

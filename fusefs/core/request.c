@@ -121,7 +121,8 @@ int fsd_request_check_name(struct fsd_pend *pend)
 
 	if (fsd_is_internal(pend->fs, pend->req))
 		return 0;
-	if (fsd_moved_admit_thread(pend->tid, inode->id))
+	/* fchmod looks like chmod, and the kernel would not repeat it. */
+	if (fsd_moved_admit_thread(pend->tid, inode->id) && !fsd_inode_may_be_open(pend->fs, inode))
 		return -ESTALE;
 	return inode->dir ? wrep_dir_check_name(inode->dir, WREP_SUBJECT_DIR, true, &pend->op)
 			  : wrep_file_check_name(inode->file, true, &pend->op);

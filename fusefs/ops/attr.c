@@ -327,7 +327,9 @@ static int start_setattr(struct fsd_pend *pend)
 	pend->setattr.rest = pend->asked;
 	if (fsd_inode_attr(inode, &pend->setattr.before))
 		pend->setattr.before.st_mode = 0;
-	if (!pend->handle)
+	if (sizes && !pend->handle) /* ftruncate(2) has a handle, so this came by a path */
+		rv = fsd_moved_admit_thread(pend->tid, inode->id);
+	if (!rv && !pend->handle)
 		rv = fsd_request_check_name(pend);
 	if (!rv && sizes && !pend->handle) /* truncate(2), by a path */
 		rv = fsd_moved_admit(pend->fs, inode, pend->tid);

@@ -4,6 +4,7 @@ import os
 
 import pytest
 from harness import Cluster, Network, Workspace, read_proc, sql, until
+from test_files_on_any_node import Program
 from test_flock import agents  # noqa: F401  (a fixture)
 
 
@@ -118,3 +119,13 @@ def test_no_commit_reaches_a_database_that_was_renamed_before_its_open(three, ag
         three.network.heal(2)
     program.receive()
     assert not sql(leader, f"{mode}.1", "SELECT * FROM t", busy_ms=10000)
+
+
+def test_descriptor_in_a_renamed_working_directory_stays_valid(three):
+    leader, _, stale = three.nodes
+    program = Program(stale)
+    program.do("mkdir('work'); chdir('work'); fd = open('f', O_CREAT | O_RDWR); write(fd, b'text'); fsync(fd)")
+    leader.path("work").rename(leader.path("worked"))
+    until("the program has moved", lambda: program.value("getcwd()").endswith("/worked"))
+    program.do("stat('f'); fchmod(fd, 0o600)")
+    assert leader.path("worked/f").stat().st_mode & 0o777 == 0o600
