@@ -9,6 +9,7 @@
 #include <sys/queue.h>
 #include "clock.h"
 #include "core/inode.h"
+#include "mount/mountinfo.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "scope.h"
@@ -103,7 +104,7 @@ static bool start_drop(struct fsd *fs, struct move *m) REQUIRES(lock)
 {
 	pthread_t thread;
 
-	if (number_at(fs, m->from))
+	if (number_at(fs, m->from) || fsd_mountinfo_may_be_below(m->from))
 		return false;
 	m->since_ms = rlog_clock_ms();
 	m->device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);

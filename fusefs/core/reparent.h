@@ -3,7 +3,8 @@
  * The kernel has one dentry for a directory. A lookup of the new name must move that, and only tries the locks that this
  * needs (__d_unalias() in fs/dcache.c). It therefore fails with ESTALE while any program renames between two directories.
  * So an application's lookup has the previous name dropped. That frees the dentry, unless a program is using it.
- * It also detaches the mounts below it (d_invalidate()), so the kernel gets one attempt first.
+ * A drop detaches the mounts below it (d_invalidate()). So there is none where the daemon sees a mount, and the kernel gets
+ * one attempt first.
  */
 #ifndef FUSEFS_CORE_REPARENT_H
 #define FUSEFS_CORE_REPARENT_H

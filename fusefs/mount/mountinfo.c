@@ -90,9 +90,20 @@ struct query {
 	const char *mountpoint;
 	const char *data; /* one of ours with this data directory ... */
 	bool aside;	  /* ... that is aside, or is not */
+	const char *through; /* a relative path that is part of the mount point */
 	const int *id;
 	const unsigned *device;
 };
+
+static bool leads_through(const char *path, const char *part)
+{
+	const size_t len = strlen(part);
+
+	for (const char *slash = path; (slash = strchr(slash, '/')); slash++)
+		if (!strncmp(slash + 1, part, len) && (!slash[len + 1] || slash[len + 1] == '/'))
+			return true;
+	return false;
+}
 
 static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 {
@@ -100,6 +111,7 @@ static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 			is_aside(m->mountpoint) != q->aside))
 		return false;
 	return (!q->mountpoint || !strcmp(m->mountpoint, q->mountpoint)) &&
+	       (!q->through || leads_through(m->mountpoint, q->through)) &&
 	       (!q->id || m->id == *q->id) && (!q->device || m->device == *q->device);
 }
 
@@ -147,6 +159,13 @@ bool fsd_mountinfo_has_device(unsigned minor)
 	struct fsd_mountinfo m;
 
 	return !find(-1, &(struct query){.device = &minor}, &m);
+}
+
+bool fsd_mountinfo_may_be_below(const char *directory)
+{
+	struct fsd_mountinfo m;
+
+	return find(-1, &(struct query){.through = directory}, &m) != -ENOENT;
 }
 
 unsigned fsd_mountinfo_count(const char *mountpoint)

@@ -25,6 +25,9 @@ unsigned fsd_mountinfo_count(const char *mountpoint);
 /* Is a file system without a disk mounted anywhere whose device has that minor number? */
 bool fsd_mountinfo_has_device(unsigned minor);
 
+/* May something be mounted on or below this directory? Its path is relative to any mount. */
+bool fsd_mountinfo_may_be_below(const char *directory);
+
 /* Where a mount is made before it is moved to its place, for mkdtemp(). The second is for containers whose root file
  * system is read-only. */
 #define FSD_MOUNT_ASIDE "/run/dqlitefs-XXXXXX"

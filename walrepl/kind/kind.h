@@ -11,8 +11,9 @@
  * options, and reserves the names of its side files (db/naming.h). It does not decide the kind.
  *
  * Later, only new content changes the kind, at its commit. A regular file that holds a complete database then becomes one,
- * and a database that is overwritten with anything else becomes a regular file. An emptied file is decided anew. A rename
- * keeps the kind, but copies a local file to a new EMPTY one if the new name is replicated (file/promotion.c).
+ * and a database that is overwritten with anything else becomes a regular file. kind.c has the exceptions.
+ * An emptied file is decided anew. A rename keeps the kind, but copies a local file to a new EMPTY one if the new name is
+ * replicated (file/promotion.c).
  *
  * The writer's node decides. The other nodes take the kind from the COMMIT entry.
  */
