@@ -1,4 +1,4 @@
-"""Linux cannot move a cached directory to another parent during a lookup while any program renames between directories."""
+"""A lookup cannot move a cached directory to another parent while any program renames between directories."""
 
 from harness import run, until
 from test_files_on_any_node import Program, wait_delegating
