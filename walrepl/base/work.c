@@ -606,6 +606,25 @@ uint64_t wrep_queue_undone_entry(struct wrep_queue *q)
 	return entry;
 }
 
+uint64_t wrep_queue_undone_lane(struct wrep_queue *q, uint64_t index, uint64_t after)
+{
+	uint64_t lane = UINT64_MAX;
+	struct wrep_work *work;
+
+	pthread_mutex_lock(&q->lock);
+	TAILQ_FOREACH(work, &q->works, link) {
+		if (!work->index || work->index > index)
+			continue;
+		if (!work->ops->record)
+			lane = WREP_LANE_NAMES;
+		for (unsigned i = 0; i < work->place_count; i++)
+			if (work->places[i].id > after && work->places[i].id < lane)
+				lane = work->places[i].id;
+	}
+	pthread_mutex_unlock(&q->lock);
+	return lane;
+}
+
 uint64_t wrep_queue_oldest_entry(struct wrep_queue *q)
 {
 	struct wrep_work *work;

@@ -7,6 +7,7 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
+#include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
@@ -195,12 +196,39 @@ static bool advance(struct wrep_stale *s, enum step from, enum step to)
 	return may;
 }
 
+static bool is_barred(struct wrep *w, uint64_t lane)
+{
+	struct wrep_db *db = lane == WREP_LANE_NAMES ? NULL : wrep_db_by_id(w, lane);
+	bool is;
+
+	if (!db)
+		return false;
+	pthread_mutex_lock(&db->lock);
+	is = wrep_db_is_barred(db);
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_unref(db);
+	return is;
+}
+
+/* A barred database admits no new reader, which is enough on a fresh node too (reader.h). With strict reads the node must not
+ * wait for the old reader: that may need a directory which the kernel has locked for a lookup that waits for the node. */
+static bool lags_only_where_barred(struct wrep_stale *s)
+{
+	uint64_t lane = WREP_LANE_NAMES;
+
+	while ((lane = wrep_queue_undone_lane(s->w->queue, s->target, lane)) != UINT64_MAX)
+		if (!is_barred(s->w, lane))
+			return false;
+	return true;
+}
+
 static bool is_applied(struct wrep_stale *s)
 {
 	const uint64_t undone = wrep_queue_undone_entry(s->w->queue);
 	const uint64_t removed = atomic_load(&s->w->fresh->open_removed);
 
-	if (undone && undone <= s->target)
+	if (undone && undone <= s->target &&
+	    !(s->w->config.strict_reads && lags_only_where_barred(s)))
 		return false;
 	if (removed > s->expired && wrep_fresh_expires_names(s->w))
 		return false;

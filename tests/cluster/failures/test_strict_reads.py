@@ -16,6 +16,7 @@ from harness import (
     Connection,
     Network,
     Node,
+    SqlError,
     Workspace,
     end_process,
     run,
@@ -141,6 +142,23 @@ def test_transaction_with_a_rollback_journal_can_end_on_a_stale_node(cluster):
             connection.execute("ROLLBACK")
             assert not (there.data / "deep/a.db-journal").exists()
         assert connection.value(VALUE) == 0
+
+
+def test_reader_with_a_rollback_journal_keeps_only_its_database_waiting(cluster, db):
+    """It may need the directory that another program's waiting lookup has locked."""
+    leader, _, there = cluster.nodes
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, db) as reader, Connection(there, db, busy_ms=0) as later:
+        reader.execute("BEGIN")
+        assert reader.value(VALUE) == later.value(VALUE) == 0
+        with cut_off(cluster, there):
+            sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
+        fresh_nodes(cluster)
+        there.path("beside-reader").mkdir()
+        with pytest.raises(SqlError, match="locked"):
+            later.value(VALUE)
+        reader.execute("COMMIT")
+        assert sql(there, db, VALUE, busy_ms=20000) == "1"
 
 
 def test_transaction_admits_no_other_path_of_its_process(cluster):
