@@ -1177,10 +1177,12 @@ static bool find_file(struct step *s)
 	const struct posix_call *c = s->call;
 	const unsigned directory = s->progress->at[0];
 	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
-	const bool cuts = c->verb == CALL_TRUNCATE || (c->verb == CALL_OPEN && (c->flags & O_TRUNC));
-	const unsigned inode = !c->path[0]	   ? TOP
-			       : cuts && !c->error ? look_up_now(s, directory, last_name(c->path)[0])
-						   : look_up(s, directory, last_name(c->path)[0]);
+	const bool cuts =
+		c->verb == CALL_TRUNCATE || (c->verb == CALL_OPEN && (c->flags & O_TRUNC));
+	const unsigned inode = !c->path[0] ? TOP
+			       : cuts && !c->error
+				       ? look_up_now(s, directory, last_name(c->path)[0])
+				       : look_up(s, directory, last_name(c->path)[0]);
 
 	if (creates && (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR &&
 	    (c->is_stale || (!inode && !is_removed(s, directory))) &&

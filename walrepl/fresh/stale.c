@@ -198,11 +198,11 @@ static bool advance(struct wrep_stale *s, enum step from, enum step to)
 
 static bool is_barred(struct wrep *w, uint64_t lane)
 {
-	struct wrep_db *db = lane == WREP_LANE_NAMES ? NULL : wrep_db_by_id(w, lane);
+	struct wrep_db *db = wrep_db_by_id(w, lane);
 	bool is;
 
-	if (!db)
-		return false;
+	if (!db) /* the parts of a large transaction, which also waits in its database's lane */
+		return true;
 	pthread_mutex_lock(&db->lock);
 	is = wrep_db_is_barred(db);
 	pthread_mutex_unlock(&db->lock);
@@ -217,7 +217,7 @@ static bool lags_only_where_barred(struct wrep_stale *s)
 	uint64_t lane = WREP_LANE_NAMES;
 
 	while ((lane = wrep_queue_undone_lane(s->w->queue, s->target, lane)) != UINT64_MAX)
-		if (!is_barred(s->w, lane))
+		if (lane == WREP_LANE_NAMES || !is_barred(s->w, lane))
 			return false;
 	return true;
 }

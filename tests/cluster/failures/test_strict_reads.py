@@ -152,7 +152,7 @@ def test_reader_with_a_rollback_journal_keeps_only_its_database_waiting(cluster,
         reader.execute("BEGIN")
         assert reader.value(VALUE) == later.value(VALUE) == 0
         with cut_off(cluster, there):
-            sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
+            sql(leader, db, "UPDATE t SET n = 1; CREATE TABLE large AS SELECT randomblob(6000000)", busy_ms=20000)
         fresh_nodes(cluster)
         there.path("beside-reader").mkdir()
         with pytest.raises(SqlError, match="locked"):
