@@ -5,9 +5,9 @@
 #include <limits.h>
 #include <stdlib.h>
 #include "base/policy_file.h"
-// NOLINTNEXTLINE(bugprone-suspicious-include): a process reads that file only once
 #include "daemon/policy_request.h"
 #include "fuzz.h"
+// NOLINTNEXTLINE(bugprone-suspicious-include): a process reads that file only once
 #include "monitor/archives.c"
 #include "mount/former.h"
 #include "node/identity.h"
