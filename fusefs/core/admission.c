@@ -53,9 +53,10 @@ unsigned fsd_inflight_tick(enum fsd_stage stage)
 
 /* ---- entering and leaving ----------------------------------------------------------------------- */
 
-/* A thread in fsd_open_internal(). */
+/* A thread in fsd_open_internal() or fsd_refresh_size(). */
 struct opener {
 	pid_t tid;
+	bool refreshes;
 	LIST_ENTRY(opener) entry;
 };
 
@@ -86,7 +87,7 @@ struct fsd *fsd_of(fuse_req_t req)
 	return fuse_req_userdata(req);
 }
 
-static bool is_opener(struct fsd_admission *a, pid_t tid)
+static bool is_opener(struct fsd_admission *a, pid_t tid, bool or_refresher)
 {
 	const struct opener *opener;
 	bool is = false;
@@ -95,7 +96,7 @@ static bool is_opener(struct fsd_admission *a, pid_t tid)
 		return false;
 	pthread_mutex_lock(&a->lock);
 	LIST_FOREACH(opener, &a->openers, entry)
-		is |= opener->tid == tid;
+		is |= opener->tid == tid && (or_refresher || !opener->refreshes);
 	pthread_mutex_unlock(&a->lock);
 	return is;
 }
@@ -106,25 +107,47 @@ bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
 	pid_t tid = fuse_req_ctx(req)->pid;
 
 	/* 0 is a thread of a pid namespace that the daemon does not see. */
-	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid));
+	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid, true));
 }
 
-int fsd_open_internal(struct fsd *fs, uint64_t number)
+bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req)
+{
+	return is_opener(fs->admission, fuse_req_ctx(req)->pid, false);
+}
+
+static int open_internal(struct fsd *fs, uint64_t number, bool refreshes)
 {
 	struct fsd_admission *a = fs->admission;
-	struct opener self = {.tid = gettid()};
+	struct opener self = {.tid = gettid(), .refreshes = refreshes};
+	struct statx about;
 	int fd;
 
 	pthread_mutex_lock(&a->lock);
 	LIST_INSERT_HEAD(&a->openers, &self, entry);
 	a->opener_count++;
 	pthread_mutex_unlock(&a->lock);
-	fd = fsd_clone_open_file(fs->clone, number, O_RDONLY | O_CLOEXEC);
+	fd = fsd_clone_open_file(fs->clone, number,
+				 (refreshes ? O_PATH | O_NOFOLLOW : O_RDONLY) | O_CLOEXEC);
+	if (fd >= 0 && refreshes)
+		statx(fd, "", AT_EMPTY_PATH, STATX_SIZE, &about);
 	pthread_mutex_lock(&a->lock);
 	LIST_REMOVE(&self, entry);
 	a->opener_count--;
 	pthread_mutex_unlock(&a->lock);
 	return fd;
+}
+
+int fsd_open_internal(struct fsd *fs, uint64_t number)
+{
+	return open_internal(fs, number, false);
+}
+
+void fsd_refresh_size(struct fsd *fs, uint64_t number)
+{
+	const int fd = open_internal(fs, number, true);
+
+	if (fd >= 0)
+		close(fd);
 }
 
 static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_STAGE_HANDLER */

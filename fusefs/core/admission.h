@@ -47,11 +47,15 @@ struct fsd_admission *fsd_admission_new(void);
 
 struct fsd *fsd_of(fuse_req_t req);
 
-/* Does the request come from walrepl's applier, or from fsd_open_internal()? Asks walrepl: only once inside. */
+/* Does the request come from walrepl's applier, or from the two functions below? Asks walrepl: only once inside. */
 bool fsd_is_internal(struct fsd *fs, fuse_req_t req);
 /* Opens the file of that number for reading, as the daemon and not as an application. Returns as fsd_clone_open_file().
  * [any thread that the mount does not wait for] */
 int fsd_open_internal(struct fsd *fs, uint64_t number);
+/* Has the kernel ask for the file's size, if that is invalid. Waits for locked pages. [the same] */
+void fsd_refresh_size(struct fsd *fs, uint64_t number);
+/* Does the request come from fsd_open_internal()? */
+bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req);
 
 /* False: walrepl is closing, and an answer must be made without it. `internal`: the handle says that the applier
  * opened it. A request that may change something, or submit to the log, enters to write: it is refused first. */

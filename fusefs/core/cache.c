@@ -10,7 +10,10 @@
  *  - The write drops them before it is answered (after_write.c). So does the first write after any drop: the kernel may have
  *    lost the written page on the request's way here, and read the previous content again.
  *
- * A drop does not tell the kernel the new size. If a write then begins behind the size that it knows, a recent kernel zeroes
+ * The thread then has the kernel ask for the size. A reader's own question is not enough: the next drop can void the answer,
+ * and the read would end at the size from before both commits.
+ *
+ * During a write the kernel takes in no size. If a write then begins behind the size that it knows, a recent kernel zeroes
  * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
  * When the kernel writes a mapped page back, it also zeroes the part behind that size. So that page is dropped too.
  *
@@ -28,6 +31,7 @@
 #include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
+#include "core/admission.h"
 #include "core/inode.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -168,6 +172,7 @@ static void *dropper_main(void *arg)
 
 		pthread_mutex_unlock(&lock);
 		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
+		fsd_refresh_size(d->fs, d->inode->id);
 		pthread_mutex_lock(&lock);
 		c->dropped = outdated;
 		pthread_cond_broadcast(&changed);

@@ -189,7 +189,8 @@ static int open_in_directory(struct fsd_clone *c, uint64_t number, int flags)
 	if (fd < 0)
 		fd = -errno;
 	/* A cached name would keep the inode, and so the backing file, after the file is removed. */
-	fsd_drop_name(fsd_session_device(c->session), FSD_BY_NUMBER_ID, name);
+	if (fsd_clone_is_there(c)) /* else the session may be gone too */
+		fsd_drop_name(fsd_session_device(c->session), FSD_BY_NUMBER_ID, name);
 	close(dir_fd);
 	return fd;
 }

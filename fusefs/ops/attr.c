@@ -133,7 +133,7 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 		rv = -ESTALE;
 	/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
 	 * file (after_write.c). After an invalidation it ignores the answer. */
-	if (!rv && fsd_is_internal(fs, req) && fuse_req_ctx(req)->pid != wrep_applier_tid(fs->wrep))
+	if (!rv && fsd_is_internal_open(fs, req))
 		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
 	if (rv && inode && !fsd_is_internal(fs, req)) {
 		const pid_t tid = fuse_req_ctx(req)->pid;

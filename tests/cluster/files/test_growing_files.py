@@ -1,0 +1,30 @@
+"""The kernel discards a size that was on its way during an invalidation, and then reads up to the size that it knew."""
+
+from test_files_on_any_node import Program, wait_delegating
+
+APPEND = """
+    for _ in range(600):
+        write(fd, b'x')
+        fsync(fd)
+"""
+FOLLOW = """
+    import fcntl
+    result, size = [], 0
+    while size < 600:
+        size = len(pread(there, 2000, 0)) - 1  # the last byte may not be committed
+        fcntl.flock(fd, fcntl.LOCK_SH)
+        if (found := len(pread(fd, 2000, 0))) < size:
+            result.append((found, size))
+        fcntl.flock(fd, fcntl.LOCK_UN)
+        size += 1
+"""
+
+
+def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(cluster):
+    wait_delegating(cluster)
+    writer, reader = Program(cluster.nodes[1]), Program(cluster.nodes[0])
+    writer.do("fd = open('log', O_CREAT | O_WRONLY); write(fd, b'x'); fsync(fd)")
+    reader.do(f"fd, there = open('log', O_RDONLY), open('{cluster.nodes[1].path('log')}', O_RDONLY); nice(10)")
+    reader.send(FOLLOW)
+    writer.do(APPEND)
+    assert reader.receive() == []
