@@ -33,12 +33,15 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"
 
 /* The kernel may hold back a drop for a request that has yet to reach the daemon. */
 #define PATIENCE_S 1
+#define SECOND_NS 1000000000
+#define REFRESH_NS (SECOND_NS / 20)
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `dropped` or `writes` */
@@ -172,8 +175,14 @@ static void *dropper_main(void *arg)
 
 		pthread_mutex_unlock(&lock);
 		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
-		fsd_refresh_size(d->fs, d->inode->id);
 		pthread_mutex_lock(&lock);
+		if (!c->writes) {
+			c->refreshes = true;
+			pthread_mutex_unlock(&lock);
+			fsd_refresh_size(d->fs, d->inode->id);
+			pthread_mutex_lock(&lock);
+			c->refreshes = false;
+		}
 		c->dropped = outdated;
 		pthread_cond_broadcast(&changed);
 	}
@@ -235,6 +244,21 @@ static void drop_here(struct fsd *fs, struct fsd_inode *inode)
 	pthread_mutex_unlock(&lock);
 }
 
+/* The kernel discards the pages behind a new size, so the file should not grow meanwhile. But that may need the page of a
+ * write that has just arrived. */
+static void await_refresh(const struct fsd_cache *c) REQUIRES(lock)
+{
+	struct timespec deadline;
+	int rv = 0;
+
+	clock_gettime(CLOCK_MONOTONIC, &deadline);
+	deadline.tv_nsec += REFRESH_NS;
+	deadline.tv_sec += deadline.tv_nsec / SECOND_NS;
+	deadline.tv_nsec %= SECOND_NS;
+	while (!rv && c->refreshes)
+		rv = pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline);
+}
+
 /* `may_give_up`: no SQLite relies on the drop. */
 static void await_drop(const struct fsd_cache *c, bool may_give_up)
 {
@@ -248,6 +272,7 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 		rv = may_give_up
 			     ? pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline)
 			     : pthread_cond_wait(&changed, &lock);
+	await_refresh(c);
 	pthread_mutex_unlock(&lock);
 }
 

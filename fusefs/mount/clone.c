@@ -177,6 +177,21 @@ static int open_by_handle(struct fsd_clone *c, uint64_t number, int flags)
 	return fd;
 }
 
+/* The caller may outlive the session, which outlives the clone. */
+static void drop_name(struct fsd_clone *c, const char *name)
+{
+	int device = -1;
+
+	pthread_mutex_lock(&c->lock);
+	if (c->state == CLONE_THERE)
+		device = fcntl(fsd_session_device(c->session), F_DUPFD_CLOEXEC, 0);
+	pthread_mutex_unlock(&c->lock);
+	if (device < 0)
+		return;
+	fsd_drop_name(device, FSD_BY_NUMBER_ID, name);
+	close(device);
+}
+
 static int open_in_directory(struct fsd_clone *c, uint64_t number, int flags)
 {
 	char name[24];
@@ -189,8 +204,7 @@ static int open_in_directory(struct fsd_clone *c, uint64_t number, int flags)
 	if (fd < 0)
 		fd = -errno;
 	/* A cached name would keep the inode, and so the backing file, after the file is removed. */
-	if (fsd_clone_is_there(c)) /* else the session may be gone too */
-		fsd_drop_name(fsd_session_device(c->session), FSD_BY_NUMBER_ID, name);
+	drop_name(c, name);
 	close(dir_fd);
 	return fd;
 }

@@ -37,6 +37,7 @@
 #include "core/request.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
+#include "mount/session.h"
 #include "mount/status_socket.h"
 #include "node/process.h"
 #include "ops/ops.h"
@@ -470,7 +471,11 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	if (parent != FSD_BY_NUMBER_ID)
 		return false;
 	if (fsd_enter(fs, req)) {
-		fsd_lookup_reply(fs, req, strtoull(name, NULL, 10), ".");
+		const uint64_t number = strtoull(name, NULL, 10);
+
+		/* Voids the answer's size: for that, the kernel would wait for a page with this directory locked. */
+		fsd_session_invalidate(fs->session, number, FSD_ATTRIBUTES_ONLY, 0);
+		fsd_lookup_reply(fs, req, number, ".");
 		fsd_leave(fs);
 	}
 	return true;
