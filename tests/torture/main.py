@@ -20,6 +20,7 @@ import signal
 import sys
 import tempfile
 import time
+import traceback
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
@@ -29,6 +30,7 @@ import requirements
 import verdict
 from arena import ENDING_SIGNALS, Arena, Fault, guarded_workspace, wait
 from client import WORKLOADS
+from harness import SqlError
 from history import ACKNOWLEDGED, OUTCOMES
 from maintenance import COMMANDS, Maintenance
 from nemesis import NEMESES
@@ -282,6 +284,8 @@ def main():
                 findings.append(finding)
         except AssertionError as error:
             findings.append(str(error))
+        except SqlError:
+            findings.append(traceback.format_exc())
         findings += arena.findings()
         print_account(arena, struck)
         print_findings(findings)
