@@ -326,6 +326,30 @@ bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_loc
 	return may;
 }
 
+/* A file gets another number when its handles are revoked, and the table of locks goes by numbers. The holders are not told, so
+ * their leases stand for their locks, as they do on other nodes. */
+static bool meets_revoked_holder(struct wrep *w, const struct wrep_lock_request *r)
+{
+	const struct wrep_db *db = wrep_file_now(r->file)->db;
+	const struct wrep_lease *l;
+
+	if (!db || !w->leases->count)
+		return false;
+	LOCK_SCOPE(w->leases->lock);
+	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++) {
+		LIST_FOREACH(l, &w->leases->buckets[i], link) {
+			const struct wrep_db *other = wrep_file_now(l->file)->db;
+
+			if (other && other->id == db->id && l->number != r->number &&
+			    l->owner.id != r->owner.id &&
+			    (l->state == HELD || l->state == LOWERING) &&
+			    (l->is_exclusive || r->lock.type == F_WRLCK))
+				return true;
+		}
+	}
+	return false;
+}
+
 /* Pins a lease, or begins to get one. */
 static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
@@ -348,6 +372,15 @@ static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_o
 	rc = wrep_flock_share_file(r->file, op);
 	if (rc)
 		return rc;
+	if (meets_revoked_holder(w, r)) {
+		if (wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
+			return -ESTALE;
+		if (r->command == WREP_LOCK_TRY)
+			return -EAGAIN;
+		return op->request->has_signal(op->request)
+			       ? -EINTR
+			       : wrep_wait_change(op, NULL, 0, SIGNALS_MS);
+	}
 	r->is_dry = true;
 	rc = wrep_lock(w, r, op);
 	r->is_dry = false;
@@ -418,6 +451,8 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 		rc = get_lease(w, r, op);
 	else
 		pin_best(w, r);
+	if (is_leased && !rc && wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
+		rc = -ESTALE;
 	if (rc)
 		return rc;
 	rc = wrep_lock(w, r, op);

@@ -216,3 +216,17 @@ def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
     cluster.have_lead(new[0])
     assert [b("wait('r')"), b("lock('w')"), a("lock('u')"), b("lock('w')")] == [DONE, BUSY, DONE, DONE]
     until("the old node is reported", lambda: new[0].status()["locks"]["differs_on"] == [old.address])
+
+
+def test_revoked_handle_keeps_its_range_lock_and_gets_no_new_one(three, db, agents):
+    here, there = three.nodes[:2]
+    sql(there, f"old-{db}", "CREATE TABLE t(x)", busy_ms=10000)
+    holder, revoked = agents(here, here, name=f"old-{db}")
+    assert holder("lock('w', 0, 1)") == DONE
+    there.path(f"old-{db}").rename(there.path(db))
+    (other,) = agents(here, name=db)
+    assert other("lock('w', 0, 1)") == BUSY
+    other.send("wait('w', 0, 1)")
+    assert holder("lock('u')") == DONE
+    assert other.receive() == DONE
+    assert revoked("lock('w', 0, 1)") == revoked("wait('w', 0, 1)") == "ESTALE"
