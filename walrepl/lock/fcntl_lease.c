@@ -326,28 +326,62 @@ bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_loc
 	return may;
 }
 
-/* A file gets another number when its handles are revoked, and the table of locks goes by numbers. The holders are not told, so
- * their leases stand for their locks, as they do on other nodes. */
-static bool meets_revoked_holder(struct wrep *w, const struct wrep_lock_request *r)
+/* Of the held leases on the request's file under another number, the next by address, with a reference; or NULL. `is_own`: those
+ * of the request's owner; otherwise those of others that are in its way. */
+static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_request *r,
+				       bool is_own, uintptr_t after)
 {
 	const struct wrep_db *db = wrep_file_now(r->file)->db;
-	const struct wrep_lease *l;
+	struct wrep_lease *l, *next = NULL;
 
 	if (!db || !w->leases->count)
-		return false;
+		return NULL;
 	LOCK_SCOPE(w->leases->lock);
 	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++) {
 		LIST_FOREACH(l, &w->leases->buckets[i], link) {
 			const struct wrep_db *other = wrep_file_now(l->file)->db;
 
-			if (other && other->id == db->id && l->number != r->number &&
-			    l->owner.id != r->owner.id &&
-			    (l->state == HELD || l->state == LOWERING) &&
-			    (l->is_exclusive || r->lock.type == F_WRLCK))
-				return true;
+			if (!other || other->id != db->id || l->number == r->number ||
+			    (l->state != HELD && l->state != LOWERING))
+				continue;
+			if ((l->owner.id == r->owner.id) == is_own &&
+			    (is_own || l->is_exclusive || r->lock.type == F_WRLCK) &&
+			    (uintptr_t)l > after && (!next || (uintptr_t)l < (uintptr_t)next))
+				next = l;
 		}
 	}
-	return false;
+	if (next)
+		next->refs++;
+	return next;
+}
+
+/* A file gets another number when its handles are revoked, and the table of locks goes by numbers. The holders are not told, so
+ * their leases stand for their locks, as they do on other nodes. */
+static bool has_revoked_holder(struct wrep *w, const struct wrep_lock_request *r, bool is_own)
+{
+	struct wrep_lease *l;
+	uintptr_t after = 0;
+	bool has = false;
+
+	while (!has && (l = next_revoked(w, r, is_own, after))) {
+		has = !wrep_flock_is_lost(w, &l->name);
+		after = (uintptr_t)l;
+		unref(l);
+	}
+	return has;
+}
+
+static int meet_revoked_holder(struct wrep *w, const struct wrep_lock_request *r,
+			       struct wrep_op *op)
+{
+	if (wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
+		return -ESTALE;
+	if (r->command == WREP_LOCK_TRY)
+		return -EAGAIN;
+	if (has_revoked_holder(w, r, true)) /* two of them would wait for each other */
+		return -EDEADLK;
+	return op->request->has_signal(op->request) ? -EINTR
+						    : wrep_wait_change(op, NULL, 0, SIGNALS_MS);
 }
 
 /* Pins a lease, or begins to get one. */
@@ -372,15 +406,8 @@ static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_o
 	rc = wrep_flock_share_file(r->file, op);
 	if (rc)
 		return rc;
-	if (meets_revoked_holder(w, r)) {
-		if (wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
-			return -ESTALE;
-		if (r->command == WREP_LOCK_TRY)
-			return -EAGAIN;
-		return op->request->has_signal(op->request)
-			       ? -EINTR
-			       : wrep_wait_change(op, NULL, 0, SIGNALS_MS);
-	}
+	if (has_revoked_holder(w, r, false))
+		return meet_revoked_holder(w, r, op);
 	r->is_dry = true;
 	rc = wrep_lock(w, r, op);
 	r->is_dry = false;
@@ -444,6 +471,10 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 		rc = wrep_lock(w, r, op);
 		if (rc || !is_leased)
 			return rc;
+		if (has_revoked_holder(w, r, false)) {
+			r->found = (struct wrep_lock){F_WRLCK, {0, INT64_MAX}, 0};
+			return -EAGAIN;
+		}
 		r->lease_step = r->lock.type == F_WRLCK ? TESTS_EXCLUSIVE : TESTS_SHARED;
 		return test(w, r, op);
 	}

@@ -226,6 +226,7 @@ def test_revoked_handle_keeps_its_range_lock_and_gets_no_new_one(three, db, agen
     there.path(f"old-{db}").rename(there.path(db))
     (other,) = agents(here, name=db)
     assert other("lock('w', 0, 1)") == BUSY
+    assert other("test('w', 0, 1) == 'w'") == "True"
     other.send("wait('w', 0, 1)")
     assert holder("lock('u')") == DONE
     assert other.receive() == DONE
