@@ -91,13 +91,9 @@ static int check_stamps(const struct fsd_choice *choice)
 	return 0;
 }
 
-/* The line's latest time belongs to its last entry, unless the clock went back. But a base takes time to write, and the log may
- * have grown past it meanwhile. */
-static void warn_of_times(const struct fsd_choice *choice)
+/* The entry that has the line's latest time. A base takes time to write, and the log may have grown past it meanwhile. */
+static uint64_t latest_entry(const struct fsd_catalog *c, const struct fsd_line *line)
 {
-	const struct fsd_catalog *c = choice->catalog;
-	const struct fsd_line *line = choice->line;
-	const struct fsd_stamp *step = fsd_catalog_stamp(c, line->id, FSD_STAMP_STEP);
 	uint64_t latest = 0;
 
 	for (size_t i = 0; i < c->file_count; i++)
@@ -109,11 +105,38 @@ static void warn_of_times(const struct fsd_choice *choice)
 		if (c->stamps[i].cluster == line->id && c->stamps[i].mark.to_ms == line->last_ms &&
 		    c->stamps[i].mark.index > latest)
 			latest = c->stamps[i].mark.index;
-	if (latest < choice->index && (!step || step->next < latest))
-		fsd_complain("log index %" PRIu64 " has a later time than the last one, %" PRIu64
-			     ": if the cluster's machines were reset, --to %" PRIu64
-			     " restores their newer state",
-			     latest, choice->index, latest);
+	return latest;
+}
+
+/* Does a part end at `index`, and the log go on from there to the chosen entry? check_tips() has compared such parts. */
+static bool leads_to_choice(const struct fsd_choice *choice, uint64_t index)
+{
+	const struct fsd_catalog *c = choice->catalog;
+
+	for (const struct fsd_archived *a = c->files; a < c->files + c->file_count; a++)
+		if (is_part_before(choice, a) && a->last == index)
+			return choice->base->first != index &&
+			       fsd_catalog_reach(c, a->cluster, index) >= choice->index;
+	return false;
+}
+
+/* The last entry has the latest time, unless the clock went back or the machines were reset. Earlier releases recorded no steps
+ * of the clock, and their archives must still restore. */
+static int check_times(const struct fsd_choice *choice)
+{
+	const struct fsd_catalog *c = choice->catalog;
+	const struct fsd_stamp *step = fsd_catalog_stamp(c, choice->line->id, FSD_STAMP_STEP);
+	const uint64_t latest = latest_entry(c, choice->line);
+
+	if (latest >= choice->index || (step && step->next >= latest))
+		return 0;
+	fsd_complain("log index %" PRIu64 " has a later time than the last one: use --to %" PRIu64
+		     " if the cluster's machines were reset, or --to %" PRIu64
+		     " if a clock was wrong",
+		     latest, latest, choice->index);
+	if (!fsd_catalog_stamp(c, choice->line->id, FSD_STAMP_ORIGIN))
+		return 0;
+	return leads_to_choice(choice, latest) ? 0 : -ENOENT;
 }
 
 int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
@@ -124,7 +147,7 @@ int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
 	if (!rv && moment->kind != FSD_MOMENT_INDEX)
 		rv = check_stamps(choice);
 	if (!rv && moment->kind == FSD_MOMENT_LAST)
-		warn_of_times(choice);
+		rv = check_times(choice);
 	return rv;
 }
 

@@ -7,7 +7,7 @@
 #include "backup/choice.h"
 #include "backup/source.h"
 
-/* Checks the parts and stamps up to the chosen entry. Times alone only cause a warning: a wrong clock gives the same names. */
+/* Checks the parts, stamps and times up to the chosen entry. */
 int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
 		    const struct fsd_moment *moment);
 /* Checks a base after a gap against the last file before the gap. `term` is the Raft term in the base's list. */

@@ -1,5 +1,6 @@
 """A cluster starts again, from a snapshot of its machine or empty, beside the archive of its past."""
 
+import re
 import shutil
 import subprocess
 
@@ -49,20 +50,22 @@ def test_archiver_marks_a_store_that_is_ahead_of_its_cluster(workspace, node):
 
 
 @pytest.mark.parametrize("has_log", [True, False])
-def test_times_across_a_gap_warn_and_terms_refuse(workspace, node, has_log):
+def test_times_and_terms_across_a_gap_refuse(workspace, node, has_log):
     store, spool = workspace.base / "store", workspace.base / "spool"
-    reset(node, abandon_rows(node, store, spool, has_log)[0])
+    snapshot, abandoned = abandon_rows(node, store, spool, has_log)
+    reset(node, snapshot)
     archive_row(node, spool, "same term")
     shutil.copytree(spool, store, dirs_exist_ok=True)
-    warning = restore(store, workspace.base / "doubtful").err
+    current, last = re.search(r"--to (\d+) if .* were reset, or --to (\d+)", refusal(store)).groups()
+    assert rows(store, "--to", current).endswith("current,same term")
+    assert rows(store, "--to", last).endswith("abandoned")
     node.stop()
     node.start()
     archive_row(node, spool, "later term")
     shutil.copytree(spool, store, dirs_exist_ok=True)
-    result = restore(store, workspace.base / "out")
+    result = restore(store, workspace.base / "out", "--to", str(abandoned))
     assert result.code == 1 and "two copies of one cluster" in result.err, result
     assert not list(workspace.base.glob("out/*"))
-    assert "machines were reset" in warning
 
 
 def test_two_archivers_that_agree_do_not_hide_another_history(workspace, node):
