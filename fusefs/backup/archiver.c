@@ -744,25 +744,37 @@ static void wait_for_courier(struct archive *a, uint64_t until_ms)
 	} while (!fsd_courier_rests(&a->courier) && rlog_clock_ms() < until_ms);
 }
 
+/* Returns 0 only if the files then hold all that the node has committed. */
+static int write_last_commits(struct archive *a, uint64_t until_ms)
+{
+	int rv = a->feed ? 0 : connect_feed(a);
+	int written;
+
+	while (!rv && a->next && !a->seam.is_parted) { /* one look takes only so much */
+		rv = look(a, 0);
+		if (!a->seam.is_sure || !a->is_behind || rlog_clock_ms() >= until_ms)
+			break;
+	}
+	written = finish_part(a);
+	if (rv || written)
+		return rv ? rv : written;
+	if (!a->base.at_ms)
+		return is_empty(a) ? 0 : -ECANCELED;
+	return a->seam.is_sure && !a->is_behind ? 0 : -ETIMEDOUT;
+}
+
 /* Archives and uploads what is committed by now. */
 static int end(struct archive *a)
 {
 	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
+	const int rv = write_last_commits(a, until_ms);
 	uint64_t oldest;
 	size_t unsent;
-	int rv = 0;
 
-	while (!rv && a->feed && a->next && a->seam.is_sure) { /* one look takes only so much */
-		rv = look(a, 0);
-		if (!a->is_behind || rlog_clock_ms() >= until_ms)
-			break;
-	}
-	if (!rv)
-		rv = finish_part(a);
-	if (!rv && a->is_behind) {
-		fsd_log('W', "the last commits are not archived; the next start continues there");
-		rv = -ETIMEDOUT;
-	}
+	if (rv && !a->seam.is_parted)
+		fsd_log('W',
+			"the last commits may not be archived%s; the next start continues there",
+			a->feed ? "" : ": stop the archiver before its node");
 	fsd_upkeep_stop(&a->upkeep);
 	write_origin(a);
 	if (fsd_courier_carries_idle_mark(&a->courier))
@@ -779,18 +791,19 @@ static int end(struct archive *a)
 
 static int run(struct archive *a)
 {
-	int rv = connect_feed(a);
+	int rv;
 
-	if (rv == -ENOTSUP || rv == -EACCES || rv == -EPERM) {
-		fsd_complain(rv == -ENOTSUP ? "the daemon is older than this program: mount again"
-					    : "only root may talk to the daemon: run it with sudo");
-		return FSD_EXIT_FAILED;
-	}
 	sigemptyset(&a->signals);
 	sigaddset(&a->signals, SIGCHLD);
 	sigaddset(&a->signals, SIGTERM);
 	sigaddset(&a->signals, SIGINT);
 	sigprocmask(SIG_BLOCK, &a->signals, NULL);
+	rv = connect_feed(a);
+	if (rv == -ENOTSUP || rv == -EACCES || rv == -EPERM) {
+		fsd_complain(rv == -ENOTSUP ? "the daemon is older than this program: mount again"
+					    : "only root may talk to the daemon: run it with sudo");
+		return FSD_EXIT_FAILED;
+	}
 	report(a, false);
 	follow(a);
 	return end(a) || a->seam.is_parted ? FSD_EXIT_FAILED : 0;

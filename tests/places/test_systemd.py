@@ -161,10 +161,16 @@ def test_archiver_is_restarted_watched_and_uploads_the_last_commit_when_it_stops
     first = show(systemd, archiver, "MainPID")
     systemd.sh(f"kill -9 {first}")
     wait("the archiver runs again", lambda: show(systemd, archiver, "MainPID") not in ("0", first))
+    second = show(systemd, archiver, "MainPID")
+    wait("it has reached the node", lambda: "socket:" in systemd.sh(f"ls -l /proc/{second}/fd/[3-9]"))
     wait("it has uploaded a base", lambda: "-base-" in systemd.sh("ls /srv/store"))
     wait("the status shows it", lambda: "/srv/spool: complete" in systemd.sh("dqlitefs status /srv/the-data"))
     sql(systemd, "/srv/the-data/a.db", "INSERT INTO t VALUES(7)")
-    systemd.sh(f"systemctl stop '{node}' '{archiver}'")
+    # One transaction, as at shutdown. `systemctl stop` makes one for each unit, and so can miss their order.
+    both = f"{node} {archiver}"
+    systemd.write("/etc/systemd/system/neither.target", f"[Unit]\nConflicts={both}\nAfter={both}\n")
+    systemd.sh("systemctl start neither.target")
+    assert show(systemd, node, "ActiveState") == show(systemd, archiver, "ActiveState") == "inactive"
     assert show(systemd, archiver, "Result") == "success"
     systemd.sh("dqlitefs restore /srv/store /srv/then")
     assert sql(systemd, "/srv/then/a.db", "SELECT x FROM t") == "7"

@@ -198,6 +198,13 @@ def test_last_commit_is_uploaded_when_the_archiver_stops(workspace, node):
     assert result.code == 0 and rows(out) == "1", result
 
 
+def test_archiver_that_outlives_its_node_reports_no_success(workspace, node):
+    archiver = start(workspace, node, Directory(workspace))
+    node.stop()
+    until("it misses the node", lambda: "the daemon does not answer" in archiver.log.read_text())
+    assert archiver.end() == 1 and "stop the archiver before its node" in archiver.log.read_text()
+
+
 def test_files_that_are_not_uploaded_yet_come_from_the_archivers_directory(workspace, node):
     remote, out, offline = Directory(workspace), workspace.base / "out", workspace.base / "offline"
     remote.upload = f"test ! -e {offline} && {remote.upload}"
