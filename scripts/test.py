@@ -14,9 +14,9 @@ from runner.run import Run
 from runner.scratch import Scratch
 from runner.suite import OUT, TOP, processor_seconds
 
-KINDS = ("unit", "source", "sim", "fuzz", "cluster", "torture", "sweep", "compat", "places", "threads")
-MOUNTING = ("cluster", "torture", "sweep", "compat", "places", "threads")
-COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "compat")  # by --coverage
+KINDS = ("unit", "source", "sim", "fuzz", "cluster", "torture", "sweep", "tools", "compat", "places", "threads")
+MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "threads")
+COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "tools", "compat")  # by --coverage
 
 
 def parse_options() -> argparse.Namespace:

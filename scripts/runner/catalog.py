@@ -260,6 +260,18 @@ class Catalog:
             command = ["scripts/sweep", *words, "--share", f"{part}/{parts}"]
             yield Suite(f"sweep-{part}", command, count_summary, self.limit, guess, needs, {"DQLITEFS_BUILT": "1"})
 
+    def tools(self) -> Iterator[Suite]:
+        for suite in self.pytest_folder("tools", 1):
+            suite.env["PYTHONPATH"] = "tests/cluster"
+            yield suite
+        runs, guess = {"tools-sample": ["--sample", "14"]}, 40
+        if self.soak:
+            runs, guess = {f"tools-{mode}": ["--mode", mode] for mode in ("node", "cluster", "leader-only")}, 3000
+        needs = [self.build(builds.COVERAGE)] if self.options.coverage else []
+        for name, words in runs.items():
+            command = ["scripts/tools", *words]
+            yield Suite(name, command, count_summary, self.limit, guess, needs, {"DQLITEFS_BUILT": "1"})
+
     def compat(self) -> Iterator[Suite]:
         """A default run repeats only the cases about locks with --locks=cluster. --soak repeats all, on three nodes."""
         whole, env = ["scripts/compat", "--long" if self.soak else "--quick"], {"DQLITEFS_BUILT": "1"}
