@@ -328,7 +328,7 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	const bool kept = asked && is_kept(db);
 	bool retired = asked && (asked->db != db || is_moving(db) || kept);
 	struct wrep_commit *own = retired ? NULL : asked;
-	struct wrep_change c = {.e = d->e};
+	struct wrep_change c;
 	struct member of = {.db = db, .own = own};
 	const struct members m = {.w = d->w, .count = 1, .changes = &c, .of = &of};
 	struct wrep_spool *dead = NULL, *spool = NULL;
@@ -338,6 +338,7 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 
 	assert(!asked ||
 	       (d->e.origin == d->w->origin && d->e.sequence == asked->sending.out->sequence));
+	wrep_change_init(&c, &d->e);
 	pthread_mutex_lock(&db->lock);
 	ends_database = wrep_db_holds_database(db);
 	rc = change_all(&m, d->at, &bad);
@@ -821,9 +822,13 @@ int wrep_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		 struct rlog_request *req)
 {
 	struct wrep *w = ctx;
-	struct wrep_delivery d = {.w = w, .at = {index, term}, .buf = buf, .req = req};
+	struct wrep_delivery d; /* an initializer would clear all of the entry's name */
 	int rc;
 
+	d.w = w;
+	d.at = (struct wrep_log_position){index, term};
+	d.buf = buf;
+	d.req = req;
 	if (req)
 		rlog_delays_add(&w->delivery.commit_delays, rlog_clock_ns() - req->submitted_ns);
 	pthread_mutex_lock(&w->delivery.lock);

@@ -520,7 +520,7 @@ static void note_holder(struct wrep_db *db, struct wrep_db_status *s, uint64_t *
 /* db->lock held. */
 static void fill_status(struct wrep_db *db, struct wrep_db_status *s) REQUIRES(db->lock)
 {
-	snprintf(s->name, sizeof s->name, "%s", db->name);
+	s->name = strdup(db->name); /* until pack_names() */
 	s->version = db->state.version;
 	s->checksum = db->state.sum.sum;
 	s->page_size = db->state.sum.page_size;
@@ -550,6 +550,31 @@ static bool is_sound_file(struct wrep_db *db) REQUIRES(db->lock)
 const struct rlog_delays *wrep_commit_delays(const struct wrep *w)
 {
 	return &w->delivery.commit_delays;
+}
+
+/* Moves the names into the list's own allocation. 0; -ENOMEM: the names are freed. */
+static int pack_names(struct wrep_db_status **list, size_t count)
+{
+	size_t bytes = count * sizeof **list + 1, named = 0;
+	struct wrep_db_status *packed;
+	char *next = NULL;
+
+	for (; named < count && (*list)[named].name; named++)
+		bytes += strlen((*list)[named].name) + 1;
+	packed = named == count ? realloc(*list, bytes) : NULL;
+	if (packed) {
+		*list = packed;
+		next = (char *)(packed + count);
+	}
+	for (size_t i = 0; i < count; i++) {
+		char *name = (char *)(*list)[i].name;
+
+		(*list)[i].name = next;
+		if (next)
+			next = stpcpy(next, name) + 1;
+		free(name);
+	}
+	return packed ? 0 : -ENOMEM;
 }
 
 int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
@@ -586,6 +611,8 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 		wrep_db_unref(db);
 	}
 	free(all);
+	if (pack_names(&list, living))
+		rc = -ENOMEM;
 	if (rc) {
 		free(list);
 		return rc;

@@ -21,7 +21,7 @@
 #define PAUSE_MS 200
 #define PATIENCE_MS 20000 /* for all failed questions to one node */
 #define STUCK_MAX 60	  /* answers without progress, half a second each */
-#define NAMES_BYTES 3500  /* in one request, which the daemon limits to 4,096 */
+#define NAMES_BYTES 3500  /* in one request, unless the first name alone is longer */
 
 struct verify {
 	const char *data;

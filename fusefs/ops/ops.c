@@ -88,7 +88,11 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 		fuse_reply_err(req, errno);
 		return;
 	}
-	st.f_namemax = NAME_MAX - strlen("-journal"); /* any file may become a database */
+	st.f_namemax = NAME_MAX;
+	if (fsd_enter_as(fsd_of(req), req, false)) {
+		st.f_namemax = wrep_name_max(fsd_of(req)->wrep);
+		fsd_leave(fsd_of(req));
+	}
 	fuse_reply_statfs(req, &st);
 }
 

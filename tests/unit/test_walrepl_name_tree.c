@@ -211,7 +211,7 @@ static void directory_takes_the_place_of_an_empty_one(void **state)
 
 static void directory_is_not_renamed_where_a_path_would_be_too_long(void **state)
 {
-	char part[256], path[WREP_PATH_MAX + 1] = "a";
+	char part[258] = "", path[WREP_PATH_MAX + 1] = "a";
 	uint64_t replaced, id = 2;
 
 	(void)state;

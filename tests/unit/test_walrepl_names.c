@@ -156,7 +156,7 @@ static void database_name_leaves_room_for_its_journal(void **state)
 
 static void path_is_bounded_as_a_whole_and_in_parts(void **state)
 {
-	char path[1100];
+	char path[WREP_PATH_MAX + 100];
 
 	(void)state;
 	memset(path, 'a', sizeof(path));
@@ -178,49 +178,46 @@ static void path_is_bounded_as_a_whole_and_in_parts(void **state)
 	check(NULL, path, path, WREP_DB);
 }
 
-/* A name that is refused is too long, or it is no database's whatever its length. */
-static void refusal_says_whether_a_shorter_name_would_do(void **state)
+/* Below the level of long names. */
+static void short_name_leaves_room_for_side_files(void **state)
 {
 	static const struct {
 		size_t dir_bytes; /* of "ddd/", 0 for none */
 		size_t name_bytes;
 		const char *end;
-		int refusal; /* 0: it is a name */
+		bool is_short;
 	} cases[] = {
-		{0, 247, ".db", 0},
-		{0, 248, ".db", -ENAMETOOLONG},
-		{0, 255, ".db", -ENAMETOOLONG},
-		{0, 256, ".db", -ENAMETOOLONG},
-		{0, 255, ".db-journal", 0},
-		{0, 255, ".db-wal", -ENAMETOOLONG},
-		{0, 10, ".txt", -EPERM},
-		{0, 247, ".txt", -EPERM},
-		{0, 248, ".txt", -ENAMETOOLONG},
-		{0, 256, ".txt", -ENAMETOOLONG},
-		{800, 200, ".db", 0},
-		{800, 201, ".db", -ENAMETOOLONG},
-		{800, 215, ".db", -ENAMETOOLONG},
-		{800, 204, ".db-wal", 0},
-		{800, 205, ".db-wal", -ENAMETOOLONG},
-		{800, 200, ".txt", -EPERM},
-		{900, 101, ".txt", -ENAMETOOLONG},
+		{0, 247, ".db", true},
+		{0, 248, ".db", false},
+		{0, 255, ".db", false},
+		{0, 256, ".db", false},
+		{0, 255, ".db-journal", true},
+		{0, 255, ".db-wal", false},
+		{0, 10, ".txt", true},
+		{0, 247, ".txt", true},
+		{0, 248, ".txt", false},
+		{0, 256, ".txt", false},
+		{800, 200, ".db", true},
+		{800, 201, ".db", false},
+		{800, 215, ".db", false},
+		{800, 204, ".db-wal", true},
+		{800, 205, ".db-wal", false},
+		{800, 200, ".txt", true},
+		{900, 101, ".txt", false},
 	};
 
 	(void)state;
 	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
 		const size_t end_bytes = strlen(cases[i].end);
-		char path[1200] = "", base[WREP_PATH_MAX + 1];
-		enum wrep_kind kind;
-		bool is_name;
+		char path[1200] = "";
 
 		for (size_t at = 0; at < cases[i].dir_bytes; at++)
 			path[at] = at % 100 == 99 ? '/' : 'd';
 		memset(path + cases[i].dir_bytes, 'n', cases[i].name_bytes - end_bytes);
 		strcat(path, cases[i].end);
-		is_name = wrep_names_kind(NULL, path, &kind, base);
-		assert_int_equal(is_name, !cases[i].refusal);
-		if (!is_name)
-			assert_int_equal(wrep_names_refusal(path), cases[i].refusal);
+		assert_int_equal(wrep_names_is_short(path), cases[i].is_short);
+		assert_int_equal(wrep_names_refusal(path),
+				 cases[i].name_bytes > 255 ? -ENAMETOOLONG : -EPERM);
 	}
 }
 
@@ -255,9 +252,9 @@ static void path_is_split_whatever_it_is_called(void **state)
 		assert_string_equal(base, cases[i].base);
 		assert_int_equal(kind, cases[i].kind);
 	}
-	memset(name, 'n', 247);
+	memset(name, 'n', 255);
 	assert_true(wrep_names_split(name, &kind, base));
-	name[247] = 'n';
+	name[255] = 'n';
 	assert_false(wrep_names_split(name, &kind, base));
 }
 
@@ -269,7 +266,7 @@ int main(void)
 		cmocka_unit_test(glob_for_everything_keeps_side_files_side_files),
 		cmocka_unit_test(database_name_leaves_room_for_its_journal),
 		cmocka_unit_test(path_is_bounded_as_a_whole_and_in_parts),
-		cmocka_unit_test(refusal_says_whether_a_shorter_name_would_do),
+		cmocka_unit_test(short_name_leaves_room_for_side_files),
 		cmocka_unit_test(path_is_split_whatever_it_is_called),
 	};
 

@@ -52,6 +52,7 @@
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
+#include "sqlite/names.h"
 #include "sqlite/wal_index.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
@@ -768,6 +769,13 @@ static void log_unnoticed(struct wrep_db *db)
 		db->name);
 }
 
+/* Can the transaction not be applied beside open handles? One in WAL mode may have been overtaken by a rename. */
+static bool needs_revocation(const struct wrep_db *db, const struct wrep_gathered *g)
+{
+	return g->mode == WREP_COMMIT_REPLACE ||
+	       (g->mode == WREP_COMMIT_WAL && !wrep_names_has_room(db->name, WREP_WAL));
+}
+
 int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 {
 	bool open, undecided, noticed;
@@ -789,7 +797,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	if (!noticed && !g->only_free_pages)
 		g->only_free_pages = writes_only_free_pages(db, &g->txn);
 	noticed |= g->only_free_pages;
-	if (open && (g->mode == WREP_COMMIT_REPLACE || !noticed)) {
+	if (open && (needs_revocation(db, g) || !noticed)) {
 		if (!wrep_db_revoke(db))
 			return -EBUSY;
 		if (!noticed)

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fnmatch.h>
+#include <limits.h>
 #include <string.h>
 #include "base/wrep.h"
 #include "db/db.h"
@@ -121,6 +122,21 @@ int wrep_name_refusal(const char *name)
 	return wrep_names_refusal(name);
 }
 
+bool wrep_has_long_names(struct wrep *w)
+{
+	return rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+}
+
+unsigned wrep_name_max(struct wrep *w)
+{
+	return wrep_has_long_names(w) ? NAME_MAX : WREP_DB_NAME_MAX;
+}
+
+bool wrep_name_suits_level(struct wrep *w, const char *name)
+{
+	return wrep_names_is_short(name) || wrep_has_long_names(w) || wrep_name_is_local(w, name);
+}
+
 static bool matches(const char *const *globs, const char *name)
 {
 	for (; globs && *globs; globs++)
@@ -132,6 +148,7 @@ static bool matches(const char *const *globs, const char *name)
 bool wrep_name_may_be_local(struct wrep *w, const char *name)
 {
 	return wrep_names_path_valid(name, strlen(name)) &&
+	       (strlen(name) <= WREP_SHORT_PATH_MAX || wrep_has_long_names(w)) &&
 	       wrep_name_resolve(w, name, NULL) == WREP_LOCAL;
 }
 

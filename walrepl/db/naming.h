@@ -31,4 +31,9 @@ bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data);
 /* May a directory be called so? 0, -EPERM: like the side file of a database; or what is wrong with the name. */
 int wrep_name_admits_directory(struct wrep *w, const char *path);
 
+/* Does the format level allow file names of 255 bytes, and paths of WREP_PATH_MAX? */
+bool wrep_has_long_names(struct wrep *w);
+/* Is the name of a new file short enough for the format level? */
+bool wrep_name_suits_level(struct wrep *w, const char *name);
+
 #endif

@@ -231,6 +231,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 
 	if (!wrep_name_kind(w, name, &kind))
 		return wrep_name_refusal(name);
+	if (!wrep_name_suits_level(w, name))
+		return -ENAMETOOLONG;
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
 	kind = wrep_name_resolve(w, name, &db);

@@ -35,9 +35,9 @@ struct wrep_file;
 struct wrep_dir;
 struct wrep_request;
 
-/* Names are paths relative to the mount, of at most so many bytes (those of side files end with a suffix
- * more), each part of at most 255. */
-#define WREP_PATH_MAX 1000
+/* Names are paths relative to the mount, of at most so many bytes, each part of at most 255. */
+#define WREP_PATH_MAX 4095
+#define WREP_SHORT_PATH_MAX 1000 /* below RLOG_FORMAT_NAMES, without a side file's suffix */
 #define WREP_STATE_DIR ".dqlitefs" /* nothing at the top is called so, or begins like it */
 
 /* A file is one of the four of a database, or a local file of this node (local/local.h). SUPER and STRAY are kinds of names only:
@@ -128,6 +128,8 @@ void wrep_serve(struct wrep *w, int fd);
 bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind);
 /* Why: -ENAMETOOLONG where a shorter one would be, else -EPERM. [any thread] */
 int wrep_name_refusal(const char *name);
+/* The longest file name at the present format level, in bytes. [any thread] */
+unsigned wrep_name_max(struct wrep *w);
 /* Is it the name of a database's side file or super-journal, or of rsync's copy of one? [any thread] */
 bool wrep_name_is_side_file(struct wrep *w, const char *name);
 
@@ -149,6 +151,7 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
  * their IDs, and 0 is the top. */
 struct wrep_precondition {
 	bool is_set;
+	bool has_long_names; /* paths may grow to WREP_PATH_MAX, not only to WREP_SHORT_PATH_MAX */
 	/* UNLINK, RMDIR, RENAME: the entry's file or directory has this name in this directory. */
 	uint64_t source_dir;
 	char source_name[256];
@@ -547,7 +550,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op);
 
 /* ---- status ------------------------------------------------------------------------------------ */
 
-#define WREP_DAMAGE_SIZE (2 * WREP_PATH_MAX)
+#define WREP_DAMAGE_SIZE (WREP_PATH_MAX + 1000)
 
 /* A file's write delegation, as this node knows it. All zero where the node does not delegate. */
 struct wrep_delegation_status {
@@ -573,7 +576,7 @@ struct wrep_delegation_counts {
 void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out); /* [any thread] */
 
 struct wrep_db_status {
-	char name[WREP_PATH_MAX + 1];
+	const char *name; /* freed with the list */
 	uint64_t version, checksum;
 	uint32_t page_size, page_count;
 	const char *mode;	/* "wal", "delete" (any rollback journal), "empty", "file" */

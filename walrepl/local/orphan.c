@@ -282,7 +282,7 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to)
 
 		wrep_names_file(to, sides[i], name);
 		if (one && !is_in(one, WREP_ORPHAN_LEFT))
-			rc = wrep_local_move(l, one, name, 0);
+			rc = *name ? wrep_local_move(l, one, name, 0) : -ENAMETOOLONG;
 	}
 	return rc;
 }

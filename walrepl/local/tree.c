@@ -128,8 +128,8 @@ int wrep_locals_sync(struct wrep *w, const char *path)
 		return -ENOSYS;
 	snprintf(dir, sizeof dir, *path ? "./%s" : ".%s", path);
 	do {
-		const int fd =
-			openat(w->locals->fd, dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+		const int fd = openat(w->locals->fd, dir[1] ? dir + strlen("./") : dir,
+				      O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 
 		if (fd < 0)
 			return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;

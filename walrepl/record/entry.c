@@ -50,7 +50,8 @@
  *               16: u32 value_bytes | 20: u32 0 | 24: name, without a NUL, and the value, to the end
  *
  *   A CREATE, UNLINK, MKDIR, RMDIR, RENAME or XATTR with a precondition is an envelope of the same type, in version 6:
- *                2: u16 source_len | 4: u32 xattr_flags (1: it is absent, 2: it is present) | 8: u64 version_below
+ *                2: u16 source_len | 4: u16 xattr_flags (1: it is absent, 2: it is present)
+ *                6: u16 has_long_names, 0 below level 8 | 8: u64 version_below
  *               16: u64 source_dir | 24: u64 target_dir | 32: u64 replaced_dir
  *               40: source_name, without a NUL, and behind that the entry as drawn above, to the end
  *
@@ -294,7 +295,8 @@ static struct rlog_buf *encode_envelope(const struct wrep_precondition *c,
 	buf->data[0] = bare->data[0];
 	buf->data[1] = ENTRY_VERSION_PRECONDITION;
 	rlog_put16(buf->data + 2, (uint16_t)source_len);
-	rlog_put32(buf->data + 4, c->xattr_flags);
+	rlog_put16(buf->data + 4, (uint16_t)c->xattr_flags);
+	rlog_put16(buf->data + 6, c->has_long_names);
 	rlog_put64(buf->data + 8, c->version_below);
 	rlog_put64(buf->data + 16, c->source_dir);
 	rlog_put64(buf->data + 24, c->target_dir);
@@ -614,7 +616,7 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e);
 
 static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 {
-	memset(out, 0, sizeof(*out));
+	memset(out, 0, WREP_ENTRY_NAMELESS_BYTES);
 	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONDITION)
 		return -EBADMSG;
 	out->type = p[0];
@@ -714,10 +716,11 @@ static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 
 	if (len < head || source_len >= sizeof c->source_name || memchr(source, '\0', source_len) ||
 	    memchr(source, '/', source_len) || decode(p + head, len - head, out) != 0 ||
-	    out->type != p[0])
+	    out->type != p[0] || rlog_get16(p + 6) > 1)
 		return -EBADMSG;
 	c->is_set = true;
-	c->xattr_flags = rlog_get32(p + 4);
+	c->xattr_flags = rlog_get16(p + 4);
+	c->has_long_names = rlog_get16(p + 6);
 	c->version_below = rlog_get64(p + 8);
 	c->source_dir = rlog_get64(p + 16);
 	c->target_dir = rlog_get64(p + 24);

@@ -17,6 +17,7 @@
 #define WALREPL_RECORD_ENTRY_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include "bytes.h"
 #include "raftlog.h"
 #include "walrepl.h"
@@ -90,7 +91,6 @@ struct wrep_entry {
 	/* CREATE, MKDIR: `name`, mode, uid, gid (the id becomes the index of this entry).
 	 * All others: `db_id`, of SETATTR, XATTR and RMDIR that of a directory; RENAME: `name`, too; XATTR: `name` is the
 	 * attribute's. */
-	char name[WREP_NAME_MAX + 1];
 	uint64_t db_id;
 	uint32_t mode, uid, gid;
 	bool keep;	  /* RENAME: of no effect where the name is taken */
@@ -119,13 +119,19 @@ struct wrep_entry {
 	uint32_t image_count;  /* in this entry */
 	const uint8_t *pgnos;  /* image_count little-endian u32, see wrep_entry_pgno() */
 	const uint8_t *images; /* image_count * page_size bytes */
+	/* Last, so that a commit need not clear or copy it. */
+	char name[WREP_NAME_MAX + 1];
 };
+
+/* The part of an entry that is in use while its name is empty. */
+#define WREP_ENTRY_NAMELESS_BYTES (offsetof(struct wrep_entry, name) + 1)
 
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
 	if (e->precondition.is_set)
-		return RLOG_FORMAT_PRECONDITIONS;
+		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES
+						      : RLOG_FORMAT_PRECONDITIONS;
 	if (e->condition.is_set)
 		return WREP_CONDITION_LEVEL;
 	return e->type == WREP_ENTRY_XATTR ? 5 : e->plain ? 3 : 1;

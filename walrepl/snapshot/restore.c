@@ -74,7 +74,7 @@
 
 #define NOTES "retired"
 #define CREATE_BYTES_MAX \
-	(WREP_PATH_MAX + WREP_LINK_MAX + 64) /* larger entries are of other types */
+	(WREP_PATH_MAX + WREP_LINK_MAX + 128) /* larger entries are of other types */
 
 void wrep_retired_note(struct wrep *w, const char *name)
 {
@@ -542,19 +542,25 @@ static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data)
 	const char *last = slash ? slash + 1 : *path ? path : ".";
 	DIR *dir = wrep_opendir_at(at_fd, last);
 	int rc = 0;
-	char below[WREP_NAME_MAX + 16];
 	struct dirent *entry;
 
 	if (!dir)
 		return -errno;
 	while (!rc && (entry = readdir(dir))) {
+		char *below; /* not on the stack: directories nest 2,048 deep */
+		int len;
+
 		if (!strcmp(entry->d_name, ".") || !strcmp(entry->d_name, "..") ||
 		    (!*path && !strcmp(entry->d_name, WREP_STATE_DIR)))
 			continue;
-		/* Longer than any name of ours: somebody else's. */
-		if (snprintf(below, sizeof below, "%s%s%s", path, *path ? "/" : "", entry->d_name) <
-		    (int)sizeof below)
+		len = asprintf(&below, "%s%s%s", path, *path ? "/" : "", entry->d_name);
+		if (len < 0) {
+			rc = -ENOMEM;
+			break;
+		}
+		if (len <= WREP_PATH_MAX) /* else it is not ours */
 			rc = tidy_name(w, dirfd(dir), below, entry->d_name, data);
+		free(below);
 	}
 	closedir(dir);
 	return rc;

@@ -39,6 +39,7 @@
 #include "engine.h"
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
+#include "sqlite/names.h"
 #include "sqlite/vfs.h"
 #include "whole.h"
 
@@ -257,10 +258,16 @@ static int leave_wal(struct wrep_conn *c)
 	return r;
 }
 
+/* Where the name leaves no room for a -wal, no SQLite gets into WAL mode, whatever the header says. */
+static bool may_use_wal(const struct wrep_conn *c)
+{
+	return c->db || wrep_names_has_room(c->name, WREP_WAL);
+}
+
 int wrep_conn_fence_close(struct wrep_conn *c, bool wal_mode)
 {
 	c->code = SQLITE_OK;
-	if (wal_mode)
+	if (wal_mode && may_use_wal(c))
 		return close_wal_fence(c);
 	if (c->db)
 		return leave_wal(c);
@@ -269,6 +276,7 @@ int wrep_conn_fence_close(struct wrep_conn *c, bool wal_mode)
 
 int wrep_conn_fence_await(struct wrep_conn *c, bool wal_mode, uint64_t ns)
 {
+	wal_mode = wal_mode && may_use_wal(c);
 	if (!wal_mode && c->db)
 		return -EBUSY; /* it leaves WAL mode, for which more is needed than that */
 	return wrep_vfs_await(c->vfs, wal_mode ? WREP_HOLD_WAL_WRITE : WREP_HOLD_RESERVED, ns);

@@ -8,7 +8,6 @@
 #include "sqlite/formats.h"
 
 #define NAME_BYTES 255
-#define LONGEST_SUFFIX_BYTES strlen(wrep_kind_suffix(WREP_JOURNAL))
 #define COPY_SUFFIX_BYTES 7u /* ".XXXXXX" */
 
 /* "-mj" and nine hexadecimal digits, the seventh of which is a 9: the name of a super-journal behind that
@@ -104,7 +103,7 @@ bool wrep_names_split(const char *path, enum wrep_kind *kind, char base[WREP_PAT
 	if (len == 0 || len > NAME_BYTES)
 		return false;
 	db_len = strip_suffix(name, len, kind);
-	if (db_len == 0 || db_len > NAME_BYTES - LONGEST_SUFFIX_BYTES ||
+	if (db_len == 0 || (size_t)(name - path) + len > WREP_PATH_MAX ||
 	    !wrep_names_path_valid(path, (size_t)(name - path) + db_len))
 		return false;
 	memcpy(base, path, (size_t)(name - path) + db_len);
@@ -154,6 +153,8 @@ bool wrep_names_kind(const char *const *match, const char *path, enum wrep_kind 
 	slash = strrchr(split, '/');
 	db = slash != NULL ? slash + 1 : split;
 	len = strlen(db);
+	if (len > WREP_DB_NAME_MAX)
+		return false;
 	copied_len = copied_name(db, len);
 	memcpy(copied, db + 1, copied_len);
 	copied[copied_len] = '\0';
@@ -169,26 +170,35 @@ bool wrep_names_kind(const char *const *match, const char *path, enum wrep_kind 
 	return true;
 }
 
+bool wrep_names_has_room(const char *db, enum wrep_kind kind)
+{
+	const char *slash = strrchr(db, '/');
+	const size_t suffix_len = strlen(wrep_kind_suffix(kind));
+
+	return strlen(slash ? slash + 1 : db) + suffix_len <= NAME_BYTES &&
+	       strlen(db) + suffix_len <= WREP_PATH_MAX;
+}
+
 void wrep_names_file(const char *db, enum wrep_kind kind, char name[WREP_FILE_NAME_SIZE])
 {
-	snprintf(name, WREP_FILE_NAME_SIZE, "%s%s", db, wrep_kind_suffix(kind));
+	name[0] = '\0';
+	if (wrep_names_has_room(db, kind))
+		strcpy(stpcpy(name, db), wrep_kind_suffix(kind));
+}
+
+bool wrep_names_is_short(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	const char *name = slash != NULL ? slash + 1 : path;
+	enum wrep_kind kind;
+	const size_t db_len = strip_suffix(name, strlen(name), &kind);
+
+	return db_len <= WREP_DB_NAME_MAX && (size_t)(name - path) + db_len <= WREP_SHORT_PATH_MAX;
 }
 
 int wrep_names_refusal(const char *path)
 {
-	const char *slash = strrchr(path, '/');
-	const char *name = slash != NULL ? slash + 1 : path;
-	const size_t len = strlen(name);
-	enum wrep_kind kind;
-	size_t db_len;
-
-	if (len > NAME_BYTES)
-		return -ENAMETOOLONG;
-	db_len = strip_suffix(name, len, &kind);
-	if ((size_t)(name - path) + db_len > WREP_PATH_MAX ||
-	    db_len > NAME_BYTES - LONGEST_SUFFIX_BYTES)
-		return -ENAMETOOLONG; /* no room for the names of side files */
-	return -EPERM;
+	return wrep_names_has_room(path, WREP_DB) ? -EPERM : -ENAMETOOLONG;
 }
 
 bool wrep_names_path_means(const char *path, const char *name)

@@ -34,7 +34,15 @@ bool wrep_names_is_side(const char *path);
 bool wrep_names_kind(const char *const *match, const char *name, enum wrep_kind *kind,
 		     char base[WREP_PATH_MAX + 1]);
 
-/* The name of the database's file of `kind`, WREP_DB to WREP_JOURNAL. Any thread. */
+#define WREP_DB_NAME_MAX 247 /* the longest file name that leaves room for "-journal" */
+
+/* Is a file's path within the limits of the levels below RLOG_FORMAT_NAMES? Any thread. */
+bool wrep_names_is_short(const char *path);
+
+/* Can the database have a file of `kind`, WREP_DB to WREP_JOURNAL, or would that name be too long? Any thread. */
+bool wrep_names_has_room(const char *db, enum wrep_kind kind);
+
+/* The name of that file. Without room for it the name is empty, so system calls give ENOENT. Any thread. */
 #define WREP_FILE_NAME_SIZE (WREP_PATH_MAX + 16)
 void wrep_names_file(const char *db, enum wrep_kind kind, char name[WREP_FILE_NAME_SIZE]);
 

@@ -34,6 +34,7 @@
 #include "base/io.h"
 #include "sqlite/conn_host.h"
 #include "sqlite/formats.h"
+#include "sqlite/names.h"
 #include "sqlite/shm_mirror.h"
 #include "sqlite/wal_index.h"
 #include "whole.h"
@@ -996,7 +997,7 @@ int wrep_vfs_open(struct wrep_vfs **out, const char *name, const struct wrep_con
 	v->base = (sqlite3_vfs){
 		.iVersion = 2,
 		.szOsFile = sizeof(struct wrep_vfs_file),
-		.mxPathname = PATH_MAX,
+		.mxPathname = WREP_FILE_NAME_SIZE,
 		.zName = v->vfs_name,
 		.pAppData = v,
 		.xOpen = vfs_open,

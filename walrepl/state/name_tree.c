@@ -98,6 +98,17 @@ void wrep_tree_each(const struct wrep_tree *t, void (*each)(void *arg, struct wr
 		each(arg, n);
 }
 
+size_t wrep_tree_longest_path(const struct wrep_tree *t, const struct wrep_tree_node *dir)
+{
+	size_t longest = strlen(dir->path);
+	const struct wrep_tree_node *n;
+
+	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));)
+		if (wrep_path_is_below(n->path, dir->path) && strlen(n->path) > longest)
+			longest = strlen(n->path);
+	return longest;
+}
+
 /* The directory that `path` is in, NULL for the top. 0, -ENOENT, -ENOTDIR, -ENOMEM. */
 static int find_parent(const struct wrep_tree *t, const char *path, struct wrep_tree_node **out)
 {

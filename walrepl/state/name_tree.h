@@ -8,6 +8,7 @@
 #define WALREPL_TREE_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 struct wrep_tree;
@@ -31,6 +32,9 @@ struct wrep_tree_node *wrep_tree_find_path(const struct wrep_tree *t, const char
 /* Calls `each` for every node, in no order; it may not change the tree. */
 void wrep_tree_each(const struct wrep_tree *t, void (*each)(void *arg, struct wrep_tree_node *n),
 		    void *arg);
+
+/* The length of the longest path in the directory, at any depth; its own if it is empty. */
+size_t wrep_tree_longest_path(const struct wrep_tree *t, const struct wrep_tree_node *dir);
 
 /* A database or a directory is made. 0; -ENOENT: there is no such directory; -ENOTDIR: it is a database;
  * -EEXIST: the name, or the id, is taken; -ENOMEM. */

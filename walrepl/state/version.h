@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -41,10 +42,9 @@ struct wrep_pages {
 	bool sets_wal_mode, wal_mode; /* page 1 is among them */
 };
 
-/* What a COMMIT, or one of those of a multi-commit, does to its database. The caller fills in the first four
+/* What a COMMIT, or one of those of a multi-commit, does to its database. The caller fills in `e` and the first three
  * (of `pages`: what is known), state/state.c the rest. */
 struct wrep_change {
-	struct wrep_entry e;
 	struct wrep_version *v;	  /* NULL: there is no such database (any more) */
 	bool lost;		  /* its file is not there: it cannot be verified */
 	struct wrep_pages pages;  /* `changes` may point into `parts` */
@@ -53,7 +53,15 @@ struct wrep_change {
 	bool nothing;		  /* it changes nothing but the version */
 	struct wrep_parts *parts; /* of the transaction that was open: the caller's, or NULL */
 	uint64_t sum;		  /* that its pages lead to */
+	struct wrep_entry e;	  /* last, as its name is */
 };
+
+/* Clears `c`, and gives it a copy of `commit`. */
+static inline void wrep_change_init(struct wrep_change *c, const struct wrep_entry *commit)
+{
+	memset(c, 0, offsetof(struct wrep_change, e));
+	memcpy(&c->e, commit, WREP_ENTRY_NAMELESS_BYTES);
+}
 
 /* A database that the entry at `id` has made. */
 void wrep_version_init(struct wrep_version *v, uint64_t id);

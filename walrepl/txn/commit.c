@@ -211,27 +211,25 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
  * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
 static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 {
-	*e = (struct wrep_entry){
-		.type = WREP_ENTRY_COMMIT,
-		.db_id = c->db->id,
-		.origin = c->db->w->origin,
-		.sequence = c->sending.out->sequence,
-		.page_size = c->page_size,
-		.part = c->sending.parts,
-		.image_count =
-			c->sending.dropped_count
-				? 0
-				: c->sending.unsent_count - images_before(c, c->sending.parts),
-		.commit_mode = c->mode,
-		.base_version = c->base_version,
-		.checksum = c->checksum,
-		.page_count = c->page_count,
-		.total_pages = c->change_count,
-		.dropped_count = c->sending.dropped_count,
-		.plain = c->mode == WREP_COMMIT_PLAIN,
-		.tail = c->tail,
-		.mtime_ns = c->mtime_ns,
-	};
+	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
+	e->type = WREP_ENTRY_COMMIT;
+	e->db_id = c->db->id;
+	e->origin = c->db->w->origin;
+	e->sequence = c->sending.out->sequence;
+	e->page_size = c->page_size;
+	e->part = c->sending.parts;
+	e->image_count = c->sending.dropped_count
+				 ? 0
+				 : c->sending.unsent_count - images_before(c, c->sending.parts);
+	e->commit_mode = c->mode;
+	e->base_version = c->base_version;
+	e->checksum = c->checksum;
+	e->page_count = c->page_count;
+	e->total_pages = c->change_count;
+	e->dropped_count = c->sending.dropped_count;
+	e->plain = c->mode == WREP_COMMIT_PLAIN;
+	e->tail = c->tail;
+	e->mtime_ns = c->mtime_ns;
 }
 
 static int commit_fill(struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)

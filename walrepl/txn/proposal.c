@@ -14,9 +14,11 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/naming.h"
 #include "db/table.h"
 #include "fresh/watcher.h"
 #include "record/entry.h"
+#include "sqlite/names.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
 
@@ -64,6 +66,9 @@ int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
 	/* A RENAME has both halves or none, although the level may rise between them. */
 	if (e->type != WREP_ENTRY_RENAME)
 		p->is_set = wrep_has_preconditions(w);
+	p->has_long_names = p->is_set && wrep_has_long_names(w);
+	if (!p->has_long_names && strlen(e->name) > WREP_SHORT_PATH_MAX)
+		return -ENAMETOOLONG;
 	return p->is_set ? find_parent(w, e->name, &p->target_dir) : 0;
 }
 
@@ -156,6 +161,9 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 		return WREP_OUTDATED;
 	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)
 		return -ESTALE; /* a lock file's condition names another file */
+	if ((e->type == WREP_ENTRY_CREATE || (e->type == WREP_ENTRY_RENAME && db)) &&
+	    !e->precondition.has_long_names && !wrep_names_is_short(e->name))
+		return -ENAMETOOLONG;
 	if (op->in_vain && !knows_leader(w))
 		return -EROFS;
 	if ((e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) && admit_name(w, e->name))

@@ -112,7 +112,7 @@ def test_changes_stay_with_root(mounted):
         assert "only answers queries" in json.loads(answer.out)["error"]
     for request in ("", "[]", "{", '{"command": 1}'):
         assert "error" in json.loads(ask(mounted, user(BOB), request).out)
-    assert ask(mounted, user(BOB), "x" * 5000).out == ""
+    assert ask(mounted, user(BOB), "x" * 40000).out == ""
     assert not mounted.status()["follow_writer"]["drained"]
 
 

@@ -134,6 +134,6 @@ def test_df_and_du_tell_what_the_files_take_on_the_disk(node, db):
     assert int(told("du", "-s", "-B1", node.mnt)[0]) >= 2000 * 4096
     for form in ("%S %b %c", "%s"):
         assert told("stat", "-f", "-c", form, node.mnt) == told("stat", "-f", "-c", form, node.data)
-    assert told("stat", "-f", "-c", "%l", node.mnt) == ["247"]
+    assert told("stat", "-f", "-c", "%l", node.mnt) == ["255"]
     size = told("df", "--output=size,itotal", node.mnt)
     assert size == told("df", "--output=size,itotal", node.data)

@@ -1,0 +1,160 @@
+"""File names have up to 255 bytes and paths up to 4,095, whatever the file holds. Below format level 8 the limits are lower."""
+
+import errno
+import os
+import sqlite3
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+from copies import succeeds
+from fetching import outgrow
+from harness import LEVEL, Cluster, run, sql, until
+
+DEEP = "/".join(["d" * 255] * 15 + ["e" * 200])  # leaves 54 bytes for a name
+WIDE = "漢" * 85
+TARGET = "t/" * 2047 + "t"
+
+
+@contextmanager
+def inside(directory):
+    """The longest paths only fit into a system call without the mount point."""
+    before = os.getcwd()
+    os.chdir(directory)
+    try:
+        yield
+    finally:
+        os.chdir(before)
+
+
+def too_long(call, *arguments, **options):
+    with pytest.raises(OSError) as refusal:
+        call(*arguments, **options)
+    assert refusal.value.errno == errno.ENAMETOOLONG, call
+
+
+def image(base, mode):
+    path = base / f"{mode}.image"
+    with closing(sqlite3.connect(path)) as db:
+        db.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(7)")
+    return path.read_bytes()
+
+
+def fill(root, base):
+    """Returns the content of each path. The names leave room for all side files, for some, and for none."""
+    wanted = {WIDE: b"wide", f"{DEEP}/{'f' * 54}": b"deep", "n" * 252 + ".db": b""}
+    for mode in ("wal", "delete"):
+        content = image(base, mode)
+        names = [mode.ljust(length, "x") for length in (251, 252, 255)]
+        names += [f"{DEEP}/{mode.ljust(length, 'x')}" for length in (46, 50, 54)]
+        wanted |= dict.fromkeys(names, content)
+    with inside(root):
+        os.makedirs(DEEP)
+        for path, content in wanted.items():
+            Path(path).write_bytes(content)
+        os.symlink(TARGET, f"{DEEP}/{'l' * 54}")
+    return wanted | {f"{DEEP}/{'l' * 54}": TARGET}
+
+
+def check(root, wanted, skip=0):
+    """`skip`: bytes of a database's header that may differ."""
+    with inside(root):
+        for path, content in wanted.items():
+            found = os.readlink(path) if content is TARGET else Path(path).read_bytes()
+            start = skip if content[:6] == b"SQLite" else 0
+            assert found[start:] == content[start:], (root, len(path), path[-255:])
+            assert os.path.basename(path) in os.listdir(os.path.dirname(path) or ".")
+
+
+def wait_level(nodes, level):
+    until("the level", lambda: all(node.status()["format"]["needed"] == level for node in nodes))
+
+
+def test_longest_names_survive_rename_transfer_and_restart(workspace):
+    cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
+    wait_level(cluster.nodes, LEVEL)
+    leader, (writer, away) = cluster.wait_leader(), cluster.followers()
+    away.kill9()
+    wanted = fill(writer.mnt, workspace.base)
+    check(leader.mnt, wanted)
+    with inside(writer.mnt):
+        Path(f"{DEEP}/{'p' * 50}.pid").write_bytes(b"local")
+        os.rename("d" * 255, "short")
+        os.mkdir("a")
+        too_long(os.rename, "short", "a/" + "d" * 254)
+        os.rename("short", "d" * 255)
+    outgrow(leader, "pushed.db")
+    cluster.restart_dead()
+    cluster.wait_equal()
+    check(away.mnt, wanted)
+    for node in cluster.nodes:
+        node.kill9()
+    cluster.restart_dead()
+    cluster.wait_equal()
+    for node in cluster.nodes:
+        check(node.mnt, wanted)
+    check(writer.mnt, {f"{DEEP}/{'p' * 50}.pid": b"local"})
+    succeeds("verify", leader.mnt)
+    with inside(writer.mnt):
+        for path in wanted:
+            os.unlink(path)
+    assert run(["rm", "-r", writer.path("d" * 255)]).code == 0
+    cluster.wait_equal()
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_database_passes_through_a_name_without_room(shared_cluster, db, tmp_path, mode):
+    wait_level(shared_cluster.nodes, LEVEL)
+    one, other, _ = shared_cluster.nodes
+    long, content = db.ljust(255, "x"), image(tmp_path, mode)
+    one.path(long).write_bytes(content)
+    with open(other.path(long), "r+b") as reader:
+        assert reader.read() == content
+        one.path(long).write_bytes(content)
+    one.path(long).rename(one.path(db))
+    sql(other, db, "INSERT INTO t VALUES(8)", busy_ms=5000)
+    other.path(db).rename(other.path(long))
+    assert one.path(long).read_bytes() == other.path(long).read_bytes()
+    one.path(long).rename(one.path(db))
+    assert shared_cluster.wait_same(db, "SELECT sum(x) FROM t") == "15"
+
+
+def test_every_call_refuses_one_byte_more(shared_node, db):
+    wait_level([shared_node], LEVEL)
+    assert os.statvfs(shared_node.mnt).f_namemax == 255
+    source = shared_node.path(db)
+    source.write_text("text")
+    with inside(shared_node.mnt):
+        os.makedirs(DEEP)
+        for directory, name in ((".", "n" * 256), (DEEP, "n" * 55), (DEEP, "n" * 51 + ".pid")):
+            with inside(shared_node.mnt):
+                os.chdir(directory)
+                for call in (os.stat, os.mkdir, os.rmdir, os.unlink, os.mkfifo, os.readlink):
+                    too_long(call, name)
+                for call in (os.rename, os.link, os.symlink):
+                    too_long(call, source, name)
+                too_long(os.open, name, os.O_CREAT | os.O_WRONLY)
+        os.removedirs(DEEP)
+
+
+def test_earlier_level_keeps_its_limits_also_when_replayed(workspace):
+    (node,) = Cluster(workspace, 1).start(hold=7).nodes
+    wait_level([node], 7)
+    deep = "/".join(["d" * 200] * 4)
+    assert os.statvfs(node.mnt).f_namemax == 247
+    with inside(node.mnt):
+        os.makedirs(f"{deep}/{'n' * 196}")
+        for name in (f"{deep}/{'n' * 193}.db", "n" * 247, "x.db"):
+            Path(name).touch()
+        for name in (f"{deep}/{'n' * 194}.db", "n" * 245 + ".db", "n" * 250):
+            too_long(Path(name).touch)
+            too_long(os.rename, "x.db", name)
+            too_long(os.symlink, "x.db", name)
+        too_long(os.mkdir, f"{deep}/{'n' * 197}")
+        too_long(os.rename, "d" * 200, "d" * 201)
+    succeeds("upgrade", "finalize", node.mnt)
+    wait_level([node], LEVEL)
+    node.kill9()
+    node.start()
+    node.path("d" * 200).rename(node.path("d" * 201))
+    node.path(WIDE).touch()
