@@ -144,6 +144,7 @@ fusefs_sources = files(
   'ops/fcntl.c',
   'ops/file.c',
   'ops/flock.c',
+  'ops/link.c',
   'ops/lookup.c',
   'ops/name.c',
   'ops/open.c',

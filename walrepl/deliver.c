@@ -25,6 +25,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -554,7 +555,9 @@ static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 	const int flags = m ? m->open_flags : 0;
 	const bool opens = !(flags & O_EXCL) && (!db->link || (flags & O_PATH));
 
-	if (m && (db->id == d->at.index || opens)) {
+	if (d->e.link_to) {
+		wrep_proposal_finish(d->req, db->id == d->at.index ? 0 : -EEXIST);
+	} else if (m && (db->id == d->at.index || opens)) {
 		if (db->id != d->at.index && m->op->handle && !(flags & O_PATH))
 			wrep_op_meets_file(m->op, d->e.uid);
 		wrep_open_push(wrep_open_new(db, NULL, m->open_flags, m->op));
@@ -589,7 +592,10 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 			   !wrep_db_make_link(db, d->e.link.target, d->e.link.bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
 			wrep_copiers_inherit(db);
-			wrep_delegation_created(d->w, db->id, d->req, opens_like_sqlite(d));
+			if (d->e.link_to)
+				wrep_links_make(db, wrep_db_by_id(d->w, d->e.link_to));
+			else
+				wrep_delegation_created(d->w, db->id, d->req, opens_like_sqlite(d));
 			wrep_create_queue(db, d->buf, d->req);
 			return 0;
 		}

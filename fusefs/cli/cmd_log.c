@@ -179,6 +179,8 @@ static void print_description(const struct wrep_description *d)
 		print_text(" %s %" PRIu64, d->is_dir ? "directory" : "database", d->db_id);
 	if (d->kind == WREP_DESCRIBES_RENAME)
 		print_text(" to %s%s", fsd_shown(d->to, name), d->keep ? ", if that is free" : "");
+	if (d->link_to)
+		print_text(", a hard link to file %" PRIu64 " %s", d->link_to, fsd_shown(d->to, name));
 	if (d->is_conditional && d->target_id)
 		print_text(", if that is still file %" PRIu64 " at version %" PRIu64, d->target_id,
 			   d->target_version);
@@ -385,6 +387,8 @@ static void add_description_json(json_t *object, const struct wrep_description *
 {
 	json_object_set_new(object, d->is_dir ? "directory" : "database", name_json(d->name));
 	add_number(object, "id", d->db_id);
+	if (d->link_to)
+		add_number(object, "link_to", d->link_to);
 	if (d->kind == WREP_DESCRIBES_RENAME) {
 		json_object_set_new(object, "to", name_json(d->to));
 		json_object_set_new(object, "keep", json_boolean(d->keep));

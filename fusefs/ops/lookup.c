@@ -35,6 +35,7 @@
 #include "core/moved.h"
 #include "core/reparent.h"
 #include "core/request.h"
+#include "links.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -130,6 +131,8 @@ static double name_timeout(const struct fsd *fs, const struct fsd_inode *inode)
 
 	if (file && wrep_file_kind(file) == WREP_WAL)
 		return FSD_KEPT_S;
+	if (file && wrep_file_has_links(file))
+		return 0;
 	return file && !fs->strict_reads && wrep_file_is_database(file) ? FSD_KEPT_S : 0;
 }
 
@@ -340,14 +343,15 @@ static bool is_directory(struct fsd *fs, const char *path)
 	return true;
 }
 
-static bool is_database(struct fsd *fs, const char *path)
+/* Can the file change without a recall of its directory? */
+static bool escapes_watch(struct fsd *fs, const char *path)
 {
 	struct wrep_file *file;
 	bool is;
 
 	if (wrep_lookup(fs->wrep, path, &file))
 		return false;
-	is = wrep_file_is_database(file);
+	is = wrep_file_is_database(file) || wrep_file_has_links(file);
 	wrep_file_unref(file);
 	return is;
 }
@@ -362,7 +366,7 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, bool 
 		return false;
 	wrep_paths_hold(fs->wrep);
 	is = !fsd_path(fs, parent, name, path) && !is_directory(fs, path) &&
-	     (!is_watched || is_database(fs, path)) && wrep_name_is_shared(fs->wrep, path);
+	     (!is_watched || escapes_watch(fs, path)) && wrep_name_is_shared(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return is;
 }

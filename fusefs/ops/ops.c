@@ -25,7 +25,6 @@
 
 #include <errno.h>
 #include <limits.h>
-#include <stdatomic.h>
 #include <string.h>
 #include <sys/statvfs.h>
 #include "core/admission.h"
@@ -35,7 +34,6 @@
 #include "core/shm.h"
 #include "core/signals.h"
 #include "mount/session.h"
-#include "node/log.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
 
@@ -96,20 +94,6 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 	fuse_reply_statfs(req, &st);
 }
 
-/* ---- what does not exist here ------------------------------------------------------------------ */
-
-static void op_link(fuse_req_t req, fuse_ino_t ino, fuse_ino_t newparent, const char *newname)
-{
-	static atomic_flag told = ATOMIC_FLAG_INIT; /* git tries one for each object */
-
-	if (!atomic_flag_test_and_set(&told))
-		fsd_log('W',
-			"refused link name=%s: the mount has no hard links; copy or rename the file "
-			"instead (logged once)",
-			newname);
-	fuse_reply_err(req, EPERM);
-}
-
 const struct fuse_lowlevel_ops fsd_ops = {
 	.init = init,
 	.lookup = fsd_op_lookup,
@@ -144,7 +128,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.rmdir = fsd_op_rmdir,
 	.symlink = fsd_op_symlink,
 	.readlink = fsd_op_readlink,
-	.link = op_link,
+	.link = fsd_op_link,
 	.rename = fsd_op_rename,
 #ifdef FUSE_HAS_INTERRUPT_OP
 	.interrupt = op_interrupt,

@@ -234,6 +234,7 @@ struct wrep_db_listing {
 	/* The lock of w->pins: */
 	bool is_idle; /* it is in the queue of idle and unsynced databases, which has a reference */
 	bool is_used; /* it is among those in use, likewise; a change takes db->lock too */
+	_Atomic unsigned link_marks; /* no lock: the hard links to it, once for each table */
 	struct wrep_db *next_idle;
 };
 
@@ -249,7 +250,7 @@ struct wrep_db {
 	uint64_t id; /* index of the entry that created it */
 	/* `first_name`, or the text of its newest struct wrep_name. The applier changes it under w->lock. */
 	const char *_Atomic name;
-	char *link; /* the target of a symbolic link, else NULL; constant */
+	char *link; /* the target of a symbolic link; "": a hard link (db/links.h); else NULL; constant */
 	struct wrep_db_listing listing;
 
 	pthread_mutex_t lock;

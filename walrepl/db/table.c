@@ -17,6 +17,7 @@
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/inside.h"
+#include "db/links.h"
 #include "db/previous.h"
 #include "db/spool.h"
 #include "db/users.h"
@@ -206,6 +207,8 @@ void wrep_db_unref(struct wrep_db *db) UNCHECKED /* the last reference needs no 
 	pthread_mutex_destroy(&db->lock);
 	wrep_extra_free(db);
 	free(db->writing);
+	if (wrep_db_is_hard_link(db))
+		wrep_db_unref(wrep_links_follow(db));
 	free(db->link);
 	wrep_xattr_free(&db->listing.xattrs);
 	wrep_names_free(later_names(db));
@@ -222,7 +225,7 @@ static bool has_id(const void *db, const void *id)
 	return ((const struct wrep_db *)db)->id == *(const uint64_t *)id;
 }
 
-struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name)
+struct wrep_db *wrep_db_record(struct wrep *w, const char *name)
 {
 	struct wrep_db *db;
 
@@ -231,6 +234,17 @@ struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name)
 	if (db)
 		wrep_db_ref(db);
 	pthread_mutex_unlock(&w->lock);
+	return db;
+}
+
+struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name)
+{
+	struct wrep_db *record = wrep_db_record(w, name), *db = wrep_links_follow(record);
+
+	if (db != record) {
+		wrep_db_ref(db);
+		wrep_db_unref(record);
+	}
 	return db;
 }
 
@@ -361,6 +375,8 @@ void wrep_db_remove(struct wrep_db *db)
 	pthread_mutex_lock(&w->lock);
 	known = db->listing.known;
 	db->listing.known = false;
+	if (known && wrep_db_is_hard_link(db))
+		wrep_links_remove(db);
 	if (known)
 		wrep_map_remove(&w->tables->by_id, &db->id, sizeof db->id, db);
 	pthread_mutex_unlock(&w->lock);
@@ -376,6 +392,8 @@ void wrep_db_show_locked(struct wrep_db *db)
 	if (db->listing.shown)
 		return;
 	db->listing.shown = true;
+	if (wrep_db_is_hard_link(db))
+		wrep_links_show(db);
 	wrep_db_ref(db);
 	if (wrep_map_add(&w->tables->by_name, name, strlen(name), db))
 		abort(); /* as wrep_work_make() */
@@ -387,6 +405,8 @@ void wrep_db_hide_locked(struct wrep_db *db)
 	if (!db->listing.shown)
 		return;
 	db->listing.shown = false;
+	if (wrep_db_is_hard_link(db))
+		wrep_links_hide(db);
 	wrep_map_remove(&db->w->tables->by_name, db->name, strlen(db->name), db);
 	wrep_children_remove(&db->w->tables->files_by_dir, db->name, &db->listing.in_dir);
 	wrep_db_unref(db); /* never the last: the caller has one */

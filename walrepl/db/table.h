@@ -45,6 +45,8 @@ void wrep_tables_free(struct wrep *w);
 struct wrep_db *wrep_db_ref(struct wrep_db *db);
 void wrep_db_unref(struct wrep_db *db);
 struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name); /* a reference, or NULL */
+/* The same, but it does not follow a hard link (links.h): what an entry about that name has to name. */
+struct wrep_db *wrep_db_record(struct wrep *w, const char *name);
 struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id);
 /* Enter a database into the table of ids, or take it out (no entry finds it then). */
 struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id); /* NULL: no memory */

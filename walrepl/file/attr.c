@@ -6,6 +6,7 @@
 #include "base/phase.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/table.h"
 #include "file/file.h"
 #include "fresh/stale.h"
@@ -66,6 +67,8 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 			(f->kind == WREP_DB && !db->opens && !wrep_file_lingers(f, false));
 	}
 	pthread_mutex_unlock(&db->lock);
+	if (!rc && f->kind == WREP_DB)
+		st->st_nlink += wrep_links_count(db);
 	if (!rc && db->link) {
 		st->st_mode = S_IFLNK | 0777;
 		st->st_size = (off_t)strlen(db->link);
@@ -91,7 +94,7 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 		rc = wrep_dir_stat(dir, &st);
 		wrep_dir_unref(dir);
 	} else if (wrep_lookup(w, name, &f) == 0) {
-		id = f->kind == WREP_DB ? f->db->id : 0;
+		id = f->kind == WREP_DB ? wrep_name_id(f->db, name) : 0;
 		rc = id ? wrep_db_file_stat(f, &st) : 0;
 		wrep_file_unref(f);
 	}

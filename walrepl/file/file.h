@@ -78,6 +78,19 @@ struct wrep_link {
 int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct wrep_new_file *as,
 		     struct wrep_op *op);
 
+/* ---- hard_link.c ------------------------------------------------------------------------------- */
+
+/* `name` has led to `db`. Returns the id that an entry about that name needs: of a hard link, or else of `db`. */
+uint64_t wrep_name_id(struct wrep_db *db, const char *name);
+/* Submits the UNLINK `e` of `name`, a name of `db`, or the entry that has its effect. As wrep_propose(). */
+int wrep_name_remove(struct wrep_db *db, const char *name, struct wrep_entry *e,
+		     struct wrep_op *op);
+
+/* ---- rename.c ---------------------------------------------------------------------------------- */
+
+/* Can a replicated file get the name `to`, by a rename with `flags`? 0 or -errno. */
+int wrep_name_admit(struct wrep *w, const char *to, unsigned flags);
+
 /* ---- undecided.c: an empty local file becomes a replicated one --------------------------------- */
 
 /* The empty local file `f` becomes a database, because of the request `op`. `flags` are those by which such a request would

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/report.h"
+#include "db/links.h"
 #include "db/users.h"
 #include "file/ops.h"
 #include "local/local.h"
@@ -78,6 +79,8 @@ static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint6
 	if (!off && len >= sizeof zero && !memcmp(buf, zero, sizeof zero) &&
 	    !wrep_journal_header_parse(buf, len, &header))
 		return end_journal(db, &how, op);
+	if (wrep_links_admit_sqlite(db))
+		return -EMLINK;
 	/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */
 	if (has_magic && wrep_users_may_mistake(db, op->tid)) {
 		wrep_users_log_stranger(db, op->tid, "a journal");

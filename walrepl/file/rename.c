@@ -6,6 +6,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "file/file.h"
@@ -61,6 +62,11 @@ static int admit_name(struct wrep *w, const char *to, unsigned flags)
 	return 0;
 }
 
+int wrep_name_admit(struct wrep *w, const char *to, unsigned flags)
+{
+	return admit_name(w, to, flags);
+}
+
 /* A database stays one, whatever it is called then. */
 static int rename_database(struct wrep_db *db, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
@@ -73,6 +79,26 @@ static int rename_database(struct wrep_db *db, const char *from, const char *to,
 	if (!rc)
 		rc = wrep_name_confirm(db, from, op);
 	return rc ? rc : wrep_db_rename(db, &e, op);
+}
+
+/* `from` is any name of `db`. */
+static int rename_replicated(struct wrep_db *db, const char *from, const char *to, unsigned flags,
+			     struct wrep_op *op)
+{
+	struct wrep_db *record, *target;
+	int rc;
+
+	if (!wrep_db_has_links(db))
+		return rename_database(db, from, to, flags, op);
+	record = wrep_db_record(db->w, from);
+	target = wrep_db_by_name(db->w, to);
+	if (wrep_links_follow(record) != db)
+		rc = WREP_OUTDATED;
+	else
+		rc = target == db && !flags ? 0 : rename_database(record, from, to, flags, op);
+	wrep_db_unref(target);
+	wrep_db_unref(record);
+	return rc;
 }
 
 static int rename_ordinary(struct wrep_file *f, const char *from, const char *to, unsigned flags,
@@ -128,7 +154,7 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 	}
 	kind = wrep_name_resolve(w, from, &db);
 	if (kind == WREP_DB && db)
-		rc = rename_database(db, from, to, flags, op);
+		rc = rename_replicated(db, from, to, flags, op);
 	else
 		rc = rename_other(w, from, to, flags, op);
 	if (rc == -ENOENT && wrep_name_has_changed(w, from, db))

@@ -45,7 +45,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	rc = f ? wrep_file_ops_of(f)->admit_unlink(db, op) : unlink_local(w, name, kind, op);
 	put_off = f && !rc && kind == WREP_WAL && db->sync.wal_hold == WREP_WAL_HELD;
 	if (f && !rc && !put_off) {
-		rc = unlinkat(wrep_dir_fd(w, kind), name, 0) < 0 ? -errno : 0;
+		rc = unlinkat(wrep_dir_fd(w, kind), f->name, 0) < 0 ? -errno : 0;
 		if (!rc)
 			wrep_db_forget_file(db, kind);
 	}
@@ -71,7 +71,7 @@ static int propose_removal(struct wrep_db *db, const char *name, struct wrep_ent
 	if (seen.is_set && !e->precondition.version_below)
 		e->precondition.version_below = seen.version + 1;
 	rc = wrep_assume_source(db->w, name, e);
-	return rc ? rc : wrep_propose(db->w, db, e, 0, op);
+	return rc ? rc : wrep_name_remove(db, name, e, op);
 }
 
 /* It may go although its file is lost: nothing is opened for it. */

@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/shm.h"
 #include "db/users.h"
 #include "file/ops.h"
@@ -249,6 +250,8 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 
 	if (rc)
 		return rc;
+	if (wrep_links_admit_sqlite(db))
+		return -EMLINK;
 	/* The fence keeps applications out; one that lost its lock is refused here. */
 	if (starts_over(f, buf, len, off)) {
 		if (!may_go(db))

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "db/links.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
@@ -173,6 +174,7 @@ static bool has_kept_name(struct wrep_db *db)
 {
 	bool is;
 
+	db = wrep_links_follow(db);
 	if (!db)
 		return false;
 	pthread_mutex_lock(&db->lock);
@@ -181,12 +183,23 @@ static bool has_kept_name(struct wrep_db *db)
 	return is;
 }
 
+static bool links_database(struct wrep *w, const struct wrep_entry *e)
+{
+	struct wrep_db *file = wrep_db_by_id(w, e->link_to);
+	const bool does = has_kept_name(file);
+
+	wrep_db_unref(file);
+	return does;
+}
+
 /* Does the entry change a database's name or attributes, or a directory's? */
 static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct wrep_db *db)
 {
 	struct wrep_db *replaced;
 	bool replaces_database;
 
+	if (e->link_to)
+		return links_database(w, e);
 	if (!e->db_id) /* it makes a name, whose absence only a watcher remembers */
 		return false;
 	if (!db || has_kept_name(db))

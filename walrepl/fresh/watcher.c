@@ -9,6 +9,7 @@
 #include "base/work.h"
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "fresh/gate.h"
@@ -197,6 +198,16 @@ static void add_target(const struct scope *s, const struct wrep_entry *e)
 		add(s, e->precondition.replaced_dir, WREP_NO_NAME);
 }
 
+/* No watch covers a file with several names, so its first name is recalled when it gets another. */
+static void add_linked_file(const struct scope *s, const struct wrep_entry *e)
+{
+	struct wrep_db *file = e->link_to ? wrep_db_by_id(s->w, e->link_to) : NULL;
+
+	if (file)
+		add_file(s, file, true);
+	wrep_db_unref(file);
+}
+
 static bool holds_database(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
@@ -238,6 +249,7 @@ static void add_all(const struct scope *s, const struct rlog_buf *buf, const str
 	case WREP_ENTRY_CREATE:
 	case WREP_ENTRY_MKDIR:
 		add_target(s, e);
+		add_linked_file(s, e);
 		return;
 	default:
 		break;
@@ -448,6 +460,15 @@ static void note_own_move(struct wrep_watcher *k, const struct wrep_entry *e)
 	pthread_mutex_unlock(&k->lock);
 }
 
+static void end_watch(void *arg, uint64_t subject)
+{
+	struct wrep_watcher *k = arg;
+	LOCK_SCOPE(k->lock);
+
+	wrep_watches_end(k->watches, wrep_recall_slot(subject));
+	recall_from_host(k->w, wrep_recall_slot(subject), WREP_NO_NAME, false);
+}
+
 void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const struct wrep_entry *e,
 			     const struct rlog_request *req)
 {
@@ -460,6 +481,7 @@ void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const s
 		return;
 	}
 	end_change(k, req);
+	add_linked_file(&(struct scope){w, end_watch, k, false}, e);
 	add_all(&(struct scope){w, note_own, k, true}, buf, e);
 	if (e->type == WREP_ENTRY_RENAME &&
 	    e->precondition.source_dir != e->precondition.target_dir)
@@ -587,7 +609,7 @@ static bool is_watchable(struct wrep_file *f, bool must_rest)
 {
 	struct wrep_db *db = f->db;
 
-	if (f->kind != WREP_DB || f->passing)
+	if (f->kind != WREP_DB || f->passing || wrep_db_has_links(db))
 		return false;
 	LOCK_SCOPE(db->lock);
 	if (db->life != WREP_LIVE || db->files[WREP_DB] != f || wrep_db_holds_database(db))

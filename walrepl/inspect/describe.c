@@ -26,6 +26,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 	*out = (struct wrep_description){
 		.kind = kinds[e->type],
 		.db_id = e->db_id,
+		.link_to = e->link_to,
 		.attr_valid = e->setattr.valid,
 		.mode = e->mode,
 		.uid = e->uid,
@@ -53,7 +54,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 	out->target_id = e->condition.id;
 	out->target_version = e->condition.version;
 	if (e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) {
-		out->attr_valid = WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
+		out->attr_valid = e->link_to ? 0 : WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID;
 		strcpy(out->name, e->name);
 	}
 	if (e->link.target)

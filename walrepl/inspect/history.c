@@ -120,7 +120,7 @@ static int start_db(struct wrep_history *h, const struct wrep_manifest_db *d)
 	e->snapshot_index = d->index;
 	e->wal_frames = d->wal_frames;
 	wrep_version_restore(&e->version, d, NULL);
-	return wrep_state_restore_name(h->state, d->id, d->name, false, &e->version);
+	return wrep_state_restore_file(h->state, d, &e->version);
 }
 
 int wrep_history_start(struct wrep_history *h, uint64_t index, const struct rlog_buf *payload)
@@ -196,6 +196,7 @@ static void entry_of(const struct wrep_description *d, struct wrep_entry *e)
 	*e = (struct wrep_entry){
 		.type = types[d->kind],
 		.db_id = d->db_id,
+		.link_to = d->link_to,
 		.keep = d->keep,
 		.condition = {d->is_conditional, d->target_id, d->target_version},
 		.precondition = d->precondition,
@@ -221,6 +222,8 @@ static int change_names(struct wrep_history *h, uint64_t index, const struct wre
 
 	if (rc)
 		return rc;
+	if (e->link_to)
+		strcpy(d->to, name_of(h, e->link_to));
 	if (makes) {
 		d->db_id = effect.id && effect.is_dir == d->is_dir ? effect.id : index;
 		if (effect.verdict == WREP_PAST && !effect.id)

@@ -17,6 +17,7 @@
 #include <unistd.h>
 #include "base/path.h"
 #include "base/report.h"
+#include "db/links.h"
 #include "db/table.h"
 #include "local/inside.h"
 #include "state/state.h"
@@ -154,16 +155,16 @@ struct shown {
 
 static struct shown look(struct wrep *w, const char *name)
 {
-	struct wrep_db *db = wrep_db_by_name(w, name);
+	struct wrep_db *record = wrep_db_record(w, name), *db = wrep_links_follow(record);
 	struct shown shown = {0};
 
 	if (!db)
 		return shown;
 	pthread_mutex_lock(&db->lock);
-	shown = (struct shown){db->id, db->local.version, db->state.version, db->state.index,
+	shown = (struct shown){record->id, db->local.version, db->state.version, db->state.index,
 			       db->local.foreign_version};
 	pthread_mutex_unlock(&db->lock);
-	wrep_db_unref(db);
+	wrep_db_unref(record);
 	return shown;
 }
 
@@ -310,6 +311,13 @@ static uint64_t id_of(const struct wrep *w, const char *path)
 	return n && !n->is_dir ? n->id : 0;
 }
 
+static uint64_t version_of(const struct wrep *w, uint64_t id)
+{
+	const struct wrep_tree_node *n = wrep_tree_find(w->state->names, id);
+
+	return wrep_state_version(w->state, wrep_tree_follow(w->state->names, n)->id)->version;
+}
+
 static void watch_name(struct wrep_lock_watch *watch, const char *path, uint64_t id)
 {
 	watch->names[watch->count].id = id;
@@ -356,8 +364,7 @@ void wrep_lock_files_after(struct wrep *w, const struct wrep_lock_watch *watch, 
 		const char *path = watch->names[i].path;
 		const uint64_t was = watch->names[i].id, id = id_of(w, path);
 		/* Only this thread changes a version. */
-		const struct seen now = {id, id ? wrep_state_version(w->state, id)->version : 0,
-					 index};
+		const struct seen now = {id, id ? version_of(w, id) : 0, index};
 
 		if (id == was)
 			continue;

@@ -22,6 +22,7 @@
 #include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/permission.h"
 #include "db/spool.h"
 #include "db/state_files.h"
@@ -33,6 +34,7 @@
 #include "names/names.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "snapshot/restore.h"
 #include "state/parts.h"
 #include "state/version.h"
@@ -55,6 +57,8 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 }
 
 /* ---- the work ---------------------------------------------------------------------------------------- */
+
+#define BEYOND_ALL_PAGES (1ULL << 62) /* an invalidation there drops only the attributes */
 
 struct change_work {
 	struct wrep_work work; /* first */
@@ -209,6 +213,64 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	}
 }
 
+void wrep_link_count_changed(struct wrep_db *db)
+{
+	const int data_fd = db->w->config.data_fd;
+	struct wrep_db *file = wrep_links_follow(db);
+	struct stat st;
+
+	if (file == db || is_retired(file))
+		return;
+	/* This changes only the ctime. */
+	if (fstatat(data_fd, file->name, &st, AT_SYMLINK_NOFOLLOW) == 0)
+		utimensat(data_fd, file->name,
+			  (struct timespec[]){st.st_atim, {.tv_nsec = UTIME_OMIT}},
+			  AT_SYMLINK_NOFOLLOW);
+	wrep_db_invalidate(file, WREP_DB, BEYOND_ALL_PAGES, 1);
+}
+
+static int place_hard_link(struct change_work *c)
+{
+	struct wrep_db *db = c->work.db;
+	int fd, rc = make_file(c, 0600, &fd);
+
+	if (rc)
+		return rc;
+	LOCK_SCOPE(db->lock);
+	rc = wrep_db_place_file(db, WREP_DB, fd, 0);
+	if (rc)
+		close(fd);
+	else
+		wrep_db_close_unpinned(db);
+	return rc;
+}
+
+/* As run_create(), but nothing is opened. */
+static void run_hard_link(struct wrep *w, struct wrep_work *work)
+{
+	struct change_work *c = (struct change_work *)work;
+	struct wrep_db *db = work->db;
+	const int rc = is_retired(db) ? -ECANCELED : place_hard_link(c);
+
+	if (wrep_is_shortage(rc)) {
+		wrep_put_off_for_space(w, work, db->name, rc, &c->logged);
+		return;
+	}
+	if (!rc) {
+		wrep_orphans_meet(w, db->name, work->index, false);
+		wrep_db_show(db, work->index);
+		wrep_local_yield(w, db->name, false);
+		wrep_dir_touch(w, db->name);
+		wrep_link_count_changed(db);
+	}
+	wrep_work_end(work, rc ? -EIO : 0);
+	if (rc && rc != -ECANCELED)
+		wrep_fatalf(w,
+			    "cannot create a hard link name=%s error=%s; repair the disk and mount "
+			    "again",
+			    db->name, strerror(-rc));
+}
+
 static void run_unlink(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
@@ -252,6 +314,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	wrep_dir_touch(w, db->name);
 	if (!retired) {
 		wrep_db_hide(db, c->work.index);
+		wrep_link_count_changed(db);
 		wrep_sumfile_remove(w->config.state_fd, db->id);
 		wrep_wal_aside_remove(w, db->id);
 		wrep_backlog_remove(db);
@@ -333,6 +396,12 @@ static const struct wrep_work_ops create_ops = {
 	.follows_log = true,
 };
 
+static const struct wrep_work_ops hard_link_ops = {
+	.name = "link",
+	.run = run_hard_link,
+	.follows_log = true,
+};
+
 static const struct wrep_work_ops unlink_ops = {
 	.name = "unlink",
 	.run = run_unlink,
@@ -356,12 +425,14 @@ static void push(const struct wrep_work_ops *ops, struct wrep_db *db, uint64_t i
 	if (ops != &setattr_ops)
 		wrep_work_is_about(&c->work, WREP_LANE_NAMES);
 	wrep_work_is_about(&c->work, db->id);
+	if (ops == &hard_link_ops) /* a name never overtakes its data */
+		wrep_work_is_about(&c->work, wrep_links_follow(db)->id);
 	wrep_queue_push(db->w->queue, &c->work);
 }
 
 void wrep_create_queue(struct wrep_db *db, struct rlog_buf *buf, struct rlog_request *req)
 {
-	push(&create_ops, db, db->id, buf, req);
+	push(wrep_db_is_hard_link(db) ? &hard_link_ops : &create_ops, db, db->id, buf, req);
 }
 
 void wrep_unlink_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
@@ -383,7 +454,7 @@ void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf)
 	pthread_mutex_lock(&db->lock);
 	is_unsynced = db->state.index == db->id;
 	pthread_mutex_unlock(&db->lock);
-	if (is_unsynced)
+	if (is_unsynced && !wrep_db_is_hard_link(db))
 		wrep_setattr_queue(db, db->id, buf, NULL);
 }
 

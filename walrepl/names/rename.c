@@ -67,6 +67,7 @@
 #include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -224,7 +225,7 @@ static void start_commits_below(struct batch *b, struct wrep_dir *dir)
 	struct wrep_db *db;
 
 	WREP_EACH_USED_DB(db, dir->w)
-		if (wrep_path_is_below(db->name, path))
+		if (wrep_path_is_below(db->name, path) || wrep_links_are_below(db, path))
 			start_commit(b, db);
 }
 
@@ -236,6 +237,7 @@ int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep
 	int rc;
 
 	assert(!db != !dir);
+	db = wrep_links_follow(db);
 	if (op->notes.committed_id == id)
 		return 0;
 	if (wrep_unsynced_bars_rename(w, db, dir ? wrep_dir_path(dir) : NULL))
@@ -471,6 +473,7 @@ static void let_go(struct wrep_db *db)
 	if (f)
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
 	wrep_file_unref(f);
+	wrep_link_count_changed(db);
 	wrep_sumfile_remove(w->config.state_fd, db->id);
 	wrep_wal_aside_remove(w, db->id);
 	wrep_backlog_remove(db);
@@ -504,7 +507,7 @@ static int begin(struct rename_work *r)
 	return 0;
 }
 
-/* Another node has renamed it. */
+/* Another node has renamed it, or it has taken the place of its hard link. */
 static void announce(struct rename_work *r, const char *from)
 {
 	struct wrep_db *db = r->work.db;
@@ -544,7 +547,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 	}
 	if (!rc)
 		rc = swap(r, to, old->files[WREP_DB], fd);
-	if (!rc && !r->work.op)
+	if (!rc && (!r->work.op || wrep_links_follow(r->replaced) == db))
 		announce(r, from);
 	if (rc && fd >= 0)
 		close(fd);

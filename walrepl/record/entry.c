@@ -20,6 +20,7 @@
  *   CREATE       db_id is 0, 2: u16 name_len, 4: u32 mode
  *               16: u32 uid | 20: u32 gid | 24: name, without a NUL, to the end
  *               a symbolic link: 24: i64 mtime_ns | 32: name, and behind that where it leads, to the end
+ *               a hard link: type 14 in version 7, 2: u16 name_len | 8: u64 link_to | 16: name, to the end
  *   UNLINK      nothing more
  *   SETATTR      4: u32 mode
  *               16: u32 uid | 20: u32 gid | 24: u32 attr_valid | 28: u32 omit (1 atime, 2 mtime)
@@ -75,6 +76,9 @@
 #define ENTRY_VERSION_XATTR 4
 #define ENTRY_VERSION_CONDITION 5
 #define ENTRY_VERSION_PRECONDITION 6
+
+#define HARD_LINK_TYPE 14
+#define HARD_LINK_VERSION 7
 
 #define COMMON_BYTES 16u
 #define CREATE_BYTES 24u
@@ -165,6 +169,21 @@ static struct rlog_buf *new_entry(const struct wrep_entry *e, size_t len, size_t
 	if (buf == NULL)
 		return NULL;
 	put_common(buf->data, e, zeroed);
+	return buf;
+}
+
+static struct rlog_buf *encode_hard_link(const struct wrep_entry *e)
+{
+	const size_t name_len = strnlen(e->name, sizeof(e->name));
+	struct rlog_buf *buf = new_entry(e, COMMON_BYTES + name_len, COMMON_BYTES);
+
+	if (buf == NULL)
+		return NULL;
+	buf->data[0] = HARD_LINK_TYPE;
+	buf->data[1] = HARD_LINK_VERSION;
+	rlog_put16(buf->data + 2, (uint16_t)name_len);
+	rlog_put64(buf->data + 8, e->link_to);
+	memcpy(buf->data + COMMON_BYTES, e->name, name_len);
 	return buf;
 }
 
@@ -262,7 +281,7 @@ static struct rlog_buf *encode_bare(const struct wrep_entry *e)
 	switch (e->type) {
 	case WREP_ENTRY_CREATE:
 	case WREP_ENTRY_MKDIR:
-		return encode_create(e);
+		return e->link_to ? encode_hard_link(e) : encode_create(e);
 	case WREP_ENTRY_RENAME:
 		return encode_rename(e);
 	case WREP_ENTRY_UNLINK:
@@ -436,6 +455,14 @@ static int decode_link(const uint8_t *p, size_t len, struct wrep_entry *e)
 	e->link.target = (const char *)p + named;
 	e->link.bytes = (uint32_t)(len - named);
 	return decode_name(p, CREATE_LINK_BYTES, named, e);
+}
+
+static int decode_hard_link(const uint8_t *p, size_t len, struct wrep_entry *e)
+{
+	*e = (struct wrep_entry){.type = WREP_ENTRY_CREATE, .link_to = rlog_get64(p + 8)};
+	if (p[1] != HARD_LINK_VERSION || rlog_get32(p + 4) != 0 || !e->link_to)
+		return -EBADMSG;
+	return decode_name(p, COMMON_BYTES, len, e);
 }
 
 static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
@@ -616,6 +643,8 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e);
 
 static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 {
+	if (len >= COMMON_BYTES && p[0] == HARD_LINK_TYPE)
+		return decode_hard_link(p, len, out);
 	memset(out, 0, WREP_ENTRY_NAMELESS_BYTES);
 	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONDITION)
 		return -EBADMSG;
@@ -716,7 +745,7 @@ static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 
 	if (len < head || source_len >= sizeof c->source_name || memchr(source, '\0', source_len) ||
 	    memchr(source, '/', source_len) || decode(p + head, len - head, out) != 0 ||
-	    out->type != p[0] || rlog_get16(p + 6) > 1)
+	    p[head] != p[0] || rlog_get16(p + 6) > 1)
 		return -EBADMSG;
 	c->is_set = true;
 	c->xattr_flags = rlog_get16(p + 4);

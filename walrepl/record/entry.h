@@ -97,6 +97,7 @@ struct wrep_entry {
 	int64_t mtime_ns; /* SETATTR, and what is `plain` */
 	struct wrep_entry_setattr setattr;
 	struct wrep_entry_xattr xattr;
+	uint64_t link_to; /* CREATE of a hard link: the file that gets one more name; else 0 */
 	struct wrep_entry_link link;		/* CREATE, if `plain` */
 	struct wrep_rename_condition condition; /* RENAME */
 	struct wrep_precondition precondition;
@@ -129,6 +130,8 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
+	if (e->link_to)
+		return RLOG_FORMAT_NAMES;
 	if (e->precondition.is_set)
 		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES
 						      : RLOG_FORMAT_PRECONDITIONS;

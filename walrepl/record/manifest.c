@@ -4,7 +4,7 @@
  *   then for each database
  *    0: u64 id | 8: u64 version | 16: u64 index | 24: u64 checksum
  *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file,
- *       8: no file of hashes)
+ *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file | 60: u32 backlog
  *   64: name, without a NUL
@@ -41,6 +41,7 @@
  *   5: extended attributes. In version 4 nothing stands behind the links.
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
+ *   8 (level 8): flag 16.
  */
 #include "record/manifest.h"
 
@@ -58,12 +59,14 @@
 #define MANIFEST_VERSION_XATTR 5 /* with extended attributes */
 #define MANIFEST_VERSION_SUMS 6	 /* with a file that has no file of hashes */
 #define MANIFEST_VERSION_STAMP 7 /* with a stamp among the extended attributes */
+#define MANIFEST_VERSION_NAMES 8
 #define HEAD_BYTES 24u
 #define DB_BYTES 64u
 #define FLAG_WAL_MODE 1u
 #define FLAG_GONE 2u
 #define FLAG_PLAIN 4u
 #define FLAG_WITHOUT_SUMFILE 8u
+#define FLAG_HARD_LINK 16u
 #define DIRS_HEAD_BYTES 16u
 #define DIR_BYTES 32u
 #define LINKS_HEAD_BYTES 8u
@@ -315,6 +318,9 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 /* The first that can say all of it. */
 static uint32_t version_of(const struct wrep_manifest *m)
 {
+	for (size_t i = 0; i < m->count; i++)
+		if (m->dbs[i].is_hard_link)
+			return MANIFEST_VERSION_NAMES;
 	for (size_t i = 0; i < m->xattr_count; i++)
 		if (!strcmp(m->xattrs[i].xattr->name, WREP_XATTR_STAMP))
 			return MANIFEST_VERSION_STAMP;
@@ -371,9 +377,12 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
 					   (d->gone || d->backlog ? FLAG_GONE : 0) |
 					   (d->plain ? FLAG_PLAIN : 0) |
+					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
 					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
 		rlog_put32(p + 44, d->wal_frames);
 		memcpy(p + 48, d->wal_salt, 8);
+		if (d->is_hard_link)
+			rlog_put64(p + 48, d->link_to);
 		rlog_put16(p + 56, (uint16_t)name_len);
 		rlog_put16(p + 58, d->tail);
 		rlog_put32(p + 60, d->backlog);
@@ -541,6 +550,9 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 	d->tail = d->plain ? rlog_get16(p + 58) : 0;
 	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);
+	d->is_hard_link = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_HARD_LINK;
+	if (d->is_hard_link)
+		d->link_to = rlog_get64(p + 48);
 }
 
 int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
@@ -554,7 +566,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		return -EBADMSG;
 	version = rlog_get32(p + 4);
 	groups = rlog_get32(p + 20);
-	if (version < 1 || version > MANIFEST_VERSION_STAMP || (version < 2 && groups))
+	if (version < 1 || version > MANIFEST_VERSION_NAMES || (version < 2 && groups))
 		return -EBADMSG;
 	out->redo_until = rlog_get64(p + 8);
 	count = rlog_get32(p + 16);
@@ -580,6 +592,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		if (!wrep_names_path_valid(d->name, name_len) || d->id == 0 ||
 		    (d->page_count && !wrep_page_size_valid(d->page_size)) ||
 		    (d->tail && d->tail >= d->page_size) ||
+		    (d->is_hard_link && (d->link_to >= d->id || d->page_count)) ||
 		    (d->without_sumfile && d->page_count != 1))
 			goto bad;
 		p += DB_BYTES + name_len;

@@ -29,10 +29,14 @@ struct wrep_manifest_db {
 	bool gone;
 	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */
 	bool without_sumfile;
+	bool is_hard_link;
+	union {
+		uint32_t wal_salt[2];
+		uint64_t link_to; /* the file of a hard link, which has a lower id */
+	};
 	/* Pages that the database file lacks are in the first `wal_frames` frames of the -wal with this
 	 * salt (0: it lacks none). */
 	uint32_t wal_frames;
-	uint32_t wal_salt[2];
 	/* Its last so many transactions, up to `version`, are in its backlog (db/backlog.h); 0: there is none. */
 	uint32_t backlog;
 };

@@ -17,6 +17,7 @@
 #include "bytes.h"
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/links.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "durable.h"
@@ -450,7 +451,7 @@ static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **li
 	for (uint32_t at = 0; !rc && (db = wrep_db_next_shown(w, &at));) {
 		is_sorted = is_sorted && (!n || (*list)[n - 1].id < db->id);
 		(*list)[n++] = (struct named){db->id, wrep_db_ref(db), db->name};
-		if (db->link)
+		if (db->link && !wrep_db_is_hard_link(db))
 			rc = wrep_manifest_add_link(m, db->id, db->link, strlen(db->link));
 		if (!rc && db->listing.xattrs)
 			rc = wrep_manifest_add_xattrs(m, db->id, db->listing.xattrs);
@@ -487,6 +488,9 @@ int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_mani
 		}
 		d->name = name;
 		d->id = d->index = list[i].id;
+		d->is_hard_link = wrep_db_is_hard_link(list[i].db);
+		if (d->is_hard_link)
+			d->link_to = wrep_links_follow(list[i].db)->id;
 		(*all)[i] = list[i].db;
 	}
 	free(list);

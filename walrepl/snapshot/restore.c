@@ -48,6 +48,7 @@
 #include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/state_files.h"
 #include "db/table.h"
@@ -480,9 +481,11 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	db = wrep_db_new(w, d->name, d->id);
 	if (!db)
 		return -ENOMEM;
-	rc = wrep_state_restore_name(w->state, d->id, d->name, false, &db->state);
+	rc = wrep_state_restore_file(w->state, d, &db->state);
 	if (rc)
 		return rc;
+	if (d->is_hard_link)
+		wrep_links_make(db, wrep_db_by_id(w, d->link_to));
 	wrep_db_show(db, names_index);
 	wrep_local_yield(w, db->name, false);
 	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */

@@ -4,17 +4,43 @@
  * happened. With a directory all that is in it gets another path. */
 #include "state/name_tree.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include "base/array.h"
 #include "base/path.h"
+#include "links.h"
 #include "map.h"
 #include "walrepl.h"
 
 struct wrep_tree {
 	struct wrep_map by_id, by_path;
+	struct wrep_map links; /* of struct hard_link, by id */
 };
+
+struct hard_link {
+	uint64_t id;
+	struct wrep_tree_node *file;
+};
+
+static bool is_link(const void *link, const void *id)
+{
+	return ((const struct hard_link *)link)->id == *(const uint64_t *)id;
+}
+
+static struct hard_link *find_link(const struct wrep_tree *t, uint64_t id)
+{
+	return wrep_map_find(&t->links, &id, sizeof(id), is_link);
+}
+
+const struct wrep_tree_node *wrep_tree_follow(const struct wrep_tree *t,
+					      const struct wrep_tree_node *n)
+{
+	const struct hard_link *link = find_link(t, n->id);
+
+	return link ? link->file : n;
+}
 
 struct wrep_tree *wrep_tree_new(void)
 {
@@ -44,6 +70,14 @@ static void set_parent(struct wrep_tree_node *n, struct wrep_tree_node *parent)
 
 static void remove_node(struct wrep_tree *t, struct wrep_tree_node *n)
 {
+	struct hard_link *link = find_link(t, n->id);
+
+	assert(!n->links);
+	if (link) {
+		link->file->links--;
+		wrep_map_remove(&t->links, &n->id, sizeof(n->id), link);
+		free(link);
+	}
 	set_parent(n, NULL);
 	leave_path(t, n->path, n);
 	wrep_map_remove(&t->by_id, &n->id, sizeof(n->id), n);
@@ -52,12 +86,16 @@ static void remove_node(struct wrep_tree *t, struct wrep_tree_node *n)
 
 void wrep_tree_clear(struct wrep_tree *t)
 {
+	struct hard_link *link;
 	struct wrep_tree_node *n;
 
 	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));) {
 		free_path(n, n->path);
 		free(n);
 	}
+	for (uint32_t at = 0; (link = wrep_map_next(&t->links, &at));)
+		free(link);
+	wrep_map_clear(&t->links);
 	wrep_map_clear(&t->by_id);
 	wrep_map_clear(&t->by_path);
 }
@@ -151,6 +189,27 @@ int wrep_tree_add(struct wrep_tree *t, uint64_t id, const char *path, bool is_di
 		return -ENOMEM;
 	}
 	set_parent(n, parent);
+	return 0;
+}
+
+int wrep_tree_link(struct wrep_tree *t, uint64_t id, uint64_t file_id)
+{
+	struct wrep_tree_node *n = wrep_tree_find(t, id), *file = wrep_tree_find(t, file_id);
+	const bool is_file = file && file != n && !file->is_dir && !find_link(t, file_id);
+	struct hard_link *link;
+
+	if (!is_file || file->links + 1 >= WREP_NAMES_OF_FILE_MAX) {
+		remove_node(t, n);
+		return is_file ? -EMLINK : -ENOENT;
+	}
+	link = malloc(sizeof *link);
+	if (!link || wrep_map_add(&t->links, &id, sizeof(id), link)) {
+		free(link);
+		remove_node(t, n);
+		return -ENOMEM;
+	}
+	*link = (struct hard_link){id, file};
+	file->links++;
 	return 0;
 }
 

@@ -19,6 +19,7 @@ struct wrep_tree_node {
 	void *data;	  /* the owner's; NULL at first */
 	struct wrep_tree_node *parent; /* NULL: at the top */
 	unsigned children;	       /* of a directory */
+	uint16_t links;		       /* the hard links to a file, which cannot go before them */
 	bool is_dir;
 	char first_path[]; /* name_tree.c */
 };
@@ -39,6 +40,12 @@ size_t wrep_tree_longest_path(const struct wrep_tree *t, const struct wrep_tree_
 /* A database or a directory is made. 0; -ENOENT: there is no such directory; -ENOTDIR: it is a database;
  * -EEXIST: the name, or the id, is taken; -ENOMEM. */
 int wrep_tree_add(struct wrep_tree *t, uint64_t id, const char *path, bool is_dir);
+/* Makes the new node `id` a hard link to `file_id`. 0; -ENOENT: that is no file, or is a hard link itself; -EMLINK; -ENOMEM.
+ * After an error the node is removed. */
+int wrep_tree_link(struct wrep_tree *t, uint64_t id, uint64_t file_id);
+/* The file of a hard link; else `n`. */
+const struct wrep_tree_node *wrep_tree_follow(const struct wrep_tree *t,
+					      const struct wrep_tree_node *n);
 /* It goes. 0, -ENOENT, -ENOTEMPTY. */
 int wrep_tree_remove(struct wrep_tree *t, uint64_t id);
 /* A database, or a directory with all that is in it, gets another name, and takes the place of what has it, if

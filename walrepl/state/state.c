@@ -90,6 +90,16 @@ int wrep_state_restore_name(struct wrep_replicated *s, uint64_t id, const char *
 	return rc && rc != -ENOMEM ? -EBADMSG : rc;
 }
 
+int wrep_state_restore_file(struct wrep_replicated *s, const struct wrep_manifest_db *d,
+			    struct wrep_version *v)
+{
+	int rc = wrep_state_restore_name(s, d->id, d->name, false, v);
+
+	if (!rc && d->is_hard_link)
+		rc = wrep_tree_link(s->names, d->id, d->link_to);
+	return rc && rc != -ENOMEM ? -EBADMSG : rc;
+}
+
 void wrep_state_attach(struct wrep_replicated *s, uint64_t id, void *data)
 {
 	wrep_tree_find(s->names, id)->data = data;
@@ -213,6 +223,8 @@ static int create(struct wrep_replicated *s, uint64_t index, const struct wrep_e
 		return 0;
 	}
 	rc = done(out, wrep_tree_add(s->names, index, e->name, false));
+	if (out->verdict == WREP_TAKES_EFFECT && e->link_to)
+		rc = done(out, wrep_tree_link(s->names, index, e->link_to));
 	if (out->verdict == WREP_TAKES_EFFECT)
 		is_about(out, wrep_tree_find(s->names, index));
 	return rc;
@@ -247,6 +259,8 @@ static int remove_database(struct wrep_replicated *s, uint64_t index, const stru
 		refuse(out, -ENOENT);
 	else if (index <= s->names_index)
 		leave(out, -EIO);
+	else if (wrep_tree_find(s->names, e->db_id)->links) /* see file/hard_link.c */
+		refuse(out, WREP_OUTDATED);
 	else
 		return done(out, wrep_tree_remove(s->names, e->db_id));
 	return 0;
@@ -277,6 +291,19 @@ static bool condition_holds(const struct wrep_rename_condition *c,
 	return (there ? there->id : 0) == c->id && (!v || v->version <= c->version);
 }
 
+/* A file with hard links must not be replaced. And a rename between two names of one file changes nothing, unless it means to
+ * remove the first name: its condition then names the hard link. file/hard_link.c handles both if it knows of the link. */
+static bool overlooks_link(const struct wrep_tree *t, const struct wrep_tree_node *there,
+			   const struct wrep_entry *e)
+{
+	const struct wrep_tree_node *n = wrep_tree_find(t, e->db_id), *file = wrep_tree_follow(t, n);
+
+	if (!there || there == n || n->is_dir || e->keep)
+		return false;
+	return there->links ||
+	       (wrep_tree_follow(t, there) == file && (n != file || !e->condition.is_set));
+}
+
 /* Of a directory as of a database. */
 static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 		      struct wrep_name_effect *out)
@@ -291,6 +318,10 @@ static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wr
 	}
 	if (!condition_holds(&e->condition, there)) {
 		refuse(out, -ESTALE);
+		return 0;
+	}
+	if (overlooks_link(s->names, there, e)) {
+		refuse(out, WREP_OUTDATED);
 		return 0;
 	}
 	rc = wrep_tree_rename(s->names, e->db_id, e->name, e->keep, &out->replaced);

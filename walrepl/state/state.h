@@ -37,6 +37,10 @@ int wrep_state_restore(struct wrep_replicated *s, const struct wrep_manifest *m,
 int wrep_state_restore_name(struct wrep_replicated *s, uint64_t id, const char *path, bool is_dir,
 			    void *data);
 
+/* The same for a file of a manifest, in the order of their ids. */
+int wrep_state_restore_file(struct wrep_replicated *s, const struct wrep_manifest_db *d,
+			    struct wrep_version *v);
+
 /* ---- names ---- */
 
 /* What an entry of no transaction does. */

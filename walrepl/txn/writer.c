@@ -27,6 +27,7 @@
 #include "base/io.h"
 #include "closes.h"
 #include "db/attach.h"
+#include "db/links.h"
 #include "db/permission.h"
 #include "db/users.h"
 #include "local/local.h"
@@ -181,6 +182,8 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	}
 	if (!wrep_db_may_write(db))
 		return refuse_follower(db);
+	if (begins && !hot && wrep_links_admit_sqlite(db))
+		return -EMLINK;
 	if (hot && t->kind) {
 		wrep_outdated_note_journal(db);
 		t->is_taken_over |= !op->handle->writes;

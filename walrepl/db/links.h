@@ -1,0 +1,44 @@
+/* Hard links on this node.
+ *
+ * A file has a first name, under which its backing file lies. Each further name is a *hard link*: a struct wrep_db without
+ * content, as a symbolic link is, that refers to the file. So it is created, renamed, removed, restored and transferred like
+ * any other. Applications never get it, because wrep_db_by_name() follows it.
+ */
+#ifndef WALREPL_DB_LINKS_H
+#define WALREPL_DB_LINKS_H
+
+#include "db/db.h"
+
+/* Makes the new `db`, which is not shown yet, a hard link to `file`. Takes that reference. Aborts without memory, as
+ * wrep_work_make() does. */
+void wrep_links_make(struct wrep_db *db, struct wrep_db *file);
+
+static inline bool wrep_db_is_hard_link(const struct wrep_db *db)
+{
+	return db->link && !db->link[0];
+}
+
+/* The file of a hard link, which has a reference to it; else `db`, which may be NULL. */
+struct wrep_db *wrep_links_follow(struct wrep_db *db);
+
+/* Is there a hard link to it in the Raft log, or is one still shown? Needs no lock. */
+static inline bool wrep_db_has_links(const struct wrep_db *db)
+{
+	return db->listing.link_marks > 0;
+}
+
+/* These three are about the shown hard links to `file`, and take w->lock. */
+unsigned wrep_links_count(struct wrep_db *file);
+/* Copies the path of the newest one, and returns its id; 0: there is none. */
+uint64_t wrep_links_newest(struct wrep_db *file, char path[WREP_PATH_MAX + 1]);
+bool wrep_links_are_below(struct wrep_db *file, const char *dir);
+
+/* May SQLite begin to write `db`? 0; -EMLINK, with a log line. */
+int wrep_links_admit_sqlite(struct wrep_db *db);
+
+/* For table.c: the hard link `db` enters or leaves the table of names, or leaves that of ids. */
+void wrep_links_show(struct wrep_db *db) REQUIRES(db->w->lock);
+void wrep_links_hide(struct wrep_db *db) REQUIRES(db->w->lock);
+void wrep_links_remove(struct wrep_db *db);
+
+#endif
