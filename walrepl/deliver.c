@@ -635,7 +635,7 @@ static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 
 static int deliver_rename(struct wrep_delivery *d, struct wrep_db *db)
 {
-	if (db)
+	if (db && !d->e.exchanges)
 		wrep_rename_delivered(db, d->at.index, &d->e, d->buf, d->req);
 	else
 		wrep_dir_rename_delivered(d->w, d->at.index, &d->e, d->buf, d->req);

@@ -62,6 +62,12 @@ typedef int entry_fn(const struct late *l, const char *id, const struct wrep_des
 
 static int note_name(const struct late *l, const char *id, const struct wrep_description *d)
 {
+	const char *previous = json_string_value(json_object_get(l->paths, id));
+	char other[ID_SIZE];
+
+	snprintf(other, sizeof(other), "%" PRIu64, d->target_id);
+	if (d->exchanges && previous && set(l->paths, other, previous))
+		return -ENOMEM;
 	if (d->kind == WREP_DESCRIBES_CREATE)
 		return set(l->paths, id, d->name);
 	if (d->kind == WREP_DESCRIBES_RENAME)

@@ -181,7 +181,9 @@ static void print_description(const struct wrep_description *d)
 		print_text(" to %s%s", fsd_shown(d->to, name), d->keep ? ", if that is free" : "");
 	if (d->link_to)
 		print_text(", a hard link to file %" PRIu64 " %s", d->link_to, fsd_shown(d->to, name));
-	if (d->is_conditional && d->target_id)
+	if (d->exchanges)
+		print_text(", in exchange with %" PRIu64, d->target_id);
+	else if (d->is_conditional && d->target_id)
 		print_text(", if that is still file %" PRIu64 " at version %" PRIu64, d->target_id,
 			   d->target_version);
 	else if (d->is_conditional && !d->keep)
@@ -395,6 +397,8 @@ static void add_description_json(json_t *object, const struct wrep_description *
 		json_object_set_new(object, "replaced",
 				    d->replaced ? fsd_number_json(d->replaced) : json_null());
 	}
+	if (d->exchanges)
+		json_object_set_new(object, "exchange", json_true());
 	if (d->is_conditional) {
 		add_number(object, "target_id", d->target_id);
 		add_number(object, "target_version", d->target_version);

@@ -587,34 +587,54 @@ static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to
 	return 0;
 }
 
-/* `pend->off` is 1 + the slot that counts the rename. */
-int fsd_name_cache_renames(struct fsd_pend *pend)
+static int follow_if_kept(const struct fsd_look *from, const char *text, const struct fsd_look *to,
+			  const char *new_text)
 {
-	const struct fsd_look from = identify(pend->fs, pend->parent);
-	const struct fsd_look to = identify(pend->fs, pend->new_parent);
 	struct fsd_kept_name *source;
 	fuse_ino_t inodes[2] = {0};
 	int rv;
 
-	if (!from.number || !to.number)
-		return 0;
 	pthread_mutex_lock(&fsd_names.lock);
-	if (!pend->off) {
-		pend->off = 1 + wrep_watch_slot(from.dir_id);
-		fsd_names.slots[pend->off - 1].renames++;
-	}
-	source = find_name(find_dir(pend->parent), pend->name);
+	source = find_name(find_dir(from->number), text);
 	if (source && !source->may_lead_on)
 		source = NULL;
-	rv = source ? follow_rename(source, &to, pend->new_name, inodes) : 0;
+	rv = source ? follow_rename(source, to, new_text, inodes) : 0;
 	pthread_mutex_unlock(&fsd_names.lock);
 	if (!source || rv)
 		return rv;
-	fsd_names.drop_attributes(pend->new_parent);
+	fsd_names.drop_attributes(to->number);
 	for (unsigned i = 0; i < 2; i++)
 		if (inodes[i])
 			fsd_names.drop_attributes(inodes[i]);
 	return 0;
+}
+
+/* Each half of `pend->off` is 0, or 1 + a slot that counts the rename. */
+static void count_rename(struct fsd_pend *pend, const struct fsd_look *from)
+{
+	const unsigned slot = wrep_watch_slot(from->dir_id);
+	LOCK_SCOPE(fsd_names.lock);
+
+	pend->off = pend->off << 32 | (1 + slot);
+	fsd_names.slots[slot].renames++;
+}
+
+int fsd_name_cache_renames(struct fsd_pend *pend)
+{
+	const struct fsd_look from = identify(pend->fs, pend->parent);
+	const struct fsd_look to = identify(pend->fs, pend->new_parent);
+	const bool exchanges = pend->flags & RENAME_EXCHANGE;
+	int rv;
+
+	if (!from.number || !to.number)
+		return 0;
+	if (!pend->off) {
+		count_rename(pend, &from);
+		if (exchanges)
+			count_rename(pend, &to);
+	}
+	rv = follow_if_kept(&from, pend->name, &to, pend->new_name);
+	return rv || !exchanges ? rv : follow_if_kept(&to, pend->new_name, &from, pend->name);
 }
 
 /* A lookup that has found the previous name may be answered later still. */
@@ -622,9 +642,9 @@ void fsd_name_cache_renamed(struct fsd_pend *pend)
 {
 	LOCK_SCOPE(fsd_names.lock);
 
-	if (pend->off) {
-		fsd_names.slots[pend->off - 1].renames--;
-		fsd_names.slots[pend->off - 1].recalls++;
+	for (uint64_t slots = (uint64_t)pend->off; slots; slots >>= 32) {
+		fsd_names.slots[(uint32_t)slots - 1].renames--;
+		fsd_names.slots[(uint32_t)slots - 1].recalls++;
 	}
 }
 

@@ -254,6 +254,8 @@ static void reply_rename(struct fsd_pend *pend, int result)
 {
 	if (!result)
 		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
+	if (!result && (pend->flags & RENAME_EXCHANGE))
+		fsd_lookup_renamed(pend->fs, pend->parent, pend->name);
 	fsd_name_cache_renamed(pend);
 	fsd_name_cache_answers(pend->new_parent, pend->new_name, result);
 	reply_removal(pend, result);

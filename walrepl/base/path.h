@@ -10,6 +10,7 @@
 /* A directory was called `from`, and is called `to`. */
 struct wrep_move {
 	const char *from, *to;
+	bool exchanges; /* and what was called `to` is called `from`; neither is below the other */
 };
 
 /* Is `path` in the directory `dir`, at any depth? */
@@ -29,26 +30,39 @@ static inline const char *wrep_dir_name_in(const char *path, const char *dir)
 	return strchr(path, '/') ? NULL : path;
 }
 
+/* The one direction of the move that may change `path`. */
+static inline struct wrep_move wrep_move_for(const char *path, const struct wrep_move *m)
+{
+	if (m->exchanges && (strcmp(path, m->to) == 0 || wrep_path_is_below(path, m->to)))
+		return (struct wrep_move){.from = m->to, .to = m->from};
+	return (struct wrep_move){.from = m->from, .to = m->to};
+}
+
 /* Does the move change that path? */
 static inline bool wrep_path_moves(const char *path, const struct wrep_move *m)
 {
-	return strcmp(path, m->from) == 0 || wrep_path_is_below(path, m->from);
+	const char *from = wrep_move_for(path, m).from;
+
+	return strcmp(path, from) == 0 || wrep_path_is_below(path, from);
 }
 
 /* How many bytes its new one has, with the NUL. */
 static inline size_t wrep_path_moved_size(const char *path, const struct wrep_move *m)
 {
-	return strlen(m->to) + strlen(path + strlen(m->from)) + 1;
+	const struct wrep_move one = wrep_move_for(path, m);
+
+	return strlen(one.to) + strlen(path + strlen(one.from)) + 1;
 }
 
 /* Write that to `out`, which has room for it, and is not `path`. */
 static inline void wrep_path_moved(char *out, const char *path, const struct wrep_move *m)
 {
-	size_t len = strlen(m->to);
+	const struct wrep_move one = wrep_move_for(path, m);
+	size_t len = strlen(one.to);
 
 	assert(wrep_path_moves(path, m));
-	memcpy(out, m->to, len);
-	strcpy(out + len, path + strlen(m->from));
+	memcpy(out, one.to, len);
+	strcpy(out + len, path + strlen(one.from));
 }
 
 #endif

@@ -291,10 +291,3 @@ int wrep_placeholder_create(struct wrep *w, const char *name, const struct wrep_
 			  name);
 	return 0;
 }
-
-int wrep_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as)
-{
-	if ((!S_ISSOCK(type) && !S_ISFIFO(type)) || !wrep_name_may_be_local(w, name))
-		return -EPERM;
-	return wrep_local_mknod(w, name, type, as);
-}

@@ -9,19 +9,18 @@
 #include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
+#include "file/exchange.h"
 #include "file/file.h"
+#include "file/special.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "names/names.h"
 #include "sqlite/names.h"
 
-/* May the ordinary local file have that name? An empty file, a socket and a named pipe may have any. */
+/* May the ordinary local file have that name? An empty file may have any. */
 static bool may_be_called(struct wrep_file *f, const char *to)
 {
-	struct stat st;
-
-	return wrep_name_is_local(f->w, to) || wrep_names_is_side(to) || wrep_local_is_undecided(f) ||
-	       (wrep_local_stat(f, &st) == 0 && (S_ISSOCK(st.st_mode) || S_ISFIFO(st.st_mode)));
+	return wrep_name_is_local(f->w, to) || wrep_names_is_side(to) || wrep_local_is_undecided(f);
 }
 
 /* Does the ordinary local file become a replicated one by that name? */
@@ -104,6 +103,8 @@ static int rename_replicated(struct wrep_db *db, const char *from, const char *t
 static int rename_ordinary(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op)
 {
+	if (wrep_local_is_special(f))
+		return wrep_special_rename(f, to, flags, op);
 	if (is_promoted(f, to)) {
 		const int rc = admit_name(f->w, to, flags);
 
@@ -143,6 +144,8 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 	struct wrep_db *db;
 	int rc;
 
+	if (flags == RENAME_EXCHANGE)
+		return wrep_exchange(w, from, to, op);
 	if (flags & ~RENAME_NOREPLACE)
 		return -EINVAL;
 	if (op->notes.has_renamed)

@@ -202,7 +202,7 @@ static bool changes_kept_name(struct wrep *w, const struct wrep_entry *e, struct
 		return links_database(w, e);
 	if (!e->db_id) /* it makes a name, whose absence only a watcher remembers */
 		return false;
-	if (!db || has_kept_name(db))
+	if (!db || e->exchanges || has_kept_name(db))
 		return true;
 	if (e->type != WREP_ENTRY_RENAME)
 		return false;

@@ -448,10 +448,10 @@ static void note_own(void *arg, uint64_t subject)
 
 /* A node that writes the moved file may not know of the move yet, and would recall the previous directory. A moved directory
  * lists another parent. */
-static void note_own_move(struct wrep_watcher *k, const struct wrep_entry *e)
+static void note_own_move(struct wrep_watcher *k, uint64_t id, uint64_t new_parent)
 {
-	struct wrep_db *db = wrep_db_by_id(k->w, e->db_id);
-	const unsigned slot = wrep_watch_slot(db ? e->precondition.target_dir : e->db_id);
+	struct wrep_db *db = wrep_db_by_id(k->w, id);
+	const unsigned slot = wrep_watch_slot(db ? new_parent : id);
 
 	wrep_db_unref(db);
 	pthread_mutex_lock(&k->lock);
@@ -483,9 +483,12 @@ void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const s
 	end_change(k, req);
 	add_linked_file(&(struct scope){w, end_watch, k, false}, e);
 	add_all(&(struct scope){w, note_own, k, true}, buf, e);
-	if (e->type == WREP_ENTRY_RENAME &&
-	    e->precondition.source_dir != e->precondition.target_dir)
-		note_own_move(k, e);
+	if (e->type != WREP_ENTRY_RENAME ||
+	    e->precondition.source_dir == e->precondition.target_dir)
+		return;
+	note_own_move(k, e->db_id, e->precondition.target_dir);
+	if (e->exchanges)
+		note_own_move(k, e->condition.id, e->precondition.source_dir);
 }
 
 /* ---- raftlog's thread ------------------------------------------------------------------------------ */

@@ -37,6 +37,7 @@ struct wrep_description {
 	bool removes; /* XATTR */
 	/* RENAME: only if this file has the name (0: none), and has no later version */
 	bool is_conditional;
+	bool exchanges; /* and that file or directory gets the previous name */
 	uint64_t target_id, target_version;
 	struct wrep_precondition precondition;
 	uint64_t

@@ -210,6 +210,7 @@ struct wrep_op_notes {
 	uint64_t
 		late_ms; /* from then on it does not wait for others to close the database; 0: not set */
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
+	uint64_t exchanged_ids[2]; /* the same for each side of an exchange */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
 	bool lacks_read_index; /* it has waited for one in vain */
@@ -507,7 +508,9 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op);
  * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EXDEV (a member
  * runs a version that cannot rename directories: copy it), -EPERM (a database's side file, or no name
  * for what it is), -ESTALE (another node has changed the target of a lock file: local/lock_file.h), -EROFS (this node may not
- * write), WREP_PENDING. What is no database's is renamed here alone. */
+ * write), WREP_PENDING. What is no database's is renamed here alone.
+ * With RENAME_EXCHANGE each of two files or directories gets the name of the other: -ENOENT if one is missing, -EXDEV if only
+ * one is local, -EINVAL below RLOG_FORMAT_NAMES. */
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op);
 

@@ -50,6 +50,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		strcpy(out->to, e->name);
 	out->removes = e->type == WREP_ENTRY_XATTR && !e->xattr.value;
 	out->keep = e->keep;
+	out->exchanges = e->exchanges;
 	out->is_conditional = e->condition.is_set;
 	out->target_id = e->condition.id;
 	out->target_version = e->condition.version;

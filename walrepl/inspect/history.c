@@ -198,6 +198,7 @@ static void entry_of(const struct wrep_description *d, struct wrep_entry *e)
 		.db_id = d->db_id,
 		.link_to = d->link_to,
 		.keep = d->keep,
+		.exchanges = d->exchanges,
 		.condition = {d->is_conditional, d->target_id, d->target_version},
 		.precondition = d->precondition,
 		.origin = d->origin,

@@ -136,6 +136,9 @@ void wrep_local_unlist(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l
 /* Renames it in the table only. Takes `path`, which is allocated. */
 void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *path)
 	REQUIRES(l->lock);
+/* Exchanges their names in the table only. */
+void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b)
+	REQUIRES(l->lock);
 /* A new entry. Its one reference is the table's if it is held, and else the caller's. NULL: out of memory. */
 struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum wrep_local_tag tag)
 	REQUIRES(l->lock);
@@ -144,6 +147,8 @@ struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *pa
 					   enum wrep_orphan_state state) REQUIRES(l->lock);
 /* Can an ordinary local file have this type? */
 bool wrep_local_has_file_type(const struct stat *st);
+/* Does wrep_local_lookup() find an ordinary file of this type under `path`? Takes w->lock. */
+bool wrep_local_is_visible(struct wrep *w, const char *path, const struct stat *st);
 /* The file of that path, with a reference, unless it is an ordinary one; or NULL. */
 struct wrep_file *wrep_local_find_tagged(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
 /* The ordinary file that is on disk under `path`, with a reference. NULL: out of memory. */

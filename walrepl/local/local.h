@@ -45,7 +45,8 @@ bool wrep_opens_as_copier(int flags);
 
 /* The local file `name`, with a reference. 0, -ENOENT or -errno; `*out` is NULL after an error. */
 int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out);
-/* The same for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is WREP_LOCAL. */
+/* The same for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is WREP_LOCAL.
+ * A socket or a named pipe is also found for WREP_DB, which the caller passes only if no such database exists. */
 int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind,
 		      struct wrep_file **out);
 /* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
@@ -68,6 +69,8 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op);
 /* The same, for an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. */
 int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op);
+/* The same: two ordinary local files exchange their names. -EINVAL: the data directory's file system cannot do that. */
+int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op *op);
 
 /* ---- one file ------------------------------------------------------------------------------------- */
 
@@ -76,6 +79,7 @@ int wrep_local_open(struct wrep_file *f, int flags, bool internal);
 /* False: it has become a replicated file, and the caller has to release that. */
 bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
+bool wrep_local_is_special(struct wrep_file *f); /* a socket or a named pipe */
 bool wrep_local_is_revoked(struct wrep_file *f);
 /* -EINVAL: it is no symbolic link. */
 int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1]);

@@ -340,6 +340,8 @@ void wrep_lock_files_before(struct wrep *w, const struct wrep_entry *e,
 	n = wrep_tree_find(w->state->names, e->db_id);
 	if (n && !n->is_dir)
 		watch_name(watch, n->path, writes ? ANY_CHANGE : n->id);
+	else if (n && e->exchanges)
+		watch_name(watch, n->path, 0);
 }
 
 /* The name of `f` has led to the file `was`, and leads to `now`. */

@@ -11,6 +11,18 @@
 #include "local/tree.h"
 #include "scope.h"
 
+/* A directory has the times of its backing directory, where no local file lies. A failure leaves them as they are. */
+static void touch_parent(struct wrep *w, const char *path)
+{
+	static const struct timespec now[] = {{.tv_nsec = UTIME_OMIT}, {.tv_nsec = UTIME_NOW}};
+	const char *slash = strrchr(path, '/');
+	char parent[WREP_PATH_MAX + 1] = ".";
+
+	if (slash)
+		(void)snprintf(parent, sizeof parent, "%.*s", (int)(slash - path), path);
+	(void)utimensat(w->config.data_fd, parent, now, AT_SYMLINK_NOFOLLOW);
+}
+
 /* These two return 0, or -EEXIST if the file was there, with a reference in `*out`; or -errno, and `*out` is NULL or a
  * reference. */
 static int make_ordinary(struct wrep_locals *l, const char *name, const struct wrep_new_file *as,
@@ -72,6 +84,7 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 	}
 	pthread_mutex_unlock(&l->lock);
 	if (is_new) {
+		touch_parent(w, name);
 		wrep_label_above(w, name);
 		wrep_lock_file_made(w, name, as->flags & O_EXCL ? op : NULL);
 	}
@@ -96,6 +109,8 @@ int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct
 		rc = -errno;
 	pthread_mutex_unlock(&l->lock);
 	wrep_label_above(w, name);
+	if (!rc)
+		touch_parent(w, name);
 	return rc;
 }
 
@@ -112,9 +127,11 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		rc = -errno;
 	pthread_mutex_unlock(&l->lock);
 	wrep_label_above(w, name);
-	if (!rc)
-		wrep_lock_file_made(w, name, NULL);
-	return rc;
+	if (rc)
+		return rc;
+	touch_parent(w, name);
+	wrep_lock_file_made(w, name, NULL);
+	return 0;
 }
 
 /* ---- removal and renaming ------------------------------------------------------------------------- */
@@ -142,6 +159,8 @@ int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 		wrep_local_unpin(l, f->local);
 	if (!rc)
 		wrep_lock_file_gone(f->w, f->local->path);
+	if (!rc && op)
+		touch_parent(f->w, f->local->path);
 	return rc;
 }
 
@@ -183,6 +202,8 @@ int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *t
 	rc = rename_on_disk(l, one, path, flags);
 	if (rc || replaced == one)
 		return rc;
+	touch_parent(l->w, one->path);
+	touch_parent(l->w, to);
 	wrep_lock_file_gone(l->w, one->path);
 	wrep_local_set_path(l, one, TAKE_POINTER(path));
 	return 0;
@@ -218,4 +239,40 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 		wrep_lock_file_made(f->w, to, NULL);
 	}
 	return rc;
+}
+
+static int exchange(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b,
+		    struct wrep_op *op)
+{
+	LOCK_SCOPE(l->lock);
+
+	if (awaits_creation(l, a, op) || awaits_creation(l, b, op))
+		return WREP_PENDING;
+	if (a->is_gone || b->is_gone)
+		return WREP_OUTDATED;
+	if (renameat2(l->fd, a->path, l->fd, b->path, RENAME_EXCHANGE) < 0)
+		return -errno;
+	wrep_local_swap_paths(l, a, b);
+	return 0;
+}
+
+static void note_new_name(struct wrep_file *f)
+{
+	char name[WREP_PATH_MAX + 1];
+
+	if (!wrep_local_name(f, name))
+		return;
+	touch_parent(f->w, name);
+	wrep_lock_file_made(f->w, name, NULL);
+}
+
+int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op *op)
+{
+	const int rc = exchange(a->w->locals, a->local, b->local, op);
+
+	if (rc)
+		return rc;
+	note_new_name(a);
+	note_new_name(b);
+	return 0;
 }

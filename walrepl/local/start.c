@@ -10,6 +10,7 @@
 #include "base/io.h"
 #include "local/inside.h"
 #include "local/lock_file.h"
+#include "local/tree.h"
 #include "scope.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -22,6 +23,8 @@ static bool is_orphan_name(const struct wrep *w, const char *name)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 
+	if (wrep_path_is_below(name, WREP_SPARE_NAME))
+		return true;
 	return (wrep_names_split(name, &kind, base) && kind != WREP_DB) ||
 	       wrep_names_kind(w->config.match, name, &kind, NULL);
 }

@@ -15,6 +15,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "db/naming.h"
+#include "db/table.h"
 #include "local/inside.h"
 #include "reads.h"
 #include "scope.h"
@@ -172,6 +173,18 @@ void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *pa
 	enter(l, one);
 }
 
+void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b)
+{
+	char *path = a->path;
+
+	HASH_DELETE(hh, l->by_path, a); // NOLINT(clang-analyzer-*): the table has it
+	HASH_DELETE(hh, l->by_path, b); // NOLINT(clang-analyzer-*): the table has it
+	a->path = b->path;
+	b->path = path;
+	enter(l, a);
+	enter(l, b);
+}
+
 struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum wrep_local_tag tag)
 {
 	const size_t size = strlen(path) + 1;
@@ -281,6 +294,30 @@ bool wrep_local_has_file_type(const struct stat *st)
 	       S_ISLNK(st->st_mode);
 }
 
+static bool is_special(const struct stat *st)
+{
+	return S_ISSOCK(st->st_mode) || S_ISFIFO(st->st_mode);
+}
+
+bool wrep_local_is_special(struct wrep_file *f)
+{
+	struct stat st;
+
+	return wrep_local_stat(f, &st) == 0 && is_special(&st);
+}
+
+bool wrep_local_is_visible(struct wrep *w, const char *path, const struct stat *st)
+{
+	struct wrep_db *db;
+	enum wrep_kind kind;
+
+	if (!is_special(st))
+		return wrep_name_may_be_local(w, path);
+	kind = wrep_name_resolve(w, path, &db);
+	wrep_db_unref(db);
+	return kind == WREP_LOCAL || (kind == WREP_DB && !db);
+}
+
 struct wrep_file *wrep_local_find_tagged(struct wrep_locals *l, const char *path)
 {
 	struct wrep_local *one = wrep_local_entry(l, path);
@@ -298,18 +335,18 @@ struct wrep_file *wrep_local_ordinary(struct wrep_locals *l, const char *path)
 	return one ? one->file : NULL;
 }
 
-static int find(struct wrep_locals *l, const char *name, bool may_be_ordinary,
+static int find(struct wrep_locals *l, const char *name, bool (*shows)(const struct stat *st),
 		struct wrep_file **out)
 {
 	struct stat st;
 	LOCK_SCOPE(l->lock);
 
 	*out = wrep_local_find_tagged(l, name);
-	if (*out || !may_be_ordinary)
+	if (*out || !shows)
 		return *out ? 0 : -ENOENT;
 	if (fstatat(l->fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return errno == ENOTDIR ? -ENOENT : -errno;
-	if (!wrep_local_has_file_type(&st))
+	if (!shows(&st))
 		return -ENOENT;
 	*out = wrep_local_ordinary(l, name);
 	return *out ? 0 : -ENOMEM;
@@ -317,13 +354,14 @@ static int find(struct wrep_locals *l, const char *name, bool may_be_ordinary,
 
 int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out)
 {
-	return find(w->locals, name, true, out);
+	return find(w->locals, name, wrep_local_has_file_type, out);
 }
 
 int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind, struct wrep_file **out)
 {
-	return find(w->locals, name,
-		    kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name)), out);
+	if (kind == WREP_LOCAL && wrep_names_path_valid(name, strlen(name)))
+		return wrep_local_find(w, name, out);
+	return find(w->locals, name, kind == WREP_DB ? is_special : NULL, out);
 }
 
 bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1])

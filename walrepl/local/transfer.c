@@ -83,7 +83,7 @@ static int set_aside(struct wrep *w, uint64_t id, const char *path)
 	pthread_mutex_lock(&l->lock);
 	rc = wrep_local_has_tree(l, kept)
 		     ? 0
-		     : wrep_local_move_tree(l, &(struct wrep_move){path, kept});
+		     : wrep_local_move_tree(l, &(struct wrep_move){.from = path, .to = kept});
 	pthread_mutex_unlock(&l->lock);
 	/* A start after the transfer takes every tree for that of the directory at its path. */
 	if (!rc && fsync(l->fd) < 0)
@@ -162,7 +162,7 @@ int wrep_locals_return(struct wrep *w, uint64_t id, const char *path)
 	LOCK_SCOPE(l->lock);
 
 	(void)snprintf(kept, sizeof kept, KEPT_PREFIX "%" PRIu64, id);
-	return wrep_local_move_tree(l, &(struct wrep_move){kept, path});
+	return wrep_local_move_tree(l, &(struct wrep_move){.from = kept, .to = path});
 }
 
 void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index)

@@ -156,7 +156,7 @@ static int list_ordinary(struct wrep *w, const char *path, int (*each)(void *arg
 		    wrep_local_has_file_type(&st) &&
 		    snprintf(full, sizeof full, "%s%s%s", path, *path ? "/" : "", entry->d_name) <
 			    (int)sizeof full &&
-		    wrep_name_may_be_local(w, full))
+		    wrep_local_is_visible(w, full, &st))
 			rc = each(arg, entry->d_name);
 	return rc;
 }
@@ -300,4 +300,26 @@ int wrep_locals_move(struct wrep *w, const struct wrep_move *m)
 	if (!rc)
 		move_entries(l, &l->held, m);
 	return rc;
+}
+
+int wrep_locals_make_tree(struct wrep *w, const char *path)
+{
+	char inside[WREP_PATH_MAX + 2];
+	LOCK_SCOPE(w->locals->lock);
+
+	(void)snprintf(inside, sizeof inside, "%s/", path);
+	return wrep_local_make_dirs(w->locals, inside);
+}
+
+int wrep_locals_exchange_step(struct wrep *w, const struct wrep_move *m)
+{
+	struct wrep_locals *l = w->locals;
+	LOCK_SCOPE(l->lock);
+
+	move_entries(l, &l->held, m);
+	if (renameat(l->fd, m->from, l->fd, m->to) < 0)
+		return -errno;
+	move_entries(l, &l->others, m);
+	wrep_lock_files_gone_below(w, m->from);
+	return 0;
 }

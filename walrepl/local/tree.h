@@ -36,6 +36,13 @@ int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m);
 /* The directory has another path, and replaces what was there. Open handles continue. Repeating the call changes nothing.
  * 0 or -errno. [applier, and before it begins] */
 int wrep_locals_move(struct wrep *w, const struct wrep_move *m);
+/* Where one of two exchanged names lies in between (snapshot/exchange.h). No path of the mount begins like that. */
+#define WREP_SPARE_NAME ".dqlitefs-exchanged"
+/* Makes the tree of the directory `path`, if it has none. 0 or -errno. [applier] */
+int wrep_locals_make_tree(struct wrep *w, const char *path);
+/* As wrep_locals_move(), for a tree that exists, and a new path that is free or empty. The tree moves last, so its place tells a
+ * restart whether the call is complete. */
+int wrep_locals_exchange_step(struct wrep *w, const struct wrep_move *m);
 /* A descriptor of the tree of ordinary local files, which stays the table's. */
 int wrep_locals_fd(const struct wrep *w);
 

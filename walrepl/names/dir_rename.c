@@ -21,6 +21,9 @@
  *
  * If step 4 finds no space, it is undone, and the job starts again later. A snapshot in between has the former names, as before
  * step 3.
+ *
+ * An exchange of two names is the same job, whether they are directories or files. Its step 4 is in snapshot/exchange.h. It is
+ * never undone: if it fails after its first rename, the node stops, and the next start completes it.
  */
 #include <assert.h>
 #include <errno.h>
@@ -44,6 +47,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/stale.h"
+#include "local/orphan.h"
 #include "local/tree.h"
 #include "names/former.h"
 #include "names/names.h"
@@ -61,14 +65,14 @@
 
 /* ---- what applications ask for -------------------------------------------------------------------- */
 
-/* A database in the directory that keeps it where it is, since an application of this node has it open, with a
+/* A database that prevents the move, since an application of this node has it open, with a
  * reference; NULL: there is none. (Ordinary files may be open.) */
-static struct wrep_db *find_open(struct wrep *w, const char *path)
+static struct wrep_db *find_open(struct wrep *w, const struct wrep_move *m)
 {
 	struct wrep_db *db, *found = NULL;
 
 	WREP_EACH_USED_DB(db, w) {
-		if (!found && wrep_path_is_below(db->name, path) && wrep_users_keep(db))
+		if (!found && wrep_path_moves(db->name, m) && wrep_users_keep(db))
 			found = wrep_db_ref(db);
 	}
 	return found;
@@ -114,21 +118,28 @@ static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct w
 	return wrep_propose(w, NULL, &e, 0, op);
 }
 
-static int wait_closed(struct wrep_dir *dir, const char *to, struct wrep_db *db, struct wrep_op *op)
+int wrep_move_wait_closed(struct wrep *w, const struct wrep_move *m, struct wrep_op *op)
 {
+	struct wrep_db *db = find_open(w, m);
+	int rc = -EBUSY;
+
+	if (!db)
+		return 0;
 	if (!wrep_wait_is_late(op))
-		return wrep_wait_closed(op, db, 0);
-	wrep_logf(db->w, 'W',
-		  "refused rename name=%s to=%s: an application has a database in it open; "
-		  "close it first database=%s",
-		  wrep_dir_path(dir), to, db->name);
-	return -EBUSY;
+		rc = wrep_wait_closed(op, db, 0);
+	else
+		wrep_logf(w, 'W',
+			  "refused rename name=%s to=%s: an application has a database in it open; "
+			  "close it first database=%s",
+			  m->from, m->to, db->name);
+	wrep_db_unref(db);
+	return rc;
 }
 
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
 {
+	const struct wrep_move m = {.from = wrep_dir_path(dir), .to = to};
 	struct wrep_entry e;
-	struct wrep_db *db;
 	int rc;
 
 	if (!wrep_writers_may_go_on(dir->w))
@@ -139,12 +150,9 @@ int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct
 		rc = check_place(dir->w, &e);
 	if (!rc)
 		rc = wrep_commit_data_first(NULL, dir, op);
-	if (rc)
-		return rc;
-	db = find_open(dir->w, wrep_dir_path(dir));
-	rc = db ? wait_closed(dir, to, db, op) : submit(dir, &e, op);
-	wrep_db_unref(db);
-	return rc;
+	if (!rc)
+		rc = wrep_move_wait_closed(dir->w, &m, op);
+	return rc ? rc : submit(dir, &e, op);
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
@@ -164,7 +172,10 @@ struct moved {
 
 struct dir_rename {
 	struct wrep_work work;	   /* first */
-	struct wrep_dir *dir;	   /* a reference */
+	struct wrep *w;
+	char *from;
+	struct wrep_dir *dirs[2]; /* what moves, and what it is exchanged with: references, or NULL */
+	struct wrep_exchange_plan plan;
 	struct wrep_dir *replaced; /* an empty one that has the name; a reference, or NULL */
 	struct moved *dbs;
 	size_t count, ready; /* step 1 is done for so many */
@@ -234,15 +245,21 @@ static int prepare(struct dir_rename *r)
 	return 0;
 }
 
-/* Nobody opens an ordinary file by its former name from now on, for whatever reason. */
-static void hold_file(struct moved *one)
+static bool is_exchanged(const struct wrep_db *db, const struct wrep_move *m)
+{
+	return !strcmp(db->name, m->from) || !strcmp(db->name, m->to);
+}
+
+/* Nobody opens an ordinary file by its former name from now on, for whatever reason. An exchanged file is held open even
+ * without users, so that a call which has just looked it up goes on. */
+static void hold_file(struct moved *one, const struct wrep_move *m)
 {
 	struct wrep_db *db = one->db;
 
 	pthread_mutex_lock(&db->lock);
-	if (db->files[WREP_DB] && db->files[WREP_DB]->fd >= 0)
+	if (db->files[WREP_DB] && (db->files[WREP_DB]->fd >= 0 || is_exchanged(db, m)))
 		one->held = wrep_db_pin(db, true) == 0;
-	else
+	if (!one->held)
 		one->kept = wrep_db_take_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
 }
@@ -313,7 +330,7 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 /* Step 4 has found no space. 0: all is as it was before; -errno. */
 static int undo(struct dir_rename *r, const struct wrep_move *m)
 {
-	int rc = wrep_dir_move_undo(r->dir->w, m);
+	int rc = wrep_dir_move_undo(r->w, m);
 
 	for (size_t i = 0; i < r->count && !rc; i++) {
 		struct moved *one = &r->dbs[i];
@@ -328,14 +345,14 @@ static int undo(struct dir_rename *r, const struct wrep_move *m)
 /* Step 4, and all names with it. */
 static int move(struct dir_rename *r, const struct wrep_move *m)
 {
-	struct wrep *w = r->dir->w;
+	struct wrep *w = r->w;
 	int rc;
 
 	pthread_rwlock_wrlock(&w->paths);
 	for (size_t i = 0; i < r->count; i++)
 		if (r->dbs[i].goes_on)
-			hold_file(&r->dbs[i]);
-	rc = wrep_dir_move_files(w, m, r->work.index);
+			hold_file(&r->dbs[i], m);
+	rc = wrep_dir_move_files(w, m, &r->plan, r->work.index);
 	if (wrep_is_shortage(rc) && !undo(r, m)) {
 		pthread_rwlock_unlock(&w->paths);
 		return rc;
@@ -356,22 +373,39 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 /* Another node has renamed it. */
 static void announce(struct dir_rename *r, const struct wrep_move *m)
 {
-	const struct wrep_config *config = &r->dir->w->config;
-	const bool is_stale = wrep_stale_now(r->dir->w);
+	const struct wrep_config *config = &r->w->config;
+	const bool is_stale = wrep_stale_now(r->w);
 
-	if (config->host.dir_left)
-		config->host.dir_left(config->host_ctx, r->dir, m->from);
+	for (int i = 0; i < 2; i++)
+		if (r->dirs[i] && config->host.dir_left)
+			config->host.dir_left(config->host_ctx, r->dirs[i], i ? m->to : m->from);
 	for (size_t i = 0; i < r->count; i++)
 		if (r->dbs[i].goes_on && is_stale)
 			wrep_announce_file(r->dbs[i].db);
-	wrep_announce_dir(r->dir);
-	wrep_announce_name(r->dir->w, m->from);
+	for (int i = 0; i < 2; i++) {
+		if (r->dirs[i])
+			wrep_announce_dir(r->dirs[i]);
+		else
+			wrep_announce_name(r->w, i ? m->from : m->to);
+	}
+}
+
+/* An exchanged file must not meet side files at its new name either. */
+static int remove_side_files(struct dir_rename *r, struct wrep_db *db, const struct wrep_move *m)
+{
+	const char *to = wrep_move_for(db->name, m).to;
+	const int rc = wrep_side_files_remove(r->w, db->name);
+
+	if (rc || !is_exchanged(db, m))
+		return rc;
+	wrep_orphans_meet(r->w, to, r->work.index, false);
+	return wrep_side_files_remove(r->w, to);
 }
 
 /* Steps 2 to 5. The manifest's lock is held. */
 static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 {
-	struct wrep *w = r->dir->w;
+	struct wrep *w = r->w;
 	int rc;
 
 	assert(r->ready == r->count && !r->given_up);
@@ -379,20 +413,20 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 		wrep_dir_leaves(r->replaced);
 		wrep_locals_end_in(w, m->to);
 	}
-	rc = wrep_locals_prepare_move(w, m);
+	rc = wrep_dir_move_prepare(w, m, &r->plan);
 	if (!rc)
 		rc = wrep_dirs_sync(w);
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = r->dbs[i].goes_on ? wrep_former_sync_kept(r->dbs[i].db) : 0;
 	if (!rc)
-		rc = wrep_dir_move_note(w, m, r->work.index);
+		rc = wrep_dir_move_note(w, m, &r->plan, r->work.index);
 	if (!rc)
 		rc = wrep_current_manifest_rename(w, m, r->replaced ? r->replaced->id : 0,
 						  r->work.index);
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
 	for (size_t i = 0; i < r->count && !rc; i++)
-		rc = wrep_side_files_remove(w, r->dbs[i].db->name);
+		rc = remove_side_files(r, r->dbs[i].db, m);
 	if (!rc)
 		rc = move(r, m);
 	if (!rc && !r->work.op)
@@ -414,10 +448,20 @@ static void tidy(struct wrep *w, const struct moved *one)
 		wrep_super_orphaned(w, one->super);
 }
 
-static int attempt(struct dir_rename *r, const char *to)
+static bool is_retired(struct dir_rename *r)
 {
-	const struct wrep_move m = {wrep_dir_path(r->dir), to};
-	struct wrep *w = r->dir->w;
+	struct wrep_dir *dir = r->dirs[0] ? r->dirs[0] : r->dirs[1];
+
+	if (dir)
+		return wrep_dir_is_retired(dir);
+	LOCK_SCOPE(r->dbs[0].db->lock);
+	return r->dbs[0].db->life == WREP_RETIRED;
+}
+
+static int attempt(struct dir_rename *r, const struct wrep_entry *e)
+{
+	const struct wrep_move m = {r->from, e->name, e->exchanges};
+	struct wrep *w = r->w;
 	int rc = wrep_current_manifest_is_free(w) ? prepare(r) : -EBUSY;
 
 	if (rc)
@@ -435,12 +479,12 @@ static int attempt(struct dir_rename *r, const char *to)
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct dir_rename *r = (struct dir_rename *)work;
-	const char *from = wrep_dir_path(r->dir); /* lasts as long as the directory */
+	const char *from = r->from;
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
 	if (!rc)
-		rc = wrep_dir_is_retired(r->dir) ? -ECANCELED : attempt(r, e.name);
+		rc = is_retired(r) ? -ECANCELED : attempt(r, &e);
 	if (rc ==
 	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
@@ -453,8 +497,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 	wrep_work_end(&r->work, rc ? -EIO : 0);
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
-			    "cannot rename a directory name=%s to=%s error=%s; %s and mount again",
-			    from, e.name, strerror(-rc), wrep_remedy(rc));
+			    "cannot %s name=%s to=%s error=%s; %s and mount again",
+			    e.exchanges ? "exchange two names" : "rename a directory", from, e.name, strerror(-rc), wrep_remedy(rc));
 }
 
 static void retire_dir(struct wrep_dir *d)
@@ -470,7 +514,8 @@ static void retire(struct wrep_work *work)
 {
 	struct dir_rename *r = (struct dir_rename *)work;
 
-	retire_dir(r->dir);
+	retire_dir(r->dirs[0]);
+	retire_dir(r->dirs[1]);
 	retire_dir(r->replaced);
 	for (size_t i = 0; i < r->count; i++)
 		wrep_db_retire(r->dbs[i].db);
@@ -493,7 +538,9 @@ static void release(struct wrep_work *work)
 		free(r->dbs[i].super);
 	}
 	free(r->dbs);
-	wrep_dir_unref(r->dir);
+	free(r->from);
+	wrep_dir_unref(r->dirs[0]);
+	wrep_dir_unref(r->dirs[1]);
 	wrep_dir_unref(r->replaced);
 }
 
@@ -509,7 +556,7 @@ static const struct wrep_work_ops ops = {
 
 struct gathering {
 	struct dir_rename *r;
-	const char *path;
+	struct wrep_move back; /* the tree has the new names already */
 	size_t room;
 };
 
@@ -519,9 +566,9 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	struct dir_rename *r = g->r;
 	struct wrep_db *db;
 
-	if (n->is_dir || !wrep_path_is_below(n->path, g->path))
+	if (n->is_dir || !wrep_path_moves(n->path, &g->back))
 		return;
-	db = wrep_db_by_id(r->dir->w, n->id);
+	db = wrep_db_by_id(r->w, n->id);
 	if (wrep_array_reserve(&r->dbs, &g->room, r->count + 1, sizeof *r->dbs))
 		abort(); /* as wrep_work_make() */
 	r->dbs[r->count++] = (struct moved){.db = db, .fd = -1};
@@ -531,13 +578,33 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	wrep_work_is_about(&r->work, db->id);
 }
 
+static void gather_all(struct dir_rename *r, const struct wrep_entry *e)
+{
+	struct gathering g = {r, {e->name, r->from, e->exchanges}, 0};
+	const struct wrep_tree *names = r->w->state->names;
+
+	for (int i = 0; i < (e->exchanges ? 2 : 1); i++) {
+		const struct wrep_tree_node *n = wrep_tree_find(names, i ? e->condition.id : e->db_id);
+
+		r->dirs[i] = n->is_dir ? wrep_dir_ref(n->data) : NULL;
+	}
+	if (r->dirs[0] || r->dirs[1]) {
+		wrep_tree_each(names, gather, &g);
+		return;
+	}
+	gather(&g, wrep_tree_find(names, e->db_id));
+	gather(&g, wrep_tree_find(names, e->condition.id));
+}
+
 void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			       struct rlog_buf *buf, struct rlog_request *req)
 {
+	const struct wrep_tree_node *source = wrep_tree_find(w->state->names, e->db_id);
+	AUTO_FREE char *from = strdup(source ? source->path : "");
 	struct wrep_name_effect effect;
 	struct dir_rename *r;
 
-	if (wrep_state_change_names(w->state, index, e, &effect)) {
+	if (!from || wrep_state_change_names(w->state, index, e, &effect)) {
 		wrep_fatalf(w, "out of memory while renaming a directory name=%s", e->name);
 		wrep_proposal_finish(req, -ENOMEM);
 		return;
@@ -547,11 +614,12 @@ void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep
 		return;
 	}
 	r = wrep_work_make(sizeof *r, &ops);
-	r->dir = wrep_dir_ref(effect.data);
+	r->w = w;
+	r->from = TAKE_POINTER(from);
 	r->replaced = effect.replaced_data; /* with the reference of the state */
 	wrep_work_carries_out(&r->work, index, buf);
 	wrep_proposal_take_op(req, &r->work, NULL);
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
-	wrep_tree_each(w->state->names, gather, &(struct gathering){r, e->name, 0});
+	gather_all(r, e);
 	wrep_queue_push(w->queue, &r->work);
 }

@@ -74,7 +74,9 @@ int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_o
 
 /* Give a directory another path, when nobody has a database in it open. As wrep_rename(). No lock held. */
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op);
-/* A committed RENAME of what is no database. [raftlog's thread] */
+/* 0 if no application of this node has a database open that would move; else WREP_AGAIN for a while, and then -EBUSY. */
+int wrep_move_wait_closed(struct wrep *w, const struct wrep_move *m, struct wrep_op *op);
+/* A committed RENAME of what is no database, or one that exchanges. [raftlog's thread] */
 void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			       struct rlog_buf *buf, struct rlog_request *req);
 

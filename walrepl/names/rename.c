@@ -406,7 +406,7 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	rc = wrep_dirs_sync(w);
 	if (rc || wrep_current_manifest_note_rename(w, db->id, to, index))
 		return rc;
-	return wrep_current_manifest_rename(w, &(struct wrep_move){db->name, to},
+	return wrep_current_manifest_rename(w, &(struct wrep_move){db->name, to, false},
 					    replaced ? replaced->id : 0, index);
 }
 

@@ -44,7 +44,7 @@
  *                     u32 len | u32 0 | a COMMIT entry of len bytes | zeros up to a multiple of 8
  *   MKDIR       as CREATE
  *   RMDIR       nothing more
- *   RENAME       2: u16 name_len | 4: u32 flags (1: keep what has the name)
+ *   RENAME       2: u16 name_len | 4: u32 flags (1: keep what has the name; 2: exchange with target_id)
  *               16: name, without a NUL, to the end
  *               with a condition: 16: u64 target_id, 0: none | 24: u64 target_version | 32: name
  *   XATTR        2: u16 name_len | 4: u32 flags (1: it is removed)
@@ -69,6 +69,7 @@
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
  *   6 (level 7): the envelope with a precondition.
+ *   7 (level 8): a RENAME that exchanges. It has a condition.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -76,6 +77,7 @@
 #define ENTRY_VERSION_XATTR 4
 #define ENTRY_VERSION_CONDITION 5
 #define ENTRY_VERSION_PRECONDITION 6
+#define ENTRY_VERSION_NAMES 7
 
 #define HARD_LINK_TYPE 14
 #define HARD_LINK_VERSION 7
@@ -104,6 +106,7 @@ _Static_assert((WREP_ENTRY_BYTES - COMMIT_BYTES) % (WREP_PLAIN_PAGE_BYTES + 4) >
 _Static_assert(XATTR_CREATE == 1 && XATTR_REPLACE == 2, "xattr_flags are stored as they are");
 
 #define RENAME_KEEP 1u
+#define RENAME_EXCHANGES 2u
 #define XATTR_REMOVES 1u
 #define OMIT_ATIME 1u
 #define OMIT_MTIME 2u
@@ -219,9 +222,9 @@ static struct rlog_buf *encode_rename(const struct wrep_entry *e)
 	if (buf == NULL)
 		return NULL;
 	rlog_put16(buf->data + 2, (uint16_t)name_len);
-	rlog_put32(buf->data + 4, e->keep ? RENAME_KEEP : 0);
+	rlog_put32(buf->data + 4, e->exchanges ? RENAME_EXCHANGES : e->keep ? RENAME_KEEP : 0);
 	if (e->condition.is_set) {
-		buf->data[1] = ENTRY_VERSION_CONDITION;
+		buf->data[1] = e->exchanges ? ENTRY_VERSION_NAMES : ENTRY_VERSION_CONDITION;
 		rlog_put64(buf->data + 16, e->condition.id);
 		rlog_put64(buf->data + 24, e->condition.version);
 	}
@@ -481,15 +484,16 @@ static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
 
 static int decode_rename(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
-	if (rlog_get32(p + 4) & ~RENAME_KEEP)
+	e->exchanges = p[1] == ENTRY_VERSION_NAMES;
+	if (e->exchanges ? rlog_get32(p + 4) != RENAME_EXCHANGES : rlog_get32(p + 4) & ~RENAME_KEEP)
 		return -EBADMSG;
 	e->keep = (rlog_get32(p + 4) & RENAME_KEEP) != 0;
-	if (p[1] != ENTRY_VERSION_CONDITION)
+	if (p[1] < ENTRY_VERSION_CONDITION)
 		return decode_name(p, RENAME_BYTES, len, e);
 	if (len < RENAME_CONDITION_BYTES)
 		return -EBADMSG;
 	e->condition = (struct wrep_rename_condition){true, rlog_get64(p + 16), rlog_get64(p + 24)};
-	if (!e->condition.id && e->condition.version)
+	if (!e->condition.id && (e->condition.version || e->exchanges))
 		return -EBADMSG;
 	return decode_name(p, RENAME_CONDITION_BYTES, len, e);
 }
@@ -646,7 +650,8 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	if (len >= COMMON_BYTES && p[0] == HARD_LINK_TYPE)
 		return decode_hard_link(p, len, out);
 	memset(out, 0, WREP_ENTRY_NAMELESS_BYTES);
-	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONDITION)
+	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_NAMES ||
+	    p[1] == ENTRY_VERSION_PRECONDITION)
 		return -EBADMSG;
 	out->type = p[0];
 	if (p[1] == ENTRY_VERSION_PLAIN && out->type != WREP_ENTRY_PAGES &&
@@ -654,7 +659,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return -EBADMSG;
 	if ((p[1] == ENTRY_VERSION_XATTR) != (out->type == WREP_ENTRY_XATTR))
 		return -EBADMSG;
-	if (p[1] == ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
+	if (p[1] >= ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&

@@ -94,6 +94,7 @@ struct wrep_entry {
 	uint64_t db_id;
 	uint32_t mode, uid, gid;
 	bool keep;	  /* RENAME: of no effect where the name is taken */
+	bool exchanges;	  /* RENAME: `condition.id` has the name, and gets that of `db_id` */
 	int64_t mtime_ns; /* SETATTR, and what is `plain` */
 	struct wrep_entry_setattr setattr;
 	struct wrep_entry_xattr xattr;
@@ -130,7 +131,7 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
-	if (e->link_to)
+	if (e->link_to || e->exchanges)
 		return RLOG_FORMAT_NAMES;
 	if (e->precondition.is_set)
 		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES

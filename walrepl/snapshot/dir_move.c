@@ -1,5 +1,5 @@
 /* See dir_move.h. The note is DATA/.dqlitefs/renaming: the index of the entry in decimal, the former path and the new
- * one, each followed by a zero byte. */
+ * one, each followed by a zero byte. The note of an exchange goes on with its plan. */
 #include "snapshot/dir_move.h"
 
 #include <errno.h>
@@ -14,26 +14,29 @@
 #include "db/state_files.h"
 #include "durable.h"
 #include "local/tree.h"
+#include "snapshot/exchange.h"
 #include "sqlite/names.h"
 
 #define NOTE "renaming"
-#define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 24)
+#define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 32)
 
 /* ---- the note ------------------------------------------------------------------------------------ */
 
 struct note {
 	struct wrep_move move; /* in `text` */
+	struct wrep_exchange_plan plan;
 	uint64_t index;
 	char text[NOTE_BYTES_MAX + 1];
 };
 
-int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m, uint64_t index)
+int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m,
+		       const struct wrep_exchange_plan *plan, uint64_t index)
 {
 	char text[NOTE_BYTES_MAX + 1];
-	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s", index, '\0', m->from,
-				 '\0', m->to);
+	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s%c%s", index, '\0', m->from,
+				 '\0', m->to, '\0', plan->kinds);
 
-	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len + 1);
+	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len);
 }
 
 static int forget(struct wrep *w)
@@ -69,6 +72,12 @@ static int read_note(struct wrep *w, struct note *n)
 	n->move.to = n->move.from + strlen(n->move.from) + 1;
 	if (n->move.to >= n->text + len || !is_path(n->move.from) || !is_path(n->move.to))
 		return -EBADMSG;
+	end = strchr(n->move.to, '\0') + 1;
+	n->move.exchanges = end < n->text + len;
+	if (n->move.exchanges && strspn(end, "df-") != 2)
+		return -EBADMSG;
+	if (n->move.exchanges)
+		memcpy(n->plan.kinds, end, 2);
 	return 0;
 }
 
@@ -89,7 +98,7 @@ static int move_databases(struct wrep *w, const struct wrep_move *m, uint64_t in
 	return rc;
 }
 
-int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t index)
+static int move_files(struct wrep *w, const struct wrep_move *m, uint64_t index)
 {
 	const int shm_fd = w->config.shm_fd;
 	int rc = move_databases(w, m, index);
@@ -101,6 +110,12 @@ int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m, uint64_t inde
 			rc = -errno;
 	}
 	return rc ? rc : wrep_locals_move(w, m);
+}
+
+int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
+			const struct wrep_exchange_plan *plan, uint64_t index)
+{
+	return m->exchanges ? wrep_exchange_files(w, m, plan) : move_files(w, m, index);
 }
 
 /* All directories that `path` is in, so that the way to it lasts. */
@@ -138,6 +153,18 @@ static int sync_both(struct wrep *w, const struct wrep_move *m)
 	return rc;
 }
 
+int wrep_dir_move_prepare(struct wrep *w, const struct wrep_move *m,
+			  struct wrep_exchange_plan *plan)
+{
+	int rc;
+
+	if (!m->exchanges)
+		return wrep_locals_prepare_move(w, m);
+	rc = wrep_exchange_prepare(w, m, plan);
+	/* The note syncs the placeholder beside it. */
+	return rc || !strchr(plan->kinds, 'd') ? rc : sync_both(w, m);
+}
+
 static int move_back(int fd, const struct wrep_move *m)
 {
 	if (faccessat(fd, m->from, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
@@ -147,8 +174,11 @@ static int move_back(int fd, const struct wrep_move *m)
 
 int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m)
 {
-	int rc = move_back(w->config.data_fd, m);
+	int rc;
 
+	if (m->exchanges)
+		return wrep_exchange_is_untouched(w, m) ? 0 : -ENOTSUP;
+	rc = move_back(w->config.data_fd, m);
 	if (!rc)
 		rc = move_back(w->config.shm_fd, m);
 	return rc ? rc : sync_both(w, m);
@@ -159,6 +189,8 @@ int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)
 	int rc;
 
 	wrep_label_above(w, m->to);
+	if (m->exchanges)
+		wrep_label_above(w, m->from);
 	rc = sync_both(w, m);
 	return rc ? rc : forget(w);
 }
@@ -172,16 +204,22 @@ int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
 
 	// NOLINTNEXTLINE(clang-analyzer-core.*): a failed open sets errno, so rc is not 0
 	if (rc == -EBADMSG || (!rc && n.index > names_index))
-		return forget(w);
+		return wrep_dir_move_finish(w);
 	if (rc)
 		return rc == -ENOENT ? 0 : rc;
-	rc = wrep_dir_move_files(w, &n.move, n.index);
+	rc = wrep_dir_move_files(w, &n.move, &n.plan, n.index);
 	return rc ? rc : sync_both(w, &n.move);
 }
 
 int wrep_dir_move_finish(struct wrep *w)
 {
-	struct note n;
+	struct note n = {0};
+	int rc = read_note(w, &n);
 
-	return read_note(w, &n) == -ENOENT ? 0 : forget(w);
+	if (rc || !n.move.exchanges)
+		return rc == -ENOENT ? 0 : forget(w);
+	rc = wrep_exchange_abandon(w, &n.move);
+	if (!rc && fsync(wrep_locals_fd(w)) < 0)
+		rc = -errno;
+	return rc ? rc : forget(w);
 }

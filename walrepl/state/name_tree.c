@@ -266,12 +266,11 @@ static int enter_renamed(struct wrep_tree *t, struct renaming *r, struct wrep_tr
 	return 0;
 }
 
-/* Enter the paths that what is in the directory is to have when that is called `path`. They are free:
- * nothing is in the directory that is there now, if one is, and it is not in the one that is renamed. */
+/* Enter the paths that what is in the directory is to have when that is called `path`. */
 static int enter_below(struct wrep_tree *t, struct renaming *r, const struct wrep_tree_node *dir,
 		       const char *path)
 {
-	const struct wrep_move move = {dir->path, path};
+	const struct wrep_move move = {.from = dir->path, .to = path};
 	char fresh[WREP_PATH_MAX + 1];
 	struct wrep_tree_node *n;
 	int rc = 0;
@@ -330,4 +329,26 @@ int wrep_tree_rename(struct wrep_tree *t, uint64_t id, const char *path, bool ke
 	}
 	set_parent(n, parent);
 	return 1;
+}
+
+int wrep_tree_exchange(struct wrep_tree *t, struct wrep_tree_node *a, struct wrep_tree_node *b)
+{
+	struct wrep_tree_node *const nodes[] = {a, b}, *parent_of_a = a->parent;
+	struct renaming r = {0};
+	int rc = 0;
+
+	if (a == b || wrep_path_is_below(a->path, b->path) || wrep_path_is_below(b->path, a->path))
+		return -EINVAL;
+	for (int i = 0; i < 2 && !rc; i++) {
+		if (nodes[i]->is_dir)
+			rc = enter_below(t, &r, nodes[i], nodes[!i]->path);
+		if (!rc)
+			rc = enter_renamed(t, &r, nodes[i], nodes[!i]->path);
+	}
+	decide_paths(t, &r, rc);
+	if (rc)
+		return rc;
+	set_parent(a, b->parent);
+	set_parent(b, parent_of_a);
+	return 0;
 }

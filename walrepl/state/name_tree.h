@@ -55,5 +55,8 @@ int wrep_tree_remove(struct wrep_tree *t, uint64_t id);
  * itself; -EEXIST: the name is taken, with `keep`; -ENAMETOOLONG: of what is in the directory; -ENOMEM. */
 int wrep_tree_rename(struct wrep_tree *t, uint64_t id, const char *path, bool keep,
 		     uint64_t *replaced);
+/* Each gets the name of the other, with all that is in it. 0; -EINVAL: one is the other, or is in it; -ENAMETOOLONG: of what is
+ * in a directory; -ENOMEM. An error changes nothing. */
+int wrep_tree_exchange(struct wrep_tree *t, struct wrep_tree_node *a, struct wrep_tree_node *b);
 
 #endif

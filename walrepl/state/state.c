@@ -167,7 +167,7 @@ static bool target_holds(const struct wrep_tree *t, uint64_t dir_id, const char 
  *
  * The caller's kernel takes a success to be about the directories that it has looked up: it moves the one, and bars the
  * other from use. So a call is not repeated for another directory while the first lives on elsewhere. Its source name was
- * free when that one left; for its target the kernel has to look again.
+ * free when that one left; for its target the kernel has to look again. An exchange bars nothing, and is always repeated.
  *
  * After a restart a file may have a later version than it had at this entry. That decides alike, as for condition_holds().
  */
@@ -181,14 +181,14 @@ static int check_precondition(const struct wrep_replicated *s, const struct wrep
 	if (!c->is_set || e->type == WREP_ENTRY_XATTR) /* db/xattr.c judges that */
 		return 0;
 	if (n && !source_holds(c, n))
-		return n->is_dir ? -ENOENT : WREP_OUTDATED;
+		return n->is_dir && !e->exchanges ? -ENOENT : WREP_OUTDATED;
 	if (v && c->version_below && v->version >= c->version_below)
 		return WREP_OUTDATED;
 	if (e->type == WREP_ENTRY_UNLINK || e->type == WREP_ENTRY_RMDIR)
 		return 0;
 	if (!target_holds(s->names, c->target_dir, e->name))
 		return WREP_OUTDATED;
-	replaced = c->replaced_dir ? wrep_tree_find(s->names, c->replaced_dir) : NULL;
+	replaced = c->replaced_dir && !e->exchanges ? wrep_tree_find(s->names, c->replaced_dir) : NULL;
 	return replaced && strcmp(replaced->path, e->name) != 0 ? -ESTALE : 0;
 }
 
@@ -308,7 +308,7 @@ static bool overlooks_link(const struct wrep_tree *t, const struct wrep_tree_nod
 static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 		      struct wrep_name_effect *out)
 {
-	const struct wrep_tree_node *there = wrep_tree_find_path(s->names, e->name);
+	struct wrep_tree_node *there = wrep_tree_find_path(s->names, e->name);
 	void *data = there ? there->data : NULL;
 	int rc;
 
@@ -317,9 +317,12 @@ static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wr
 		return 0;
 	}
 	if (!condition_holds(&e->condition, there)) {
-		refuse(out, -ESTALE);
+		refuse(out, e->exchanges ? WREP_OUTDATED : -ESTALE);
 		return 0;
 	}
+	if (e->exchanges)
+		return done(out,
+			    wrep_tree_exchange(s->names, wrep_tree_find(s->names, e->db_id), there));
 	if (overlooks_link(s->names, there, e)) {
 		refuse(out, WREP_OUTDATED);
 		return 0;

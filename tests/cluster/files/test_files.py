@@ -181,7 +181,7 @@ def test_error_reaches_the_command_that_caused_it(cluster):
     refused(leader, "not permitted", "mkdir", "d.db-journal")
     ok("rmdir", "d.db", node=leader)
     refused(leader, "not permitted", "ln", "a/x.db", "a/y.db")
-    refused(leader, "not permitted", "mkfifo", "a/y.db")
+    refused(leader, "not permitted", "mkfifo", "a/y.db-wal")
     refused(leader, "too long", "mkdir", "n" * 256)
     assert "refused to create" in leader.log_text() or "refused link" in leader.log_text()
     follower = cluster.followers()[0]

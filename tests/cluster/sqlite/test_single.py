@@ -264,9 +264,9 @@ def test_match_option_names_databases_from_their_birth(workspace):
         assert sql(node, name, "SELECT a FROM t") == "5"
 
 
-def test_pipe_is_not_called_like_a_database(shared_node):
-    assert run(["mkfifo", str(shared_node.mnt / "p.db")]).code != 0
-    assert "p.db" not in run(["ls", str(shared_node.mnt)]).out.split()
+def test_pipe_is_not_called_like_a_side_file(shared_node):
+    assert run(["mkfifo", str(shared_node.mnt / "p.db-wal")]).code != 0
+    assert "p.db-wal" not in run(["ls", str(shared_node.mnt)]).out.split()
 
 
 def test_bytes_that_are_no_database_are_never_half_replicated(shared_node, workspace, db):

@@ -88,8 +88,6 @@ class Twins:
         there, here = (os.path.join(place, source) for place in self.places)
         new_there, new_here = (os.path.join(place, target) for place in self.places)
         result = outcome(rename, there, new_there, flags)
-        if flags == RENAME_EXCHANGE and result == errno.EINVAL:
-            return  # it is not supported, says rename(2)
         if self.database and result == errno.EBUSY:
             return
         wanted = outcome(rename, here, new_here, flags)

@@ -1,0 +1,188 @@
+"""RENAME_EXCHANGE: what every node shows, what is refused, and what is there after a crash, a transfer or a restore."""
+
+import contextlib
+import ctypes
+import errno
+import itertools
+import os
+import sqlite3
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import Cluster, Connection, LossyDisk, Node
+from test_archive import Archiver, restore
+from test_files import cut_anywhere, lead
+from test_open_during_transfer import away, wait_serving
+from test_renamed_directories import sync_tree
+
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+LIBC = ctypes.CDLL(None, use_errno=True)
+KINDS = ("file", "link", "data.db", "dir")
+
+
+def exchange(top, one, other):
+    """Returns the errno, or 0."""
+    failed = LIBC.renameat2(AT_FDCWD, bytes(top / one), AT_FDCWD, bytes(top / other), RENAME_EXCHANGE)
+    return ctypes.get_errno() if failed else 0
+
+
+def fill(top):
+    """Makes one name of each kind in the directories `a` and `b`."""
+    for side in "ab":
+        (top / side / "dir").mkdir(parents=True)
+        (top / side / "link").symlink_to(side)
+        for name in ("file", "dir/inner"):
+            (top / side / name).write_text(side + name)
+        with contextlib.closing(sqlite3.connect(top / side / "data.db")) as db:
+            db.executescript(f"PRAGMA journal_mode=wal; CREATE TABLE t AS SELECT '{side}'")
+    return top
+
+
+def content(path):
+    if path.is_symlink():
+        return path.readlink()
+    if path.is_dir():
+        return {one.name: content(one) for one in path.iterdir() if not one.name.endswith(("-wal", "-shm"))}
+    data = path.read_bytes()
+    if not data.startswith(b"SQLite"):
+        return data
+    with contextlib.closing(sqlite3.connect(path)) as db:
+        return db.execute("SELECT * FROM t").fetchall()
+
+
+@pytest.fixture
+def tops(shared_cluster, request):
+    """A new directory, as each node has it."""
+    paths = [node.path(request.node.name) for node in shared_cluster.nodes]
+    paths[0].mkdir()
+    return paths
+
+
+def test_every_pair_of_kinds_is_exchanged_as_on_a_local_disk(tops, tmp_path):
+    fill(tops[0])
+    fill(tmp_path)
+    callers = itertools.cycle(tops)
+    for one, other in itertools.combinations_with_replacement(KINDS, 2):
+        names = f"a/{one}", f"b/{other}"
+        for _ in ("there", "back"):
+            assert exchange(next(callers), *names) == exchange(tmp_path, *names) == 0, names
+            for top, name in itertools.product(tops, names):
+                assert content(top / name) == content(tmp_path / name), names
+    for names in (("a", "none"), ("none", "a"), ("a", "a/dir"), ("a/file", "a"), ("a", "a"), ("a", "b")):
+        assert exchange(tops[1], *names) == exchange(tmp_path, *names), names
+    assert [content(top) for top in tops] == [content(tmp_path)] * 3
+
+
+@pytest.mark.parametrize("inner", ["", "inner"], ids=["files", "directories"])
+def test_no_name_is_missing_while_two_nodes_exchange(tops, inner, soak):
+    rounds = 300 if soak else 10
+    for name in "ab":
+        (tops[0] / name / inner).parent.mkdir(exist_ok=True)
+        (tops[0] / name / inner).write_text(name)
+
+    def repeat(top, count):
+        return {exchange(top, "a", "b") for _ in range(count)}
+
+    with ThreadPoolExecutor() as pool:
+        runs = [pool.submit(repeat, tops[i], rounds + i) for i in range(2)]
+        while not all(one.done() for one in runs):
+            for top in tops:
+                assert sorted(os.listdir(top)) == ["a", "b"]
+                assert {(top / name / inner).read_text() for name in "ab"} <= {"a", "b"}
+    assert [one.result() for one in runs] == [{0}, {0}]
+    assert [(top / "a" / inner).read_text() for top in tops] == ["b"] * 3  # an odd number of exchanges
+
+
+def test_writes_to_both_files_come_first_and_handles_go_on(tops):
+    with open(tops[0] / "a", "wb", buffering=0) as one, open(tops[0] / "b", "wb", buffering=0) as other:
+        one.write(b"one")
+        other.write(b"other")
+        assert exchange(tops[0], "a", "b") == 0
+        assert content(tops[1]) == {"a": b"other", "b": b"one"}
+        one.write(b" more")
+    assert content(tops[2]) == {"a": b"other", "b": b"one more"}
+
+
+def test_local_files_are_exchanged_only_with_each_other(tops):
+    top = tops[0]
+    for name in (".~a", ".~b", "file"):
+        (top / name).write_text(name)
+    os.mkfifo(top / "pipe")
+    for names in ((".~a", "file"), ("file", "pipe"), (".~a", "pipe")):
+        assert exchange(top, *names) == errno.EXDEV
+    (top / "pipe").unlink()
+    with open(top / ".~a", "ab") as held:
+        assert exchange(top, ".~a", ".~b") == 0
+        held.write(b" more")
+    assert content(top) == {".~a": b".~b", ".~b": b".~a more", "file": b"file"}
+
+
+def test_local_files_follow_their_directories(tops):
+    for name in "ab":
+        (tops[0] / name).mkdir()
+        (tops[0] / name / ".~local").write_text(name)
+    (tops[0] / "c").write_text("c")
+    assert exchange(tops[1], "a", "b") == exchange(tops[2], "c", "a") == 0
+    assert content(tops[0]) == {"a": b"c", "b": {".~local": b"a"}, "c": {".~local": b"b"}}
+
+
+def test_database_in_a_transaction_is_not_exchanged(shared_cluster, tops):
+    before = content(fill(tops[0]))
+    with Connection(shared_cluster.nodes[0], f"{tops[0].name}/b/data.db", busy_ms=5000) as connection:
+        connection.execute("BEGIN IMMEDIATE")
+        assert exchange(tops[0], "a/file", "b/data.db") == errno.EBUSY
+        assert exchange(tops[0], "a/file", "b/data.db-wal") == errno.EPERM
+    assert content(tops[0]) == before
+
+
+def test_exchange_is_refused_below_format_level_8(workspace):
+    node = Node(workspace, "n1")
+    node.hold_level(7)
+    lead(node)
+    for name in "ab":
+        node.path(name).mkdir()
+    assert exchange(node.mnt, "a", "b") == errno.EINVAL
+
+
+CHAIN = [("a/file", "b/file"), ("a/dir", "b/dir"), ("a/data.db", "b/dir"), ("a/link", "b/data.db"), ("a", "b")]
+
+
+def test_power_cut_leaves_both_names_or_both_exchanged(workspace, soak):
+    node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
+    node.disk.command("record")
+    lead(node)
+    top = fill(node.path("top"))
+    for side in "ab":
+        (top / side / "dir/.~local").write_text(side)
+    sync_tree(node.data / ".dqlitefs" / "local")
+    steps, first = [(0, 0, content(top))], node.disk.ops()
+    for names in CHAIN:
+        began = node.disk.ops()
+        assert exchange(top, *names) == 0
+        steps.append((began, node.disk.ops(), content(top)))
+    node.lose_power()
+    cut_anywhere(node, steps, (first, steps[-1][1]), 0 if soak else 4, lambda: content(top))
+
+
+def test_archive_replays_exchanges(node, workspace):
+    top = fill(node.path("top"))
+    archiver = Archiver(workspace, node, workspace.base / "archive")
+    archiver.wait_base()
+    assert not any(exchange(top, *names) for names in CHAIN)
+    archiver.wait_has(node.status()["commit_index"])
+    result = restore(archiver.folder, workspace.base / "out")
+    assert result.code == 0, result
+    assert os.listdir(workspace.base / "out") == ["top"]
+    assert content(workspace.base / "out/top") == content(top)
+
+
+@pytest.mark.soak
+def test_snapshot_transfer_brings_exchanges(workspace, tmp_path):
+    cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    for top, side in itertools.product((fill(node.path("top")), fill(tmp_path)), "ab"):
+        (top / side / "dir/.~local").write_text(side)
+    with away(node, leader) as seen:
+        assert not any(exchange(top, *names) for top in (leader.path("top"), tmp_path) for names in CHAIN)
+    wait_serving(node, seen)
+    assert content(node.path("top")) == content(tmp_path)
