@@ -277,7 +277,9 @@ int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned
 
 	*e = (struct wrep_entry){.type = WREP_ENTRY_RENAME, .keep = flags & RENAME_NOREPLACE};
 	snprintf(e->name, sizeof e->name, "%s", to);
-	rc = wrep_assume_source(w, from, e);
+	rc = wrep_admit_move(w, from, to);
+	if (!rc)
+		rc = wrep_assume_source(w, from, e);
 	return rc ? rc : wrep_assume_target(w, e);
 }
 

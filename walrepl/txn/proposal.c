@@ -140,6 +140,45 @@ static int admit_name(struct wrep *w, const char *name)
 	return -ENOSPC;
 }
 
+/* Adds the number of names in the directory `path`, at any depth, to `*count`. 0 or -ENOMEM. */
+static int count_below(struct wrep *w, const char *path, size_t *count)
+{
+	struct wrep_dir **dirs = wrep_dirs_in(w, path);
+	struct wrep_db **files = NULL;
+	size_t file_count = 0;
+	int rc = dirs ? wrep_db_all_in(w, path, &files, &file_count) : -ENOMEM;
+
+	for (size_t i = 0; !rc && i < file_count; i++, (*count)++)
+		wrep_db_unref(files[i]);
+	free(files);
+	for (size_t i = 0; dirs && dirs[i]; i++, (*count)++) {
+		if (!rc)
+			rc = count_below(w, wrep_dir_path(dirs[i]), count);
+		wrep_dir_unref(dirs[i]);
+	}
+	free(dirs);
+	return rc;
+}
+
+int wrep_admit_move(struct wrep *w, const char *from, const char *to)
+{
+	const size_t growth = strlen(to) > strlen(from) ? strlen(to) - strlen(from) : 0;
+	size_t path_bytes, moved = 1;
+	const size_t count = wrep_names_count(w, &path_bytes);
+	int rc;
+
+	if (!growth || path_bytes + count * growth <= PATH_BYTES_MAX)
+		return 0;
+	rc = count_below(w, from, &moved);
+	if (rc || path_bytes + moved * growth <= PATH_BYTES_MAX)
+		return rc;
+	wrep_logf(w, 'W',
+		  "refused a rename: a mount holds at most %u MiB of paths; choose a shorter path "
+		  "name=%s to=%s",
+		  PATH_BYTES_MAX >> 20, from, to);
+	return -ENOSPC;
+}
+
 /* Makes the Raft log check the target that the caller has pinned. False: the entry needs no condition for that. */
 static bool pin_target(struct wrep_entry *e, const struct wrep_pinned_name *target)
 {

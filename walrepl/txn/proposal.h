@@ -29,6 +29,9 @@ int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e);
  * wrep_assume_source() first. Returns as that does. */
 int wrep_assume_target(struct wrep *w, struct wrep_entry *e);
 
+/* Do all paths together stay within their limit if `from` becomes `to`? 0, -ENOSPC after a log line, or -ENOMEM. */
+int wrep_admit_move(struct wrep *w, const char *from, const char *to);
+
 /* ---- proposals ---------------------------------------------------------------------------------- */
 
 /* What a SETATTR of a database or directory says. */
