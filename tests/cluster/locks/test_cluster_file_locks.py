@@ -202,7 +202,7 @@ def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
     cluster = Cluster(workspace)
     old, *new = cluster.nodes
     try:
-        old.program = former.program(former.PREVIOUS)
+        old.program = former.program(former.LEVEL_6)
     except former.Unavailable as error:
         pytest.skip(str(error))
     for node in new:

@@ -6,7 +6,7 @@ import pytest
 from harness import LEVEL, PROGRAM, Cluster, run, sql, until
 from test_former_landing import change, no_complaints, write_all_kinds
 
-PREVIOUS_LEVEL = 6
+RELEASES = {6: former.LEVEL_6, 7: former.PREVIOUS}  # by format level
 
 # The first test may have to build the release.
 pytestmark = pytest.mark.limit(600)
@@ -27,9 +27,9 @@ LIST = """
 
 
 @pytest.fixture
-def release():
+def release(level):
     try:
-        return former.program(former.PREVIOUS)
+        return former.program(RELEASES[level])
     except former.Unavailable as error:
         return pytest.skip(str(error))
 
@@ -52,12 +52,13 @@ def check_all(cluster, folders, contents):
         assert cluster.wait_same(name, ".sha3sum --schema\nPRAGMA integrity_check") == content
 
 
-def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release):
+@pytest.mark.parametrize("level", [pytest.param(6, marks=pytest.mark.soak), 7])
+def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level):
     cluster = Cluster(workspace)
     old, new, _ = cluster.nodes
     old.program = release
     cluster.start()
-    until("the log has the release's level", lambda: levels(cluster) == {PREVIOUS_LEVEL})
+    until("the log has the release's level", lambda: levels(cluster) == {level})
     folders, contents = [], {}
 
     def write(node, name):
@@ -73,7 +74,7 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
         shell(CHANGES, leader.path(f"by_leading_{leader}"))
         folders.append(f"by_leading_{leader}")
     check_all(cluster, folders, contents)
-    assert levels(cluster) == {PREVIOUS_LEVEL}
+    assert levels(cluster) == {level}
 
     change(old, PROGRAM)
     cluster.wait_voters()
