@@ -8,6 +8,7 @@ fusefs_sources = files(
   'backup/choice.c',
   'backup/destination.c',
   'backup/expiry.c',
+  'backup/hard_links.c',
   'backup/import_export.c',
   'backup/inventory.c',
   'backup/lines.c',

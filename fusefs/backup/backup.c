@@ -19,12 +19,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 #include "backup/destination.h"
+#include "backup/hard_links.h"
 #include "backup/inventory.h"
 #include "backup/output.h"
 #include "backup/point_in_time.h"
@@ -40,6 +40,7 @@
 
 #define BEGINS_MS 1000		/* an SQLite writes the first pages of a database */
 #define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
+#define SQLITE_PATH_MAX 504
 #define KEY_SIZE 24
 #define ATTEMPTS 20   /* databases come and go */
 #define LASTS_MS 2000 /* and one for each database */
@@ -73,6 +74,7 @@ struct backup {
 	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
 	json_t *owed;
 	json_t *inventory; /* the files of the moment that are not written yet */
+	json_t *firsts;	   /* hard_links.h */
 	int result;	   /* for which a walk was stopped */
 	json_t *local;	   /* the patterns of local files */
 	uint64_t index, rate, begun_ms;
@@ -138,13 +140,14 @@ static int cannot_read(struct backup *b, const char *name, const char *problem)
 	return fd;
 }
 
-/* 1: it is open; 0: not now; -EBADMSG after a line. */
+/* 1: it is open; 0: not now; DISTURBED; -EBADMSG after a line. */
 static int open_database(struct backup *b, const char *name, struct backup_database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
 	int rv;
 
-	snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name);
+	if (snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name) > SQLITE_PATH_MAX)
+		return disturbed(b, "a database has a path that is too long for SQLite: %s", name);
 	rv = lstat(path, &out->st) ? -errno : 0;
 	if (!rv)
 		rv = wrep_view_open(&out->view, path, problem);
@@ -464,13 +467,13 @@ static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
  * there waits for nothing. */
 static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
 {
-	char path[2 * PATH_MAX];
+	AUTO_CLOSE int data_fd = -1;
 	struct stat st;
 
 	if (!S_ISDIR(e->st.st_mode) && !(e->read && fsd_file_is_database(e->fd)))
 		return;
-	snprintf(path, sizeof(path), "%s/%s", b->data, e->path);
-	if (!lstat(path, &st) && st.st_mode == e->st.st_mode)
+	data_fd = open(b->data, O_PATH | O_CLOEXEC);
+	if (!fstatat(data_fd, e->path, &st, AT_SYMLINK_NOFOLLOW) && st.st_mode == e->st.st_mode)
 		e->st.st_mtim = st.st_mtim;
 }
 
@@ -497,6 +500,10 @@ static int add(struct backup *b, const struct fsd_entry *e)
 		take_time_from_start(b, &member);
 	json_object_del(b->owed, e->path);
 	json_object_del(b->owed, inode_key(&e->st, key));
+	if (!e->first_name && fsd_hard_links_note(&b->firsts, e->path, &e->st)) {
+		fsd_complain("out of memory");
+		return -ENOMEM;
+	}
 	return fsd_tar_add(b->tar, &member);
 }
 
@@ -597,8 +604,10 @@ static int stop_unless_ok(struct backup *b, int rv)
 /* A regular file or a link. */
 static int put_file(struct backup *b, struct fsd_entry *e)
 {
-	int rv = fsd_entry_open(e);
+	int rv;
 
+	e->first_name = fsd_hard_links_first(b->firsts, &e->st);
+	rv = e->first_name ? 0 : fsd_entry_open(e);
 	if (rv)
 		return rv;
 	if (e->read && !b->is_via_copy && is_database(e)) /* it is newer than the moment */
@@ -898,21 +907,11 @@ static void clear(struct backup *b)
 	json_decref(b->directories);
 	json_decref(b->owed);
 	json_decref(b->inventory);
+	json_decref(b->firsts);
 	fsd_tar_free(b->tar);
-	b->local = b->directories = b->owed = b->inventory = NULL;
+	b->firsts = b->local = b->directories = b->owed = b->inventory = NULL;
 	b->tar = NULL;
 	b->databases_written = b->files = 0;
-}
-
-/* Each database takes some descriptors. */
-static void raise_limit(void)
-{
-	struct rlimit limit;
-
-	if (getrlimit(RLIMIT_NOFILE, &limit))
-		return;
-	limit.rlim_cur = limit.rlim_max;
-	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
 static int start_over(struct backup *b)
@@ -996,7 +995,7 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 
 	if (!rv)
 		rv = check_name(file);
-	raise_limit();
+	fsd_raise_descriptor_limit(); /* each database takes some */
 	b->wanted_set = json_object();
 	for (char **name = b->wanted; *name; name++)
 		json_object_set_new_nocheck(b->wanted_set, *name, json_true());

@@ -12,6 +12,7 @@
 #include <sys/file.h>
 #include "backup/backup.h"
 #include "backup/destination.h"
+#include "backup/hard_links.h"
 #include "backup/output.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
@@ -36,7 +37,11 @@ struct copy {
 	char node[FSD_SHOWN_SIZE]; /* of an import */
 	/* Copies one regular file to `place`, or leaves it out. Returns 0, or -ESTALE without a line if its name has changed. */
 	int (*file)(struct copy *c, struct fsd_entry *e);
+	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
+	int (*hard_link)(struct copy *c, struct fsd_entry *e, const struct fsd_sink *first);
 	struct fsd_sink place;
+	json_t *firsts; /* hard_links.h */
+	int from_fd;
 
 	dev_t device, to_device;
 	int to_fds[PATH_MAX / 2 + 1]; /* the destination's open directories, by depth */
@@ -189,6 +194,62 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 	return 0;
 }
 
+/* A -wal or -journal belongs to one name of a database, so its other names show other rows. */
+static bool has_own_content(const struct fsd_entry *e)
+{
+	static const char *const sides[] = {"-wal", "-journal"};
+	char side[NAME_MAX + 16];
+	struct stat st;
+
+	for (int i = 0; i < 2; i++) {
+		snprintf(side, sizeof(side), "%s%s", e->name, sides[i]);
+		if (!fstatat(e->dir_fd, side, &st, AT_SYMLINK_NOFOLLOW) && st.st_size) {
+			AUTO_CLOSE const int fd = fsd_name_open_file(e->dir_fd, e->name, &st);
+
+			return fsd_file_is_database(fd);
+		}
+	}
+	return false;
+}
+
+/* Links the entry to the copy of an earlier name, or leaves it out. False: it needs a copy of its own. */
+static bool copy_hard_link(struct copy *c, struct fsd_entry *e)
+{
+	const char *name = fsd_hard_links_first(c->firsts, &e->st);
+	AUTO_CLOSE int dir_fd = -1;
+	struct fsd_sink first;
+	int rv;
+
+	if (!name || !fsd_name_leads_to(c->from_fd, name, &e->st))
+		return false;
+	dir_fd = fsd_sink_find(&first, c->to_fds[0], name, false);
+	rv = dir_fd < 0 ? dir_fd : c->hard_link(c, e, &first);
+	if (rv == -EEXIST || fsd_hard_link_needs_copy(rv, e->path))
+		return false;
+	if (rv >= 0)
+		*(rv ? &c->present : &c->files) += 1;
+	else if (rv != -ECANCELED)
+		leave_out(c, e->path, "the hard link cannot be made: %s", strerror(-rv));
+	c->progress.passed += S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0;
+	return true;
+}
+
+/* A regular file or a symbolic link, which may have other names. */
+static int copy_name(struct copy *c, struct fsd_entry *e)
+{
+	const bool is_shared = e->st.st_nlink > 1 && !is_side_file_of_database(e) &&
+			       !(c->own_data && has_own_content(e));
+	const unsigned left_out = c->left_out;
+	int rv;
+
+	if (is_shared && copy_hard_link(c, e))
+		return 0;
+	rv = S_ISREG(e->st.st_mode) ? copy_file(c, e) : copy_link(c, e);
+	if (rv || !is_shared || c->left_out != left_out)
+		return rv;
+	return fsd_hard_links_note(&c->firsts, e->path, &e->st);
+}
+
 static int copy_entry(void *copy, struct fsd_entry *e)
 {
 	struct copy *c = copy;
@@ -198,10 +259,8 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 		return FSD_WALK_SKIP;
 	c->place = (struct fsd_sink){.dir_fd = c->to_fds[e->depth], .progress = &c->progress};
 	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
-	if (S_ISREG(e->st.st_mode))
-		return copy_file(c, e);
-	if (S_ISLNK(e->st.st_mode))
-		return copy_link(c, e);
+	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
+		return copy_name(c, e);
 	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device, a socket or a pipe";
 	if (why)
 		leave_out(c, e->path, "%s", why);
@@ -246,12 +305,14 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 	}
 	c->device = from.st_dev;
 	c->to_device = to.st_dev;
+	c->from_fd = from_fd;
 	c->to_fds[0] = to_fd;
 	fsd_progress_init(&c->progress, false);
 	if (c->progress.shows)
 		fsd_walk(&(struct fsd_walk){add_size, .fail = ignore, .ctx = &c->progress.total},
 			 from_fd);
 	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c}, from_fd);
+	json_decref(c->firsts);
 	sync_directory(c, to_fd, c->from);
 	fsd_progress_clear(&c->progress);
 	if (c->local_files > SHOWN)
@@ -393,9 +454,31 @@ static int export_file(struct copy *c, struct fsd_entry *e)
 	return rv == -ESTALE ? rv : 0;
 }
 
+static int export_hard_link(struct copy *c, struct fsd_entry *e, const struct fsd_sink *first)
+{
+	const struct fsd_sink draft = {c->place.dir_fd, DRAFT, .overwrites = true};
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(first->dir_fd, first->name, &st);
+	int rv;
+
+	if (S_ISREG(e->st.st_mode) && !may_replace(c, e, fsd_file_is_database(fd)))
+		return -ECANCELED;
+	if (S_ISLNK(e->st.st_mode) && !fstatat(draft.dir_fd, e->name, &st, AT_SYMLINK_NOFOLLOW) &&
+	    !S_ISLNK(st.st_mode))
+		return -EEXIST;
+	rv = fsd_hard_link_store(&draft, first);
+	if (rv >= 0)
+		rv = renameat(draft.dir_fd, DRAFT, draft.dir_fd, e->name) ? -errno : 0;
+	unlinkat(draft.dir_fd, DRAFT, 0);
+	return rv;
+}
+
 int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 {
-	struct copy c = {.from = mount->mountpoint, .to = dir, .file = export_file};
+	struct copy c = {.from = mount->mountpoint,
+			 .to = dir,
+			 .file = export_file,
+			 .hard_link = export_hard_link};
 	AUTO_CLOSE const int from_fd = fsd_mount_root_open(mount);
 	AUTO_CLOSE const int to_fd = from_fd < 0 ? -1 : fsd_destination_open(dir, 0755, mount);
 
@@ -563,6 +646,15 @@ static int import_file(struct copy *c, struct fsd_entry *e)
 	return 0;
 }
 
+static int import_hard_link(struct copy *c, struct fsd_entry *e, const struct fsd_sink *first)
+{
+	const int rv = fsd_hard_link_store(&c->place, first);
+
+	if (!rv)
+		tell_if_local(c, e->path);
+	return rv;
+}
+
 /* For the mount point itself, this opens the directory that the mount hides. */
 static int open_source(const char *dir, const char *mountpoint)
 {
@@ -594,7 +686,8 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount)
 			 .to = mount->mountpoint,
 			 .own_data = mount->source,
 			 .temp_fd = temp_fd,
-			 .file = import_file};
+			 .file = import_file,
+			 .hard_link = import_hard_link};
 
 	fsd_client_node(mount->source, c.node);
 	if (temp_fd < 0)

@@ -226,11 +226,12 @@ static int check(struct node *n)
 
 /* ---- what is not in the files -------------------------------------------------------------------- */
 
-/* What is done to an entry when the node has ended. */
+/* What is done to an entry when the node has ended, in this order. */
 enum action {
+	MAKE_LINK,	/* of its empty file */
+	MAKE_HARD_LINK, /* the same; the target may be a symbolic link */
 	REMOVE,
-	MAKE_LINK, /* of its empty file */
-	SET_TIME,  /* of a directory, which those two and the removal of side files change */
+	SET_TIME, /* of a directory, which those and the removal of side files change */
 };
 
 struct chore {
@@ -283,6 +284,8 @@ static int complete(void *node, struct fsd_entry *e)
 	if (file && is_hidden(n, e->path)) {
 		n->hidden++;
 		rv = note_chore(n, REMOVE, e, "");
+	} else if (file && strcmp(wrep_file_name(file), e->path) != 0) {
+		rv = note_chore(n, MAKE_HARD_LINK, e, wrep_file_name(file));
 	} else if (file && !wrep_file_readlink(file, target)) {
 		rv = note_chore(n, MAKE_LINK, e, target);
 	} else {
@@ -303,6 +306,8 @@ static int do_chore(int data_fd, const struct chore *c)
 
 	if (c->action != SET_TIME && unlinkat(data_fd, c->path, 0))
 		return -errno;
+	if (c->action == MAKE_HARD_LINK)
+		return linkat(data_fd, c->target, data_fd, c->path, 0) ? -errno : 0;
 	if (c->action == MAKE_LINK &&
 	    (symlinkat(c->target, data_fd, c->path) ||
 	     fchownat(data_fd, c->path, c->st.st_uid, c->st.st_gid, AT_SYMLINK_NOFOLLOW)))
@@ -315,11 +320,17 @@ static int do_chore(int data_fd, const struct chore *c)
 /* Frees them, too. */
 static int do_chores(struct node *n, int rv)
 {
+	for (enum action action = MAKE_LINK; action <= SET_TIME; action++)
+		for (const struct chore *c = n->chores; c && !rv; c = c->next) {
+			rv = c->action == action ? do_chore(n->data_fd, c) : 0;
+			if (rv)
+				fsd_complain("cannot restore %s in %s: %s", c->path, n->r->dir,
+					     strerror(-rv));
+		}
 	while (n->chores) {
 		struct chore *chore = n->chores;
 
 		n->chores = chore->next;
-		rv = rv ? rv : do_chore(n->data_fd, chore);
 		free(chore->path);
 		free(chore->target);
 		free(chore);

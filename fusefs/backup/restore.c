@@ -13,6 +13,7 @@
 #include <sys/statvfs.h>
 #include "backup/archive.h"
 #include "backup/destination.h"
+#include "backup/hard_links.h"
 #include "backup/point_in_time.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
@@ -37,6 +38,8 @@
 /* What the first pass keeps of an entry. */
 struct member {
 	char *path;
+	char *first_name; /* of a hard link, which is otherwise described as that member; or NULL */
+	size_t position;  /* in the source */
 	mode_t type;
 	uint64_t bytes;
 	struct timespec mtime;
@@ -63,6 +66,7 @@ struct restore {
 	char taken[FSD_SHOWN_SIZE];
 	struct member *members; /* sorted by path after the first pass */
 	size_t count, room;
+	json_t *firsts; /* of a tree: hard_links.h */
 
 	unsigned present, obstacles, busy_looks;
 	uint64_t new_bytes, replaced_bytes;
@@ -125,7 +129,8 @@ static int note_member(void *restore, struct fsd_entry *e)
 	struct member *more = r->members;
 	const void *bytes = NULL;
 	ssize_t got = fsd_entry_open(e);
-	char *path;
+	const char *first = r->tar ? e->first_name : fsd_hard_links_first(r->firsts, &e->st);
+	char *path, *first_name;
 
 	if (!got && S_ISREG(e->st.st_mode))
 		got = e->read(e, &bytes);
@@ -137,12 +142,17 @@ static int note_member(void *restore, struct fsd_entry *e)
 	}
 	path = more ? strdup(e->path) : NULL;
 	r->members = more ? more : r->members;
-	if (!path) {
+	first_name = first ? strdup(first) : NULL;
+	if (!path || (first ? !first_name : fsd_hard_links_note(&r->firsts, path, &e->st))) {
+		free(path);
+		free(first_name);
 		fsd_complain("out of memory");
 		return FSD_WALK_STOP;
 	}
-	more[r->count++] = (struct member){
+	more[r->count] = (struct member){
 		.path = path,
+		.first_name = first_name,
+		.position = r->count,
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
 		.mtime = e->st.st_mtim,
@@ -151,6 +161,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
 		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
 	};
+	r->count++;
 	return 0;
 }
 
@@ -184,13 +195,48 @@ static struct member *find_member(const struct restore *r, const char *path)
 	return r->count ? bsearch(&key, r->members, r->count, sizeof(key), by_path) : NULL;
 }
 
+static void free_member(const struct member *m)
+{
+	free(m->path);
+	free(m->first_name);
+}
+
+/* Describes a hard link as the earlier file that it names. Without such a file it keeps having no type. */
+static void resolve_hard_link(const struct restore *r, struct member *m)
+{
+	const struct member *first = find_member(r, m->first_name), link = *m;
+
+	if (!first || first->first_name || first->position > m->position || S_ISDIR(first->type))
+		return;
+	*m = *first;
+	m->path = link.path;
+	m->first_name = link.first_name;
+}
+
+/* Is the member restored as a hard link? With --only it is alone, and gets the content of its first name. */
+static bool is_linked(const struct restore *r, const struct member *m)
+{
+	return m->first_name && !r->only;
+}
+
+/* The member that the second pass makes of this entry, or NULL. */
+static const struct member *member_from(const struct restore *r, const struct fsd_entry *e)
+{
+	const struct member *only = r->only ? find_member(r, r->only) : NULL;
+
+	if (!only || !only->first_name || S_ISDIR(e->st.st_mode))
+		return find_member(r, e->path);
+	return strcmp(e->path, only->first_name) ? NULL : only;
+}
+
 /* Why the backup contradicts itself at this member; NULL: it does not. */
 static const char *contradiction(const struct restore *r, const struct member *m)
 {
 	char above[PATH_MAX], *slash;
 
 	if (!S_ISREG(m->type) && !S_ISDIR(m->type) && !S_ISLNK(m->type))
-		return "it is a hard link, a device or a pipe, which no backup has";
+		return m->first_name ? "it is a hard link to no earlier file of the backup"
+				     : "it is a device or a pipe, which no backup has";
 	if (m->lacks_target)
 		return "it is a symbolic link without a target";
 	if (m > r->members && !by_path(m, m - 1))
@@ -248,7 +294,7 @@ static const char *obstacle(struct restore *r, struct member *m)
 
 	if (rv && rv != -ENOENT)
 		return fsd_sink_why_not(rv, m->is_database);
-	r->new_bytes += m->bytes;
+	r->new_bytes += is_linked(r, m) ? 0 : m->bytes;
 	if (rv)
 		return refusal(r, m);
 	if (S_ISDIR(m->type))
@@ -258,7 +304,7 @@ static const char *obstacle(struct restore *r, struct member *m)
 	if (!fstat(r->source_fd, &source) && source.st_dev == st.st_dev &&
 	    source.st_ino == st.st_ino)
 		return "that file is the backup itself: copy it out of the mount first";
-	r->replaced_bytes += (uint64_t)st.st_size;
+	r->replaced_bytes += (uint64_t)st.st_size / (st.st_nlink ? st.st_nlink : 1);
 	m->is_done = r->resumes;
 	if (r->resumes && ((st.st_mode & S_IFMT) != m->type ||
 			   (S_ISREG(m->type) && (uint64_t)st.st_size != m->bytes)))
@@ -296,14 +342,17 @@ static int select_members(struct restore *r)
 	const struct member *wanted;
 	size_t kept = 0;
 
+	if (r->count)
+		qsort(r->members, r->count, sizeof(*r->members), by_path);
+	for (size_t i = 0; i < r->count; i++)
+		if (r->members[i].first_name)
+			resolve_hard_link(r, &r->members[i]);
 	for (size_t i = 0; i < r->count; i++)
 		if (!r->only || fsd_leads_to(r->members[i].path, r->only))
 			r->members[kept++] = r->members[i];
 		else
-			free(r->members[i].path);
+			free_member(&r->members[i]);
 	r->count = kept;
-	if (r->count)
-		qsort(r->members, r->count, sizeof(*r->members), by_path);
 	if (!r->only || ((wanted = find_member(r, r->only)) && S_ISREG(wanted->type)))
 		return 0;
 	fsd_complain("%s has no database or file %s: 'tar -tf' lists its names", r->source,
@@ -520,13 +569,13 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
 		return 0;
 	snprintf(draft, sizeof(draft), MARKER ".%016" PRIx64, fsd_identity_random64());
-	if (renameat(to->dir_fd, to->name, to->dir_fd, draft)) {
+	if (renameat(to->dir_fd, to->name, r->mount_fd, draft)) {
 		if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
 			return -errno;
-	} else if (renameat(to->dir_fd, draft, to->dir_fd, to->name)) {
+	} else if (renameat(r->mount_fd, draft, to->dir_fd, to->name)) {
 		const int error = errno;
 
-		unlinkat(to->dir_fd, draft, 0);
+		unlinkat(r->mount_fd, draft, 0);
 		return -error;
 	}
 	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
@@ -537,37 +586,33 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 }
 
 /* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
-static int store_member(void *restore, struct fsd_entry *e)
+static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
-	struct restore *r = restore;
-	const struct member *m = find_member(r, e->path);
-	const bool is_database = m && m->is_database;
+	const bool is_database = m->is_database;
 	const bool uses_draft = r->marker_fd >= 0 && !S_ISDIR(e->st.st_mode);
 	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
-	AUTO_CLOSE const int dir_fd = m ? fsd_sink_find(&to, r->mount_fd, e->path, true) : -1;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
 	int rv;
 
 	assert(!r->present && !r->obstacles && !(r->force && uses_draft));
-	if (!m)
-		return 0;
 	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
 	if (!rv && !m->is_done)
 		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
 	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
-		rv = replicate(r, &to, e->path);
+		rv = replicate(r, &to, m->path);
 	if (rv == -EIO && m->is_torn) {
 		fsd_complain(
 			"left out %s: it was damaged before the backup, and the mount refuses it; %s gives you its bytes",
-			e->path, r->tar ? "'tar -xf'" : "a restore into a directory");
+			m->path, r->tar ? "'tar -xf'" : "a restore into a directory");
 		r->unsound++;
 		return 0;
 	}
 	if (rv) {
-		fsd_complain("cannot restore %s: %s", e->path, fsd_sink_why_not(rv, is_database));
+		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
 	}
 	if (is_database)
-		r->unsound += !fsd_sink_check_database(&to, e->path, "restored");
+		r->unsound += !fsd_sink_check_database(&to, m->path, "restored");
 	r->databases += is_database;
 	r->files += !is_database && !S_ISDIR(e->st.st_mode);
 	if (!uses_draft)
@@ -575,6 +620,41 @@ static int store_member(void *restore, struct fsd_entry *e)
 	if (to.progress)
 		to.progress->passed += m->bytes;
 	return 0;
+}
+
+/* Where the mount refuses the link, as below format level 8, the stored first name is copied. */
+static int store_hard_link(struct restore *r, const struct member *m)
+{
+	struct fsd_sink first, to = {.overwrites = r->force};
+	AUTO_CLOSE const int first_fd = fsd_sink_find(&first, r->mount_fd, m->first_name, false);
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
+	struct fsd_entry copy = {.path = m->path, .dir_fd = first_fd, .name = first.name, .fd = -1};
+	int rv = first_fd < 0 ? first_fd : dir_fd;
+
+	if (rv >= 0 && !m->is_done)
+		rv = fsd_hard_link_store(&to, &first);
+	if (rv >= 0) {
+		r->files++;
+		return 0;
+	}
+	if (!fsd_hard_link_needs_copy(rv, m->path) ||
+	    fstatat(first_fd, first.name, &copy.st, AT_SYMLINK_NOFOLLOW)) {
+		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, false));
+		return FSD_WALK_STOP;
+	}
+	rv = store_entry(r, m, &copy);
+	if (copy.fd >= 0)
+		close(copy.fd);
+	return rv;
+}
+
+static int store_member(void *restore, struct fsd_entry *e)
+{
+	const struct member *m = member_from(restore, e);
+
+	if (!m)
+		return 0;
+	return is_linked(restore, m) ? store_hard_link(restore, m) : store_entry(restore, m, e);
 }
 
 /* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
@@ -604,13 +684,14 @@ static int set_times(const struct restore *r)
 static int check_member(void *restore, struct fsd_entry *e)
 {
 	struct restore *r = restore;
-	const struct member *m = find_member(r, e->path);
+	const struct member *m = member_from(r, e);
+	const bool is_database = m && m->is_database && !is_linked(r, m);
 	struct fsd_sink place = {.dir_fd = r->tar ? r->mount_fd : e->dir_fd};
 
 	if (!m || S_ISDIR(m->type))
 		return 0;
-	*(m->is_database ? &r->databases : &r->files) += 1;
-	if (!m->is_database)
+	*(is_database ? &r->databases : &r->files) += 1;
+	if (!is_database)
 		return 0;
 	if (r->tar) {
 		const int fd = rlog_draft_open(r->mount_fd, "copy");
@@ -707,8 +788,9 @@ static int use_source(struct restore *r, int (*use)(struct restore *r))
 	const int code = has_failed ? FSD_EXIT_FAILED : use(r);
 
 	for (size_t i = 0; i < r->count; i++)
-		free(r->members[i].path);
+		free_member(&r->members[i]);
 	free(r->members);
+	json_decref(r->firsts);
 	return code;
 }
 

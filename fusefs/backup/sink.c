@@ -176,7 +176,12 @@ static int open_empty(const struct fsd_sink *to, mode_t mode, bool *is_new)
 {
 	const int flags = O_WRONLY | O_CLOEXEC | O_NOFOLLOW;
 	int fd = openat(to->dir_fd, to->name, flags | O_CREAT | O_EXCL, mode & 0777);
+	struct stat st;
 
+	/* The file's other names keep their content. */
+	if (fd < 0 && errno == EEXIST && !fstatat(to->dir_fd, to->name, &st, AT_SYMLINK_NOFOLLOW) &&
+	    S_ISREG(st.st_mode) && st.st_nlink > 1 && !unlinkat(to->dir_fd, to->name, 0))
+		fd = openat(to->dir_fd, to->name, flags | O_CREAT | O_EXCL, mode & 0777);
 	*is_new = fd >= 0;
 	if (fd < 0 && errno == EEXIST)
 		fd = openat(to->dir_fd, to->name, flags | O_TRUNC);

@@ -23,8 +23,9 @@ struct fsd_sink {
  * caller closes: a descriptor; -ENOTDIR if something else is in the place of a directory; -EXDEV; or -errno. */
 int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create);
 
-/* Stores a directory, or an open file or link, with its owner, mode and times. A file or a directory that exists is reused, and an
- * equal link stays. A directory gets its time only with `keeps_directory_time`; else call fsd_sink_time() when it is filled.
+/* Stores a directory, or an open file or link, with its owner, mode and times. A file or a directory that exists is reused, unless the
+ * file has other names, and an equal link stays.
+ * A directory gets its time only with `keeps_directory_time`; else call fsd_sink_time() when it is filled.
  * Returns 0 or -errno. After an error a new file is removed, unless it got content. */
 int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e);
 

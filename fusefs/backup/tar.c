@@ -16,6 +16,7 @@
 #include "scope.h"
 
 #define FORMAT 1		    /* of the list */
+#define FORMAT_HARD_LINKS 2	    /* only where a member is one */
 #define OWN_SUM "list_sha256"	    /* a key of the list; releases before 0.3.0 do not know it */
 #define METADATA_SUM "metadata_sum" /* another key, which older backups lack */
 #define BLOCK (64u << 10)
@@ -32,6 +33,7 @@ struct fsd_tar {
 
 	/* writing */
 	const char *name; /* in messages; NULL when reading */
+	bool has_hard_links;
 
 	/* reading */
 	int fd;
@@ -216,6 +218,7 @@ static void end_sum(struct fsd_tar *t)
  * for each member and one for each attribute, because libarchive does not keep the order of attributes:
  *
  *   member      path, NUL | link target, NUL | mode, uid, gid, seconds, nanoseconds, each as a little-endian u64
+ *               A hard link has its first name as the target, and no type in its mode.
  *   attribute   path, NUL | name, NUL        | value
  */
 struct summed {
@@ -242,21 +245,24 @@ static int sum_item(void *summed, const char *text, const void *bytes, size_t le
 }
 
 /* A time before 1970 counts as 0: implementations of tar disagree on the sign of its fraction. */
-static int sum_metadata(struct summed *s, const char *target)
+static int sum_metadata(struct summed *s, const struct fsd_entry *e)
 {
 	const struct stat *st = archive_entry_stat(s->tar->entry);
 	uint8_t numbers[40] = {0};
 
 	if (!st)
 		return -ENOMEM;
-	rlog_put64(numbers, st->st_mode);
+	rlog_put64(numbers, e->first_name ? st->st_mode & 07777 : st->st_mode);
 	rlog_put64(numbers + 8, st->st_uid);
 	rlog_put64(numbers + 16, st->st_gid);
 	if (st->st_mtim.tv_sec >= 0) {
 		rlog_put64(numbers + 24, (uint64_t)st->st_mtim.tv_sec);
 		rlog_put64(numbers + 32, (uint64_t)st->st_mtim.tv_nsec);
 	}
-	return sum_item(s, target && S_ISLNK(st->st_mode) ? target : "", numbers, sizeof(numbers));
+	if (e->first_name)
+		return sum_item(s, e->first_name, numbers, sizeof(numbers));
+	return sum_item(s, e->target && S_ISLNK(st->st_mode) ? e->target : "", numbers,
+			sizeof(numbers));
 }
 
 /* Covers the keys of the list that no member confirms, such as the times of an archive. NULL without memory. */
@@ -344,6 +350,7 @@ static int take_xattr(void *summed, const char *name, const void *value, size_t 
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 {
 	const struct stat *st = &e->st;
+	const bool has_content = S_ISREG(st->st_mode) && !e->first_name;
 	struct summed summed = {t, e->path};
 	int rv = t->entry ? end_member(t) : 0;
 
@@ -359,20 +366,23 @@ int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 	archive_entry_set_gid(t->entry, st->st_gid);
 	archive_entry_set_mtime(t->entry, st->st_mtim.tv_sec, st->st_mtim.tv_nsec);
 	archive_entry_copy_pathname(t->entry, e->path);
-	archive_entry_set_size(t->entry, S_ISREG(st->st_mode) ? st->st_size : 0);
-	if (e->target)
+	archive_entry_set_size(t->entry, has_content ? st->st_size : 0);
+	t->has_hard_links |= e->first_name != NULL;
+	if (e->first_name)
+		archive_entry_copy_hardlink(t->entry, e->first_name);
+	else if (e->target)
 		archive_entry_copy_symlink(t->entry, e->target);
-	if (sum_metadata(&summed, e->target))
+	if (sum_metadata(&summed, e))
 		return out_of_memory();
-	rv = fsd_entry_each_xattr(e, take_xattr, &summed);
+	rv = e->first_name ? 0 : fsd_entry_each_xattr(e, take_xattr, &summed);
 	if (rv && !fsd_has_vanished(-rv)) {
 		fsd_complain("cannot read the extended attributes of %s: %s", e->path,
 			     strerror(-rv));
 		return rv;
 	}
-	if (write_header(t, e->path, e->target) < ARCHIVE_WARN)
+	if (write_header(t, e->path, e->first_name ? e->first_name : e->target) < ARCHIVE_WARN)
 		return fail(t, "write");
-	return S_ISREG(st->st_mode) ? begin_sum(t, e->path) : 0;
+	return has_content ? begin_sum(t, e->path) : 0;
 }
 
 int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len)
@@ -390,7 +400,8 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 	AUTO_FREE char *text = NULL;
 	int rv = t->entry ? end_member(t) : 0;
 
-	json_object_set_new(about, "format", json_integer(FORMAT));
+	json_object_set_new(about, "format",
+			    json_integer(t->has_hard_links ? FORMAT_HARD_LINKS : FORMAT));
 	json_object_set_new(about, METADATA_SUM, hex_json(t->metadata, sizeof(t->metadata)));
 	json_object_set_new(about, OWN_SUM, own_sum(about));
 	json_object_set(about, "sha256", t->sums);
@@ -555,6 +566,7 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 	json_auto_t *metadata = hex_json(t->metadata, sizeof(t->metadata));
 	AUTO_FREE char *text = NULL;
 	const void *bytes;
+	json_int_t format;
 	size_t size = 0;
 	ssize_t len;
 
@@ -572,7 +584,8 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 	list = json_loadb(text ? text : "", size, 0, NULL);
 	if (!list)
 		return refuse("the backup's list of its files cannot be read: it is damaged");
-	if (json_integer_value(json_object_get(list, "format")) != FORMAT)
+	format = json_integer_value(json_object_get(list, "format"));
+	if (format != FORMAT && format != FORMAT_HARD_LINKS)
 		return refuse(
 			"the backup was made by a newer version: restore it with that version");
 	sum = own_sum(list);
@@ -608,7 +621,8 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 		e->target = archive_entry_symlink(t->entry);
 		e->st = *archive_entry_stat(t->entry);
 		e->st.st_atim = e->st.st_mtim; /* it is not stored */
-		if (archive_entry_hardlink(t->entry))
+		e->first_name = archive_entry_hardlink(t->entry);
+		if (e->first_name)
 			e->st.st_mode &= ~(mode_t)S_IFMT;
 	}
 	leave_locale(previous);
@@ -639,7 +653,7 @@ static int visit_member(struct fsd_tar *t, struct fsd_entry *e, fsd_visit_fn *vi
 	if (!path || fsd_tar_correct_name(t, &path))
 		return out_of_memory();
 	summed.path = path;
-	if (sum_metadata(&summed, e->target) || each_xattr(e, sum_item, &summed))
+	if (sum_metadata(&summed, e) || each_xattr(e, sum_item, &summed))
 		return out_of_memory();
 	e->path = path;
 	rv = S_ISREG(e->st.st_mode) ? begin_sum(t, path) : 0;

@@ -22,7 +22,7 @@ void fsd_tar_free(struct fsd_tar *t); /* accepts NULL */
 
 /* `name` selects the compression, and appears in messages. The caller keeps it and the descriptor. */
 struct fsd_tar *fsd_tar_write(int fd, const char *name);
-/* Begins a member, with the entry's attributes. For a file, st_size bytes must follow. */
+/* Begins a member, with the entry's attributes. For a file without `first_name`, st_size bytes must follow. */
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e);
 int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len);
 /* Writes the list, with the keys of `about`, and the end. Consumes `about`. */

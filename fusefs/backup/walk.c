@@ -7,12 +7,14 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include "client/cli.h"
 #include "scope.h"
 
 #define PATIENCE_MS 30000
+#define DEEP 256 /* directories, of which each holds a descriptor or two */
 #define AGAIN_US 1000
 #define PIECE_BYTES (1u << 20)
 #define SQLITE_HEADER "SQLite format 3"
@@ -48,6 +50,16 @@ int fsd_name_open_file(int dir_fd, const char *name, struct stat *st)
 	if (fd < 0 || fstat(fd, st))
 		return fsd_has_vanished(errno) ? -ESTALE : -errno;
 	return S_ISREG(st->st_mode) ? TAKE_FD(fd) : -ESTALE;
+}
+
+void fsd_raise_descriptor_limit(void)
+{
+	struct rlimit limit;
+
+	if (getrlimit(RLIMIT_NOFILE, &limit))
+		return;
+	limit.rlim_cur = limit.rlim_max;
+	setrlimit(RLIMIT_NOFILE, &limit);
 }
 
 bool fsd_bytes_are_database(const void *bytes, ssize_t len)
@@ -256,6 +268,8 @@ static int walk_listing(struct walker *w, const struct listing *l, unsigned dept
 	int rv = 0;
 
 	assert(!depth == !length && depth <= length);
+	if (depth == DEEP)
+		fsd_raise_descriptor_limit();
 	for (int i = 0; i < l->count && rv != FSD_WALK_STOP; i++) {
 		const struct dirent *d = l->entries[i];
 		struct step s = {.entry = {.path = w->path,

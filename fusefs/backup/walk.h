@@ -33,6 +33,9 @@ bool fsd_name_leads_to(int dir_fd, const char *name, const struct stat *st);
  * or -errno. */
 int fsd_name_open_file(int dir_fd, const char *name, struct stat *st);
 
+/* Raises the limit of open files as far as this process may. */
+void fsd_raise_descriptor_limit(void);
+
 /* Calls `each` for the names in a directory until it returns other than 0. Returns that, 0, or -errno. */
 int fsd_each_name(int dir_fd, int (*each)(void *ctx, const char *name), void *ctx);
 
@@ -49,6 +52,8 @@ struct fsd_entry {
 	const char *path; /* relative to the root of the source */
 	struct stat st;
 	const char *target; /* of a link */
+	/* Only in a tar file: this is a hard link to that earlier member, and has neither type nor content. Else NULL. */
+	const char *first_name;
 
 	/* Points `*bytes` at the next piece of a file, which is valid until the next call. Returns its length, 0 at the end, or
 	 * -errno. */

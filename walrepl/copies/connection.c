@@ -1,10 +1,16 @@
 #include "copies/connection.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include "scope.h"
+#include "sqlite/formats.h"
+#include "whole.h"
 
 #define BUSY_MS 30000
 #define DESCRIPTORS "/proc/self/fd/"
@@ -140,10 +146,48 @@ static const char *vfs_for(const char *path)
 	return BY_DESCRIPTOR;
 }
 
+/* Is the database in WAL mode, under a name that leaves no room for a -wal? Then no SQLite can write it. The probe has another
+ * suffix, because a mount reacts to a lookup of the -wal. */
+static bool lacks_room_for_wal(const char *path)
+{
+	char probe[PATH_MAX + sizeof "-wal"];
+	uint8_t header[WREP_DB_HEADER_BYTES];
+	AUTO_CLOSE int fd = -1;
+	struct stat st;
+
+	(void)snprintf(probe, sizeof probe, "%s~~~~", path);
+	if (!lstat(probe, &st) || errno != ENAMETOOLONG)
+		return false;
+	fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	return fd >= 0 && !rlog_read_exact(fd, header, sizeof header, 0) &&
+	       wrep_page1_is_wal(header);
+}
+
+/* As sqlite3_open_v2(), but SQLite looks for no side file. */
+static int open_immutable(const char *path, sqlite3 **db, int flags)
+{
+	sqlite3_str *text = sqlite3_str_new(NULL);
+	char *uri;
+	int rc;
+
+	sqlite3_str_appendall(text, "file:");
+	for (const char *at = path; *at; at++)
+		sqlite3_str_appendf(text, "%%%02x", (unsigned char)*at);
+	sqlite3_str_appendall(text, "?immutable=1");
+	uri = sqlite3_str_finish(text);
+	*db = NULL;
+	rc = uri ? sqlite3_open_v2(uri, db, flags | SQLITE_OPEN_URI, vfs_for(path)) : SQLITE_NOMEM;
+	sqlite3_free(uri);
+	return rc;
+}
+
 int wrep_connection_open(const char *path, int flags, sqlite3 **db, char problem[WREP_PROBLEM_SIZE])
 {
-	int rc = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_EXRESCODE, vfs_for(path)), rv;
+	int rc, rv;
 
+	flags |= SQLITE_OPEN_EXRESCODE;
+	rc = lacks_room_for_wal(path) ? open_immutable(path, db, flags)
+				      : sqlite3_open_v2(path, db, flags, vfs_for(path));
 	if (rc == SQLITE_OK) {
 		sqlite3_busy_timeout(*db, BUSY_MS);
 		sqlite3_collation_needed(*db, NULL, add_collation);

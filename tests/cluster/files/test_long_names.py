@@ -1,4 +1,4 @@
-"""File names have up to 255 bytes and paths up to 4,095, whatever the file holds. Below format level 8 the limits are lower."""
+"""File names have up to 255 bytes and paths up to 4,095, whatever the file holds. Levels below 8 allow less."""
 
 import errno
 import os
@@ -7,9 +7,10 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from copies import succeeds
+from copies import dqlitefs, succeeds
 from fetching import outgrow
 from harness import LEVEL, Cluster, run, sql, until
+from test_archive import Archiver
 
 DEEP = "/".join(["d" * 255] * 15 + ["e" * 200])  # leaves 54 bytes for a name
 WIDE = "漢" * 85
@@ -158,3 +159,61 @@ def test_earlier_level_keeps_its_limits_also_when_replayed(workspace):
     node.start()
     node.path("d" * 200).rename(node.path("d" * 201))
     node.path(WIDE).touch()
+
+
+def test_longest_names_come_back_from_every_copy(workspace, node):
+    base = workspace.base
+    wait_level([node], LEVEL)
+    wanted = fill(node.mnt, base)
+    archiver = Archiver(workspace, node, base / "archive")
+    archiver.wait_base()
+    with inside(node.mnt):
+        Path("draft").write_bytes(b"replicated")
+        os.rename("draft", f"{DEEP}/{'g' * 49}.lock")
+    wanted[f"{DEEP}/{'g' * 49}.lock"] = b"replicated"
+    assert archiver.end() == 0
+    assert dqlitefs("backup", node.mnt, base / "backup.tar").code == 0
+    succeeds("export", node.mnt, base / "export")
+    check(base / "export", wanted, skip=100)
+    for command, source in (("restore", "backup.tar"), ("restore", "archive"), ("import", "export")):
+        assert run(["rm", "-r", *node.mnt.iterdir()]).code == 0
+        result = dqlitefs(command, base / source, node.mnt)
+        assert result.code == 0, result
+        check(node.mnt, wanted, skip=100 if command == "import" else 0)
+    assert run(["rm", "-r", node.path("d" * 255)]).code == 0
+    assert "temporary copy" not in succeeds("backup", node.mnt, base / "short.tar").out
+    succeeds("restore", base / "short.tar", node.mnt, "--force")
+    check(node.mnt, {path: content for path, content in wanted.items() if "/" not in path}, skip=100)
+
+
+@pytest.mark.soak
+def test_deepest_tree_survives_restart_and_export(workspace, node):
+    wait_level([node], LEVEL)
+    deepest = {"a/" * 2047 + "f": b"text"}
+    try:
+        assert run(["sh", "-c", f"mkdir -p {'a/' * 2047} && printf text >{'a/' * 2047}f"], 120, cwd=node.mnt).code == 0
+        node.stop()
+        node.start(timeout=120)
+        check(node.mnt, deepest)
+        result = run(["prlimit", "--nofile=1024:", node.program, "export", node.mnt, workspace.base / "export"], 120)
+        assert result.code == 0, result
+        check(workspace.base / "export", deepest)
+    finally:  # too deep for Python's recursion
+        node.kill9()
+        run(["rm", "-rf", node.data / "a", workspace.base / "export"])
+
+
+@pytest.mark.soak
+@pytest.mark.limit(600)
+def test_directory_rename_keeps_the_limit_on_all_paths(node):
+    wait_level([node], LEVEL)
+    with inside(node.mnt):
+        os.makedirs(DEEP)
+        os.makedirs("many/sub")
+        for number in range((128 << 20) // len(DEEP) + 1):
+            os.symlink("t", f"many/sub/{number}")
+        with pytest.raises(OSError, match="No space left"):
+            os.rename("many", f"{DEEP}/many")
+        os.mkdir("few")
+        os.rename("few", f"{DEEP}/few")
+        os.rename("many", "longer")
