@@ -119,6 +119,7 @@ fusefs_sources = files(
   'mount/kernel.c',
   'mount/locks.c',
   'mount/locktrace.c',
+  'mount/lost_commits.c',
   'mount/mountinfo.c',
   'mount/numbers.c',
   'mount/place.c',

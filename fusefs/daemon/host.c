@@ -26,6 +26,7 @@
 #include "mount/clone.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
+#include "mount/lost_commits.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
@@ -287,6 +288,16 @@ static bool writes_on_dead_mount(void *ctx, pid_t tid)
 	return !fs->cluster_locks && fsd_writes_on_dead_mount(tid, fsd_place_device(fs->place));
 }
 
+static void note_lost_journal(void *ctx, const char *journal, bool is_lost)
+{
+	fsd_lost_commits_note(journal, is_lost);
+}
+
+static bool bars_journal(void *ctx, const char *journal)
+{
+	return fsd_lost_commits_bar(journal);
+}
+
 static enum wrep_hold hold_of(void *ctx, pid_t tid, struct wrep_file *file)
 {
 	struct fsd *fs = ctx;
@@ -458,6 +469,8 @@ const struct wrep_host fsd_host_calls = {
 	.blocker = blocker,
 	.hold_of = hold_of,
 	.writes_on_dead_mount = writes_on_dead_mount,
+	.note_lost_journal = note_lost_journal,
+	.bars_journal = bars_journal,
 	.has_lock = has_lock,
 	.number_of = number_of,
 	.watch_locks = watch_locks,

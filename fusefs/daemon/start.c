@@ -31,6 +31,7 @@
 #include "daemon/policy_request.h"
 #include "daemon/revoked.h"
 #include "mount/beneath.h"
+#include "mount/lost_commits.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "node/log.h"
@@ -541,6 +542,12 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)))
 		return rv;
+	rv = fsd_lost_commits_open(fs->daemon->state_fd);
+	if (rv)
+		return fsd_fail(errmsg, rv,
+				"cannot read %s/.dqlitefs/lost-commits (%s): end the applications "
+				"and remove it",
+				fs->data_path, strerror(-rv));
 	*control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
 	if (*control_fd < 0)
 		return *control_fd;

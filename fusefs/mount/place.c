@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
+#include "mount/lost_commits.h"
 #include "mount/mountinfo.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
@@ -152,6 +153,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 				fsd_session_complaint("libfuse gave no reason"));
 	p->mount_id = read_mount_id(AT_FDCWD, aside, &p->device);
 	start_guarding(fs, p->device);
+	fsd_lost_commits_mounted(p->device, !fs->cluster_locks);
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;

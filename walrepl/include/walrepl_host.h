@@ -71,13 +71,15 @@ struct wrep_host {
 	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
 	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
 	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
-	/* These four report changes that no application of this node asked for, so the kernel has not seen them. They wait for
+	/* These five report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
 	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
+	 *   dir_outdated  this node is stale, and `dir` or a directory above it is about to be renamed
 	 *   dir_left      `dir` had the path `from`; dir_moved follows
 	 *   dir_moved     a directory is called `name` in `parent` now
 	 *   file_moved    `file` has another path, and is the same incarnation */
 	void (*name_changed)(void *ctx, struct wrep_dir *parent, const char *name);
+	void (*dir_outdated)(void *ctx, struct wrep_dir *dir);
 	void (*dir_left)(void *ctx, struct wrep_dir *dir, const char *from);
 	void (*dir_moved)(void *ctx, struct wrep_dir *parent, const char *name);
 	void (*file_moved)(void *ctx, struct wrep_file *file);
@@ -115,6 +117,11 @@ struct wrep_host {
 	/* Does the process of thread `tid`, which is not 0, hold SQLite's EXCLUSIVE lock on a mount whose daemon has ended?
 	 * Slow. May be NULL. [as process_of] */
 	bool (*writes_on_dead_mount)(void *ctx, pid_t tid);
+	/* A hot -journal of that path is discarded, perhaps under its writer; or that writer has closed the database. During
+	 * wrep_open() the journal is one of the previous mount. May be NULL. [any, under any lock] */
+	void (*note_lost_journal)(void *ctx, const char *journal, bool is_lost);
+	/* May such a writer of a previous mount still exist? The host then logs a refusal. May be NULL. [the same] */
+	bool (*bars_journal)(void *ctx, const char *journal);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
 	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
 	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,

@@ -258,9 +258,14 @@ static bool is_of_previous_mount(struct wrep_db *db, const struct wrep_op *op) R
 {
 	const struct wrep_config *config = &db->w->config;
 
-	return !op->handle && op->tid && op->tid != db->txn.tid &&
-	       op->tid != db->extra->journal.tid && config->host.writes_on_dead_mount &&
-	       config->host.writes_on_dead_mount(config->host_ctx, op->tid);
+	if (op->handle || !op->tid || op->tid == db->txn.tid || op->tid == db->extra->journal.tid)
+		return false; /* lost.h judges unseen threads */
+	if (config->host.writes_on_dead_mount &&
+	    config->host.writes_on_dead_mount(config->host_ctx, op->tid))
+		return true;
+	return config->host.bars_journal && db->files[WREP_DB] && db->files[WREP_JOURNAL] &&
+	       wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) == WREP_HOLD_UNKNOWN &&
+	       config->host.bars_journal(config->host_ctx, db->files[WREP_JOURNAL]->name);
 }
 
 int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op)

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "db/users.h"
 #include "local/local.h"
@@ -26,6 +27,12 @@ struct wrep_lost {
 	char journal[WREP_FILE_NAME_SIZE]; /* "" once it no longer bars anything */
 };
 
+static void tell_host(struct wrep *w, const struct wrep_lost *lost, bool is_lost)
+{
+	if (w->config.host.note_lost_journal && lost->journal[0])
+		w->config.host.note_lost_journal(w->config.host_ctx, lost->journal, is_lost);
+}
+
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 {
 	struct wrep_lost *lost = calloc(1, sizeof *lost);
@@ -38,6 +45,7 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 	lost->tid = db->txn.tid;
 	lost->process = wrep_users_process_of(db, lost->tid);
 	snprintf(lost->journal, sizeof lost->journal, "%s", journal->name);
+	tell_host(w, lost, true);
 	pthread_mutex_lock(&w->txns->lost_lock);
 	lost->next = w->txns->lost;
 	w->txns->lost = lost;
@@ -46,6 +54,8 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 {
+	const bool has_closed = handle && !wrep_closing(w); /* the daemon's end releases all */
+
 	pthread_mutex_lock(&w->txns->lost_lock);
 	for (struct wrep_lost **at = &w->txns->lost, *lost; (lost = *at);) {
 		if (handle && lost->handle != handle) {
@@ -53,6 +63,8 @@ void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 			continue;
 		}
 		*at = lost->next;
+		if (has_closed)
+			tell_host(w, lost, false);
 		free(lost);
 	}
 	pthread_mutex_unlock(&w->txns->lost_lock);
@@ -62,6 +74,9 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 {
 	bool barred = false, logs = false;
 
+	if (!tid && w->config.host.bars_journal &&
+	    w->config.host.bars_journal(w->config.host_ctx, name))
+		return true;
 	pthread_mutex_lock(&w->txns->lost_lock);
 	for (struct wrep_lost *lost = w->txns->lost; lost && !barred; lost = lost->next) {
 		if (strcmp(lost->journal, name) != 0 || !tid != !lost->tid)
@@ -74,8 +89,10 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 			   w->config.host.process_of(w->config.host_ctx, tid) == lost->process) {
 			barred = removes;
 			lost->process = 0;
-			if (removes || tid == lost->tid)
+			if (removes || tid == lost->tid) {
+				tell_host(w, lost, false);
 				lost->journal[0] = '\0';
+			}
 		}
 	}
 	pthread_mutex_unlock(&w->txns->lost_lock);

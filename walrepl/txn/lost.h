@@ -4,7 +4,8 @@
  * next writer's. So the loss is recorded with the writer's thread, until its handle is closed.
  *
  * The kernel names no thread of a pid namespace that the daemon cannot see. While such a writer is recorded, no unseen
- * thread may remove that -journal, or create one that it could not remove. [any thread; the list's lock is a leaf]
+ * thread may remove that -journal, or create one that it could not remove. The host keeps such records across a restart.
+ * [any thread; the list's lock is a leaf]
  */
 #ifndef WALREPL_TXN_LOST_H
 #define WALREPL_TXN_LOST_H

@@ -182,6 +182,41 @@ def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(wo
     assert sql(node, "a.db", "SELECT x FROM t") == "later"
 
 
+@pytest.mark.parametrize("ends", [[signal.SIGKILL], [signal.SIGTERM, signal.SIGKILL]], ids=["killed", "twice"])
+def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(workspace, kill_at, ends):
+    contained = ["unshare", "--pid", "--fork", "--kill-child"]
+    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[contained]).start().wait_follows()
+    for db in "a.db", "b.db":
+        sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
+    writer = stop_at_commit(node, kill_at, "delete")
+    for number in ends:
+        os.kill(daemon_of(node), number)
+        node.wait_ended()
+        node.start()
+    sql(node, "b.db", "INSERT INTO t VALUES('other database')", busy_ms=20000)
+    later = "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')"
+    refused = run(sqlite3_command(node.path("a.db")), stdin=later)
+    rows = sql(node, "a.db", "SELECT count(*) FROM t")
+    check_commit_fails(writer)
+    assert "unable to open" in refused.err and rows == "0"
+    assert "still hold the previous mount" in node.log_text()
+    until("the previous mount has gone", lambda: not run(sqlite3_command(node.path("a.db")), stdin=later).code)
+    assert sql(node, "a.db", "SELECT x FROM t") == "later"
+
+
+def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspace, kill_at):
+    blind = ["setpriv", "--bounding-set=-sys_ptrace"]
+    node = Cluster(workspace, 1, prefixes=[blind]).start().wait_follows()
+    for db in "a.db", "b.db":
+        sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
+    writer = stop_at_commit(node, kill_at, "delete")
+    node.kill9()
+    node.start()
+    sql(node, "a.db", "INSERT INTO t VALUES(1); PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES(2)", busy_ms=20000)
+    check_commit_fails(writer)
+    assert sql(node, "a.db", "SELECT group_concat(x) FROM t") == "1,2"
+
+
 def test_lock_file_of_a_previous_mount_does_not_hinder_a_thread_pool(workspace):
     node = Cluster(workspace, 1).start().wait_follows()
     lock = os.open(node.path("app.pid"), os.O_RDWR | os.O_CREAT)

@@ -1,0 +1,150 @@
+/* DATA/.dqlitefs/lost-commits is an array of struct record. The first one names the latest mount and no journal.
+ * No writer outlives the machine, so the file is never synced.
+ */
+#include "mount/lost_commits.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <xxhash.h>
+#include "mount/kernel.h"
+#include "node/log.h"
+#include "scope.h"
+
+#define FILE_NAME "lost-commits"
+
+struct record {
+	uint32_t device; /* the mount's minor number; 0: the record is free */
+	uint32_t serial; /* tells apart the mounts that have had this number; 0: unknown */
+	uint64_t boot, journal; /* hashes of the boot ID and of the path */
+};
+_Static_assert(sizeof(struct record) == 24, "the layout of the file");
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct record *records GUARDED_BY(lock);
+static size_t record_count GUARDED_BY(lock);
+static uint64_t boot GUARDED_BY(lock);
+static int records_fd GUARDED_BY(lock) = -1;
+
+static uint64_t read_boot(void)
+{
+	AUTO_CLOSE const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+	char text[64];
+	const ssize_t len = fd < 0 ? 0 : read(fd, text, sizeof(text));
+
+	return len > 0 ? XXH3_64bits(text, (size_t)len) : 0;
+}
+
+/* Each FUSE mount has a directory in sysfs, whose inode numbers only grow. */
+static uint32_t read_serial(unsigned device)
+{
+	char path[48];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "devices/virtual/bdi/0:%u", device);
+	AUTO_CLOSE const int fd = fsd_kernel_open_in("sysfs", path, O_PATH);
+
+	return fd < 0 || fstat(fd, &st) ? 0 : (uint32_t)st.st_ino;
+}
+
+/* The kernel lists a connection until the last file of its mount is closed. In doubt the mount exists. */
+static bool mount_exists(const struct record *r) REQUIRES(lock)
+{
+	char name[16];
+
+	if (!r->device || (r->boot && boot && r->boot != boot))
+		return false;
+	snprintf(name, sizeof(name), "%u", r->device);
+	AUTO_CLOSE const int fd = fsd_kernel_open_in("fusectl", name, O_PATH);
+	const uint32_t serial = read_serial(r->device);
+
+	return fd != -ENOENT && (!serial || !r->serial || serial == r->serial);
+}
+
+static void store(size_t index, struct record r) REQUIRES(lock)
+{
+	if (index == record_count) {
+		struct record *more = reallocarray(records, ++record_count, sizeof(r));
+
+		if (!more)
+			abort(); /* the journal is still there for the next start */
+		records = more;
+	}
+	records[index] = r;
+	if (pwrite(records_fd, &r, sizeof(r), (off_t)(index * sizeof(r))) != sizeof(r))
+		fsd_log('W',
+			"cannot write " FILE_NAME " error=\"%s\": end the applications before the "
+			"daemon starts again",
+			strerror(errno));
+}
+
+int fsd_lost_commits_open(int state_fd)
+{
+	struct stat st;
+	LOCK_SCOPE(lock);
+
+	boot = read_boot();
+	records_fd = openat(state_fd, FILE_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (records_fd < 0) /* a node must be able to start on a full disk */
+		return errno == ENOSPC || errno == EDQUOT ? 0 : -errno;
+	if (fstat(records_fd, &st))
+		return -errno;
+	records = calloc(1, (size_t)st.st_size + 1);
+	if (!records)
+		return -ENOMEM;
+	record_count = (size_t)st.st_size / sizeof(*records);
+	return pread(records_fd, records, (size_t)st.st_size, 0) < 0 ? -errno : 0;
+}
+
+void fsd_lost_commits_mounted(unsigned device, bool has_node_locks)
+{
+	LOCK_SCOPE(lock);
+
+	for (size_t i = 1; i < record_count; i++)
+		if (records[i].device && (records[i].device == device || !mount_exists(&records[i])))
+			store(i, (struct record){0});
+	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, 0});
+}
+
+void fsd_lost_commits_note(const char *journal, bool is_lost)
+{
+	const struct record none = {0};
+	struct record r;
+	size_t i = 1;
+	LOCK_SCOPE(lock);
+
+	if (!record_count || !records[0].device)
+		return;
+	r = records[0];
+	r.journal = XXH3_64bits(journal, strlen(journal));
+	while (i < record_count && memcmp(&records[i], is_lost ? &none : &r, sizeof(r)) != 0)
+		i++;
+	if (is_lost || i < record_count)
+		store(i, is_lost ? r : none);
+}
+
+bool fsd_lost_commits_bar(const char *journal)
+{
+	static struct fsd_log_limit limit;
+	const uint64_t hash = XXH3_64bits(journal, strlen(journal));
+	LOCK_SCOPE(lock);
+
+	for (size_t i = 1; i < record_count; i++) {
+		if (records[i].journal != hash || records[i].device == records[0].device)
+			continue;
+		if (!mount_exists(&records[i])) {
+			store(i, (struct record){0});
+			continue;
+		}
+		fsd_log_limited(&limit, 'W',
+				"refused a journal to a program that the daemon cannot tell from an "
+				"interrupted writer name=%s: restart the programs and containers "
+				"that still hold the previous mount, or give the daemon --pid=host "
+				"and CAP_SYS_PTRACE",
+				journal);
+		return true;
+	}
+	return false;
+}

@@ -1,0 +1,27 @@
+/* Writers of a previous mount that may still try to commit by removing their -journal.
+ *
+ * That removal goes by path, so it reaches this mount. If it finds another connection's journal, SQLite reports success for a
+ * transaction that is gone. With --locks=cluster the unlock that follows fails, so only mounts with --locks=node count.
+ *
+ * The daemon records the name of each hot journal that it discards. The record ends when the writer closes the database, or when
+ * nothing holds its mount any more. [any thread; the lock is a leaf]
+ */
+#ifndef FUSEFS_MOUNT_LOST_COMMITS_H
+#define FUSEFS_MOUNT_LOST_COMMITS_H
+
+#include <stdbool.h>
+
+/* Reads the records from the state directory. Call it once, before the others. 0 or -errno. */
+int fsd_lost_commits_open(int state_fd);
+
+/* The new mount has that minor device number, and no application sees it yet. Logs a failure. */
+void fsd_lost_commits_mounted(unsigned device, bool has_node_locks);
+
+/* Adds or removes one record for the path `journal`. It belongs to the latest mount, which during the start is the previous one.
+ * Logs a failure. */
+void fsd_lost_commits_note(const char *journal, bool is_lost);
+
+/* Does a previous mount with a record for `journal` still exist? If so, logs that the caller is refused, and the remedy. */
+bool fsd_lost_commits_bar(const char *journal);
+
+#endif
