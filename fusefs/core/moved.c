@@ -285,12 +285,14 @@ void fsd_moved_file(struct fsd *fs, struct wrep_file *file)
 		count_move(fs, fsd_inode_number(fs, file));
 }
 
+void fsd_moved_outdate_dir(struct fsd *fs, struct wrep_dir *dir)
+{
+	if (atomic_load(wrep_dir_host_data(dir)))
+		count_move(fs, fsd_inode_number_of_dir(fs, dir));
+}
+
 void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name)
 {
-	const uint64_t id = number_of_dir(fs, parent, name);
-
-	if (id && fsd_moved_may_be_late(fs))
-		count_move(fs, id);
 	queue(fs, parent, name, true);
 }
 
@@ -337,7 +339,41 @@ int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
 		return 0;
 	/* The second attempt may come without a lookup, by /proc/PID/fd. */
-	fsd_moved_looked_up(inode, tid, move);
+	fsd_moved_looked_up(inode, tid, fsd_moved_count());
 	/* The daemon's own threads open databases by number, and would not try again. */
 	return wrep_file_is_ordinary(inode->file) ? -ESTALE : 0;
+}
+
+/* ---- attributes ---------------------------------------------------------------------------------- */
+
+/* fchmod looks like chmod, and the kernel would not repeat it. So a change to an open file is refused only if the thread's last
+ * lookups have led to that file, and began before the rename. */
+#define WALK_SLOTS 32768
+
+static struct walk {
+	_Atomic uint64_t found;
+	_Atomic uint32_t moves; /* at its first lookup */
+} walks[WALK_SLOTS];
+
+void fsd_moved_walk(pid_t tid, uint64_t parent, uint64_t id, uint32_t moves)
+{
+	struct walk *walk = &walks[tid % WALK_SLOTS];
+
+	if (atomic_exchange(&walk->found, id) != parent)
+		walk->moves = moves;
+}
+
+int fsd_moved_admit_attributes(struct fsd *fs, const struct fsd_inode *inode, pid_t tid)
+{
+	const struct walk *walk = &walks[tid % WALK_SLOTS];
+	const uint32_t move = atomic_load(&inode->move);
+	const bool may_be_misled = fsd_moved_admit_thread(tid, inode->id) ||
+				   (move && atomic_load(&moves_known[tid % MAX_THREADS]) < move);
+	const bool is_overtaken = walk->found == inode->id && walk->moves < move;
+
+	if (!is_overtaken && (!may_be_misled || fsd_inode_may_be_open(fs, inode)))
+		return 0;
+	fsd_moved_walk(tid, 0, 0, 0);
+	fsd_moved_looked_up(inode, tid, fsd_moved_count());
+	return -ESTALE;
 }

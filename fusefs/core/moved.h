@@ -6,8 +6,9 @@
 
 struct fsd_inode;
 
-/* As name_changed, dir_moved and file_moved of struct wrep_host. They wait for nothing. [applier] */
+/* As name_changed, dir_outdated, dir_moved and file_moved of struct wrep_host. They wait for nothing. [applier] */
 void fsd_moved_name(struct fsd *fs, struct wrep_dir *parent, const char *name);
+void fsd_moved_outdate_dir(struct fsd *fs, struct wrep_dir *dir);
 void fsd_moved_dir(struct fsd *fs, struct wrep_dir *parent, const char *name);
 void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 
@@ -21,6 +22,10 @@ void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t move
 /* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
  * previous path, and the kernel is to resolve it again. [any thread] */
 int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
+/* The same for its attributes, where the thread may also have used a descriptor. [any thread] */
+int fsd_moved_admit_attributes(struct fsd *fs, const struct fsd_inode *inode, pid_t tid);
+/* The thread has looked up inode `id` in `parent`, with `moves` as above. `id` 0: its walk has ended. [any thread] */
+void fsd_moved_walk(pid_t tid, uint64_t parent, uint64_t id, uint32_t moves);
 
 /* Has thread `tid` perhaps come to `directory` by a path that it lost while this node was stale? True once. [any thread] */
 bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid);

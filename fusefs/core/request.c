@@ -115,17 +115,23 @@ static bool has_signal(struct wrep_request *request)
 	return fsd_signals_has(pend_of_request(request));
 }
 
-int fsd_request_check_name(struct fsd_pend *pend)
+static int check_inode(struct fsd_pend *pend, bool waits)
 {
 	const struct fsd_inode *inode = pend->inode;
 
+	return inode->dir ? wrep_dir_check_name(inode->dir, WREP_SUBJECT_DIR, waits, &pend->op)
+			  : wrep_file_check_name(inode->file, waits, &pend->op);
+}
+
+int fsd_request_check_name(struct fsd_pend *pend)
+{
+	int rv;
+
 	if (fsd_is_internal(pend->fs, pend->req))
 		return 0;
-	/* fchmod looks like chmod, and the kernel would not repeat it. */
-	if (fsd_moved_admit_thread(pend->tid, inode->id) && !fsd_inode_may_be_open(pend->fs, inode))
-		return -ESTALE;
-	return inode->dir ? wrep_dir_check_name(inode->dir, WREP_SUBJECT_DIR, true, &pend->op)
-			  : wrep_file_check_name(inode->file, true, &pend->op);
+	check_inode(pend, false); /* notes the path, so that no rename falls between the two checks */
+	rv = fsd_moved_admit_attributes(pend->fs, pend->inode, pend->tid);
+	return rv ? rv : check_inode(pend, true);
 }
 
 static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool waits)
@@ -150,7 +156,8 @@ static int check_parents(struct fsd_pend *pend, const char *path)
 	if ((pend->parent == FUSE_ROOT_ID && !pend->new_parent) ||
 	    wrep_name_is_side_file(pend->fs->wrep, path))
 		return 0;
-	if (fsd_moved_misleads(pend->fs, pend->parent, pend->tid))
+	if (fsd_moved_misleads(pend->fs, pend->parent, pend->tid) ||
+	    fsd_moved_misleads(pend->fs, pend->new_parent, pend->tid))
 		fsd_moved_misled(pend->tid, pend->parent);
 	if (fsd_moved_admit_thread(pend->tid, 0))
 		return -ESTALE;

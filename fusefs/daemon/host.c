@@ -185,6 +185,11 @@ static void dir_moved(void *ctx, struct wrep_dir *parent, const char *name)
 	fsd_moved_dir(ctx, parent, name);
 }
 
+static void dir_outdated(void *ctx, struct wrep_dir *dir)
+{
+	fsd_moved_outdate_dir(ctx, dir);
+}
+
 static void dir_left(void *ctx, struct wrep_dir *dir, const char *from)
 {
 	fsd_reparent_begin(ctx, dir, from);
@@ -456,6 +461,7 @@ const struct wrep_host fsd_host_calls = {
 	.read_cached = read_cached,
 	.spoil_cached = spoil_cached,
 	.name_changed = name_changed,
+	.dir_outdated = dir_outdated,
 	.dir_left = dir_left,
 	.dir_moved = dir_moved,
 	.file_moved = file_moved,

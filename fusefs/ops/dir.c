@@ -16,6 +16,7 @@
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/moved.h"
 #include "core/request.h"
 #include "locals.h"
 #include "mount/session.h"
@@ -181,6 +182,7 @@ void fsd_op_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 						     .start = start_opendir,
 						     .reply = reply_opendir};
 
+	fsd_moved_walk(fuse_req_ctx(req)->pid, 0, 0, 0);
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.ino = ino});
 }
 

@@ -282,6 +282,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		rv = -ETIMEDOUT;
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
+	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
 	if (strcmp(name, ".") != 0 && is_misled(fs, fuse_req_ctx(req)->pid, parent, waited))
 		fsd_moved_misled(fuse_req_ctx(req)->pid, rv ? parent : inode->id);
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&

@@ -149,6 +149,7 @@ static int start_open(struct fsd_pend *pend)
 	pend->inode = NULL;
 	pend->request.waits_ms = writes ? WREP_WAITS_LONG : 0;
 	internal = pend->handle->opener != FSD_BY_APPLICATION;
+	fsd_moved_walk(pend->tid, 0, 0, 0);
 	if (!internal && writes) /* notes the path, so that no rename falls between the two checks */
 		wrep_file_check_name(inode->file, false, &pend->op);
 	if (!internal && writes)

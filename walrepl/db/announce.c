@@ -39,6 +39,14 @@ void wrep_announce_dir(struct wrep_dir *d)
 	tell_path(d->w, d->w->config.host.dir_moved, d->path);
 }
 
+void wrep_announce_outdated_dirs(struct wrep *w, const struct wrep_move *m) UNCHECKED
+{
+	/* Only this thread changes the table, so it may read it without the lock. */
+	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
+		if (w->config.host.dir_outdated && wrep_path_moves(d->path, m))
+			w->config.host.dir_outdated(w->config.host_ctx, d);
+}
+
 void wrep_announce_file(struct wrep_db *db)
 {
 	struct wrep *w = db->w;

@@ -6,12 +6,15 @@
 #ifndef WALREPL_DB_ANNOUNCE_H
 #define WALREPL_DB_ANNOUNCE_H
 
+#include "base/path.h"
 #include "db/db.h"
 
 /* `path` leads to something else now, or to nothing. The directory that it is in still exists. */
 void wrep_announce_name(struct wrep *w, const char *path);
 /* The directory has a new path. Its previous path is announced separately. */
 void wrep_announce_dir(struct wrep_dir *d);
+/* A stale node is about to carry out `m`, which gives these directories new paths. */
+void wrep_announce_outdated_dirs(struct wrep *w, const struct wrep_move *m);
 /* The file of `db` has a new path, and is the same incarnation. Only a stale node needs to say so: a lookup there may have found
  * the previous path after the rename had returned. */
 void wrep_announce_file(struct wrep_db *db);

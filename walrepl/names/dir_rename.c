@@ -358,6 +358,12 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 		return rc;
 	}
 	r->has_moved = true;
+	if (!r->work.op && wrep_stale_now(w)) { /* before any request can find the new paths */
+		wrep_announce_outdated_dirs(w, m);
+		for (size_t i = 0; i < r->count; i++)
+			if (r->dbs[i].goes_on)
+				wrep_announce_file(r->dbs[i].db);
+	}
 	if (r->replaced)
 		wrep_dir_hide(r->replaced, r->work.index);
 	pthread_mutex_lock(&w->lock);
@@ -374,14 +380,10 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 static void announce(struct dir_rename *r, const struct wrep_move *m)
 {
 	const struct wrep_config *config = &r->w->config;
-	const bool is_stale = wrep_stale_now(r->w);
 
 	for (int i = 0; i < 2; i++)
 		if (r->dirs[i] && config->host.dir_left)
 			config->host.dir_left(config->host_ctx, r->dirs[i], i ? m->to : m->from);
-	for (size_t i = 0; i < r->count; i++)
-		if (r->dbs[i].goes_on && is_stale)
-			wrep_announce_file(r->dbs[i].db);
 	for (int i = 0; i < 2; i++) {
 		if (r->dirs[i])
 			wrep_announce_dir(r->dirs[i]);

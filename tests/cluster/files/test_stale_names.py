@@ -1,6 +1,7 @@
 """A stale node changes nothing by a name that was lost before the call."""
 
 import os
+from functools import partial
 
 import pytest
 from harness import Cluster, Network, Workspace, read_proc, sql, until
@@ -24,6 +25,10 @@ def three():
 def begin(program, call):
     assert program(f"print(), {call}") == ""
     until("it waits", lambda: b"request_wait" in read_proc(program.process.pid, "wchan"))
+
+
+def has_lock_waiter(programs):
+    return any(b"(disk sleep)" in read_proc(program.process.pid, "status") for program in programs)
 
 
 def state(top):
@@ -64,6 +69,30 @@ def test_calls_change_nothing_in_a_renamed_directory(three, agents):  # noqa: F8
     results = {name: program.receive() for name, program in programs.items()}
     assert [name for name in CALLS if state(there / f"{name}.1") != before] == []
     assert set(results.values()) <= {"ENOENT", "ESTALE"}, results
+
+
+def test_calls_that_the_rename_overtakes_in_the_kernel_change_nothing(three, agents):  # noqa: F811
+    """One call of each pair waits for the leader. The other has walked its path, and waits for the first."""
+    there, _, here = (node.mnt for node in three.nodes)
+    pairs = {name: [CALLS[name]] * 2 for name in ("unlink", "rmdir", "chmod", "xattr", "chmod-dir")}
+    pairs["open"] = [f"os.open('@/file', os.O_RDONLY), {CALLS['chmod']}"] * 2
+    programs = {name: agents(*[three.nodes[2]] * 2) for name in pairs}
+    for name in pairs:
+        (here / f"above-{name}/parent/sub").mkdir(parents=True)
+        (here / f"above-{name}/parent/file").write_text("old")
+    before = state(there / "above-open")
+    three.network.cut(2)
+    try:
+        for name in pairs:
+            (there / f"above-{name}").rename(there / f"above-{name}.1")
+        for name, pair in programs.items():
+            for program, call in zip(pair, pairs[name]):
+                program.send(call.replace("@", f"above-{name}/parent"))
+            until(f"{name}: one waits for the other", partial(has_lock_waiter, pair))
+    finally:
+        three.network.heal(2)
+    results = {name: [program.receive() for program in pair] for name, pair in programs.items()}
+    assert [name for name in pairs if state(there / f"above-{name}.1") != before] == [], results
 
 
 def test_default_node_that_wakes_up_changes_nothing_in_a_renamed_directory(three, agents):  # noqa: F811
