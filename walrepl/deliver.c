@@ -223,7 +223,8 @@ static bool is_moving(struct wrep_db *db)
 	bool moving;
 
 	pthread_mutex_lock(&db->lock);
-	moving = db->names.renames_pending > 0 && !wrep_db_keeps_users(db);
+	moving = db->names.renames_pending > 0 && !wrep_db_keeps_users(db) &&
+		 !wrep_db_is_uploaded(db);
 	pthread_mutex_unlock(&db->lock);
 	return moving;
 }

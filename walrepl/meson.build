@@ -208,6 +208,7 @@ walrepl_sources = files(
   'txn/unchanged.c',
   'txn/unjournaled.c',
   'txn/unsynced.c',
+  'txn/upload.c',
   'txn/waits.c',
   'txn/writer.c',
 )

@@ -190,7 +190,9 @@ static int open_empty(const struct fsd_sink *to, mode_t mode, bool *is_new)
 
 static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 {
-	struct stat st = e->st;
+	struct stat st = e->st, before;
+	const bool was_empty =
+		!fstatat(to->dir_fd, to->name, &before, AT_SYMLINK_NOFOLLOW) && !before.st_size;
 	bool is_new;
 	int rv, fd = open_empty(to, e->st.st_mode, &is_new);
 
@@ -202,6 +204,8 @@ static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 	if (!is_new)
 		st.st_mode = mode_for_reused(fd, e);
 	rv = fsd_sink_content(fd, e, to->progress);
+	if (rv && (is_new || was_empty) && ftruncate(fd, 0)) /* the close would commit that part */
+		fsd_complain("%s may be incomplete; remove it", to->name);
 	/* In a mount the close commits, so the attributes are set before it and share that commit. */
 	if (!rv)
 		rv = fsd_sink_metadata(fd, &st);

@@ -28,6 +28,7 @@ static void first_write_decides_by_content(void **state)
 	EXPECT(UNDECIDED, WRITE, LOCAL, COPIER, .name = "a", .may_be_local = true);
 	EXPECT(EMPTY, WRITE, REGULAR, FILES, COPIER);
 	EXPECT(EMPTY, WRITE, COPY, FILES, COPIER, HEADER);
+	EXPECT(EMPTY, WRITE, REGULAR, FILES, COPIER, HEADER, .is_upload = true);
 	EXPECT(EMPTY, WRITE, COPY, COPIER);
 }
 
@@ -64,18 +65,16 @@ static void side_file_or_close_decides_without_content(void **state)
 
 static void commit_decides_anew(void **state)
 {
-	EXPECT(REGULAR, COMMIT, COPY, HEADER, .is_whole = true, .committed_pages = 8,
-	       .lock_page = 9);
-	EXPECT(REGULAR, COMMIT, REGULAR, HEADER, .is_whole = true, .committed_pages = 9,
-	       .lock_page = 9);
-	EXPECT(REGULAR, COMMIT, REGULAR, HEADER, .lock_page = 9);
+	EXPECT(REGULAR, COMMIT, COPY, HEADER, .is_image = true);
+	EXPECT(REGULAR, COMMIT, REGULAR, HEADER, .is_image = true, .keeps_lock_page = true);
+	EXPECT(REGULAR, COMMIT, REGULAR, HEADER);
 	EXPECT(COPY, COMMIT, REGULAR, FILES);
 	EXPECT(COPY, COMMIT, COPY, .replicates_files = false);
 	EXPECT(COPY, COMMIT, COPY, FILES, .has_failed = true);
 	EXPECT(COPY, COMMIT, COPY, FILES, .content = WREP_CONTENT_ZEROS);
-	EXPECT(COPY, ABANDON, REGULAR, FILES, HEADER);
-	EXPECT(COPY, ABANDON, COPY, FILES, HEADER, .is_whole = true);
-	EXPECT(COPY, ABANDON, COPY, FILES, HEADER, .committed_pages = 1);
+	EXPECT(COPY, COMMIT, REGULAR, FILES, HEADER, .is_upload = true);
+	EXPECT(COPY, COMMIT, COPY, FILES, HEADER, .is_upload = true, .is_image = true);
+	EXPECT(COPY, COMMIT, COPY, FILES, HEADER);
 }
 
 /* The kinds that any facts lead to, as a set of bits. */
@@ -87,17 +86,16 @@ static unsigned reached_from(enum wrep_content_kind from)
 	for (unsigned i = 0; i < COUNT(names) << 12; i++) {
 		const struct wrep_kind_facts facts = {
 			.kind = from,
-			.event = i & 3,
+			.event = (i & 3) % (WREP_ON_COMMIT + 1),
 			.content = i >> 2 & 3,
 			.replicates_files = i >> 4 & 1,
 			.must_be_local = i >> 5 & 1,
 			.may_be_local = i >> 6 & 1,
 			.is_short = i >> 7 & 1,
 			.lacks_lock = i >> 8 & 1,
-			.is_whole = i >> 9 & 1,
+			.is_image = i >> 9 & 1,
 			.has_failed = i >> 10 & 1,
-			.committed_pages = i >> 11 & 1,
-			.lock_page = 1,
+			.is_upload = i >> 11 & 1,
 			.name = names[i >> 12],
 		};
 		const enum wrep_content_kind to = wrep_kind_decide(&facts);
@@ -111,9 +109,10 @@ static unsigned reached_from(enum wrep_content_kind from)
 static void table_allows_only_changes_that_happen(void **state)
 {
 	for (enum wrep_content_kind from = 0; from <= WREP_IS_DATABASE; from++) {
-		/* A copy over a database needs no decision: it begins as a transaction. */
+		/* A copy over a database, or the rest of an upload, begins as a transaction. */
 		const unsigned reached =
-			reached_from(from) | (from == WREP_IS_DATABASE ? 1u << WREP_IS_COPY : 0);
+			reached_from(from) |
+			(from == WREP_IS_DATABASE ? 1u << WREP_IS_COPY | 1u << WREP_IS_REGULAR : 0);
 
 		for (enum wrep_content_kind to = 0; to <= WREP_IS_DATABASE; to++)
 			assert_int_equal(wrep_kind_may_change(from, to), reached >> to & 1);

@@ -19,6 +19,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "closes.h"
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -120,6 +121,7 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (op->handle)
 		op->handle->opened_version = f->db->local.version;
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
+	wrep_users_set_connection(f->db, op->handle, wrep_opens_as_sqlite(flags));
 	if (f->db->life == WREP_REMOVED)
 		wrep_previous_add(f->db, f);
 	return 0;

@@ -103,11 +103,13 @@ struct wrep_txn {
 	bool strays : 1;  /* COPY: its copied side files are in it */
 	bool is_taken_over : 1; /* JOURNALED: a second handle has written, to play the journal back */
 	bool is_unnoted : 1; /* PLAIN: the disk was too full for its note (txn/unsynced.h) */
-	enum wrep_hold lock : 8; /* UNJOURNALED: what `process` held at the first write */
+	bool has_header : 1;  /* PLAIN: it has written a database header */
+	bool is_promoted : 1; /* COPY: it was PLAIN until its commit, and is so again if that fails */
+	enum wrep_hold lock : 6; /* UNJOURNALED: what `process` held at the first write */
 	pid_t tid;		 /* of the last write; 0: of another pid namespace */
 	pid_t process;		 /* of that thread, unless it is JOURNALED */
 	uint32_t write_count;	 /* may wrap */
-	/* The first is the owner. Only a PLAIN transaction has others. */
+	/* The first is the owner. Only a PLAIN or promoted transaction has others. */
 	LIST_HEAD(, wrep_handle) writers;
 	uint64_t since_ms; /* when it began; UNDONE: when its owner last made progress */
 };
@@ -165,8 +167,10 @@ struct wrep_db_users {
 	struct wrep_copier *copiers; /* have read it while other nodes may write */
 	uint64_t shown_bytes;	     /* its size while growth is hidden */
 	pid_t tid;		     /* a thread of a process that has it open, or 0 */
-	bool by_sqlite;		     /* it is empty, and an SQLite has it open */
-	bool wrote_header;	     /* one of them has tried to write page 1 */
+	unsigned connections : 29;   /* handles with `may_be_connection` */
+	bool has_uploader : 1;	     /* one of them has written it as a regular file */
+	bool by_sqlite : 1;	     /* it is empty, and an SQLite has it open */
+	bool wrote_header : 1;	     /* one of them has tried to write page 1 */
 };
 
 /* What txn/ still has to do, or to report, for the transactions of applications here. */
@@ -337,6 +341,20 @@ static inline bool wrep_db_holds_database(const struct wrep_db *db) REQUIRES(db-
 static inline bool wrep_db_is_plain(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return db->state.plain || db->txn.kind == WREP_TXN_PLAIN || db->link;
+}
+
+/* Were the uncommitted writes made to a regular file? */
+static inline bool wrep_txn_is_plain(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->txn.kind == WREP_TXN_PLAIN || db->txn.is_promoted;
+}
+
+/* Has an upload that is still open become a database, which no SQLite uses (txn/upload.h)? Its handles survive a rename. */
+static inline bool wrep_db_is_uploaded(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return (db->txn.kind ? db->txn.is_promoted : db->state.is_copy) && db->users.has_uploader &&
+	       !db->users.connections && !db->users.by_sqlite && !db->files[WREP_WAL] &&
+	       !db->files[WREP_SHM] && !db->files[WREP_JOURNAL];
 }
 
 /* Does who has it open keep it when it is renamed? An ordinary file, or what may become one. db->lock held. */

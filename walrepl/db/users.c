@@ -23,7 +23,7 @@ bool wrep_users_keep(struct wrep_db *db)
 	bool keep;
 
 	pthread_mutex_lock(&db->lock);
-	keep = db->opens > 0 && !wrep_db_keeps_users(db);
+	keep = db->opens > 0 && !wrep_db_keeps_users(db) && !wrep_db_is_uploaded(db);
 	pthread_mutex_unlock(&db->lock);
 	return keep;
 }
@@ -41,7 +41,7 @@ bool wrep_users_remove(struct wrep_db *db)
 	db->users.tid = 0; /* it may have been the one */
 	if (db->opens == 1) {
 		wrep_delegation_closed(db->w, db->id);
-		db->users.by_sqlite = db->users.wrote_header = false;
+		db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
 	}
 	return --db->opens == 0;
 }
@@ -52,7 +52,8 @@ void wrep_users_lose(struct wrep_db *db)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->users.tid = 0;
-	db->users.by_sqlite = db->users.wrote_header = false;
+	db->users.connections = 0;
+	db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
 }
 
 void wrep_users_note_header(struct wrep_db *db)
@@ -63,6 +64,27 @@ void wrep_users_note_header(struct wrep_db *db)
 void wrep_users_note_sqlite(struct wrep_db *db)
 {
 	db->users.by_sqlite = db->opens > 0;
+}
+
+void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, bool may_be)
+{
+	if (!handle || handle->may_be_connection == may_be)
+		return;
+	assert(may_be || db->users.connections);
+	may_be ? db->users.connections++ : db->users.connections--;
+	handle->may_be_connection = may_be;
+}
+
+void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle)
+{
+	wrep_users_set_connection(db, handle, false);
+	handle->uploads = db->users.has_uploader = true;
+}
+
+bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)
+{
+	return db->users.connections > (own && own->may_be_connection) ||
+	       (db->users.by_sqlite && db->opens > 1);
 }
 
 bool wrep_users_lack_sqlite(const struct wrep_db *db)

@@ -16,6 +16,14 @@ void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_users_note_header(struct wrep_db *db) REQUIRES(db->lock);
 /* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
 void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
+/* Counts the handle as a possible SQLite connection, or no longer. It is not revoked, and may be NULL. */
+void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, bool may_be)
+	REQUIRES(db->lock);
+/* The handle has written a regular file, and is no SQLite connection. */
+void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* May another handle than `own`, which may be NULL, be an SQLite connection? */
+bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)
+	REQUIRES(db->lock);
 /* Is it a regular file, or an empty one of which that is not known? Then it gets no write fence, which would block their
  * own locks. */
 bool wrep_users_lack_sqlite(const struct wrep_db *db) REQUIRES(db->lock);

@@ -22,7 +22,7 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 	const struct wrep_attr set = db->writing->times;
 
 	st->st_size = (off_t)wrep_overlay_size(db->overlay);
-	if (db->txn.kind != WREP_TXN_PLAIN)
+	if (!wrep_txn_is_plain(db))
 		return;
 	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->writing->mtime;
 	st->st_ctim = db->writing->mtime;

@@ -29,6 +29,7 @@
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/upload.h"
 #include "txn/waits.h"
 #include "whole.h"
 
@@ -179,7 +180,7 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
 	wal = outside && db->local.wal_mode;
-	if ((outside && only_grows(f, w->bytes, w->len, w->off)) ||
+	if ((outside && only_grows(f, w->bytes, w->len, w->off) && !wrep_upload_may_continue(db, w)) ||
 	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
@@ -258,9 +259,10 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return opened ? wrep_writer_failed(db, w, -errno) : -errno;
 	if (!written && (uint64_t)st.st_size == size)
 		return keep_size(db, w);
-	if (!written && (size > (uint64_t)st.st_size
-				 ? opened && db->state.sum.page_count /* as only_grows() */
-				 : db->local.wal_mode && wrep_wal_is_checkpoint_size(db, size))) {
+	if (!written && !wrep_upload_may_continue(db, w) &&
+	    (size > (uint64_t)st.st_size
+		     ? opened && db->state.sum.page_count /* as only_grows() */
+		     : db->local.wal_mode && wrep_wal_is_checkpoint_size(db, size))) {
 		db->sync.unsynced = true;
 		return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
 	}

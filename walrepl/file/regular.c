@@ -54,8 +54,7 @@ static int regular_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 		return -EIO;
 	if (wrep_file_is_unlinked(f) && !op->handle->writes)
 		return 0;
-	if (db->txn.kind !=
-	    WREP_TXN_PLAIN) /* nothing is written, or the file is changing its kind */
+	if (!wrep_txn_is_plain(db)) /* nothing is written, or the file is changing its kind */
 		return wrep_unjournaled_flush(db, op);
 	return may_write ? wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op) : 0;
 }
@@ -63,7 +62,7 @@ static int regular_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 static int regular_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
-	if (db->txn.kind != WREP_TXN_PLAIN) /* as in regular_flush() */
+	if (!wrep_txn_is_plain(db)) /* as in regular_flush() */
 		return wrep_database_ops.sync(db, f, op);
 	if (wrep_file_is_unlinked(f) && !op->handle->writes)
 		return 0;

@@ -27,7 +27,7 @@
 
 static const struct wrep_content_ops *ops_of(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return wrep_db_is_plain(db) ? &wrep_regular_ops : &wrep_database_ops;
+	return wrep_db_is_plain(db) || db->txn.is_promoted ? &wrep_regular_ops : &wrep_database_ops;
 }
 
 /* The table of the kind that the file has with the change `w`. */
@@ -113,6 +113,8 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		return rc;
 	if (op->handle)
 		op->handle->may_be_late = wrep_handle_may_write(op->handle) && wrep_stale_now(w);
+	if (!internal)
+		wrep_plain_prepare_open(db, flags, op);
 	work = wrep_open_new(db, f, flags, op);
 	if (f) {
 		wrep_open_announce(work);
@@ -289,6 +291,8 @@ static void remove_user(struct wrep_file *f, struct wrep_handle *handle, bool in
 	if (internal)
 		return;
 	wrep_unseen_release(db, handle);
+	if (!f->revoked)
+		wrep_users_set_connection(db, handle, false);
 	is_last = !f->revoked && wrep_users_remove(db);
 	wrep_previous_release(f);
 	wrep_txn_release(db, handle);

@@ -187,6 +187,8 @@ struct wrep_handle {
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
 	bool is_sqlite; /* it has behaved as an SQLite connection */
+	bool may_be_connection; /* it has SQLite's flags, and has not behaved otherwise */
+	bool uploads;		/* it has written the file as a regular one */
 	bool began_journal; /* it has written the header of a -journal */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */

@@ -14,7 +14,7 @@ static const unsigned allowed[] = {
 	[WREP_IS_EMPTY] = TO(REGULAR) | TO(COPY) | TO(DATABASE),
 	[WREP_IS_REGULAR] = TO(COPY),
 	[WREP_IS_COPY] = TO(REGULAR),
-	[WREP_IS_DATABASE] = TO(COPY),
+	[WREP_IS_DATABASE] = TO(REGULAR) | TO(COPY),
 };
 
 bool wrep_kind_may_change(enum wrep_content_kind from, enum wrep_content_kind to)
@@ -65,25 +65,23 @@ static enum wrep_content_kind from_empty(const struct wrep_kind_facts *f)
 {
 	if (f->event != WREP_ON_WRITE)
 		return f->event == WREP_ON_SIDE_FILE ? WREP_IS_DATABASE : WREP_IS_EMPTY;
-	if (f->content == WREP_CONTENT_DATABASE || !f->replicates_files)
+	if (!f->replicates_files)
 		return WREP_IS_COPY;
+	if (f->content == WREP_CONTENT_DATABASE)
+		return f->is_upload ? WREP_IS_REGULAR : WREP_IS_COPY;
 	return may_hold_lock(f) ? WREP_IS_UP_TO_LOCK : WREP_IS_REGULAR;
 }
 
-/* Not a file that had more than 1 GiB: the checksum of a database knows no lock page, and could not drop that page. */
 static bool becomes_copy(const struct wrep_kind_facts *f)
 {
-	return f->event == WREP_ON_COMMIT && f->is_whole && f->content == WREP_CONTENT_DATABASE &&
-	       f->committed_pages < f->lock_page;
+	return f->event == WREP_ON_COMMIT && f->is_image && !f->keeps_lock_page;
 }
 
-/* Content that begins with zeros may be a copy that was given up. An abandoned new file keeps its bytes. */
+/* Content that begins with zeros may be a copy that was given up. */
 static bool becomes_regular(const struct wrep_kind_facts *f)
 {
-	if (!f->replicates_files || f->has_failed)
-		return false;
-	return (f->event == WREP_ON_COMMIT && f->content == WREP_CONTENT_OTHER) ||
-	       (f->event == WREP_ON_ABANDON && !f->committed_pages && !f->is_whole);
+	return f->replicates_files && !f->has_failed && f->event == WREP_ON_COMMIT &&
+	       (f->content == WREP_CONTENT_OTHER || (f->is_upload && !f->is_image));
 }
 
 enum wrep_content_kind wrep_kind_decide(const struct wrep_kind_facts *facts)

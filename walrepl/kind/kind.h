@@ -5,7 +5,7 @@
  *
  *   SQLite makes its -journal or -wal       as in every journal mode but MEMORY and OFF,
  *   SQLite writes it under EXCLUSIVE        as in these two, even if the first page that comes has no header, or
- *   a program copies a database into it     as cp does: the header begins a COPY, which commits only when it is complete.
+ *   a program copies a database into it     as cp does: it is a regular file until a commit finds it complete (txn/upload.h).
  *
  * Any other first write makes a regular file, or a local one. A name like *.db has the Raft log create the file under any
  * options, and reserves the names of its side files (db/naming.h). It does not decide the kind.
@@ -40,7 +40,6 @@ enum wrep_kind_event {
 	WREP_ON_WRITE,	   /* or a change of its size */
 	WREP_ON_SIDE_FILE, /* a process that has it open has made its -journal or -wal */
 	WREP_ON_COMMIT,	   /* close or fsync */
-	WREP_ON_ABANDON,   /* its writer is gone, and no close can report an error */
 };
 
 struct wrep_kind_facts {
@@ -56,11 +55,12 @@ struct wrep_kind_facts {
 	/* UNDECIDED and EMPTY: */
 	int flags;	 /* of the writer's open(2) */
 	bool lacks_lock; /* the writer is known not to hold SQLite's EXCLUSIVE lock */
+	/* EMPTY and COPY: */
+	bool is_upload; /* the change begins or continues an upload, and replaces no database */
 	/* REGULAR and COPY: */
-	bool is_whole;	 /* it is as long as its database header says */
-	bool has_failed; /* a write has failed */
-	uint32_t committed_pages;
-	uint32_t lock_page; /* the number of a regular file's page that has SQLite's lock bytes */
+	bool is_image;	      /* it is a complete database, and ends with a whole page */
+	bool has_failed;      /* a write has failed */
+	bool keeps_lock_page; /* its checksum counts the page at 1 GiB, which no database has */
 };
 
 /* The kind of the file after the event. */

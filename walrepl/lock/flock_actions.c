@@ -67,7 +67,7 @@ static void commit(struct wrep_flock *l, struct wrep_db *db, const struct wrep_f
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	c->follows_loss = a->written_ns && db->extra->lost_ns >= a->written_ns;
-	if (db->txn.kind == WREP_TXN_PLAIN)
+	if (wrep_txn_is_plain(db))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
 	if (rc == WREP_PENDING)

@@ -36,7 +36,8 @@ static void invalidate(struct wrep *w, struct wrep_file *f)
 /* A commit that is delivered waits behind the rename. It found a regular file, although it may leave a database. */
 bool wrep_former_goes_on(const struct wrep_db *db)
 {
-	return wrep_db_keeps_users(db) || (db->pending && db->pending->index);
+	return wrep_db_keeps_users(db) || wrep_db_is_uploaded(db) ||
+	       (db->pending && db->pending->index);
 }
 
 static int take_from_all(struct wrep_db *db, struct wrep_former *old)

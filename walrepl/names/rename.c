@@ -207,7 +207,7 @@ static void start_commit(struct batch *b, struct wrep_db *db)
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	rc = check_loss(db);
-	if (!rc && db->txn.kind == WREP_TXN_PLAIN)
+	if (!rc && wrep_txn_is_plain(db))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
 	b->has_commits |= rc == WREP_PENDING;
@@ -331,14 +331,17 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	const char *to = e->name;
 	struct wrep *w = db->w;
 	struct paired *p;
-	bool is_copy;
+	bool is_copy, is_open;
 	int rc;
 
 	if (!wrep_orphans_wait(w, to))
 		return submit_alone(db, e, op);
 	pthread_mutex_lock(&db->lock);
 	is_copy = is_unused_copy(db);
+	is_open = db->opens;
 	pthread_mutex_unlock(&db->lock);
+	if (is_open && op->request && !wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
 	if (!is_copy) {
 		wrep_logf(w, 'W',
 			  "refused rename name=%s to=%s: a file was copied there that may hold "

@@ -47,6 +47,8 @@ uint32_t wrep_db_counter(const uint8_t *page1); /* the change counter */
 /* False: not the header of a database. `*page_count` is 0 where the header does not say it. */
 bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *page_size,
 			  uint32_t *page_count);
+/* Would SQLite read and write a database with this parsed header? See its file format, 1.3.3 to 1.3.5. */
+bool wrep_db_header_is_usable(const uint8_t bytes[WREP_DB_HEADER_BYTES]);
 
 /* The leaf pages of the freelist of the database in `fd`, to be freed: page N is bit N % 8 of byte N / 8. NULL: the file has
  * another shape than the given one, it cannot be read, its freelist is malformed, or memory ran out. */

@@ -217,6 +217,7 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	else if (c->pages.sets_wal_mode)
 		v->wal_mode = c->pages.wal_mode;
 	v->plain = e->plain && e->page_count;
+	v->is_copy = e->commit_mode == WREP_COMMIT_REPLACE && e->page_count;
 	v->tail = e->tail;
 	return 0;
 }

@@ -29,6 +29,7 @@ struct wrep_version {
 	/* The owner has no page images: checksums and sizes are the entries', and nothing is compared. */
 	bool without_sums;
 	bool unverified; /* restored, and what the log's tail holds is not all applied again yet */
+	bool is_copy;	 /* a database whose last commit was a copy (txn/upload.h) */
 	struct wrep_pagesum sum;
 	struct wrep_parts *parts; /* of the open transaction; owned, or NULL */
 };

@@ -265,7 +265,8 @@ static bool keep_for_holders(struct abort_work *a)
 	bool is_removed;
 
 	pthread_mutex_lock(&db->lock);
-	is_removed = a->commit && a->commit->mode == WREP_COMMIT_PLAIN && db->life == WREP_REMOVED;
+	is_removed = a->commit && db->life == WREP_REMOVED &&
+		     (a->commit->mode == WREP_COMMIT_PLAIN || db->txn.kind == WREP_TXN_PLAIN);
 	if (is_removed)
 		a->result = db->names.has_late_writes ? -ESTALE : 0;
 	if (is_removed && db->names.removal_applied) { /* else the removal does it */

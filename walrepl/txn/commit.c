@@ -663,7 +663,8 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	assert(c->db == db && !c->sending.out);
 	/* (Who has a regular file open keeps it when it is renamed.) */
-	if (db->life != WREP_LIVE || (db->names.renames_pending && !wrep_db_keeps_users(db)) ||
+	if (db->life != WREP_LIVE ||
+	    (db->names.renames_pending && !wrep_db_keeps_users(db) && !wrep_db_is_uploaded(db)) ||
 	    !wrep_db_is_current(db)) {
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		return -EIO; /* built on a state that is no longer the database's */
@@ -801,6 +802,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		rc = -EIO;
 		goto fail;
 	}
+	if (c->mode == WREP_COMMIT_REPLACE && c->page_size && !c->copy.has_orphans) /* every page */
+		c->page_count = (uint32_t)(wrep_overlay_size(db->overlay) / c->page_size);
 	if (c->may_be_undone)
 		c->page_count = wrep_overlay_uncut_pages(db, c->page_size, c->page_count);
 	c->sets_wal_mode = c->mode == WREP_COMMIT_PLAIN || !c->page_count;

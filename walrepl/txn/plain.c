@@ -24,10 +24,13 @@
 #include "txn/inside.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
+#include "txn/shape.h"
 #include "txn/side_files.h"
+#include "txn/streaming.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/unsynced.h"
+#include "txn/upload.h"
 #include "txn/waits.h"
 
 /* ---- deferred attributes ------------------------------------------------------------------------ */
@@ -61,7 +64,7 @@ void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st)
 {
 	const struct wrep_attr *attr;
 
-	if (db->txn.kind != WREP_TXN_PLAIN)
+	if (!wrep_txn_is_plain(db))
 		return;
 	attr = &db->writing->kept.attr;
 	if (attr->valid & WREP_ATTR_MODE)
@@ -166,18 +169,26 @@ enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wre
 	return wrep_kind_decide(&facts);
 }
 
+static bool writes_header(const struct wrep_write *w)
+{
+	return wrep_first_bytes(w->bytes, w->len, w->off) == WREP_CONTENT_DATABASE;
+}
+
 bool wrep_plain_takes(const struct wrep_write *w)
 {
 	struct wrep_db *db = w->file->db;
 
-	if (wrep_db_is_plain(db) || (is_removed(w->file) && is_open_to_all(db)))
+	if (wrep_db_is_plain(db) || db->txn.is_promoted || (is_removed(w->file) && is_open_to_all(db)))
 		return true;
+	if (db->state.is_copy)
+		return wrep_upload_continues(db, w);
 	if (!is_open_to_all(db) || !(w->len || w->off || (may_hide_commit(db) && !db->capture)))
 		return false;
 	const struct wrep_kind_facts facts = {
 		.kind = WREP_IS_EMPTY,
 		.event = wrep_journal_is_hot(db) ? WREP_ON_SIDE_FILE : WREP_ON_WRITE,
 		.replicates_files = db->w->config.replicates_files,
+		.is_upload = writes_header(w) && !wrep_journal_is_hot(db) && wrep_upload_begins(db, w),
 	};
 
 	return wrep_kind_of_first_write(db->w, w, facts) == WREP_IS_REGULAR;
@@ -185,7 +196,8 @@ bool wrep_plain_takes(const struct wrep_write *w)
 
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags)
 {
-	return wrep_db_is_plain(db) || ((flags & O_TRUNC) && is_open_to_all(db));
+	return wrep_db_is_plain(db) || db->txn.is_promoted ||
+	       ((flags & O_TRUNC) && is_open_to_all(db));
 }
 
 /* An SQLite takes the file for its database, which its header does not say: it is encrypted. Of its transactions nothing
@@ -236,8 +248,7 @@ static bool begins_database(const struct wrep_db *db, const struct wrep_write *w
 {
 	return w->bytes && may_hide_commit(db) && !db->state.sum.page_count &&
 	       db->txn.state == WREP_TXN_WRITING && !wrep_overlay_size(db->overlay) &&
-	       wrep_overlay_dirty(db->overlay) &&
-	       wrep_first_bytes(w->bytes, w->len, w->off) == WREP_CONTENT_DATABASE;
+	       wrep_overlay_dirty(db->overlay) && writes_header(w);
 }
 
 static int commit_first(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
@@ -269,7 +280,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
-	if ((!begun || db->txn.tid != w->op->tid) && db->state.plain && is_sqlite(db->w, w))
+	if ((!begun || db->txn.tid != w->op->tid) && (db->state.sum.page_count || db->txn.has_header) &&
+	    is_sqlite(db->w, w))
 		return refuse_sqlite(db);
 	if (begun && begins_database(db, w))
 		return commit_first(db, w->op);
@@ -303,14 +315,39 @@ static int write_removed(const struct wrep_db *db, const struct wrep_write *w) R
 	return rlog_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
 }
 
+/* May the change `w` reach up to byte `end`? What begins like a database may be as large as one. 0 or -errno. */
+static int admit_size(struct wrep_db *db, const struct wrep_write *w, uint64_t end) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	if (end <= config->max_file_bytes && end <= config->max_transaction_bytes)
+		return 0;
+	if (writes_header(w) || wrep_overlay_has_magic(db))
+		return end > config->max_transaction_bytes ? wrep_refuse_large(db) : 0;
+	return end > config->max_file_bytes ? -EFBIG : 0;
+}
+
+/* A database is sent while it is copied. As long as that goes on, no commit is late. */
+static void stream(struct wrep_db *db, const struct wrep_write *w, uint64_t off, bool is_again)
+	REQUIRES(db->lock)
+{
+	db->txn.has_header |= !off && writes_header(w);
+	if (!db->txn.has_header || is_again)
+		return;
+	db->txn.since_ms = wrep_now_ms();
+	wrep_streaming_wrote_overlay(db, w->len, off);
+}
+
 static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const uint64_t size = wrep_overlay_size(db->overlay), off = offset_of(db, w, size);
-	int rc;
+	const bool is_again = wrep_overlay_holds(db->overlay, off + w->len - 1);
+	int rc = admit_size(db, w, off + w->len);
 
-	if (off + w->len > db->w->config.max_file_bytes)
-		return -EFBIG;
-	rc = wrep_overlay_write(db->overlay, w->file->fd, w->bytes, w->len, off);
+	if (!rc)
+		rc = wrep_overlay_write(db->overlay, w->file->fd, w->bytes, w->len, off);
+	if (!rc)
+		stream(db, w, off, is_again);
 	if (!rc && w->op->bypasses_cache && off + w->len > size) {
 		wrep_growth_hide(db, size);
 		w->op->hides_growth = true;
@@ -329,10 +366,9 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)
 		return -ESTALE;
-	if (!(w->op->appends && db->local.foreign_version) &&
-	    w->off + w->len > db->w->config.max_file_bytes)
-		return -EFBIG;
-	rc = admit(db, w);
+	rc = w->op->appends && db->local.foreign_version ? 0 : admit_size(db, w, w->off + w->len);
+	if (!rc)
+		rc = admit(db, w);
 	if (rc)
 		return rc;
 	assert(db->txn.kind == WREP_TXN_PLAIN && db->overlay && !db->pending);
@@ -348,6 +384,7 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
+	wrep_upload_note(db, w);
 	return 0;
 }
 
@@ -394,6 +431,8 @@ int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
+	if (db->txn.is_promoted && (db->txn.strays || wrep_upload_may_meet_sqlite(flags)))
+		return wrep_wait_decided(op, db);
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))
 		return 0;
 	if (!(flags & O_TRUNC) && wrep_delegating(db->w)) /* its writes wait for the delegation */
@@ -404,7 +443,7 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 		return wrep_delegation_ask(db);
 	if (!(flags & O_TRUNC))
 		return 0;
-	if (!wrep_db_is_plain(db)) { /* it is empty */
+	if (!wrep_db_is_plain(db) && !db->txn.is_promoted) { /* it is empty */
 		const bool is_new = (flags & O_CREAT) && !op->meets_file;
 
 		if (wrep_plain_size_is_doubtful(db))
@@ -440,6 +479,23 @@ static void commit(struct wrep_db *db)
 	wrep_txn_unlock(db);
 }
 
+void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op)
+{
+	bool is_due;
+
+	if (!wrep_upload_may_meet_sqlite(flags) || op->notes.committed_id == db->id)
+		return;
+	pthread_mutex_lock(&db->lock);
+	is_due = db->txn.kind == WREP_TXN_PLAIN && db->txn.state == WREP_TXN_WRITING &&
+		 db->files[WREP_DB] && db->users.has_uploader && wrep_overlay_is_image(db) &&
+		 wrep_db_may_go_on(db);
+	pthread_mutex_unlock(&db->lock);
+	if (!is_due)
+		return;
+	op->notes.committed_id = db->id;
+	commit(db);
+}
+
 bool wrep_plain_settle(struct wrep_db *db)
 {
 	bool is_written, is_due;
@@ -451,7 +507,7 @@ bool wrep_plain_settle(struct wrep_db *db)
 		return false;
 	}
 	pthread_mutex_lock(&db->lock);
-	is_written = db->txn.kind == WREP_TXN_PLAIN;
+	is_written = wrep_txn_is_plain(db);
 	is_due = is_written && !awaits_piece(db);
 	pthread_mutex_unlock(&db->lock);
 	if (is_due)

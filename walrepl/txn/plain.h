@@ -71,6 +71,8 @@ int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES
  * out. The truncation of an empty file commits nothing, so it has to wait for the read lease. Others that keep the size
  * wait too, instead of failing. */
 bool wrep_plain_size_is_doubtful(const struct wrep_db *db);
+/* Begins the commit of a complete upload before an open that may be SQLite's, which then waits for it. No lock held. */
+void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 
 /* `spool` is new. If it is for this node's commit of a whole file, it uses the overlay's pages instead of a copy. */

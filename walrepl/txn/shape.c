@@ -14,15 +14,12 @@
 #include "sqlite/formats.h"
 #include "whole.h"
 
-/* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. db->lock held. */
-static bool ends_with_zeros(struct wrep_db *db, uint64_t file_size, uint32_t page_size)
-	REQUIRES(db->lock)
+static bool are_zeros(struct wrep_db *db, uint64_t off, size_t len) REQUIRES(db->lock)
 {
-	size_t len = (size_t)(file_size % page_size);
 	uint8_t *piece = malloc(len);
 	bool zeros = piece &&
-		     wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, piece, len,
-				       file_size - len) == (ssize_t)len &&
+		     wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, piece, len, off) ==
+			     (ssize_t)len &&
 		     piece[0] == 0 && memcmp(piece, piece + 1, len - 1) == 0;
 
 	free(piece);
@@ -47,11 +44,35 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 		return false;
 	*page_size = size;
 	*page_count = (uint32_t)(file_size / size);
+	/* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. */
 	*whole = pages <= *page_count &&
-		 (file_size % size == 0 || (pages && ends_with_zeros(db, file_size, size)));
+		 (file_size % size == 0 ||
+		  (pages && are_zeros(db, file_size / size * size, file_size % size)));
 	if (pages && pages < *page_count)
 		*page_count = pages;
 	return true;
+}
+
+bool wrep_overlay_has_magic(struct wrep_db *db)
+{
+	const int fd = db->files[WREP_DB]->fd;
+	uint8_t head[WREP_MAGIC_BYTES];
+	const ssize_t got = db->overlay ? wrep_overlay_read(db->overlay, fd, head, sizeof head, 0)
+					: rlog_read_some(fd, head, sizeof head, 0);
+
+	return got == sizeof head && wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
+}
+
+bool wrep_overlay_is_image(struct wrep_db *db)
+{
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	uint8_t head[WREP_DB_HEADER_BYTES];
+	uint32_t page_size, pages;
+
+	return wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, sizeof head, 0) ==
+		       sizeof head &&
+	       wrep_db_header_parse(head, &page_size, &pages) && wrep_db_header_is_usable(head) &&
+	       size % page_size == 0 && pages <= size / page_size;
 }
 
 uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size, uint32_t page_count)
@@ -81,18 +102,62 @@ static bool writes_plain(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->txn.kind == WREP_TXN_PLAIN;
 }
 
+/* Does the checksum count that page? */
+static bool is_counted(const struct wrep_db *db, uint32_t page_size, uint32_t pgno)
+	REQUIRES(db->lock)
+{
+	const struct wrep_pagesum *sum = &db->state.sum;
+
+	return sum->page_size == page_size && pgno <= sum->page_count && sum->hash[pgno - 1];
+}
+
+bool wrep_overlay_keeps_lock_page(struct wrep_db *db)
+{
+	uint32_t page_size, page_count;
+	bool whole;
+
+	return wrep_overlay_shape(db, &page_size, &page_count, &whole) && page_size &&
+	       wrep_overlay_size(db->overlay) / page_size >= wrep_lock_page(page_size) &&
+	       is_counted(db, page_size, wrep_lock_page(page_size));
+}
+
+/* The page that the commit leaves out, or 0. A regular file that may become a database leaves a blank lock page as a hole. */
+static uint32_t omitted_page(struct wrep_db *db, uint32_t page_size) REQUIRES(db->lock)
+{
+	const uint32_t pgno = wrep_lock_page(page_size);
+
+	if (!writes_plain(db))
+		return pgno;
+	return wrep_overlay_size(db->overlay) >= (uint64_t)pgno * page_size &&
+			       !is_counted(db, page_size, pgno) && wrep_overlay_has_magic(db) &&
+			       are_zeros(db, (uint64_t)(pgno - 1) * page_size, page_size)
+		       ? pgno
+		       : 0;
+}
+
+static bool changes_kind(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->state.sum.page_count && db->state.plain != writes_plain(db);
+}
+
 /* The lowest page >= `pgno` that the overlay may have changed; 0: none. The last one of an ordinary file always may: a cut
- * within it writes nothing, and what was behind counts as zeros then. Where one becomes a database all of them may: it was
- * cut into others. */
+ * within it writes nothing, and what was behind counts as zeros then. When the file changes its kind, so may every page that the
+ * checksum does not count yet. */
 static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_count,
 			  uint32_t pgno) REQUIRES(db->lock)
 {
-	uint32_t next = wrep_overlay_next(db->overlay, page_size, pgno);
+	uint32_t next;
 
-	if (db->state.plain && !writes_plain(db))
+	if (changes_kind(db) && (pgno == 1 || !is_counted(db, page_size, pgno)))
 		return pgno;
-	return writes_plain(db) && pgno <= page_count && (!next || next > page_count) ? page_count
-										      : next;
+	next = wrep_overlay_next(db->overlay, page_size, pgno);
+	if (writes_plain(db) && pgno <= page_count && (!next || next > page_count))
+		next = page_count;
+	if (!changes_kind(db))
+		return next;
+	while (pgno != next && is_counted(db, page_size, pgno))
+		pgno++;
+	return pgno;
 }
 
 /* `page`: room for one. */
@@ -121,7 +186,7 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 	uint32_t n = 0, pgno = 1;
 	size_t capacity = 0;
 	uint8_t *page = malloc(page_size);
-	uint32_t lock_page = writes_plain(db) ? 0 : wrep_lock_page(page_size);
+	uint32_t lock_page = omitted_page(db, page_size);
 	int rc = page ? 0 : -ENOMEM;
 
 	assert(page_size && page_count);
@@ -132,8 +197,9 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 		rc = hash_page(db, page_size, pgno, page, &hash);
 		if (rc)
 			break;
+		/* Page 1 tells the other nodes the journal mode of a new database. */
 		if (pgno != lock_page &&
-		    (db->state.sum.page_size != page_size || pgno > db->state.sum.page_count ||
+		    (!is_counted(db, page_size, pgno) || (pgno == 1 && changes_kind(db)) ||
 		     db->state.sum.hash[pgno - 1] != hash)) {
 			rc = wrep_array_reserve(&changes, &capacity, (size_t)n + 1,
 						sizeof *changes);

@@ -8,6 +8,12 @@
  * empty one. `whole`: all pages that the header speaks of are there. db->lock held. */
 bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
 	REQUIRES(db->lock);
+/* Does the file begin with the magic of a database? It need not have an overlay. */
+bool wrep_overlay_has_magic(struct wrep_db *db) REQUIRES(db->lock);
+/* Is it a complete database of whole pages, with a header that SQLite accepts? A database then keeps all its bytes. */
+bool wrep_overlay_is_image(struct wrep_db *db) REQUIRES(db->lock);
+/* Would the checksum of that database count a lock page from its time as a regular file? No entry could drop that page. */
+bool wrep_overlay_keeps_lock_page(struct wrep_db *db) REQUIRES(db->lock);
 /* The page count of that shape, with the committed pages behind it that the file still has. SQLite cuts a shrunken
  * database only when nothing can undo the transaction, and does not journal those pages. So they stay until that
  * truncation, which is a commit of its own (file/database.c). db->lock held. */

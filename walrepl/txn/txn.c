@@ -36,6 +36,10 @@ void wrep_txn_enter(struct wrep_db *db, enum wrep_txn_state state)
 	assert(state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
 	assert(allowed[db->txn.state] & 1u << state);
 	db->txn.state = state;
+	if (state == WREP_TXN_ABORTING && db->txn.is_promoted) {
+		db->txn.kind = WREP_TXN_PLAIN;
+		db->txn.is_promoted = false;
+	}
 }
 
 bool wrep_txn_is_detached(struct wrep_db *db)
@@ -147,7 +151,7 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 	assert(state == WREP_TXN_IDLE || state == WREP_TXN_UNDONE || state == WREP_TXN_ABORTING);
 	if (db->txn.kind == WREP_TXN_JOURNALED && !db->pending && wrep_txn_owner(db))
 		wrep_lost_part(db);
-	if (db->txn.kind == WREP_TXN_PLAIN && db->pending)
+	if (wrep_txn_is_plain(db) && db->pending)
 		wrep_unsynced_remove(db);
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
@@ -191,7 +195,7 @@ void wrep_txn_removed_late(struct wrep_db *db)
 	struct wrep_handle *writer;
 
 	db->names.is_removal_late = true;
-	if (db->txn.kind != WREP_TXN_PLAIN)
+	if (!wrep_txn_is_plain(db))
 		return;
 	db->names.has_late_writes = LIST_EMPTY(&db->txn.writers); /* truncate(2) has no handle */
 	LIST_FOREACH(writer, &db->txn.writers, writers)
@@ -226,7 +230,7 @@ void wrep_txn_check(const struct wrep_db *db)
 	assert(t->state != WREP_TXN_COMMITTING || (db->overlay && db->pending));
 	assert(t->state != WREP_TXN_UNDONE || (!db->overlay && t->kind == WREP_TXN_UNJOURNALED));
 	assert(t->state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
-	assert(t->kind == WREP_TXN_PLAIN || !owner || !LIST_NEXT(owner, writers));
+	assert(wrep_txn_is_plain(db) || !owner || !LIST_NEXT(owner, writers));
 	assert(db->local.version <= db->state.version || wrep_db_is_kept(db));
 }
 

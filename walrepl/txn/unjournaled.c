@@ -17,7 +17,7 @@
  * If no boundary is seen, several transactions are committed together at the next one, or at the close. If no FLUSH tells of
  * the owner's close (include/closes.h), its death looks like a boundary, and fate.h decides.
  *
- * A copier must be alone from its first write to its close. So no application sees half a copy, or keeps cached pages that
+ * A copier over a database must be alone from its first write to its close. So no application sees half a copy, or keeps cached pages that
  * were replaced: SQLite would notice that only by the counter in page 1, which two files may share. For the same reason other
  * nodes revoke their readers (WREP_COMMIT_REPLACE). The copy must be a complete database by its own header. Otherwise the
  * close fails, and the previous content stays. A copier that is killed commits nothing.
@@ -47,6 +47,7 @@
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
+#include "txn/streaming.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
 
@@ -144,36 +145,50 @@ bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end)
 	       (end < wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db));
 }
 
+/* Does the copy replace no database? It goes into an empty file, or only resizes or extends an earlier copy. A waiting side file
+ * may still complete it. */
+static bool is_upload(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (!wrep_overlay_size(db->overlay) || wrep_orphans_wait(db->w, db->name))
+		return false;
+	return !db->state.sum.page_count ||
+	       (db->state.is_copy && !wrep_overlay_holds(db->overlay, 0) && wrep_overlay_has_magic(db));
+}
+
+/* An upload that begins with page 1 alone looks like the first commit of an SQLite without locks. But that commit is complete. */
+static bool was_taken_for_sqlite(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->txn.kind == WREP_TXN_UNJOURNALED && !db->state.sum.page_count &&
+	       !wrep_hold_is_exclusive(db->txn.lock) && wrep_overlay_has_magic(db) &&
+	       !wrep_unjournaled_is_whole(db);
+}
+
 /* The content may turn a copy into a regular file, or the reverse (kind/kind.h). */
-static void judge_content(struct wrep_db *db, enum wrep_kind_event event) REQUIRES(db->lock)
+static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_txn *t = &db->txn;
-	const bool copies = t->kind == WREP_TXN_COPY;
+	const bool copies = t->kind == WREP_TXN_COPY || was_taken_for_sqlite(db);
 	struct wrep_kind_facts facts = {
 		.kind = copies ? WREP_IS_COPY : WREP_IS_REGULAR,
-		.event = event,
+		.event = WREP_ON_COMMIT,
 		.replicates_files = db->w->config.replicates_files,
 		.has_failed = t->failed,
-		.committed_pages = db->state.sum.page_count,
-		.lock_page = wrep_lock_page(WREP_PLAIN_PAGE_BYTES),
 	};
 
 	if (!copies && t->kind != WREP_TXN_PLAIN)
 		return;
-	facts.is_whole = wrep_unjournaled_is_whole(db);
-	if (event == WREP_ON_COMMIT && (copies ? !t->failed : facts.is_whole))
+	facts.is_image = wrep_overlay_is_image(db);
+	facts.keeps_lock_page = facts.is_image && wrep_overlay_keeps_lock_page(db);
+	if (copies) {
 		facts.content = content_of(db);
+		facts.is_upload = is_upload(db);
+	}
 	if (wrep_kind_decide(&facts) == facts.kind)
 		return;
-	if (copies) {
-		t->kind = WREP_TXN_PLAIN;
+	t->kind = copies ? WREP_TXN_PLAIN : WREP_TXN_COPY;
+	t->is_promoted = !copies;
+	if (copies)
 		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
-	} else {
-		t->kind = WREP_TXN_COPY;
-		/* A copy has one writer. If it is refused, all handles are revoked, so the others learn of that too. */
-		while (wrep_txn_owner(db) && LIST_NEXT(wrep_txn_owner(db), writers))
-			wrep_txn_leave(db, LIST_NEXT(wrep_txn_owner(db), writers));
-	}
 }
 
 /* After a refused fsync SQLite restores what the file holds already, and syncs again. As a commit that would wait for a
@@ -210,7 +225,9 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		return 0;
 	if (drop_rollback(db)) /* it may be a commit (journal_mode=OFF rolls nothing back) */
 		return -EIO;
-	judge_content(db, WREP_ON_COMMIT);
+	judge_content(db);
+	if (t->kind == WREP_TXN_PLAIN) /* it has sent the pages of a database */
+		wrep_streaming_forget(db);
 	if (t->kind == WREP_TXN_COPY && !t->failed) {
 		bool strays = t->strays;
 
@@ -224,7 +241,8 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 		  "database=%s",
 		  db->name);
 	/* After truncate(2) no handle's release would abort it. */
-	return db->opens ? -EIO : wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, -EIO);
+	return db->opens && !t->is_promoted ? -EIO
+					    : wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, -EIO);
 }
 
 /* ---- SQLite releases its lock ----------------------------------------------------------------------- */
@@ -341,7 +359,6 @@ void wrep_unjournaled_abandoned(struct wrep_db *db)
 {
 	if (roll_back_if_cut_short(db))
 		return;
-	judge_content(db, WREP_ON_ABANDON);
 	wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 }
 

@@ -109,6 +109,19 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 	       begins_commit(db, w);
 }
 
+static enum wrep_hold lock_of(const struct wrep_db *db, const struct wrep_write *w)
+{
+	return w->listed_lock ? w->listed_lock : wrep_hold_of(db->w, w->op->tid, w->file);
+}
+
+bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	return handle && (handle->flags & O_ACCMODE) != O_WRONLY && !(handle->flags & O_APPEND) &&
+	       (handle->is_sqlite || looks_like_sqlite(db, w, lock_of(db, w)));
+}
+
 /* 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a transaction without a journal. */
 static int is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot, enum wrep_hold *lock)
 	REQUIRES(db->lock)
@@ -125,7 +138,7 @@ static int is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot, e
 	     wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->extra->journal.tid))) {
 		handle->is_sqlite = true;
 	} else {
-		*lock = w->listed_lock ? w->listed_lock : wrep_hold_of(db->w, tid, w->file);
+		*lock = lock_of(db, w);
 		if (*lock == WREP_HOLD_UNKNOWN && tid)
 			return WREP_LOCK_UNKNOWN;
 		handle->is_sqlite = handle->is_sqlite || looks_like_sqlite(db, w, *lock);

@@ -149,7 +149,6 @@ def test_ordinary_file_becomes_a_database_with_its_content(cluster, workspace, h
             assert run(["cp", source, leader.path(name)]).code == 0
         else:
             leader.path(name).write_text("clobbered\n")
-            # Not emptied first: a part of a database that is copied into an empty file is refused.
             with leader.path(name).open("r+b") as file:
                 file.write(content[:10000])
             cluster.wait_caught_up()

@@ -1,0 +1,140 @@
+"""A new file keeps its bytes, however much it looks like a database, and a complete image becomes one."""
+
+import contextlib
+import sqlite3
+import textwrap
+
+import pytest
+from harness import Workspace
+from test_flock import start_cluster
+from test_ordinary_files import python
+
+PRELUDE = """
+import contextlib, errno, os, pathlib, sqlite3, sys
+image, mounts = pathlib.Path(sys.argv[1]).read_bytes(), sys.argv[3:]
+os.mkdir(sys.argv[2])
+os.chdir(sys.argv[2])
+AS_SQLITE = os.O_RDWR | os.O_NOFOLLOW
+
+def on(node, name):
+    return pathlib.Path(mounts[node], sys.argv[2], name)
+
+def put(name, data, offset=0, flags=os.O_WRONLY):
+    fd = os.open(name, flags | os.O_CREAT)
+    assert os.pwrite(fd, data, offset) == len(data)
+    os.close(fd)
+
+def expect(name, data):
+    for node in range(3):
+        assert on(node, name).read_bytes() == data, (name, node, len(data))
+
+def query(path, statement="SELECT count(*) FROM t"):
+    with contextlib.closing(sqlite3.connect(path, timeout=20, isolation_level=None)) as db:
+        return db.execute(statement).fetchall()
+
+def is_database(name):
+    query(on(2, name), "INSERT INTO t VALUES(2)")
+    assert query(name) == [(2,)] and query(name, "PRAGMA integrity_check") == [("ok",)], name
+
+def fails(code, call, *args, **options):
+    try:
+        call(*args, **options)
+    except OSError as error:
+        assert error.errno == code, error
+    else:
+        raise AssertionError("it succeeded")
+"""
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        yield start_cluster(workspace)
+
+
+@pytest.fixture(params=[("DELETE", 1024), ("WAL", 4096)], ids=lambda param: param[0])
+def play(three, request, tmp_path):
+    """Runs a script after PRELUDE, in a new directory of the first node."""
+    mode, page_size = request.param
+    with contextlib.closing(sqlite3.connect(tmp_path / "image")) as db:
+        db.executescript(f"PRAGMA page_size={page_size}; PRAGMA journal_mode={mode}")
+        db.executescript("CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(150000))")
+    words = [str(tmp_path / "image"), tmp_path.name, *(str(node.mnt) for node in three.nodes)]
+    return lambda script: python(three.nodes[0], PRELUDE + textwrap.dedent(script), *words, timeout=120)
+
+
+def test_chunks_arrive_in_any_order(play):
+    play("""
+        for flags in os.O_WRONLY, os.O_RDWR, AS_SQLITE:
+            for order in (0, 1, 2, 3), (3, 0, 2, 1):
+                name, cuts, so_far = f"{flags}-{order[0]}.db", (0, 100, 50001, 100001, len(image)), bytearray()
+                for start, end in (cuts[i : i + 2] for i in order):
+                    put(name, image[start:end], start, flags)
+                    so_far = so_far.ljust(end, b"\\0")
+                    so_far[start:end] = image[start:end]
+                    expect(name, so_far)
+                is_database(name)
+    """)
+
+
+def test_trailing_and_missing_bytes_are_kept(play):
+    play("""
+        for i, tail in enumerate((b"signature", bytes(7), bytes(4096), b"x" * 8192)):
+            put(f"once{i}", image + tail)
+            put(f"later{i}", image)
+            put(on(i % 2, f"later{i}"), tail, len(image))
+            for name in f"once{i}", f"later{i}":
+                expect(name, image + tail)
+                if len(tail) % 4096:
+                    os.truncate(name, len(image))
+                is_database(name)
+        for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
+            put(f"odd{i}", data)
+            expect(f"odd{i}", data)
+        for size in 5000, len(image) + 5:
+            put(str(size), image)
+            os.truncate(str(size), size)
+            expect(str(size), image[:size].ljust(size, b"\\0"))
+    """)
+
+
+def test_open_upload_is_read_renamed_and_continued(play):
+    play("""
+        first, second = (os.open("0", os.O_RDWR | os.O_CREAT) for _ in range(2))
+        os.posix_fallocate(first, 0, len(image))
+        for step, offset in enumerate(range(0, len(image), 40000)):
+            os.pwrite((first, second)[step % 2], image[offset : offset + 40000], offset)
+            so_far = image[: offset + 40000].ljust(len(image), b"\\0")
+            assert pathlib.Path(str(step)).read_bytes() == so_far
+            os.rename(str(step), name := str(step + 1))
+            expect(name, so_far)
+        os.close(first)
+        os.close(second)
+        is_database(name)
+        with open("queried", "xb", 0) as file:
+            file.write(image)
+            assert query("queried") == [(1,)]
+            file.write(bytes(3))
+        expect("queried", image + bytes(3))
+        with open("removed", "x+b", 0) as file:
+            file.write(image)
+            os.fsync(file.fileno())
+            os.unlink("removed")
+            file.write(b"more")
+            assert os.pread(file.fileno(), 1 << 20, 0) == image + b"more"
+    """)
+
+
+def test_existing_database_stays_protected(play):
+    play("""
+        put("kept", image)
+        fails(errno.EIO, put, "kept", image[:50000], 0, os.O_WRONLY | os.O_TRUNC)
+        expect("kept", image)
+        is_database("kept")
+        try:
+            put("kept", b"x", os.stat("kept").st_size)
+        except OSError:
+            assert query("kept") == [(2,)]
+        else:
+            raise AssertionError("a database that SQLite has written took trailing bytes")
+    """)

@@ -1,0 +1,97 @@
+/* See upload.h. */
+#include "txn/upload.h"
+
+#include <string.h>
+#include "closes.h"
+#include "db/attach.h"
+#include "db/users.h"
+#include "kind/kind.h"
+#include "local/orphan.h"
+#include "sqlite/formats.h"
+#include "txn/side_files.h"
+#include "whole.h"
+
+#define MIN_PAGE_BYTES 512U
+#define MAX_PAGE_BYTES 65536U
+
+/* SQLite truncates, writes a page, or extends the file by one byte. The kernel may split a large page. */
+static bool has_sqlites_shape(const struct wrep_write *w, uint32_t page_size)
+{
+	return w->len <= 1 || (w->len <= page_size && (w->off | w->len) % MIN_PAGE_BYTES == 0);
+}
+
+/* Without locks and a journal, nothing else tells the pages that SQLite spills from those of an upload. */
+static bool may_be_spill(const struct wrep_write *w, uint32_t page_size)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	return handle && wrep_opens_as_sqlite(handle->flags) && !handle->uploads &&
+	       has_sqlites_shape(w, page_size);
+}
+
+static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w, uint32_t page_size)
+	REQUIRES(db->lock)
+{
+	return w->len <= page_size && wrep_writer_may_be_sqlite(db, w);
+}
+
+/* A waiting side file is played at the commit, so no commit may come before the end of the copy. */
+bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w)
+{
+	uint32_t page_size;
+	uint32_t page_count;
+
+	if (w->len < WREP_DB_HEADER_BYTES ||
+	    !wrep_db_header_parse(w->bytes, &page_size, &page_count))
+		page_size = MAX_PAGE_BYTES;
+	return !wrep_users_have_other_sqlite(db, w->op->handle) &&
+	       !is_by_sqlite(db, w, page_size) && !wrep_orphans_wait(db->w, db->name);
+}
+
+bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w)
+{
+	const uint32_t page_size = db->state.sum.page_size;
+
+	return db->state.is_copy && db->w->config.replicates_files && !db->txn.kind &&
+	       !db->pending && !may_be_spill(w, page_size) && !wrep_journal_is_hot(db) &&
+	       !wrep_wal_has_frames(db) && !is_by_sqlite(db, w, page_size);
+}
+
+static bool meets_only_zeros(const struct wrep_write *w)
+{
+	uint8_t bytes[4096];
+
+	for (size_t done = 0; done < w->len; done += sizeof bytes) {
+		const size_t part = w->len - done < sizeof bytes ? w->len - done : sizeof bytes;
+		const ssize_t got = rlog_read_some(w->file->fd, bytes, part, w->off + done);
+
+		if (got <= 0)
+			return got == 0;
+		if (bytes[0] || memcmp(bytes, bytes + 1, (size_t)got - 1) != 0)
+			return false;
+	}
+	return true;
+}
+
+bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	if (!handle || wrep_users_have_other_sqlite(db, handle) || !wrep_upload_may_continue(db, w))
+		return false;
+	return handle->uploads || w->op->appends ||
+	       (w->bytes && w->off >= WREP_DB_HEADER_BYTES && meets_only_zeros(w));
+}
+
+void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w)
+{
+	if (w->op->handle && !may_be_spill(w, MAX_PAGE_BYTES))
+		wrep_users_note_uploader(db, w->op->handle);
+}
+
+/* SQLite before 3.31 opens without O_NOFOLLOW. */
+bool wrep_upload_may_meet_sqlite(int flags)
+{
+	return wrep_opens_as_sqlite(flags) ||
+	       ((flags & O_ACCMODE) == O_RDWR && wrep_kind_suspects_sqlite(flags));
+}

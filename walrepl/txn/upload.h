@@ -1,0 +1,29 @@
+/* A file that begins like a database, and that another program than SQLite writes.
+ *
+ * It is written as a regular file (plain.h), and each commit that finds a complete image promotes it to a database. That may be
+ * too early: the file was preallocated, or more bytes follow. So until SQLite commits to it, these changes continue the upload,
+ * and make it a regular file again up to their commit:
+ *
+ *  - any change through a handle that has written it as a regular file
+ *  - a write that destroys nothing, because it meets only zeros or the end of the file
+ *
+ * Any other change is a copy over a database (unjournaled.h), and so is every change beside an SQLite connection of this node.
+ */
+#ifndef WALREPL_TXN_UPLOAD_H
+#define WALREPL_TXN_UPLOAD_H
+
+#include "db/db.h"
+#include "txn/writer.h"
+
+/* `w` writes a database header into an empty file. Does that begin an upload? */
+bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* Is it a copied database without a transaction, which another program than SQLite changes by `w`? */
+bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* The same, and `w` is one of the changes above. */
+bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* `w` has changed a regular file. */
+void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* May an open with these flags be SQLite's, which has to find a complete upload as a database? */
+bool wrep_upload_may_meet_sqlite(int flags);
+
+#endif
