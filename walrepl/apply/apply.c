@@ -459,6 +459,7 @@ int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool, struct wre
 	g->txn.page_count = e->page_count;
 	g->txn.image_count = e->total_pages;
 	g->file_bytes = wrep_entry_file_bytes(e);
+	g->padding = e->padding;
 	g->mtime_ns = e->mtime_ns;
 	g->sets_wal_mode = e->plain || !e->page_count;
 	if (spool) {
@@ -548,6 +549,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		return rc ? rc : -ENOENT;
 	rc = write_pages(f->fd, g);
 	if (!rc && ftruncate(f->fd, (off_t)g->file_bytes) < 0)
+		rc = -errno;
+	if (!rc && g->padding && ftruncate(f->fd, (off_t)(g->file_bytes + g->padding)) < 0)
 		rc = -errno;
 	if (!rc && plain)
 		rc = wrep_attr_set_mtime(f->fd, g->mtime_ns);

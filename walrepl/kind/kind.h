@@ -58,7 +58,7 @@ struct wrep_kind_facts {
 	/* EMPTY and COPY: */
 	bool is_upload; /* the change begins or continues an upload, and replaces no database */
 	/* REGULAR and COPY: */
-	bool is_image;	      /* it is a complete database, and ends with a whole page */
+	bool is_image;	      /* it is a complete database, and a partial last page has only zeros */
 	bool has_failed;      /* a write has failed */
 	bool keeps_lock_page; /* its checksum counts the page at 1 GiB, which no database has */
 };

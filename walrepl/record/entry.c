@@ -34,6 +34,7 @@
  *               64: u32 commit_mode | 68: u32 dropped_count
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
+ *               a copy in version 7: 2: u16 padding, not 0
  *   of a regular file
  *   PAGES        2: u16 1
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
@@ -69,7 +70,7 @@
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
  *   6 (level 7): the envelope with a precondition.
- *   7 (level 8): a RENAME that exchanges. It has a condition.
+ *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT of a copy with padding.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -367,6 +368,10 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 		rlog_put32(p + 64, e->commit_mode);
 		rlog_put32(p + 68, e->dropped_count);
 	}
+	if (e->padding) {
+		p[1] = ENTRY_VERSION_NAMES;
+		rlog_put16(p + 2, e->padding);
+	}
 	if (e->plain)
 		rlog_put16(p + 2, e->type == WREP_ENTRY_COMMIT ? e->tail : 1);
 	if (e->plain && e->type == WREP_ENTRY_COMMIT)
@@ -571,6 +576,9 @@ static int check_commit(const struct wrep_entry *e)
 		return -EBADMSG;
 	if (e->tail && (!e->page_count || e->tail >= e->page_size))
 		return -EBADMSG;
+	if (e->padding && (e->commit_mode != WREP_COMMIT_REPLACE || !e->page_count ||
+			   e->padding >= e->page_size))
+		return -EBADMSG;
 	if (e->image_count > e->total_pages)
 		return -EBADMSG;
 	if (e->part == 0 && e->image_count != e->total_pages)
@@ -580,11 +588,15 @@ static int check_commit(const struct wrep_entry *e)
 	return 0;
 }
 
-/* What those of regular files say in addition. */
+/* What those of regular files and padded copies say in addition. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
 	uint16_t said = rlog_get16(p + 2);
 
+	if (p[1] == ENTRY_VERSION_NAMES) {
+		e->padding = said;
+		return said ? 0 : -EBADMSG;
+	}
 	if (!e->plain)
 		return said ? -EBADMSG : 0;
 	if (e->type == WREP_ENTRY_PAGES)
@@ -659,7 +671,8 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return -EBADMSG;
 	if ((p[1] == ENTRY_VERSION_XATTR) != (out->type == WREP_ENTRY_XATTR))
 		return -EBADMSG;
-	if (p[1] >= ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
+	if (p[1] >= ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME &&
+	    !(p[1] == ENTRY_VERSION_NAMES && out->type == WREP_ENTRY_COMMIT))
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&
@@ -700,7 +713,7 @@ static int decode_member(const uint8_t *p, size_t len, size_t *at, struct wrep_e
 		return -EBADMSG;
 	bytes = rlog_get32(p + *at);
 	if (bytes < COMMIT_BYTES || bytes > len - start || padded(bytes) > len - start ||
-	    p[start] != WREP_ENTRY_COMMIT || p[start + 1] == ENTRY_VERSION_PLAIN)
+	    p[start] != WREP_ENTRY_COMMIT || p[start + 1] >= ENTRY_VERSION_PLAIN)
 		return -EBADMSG;
 	for (size_t i = bytes; i < padded(bytes); i++)
 		if (p[start + i] != 0)

@@ -4,9 +4,10 @@
  *   then for each database
  *    0: u64 id | 8: u64 version | 16: u64 index | 24: u64 checksum
  *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file,
- *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts)
+ *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts,
+ *       128: its last commit was a copy)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
- *   58: u16 tail of an ordinary file | 60: u32 backlog
+ *   58: u16 tail of an ordinary file, or padding of a copy | 60: u32 backlog
  *   64: name, without a NUL
  *   then
  *    0: u64 judged_until | 8: group_count * u64 index
@@ -41,7 +42,7 @@
  *   5: extended attributes. In version 4 nothing stands behind the links.
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
- *   8 (level 8): flag 16.
+ *   8 (level 8): flags 16 and 128.
  */
 #include "record/manifest.h"
 
@@ -67,6 +68,7 @@
 #define FLAG_PLAIN 4u
 #define FLAG_WITHOUT_SUMFILE 8u
 #define FLAG_HARD_LINK 16u
+#define FLAG_COPY 128u
 #define DIRS_HEAD_BYTES 16u
 #define DIR_BYTES 32u
 #define LINKS_HEAD_BYTES 8u
@@ -319,7 +321,7 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 static uint32_t version_of(const struct wrep_manifest *m)
 {
 	for (size_t i = 0; i < m->count; i++)
-		if (m->dbs[i].is_hard_link)
+		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy)
 			return MANIFEST_VERSION_NAMES;
 	for (size_t i = 0; i < m->xattr_count; i++)
 		if (!strcmp(m->xattrs[i].xattr->name, WREP_XATTR_STAMP))
@@ -376,7 +378,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		rlog_put32(p + 36, d->page_count);
 		rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
 					   (d->gone || d->backlog ? FLAG_GONE : 0) |
-					   (d->plain ? FLAG_PLAIN : 0) |
+					   (d->plain ? FLAG_PLAIN : 0) | (d->is_copy ? FLAG_COPY : 0) |
 					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
 					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
 		rlog_put32(p + 44, d->wal_frames);
@@ -384,7 +386,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		if (d->is_hard_link)
 			rlog_put64(p + 48, d->link_to);
 		rlog_put16(p + 56, (uint16_t)name_len);
-		rlog_put16(p + 58, d->tail);
+		rlog_put16(p + 58, d->is_copy && !d->plain ? d->padding : d->tail);
 		rlog_put32(p + 60, d->backlog);
 		memcpy(p + DB_BYTES, d->name, name_len);
 		p += DB_BYTES + name_len;
@@ -548,6 +550,8 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 	d->without_sumfile =
 		version >= MANIFEST_VERSION_SUMS && rlog_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
 	d->tail = d->plain ? rlog_get16(p + 58) : 0;
+	d->is_copy = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_COPY;
+	d->padding = d->is_copy && !d->plain ? rlog_get16(p + 58) : 0;
 	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);
 	d->is_hard_link = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_HARD_LINK;

@@ -24,7 +24,8 @@ struct wrep_manifest_db {
 	uint32_t page_size, page_count;
 	bool wal_mode;
 	bool plain;    /* an ordinary file */
-	uint16_t tail; /* as in struct wrep_entry */
+	uint16_t tail, padding; /* as in struct wrep_entry */
+	bool is_copy; /* as in struct wrep_version; format level 8 */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
 	bool gone;
 	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */

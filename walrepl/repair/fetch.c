@@ -548,6 +548,9 @@ static int complete(struct wrep_fetch *f, struct file *file)
 					    file->d->page_count);
 	else if (size != file->size && ftruncate(file->fd, (off_t)size) < 0)
 		rc = -errno;
+	if (!rc && !file->difference && size && !file->d->plain && file->d->padding &&
+	    ftruncate(file->fd, (off_t)(size + file->d->padding)) < 0)
+		rc = -errno;
 	if (!rc) /* last: what is written gives it another time */
 		rc = set_attributes(file->fd, file->about);
 	if (!rc) {

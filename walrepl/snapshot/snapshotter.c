@@ -107,7 +107,7 @@ struct point {
 	struct wrep *w;
 	uint64_t index;
 	struct wrep_point_limit *limit;
-	bool may_omit_sumfiles;
+	bool may_omit_sumfiles, may_note_copies;
 	struct wrep_manifest m;
 	struct wrep_db **all; /* those of m.dbs, in the same order; references */
 	size_t count;
@@ -136,6 +136,8 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->page_count = db->state.sum.page_count;
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
+	d->is_copy = p->may_note_copies && db->state.is_copy;
+	d->padding = db->state.padding;
 	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
 	db->sync.noted = WREP_NOTED_CURRENT;
 }
@@ -367,6 +369,7 @@ static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *l
 	int rc = wrep_current_manifest_names(w, index, &p.m, &p.all);
 
 	rlog_status(w->log, &status);
+	p.may_note_copies = status.format_needed >= RLOG_FORMAT_NAMES;
 	p.may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
 	p.count = p.m.count;
 	if (!rc)

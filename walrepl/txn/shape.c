@@ -65,14 +65,14 @@ bool wrep_overlay_has_magic(struct wrep_db *db)
 
 bool wrep_overlay_is_image(struct wrep_db *db)
 {
-	const uint64_t size = wrep_overlay_size(db->overlay);
 	uint8_t head[WREP_DB_HEADER_BYTES];
-	uint32_t page_size, pages;
+	uint32_t page_size, page_count;
+	bool whole;
 
-	return wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, sizeof head, 0) ==
+	return wrep_overlay_shape(db, &page_size, &page_count, &whole) && whole &&
+	       wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, sizeof head, 0) ==
 		       sizeof head &&
-	       wrep_db_header_parse(head, &page_size, &pages) && wrep_db_header_is_usable(head) &&
-	       size % page_size == 0 && pages <= size / page_size;
+	       wrep_db_header_is_usable(head);
 }
 
 uint32_t wrep_overlay_uncut_pages(const struct wrep_db *db, uint32_t page_size, uint32_t page_count)

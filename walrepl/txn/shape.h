@@ -10,7 +10,7 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 	REQUIRES(db->lock);
 /* Does the file begin with the magic of a database? It need not have an overlay. */
 bool wrep_overlay_has_magic(struct wrep_db *db) REQUIRES(db->lock);
-/* Is it a complete database of whole pages, with a header that SQLite accepts? A database then keeps all its bytes. */
+/* Is it a complete database, with a header that SQLite accepts? */
 bool wrep_overlay_is_image(struct wrep_db *db) REQUIRES(db->lock);
 /* Would the checksum of that database count a lock page from its time as a regular file? No entry could drop that page. */
 bool wrep_overlay_keeps_lock_page(struct wrep_db *db) REQUIRES(db->lock);

@@ -85,7 +85,7 @@ def test_trailing_and_missing_bytes_are_kept(play):
             put(on(i % 2, f"later{i}"), tail, len(image))
             for name in f"once{i}", f"later{i}":
                 expect(name, image + tail)
-                if len(tail) % 4096:
+                if tail == b"signature":
                     os.truncate(name, len(image))
                 is_database(name)
         for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
