@@ -111,6 +111,7 @@ walrepl_sources = files(
   'file/stale_name.c',
   'file/undecided.c',
   'file/unlink.c',
+  'file/unnamed.c',
   'file/unseen_close.c',
   'file/wal.c',
   'file/xattr.c',

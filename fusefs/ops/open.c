@@ -24,6 +24,7 @@
 #include "core/shm.h"
 #include "node/log.h"
 #include "ops/lookup.h"
+#include "unnamed.h"
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
  * (after_write.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
@@ -222,6 +223,20 @@ static int create_without_writing(struct fsd_pend *pend)
 	return -EROFS;
 }
 
+/* Gives the handle the file that walrepl has created. 0 or -errno. */
+static int take_new_file(struct fsd_pend *pend, struct fuse_file_info *fi)
+{
+	struct fsd_handle *handle = pend->handle;
+	int rv;
+
+	handle->inode = fsd_inode_of(pend->fs, wrep_file_ref(pend->op.file));
+	rv = handle->inode ? choose_io(pend, fi) : -ENOMEM;
+	if (!handle->inode)
+		wrep_file_release(pend->op.file, &handle->wrep, handle->opener != FSD_BY_APPLICATION);
+	wrep_file_unref(pend->op.file);
+	return rv;
+}
+
 static void reply_create(struct fsd_pend *pend, int result)
 {
 	struct fsd *fs = pend->fs;
@@ -233,14 +248,8 @@ static void reply_create(struct fsd_pend *pend, int result)
 	fsd_catch_up_report(pend, pend->kept, result);
 	if (result == -EROFS && handle->opener == FSD_BY_APPLICATION)
 		result = create_without_writing(pend);
-	if (!result) {
-		handle->inode = fsd_inode_of(fs, wrep_file_ref(pend->op.file));
-		result = handle->inode ? choose_io(pend, &fi) : -ENOMEM;
-		if (!handle->inode)
-			wrep_file_release(pend->op.file, &handle->wrep,
-					  handle->opener != FSD_BY_APPLICATION);
-		wrep_file_unref(pend->op.file);
-	}
+	if (!result)
+		result = take_new_file(pend, &fi);
 	if (result) {
 		fsd_name_cache_answers(pend->parent, pend->name, result);
 		fuse_reply_err(pend->req, -result);
@@ -265,4 +274,46 @@ void fsd_op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t m
 					     .name = name,
 					     .asked.mode = mode & 07777,
 					     .flags = fi->flags});
+}
+
+static int start_tmpfile(struct fsd_pend *pend)
+{
+	struct wrep_new_file as = fsd_new_file(pend->fs, pend->req, pend->parent, pend->asked.mode);
+	const int rv = make_handle(pend);
+
+	as.flags = O_RDWR | O_EXCL;
+	return rv ? rv : wrep_unnamed_create(pend->fs->wrep, &as, &pend->op);
+}
+
+static void reply_tmpfile(struct fsd_pend *pend, int result)
+{
+	struct fuse_entry_param entry = {0};
+	struct fuse_file_info fi = {0};
+
+	if (!result)
+		result = take_new_file(pend, &fi);
+	if (!result)
+		result = fsd_inode_attr(pend->handle->inode, &entry.attr);
+	if (result) {
+		fuse_reply_err(pend->req, -result);
+		return;
+	}
+	entry.ino = pend->handle->inode->id;
+	entry.attr.st_nlink = 1; /* the kernel subtracts it */
+	fsd_handle_describe(pend->handle, &fi);
+	fsd_inode_looked_up(pend->fs, pend->handle->inode);
+	pend->owns_handle = fuse_reply_create(pend->req, &entry, &fi) != 0;
+	if (pend->owns_handle)
+		fsd_inode_forget(pend->fs, entry.ino, 1);
+}
+
+void fsd_op_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi)
+{
+	static const struct fsd_request_kind kind = {.start = start_tmpfile, .reply = reply_tmpfile};
+	/* The handle is a copier's. The kernel itself enforces the caller's O_EXCL. */
+	const struct fsd_pend args = {.parent = parent,
+				      .asked.mode = mode & 07777,
+				      .flags = (fi->flags & ~O_TMPFILE) | O_CREAT | O_EXCL};
+
+	fsd_request_begin(req, &kind, &args);
 }

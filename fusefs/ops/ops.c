@@ -107,6 +107,9 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.removexattr = fsd_op_removexattr,
 	.open = fsd_op_open,
 	.create = fsd_op_create,
+#if FUSE_VERSION >= 317
+	.tmpfile = fsd_op_tmpfile,
+#endif
 	.read = fsd_op_locked_read,
 	.write = fsd_op_write,
 	.fallocate = fsd_op_fallocate,

@@ -43,6 +43,7 @@ void fsd_op_removexattr(fuse_req_t req, fuse_ino_t ino, const char *name);
 
 /* open.c: files opened and created */
 void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_tmpfile(fuse_req_t req, fuse_ino_t parent, mode_t mode, struct fuse_file_info *fi);
 void fsd_op_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 		   struct fuse_file_info *fi);
 

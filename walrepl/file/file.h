@@ -137,8 +137,8 @@ int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 /* Is `path` that of a staging file, which listings leave out? */
 bool wrep_promotion_is_staging(const char *path);
 
-/* Renames the ordinary local file or symbolic link `f` from `from` to `to`. As wrep_rename(); -EXDEV: it is too large, and the
- * application has to copy it. After any error `f` is unchanged. */
+/* Renames the ordinary local file or symbolic link `f` from `from` to `to`. As wrep_rename().
+ * After any error `f` is unchanged. */
 int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op);
 

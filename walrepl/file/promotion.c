@@ -23,6 +23,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/report.h"
+#include "base/work.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/permission.h"
@@ -31,14 +32,17 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/lock_file.h"
+#include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
 #include "txn/proposal.h"
 #include "txn/unjournaled.h"
+#include "unnamed.h"
 #include "whole.h"
 
-#define BYTES_MAX (64u << 20) /* the content is held in memory */
+#define SLICE_BYTES (1u << 20) /* are copied at once */
+#define AGAIN_MS 2	       /* between looks at whether a commit has been decided */
 #define STAGING_PREFIX ".~dqlitefs-staging-"
 #define STAGING_SIZE 64
 
@@ -51,7 +55,9 @@ struct wrep_promotion {
 	char staging[STAGING_SIZE];
 	struct wrep_file *local;   /* a reference; frozen */
 	struct stat st;		   /* of the local file */
-	char *content;		   /* st_size bytes and a NUL; of a symbolic link its target */
+	char *content;		   /* room for a slice; of a symbolic link its target */
+	uint64_t copied_bytes;
+	bool is_open;		   /* `handle` */
 	struct wrep_file *staged;  /* a reference, from step 1 on */
 	struct wrep_handle handle; /* of `staged` */
 	int error;		   /* why it failed, while the staging file is removed */
@@ -219,16 +225,26 @@ static int hand_over(struct wrep_promotion *p)
 	return -EIO;
 }
 
+static void close_staging(struct wrep_promotion *p)
+{
+	if (p->is_open)
+		wrep_file_release(p->staged, &p->handle, false);
+	p->is_open = false;
+}
+
 static void renamed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
 	if (result) {
+		close_staging(p);
 		fail(p, result);
 		return;
 	}
 	wrep_lock_file_gone(p->w, p->from);
-	finish(p, hand_over(p));
+	result = hand_over(p);
+	close_staging(p);
+	finish(p, result);
 }
 
 /* Step 3. */
@@ -236,7 +252,9 @@ static void committed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
-	wrep_file_release(p->staged, &p->handle, false);
+	/* As an open upload, a database keeps its handles. Those of an unnamed file cannot be SQLite's. */
+	if (result || !wrep_path_is_unnamed(p->from) || wrep_orphans_wait(p->w, p->rename.name))
+		close_staging(p);
 	if (result) {
 		fail(p, staging_error(p, result));
 		return;
@@ -273,6 +291,71 @@ static void written(struct wrep_op *op, int result)
 	proceed(p, wrep_file_sync(p->staged, then(p, committed)));
 }
 
+static int copy_slice(struct wrep_promotion *p)
+{
+	const uint64_t left = (uint64_t)p->st.st_size - p->copied_bytes;
+	const size_t len = left < SLICE_BYTES ? (size_t)left : SLICE_BYTES;
+	int rc = wrep_local_open(p->local, 0, true);
+
+	if (rc)
+		return rc;
+	rc = rlog_read_exact(p->local->fd, p->content, len, p->copied_bytes);
+	wrep_file_release(p->local, NULL, true);
+	if (!rc)
+		rc = wrep_file_write(p->staged, p->content, len, p->copied_bytes, then(p, written));
+	assert(rc != WREP_PENDING);
+	p->copied_bytes += rc ? 0 : len;
+	return rc;
+}
+
+/* Each slice is a new work at the end of the applier's queue, so it holds up no commit that it may have to wait for. */
+struct slice_work {
+	struct wrep_work work; /* first */
+	struct wrep_promotion *p;
+	bool pauses;
+};
+
+static void copy(struct wrep_promotion *p);
+
+static void run_slice(struct wrep *w, struct wrep_work *work)
+{
+	struct slice_work *s = (struct slice_work *)work;
+
+	if (s->pauses)
+		wrep_work_put_off(work, AGAIN_MS);
+	else
+		copy(s->p);
+	s->pauses = false;
+}
+
+static void cancel_slice(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_promotion *p = ((struct slice_work *)work)->p;
+
+	close_staging(p);
+	finish(p, -EIO);
+}
+
+static void copy(struct wrep_promotion *p)
+{
+	static const struct wrep_work_ops ops = {
+		.name = "promotion",
+		.run = run_slice,
+		.cancel = cancel_slice,
+	};
+	const int rc = copy_slice(p);
+	struct slice_work *s;
+
+	if (rc ? rc != WREP_AGAIN || !p->copied_bytes : p->copied_bytes == (uint64_t)p->st.st_size) {
+		written(&p->op, rc);
+		return;
+	}
+	s = wrep_work_make(sizeof *s, &ops);
+	s->p = p;
+	s->pauses = rc != 0;
+	wrep_queue_push(p->w->queue, &s->work);
+}
+
 /* Step 2. `op->file` is open. */
 static void created(struct wrep_op *op, int result)
 {
@@ -288,13 +371,13 @@ static void created(struct wrep_op *op, int result)
 		return;
 	}
 	p->staged = op->file;
+	p->is_open = true;
 	if (S_ISLNK(p->st.st_mode))
 		committed(op, 0);
 	else if (!p->st.st_size)
 		proceed(p, wrep_file_setattr(p->staged, &times, then(p, committed)));
 	else
-		proceed(p, wrep_file_write(p->staged, p->content, (size_t)p->st.st_size, 0,
-					   then(p, written)));
+		copy(p);
 }
 
 /* Step 1. */
@@ -311,25 +394,16 @@ static void create_staging(struct wrep_promotion *p)
 
 /* ---- the local file ------------------------------------------------------------------------------ */
 
-static int read_content(struct wrep_promotion *p)
+static int prepare_content(struct wrep_promotion *p)
 {
 	int rc = wrep_local_stat(p->local, &p->st);
 
 	if (rc)
 		return rc;
-	if (p->st.st_size > BYTES_MAX)
-		return -EXDEV;
-	p->content = malloc(S_ISLNK(p->st.st_mode) ? WREP_LINK_MAX + 1 : (size_t)p->st.st_size + 1);
+	p->content = malloc(p->st.st_size > WREP_LINK_MAX ? SLICE_BYTES : WREP_LINK_MAX + 1);
 	if (!p->content)
 		return -ENOMEM;
-	if (S_ISLNK(p->st.st_mode))
-		return wrep_local_readlink(p->local, p->content);
-	rc = wrep_local_open(p->local, 0, true);
-	if (rc)
-		return rc;
-	rc = rlog_read_exact(p->local->fd, p->content, (size_t)p->st.st_size, 0);
-	wrep_file_release(p->local, NULL, true);
-	return rc;
+	return S_ISLNK(p->st.st_mode) ? wrep_local_readlink(p->local, p->content) : 0;
 }
 
 int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
@@ -358,7 +432,7 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 	take_slot(p);
 	rc = wrep_rename_entry(w, p->staging, to, flags, &p->rename);
 	if (!rc)
-		rc = read_content(p);
+		rc = prepare_content(p);
 	if (rc)
 		finish(p, rc);
 	else

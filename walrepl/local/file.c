@@ -13,6 +13,7 @@
 #include "local/inside.h"
 #include "locals.h"
 #include "scope.h"
+#include "unnamed.h"
 #include "whole.h"
 
 bool wrep_opens_as_copier(int flags)
@@ -129,7 +130,7 @@ static bool ends_with_last_close(const struct wrep_local *one)
 {
 	struct stat st;
 
-	return one->tag == WREP_LOCAL_PLACEHOLDER ||
+	return one->tag == WREP_LOCAL_PLACEHOLDER || wrep_path_is_unnamed(one->path) ||
 	       (one->is_refused && !one->pins && fstat(one->file->fd, &st) == 0 && !st.st_size);
 }
 
@@ -222,6 +223,8 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	}
 	if (one->tag == WREP_LOCAL_PLACEHOLDER || st->st_nlink > 1) /* saved: tree.h */
 		st->st_nlink = 1;
+	if (wrep_path_is_unnamed(one->path))
+		st->st_nlink = 0;
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */
 	return 0;

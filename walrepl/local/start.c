@@ -13,6 +13,7 @@
 #include "local/tree.h"
 #include "scope.h"
 #include "sqlite/names.h"
+#include "unnamed.h"
 #include "whole.h"
 
 #define DIRECTORY "local"
@@ -124,6 +125,16 @@ static int load_orphans(struct wrep_locals *l)
 	return 0;
 }
 
+static void remove_unnamed(const struct wrep_locals *l)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->fd, ".");
+	const struct dirent *entry;
+
+	while (dir && (entry = readdir(dir)))
+		if (wrep_path_is_unnamed(entry->d_name))
+			unlinkat(l->fd, entry->d_name, 0);
+}
+
 static int prepare(struct wrep_locals *l)
 {
 	const int state_fd = l->w->config.state_fd;
@@ -134,7 +145,10 @@ static int prepare(struct wrep_locals *l)
 	if (mkdirat(state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
 		return -errno;
 	l->fd = openat(state_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-	return l->fd < 0 ? -errno : load_orphans(l);
+	if (l->fd < 0)
+		return -errno;
+	remove_unnamed(l);
+	return load_orphans(l);
 }
 
 int wrep_locals_open(struct wrep *w)

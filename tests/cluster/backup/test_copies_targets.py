@@ -109,12 +109,12 @@ def test_backup_writes_into_devices_and_pipes_and_through_links(workspace, node,
 
 @pytest.mark.parametrize("place", ["disk", "another mount"])
 def test_backups_to_one_file_neither_mix_nor_leave_parts(workspace, node, out, place):
-    """A dqlitefs mount stands for the file systems that have no O_TMPFILE."""
+    """A mount with --files=local stands for the file systems that have no O_TMPFILE."""
     signals = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
     if place == "disk":
         signals.append(signal.SIGKILL)
     else:
-        other = Node(workspace, "other").start()
+        other = Node(workspace, "other", options=["--files=local"]).start()
         until("it leads", lambda: other.status()["role"] == "leader")
         out = other.mnt
     file = out / "app.tar"

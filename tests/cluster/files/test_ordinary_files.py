@@ -279,7 +279,6 @@ def test_programs_hear_that_there_are_no_hard_links(shared_node, workspace):
         with tempfile.TemporaryFile(dir=".") as file:
             file.write(b"content")
         for error, call in (
-            (errno.EOPNOTSUPP, lambda: os.open(".", os.O_TMPFILE | os.O_RDWR)),
             (errno.EPERM, lambda: os.link("a", "b")),
         ):
             open("a", "w").close()

@@ -5,8 +5,8 @@ import sqlite3
 import textwrap
 
 import pytest
-from harness import Workspace
-from test_flock import start_cluster
+from harness import Cluster, Node, Workspace, sql, until
+from test_lock_files import start
 from test_ordinary_files import python
 
 PRELUDE = """
@@ -36,6 +36,9 @@ def is_database(name):
     query(on(2, name), "INSERT INTO t VALUES(2)")
     assert query(name) == [(2,)] and query(name, "PRAGMA integrity_check") == [("ok",)], name
 
+def link(fd, name):
+    os.link(str(fd), name, src_dir_fd=os.open("/proc/self/fd", os.O_RDONLY))
+
 def fails(code, call, *args, **options):
     try:
         call(*args, **options)
@@ -49,7 +52,9 @@ def fails(code, call, *args, **options):
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield start_cluster(workspace)
+        cluster = Cluster(workspace).start()
+        until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
+        yield cluster
 
 
 @pytest.fixture(params=[("DELETE", 1024), ("WAL", 4096)], ids=lambda param: param[0])
@@ -138,3 +143,56 @@ def test_existing_database_stays_protected(play):
         else:
             raise AssertionError("a database that SQLite has written took trailing bytes")
     """)
+
+
+def test_unnamed_file_appears_whole_and_stays_open(play):
+    play("""
+        top = sorted(os.listdir(".."))
+        for name, data in ("empty", b""), ("text", b"abc" * 800000), ("a.db", image), ("a.lock", b"1"):
+            before = sorted(os.listdir())
+            fd = os.open(".", os.O_TMPFILE | os.O_RDWR, 0o640)
+            os.write(fd, data)
+            assert (os.fstat(fd).st_nlink, sorted(os.listdir()), sorted(os.listdir(".."))) == (0, before, top)
+            if before:
+                fails(errno.EEXIST, link, fd, before[0])
+            link(fd, name)
+            assert os.path.samestat(st := os.fstat(fd), os.stat(name)) and (st.st_nlink, st.st_mode) == (1, 0o100640)
+            if name != "a.lock":
+                expect(name, data)
+            os.write(fd, bytes(5))
+            os.close(fd)
+            assert on(0 if name == "a.lock" else 1, name).read_bytes() == data + bytes(5)
+        is_database("a.db")
+    """)
+
+
+@pytest.mark.soak
+def test_large_unnamed_file_is_linked(play):
+    play("""
+        with open(os.open(".", os.O_TMPFILE | os.O_WRONLY), "wb", 0) as file:
+            file.write(data := image + os.urandom(1 << 20) * 70)
+            link(file.fileno(), "large")
+        expect("large", data)
+        is_database("large")
+        os.unlink("large")
+    """)
+
+
+def test_restart_removes_unnamed_files_and_lets_an_upload_continue(workspace):
+    node = Node(workspace, "alone").start()
+    until("level 8", lambda: node.status()["format"]["needed"] >= 8)
+    sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=10000)
+    python(node, "open('upload', 'wb').write(open('a.db', 'rb').read() + bytes(9))")
+    node.stop()
+    node.start()
+    python(node, "with open('upload', 'ab') as file: file.write(b'end')")
+    python(node, "assert open('upload', 'rb').read() == open('a.db', 'rb').read() + bytes(9) + b'end'")
+    local, make = node.data / ".dqlitefs/local", "os.open('.', os.O_TMPFILE | os.O_RDWR)"
+    holder = start(node, f"import os; os.close({make}); {make}; print('open'); input()")
+    assert holder.stdout.readline() == "open\n"
+    until("only the open one is left", lambda: len(list(local.glob("*unnamed*"))) == 1)
+    node.kill9()
+    holder.kill()
+    holder.wait(20)
+    node.start()
+    assert not list(local.glob("*unnamed*"))

@@ -1,0 +1,22 @@
+/* See include/unnamed.h. */
+#include "unnamed.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/random.h>
+#include "local/local.h"
+
+/* The name is random, so that no other user can reach the file of a private directory. */
+int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op)
+{
+	char name[sizeof WREP_UNNAMED_PREFIX + 16];
+	uint64_t number;
+
+	if (!w->config.replicates_files || rlog_format_needed(w->log) < RLOG_FORMAT_NAMES)
+		return -EOPNOTSUPP;
+	if (getrandom(&number, sizeof number, 0) < 0)
+		return -errno;
+	(void)snprintf(name, sizeof name, WREP_UNNAMED_PREFIX "%" PRIx64, number);
+	return wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
+}

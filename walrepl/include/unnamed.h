@@ -1,0 +1,20 @@
+/* Files of O_TMPFILE. Each is a local file with a hidden name at the top of the mount, which goes with its last close or with the
+ * next start. wrep_hard_link() renames it, so the new name appears with all the content or not at all (file/promotion.c). */
+#ifndef WALREPL_UNNAMED_H
+#define WALREPL_UNNAMED_H
+
+#include <string.h>
+#include "walrepl.h"
+
+#define WREP_UNNAMED_PREFIX ".~dqlitefs-unnamed-"
+
+/* Is `path` the hidden name of such a file? */
+static inline bool wrep_path_is_unnamed(const char *path)
+{
+	return strncmp(path, WREP_UNNAMED_PREFIX, strlen(WREP_UNNAMED_PREFIX)) == 0;
+}
+
+/* As wrep_create(), but never WREP_PENDING. -EOPNOTSUPP: this mount could not link the file later. [any thread] */
+int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op);
+
+#endif
