@@ -121,6 +121,8 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (op->handle)
 		op->handle->opened_version = f->db->local.version;
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
+	if (!may_write(flags) && wrep_db_holds_database(f->db))
+		wrep_users_note_reader(f->db, op->handle, op->tid);
 	wrep_users_set_connection(f->db, op->handle, wrep_opens_as_sqlite(flags));
 	if (f->db->life == WREP_REMOVED)
 		wrep_previous_add(f->db, f);

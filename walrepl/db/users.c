@@ -53,6 +53,7 @@ void wrep_users_lose(struct wrep_db *db)
 	db->opens = 0;
 	db->users.tid = 0;
 	db->users.connections = 0;
+	wrep_users_note_reader(db, NULL, 0);
 	db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
 }
 
@@ -73,6 +74,14 @@ void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, b
 	assert(may_be || db->users.connections);
 	may_be ? db->users.connections++ : db->users.connections--;
 	handle->may_be_connection = may_be;
+}
+
+void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
+{
+	if (db->extra->reader == handle)
+		return;
+	wrep_db_extra(db)->reader = handle;
+	wrep_db_extra(db)->reader_tid = tid;
 }
 
 void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle)

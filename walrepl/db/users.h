@@ -19,6 +19,9 @@ void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
 /* Counts the handle as a possible SQLite connection, or no longer. It is not revoked, and may be NULL. */
 void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, bool may_be)
 	REQUIRES(db->lock);
+/* The thread has opened the database read-only as `handle`. NULL: the noted handle is gone. */
+void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
+	REQUIRES(db->lock);
 /* The handle has written a regular file, and is no SQLite connection. */
 void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 /* May another handle than `own`, which may be NULL, be an SQLite connection? */

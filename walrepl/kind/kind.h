@@ -56,7 +56,7 @@ struct wrep_kind_facts {
 	int flags;	 /* of the writer's open(2) */
 	bool lacks_lock; /* the writer is known not to hold SQLite's EXCLUSIVE lock */
 	/* EMPTY and COPY: */
-	bool is_upload; /* the change begins or continues an upload, and replaces no database */
+	bool is_upload; /* the change begins or continues an upload (txn/upload.h) */
 	/* REGULAR and COPY: */
 	bool is_image;	      /* it is a complete database, and a partial last page has only zeros */
 	bool has_failed;      /* a write has failed */

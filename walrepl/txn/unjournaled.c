@@ -41,6 +41,7 @@
 #include "record/entry.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
+#include "txn/base_pages.h"
 #include "txn/exclusive.h"
 #include "txn/fate.h"
 #include "txn/outdated.h"
@@ -145,14 +146,18 @@ bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end)
 	       (end < wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db));
 }
 
-/* Does the copy replace no database? It goes into an empty file, or only resizes or extends an earlier copy. A waiting side file
+/* Does the copy go into an empty file, or bring all pages of a database to one that SQLite has not written? A waiting side file
  * may still complete it. */
 static bool is_upload(struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (!wrep_overlay_size(db->overlay) || wrep_orphans_wait(db->w, db->name))
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	struct wrep_base_header h;
+
+	if (!size || wrep_orphans_wait(db->w, db->name))
 		return false;
 	return !db->state.sum.page_count ||
-	       (db->state.is_copy && !wrep_overlay_holds(db->overlay, 0) && wrep_overlay_has_magic(db));
+	       (db->state.is_copy && wrep_base_header(db, true, &h) > 0 && h.page_count &&
+		size >= (uint64_t)h.page_count * h.page_size);
 }
 
 /* An upload that begins with page 1 alone looks like the first commit of an SQLite without locks. But that commit is complete. */
@@ -453,6 +458,8 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 
 	switch (t->kind) {
 	case WREP_TXN_COPY:
+		if (!wrep_handle_may_write(op->handle))
+			break;
 		return flush_copy(db, wrep_users_process_of(db, op->tid), op);
 	case WREP_TXN_UNJOURNALED:
 		recognize_ofd_lock(db);

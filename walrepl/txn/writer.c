@@ -178,6 +178,19 @@ static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQU
 	return rc;
 }
 
+/* Does the copier also read what it overwrites, as `rsync --inplace` does? Such a reader can commit nothing. */
+static bool reads_in_place(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	const struct wrep_op *op = w->op;
+
+	return op->handle && (op->handle->flags & O_ACCMODE) == O_WRONLY && op->tid &&
+	       db->extra->reader && db->extra->reader_tid == op->tid &&
+	       !host->has_lock(ctx, op->tid, host->number_of(ctx, w->file), &shared, true);
+}
+
 static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum wrep_hold lock)
 	REQUIRES(db->lock)
 {
@@ -225,7 +238,7 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 	enum wrep_hold lock = WREP_HOLD_UNKNOWN;
 	int hot, rc;
 
-	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other handle */
+	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other writer */
 		if (db->txn.state != WREP_TXN_WRITING)
 			return -EIO;
 		db->txn.written = true;
@@ -243,7 +256,7 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 	rc = is_sqlite(db, w, hot, &lock);
 	if (rc)
 		return rc < 0 ? rc : admit_sqlite(db, w->op, hot, lock);
-	rc = admit_copy(db, 1, w->op);
+	rc = admit_copy(db, 1 + reads_in_place(db, w), w->op);
 	db->txn.written |= !rc;
 	return rc;
 }

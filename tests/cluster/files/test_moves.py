@@ -257,8 +257,6 @@ def copies():
 def test_copied_directory_is_what_it_is_on_a_local_disk(
     shared_cluster, workspace, tool, mode, order, before
 ):
-    if tool == "rsync inplace" and before == "replaced":
-        before = "new"  # it reads the former content while it writes: EBUSY, and a line says why
     leader = shared_cluster.leader()
     name = workspace.base.name
     ok("mkdir", leader.path(name))

@@ -96,10 +96,9 @@ def test_trailing_and_missing_bytes_are_kept(play):
         for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
             put(f"odd{i}", data)
             expect(f"odd{i}", data)
-        for size in 5000, len(image) + 5:
-            put(str(size), image)
-            os.truncate(str(size), size)
-            expect(str(size), image[:size].ljust(size, b"\\0"))
+        put("grown", image)
+        os.truncate("grown", len(image) + 5)
+        expect("grown", image + bytes(5))
     """)
 
 
@@ -127,6 +126,23 @@ def test_open_upload_is_read_renamed_and_continued(play):
             os.unlink("removed")
             file.write(b"more")
             assert os.pread(file.fileno(), 1 << 20, 0) == image + b"more"
+    """)
+
+
+def test_copier_reads_what_it_overwrites(play):
+    play("""
+        put("a.db", image)
+        is_database("a.db")
+        query("a.db", "PRAGMA wal_checkpoint(TRUNCATE)")
+        reader, writer = os.open("a.db", os.O_RDONLY | os.O_NOFOLLOW), os.open("a.db", os.O_WRONLY)
+        os.write(writer, image[:100])
+        assert os.read(reader, 100) == image[:100]
+        os.close(reader)
+        assert on(1, "a.db").read_bytes()[:100] != image[:100] or image[18] == 2  # WAL mode keeps the header
+        os.write(writer, image[100:])
+        os.ftruncate(writer, len(image))
+        os.close(writer)
+        expect("a.db", image)
     """)
 
 
