@@ -14,6 +14,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "closes.h"
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/cache.h"
@@ -300,7 +301,8 @@ static int write_file(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_file *file = inode->file;
 
-	if (pend->write.from_mapping && !wrep_file_is_ordinary(file))
+	if (pend->write.from_mapping && !wrep_file_is_ordinary(file) &&
+	    !wrep_handle_still_uploads(file, pend->op.handle))
 		return refuse_mapped(pend, file);
 	/* Writes to a -shm go to its backing file; one that comes here is a mistake. */
 	if (wrep_file_kind(file) == WREP_SHM)

@@ -23,6 +23,16 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
 
 /* ---- regular files and copies -------------------------------------------------------------------- */
 
+bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return handle->uploads && (wrep_txn_is_plain(f->db) || f->db->state.plain ||
+				   (f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
+}
+
 static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_base_header h;

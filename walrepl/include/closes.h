@@ -31,6 +31,9 @@ static inline bool wrep_opens_as_sqlite(int flags)
 /* Should a new handle with these flags get no FLUSH? If the kernel can do that, the host sets its `closes_unseen`. */
 bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
 
+/* Has a commit made a database of the file that `handle` still writes as a regular one? Then its mappings go on. */
+bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle);
+
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
 bool wrep_stat_may_wait(struct wrep_file *f);
 /* An attempt of that wait (requests.h). The host answers with the attributes, whatever the result. */

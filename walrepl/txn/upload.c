@@ -32,6 +32,8 @@ static bool may_be_spill(const struct wrep_write *w, uint32_t page_size)
 static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w, uint32_t page_size)
 	REQUIRES(db->lock)
 {
+	if (!w->op->tid && w->op->handle && w->op->handle->uploads) /* a mapping has no thread */
+		return false;
 	return w->len <= page_size && wrep_writer_may_be_sqlite(db, w);
 }
 

@@ -10,7 +10,7 @@ from test_lock_files import start
 from test_ordinary_files import python
 
 PRELUDE = """
-import contextlib, errno, os, pathlib, sqlite3, sys
+import contextlib, errno, mmap, os, pathlib, sqlite3, sys
 image, mounts = pathlib.Path(sys.argv[1]).read_bytes(), sys.argv[3:]
 os.mkdir(sys.argv[2])
 os.chdir(sys.argv[2])
@@ -126,6 +126,25 @@ def test_open_upload_is_read_renamed_and_continued(play):
             os.unlink("removed")
             file.write(b"more")
             assert os.pread(file.fileno(), 1 << 20, 0) == image + b"more"
+    """)
+
+
+def test_preallocated_upload_continues_in_a_mapping_and_on_other_nodes(play):
+    play("""
+        fd = os.open("mapped", os.O_RDWR | os.O_CREAT)
+        os.ftruncate(fd, len(image))
+        with mmap.mmap(fd, 0) as mapping:
+            for start, end in (0, 4096), (4096, 8192), (8192, len(image)):
+                mapping[start:end] = image[start:end]
+                mapping.flush()
+        os.close(fd)
+        expect("mapped", image)
+        is_database("mapped")
+        for flags in os.O_WRONLY, os.O_RDWR:
+            put(name := f"spread{flags}", bytes(len(image)))
+            for step, offset in enumerate(range(0, len(image), 40000)):
+                put(on(step % 3, name), image[offset : offset + 40000], offset, flags)
+            expect(name, image)
     """)
 
 

@@ -384,6 +384,9 @@ def test_copy_of_what_is_no_whole_database_fails_and_changes_nothing(
     else:
         with open(bad, "ab") as file:
             file.write(b"x" * 100)
+        # Until SQLite writes to it, a complete database with trailing bytes can replace it.
+        sql(leader, db, "PRAGMA user_version=1", busy_ms=10000)
+        assert copy(leader.path(db), good).code == 0
     result = copy(bad, leader.path(db))
     assert result.code != 0 and "error" in result.err, result
     same_bytes(shared_cluster, db, good)
