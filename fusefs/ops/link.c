@@ -5,8 +5,8 @@
 #include "core/inode.h"
 #include "core/request.h"
 #include "core/settle.h"
-#include "links.h"
 #include "ops/lookup.h"
+#include "unnamed.h"
 
 static int start_link(struct fsd_pend *pend, const char *path)
 {
@@ -16,7 +16,7 @@ static int start_link(struct fsd_pend *pend, const char *path)
 	rv = pend->inode->file ? fsd_request_check_name(pend) : -EPERM;
 	if (!rv)
 		rv = fsd_inode_attr(pend->inode, &pend->setattr.before);
-	return rv ? rv : wrep_hard_link(pend->inode->file, path, &pend->op);
+	return rv ? rv : wrep_link_any(pend->fs->wrep, pend->inode->file, path, &pend->op);
 }
 
 /* The link is made, so the call succeeds even if another node has removed the file since. */

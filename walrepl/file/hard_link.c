@@ -21,7 +21,6 @@
 #include "names/names.h"
 #include "txn/proposal.h"
 #include "txn/waits.h"
-#include "unnamed.h"
 
 bool wrep_file_has_links(struct wrep_file *f)
 {
@@ -83,17 +82,9 @@ static int link_local(struct wrep_file *f, const char *to, struct wrep_op *op)
 	return -EXDEV;
 }
 
-static int link_unnamed(struct wrep *w, const char *name, const char *to, struct wrep_op *op)
-{
-	const int rc = wrep_rename(w, name, to, RENAME_NOREPLACE, op);
-
-	return rc == -EISDIR ? -EEXIST : rc;
-}
-
 int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op)
 {
 	static atomic_flag told = ATOMIC_FLAG_INIT; /* git tries one for each object */
-	char name[WREP_PATH_MAX + 1];
 	struct wrep *w;
 
 	f = wrep_file_now(f);
@@ -104,10 +95,6 @@ int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op)
 			       : refuse(w, to,
 					"the mount has no hard links below format level 8; upgrade "
 					"all nodes, or copy the file (logged once)");
-	if (op->notes.has_renamed) /* an unnamed file has become a side file */
-		return link_unnamed(w, to, to, op);
-	if (f->kind == WREP_LOCAL && wrep_local_name(f, name) && wrep_path_is_unnamed(name))
-		return link_unnamed(w, name, to, op);
 	if (f->kind == WREP_LOCAL)
 		return link_local(f, to, op);
 	if (f->kind != WREP_DB)

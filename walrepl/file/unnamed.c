@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/random.h>
+#include "links.h"
 #include "local/local.h"
 
 /* The name is random, so that no other user can reach the file of a private directory. */
@@ -19,4 +20,18 @@ int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct w
 		return -errno;
 	(void)snprintf(name, sizeof name, WREP_UNNAMED_PREFIX "%" PRIx64, number);
 	return wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
+}
+
+int wrep_link_any(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op)
+{
+	char name[WREP_PATH_MAX + 1];
+	int rc;
+
+	f = wrep_file_now(f);
+	if (op->notes.has_renamed) /* it has become a side file, and waits to join its database */
+		return wrep_rename(w, to, to, RENAME_NOREPLACE, op);
+	if (f->kind != WREP_LOCAL || !wrep_local_name(f, name) || !wrep_path_is_unnamed(name))
+		return wrep_hard_link(f, to, op);
+	rc = wrep_rename(w, name, to, RENAME_NOREPLACE, op);
+	return rc == -EISDIR ? -EEXIST : rc;
 }

@@ -1,5 +1,5 @@
 /* Files of O_TMPFILE. Each is a local file with a hidden name at the top of the mount, which goes with its last close or with the
- * next start. wrep_hard_link() renames it, so the new name appears with all the content or not at all (file/promotion.c). */
+ * next start. wrep_link_any() renames it, so the new name appears with all the content or not at all (file/promotion.c). */
 #ifndef WALREPL_UNNAMED_H
 #define WALREPL_UNNAMED_H
 
@@ -16,5 +16,7 @@ static inline bool wrep_path_is_unnamed(const char *path)
 
 /* As wrep_create(), but never WREP_PENDING. -EOPNOTSUPP: this mount could not link the file later. [any thread] */
 int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op);
+/* As wrep_hard_link(), also for such a file. */
+int wrep_link_any(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
 
 #endif

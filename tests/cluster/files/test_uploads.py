@@ -231,3 +231,20 @@ def test_restart_removes_unnamed_files_and_lets_an_upload_continue(workspace):
     holder.wait(20)
     node.start()
     assert not list(local.glob("*unnamed*"))
+
+
+@pytest.mark.soak
+def test_chunks_beyond_the_lock_page_become_a_database(node):
+    sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=10000)
+    script = """
+        image, size = bytearray(open("a.db", "rb").read()), (1 << 30) + (1 << 20)
+        image[28:32] = (size // 4096).to_bytes(4, "big")
+        with open("large", "wb") as file:
+            file.write(image)
+            file.seek(size - (2 << 20))
+            file.write(bytes((2 << 20) - 100))
+        with open("large", "ab") as file:
+            file.write(bytes(100))
+    """
+    python(node, script, timeout=120)
+    assert sql(node, "large", "INSERT INTO t VALUES(7); SELECT x FROM t", busy_ms=10000) == "7"
