@@ -59,7 +59,7 @@ struct wrep_extra {
 	struct rlog_allowance stranger_lines;
 	const struct wrep_handle *reader; /* the last that was opened read-only, while it is open */
 	pid_t reader_tid;		  /* opened it */
-	pid_t refused_tid; /* was refused the -shm, and has not tried again; or 0 */
+	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
 	/* A -wal that grows: long_wal.c. */

@@ -180,7 +180,8 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
 	wal = outside && db->local.wal_mode;
-	if ((outside && only_grows(f, w->bytes, w->len, w->off) && !wrep_upload_may_continue(db, w)) ||
+	if ((outside && only_grows(f, w->bytes, w->len, w->off) &&
+	     !wrep_upload_may_continue(db, w)) ||
 	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);

@@ -29,8 +29,9 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);
-	return handle->uploads && (wrep_txn_is_plain(f->db) || f->db->state.plain ||
-				   (f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
+	return handle->uploads &&
+	       (wrep_txn_is_plain(f->db) || f->db->state.plain ||
+		(f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
 }
 
 static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)

@@ -154,7 +154,8 @@ static int list_ordinary(struct wrep *w, const char *path, int (*each)(void *arg
 
 	while (dir && !rc && (entry = readdir(dir)))
 		if (fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-		    wrep_local_has_file_type(&st) && (*path || !wrep_path_is_unnamed(entry->d_name)) &&
+		    wrep_local_has_file_type(&st) &&
+		    (*path || !wrep_path_is_unnamed(entry->d_name)) &&
 		    snprintf(full, sizeof full, "%s%s%s", path, *path ? "/" : "", entry->d_name) <
 			    (int)sizeof full &&
 		    wrep_local_is_visible(w, full, &st))

@@ -576,8 +576,8 @@ static int check_commit(const struct wrep_entry *e)
 		return -EBADMSG;
 	if (e->tail && (!e->page_count || e->tail >= e->page_size))
 		return -EBADMSG;
-	if (e->padding && (e->commit_mode != WREP_COMMIT_REPLACE || !e->page_count ||
-			   e->padding >= e->page_size))
+	if (e->padding &&
+	    (e->commit_mode != WREP_COMMIT_REPLACE || !e->page_count || e->padding >= e->page_size))
 		return -EBADMSG;
 	if (e->image_count > e->total_pages)
 		return -EBADMSG;

@@ -178,7 +178,8 @@ bool wrep_plain_takes(const struct wrep_write *w)
 {
 	struct wrep_db *db = w->file->db;
 
-	if (wrep_db_is_plain(db) || db->txn.is_promoted || (is_removed(w->file) && is_open_to_all(db)))
+	if (wrep_db_is_plain(db) || db->txn.is_promoted ||
+	    (is_removed(w->file) && is_open_to_all(db)))
 		return true;
 	if (db->state.is_copy)
 		return wrep_upload_continues(db, w);
@@ -188,7 +189,8 @@ bool wrep_plain_takes(const struct wrep_write *w)
 		.kind = WREP_IS_EMPTY,
 		.event = wrep_journal_is_hot(db) ? WREP_ON_SIDE_FILE : WREP_ON_WRITE,
 		.replicates_files = db->w->config.replicates_files,
-		.is_upload = writes_header(w) && !wrep_journal_is_hot(db) && wrep_upload_begins(db, w),
+		.is_upload =
+			writes_header(w) && !wrep_journal_is_hot(db) && wrep_upload_begins(db, w),
 	};
 
 	return wrep_kind_of_first_write(db->w, w, facts) == WREP_IS_REGULAR;
@@ -280,8 +282,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
-	if ((!begun || db->txn.tid != w->op->tid) && (db->state.sum.page_count || db->txn.has_header) &&
-	    is_sqlite(db->w, w))
+	if ((!begun || db->txn.tid != w->op->tid) &&
+	    (db->state.sum.page_count || db->txn.has_header) && is_sqlite(db->w, w))
 		return refuse_sqlite(db);
 	if (begun && begins_database(db, w))
 		return commit_first(db, w->op);
@@ -316,7 +318,8 @@ static int write_removed(const struct wrep_db *db, const struct wrep_write *w) R
 }
 
 /* May the change `w` reach up to byte `end`? What begins like a database may be as large as one. 0 or -errno. */
-static int admit_size(struct wrep_db *db, const struct wrep_write *w, uint64_t end) REQUIRES(db->lock)
+static int admit_size(struct wrep_db *db, const struct wrep_write *w, uint64_t end)
+	REQUIRES(db->lock)
 {
 	const struct wrep_config *config = &db->w->config;
 
