@@ -248,3 +248,31 @@ def test_chunks_beyond_the_lock_page_become_a_database(node):
     """
     python(node, script, timeout=120)
     assert sql(node, "large", "INSERT INTO t VALUES(7); SELECT x FROM t", busy_ms=10000) == "7"
+
+
+@pytest.mark.soak
+def test_parallel_chunks_beside_a_reader_and_renames(play):
+    play("""
+        from concurrent.futures import ThreadPoolExecutor
+        def chunk(name, offset):
+            put(name, image[offset : offset + 5000], offset, os.O_RDWR if offset % 3 else os.O_WRONLY)
+            assert pathlib.Path(name).read_bytes()[offset : offset + 5000] == image[offset : offset + 5000]
+        def synced(fd):
+            for offset in range(0, len(image), 5000):
+                os.pwrite(fd, image[offset : offset + 5000], offset)
+                os.fsync(fd)
+        with ThreadPoolExecutor(4) as pool:
+            for turn in range(8):
+                put(name := f"parallel{turn}", bytes(len(image)))
+                list(pool.map(lambda offset: chunk(name, offset), range(0, len(image), 5000)))
+                expect(name, image)
+                fd = os.open(name := f"moving{turn}", os.O_WRONLY | os.O_CREAT)
+                os.ftruncate(fd, len(image))
+                writer = pool.submit(synced, fd)
+                for step in range(20):
+                    os.rename(name, name := f"moving{turn}-{step}")
+                writer.result()
+                os.close(fd)
+                expect(name, image)
+                is_database(name)
+    """)
