@@ -28,6 +28,7 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/long_wal.h"
+#include "db/namesakes.h"
 #include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -544,7 +545,8 @@ static bool is_sound_file(struct wrep_db *db) REQUIRES(db->lock)
 	return !db->local.damaged && !wrep_db_lags(db) &&
 	       (wrep_db_is_plain(db) ||
 		(!db->state.sum.page_count &&
-		 !wrep_names_kind(db->w->config.match, db->name, &kind, NULL)));
+		 (!wrep_names_kind(db->w->config.match, db->name, &kind, NULL) || kind != WREP_DB ||
+		  wrep_any_side_is_taken(db->w, db->name))));
 }
 
 const struct rlog_delays *wrep_commit_delays(const struct wrep *w)

@@ -619,14 +619,29 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	return stop_unless_ok(b, rv ? rv : check_unchanged(b, e));
 }
 
+/* A replicated file can have the suffix of a side file, but not beside a database. */
+static bool is_side_file(const struct backup *b, const char *path)
+{
+	char database[PATH_MAX];
+	size_t length;
+
+	if (!wrep_is_side_file(path, &length))
+		return false;
+	snprintf(database, sizeof(database), "%.*s", (int)length, path);
+	if (b->is_via_copy)
+		return find_database(b, database);
+	return !json_object_get(b->inventory, path) &&
+	       fsd_client_is_unreplicated(b->data, b->node, path);
+}
+
 /* Databases, side files and local files are not among the other files. A replicated file can have the name of a local one. */
 static bool is_left_out(const struct backup *b, const char *path, const char *name)
 {
-	size_t length, i;
+	size_t i;
 	json_t *glob;
 
 	if (find_database(b, path) || json_object_get(b->directories, path) ||
-	    !strcmp(path, FSD_TAR_LIST) || wrep_is_side_file(path, &length))
+	    !strcmp(path, FSD_TAR_LIST) || is_side_file(b, path))
 		return true;
 	json_array_foreach(b->local, i, glob)
 	{
@@ -711,6 +726,8 @@ static int note_owed(void *backup, struct fsd_entry *e)
 		json_object_set_new_nocheck(b->owed, e->path, json_true());
 		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), mtime);
 	}
+	if (wrep_is_transient_file(e->path) && fsd_client_is_unreplicated(b->data, b->node, e->path))
+		return 0;
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return fsd_inventory_add(b->inventory, e->path, &e->st);
 	return 0;

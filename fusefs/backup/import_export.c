@@ -95,7 +95,8 @@ static bool is_side_file_of_database(const struct fsd_entry *e)
 	if (!wrep_is_side_file(e->name, &length))
 		return false;
 	snprintf(database, sizeof(database), "%.*s", (int)length, e->name);
-	return !fstatat(e->dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode);
+	return !fstatat(e->dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
+	       wrep_is_database_at(e->dir_fd, database);
 }
 
 static bool is_own_data(const struct copy *c, const struct stat *st)

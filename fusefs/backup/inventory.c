@@ -13,7 +13,6 @@
 #include <stdio.h>
 #include <string.h>
 #include "client/client.h"
-#include "copies.h"
 #include "feed.h"
 #include "inspect.h"
 
@@ -38,7 +37,7 @@ int fsd_inventory_add(json_t *inventory, const char *path, const struct stat *st
 {
 	char stamp[STAMP_SIZE];
 
-	return wrep_is_transient_file(path) ? 0 : set(inventory, path, stamp_of(st, stamp));
+	return set(inventory, path, stamp_of(st, stamp));
 }
 
 bool fsd_inventory_matches(const json_t *inventory, const char *path, const struct stat *st)

@@ -14,7 +14,7 @@
 #include <stdint.h>
 #include <sys/stat.h>
 
-/* Adds a file that a walk has met before the moment, unless it is a side file. 0 or -ENOMEM. */
+/* Adds a file that a walk has met before the moment. 0 or -ENOMEM. */
 int fsd_inventory_add(json_t *inventory, const char *path, const struct stat *st);
 
 /* Adds the files that the walk may have missed. `walked` is the Raft log index from before the walk, and `moment` that of the

@@ -30,6 +30,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/permission.h"
 #include "db/shm.h"
 #include "db/table.h"
@@ -233,6 +234,7 @@ static void discard_overlay(struct wrep_db *db)
 	}
 	wrep_file_unref(journal);
 	changed = !db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens) &&
+		  !wrep_is_namesake(db->w, name) &&
 		  unlinkat(wrep_dir_fd(db->w, WREP_JOURNAL), name, 0) == 0;
 	if (changed)
 		wrep_db_forget_file(db, WREP_JOURNAL);

@@ -25,6 +25,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "local/orphan.h"
@@ -72,7 +73,7 @@ bool wrep_last_close_is_due(struct wrep_db *db)
 		return false;
 	if (db->overlay)
 		return db->txn.kind == WREP_TXN_JOURNALED && !is_of_several(db);
-	return look(db, WREP_WAL).st_size > 0;
+	return !wrep_side_is_taken(db->w, db->name, WREP_WAL) && look(db, WREP_WAL).st_size > 0;
 }
 
 static const enum wrep_kind kinds[] = {WREP_WAL, WREP_SHM, WREP_JOURNAL};

@@ -38,6 +38,7 @@
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
+#include "txn/unjournaled.h"
 #include "txn/waits.h"
 #include "txn/writer.h"
 
@@ -120,6 +121,7 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 		return rc;
 	if (op->handle)
 		op->handle->opened_version = f->db->local.version;
+	wrep_copy_note_open(f->db, flags);
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	if (!may_write(flags) && wrep_db_holds_database(f->db))
 		wrep_users_note_reader(f->db, op->handle, op->tid);

@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include "pages/overlay.h"
 #include "pages/playback.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -121,6 +122,14 @@ static bool has_hot_journal(int dir_fd, const char *name)
 	if (fd >= 0)
 		close(fd);
 	return hot;
+}
+
+bool wrep_is_database_at(int dir_fd, const char *name)
+{
+	AUTO_CLOSE const int fd =
+		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+
+	return fd < 0 || has_header(fd) || has_hot_journal(dir_fd, name);
 }
 
 static int open_database(struct wrep_image *image, int dir_fd, const char *name, int temp_fd,

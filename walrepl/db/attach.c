@@ -9,6 +9,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/permission.h"
 #include "pages/capture.h"
 #include "scope.h"
@@ -86,6 +87,13 @@ static void conn_removed(void *ctx, enum wrep_kind kind)
 	pthread_mutex_unlock(&db->lock);
 }
 
+static bool conn_is_taken(void *ctx, const char *name)
+{
+	const struct wrep_db *db = ctx;
+
+	return wrep_is_namesake(db->w, name);
+}
+
 void wrep_db_reserved(struct wrep_db *db, int fd)
 {
 	assert(db->extra->reserved < 0);
@@ -112,6 +120,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.invalidate = conn_invalidate,
 		.settle = conn_settle,
 		.removed = conn_removed,
+		.is_taken = conn_is_taken,
 		.ctx = db,
 	};
 	struct wrep_conn *conn = NULL;

@@ -16,6 +16,7 @@
 #include "base/io.h"
 #include "bytes.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "pages/capture.h"
 #include "scope.h"
 #include "sqlite/btree.h"
@@ -72,7 +73,7 @@ static int find_wal(struct wrep_db *db, struct wrep_file **wal) REQUIRES(db->loc
 	struct stat st;
 
 	*wal = wrep_db_file(db, WREP_WAL);
-	if (*wal)
+	if (*wal || wrep_side_is_taken(db->w, db->name, WREP_WAL))
 		return 0;
 	wrep_db_backing_name(db, WREP_WAL, name);
 	if (fstatat(wrep_dir_fd(db->w, WREP_WAL), name, &st, AT_SYMLINK_NOFOLLOW) < 0)

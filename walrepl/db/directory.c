@@ -22,6 +22,7 @@
 #include "base/attr.h"
 #include "base/wrep.h"
 #include "db/inside.h"
+#include "db/namesakes.h"
 #include "guarded.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -122,6 +123,7 @@ static void enter(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 	HASH_ADD_KEYPTR(hh, w->tables->dirs, path, strlen(path), d);
 	if (!d->hh.tbl)
 		abort(); /* as wrep_work_make() */
+	wrep_namesakes_add(w, path);
 	wrep_children_add(&w->tables->dirs_by_dir, path, &d->in_dir);
 }
 
@@ -130,6 +132,7 @@ static void leave(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
 	assert(find_shown(w, d->path, strlen(d->path)));
 	HASH_DELETE(hh, w->tables->dirs, d);
+	wrep_namesakes_remove(w, d->path);
 	wrep_children_remove(&w->tables->dirs_by_dir, d->path, &d->in_dir);
 }
 

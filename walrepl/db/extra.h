@@ -74,7 +74,6 @@ struct wrep_extra {
 	struct {
 		uint64_t index; /* of the COMMIT of what was copied here over it */
 		bool strays;	/* with what lay beside it */
-		uint64_t at_ms;
 	} copied;
 	struct wrep_streaming *streaming; /* parts that leave before the transaction is complete */
 	const struct wrep_source *stream_source; /* where their entries come from */

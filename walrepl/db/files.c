@@ -15,6 +15,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/namesakes.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"
@@ -41,6 +42,8 @@ int wrep_side_files_remove(struct wrep *w, const char *db)
 
 	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++) {
 		wrep_names_file(db, kind, name);
+		if (wrep_is_namesake(w, name))
+			continue;
 		/* A directory of that name is no side file. */
 		if (unlinkat(wrep_dir_fd(w, kind), name, 0) < 0 && errno != ENOENT &&
 		    errno != ENOTDIR && errno != EISDIR && errno != ENAMETOOLONG)
@@ -136,7 +139,7 @@ struct wrep_file *wrep_db_file(struct wrep_db *db, enum wrep_kind kind)
 	int fd = -1;
 
 	if (!f && kind != WREP_DB && db->files[WREP_DB] && db->life == WREP_LIVE &&
-	    !wrep_db_is_plain(db)) {
+	    !wrep_db_is_plain(db) && !wrep_side_is_taken(db->w, db->name, kind)) {
 		/* The daemon's own SQLite makes -wal and -shm as well. Before the applier has made
 		 * the database itself, what lies under the name belonged to a former one. */
 		wrep_db_backing_name(db, kind, name);

@@ -15,6 +15,7 @@ struct wrep_tables {
 	struct wrep_children *files_by_dir, *dirs_by_dir; /* by_name and dirs, by directory */
 	uint64_t names_index;				  /* the entry that the names are as of */
 	struct wrep_dir *retired_dirs;			  /* during a snapshot transfer */
+	struct wrep_namesakes *namesakes;		  /* has its own lock */
 	struct wrep_saved_copiers *saved_copiers;	  /* by file ID (users.h) */
 };
 

@@ -9,7 +9,9 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/difference.h"
+#include "db/namesakes.h"
 #include "db/table.h"
+#include "scope.h"
 #include "sqlite/names.h"
 
 #define SECOND_WAL "-wal2"
@@ -24,15 +26,27 @@ static size_t first_builtin(const struct wrep *w)
 	return w->config.cluster_locks && w->config.replicates_files ? LOCK_GLOBS : 0;
 }
 
-enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db)
+bool wrep_has_namesakes(struct wrep *w)
+{
+	return w->config.replicates_files && rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+}
+
+/* As wrep_name_resolve(), if every glob and every empty file reserved the names of side files. */
+static enum wrep_kind resolve_widely(struct wrep *w, const char *name, struct wrep_db **db)
 {
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 	const bool by_glob = wrep_names_kind(w->config.match, name, &kind, base);
 	const bool may_be_db = by_glob ? kind != WREP_STRAY : wrep_names_split(name, &kind, base);
 	struct wrep_db *found = may_be_db ? wrep_db_by_name(w, base) : NULL;
-	bool has = found;
+	struct wrep_db *namesake = wrep_is_namesake(w, name) ? wrep_db_by_name(w, name) : NULL;
+	bool has = found || namesake;
 
+	if (namesake) {
+		wrep_db_unref(found);
+		found = namesake;
+		kind = WREP_DB;
+	}
 	if (found && kind != WREP_DB) {
 		pthread_mutex_lock(&found->lock);
 		has = !wrep_db_is_plain(found);
@@ -43,6 +57,63 @@ enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_d
 	if (!db || !has)
 		wrep_db_unref(found);
 	return by_glob || has ? kind : WREP_LOCAL;
+}
+
+/* What a file needs of the name of one of its side files. */
+enum need { NEEDS_NOTHING, MAY_NEED_IT, NEEDS_IT };
+
+static enum need need_of(struct wrep_db *db, enum wrep_kind kind)
+{
+	enum wrep_kind unused;
+	LOCK_SCOPE(db->lock);
+	const bool is_plain = wrep_db_is_plain(db);
+
+	if (!is_plain && (db->state.sum.page_count || db->txn.kind || db->local.wal_mode ||
+			  db->files[kind == WREP_SUPER ? WREP_JOURNAL : kind]))
+		return NEEDS_IT;
+	if (is_plain ? !db->txn.kind : !db->opens)
+		return NEEDS_NOTHING;
+	if (wrep_names_kind(db->w->config.match, db->name, &unused, NULL))
+		return NEEDS_IT;
+	return is_plain ? NEEDS_NOTHING : MAY_NEED_IT;
+}
+
+static enum need need_beside(struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	struct wrep_db *db;
+	enum need need;
+
+	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB || wrep_is_namesake(w, name))
+		return NEEDS_NOTHING;
+	if (!wrep_has_namesakes(w))
+		return NEEDS_IT;
+	db = wrep_db_by_name(w, base);
+	need = db ? need_of(db, kind) : NEEDS_NOTHING;
+	wrep_db_unref(db);
+	return need;
+}
+
+bool wrep_name_is_reserved(struct wrep *w, const char *name)
+{
+	return need_beside(w, name) == NEEDS_IT;
+}
+
+enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db)
+{
+	struct wrep_db *found;
+	enum wrep_kind kind = resolve_widely(w, name, &found);
+
+	if (kind != WREP_DB && kind != WREP_LOCAL &&
+	    (found ? need_of(found, kind) : need_beside(w, name)) == NEEDS_NOTHING &&
+	    wrep_has_namesakes(w))
+		kind = WREP_LOCAL;
+	if (!db || kind == WREP_LOCAL)
+		wrep_db_unref(TAKE_POINTER(found));
+	if (db)
+		*db = found;
+	return kind;
 }
 
 bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_db *db)
@@ -88,7 +159,7 @@ bool wrep_name_is_side_file(struct wrep *w, const char *name)
 bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data)
 {
 	struct wrep_db *db;
-	const enum wrep_kind kind = wrep_name_resolve(w, path, &db);
+	const enum wrep_kind kind = resolve_widely(w, path, &db);
 	const bool is_used = db && ((kind == WREP_DB && is_in_data) || wrep_difference_of(db));
 
 	wrep_db_unref(db);
@@ -102,6 +173,8 @@ int wrep_name_admits_directory(struct wrep *w, const char *path)
 	if (!wrep_names_path_valid(path, strlen(path)))
 		return wrep_name_refusal(path);
 	/* Else a database's side file might find its place taken. */
+	if (wrep_has_namesakes(w))
+		return wrep_name_is_reserved(w, path) ? -EPERM : 0;
 	return wrep_name_kind(w, path, &kind) && kind != WREP_DB && kind != WREP_LOCAL ? -EPERM : 0;
 }
 

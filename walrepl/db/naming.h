@@ -15,6 +15,11 @@ struct wrep_db;
  * name. `*db`, unless `db` is NULL, gets that database with a reference, or NULL if only a glob says so. An ordinary file has
  * no side files. No database's lock held. */
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
+/* May new replicated files have the suffixes of side files (db/namesakes.h)? */
+bool wrep_has_namesakes(struct wrep *w);
+/* Can only a side file get this name? With namesakes, that holds beside a database, and beside a file that matches a glob and is
+ * being written. Otherwise the suffix is enough. No database's lock held. */
+bool wrep_name_is_reserved(struct wrep *w, const char *name);
 /* Does a replicated file other than `db`, which may be NULL, have the name? A request that has resolved it to `db` and then
  * found nothing has met the applier, and has not seen the name free. */
 bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_db *db);

@@ -93,6 +93,16 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 	all->first = p;
 }
 
+bool wrep_previous_is_open(struct wrep *w, const char *name)
+{
+	LOCK_SCOPE(w->previous->lock);
+
+	for (const struct previous *p = w->previous->first; p; p = p->next)
+		if (strcmp(p->name, name) == 0)
+			return true;
+	return false;
+}
+
 void wrep_previous_release(const struct wrep_file *f)
 {
 	struct wrep_previous *all = f->db->w->previous;

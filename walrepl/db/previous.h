@@ -24,6 +24,9 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->loc
 /* An application has closed a handle of `f`, which may be any database file. */
 void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
+/* Is a previous database of this name still open? */
+bool wrep_previous_is_open(struct wrep *w, const char *name);
+
 /* Is the process of thread `tid` such a writer of a previous database of this one's name? False if the host cannot tell.
  * The process has opened the current database, so its kernel knows of the move. `asks_again`: it need not have, and earlier
  * answers do not count. That is for removals. */

@@ -18,6 +18,7 @@
 #include "db/db.h"
 #include "db/inside.h"
 #include "db/links.h"
+#include "db/namesakes.h"
 #include "db/previous.h"
 #include "db/spool.h"
 #include "db/users.h"
@@ -156,11 +157,12 @@ struct wrep_child *wrep_children_of(struct wrep_children *table, const char *pat
 int wrep_tables_new(struct wrep *w)
 {
 	w->tables = calloc(1, sizeof(struct wrep_tables));
-	return w->tables ? 0 : -ENOMEM;
+	return w->tables ? wrep_namesakes_new(w) : -ENOMEM;
 }
 
 void wrep_tables_free(struct wrep *w)
 {
+	wrep_namesakes_free(w);
 	free(w->tables);
 }
 
@@ -397,6 +399,7 @@ void wrep_db_show_locked(struct wrep_db *db)
 	wrep_db_ref(db);
 	if (wrep_map_add(&w->tables->by_name, name, strlen(name), db))
 		abort(); /* as wrep_work_make() */
+	wrep_namesakes_add(w, name);
 	wrep_children_add(&w->tables->files_by_dir, name, &db->listing.in_dir);
 }
 
@@ -408,6 +411,7 @@ void wrep_db_hide_locked(struct wrep_db *db)
 	if (wrep_db_is_hard_link(db))
 		wrep_links_hide(db);
 	wrep_map_remove(&db->w->tables->by_name, db->name, strlen(db->name), db);
+	wrep_namesakes_remove(db->w, db->name);
 	wrep_children_remove(&db->w->tables->files_by_dir, db->name, &db->listing.in_dir);
 	wrep_db_unref(db); /* never the last: the caller has one */
 }

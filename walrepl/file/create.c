@@ -8,6 +8,7 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -35,6 +36,8 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 
 	assert(kind != WREP_DB && !db->files[kind]);
 	wrep_db_backing_name(db, kind, name);
+	if (wrep_is_namesake(db->w, name)) /* it has come since the lookup */
+		return -ESTALE;
 	fd = openat(wrep_dir_fd(db->w, kind), name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW,
 		    as->mode & 07777);
 	if (fd < 0)
@@ -62,7 +65,8 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 {
 	struct wrep *w = db->w;
 
-	if (!wrep_opens_as_copier(flags))
+	if (wrep_side_opener_may_be_sqlite(w, name, flags) ||
+	    (!wrep_opens_as_copier(flags) && db->opens && !wrep_users_is_stranger(db, op->tid)))
 		return 0;
 	if (!db->opens || !db->files[WREP_DB] || db->txn.kind == WREP_TXN_COPY)
 		return 1;
@@ -221,6 +225,23 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		       : wrep_create(w, name, as, false, op);
 }
 
+/* SQLite makes no side file without its database. */
+static bool lacks_database(struct wrep *w, const char *name, int flags)
+{
+	enum wrep_kind kind;
+
+	return wrep_names_kind(w->config.match, name, &kind, NULL) && kind != WREP_DB &&
+	       kind != WREP_STRAY && wrep_side_opener_may_be_sqlite(w, name, flags);
+}
+
+/* Beside an empty file, SQLite begins with a -journal, which some programs' own VFS truncates. */
+static bool is_namesake(struct wrep *w, const char *name, enum wrep_kind kind, int flags)
+{
+	return kind != WREP_DB && wrep_opens_as_copier(flags) &&
+	       (kind != WREP_JOURNAL || (flags & O_ACCMODE) == O_WRONLY) &&
+	       !wrep_name_is_reserved(w, name);
+}
+
 int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as, bool internal,
 		struct wrep_op *op)
 {
@@ -240,18 +261,18 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		undecided = wrep_undecided_beside(w, name, op->tid);
 	if (undecided) /* SQLite makes its side file, so it becomes a database first */
 		rc = wrep_become(undecided, O_RDWR, op);
+	else if (!db && lacks_database(w, name, as->flags))
+		rc = -EPERM;
+	else if (db ? is_namesake(w, name, kind, as->flags) : kind == WREP_DB)
+		rc = create_by_log(w, name, as, op);
 	else if (kind == WREP_SUPER)
 		rc = wrep_super_create(w, db, name, as, op);
 	else if (db)
 		rc = create_in(db, &(struct creation){name, kind, as, internal}, op);
 	else if (kind == WREP_LOCAL)
 		rc = create_of_none(w, name, as, op);
-	else if (kind == WREP_DB)
-		rc = create_by_log(w, name, as, op);
-	else if (kind == WREP_STRAY || wrep_opens_as_copier(as->flags))
+	else
 		rc = wrep_local_create(w, name, WREP_LOCAL_ORPHAN, as, op);
-	else /* SQLite makes no side file without its database */
-		rc = -EPERM;
 	wrep_file_unref(undecided);
 	wrep_db_unref(db);
 	return rc;

@@ -65,7 +65,7 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 		return wrep_name_admits_directory(w, to);
 	if (!wrep_names_split(to, &kind, base))
 		return wrep_name_refusal(to);
-	if (kind != WREP_DB)
+	if (wrep_name_is_reserved(w, to))
 		return -EPERM;
 	if (!wrep_orphans_wait(w, to) && !wrep_orphans_wait(w, s->path))
 		return 0;

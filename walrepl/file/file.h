@@ -108,6 +108,10 @@ bool wrep_undecided_is_replicated(struct wrep_file *f);
 /* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);
 
+/* May a program that opens the side file `name` with `flags`, and does not have its database open, be an SQLite whose database is
+ * gone? Other programs, such as those of .NET, also create their copies with O_RDWR alone. */
+bool wrep_side_opener_may_be_sqlite(struct wrep *w, const char *name, int flags);
+
 /* Is `name` a side file of a regular file that the thread has open? Then an SQLite takes that file for its database, and the
  * refusal is logged. */
 bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid);
@@ -129,6 +133,8 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
 		       struct wrep_op *op);
+/* May a file be renamed to the side file `name` now? 0, WREP_AGAIN or -EROFS; -EBUSY, with a log line: its database is in use. */
+int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op);
 /* The rest of that rename, if it has returned WREP_AGAIN after the file got its new `name`. */
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 

@@ -70,7 +70,7 @@ int wrep_symlink(struct wrep *w, const char *target, const char *name,
 		return -ENAMETOOLONG;
 	if (wrep_name_is_local(w, name))
 		return wrep_local_symlink(w, name, target, as);
-	if (kind != WREP_DB || !w->config.replicates_files)
+	if (wrep_name_is_reserved(w, name) || !w->config.replicates_files)
 		return -EPERM;
 	clock_gettime(CLOCK_REALTIME, &link.mtime);
 	return wrep_link_create(w, &link, as, op);

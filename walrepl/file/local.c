@@ -178,9 +178,17 @@ static const struct wrep_file_ops placeholder_ops = {
 
 /* ---- an orphaned side file: its close may play it into its database (orphan.c) ----------------- */
 
+/* The kernel does not know the size of a file that looks empty. */
+static int orphan_write(const struct wrep_write *w)
+{
+	const off_t off = w->op->appends ? lseek(w->file->fd, 0, SEEK_END) : (off_t)w->off;
+
+	return off < 0 ? -errno : wrep_local_write(w->file, w->bytes, w->len, (uint64_t)off);
+}
+
 static const struct wrep_file_ops orphan_ops = {
 	.open = wrep_orphan_open,
-	.write = local_write,
+	.write = orphan_write,
 	.truncate = local_truncate,
 	.setattr = local_setattr,
 	.release = local_release,

@@ -6,6 +6,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/permission.h"
 #include "db/table.h"
@@ -59,12 +60,17 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	int rc = 0;
 
 	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
+		if (!db)
+			wrep_logf(w, 'I',
+				  "a side file stays on this node only, until its database is "
+				  "copied here name=%s",
+				  name);
 		wrep_db_unref(db);
 		return 0;
 	}
 	pthread_mutex_lock(&db->lock);
 	busy = db->opens;
-	belongs = wrep_copy_is_recent(db, played_index);
+	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
 					   : wrep_delegation_ask(db);
@@ -95,27 +101,34 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 		f, op->notes.late_ms); /* it may have waited for the database's last close */
 	if (rc < 0)
 		return rc;
-	return rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
+	rc = rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
+	if (rc == -EROFS)
+		wrep_orphan_reopen(f);
+	return rc;
 }
 
-/* Does a database have a side file of that name, or may it make one? -EBUSY, with a line. */
-static int check_free(struct wrep *w, const char *name)
+int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
 	bool open = false;
+	int rc = 0;
 
 	if (db) {
 		pthread_mutex_lock(&db->lock);
 		f = wrep_db_file(db, kind);
 		open = db->opens;
-		pthread_mutex_unlock(&db->lock);
+		if (open && !wrep_wait_is_late(op))
+			rc = wrep_wait_closed(op, db, 0);
+		else if (!open && wrep_copy_is_recent(db, db->local.index) && !wrep_db_may_write(db))
+			rc = wrep_delegation_ask(db); /* later the rename cannot be repeated */
+		wrep_txn_unlock(db);
 	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
-	if (!f && !open)
-		return 0;
+	if (rc || (!f && !open))
+		return rc;
 	wrep_logf(
 		w, 'W',
 		"refused rename to=%s: the database has one, or an application has it open; close "
@@ -136,9 +149,12 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 	if (!wrep_names_kind(w->config.match, to, &kind, NULL) &&
 	    !wrep_names_split(to, &kind, base))
 		return wrep_name_refusal(to);
+	if (wrep_local_is(f, WREP_LOCAL_ORPHAN) && wrep_has_namesakes(w) &&
+	    (kind == WREP_DB || wrep_is_namesake(w, to)))
+		return -EXDEV; /* the program then copies it to all nodes */
 	if (kind == WREP_DB || kind == WREP_SUPER)
 		return -EPERM;
-	rc = check_free(w, to);
+	rc = wrep_orphan_admit_name(w, to, op);
 	if (!rc)
 		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_local_rename(f, to, flags, NULL)
 							 : -EPERM;

@@ -11,6 +11,7 @@
 #include "db/table.h"
 #include "file/exchange.h"
 #include "file/file.h"
+#include "file/namesake.h"
 #include "file/special.h"
 #include "local/local.h"
 #include "local/undecided.h"
@@ -31,7 +32,8 @@ static bool is_promoted(struct wrep_file *f, const char *to)
 	enum wrep_kind kind;
 	struct stat st;
 
-	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) || kind != WREP_DB ||
+	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) ||
+	    wrep_name_is_reserved(w, to) ||
 	    (wrep_name_is_for_local(w, to) && wrep_name_may_be_local(w, to)))
 		return false;
 	return wrep_local_stat(f, &st) == 0 && (S_ISREG(st.st_mode) || S_ISLNK(st.st_mode));
@@ -48,7 +50,7 @@ static int admit_name(struct wrep *w, const char *to, unsigned flags)
 
 	if (!wrep_names_split(to, &kind, base))
 		return wrep_name_refusal(to);
-	if (kind != WREP_DB)
+	if (wrep_name_is_reserved(w, to))
 		return -EPERM;
 	if (wrep_dir_lookup(w, to, &dir) == 0) {
 		wrep_dir_unref(dir);
@@ -73,6 +75,10 @@ static int rename_database(struct wrep_db *db, const char *from, const char *to,
 	struct wrep_entry e;
 	int rc = admit_name(db->w, to, flags);
 
+	if (rc == -EPERM)
+		return wrep_rename_to_side_file(db, to, flags, op);
+	if (!rc)
+		rc = wrep_namesakes_before_rename(db, to, op);
 	if (!rc)
 		rc = wrep_rename_entry(db->w, from, to, flags, &e);
 	if (!rc)

@@ -9,10 +9,13 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
+#include "closes.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/previous.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "file/namesake.h"
 #include "file/ops.h"
 #include "file/unseen_close.h"
 #include "fresh/stale.h"
@@ -71,7 +74,7 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 		wrep_dir_unref(dir);
 		return as->flags & O_EXCL ? -EEXIST : -EISDIR;
 	}
-	if (side_is_taken(w, name))
+	if ((!wrep_has_namesakes(w) || wrep_opens_as_sqlite(as->flags)) && side_is_taken(w, name))
 		return -EPERM;
 	if (begun ? !wrep_writers_may_go_on(w) : !wrep_writers_may_begin(w))
 		return -EROFS;
@@ -143,7 +146,9 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 
 static int replicated_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
-	return wrep_replicated_open(f->db, f, flags, internal, op);
+	const int rc = internal ? 0 : wrep_namesakes_before_open(f, flags, op);
+
+	return rc ? rc : wrep_replicated_open(f->db, f, flags, internal, op);
 }
 
 /* ---- changes ----------------------------------------------------------------------------------- */
@@ -185,7 +190,9 @@ static int change(int (*attempt)(const struct wrep_write *w), struct wrep_write 
 
 static int replicated_write(const struct wrep_write *w)
 {
-	return change(try_write, *w);
+	const int rc = wrep_namesakes_before_write(w);
+
+	return rc ? rc : change(try_write, *w);
 }
 
 static int replicated_truncate(const struct wrep_write *w)
@@ -259,8 +266,10 @@ static int replicated_flush(struct wrep_file *f, struct wrep_op *op)
 	struct wrep_db *db = f->db;
 	struct wrep_attr times;
 	bool sends_times;
-	int rc;
+	int rc = wrep_namesakes_before_commit(db, op);
 
+	if (rc)
+		return rc;
 	if (wrep_handle_may_write(op->handle))
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
@@ -273,8 +282,10 @@ static int replicated_flush(struct wrep_file *f, struct wrep_op *op)
 static int replicated_sync(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_db *db = f->db;
-	int rc;
+	int rc = wrep_namesakes_before_commit(db, op);
 
+	if (rc)
+		return rc;
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_txn_reports_loss(db, f, op, true) ? -EIO : ops_of(db)->sync(db, f, op);

@@ -17,15 +17,18 @@
 #include "apply/fence.h"
 #include "base/phase.h"
 #include "base/report.h"
+#include "closes.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/ops.h"
 #include "kind/kind.h"
 #include "local/local.h"
 #include "local/undecided.h"
+#include "locals.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/plain.h"
@@ -113,12 +116,55 @@ int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 
 /* ---- the decision ------------------------------------------------------------------------------ */
 
+static bool is_local_database(struct wrep_file *f)
+{
+	uint8_t head[WREP_MAGIC_BYTES];
+	bool is_database;
+
+	if (wrep_local_open(f, 0, true))
+		return false;
+	is_database = rlog_read_exact(f->fd, head, sizeof head, 0) == 0 &&
+		      wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
+	if (!wrep_local_release(f, true)) /* it has become a database's meanwhile */
+		wrep_file_unpin_db(wrep_file_now(f)->db);
+	return is_database;
+}
+
+/* The side files of a local database are local too. */
+static bool is_free(struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	struct wrep_file *f;
+	enum wrep_kind kind;
+	bool is;
+
+	if (!wrep_has_namesakes(w) || wrep_name_is_reserved(w, name))
+		return false;
+	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB || wrep_local_find(w, base, &f))
+		return true;
+	is = !S_ISREG(wrep_file_type(f)) || !(wrep_local_is_undecided(f) || is_local_database(f));
+	wrep_file_unref(f);
+	return is;
+}
+
+bool wrep_side_opener_may_be_sqlite(struct wrep *w, const char *name, int flags)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	if (wrep_opens_as_copier(flags))
+		return false;
+	return wrep_opens_as_sqlite(flags) || !wrep_has_namesakes(w) ||
+	       (wrep_names_split(name, &kind, base) && wrep_previous_is_open(w, base));
+}
+
 static struct wrep_kind_facts facts_of(struct wrep *w, const char *name, enum wrep_kind_event event)
 {
 	return (struct wrep_kind_facts){.kind = WREP_IS_UNDECIDED,
 					.event = event,
 					.replicates_files = w->config.replicates_files,
 					.name = name,
+					.has_free_name = is_free(w, name),
 					.must_be_local = wrep_name_is_for_local(w, name)};
 }
 
@@ -213,7 +259,7 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	enum wrep_kind kind;
 	bool is_orphan;
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) ||
+	if ((flags & O_ACCMODE) != O_RDWR || !wrep_side_opener_may_be_sqlite(w, name, flags) ||
 	    !wrep_names_split(name, &kind, base) || kind != WREP_WAL ||
 	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
 		return 0;
@@ -323,22 +369,14 @@ int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 
 int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 {
-	uint8_t head[WREP_MAGIC_BYTES];
 	char name[WREP_PATH_MAX + 1];
-	bool is_database;
 
 	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) ||
 	    !wrep_local_name(f, name))
 		return 0;
-	if (!may_be_database(f->w, name))
+	if (wrep_names_is_side(name) || !may_be_database(f->w, name))
 		return wrep_undecided_admit_wal(f->w, name, flags);
-	if (wrep_local_open(f, 0, true))
-		return 0;
-	is_database = rlog_read_exact(f->fd, head, sizeof head, 0) == 0 &&
-		      wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
-	if (!wrep_local_release(f, true)) /* it has become a database's meanwhile */
-		wrep_file_unpin_db(wrep_file_now(f)->db);
-	if (!is_database)
+	if (!is_local_database(f))
 		return 0;
 	if (wrep_local_tell_once(f))
 		wrep_logf(

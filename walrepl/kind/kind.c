@@ -38,22 +38,22 @@ static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind suffix;
 	const bool is_valid = wrep_names_split(f->name, &suffix, base);
-	const bool may_be_database = is_valid && suffix == WREP_DB && !f->must_be_local;
+	const bool is_side = !f->has_free_name && wrep_names_is_side(f->name);
+	const bool may_be_database =
+		is_valid && (suffix == WREP_DB || f->has_free_name) && !f->must_be_local;
 	const bool may_be_regular = may_be_database && f->replicates_files;
 
 	if (f->event == WREP_ON_SIDE_FILE)
 		return may_be_database ? WREP_IS_DATABASE : WREP_IS_UNDECIDED;
 	if (f->event != WREP_ON_WRITE)
-		return may_be_regular && !wrep_names_is_side(f->name) ? WREP_IS_EMPTY
-								      : WREP_IS_UNDECIDED;
+		return may_be_regular && !is_side ? WREP_IS_EMPTY : WREP_IS_UNDECIDED;
 	if (may_be_database && !f->is_short && may_hold_lock(f))
 		return WREP_IS_UP_TO_LOCK;
 	if (may_be_database && f->content == WREP_CONTENT_DATABASE)
 		return WREP_IS_COPY;
 	/* A reader of a local database makes a -shm, which may begin with anything. A -wal may be copied before its database. */
-	if ((is_valid && suffix == WREP_SHM) ||
-	    (wrep_names_is_side(f->name) &&
-	     (f->content == WREP_CONTENT_SIDE_FILE || f->content == WREP_CONTENT_ZEROS)))
+	if (is_side && (suffix == WREP_SHM || f->content == WREP_CONTENT_SIDE_FILE ||
+			f->content == WREP_CONTENT_ZEROS))
 		return WREP_IS_LOCAL;
 	if (may_be_regular)
 		return WREP_IS_REGULAR;

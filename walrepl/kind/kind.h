@@ -8,7 +8,7 @@
  *   a program copies a database into it     as cp does: it is a regular file until a commit finds it complete (txn/upload.h).
  *
  * Any other first write makes a regular file, or a local one. A name like *.db has the Raft log create the file under any
- * options, and reserves the names of its side files (db/naming.h). It does not decide the kind.
+ * options (db/naming.h). It does not decide the kind.
  *
  * Later, only new content changes the kind, at its commit. A regular file that holds a complete database then becomes one,
  * and a database that is overwritten with anything else becomes a regular file. kind.c has the exceptions.
@@ -49,6 +49,7 @@ struct wrep_kind_facts {
 	bool replicates_files;	   /* --files=replicate */
 	/* UNDECIDED: */
 	const char *name;
+	bool has_free_name; /* a side-file suffix in it means nothing */
 	bool must_be_local; /* a pattern of local names matches */
 	bool may_be_local;  /* the same, or --files=local */
 	bool is_short;	    /* the write is at offset 0, and shorter than any page */

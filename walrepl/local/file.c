@@ -227,6 +227,8 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 		st->st_nlink = 0;
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */
+	if (one->orphan.state == WREP_ORPHAN_PLAYED && one->orphan.looks_empty)
+		st->st_size = 0;
 	return 0;
 }
 

@@ -21,7 +21,7 @@ enum wrep_orphan_state {
 	WREP_ORPHAN_WRITING, /* a program copies it, and has not closed it */
 	WREP_ORPHAN_BROKEN,  /* a write has failed since it was last empty: every close fails */
 	WREP_ORPHAN_COPIED,  /* it is whole, and waits for the copy of its database */
-	WREP_ORPHAN_PLAYED,  /* its database contains it; it goes soon, or with a restart */
+	WREP_ORPHAN_PLAYED,  /* its database contains it; it goes when that is used, or with a restart */
 };
 
 struct wrep_orphan {
@@ -32,6 +32,9 @@ struct wrep_orphan {
 	/* The COMMIT that contains its first `played_bytes`; 0: there is none, or those bytes have changed since. */
 	uint64_t played_index, played_bytes;
 	uint64_t played_ms;
+	uint64_t played_id, played_version; /* of the database, after that COMMIT */
+	bool is_late;			    /* it came after its database */
+	bool looks_empty;		    /* while it is PLAYED */
 };
 
 /* `file` and `tag` are constant. The table's lock guards the other fields, and `file->fd`. */

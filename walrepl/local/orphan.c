@@ -12,12 +12,13 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/table.h"
 #include "local/inside.h"
 #include "pages/playback.h"
 #include "scope.h"
 #include "sqlite/names.h"
 
-#define PLAYED_MS 2000 /* a played file stays so long, for a copier that sets mode and times last */
+#define PLAYED_MS 2000 /* a played file shows its content so long, for a copier that checks it */
 
 static const enum wrep_kind sides[] = {WREP_JOURNAL, WREP_WAL, WREP_SHM}; /* in SQLite's order */
 #define SIDES (sizeof sides / sizeof sides[0])
@@ -72,14 +73,13 @@ static bool waits(struct wrep_locals *l, const char *db, enum wrep_kind kind) RE
 
 /* ---- how they come -------------------------------------------------------------------------------- */
 
-/* A -shm is on a tmpfs, where applications have it mapped, so it is copied. 0 or -errno. */
-static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct stat *st)
+/* Its backing file becomes a copy of `from`, which has the attributes `st`. 0 or -errno. */
+static int fill(struct wrep_locals *l, struct wrep_local *one, int from, const struct stat *st)
 	REQUIRES(l->lock)
 {
 	const struct wrep_new_file as = {.mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid};
-	AUTO_CLOSE const int from =
-		openat(l->w->config.shm_fd, one->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	int rc = from < 0 ? -errno : wrep_local_make_backing(l, one, &as);
+	int rc = wrep_local_make_backing(l, one, &as);
+	off_t off = 0;
 	ssize_t len;
 
 	if (!rc)
@@ -87,11 +87,54 @@ static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct 
 	if (rc)
 		return rc;
 	do
-		len = sendfile(one->file->fd, from, NULL, 1 << 20);
+		len = sendfile(one->file->fd, from, &off, 1 << 20);
 	while (len > 0);
-	rc = len < 0 ? -errno : 0;
+	rc = len < 0 || fsync(one->file->fd) < 0 ? -errno : 0;
 	wrep_local_unpin(l, one);
 	return rc;
+}
+
+/* A -shm is on a tmpfs, where applications have it mapped, so it is copied. 0 or -errno. */
+static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct stat *st)
+	REQUIRES(l->lock)
+{
+	AUTO_CLOSE const int from =
+		openat(l->w->config.shm_fd, one->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+
+	return from < 0 ? -errno : fill(l, one, from, st);
+}
+
+int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file **out)
+{
+	const bool holds = wrep_playback_wal_holds(fd) || wrep_playback_journal_holds(fd);
+	struct wrep_locals *l = w->locals;
+	struct wrep_local *one;
+	struct stat st;
+	int rc;
+	LOCK_SCOPE(l->lock);
+
+	if (fstat(fd, &st) < 0)
+		return -errno;
+	one = wrep_local_add_orphan(l, name, holds ? WREP_ORPHAN_COPIED : WREP_ORPHAN_PLAYED);
+	if (!one)
+		return -ENOMEM;
+	rc = fill(l, one, fd, &st);
+	if (!rc && holds)
+		rc = wrep_local_save_note(l, one);
+	if (rc)
+		wrep_local_take_out(l, one);
+	else
+		*out = wrep_local_ref(one);
+	return rc;
+}
+
+void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index)
+{
+	LOCK_SCOPE(w->locals->lock);
+	struct wrep_local *one = wrep_local_entry(w->locals, name);
+
+	if (one && one->tag == WREP_LOCAL_ORPHAN && index > one->orphan.index)
+		wrep_local_take_out(w->locals, one);
 }
 
 /* The file of its name below `dir_fd` becomes its backing file. 0 or -errno. */
@@ -206,7 +249,8 @@ void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_c
 
 		if (!one && is_copy)
 			take_ordinary(l, db, sides[i]);
-		else if (one && index > one->orphan.index && !(is_copy && is_pending(one)))
+		else if (one && index > one->orphan.index && !(is_copy && is_pending(one)) &&
+			 !is_in(one, WREP_ORPHAN_PLAYED))
 			wrep_local_take_out(l, one);
 	}
 }
@@ -227,6 +271,32 @@ int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
 		return is_repeated;
 	wrep_local_set_state(l, one, WREP_ORPHAN_COPIED); /* the note stays the same */
 	return 1;
+}
+
+void wrep_orphan_reopen(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	wrep_local_will_change(f->w->locals, f->local, UINT64_MAX);
+}
+
+bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local;
+	bool fits = true;
+
+	if (wrep_db_pin(db, true))
+		return true; /* playing it reports the error */
+	pthread_mutex_lock(&l->lock);
+	if (kind == WREP_WAL && !one->orphan.played_index && !wrep_local_pin(l, one)) {
+		fits = !wrep_playback_wal_is_foreign(one->file->fd, db->files[WREP_DB]->fd);
+		wrep_local_unpin(l, one);
+	}
+	one->orphan.is_late = fits && has_transaction(l, one, kind);
+	pthread_mutex_unlock(&l->lock);
+	wrep_db_unpin(db);
+	return fits;
 }
 
 int wrep_orphans_admit(struct wrep_db *db, int flags)
@@ -333,6 +403,40 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	return rc;
 }
 
+/* Its database was copied again. A file that came between the two copies may be of either, so it is not played unasked. */
+static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
+{
+	if (!is_in(one, WREP_ORPHAN_PLAYED) || !one->orphan.is_late)
+		return;
+	one->orphan.is_late = false;
+	wrep_local_will_change(l, one, 0);
+	wrep_logf(l->w, 'W',
+		  "a side file may belong to the previous copy of its database, which cannot be "
+		  "opened here until that file is copied again or removed name=%s",
+		  one->path);
+}
+
+void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id)
+{
+	LOCK_SCOPE(w->locals->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(w->locals, db, sides[i]);
+
+		if (one && one->orphan.played_id != id)
+			doubt(w->locals, one);
+	}
+}
+
+uint64_t wrep_orphans_played_index(struct wrep *w, const char *db)
+{
+	LOCK_SCOPE(w->locals->lock);
+	const enum wrep_kind kind = waits(w->locals, db, WREP_WAL) ? WREP_WAL : WREP_JOURNAL;
+	const struct wrep_local *one = beside(w->locals, db, kind);
+
+	return one ? one->orphan.played_index : 0;
+}
+
 int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 {
 	struct wrep_locals *l = db->w->locals;
@@ -343,9 +447,14 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 		int rc;
 
+		if (one && one->orphan.played_index != index)
+			doubt(l, one);
 		if (!is_in(one, WREP_ORPHAN_COPIED))
 			continue;
 		one->orphan.played_index = index;
+		one->orphan.played_id = db->id;
+		one->orphan.played_version = db->state.version;
+		one->orphan.looks_empty = false;
 		one->orphan.played_ms = wrep_now_ms();
 		/* Its note goes durably. Otherwise it would wait again after a power cut, for a database that contains it. */
 		rc = wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
@@ -389,16 +498,50 @@ void wrep_orphans_make_way(struct wrep_db *db)
 	}
 }
 
+static bool is_played(const struct wrep_local *one)
+{
+	return one->tag == WREP_LOCAL_ORPHAN && is_in(one, WREP_ORPHAN_PLAYED) && !one->opens;
+}
+
+static uint64_t foreign_version_of(struct wrep *w, uint64_t id)
+{
+	struct wrep_db *db = wrep_db_by_id(w, id);
+	uint64_t version = 0;
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		version = db->local.foreign_version;
+	}
+	wrep_db_unref(db);
+	return version;
+}
+
+static void tidy(struct wrep_locals *l, struct wrep_local *one)
+{
+	uint64_t id, version;
+
+	pthread_mutex_lock(&l->lock);
+	id = one->orphan.played_id;
+	pthread_mutex_unlock(&l->lock);
+	version = foreign_version_of(l->w, id);
+	LOCK_SCOPE(l->lock);
+	if (one->is_gone || !is_played(one) || id != one->orphan.played_id)
+		return;
+	one->orphan.looks_empty =
+		one->orphan.played_ms && wrep_now_ms() - one->orphan.played_ms > PLAYED_MS;
+	if (id ? version > one->orphan.played_version : one->orphan.looks_empty /* a trace */)
+		wrep_local_take_out(l, one);
+}
+
 void wrep_orphans_tidy(struct wrep *w)
 {
 	struct wrep_locals *l = w->locals;
-	struct wrep_local *next;
-	LOCK_SCOPE(l->lock);
+	struct wrep_file **all;
 
-	for (struct wrep_local *one = LIST_FIRST(&l->held); one; one = next) {
-		next = LIST_NEXT(one, link);
-		if (one->tag == WREP_LOCAL_ORPHAN && is_in(one, WREP_ORPHAN_PLAYED) &&
-		    !one->opens && wrep_now_ms() - one->orphan.played_ms > PLAYED_MS)
-			wrep_local_take_out(l, one);
-	}
+	pthread_mutex_lock(&l->lock);
+	all = l->held_count ? wrep_local_collect(&l->held, is_played) : NULL;
+	pthread_mutex_unlock(&l->lock);
+	for (size_t i = 0; all && all[i]; i++)
+		tidy(l, all[i]->local);
+	wrep_locals_unref(all);
 }

@@ -10,15 +10,16 @@
  *  - When the copy of a database is closed, the whole side files beside it are *played* into it (pages/playback.h). Both are
  *    one transaction, and the close waits for it.
  *  - When a side file is closed after its database, it is played then, and its own close waits. That requires that nothing
- *    else has been committed to the database since, and that nobody has the database open.
+ *    else has been committed to the database since, and that nobody has the database open or has used it here.
  *
  * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
- * fails. A side file is played once and then goes, and no commit lies between the copy of the database and its own. A side
+ * fails. A side file is played once, and no commit lies between the copy of the database and its own. A side
  * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
  * mixed with a database to which it does not belong. The daemon log names the remedy.
  *
  * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
- * database that something was played into has the time of that commit, and the played file has none (1970).
+ * database that something was played into has the time of that commit, and the played file has none (1970). For tools that
+ * compare content, it soon looks empty. It can still be renamed and appended to, and stays until the database is used.
  *
  * Any thread may call these functions, with any lock but that of the table of local files.
  */
@@ -41,12 +42,21 @@ void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct sta
 /* Entry `index` gives a database the name `db`, which ends the orphaned side files of that name. If `is_copy`, a program on
  * this node copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */
 void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy);
+/* Makes the whole side file `name` durably from the content of `fd`. 0 with a reference in `*out`, or -errno. */
+int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file **out);
+/* Entry `index` gives `name` itself to a replicated file, which replaces the orphaned one. [applier] */
+void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
 /* ---- while they wait ------------------------------------------------------------------------------ */
 
 /* An application closes `f`. 1: it is whole now, and may be played; 0: nothing has changed; -EIO: a write to it has failed.
  * `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
+/* Takes that close back, because it will be repeated from its beginning. */
+void wrep_orphan_reopen(struct wrep_file *f);
+/* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */
+bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
+	REQUIRES(db->lock);
 /* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that gets the name `db` meet a side file that waits? */
@@ -61,13 +71,18 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
  * line. */
 int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
 /* Entry `index` has committed that. Returns 0, or -EIO if a restart may find them orphaned again. */
-int wrep_orphans_played(struct wrep_db *db, uint64_t index);
+int wrep_orphans_played(struct wrep_db *db, uint64_t index) REQUIRES(db->lock);
 bool wrep_orphan_is_played(struct wrep_file *f);
 /* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
+/* The same for the side file that waits beside the name `db`. */
+uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
+/* The file `id` is renamed to `db`. A side file that came after the previous database of that name may belong to this one, and
+ * waits to be copied again or removed. [applier] */
+void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
 /* The daemon makes the database's own side files, so the played ones go at once. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db);
-/* Those that were played some time ago go. [snapshotter] */
+/* Played files begin to look empty, and go when another node has written their database. [snapshotter] */
 void wrep_orphans_tidy(struct wrep *w);
 
 #endif

@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/io.h"
+#include "base/report.h"
+#include "db/naming.h"
 #include "local/inside.h"
 #include "local/lock_file.h"
 #include "local/tree.h"
@@ -135,6 +137,49 @@ static void remove_unnamed(const struct wrep_locals *l)
 			unlinkat(l->fd, entry->d_name, 0);
 }
 
+/* Below RLOG_FORMAT_NAMES, a file with the suffix of a side file stayed local. `path` holds a directory and its slash, `len` bytes. */
+static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1], size_t len)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->fd, len ? path : ".");
+	const struct dirent *entry;
+	struct stat st;
+
+	while (dir && (entry = readdir(dir))) {
+		const size_t end = len + strlen(entry->d_name);
+
+		if (end >= WREP_PATH_MAX || !strcmp(entry->d_name, ".") ||
+		    !strcmp(entry->d_name, "..") ||
+		    fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+			continue;
+		memcpy(path + len, entry->d_name, end - len + 1);
+		if (S_ISDIR(st.st_mode)) {
+			memcpy(path + end, "/", 2);
+			report_suffixes(l, path, end + 1);
+		} else if (S_ISREG(st.st_mode) && wrep_names_is_side(path) &&
+			   !wrep_name_is_for_local(l->w, path)) {
+			wrep_logf(l->w, 'W',
+				  "a file is on this node only: to replicate it, upgrade all "
+				  "members, then rename it and rename it back name=%s",
+				  path);
+		}
+	}
+}
+
+static void report_unreplicated(struct wrep_locals *l)
+{
+	char path[WREP_PATH_MAX + 1];
+	const struct wrep_local *one;
+
+	if (l->w->config.replicates_files)
+		report_suffixes(l, path, 0);
+	LOCK_SCOPE(l->lock);
+	LIST_FOREACH(one, &l->held, link)
+		wrep_logf(l->w, 'W',
+			  "an orphaned side file is on this node only: copy its database here, or "
+			  "move the file aside name=%s",
+			  one->path);
+}
+
 static int prepare(struct wrep_locals *l)
 {
 	const int state_fd = l->w->config.state_fd;
@@ -166,6 +211,8 @@ int wrep_locals_open(struct wrep *w)
 	rc = prepare(l);
 	if (rc)
 		wrep_locals_close(w);
+	else
+		report_unreplicated(l);
 	return rc;
 }
 

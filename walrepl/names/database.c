@@ -23,6 +23,7 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/links.h"
+#include "db/namesakes.h"
 #include "db/permission.h"
 #include "db/spool.h"
 #include "db/state_files.h"
@@ -32,6 +33,7 @@
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/names.h"
+#include "names/namesake.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "scope.h"
@@ -150,7 +152,7 @@ static bool is_retired(struct wrep_db *db)
 	return retired;
 }
 
-static void run_create(struct wrep *w, struct wrep_work *work)
+static void create(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
 	struct wrep_db *db = c->work.db;
@@ -245,8 +247,8 @@ static int place_hard_link(struct change_work *c)
 	return rc;
 }
 
-/* As run_create(), but nothing is opened. */
-static void run_hard_link(struct wrep *w, struct wrep_work *work)
+/* As create(), but nothing is opened. */
+static void create_hard_link(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
 	struct wrep_db *db = work->db;
@@ -271,6 +273,18 @@ static void run_hard_link(struct wrep *w, struct wrep_work *work)
 			    db->name, strerror(-rc));
 }
 
+static void run_create(struct wrep *w, struct wrep_work *work)
+{
+	const char *name = work->db->name;
+
+	wrep_namesake_arrives(w, name, work->index);
+	if (wrep_db_is_hard_link(work->db))
+		create_hard_link(w, work);
+	else
+		create(w, work);
+	wrep_namesakes_remove(w, name);
+}
+
 static void run_unlink(struct wrep *w, struct wrep_work *work)
 {
 	struct change_work *c = (struct change_work *)work;
@@ -291,7 +305,8 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	f = wrep_db_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
 	for (int k = 0; k < 4 && !retired; k++) {
-		const bool leaves = c->work.op && k != WREP_DB;
+		const bool is_own = !wrep_side_is_taken(w, db->name, k);
+		const bool leaves = is_own && c->work.op && k != WREP_DB;
 		const int sync_result = leaves ? wrep_orphan_sync(db, k) : 0;
 
 		wrep_db_backing_name(db, k, name);
@@ -302,7 +317,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		 * commit what is lost with the database goes with that. */
 		if (leaves && !(k == WREP_JOURNAL && db->overlay))
 			wrep_orphan_leave(db, k, c->work.index, sync_result);
-		if (unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
+		if (is_own && unlinkat(wrep_dir_fd(w, k), name, 0) < 0 && errno != ENOENT)
 			rc = -errno;
 		if (k == WREP_JOURNAL && !db->pending)
 			wrep_txn_drop(db, WREP_TXN_IDLE);
@@ -398,7 +413,7 @@ static const struct wrep_work_ops create_ops = {
 
 static const struct wrep_work_ops hard_link_ops = {
 	.name = "link",
-	.run = run_hard_link,
+	.run = run_create,
 	.follows_log = true,
 };
 
@@ -422,8 +437,10 @@ static void push(const struct wrep_work_ops *ops, struct wrep_db *db, uint64_t i
 
 	wrep_work_carries_out(&c->work, index, buf);
 	wrep_proposal_take_op(req, &c->work, &c->open_flags);
-	if (ops != &setattr_ops)
+	if (ops != &setattr_ops) {
 		wrep_work_is_about(&c->work, WREP_LANE_NAMES);
+		wrep_namesake_order(db->w, &c->work);
+	}
 	wrep_work_is_about(&c->work, db->id);
 	if (ops == &hard_link_ops) /* a name never overtakes its data */
 		wrep_work_is_about(&c->work, wrep_links_follow(db)->id);

@@ -51,6 +51,7 @@
 #include "local/tree.h"
 #include "names/former.h"
 #include "names/names.h"
+#include "names/namesake.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/dir_move.h"
@@ -623,5 +624,6 @@ void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep
 	wrep_proposal_take_op(req, &r->work, NULL);
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
 	gather_all(r, e);
+	wrep_namesake_order(w, &r->work);
 	wrep_queue_push(w->queue, &r->work);
 }

@@ -68,6 +68,8 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/links.h"
+#include "db/namesakes.h"
+#include "db/permission.h"
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -77,6 +79,7 @@
 #include "local/undecided.h"
 #include "names/former.h"
 #include "names/names.h"
+#include "names/namesake.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "snapshot/current_manifest.h"
@@ -312,6 +315,8 @@ static void paired_done(struct wrep_op *op, int result)
 {
 	struct paired *p = (struct paired *)op;
 
+	/* They do not stay beside the temporary name. */
+	wrep_orphans_move(p->db->w, p->db->name, p->entry.name);
 	if (!result)
 		result = submit_alone(p->db, &p->entry, p->asked);
 	if (result != WREP_PENDING)
@@ -321,9 +326,9 @@ static void paired_done(struct wrep_op *op, int result)
 }
 
 /* db->lock held. */
-static bool is_unused_copy(const struct wrep_db *db) REQUIRES(db->lock)
+static bool is_unused_copy(const struct wrep_db *db, uint64_t played_index) REQUIRES(db->lock)
 {
-	return wrep_copy_is_recent(db, 0) && wrep_db_may_write(db) && !db->opens;
+	return wrep_copy_is_recent(db, played_index) && !db->opens;
 }
 
 static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
@@ -332,14 +337,19 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	struct wrep *w = db->w;
 	struct paired *p;
 	bool is_copy, is_open;
+	uint64_t played_index;
 	int rc;
 
 	if (!wrep_orphans_wait(w, to))
 		return submit_alone(db, e, op);
+	played_index = wrep_orphans_played_index(w, to);
 	pthread_mutex_lock(&db->lock);
-	is_copy = is_unused_copy(db);
 	is_open = db->opens;
-	pthread_mutex_unlock(&db->lock);
+	is_copy = is_unused_copy(db, played_index);
+	rc = is_copy && !wrep_db_may_write(db) ? wrep_delegation_ask(db) : 0;
+	wrep_txn_unlock(db);
+	if (rc)
+		return rc;
 	if (is_open && op->request && !wrep_wait_is_late(op))
 		return wrep_wait_closed(op, db, 0);
 	if (!is_copy) {
@@ -359,7 +369,8 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	rc = wrep_orphans_move(w, to, db->name);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
-		rc = is_unused_copy(db) ? wrep_copy_take_strays(db, &p->op) : -EBUSY;
+		is_copy = is_unused_copy(db, played_index) && wrep_db_may_write(db);
+		rc = is_copy ? wrep_copy_take_strays(db, &p->op) : -EBUSY;
 		wrep_txn_unlock(db);
 	}
 	if (rc != WREP_PENDING)
@@ -547,6 +558,8 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 	if (!rc) {
 		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
 		wrep_orphans_meet(w, to, r->work.index, false);
+		if (r->work.op)
+			wrep_orphans_doubt(w, to, db->id);
 		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}
@@ -590,8 +603,11 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
-	if (!rc)
+	if (!rc) {
+		wrep_namesake_arrives(w, e.name, work->index);
 		rc = attempt(w, r, e.name);
+		wrep_namesakes_remove(w, e.name);
+	}
 	if (rc ==
 	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
@@ -681,5 +697,6 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 	if (replaced)
 		wrep_work_is_about(&r->work, replaced->id);
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
+	wrep_namesake_order(w, &r->work);
 	wrep_queue_push(w->queue, &r->work);
 }

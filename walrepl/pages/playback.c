@@ -85,6 +85,51 @@ int wrep_playback_wal_holds(int wal_fd)
 	return rc ? rc : w.count > 0;
 }
 
+/* A transaction that changes the size writes page 1. So a first one without page 1 gives the size at which the -wal began. A
+ * database that is longer has got its last page, `last`, from a checkpoint of this -wal. */
+static bool explains_size(const struct wal *w, uint32_t page_count, const uint8_t *last)
+{
+	const uint32_t page_size = w->header.page_size;
+	const size_t frame_bytes = wrep_wal_frame_bytes(page_size);
+	AUTO_FREE uint8_t *frame = malloc(frame_bytes);
+	uint32_t first_count = 0;
+
+	for (uint32_t i = 0; i < w->count; i++) {
+		if (!frame ||
+		    rlog_read_exact(w->fd, frame, frame_bytes, wrep_wal_frame_offset(page_size, i)))
+			return true;
+		const uint32_t pgno = rlog_get_be32(frame);
+
+		if (!first_count) {
+			first_count = rlog_get_be32(frame + 4);
+			if (pgno == 1 || first_count >= page_count)
+				return true;
+		}
+		if (pgno == page_count && !memcmp(frame + WREP_FRAME_HEADER_BYTES, last, page_size))
+			return true;
+	}
+	return !last[0] && !memcmp(last, last + 1, page_size - 1); /* it was never written */
+}
+
+bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd)
+{
+	uint8_t head[WREP_DB_HEADER_BYTES];
+	uint32_t page_size, page_count;
+	struct wal w;
+
+	if (open_wal(&w, wal_fd) <= 0 || go_through(&w, UINT32_MAX, NULL, -1) || !w.count ||
+	    rlog_read_exact(db_fd, head, sizeof head, 0) ||
+	    !wrep_db_header_parse(head, &page_size, &page_count) || page_size != w.header.page_size)
+		return false;
+	if (!wrep_page1_is_wal(head))
+		return true;
+	AUTO_FREE uint8_t *last = malloc(page_size);
+
+	return last && page_count &&
+	       !rlog_read_exact(db_fd, last, page_size, (uint64_t)(page_count - 1) * page_size) &&
+	       !explains_size(&w, page_count, last);
+}
+
 int wrep_playback_wal(int wal_fd, struct wrep_overlay *o, int base_fd)
 {
 	uint32_t count, page_size = page_size_of(o, base_fd);

@@ -20,6 +20,8 @@ struct wrep_conn_host {
 	/* The backing file of the WREP_WAL or WREP_SHM was unlinked, because the database left WAL
 	 * mode. Nobody has the database open. May be NULL. */
 	void (*removed)(void *ctx, enum wrep_kind kind);
+	/* Does a replicated file have this name of the -wal? May be NULL. */
+	bool (*is_taken)(void *ctx, const char *name);
 	void *ctx;
 };
 

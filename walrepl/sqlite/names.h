@@ -4,8 +4,8 @@
  * A name that matches *.db, *.sqlite, *.sqlite3, *.db3 or one of the configured globs is a database's from its
  * birth; any other is one when there is such a database (db/naming.h).
  * Its side files are that name with -wal, -shm or -journal behind it, and its super-journals that name
- * with -mjXXXXXX9XX. A name that ends like a side file is never a database, whatever the globs say:
- * otherwise one file would have two meanings.
+ * with -mjXXXXXX9XX. No glob matches a name that ends like a side file. db/naming.h says when
+ * another file may have such a name.
  * ".NAME.XXXXXX", six letters or digits behind a database's name, is what rsync calls a copy of it that is
  * not complete: a database as well.
  */

@@ -852,6 +852,11 @@ fail:
 	return -1;
 }
 
+static bool wal_is_taken(const struct wrep_vfs *v)
+{
+	return v->host.is_taken && v->host.is_taken(v->host.ctx, v->wal_name);
+}
+
 static int vfs_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file, int flags,
 		    int *out_flags)
 {
@@ -865,7 +870,7 @@ static int vfs_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file,
 		f->mounted_fd = v->db_lock_fd;
 		f->kind = WREP_DB;
 		f->base.pMethods = &main_methods;
-	} else if (flags & SQLITE_OPEN_WAL) {
+	} else if ((flags & SQLITE_OPEN_WAL) && !wal_is_taken(v)) {
 		f->fd = wal_open(v);
 		wrep_vfs_opened(v, "open of the -wal", f->fd < 0 ? -errno : 0);
 		if (f->fd < 0)
@@ -903,7 +908,7 @@ static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 	struct wrep_vfs *v = vfs->pAppData;
 
 	(void)flags;
-	*out = name[0] == '/' && strcmp(name + 1, v->wal_name) == 0 &&
+	*out = name[0] == '/' && strcmp(name + 1, v->wal_name) == 0 && !wal_is_taken(v) &&
 	       faccessat(v->host.data_fd, v->wal_name, F_OK, 0) == 0;
 	return SQLITE_OK;
 }

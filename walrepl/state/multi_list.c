@@ -82,5 +82,7 @@ int wrep_multi_list_adopt(struct wrep_multi_list *l, const struct wrep_manifest 
 int wrep_multi_list_note(const struct wrep_multi_list *l, uint64_t delivered,
 			 struct wrep_manifest *m)
 {
+	if (delivered < l->judged_until) /* during a replay */
+		delivered = l->judged_until;
 	return wrep_manifest_set_groups(m, delivered, l->indices, l->count);
 }

@@ -48,6 +48,7 @@
 #include "record/manifest.h"
 #include "state/multi_list.h"
 #include "state/name_tree.h"
+#include "state/side_names.h"
 #include "state/version.h"
 
 struct wrep_replicated *wrep_state_new(void)
@@ -347,6 +348,27 @@ static int set_attributes(struct wrep_replicated *s, uint64_t index, const struc
 	return 0;
 }
 
+/* As wrep_side_names_judge(). `n`: what `e->db_id` is, or NULL for a new name. */
+static int check_side_names(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
+			    const struct wrep_tree_node *n)
+{
+	const bool has_target = e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_RENAME;
+	const struct wrep_tree_node *from = n ? wrep_side_names_base(s, n->path) : NULL;
+	const struct wrep_tree_node *to = has_target ? wrep_side_names_base(s, e->name) : NULL;
+	const struct wrep_tree_node *other =
+		has_target && e->exchanges ? wrep_tree_find_path(s->names, e->name) : NULL;
+	const bool bars_other = n && other && wrep_side_names_bar_name(s, other, n->path);
+
+	s->beside[0] = from ? from->id : 0;
+	s->beside[1] = to ? to->id : 0;
+	if (!has_target)
+		return 0;
+	if (e->type == WREP_ENTRY_CREATE && e->link_to)
+		n = wrep_tree_find(s->names, e->link_to);
+	return wrep_side_names_judge(s, index,
+				     bars_other || wrep_side_names_bar_name(s, n, e->name));
+}
+
 int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 			    struct wrep_name_effect *out)
 {
@@ -372,6 +394,10 @@ int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const str
 		error = check_precondition(s, e, n);
 	if (!error && !is_past && outgrows_level(s->names, e, n))
 		error = -ENAMETOOLONG;
+	if (!error && !is_past)
+		error = check_side_names(s, index, e, n);
+	if (error == -ENOMEM)
+		return error;
 	if (error && is_past) /* it may be this entry that removed it */
 		leave(out, -EIO);
 	else if (error)
@@ -443,6 +469,7 @@ static int take_effect(struct wrep_replicated *s, uint64_t index, struct wrep_ch
 int wrep_state_commit(struct wrep_replicated *s, struct wrep_log_position at, struct wrep_change *c)
 {
 	const struct wrep_change *bad;
+	int rc;
 
 	if (c->v && at.index <= c->v->index) {
 		c->past = true;
@@ -450,6 +477,9 @@ int wrep_state_commit(struct wrep_replicated *s, struct wrep_log_position at, st
 	}
 	if (!judge_all(at, c, 1))
 		return WREP_REFUSED;
+	rc = wrep_side_names_judge(s, at.index, wrep_side_names_bar_commit(s, c));
+	if (rc)
+		return rc == -EPERM ? WREP_REFUSED : rc;
 	return take_effect(s, at.index, c, 1, &bad);
 }
 
@@ -467,6 +497,8 @@ int wrep_state_multi_commit(struct wrep_replicated *s, struct wrep_log_position 
 	if (!news)
 		return WREP_PAST;
 	effect = judge_all(at, changes, count);
+	for (uint32_t i = 0; i < count && effect; i++)
+		effect = !wrep_side_names_bar_commit(s, &changes[i]);
 	if (at.index <= s->multi.judged_until)
 		effect = wrep_multi_list_has(&s->multi, at.index);
 	if (!effect)

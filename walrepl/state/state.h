@@ -21,6 +21,8 @@ struct wrep_replicated {
 		names_index; /* names were restored as of this entry: those up to it change none again */
 	/* Restored versions may have pages that entries up to here wrote: checksums hold only then. */
 	uint64_t redo_until;
+	/* The files whose side names the last name entry has freed and taken (side_names.h), or 0. */
+	uint64_t beside[2];
 };
 
 struct wrep_replicated *wrep_state_new(void); /* NULL: out of memory */

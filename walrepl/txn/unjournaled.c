@@ -34,6 +34,8 @@
 #include "closes.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/namesakes.h"
+#include "db/naming.h"
 #include "db/users.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
@@ -52,7 +54,6 @@
 #include "txn/txn.h"
 #include "txn/waits.h"
 
-#define PAIR_MS 60000 /* what is closed that long after a copy is not of the same copy */
 /* The writer of an UNDONE transaction that has neither released its lock nor restored a page for so long keeps the lock. */
 #define HELD_MS 10000
 
@@ -182,7 +183,8 @@ static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 
 	if (!copies && t->kind != WREP_TXN_PLAIN)
 		return;
-	facts.is_image = wrep_overlay_is_image(db);
+	facts.is_image = wrep_overlay_is_image(db) &&
+			 !(wrep_any_side_is_taken(db->w, db->name) && wrep_has_namesakes(db->w));
 	facts.keeps_lock_page = facts.is_image && wrep_overlay_keeps_lock_page(db);
 	if (copies) {
 		facts.content = content_of(db);
@@ -507,8 +509,13 @@ int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
 {
 	wrep_db_extra(db)->copied.index = index;
 	wrep_db_extra(db)->copied.strays = strays;
-	wrep_db_extra(db)->copied.at_ms = wrep_now_ms();
 	return wrep_orphans_played(db, index);
+}
+
+void wrep_copy_note_open(struct wrep_db *db, int flags)
+{
+	if (db->extra->copied.index && wrep_opens_as_sqlite(flags) && (flags & O_ACCMODE) == O_RDWR)
+		wrep_db_extra(db)->copied.index = 0;
 }
 
 bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
@@ -516,8 +523,7 @@ bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
 	return db->extra->copied.index &&
 	       (!db->extra->copied.strays || db->extra->copied.index == played_index) &&
 	       db->extra->copied.index == db->local.index && wrep_db_is_current(db) &&
-	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending &&
-	       wrep_now_ms() - db->extra->copied.at_ms < PAIR_MS;
+	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending;
 }
 
 int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op)

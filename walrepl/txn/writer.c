@@ -102,8 +102,8 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 		return true;
 	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
 		return false;
-	if (wrep_opens_as_sqlite(w->op->handle->flags) && !wrep_journal_is_hot(db) &&
-	    begins_copy(w))
+	if ((wrep_opens_as_sqlite(w->op->handle->flags) || lock == WREP_HOLD_MUTEX) &&
+	    !wrep_journal_is_hot(db) && begins_copy(w))
 		return false;
 	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db) ||
 	       begins_commit(db, w);

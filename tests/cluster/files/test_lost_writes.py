@@ -70,6 +70,8 @@ def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_
 
 
 def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(node, workspace):
+    for name in ("source.db", "target.db"):
+        sql(node, name, "CREATE TABLE t(x)")
     node.path("target.db-wal").write_text("target")
     files = list((node.data / ".dqlitefs").glob("stray-*"))
     assert len(files) == 2, "its content and its note"

@@ -303,7 +303,7 @@ def test_rsync_of_what_was_copied_before_takes_both_files_again(shared_node, wor
     for command in copied(first, sorted(os.listdir(source), reverse=True), source, target):
         ok(*command)
     if when == "later":
-        until("the side files are gone", lambda: ok("ls", target) == "x.db\n")
+        until("the side file looks empty", lambda: not any(f.stat().st_size for f in target.glob("x.db-[wj]*")))
     ok("rsync", "-a", f"{source}/", target)
     assert rows(target / "x.db") == "1,2\nok"
     ok("rm", "-rf", target)

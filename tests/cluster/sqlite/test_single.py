@@ -265,6 +265,7 @@ def test_match_option_names_databases_from_their_birth(workspace):
 
 
 def test_pipe_is_not_called_like_a_side_file(shared_node):
+    sql(shared_node, "p.db", "CREATE TABLE t(x)")
     assert run(["mkfifo", str(shared_node.mnt / "p.db-wal")]).code != 0
     assert "p.db-wal" not in run(["ls", str(shared_node.mnt)]).out.split()
 

@@ -1,0 +1,178 @@
+"""Names that end like SQLite's side files, and databases that are copied with their -wal."""
+
+import contextlib
+import fcntl
+import os
+import sqlite3
+
+import pytest
+from harness import PROGRAM, Cluster, run, sql, until
+
+SUFFIXES = ["-wal", "-shm", "-journal", "-mj0A1B2C93D"]
+COUNT = "SELECT count(*) FROM t"
+
+
+def ok(*command):
+    result = run([str(word) for word in command], timeout=60)
+    assert result.code == 0, result
+
+
+def contents(directory):
+    return {path.name: path.read_bytes() for path in directory.iterdir() if path.is_file() and path.name[0] != "."}
+
+
+@pytest.fixture
+def places(shared_cluster, workspace):
+    """One new directory, on a follower and on the leader."""
+    here, there = (n.path(workspace.base.name) for n in (shared_cluster.followers()[0], shared_cluster.leader()))
+    here.mkdir()
+    yield here, there
+    for place in (here, there):  # each node has its own played files
+        ok("find", place, "-mindepth", "1", "-delete")
+
+
+@pytest.fixture
+def pair(workspace):
+    """The bytes of a database with one row, and of its -wal with two more."""
+    path = workspace.base / "source"
+    with contextlib.closing(sqlite3.connect(path)) as source:
+        source.executescript(
+            "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE);"
+            "INSERT INTO t VALUES(2); INSERT INTO t VALUES(3);"
+        )
+        return {"": path.read_bytes(), "-wal": path.with_name("source-wal").read_bytes()}
+
+
+def count(path):
+    with contextlib.closing(sqlite3.connect(path, timeout=20)) as connection:
+        return connection.execute(COUNT).fetchone()[0]
+
+
+@pytest.mark.parametrize("base", ["fix", "gone.db"])
+def test_file_with_a_suffix_outlives_whatever_happens_to_its_neighbor(places, base):
+    here, there = places
+    wanted = {base + suffix: suffix.encode() for suffix in SUFFIXES}
+    for name, content in wanted.items():
+        (here / f"{name}.lock").write_bytes(content)
+        (here / f"{name}.lock").rename(here / name)
+    (there / base).touch()
+    assert sorted(os.listdir(here)) == sorted([base, *wanted])
+    (here / base).write_text("text")
+    (there / base).rename(there / "other")
+    (there / "other").rename(there / base)
+    here.rename(f"{here}.moved")
+    os.rename(f"{here}.moved", here)
+    (here / base).unlink()
+    assert contents(here) == contents(there) == wanted
+
+
+def test_directory_and_link_can_have_a_suffix(places):
+    here, there = places
+    (here / "a-wal").mkdir()
+    (here / "a").touch()
+    (here / "a-journal").symlink_to("a")
+    (here / "a-shm").mkdir()
+    assert sorted(os.listdir(there)) == ["a", "a-journal", "a-shm", "a-wal"]
+
+
+def test_name_and_database_exclude_each_other(places, pair):
+    here, there = places
+    (here / "a-shm").write_text("a poem")
+    (there / "b").write_bytes(pair[""])
+    with pytest.raises(PermissionError):
+        (there / "b").rename(there / "a")
+    with pytest.raises(PermissionError):
+        (here / "a-shm").rename(here / "b-shm")
+    assert run(["sqlite3", str(there / "a"), "CREATE TABLE t(x)"]).code != 0
+    (here / "a").write_bytes(pair[""])
+    assert (there / "a").read_bytes() == pair[""]
+    assert (there / "a-shm").read_text() == "a poem"
+
+
+def test_new_database_replaces_empty_side_files(shared_cluster, places):
+    here, there = places
+    for suffix in SUFFIXES[:3]:
+        (there / f"x.db{suffix}").touch()
+    script = "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1);"
+    sql(shared_cluster.followers()[0], f"{here.name}/x.db", script, busy_ms=20000)
+    assert count(there / "x.db") == 1
+
+
+@pytest.mark.parametrize("order", [("", "-wal"), ("-wal", "")], ids=["database first", "database last"])
+@pytest.mark.parametrize("draft", ["x.db{}", "x.db{}.part", "new{}"])
+def test_pair_is_copied_without_truncation_and_through_temporary_names(places, pair, order, draft):
+    here, there = places
+    for suffix in order:
+        with open(os.open(here / draft.format(suffix), os.O_RDWR | os.O_CREAT), "wb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)  # as .NET does
+            file.write(pair[suffix])
+    for suffix in order:
+        (here / draft.format(suffix)).rename(here / f"x.db{suffix}")
+    assert count(there / "x.db") == count(here / "x.db") == 3
+
+
+def test_lone_wal_is_replicated_and_joins_its_database_on_another_node(places, pair):
+    here, there = places
+    (here / "x.db-wal").write_bytes(pair["-wal"])
+    assert (there / "x.db-wal").read_bytes() == pair["-wal"]
+    (there / "x.db").write_bytes(pair[""])
+    assert count(here / "x.db") == 3
+
+
+def test_wal_is_not_played_into_a_copy_that_was_used(places, pair):
+    here, there = places
+    (here / "x.db").write_bytes(pair[""])
+    assert count(here / "x.db") == 1
+    (here / "x.db-wal").write_bytes(pair["-wal"])
+    assert count(there / "x.db") == 1
+    (here / "x.db").write_bytes(pair[""])
+    assert count(there / "x.db") == 3
+
+
+@pytest.mark.soak
+def test_wal_is_continued_after_a_pause(places, pair):
+    here, there = places
+    (here / "x.db").write_bytes(pair[""])
+    (here / "x.db-wal").write_bytes(pair["-wal"][:5000])
+    until("it looks empty", lambda: not (here / "x.db-wal").stat().st_size)
+    with open(here / "x.db-wal", "ab") as file:
+        file.write(pair["-wal"][5000:])
+    assert count(there / "x.db") == 3
+
+
+def test_suffixes_and_a_refusal_outlast_restart_import_export_and_backup(node, workspace):
+    wanted = {"fix": b"a", "fix-wal": b"b", "x.db": b"", "x.db-shm": b"c", "travel-journal": b"d"}
+    source, exported, unpacked = (workspace.base / name for name in ("in", "out", "unpacked"))
+    source.mkdir()
+    for name, content in wanted.items():
+        (source / name).write_bytes(content)
+    ok(PROGRAM, "import", source, node.mnt)
+    assert run(["sqlite3", str(node.path("x.db")), "CREATE TABLE t(x)"]).code != 0
+    # The rename of a directory writes a manifest, in which the obstacle to that commit is gone.
+    node.path("x.db-shm").rename(node.path("y.db-shm"))
+    node.path("d").mkdir()
+    node.path("d").rename(node.path("e"))
+    node.path("y.db-shm").rename(node.path("x.db-shm"))
+    node.kill9()
+    node.start()
+    assert contents(node.mnt) == wanted
+    ok(PROGRAM, "export", node.mnt, exported)
+    ok(PROGRAM, "backup", node.mnt, workspace.base / "b.tar")
+    unpacked.mkdir()
+    ok("tar", "xf", workspace.base / "b.tar", "-C", unpacked)
+    assert contents(exported) == contents(unpacked) == wanted
+    for name in wanted:
+        node.path(name).unlink()
+    node.path("e").rmdir()
+    ok(PROGRAM, "restore", workspace.base / "b.tar", node.mnt)
+    assert contents(node.mnt) == wanted
+
+
+def test_file_that_an_earlier_level_left_local_is_reported(workspace):
+    node = Cluster(workspace, 1).start(hold=7).nodes[0]
+    node.path("refs").mkdir()
+    node.path("refs/posix-shm").write_text("a commit")
+    assert not (node.data / "refs/posix-shm").exists()
+    node.stop()
+    node.start()
+    assert "rename it back name=refs/posix-shm" in node.log_text()
