@@ -335,14 +335,16 @@ int wrep_history_databases(const struct wrep_history *h,
 
 	for (size_t i = 0; rv == 0 && i < h->count; i++) {
 		const struct entry_db *e = h->dbs[i];
+		const struct wrep_tree *t = h->state->names;
+		const struct wrep_version *v = wrep_tree_follow(t, wrep_tree_find(t, e->id))->data;
 		const struct wrep_history_db db = {
 			.id = e->id,
 			.name = name_of(h, e->id),
-			.version = e->version.version,
-			.checksum = e->version.sum.sum,
-			.page_size = e->version.sum.page_size,
-			.page_count = e->version.sum.page_count,
-			.plain = e->version.plain,
+			.version = v->version,
+			.checksum = v->sum.sum,
+			.page_size = v->sum.page_size,
+			.page_count = v->sum.page_count,
+			.plain = v->plain,
 			.index = e->snapshot_index,
 			.wal_frames = e->wal_frames,
 		};
