@@ -13,7 +13,6 @@
 	X(CHANGE_UNDER_WAY, "A change under way can show on one node before another") \
 	X(OVERTAKEN_OPEN, "A call can be overtaken by changes of its name")           \
 	X(WHOLE_PAGES, "A mapping writes whole pages")                                \
-	X(NO_EXCHANGE, "Names cannot be exchanged")                                   \
 	X(BUSY_DATABASE, "An open database cannot be renamed or overwritten")         \
 	X(REVOKED_DATABASE, "Handles of a database can be revoked")                   \
 	X(WHOLE_DATABASES, "A database accepts only whole copies")                    \

@@ -13,11 +13,11 @@ const char *const posix_verb_names[CALL_VERBS] = {"open",      "write",	    "cop
 						  "fsync",     "close",	    "cat",    "stat",
 						  "readlink",  "list",	    "chmod",  "truncate",
 						  "mkdir",     "symlink",   "unlink", "rmdir",
-						  "rename"};
+						  "rename",    "link",	    "linkat"};
 
 bool posix_call_has_file(const struct posix_call *call)
 {
-	return call->verb >= CALL_WRITE && call->verb <= CALL_CLOSE;
+	return (call->verb >= CALL_WRITE && call->verb <= CALL_CLOSE) || call->verb == CALL_LINKAT;
 }
 
 bool posix_call_only_looks(const struct posix_call *call)
@@ -50,9 +50,9 @@ static void print_open_flags(int flags, FILE *out)
 	static const struct {
 		int bits;
 		const char *name;
-	} names[] = {{O_CREAT, "CREAT"},     {O_EXCL, "EXCL"},	      {O_TRUNC, "TRUNC"},
-		     {O_APPEND, "APPEND"},   {O_SYNC, "SYNC"},	      {O_DSYNC, "DSYNC"},
-		     {O_NOATIME, "NOATIME"}, {O_NONBLOCK, "NONBLOCK"}};
+	} names[] = {{O_CREAT, "CREAT"},     {O_EXCL, "EXCL"},	       {O_TRUNC, "TRUNC"},
+		     {O_APPEND, "APPEND"},   {O_SYNC, "SYNC"},	       {O_DSYNC, "DSYNC"},
+		     {O_NOATIME, "NOATIME"}, {O_NONBLOCK, "NONBLOCK"}, {O_TMPFILE, "TMPFILE"}};
 
 	fprintf(out, " %s", modes[flags & O_ACCMODE]);
 	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
@@ -67,7 +67,7 @@ static void print_arguments(const struct posix_call *c, FILE *out)
 	switch (c->verb) {
 	case CALL_OPEN:
 		print_open_flags(c->flags, out);
-		if (c->flags & O_CREAT)
+		if (c->flags & (O_CREAT | O_TMPFILE))
 			fprintf(out, " %o", c->mode);
 		break;
 	case CALL_WRITE:
@@ -94,6 +94,8 @@ static void print_arguments(const struct posix_call *c, FILE *out)
 		fprintf(out, " %o", c->mode);
 		break;
 	case CALL_RENAME:
+	case CALL_LINK:
+	case CALL_LINKAT:
 		fprintf(out, " %s%s%s", c->target, c->flags & RENAME_NOREPLACE ? " NOREPLACE" : "",
 			c->flags & RENAME_EXCHANGE ? " EXCHANGE" : "");
 		break;
@@ -160,5 +162,7 @@ void posix_call_print(const struct posix_history *h, unsigned index, uint64_t or
 	print_arguments(c, out);
 	fputs(" = ", out);
 	print_result(c, index, out);
+	if (c->other_names)
+		fprintf(out, ", %d names", c->other_names + 1);
 	fputs(c->is_stale ? "  (stale node)\n" : "\n", out);
 }

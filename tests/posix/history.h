@@ -22,10 +22,10 @@
 
 /* The comments name the fields of struct posix_call that are arguments, and after "->" the results. */
 enum posix_verb {
-	CALL_OPEN,	/* path, flags, mode; always with O_NOFOLLOW */
-	CALL_WRITE,	/* file, tag, number: one byte at that offset; flags: RWF_DSYNC */
-	CALL_COPY,	/* file, tag: a whole SQLite database, at offset 0 */
-	CALL_STORE,	/* file, tag: byte 0 of a shared mapping that lasts until the close */
+	CALL_OPEN,  /* path, flags, mode; always with O_NOFOLLOW. With O_TMPFILE the path is "". */
+	CALL_WRITE, /* file, tag, number: one byte at that offset; flags: RWF_DSYNC */
+	CALL_COPY,  /* file, tag: a whole SQLite database, at offset 0 */
+	CALL_STORE, /* file, tag: byte 0 of a shared mapping that lasts until the close */
 	CALL_FTRUNCATE, /* file, number */
 	CALL_FALLOCATE, /* file, number: the length from offset 0 */
 	CALL_READ,	/* file -> content */
@@ -33,7 +33,7 @@ enum posix_verb {
 	CALL_FSYNC,	/* file */
 	CALL_CLOSE,	/* file */
 	CALL_CAT,	/* path -> content: open with O_NOFOLLOW, read, close */
-	CALL_STAT,	/* path -> mode, content.size; does not follow a link */
+	CALL_STAT,	/* path -> mode, content.size, other_names; does not follow a link */
 	CALL_READLINK,	/* path -> tag */
 	CALL_LIST,	/* path -> names; "" is the round's directory */
 	CALL_CHMOD,	/* path, mode */
@@ -43,6 +43,8 @@ enum posix_verb {
 	CALL_UNLINK,	/* path */
 	CALL_RMDIR,	/* path */
 	CALL_RENAME,	/* path, target, flags */
+	CALL_LINK,	/* path, target */
+	CALL_LINKAT,	/* file, target: for a file that was opened with O_TMPFILE */
 	CALL_VERBS
 };
 
@@ -69,6 +71,7 @@ struct posix_call {
 	unsigned file; /* the index of the CALL_OPEN */
 	int flags;
 	unsigned mode, number;
+	int other_names; /* st_nlink - 1; 0 for a directory */
 	char tag;
 	uint32_t names; /* a POSIX_NAME_BIT() for each entry */
 	struct posix_content content;

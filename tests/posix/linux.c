@@ -176,6 +176,19 @@ static int linux_rename(const char *from, const char *to, unsigned flags)
 	return or_errno(renameat2(AT_FDCWD, from, AT_FDCWD, to, flags));
 }
 
+static int linux_link(const char *from, const char *to)
+{
+	return or_errno(link(from, to));
+}
+
+static int linux_linkat(int fd, const char *to)
+{
+	char from[32];
+
+	snprintf(from, sizeof(from), "/proc/self/fd/%d", fd);
+	return or_errno(linkat(AT_FDCWD, from, AT_FDCWD, to, AT_SYMLINK_FOLLOW));
+}
+
 static uint64_t linux_now(void)
 {
 	struct timespec now;
@@ -212,6 +225,8 @@ const struct posix_system posix_linux = {
 	.unlink = linux_unlink,
 	.rmdir = linux_rmdir,
 	.rename = linux_rename,
+	.link = linux_link,
+	.linkat = linux_linkat,
 	.now = linux_now,
 	.pause = linux_pause,
 };

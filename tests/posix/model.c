@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -64,6 +65,11 @@ static bool overlaps(const struct step *s, const struct posix_call *other)
 	return other->began <= s->call->ended && (!other->ended || other->ended >= s->call->began);
 }
 
+static bool exchanges(const struct posix_call *c)
+{
+	return c->verb == CALL_RENAME && (c->flags & RENAME_EXCHANGE);
+}
+
 static bool got(const struct step *s, int error)
 {
 	return s->role->is_unknown ? !error : s->call->error == error;
@@ -107,9 +113,15 @@ static bool is_directory(const struct step *s, unsigned inode)
 	return inode == TOP || inode_at(s, inode)->type == DT_DIR;
 }
 
+/* The file that a name leads to. */
+static unsigned file_of(const struct step *s, unsigned entry)
+{
+	return inode_at(s, entry)->link_to ? inode_at(s, entry)->link_to : entry;
+}
+
 static bool is_removed(const struct step *s, unsigned inode)
 {
-	return inode != TOP && !inode_at(s, inode)->name;
+	return inode != TOP && !inode_at(s, inode)->name_count;
 }
 
 static bool is_within(const struct step *s, unsigned inode, unsigned directory)
@@ -117,6 +129,15 @@ static bool is_within(const struct step *s, unsigned inode, unsigned directory)
 	while (inode && inode != directory)
 		inode = inode_at(s, inode)->parent;
 	return inode;
+}
+
+/* Is `top` the file, one of its names, or a directory above one? */
+static bool has_name_within(const struct step *s, unsigned file, unsigned top)
+{
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		if (file_of(s, i) == file && is_within(s, i, top))
+			return true;
+	return false;
 }
 
 static unsigned entry(const struct step *s, unsigned directory, char name, unsigned only_on)
@@ -135,7 +156,7 @@ static bool is_under_way(const struct step *s, unsigned inode, unsigned call)
 {
 	const struct posix_call *c = &s->history->calls[call];
 
-	return (is_directory(s, inode) || inode_at(s, inode)->has_held_database) &&
+	return (is_directory(s, inode) || inode_at(s, file_of(s, inode))->has_held_database) &&
 	       c->node != s->call->node && overlaps(s, c);
 }
 
@@ -202,25 +223,27 @@ static uint32_t names_in(const struct step *s, unsigned directory)
 static void revoke_below(struct step *s, unsigned inode)
 {
 	EACH_FILE(f, s)
-		if (f->node != s->call->node && is_within(s, f->inode, inode))
-			f->may_be_revoked |= inode_at(s, f->inode)->may_be_database;
+		if (f->node != s->call->node && inode_at(s, f->inode)->may_be_database)
+			f->may_be_revoked |= has_name_within(s, f->inode, inode);
 }
 
-/* With a `name` of 0, removes the inode. */
+/* With a `name` of 0, removes the name. */
 static void place(struct step *s, unsigned inode, unsigned directory, char name)
 {
-	struct posix_inode *n = inode_at(s, inode);
+	struct posix_inode *n = inode_at(s, inode), *file = inode_at(s, file_of(s, inode));
 
-	revoke_below(s, inode);
 	EACH_FILE(f, s)
-		f->may_be_revoked |= !name && f->inode == inode && n->may_be_database;
+		if (n->name && inode_at(s, f->inode)->may_be_database)
+			f->may_be_revoked |= has_name_within(s, f->inode, inode);
+	file->name_count += !!name - !!n->name;
 	n->former_parent = n->parent;
 	n->former_name = n->name;
 	n->moved_by = s->call - s->history->calls;
 	n->parent = directory;
 	n->name = name;
-	n->shared_age = name ? 0 : version_at(s, n->committed)->age;
 	n->names |= name ? POSIX_NAME_BIT(name) : 0;
+	file->names |= n->names;
+	file->shared_age = file->name_count ? 0 : version_at(s, file->committed)->age;
 }
 
 static const char *last_name(const char *path)
@@ -238,7 +261,7 @@ static unsigned create(struct step *s, uint8_t type, unsigned mode)
 	n->type = type;
 	n->mode = mode;
 	n->may_be_database = type == DT_REG && strstr(name, ".db");
-	place(s, s->role->inode, s->progress->at[0], name[0]);
+	place(s, s->role->inode, name[0] ? s->progress->at[0] : 0, name[0]);
 	return s->role->inode;
 }
 
@@ -561,7 +584,7 @@ static bool is_busy(struct step *s, unsigned inode)
 {
 	for (unsigned i = TOP + 1; i < MODEL_INODES && inode && got(s, EBUSY); i++)
 		if ((inode_at(s, i)->may_be_database || s->call->verb == CALL_COPY) &&
-		    is_within(s, i, inode) && is_in_use(s, i, false))
+		    has_name_within(s, i, inode) && is_in_use(s, i, false))
 			return excuse(s, DIFFERENCE(BUSY_DATABASE));
 	return false;
 }
@@ -911,12 +934,24 @@ static bool is_open_here(const struct step *s, unsigned inode)
 	return false;
 }
 
+/* Linux changes a name and the count of names one after the other, so each change under way can be in either. */
+static bool has_right_count(const struct step *s, const struct posix_inode *n)
+{
+	const struct posix_history *h = s->history;
+	int changes = 0;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		changes += c->verb >= CALL_UNLINK && c->verb != CALL_RMDIR && c->ended &&
+			   !c->error && overlaps(s, c);
+	return n->type == DT_DIR || abs(s->call->other_names + 1 - n->name_count) <= changes;
+}
+
 static bool stat_found(struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
 	const unsigned mode = s->call->mode & ALLPERMS;
 
-	if (s->call->error || IFTODT(s->call->mode) != n->type)
+	if (s->call->error || IFTODT(s->call->mode) != n->type || !has_right_count(s, n))
 		return false;
 	if (mode != (n->kept_on == s->call->node + 1 ? n->kept_mode : n->mode) &&
 	    !(mode && mode == n->former_mode && is_under_way(s, inode, n->chmod_by) &&
@@ -991,8 +1026,9 @@ static bool is_beside_change(const struct step *s, unsigned inode)
 		if (!overlaps(s, c) || s->call->is_quiet ||
 		    (c->error && !writes && !posix_call_met_fault(c)))
 			continue;
-		if (c->verb == CALL_RENAME && (ends_with_one_of(c->path, names | directories) ||
-					       ends_with_one_of(c->target, names)))
+		if (c->verb == CALL_RENAME &&
+		    (ends_with_one_of(c->path, names | directories) ||
+		     ends_with_one_of(c->target, exchanges(c) ? names | directories : names)))
 			return true;
 		if ((writes || c->verb == CALL_UNLINK || c->verb == CALL_TRUNCATE) &&
 		    ends_with_one_of(by->path, names))
@@ -1046,6 +1082,13 @@ static bool leads_through(const char *path, const char *part)
 	return len && !strncmp(path, part, len) && (!path[len] || path[len] == '/');
 }
 
+/* Does the path lead through a name that the rename gives to something? */
+static bool leads_through_moved(const char *path, const struct posix_call *move)
+{
+	return leads_through(path, move->target) ||
+	       (exchanges(move) && leads_through(path, move->path));
+}
+
 static bool crosses_directories(const struct posix_call *c)
 {
 	const size_t above = (size_t)(last_name(c->path) - c->path);
@@ -1054,20 +1097,22 @@ static bool crosses_directories(const struct posix_call *c)
 					  strncmp(c->path, c->target, above) != 0);
 }
 
-/* Has another node brought a directory from another parent by `move`, or before it, which the caller's node has yet to find? */
-static bool is_unseen_move(const struct step *s, const struct posix_call *move)
+/* Does the call use `arrival`, where another node has brought a directory from another parent by `move` or before it, and has
+ * the caller's node yet to find it there? */
+static bool is_unseen_move(const struct step *s, const struct posix_call *move, const char *arrival)
 {
 	const struct posix_history *h = s->history;
 	bool has_crossed = false;
 
-	if (move->verb != CALL_RENAME || move->node == s->call->node)
+	if (move->verb != CALL_RENAME || move->node == s->call->node ||
+	    !(leads_through(s->call->path, arrival) || leads_through(s->call->target, arrival)))
 		return false;
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
 		has_crossed |= crosses_directories(c) && !c->error && c->node != s->call->node &&
 			       c->began <= s->call->ended;
 		if (c->node == s->call->node && !c->error && !c->is_stale && c->ended &&
 		    move->ended && c->began > move->ended && c->ended < s->call->began &&
-		    leads_through(c->path, move->target))
+		    leads_through(c->path, arrival))
 			return false;
 	}
 	return has_crossed;
@@ -1089,9 +1134,9 @@ static bool meets_moved_directory(struct step *s)
 	for (unsigned i = TOP + 1; i < MODEL_INODES && is_locked; i++) {
 		const struct posix_call *move = &h->calls[inode_at(s, i)->moved_by];
 
-		if (is_directory(s, i) && is_unseen_move(s, move) &&
-		    (leads_through(s->call->path, move->target) ||
-		     leads_through(s->call->target, move->target)))
+		if (is_directory(s, i) &&
+		    (is_unseen_move(s, move, move->target) ||
+		     (exchanges(move) && is_unseen_move(s, move, move->path))))
 			return excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 	}
 	return false;
@@ -1117,7 +1162,7 @@ static bool is_renamed_database(struct step *s)
 
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count && has_database; c++)
 		if (c->verb == CALL_RENAME && !c->error && c->began <= s->call->began &&
-		    leads_through(s->call->path, c->target))
+		    leads_through_moved(s->call->path, c))
 			return true;
 	return false;
 }
@@ -1151,13 +1196,16 @@ static bool is_overtaken(struct step *s)
 
 	if (!got(s, ESTALE) ||
 	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD &&
-	     (verb != CALL_STAT || !has_named_database(s))))
+	     verb != CALL_LINK && (verb != CALL_STAT || !has_named_database(s))))
 		return false;
 	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		if (c->error || !overlaps(s, c) ||
+		if (c->error || !overlaps(s, c) || c->verb >= CALL_LINK ||
 		    (c->verb == CALL_RENAME && !strcmp(c->path, c->target)))
 			continue;
-		if (c->node == s->call->node)
+		if (exchanges(c))
+			changes += (c->node == s->call->node ? 1 : 2) *
+				   (overtakes(s, c->path) || overtakes(s, c->target));
+		else if (c->node == s->call->node)
 			changes += c->verb >= CALL_UNLINK &&
 				   overtakes(s, c->verb == CALL_RENAME ? c->target : c->path);
 		else if (c->verb >= CALL_UNLINK)
@@ -1179,11 +1227,13 @@ static bool find_file(struct step *s)
 	const bool creates = c->verb == CALL_OPEN && (c->flags & O_CREAT);
 	const bool cuts =
 		c->verb == CALL_TRUNCATE || (c->verb == CALL_OPEN && (c->flags & O_TRUNC));
-	const unsigned inode = !c->path[0] ? TOP
-			       : cuts && !c->error
-				       ? look_up_now(s, directory, last_name(c->path)[0])
-				       : look_up(s, directory, last_name(c->path)[0]);
+	const unsigned name = !c->path[0]	  ? TOP
+			      : cuts && !c->error ? look_up_now(s, directory, last_name(c->path)[0])
+						  : look_up(s, directory, last_name(c->path)[0]);
+	const unsigned inode = file_of(s, name);
 
+	if (c->verb == CALL_OPEN && (c->flags & O_TMPFILE))
+		return create_file(s, false);
 	if (creates && (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR &&
 	    (c->is_stale || (!inode && !is_removed(s, directory))) &&
 	    may(s, DIFFERENCE(LATE_CREATION)))
@@ -1240,7 +1290,7 @@ static bool remove_name(struct step *s)
 		return returns(s, is_directory(s, inode) ? EISDIR : ENOTDIR);
 	if (names_in(s, inode))
 		return returns(s, ENOTEMPTY);
-	if (got(s, EBUSY) && has_missed_change(s, inode_at(s, inode)) &&
+	if (got(s, EBUSY) && has_missed_change(s, inode_at(s, file_of(s, inode))) &&
 	    excuse(s, DIFFERENCE(CHANGED_SINCE_READ)))
 		return returns(s, EBUSY);
 	place(s, inode, 0, 0);
@@ -1273,9 +1323,9 @@ static int rename_error(struct step *s, unsigned moved, unsigned victim)
 	return error;
 }
 
-/* Between the last lost write and the end of the caller's rename, has a rename of that path failed, or an fsync or close of the
+/* Between the last lost write and the end of the call, has a rename or link of `path` failed, or an fsync or close of the
  * writer's descriptor? */
-static bool has_reported_loss(const struct step *s, unsigned inode)
+static bool has_reported_loss(const struct step *s, unsigned inode, const char *path)
 {
 	const struct posix_history *h = s->history;
 	const struct posix_version *loss = version_at(s, inode_at(s, inode)->newest);
@@ -1289,11 +1339,51 @@ static bool has_reported_loss(const struct step *s, unsigned inode)
 		if ((c->verb == CALL_FSYNC || c->verb == CALL_CLOSE) && c->file == file &&
 		    posix_call_met_fault(c))
 			return true;
-		if (c->verb == CALL_RENAME && c->node == s->call->node && c->error == EIO &&
-		    !strcmp(c->path, s->call->path))
+		if (c->verb >= CALL_RENAME && c->node == s->call->node && c->error == EIO &&
+		    (!strcmp(c->path, path) || (exchanges(c) && !strcmp(c->target, path))))
 			return true;
 	}
 	return false;
+}
+
+/* A name never overtakes its data. Returns false if the file at `path` cannot get a new name now. */
+static bool commit_before_name(struct step *s, unsigned inode, const char *path)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+
+	if (n->only_on || (has_lost_writes(s, inode) && !has_reported_loss(s, inode, path)))
+		return false;
+	if (version_at(s, n->newest)->node == s->call->node && !n->may_be_database)
+		commit(s, inode);
+	return true;
+}
+
+/* Only a file from O_TMPFILE gets a name when it has none, and only once. */
+static bool link_name(struct step *s)
+{
+	const unsigned inode = s->call->verb == CALL_LINK ? s->progress->at[0]
+							  : s->script->roles[s->call->file].inode;
+	const unsigned directory = s->progress->at[1];
+	const char *name = last_name(s->call->target);
+	struct posix_inode *n = inode_at(s, inode);
+	const bool is_gone = is_removed(s, inode) && n->names;
+
+	if (!n->type)
+		return false;
+	if (is_removed(s, directory) || (is_gone && got(s, ENOENT)))
+		return returns(s, ENOENT);
+	if (find(s, directory, name[0]))
+		return returns(s, EEXIST);
+	if (is_directory(s, inode))
+		return returns(s, EPERM);
+	if (got(s, EPERM) && n->may_be_database && is_in_use(s, inode, false))
+		return excuse(s, DIFFERENCE(BUSY_DATABASE)) && returns(s, EPERM);
+	if (is_gone || !commit_before_name(s, inode, s->call->path))
+		return false;
+	n->may_be_database |= !n->names && strstr(name, ".db");
+	*inode_at(s, s->role->inode) = (struct posix_inode){.type = n->type, .link_to = inode};
+	place(s, s->role->inode, directory, name[0]);
+	return returns(s, 0);
 }
 
 static bool rename_name(struct step *s)
@@ -1306,22 +1396,15 @@ static bool rename_name(struct step *s)
 	const unsigned victim = is_same ? moved : find(s, at[1], to);
 	const bool swaps = s->call->flags & RENAME_EXCHANGE;
 	const int error = rename_error(s, moved, victim);
-	const struct posix_version *newest = version_at(s, inode_at(s, moved)->newest);
 
-	/* The kernel may have found both names, one after the other, although they never existed together. */
-	if (swaps && got(s, EINVAL) && error != EINVAL && excuse(s, DIFFERENCE(NO_EXCHANGE)))
-		return returns(s, EINVAL);
 	if (is_busy(s, moved) || is_busy(s, victim))
 		return returns(s, EBUSY);
-	if (error || moved == victim)
+	if (error || file_of(s, moved) == file_of(s, victim))
 		return returns(s, error);
-	if (inode_at(s, moved)->only_on || inode_at(s, victim)->only_on)
+	if (inode_at(s, victim)->only_on ||
+	    !commit_before_name(s, file_of(s, moved), s->call->path) ||
+	    (swaps && !commit_before_name(s, file_of(s, victim), s->call->target)))
 		return false;
-	/* A name never overtakes its data. */
-	if (has_lost_writes(s, moved) && !has_reported_loss(s, moved))
-		return false;
-	if (newest->node == s->call->node && !inode_at(s, moved)->may_be_database)
-		commit(s, moved);
 	if (victim)
 		place(s, victim, swaps ? at[0] : 0, swaps ? from : 0);
 	place(s, moved, at[1], to);
@@ -1355,6 +1438,18 @@ static bool walk(struct step *s, unsigned which, char name)
 	return true;
 }
 
+/* link(2) finds its file before it walks to the new name. */
+static bool find_source(struct step *s)
+{
+	const unsigned name = look_up(s, s->progress->at[0], last_name(s->call->path)[0]);
+
+	if (!name)
+		return returns(s, ENOENT);
+	s->progress->at[0] = file_of(s, name);
+	s->progress->phase = PHASE_LINKING;
+	return true;
+}
+
 bool posix_model_step(const struct posix_script *script, unsigned call, struct posix_state *state,
 		      struct posix_choices *choices)
 {
@@ -1374,16 +1469,21 @@ bool posix_model_step(const struct posix_script *script, unsigned call, struct p
 		return linger(&s);
 	if (s.progress->phase == PHASE_COMMITTING)
 		return end_committing(&s, s.progress->at[0]);
-	if (posix_call_has_file(s.call))
+	if (posix_call_has_file(s.call) && s.call->verb != CALL_LINKAT)
 		return use_file(&s);
 	if (s.progress->phase == PHASE_ACTING)
 		return act_on_found(&s);
 	if (is_overtaken(&s) || meets_moved_directory(&s))
 		return returns(&s, ESTALE);
-	if (!s.progress->walked)
+	if (!s.progress->at[0])
 		s.progress->at[0] = s.progress->at[1] = TOP;
-	if ((name = next_directory(&s, &which)))
+	name = next_directory(&s, &which);
+	if (s.call->verb == CALL_LINK && which && s.progress->phase == PHASE_WALKING)
+		return find_source(&s);
+	if (name)
 		return walk(&s, which, name);
+	if (s.call->verb >= CALL_LINK)
+		return link_name(&s);
 	if (s.call->verb == CALL_MKDIR || s.call->verb == CALL_SYMLINK)
 		return make_name(&s);
 	if (s.call->verb == CALL_UNLINK || s.call->verb == CALL_RMDIR)
@@ -1401,6 +1501,8 @@ static bool changes_content(const struct posix_call *c)
 
 static bool has_failed(const struct posix_call *c)
 {
+	if (c->verb == CALL_LINKAT)
+		return posix_call_met_fault(c);
 	return !c->ended || (c->error && c->error != EWOULDBLOCK && c->error != EFAULT);
 }
 
@@ -1451,8 +1553,8 @@ bool posix_script_make(struct posix_script *script, const struct posix_history *
 			(h->differences & DIFFERENCE(UNKNOWN_OUTCOME)) && posix_call_met_fault(c);
 		r->is_left_out = is_left_out(h, c, r->is_unknown);
 		r->is_doubtful = is_doubtful(h, i);
-		if (c->verb == CALL_MKDIR || c->verb == CALL_SYMLINK ||
-		    (c->verb == CALL_OPEN && (c->flags & O_CREAT)))
+		if (c->verb == CALL_MKDIR || c->verb == CALL_SYMLINK || c->verb >= CALL_LINK ||
+		    (c->verb == CALL_OPEN && (c->flags & (O_CREAT | O_TMPFILE))))
 			r->inode = ++inodes;
 		if (changes_content(c))
 			r->version = ++versions;

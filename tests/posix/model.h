@@ -29,8 +29,11 @@ struct posix_script {
 	uint16_t actors_on[POSIX_NODES_MAX]; /* a bit for each */
 };
 
+/* A file or directory with its first name. A hard link is an entry that has only a type, a name and `link_to`. */
 struct posix_inode {
 	uint8_t type; /* as d_type */
+	uint8_t link_to;
+	uint8_t name_count;
 	uint8_t parent;
 	char name;	 /* the first letter; 0 once it is removed */
 	uint8_t only_on; /* 1 + the only node that knows of it; or 0 */
@@ -77,6 +80,7 @@ struct posix_file {
 
 enum posix_phase {
 	PHASE_WALKING,
+	PHASE_LINKING, /* link(2) has found its file, and walks to the new name */
 	PHASE_ACTING,
 	PHASE_COMMITTING, /* its own node shows its change, which the others get before it returns */
 	PHASE_LINGERING,  /* it has returned, and may have one more effect */

@@ -111,6 +111,8 @@ static int call_on_file(const struct posix_system *sys, struct posix_call *c, in
 		return sys->flock(fd, c->flags);
 	case CALL_FSYNC:
 		return sys->fsync(fd);
+	case CALL_LINKAT:
+		return sys->linkat(fd, c->target);
 	default:
 		return sys->close(fd);
 	}
@@ -133,6 +135,7 @@ static int look(const struct posix_system *sys, struct posix_call *c)
 		rv = sys->lstat(c->path, &st);
 		c->mode = st.st_mode;
 		c->content.size = S_ISREG(st.st_mode) ? st.st_size : 0;
+		c->other_names = rv || S_ISDIR(st.st_mode) ? 0 : (int)st.st_nlink - 1;
 		return rv;
 	case CALL_READLINK:
 		rv = sys->readlink(c->path, target, sizeof(target));
@@ -149,7 +152,7 @@ static int call_on_path(const struct posix_system *sys, struct posix_call *c)
 
 	switch (c->verb) {
 	case CALL_OPEN:
-		return sys->open(c->path, c->flags | O_NOFOLLOW, c->mode);
+		return sys->open(c->path[0] ? c->path : ".", c->flags | O_NOFOLLOW, c->mode);
 	case CALL_CHMOD:
 		return sys->chmod(c->path, c->mode);
 	case CALL_TRUNCATE:
@@ -165,6 +168,8 @@ static int call_on_path(const struct posix_system *sys, struct posix_call *c)
 		return sys->rmdir(c->path);
 	case CALL_RENAME:
 		return sys->rename(c->path, c->target, c->flags);
+	case CALL_LINK:
+		return sys->link(c->path, c->target);
 	default:
 		return look(sys, c);
 	}
@@ -251,10 +256,22 @@ static void plan_paths(struct posix_round *r, uint64_t *random, bool is_about_na
 	}
 }
 
+/* A third of the rounds of each theme have hard links, files without a name, or many exchanges. */
+static void plan_links(struct posix_round *r, uint64_t *random, uint32_t without)
+{
+	r->exchange_odds = 12;
+	if (below(random, 3))
+		return;
+	if (below(random, 2))
+		r->exchange_odds = 2;
+	if (below(random, 4) && !(without >> CALL_LINK & 1))
+		r->weights[CALL_LINK] = 5;
+}
+
 void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count, uint32_t without)
 {
 	/* In the order of enum posix_verb. */
-	static const uint8_t themes[][CALL_VERBS] = {
+	static const uint8_t themes[][CALL_LINK] = {
 		{3, 3, 3, 0, 0, 0, 1, 0, 0, 4, 2, 2, 1, 2, 1, 0, 1, 1, 4, 1, 8}, /* names */
 		{1, 1, 1, 0, 0, 0, 0, 0, 0, 4, 0, 2, 0, 2, 1, 0, 5, 1, 2, 4, 6}, /* directories */
 		{4, 8, 3, 2, 2, 1, 4, 0, 2, 4, 3, 2, 0, 0, 1, 1, 0, 0, 0, 0, 0}, /* contents */
@@ -276,13 +293,14 @@ void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count,
 	r->node_of[0] = below(&random, node_count);
 	for (unsigned i = 1; i <= r->actor_count; i++)
 		r->node_of[i] = (first + i) % node_count;
-	for (unsigned verb = 0; verb < CALL_VERBS; verb++)
+	for (unsigned verb = 0; verb < CALL_LINK; verb++)
 		if (verb == CALL_OPEN || verb == CALL_CLOSE ||
 		    (below(&random, 5) && !(without >> verb & 1)))
 			r->weights[verb] = theme[verb];
 	if (!r->has_databases)
 		r->weights[CALL_COPY] = 0;
 	plan_paths(r, &random, theme[CALL_RENAME]);
+	plan_links(r, &random, without);
 }
 
 static struct actor actor_of(struct posix_round *r, const struct posix_system *sys, unsigned number,
@@ -313,6 +331,13 @@ void posix_round_furnish(struct posix_round *r, const struct posix_system *sys)
 			continue;
 		if (below(&a.random, 8) < r->weights[CALL_MKDIR]) {
 			on_path(&a, CALL_MKDIR, r->paths[i]);
+			continue;
+		}
+		if (i && r->weights[CALL_LINK] && one_in(&a, 2)) {
+			struct posix_call call = {.verb = CALL_LINK};
+
+			strcpy(call.target, r->paths[i]);
+			perform(&a, call, r->paths[i - 1], d);
 			continue;
 		}
 		open_with(&a, r->paths[i], O_WRONLY | O_CREAT | O_EXCL, d);
@@ -349,6 +374,23 @@ static void copy_database(struct actor *a, struct descriptor *d)
 	open_with(a, any_path(a), O_WRONLY | O_CREAT | (one_in(a, 2) ? O_EXCL : O_TRUNC), d);
 	on_file(a, CALL_COPY, d);
 	on_file(a, CALL_CLOSE, d);
+}
+
+/* Writes a file without a name, unless `d` was opened so, and gives it one. The descriptor stays open. */
+static void link_unnamed(struct actor *a, struct descriptor *d)
+{
+	struct posix_call call = {.verb = CALL_LINKAT};
+
+	if (!d->is_open || !(a->round->history.calls[d->opened_by].flags & O_TMPFILE)) {
+		on_file(a, CALL_CLOSE, d);
+		open_with(a, "", O_RDWR | O_TMPFILE, d);
+		if (!one_in(a, 4))
+			on_file(a, a->round->has_databases && one_in(a, 2) ? CALL_COPY : CALL_WRITE,
+				d);
+	}
+	strcpy(call.target, any_path(a));
+	if (d->is_open)
+		perform(a, call, "", d);
 }
 
 /* A program waits for a lock only while it holds none, so none waits for ever. */
@@ -395,11 +437,13 @@ static void use_path(struct actor *a, enum posix_verb verb)
 		path[path[1] == '/'] = 0; /* its directory */
 	if (verb == CALL_TRUNCATE)
 		call.number = below(&a->random, 3);
-	if (verb == CALL_RENAME) {
+	if (verb == CALL_RENAME || verb == CALL_LINK)
 		for (unsigned i = 0; i < 3 && (!i || !strcmp(call.target, path)); i++)
 			snprintf(call.target, sizeof(call.target), "%s", any_path(a));
-		call.flags = one_in(a, 4) ? RENAME_NOREPLACE : one_in(a, 12) ? RENAME_EXCHANGE : 0;
-	}
+	if (verb == CALL_RENAME && one_in(a, 4))
+		call.flags = RENAME_NOREPLACE;
+	else if (verb == CALL_RENAME && one_in(a, a->round->exchange_odds))
+		call.flags = RENAME_EXCHANGE;
 	perform(a, call, path, &(struct descriptor){0});
 }
 
@@ -433,6 +477,9 @@ void posix_round_act(struct posix_round *r, const struct posix_system *sys, unsi
 			sys->pause(below(&a.random, r->pause_ns));
 		if (call.verb == CALL_COPY) {
 			copy_database(&a, d);
+			calls += 2;
+		} else if (call.verb == CALL_LINKAT) {
+			link_unnamed(&a, d);
 			calls += 2;
 		} else if (call.verb == CALL_CAT && d->is_locked && has_one_descriptor(&a)) {
 			use_descriptor(&a, CALL_READ, d);

@@ -35,6 +35,8 @@ struct posix_system {
 	int (*unlink)(const char *path);
 	int (*rmdir)(const char *path);
 	int (*rename)(const char *from, const char *to, unsigned flags);
+	int (*link)(const char *from, const char *to);
+	int (*linkat)(int fd, const char *to);
 
 	uint64_t (*now)(void); /* nanoseconds; never 0 */
 	void (*pause)(uint64_t ns);
@@ -53,6 +55,7 @@ struct posix_round {
 	uint8_t weights[CALL_VERBS];
 	uint64_t pause_ns; /* the longest between two calls */
 	bool has_databases;
+	unsigned exchange_odds; /* one plain rename in so many becomes an exchange */
 	/* The caller may change these two after the plan. */
 	int lock_kind;	     /* 0 for flock(2), POSIX_OFD_LOCK or POSIX_PROCESS_LOCK */
 	unsigned mode_count; /* how many different modes the calls set */

@@ -440,16 +440,60 @@ static void database_has_its_own_refusals(void **state)
 	shown_differences |= DIFFERENCE(REVOKED_DATABASE) | DIFFERENCE(WHOLE_DATABASES);
 }
 
-static void exchange_and_removal_may_be_refused(void **state)
+static void exchange_swaps_both_names_at_once(void **state)
 {
 	make("a", CALL_WRITE, 'x');
-	make("b", CALL_WRITE, 'y');
+	ON(1, CALL_WRITE, .file = opened(1, "b", O_WRONLY | O_CREAT), .tag = 'y');
 	ON(1, CALL_RENAME, .path = "a", .target = "b", .flags = RENAME_EXCHANGE, .error = EINVAL);
-	assert_needs(NO_EXCHANGE);
-	ON(0, CALL_RENAME, .path = "b", .target = "d");
-	beside(ON(1, CALL_RENAME, .path = "b", .target = "d", .flags = RENAME_EXCHANGE,
-		  .error = EINVAL));
-	assert_needs(NO_EXCHANGE);
+	assert_last_is_wrong();
+	ON(1, CALL_RENAME, .path = "a", .target = "b", .flags = RENAME_EXCHANGE);
+	beside(ON(2, CALL_CAT, .path = "a", .error = ENOENT));
+	assert_last_is_wrong();
+	ON(2, CALL_CAT, .path = "a", TEXT(""));
+	assert_last_is_wrong();
+	ON(2, CALL_CAT, .path = "a", TEXT("y"));
+	ON(2, CALL_CAT, .path = "b", TEXT("x"));
+	assert_local();
+}
+
+static void link_has_one_winner_and_shares_content_and_count(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(1, CALL_LINK, .path = "a", .target = "b");
+	beside(ON(2, CALL_LINK, .path = "a", .target = "b"));
+	assert_last_is_wrong();
+	ON(2, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"));
+	assert_last_is_wrong();
+	ON(0, CALL_RENAME, .path = "a", .target = "b");
+	ON(2, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, TEXT("x"), .other_names = 1);
+	ON(0, CALL_TRUNCATE, .path = "a");
+	ON(0, CALL_UNLINK, .path = "a");
+	ON(1, CALL_CAT, .path = "b", TEXT("x"));
+	assert_last_is_wrong();
+	ON(1, CALL_STAT, .path = "b", .mode = S_IFREG | 0600);
+	assert_local();
+}
+
+static void unnamed_file_appears_with_its_content_and_only_once(void **state)
+{
+	const unsigned file = opened(0, "", O_RDWR | O_TMPFILE);
+
+	ON(0, CALL_WRITE, .file = file, .tag = 'x');
+	ON(0, CALL_LIST, .names = 0);
+	ON(0, CALL_LINKAT, .file = file, .target = "a");
+	beside(ON(1, CALL_CAT, .path = "a", TEXT("")));
+	assert_last_is_wrong();
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	ON(1, CALL_UNLINK, .path = "a");
+	ON(0, CALL_LINKAT, .file = file, .target = "b");
+	assert_last_is_wrong();
+	ON(0, CALL_LINKAT, .file = file, .target = "b", .error = ENOENT);
+	assert_local();
+}
+
+static void removal_may_be_refused_after_a_missed_change(void **state)
+{
+	make("a", CALL_WRITE, 'x');
 	ON(1, CALL_UNLINK, .path = "a", .error = EBUSY);
 	assert_last_is_wrong();
 	ON(1, CALL_CAT, .path = "a", TEXT("x"));
@@ -880,7 +924,10 @@ int main(void)
 		TEST(lock_excludes_and_hands_over_what_was_mapped),
 		TEST(mapping_may_undo_a_write_of_another_node),
 		TEST(database_has_its_own_refusals),
-		TEST(exchange_and_removal_may_be_refused),
+		TEST(exchange_swaps_both_names_at_once),
+		TEST(link_has_one_winner_and_shares_content_and_count),
+		TEST(unnamed_file_appears_with_its_content_and_only_once),
+		TEST(removal_may_be_refused_after_a_missed_change),
 		TEST(stale_node_may_read_old_names_but_not_change_them),
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),

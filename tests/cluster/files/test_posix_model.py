@@ -25,7 +25,8 @@ def test_local_directory_needs_no_difference(parent):
 def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(workspace):
     cluster = Cluster(workspace)
     cluster.start(hold=6)
-    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", "copy,store,flock,stat,list,cat,chmod"]
+    without = "copy,store,flock,stat,list,cat,chmod,link,linkat"
+    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", without]
 
     def has_found():
         result = run([*command, *(node.mnt for node in cluster.nodes)], 200)

@@ -252,6 +252,7 @@ int request_backing_fd(struct open_file *f); /* of a -shm */
 
 int request_unlink(const struct place *at);
 int request_rename(const struct place *from, const struct place *to, unsigned flags);
+int request_link(struct inode *inode, const struct place *to);
 int request_mkdir(const struct place *at, mode_t mode);
 int request_rmdir(const struct place *at);
 int request_mkfifo(const struct place *at);

@@ -121,6 +121,16 @@ static int do_rename(const char *from, const char *to, unsigned flags)
 	return sys_rename(INSIDE(from), INSIDE(to), flags);
 }
 
+static int do_link(const char *from, const char *to)
+{
+	return sys_link(INSIDE(from), INSIDE(to));
+}
+
+static int do_linkat(int fd, const char *to)
+{
+	return sys_linkat(fd, INSIDE(to));
+}
+
 /* Simulated time, made to differ for any two events. */
 static uint64_t now(void)
 {
@@ -159,6 +169,8 @@ static const struct posix_system simulated = {
 	.unlink = do_unlink,
 	.rmdir = do_rmdir,
 	.rename = do_rename,
+	.link = do_link,
+	.linkat = do_linkat,
 	.now = now,
 	.pause = process_sleep,
 	.fresh_period = fresh_period,
@@ -276,18 +288,18 @@ static void run_round(void)
 			     : "rounds of POSIX calls explained");
 }
 
-/* Below this format level the Raft log does not check what a call has assumed. */
-static bool has_preconditions(void)
+/* Below this format level there are no hard links and no exchanges. */
+static bool has_all_calls(void)
 {
 	const struct sim_node *leader = sim_leader();
 
-	return leader && rlog_format_needed(wrep_log(leader->wrep)) >= RLOG_FORMAT_PRECONDITIONS;
+	return leader && rlog_format_needed(wrep_log(leader->wrep)) >= RLOG_FORMAT_NAMES;
 }
 
 static void rounds_main(void *arg)
 {
 	while (!workloads_are_ending() && trial_count < ROUNDS) {
-		if (sim_all_may_write() && has_preconditions())
+		if (sim_all_may_write() && has_all_calls())
 			run_round();
 		sim_sleep(sim_below(PAUSE_NS));
 	}

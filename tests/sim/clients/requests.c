@@ -9,6 +9,7 @@
 #include "clients/history.h"
 #include "clients/kernel.h"
 #include "closes.h"
+#include "links.h"
 #include "locals.h"
 #include "locks.h"
 #include "reads.h"
@@ -261,14 +262,15 @@ static int admit_name(const struct place *at)
 	return rv ? request_fresh(m, WREP_AGAIN) : strict_admit_name(m, path);
 }
 
-static bool names_database(struct wrep *w, const char *path)
+/* As in fusefs/ops/lookup.c. */
+static bool escapes_watch(struct wrep *w, const char *path)
 {
 	struct wrep_file *file;
 	bool is;
 
 	if (wrep_lookup(w, path, &file))
 		return false;
-	is = wrep_file_is_database(file);
+	is = wrep_file_is_database(file) || wrep_file_has_links(file);
 	wrep_file_unref(file);
 	return is;
 }
@@ -283,7 +285,7 @@ static void catch_up_name(const struct place *at, bool is_watched)
 	is_shared = !path_of(at, path) && wrep_name_is_shared(w, path);
 	/* The kernel keeps the name of a database, so only the open makes its content fresh. */
 	if (is_shared && (is_watched || database_is_lasting(path)))
-		is_shared = names_database(w, path) ? !database_is_lasting(path) : !is_watched;
+		is_shared = escapes_watch(w, path) ? !database_is_lasting(path) : !is_watched;
 	wrep_paths_let_go(w);
 	if (is_shared)
 		request_catch_up(at->parent->mount, path);
@@ -751,6 +753,19 @@ int request_rename(const struct place *from, const struct place *to, unsigned fl
 		if (!rv)
 			rv = wrep_rename(r.mount->wrep, from_path, to_path, flags, &r.op);
 		rv = end_at(&r, rv);
+	} while (rv == WREP_AGAIN);
+	return rv;
+}
+
+int request_link(struct inode *inode, const struct place *to)
+{
+	char path[PATH_BYTES];
+	struct request r = {0};
+	int rv;
+
+	do {
+		rv = begin_at(&r, to, true, path);
+		rv = end_at(&r, rv ? rv : wrep_hard_link(inode->file, path, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;
 }

@@ -89,6 +89,8 @@ int sys_chmod(const char *path, mode_t mode); /* every link dangles */
 int sys_truncate(const char *path, uint64_t size);
 int sys_unlink(const char *path);
 int sys_rename(const char *from, const char *to, unsigned flags);
+int sys_link(const char *from, const char *to);
+int sys_linkat(int fd, const char *to);
 int sys_mkdir(const char *path, mode_t mode);
 int sys_rmdir(const char *path);
 int sys_mkfifo(const char *path);

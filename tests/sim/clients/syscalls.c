@@ -614,13 +614,14 @@ int sys_list(const char *path, struct listing *out)
 
 /* ---- changes of names ---- */
 
-enum name_change { UNLINK, RMDIR, MKDIR, MKFIFO, SYMLINK };
+enum name_change { UNLINK, RMDIR, MKDIR, MKFIFO, SYMLINK, LINK };
 
 struct name_call {
 	enum name_change change;
 	const char *path;
 	mode_t mode;
 	const char *target;
+	struct inode *linked;
 };
 
 static int remove_name(const struct place *at, struct inode *victim, bool is_rmdir)
@@ -637,8 +638,24 @@ static int remove_name(const struct place *at, struct inode *victim, bool is_rmd
 	return rv;
 }
 
+/* As vfs_link(). */
+static int link_inode(struct inode *inode, const struct place *at)
+{
+	int rv;
+
+	if (!inode->file)
+		return -EPERM;
+	inode_lock(inode);
+	rv = request_link(inode, at);
+	inode_forget_stat(inode);
+	inode_unlock(inode);
+	return rv;
+}
+
 static int add_name(const struct place *at, const struct name_call *call)
 {
+	if (call->change == LINK)
+		return link_inode(call->linked, at);
 	if (call->change == MKDIR)
 		return request_mkdir(at, call->mode);
 	return call->change == MKFIFO ? request_mkfifo(at) : request_symlink(at, call->target);
@@ -646,7 +663,7 @@ static int add_name(const struct place *at, const struct name_call *call)
 
 static int change_name_once(const struct name_call *call)
 {
-	static const char *const words[] = {"unlink", "rmdir", "mkdir", "mkfifo", "symlink"};
+	static const char *const words[] = {"unlink", "rmdir", "mkdir", "mkfifo", "symlink", "link"};
 	struct inode *inode;
 	struct place at;
 	int rv = place_of(call->path, &at);
@@ -697,6 +714,32 @@ int sys_mkfifo(const char *path)
 int sys_symlink(const char *target, const char *path)
 {
 	return change_name(&(struct name_call){.change = SYMLINK, .path = path, .target = target});
+}
+
+static int link_once(const char *from, const char *to)
+{
+	struct name_call call = {.change = LINK, .path = to};
+	int rv = resolve_once(from, &call.linked, &(struct stat){0});
+
+	if (!rv && (rv = change_name_once(&call)) == -ESTALE)
+		names_forget(call.linked);
+	return put(call.linked, rv);
+}
+
+int sys_link(const char *from, const char *to)
+{
+	int rv;
+
+	process_step(STEP_DECISIVE);
+	rv = link_once(from, to);
+	return leave(rv == -ESTALE ? link_once(from, to) : rv);
+}
+
+int sys_linkat(int fd, const char *to)
+{
+	struct inode *inode = enter(fd, STEP_PLAIN)->inode;
+
+	return change_name(&(struct name_call){.change = LINK, .path = to, .linked = inode});
 }
 
 /* Locks two inodes in the order of their numbers. `b` may be NULL, or `a`. */

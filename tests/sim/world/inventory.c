@@ -65,6 +65,7 @@ static bool describe(struct wrep *w, struct sim_item *item)
 	item->checksum = committed.checksum;
 	item->lag = committed.lag;
 	item->mode = st.st_mode;
+	item->links = st.st_nlink;
 	item->uid = st.st_uid;
 	item->gid = st.st_gid;
 	if (f)
@@ -131,8 +132,9 @@ static void print_item(const struct sim_inventory *all, size_t i, bool attribute
 		       item->name, item->is_dir ? "/" : "", item->version, item->checksum,
 		       item->lag);
 	if (attributes)
-		snprintf(out + len, room - (size_t)len, " mode=%o owner=%u:%u xattrs=%" PRIx64,
-			 item->mode, item->uid, item->gid, item->xattrs);
+		snprintf(out + len, room - (size_t)len,
+			 " mode=%o links=%u owner=%u:%u xattrs=%" PRIx64, item->mode,
+			 (unsigned)item->links, item->uid, item->gid, item->xattrs);
 }
 
 const char *sim_inventory_difference(const struct sim_inventory *a, const struct sim_inventory *b,

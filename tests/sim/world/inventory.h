@@ -9,6 +9,7 @@ struct sim_item {
 	bool is_dir;
 	uint64_t version, checksum, lag;
 	mode_t mode;
+	nlink_t links;
 	uid_t uid;
 	gid_t gid;
 	uint64_t xattrs; /* a hash */
