@@ -231,3 +231,36 @@ def test_revoked_handle_keeps_its_range_lock_and_gets_no_new_one(three, db, agen
     assert holder("lock('u')") == DONE
     assert other.receive() == DONE
     assert revoked("lock('w', 0, 1)") == revoked("wait('w', 0, 1)") == "ESTALE"
+
+
+def test_revoked_readers_that_reopen_to_write_do_not_wait_for_each_other(three, db, agents):
+    here, there = three.nodes[:2]
+    sql(there, f"old-{db}", "CREATE TABLE t(x)", busy_ms=10000)
+    first, second = readers = agents(here, here, name=f"old-{db}")
+    assert [reader("lock('r', 0, 1)") for reader in readers] == [DONE] * 2
+    there.path(f"old-{db}").rename(there.path(db))
+    for reader in readers:
+        assert reader(f"globals().update(old=fd, fd=os.open({db!r}, os.O_RDWR))") == DONE
+    assert {reader("wait('w', 0, 1)") for reader in readers} <= {"EDEADLK", "EDEADLOCK"}
+    assert second("fcntl.lockf(old, fcntl.LOCK_UN)") == DONE
+    assert [first("wait('w', 0, 1)"), second("lock('r', 0, 1)")] == [DONE, BUSY]
+
+
+@pytest.mark.soak
+def test_revoked_handle_that_has_lost_its_range_lock_is_in_the_way_of_nobody(workspace, agents):
+    brief = start_cluster(workspace, CLUSTER, "--election-timeout", "1250", "--commit-timeout", "60")
+    here, there = brief.followers()
+    sql(there, "old.db", "CREATE TABLE t(x)", busy_ms=10000)
+    (holder,) = agents(here, name="old.db")
+    assert holder("lock('w', 0, 1)") == DONE
+    there.path("old.db").rename(there.path("new.db"))
+    neighbor, remote = agents(here, there, name="new.db")
+    waits(remote, "wait('w', 0, 1)")
+    here.pause()
+    try:
+        assert remote.receive() == DONE
+    finally:
+        here.resume()
+    until("it is logged", lambda: "lost an fcntl lock" in here.log_text())
+    assert [neighbor("lock('w', 0, 1)"), remote("lock('u')")] == [BUSY, DONE]
+    assert [neighbor("wait('w', 0, 1)"), holder("lock('u')")] == [DONE, "EIO"]
