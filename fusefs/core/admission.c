@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include "guarded.h"
 #include "mount/clone.h"
+#include "scope.h"
 
 /* ---- requests in flight ------------------------------------------------------------------------- */
 
@@ -53,10 +54,9 @@ unsigned fsd_inflight_tick(enum fsd_stage stage)
 
 /* ---- entering and leaving ----------------------------------------------------------------------- */
 
-/* A thread in fsd_open_internal() or fsd_refresh_size(). */
+/* A thread in fsd_open_internal() or fsd_lower_size(). */
 struct opener {
 	pid_t tid;
-	bool refreshes;
 	LIST_ENTRY(opener) entry;
 };
 
@@ -87,7 +87,7 @@ struct fsd *fsd_of(fuse_req_t req)
 	return fuse_req_userdata(req);
 }
 
-static bool is_opener(struct fsd_admission *a, pid_t tid, bool or_refresher)
+static bool is_opener(struct fsd_admission *a, pid_t tid)
 {
 	const struct opener *opener;
 	bool is = false;
@@ -96,7 +96,7 @@ static bool is_opener(struct fsd_admission *a, pid_t tid, bool or_refresher)
 		return false;
 	pthread_mutex_lock(&a->lock);
 	LIST_FOREACH(opener, &a->openers, entry)
-		is |= opener->tid == tid && (or_refresher || !opener->refreshes);
+		is |= opener->tid == tid;
 	pthread_mutex_unlock(&a->lock);
 	return is;
 }
@@ -107,47 +107,65 @@ bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
 	pid_t tid = fuse_req_ctx(req)->pid;
 
 	/* 0 is a thread of a pid namespace that the daemon does not see. */
-	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid, true));
+	return tid && (tid == wrep_applier_tid(fs->wrep) || is_opener(fs->admission, tid));
 }
 
 bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req)
 {
-	return is_opener(fs->admission, fuse_req_ctx(req)->pid, false);
+	return is_opener(fs->admission, fuse_req_ctx(req)->pid);
 }
 
-static int open_internal(struct fsd *fs, uint64_t number, bool refreshes)
+static void opener_begin(struct fsd_admission *a, struct opener *self)
 {
-	struct fsd_admission *a = fs->admission;
-	struct opener self = {.tid = gettid(), .refreshes = refreshes};
-	struct statx about;
-	int fd;
+	LOCK_SCOPE(a->lock);
 
-	pthread_mutex_lock(&a->lock);
-	LIST_INSERT_HEAD(&a->openers, &self, entry);
+	self->tid = gettid();
+	LIST_INSERT_HEAD(&a->openers, self, entry);
 	a->opener_count++;
-	pthread_mutex_unlock(&a->lock);
-	fd = fsd_clone_open_file(fs->clone, number,
-				 (refreshes ? O_PATH | O_NOFOLLOW : O_RDONLY) | O_CLOEXEC);
-	if (fd >= 0 && refreshes)
-		statx(fd, "", AT_EMPTY_PATH, STATX_SIZE, &about);
-	pthread_mutex_lock(&a->lock);
-	LIST_REMOVE(&self, entry);
+}
+
+static void opener_end(struct fsd_admission *a, struct opener *self)
+{
+	LOCK_SCOPE(a->lock);
+
+	LIST_REMOVE(self, entry);
 	a->opener_count--;
-	pthread_mutex_unlock(&a->lock);
-	return fd;
 }
 
 int fsd_open_internal(struct fsd *fs, uint64_t number)
 {
-	return open_internal(fs, number, false);
+	struct opener self;
+	int fd;
+
+	opener_begin(fs->admission, &self);
+	fd = fsd_clone_open_file(fs->clone, number, O_RDONLY | O_CLOEXEC);
+	opener_end(fs->admission, &self);
+	return fd;
 }
 
-void fsd_refresh_size(struct fsd *fs, uint64_t number)
+static bool seems_longer(struct fsd *fs, uint64_t number, uint64_t size)
 {
-	const int fd = open_internal(fs, number, true);
+	AUTO_CLOSE const int fd =
+		fsd_clone_open_file(fs->clone, number, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	struct statx about;
 
-	if (fd >= 0)
-		close(fd);
+	return fd >= 0 && !statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &about) &&
+	       about.stx_size > size;
+}
+
+void fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
+{
+	struct opener self;
+
+	opener_begin(fs->admission, &self);
+	if (seems_longer(fs, number, size)) {
+		AUTO_CLOSE const int fd = fsd_open_internal(fs, number);
+		char byte;
+
+		while (fd >= 0 && pread(fd, &byte, 1, (off_t)size) < 0 && errno == EINTR)
+			;
+	}
+	opener_end(fs->admission, &self);
 }
 
 static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_STAGE_HANDLER */

@@ -52,9 +52,10 @@ bool fsd_is_internal(struct fsd *fs, fuse_req_t req);
 /* Opens the file of that number for reading, as the daemon and not as an application. Returns as fsd_clone_open_file().
  * [any thread that the mount does not wait for] */
 int fsd_open_internal(struct fsd *fs, uint64_t number);
-/* Has the kernel ask for the file's size, if that is invalid. Waits for locked pages. [the same] */
-void fsd_refresh_size(struct fsd *fs, uint64_t number);
-/* Does the request come from fsd_open_internal()? */
+/* If the kernel takes the file for longer than `size` bytes, reads there. The short read corrects the size, and discards no page.
+ * Waits for locked pages. [the same] */
+void fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
+/* Does the request come from one of these two? */
 bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req);
 
 /* False: walrepl is closing, and an answer must be made without it. `internal`: the handle says that the applier

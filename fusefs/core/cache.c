@@ -10,8 +10,9 @@
  *  - The write drops them before it is answered (after_write.c). So does the first write after any drop: the kernel may have
  *    lost the written page on the request's way here, and read the previous content again.
  *
- * The thread then has the kernel ask for the size. A reader's own question is not enough: the next drop can void the answer,
- * and the read would end at the size from before both commits.
+ * The thread then tells the kernel the size. A reader's own question is not enough: the next drop can void the answer,
+ * and the read would end at the size from before both commits. It must not use stat(2) for that. After such an answer the
+ * kernel discards all pages behind the new size, also those that a program has added and changed in a mapping meanwhile.
  *
  * During a write the kernel takes in no size. If a write then begins behind the size that it knows, a recent kernel zeroes
  * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
@@ -40,8 +41,6 @@
 
 /* The kernel may hold back a drop for a request that has yet to reach the daemon. */
 #define PATIENCE_S 1
-#define SECOND_NS 1000000000
-#define REFRESH_NS (SECOND_NS / 20)
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `dropped` or `writes` */
@@ -163,6 +162,32 @@ static void report(const struct fsd_inode *inode, int rv)
 				(unsigned long long)inode->id, strerror(-rv));
 }
 
+/* -1: the file or the mount has gone. */
+static off_t size_now(const struct dropper *d)
+{
+	struct stat st;
+	int rv;
+
+	if (!fsd_enter_as(d->fs, NULL, true))
+		return -1;
+	rv = fsd_inode_attr(d->inode, &st);
+	fsd_leave(d->fs);
+	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
+}
+
+/* False: the file has been cut meanwhile, so the kernel's size may be too large. */
+static bool refresh_size(const struct dropper *d)
+{
+	const off_t size = size_now(d);
+
+	if (size < 0)
+		return true;
+	if (size)
+		report(d->inode, fsd_raise_size(d->device_fd, d->inode->id, (uint64_t)size));
+	fsd_lower_size(d->fs, d->inode->id, (uint64_t)size);
+	return size_now(d) >= size;
+}
+
 static void *dropper_main(void *arg)
 {
 	struct dropper *d = arg;
@@ -177,11 +202,11 @@ static void *dropper_main(void *arg)
 		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
 		pthread_mutex_lock(&lock);
 		if (!c->writes) {
-			c->refreshes = true;
 			pthread_mutex_unlock(&lock);
-			fsd_refresh_size(d->fs, d->inode->id);
+			const bool is_refreshed = refresh_size(d);
+
 			pthread_mutex_lock(&lock);
-			c->refreshes = false;
+			c->outdated += !is_refreshed;
 		}
 		c->dropped = outdated;
 		pthread_cond_broadcast(&changed);
@@ -244,21 +269,6 @@ static void drop_here(struct fsd *fs, struct fsd_inode *inode)
 	pthread_mutex_unlock(&lock);
 }
 
-/* The kernel discards the pages behind a new size, so the file should not grow meanwhile. But that may need the page of a
- * write that has just arrived. */
-static void await_refresh(const struct fsd_cache *c) REQUIRES(lock)
-{
-	struct timespec deadline;
-	int rv = 0;
-
-	clock_gettime(CLOCK_MONOTONIC, &deadline);
-	deadline.tv_nsec += REFRESH_NS;
-	deadline.tv_sec += deadline.tv_nsec / SECOND_NS;
-	deadline.tv_nsec %= SECOND_NS;
-	while (!rv && c->refreshes)
-		rv = pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline);
-}
-
 /* `may_give_up`: no SQLite relies on the drop. */
 static void await_drop(const struct fsd_cache *c, bool may_give_up)
 {
@@ -272,7 +282,6 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 		rv = may_give_up
 			     ? pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline)
 			     : pthread_cond_wait(&changed, &lock);
-	await_refresh(c);
 	pthread_mutex_unlock(&lock);
 }
 

@@ -17,7 +17,6 @@ struct fsd_cache {
 	unsigned cleaned;     /* `dropped` at the end of the last cached write */
 	unsigned writes : 29; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
-	bool refreshes : 1;   /* it has the kernel take in the size */
 	bool has_pages : 1;   /* a handle that can read has been opened */
 	_Atomic unsigned
 		write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */

@@ -108,6 +108,21 @@ int fsd_forget_inode(int device, uint64_t number)
 	return fsd_notify_result(device, invalidate(device, number));
 }
 
+/* fuse_notify_store() raises the size before it copies. The one byte has no address, so the copy fails: a real byte could
+ * overwrite a newer one in a mapping. */
+int fsd_raise_size(int device, uint64_t number, uint64_t size)
+{
+	struct {
+		struct fuse_out_header header;
+		struct fuse_notify_store_out store;
+	} note = {{.len = sizeof(note) + 1, .error = FUSE_NOTIFY_STORE},
+		  {.nodeid = number, .offset = size - 1, .size = 1}};
+	const struct iovec parts[] = {{&note, sizeof(note)}, {NULL, 1}};
+
+	return writev(device, parts, 2) < 0 && errno != EFAULT ? fsd_notify_result(device, -errno)
+							       : 0;
+}
+
 int fsd_prune_inode(int device, uint64_t number)
 {
 	enum { NOTIFY_PRUNE = 9 }; /* older headers lack it, and struct fuse_notify_prune_out */

@@ -65,6 +65,10 @@ int fsd_notify_result(int device, int result);
 /* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
 int fsd_forget_inode(int device, uint64_t number);
 
+/* Make the kernel take a regular file for at least `size` bytes long, which is not 0. No cached byte changes. Waits for the lock
+ * of the last page, and needs no session. 0 or -errno. */
+int fsd_raise_size(int device, uint64_t number, uint64_t size);
+
 /* Make the kernel forget an inode, unless a call or descriptor uses it. 0; -EINVAL before Linux 6.18; -errno. */
 int fsd_prune_inode(int device, uint64_t number);
 

@@ -1,5 +1,8 @@
 """The kernel discards a size that was on its way during an invalidation, and then reads up to the size that it knew."""
 
+import os
+
+from harness import run, until
 from test_files_on_any_node import Program, wait_delegating
 
 APPEND = """
@@ -28,3 +31,16 @@ def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(cluster):
     reader.send(FOLLOW)
     writer.do(APPEND)
     assert reader.receive() == []
+
+
+def test_kernel_learns_each_size_without_asking(cluster):
+    wait_delegating(cluster)
+    there, here = (node.path("sized") for node in cluster.nodes[:2])
+    there.write_bytes(b"x")
+    with here.open("rb", buffering=0) as file:
+        link = f"/proc/{os.getpid()}/fd/{file.fileno()}"
+        for size in 10, 20000, 8192, 5000, 0, 4096:
+            there.write_bytes(b"x" * size)
+            command = ["stat", "--dereference", "--cached=always", "--format=%s", link]
+            until(f"{size} bytes", lambda command=command, size=size: int(run(command).out) == size)
+            assert os.pread(file.fileno(), 30000, 0) == b"x" * size
