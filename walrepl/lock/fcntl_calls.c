@@ -18,6 +18,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "fresh/stale.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
@@ -407,6 +408,44 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 	return DECIDED;
 }
 
+static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->locks->lock)
+{
+	const struct wrep_lock_request *r = a->r;
+
+	for (const struct wrep_locked_file *f = a->w->locks->table.files; f; f = f->hh.next)
+		WREP_EACH_HOLDER(h, f)
+			if (h->blocks_applier && f->number != r->number &&
+			    (h->owner.id == r->owner.id ||
+			     (h->process && h->process == r->lock.process)))
+				return true;
+	return false;
+}
+
+/* Strict reads have admitted the call on a fresh node, which may have been fresh only because it barred readers here. The
+ * applier declares the node stale before it gives such a bar up, so this check follows the lock. 0 or -EAGAIN. */
+static int confirm_strict_read(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+	const struct wrep_lock unlock = {F_UNLCK, r->lock.bytes, 0};
+	bool is_current;
+
+	if (!a->w->config.strict_reads || !a->db || r->owner.is_daemon || r->is_dry ||
+	    r->command != WREP_LOCK_TRY || r->lock.type != F_RDLCK ||
+	    r->lock.bytes.first != WREP_PENDING_BYTE || r->lock.bytes.last != WREP_PENDING_BYTE)
+		return 0;
+	pthread_mutex_lock(&a->db->lock);
+	is_current = wrep_db_is_current(a->db);
+	pthread_mutex_unlock(&a->db->lock);
+	if (is_current || !wrep_stale_now(a->w))
+		return 0;
+	LOCK_SCOPE(a->w->locks->lock);
+	if (blocks_applier_anywhere(a)) /* its transaction began earlier, and has to end first */
+		return 0;
+	wrep_lock_table_set(&a->w->locks->table, r->number, &r->owner, &unlock, wrep_now_ms());
+	wrep_locks_wake(a->w, r->number, false);
+	return -EAGAIN;
+}
+
 static int decide(const struct attempt *a)
 {
 	const enum intent intent = intent_of(a);
@@ -428,7 +467,7 @@ static int decide(const struct attempt *a)
 		return meet_daemon(a, intent);
 	if (outcome == MEETS_APPLICATION)
 		return wait_for_change(a, r->owner.is_daemon ? DAEMON_MS : SIGNALS_MS);
-	return rc;
+	return rc ? rc : confirm_strict_read(a);
 }
 
 /* Tells the node's claim whether SQLite will sleep and try again. It does so after a lock, too, if its snapshot is outdated. */

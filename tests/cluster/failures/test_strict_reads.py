@@ -213,3 +213,21 @@ def test_cluster_without_read_leases_refuses_reads(workspace):
 def test_options_that_cannot_keep_the_promise_are_refused(workspace, options, why):
     result = run(Node(workspace, "n1", options=options).command())
     assert result.code == 2 and why in result.err, result
+
+
+@pytest.mark.soak
+def test_waiting_reader_gets_nothing_old_when_the_applier_makes_way_for_another(cluster):
+    """The applier waits for a reader of one database, and lets it into the other one to prevent a deadlock."""
+    leader, _, there = cluster.nodes
+    for name in "one.db", "two.db":
+        sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, "two.db", busy_ms=20000) as reader, Connection(there, "one.db", busy_ms=20000) as later:
+        reader.execute("ATTACH ? AS one", str(there.path("one.db")))
+        reader.execute("BEGIN")
+        assert reader.value(VALUE) == later.value(VALUE) == 0
+        both = "BEGIN; UPDATE t SET n = 1; UPDATE two.t SET n = 1; COMMIT"
+        sql(leader, "one.db", f"ATTACH '{leader.path('two.db')}' AS two; {both}", busy_ms=20000)
+        later.send(VALUE)
+        assert reader.value("SELECT n FROM one.t") == 0
+        reader.execute("COMMIT")
+        assert later.receive()[0][0] == 1
