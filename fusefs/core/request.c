@@ -129,7 +129,8 @@ int fsd_request_check_name(struct fsd_pend *pend)
 
 	if (fsd_is_internal(pend->fs, pend->req))
 		return 0;
-	check_inode(pend, false); /* notes the path, so that no rename falls between the two checks */
+	/* Notes the path, so that no rename falls between the two checks. */
+	check_inode(pend, false);
 	rv = fsd_moved_admit_attributes(pend->fs, pend->inode, pend->tid);
 	return rv ? rv : check_inode(pend, true);
 }

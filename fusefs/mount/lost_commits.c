@@ -16,8 +16,8 @@
 #define FILE_NAME "lost-commits"
 
 struct record {
-	uint32_t device; /* the mount's minor number; 0: the record is free */
-	uint32_t serial; /* tells apart the mounts that have had this number; 0: unknown */
+	uint32_t device;	/* the mount's minor number; 0: the record is free */
+	uint32_t serial;	/* tells apart the mounts that have had this number; 0: unknown */
 	uint64_t boot, journal; /* hashes of the boot ID and of the path */
 };
 _Static_assert(sizeof(struct record) == 24, "the layout of the file");
@@ -103,7 +103,8 @@ void fsd_lost_commits_mounted(unsigned device, bool has_node_locks)
 	LOCK_SCOPE(lock);
 
 	for (size_t i = 1; i < record_count; i++)
-		if (records[i].device && (records[i].device == device || !mount_exists(&records[i])))
+		if (records[i].device &&
+		    (records[i].device == device || !mount_exists(&records[i])))
 			store(i, (struct record){0});
 	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, 0});
 }
@@ -138,12 +139,13 @@ bool fsd_lost_commits_bar(const char *journal)
 			store(i, (struct record){0});
 			continue;
 		}
-		fsd_log_limited(&limit, 'W',
-				"refused a journal to a program that the daemon cannot tell from an "
-				"interrupted writer name=%s: restart the programs and containers "
-				"that still hold the previous mount, or give the daemon --pid=host "
-				"and CAP_SYS_PTRACE",
-				journal);
+		fsd_log_limited(
+			&limit, 'W',
+			"refused a journal to a program that the daemon cannot tell from an "
+			"interrupted writer name=%s: restart the programs and containers "
+			"that still hold the previous mount, or give the daemon --pid=host "
+			"and CAP_SYS_PTRACE",
+			journal);
 		return true;
 	}
 	return false;

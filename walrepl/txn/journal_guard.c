@@ -263,7 +263,7 @@ static bool is_of_previous_mount(struct wrep_db *db, const struct wrep_op *op) R
 	if (config->host.writes_on_dead_mount &&
 	    config->host.writes_on_dead_mount(config->host_ctx, op->tid))
 		return true;
-	return config->host.bars_journal && db->files[WREP_DB] && db->files[WREP_JOURNAL] &&
+	return config->host.bars_journal && db->files[WREP_DB] &&
 	       wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) == WREP_HOLD_UNKNOWN &&
 	       config->host.bars_journal(config->host_ctx, db->files[WREP_JOURNAL]->name);
 }

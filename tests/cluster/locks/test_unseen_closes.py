@@ -1,4 +1,4 @@
-"""With --locks=node the daemon learns late of the close of a handle with SQLite's flags. Its fsync must still be exact."""
+"""With --locks=node the daemon learns late of the close of a handle with SQLite's flags. Its fsync is still exact."""
 
 import errno
 import mmap
