@@ -38,6 +38,7 @@
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"
+#include "scope.h"
 
 /* The kernel may hold back a drop for a request that has yet to reach the daemon. */
 #define PATIENCE_S 1
@@ -285,12 +286,28 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 	pthread_mutex_unlock(&lock);
 }
 
+/* The first reader of a file needs the size too. No page can be locked before that reader's open, which waits for the lock. */
+static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
+{
+	const int device_fd = fsd_session_device(fs->session);
+	struct stat st;
+
+	if (fsd_cache_has_pages(inode) || fsd_inode_attr(inode, &st) || !S_ISREG(st.st_mode) ||
+	    !st.st_size)
+		return;
+	LOCK_SCOPE(lock);
+	if (!inode->cache.has_pages && !fsd_raise_size(device_fd, inode->id, (uint64_t)st.st_size))
+		fsd_forget_inode(device_fd, inode->id); /* the empty page that this leaves */
+}
+
 static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
 {
 	const bool may_wait = wrep_delegating(fs->wrep) && wrep_file_is_ordinary(file);
 	struct fsd_cache *c = &inode->cache;
 	bool takes, has_pages, starts = false;
 
+	if (may_wait)
+		raise_unless_open(fs, inode);
 	pthread_mutex_lock(&lock);
 	takes = may_wait || c->writes;
 	has_pages = c->has_pages;

@@ -33,14 +33,23 @@ def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(cluster):
     assert reader.receive() == []
 
 
+def wait_cached_size(descriptor, size):
+    command = ["stat", "--dereference", "--cached=always", "--format=%s", f"/proc/{os.getpid()}/fd/{descriptor}"]
+    until(f"{size} bytes", lambda: int(run(command).out) == size)
+
+
 def test_kernel_learns_each_size_without_asking(cluster):
     wait_delegating(cluster)
     there, here = (node.path("sized") for node in cluster.nodes[:2])
     there.write_bytes(b"x")
+    unopened = os.open(here, os.O_PATH)
+    try:
+        there.write_bytes(b"xxx")
+        wait_cached_size(unopened, 3)
+    finally:
+        os.close(unopened)
     with here.open("rb", buffering=0) as file:
-        link = f"/proc/{os.getpid()}/fd/{file.fileno()}"
         for size in 10, 20000, 8192, 5000, 0, 4096:
             there.write_bytes(b"x" * size)
-            command = ["stat", "--dereference", "--cached=always", "--format=%s", link]
-            until(f"{size} bytes", lambda command=command, size=size: int(run(command).out) == size)
+            wait_cached_size(file.fileno(), size)
             assert os.pread(file.fileno(), 30000, 0) == b"x" * size
