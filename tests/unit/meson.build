@@ -104,6 +104,7 @@ unit_tests = {
   'test_walrepl_delegations': [walrepl_inside],
   'test_walrepl_phase': [walrepl_inside, threads],
   'test_walrepl_playback': [walrepl_inside],
+  'test_walrepl_hard_link': [walrepl_inside],
   'test_walrepl_precondition': [walrepl_inside],
   'test_walrepl_state': [walrepl_inside],
   'test_walrepl_sumfile': [walrepl_inside, threads],

@@ -131,7 +131,8 @@ static bool stays_local(const struct side *s, const char *to)
 
 static int exchange_sides(struct wrep *w, const struct side sides[2], struct wrep_op *op)
 {
-	if (!strcmp(sides[0].path, sides[1].path))
+	if (!strcmp(sides[0].path, sides[1].path) ||
+	    (sides[0].local && sides[0].local == sides[1].local))
 		return 0;
 	if (!sides[0].local && !sides[1].local)
 		return exchange_replicated(w, sides, op);

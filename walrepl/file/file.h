@@ -78,13 +78,15 @@ struct wrep_link {
 int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct wrep_new_file *as,
 		     struct wrep_op *op);
 
-/* ---- hard_link.c ------------------------------------------------------------------------------- */
+/* ---- shared_name.c ----------------------------------------------------------------------------- */
 
 /* `name` has led to `db`. Returns the id that an entry about that name needs: of a hard link, or else of `db`. */
 uint64_t wrep_name_id(struct wrep_db *db, const char *name);
 /* Submits the UNLINK `e` of `name`, a name of `db`, or the entry that has its effect. As wrep_propose(). */
 int wrep_name_remove(struct wrep_db *db, const char *name, struct wrep_entry *e,
 		     struct wrep_op *op);
+/* Comes before `from` is renamed over `to`. 0 unless that is the first of several names of another file; WREP_AGAIN; -errno. */
+int wrep_name_vacate(struct wrep *w, const char *from, const char *to, struct wrep_op *op);
 
 /* ---- rename.c ---------------------------------------------------------------------------------- */
 

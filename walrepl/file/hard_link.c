@@ -1,23 +1,19 @@
-/* An application gives a file another name, or takes one of several away. db/links.h says what a hard link is.
- *
- * The Raft log never removes a file that has a hard link (state/state.c). So the first name goes in other ways:
- *
- *  - To remove it, the file is renamed over one of its hard links.
- *  - Before a rename replaces it, the file exchanges names with one of its hard links, which no application can see.
- *
- * A request that has not known of a hard link is refused by the log, and repeated.
- */
+/* An application gives a file another name. db/links.h and local/links.h say what a hard link is. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include "base/report.h"
 #include "db/links.h"
+#include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "file/special.h"
 #include "links.h"
+#include "local/links.h"
 #include "local/local.h"
 #include "local/orphan.h"
+#include "local/undecided.h"
 #include "names/names.h"
 #include "txn/proposal.h"
 #include "txn/waits.h"
@@ -27,8 +23,6 @@ bool wrep_file_has_links(struct wrep_file *f)
 	f = wrep_file_now(f);
 	return f->kind == WREP_DB && wrep_db_has_links(f->db);
 }
-
-/* ---- a new name -------------------------------------------------------------------------------- */
 
 static int refuse(struct wrep *w, const char *to, const char *why)
 {
@@ -79,7 +73,13 @@ static int link_local(struct wrep_file *f, const char *to, struct wrep_op *op)
 		return wrep_become(f, O_RDWR, op);
 	if (!wrep_local_is(f, WREP_LOCAL_ORDINARY))
 		return refuse(f->w, to, "a side file has only one name; copy it instead");
-	return -EXDEV;
+	if (wrep_local_is_special(f))
+		return wrep_special_link(f, to);
+	/* SQLite may still make a database of an empty file, unless its name is always a local one. */
+	if (!wrep_name_is_local(f->w, to) ||
+	    (wrep_local_is_undecided(f) && !wrep_name_is_for_local(f->w, to)))
+		return -EXDEV;
+	return wrep_local_link(f, to);
 }
 
 int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op)
@@ -100,31 +100,4 @@ int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op)
 	if (f->kind != WREP_DB)
 		return refuse(w, to, "a side file has only one name; copy it instead");
 	return link_replicated(f, to, op);
-}
-
-/* ---- one name less ----------------------------------------------------------------------------- */
-
-uint64_t wrep_name_id(struct wrep_db *db, const char *name)
-{
-	struct wrep_db *record = wrep_db_has_links(db) ? wrep_db_record(db->w, name) : NULL;
-	const uint64_t id = record && wrep_links_follow(record) == db ? record->id : db->id;
-
-	wrep_db_unref(record);
-	return id;
-}
-
-int wrep_name_remove(struct wrep_db *db, const char *name, struct wrep_entry *e, struct wrep_op *op)
-{
-	uint64_t heir;
-	int rc = 0;
-
-	e->db_id = wrep_name_id(db, name);
-	heir = e->db_id == db->id ? wrep_links_newest(db, e->name) : 0;
-	op->target = (struct wrep_pinned_name){.is_set = heir, .id = heir};
-	if (heir) {
-		e->type = WREP_ENTRY_RENAME;
-		e->precondition.version_below = 0;
-		rc = wrep_assume_target(db->w, e);
-	}
-	return rc ? rc : wrep_propose(db->w, db, e, 0, op);
 }

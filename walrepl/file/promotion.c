@@ -400,6 +400,8 @@ static int prepare_content(struct wrep_promotion *p)
 
 	if (rc)
 		return rc;
+	if (p->st.st_nlink > 1) /* its other names would stay local */
+		return -EXDEV;
 	p->content = malloc(p->st.st_size > WREP_LINK_MAX ? SLICE_BYTES : WREP_LINK_MAX + 1);
 	if (!p->content)
 		return -ENOMEM;

@@ -13,6 +13,7 @@
 #include "file/file.h"
 #include "file/namesake.h"
 #include "file/special.h"
+#include "local/links.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "names/names.h"
@@ -150,6 +151,13 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 	struct wrep_db *db;
 	int rc;
 
+	rc = wrep_locals_choose_name(w, to);
+	if (!rc)
+		rc = wrep_locals_choose_name(w, from);
+	if (!rc && !flags)
+		rc = wrep_name_vacate(w, from, to, op);
+	if (rc)
+		return rc;
 	if (flags == RENAME_EXCHANGE)
 		return wrep_exchange(w, from, to, op);
 	if (flags & ~RENAME_NOREPLACE)

@@ -9,6 +9,7 @@
 #include "db/directory.h"
 #include "db/naming.h"
 #include "db/table.h"
+#include "local/links.h"
 #include "local/local.h"
 #include "sqlite/names.h"
 #include "txn/waits.h"
@@ -39,6 +40,15 @@ int wrep_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_
 	if (rc)
 		return rc == -EISDIR ? -EEXIST : rc;
 	return wrep_local_mknod(w, name, type, as);
+}
+
+int wrep_special_link(struct wrep_file *f, const char *to)
+{
+	const int rc = admit_name(f->w, to);
+
+	if (rc)
+		return rc == -EISDIR ? -EEXIST : rc;
+	return wrep_local_link(f, to);
 }
 
 struct removal {

@@ -6,5 +6,7 @@
 
 /* As wrep_rename(), for such a file. A replicated file of the name `to` is removed on all nodes. */
 int wrep_special_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op);
+/* As wrep_hard_link(). */
+int wrep_special_link(struct wrep_file *f, const char *to);
 
 #endif

@@ -7,6 +7,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/ops.h"
+#include "local/links.h"
 #include "local/local.h"
 #include "local/lock_file.h"
 #include "names/names.h"
@@ -21,6 +22,8 @@ static int unlink_local(struct wrep *w, const char *name, enum wrep_kind kind, s
 	struct wrep_file *f;
 	int rc = wrep_local_lookup(w, name, kind, &f);
 
+	if (!rc)
+		rc = wrep_locals_choose_name(w, name);
 	if (!rc)
 		rc = wrep_file_ops_of(f)->unlink(f, op);
 	wrep_file_unref(f);

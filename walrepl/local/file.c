@@ -221,8 +221,7 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	} else if (fstat(f->fd, st) < 0) {
 		return -errno;
 	}
-	if (one->tag == WREP_LOCAL_PLACEHOLDER || st->st_nlink > 1) /* saved: tree.h */
-		st->st_nlink = 1;
+	st->st_nlink = one->tag == WREP_LOCAL_PLACEHOLDER ? 1 : wrep_local_count_names(l, st);
 	if (wrep_path_is_unnamed(one->path))
 		st->st_nlink = 0;
 	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)

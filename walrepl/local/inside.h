@@ -9,8 +9,10 @@
 #include "guarded.h"
 #include "hash.h"
 #include "local/local.h"
+#include "map.h"
 
 #define ORPHAN_PREFIX "stray-"
+#define SAVED "saved"
 #define NOTE_SUFFIX ".is"
 #define NOTE_NAME_SIZE 48
 #define NOTE_BYTES (WREP_PATH_MAX + 64)
@@ -57,6 +59,9 @@ struct wrep_local {
 	unsigned creations;	 /* CREATE entries for it that are under way */
 	struct wrep_op *waiting; /* removals and renames that wait for those, linked by `next` */
 	struct wrep_orphan orphan;
+	/* If it has had several names (links.h). */
+	ino_t linked_ino; /* its key in `linked`; 0: it is not there, and has no `anchor_fd` */
+	int anchor_fd;	  /* keeps that number from reuse while the entry has no name; or -1 */
 	UT_hash_handle hh;
 	LIST_ENTRY(wrep_local) link; /* in `held` or `others` */
 };
@@ -70,6 +75,7 @@ struct wrep_locals {
 	struct rlog_allowance lines;	    /* about what applications cause at will */
 	pthread_mutex_t lock;
 	struct wrep_local *by_path GUARDED_BY(lock);
+	struct wrep_map linked GUARDED_BY(lock);
 	/* Orphaned side files and super-journals, until they are gone. The table has a reference to each. */
 	struct wrep_local_list held GUARDED_BY(lock);
 	_Atomic unsigned held_count; /* may be read without the lock */
@@ -139,6 +145,9 @@ void wrep_local_unlist(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l
 /* Renames it in the table only. Takes `path`, which is allocated. */
 void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *path)
 	REQUIRES(l->lock);
+/* The same with another name of its backing file, also for an entry that has lost its name. 0 or -ENOMEM. */
+int wrep_local_switch_name(struct wrep_locals *l, struct wrep_local *one, const char *name)
+	REQUIRES(l->lock);
 /* Exchanges their names in the table only. */
 void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b)
 	REQUIRES(l->lock);
@@ -156,6 +165,17 @@ bool wrep_local_is_visible(struct wrep *w, const char *path, const struct stat *
 struct wrep_file *wrep_local_find_tagged(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
 /* The ordinary file that is on disk under `path`, with a reference. NULL: out of memory. */
 struct wrep_file *wrep_local_ordinary(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
+
+/* ---- inodes.c: the entries of files with several names (links.h) ----------------------------- */
+
+/* The entry of the backing file with that inode number, or NULL. It may have no name at present. */
+struct wrep_local *wrep_local_linked(struct wrep_locals *l, ino_t number) REQUIRES(l->lock);
+/* Aborts without memory, as wrep_work_make() does. */
+void wrep_local_note_links(struct wrep_locals *l, struct wrep_local *one, ino_t number)
+	REQUIRES(l->lock);
+void wrep_local_forget_links(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
+/* How many names it has in the mount. Those in .dqlitefs/saved do not count (tree.h). */
+nlink_t wrep_local_count_names(const struct wrep_locals *l, const struct stat *st);
 
 /* ---- start.c --------------------------------------------------------------------------------- */
 
@@ -186,6 +206,8 @@ int wrep_local_move_tree(struct wrep_locals *l, const struct wrep_move *m) REQUI
 
 /* ---- names.c --------------------------------------------------------------------------------- */
 
+/* Sets the times of the directory that `path` is in. */
+void wrep_local_touch_parent(struct wrep *w, const char *path);
 /* As wrep_local_rename(), but an orphaned side file keeps its state. */
 int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
 	REQUIRES(l->lock);

@@ -12,7 +12,7 @@
 #include "scope.h"
 
 /* A directory has the times of its backing directory, where no local file lies. A failure leaves them as they are. */
-static void touch_parent(struct wrep *w, const char *path)
+void wrep_local_touch_parent(struct wrep *w, const char *path)
 {
 	static const struct timespec now[] = {{.tv_nsec = UTIME_OMIT}, {.tv_nsec = UTIME_NOW}};
 	const char *slash = strrchr(path, '/');
@@ -84,7 +84,7 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 	}
 	pthread_mutex_unlock(&l->lock);
 	if (is_new) {
-		touch_parent(w, name);
+		wrep_local_touch_parent(w, name);
 		wrep_label_above(w, name);
 		wrep_lock_file_made(w, name, as->flags & O_EXCL ? op : NULL);
 	}
@@ -110,7 +110,7 @@ int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct
 	pthread_mutex_unlock(&l->lock);
 	wrep_label_above(w, name);
 	if (!rc)
-		touch_parent(w, name);
+		wrep_local_touch_parent(w, name);
 	return rc;
 }
 
@@ -129,7 +129,7 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 	wrep_label_above(w, name);
 	if (rc)
 		return rc;
-	touch_parent(w, name);
+	wrep_local_touch_parent(w, name);
 	wrep_lock_file_made(w, name, NULL);
 	return 0;
 }
@@ -160,7 +160,7 @@ int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 	if (!rc)
 		wrep_lock_file_gone(f->w, f->local->path);
 	if (!rc && op)
-		touch_parent(f->w, f->local->path);
+		wrep_local_touch_parent(f->w, f->local->path);
 	return rc;
 }
 
@@ -202,8 +202,8 @@ int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *t
 	rc = rename_on_disk(l, one, path, flags);
 	if (rc || replaced == one)
 		return rc;
-	touch_parent(l->w, one->path);
-	touch_parent(l->w, to);
+	wrep_local_touch_parent(l->w, one->path);
+	wrep_local_touch_parent(l->w, to);
 	wrep_lock_file_gone(l->w, one->path);
 	wrep_local_set_path(l, one, TAKE_POINTER(path));
 	return 0;
@@ -262,7 +262,7 @@ static void note_new_name(struct wrep_file *f)
 
 	if (!wrep_local_name(f, name))
 		return;
-	touch_parent(f->w, name);
+	wrep_local_touch_parent(f->w, name);
 	wrep_lock_file_made(f->w, name, NULL);
 }
 

@@ -227,6 +227,7 @@ void wrep_locals_close(struct wrep *w)
 	while (!LIST_EMPTY(&l->held))
 		wrep_local_unlist(
 			l, LIST_FIRST(&l->held)); // NOLINT(clang-analyzer-*): it leaves the list
+	wrep_map_clear(&l->linked);
 	HASH_CLEAR(hh,
 		   l->by_path); /* the files that somebody still refers to go with the process */
 	pthread_mutex_unlock(&l->lock);

@@ -146,6 +146,7 @@ static void forget(struct wrep_file *f)
 		LOCK_SCOPE(l->lock);
 
 		wrep_local_take_out(l, one);
+		wrep_local_forget_links(l, one);
 		LIST_REMOVE(one, link);
 	}
 	wrep_file_unref(atomic_load(&f->became));
@@ -171,6 +172,27 @@ void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *pa
 	free(one->path);
 	one->path = path;
 	enter(l, one);
+}
+
+int wrep_local_switch_name(struct wrep_locals *l, struct wrep_local *one, const char *name)
+{
+	char *path = strdup(name);
+
+	if (!path)
+		return -ENOMEM;
+	if (one->anchor_fd >= 0)
+		close(TAKE_FD(one->anchor_fd));
+	if (!one->is_gone) {
+		wrep_local_set_path(l, one, path);
+		return 0;
+	}
+	if (one->pins && !--one->pins && !one->opens) /* the pin of wrep_local_linger() */
+		close(TAKE_FD(one->file->fd));
+	free(one->path);
+	one->path = path;
+	one->is_gone = false;
+	enter(l, one);
+	return 0;
 }
 
 void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b)
@@ -335,6 +357,23 @@ struct wrep_file *wrep_local_ordinary(struct wrep_locals *l, const char *path)
 	return one ? one->file : NULL;
 }
 
+/* As wrep_local_ordinary(), for a file that may have other names. */
+static struct wrep_file *find_inode(struct wrep_locals *l, const char *path, const struct stat *st)
+	REQUIRES(l->lock)
+{
+	struct wrep_local *one = wrep_local_linked(l, st->st_ino);
+	struct wrep_file *f;
+
+	if (one && one->is_gone && wrep_local_switch_name(l, one, path))
+		return NULL;
+	if (one && wrep_local_ref(one))
+		return one->file;
+	f = wrep_local_ordinary(l, path);
+	if (f && st->st_nlink > 1)
+		wrep_local_note_links(l, f->local, st->st_ino);
+	return f;
+}
+
 static int find(struct wrep_locals *l, const char *name, bool (*shows)(const struct stat *st),
 		struct wrep_file **out)
 {
@@ -348,7 +387,7 @@ static int find(struct wrep_locals *l, const char *name, bool (*shows)(const str
 		return errno == ENOTDIR ? -ENOENT : -errno;
 	if (!shows(&st))
 		return -ENOENT;
-	*out = wrep_local_ordinary(l, name);
+	*out = find_inode(l, name, &st);
 	return *out ? 0 : -ENOMEM;
 }
 

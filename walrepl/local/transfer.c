@@ -21,7 +21,6 @@
 /* During a snapshot transfer, a directory is kept as local/.dqlitefs-ID. No path of the mount begins like that. */
 #define KEPT_PREFIX WREP_STATE_DIR "-"
 #define KEPT_SIZE 40
-#define SAVED "saved"
 
 /* 1: it is saved, now or earlier; 0: it has no content; -errno. The link keeps the inode number from being used again. */
 static int save_file(struct wrep *w, int tree_fd, const char *path, const char *name)

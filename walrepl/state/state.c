@@ -260,7 +260,7 @@ static int remove_database(struct wrep_replicated *s, uint64_t index, const stru
 		refuse(out, -ENOENT);
 	else if (index <= s->names_index)
 		leave(out, -EIO);
-	else if (wrep_tree_find(s->names, e->db_id)->links) /* see file/hard_link.c */
+	else if (wrep_tree_find(s->names, e->db_id)->links) /* see file/shared_name.c */
 		refuse(out, WREP_OUTDATED);
 	else
 		return done(out, wrep_tree_remove(s->names, e->db_id));
@@ -293,7 +293,7 @@ static bool condition_holds(const struct wrep_rename_condition *c,
 }
 
 /* A file with hard links must not be replaced. And a rename between two names of one file changes nothing, unless it means to
- * remove the first name: its condition then names the hard link. file/hard_link.c handles both if it knows of the link. */
+ * remove the first name: its condition then names the hard link. A repeated request knows of the link. */
 static bool overlooks_link(const struct wrep_tree *t, const struct wrep_tree_node *there,
 			   const struct wrep_entry *e)
 {

@@ -1,0 +1,318 @@
+"""Hard links: one inode and the right count on every node, one winner, and nothing lost in a crash."""
+
+import errno
+import mailbox
+import os
+import random
+import socket
+import sqlite3
+import stat
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+from fetching import outgrow
+from freshness import fresh_nodes
+from harness import PROGRAM, Cluster, LossyDisk, Node, Workspace, run, until
+from test_cached_names import wait_cached
+
+NAMES = [f"{directory}/{name}" for directory in "de" for name in "abc"]
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as space:
+        yield Cluster(space, options=["--log-size=16M", "--name-cache=0"]).start()
+
+
+@pytest.fixture
+def places(three, request):
+    """A new directory, as each node has it."""
+    found = [node.mnt / request.node.name for node in fresh_nodes(three)]
+    found[0].mkdir()
+    return found
+
+
+def error_of(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def files(top):
+    """For each name: the first name of its inode, the count, the mode and the content."""
+    first, found = {}, {}
+    for path in sorted(top.rglob("*")):
+        name, st = str(path.relative_to(top)), path.lstat()
+        if not stat.S_ISDIR(st.st_mode):
+            content = os.readlink(path) if path.is_symlink() else path.read_bytes()
+            found[name] = (first.setdefault(st.st_ino, name), st.st_nlink, st.st_mode, content)
+    return found
+
+
+def append(path, text):
+    with open(path, "a") as file:
+        file.write(text)
+
+
+def random_call(chance, names=NAMES):
+    """A function of the top directory."""
+    one, other, number = chance.choice(names), chance.choice(names), chance.randrange(64)
+    calls = [
+        lambda top: os.link(top / one, top / other, follow_symlinks=False),
+        lambda top: os.rename(top / one, top / other),
+        lambda top: os.unlink(top / one),
+        lambda top: append(top / one, "x" * number),
+        lambda top: os.chmod(top / one, 0o600 | number),
+        lambda top: os.symlink("no/where", top / one),
+    ]
+    return chance.choices(calls, [12, 5, 4, 3, 1, 1])[0]
+
+
+def seeded(*tops):
+    seed = random.randrange(1 << 32)
+    print("seed", seed)
+    for top in tops:
+        for directory in "de":
+            (top / directory).mkdir()
+    return random.Random(seed)
+
+
+def test_link_is_one_inode_on_every_node(places):
+    one, two, third = places
+    with open(one / "a", "w") as file:
+        file.write("not closed")
+        file.flush()
+        os.link(one / "a", one / "b")
+        assert (two / "b").read_text() == "not closed"
+        for place in places:
+            assert (place / "a").samefile(place / "b") and (place / "a").stat().st_nlink == 2
+        before = (third / "a").stat()
+        os.unlink(two / "a")
+        file.write(" yet")
+    after = (third / "b").stat()
+    assert (after.st_ino, after.st_nlink) == (before.st_ino, 1)
+    assert (third / "b").read_text() == "not closed yet"
+
+
+def test_random_calls_on_all_nodes_act_as_on_a_local_disk(places, tmp_path, soak):
+    chance = seeded(tmp_path, places[0])
+    for _ in range(3000 if soak else 120):
+        call = random_call(chance)
+        assert error_of(call, chance.choice(places)) == error_of(call, tmp_path)
+        assert files(chance.choice(places)) == files(tmp_path)
+
+
+def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path):
+    chance = seeded(tmp_path, places[0])
+    for _ in range(150):
+        call = random_call(chance, [name.replace("/", "/.~") for name in NAMES])
+        assert error_of(call, places[0]) == error_of(call, tmp_path)
+        assert files(places[0]) == files(tmp_path)
+    assert not files(places[1])
+
+
+def test_local_file_gets_no_replicated_name_beside_a_local_one(places):
+    top = places[0]
+    with open(top / ".~a", "w") as file:
+        os.link(top / ".~a", top / ".~b")
+        assert error_of(os.link, top / ".~a", top / "c") == errno.EXDEV
+        assert error_of(os.rename, top / ".~b", top / "c") == errno.EXDEV
+        os.unlink(top / ".~a")
+        os.rename(top / ".~b", top / "c")
+        file.write("content")
+    assert (places[1] / "c").read_text() == "content"
+
+
+def test_socket_is_published_by_a_link(places, monkeypatch):
+    """As ssh does with its control socket."""
+    monkeypatch.chdir(places[0])
+    with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
+        server.bind("new")
+        server.listen()
+        os.link("new", "control")
+        os.unlink("new")
+        client.connect("control")
+
+
+def test_lock_file_replaces_the_first_of_two_names(places):
+    """As git does in a repository that `cp -al` has copied."""
+    one, two, _ = places
+    (one / "index").write_text("old")
+    os.link(one / "index", one / "copy")
+    with open(one / "index.lock", "x") as file:
+        file.write("new")
+    os.rename(one / "index.lock", one / "index")
+    assert [(two / name).read_text() for name in ("index", "copy")] == ["new", "old"]
+
+
+def test_link_has_one_winner(places):
+    start = threading.Barrier(3, timeout=30)
+
+    def compete(number):
+        start.wait()
+        return error_of(os.link, places[number] / f"claim{number}", places[number] / "x.lock")
+
+    for number, place in enumerate(places):
+        (place / f"claim{number}").write_text(str(number))
+    with ThreadPoolExecutor(3) as pool:
+        for _ in range(10):
+            errors = list(pool.map(compete, range(3)))
+            assert sorted(errors) == [0, errno.EEXIST, errno.EEXIST]
+            for number, place in enumerate(places):
+                assert (place / "x.lock").read_text() == str(errors.index(0))
+                assert (place / f"claim{number}").stat().st_nlink == (1 if errors[number] else 2)
+            os.unlink(places[errors.index(0)] / "x.lock")
+
+
+def test_link_beside_a_removal_keeps_the_file_or_fails(places):
+    one, two, third = places
+    with ThreadPoolExecutor(2) as pool:
+        for number in range(15):
+            (one / "a").write_text("kept")
+            link = pool.submit(error_of, os.link, two / "a", two / str(number))
+            assert pool.submit(error_of, os.unlink, third / "a").result() == 0
+            assert link.result() in (0, errno.ENOENT)
+            assert link.result() or (one / str(number)).read_text() == "kept"
+
+
+@pytest.mark.parametrize("linker", [0, 1])
+def test_cached_name_shows_changes_through_another_name(places, linker):
+    here, there, _ = places
+    for directory in "de":
+        (here / directory).mkdir()
+    (here / "d/a").write_text("")
+    wait_cached((here / "d/a").stat)
+    os.link(places[linker] / "d/a", places[linker] / "e/b")
+    for size in range(1, 8):
+        append(there / "d/a", "x")
+        assert [(here / name).stat().st_size for name in ("e/b", "d/a")] == [size, size]
+    assert (here / "d/a").stat().st_nlink == 2
+    os.unlink(there / "e/b")
+    assert (here / "d/a").stat().st_nlink == 1
+
+
+@pytest.mark.parametrize("mode", ["delete", "wal", "memory"])
+def test_database_is_read_only_while_it_has_two_names(three, places, mode):
+    def connect(path):
+        db = sqlite3.connect(path, isolation_level=None, timeout=30)
+        db.execute(f"pragma journal_mode={mode}")
+        return closing(db)
+
+    one, two, third = places
+    with connect(one / "new") as db:
+        db.execute("create table t as select 1")
+        if mode == "wal":
+            assert error_of(os.link, one / "new", one / "app.db") == errno.EPERM
+            assert error_of(os.link, one / "new-wal", one / "other") == errno.EPERM
+    assert (two / "new").stat().st_nlink == 1
+    os.link(one / "new", one / "app.db")
+    assert (two / "new").stat().st_nlink == 2
+    for path in (one / "new", two / "app.db"):
+        with connect(path) as db:
+            with pytest.raises(sqlite3.OperationalError):
+                db.execute("insert into t values (2)")
+            assert db.execute("select * from t").fetchall() == [(1,)]
+    assert any("has several names" in node.log_text() for node in three.nodes)
+    os.unlink(one / "new")
+    with connect(two / "app.db") as db:
+        db.execute("insert into t values (3)")
+    with connect(third / "app.db") as db:
+        assert db.execute("select * from t").fetchall() == [(1,), (3,)]
+
+
+def test_maildir_delivery_goes_on_through_a_failover(three, places):
+    leader = three.wait_leader()
+    boxes = [mailbox.Maildir(place / "mail") for place in places if leader.mnt not in place.parents]
+    half = leader.mnt / places[0].name / "mail"
+    (half / "tmp/half").write_text("linked, not yet removed\n")
+    os.link(half / "tmp/half", half / "new/half")
+    sent = {"half": b"linked, not yet removed\n"}
+    with ThreadPoolExecutor(1) as pool:
+        for number in range(12):
+            if number == 4:
+                pool.submit(leader.kill9)
+            message = b"Subject: %d\n\n" % number
+            sent[boxes[number % 2].add(message)] = message
+    leader.start()
+    fresh_nodes(three)
+    os.unlink(half / "tmp/half")
+    for place in places:
+        assert {path.name: path.read_bytes() for path in place.glob("mail/*/*")} == sent
+
+
+def test_links_survive_a_transfer_and_a_restart(three, places, tmp_path):
+    leader, away = three.wait_leader(), three.followers()[0]
+    top = leader.mnt / places[0].name
+    chance = seeded(tmp_path, top)
+
+    def change():
+        for _ in range(40):
+            call = random_call(chance)
+            assert error_of(call, top) == error_of(call, tmp_path)
+
+    for place in (top, tmp_path):
+        (place / "first").write_text("content")
+        os.link(place / "first", place / "d/second")
+    change()
+    away.kill9()
+    assert "a hard link to file" in run([PROGRAM, "log", "--data", away.data]).out
+    change()
+    for place in (top, tmp_path):
+        os.rename(place / "d", place / "moved")
+        (place / "d").mkdir()
+        os.link(place / "first", place / "third")
+        os.unlink(place / "first")
+    outgrow(leader, "grows.db")
+    for _ in range(2):
+        away.kill9()
+        away.start(timeout=60)
+        change()
+        fresh_nodes(three)
+        assert files(away.mnt / top.name) == files(tmp_path)
+    assert run([PROGRAM, "verify", away.mnt], 60).code == 0
+
+
+def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
+    disk = LossyDisk(workspace, "disk")
+    node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk).start()
+    chance = seeded(tmp_path, node.mnt)
+
+    def work():
+        """Returns the call that the cut has met."""
+        while True:
+            call = random_call(chance)
+            error = error_of(call, node.mnt)
+            if error not in (0, errno.ENOENT, errno.EEXIST):
+                return call
+            assert error == error_of(call, tmp_path)
+
+    for _ in range(60 if soak else 3):
+        disk.cut(chance.randint(20, 300))
+        with ThreadPoolExecutor(1) as pool:
+            last = pool.submit(work)
+            try:
+                until("the power is off", disk.is_off, 30)
+            finally:
+                node.lose_power()
+        disk.restore(chance.randrange(1 << 32))
+        node.start(timeout=30)
+        until("the node leads", lambda: node.status()["leads"])
+        found = files(node.mnt)
+        for name in found.keys() - files(tmp_path).keys():
+            if found[name][1:4:2] == (1, b"") and len(found) > len(files(tmp_path)):
+                (tmp_path / name).touch()  # an append has only created its file
+        if found != files(tmp_path):
+            error_of(last.result(), tmp_path)
+        assert found == files(tmp_path)
+
+
+def test_link_is_refused_below_format_level_8(workspace):
+    cluster = Cluster(workspace, 1)
+    cluster.start(hold=7)
+    top = cluster.nodes[0].mnt
+    (top / "a").write_text("content")
+    assert error_of(os.link, top / "a", top / "b") == errno.EPERM
