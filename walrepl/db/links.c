@@ -12,6 +12,7 @@
 
 struct hard_link {
 	char no_target[1]; /* first: `db->link` points here, and owns the struct */
+	_Atomic bool by_sqlite;
 	struct wrep_db *db, *file;
 	LIST_ENTRY(hard_link) sibling; /* while it is shown */
 };
@@ -123,6 +124,17 @@ bool wrep_links_are_below(struct wrep_db *file, const char *dir)
 	while (link && !wrep_path_is_below(link->db->name, dir))
 		link = LIST_NEXT(link, sibling);
 	return link;
+}
+
+void wrep_links_note_sqlite(struct wrep_db *db)
+{
+	if (db && wrep_db_is_hard_link(db))
+		link_of(db)->by_sqlite = true;
+}
+
+bool wrep_links_take_sqlite(struct wrep_db *db)
+{
+	return wrep_db_is_hard_link(db) && atomic_exchange(&link_of(db)->by_sqlite, false);
 }
 
 int wrep_links_admit_sqlite(struct wrep_db *db)

@@ -36,6 +36,11 @@ bool wrep_links_are_below(struct wrep_db *file, const char *dir);
 /* May SQLite begin to write `db`? 0; -EMLINK, with a log line. */
 int wrep_links_admit_sqlite(struct wrep_db *db);
 
+/* A program has looked for a side file beside `db`, which may be NULL, so an SQLite may use that name. */
+void wrep_links_note_sqlite(struct wrep_db *db);
+/* Is `db` a hard link for which that has happened since the last call? */
+bool wrep_links_take_sqlite(struct wrep_db *db);
+
 /* For table.c: the hard link `db` enters or leaves the table of names, or leaves that of ids. */
 void wrep_links_show(struct wrep_db *db) REQUIRES(db->w->lock);
 void wrep_links_hide(struct wrep_db *db) REQUIRES(db->w->lock);

@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <string.h>
 #include "db/files.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -20,6 +21,16 @@ static struct wrep_file *seen(struct wrep_db *db, enum wrep_kind kind)
 	return wrep_db_seen(db, kind);
 }
 
+static void note_sqlite(struct wrep *w, const char *side_name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	struct wrep_db *db = wrep_names_split(side_name, &kind, base) ? wrep_db_record(w, base) : NULL;
+
+	wrep_links_note_sqlite(db);
+	wrep_db_unref(db);
+}
+
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 {
 	struct wrep_db *db;
@@ -28,6 +39,8 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 	const bool may_come = db ? kind == WREP_DB : kind != WREP_SUPER;
 	int rc;
 
+	if (db && kind != WREP_DB && wrep_db_has_links(db))
+		note_sqlite(w, name);
 	*out = db && kind != WREP_SUPER ? seen(db, kind) : NULL;
 	if (*out) {
 		wrep_db_unref(db);

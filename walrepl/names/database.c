@@ -40,6 +40,7 @@
 #include "snapshot/restore.h"
 #include "state/parts.h"
 #include "state/version.h"
+#include "txn/abort.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
@@ -215,7 +216,20 @@ static void create(struct wrep *w, struct wrep_work *work)
 	}
 }
 
-void wrep_link_count_changed(struct wrep_db *db)
+static bool is_open_database(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->opens && wrep_db_holds_database(db) && !db->local.half_applied;
+}
+
+void wrep_hard_link_moved(struct wrep_db *db)
+{
+	if (wrep_links_take_sqlite(db) && is_open_database(wrep_links_follow(db)))
+		wrep_db_revoke(wrep_links_follow(db));
+}
+
+void wrep_hard_link_changed(struct wrep_db *db)
 {
 	const int data_fd = db->w->config.data_fd;
 	struct wrep_db *file = wrep_links_follow(db);
@@ -223,6 +237,7 @@ void wrep_link_count_changed(struct wrep_db *db)
 
 	if (file == db || is_retired(file))
 		return;
+	wrep_hard_link_moved(db);
 	/* This changes only the ctime. */
 	if (fstatat(data_fd, file->name, &st, AT_SYMLINK_NOFOLLOW) == 0)
 		utimensat(data_fd, file->name,
@@ -263,7 +278,7 @@ static void create_hard_link(struct wrep *w, struct wrep_work *work)
 		wrep_db_show(db, work->index);
 		wrep_local_yield(w, db->name, false);
 		wrep_dir_touch(w, db->name);
-		wrep_link_count_changed(db);
+		wrep_hard_link_changed(db);
 	}
 	wrep_work_end(work, rc ? -EIO : 0);
 	if (rc && rc != -ECANCELED)
@@ -329,7 +344,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	wrep_dir_touch(w, db->name);
 	if (!retired) {
 		wrep_db_hide(db, c->work.index);
-		wrep_link_count_changed(db);
+		wrep_hard_link_changed(db);
 		wrep_sumfile_remove(w->config.state_fd, db->id);
 		wrep_wal_aside_remove(w, db->id);
 		wrep_backlog_remove(db);

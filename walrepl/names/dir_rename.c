@@ -445,6 +445,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 /* It was done: what is left over of the databases' former names. */
 static void tidy(struct wrep *w, const struct moved *one)
 {
+	wrep_hard_link_moved(one->db);
 	wrep_wal_aside_remove(w, one->db->id);
 	wrep_backlog_remove(one->db); /* all of it is in the file, and the manifest says so */
 	if (one->super)

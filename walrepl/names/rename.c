@@ -489,7 +489,7 @@ static void let_go(struct wrep_db *db)
 	if (f)
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
 	wrep_file_unref(f);
-	wrep_link_count_changed(db);
+	wrep_hard_link_changed(db);
 	wrep_sumfile_remove(w->config.state_fd, db->id);
 	wrep_wal_aside_remove(w, db->id);
 	wrep_backlog_remove(db);
@@ -589,6 +589,7 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 		wrep_db_linger(r->replaced, !r->work.op && wrep_stale_now(w));
 	if (r->replaced)
 		let_go(r->replaced);
+	wrep_hard_link_changed(r->work.db);
 	wrep_wal_aside_remove(w, r->work.db->id);
 	wrep_backlog_remove(r->work.db); /* all of it is in the file, and the manifest says so */
 	if (r->former.super[0])

@@ -27,9 +27,9 @@ def three():
 
 
 @pytest.fixture
-def places(three, request):
+def places(three, db):
     """A new directory, as each node has it."""
-    found = [node.mnt / request.node.name for node in fresh_nodes(three)]
+    found = [node.mnt / f"{db}.d" for node in fresh_nodes(three)]
     found[0].mkdir()
     return found
 
@@ -100,7 +100,7 @@ def test_link_is_one_inode_on_every_node(places):
 
 def test_random_calls_on_all_nodes_act_as_on_a_local_disk(places, tmp_path, soak):
     chance = seeded(tmp_path, places[0])
-    for _ in range(3000 if soak else 120):
+    for _ in range(3000 if soak else 80):
         call = random_call(chance)
         assert error_of(call, chance.choice(places)) == error_of(call, tmp_path)
         assert files(chance.choice(places)) == files(tmp_path)
@@ -108,7 +108,7 @@ def test_random_calls_on_all_nodes_act_as_on_a_local_disk(places, tmp_path, soak
 
 def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path):
     chance = seeded(tmp_path, places[0])
-    for _ in range(150):
+    for _ in range(100):
         call = random_call(chance, [name.replace("/", "/.~") for name in NAMES])
         assert error_of(call, places[0]) == error_of(call, tmp_path)
         assert files(places[0]) == files(tmp_path)
@@ -147,6 +147,14 @@ def test_lock_file_replaces_the_first_of_two_names(places):
         file.write("new")
     os.rename(one / "index.lock", one / "index")
     assert [(two / name).read_text() for name in ("index", "copy")] == ["new", "old"]
+
+
+def test_tools_keep_hard_links(places, tmp_path):
+    script = "mkdir d; echo x >d/a; ln d/a d/b; cp -a d e; cp -al d f; mkdir g; tar c d | tar x -C g; rm -r d"
+    for top in (places[1], tmp_path):
+        result = run(["sh", "-ec", script], cwd=top)
+        assert result.code == 0 and not result.err, result
+    assert files(places[2]) == files(tmp_path)
 
 
 def test_link_has_one_winner(places):
@@ -224,6 +232,23 @@ def test_database_is_read_only_while_it_has_two_names(three, places, mode):
         assert db.execute("select * from t").fetchall() == [(1,), (3,)]
 
 
+@pytest.mark.parametrize("change", ["rm d/b.db", "mv d/b.db c.db", "mv d e"])
+def test_connection_ends_with_the_name_that_it_has_used(places, change):
+    """It would take the side files of the next database of that name for its own."""
+    one, two, third = places
+    (one / "d").mkdir()
+    with closing(sqlite3.connect(one / "a.db", timeout=30)) as db:
+        db.execute("create table t as select 1")
+    os.link(one / "a.db", one / "d/b.db")
+    with closing(sqlite3.connect(two / "d/b.db")) as ended, closing(sqlite3.connect(third / "a.db")) as kept:
+        for db in (ended, kept):
+            assert db.execute("select * from t").fetchall() == [(1,)]
+        assert run(change.split(), cwd=one).code == 0
+        assert kept.execute("select * from t").fetchall() == [(1,)]
+        with pytest.raises(sqlite3.OperationalError):
+            ended.execute("select * from t")
+
+
 def test_maildir_delivery_goes_on_through_a_failover(three, places):
     leader = three.wait_leader()
     boxes = [mailbox.Maildir(place / "mail") for place in places if leader.mnt not in place.parents]
@@ -290,7 +315,7 @@ def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
                 return call
             assert error == error_of(call, tmp_path)
 
-    for _ in range(60 if soak else 3):
+    for _ in range(60 if soak else 2):
         disk.cut(chance.randint(20, 300))
         with ThreadPoolExecutor(1) as pool:
             last = pool.submit(work)

@@ -265,37 +265,6 @@ def test_reader_on_a_follower_sees_what_comes_and_keeps_a_file_that_is_replaced(
     )
 
 
-def test_programs_hear_that_there_are_no_hard_links(shared_node, workspace):
-    """By errors that they know, so those that can do without go on."""
-    twice = workspace.base / "twice"
-    twice.mkdir()
-    (twice / "a").write_text("content")
-    (twice / "b").hardlink_to(twice / "a")
-    assert run(["tar", "cf", workspace.base / "twice.tar", "-C", workspace.base, "twice"]).code == 0
-    python(
-        shared_node,
-        """
-        import errno, os, tempfile
-        with tempfile.TemporaryFile(dir=".") as file:
-            file.write(b"content")
-        for error, call in (
-            (errno.EPERM, lambda: os.link("a", "b")),
-        ):
-            open("a", "w").close()
-            try:
-                call()
-            except OSError as e:
-                assert e.errno == error, e
-            else:
-                raise AssertionError(error)
-        """,
-    )
-    for command in (["ln", "a", "b"], ["cp", "-al", "a", "b"], ["tar", "xf", workspace.base / "twice.tar"]):
-        result = run(command, cwd=shared_node.mnt)
-        assert result.code and "Operation not permitted" in result.err, result
-    assert run(["rm", "-r", "a", "twice"], cwd=shared_node.mnt).code == 0
-
-
 def test_rename_over_a_file_is_atomic_on_every_node(cluster):
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     python(leader, "open('atomic', 'w').write('0' * 100000)")
