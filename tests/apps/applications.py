@@ -127,6 +127,40 @@ class Subversion(Application):
         return self.run(node, "svn", "info", "-R", "--show-item", "relative-url", "work")
 
 
+class Mailman(Application):
+    """Mailman 3 with all of its data in the mount. Each command takes locks by hard links (flufl.lock)."""
+
+    name = "mailman"
+    debian = ["mailman3"]
+    databases = ["var/data/mailman.db"]
+
+    SETTINGS = """
+[mailman]
+layout: here
+[paths.here]
+var_dir: {}/var
+[mta]
+incoming: mailman.mta.null.NullMTA
+"""
+
+    def environment(self):
+        return super().environment() | {"PYTHONDONTWRITEBYTECODE": ""}
+
+    def mailman(self, node, *words):
+        program = self.file("usr/lib/mailman3/bin/mailman")
+        return self.run(node, program, "--run-as-root", "-C", self.home / "mailman.cfg", *words)
+
+    def begin(self, node):
+        (self.home / "mailman.cfg").write_text(self.SETTINGS.format(self.mnt))
+        self.mailman(node, "info")
+
+    def write(self, node, entry):
+        self.mailman(node, "create", f"{entry}@example.com")
+
+    def read(self, node):
+        return self.mailman(node, "lists")
+
+
 class Django(Application):
     """A project with the accounts that Django brings, in its sqlite3 backend."""
 
@@ -563,6 +597,7 @@ ALL = {
     for one in (
         Fossil,
         Subversion,
+        Mailman,
         Django,
         Perl,
         BetterSqlite3,
