@@ -10,9 +10,10 @@ import stat
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from subprocess import PIPE, Popen
 
 import pytest
-from fetching import outgrow
+from fetching import flood, outgrow
 from freshness import fresh_nodes
 from harness import PROGRAM, Cluster, LossyDisk, Node, Workspace, run, until
 from test_cached_names import wait_cached
@@ -187,6 +188,31 @@ def test_link_beside_a_removal_keeps_the_file_or_fails(places):
             assert link.result() or (one / str(number)).read_text() == "kept"
 
 
+def test_names_that_nodes_add_and_take_at_once_leave_the_others_alone(places, soak):
+    """Each node changes only its own names of one file, and the first name wanders between them."""
+
+    def work(number):
+        old, new, other = (places[number] / f"{number}{letter}" for letter in "abc")
+        for turn in range(300 if soak else 8):
+            os.link(old, new)
+            if turn % 3 == 0:
+                other.write_text("other")
+                os.rename(other, old)
+            os.unlink(old)
+            append(new, "x")
+            os.rename(new, old)
+            assert [path.name for path in old.parent.glob(f"{number}*")] == [old.name]
+        return turn + 1
+
+    (places[0] / "0a").write_text("x")
+    for name in ("1a", "2a"):
+        os.link(places[0] / "0a", places[0] / name)
+    with ThreadPoolExecutor(3) as pool:
+        content = b"x" * (1 + sum(pool.map(work, range(3))))
+    for place in places:
+        assert [(count, text) for _, count, _, text in files(place).values()] == [(3, content)] * 3
+
+
 @pytest.mark.parametrize("linker", [0, 1])
 def test_cached_name_shows_changes_through_another_name(places, linker):
     here, there, _ = places
@@ -299,6 +325,31 @@ def test_links_survive_a_transfer_and_a_restart(three, places, tmp_path):
         fresh_nodes(three)
         assert files(away.mnt / top.name) == files(tmp_path)
     assert run([PROGRAM, "verify", away.mnt], 60).code == 0
+
+
+@pytest.mark.soak
+def test_open_file_gets_its_new_names_by_a_transfer(three, places):
+    leader, away = three.wait_leader(), three.followers()[0]
+    top, here = (node.mnt / places[0].name for node in (leader, away))
+    (top / "a").write_text("content")
+    os.link(top / "a", top / "b")
+    # A child holds it: this process starts others, whose close of the file would wait for the paused node.
+    holds = ["sh", "-c", "exec 3<b; echo; read _; stat -Lc '%i %h' /dev/fd/3; cat <&3"]
+    with Popen(holds, cwd=here, stdin=PIPE, stdout=PIPE, text=True) as holder:
+        holder.stdout.readline()
+        away.pause()
+        try:
+            flood(leader, "grows.db")
+            for name in "cd":
+                os.link(top / "a", top / name)
+            os.unlink(top / "a")
+            outgrow(leader, "grows.db")
+        finally:
+            away.resume()
+        three.wait_equal(60)
+        fresh_nodes(three)
+        assert files(here) == files(top)
+        assert holder.communicate("\n", 30)[0].split() == [str((here / "c").stat().st_ino), "3", "content"]
 
 
 def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
