@@ -96,6 +96,9 @@ def test_trailing_and_missing_bytes_are_kept(play):
         for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
             put(f"odd{i}", data)
             expect(f"odd{i}", data)
+        put("part.lock", image[:5000])
+        os.rename("part.lock", "part")
+        expect("part", image[:5000])
         put("grown", image)
         os.truncate("grown", len(image) + 5)
         expect("grown", image + bytes(5))

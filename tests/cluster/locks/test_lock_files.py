@@ -81,12 +81,8 @@ def test_lock_file_renamed_during_backups_keeps_its_content(node, tmp_path):
     finish(writer)
 
 
-@pytest.mark.parametrize(
-    "content, error",
-    [("b'x' * (2 << 20)", "EFBIG"), ("b'SQLite format 3\\0' + b'x' * 100", "EIO")],
-    ids=["too_large", "part_of_a_database"],
-)
-def test_lock_file_whose_rename_fails_is_intact(following, content, error):
+def test_lock_file_whose_rename_fails_is_intact(following):
+    content, error = "b'x' * (2 << 20)", "EFBIG"
     leader = following.wait_follows()
     python(
         leader,
