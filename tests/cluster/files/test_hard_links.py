@@ -102,9 +102,10 @@ def test_link_is_one_inode_on_every_node(places):
 def test_random_calls_on_all_nodes_act_as_on_a_local_disk(places, tmp_path, soak):
     chance = seeded(tmp_path, places[0])
     for _ in range(3000 if soak else 80):
-        call = random_call(chance)
-        assert error_of(call, chance.choice(places)) == error_of(call, tmp_path)
-        assert files(chance.choice(places)) == files(tmp_path)
+        call, place = random_call(chance), chance.choice(places)
+        # Read first: a process that has read only an older version may not remove a file, as it may be `mv`.
+        assert files(place) == files(tmp_path)
+        assert error_of(call, place) == error_of(call, tmp_path)
 
 
 def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path):
