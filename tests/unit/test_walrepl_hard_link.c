@@ -26,9 +26,8 @@ static int apply(const struct wrep_entry *e)
 	return effect.error;
 }
 
-#define EXPECT(error, kind, ...)                                                               \
-	assert_int_equal(apply(&(struct wrep_entry){.type = WREP_ENTRY_##kind, __VA_ARGS__}), \
-			 error)
+#define EXPECT(error, kind, ...) \
+	assert_int_equal(apply(&(struct wrep_entry){.type = WREP_ENTRY_##kind, __VA_ARGS__}), error)
 
 static int set_up(void **state)
 {
@@ -110,7 +109,10 @@ static void entry_keeps_its_bytes(void **state)
 
 static int restore_link_to(uint64_t file_id)
 {
-	struct wrep_manifest_db d = {.name = "new", .id = 9, .is_hard_link = true, .link_to = file_id};
+	struct wrep_manifest_db d = {.name = "new",
+				     .id = 9,
+				     .is_hard_link = true,
+				     .link_to = file_id};
 	struct wrep_manifest m = {.dbs = &d, .count = 1};
 	struct rlog_buf *buf = wrep_manifest_encode(&m);
 	int rc = wrep_manifest_decode(buf, &m);

@@ -58,7 +58,8 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 		return rc;
 	if (wrep_users_keep(db))
 		return wrep_wait_is_late(op)
-			       ? refuse(w, to, "an application has the database open; close it first")
+			       ? refuse(w, to,
+					"an application has the database open; close it first")
 			       : wrep_wait_closed(op, db, 0);
 	if (wrep_orphans_wait(w, to))
 		return refuse(w, to, "a side file was copied there; copy its database too");

@@ -62,7 +62,8 @@ static int exchange_with_link(struct wrep_db *db, const char *name, struct wrep_
 	struct exchange *x;
 	int rc;
 
-	e.condition = (struct wrep_rename_condition){true, wrep_links_newest(db, e.name), INT64_MAX};
+	e.condition =
+		(struct wrep_rename_condition){true, wrep_links_newest(db, e.name), INT64_MAX};
 	if (!e.condition.id)
 		return 0;
 	rc = wrep_writers_may_go_on(db->w) ? wrep_assume_source(db->w, name, &e) : -EROFS;
