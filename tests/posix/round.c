@@ -266,6 +266,8 @@ static void plan_links(struct posix_round *r, uint64_t *random, uint32_t without
 		r->exchange_odds = 2;
 	if (below(random, 4) && !(without >> CALL_LINK & 1))
 		r->weights[CALL_LINK] = 5;
+	if (below(random, 2) && !(without >> CALL_LINKAT & 1))
+		r->weights[CALL_LINKAT] = 3;
 }
 
 void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count, uint32_t without)

@@ -207,10 +207,11 @@ struct place {
 };
 
 uint64_t request_number(struct mount *m, struct wrep_file *file);
-/* These three give a reference. */
+/* These four give a reference. */
 int request_directory(struct mount *m, const char *path, struct inode **out);
 int request_lookup(const struct place *at, struct inode **out);
 int request_create(const struct place *at, int flags, mode_t mode, struct open_file **out);
+int request_tmpfile(struct mount *m, int flags, mode_t mode, struct open_file **out);
 void request_forget(struct inode *inode);
 
 /* `moves`: the inode's, when its name was looked up. */

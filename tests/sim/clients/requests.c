@@ -15,6 +15,7 @@
 #include "reads.h"
 #include "requests.h"
 #include "strict_reads.h"
+#include "unnamed.h"
 
 /* A request waits so long for a node that makes no progress in catching up. */
 #define CATCH_UP_MS 2000
@@ -399,6 +400,23 @@ int request_create(const struct place *at, int flags, mode_t mode, struct open_f
 	return rv;
 }
 
+int request_tmpfile(struct mount *m, int flags, mode_t mode, struct open_file **out)
+{
+	const struct wrep_new_file as = {.mode = mode, .flags = O_RDWR | O_EXCL};
+	struct request r = {0};
+	int rv;
+
+	do {
+		struct open_file *f = file_new((flags & ~O_TMPFILE) | O_CREAT | O_EXCL);
+
+		rv = begin(&r, m, true);
+		r.op.handle = &f->handle;
+		rv = end(&r, rv ? rv : wrep_unnamed_create(m->wrep, &as, &r.op));
+		file_opened(f, rv ? NULL : inode_of(m, r.op.file, NULL), rv, out);
+	} while (rv == WREP_AGAIN);
+	return rv;
+}
+
 int request_open(struct inode *inode, int flags, unsigned moves, struct open_file **out)
 {
 	const bool writes = (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY;
@@ -765,7 +783,7 @@ int request_link(struct inode *inode, const struct place *to)
 
 	do {
 		rv = begin_at(&r, to, true, path);
-		rv = end_at(&r, rv ? rv : wrep_hard_link(inode->file, path, &r.op));
+		rv = end_at(&r, rv ? rv : wrep_link_any(r.mount->wrep, inode->file, path, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;
 }

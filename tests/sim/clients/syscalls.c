@@ -443,15 +443,29 @@ static int open_once(const char *path, int flags, mode_t mode, struct open_file 
 	return rv;
 }
 
+static int open_unnamed(const char *path, int flags, mode_t mode, struct open_file **out)
+{
+	struct inode *dir;
+	int rv = directory_of(path, &dir);
+
+	if (rv)
+		return rv;
+	rv = request_tmpfile(dir->mount, flags, mode, out);
+	if (!rv && (rv = inode_stat((*out)->inode, true, &(struct stat){0})))
+		file_put(*out);
+	inode_put(dir);
+	return rv;
+}
+
 int sys_open(const char *path, int flags, mode_t mode)
 {
 	struct open_file *f = NULL;
-	int rv;
+	int rv = -ESTALE;
 
 	process_step(STEP_PLAIN);
-	rv = open_once(path, flags, mode, &f);
-	if (rv == -ESTALE)
-		rv = open_once(path, flags, mode, &f);
+	for (int tries = 0; tries < 2 && rv == -ESTALE; tries++)
+		rv = (flags & O_TMPFILE) == O_TMPFILE ? open_unnamed(path, flags, mode, &f)
+						      : open_once(path, flags, mode, &f);
 	assert(rv || f);
 	if (rv)
 		sim_trace("open %s with %#o: %d", path, (unsigned)flags, rv);
