@@ -583,8 +583,8 @@ static bool is_in_use(struct step *s, unsigned inode, bool to_write)
 static bool is_busy(struct step *s, unsigned inode)
 {
 	for (unsigned i = TOP + 1; i < MODEL_INODES && inode && got(s, EBUSY); i++)
-		if ((inode_at(s, i)->may_be_database || s->call->verb == CALL_COPY) &&
-		    has_name_within(s, i, inode) && is_in_use(s, i, false))
+		if (inode_at(s, i)->may_be_database && has_name_within(s, i, inode) &&
+		    is_in_use(s, i, false))
 			return excuse(s, DIFFERENCE(BUSY_DATABASE));
 	return false;
 }
@@ -916,6 +916,9 @@ static bool open_found(struct step *s, unsigned inode)
 		return returns(s, EBUSY);
 	if ((s->call->flags & O_TRUNC) && got(s, EROFS) && is_refused_change(s, inode))
 		return returns(s, EROFS);
+	EACH_FILE(f, s)
+		if (f->inode == inode && (s->call->flags & O_TRUNC))
+			f->may_be_revoked |= inode_at(s, inode)->has_held_database;
 	add_file(s, inode);
 	if (!(s->call->flags & O_TRUNC) || inode_at(s, inode)->only_on)
 		return returns(s, 0);

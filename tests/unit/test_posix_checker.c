@@ -773,6 +773,10 @@ static void regular_file_has_none_of_the_refusals_of_a_database(void **state)
 	assert_last_is_wrong();
 	ON(1, CALL_WRITE, .file = file, .tag = 'z', .error = EBUSY);
 	assert_last_is_wrong();
+	ON(1, CALL_COPY, .file = opened(1, "a", O_WRONLY), .tag = 'z', .error = EBUSY);
+	assert_last_is_wrong();
+	ON(1, CALL_LINK, .path = "a", .target = "d", .error = EPERM);
+	assert_last_is_wrong();
 	ON(1, CALL_FALLOCATE, .file = file, .number = 2, .error = EOPNOTSUPP);
 	assert_last_is_wrong();
 	ON(1, CALL_STAT, .path = "a", .mode = S_IFREG | 0600);
@@ -783,7 +787,7 @@ static void regular_file_has_none_of_the_refusals_of_a_database(void **state)
 	make("d", CALL_COPY, 'z');
 	ON(1, CALL_FALLOCATE, .file = opened(1, "d", O_RDWR), .number = 2, .error = EOPNOTSUPP);
 	assert_needs(WHOLE_DATABASES);
-	ON(1, CALL_RENAME, .path = "b", .target = "d", .error = EBUSY);
+	ON(1, CALL_LINK, .path = "d", .target = "c.db", .error = EPERM);
 	assert_needs(BUSY_DATABASE);
 }
 
