@@ -17,6 +17,7 @@ import tempfile
 from contextlib import closing
 
 SIDE_SUFFIXES = ("-wal", "-journal", "-shm")
+SQLITE_PATH_BYTES = 504  # SQLite opens no longer path on any file system
 # No input is newer. A modification time up to this one was preserved by a tool, and so it is compared.
 STAMP_NS = 1_000_000_000_123_456_000
 
@@ -60,7 +61,8 @@ def read(top, by_rows=None, in_place=False):
         about = os.lstat(path)
         entry.update(mode=stat.filemode(about.st_mode), owner=f"{about.st_uid}:{about.st_gid}")
         if stat.S_ISREG(about.st_mode) and os.path.basename(name) == by_rows and is_database(path):
-            entry["rows"] = rows(path) if in_place else rows_of_copy(path)
+            can_open = len(os.fsencode(path)) <= SQLITE_PATH_BYTES
+            entry["rows"] = rows(path) if in_place and can_open else rows_of_copy(path)
             return
         entry["mtime"] = about.st_mtime_ns if about.st_mtime_ns <= STAMP_NS else "recent"
         if stat.S_ISDIR(about.st_mode):

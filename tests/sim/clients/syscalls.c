@@ -677,7 +677,8 @@ static int add_name(const struct place *at, const struct name_call *call)
 
 static int change_name_once(const struct name_call *call)
 {
-	static const char *const words[] = {"unlink", "rmdir", "mkdir", "mkfifo", "symlink", "link"};
+	static const char *const words[] = {"unlink", "rmdir",	 "mkdir",
+					    "mkfifo", "symlink", "link"};
 	struct inode *inode;
 	struct place at;
 	int rv = place_of(call->path, &at);
