@@ -104,6 +104,7 @@ static struct rlog_buf *random_entry(struct wrep_entry *e)
 		e->condition.is_set = true;
 		e->condition.id = random_below(2) ? random64() | 1 : 0;
 		e->condition.version = e->condition.id ? random64() : 0;
+		e->exchanges = e->condition.id && !e->keep && random_below(2);
 	}
 	if (type == WREP_ENTRY_XATTR) {
 		static uint8_t value[WREP_XATTR_ROOM];

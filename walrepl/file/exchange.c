@@ -38,7 +38,7 @@ static int resolve(struct wrep *w, struct side *s, struct wrep_op *op)
 		return 0;
 	rc = wrep_lookup(w, s->path, &s->local);
 	if (rc)
-		return rc == -EAGAIN ? -EROFS : rc; /* the node is not ready */
+		return rc == -EAGAIN ? -EROFS : rc;   /* the node is not ready */
 	if (wrep_undecided_is_replicated(s->local)) { /* the other nodes get it first */
 		rc = wrep_become(s->local, O_RDWR, op);
 		return rc ? rc : WREP_OUTDATED;
@@ -112,6 +112,8 @@ static int exchange_replicated(struct wrep *w, const struct side sides[2], struc
 	}
 	if (!rc)
 		rc = wrep_move_wait_closed(w, &m, op);
+	if (!rc)
+		rc = wrep_admit_move(w, m.to, m.from);
 	if (!rc)
 		rc = wrep_rename_entry(w, m.from, m.to, 0, &e);
 	if (rc)

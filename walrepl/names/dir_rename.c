@@ -43,6 +43,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -580,6 +581,8 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	db->names.renames_pending++;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&r->work, db->id);
+	if (wrep_db_is_hard_link(db)) /* a name never overtakes its data */
+		wrep_work_is_about(&r->work, wrep_links_follow(db)->id);
 }
 
 static void gather_all(struct dir_rename *r, const struct wrep_entry *e)

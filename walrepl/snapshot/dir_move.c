@@ -33,8 +33,8 @@ int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m,
 		       const struct wrep_exchange_plan *plan, uint64_t index)
 {
 	char text[NOTE_BYTES_MAX + 1];
-	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s%c%s", index, '\0', m->from,
-				 '\0', m->to, '\0', plan->kinds);
+	const int len = snprintf(text, sizeof(text), "%" PRIu64 "%c%s%c%s%c%s", index, '\0',
+				 m->from, '\0', m->to, '\0', plan->kinds);
 
 	return rlog_replace_file(w->config.state_fd, NOTE "~", NOTE, text, (size_t)len);
 }

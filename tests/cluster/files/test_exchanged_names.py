@@ -9,7 +9,7 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import Cluster, Connection, LossyDisk, Node
+from harness import Cluster, Connection, LossyDisk, Node, SqlError
 from test_archive import Archiver, restore
 from test_files import cut_anywhere, lead
 from test_open_during_transfer import away, wait_serving
@@ -133,6 +133,31 @@ def test_database_in_a_transaction_is_not_exchanged(shared_cluster, tops):
         assert exchange(tops[0], "a/file", "b/data.db") == errno.EBUSY
         assert exchange(tops[0], "a/file", "b/data.db-wal") == errno.EPERM
     assert content(tops[0]) == before
+
+
+def test_previous_connection_harms_neither_database(shared_cluster, tops):
+    fill(tops[0])
+    node, name = shared_cluster.nodes[1], f"{tops[0].name}/a/data.db"
+    previous = Connection(node, name, busy_ms=5000)
+    previous.execute("INSERT INTO t VALUES('before')")
+    assert exchange(tops[0], "a/data.db", "b/data.db") == 0
+    with Connection(node, name, busy_ms=5000) as present:
+        present.execute("INSERT INTO t VALUES('after')")
+        with previous, pytest.raises(SqlError):
+            previous.execute("INSERT INTO t VALUES('stale')")
+    for top in tops:
+        assert [content(top / side / "data.db") for side in "ab"] == [[("b",), ("after",)], [("a",), ("before",)]]
+
+
+def test_hard_links_and_side_suffixes_are_exchanged_like_other_names(tops):
+    for name in ("a", "b", "b-wal"):
+        (tops[0] / name).write_text(name)
+    os.link(tops[0] / "a", tops[0] / "second")
+    assert exchange(tops[1], "second", "b") == exchange(tops[2], "a", "b-wal") == 0
+    for top in tops:
+        texts = {one.name: one.read_text() for one in top.iterdir()}
+        assert texts == {"a": "b-wal", "b": "a", "b-wal": "a", "second": "b"}
+        assert (top / "b").samefile(top / "b-wal")
 
 
 def test_exchange_is_refused_below_format_level_8(workspace):
