@@ -99,6 +99,17 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	return rc ? rc : propose_removal(db, name, &e, op);
 }
 
+/* The kernel has found a file, but a directory may have been exchanged for that. */
+static int explain_absence(struct wrep *w, const char *name)
+{
+	struct wrep_dir *dir;
+
+	if (wrep_dir_lookup(w, name, &dir))
+		return -ENOENT;
+	wrep_dir_unref(dir);
+	return -EISDIR;
+}
+
 int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -116,5 +127,5 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op)
 	if (rc == -ENOENT && wrep_name_has_changed(w, name, db))
 		rc = WREP_OUTDATED;
 	wrep_db_unref(db);
-	return rc;
+	return rc == -ENOENT ? explain_absence(w, name) : rc;
 }

@@ -47,8 +47,8 @@ int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
 	struct wrep_dir *d;
 	int rc;
 
-	if (wrep_dir_lookup(w, path, &d))
-		return -ENOENT;
+	if (wrep_dir_lookup(w, path, &d)) /* a file may have been exchanged for it */
+		return wrep_name_has_changed(w, path, NULL) ? -ENOTDIR : -ENOENT;
 	e.db_id = d->id;
 	wrep_dir_unref(d);
 	if (wrep_locals_are_in(w, path))

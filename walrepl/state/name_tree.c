@@ -350,5 +350,6 @@ int wrep_tree_exchange(struct wrep_tree *t, struct wrep_tree_node *a, struct wre
 		return rc;
 	set_parent(a, b->parent);
 	set_parent(b, parent_of_a);
+	a->was_exchanged = b->was_exchanged = true;
 	return 0;
 }

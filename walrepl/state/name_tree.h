@@ -21,6 +21,7 @@ struct wrep_tree_node {
 	unsigned children;	       /* of a directory */
 	uint16_t links;		       /* the hard links to a file, which cannot go before them */
 	bool is_dir;
+	bool was_exchanged; /* since the tree was built; it may choose an errno, never a verdict */
 	char first_path[]; /* name_tree.c */
 };
 

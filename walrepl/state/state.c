@@ -181,8 +181,11 @@ static int check_precondition(const struct wrep_replicated *s, const struct wrep
 
 	if (!c->is_set || e->type == WREP_ENTRY_XATTR) /* db/xattr.c judges that */
 		return 0;
-	if (n && !source_holds(c, n))
-		return n->is_dir && !e->exchanges ? -ENOENT : WREP_OUTDATED;
+	if (n && !source_holds(c, n)) {
+		if (!n->is_dir || e->exchanges)
+			return WREP_OUTDATED;
+		return n->was_exchanged ? -ESTALE : -ENOENT; /* an exchange frees no name */
+	}
 	if (v && c->version_below && v->version >= c->version_below)
 		return WREP_OUTDATED;
 	if (e->type == WREP_ENTRY_UNLINK || e->type == WREP_ENTRY_RMDIR)

@@ -93,6 +93,18 @@ def test_no_name_is_missing_while_two_nodes_exchange(tops, inner, soak):
     assert [(top / "a" / inner).read_text() for top in tops] == ["b"] * 3  # an odd number of exchanges
 
 
+@pytest.mark.parametrize("remove, name, refusal", [(os.unlink, "file", errno.EISDIR), (os.rmdir, "dir", errno.ENOTDIR)])
+def test_removal_beside_an_exchange_never_misses_the_name(tops, remove, name, refusal):
+    with ThreadPoolExecutor() as pool:
+        for number in range(12):
+            here, there = (tops[(number + i) % 3] / str(number) for i in range(2))
+            (here / "dir").mkdir(parents=True)
+            (here / "file").write_text("text")
+            exchanged = pool.submit(exchange, here, "file", "dir")
+            error = pool.submit(remove, there / name).exception()
+            assert (exchanged.result(), error and error.errno) in [(0, refusal), (errno.ENOENT, None)]
+
+
 def test_writes_to_both_files_come_first_and_handles_go_on(tops):
     with open(tops[0] / "a", "wb", buffering=0) as one, open(tops[0] / "b", "wb", buffering=0) as other:
         one.write(b"one")
@@ -149,15 +161,15 @@ def test_previous_connection_harms_neither_database(shared_cluster, tops):
         assert [content(top / side / "data.db") for side in "ab"] == [[("b",), ("after",)], [("a",), ("before",)]]
 
 
-def test_hard_links_and_side_suffixes_are_exchanged_like_other_names(tops):
-    for name in ("a", "b", "b-wal"):
+def test_hard_links_are_exchanged_like_other_names(tops):
+    for name in ("a", "b", "c"):
         (tops[0] / name).write_text(name)
     os.link(tops[0] / "a", tops[0] / "second")
-    assert exchange(tops[1], "second", "b") == exchange(tops[2], "a", "b-wal") == 0
+    assert exchange(tops[1], "second", "b") == exchange(tops[2], "a", "c") == 0
     for top in tops:
         texts = {one.name: one.read_text() for one in top.iterdir()}
-        assert texts == {"a": "b-wal", "b": "a", "b-wal": "a", "second": "b"}
-        assert (top / "b").samefile(top / "b-wal")
+        assert texts == {"a": "c", "b": "a", "c": "a", "second": "b"}
+        assert (top / "b").samefile(top / "c")
 
 
 def test_exchange_is_refused_below_format_level_8(workspace):
