@@ -199,6 +199,13 @@ int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1])
 	return 0;
 }
 
+bool wrep_local_is_special(struct wrep_file *f)
+{
+	struct stat st;
+
+	return wrep_local_stat(f, &st) == 0 && (S_ISSOCK(st.st_mode) || S_ISFIFO(st.st_mode));
+}
+
 bool wrep_local_is_revoked(struct wrep_file *f)
 {
 	LOCK_SCOPE(f->w->locals->lock);

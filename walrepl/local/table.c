@@ -321,13 +321,6 @@ static bool is_special(const struct stat *st)
 	return S_ISSOCK(st->st_mode) || S_ISFIFO(st->st_mode);
 }
 
-bool wrep_local_is_special(struct wrep_file *f)
-{
-	struct stat st;
-
-	return wrep_local_stat(f, &st) == 0 && is_special(&st);
-}
-
 bool wrep_local_is_visible(struct wrep *w, const char *path, const struct stat *st)
 {
 	struct wrep_db *db;
