@@ -236,6 +236,17 @@ static bool may_be_piece(const struct fsd_pend *pend)
 	       (pend->write.cached && (pend->off + pend->size) % page_bytes == 0);
 }
 
+/* The next chunk of an upload may come on another node, and find a database. SQLite's own pages do not pay for the question. */
+static bool writes_bytes(const struct fsd_pend *pend, struct wrep_file *file)
+{
+	const bool is_page = wrep_opens_as_sqlite(pend->op.handle->flags) && pend->size <= 65536 &&
+			     pend->size % 512 == 0;
+
+	return wrep_file_is_ordinary(file) ||
+	       (pend->write.cached && !is_page && pend->handle->opener == FSD_BY_APPLICATION &&
+		wrep_handle_may_upload(file, pend->op.handle));
+}
+
 /* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
  * file, because the applier then does not wait for its pages (cache.c). */
 static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
@@ -247,14 +258,14 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	pend->request.waits_ms = 0;
 	if (pend->write.cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
 		return;
-	is_ordinary = wrep_file_is_ordinary(inode->file);
+	is_ordinary = writes_bytes(pend, inode->file);
 	if (pend->write.cached && is_ordinary && !pend->write.holds_pages) {
 		fsd_cache_write_begin(inode);
 		pend->write.holds_pages = true;
 		pend->write.is_write_back = pend->write.from_mapping;
 		if (pend->write.is_write_back)
 			fsd_cache_write_back_begin(inode);
-		is_ordinary = wrep_file_is_ordinary(inode->file); /* the applier did not know yet */
+		is_ordinary = writes_bytes(pend, inode->file); /* the applier did not know yet */
 	}
 	waits = is_ordinary || (delegates && !pend->write.cached);
 	if (waits && fsd_pend_keep_bytes(pend))

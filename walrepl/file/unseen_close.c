@@ -34,6 +34,16 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 		(f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
 }
 
+bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return f->db->state.is_copy && f->db->files[WREP_DB] == f && !f->db->files[WREP_JOURNAL] &&
+	       !handle->is_sqlite && !wrep_users_have_other_sqlite(f->db, handle);
+}
+
 static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_base_header h;

@@ -34,6 +34,9 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
 /* Has a commit made a database of the file that `handle` still writes as a regular one? Then its mappings go on. */
 bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle);
 
+/* Is it a copied database that no other handle may use as SQLite, so that `handle` may continue its upload? */
+bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle);
+
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
 bool wrep_stat_may_wait(struct wrep_file *f);
 /* An attempt of that wait (requests.h). The host answers with the attributes, whatever the result. */

@@ -143,11 +143,17 @@ def test_preallocated_upload_continues_in_a_mapping_and_on_other_nodes(play):
         os.close(fd)
         expect("mapped", image)
         is_database("mapped")
-        for flags in os.O_WRONLY, os.O_RDWR:
+        for flags in os.O_WRONLY, os.O_RDWR, AS_SQLITE:
             put(name := f"spread{flags}", bytes(len(image)))
             for step, offset in enumerate(range(0, len(image), 40000)):
                 put(on(step % 3, name), image[offset : offset + 40000], offset, flags)
             expect(name, image)
+        # The open leaves the delegation with a node that still has the file open.
+        with open("handed", "xb", 0) as file:
+            file.write(image)
+            os.fsync(file.fileno())
+            put(on(1, "handed"), bytes(9), len(image), os.O_RDWR)
+        expect("handed", image + bytes(9))
     """)
 
 
