@@ -22,15 +22,15 @@ struct wrep_manifest_db {
 	/* As of a version that may be newer than `version`, and older than what will be redone. */
 	uint64_t checksum;
 	uint32_t page_size, page_count;
-	bool wal_mode;
-	bool plain;    /* an ordinary file */
 	uint16_t tail, padding; /* as in struct wrep_entry */
-	bool is_copy; /* as in struct wrep_version; format level 8 */
+	bool wal_mode : 1;
+	bool plain : 1;    /* an ordinary file */
+	bool is_copy : 1; /* as in struct wrep_version; format level 8 */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
-	bool gone;
+	bool gone : 1;
 	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */
-	bool without_sumfile;
-	bool is_hard_link;
+	bool without_sumfile : 1;
+	bool is_hard_link : 1;
 	union {
 		uint32_t wal_salt[2];
 		uint64_t link_to; /* the file of a hard link, which has a lower id */
