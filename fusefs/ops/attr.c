@@ -23,6 +23,7 @@
 #include "core/moved.h"
 #include "core/request.h"
 #include "core/settle.h"
+#include "locals.h"
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
@@ -40,9 +41,12 @@
 /* `inside`: walrepl may be asked. */
 static int root_attr(struct fsd *fs, bool inside, struct stat *st)
 {
+	const int rv = inside ? wrep_top_stat(fs->wrep, st) : 0;
 	struct stat top;
 
-	if (fstat(fs->data_fd, st) || fstat(fs->top_fd, &top))
+	if (rv)
+		return rv;
+	if ((!inside && fstat(fs->data_fd, st)) || fstat(fs->top_fd, &top))
 		return -errno;
 	st->st_mode = top.st_mode;
 	st->st_uid = top.st_uid;
@@ -141,6 +145,10 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 		atomic_store(&inode->failed_for,
 			     tid && !by_handle ? fsd_process_of(tid) : FSD_SOME_HOLDER);
 	}
+	/* The kernel keeps the name of a -wal, which may be hidden by now. */
+	if (!rv && inode->file && !by_handle && wrep_file_kind(inode->file) == WREP_WAL &&
+	    !fsd_is_internal(fs, req) && !wrep_file_look(inode->file))
+		rv = -ESTALE;
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else

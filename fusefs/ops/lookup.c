@@ -36,6 +36,7 @@
 #include "core/reparent.h"
 #include "core/request.h"
 #include "links.h"
+#include "locals.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -277,6 +278,11 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (!rv && waits_for_reparenting(req, parent, name, inode)) {
 		fsd_inode_unref(fs, inode);
 		return;
+	}
+	if (!rv && inode->file && strcmp(name, ".") != 0 && !wrep_file_look(inode->file)) {
+		fsd_inode_unref(fs, inode);
+		rv = -ENOENT;
+		look = NULL; /* SQLite must find it once it has opened the database */
 	}
 	if (rv == -EAGAIN) /* the node does not know the name yet: whoever asks again waits */
 		rv = -ETIMEDOUT;

@@ -40,12 +40,14 @@
 #include "local/undecided.h"
 #include "pages/capture.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
+#include "txn/side_files.h"
 #include "txn/super_journal.h"
 #include "txn/txn.h"
 
@@ -205,6 +207,27 @@ struct wrep_idle_conn {
 
 /* ---- one fence ------------------------------------------------------------------------------------- */
 
+/* Removes the -journal, or empties it if a program has seen its name and no writer can be left (db/sides.h). */
+static bool end_journal(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_file *journal = db->files[WREP_JOURNAL];
+	const bool stays = journal && journal->was_shown && !journal->lost && !db->opens;
+	const int dir_fd = wrep_dir_fd(db->w, WREP_JOURNAL);
+	char name[WREP_NAME_MAX + 16];
+
+	wrep_db_backing_name(db, WREP_JOURNAL, name);
+	if (wrep_is_namesake(db->w, name))
+		return false;
+	AUTO_CLOSE const int fd =
+		stays ? openat(dir_fd, name, O_WRONLY | O_TRUNC | O_CLOEXEC | O_NOFOLLOW) : -1;
+
+	if (fd < 0 && unlinkat(dir_fd, name, 0) < 0)
+		return false;
+	if (fd < 0 || db->extra->journal.is_open)
+		wrep_db_forget_file(db, WREP_JOURNAL);
+	return true;
+}
+
 /* With the writers' lock in hand, or while nobody has the database open, no application is in a
  * transaction: a journal that lies there, and the overlay beneath it, belong to one that died or
  * was refused. The committed state is the database file. A journal without an overlay must go, too:
@@ -212,9 +235,9 @@ struct wrep_idle_conn {
  * rollback of it would bring former pages back, as a transaction that all nodes take. */
 static void discard_overlay(struct wrep_db *db)
 {
-	char name[WREP_NAME_MAX + 16], super[WREP_SUPER_PATH_MAX];
+	char super[WREP_SUPER_PATH_MAX];
 	struct wrep_file *journal;
-	bool changed, has_super;
+	bool changed, has_super, stays;
 
 	pthread_mutex_lock(&db->lock);
 	changed = db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens);
@@ -224,7 +247,6 @@ static void discard_overlay(struct wrep_db *db)
 	/* The journal goes last: without it a reader takes what the kernel has for committed. */
 	if (changed)
 		wrep_db_invalidate(db, WREP_DB, 0, 0);
-	wrep_db_backing_name(db, WREP_JOURNAL, name);
 	pthread_mutex_lock(&db->lock);
 	journal = wrep_db_file(db, WREP_JOURNAL);
 	has_super = journal && wrep_db_pin(db, true) == 0;
@@ -232,12 +254,12 @@ static void discard_overlay(struct wrep_db *db)
 		has_super = wrep_journal_super(journal->fd, super);
 		wrep_db_unpin(db);
 	}
+	/* Unless a program has seen it, even an empty one goes: it would cost each of the readers' transactions a request. */
+	stays = journal && !changed && !has_super && (journal->was_shown || !db->opens) &&
+		wrep_journal_is_at_rest(db);
 	wrep_file_unref(journal);
-	changed = !db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens) &&
-		  !wrep_is_namesake(db->w, name) &&
-		  unlinkat(wrep_dir_fd(db->w, WREP_JOURNAL), name, 0) == 0;
-	if (changed)
-		wrep_db_forget_file(db, WREP_JOURNAL);
+	changed = !stays && !db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens) &&
+		  end_journal(db);
 	pthread_mutex_unlock(&db->lock);
 	if (changed && has_super)
 		wrep_super_orphaned(db->w, super);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include "apply/fence.h"
 #include "apply/handover.h"
+#include "apply/idle.h"
 #include "apply/inside.h"
 #include "apply/last_close.h"
 #include "base/phase.h"
@@ -25,6 +26,7 @@
 #include "db/files.h"
 #include "db/permission.h"
 #include "db/previous.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -76,6 +78,17 @@ static int admit_removed(struct wrep_file *f, int flags) REQUIRES(f->db->lock)
 	return (flags & O_TRUNC) && ftruncate(f->fd, 0) < 0 ? -errno : 0;
 }
 
+/* Does an application copy over a database that it has open itself? Any other program has to wait until that is closed. */
+static bool overwrites_own(struct wrep_file *f, int flags, const struct wrep_op *op)
+	REQUIRES(f->db->lock)
+{
+	struct wrep_db *db = f->db;
+
+	return (flags & O_TRUNC) && op->request && !op->notes.found_idle && db->opens &&
+	       !db->txn.kind && wrep_db_holds_database(db) && wrep_db_may_write(db) &&
+	       wrep_hold_of(db->w, op->tid, f) == WREP_HOLD_OPEN;
+}
+
 /* An application opens the database, or the ordinary file. db->lock held. */
 static int admit(struct wrep_file *f, int flags, struct wrep_op *op) UNCHECKED;
 
@@ -88,11 +101,15 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 		return -ESTALE;
 	if (f->db->files[WREP_DB] != f)
 		return admit_removed(f, flags);
-	rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
+	rc = wrep_sides_admit(f->db, flags);
+	if (!rc)
+		rc = wrep_copiers_open(f->db, op->tid, flags, may_lag);
 	if (rc)
 		return rc;
 	if (wrep_plain_takes_open(f->db, flags))
 		return wrep_plain_admit_open(f->db, flags, op);
+	if (overwrites_own(f, flags, op))
+		return wrep_idle_revoke(f->db, op);
 	rc = wrep_writer_admit_open(f->db, flags, op);
 	return rc ? rc : wrep_orphans_admit(f->db, flags);
 }

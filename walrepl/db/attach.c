@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/dir_times.h"
 #include "db/files.h"
 #include "db/namesakes.h"
 #include "db/permission.h"
@@ -94,6 +95,16 @@ static bool conn_is_taken(void *ctx, const char *name)
 	return wrep_is_namesake(db->w, name);
 }
 
+static void conn_creating(void *ctx, bool begins)
+{
+	struct wrep_db *db = ctx;
+
+	if (begins)
+		wrep_dir_times_freeze(db->w, db->name);
+	else
+		wrep_dir_times_thaw(db->w, db->name);
+}
+
 void wrep_db_reserved(struct wrep_db *db, int fd)
 {
 	assert(db->extra->reserved < 0);
@@ -121,6 +132,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.settle = conn_settle,
 		.removed = conn_removed,
 		.is_taken = conn_is_taken,
+		.creating = conn_creating,
 		.ctx = db,
 	};
 	struct wrep_conn *conn = NULL;

@@ -53,7 +53,10 @@ struct wrep_file {
 	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
 	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away. */
-	bool revoked, lost;
+	bool revoked : 1, lost : 1;
+	/* The same lock, of a side file (db/sides.h): an application has opened it for writing; a program has seen its name; it was
+	 * hidden while it had content. */
+	bool is_used : 1, was_shown : 1, hid_frames : 1;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	bool passing;			    /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */

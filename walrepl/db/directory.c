@@ -191,8 +191,8 @@ int wrep_dir_stat(struct wrep_dir *d, struct stat *st)
 	wrep_paths_hold(d->w);
 	if (wrep_dir_is_gone(d))
 		rc = last_seen(d, st);
-	else if (fstatat(d->w->config.data_fd, d->path, st, AT_SYMLINK_NOFOLLOW) < 0)
-		rc = errno == ENOENT ? -ESTALE : -errno;
+	else if ((rc = wrep_dir_times_stat(d->w, d, st)))
+		rc = rc == -ENOENT ? -ESTALE : rc;
 	else
 		st->st_nlink = 2 + wrep_dir_count(d->w, d->path);
 	wrep_paths_let_go(d->w);

@@ -7,6 +7,7 @@
 #include "base/path.h"
 #include "base/wrep.h"
 #include "base/xattr.h"
+#include "db/dir_times.h"
 #include "db/table.h"
 #include "hash.h"
 #include "record/entry.h"
@@ -26,6 +27,7 @@ struct wrep_dir {
 	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if it is removed; else zeros */
+	struct wrep_dir_times times;
 	_Atomic(void *) host_data;
 	const char *_Atomic path; /* changed by the applier, w->lock held */
 	struct wrep_name *names;  /* w->lock; this and former ones */

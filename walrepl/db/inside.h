@@ -3,6 +3,7 @@
 #define WALREPL_DB_INSIDE_H
 
 #include "base/wrep.h"
+#include "db/dir_times.h"
 #include "map.h"
 
 /* The replicated files and the directories of this node. w->lock guards it.
@@ -17,6 +18,7 @@ struct wrep_tables {
 	struct wrep_dir *retired_dirs;			  /* during a snapshot transfer */
 	struct wrep_namesakes *namesakes;		  /* has its own lock */
 	struct wrep_saved_copiers *saved_copiers;	  /* by file ID (users.h) */
+	struct wrep_dir_times top_times;
 };
 
 #endif

@@ -5,7 +5,7 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* Are there any who would lose it if it was renamed? Then it stays where it is. Takes the lock. */
+/* Are there any who would lose it if it was renamed? Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
 /* An open of the database file by an application begins, and ends. True: it was the last. */
 void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);

@@ -13,6 +13,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "file/leftover.h"
 #include "file/ops.h"
 #include "local/local.h"
 #include "local/undecided.h"
@@ -256,6 +257,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		return -ENAMETOOLONG;
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
+	if (!internal && wrep_opens_as_copier(as->flags) && wrep_leftover_remove(w, name, op))
+		return WREP_AGAIN;
 	kind = wrep_name_resolve(w, name, &db);
 	if (!db && !wrep_opens_as_copier(as->flags))
 		undecided = wrep_undecided_beside(w, name, op->tid);

@@ -10,6 +10,7 @@
 #include "base/report.h"
 #include "db/attach.h"
 #include "db/permission.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -311,6 +312,8 @@ static int database_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 
 static void database_release(struct wrep_db *db) REQUIRES(db->lock)
 {
+	if (db->conn || db->apply.last_closing)
+		wrep_sides_inherit(db);
 	if (wrep_db_is_fenced(db) || !wrep_db_may_begin(db))
 		wrep_fence_idle(db);
 }

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include "apply/idle.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -111,7 +112,7 @@ static int exchange_replicated(struct wrep *w, const struct side sides[2], struc
 			rc = commit_data(&sides[i], &op->notes.exchanged_ids[i], op);
 	}
 	if (!rc)
-		rc = wrep_move_wait_closed(w, &m, op);
+		rc = wrep_idle_check(w, &m, op);
 	if (!rc)
 		rc = wrep_admit_move(w, m.to, m.from);
 	if (!rc)

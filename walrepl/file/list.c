@@ -5,6 +5,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "file/file.h"
 #include "local/local.h"
@@ -31,8 +32,8 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
 
 			pthread_mutex_lock(&all[i]->lock);
 			f = wrep_db_seen(all[i], k);
+			name = f && wrep_side_list(f) ? wrep_dir_name_in(f->name, path) : NULL;
 			pthread_mutex_unlock(&all[i]->lock);
-			name = f ? wrep_dir_name_in(f->name, path) : NULL;
 			if (name && !wrep_promotion_is_staging(f->name))
 				stop = each(arg, name);
 			wrep_file_unref(f);

@@ -11,6 +11,7 @@
 #include "db/table.h"
 #include "file/exchange.h"
 #include "file/file.h"
+#include "file/leftover.h"
 #include "file/namesake.h"
 #include "file/special.h"
 #include "local/links.h"
@@ -169,6 +170,8 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		wrep_dir_unref(dir);
 		return rc;
 	}
+	if (wrep_leftover_orphan(w, from, op) || wrep_leftover_remove(w, to, op))
+		return WREP_AGAIN;
 	kind = wrep_name_resolve(w, from, &db);
 	if (kind == WREP_DB && db)
 		rc = rename_replicated(db, from, to, flags, op);

@@ -4,6 +4,7 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "db/shm.h"
+#include "db/sides.h"
 #include "db/users.h"
 #include "file/ops.h"
 #include "pages/capture.h"
@@ -86,6 +87,8 @@ static void recover_if_writer_died(struct wrep_file *f, struct wrep_op *op) UNCH
 static int shm_flush(struct wrep_file *f, struct wrep_op *op)
 {
 	pthread_mutex_lock(&f->db->lock);
+	if (wrep_handle_may_write(op->handle) && !wrep_file_is_unlinked(f))
+		wrep_sides_closing(f->db);
 	recover_if_writer_died(f, op);
 	wrep_txn_unlock(f->db);
 	return 0;

@@ -7,7 +7,9 @@
 #include "base/report.h"
 #include "db/files.h"
 #include "db/previous.h"
+#include "db/sides.h"
 #include "db/users.h"
+#include "file/leftover.h"
 #include "file/ops.h"
 #include "local/local.h"
 #include "txn/waits.h"
@@ -69,6 +71,8 @@ static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
 		rc = checks->admit(f, flags, op);
 	if (!rc)
 		rc = wrep_file_opened(f, flags, false, op);
+	if (!rc)
+		wrep_side_opened(f, flags);
 	if (rc || !(flags & O_TRUNC))
 		return rc;
 	rc = empty(f, checks);
@@ -83,6 +87,8 @@ int wrep_side_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	struct wrep_db *db = f->db;
 	int rc = internal ? 0 : wrep_stale_admit_open(db, f, flags, op);
 
+	if (!rc && !internal && (flags & O_TRUNC)) /* then -ESTALE, and the kernel creates it */
+		rc = wrep_leftover_remove(db->w, f->name, op);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);
 		rc = internal ? wrep_file_opened(f, flags, true, op)

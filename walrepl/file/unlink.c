@@ -6,6 +6,7 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "file/leftover.h"
 #include "file/ops.h"
 #include "local/links.h"
 #include "local/local.h"
@@ -36,8 +37,10 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	struct wrep *w = db->w;
 	struct wrep_file *f = NULL;
 	bool put_off; /* until the manifest needs the -wal no more */
-	int rc;
+	int rc = kind == WREP_JOURNAL ? 0 : wrep_leftover_release(w, name, op);
 
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, false);
 	if (rc) {

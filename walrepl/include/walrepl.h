@@ -215,6 +215,8 @@ struct wrep_op_notes {
 	uint64_t exchanged_ids[2]; /* the same for each side of an exchange */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
+	bool found_idle;       /* the connections to the databases that it changes */
+	bool has_detached;     /* the daemon's connection to a closed database */
 	bool lacks_read_index; /* it has waited for one in vain */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };

@@ -12,6 +12,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "local/inside.h"
 #include "pages/playback.h"
@@ -184,7 +185,8 @@ void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, 
 	LOCK_SCOPE(l->lock);
 
 	wrep_names_file(db->name, kind, name);
-	if (fstatat(wrep_dir_fd(db->w, kind), name, &st, AT_SYMLINK_NOFOLLOW) < 0 || !st.st_size ||
+	if (fstatat(wrep_dir_fd(db->w, kind), name, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
+	    !(wrep_side_is_known(db->files[kind]) || (st.st_size && kind != WREP_SHM)) ||
 	    beside(l, db->name, kind))
 		return;
 	one = wrep_local_add_orphan(l, name, WREP_ORPHAN_LEFT);
@@ -211,10 +213,9 @@ void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct sta
 	LOCK_SCOPE(l->lock);
 
 	wrep_names_file(db->name, kind, name);
-	one = beside(l, db->name, kind) ? NULL : wrep_local_add_orphan(l, name, WREP_ORPHAN_PLAYED);
+	one = beside(l, db->name, kind) ? NULL : wrep_local_add_orphan(l, name, WREP_ORPHAN_LEFT);
 	if (!one)
 		return;
-	one->orphan.played_ms = wrep_now_ms();
 	if (wrep_local_make_backing(l, one, &as))
 		wrep_local_take_out(l, one);
 }

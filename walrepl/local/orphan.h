@@ -33,11 +33,11 @@
 /* Syncs the content of a side file that is about to be left, so that little remains to do under the locks. 0, also without
  * such a file, or -errno. [applier] */
 int wrep_orphan_sync(struct wrep_db *db, enum wrep_kind kind) EXCLUDES(db->lock);
-/* Entry `index` has removed the database. Its side file `kind` is left, unless that is empty or `sync_result`, from
+/* Entry `index` has removed the database. Its side file `kind` is left, unless that is hidden (db/sides.h) or `sync_result`, from
  * wrep_orphan_sync(), is an error. [applier] */
-void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result);
-/* The daemon has removed a side file of the database, whose attributes were `st`. An empty file has its name for a while, so
- * that a program which listed the directory before still finds it. [applier] */
+void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result)
+	REQUIRES(db->lock);
+/* A rename of the database has removed its side file, whose attributes were `st`. An empty file is left in its place. [applier] */
 void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct stat *st);
 /* Entry `index` gives a database the name `db`, which ends the orphaned side files of that name. If `is_copy`, a program on
  * this node copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */

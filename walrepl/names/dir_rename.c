@@ -1,7 +1,7 @@
 /* Renaming a directory: all that is in it gets another path, at once, on every node.
  *
- * Databases in it fare as one that is renamed (rename.c): as long as an application of the node that asks has one open,
- * the request waits a little, then gets EBUSY; elsewhere who has one open loses it. Files that are this node's alone go
+ * Databases in it fare as one that is renamed (rename.c): as long as an application of the node that asks is in a transaction,
+ * the request waits a little, then gets EBUSY. Otherwise all connections lose them. Files that are this node's alone go
  * along, and who has them open goes on, as who has the directory itself. Who asks for a path meanwhile (wrep_paths_hold())
  * finds either all of the former ones or all of the new ones.
  *
@@ -33,6 +33,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "apply/applier.h"
+#include "apply/idle.h"
 #include "base/array.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -66,19 +67,6 @@
 #define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
 
 /* ---- what applications ask for -------------------------------------------------------------------- */
-
-/* A database that prevents the move, since an application of this node has it open, with a
- * reference; NULL: there is none. (Ordinary files may be open.) */
-static struct wrep_db *find_open(struct wrep *w, const struct wrep_move *m)
-{
-	struct wrep_db *db, *found = NULL;
-
-	WREP_EACH_USED_DB(db, w) {
-		if (!found && wrep_path_moves(db->name, m) && wrep_users_keep(db))
-			found = wrep_db_ref(db);
-	}
-	return found;
-}
 
 /* What is this node's alone is in the way, too, and the log knows nothing of it. */
 static int check_place(struct wrep *w, struct wrep_entry *e)
@@ -120,24 +108,6 @@ static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct w
 	return wrep_propose(w, NULL, &e, 0, op);
 }
 
-int wrep_move_wait_closed(struct wrep *w, const struct wrep_move *m, struct wrep_op *op)
-{
-	struct wrep_db *db = find_open(w, m);
-	int rc = -EBUSY;
-
-	if (!db)
-		return 0;
-	if (!wrep_wait_is_late(op))
-		rc = wrep_wait_closed(op, db, 0);
-	else
-		wrep_logf(w, 'W',
-			  "refused rename name=%s to=%s: an application has a database in it open; "
-			  "close it first database=%s",
-			  m->from, m->to, db->name);
-	wrep_db_unref(db);
-	return rc;
-}
-
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
 {
 	const struct wrep_move m = {.from = wrep_dir_path(dir), .to = to};
@@ -153,7 +123,7 @@ int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct
 	if (!rc)
 		rc = wrep_commit_data_first(NULL, dir, op);
 	if (!rc)
-		rc = wrep_move_wait_closed(dir->w, &m, op);
+		rc = wrep_idle_check(dir->w, &m, op);
 	return rc ? rc : submit(dir, &e, op);
 }
 

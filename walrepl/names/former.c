@@ -15,13 +15,16 @@
 #include "db/files.h"
 #include "db/previous.h"
 #include "db/shm.h"
+#include "db/sides.h"
 #include "db/users.h"
+#include "local/orphan.h"
 #include "pages/capture.h"
 #include "pages/wal_chain.h"
 #include "snapshot/current_manifest.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
+#include "txn/side_files.h"
 #include "txn/streaming.h"
 #include "whole.h"
 
@@ -63,6 +66,10 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		if (old->files[WREP_JOURNAL] && old->held &&
 		    !wrep_journal_super(old->files[WREP_JOURNAL]->fd, old->super))
 			old->super[0] = '\0';
+		old->leaves[WREP_WAL] = wrep_side_is_known(old->files[WREP_WAL]);
+		old->leaves[WREP_SHM] = wrep_side_is_known(old->files[WREP_SHM]);
+		/* A writer would take the removal of any other journal for its commit. */
+		old->leaves[WREP_JOURNAL] = wrep_journal_is_at_rest(db);
 		wrep_streaming_forget(db); /* it reads through the capture */
 		old->capture = wrep_db_take_capture(db);
 		if (old->held && old->files[WREP_DB])
@@ -92,6 +99,15 @@ int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old)
 	invalidate(db->w, old->files[WREP_WAL]);
 	wrep_db_detach(db); /* the locks of its connection are on the old inode */
 	return 0;
+}
+
+void wrep_former_leave_sides(const struct wrep_former *old)
+{
+	struct stat st;
+
+	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++)
+		if (old->held && old->leaves[kind] && fstat(old->files[kind]->fd, &st) == 0)
+			wrep_orphan_trace(old->db, kind, &st);
 }
 
 void wrep_former_clear(struct wrep_former *old)

@@ -70,15 +70,13 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
  * or 0. Returns as wrep_assume_source(). */
 int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned flags,
 		      struct wrep_entry *e);
-/* Submits that entry for `db`, after its writes and when nobody has it open as a database. As wrep_rename(). No lock held. */
+/* Submits that entry for `db`, after its writes and when its connections are idle. As wrep_rename(). No lock held. */
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op);
 
 /* ---- dir_rename.c: a directory is renamed ------------------------------------------------------ */
 
-/* Give a directory another path, when nobody has a database in it open. As wrep_rename(). No lock held. */
+/* Give a directory another path, when the connections to its databases are idle. As wrep_rename(). No lock held. */
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op);
-/* 0 if no application of this node has a database open that would move; else WREP_AGAIN for a while, and then -EBUSY. */
-int wrep_move_wait_closed(struct wrep *w, const struct wrep_move *m, struct wrep_op *op);
 /* A committed RENAME of what is no database, or one that exchanges. [raftlog's thread] */
 void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			       struct rlog_buf *buf, struct rlog_request *req);

@@ -1,9 +1,8 @@
 /* Renaming a database: it gets another name, in order with its transactions, and takes the place of the one
  * that has that name, which is removed with it.
  *
- * SQLite says that renaming a database that is open corrupts it: so while an application of this node has
- * it open, the request waits a little (include/requests.h), then gets EBUSY.
- * On other nodes, and here when somebody opens it while the entry is on its way, readers lose it: their
+ * SQLite says that renaming a database that is open corrupts it. So the request fails while an application of this node is
+ * in a transaction (apply/idle.h). Idle connections here, and all connections on other nodes, lose the database: their
  * descriptors are of an incarnation that is *revoked*. Reads and writes through it fail (ESTALE), what the
  * kernel kept of it is dropped, and its locks meet nobody's. The database goes on in another incarnation,
  * with a wrep_file and an inode number of its own over the same backing file, and with no side files:
@@ -54,6 +53,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "apply/applier.h"
+#include "apply/idle.h"
 #include "base/io.h"
 #include "base/path.h"
 #include "base/phase.h"
@@ -380,20 +380,12 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
 {
-	const int rc =
-		wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
+	int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
 
-	if (rc)
-		return rc;
-	if (!wrep_users_keep(db))
-		return submit(db, e, op);
-	if (!wrep_wait_is_late(op))
-		return wrep_wait_closed(op, db, 0);
-	wrep_logf(db->w, 'W',
-		  "refused rename name=%s to=%s: an application has the database open; "
-		  "close it first",
-		  db->name, e->name);
-	return -EBUSY;
+	if (!rc)
+		rc = wrep_idle_check(db->w, &(struct wrep_move){.from = db->name, .to = e->name},
+				     op);
+	return rc ? rc : submit(db, e, op);
 }
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
@@ -557,6 +549,8 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = wrep_side_files_remove(w, to);
 	if (!rc) {
 		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
+		if (r->work.op)
+			wrep_former_leave_sides(old);
 		wrep_orphans_meet(w, to, r->work.index, false);
 		if (r->work.op)
 			wrep_orphans_doubt(w, to, db->id);

@@ -22,6 +22,8 @@ struct wrep_conn_host {
 	void (*removed)(void *ctx, enum wrep_kind kind);
 	/* Does a replicated file have this name of the -wal? May be NULL. */
 	bool (*is_taken)(void *ctx, const char *name);
+	/* Called with true before the backing -wal is created, and with false afterwards. May be NULL. */
+	void (*creating)(void *ctx, bool begins);
 	void *ctx;
 };
 

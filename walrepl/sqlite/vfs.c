@@ -827,6 +827,21 @@ static const sqlite3_io_methods wal_methods = {
 	.xDeviceCharacteristics = vfs_characteristics,
 };
 
+/* As openat(). */
+static int wal_create(struct wrep_vfs *v)
+{
+	int fd, error;
+
+	if (v->host.creating)
+		v->host.creating(v->host.ctx, true);
+	fd = openat(v->host.data_fd, v->wal_name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	error = errno;
+	if (v->host.creating)
+		v->host.creating(v->host.ctx, false);
+	errno = error;
+	return fd;
+}
+
 /* An application must be able to open the -wal that we made: it belongs to whom the database
  * belongs to, as os_unix.c's findCreateFileMode() has it. Only root can give it away; without that,
  * the daemon's user owns both. */
@@ -839,7 +854,7 @@ static int wal_open(struct wrep_vfs *v)
 		return fd;
 	if (fstat(v->db_fd, &st))
 		return -1;
-	fd = openat(v->host.data_fd, v->wal_name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	fd = wal_create(v);
 	if (fd < 0)
 		return -1;
 	if (geteuid() == 0 && fchown(fd, st.st_uid, st.st_gid))

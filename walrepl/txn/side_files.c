@@ -53,6 +53,19 @@ bool wrep_journal_is_hot(struct wrep_db *db)
 	return wrep_journal_check_hot(db) > 0;
 }
 
+bool wrep_journal_is_at_rest(struct wrep_db *db)
+{
+	const struct wrep_file *journal = db->files[WREP_JOURNAL];
+	bool is;
+
+	if (!journal || journal->lost || db->txn.kind || db->pending ||
+	    db->extra->journal.is_open || wrep_db_pin(db, true))
+		return false;
+	is = !wrep_journal_check_hot(db) && db->files[WREP_JOURNAL];
+	wrep_db_unpin(db);
+	return is;
+}
+
 bool wrep_wal_has_frames(struct wrep_db *db)
 {
 	struct wrep_file *wal = wrep_db_file(db, WREP_WAL);

@@ -12,5 +12,7 @@ bool wrep_wal_has_frames(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_journal_is_hot(struct wrep_db *db) REQUIRES(db->lock);
 /* The same as 1 or 0, and -EIO if the journal cannot be read. For callers whose answer decides when a transaction commits. */
 int wrep_journal_check_hot(struct wrep_db *db) REQUIRES(db->lock);
+/* Is there a -journal that belongs to no transaction, as TRUNCATE and PERSIST leave it? */
+bool wrep_journal_is_at_rest(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -307,13 +307,14 @@ def test_rsyncs_name_of_an_incomplete_copy_is_a_database(cluster):
     check_values(cluster.nodes, {"a/app.db": "2"})
 
 
-def test_rename_of_an_open_database_is_refused(node):
+def test_rename_during_a_transaction_is_refused(node):
     make(node, "x.db", 1)
     with Connection(node, "x.db", busy_ms=1000) as connection:
-        assert connection.value("SELECT x FROM t") == 1
+        connection.execute("BEGIN IMMEDIATE")
         refused(node, "busy", "mv", "x.db", "y.db")
-        assert "has the database open" in node.log_text()
+        assert "has a transaction open" in node.log_text()
         connection.execute("INSERT INTO t VALUES(2)")
+        connection.execute("COMMIT")
     ok("mv", "x.db", "y.db", node=node)
     assert values(node, "y.db") == "1,2"
 

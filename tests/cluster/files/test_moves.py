@@ -89,8 +89,8 @@ def test_what_a_killed_application_left_is_folded_at_once(cluster):
     for mode in MODES:
         db = f"{mode}.db"
         leave(leader, db, mode)
-        until("the -wal and the -journal are gone", lambda: not side_files(leader, db) or mode == "persist")
-        until("it is so on the disk", lambda: not (leader.data / f"{db}-journal").exists())
+        until("the -wal and the -journal are gone", lambda: not list(leader.data.glob(f"{db}-*")))
+        until("no side file is listed", lambda: not set(side_files(leader, db)) - {f"{db}-shm"})
         assert rows(leader.data / db) == "1,2\nok"
         cluster.check_sound(db)
         sql(leader, db, "INSERT INTO t VALUES(4, NULL)", busy_ms=5000)

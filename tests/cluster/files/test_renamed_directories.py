@@ -197,12 +197,13 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
         assert ok("cat", "young/q/in/deep/closed.txt", node=node) == "closed\n"
     sql(leader, "young/q/in/x.db", "INSERT INTO t VALUES(4)", busy_ms=5000)
 
-    # an application of this node keeps it where it is; those of others lose the database
+    # a transaction on this node keeps it where it is; applications on others lose the database
     with Connection(leader, "young/q/z.db") as connection:
+        connection.execute("BEGIN")
         assert connection.value("SELECT x FROM t") == 3
         attempt = run([PYTHON, "-c", RENAME, "young", "p"], cwd=str(leader.mnt))
         assert attempt.code and "busy" in attempt.err, attempt
-        assert "has a database in it open" in leader.log_text()
+        assert "has a transaction open" in leader.log_text()
     with Connection(follower, "young/q/z.db") as connection:
         assert connection.value("SELECT x FROM t") == 3
         ok("mkdir", "p", node=leader)

@@ -1,4 +1,4 @@
-"""After a checkpoint for a dead writer, an empty -wal stays for a moment. No SQLite may take it for its own."""
+"""After a checkpoint for a dead writer, each SQLite gets the -wal of its own database, or none."""
 
 import pytest
 from harness import PYTHON, Connection, Node, SqlError, run, sql, until

@@ -1,0 +1,26 @@
+/* Keeps the times of a directory while the daemon makes or removes its own side files in it.
+ *
+ * tar fails if a directory changes while it is read. The modification time is set back on the disk. The change time cannot be,
+ * so the earlier one is reported until the directory changes again.
+ */
+#ifndef WALREPL_DB_DIR_TIMES_H
+#define WALREPL_DB_DIR_TIMES_H
+
+#include <sys/stat.h>
+#include "base/wrep.h"
+
+/* w->lock guards it. */
+struct wrep_dir_times {
+	unsigned sequence; /* odd while the times are frozen */
+	struct {
+		struct timespec mtime, ctime;
+	} shown, actual; /* `shown` is reported while the backing directory has `actual` */
+};
+
+/* These two enclose a brief change to the directory that holds `path`. They take w->lock. [applier] */
+void wrep_dir_times_freeze(struct wrep *w, const char *path);
+void wrep_dir_times_thaw(struct wrep *w, const char *path);
+/* The attributes of the backing directory of `d` (NULL: the top), with the times that applications see. 0 or -errno. */
+int wrep_dir_times_stat(struct wrep *w, struct wrep_dir *d, struct stat *st);
+
+#endif

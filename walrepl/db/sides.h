@@ -1,0 +1,32 @@
+/* Which side files of a database applications see.
+ *
+ * The daemon's own connection needs a -wal and a -shm, also when a program only reads the database file. It also keeps SQLite
+ * from removing them at its last close. Such files are hidden, with two exceptions:
+ *
+ *  - A -wal with content is shown, because a copy without it would lack commits. It is hidden once the checkpoint after the last
+ *    close is queued, because opens wait for that.
+ *  - A name that was shown stays until an application removes it or SQLite closes it. The daemon may only empty the file.
+ */
+#ifndef WALREPL_DB_SIDES_H
+#define WALREPL_DB_SIDES_H
+
+#include "db/db.h"
+
+/* Does the backing -wal have no content, or not exist? */
+bool wrep_sides_wal_is_empty(struct wrep_db *db) REQUIRES(db->lock);
+/* Has an application made or seen the side file `f`, which may be NULL? */
+bool wrep_side_is_known(const struct wrep_file *f);
+/* Does a listing show `f`, which is any file of a database? Then its name stays. */
+bool wrep_side_list(struct wrep_file *f) REQUIRES(f->db->lock);
+
+/* An application has opened the side file with these flags of open(2). */
+void wrep_side_opened(struct wrep_file *f, int flags) REQUIRES(f->db->lock);
+/* SQLite closes the -shm, so the -wal and the -shm may go, as on a local disk. */
+void wrep_sides_closing(struct wrep_db *db) REQUIRES(db->lock);
+/* The last application has closed the database, and has left its -wal and -shm to the daemon. */
+void wrep_sides_inherit(struct wrep_db *db) REQUIRES(db->lock);
+/* An application opens the database with `flags`. 0; -EBUSY, with a log line: it may be a copier from which a -wal was
+ * hidden, and the checkpoint has failed. */
+int wrep_sides_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
+
+#endif
