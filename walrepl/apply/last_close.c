@@ -89,7 +89,7 @@ static void remove_unseen(struct wrep_db *db)
 	assert(db->apply.last_closing);
 	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_SHM; kind++) {
 		if (!is_idle(db) || wrep_db_is_fenced(db) || !wrep_sides_wal_is_empty(db) ||
-		    wrep_side_is_known(db->files[kind]))
+		    wrep_side_is_known(db->files[kind]) || wrep_side_is_taken(db->w, db->name, kind))
 			continue;
 		wrep_db_backing_name(db, kind, name);
 		if (unlinkat(wrep_dir_fd(db->w, kind), name, 0) == 0)

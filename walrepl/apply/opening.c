@@ -84,7 +84,7 @@ static bool overwrites_own(struct wrep_file *f, int flags, const struct wrep_op 
 {
 	struct wrep_db *db = f->db;
 
-	return (flags & O_TRUNC) && op->request && !op->notes.found_idle && db->opens &&
+	return (flags & O_TRUNC) && op->request && !op->notes.found_idle && db->users.connections &&
 	       !db->txn.kind && wrep_db_holds_database(db) && wrep_db_may_write(db) &&
 	       wrep_hold_of(db->w, op->tid, f) == WREP_HOLD_OPEN;
 }

@@ -18,6 +18,8 @@ bool wrep_sides_wal_is_empty(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_side_is_known(const struct wrep_file *f);
 /* Does a listing show `f`, which is any file of a database? Then its name stays. */
 bool wrep_side_list(struct wrep_file *f) REQUIRES(f->db->lock);
+/* The database's own side file takes the place of a copied one, which programs know. Takes the locks. [applier] */
+void wrep_side_keep_name(struct wrep_db *db, enum wrep_kind kind);
 
 /* An application has opened the side file with these flags of open(2). */
 void wrep_side_opened(struct wrep_file *f, int flags) REQUIRES(f->db->lock);

@@ -486,17 +486,24 @@ uint64_t wrep_orphan_played_index(struct wrep_file *f)
 	return f->local->orphan.played_index;
 }
 
-void wrep_orphans_make_way(struct wrep_db *db)
+/* False: the database has no played file of that kind. */
+static bool remove_played(struct wrep_db *db, enum wrep_kind kind)
 {
 	struct wrep_locals *l = db->w->locals;
 	LOCK_SCOPE(l->lock);
+	struct wrep_local *one = beside(l, db->name, kind);
 
-	for (size_t i = 0; i < SIDES; i++) {
-		struct wrep_local *one = beside(l, db->name, sides[i]);
+	if (!is_in(one, WREP_ORPHAN_PLAYED))
+		return false;
+	wrep_local_take_out(l, one);
+	return true;
+}
 
-		if (is_in(one, WREP_ORPHAN_PLAYED))
-			wrep_local_take_out(l, one);
-	}
+void wrep_orphans_make_way(struct wrep_db *db)
+{
+	for (size_t i = 0; i < SIDES && db->w->locals->held_count; i++)
+		if (remove_played(db, sides[i]))
+			wrep_side_keep_name(db, sides[i]);
 }
 
 static bool is_played(const struct wrep_local *one)
@@ -530,7 +537,7 @@ static void tidy(struct wrep_locals *l, struct wrep_local *one)
 		return;
 	one->orphan.looks_empty =
 		one->orphan.played_ms && wrep_now_ms() - one->orphan.played_ms > PLAYED_MS;
-	if (id ? version > one->orphan.played_version : one->orphan.looks_empty /* a trace */)
+	if (id && version > one->orphan.played_version)
 		wrep_local_take_out(l, one);
 }
 
