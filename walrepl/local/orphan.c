@@ -300,6 +300,14 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 	return fits;
 }
 
+/* A whole copy without a transaction, such as any -shm, has nothing to play. */
+static void skip_if_void(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
+	REQUIRES(l->lock)
+{
+	if (is_in(one, WREP_ORPHAN_COPIED) && !has_transaction(l, one, kind))
+		wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED); /* a note that stays is harmless */
+}
+
 int wrep_orphans_admit(struct wrep_db *db, int flags)
 {
 	struct wrep_locals *l = db->w->locals;
@@ -311,6 +319,7 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 	for (size_t i = 0; i < SIDES; i++) {
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 
+		skip_if_void(l, one, sides[i]);
 		/* A program that copies the database takes a played file along. An SQLite is kept from it when it opens that. */
 		if (!one || (is_in(one, WREP_ORPHAN_PLAYED) && (flags & O_ACCMODE) == O_RDONLY))
 			continue;
@@ -493,6 +502,7 @@ static bool remove_played(struct wrep_db *db, enum wrep_kind kind)
 	LOCK_SCOPE(l->lock);
 	struct wrep_local *one = beside(l, db->name, kind);
 
+	skip_if_void(l, one, kind);
 	if (!is_in(one, WREP_ORPHAN_PLAYED))
 		return false;
 	wrep_local_take_out(l, one);
