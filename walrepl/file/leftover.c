@@ -30,10 +30,11 @@ static int free_file(struct wrep_file *f, enum fate fate, struct wrep_op *op) RE
 	struct wrep_db *db = f->db;
 
 	/* A program that has just copied the database still counts as its user. */
+	if (db->opens && f->was_shown && (!f->is_used || fate == IS_ORPHANED) &&
+	    !wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
 	if (db->opens)
-		return f->was_shown && (!f->is_used || fate == IS_ORPHANED) && !wrep_wait_is_late(op)
-			       ? wrep_wait_closed(op, db, 0)
-			       : 0;
+		return 0;
 	if (!is_free(db, f->kind)) {
 		f->was_shown = true;
 		return wrep_last_close_await(db, op);
