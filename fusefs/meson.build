@@ -62,6 +62,7 @@ fusefs_sources = files(
   'core/after_write.c',
   'core/cache.c',
   'core/catch_up.c',
+  'core/growth.c',
   'core/handle.c',
   'core/hints.c',
   'core/inode.c',

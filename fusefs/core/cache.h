@@ -20,6 +20,8 @@ struct fsd_cache {
 	bool has_pages : 1;   /* a handle that can read has been opened */
 	_Atomic unsigned
 		write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
+	/* Public, and needs no lock: an ordinary file has been opened with O_RDWR. */
+	_Atomic bool may_be_mapped;
 	/* The kernel takes the file for at least this long, unless it has been cut. */
 	uint64_t known_end;
 };

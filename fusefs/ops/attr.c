@@ -17,6 +17,7 @@
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/catch_up.h"
+#include "core/growth.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/killpriv.h"
@@ -108,6 +109,15 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 		fsd_leave(fs);
 }
 
+static void reply_attr(fuse_req_t req, const struct fsd_inode *inode, const struct stat *st,
+		       double timeout_s)
+{
+	const struct fuse_entry_param reply = {.attr = *st, .attr_timeout = timeout_s};
+
+	if (!fsd_growth_holds_reply(req, inode, &reply))
+		fuse_reply_attr(req, st, timeout_s);
+}
+
 /* `by_handle`: the kernel asks for a read or write of an open file. */
 static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handle)
 {
@@ -152,7 +162,7 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st, attr_timeout(fs, inode, &st, is_covered));
+		reply_attr(req, inode, &st, attr_timeout(fs, inode, &st, is_covered));
 	if (inode)
 		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);

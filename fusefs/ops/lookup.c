@@ -31,6 +31,7 @@
 #include <xxhash.h>
 #include "core/admission.h"
 #include "core/catch_up.h"
+#include "core/growth.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/reparent.h"
@@ -189,6 +190,8 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		entry.attr_timeout = fsd_directory_moment(fs, inode->id);
 	inode->owner = entry.attr.st_uid;
 	fsd_inode_looked_up(fs, inode);
+	if (!fi && fsd_growth_holds_reply(req, inode, &entry))
+		return 0;
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)
 		fsd_inode_forget(fs, entry.ino, 1);

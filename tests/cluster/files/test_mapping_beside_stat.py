@@ -1,0 +1,44 @@
+"""When a stat brings a new size, the kernel cuts its cache there, even if the file has grown again by then."""
+
+import pytest
+from test_files_on_any_node import Program, nodes, wait_delegating  # noqa: F401
+
+# Python's mmap ends with the file. The kernel visits all the distant mappings before it cuts, which widens the race.
+MAP = """
+    import ctypes
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype, libc.mmap.argtypes, libc.msync.argtypes = ctypes.c_long, [ctypes.c_long] * 6, [ctypes.c_long] * 3
+    address = libc.mmap(0, 4096, mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED, fd, 0)
+    for _ in range(30000):
+        assert libc.mmap(0, 1, mmap.PROT_READ, mmap.MAP_SHARED, fd, 1 << 30) != -1
+"""
+GROW_AND_STORE = """
+    import time
+    for number in range(1, rounds + 1):
+        for _ in range(8):
+            write(grower, b'x')
+        while len(pread(fd, 4096, 0)) <= 8 * number:
+            pass
+        ctypes.memset(address + 8 * number, ord('y'), 1)
+        time.sleep(0.1)  # leaves the page dirty for a late cut
+        assert libc.msync(address, 4096, 4) == 0  # MS_SYNC
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("grows_on", "flags", "rounds"), [(0, "0", 60), (1, "O_DSYNC", 30)], ids=["here", "elsewhere"])
+def test_stat_discards_no_store_into_a_growing_file(nodes, grows_on, flags, rounds):  # noqa: F811
+    wait_delegating(nodes)
+    name = f"grown-{grows_on}"
+    writer, *watchers = (Program(nodes.nodes[0]) for _ in range(5))
+    writer.do(f"rounds, fd = {rounds}, open('{name}', O_CREAT | O_RDWR); write(fd, b'x'); fsync(fd)")
+    writer.do(f"grower = open('{nodes.nodes[grows_on].path(name)}', O_WRONLY | O_APPEND | {flags})")
+    writer.do(MAP)
+    for watcher in watchers:
+        watcher.do(f"fd = open('{name}', O_RDWR)")
+        watcher.do(MAP)
+    for watcher, subject in zip(watchers, ["fd", repr(name)] * 2):
+        watcher.send(f"while stat({subject}).st_size <= {8 * rounds}: pass")
+    writer.do(GROW_AND_STORE)
+    assert [watcher.receive() for watcher in watchers] == [None] * 4
+    assert nodes.nodes[2].path(name).read_bytes() == b"x" + b"xxxxxxxy" * rounds
