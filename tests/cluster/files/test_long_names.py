@@ -1,5 +1,6 @@
 """File names have up to 255 bytes and paths up to 4,095, whatever the file holds. Levels below 8 allow less."""
 
+import ctypes
 import errno
 import os
 import sqlite3
@@ -13,6 +14,7 @@ from harness import LEVEL, Cluster, run, sql, until
 from test_archive import Archiver
 
 DEEP = "/".join(["d" * 255] * 15 + ["e" * 200])  # leaves 54 bytes for a name
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
 WIDE = "漢" * 85
 TARGET = "t/" * 2047 + "t"
 
@@ -138,6 +140,23 @@ def test_every_call_refuses_one_byte_more(shared_node, db):
         os.removedirs(DEEP)
 
 
+def test_local_file_outlasts_a_move_beyond_the_limit(node):
+    """The Raft log decides a rename, and knows no local files."""
+    wait_level([node], LEVEL)
+    name = f"run/{'p' * 200}.pid"
+    with inside(node.mnt):
+        os.makedirs(DEEP)
+        os.mkdir("run")
+        with open(name, "w", encoding="ascii") as file:
+            os.rename("run", f"{DEEP}/run")
+            file.write("4711")
+    node.kill9()
+    node.start()
+    with inside(node.mnt):
+        os.rename(f"{DEEP}/run", "run")
+    assert node.path(name).read_text() == "4711"
+
+
 def test_earlier_level_keeps_its_limits_also_when_replayed(workspace):
     (node,) = Cluster(workspace, 1).start(hold=7).nodes
     wait_level([node], 7)
@@ -187,17 +206,21 @@ def test_longest_names_come_back_from_every_copy(workspace, node):
 
 
 @pytest.mark.soak
-def test_deepest_tree_survives_restart_and_export(workspace, node):
+def test_deep_tree_exhausts_neither_descriptors_nor_stack(workspace, node):
+    def dig(depth):
+        assert run(["sh", "-c", 'mkdir -p "$0" && printf text >"$0"f', "a/" * depth], 120, cwd=node.mnt).code == 0
+        return {"a/" * depth + "f": b"text"}
+
     wait_level([node], LEVEL)
-    deepest = {"a/" * 2047 + "f": b"text"}
     try:
-        assert run(["sh", "-c", f"mkdir -p {'a/' * 2047} && printf text >{'a/' * 2047}f"], 120, cwd=node.mnt).code == 0
-        node.stop()
-        node.start(timeout=120)
-        check(node.mnt, deepest)
+        wanted = dig(600)  # an export holds two descriptors for each level
         result = run(["prlimit", "--nofile=1024:", node.program, "export", node.mnt, workspace.base / "export"], 120)
         assert result.code == 0, result
-        check(workspace.base / "export", deepest)
+        check(workspace.base / "export", wanted)
+        wanted = dig(2047)
+        node.stop()
+        node.start(timeout=120)
+        check(node.mnt, wanted)
     finally:  # too deep for Python's recursion
         node.kill9()
         run(["rm", "-rf", node.data / "a", workspace.base / "export"])
@@ -216,4 +239,7 @@ def test_directory_rename_keeps_the_limit_on_all_paths(node):
             os.rename("many", f"{DEEP}/many")
         os.mkdir("few")
         os.rename("few", f"{DEEP}/few")
+        libc = ctypes.CDLL(None, use_errno=True)
+        assert libc.renameat2(AT_FDCWD, f"{DEEP}/few".encode(), AT_FDCWD, b"many", RENAME_EXCHANGE) == -1
+        assert ctypes.get_errno() == errno.ENOSPC
         os.rename("many", "longer")
