@@ -348,7 +348,8 @@ static int close_fence(struct wrep_db *db)
 		wrep_conn_fence_open(db->conn);
 		return rc;
 	}
-	wrep_orphans_make_way(db);
+	if (wal_mode)
+		wrep_orphans_make_way(db);
 	discard_overlay(db);
 	if (alone)
 		wrep_conn_let_in(db->conn);

@@ -25,6 +25,8 @@
 #include "txn/waits.h"
 #include "whole.h"
 
+#define STALLED_S 2 /* an open file that is not written for so long is no longer waited for */
+
 /* ---- one file ---------------------------------------------------------------------------------- */
 
 struct conversion {
@@ -43,8 +45,20 @@ static bool is_in_use(struct wrep_db *db)
 	return db->opens || db->txn.kind || db->pending || !wrep_db_is_current(db);
 }
 
+static bool makes_progress(struct wrep_db *db)
+{
+	struct timespec now;
+	LOCK_SCOPE(db->lock);
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	return db->pending ||
+	       (db->txn.kind && llabs(now.tv_sec - db->writing->mtime.tv_sec) <= STALLED_S);
+}
+
 static int wait_unused(struct wrep_db *db, struct wrep_op *op)
 {
+	if (makes_progress(db))
+		op->notes.late_ms = 0;
 	if (!wrep_wait_is_late(op))
 		return wrep_wait_closed(op, db, 0);
 	wrep_logf(db->w, 'W',
@@ -153,13 +167,14 @@ static void remove_regular(struct conversion *c)
 /* WREP_AGAIN or -errno. */
 static int convert(struct wrep_db *db, struct wrep_op *op)
 {
-	struct conversion *c;
+	struct conversion *c = NULL;
 	const int rc = is_in_use(db) ? wait_unused(db, op) : begin(db, db->name, op, &c);
 
-	if (rc)
+	if (!c)
 		return rc;
 	/* SQLite makes its own. */
-	if (op->handle && wrep_opens_as_sqlite(op->handle->flags) && wrep_orphan_is_played(c->orphan))
+	if (op->handle && wrep_opens_as_sqlite(op->handle->flags) &&
+	    wrep_orphan_is_played(c->orphan))
 		wrep_local_unlink(c->orphan, NULL);
 	c->request = wrep_wait_for_step(op);
 	remove_regular(c);
@@ -329,7 +344,7 @@ int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags,
 {
 	const enum wrep_kind kind = wrep_name_resolve(db->w, to, NULL);
 	struct wrep_file *target = NULL;
-	struct conversion *c;
+	struct conversion *c = NULL;
 	int rc;
 
 	if (kind < WREP_WAL || kind > WREP_JOURNAL || !wrep_has_namesakes(db->w))
@@ -341,7 +356,7 @@ int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags,
 	rc = wrep_orphan_admit_name(db->w, to, op);
 	if (!rc)
 		rc = is_in_use(db) ? wait_unused(db, op) : begin(db, to, op, &c);
-	if (rc)
+	if (!c)
 		return rc;
 	c->rename = op;
 	c->op.done = paired;

@@ -102,8 +102,12 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	if (rc < 0)
 		return rc;
 	rc = rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
-	if (rc == -EROFS)
-		wrep_orphan_reopen(f);
+	if (rc != -EROFS)
+		return rc;
+	/* The database's delegation has lapsed since its copy. The close waits for it, and is repeated. */
+	if (op->request)
+		op->request->waits_ms = WREP_WAITS_LONG;
+	wrep_orphan_reopen(f);
 	return rc;
 }
 

@@ -333,7 +333,11 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 				  db->name, one->path);
 			return -EBUSY;
 		}
-		wrep_local_take_out(l, one);
+		if ((flags & O_ACCMODE) == O_RDONLY && is_in(one, WREP_ORPHAN_COPIED) &&
+		    db->state.sum.page_count) /* it has nothing to play */
+			wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
+		else
+			wrep_local_take_out(l, one);
 	}
 	return 0;
 }
@@ -380,6 +384,8 @@ static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *d
 	if (rc)
 		return rc;
 	one->orphan.played_bytes = fstat(one->file->fd, &st) < 0 ? 0 : (uint64_t)st.st_size;
+	if (!has_transaction(l, one, kind)) /* its header may come last */
+		one->orphan.played_bytes = 0;
 	one->orphan.played_index = 0;
 	rc = kind == WREP_WAL ? wrep_playback_wal(one->file->fd, db->overlay, db_fd)
 			      : wrep_playback_journal(one->file->fd, db->overlay, db_fd);
@@ -512,7 +518,7 @@ static bool remove_played(struct wrep_db *db, enum wrep_kind kind)
 void wrep_orphans_make_way(struct wrep_db *db)
 {
 	for (size_t i = 0; i < SIDES && db->w->locals->held_count; i++)
-		if (remove_played(db, sides[i]))
+		if (sides[i] != WREP_JOURNAL && remove_played(db, sides[i]))
 			wrep_side_keep_name(db, sides[i]);
 }
 

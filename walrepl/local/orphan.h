@@ -67,7 +67,7 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
 
 /* ---- played --------------------------------------------------------------------------------------- */
 
-/* Plays the database's whole side files into its overlay. `*has_content`: one of them is not empty. 0, or -errno with a log
+/* Plays the database's whole side files into its overlay. `*has_content`: one holds a transaction. 0, or -errno with a log
  * line. */
 int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
 /* Entry `index` has committed that. Returns 0, or -EIO if a restart may find them orphaned again. */
@@ -80,7 +80,7 @@ uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
 /* The file `id` is renamed to `db`. A side file that came after the previous database of that name may belong to this one, and
  * waits to be copied again or removed. [applier] */
 void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
-/* The daemon makes the database's own side files, so the played ones go at once. [applier] */
+/* The daemon makes the database's own -wal and -shm, so the played ones go at once. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db);
 /* Played files begin to look empty, and go when another node has written their database. [snapshotter] */
 void wrep_orphans_tidy(struct wrep *w);

@@ -401,6 +401,8 @@ int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const str
 		error = check_side_names(s, index, e, n);
 	if (error == -ENOMEM)
 		return error;
+	if (error == -EPERM && makes && !e->link_to) /* the repeated call makes a side file */
+		error = WREP_OUTDATED;
 	if (error && is_past) /* it may be this entry that removed it */
 		leave(out, -EIO);
 	else if (error)

@@ -28,7 +28,7 @@ def places(shared_cluster, workspace):
     here.mkdir()
     yield here, there
     for place in (here, there):  # each node has its own played files
-        ok("find", place, "-mindepth", "1", "-delete")
+        ok("rm", "-rf", *place.iterdir())
 
 
 @pytest.fixture
@@ -117,6 +117,25 @@ def test_lone_wal_is_replicated_and_joins_its_database_on_another_node(places, p
     assert (there / "x.db-wal").read_bytes() == pair["-wal"]
     (there / "x.db").write_bytes(pair[""])
     assert count(here / "x.db") == 3
+
+
+def test_copied_side_files_outlast_a_read_of_its_database(places, workspace):
+    here, _ = places
+    ok("sqlite3", workspace.base / "x.db", "CREATE TABLE t(x)")
+    ok("cp", workspace.base / "x.db", here)
+    (here / "x.db-journal").write_bytes(bytes(32))
+    (here / "x.db-shm").write_bytes(bytes(32))
+    (here / "x.db").read_bytes()
+    assert sorted(os.listdir(here)) == ["x.db", "x.db-journal", "x.db-shm"]
+
+
+def test_wal_whose_header_comes_last_is_played(places, pair):
+    here, there = places
+    (here / "x.db").write_bytes(pair[""])
+    (here / "x.db-wal").write_bytes(bytes(512) + pair["-wal"][512:])
+    with open(os.open(here / "x.db-wal", os.O_WRONLY), "wb") as file:
+        file.write(pair["-wal"][:512])
+    assert count(there / "x.db") == 3
 
 
 def test_wal_is_not_played_into_a_copy_that_was_used(places, pair):
