@@ -71,8 +71,12 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 		return 0;
 	if (!db->opens || !db->files[WREP_DB] || db->txn.kind == WREP_TXN_COPY)
 		return 1;
-	if (!op->tid || wrep_hold_of(w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN)
-		return 0; /* some programs' own VFS truncates */
+	if (!op->tid || wrep_hold_of(w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN) {
+		if ((flags & O_ACCMODE) != O_WRONLY)
+			return 0; /* some programs' own VFS truncates */
+		if (!db->state.sum.page_count || wrep_db_is_plain(db))
+			return 1; /* it copies both files at once */
+	}
 	if (!wrep_wait_is_late(op))
 		return wrep_wait_closed(op, db, 0);
 	wrep_logf(

@@ -49,12 +49,22 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	return -ESTALE; /* SQLite then finds no such file */
 }
 
+/* As wrep_name_resolve(), but also finds a regular file, whose commit may be about to make it a database. */
+static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db **db)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind = WREP_DB;
+
+	*db = wrep_names_split(name, &kind, base) ? wrep_db_by_name(w, base) : NULL;
+	return kind;
+}
+
 /* `f`, which is called `name`, is whole. If its database is a closed and complete copy too, `f` is played into it. As
  * wrep_file_flush(). */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
-	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
+	const enum wrep_kind kind = resolve(w, name, &db);
 	const uint64_t played_index = wrep_orphan_played_index(f);
 	bool busy, belongs;
 	int rc = 0;
@@ -69,6 +79,13 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		return 0;
 	}
 	pthread_mutex_lock(&db->lock);
+	if (db->pending && db->txn.kind == WREP_TXN_COPY && !op->hasty) {
+		wrep_wait_is_late(op); /* marks the close as repeated */
+		rc = wrep_wait_decided(op, db);
+		pthread_mutex_unlock(&db->lock);
+		wrep_db_unref(db);
+		return rc;
+	}
 	busy = db->opens;
 	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */

@@ -35,6 +35,7 @@ struct wrep_orphan {
 	uint64_t played_index, played_bytes;
 	uint64_t played_ms;
 	uint64_t played_id, played_version; /* of the database, after that COMMIT */
+	bool is_in_overlay;		    /* the database's next COMMIT contains it */
 	bool is_late;			    /* it came after its database */
 	bool looks_empty;		    /* while it is PLAYED */
 };

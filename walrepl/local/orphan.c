@@ -270,6 +270,7 @@ int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
 		return 0;
 	if (!is_in(one, WREP_ORPHAN_WRITING))
 		return is_repeated;
+	one->orphan.is_in_overlay = false;
 	wrep_local_set_state(l, one, WREP_ORPHAN_COPIED); /* the note stays the same */
 	return 1;
 }
@@ -387,6 +388,7 @@ static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *d
 	if (!has_transaction(l, one, kind)) /* its header may come last */
 		one->orphan.played_bytes = 0;
 	one->orphan.played_index = 0;
+	one->orphan.is_in_overlay = true;
 	rc = kind == WREP_WAL ? wrep_playback_wal(one->file->fd, db->overlay, db_fd)
 			      : wrep_playback_journal(one->file->fd, db->overlay, db_fd);
 	wrep_local_unpin(l, one);
@@ -465,8 +467,10 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 
 		if (one && one->orphan.played_index != index)
 			doubt(l, one);
-		if (!is_in(one, WREP_ORPHAN_COPIED))
+		if (!is_in(one, WREP_ORPHAN_COPIED) ||
+		    (sides[i] != WREP_SHM && !one->orphan.is_in_overlay))
 			continue;
+		one->orphan.is_in_overlay = false;
 		one->orphan.played_index = index;
 		one->orphan.played_id = db->id;
 		one->orphan.played_version = db->state.version;

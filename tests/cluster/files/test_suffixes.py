@@ -138,6 +138,17 @@ def test_wal_whose_header_comes_last_is_played(places, pair):
     assert count(there / "x.db") == 3
 
 
+@pytest.mark.parametrize("order", [("", "-wal"), ("-wal", "")], ids=["database first", "database last"])
+def test_both_files_are_open_during_their_copy(places, pair, order):
+    here, there = places
+    files = {suffix: os.open(here / f"x.db{suffix}", os.O_WRONLY | os.O_CREAT) for suffix in pair}
+    for suffix in order:
+        os.write(files[suffix], pair[suffix])
+    for suffix in order:
+        os.close(files[suffix])
+    assert count(there / "x.db") == 3
+
+
 def test_wal_is_not_played_into_a_copy_that_was_used(places, pair):
     here, there = places
     (here / "x.db").write_bytes(pair[""])
