@@ -36,6 +36,7 @@ struct conversion {
 	struct wrep_request *request; /* is repeated afterwards, unless there is ... */
 	struct wrep_op *rename;	      /* ... this, which ends */
 	struct wrep_entry unlink;
+	bool keeps_source;
 };
 
 static bool is_in_use(struct wrep_db *db)
@@ -332,7 +333,7 @@ static void paired(struct wrep_op *op, int result)
 	struct conversion *c = (struct conversion *)op;
 	struct wrep_op *rename = c->rename;
 
-	if (!result) {
+	if (!result && !c->keeps_source) {
 		remove_regular(c);
 		return;
 	}
@@ -340,7 +341,8 @@ static void paired(struct wrep_op *op, int result)
 	rename->done(rename, result);
 }
 
-int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
+static int make_side_file(struct wrep_db *db, const char *to, unsigned flags, bool keeps_source,
+			  struct wrep_op *op)
 {
 	const enum wrep_kind kind = wrep_name_resolve(db->w, to, NULL);
 	struct wrep_file *target = NULL;
@@ -359,6 +361,7 @@ int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags,
 	if (!c)
 		return rc;
 	c->rename = op;
+	c->keeps_source = keeps_source;
 	c->op.done = paired;
 	rc = wrep_orphan_renamed(db->w, to, &c->op);
 	if (rc < 0) {
@@ -366,6 +369,16 @@ int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags,
 		return rc;
 	}
 	if (!rc)
-		remove_regular(c);
+		paired(&c->op, 0);
 	return WREP_PENDING;
+}
+
+int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags, struct wrep_op *op)
+{
+	return make_side_file(db, to, flags, false, op);
+}
+
+int wrep_link_to_side_file(struct wrep_db *db, const char *to, struct wrep_op *op)
+{
+	return make_side_file(db, to, RENAME_NOREPLACE, true, op);
 }

@@ -21,5 +21,7 @@ int wrep_namesakes_before_rename(struct wrep_db *db, const char *to, struct wrep
 /* As wrep_rename(), of the replicated file `db` to a reserved name. -EPERM: its content is not that of a side file. */
 int wrep_rename_to_side_file(struct wrep_db *db, const char *to, unsigned flags,
 			     struct wrep_op *op);
+/* The same for wrep_hard_link(). The side file is a copy of `db`, which stays. */
+int wrep_link_to_side_file(struct wrep_db *db, const char *to, struct wrep_op *op);
 
 #endif

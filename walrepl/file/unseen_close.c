@@ -5,6 +5,8 @@
 #include "db/users.h"
 #include "scope.h"
 #include "sqlite/formats.h"
+#include "local/local.h"
+#include "local/orphan.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
 #include "txn/fate.h"
@@ -26,6 +28,8 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
 bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle)
 {
 	f = wrep_file_now(f);
+	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
+		return !wrep_opens_as_sqlite(handle->flags) && wrep_orphan_awaits_close(f);
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);

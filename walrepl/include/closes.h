@@ -31,7 +31,8 @@ static inline bool wrep_opens_as_sqlite(int flags)
 /* Should a new handle with these flags get no FLUSH? If the kernel can do that, the host sets its `closes_unseen`. */
 bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
 
-/* Has a commit made a database of the file that `handle` still writes as a regular one? Then its mappings go on. */
+/* Has a commit made a database of the file that `handle` still writes as a regular one, or does it still copy a side file? Then
+ * its mappings go on. */
 bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle);
 
 /* Is it a copied database that no other handle may use as SQLite, so that `handle` may continue its upload? */

@@ -129,6 +129,33 @@ int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file 
 	return rc;
 }
 
+int wrep_orphan_duplicate(struct wrep_file *f, enum wrep_kind kind, const char *to)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local, *copy;
+	struct stat st;
+	int rc;
+	LOCK_SCOPE(l->lock);
+
+	if (!is_in(one, WREP_ORPHAN_PLAYED) &&
+	    (!is_in(one, WREP_ORPHAN_COPIED) || has_transaction(l, one, kind)))
+		return -EPERM;
+	copy = wrep_local_add_orphan(l, to, WREP_ORPHAN_PLAYED);
+	if (!copy)
+		return -ENOMEM;
+	copy->orphan.played_id = one->orphan.played_id;
+	copy->orphan.played_version = one->orphan.played_version;
+	copy->orphan.is_late = has_transaction(l, one, kind); /* see doubt() */
+	rc = wrep_local_pin(l, one);
+	if (!rc) {
+		rc = fstat(f->fd, &st) < 0 ? -errno : fill(l, copy, f->fd, &st);
+		wrep_local_unpin(l, one);
+	}
+	if (rc)
+		wrep_local_take_out(l, copy);
+	return rc;
+}
+
 void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index)
 {
 	LOCK_SCOPE(w->locals->lock);
@@ -273,6 +300,13 @@ int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
 	one->orphan.is_in_overlay = false;
 	wrep_local_set_state(l, one, WREP_ORPHAN_COPIED); /* the note stays the same */
 	return 1;
+}
+
+bool wrep_orphan_awaits_close(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	return is_in(f->local, WREP_ORPHAN_WRITING);
 }
 
 void wrep_orphan_reopen(struct wrep_file *f)

@@ -44,6 +44,9 @@ void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct sta
 void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy);
 /* Makes the whole side file `name` durably from the content of `fd`. 0 with a reference in `*out`, or -errno. */
 int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file **out);
+/* Copies `f`, a side file of `kind`, to the name `to` as a played file. 0; -EPERM: `f` is still being written, or holds a
+ * transaction that its database lacks; -errno. */
+int wrep_orphan_duplicate(struct wrep_file *f, enum wrep_kind kind, const char *to);
 /* Entry `index` gives `name` itself to a replicated file, which replaces the orphaned one. [applier] */
 void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
@@ -52,6 +55,8 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 /* An application closes `f`. 1: it is whole now, and may be played; 0: nothing has changed; -EIO: a write to it has failed.
  * `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
+/* Has `f` changed since its last close? Only then does a close follow that commits a write from a mapping. */
+bool wrep_orphan_awaits_close(struct wrep_file *f);
 /* Takes that close back, because it will be repeated from its beginning. */
 void wrep_orphan_reopen(struct wrep_file *f);
 /* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */

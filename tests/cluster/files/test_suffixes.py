@@ -2,6 +2,7 @@
 
 import contextlib
 import fcntl
+import mmap
 import os
 import sqlite3
 
@@ -157,6 +158,31 @@ def test_wal_is_not_played_into_a_copy_that_was_used(places, pair):
     assert count(there / "x.db") == 1
     (here / "x.db").write_bytes(pair[""])
     assert count(there / "x.db") == 3
+
+
+def test_wal_is_copied_through_a_mapping(places, pair):
+    here, there = places
+    (here / "x.db").write_bytes(pair[""])
+    with open(here / "x.db-wal", "w+b") as file:
+        file.truncate(len(pair["-wal"]))
+        with mmap.mmap(file.fileno(), 0) as mapping:
+            mapping[:] = pair["-wal"]
+            mapping.flush()
+    assert count(there / "x.db") == 3
+
+
+@pytest.mark.parametrize("order", [("", "-wal"), ("-wal", "")], ids=["database first", "database last"])
+def test_pair_is_published_and_moved_by_links(places, pair, order):
+    here, there = places
+    for suffix, content in pair.items():
+        (here / "part").write_bytes(content)
+        os.link(here / "part", here / f"x.db{suffix}")
+        (here / "part").unlink()
+    for suffix in order:
+        os.link(here / f"x.db{suffix}", here / f"y.db{suffix}")
+    for suffix in order:
+        (here / f"x.db{suffix}").unlink()
+    assert count(there / "y.db") == count(here / "y.db") == 3
 
 
 @pytest.mark.soak
