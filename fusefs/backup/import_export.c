@@ -195,22 +195,10 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 	return 0;
 }
 
-/* A -wal or -journal belongs to one name of a database, so its other names show other rows. */
-static bool has_own_content(const struct fsd_entry *e)
+/* In a mount, a database with several names is read-only. So an import gives each name its own copy. */
+static bool is_imported_database(const struct copy *c, const struct fsd_entry *e)
 {
-	static const char *const sides[] = {"-wal", "-journal"};
-	char side[NAME_MAX + 16];
-	struct stat st;
-
-	for (int i = 0; i < 2; i++) {
-		snprintf(side, sizeof(side), "%s%s", e->name, sides[i]);
-		if (!fstatat(e->dir_fd, side, &st, AT_SYMLINK_NOFOLLOW) && st.st_size) {
-			AUTO_CLOSE const int fd = fsd_name_open_file(e->dir_fd, e->name, &st);
-
-			return fsd_file_is_database(fd);
-		}
-	}
-	return false;
+	return c->own_data && S_ISREG(e->st.st_mode) && wrep_is_database_at(e->dir_fd, e->name);
 }
 
 /* Links the entry to the copy of an earlier name, or leaves it out. False: it needs a copy of its own. */
@@ -238,8 +226,8 @@ static bool copy_hard_link(struct copy *c, struct fsd_entry *e)
 /* A regular file or a symbolic link, which may have other names. */
 static int copy_name(struct copy *c, struct fsd_entry *e)
 {
-	const bool is_shared = e->st.st_nlink > 1 && !is_side_file_of_database(e) &&
-			       !(c->own_data && has_own_content(e));
+	const bool is_shared =
+		e->st.st_nlink > 1 && !is_side_file_of_database(e) && !is_imported_database(c, e);
 	const unsigned left_out = c->left_out;
 	int rv;
 

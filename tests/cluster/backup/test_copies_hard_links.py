@@ -75,8 +75,12 @@ def test_hard_links_come_back_from_every_copy(workspace, node):
     (base / "export/Gemfile.lock").unlink()  # an import would make it a local file
     empty(node.mnt)
     succeeds("import", base / "export", node.mnt)
-    assert shape(node.mnt) == shape(base / "export")
+    groups, content = shape(base / "export")
+    databases = [[name] for names in groups for name in names if name.endswith(".db")]
+    others = [names for names in groups if not names[0].endswith(".db")]
+    assert shape(node.mnt) == (sorted(databases + others), content)
     assert "35 were there already" in succeeds("import", base / "export", node.mnt).out
+    sql(node, "log/z/wal.db", "INSERT INTO t VALUES(2)")
 
     node.path("log/twin").unlink()
     os.link(node.path("log/a/empty"), node.path("log/twin"))
@@ -93,7 +97,7 @@ def test_hard_links_come_back_from_every_copy(workspace, node):
 def test_earlier_level_gets_separate_copies(workspace, node):
     base = workspace.base
     plant(base / "source")
-    succeeds("import", base / "source", node.mnt)
+    assert run(["cp", "-aT", base / "source", node.mnt]).code == 0
     succeeds("backup", node.mnt, base / "backup.tar")
     (held,) = Cluster(workspace, 1, prefix="held").start(hold=7).nodes
     for command, source in (("restore", "backup.tar"), ("import", "source")):
