@@ -19,6 +19,7 @@
 #include "local/tree.h"
 #include "locals.h"
 #include "scope.h"
+#include "sqlite/names.h"
 #include "unnamed.h"
 
 #define SUFFIX_SIZE 12
@@ -200,9 +201,33 @@ static bool has_orphan_in(struct wrep_locals *l, const char *path)
 	return false;
 }
 
+/* The rename of a directory can move a local file beyond the limit on paths, where no listing shows it. */
+static bool has_unreachable_in(struct wrep *w, const char *path)
+{
+	const size_t limit = wrep_has_long_names(w) ? WREP_PATH_MAX : WREP_SHORT_PATH_MAX;
+	const size_t start = strlen(path) + 1;
+	AUTO_CLOSEDIR DIR *dir =
+		start + NAME_MAX > limit ? wrep_opendir_at(w->locals->fd, path) : NULL;
+	const struct dirent *entry;
+	struct stat st;
+
+	while (dir && (entry = readdir(dir)))
+		if (start + strlen(entry->d_name) > limit &&
+		    fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+		    wrep_local_has_file_type(&st)) {
+			wrep_logf(w, 'W',
+				  "a directory holds a local file whose path is too long; move the "
+				  "directory to a shorter path name=%s directory=%s",
+				  entry->d_name, path);
+			return true;
+		}
+	return false;
+}
+
 bool wrep_locals_are_in(struct wrep *w, const char *path)
 {
-	return has_orphan_in(w->locals, path) || list_ordinary(w, path, found, NULL);
+	return has_orphan_in(w->locals, path) || list_ordinary(w, path, found, NULL) ||
+	       has_unreachable_in(w, path);
 }
 
 void wrep_locals_end_in(struct wrep *w, const char *path)

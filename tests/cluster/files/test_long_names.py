@@ -153,6 +153,10 @@ def test_local_file_outlasts_a_move_beyond_the_limit(node):
     node.kill9()
     node.start()
     with inside(node.mnt):
+        os.mkdir("empty")
+        for call, *first in ((os.rmdir,), (os.rename, "empty")):
+            with pytest.raises(OSError, match="not empty"):
+                call(*first, f"{DEEP}/run")
         os.rename(f"{DEEP}/run", "run")
     assert node.path(name).read_text() == "4711"
 
