@@ -114,8 +114,6 @@ static int exchange_replicated(struct wrep *w, const struct side sides[2], struc
 	if (!rc)
 		rc = wrep_idle_check(w, &m, op);
 	if (!rc)
-		rc = wrep_admit_move(w, m.to, m.from);
-	if (!rc)
 		rc = wrep_admit_move(w, m.to, m.from); /* the next call checks the other way */
 	if (!rc)
 		rc = wrep_rename_entry(w, m.from, m.to, 0, &e);
