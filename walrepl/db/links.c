@@ -4,11 +4,13 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/queue.h>
 #include "base/path.h"
 #include "base/report.h"
 #include "db/inside.h"
 #include "scope.h"
+#include "sqlite/names.h"
 
 struct hard_link {
 	char no_target[1]; /* first: `db->link` points here, and owns the struct */
@@ -146,4 +148,19 @@ int wrep_links_admit_sqlite(struct wrep_db *db)
 		  "remove all but one ('find -samefile' lists them) database=%s",
 		  db->name);
 	return -EMLINK;
+}
+
+int wrep_links_admit_side_copy(struct wrep_db *db, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	if (!wrep_db_has_links(db) || !wrep_names_split(name, &kind, base) ||
+	    !strcmp(base, db->name))
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "refused a side file beside a hard link; copy the database instead of linking it "
+		  "name=%s database=%s",
+		  name, db->name);
+	return -EPERM;
 }

@@ -35,6 +35,9 @@ bool wrep_links_are_below(struct wrep_db *file, const char *dir);
 
 /* May SQLite begin to write `db`? 0; -EMLINK, with a log line. */
 int wrep_links_admit_sqlite(struct wrep_db *db);
+/* May a program copy a side file of `db` to `name`? 0; -EPERM, with a log line: that is beside a hard link, where it would never
+ * be played into the database. Needs no lock. */
+int wrep_links_admit_side_copy(struct wrep_db *db, const char *name);
 
 /* A program has looked for a side file beside `db`, which may be NULL, so an SQLite may use that name. */
 void wrep_links_note_sqlite(struct wrep_db *db);

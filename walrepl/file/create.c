@@ -8,6 +8,7 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
@@ -122,7 +123,9 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
 	if (copied > 0) {
-		rc = wrep_local_create(db->w, c->name, WREP_LOCAL_ORPHAN, c->as, op);
+		rc = wrep_links_admit_side_copy(db, c->name);
+		if (!rc)
+			rc = wrep_local_create(db->w, c->name, WREP_LOCAL_ORPHAN, c->as, op);
 	} else if (rc) {
 		wrep_file_unref(f);
 		rc = wrep_file_cannot_open(db, rc);

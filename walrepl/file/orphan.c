@@ -6,6 +6,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/permission.h"
@@ -134,9 +135,9 @@ int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
 	bool open = false;
-	int rc = 0;
+	int rc = db ? wrep_links_admit_side_copy(db, name) : 0;
 
-	if (db) {
+	if (db && !rc) {
 		pthread_mutex_lock(&db->lock);
 		f = wrep_db_file(db, kind);
 		open = db->opens;

@@ -42,6 +42,17 @@ const struct wrep_tree_node *wrep_tree_follow(const struct wrep_tree *t,
 	return link ? link->file : n;
 }
 
+const struct wrep_tree_node *wrep_tree_next_link(const struct wrep_tree *t,
+						 const struct wrep_tree_node *file, uint32_t *at)
+{
+	const struct hard_link *link;
+
+	while (file->links && (link = wrep_map_next(&t->links, at)))
+		if (link->file == file)
+			return wrep_tree_find(t, link->id);
+	return NULL;
+}
+
 struct wrep_tree *wrep_tree_new(void)
 {
 	return calloc(1, sizeof(struct wrep_tree));

@@ -47,6 +47,9 @@ int wrep_tree_link(struct wrep_tree *t, uint64_t id, uint64_t file_id);
 /* The file of a hard link; else `n`. */
 const struct wrep_tree_node *wrep_tree_follow(const struct wrep_tree *t,
 					      const struct wrep_tree_node *n);
+/* The next hard link to `file`, or NULL. `*at` is 0 at first. If there is one, this visits the hard links of all files. */
+const struct wrep_tree_node *wrep_tree_next_link(const struct wrep_tree *t,
+						 const struct wrep_tree_node *file, uint32_t *at);
 /* It goes. 0, -ENOENT, -ENOTEMPTY. */
 int wrep_tree_remove(struct wrep_tree *t, uint64_t id);
 /* A database, or a directory with all that is in it, gets another name, and takes the place of what has it, if

@@ -52,12 +52,16 @@ bool wrep_side_names_bar_name(const struct wrep_replicated *s, const struct wrep
 
 bool wrep_side_names_bar_commit(const struct wrep_replicated *s, const struct wrep_change *c)
 {
-	const struct wrep_tree_node *n;
+	const struct wrep_tree_node *file;
+	uint32_t at = 0;
 
 	if (c->e.plain || !c->e.page_count || is_database(c->v))
 		return false;
-	n = wrep_tree_find(s->names, c->e.db_id);
-	return n && is_taken(s, n->path);
+	file = wrep_tree_find(s->names, c->e.db_id);
+	for (const struct wrep_tree_node *n = file; n; n = wrep_tree_next_link(s->names, file, &at))
+		if (is_taken(s, n->path))
+			return true;
+	return false;
 }
 
 int wrep_side_names_judge(struct wrep_replicated *s, uint64_t index, bool is_barred)

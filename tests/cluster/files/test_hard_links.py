@@ -276,6 +276,42 @@ def test_connection_ends_with_the_name_that_it_has_used(places, change):
             ended.execute("select * from t")
 
 
+def database_with_wal(path):
+    """The bytes of a database with the row 1, and of a -wal that adds the row 2."""
+    with closing(sqlite3.connect(path)) as db:
+        db.executescript("create table t as select 1; pragma journal_mode=wal; insert into t values (2)")
+        return path.read_bytes(), path.with_name(f"{path.name}-wal").read_bytes()
+
+
+def test_wal_is_not_copied_beside_a_hard_link(places, tmp_path):
+    """Only this node would show its rows, until the first name is removed."""
+    one, two, _ = places
+    database, wal = database_with_wal(tmp_path / "source")
+    (one / "a").write_bytes(database)
+    os.link(one / "a", one / "b")
+    (one / "draft").write_bytes(wal)
+    assert error_of((one / "b-wal").write_bytes, wal) == errno.EPERM
+    assert error_of(os.rename, one / "draft", one / "b-wal") == errno.EPERM
+    os.unlink(one / "a")
+    os.rename(one / "draft", one / "b-wal")
+    with closing(sqlite3.connect(two / "b", timeout=30)) as db:
+        assert db.execute("select * from t").fetchall() == [(1,), (2,)]
+
+
+@pytest.mark.parametrize("before", [b"", b"text"])
+def test_file_becomes_no_database_while_a_side_name_of_its_link_is_taken(places, tmp_path, before):
+    """SQLite would commit into that other file, and the first name could not be removed."""
+    one, two, _ = places
+    database, wal = database_with_wal(tmp_path / "source")
+    (one / "a").write_bytes(before)
+    os.link(one / "a", one / "b")
+    (two / "b-wal").write_bytes(wal)
+    assert error_of((one / "b").write_bytes, database) == errno.EIO
+    os.unlink(one / "a")
+    for place in places:
+        assert [(place / name).read_bytes() for name in ("b", "b-wal")] == [before, wal]
+
+
 def test_maildir_delivery_goes_on_through_a_failover(three, places):
     leader = three.wait_leader()
     boxes = [mailbox.Maildir(place / "mail") for place in places if leader.mnt not in place.parents]
