@@ -112,7 +112,8 @@ void fuzz_seeds(void)
 	struct wrep_rename_notes notes = {0};
 
 	prepare();
-	MUST(wrep_dir_move_note(w, &(struct wrep_move){.from = "d", .to = "e"}, NAMES_INDEX) == 0);
+	MUST(wrep_dir_move_note(w, &(struct wrep_move){.from = "d", .to = "e"},
+				&(struct wrep_exchange_plan){0}, NAMES_INDEX) == 0);
 	seed(RENAMING);
 	for (size_t i = 0; i < FUZZ_COUNT(files); i++) {
 		const struct wrep_rename_note note = {NAMES_INDEX + 1 + i, 4 + i, files[i]};

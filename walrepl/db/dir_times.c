@@ -1,4 +1,4 @@
-/* The times of a directory, as applications see them. See dir_times.h. */
+/* The attributes of a directory, as applications see them. See dir_times.h. */
 #include "db/dir_times.h"
 
 #include <errno.h>
@@ -35,7 +35,8 @@ static bool is_same(struct timespec a, struct timespec b)
 	return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 
-int wrep_dir_times_stat(struct wrep *w, struct wrep_dir *d, struct stat *st)
+/* The attributes of the backing directory of `d` (NULL: the top), with the times that applications see. */
+static int stat_shown(struct wrep *w, struct wrep_dir *d, struct stat *st)
 {
 	const unsigned sequence = read_times(w, d).sequence;
 	const int rc = stat_backing(w, d, st);
@@ -51,9 +52,33 @@ int wrep_dir_times_stat(struct wrep *w, struct wrep_dir *d, struct stat *st)
 	return 0;
 }
 
+/* 0; -ESTALE: a snapshot transfer has taken it away. */
+static int last_seen(struct wrep_dir *d, struct stat *st)
+{
+	pthread_mutex_lock(&d->w->lock);
+	*st = d->last;
+	pthread_mutex_unlock(&d->w->lock);
+	return st->st_mode ? 0 : -ESTALE;
+}
+
+int wrep_dir_stat(struct wrep_dir *d, struct stat *st)
+{
+	int rc = 0;
+
+	wrep_paths_hold(d->w);
+	if (wrep_dir_is_gone(d))
+		rc = last_seen(d, st);
+	else if ((rc = stat_shown(d->w, d, st)))
+		rc = rc == -ENOENT ? -ESTALE : rc;
+	else
+		st->st_nlink = 2 + wrep_dir_count(d->w, d->path);
+	wrep_paths_let_go(d->w);
+	return rc;
+}
+
 int wrep_top_stat(struct wrep *w, struct stat *st)
 {
-	return wrep_dir_times_stat(w, NULL, st);
+	return stat_shown(w, NULL, st);
 }
 
 /* `*out` gets a reference, or NULL for the top. 0 or -ENOENT. */
@@ -74,7 +99,7 @@ void wrep_dir_times_freeze(struct wrep *w, const char *path)
 	struct wrep_dir *d;
 	struct stat st;
 
-	if (!find_parent(w, path, &d) && !wrep_dir_times_stat(w, d, &st)) {
+	if (!find_parent(w, path, &d) && !stat_shown(w, d, &st)) {
 		LOCK_SCOPE(w->lock);
 		struct wrep_dir_times *t = times_of(w, d);
 

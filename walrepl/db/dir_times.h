@@ -20,7 +20,5 @@ struct wrep_dir_times {
 /* These two enclose a brief change to the directory that holds `path`. They take w->lock. [applier] */
 void wrep_dir_times_freeze(struct wrep *w, const char *path);
 void wrep_dir_times_thaw(struct wrep *w, const char *path);
-/* The attributes of the backing directory of `d` (NULL: the top), with the times that applications see. 0 or -errno. */
-int wrep_dir_times_stat(struct wrep *w, struct wrep_dir *d, struct stat *st);
 
 #endif

@@ -175,30 +175,6 @@ void wrep_dir_leaves(struct wrep_dir *d)
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* 0; -ESTALE: a snapshot transfer has taken it away. */
-static int last_seen(struct wrep_dir *d, struct stat *st)
-{
-	pthread_mutex_lock(&d->w->lock);
-	*st = d->last;
-	pthread_mutex_unlock(&d->w->lock);
-	return st->st_mode ? 0 : -ESTALE;
-}
-
-int wrep_dir_stat(struct wrep_dir *d, struct stat *st)
-{
-	int rc = 0;
-
-	wrep_paths_hold(d->w);
-	if (wrep_dir_is_gone(d))
-		rc = last_seen(d, st);
-	else if ((rc = wrep_dir_times_stat(d->w, d, st)))
-		rc = rc == -ENOENT ? -ESTALE : rc;
-	else
-		st->st_nlink = 2 + wrep_dir_count(d->w, d->path);
-	wrep_paths_let_go(d->w);
-	return rc;
-}
-
 /* ---- paths that change --------------------------------------------------------------------------- */
 
 /* (Who calls these does not see that they are of one lock.) */

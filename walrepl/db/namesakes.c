@@ -15,7 +15,12 @@ struct wrep_namesakes {
 	_Atomic unsigned count; /* most mounts have none, and never take the lock */
 };
 
-int wrep_namesakes_new(struct wrep *w)
+static struct wrep_namesakes *namesakes_of(struct wrep *w) UNCHECKED /* the pointer is constant */
+{
+	return w->tables->namesakes;
+}
+
+int wrep_namesakes_new(struct wrep *w) UNCHECKED /* no other thread runs yet */
 {
 	w->tables->namesakes = calloc(1, sizeof(struct wrep_namesakes));
 	if (!w->tables->namesakes)
@@ -37,7 +42,7 @@ void wrep_namesakes_free(struct wrep *w) UNCHECKED /* no other thread is left */
 
 void wrep_namesakes_add(struct wrep *w, const char *path)
 {
-	struct wrep_namesakes *all = w->tables->namesakes;
+	struct wrep_namesakes *all = namesakes_of(w);
 
 	if (!wrep_names_is_side(path))
 		return;
@@ -49,7 +54,7 @@ void wrep_namesakes_add(struct wrep *w, const char *path)
 
 void wrep_namesakes_remove(struct wrep *w, const char *path)
 {
-	struct wrep_namesakes *all = w->tables->namesakes;
+	struct wrep_namesakes *all = namesakes_of(w);
 
 	if (!all->count || !wrep_names_is_side(path))
 		return;
@@ -65,7 +70,7 @@ static bool is_equal(const void *item, const void *key)
 
 bool wrep_is_namesake(struct wrep *w, const char *path)
 {
-	struct wrep_namesakes *all = w->tables->namesakes;
+	struct wrep_namesakes *all = namesakes_of(w);
 
 	if (!all->count)
 		return false;
@@ -77,7 +82,7 @@ bool wrep_side_is_taken(struct wrep *w, const char *db, enum wrep_kind kind)
 {
 	char name[WREP_FILE_NAME_SIZE];
 
-	if (kind == WREP_DB || !w->tables->namesakes->count)
+	if (kind == WREP_DB || !namesakes_of(w)->count)
 		return false;
 	wrep_names_file(db, kind, name);
 	return wrep_is_namesake(w, name);

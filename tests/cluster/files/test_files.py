@@ -177,7 +177,7 @@ def test_error_reaches_the_command_that_caused_it(cluster):
     refused(leader, "No such file", "mv", "a/y.db", "a/z.db")
     refused(leader, "not permitted", "mv", "a/x.db", "a/x.db-wal")
     refused(leader, "not permitted", "mkdir", "a/x.db-wal")
-    refused(leader, "not permitted", "ln", "a/x.db", "a/y.db")
+    refused(leader, "File exists", "ln", "-T", "a/x.db", "a/b")
     refused(leader, "not permitted", "mkfifo", "a/x.db-wal")
     refused(leader, "too long", "mkdir", "n" * 256)
     assert "refused to create" in leader.log_text() or "refused link" in leader.log_text()
