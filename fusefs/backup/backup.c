@@ -610,8 +610,9 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	rv = e->first_name ? 0 : fsd_entry_open(e);
 	if (rv)
 		return rv;
-	if (e->read && !b->is_via_copy && is_database(e)) /* it is newer than the moment */
-		return 0;
+	if (e->read && !b->is_via_copy && is_database(e) &&
+	    !fsd_client_is_regular(b->data, b->node, e->path))
+		return 0; /* it is newer than the moment */
 	b->files++;
 	rv = add(b, e);
 	if (!rv && e->read)

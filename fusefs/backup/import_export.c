@@ -34,7 +34,8 @@ struct copy {
 	const char *
 		own_data; /* of an import: the mount's data directory, which is not read; else NULL */
 	int temp_fd;	  /* of an import: a directory for temporary files */
-	char node[FSD_SHOWN_SIZE]; /* of an import */
+	const char *data; /* of an export: the mount's data directory */
+	char node[FSD_SHOWN_SIZE];
 	/* Copies one regular file to `place`, or leaves it out. Returns 0, or -ESTALE without a line if its name has changed. */
 	int (*file)(struct copy *c, struct fsd_entry *e);
 	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
@@ -390,6 +391,12 @@ static void take_time_of_wal(const struct fsd_entry *e, struct timespec *mtime)
 		*mtime = wal.st_mtim;
 }
 
+/* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database. */
+static bool needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
+{
+	return fsd_file_is_database(fd) && !fsd_client_is_regular(c->data, c->node, e->path);
+}
+
 /* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
 static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 		      char problem[WREP_PROBLEM_SIZE])
@@ -405,8 +412,7 @@ static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 	if (fd < 0)
 		return -errno;
 	rv = is_database ? copy_database(c, e, problem) : fsd_sink_content(fd, e, &c->progress);
-	if (!rv && !is_database &&
-	    fsd_file_is_database(fd)) /* it was read without SQLite's locks */
+	if (!rv && !is_database && needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;
 	if (!rv)
 		rv = fsd_sink_metadata(fd, &source);
@@ -424,7 +430,7 @@ static int export_file(struct copy *c, struct fsd_entry *e)
 {
 	char problem[WREP_PROBLEM_SIZE] = "";
 	int rv = fsd_entry_open(e);
-	const bool is_database = !rv && fsd_file_is_database(e->fd);
+	const bool is_database = !rv && needs_sqlite(c, e, e->fd);
 
 	if (!rv && may_replace(c, e, is_database)) {
 		fsd_remove_on_signal(c->place.dir_fd, DRAFT);
@@ -466,6 +472,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 {
 	struct copy c = {.from = mount->mountpoint,
 			 .to = dir,
+			 .data = mount->source,
 			 .file = export_file,
 			 .hard_link = export_hard_link};
 	AUTO_CLOSE const int from_fd = fsd_mount_root_open(mount);
@@ -473,6 +480,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 
 	if (to_fd < 0)
 		return FSD_EXIT_FAILED;
+	fsd_client_node(c.data, c.node);
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
 		return copy_all(&c, from_fd, to_fd);
@@ -484,7 +492,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 
 /* ---- import ------------------------------------------------------------------------------------- */
 
-/* Each database is one transaction, so an interrupted import leaves an empty file at most. The copy is read back and compared,
+/* An interrupted import can leave the start of a database, which the next one replaces. The copy is read back and compared,
  * and SQLite checks it. DIR is not changed. copies.h describes how a database with a -wal or a -journal is read. */
 
 #define PIECE_BYTES (1u << 20)
@@ -519,7 +527,7 @@ static void forget_counts(char *head)
 		memset(head + counts[i].at, 0, counts[i].len);
 }
 
-enum likeness { SAME_BYTES, SAME_CONTENT };
+enum likeness { SAME_BYTES, SAME_CONTENT, SAME_START };
 
 /* 1: the file in the mount is what the image holds; 0: it is not; -errno. */
 static int is_equal(const struct fsd_sink *place, struct wrep_image *image, enum likeness likeness)
@@ -527,11 +535,13 @@ static int is_equal(const struct fsd_sink *place, struct wrep_image *image, enum
 	static char ours[PIECE_BYTES], theirs[PIECE_BYTES];
 	AUTO_CLOSE const int fd =
 		openat(place->dir_fd, place->name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	const uint64_t size = wrep_image_size(image);
+	uint64_t size = wrep_image_size(image);
 	struct stat st;
 
 	if (fd < 0 || fstat(fd, &st))
 		return -errno;
+	if (likeness == SAME_START && (uint64_t)st.st_size < size)
+		size = (uint64_t)st.st_size;
 	if (!S_ISREG(st.st_mode) || (uint64_t)st.st_size != size)
 		return 0;
 	for (uint64_t off = 0; off < size; off += PIECE_BYTES) {
@@ -569,6 +579,17 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 	}
 }
 
+/* Has an interrupted import left the file `there` in the mount? Then replacing it loses nothing. */
+static bool is_unfinished(const struct copy *c, const char *path, struct wrep_image *image,
+			  const struct stat *there)
+{
+	if ((uint64_t)there->st_size >= wrep_image_size(image))
+		return false;
+	return !there->st_size || (wrep_image_is_database(image) &&
+				   fsd_client_is_regular(c->own_data, c->node, path) &&
+				   is_equal(&c->place, image, SAME_START) > 0);
+}
+
 static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_image *image)
 {
 	struct image_reader reader = {.image = image};
@@ -577,7 +598,7 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 	int rv;
 
 	if (!fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
-	    (there.st_size || !wrep_image_size(image))) {
+	    !is_unfinished(c, e->path, image, &there)) {
 		rv = is_equal(&c->place, image, SAME_CONTENT);
 		if (rv > 0)
 			c->present++;
@@ -586,7 +607,7 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 				  rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
-	rv = wrep_image_stat(image, &opened.st);
+	rv = wrep_image_is_cut(image) ? -EIO : wrep_image_stat(image, &opened.st);
 	if (!rv)
 		rv = fsd_sink_store(&c->place, &opened);
 	if (!rv &&

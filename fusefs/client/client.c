@@ -196,14 +196,26 @@ const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE])
 }
 
 /* Older daemons know this request too. It reads nothing, because the page lies beyond the end. */
+static json_t *describe_file(const char *data, const char *node, const char *path)
+{
+	return fsd_client_ask(data, json_pack("{s:s, s:s, s:o, s:o}", "command", "verify", "to",
+					      node, "name", fsd_bytes_json(path), "page",
+					      fsd_number_json(UINT32_MAX)));
+}
+
 bool fsd_client_is_unreplicated(const char *data, const char *node, const char *path)
 {
-	json_auto_t *answer =
-		fsd_client_ask(data, json_pack("{s:s, s:s, s:o, s:o}", "command", "verify", "to",
-					       node, "name", fsd_bytes_json(path), "page",
-					       fsd_number_json(UINT32_MAX)));
+	json_auto_t *answer = describe_file(data, node, path);
 
 	return fsd_client_flag(answer, "gone");
+}
+
+/* A file without committed pages may be a database in its first transaction. */
+bool fsd_client_is_regular(const char *data, const char *node, const char *path)
+{
+	json_auto_t *answer = describe_file(data, node, path);
+
+	return fsd_client_flag(answer, "plain") && fsd_client_number(answer, "pages");
 }
 
 json_t *fsd_client_unless_error(json_t *answer)

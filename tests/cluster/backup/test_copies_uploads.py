@@ -1,0 +1,70 @@
+"""Files that are less or more than a database keep their bytes in each kind of copy."""
+
+import tarfile
+
+import pytest
+from copies import empty, fails, make_database, succeeds
+from harness import LEVEL, Node, Workspace, sql, until
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        node = Node(workspace, "n1").start()
+        until("the newest level", lambda: node.status()["format"]["needed"] == LEVEL)
+        yield node
+
+
+@pytest.fixture
+def node(shared):
+    empty(shared.mnt)
+    return shared
+
+
+@pytest.fixture(params=[1, 2], ids=["wal", "delete"])
+def image(request, tmp_path):
+    make_database(tmp_path / "image", ["x" * 20000] * request.param)
+    return (tmp_path / "image").read_bytes()
+
+
+def upload(node, **files):
+    for name, data in files.items():
+        node.path(name).write_bytes(data)
+    return files
+
+
+def members(path):
+    with tarfile.open(path) as tar:
+        return {one.name: tar.extractfile(one).read() for one in tar if not one.name.startswith(".")}
+
+
+def test_backup_keeps_regular_files_with_a_database_header(node, image, tmp_path):
+    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
+    node.path("link").hardlink_to(node.path("part"))
+    assert "temporary copy" not in succeeds("backup", node.mnt, tmp_path / "a.tar").out
+    assert members(tmp_path / "a.tar") == files | {"link": files["part"]}
+
+
+def test_export_keeps_regular_files_with_a_database_header(node, image, tmp_path):
+    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
+    succeeds("export", node.mnt, tmp_path / "export")
+    assert {path.name: path.read_bytes() for path in (tmp_path / "export").iterdir()} == files
+
+
+def test_base_keeps_the_bytes_behind_a_database(node, image, tmp_path):
+    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192)
+    node.stop()  # its snapshot puts the files into the base
+    node.start()
+    until("it leads", lambda: node.status()["role"] == "leader")
+    succeeds("backup", node.mnt, tmp_path / "a.tar", "--via-copy")
+    assert members(tmp_path / "a.tar") == files
+
+
+def test_import_replaces_only_the_start_of_the_same_database(node, image, tmp_path):
+    other = upload(node, image=image[:8191] + b"?")
+    fails("another file of that name", "import", tmp_path, node.mnt)
+    assert node.path("image").read_bytes() == other["image"]
+    upload(node, image=image[:8192])
+    succeeds("import", tmp_path, node.mnt)
+    assert node.path("image").read_bytes() == image
+    sql(node, "image", "INSERT INTO t VALUES(1)", busy_ms=10000)
