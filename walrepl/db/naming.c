@@ -64,7 +64,7 @@ enum need { NEEDS_NOTHING, MAY_NEED_IT, NEEDS_IT };
 
 static enum need need_of(struct wrep_db *db, enum wrep_kind kind)
 {
-	enum wrep_kind unused;
+	enum wrep_kind by_name;
 	LOCK_SCOPE(db->lock);
 	const bool is_plain = wrep_db_is_plain(db);
 
@@ -73,7 +73,7 @@ static enum need need_of(struct wrep_db *db, enum wrep_kind kind)
 		return NEEDS_IT;
 	if (is_plain ? !db->txn.kind : !db->opens)
 		return NEEDS_NOTHING;
-	if (wrep_names_kind(db->w->config.match, db->name, &unused, NULL))
+	if (wrep_names_kind(db->w->config.match, db->name, &by_name, NULL) && by_name == WREP_DB)
 		return NEEDS_IT;
 	return is_plain ? NEEDS_NOTHING : MAY_NEED_IT;
 }
