@@ -60,6 +60,31 @@ static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db *
 	return kind;
 }
 
+/* Is the database's only commit a copy on another node? This node cannot tell whether that included a side file. */
+static bool was_copied_elsewhere(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->state.is_copy && db->state.version == 1 && db->local.foreign_version &&
+	       !db->txn.kind && wrep_has_namesakes(db->w);
+}
+
+/* The side file `name` is not played now. With an `obstacle`, no copy of the database is likely to follow, so the call fails if
+ * the file holds a transaction. 0 or -EBUSY. */
+static int leave_waiting(struct wrep_db *db, const char *name, const char *obstacle)
+{
+	if (obstacle && wrep_orphans_wait(db->w, db->name)) {
+		wrep_logf(db->w, 'W',
+			  "not committed: a side file cannot join its database, which %s; copy "
+			  "the database again on this node name=%s",
+			  obstacle, name);
+		return -EBUSY;
+	}
+	wrep_logf(db->w, 'I',
+		  "an orphaned side file waits for its database to be copied: until then the "
+		  "database cannot be opened name=%s",
+		  name);
+	return 0;
+}
+
 /* `f`, which is called `name`, is whole. If its database is a closed and complete copy too, `f` is played into it. As
  * wrep_file_flush(). */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
@@ -67,7 +92,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	struct wrep_db *db;
 	const enum wrep_kind kind = resolve(w, name, &db);
 	const uint64_t played_index = wrep_orphan_played_index(f);
-	bool busy, belongs;
+	bool busy, belongs, is_remote;
 	int rc = 0;
 
 	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
@@ -87,18 +112,22 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		wrep_db_unref(db);
 		return rc;
 	}
+	if (wrep_orphan_rejoin(f, db)) {
+		pthread_mutex_unlock(&db->lock);
+		wrep_db_unref(db);
+		return 0;
+	}
 	busy = db->opens;
+	is_remote = was_copied_elsewhere(db) && db->files[WREP_DB] && wrep_orphan_follows(f, kind, db);
 	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
 					   : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
-	if (!belongs || (busy && wrep_wait_is_late(op)))
-		wrep_logf(
-			w, 'I',
-			"an orphaned side file waits for its database to be copied: until then the "
-			"database cannot be opened name=%s",
-			name);
+	if (!belongs)
+		rc = leave_waiting(db, name, is_remote ? "was copied on another node" : NULL);
+	else if (busy && wrep_wait_is_late(op))
+		rc = leave_waiting(db, name, "is still open");
 	else if (busy)
 		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);

@@ -76,6 +76,7 @@ int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64
 {
 	if (one->tag != WREP_LOCAL_ORPHAN)
 		return 0;
+	one->orphan.is_doubted = false;
 	if (off < one->orphan.played_bytes)
 		one->orphan.played_index = 0;
 	if (one->orphan.state == WREP_ORPHAN_BROKEN)

@@ -462,6 +462,7 @@ static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->loc
 		return;
 	one->orphan.is_late = false;
 	wrep_local_will_change(l, one, 0);
+	one->orphan.is_doubted = true;
 	wrep_logf(l->w, 'W',
 		  "a side file may belong to the previous copy of its database, which cannot be "
 		  "opened here until that file is copied again or removed name=%s",
@@ -478,6 +479,21 @@ void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id)
 		if (one && one->orphan.played_id != id)
 			doubt(w->locals, one);
 	}
+}
+
+bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db)
+{
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local;
+	LOCK_SCOPE(l->lock);
+
+	if (!one->orphan.is_doubted || !is_in(one, WREP_ORPHAN_WRITING) ||
+	    one->orphan.played_id != db->id || one->orphan.played_version != db->state.version)
+		return false;
+	one->orphan.is_doubted = false;
+	one->orphan.is_late = true;
+	return !wrep_local_set_state(l, one, WREP_ORPHAN_COPIED) &&
+	       !wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
 }
 
 uint64_t wrep_orphans_played_index(struct wrep *w, const char *db)

@@ -85,6 +85,9 @@ uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
 /* The file `id` is renamed to `db`. A side file that came after the previous database of that name may belong to this one, and
  * waits to be copied again or removed. [applier] */
 void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
+/* `f` lies beside `db`. If it waits only for that reason, and `db` is the version that it was played into, it counts as played
+ * again. Returns whether it does. */
+bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
 /* The daemon makes the database's own -wal and -shm, so the played ones go at once. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db);
 /* Played files begin to look empty, and go when another node has written their database. [snapshotter] */

@@ -185,6 +185,47 @@ def test_pair_is_published_and_moved_by_links(places, pair, order):
     assert count(there / "y.db") == count(here / "y.db") == 3
 
 
+@pytest.mark.parametrize("name", ["x", "x.db", "x.db-journal"])
+def test_wal_is_copied_in_the_middle_of_its_database(places, pair, name):
+    here, there = places
+    with open(here / name, "wb", buffering=0) as file:
+        file.write(pair[""][:5000])
+        (here / f"{name}-wal").write_bytes(pair["-wal"])
+        file.write(pair[""][5000:])
+    assert count(there / name) == 3
+
+
+def test_wal_fails_beside_a_committed_copy_that_stays_open(places, pair):
+    here, there = places
+    with open(here / "x.db", "wb", buffering=0) as file:
+        with pytest.raises(OSError, match="busy"), open(here / "x.db-wal", "wb") as wal:
+            file.write(pair[""])
+            os.fsync(file.fileno())
+            wal.write(pair["-wal"])
+    (here / "x.db").write_bytes(pair[""])
+    assert count(there / "x.db") == 3
+
+
+def test_wal_fails_beside_a_copy_from_another_node(places, pair):
+    here, there = places
+    (there / "x.db").write_bytes(pair[""])
+    with pytest.raises(OSError, match="busy"):
+        (here / "x.db-wal").write_bytes(pair["-wal"])
+    (here / "x.db").write_bytes(pair[""])
+    assert count(there / "x.db") == 3
+
+
+def test_wal_follows_its_replaced_database_into_a_backup(places, pair):
+    here, _ = places
+    for suffix, content in pair.items():
+        (here / f"x.db{suffix}").write_bytes(content)
+    (here / "part").write_bytes(pair[""])
+    (here / "x.db").rename(here / "old.db")
+    (here / "part").rename(here / "x.db")
+    (here / "x.db-wal").rename(here / "old.db-wal")
+    assert (count(here / "old.db"), count(here / "x.db")) == (3, 1)
+
+
 @pytest.mark.soak
 def test_wal_is_continued_after_a_pause(places, pair):
     here, there = places
