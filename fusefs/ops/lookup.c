@@ -131,10 +131,10 @@ static double name_timeout(const struct fsd *fs, const struct fsd_inode *inode)
 {
 	struct wrep_file *file = inode->file;
 
-	if (file && wrep_file_kind(file) == WREP_WAL)
-		return FSD_KEPT_S;
 	if (file && wrep_file_has_links(file))
 		return 0;
+	if (file && wrep_file_kind(file) == WREP_WAL)
+		return FSD_KEPT_S;
 	return file && !fs->strict_reads && wrep_file_is_database(file) ? FSD_KEPT_S : 0;
 }
 

@@ -14,7 +14,7 @@
 
 struct hard_link {
 	char no_target[1]; /* first: `db->link` points here, and owns the struct */
-	_Atomic bool by_sqlite;
+	_Atomic bool was_looked_up;
 	struct wrep_db *db, *file;
 	LIST_ENTRY(hard_link) sibling; /* while it is shown */
 };
@@ -128,15 +128,15 @@ bool wrep_links_are_below(struct wrep_db *file, const char *dir)
 	return link;
 }
 
-void wrep_links_note_sqlite(struct wrep_db *db)
+void wrep_links_note_lookup(struct wrep_db *db)
 {
 	if (db && wrep_db_is_hard_link(db))
-		link_of(db)->by_sqlite = true;
+		link_of(db)->was_looked_up = true;
 }
 
-bool wrep_links_take_sqlite(struct wrep_db *db)
+bool wrep_links_take_lookup(struct wrep_db *db)
 {
-	return wrep_db_is_hard_link(db) && atomic_exchange(&link_of(db)->by_sqlite, false);
+	return wrep_db_is_hard_link(db) && atomic_exchange(&link_of(db)->was_looked_up, false);
 }
 
 int wrep_links_admit_sqlite(struct wrep_db *db)

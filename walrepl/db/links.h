@@ -39,10 +39,10 @@ int wrep_links_admit_sqlite(struct wrep_db *db);
  * be played into the database. Needs no lock. */
 int wrep_links_admit_side_copy(struct wrep_db *db, const char *name);
 
-/* A program has looked for a side file beside `db`, which may be NULL, so an SQLite may use that name. */
-void wrep_links_note_sqlite(struct wrep_db *db);
+/* A program has looked up the name of `db`, which may be NULL. An open does not tell which name it has used. */
+void wrep_links_note_lookup(struct wrep_db *db);
 /* Is `db` a hard link for which that has happened since the last call? */
-bool wrep_links_take_sqlite(struct wrep_db *db);
+bool wrep_links_take_lookup(struct wrep_db *db);
 
 /* For table.c: the hard link `db` enters or leaves the table of names, or leaves that of ids. */
 void wrep_links_show(struct wrep_db *db) REQUIRES(db->w->lock);

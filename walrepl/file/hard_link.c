@@ -24,7 +24,7 @@
 bool wrep_file_has_links(struct wrep_file *f)
 {
 	f = wrep_file_now(f);
-	return f->kind == WREP_DB && wrep_db_has_links(f->db);
+	return (f->kind == WREP_DB || f->kind == WREP_WAL) && wrep_db_has_links(f->db);
 }
 
 static int refuse(struct wrep *w, const char *to, const char *why)

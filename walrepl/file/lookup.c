@@ -21,14 +21,12 @@ static struct wrep_file *seen(struct wrep_db *db, enum wrep_kind kind)
 	return wrep_db_seen(db, kind);
 }
 
-static void note_sqlite(struct wrep *w, const char *side_name)
+static void note_lookup(struct wrep *w, const char *name)
 {
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
-	struct wrep_db *db = wrep_names_split(side_name, &kind, base) ? wrep_db_record(w, base) : NULL;
+	struct wrep_db *record = wrep_db_record(w, name);
 
-	wrep_links_note_sqlite(db);
-	wrep_db_unref(db);
+	wrep_links_note_lookup(record);
+	wrep_db_unref(record);
 }
 
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
@@ -39,8 +37,8 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 	const bool may_come = db ? kind == WREP_DB : kind != WREP_SUPER;
 	int rc;
 
-	if (db && kind != WREP_DB && wrep_db_has_links(db))
-		note_sqlite(w, name);
+	if (db && kind == WREP_DB && wrep_db_has_links(db))
+		note_lookup(w, name);
 	*out = db && kind != WREP_SUPER ? seen(db, kind) : NULL;
 	if (*out) {
 		wrep_db_unref(db);

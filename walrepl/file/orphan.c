@@ -172,7 +172,8 @@ int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 		open = db->opens;
 		if (open && !wrep_wait_is_late(op))
 			rc = wrep_wait_closed(op, db, 0);
-		else if (!open && wrep_copy_is_recent(db, db->local.index) && !wrep_db_may_write(db))
+		else if (!open && wrep_copy_is_recent(db, db->local.index) &&
+			 !wrep_db_may_write(db))
 			rc = wrep_delegation_ask(db); /* later the rename cannot be repeated */
 		wrep_txn_unlock(db);
 	}

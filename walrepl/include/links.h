@@ -11,7 +11,8 @@
  * not; -EPERM, with a log line: it is an open database or a side file, or the format level is below RLOG_FORMAT_NAMES. */
 int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op);
 
-/* Is it a replicated file with several names, in the Raft log or on this node? The kernel must keep none of them. [any thread] */
+/* Is it a replicated file with several names, in the Raft log or on this node, or the -wal of one? The kernel must keep
+ * none of its names. [any thread] */
 bool wrep_file_has_links(struct wrep_file *f);
 
 #endif

@@ -220,12 +220,13 @@ static bool is_open_database(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
 
-	return db->opens && wrep_db_holds_database(db) && !db->local.half_applied;
+	return db->opens && wrep_db_holds_database(db) && !wrep_db_is_uploaded(db) &&
+	       !db->local.half_applied;
 }
 
 void wrep_hard_link_moved(struct wrep_db *db)
 {
-	if (wrep_links_take_sqlite(db) && is_open_database(wrep_links_follow(db)))
+	if (wrep_links_take_lookup(db) && is_open_database(wrep_links_follow(db)))
 		wrep_db_revoke(wrep_links_follow(db));
 }
 

@@ -60,6 +60,7 @@
 #include "db/difference.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/shm.h"
 #include "db/spool.h"
 #include "db/state_files.h"
@@ -907,6 +908,14 @@ static void remove_super_journals(struct wrep *w)
 			retire(db, "a transaction over several databases was under way");
 }
 
+/* Its connections may have used a name that belongs to another database after the transfer. */
+static bool is_linked_database(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_has_links(db) && wrep_db_holds_database(db);
+}
+
 /* Only the databases that are kept stay in the tables. */
 static void retire_or_keep_all(struct wrep_fetch *f)
 {
@@ -924,7 +933,13 @@ static void retire_or_keep_all(struct wrep_fetch *f)
 	for (size_t i = 0; i < count; i++) {
 		wrep_retired_note(w, all[i]->name);
 		wrep_places_add(&f->places, all[i]->id, all[i]->name);
-		if (!keep(all[i]))
+		if (is_linked_database(all[i]))
+			retire(all[i], "it is a database with several names");
+		else if (!wrep_db_is_hard_link(all[i]) && !keep(all[i]))
+			retire(all[i], NOT_WHOLE);
+	}
+	for (size_t i = 0; i < count; i++) {
+		if (wrep_db_is_hard_link(all[i])) /* last, so that its file still counted it */
 			retire(all[i], NOT_WHOLE);
 		wrep_db_unref(all[i]);
 	}

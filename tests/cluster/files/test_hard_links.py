@@ -9,7 +9,7 @@ import sqlite3
 import stat
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from subprocess import PIPE, Popen
 
 import pytest
@@ -17,6 +17,8 @@ from fetching import flood, outgrow
 from freshness import fresh_nodes
 from harness import PROGRAM, Cluster, LossyDisk, Node, Workspace, run, until
 from test_cached_names import wait_cached
+from test_open_during_transfer import away as missing
+from test_open_during_transfer import wait_serving
 
 NAMES = [f"{directory}/{name}" for directory in "de" for name in "abc"]
 
@@ -276,6 +278,45 @@ def test_connection_ends_with_the_name_that_it_has_used(places, change):
             ended.execute("select * from t")
 
 
+def link_old_beside_new(top):
+    for name in ("old", "new"):
+        with closing(sqlite3.connect(top / name, timeout=30)) as db:
+            db.executescript(f"create table t as select '{name}'; pragma journal_mode=wal")
+    os.link(top / "old", top / "app.db")
+
+
+@pytest.mark.parametrize("changer", [0, 1])
+def test_unused_connection_does_not_write_the_next_database_of_its_name(places, changer):
+    """A pool has opened it, so it has not looked for a side file yet."""
+    one, two, third = places
+    link_old_beside_new(one)
+    with closing(sqlite3.connect(two / "app.db", timeout=30)) as unused:
+        os.rename(places[changer] / "new", places[changer] / "app.db")
+        with closing(sqlite3.connect(two / "app.db", timeout=30)) as db:
+            assert db.execute("select * from t").fetchall() == [("new",)]
+            with suppress(sqlite3.OperationalError):
+                unused.executescript("insert into t values ('stray')")
+    with closing(sqlite3.connect(third / "app.db", timeout=30)) as db:
+        assert db.execute("select * from t").fetchall() == [("new",)]
+
+
+def test_next_database_of_a_name_gets_its_own_wal(places):
+    """The kernel must not keep the name by which a reader has reached the -wal of the linked database."""
+    one, two, third = places
+    link_old_beside_new(one)
+    with closing(sqlite3.connect(f"file:{two}/app.db?mode=ro", uri=True, timeout=30)) as db:
+        assert db.execute("select * from t").fetchall() == [("old",)]
+    os.rename(one / "new", one / "app.db")
+    with closing(sqlite3.connect(two / "old", timeout=30)) as old:
+        old.executescript("insert into t values (1)")
+        with closing(sqlite3.connect(two / "app.db", timeout=30)) as new:
+            new.executescript("insert into t values (2)")
+            assert not (two / "old-wal").samefile(two / "app.db-wal")
+    for name, rows in (("old", [("old",), (1,)]), ("app.db", [("new",), (2,)])):
+        with closing(sqlite3.connect(third / name, timeout=30)) as db:
+            assert db.execute("select * from t").fetchall() == rows
+
+
 def database_with_wal(path):
     """The bytes of a database with the row 1, and of a -wal that adds the row 2."""
     with closing(sqlite3.connect(path)) as db:
@@ -387,6 +428,20 @@ def test_open_file_gets_its_new_names_by_a_transfer(three, places):
         fresh_nodes(three)
         assert files(here) == files(top)
         assert holder.communicate("\n", 30)[0].split() == [str((here / "c").stat().st_ino), "3", "content"]
+
+
+@pytest.mark.soak
+def test_connection_ends_when_a_transfer_replaces_its_hard_link(three, places):
+    leader, node = three.wait_leader(), three.followers()[0]
+    top, here = (one.mnt / places[0].name for one in (leader, node))
+    link_old_beside_new(top)
+    with Popen(["sqlite3", here / "app.db"], stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as shell:
+        print("select * from t;", file=shell.stdin, flush=True)
+        assert shell.stdout.readline() == "old\n"
+        with missing(node, leader) as seen:
+            os.rename(top / "new", top / "app.db")
+        wait_serving(node, seen)
+        assert "disk I/O error" in shell.communicate("select * from t;", 30)[1]
 
 
 def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
