@@ -303,6 +303,8 @@ def test_what_wants_a_database_to_itself_waits_for_who_is_about_to_close_it(
 
     def last_connection():
         last = Connection(node, db)
+        if how == "mv":  # it waits for no idle connection
+            last.execute("BEGIN")
         assert last.value("SELECT count(*) FROM t") == 1
         return last
 
