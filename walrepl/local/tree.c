@@ -188,15 +188,14 @@ static int found(void *arg, const char *name)
 	return 1;
 }
 
-/* Played files and super-journals do not count: the daemon removes those by itself. */
+/* Super-journals do not count: the daemon removes those by itself. */
 static bool has_orphan_in(struct wrep_locals *l, const char *path)
 {
 	const struct wrep_local *one;
 	LOCK_SCOPE(l->lock);
 
 	LIST_FOREACH(one, &l->held, link)
-		if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state != WREP_ORPHAN_PLAYED &&
-		    wrep_path_is_below(one->path, path))
+		if (one->tag == WREP_LOCAL_ORPHAN && wrep_path_is_below(one->path, path))
 			return true;
 	return false;
 }

@@ -226,6 +226,20 @@ def test_wal_follows_its_replaced_database_into_a_backup(places, pair):
     assert (count(here / "old.db"), count(here / "x.db")) == (3, 1)
 
 
+def test_played_wal_keeps_its_directory(places, pair):
+    """rsync --delay-updates tries to remove its directory after each file."""
+    here, there = places
+    (here / "d").mkdir()
+    for suffix, content in pair.items():
+        (here / f"d/x.db{suffix}").write_bytes(content)
+    for suffix in pair:
+        with pytest.raises(OSError, match="not empty"):
+            (here / "d").rmdir()
+        (here / f"d/x.db{suffix}").rename(here / f"x.db{suffix}")
+    (here / "d").rmdir()
+    assert count(there / "x.db") == 3
+
+
 @pytest.mark.soak
 def test_wal_is_continued_after_a_pause(places, pair):
     here, there = places
