@@ -231,10 +231,12 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	st->st_nlink = one->tag == WREP_LOCAL_PLACEHOLDER ? 1 : wrep_local_count_names(l, st);
 	if (wrep_path_is_unnamed(one->path))
 		st->st_nlink = 0;
-	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED && st->st_size)
+	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED &&
+	    one->orphan.played_bytes) {
 		st->st_mtim = (struct timespec){0}; /* orphan.h says why */
-	if (one->orphan.state == WREP_ORPHAN_PLAYED && one->orphan.looks_empty)
-		st->st_size = 0;
+		if (one->orphan.looks_empty)
+			st->st_size = 0;
+	}
 	return 0;
 }
 

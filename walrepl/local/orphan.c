@@ -90,7 +90,9 @@ static int fill(struct wrep_locals *l, struct wrep_local *one, int from, const s
 	do
 		len = sendfile(one->file->fd, from, &off, 1 << 20);
 	while (len > 0);
-	rc = len < 0 || fsync(one->file->fd) < 0 ? -errno : 0;
+	if (len < 0 || futimens(one->file->fd, (struct timespec[]){st->st_atim, st->st_mtim}) < 0 ||
+	    fsync(one->file->fd) < 0)
+		rc = -errno;
 	wrep_local_unpin(l, one);
 	return rc;
 }
@@ -143,6 +145,7 @@ int wrep_orphan_duplicate(struct wrep_file *f, enum wrep_kind kind, const char *
 	copy = wrep_local_add_orphan(l, to, WREP_ORPHAN_PLAYED);
 	if (!copy)
 		return -ENOMEM;
+	copy->orphan.played_bytes = one->orphan.played_bytes;
 	copy->orphan.played_id = one->orphan.played_id;
 	copy->orphan.played_version = one->orphan.played_version;
 	copy->orphan.is_late = has_transaction(l, one, kind); /* see doubt() */

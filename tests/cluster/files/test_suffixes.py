@@ -240,6 +240,15 @@ def test_played_wal_keeps_its_directory(places, pair):
     assert count(there / "x.db") == 3
 
 
+def test_journal_without_a_transaction_keeps_its_time(places, pair):
+    here, _ = places
+    (here / "x.db").write_bytes(pair[""])
+    (here / "part").write_bytes(bytes(512))
+    os.utime(here / "part", (1000, 1000))
+    (here / "part").rename(here / "x.db-journal")
+    assert (here / "x.db-journal").stat().st_mtime == 1000
+
+
 @pytest.mark.soak
 def test_wal_is_continued_after_a_pause(places, pair):
     here, there = places
