@@ -434,6 +434,10 @@ int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
+	const int rc = wrep_upload_admit_open(db, flags, op);
+
+	if (rc)
+		return rc;
 	if (db->txn.is_promoted && (db->txn.strays || wrep_upload_may_meet_sqlite(flags)))
 		return wrep_wait_decided(op, db);
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))

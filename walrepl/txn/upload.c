@@ -1,6 +1,7 @@
 /* See upload.h. */
 #include "txn/upload.h"
 
+#include <errno.h>
 #include <string.h>
 #include "closes.h"
 #include "db/attach.h"
@@ -9,6 +10,8 @@
 #include "local/orphan.h"
 #include "sqlite/formats.h"
 #include "txn/side_files.h"
+#include "txn/txn.h"
+#include "txn/waits.h"
 #include "whole.h"
 
 #define MIN_PAGE_BYTES 512U
@@ -96,4 +99,32 @@ bool wrep_upload_may_meet_sqlite(int flags)
 {
 	return wrep_opens_as_sqlite(flags) ||
 	       ((flags & O_ACCMODE) == O_RDWR && wrep_kind_suspects_sqlite(flags));
+}
+
+/* A program that uploads with SQLite's flags may open the file again for its next chunk. */
+static bool is_under_way(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_handle *writer = wrep_txn_owner(db);
+
+	return db->txn.kind == WREP_TXN_PLAIN && db->txn.has_header && writer &&
+	       !wrep_opens_as_sqlite(writer->flags);
+}
+
+/* After a refusal SQLite tries again read-only. Any other read-only open may be that of `cp -a`, which gets the bytes. */
+int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
+{
+	const bool only_reads = (flags & O_ACCMODE) == O_RDONLY;
+
+	if (!wrep_opens_as_sqlite(flags))
+		return 0;
+	if (only_reads && wrep_users_retries(db, op->tid) && is_under_way(db))
+		return -EBUSY;
+	if (!is_under_way(db))
+		return 0;
+	if (!wrep_wait_is_late(op))
+		return wrep_wait_closed(op, db, 0);
+	if (only_reads)
+		return 0;
+	wrep_users_refuse(db, op->tid);
+	return -EBUSY;
 }
