@@ -118,7 +118,8 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		return 0;
 	}
 	busy = db->opens;
-	is_remote = was_copied_elsewhere(db) && db->files[WREP_DB] && wrep_orphan_follows(f, kind, db);
+	is_remote =
+		was_copied_elsewhere(db) && db->files[WREP_DB] && wrep_orphan_follows(f, kind, db);
 	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)

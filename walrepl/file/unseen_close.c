@@ -3,10 +3,10 @@
 
 #include "closes.h"
 #include "db/users.h"
-#include "scope.h"
-#include "sqlite/formats.h"
 #include "local/local.h"
 #include "local/orphan.h"
+#include "scope.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
 #include "txn/fate.h"

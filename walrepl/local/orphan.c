@@ -343,7 +343,8 @@ static void skip_if_void(struct wrep_locals *l, struct wrep_local *one, enum wre
 	REQUIRES(l->lock)
 {
 	if (is_in(one, WREP_ORPHAN_COPIED) && !has_transaction(l, one, kind))
-		wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED); /* a note that stays is harmless */
+		wrep_local_set_state(l, one,
+				     WREP_ORPHAN_PLAYED); /* a note that stays is harmless */
 }
 
 int wrep_orphans_admit(struct wrep_db *db, int flags)
