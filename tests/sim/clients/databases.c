@@ -159,12 +159,12 @@ void database_create(struct database *d)
 	connection_close(&c);
 }
 
-/* As cp. The previous content stays if a write fails, or if the copy is cut short. */
+/* As cp. An existing database stays if a write fails, or if the copy is cut short. A new file would keep the short copy. */
 static void copy_over(struct database *d)
 {
 	struct generation *g = generation_begin(&d->timeline, false);
 	struct bytes image = database_image(d, g, d->modes & MODE(JOURNAL_WAL));
-	const bool is_cut = sim_one_in(8);
+	const bool is_cut = sim_one_in(8) && !timeline_may_be_void(&d->timeline);
 	bool written;
 	int rv;
 
