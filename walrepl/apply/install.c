@@ -25,6 +25,8 @@
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
+#include "scope.h"
+#include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/proposal.h"
 #include "txn/side_files.h"
@@ -174,9 +176,20 @@ struct install_work {
 	uint64_t logged;	  /* that the disk is full */
 };
 
+/* Does a copier still read the database that it overwrites? That reader may be an SQLite, which would keep its cached pages. */
+static bool overwrites_reader(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->txn.kind == WREP_TXN_COPY && db->txn.written && !db->txn.is_promoted &&
+	       db->extra->reader;
+}
+
 static void run_install(struct wrep *w, struct wrep_work *work)
 {
 	struct install_work *i = (struct install_work *)work;
+	const bool revokes =
+		i->commit->mode == WREP_COMMIT_REPLACE && overwrites_reader(i->commit->db);
 	enum installed installed = install_commit(w, i->commit->db, i->commit, i->spool);
 	bool there = installed != RETIRED;
 
@@ -193,6 +206,8 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	if (there && (i->commit->copy.has_orphans ||
 		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
+	if (there && revokes)
+		wrep_db_revoke(i->commit->db);
 
 	/* It is committed, whatever became of this copy. But after a success SQLite would publish a torn frame. */
 	if (installed == TORN || i->commit->copy.orphans_stay)

@@ -386,7 +386,7 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 	const struct wrep_txn *t = &db->txn;
 	/* A journal outlives its writer, and plain.c commits what came through a mapping. */
 	const bool ends = t->kind == WREP_TXN_COPY
-				  ? !db->opens
+				  ? !db->opens || (db->opens == 1 && db->extra->reader)
 				  : t->kind == WREP_TXN_UNJOURNALED && handle && handle->writes;
 
 	wrep_txn_leave(db, handle);

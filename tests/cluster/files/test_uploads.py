@@ -285,3 +285,21 @@ def test_parallel_chunks_beside_a_reader_and_renames(play):
                 expect(name, image)
                 is_database(name)
     """)
+
+
+def test_copiers_own_connection_reads_no_old_rows(play):
+    play("""
+        for name, end in ("whole", None), ("part", -100):
+            query(name, "CREATE TABLE t AS SELECT 'old text' AS x")
+            new = pathlib.Path(name).read_bytes().replace(b"old text", b"new text")[:end]
+            with contextlib.closing(sqlite3.connect(f"file:{name}?mode=ro", uri=True)) as reader:
+                assert reader.execute("SELECT x FROM t").fetchall() == [("old text",)]
+                fd = os.open(name, os.O_WRONLY)
+                os.write(fd, new)
+                os.ftruncate(fd, len(new))
+                fails(errno.EIO, os.close, fd) if end else os.close(fd)
+                rows = [("old text" if end else "new text",)]
+                assert query(name, "SELECT x FROM t") == rows
+                with contextlib.suppress(sqlite3.OperationalError):
+                    assert reader.execute("SELECT x FROM t").fetchall() == rows
+    """)
