@@ -303,3 +303,15 @@ def test_copiers_own_connection_reads_no_old_rows(play):
                 with contextlib.suppress(sqlite3.OperationalError):
                     assert reader.execute("SELECT x FROM t").fetchall() == rows
     """)
+
+
+def test_cut_is_refused_at_once_if_no_close_could_report_it(play):
+    play("""
+        put("a", image)
+        fd = os.open("a", AS_SQLITE)
+        for size in 5000, 8192:
+            fails(errno.EBUSY, os.ftruncate, fd, size)
+        os.close(fd)
+        expect("a", image)
+        is_database("a")
+    """)
