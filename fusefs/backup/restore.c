@@ -588,7 +588,7 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 /* Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
 static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
-	const bool is_database = m->is_database;
+	bool is_database = m->is_database;
 	const bool uses_draft = r->marker_fd >= 0 && !S_ISDIR(e->st.st_mode);
 	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
@@ -610,6 +610,12 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 	if (rv) {
 		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
+	}
+	if (m->is_torn && fsd_client_is_regular(r->mount.source, r->node, m->path)) {
+		fsd_complain("%s was restored unchanged, as a regular file: it begins like a "
+			     "database, but its size does not fit its header",
+			     m->path);
+		is_database = false;
 	}
 	if (is_database)
 		r->unsound += !fsd_sink_check_database(&to, m->path, "restored");

@@ -4,7 +4,7 @@ import tarfile
 
 import pytest
 from copies import empty, fails, make_database, succeeds
-from harness import LEVEL, Node, Workspace, sql, until
+from harness import LEVEL, PROGRAM, Node, Workspace, run, sql, until
 
 
 @pytest.fixture(scope="module")
@@ -68,3 +68,12 @@ def test_import_replaces_only_the_start_of_the_same_database(node, image, tmp_pa
     succeeds("import", tmp_path, node.mnt)
     assert node.path("image").read_bytes() == image
     sql(node, "image", "INSERT INTO t VALUES(1)", busy_ms=10000)
+
+
+def test_restore_accepts_a_partial_upload(node, image, tmp_path):
+    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
+    empty(node.mnt)
+    result = run([PROGRAM, "restore", tmp_path / "a.tar", node.mnt], 60)
+    assert result.code == 0 and result.err.count("as a regular file") == 3, result
+    assert {name: node.path(name).read_bytes() for name in files} == files
