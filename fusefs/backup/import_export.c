@@ -26,6 +26,7 @@
 #include "node/log.h"
 #include "node/paths.h"
 #include "scope.h"
+#include "whole.h"
 
 #define SHOWN 10 /* lines about local files */
 
@@ -391,6 +392,30 @@ static void take_time_of_wal(const struct fsd_entry *e, struct timespec *mtime)
 		*mtime = wal.st_mtim;
 }
 
+/* SQLite's copy `fd` lacks the bytes behind the last page. Appends them, unless a commit may explain the difference in size.
+ * 0 or -errno. */
+static int copy_trailer(const struct fsd_entry *e, int fd)
+{
+	char name[NAME_MAX + 16], piece[1 << 16];
+	struct stat copied, st;
+	ssize_t len = 1;
+	int rv = 0;
+
+	if (fstat(fd, &copied))
+		return -errno;
+	snprintf(name, sizeof(name), "%s-wal", e->name);
+	if (copied.st_size >= e->st.st_size ||
+	    (!fstatat(e->dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) && st.st_size))
+		return 0;
+	for (off_t off = copied.st_size; off < e->st.st_size && len && !rv; off += len) {
+		len = pread(e->fd, piece, sizeof(piece), off);
+		rv = len < 0 ? -errno : rlog_write_all(fd, piece, (size_t)len, (uint64_t)off);
+	}
+	if (rv || fstat(e->fd, &st))
+		return rv ? rv : -errno;
+	return st.st_size != e->st.st_size && ftruncate(fd, copied.st_size) ? -errno : 0;
+}
+
 /* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database. */
 static bool needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 {
@@ -412,6 +437,8 @@ static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 	if (fd < 0)
 		return -errno;
 	rv = is_database ? copy_database(c, e, problem) : fsd_sink_content(fd, e, &c->progress);
+	if (!rv && is_database)
+		rv = copy_trailer(e, fd);
 	if (!rv && !is_database && needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;
 	if (!rv)

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "copies/connection.h"
 #include "sqlite/formats.h"
@@ -111,6 +112,8 @@ struct wrep_view {
 	sqlite3 *db;
 	sqlite3_stmt *pages;
 	uint64_t size, page_size;
+	uint64_t pages_bytes, position; /* `size` also counts the bytes behind the last page */
+	char piece[512];		/* of those bytes */
 	bool keeps_out;
 	int lock_fd; /* for that lock, until `db` is closed: with any descriptor go all locks that SQLite has */
 };
@@ -173,6 +176,18 @@ int wrep_view_hold(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 	return rv;
 }
 
+/* A copied file can have bytes behind its last page. Beside a -wal with frames they are pages of another version. */
+static uint64_t size_with_trailer(const struct wrep_view *v)
+{
+	const char *wal = sqlite3_filename_wal(sqlite3_db_filename(v->db, "main"));
+	struct stat st, side;
+
+	if (fstat(v->lock_fd, &st) || (uint64_t)st.st_size <= v->pages_bytes ||
+	    (!v->keeps_out && !stat(wal, &side) && side.st_size))
+		return v->pages_bytes;
+	return (uint64_t)st.st_size;
+}
+
 int wrep_view_begin(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 {
 	uint64_t pages = 0;
@@ -185,7 +200,8 @@ int wrep_view_begin(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 		rc = ask_number(v->db, "PRAGMA page_size", &v->page_size);
 	if (rc == SQLITE_OK)
 		rc = wrep_connection_ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
-	v->size = pages * v->page_size;
+	v->pages_bytes = pages * v->page_size;
+	v->size = size_with_trailer(v);
 	if (rc == SQLITE_OK)
 		rc = sqlite3_prepare_v2(v->db, "SELECT data FROM sqlite_dbpage ORDER BY pgno", -1,
 					&v->pages, NULL);
@@ -210,11 +226,29 @@ bool wrep_view_keeps_writers_out(const struct wrep_view *v)
 	return v->keeps_out;
 }
 
+static int read_trailer(struct wrep_view *v, size_t *len, char problem[WREP_PROBLEM_SIZE])
+{
+	const uint64_t left = v->size - v->position;
+
+	*len = left < sizeof(v->piece) ? (size_t)left : sizeof(v->piece);
+	memset(v->piece, 0, *len); /* a checkpoint may cut the file meanwhile */
+	if (*len && pread(v->lock_fd, v->piece, *len, (off_t)v->position) < 0)
+		return wrep_connection_fail(NULL, SQLITE_IOERR, problem);
+	v->position += *len;
+	return 0;
+}
+
 int wrep_view_next(struct wrep_view *v, const void **page, size_t *len,
 		   char problem[WREP_PROBLEM_SIZE])
 {
-	int rc = sqlite3_step(v->pages);
+	int rc;
 
+	if (v->position >= v->pages_bytes) {
+		*page = v->piece;
+		return read_trailer(v, len, problem);
+	}
+	rc = sqlite3_step(v->pages);
+	v->position += v->page_size;
 	*len = 0;
 	if (rc == SQLITE_DONE)
 		return 0;

@@ -77,3 +77,12 @@ def test_restore_accepts_a_partial_upload(node, image, tmp_path):
     result = run([PROGRAM, "restore", tmp_path / "a.tar", node.mnt], 60)
     assert result.code == 0 and result.err.count("as a regular file") == 3, result
     assert {name: node.path(name).read_bytes() for name in files} == files
+
+
+def test_backup_and_export_keep_the_bytes_behind_a_database(node, image, tmp_path):
+    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192)
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
+    assert members(tmp_path / "a.tar") == files
+    succeeds("export", node.mnt, tmp_path / "export")
+    for name, data in files.items():  # SQLite's copy has its own counters in the header
+        assert (tmp_path / "export" / name).read_bytes()[100:] == data[100:]
