@@ -153,8 +153,9 @@ static bool seems_longer(struct fsd *fs, uint64_t number, uint64_t size)
 	       about.stx_size > size;
 }
 
-void fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
+bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
 {
+	bool is_longer = false;
 	struct opener self;
 
 	opener_begin(fs->admission, &self);
@@ -164,8 +165,10 @@ void fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
 
 		while (fd >= 0 && pread(fd, &byte, 1, (off_t)size) < 0 && errno == EINTR)
 			;
+		is_longer = fd >= 0 && seems_longer(fs, number, size);
 	}
 	opener_end(fs->admission, &self);
+	return !is_longer;
 }
 
 static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_STAGE_HANDLER */

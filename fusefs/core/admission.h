@@ -53,8 +53,9 @@ bool fsd_is_internal(struct fsd *fs, fuse_req_t req);
  * [any thread that the mount does not wait for] */
 int fsd_open_internal(struct fsd *fs, uint64_t number);
 /* If the kernel takes the file for longer than `size` bytes, reads there. The short read corrects the size, and discards no page.
- * Waits for locked pages. [the same] */
-void fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
+ * Waits for locked pages. [the same]
+ * False: the kernel's size is still larger after the read. */
+bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
 /* Does the request come from one of these two? */
 bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req);
 

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 #include "core/admission.h"
-#include "core/growth.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/pending.h"
@@ -121,18 +120,14 @@ static int answer(void *arg)
 static void clean_direct(struct fsd_pend *pend)
 {
 	const uint64_t len = pend->op.offset + pend->size - pend->write.stale_from;
-	struct fsd_growth growth;
 
 	drop(pend->fs, pend->ino, pend->write.stale_from, len);
 	fsd_task_stop(&pend->held.late);
 	if (atomic_load(&pend->held.answered) || !pend->op.hides_growth)
 		return;
 	pend->op.hides_growth = false;
-	fsd_growth_begin(&growth, pend->ino);
 	wrep_file_show_growth(pend->handle->inode->file);
 	fsd_task_start(&pend->held.late, FSD_ON_TIMER, answer, pend, LATE_MS);
-	fsd_growth_tell(pend->fs, pend->ino);
-	fsd_growth_end(pend->fs, &growth);
 	drop(pend->fs, pend->ino, pend->write.stale_from, len);
 }
 

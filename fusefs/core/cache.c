@@ -11,8 +11,7 @@
  *    lost the written page on the request's way here, and read the previous content again.
  *
  * The thread then tells the kernel the size. A reader's own question is not enough: the next drop can void the answer,
- * and the read would end at the size from before both commits. It must not use stat(2) for that. After such an answer the
- * kernel discards all pages behind the new size, also those that a program has added and changed in a mapping meanwhile.
+ * and the read would end at the size from before both commits. It must not use stat(2) for that: see size.h.
  *
  * During a write the kernel takes in no size. If a write then begins behind the size that it knows, a recent kernel zeroes
  * the cached bytes in between, although another node has written them. So such a write drops those pages as well.
@@ -176,17 +175,59 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
-/* False: the file has been cut meanwhile, so the kernel's size may be too large. */
-static bool refresh_size(const struct dropper *d)
+/* Gives the kernel the file's size, but at most `limit`: the cache may have zeros in place of later growth. Returns that size,
+ * or -1 if the kernel may have another. */
+static off_t refresh_size(const struct dropper *d, off_t limit)
 {
+	const uint64_t number = d->inode->id;
 	const off_t size = size_now(d);
+	const off_t raised = size < limit ? size : limit;
+	bool fits;
+	off_t after;
 
-	if (size < 0)
-		return true;
-	if (size)
-		report(d->inode, fsd_raise_size(d->device_fd, d->inode->id, (uint64_t)size));
-	fsd_lower_size(d->fs, d->inode->id, (uint64_t)size);
-	return size_now(d) >= size;
+	if (raised < 0)
+		return -1;
+	if (raised)
+		report(d->inode, fsd_raise_size(d->device_fd, number, (uint64_t)raised));
+	fits = fsd_lower_size(d->fs, number, (uint64_t)size);
+	after = size_now(d);
+	if (after < 0)
+		return -1;
+	if (after < size) { /* the raise may have overtaken a truncation */
+		LOCK_SCOPE(lock);
+		d->inode->cache.outdated++;
+		return -1;
+	}
+	if (!fits && after == size) { /* a cached page may have served the read */
+		report(d->inode, fsd_forget_inode(d->device_fd, number));
+		fits = fsd_lower_size(d->fs, number, (uint64_t)size);
+	}
+	return fits && raised == size ? size : -1;
+}
+
+/* Drops the pages if they are outdated, then refreshes the size. Returns the count of changes that this has covered. */
+static unsigned drop_and_refresh(const struct dropper *d)
+{
+	const struct fsd_cache *c = &d->inode->cache;
+	struct fsd_held_reply *replies = fsd_size_refresh_begin(d->inode);
+	unsigned outdated;
+	bool drops, refreshes;
+	off_t limit;
+
+	pthread_mutex_lock(&lock);
+	outdated = c->outdated;
+	pthread_mutex_unlock(&lock);
+	limit = size_now(d);
+	pthread_mutex_lock(&lock);
+	drops = c->dropped != c->outdated; /* also for a change that only `limit` includes */
+	pthread_mutex_unlock(&lock);
+	if (drops)
+		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
+	pthread_mutex_lock(&lock);
+	refreshes = replies || !c->writes;
+	pthread_mutex_unlock(&lock);
+	fsd_size_refresh_end(d->inode, refreshes ? refresh_size(d, limit) : -1, replies);
+	return outdated;
 }
 
 static void *dropper_main(void *arg)
@@ -196,20 +237,12 @@ static void *dropper_main(void *arg)
 
 	prctl(PR_SET_NAME, "fsd-drop");
 	pthread_mutex_lock(&lock);
-	while (c->dropped != c->outdated) {
-		const unsigned outdated = c->outdated;
-
+	while (c->dropped != c->outdated || fsd_size_is_awaited(d->inode)) {
 		pthread_mutex_unlock(&lock);
-		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
-		pthread_mutex_lock(&lock);
-		if (!c->writes) {
-			pthread_mutex_unlock(&lock);
-			const bool is_refreshed = refresh_size(d);
+		const unsigned dropped = drop_and_refresh(d);
 
-			pthread_mutex_lock(&lock);
-			c->outdated += !is_refreshed;
-		}
-		c->dropped = outdated;
+		pthread_mutex_lock(&lock);
+		c->dropped = dropped;
 		pthread_cond_broadcast(&changed);
 	}
 	assert(c->is_dropping); /* a file has one such thread at a time */
@@ -242,22 +275,39 @@ static bool dropper_start(struct fsd *fs, const struct fsd_inode *inode)
 	return false;
 }
 
-void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode)
+static void wake_dropper(struct fsd *fs, struct fsd_inode *inode, bool is_outdated)
 {
 	struct fsd_cache *c = &inode->cache;
 	bool starts;
 
 	pthread_mutex_lock(&lock);
-	c->outdated++;
+	c->outdated += is_outdated;
 	starts = !c->is_dropping;
 	c->is_dropping = true;
 	pthread_mutex_unlock(&lock);
 	if (!starts || dropper_start(fs, inode))
 		return;
+	fsd_size_refresh_end(inode, -1, fsd_size_refresh_begin(inode));
 	/* Each open drops the pages then, until the next thread has. */
 	pthread_mutex_lock(&lock);
 	c->is_dropping = false;
 	pthread_mutex_unlock(&lock);
+}
+
+void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode)
+{
+	wake_dropper(fs, inode, true);
+}
+
+bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
+			   const struct fuse_entry_param *reply)
+{
+	struct fsd *fs = fsd_of(req);
+
+	if (!fsd_size_holds_reply(req, inode, reply))
+		return false;
+	wake_dropper(fs, inode, false);
+	return true;
 }
 
 /* Without a thread the applier drops the pages itself. A write that it then waits for ends at --commit-timeout. */
@@ -306,6 +356,7 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	struct fsd_cache *c = &inode->cache;
 	bool takes, has_pages, starts = false;
 
+	fsd_size_doubt(inode);
 	if (may_wait)
 		raise_unless_open(fs, inode);
 	pthread_mutex_lock(&lock);

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_CACHE_H
 #define FUSEFS_CACHE_H
 
+#include "core/size.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
 
@@ -20,8 +21,7 @@ struct fsd_cache {
 	bool has_pages : 1;   /* a handle that can read has been opened */
 	_Atomic unsigned
 		write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
-	/* Public, and needs no lock: an ordinary file has been opened with O_RDWR. */
-	_Atomic bool may_be_mapped;
+	struct fsd_size size; /* belongs to size.c */
 	/* The kernel takes the file for at least this long, unless it has been cut. */
 	uint64_t known_end;
 };
@@ -55,6 +55,10 @@ uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end);
 
 /* The kernel's pages differ from the file. They are dropped soon, and by each open until then. Waits for nothing. [any thread] */
 void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode);
+
+/* As fsd_size_holds_reply(), and starts the refresh. [any thread] */
+bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
+			   const struct fuse_entry_param *reply);
 
 /* Drops all pages and the attributes of a file. False, and nothing is done: no write to this file can wait for the applier,
  * so the caller drops them itself. [applier] */

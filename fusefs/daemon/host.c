@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include "core/admission.h"
 #include "core/cache.h"
-#include "core/growth.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/reparent.h"
@@ -140,17 +139,6 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 	if (len || !fsd_cache_drop(fs, file))
 		report("invalidation", wrep_file_name(file),
 		       fsd_session_invalidate(fs->session, fsd_inode_number(fs, file), off, len));
-}
-
-static void show_growth(void *ctx, struct wrep_file *file)
-{
-	const bool has_number = atomic_load(wrep_file_host_data(file));
-	struct fsd_growth growth;
-
-	fsd_growth_begin(&growth, has_number ? fsd_inode_number(ctx, file) : 0);
-	wrep_file_show_growth(file);
-	invalidate(ctx, file, 0, 0);
-	fsd_growth_end(ctx, &growth);
 }
 
 static int settle(void *ctx, struct wrep_file *file, int fd)
@@ -469,7 +457,6 @@ static void contested(void *ctx)
 const struct wrep_host fsd_host_calls = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
-	.show_growth = show_growth,
 	.settle = settle,
 	.read_cached = read_cached,
 	.spoil_cached = spoil_cached,

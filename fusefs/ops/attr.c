@@ -17,7 +17,6 @@
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/catch_up.h"
-#include "core/growth.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/killpriv.h"
@@ -109,12 +108,12 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 		fsd_leave(fs);
 }
 
-static void reply_attr(fuse_req_t req, const struct fsd_inode *inode, const struct stat *st,
+static void reply_attr(fuse_req_t req, struct fsd_inode *inode, const struct stat *st,
 		       double timeout_s)
 {
 	const struct fuse_entry_param reply = {.attr = *st, .attr_timeout = timeout_s};
 
-	if (!fsd_growth_holds_reply(req, inode, &reply))
+	if (!fsd_cache_holds_reply(req, inode, &reply))
 		fuse_reply_attr(req, st, timeout_s);
 }
 
@@ -294,6 +293,8 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)
 		result = attr_after_change(pend, &st);
+	if (!result)
+		fsd_size_told(pend->inode, &st);
 	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */
 	else if (

@@ -190,6 +190,10 @@ static void reply_write(struct fsd_pend *pend, int result)
 
 	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
+	if (!pend->write.cached)
+		fsd_size_doubt(inode);
+	else if (!result && !pend->write.from_mapping)
+		fsd_size_written(inode, pend->off + pend->size);
 	if (result)
 		atomic_store(&inode->failed_for, FSD_SOME_HOLDER);
 	else if (has_zeroed_content(pend, inode))

@@ -31,7 +31,6 @@
 #include <xxhash.h>
 #include "core/admission.h"
 #include "core/catch_up.h"
-#include "core/growth.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/reparent.h"
@@ -190,7 +189,9 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		entry.attr_timeout = fsd_directory_moment(fs, inode->id);
 	inode->owner = entry.attr.st_uid;
 	fsd_inode_looked_up(fs, inode);
-	if (!fi && fsd_growth_holds_reply(req, inode, &entry))
+	if (fi) /* a reply to CREATE cannot be voided */
+		fsd_size_told(inode, &entry.attr);
+	else if (fsd_cache_holds_reply(req, inode, &entry))
 		return 0;
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)

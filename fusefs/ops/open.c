@@ -58,8 +58,7 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
 		if (bypasses_cache(pend->fs, handle))
 			handle->io = FSD_IO_UNCACHED;
-		if ((handle->wrep.flags & O_ACCMODE) == O_RDWR && wrep_file_is_ordinary(inode->file))
-			inode->cache.may_be_mapped = true;
+		fsd_size_opened(inode, pend->flags);
 		if ((handle->wrep.flags & O_ACCMODE) != O_WRONLY &&
 		    !fsd_cache_open(inode)) /* the applier must not wait for a locked page */
 			handle->drops_cache = handle->opener == FSD_BY_APPLICATION;

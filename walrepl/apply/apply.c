@@ -523,23 +523,6 @@ static bool is_moving(const struct wrep_gathered *g)
 	return g->spool && g->spool->is_moving;
 }
 
-static void show_growth(struct wrep_db *db)
-{
-	const struct wrep_config *config = &db->w->config;
-	struct wrep_file *f;
-
-	pthread_mutex_lock(&db->lock);
-	f = wrep_db_file(db, WREP_DB);
-	pthread_mutex_unlock(&db->lock);
-	if (f && config->host.show_growth) {
-		config->host.show_growth(config->host_ctx, f);
-	} else {
-		wrep_growth_show(db);
-		wrep_db_invalidate(db, WREP_DB, 0, 0);
-	}
-	wrep_file_unref(f);
-}
-
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
  * until it is done. Of a regular file all may look. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
@@ -579,8 +562,10 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		return rc;
 	wrep_db_invalidate(db, WREP_DB, 0,
 			   0); /* what the kernel kept from the last time it was open */
-	if (plain)
-		show_growth(db);
+	if (plain) {
+		wrep_growth_show(db);
+		wrep_db_invalidate(db, WREP_DB, 0, 0);
+	}
 	return rc;
 }
 

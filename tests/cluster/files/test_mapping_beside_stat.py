@@ -15,21 +15,30 @@ MAP = """
 GROW_AND_STORE = """
     import time
     for number in range(1, rounds + 1):
-        for _ in range(8):
-            write(grower, b'x')
+        {grow}
         while len(pread(fd, 4096, 0)) <= 8 * number:
             pass
         ctypes.memset(address + 8 * number, ord('y'), 1)
         time.sleep(0.1)  # leaves the page dirty for a late cut
         assert libc.msync(address, 4096, 4) == 0  # MS_SYNC
 """
+APPEND = "for _ in range(8): write(grower, b'x')"
+# The first pwrite waits for the other node's delegation, and so for its growth.
+RECALL = "write(grower, b'xxxx'); pwrite(fd, b'x', 0); time.sleep(0.005); pwrite(fd, b'xxxx', 8 * number - 3)"
+SHRINK = "write(grower, b'x' * 6); ftruncate(grower, 8 * number - 3); fsync(grower); pwrite(fd, b'xxxx', 8 * number - 3)"
+CASES = {
+    "here": (0, "0", 60, APPEND),
+    "elsewhere": (1, "O_DSYNC", 30, APPEND),
+    "recalled": (1, "0", 30, RECALL),
+    "shrunk": (1, "O_DSYNC", 30, SHRINK),
+}
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(("grows_on", "flags", "rounds"), [(0, "0", 60), (1, "O_DSYNC", 30)], ids=["here", "elsewhere"])
-def test_stat_discards_no_store_into_a_growing_file(nodes, grows_on, flags, rounds):  # noqa: F811
+@pytest.mark.parametrize("name", CASES)
+def test_stat_discards_no_store_into_a_growing_file(nodes, name):  # noqa: F811
+    grows_on, flags, rounds, grow = CASES[name]
     wait_delegating(nodes)
-    name = f"grown-{grows_on}"
     writer, *watchers = (Program(nodes.nodes[0]) for _ in range(5))
     writer.do(f"rounds, fd = {rounds}, open('{name}', O_CREAT | O_RDWR); write(fd, b'x'); fsync(fd)")
     writer.do(f"grower = open('{nodes.nodes[grows_on].path(name)}', O_WRONLY | O_APPEND | {flags})")
@@ -39,6 +48,6 @@ def test_stat_discards_no_store_into_a_growing_file(nodes, grows_on, flags, roun
         watcher.do(MAP)
     for watcher, subject in zip(watchers, ["fd", repr(name)] * 2):
         watcher.send(f"while stat({subject}).st_size <= {8 * rounds}: pass")
-    writer.do(GROW_AND_STORE)
+    writer.do(GROW_AND_STORE.format(grow=grow))
     assert [watcher.receive() for watcher in watchers] == [None] * 4
     assert nodes.nodes[2].path(name).read_bytes() == b"x" + b"xxxxxxxy" * rounds
