@@ -54,7 +54,7 @@ unsigned fsd_inflight_tick(enum fsd_stage stage)
 
 /* ---- entering and leaving ----------------------------------------------------------------------- */
 
-/* A thread in fsd_open_internal() or fsd_lower_size(). */
+/* A thread of the daemon that is making a call on the mount. */
 struct opener {
 	pid_t tid;
 	LIST_ENTRY(opener) entry;
@@ -143,14 +143,35 @@ int fsd_open_internal(struct fsd *fs, uint64_t number)
 	return fd;
 }
 
-static bool seems_longer(struct fsd *fs, uint64_t number, uint64_t size)
+static off_t cached_size(struct fsd *fs, uint64_t number)
 {
 	AUTO_CLOSE const int fd =
 		fsd_clone_open_file(fs->clone, number, O_PATH | O_NOFOLLOW | O_CLOEXEC);
 	struct statx about;
 
-	return fd >= 0 && !statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &about) &&
-	       about.stx_size > size;
+	if (fd < 0 || statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &about))
+		return -1;
+	return (off_t)about.stx_size;
+}
+
+off_t fsd_kernel_size(struct fsd *fs, uint64_t number)
+{
+	struct opener self;
+	off_t size;
+
+	opener_begin(fs->admission, &self);
+	size = cached_size(fs, number);
+	opener_end(fs->admission, &self);
+	return size;
+}
+
+void fsd_seek_internal(struct fsd *fs, int fd)
+{
+	struct opener self;
+
+	opener_begin(fs->admission, &self);
+	lseek(fd, 0, SEEK_END);
+	opener_end(fs->admission, &self);
 }
 
 bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
@@ -159,13 +180,13 @@ bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
 	struct opener self;
 
 	opener_begin(fs->admission, &self);
-	if (seems_longer(fs, number, size)) {
+	if (cached_size(fs, number) > (off_t)size) {
 		AUTO_CLOSE const int fd = fsd_open_internal(fs, number);
 		char byte;
 
 		while (fd >= 0 && pread(fd, &byte, 1, (off_t)size) < 0 && errno == EINTR)
 			;
-		is_longer = fd >= 0 && seems_longer(fs, number, size);
+		is_longer = fd >= 0 && cached_size(fs, number) > (off_t)size;
 	}
 	opener_end(fs->admission, &self);
 	return !is_longer;

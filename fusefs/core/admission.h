@@ -56,6 +56,10 @@ int fsd_open_internal(struct fsd *fs, uint64_t number);
  * Waits for locked pages. [the same]
  * False: the kernel's size is still larger after the read. */
 bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
+/* The size in the kernel's inode, in bytes, or -1. [no thread that serves requests] */
+off_t fsd_kernel_size(struct fsd *fs, uint64_t number);
+/* Takes and releases the kernel's lock of the file, and leaves its size alone. [no thread that serves requests] */
+void fsd_seek_internal(struct fsd *fs, int fd);
 /* Does the request come from one of these two? */
 bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req);
 

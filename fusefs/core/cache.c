@@ -33,6 +33,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/settle.h"
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -217,6 +218,8 @@ static unsigned drop_and_refresh(const struct dropper *d)
 	pthread_mutex_lock(&lock);
 	outdated = c->outdated;
 	pthread_mutex_unlock(&lock);
+	if (outdated && c->size.may_be_mapped) /* the kernel's lock orders local growth */
+		fsd_settle_ordinary(d->fs, d->inode);
 	limit = size_now(d);
 	pthread_mutex_lock(&lock);
 	drops = c->dropped != c->outdated; /* also for a change that only `limit` includes */
@@ -226,7 +229,7 @@ static unsigned drop_and_refresh(const struct dropper *d)
 	pthread_mutex_lock(&lock);
 	refreshes = replies || !c->writes;
 	pthread_mutex_unlock(&lock);
-	fsd_size_refresh_end(d->inode, refreshes ? refresh_size(d, limit) : -1, replies);
+	fsd_size_refresh_end(d->inode, refreshes ? refresh_size(d, limit) : -1, replies, true);
 	return outdated;
 }
 
@@ -287,7 +290,7 @@ static void wake_dropper(struct fsd *fs, struct fsd_inode *inode, bool is_outdat
 	pthread_mutex_unlock(&lock);
 	if (!starts || dropper_start(fs, inode))
 		return;
-	fsd_size_refresh_end(inode, -1, fsd_size_refresh_begin(inode));
+	fsd_size_refresh_end(inode, -1, fsd_size_refresh_begin(inode), false);
 	/* Each open drops the pages then, until the next thread has. */
 	pthread_mutex_lock(&lock);
 	c->is_dropping = false;
@@ -305,6 +308,17 @@ bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 	struct fsd *fs = fsd_of(req);
 
 	if (!fsd_size_holds_reply(req, inode, reply))
+		return false;
+	wake_dropper(fs, inode, false);
+	return true;
+}
+
+bool fsd_cache_holds_change(fuse_req_t req, struct fsd_inode *inode,
+			    const struct fuse_entry_param *reply)
+{
+	struct fsd *fs = fsd_of(req);
+
+	if (!fsd_size_holds_change(req, inode, reply))
 		return false;
 	wake_dropper(fs, inode, false);
 	return true;

@@ -32,8 +32,13 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <time.h>
 #include <unistd.h>
+#include "core/admission.h"
 #include "core/inode.h"
+
+#define SECOND_NS 1000000000
+#define PATIENCE_NS (SECOND_NS / 2) /* less than a reply waits in size.c */
 
 struct fsd_settling {
 	pthread_mutex_t lock; /* the inodes' `settled` is written under it */
@@ -100,6 +105,7 @@ struct probe {
 	struct fsd_inode *inode; /* a reference */
 	unsigned told;
 	int fd; /* its own */
+	bool is_internal;
 };
 
 static void *probe_main(void *arg)
@@ -108,7 +114,10 @@ static void *probe_main(void *arg)
 
 	prctl(PR_SET_NAME, "fsd-settle");
 	/* Should it fail, the connection is gone, and with it all answers. */
-	lseek(p->fd, 0, SEEK_END);
+	if (p->is_internal)
+		fsd_seek_internal(p->fs, p->fd);
+	else
+		lseek(p->fd, 0, SEEK_END);
 	settled(p->fs, p->inode, p->told);
 	fsd_inode_unref(p->fs, p->inode);
 	close(p->fd);
@@ -118,7 +127,7 @@ static void *probe_main(void *arg)
 
 /* Begin to take the lock. Nobody waits for the thread itself: it may be there for longer than the request that it
  * was made for. */
-static int probe(struct fsd *fs, struct fsd_inode *inode, unsigned told, int fd)
+static int probe(struct fsd *fs, struct fsd_inode *inode, unsigned told, int fd, bool is_internal)
 {
 	struct probe *p = malloc(sizeof(*p));
 	pthread_t thread;
@@ -126,7 +135,7 @@ static int probe(struct fsd *fs, struct fsd_inode *inode, unsigned told, int fd)
 
 	if (!p)
 		return -ENOMEM;
-	*p = (struct probe){.fs = fs, .told = told};
+	*p = (struct probe){.fs = fs, .told = told, .is_internal = is_internal};
 	p->fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
 	if (p->fd < 0) {
 		rv = -errno;
@@ -153,7 +162,7 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 
 	if (is_settled(inode, told))
 		return 0;
-	rv = probe(fs, inode, told, fd);
+	rv = probe(fs, inode, told, fd, false);
 	if (rv)
 		return rv;
 	pthread_mutex_lock(&fs->settling->lock);
@@ -161,4 +170,25 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 		pthread_cond_wait(&fs->settling->changed, &fs->settling->lock);
 	pthread_mutex_unlock(&fs->settling->lock);
 	return 0;
+}
+
+void fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
+{
+	const unsigned told = atomic_load(&inode->told);
+	const int fd = is_settled(inode, told) ? -1 : fsd_open_internal(fs, inode->id);
+	struct timespec deadline;
+	int rv;
+
+	if (fd < 0)
+		return;
+	rv = probe(fs, inode, told, fd, true);
+	close(fd);
+	clock_gettime(CLOCK_MONOTONIC, &deadline);
+	deadline.tv_sec += (deadline.tv_nsec + PATIENCE_NS) / SECOND_NS;
+	deadline.tv_nsec = (deadline.tv_nsec + PATIENCE_NS) % SECOND_NS;
+	pthread_mutex_lock(&fs->settling->lock);
+	while (!rv && !is_settled(inode, told))
+		rv = pthread_cond_clockwait(&fs->settling->changed, &fs->settling->lock,
+					    CLOCK_MONOTONIC, &deadline);
+	pthread_mutex_unlock(&fs->settling->lock);
 }

@@ -22,4 +22,8 @@ void fsd_settle_heard_path(struct fsd *fs, const char *path);
  * mount. 0 or -errno. [a thread that requests may wait for] */
 int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd);
 
+/* As fsd_settle(), for an ordinary file. Gives up after half a second: the kernel's lock may belong to an lseek(2) that waits
+ * for the caller (size.h). [the thread in cache.c] */
+void fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode);
+
 #endif

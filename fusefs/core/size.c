@@ -7,11 +7,12 @@
 #include <xxhash.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/settle.h"
 #include "mount/session.h"
 #include "node/task.h"
 #include "scope.h"
 
-/* A refresh can wait for a page that a blocked write has locked. The reply then goes ahead, also voided. */
+/* A refresh can wait for a page that a blocked write has locked. The reply then goes ahead. */
 #define PATIENCE_MS 1000
 
 enum state {
@@ -22,8 +23,9 @@ enum state {
 
 struct fsd_held_reply {
 	struct fsd *fs;
-	fuse_req_t req; /* NULL once answered */
-	uint64_t number;
+	fuse_req_t req;		 /* NULL once answered */
+	struct fsd_inode *inode; /* the request keeps it */
+	bool is_change;
 	struct fuse_entry_param entry;
 	struct fsd_task late;
 	struct fsd_held_reply *next;
@@ -100,46 +102,77 @@ static bool admit(struct fsd_size *size, const struct stat *st)
 	return true;
 }
 
-static int send_voided(void *arg)
+static int send_reply(void *arg)
 {
 	struct fsd_held_reply *held = arg;
 	struct fsd *fs = held->fs;
 
 	if (!held->req || !fsd_enter_as(fs, NULL, true)) /* the end of the mount ends the request */
 		return FSD_TASK_IDLE;
-	fsd_session_invalidate(fs->session, held->number, FSD_ATTRIBUTES_ONLY, 0);
+	if (held->is_change) {
+		fsd_settle_tell(held->inode);
+		fsd_size_told(held->inode, &held->entry.attr);
+	} else {
+		fsd_session_invalidate(fs->session, held->inode->id, FSD_ATTRIBUTES_ONLY, 0);
+	}
 	if (!held->entry.ino)
 		fuse_reply_attr(held->req, &held->entry.attr, 0);
 	else if (fuse_reply_entry(held->req, &held->entry))
-		fsd_inode_forget(fs, held->number, 1);
+		fsd_inode_forget(fs, held->entry.ino, 1);
 	held->req = NULL;
 	fsd_leave(fs);
 	return FSD_TASK_IDLE;
 }
 
+/* False: out of memory. */
+static bool hold(fuse_req_t req, struct fsd_inode *inode, const struct fuse_entry_param *reply,
+		 bool is_change)
+{
+	struct fsd_held_reply *held = malloc(sizeof(*held));
+
+	if (!held)
+		return false;
+	*held = (struct fsd_held_reply){.fs = fsd_of(req),
+					.req = req,
+					.inode = inode,
+					.is_change = is_change,
+					.entry = *reply};
+	if (is_change) /* the refresh must not wait for this reply */
+		fsd_settle_heard(held->fs, inode);
+	fsd_task_start(&held->late, FSD_ON_TIMER, send_reply, held, PATIENCE_MS);
+	LOCK_SCOPE(lock);
+	held->next = inode->cache.size.held;
+	inode->cache.size.held = held;
+	return true;
+}
+
 bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			  const struct fuse_entry_param *reply)
 {
-	struct fsd_size *size = &inode->cache.size;
 	struct fsd *fs = fsd_of(req);
-	struct fsd_held_reply *held;
 
 	if (!inode->file || fsd_is_internal_open(fs, req)) /* those replies are always voided */
 		return false;
-	if (admit(size, &reply->attr) || !wrep_file_is_ordinary(inode->file))
+	if (admit(&inode->cache.size, &reply->attr) || !wrep_file_is_ordinary(inode->file))
 		return false;
-	/* The applier must not wait for a refresh. */
-	held = fsd_is_internal(fs, req) ? NULL : malloc(sizeof(*held));
-	if (!held) {
-		fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
+	if (!fsd_is_internal(fs, req) && hold(req, inode, reply, false))
+		return true;
+	fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
+	return false;
+}
+
+bool fsd_size_holds_change(fuse_req_t req, struct fsd_inode *inode,
+			   const struct fuse_entry_param *reply)
+{
+	const struct fsd_size *size = &inode->cache.size;
+	bool is_same;
+
+	if (!size->may_be_mapped)
 		return false;
-	}
-	*held = (struct fsd_held_reply){.fs = fs, .req = req, .number = inode->id, .entry = *reply};
-	fsd_task_start(&held->late, FSD_ON_TIMER, send_voided, held, PATIENCE_MS);
-	LOCK_SCOPE(lock);
-	held->next = size->held;
-	size->held = held;
-	return true;
+	pthread_mutex_lock(&lock);
+	is_same = size->state == KNOWN && size->bytes == (uint64_t)reply->attr.st_size;
+	pthread_mutex_unlock(&lock);
+	return !is_same && wrep_file_is_ordinary(inode->file) && hold(req, inode, reply, true);
 }
 
 bool fsd_size_is_awaited(struct fsd_inode *inode)
@@ -161,7 +194,8 @@ struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode)
 	return replies;
 }
 
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies)
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies,
+			  bool may_wait)
 {
 	struct fsd_size *size = &inode->cache.size;
 
@@ -175,7 +209,13 @@ void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_
 
 		replies = held->next;
 		fsd_task_stop(&held->late);
-		send_voided(held);
+		if (held->is_change && held->req && may_wait) {
+			const off_t own = fsd_kernel_size(held->fs, inode->id);
+
+			if (own >= 0)
+				held->entry.attr.st_size = own;
+		}
+		send_reply(held);
 		free(held);
 	}
 }

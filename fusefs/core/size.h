@@ -7,6 +7,9 @@
  * in a way that cuts nothing. Then the reply is voided by an invalidation: stat(2) returns its values, but the inode ignores
  * them. A reply with a new mode or owner is not held, because the kernel checks permissions against the inode.
  *
+ * A reply to SETATTR or LINK cannot be voided, but no program sees its size. So it is held too, and then gets the kernel's own
+ * size. The next refresh waits until the kernel has processed it (settle.h).
+ *
  * [any thread; the lock in size.c is taken after that in cache.c]
  */
 #ifndef FUSEFS_CORE_SIZE_H
@@ -18,7 +21,7 @@
 struct fsd_inode;
 struct fsd_held_reply;
 
-/* Part of each inode, all zero at first. The fields are private. */
+/* Part of each inode, all zero at first. Only `may_be_mapped` is public. */
 struct fsd_size {
 	_Atomic uint64_t bytes;	     /* the kernel's size, if known */
 	struct fsd_held_reply *held; /* these wait for the next refresh */
@@ -40,12 +43,16 @@ void fsd_size_doubt(struct fsd_inode *inode);
  * counted. Only after fsd_enter(). */
 bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			  const struct fuse_entry_param *reply);
+/* The same for LINK, and for a SETATTR that does not truncate. Call fsd_settle_tell() first. */
+bool fsd_size_holds_change(fuse_req_t req, struct fsd_inode *inode,
+			   const struct fuse_entry_param *reply);
 /* Does a reply wait for the next refresh? */
 bool fsd_size_is_awaited(struct fsd_inode *inode);
 
 /* A refresh begins, before the file's size is read. Returns the replies for its end, or NULL. One at a time for each inode. */
 struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode);
-/* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. */
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies);
+/* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. `may_wait`: this thread serves no requests. */
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies,
+			  bool may_wait);
 
 #endif

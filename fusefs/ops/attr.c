@@ -293,6 +293,9 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)
 		result = attr_after_change(pend, &st);
+	if (!result && !pend->setattr.cuts &&
+	    fsd_cache_holds_change(pend->req, pend->inode, &(struct fuse_entry_param){.attr = st}))
+		return;
 	if (!result)
 		fsd_size_told(pend->inode, &st);
 	if (!result)

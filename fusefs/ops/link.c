@@ -34,6 +34,8 @@ static void reply_link(struct fsd_pend *pend, int result)
 		entry.attr = pend->setattr.before;
 	fsd_name_cache_leads_to(pend->fs, pend->parent, pend->name, pend->inode);
 	fsd_inode_looked_up(pend->fs, pend->inode);
+	if (fsd_cache_holds_change(pend->req, pend->inode, &entry))
+		return;
 	if (fuse_reply_entry(pend->req, &entry))
 		fsd_inode_forget(pend->fs, entry.ino, 1);
 }

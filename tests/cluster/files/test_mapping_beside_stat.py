@@ -25,12 +25,13 @@ GROW_AND_STORE = """
 APPEND = "for _ in range(8): write(grower, b'x')"
 # The first pwrite waits for the other node's delegation, and so for its growth.
 RECALL = "write(grower, b'xxxx'); pwrite(fd, b'x', 0); time.sleep(0.005); pwrite(fd, b'xxxx', 8 * number - 3)"
-SHRINK = "write(grower, b'x' * 6); ftruncate(grower, 8 * number - 3); fsync(grower); pwrite(fd, b'xxxx', 8 * number - 3)"
+CUT = "write(grower, b'xxxxxx'); ftruncate(grower, 8 * number - 3); fsync(grower); pwrite(fd, b'xxxx', 8 * number - 3)"
 CASES = {
     "here": (0, "0", 60, APPEND),
     "elsewhere": (1, "O_DSYNC", 30, APPEND),
     "recalled": (1, "0", 30, RECALL),
-    "shrunk": (1, "O_DSYNC", 30, SHRINK),
+    "shrunk": (1, "O_DSYNC", 30, CUT),
+    "touched": (1, "O_DSYNC", 30, APPEND),
 }
 
 
@@ -46,8 +47,9 @@ def test_stat_discards_no_store_into_a_growing_file(nodes, name):  # noqa: F811
     for watcher in watchers:
         watcher.do(f"fd = open('{name}', O_RDWR)")
         watcher.do(MAP)
+    action = "utime(fd)" if name == "touched" else "pass"
     for watcher, subject in zip(watchers, ["fd", repr(name)] * 2):
-        watcher.send(f"while stat({subject}).st_size <= {8 * rounds}: pass")
+        watcher.send(f"while stat({subject}).st_size <= {8 * rounds}: {action}")
     writer.do(GROW_AND_STORE.format(grow=grow))
     assert [watcher.receive() for watcher in watchers] == [None] * 4
     assert nodes.nodes[2].path(name).read_bytes() == b"x" + b"xxxxxxxy" * rounds
