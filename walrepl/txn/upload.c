@@ -85,7 +85,8 @@ bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w)
 	if (!handle || wrep_users_have_other_sqlite(db, handle) || !wrep_upload_may_continue(db, w))
 		return false;
 	return handle->uploads || w->op->appends ||
-	       (w->bytes && w->off >= WREP_DB_HEADER_BYTES && meets_only_zeros(w));
+	       (w->bytes && w->off >= WREP_DB_HEADER_BYTES &&
+		(handle->closes_unseen || meets_only_zeros(w)));
 }
 
 void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w)

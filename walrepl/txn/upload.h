@@ -6,6 +6,7 @@
  *
  *  - any change through a handle that has written it as a regular file
  *  - a write that destroys nothing, because it meets only zeros or the end of the file
+ *  - a write behind the header through a handle whose close could not commit it (closes.h)
  *
  * Any other change is a copy over a database (unjournaled.h), and so is every change beside an SQLite connection of this node.
  */

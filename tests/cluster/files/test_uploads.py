@@ -315,3 +315,14 @@ def test_cut_is_refused_at_once_if_no_close_could_report_it(play):
         expect("a", image)
         is_database("a")
     """)
+
+
+def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
+    play("""
+        put("a", image)
+        fd = os.open("a", AS_SQLITE)
+        os.pwrite(fd, b"changed", 50000)
+        expect("a", image[:50000] + b"changed" + image[50007:])
+        os.close(fd)
+        is_database("a")
+    """)
