@@ -102,8 +102,9 @@ def test_damaged_database_keeps_no_other_file_from_being_restored(workspace, nod
     for options in ([], ["--if-empty"]):
         empty(node.mnt)
         result = fails("schema.db was restored unchanged", "restore", file, node.mnt, *options)
-        assert all(f"left out {name}" in result.err for name in torn) and "'tar -xf'" in result.err, result
-        assert sorted(path.name for path in node.mnt.iterdir()) == ["a.db", "schema.db", "text"]
+        assert all(f"{name} was restored unchanged, as a regular file" in result.err for name in torn), result
+        assert {name: node.path(name).read_bytes() for name in torn} == torn
+        assert sorted(path.name for path in node.mnt.iterdir()) == sorted([*torn, "a.db", "schema.db", "text"])
         assert sql(node, "a.db", "SELECT count(*) FROM t") == "3"
     fails("keeps the bytes", "export", node.mnt, workspace.base / "export")
     succeeds("backup", node.mnt, file)
