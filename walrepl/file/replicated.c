@@ -95,6 +95,16 @@ static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 	       !wrep_delegation_open_waits(db->w, db->id) && ops_of(db)->open(db) == 0;
 }
 
+/* May another node have removed the file before this open began? Not if it has kept its name up to a read index (stale_name.c). */
+static bool may_be_late(struct wrep *w, const struct wrep_op *op)
+{
+	const struct wrep_request *r = op->request;
+
+	if (r && r->knows_names && r->found_as[WREP_SUBJECT_FILE])
+		return false;
+	return wrep_handle_may_write(op->handle) && wrep_stale_now(w);
+}
+
 int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			 struct wrep_op *op)
 {
@@ -115,7 +125,7 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 	if (rc)
 		return rc;
 	if (op->handle)
-		op->handle->may_be_late = wrep_handle_may_write(op->handle) && wrep_stale_now(w);
+		op->handle->may_be_late = may_be_late(w, op);
 	if (!internal)
 		wrep_plain_prepare_open(db, flags, op);
 	work = wrep_open_new(db, f, flags, op);

@@ -90,6 +90,15 @@ def test_stale_node_goes_on_writing_a_file_that_it_had_before_the_removal(three,
     assert remover("os.unlink('rotated'), os.write(fd, b'3'), os.fsync(fd)") == "(None, 1, None)"
 
 
+def test_open_that_the_leader_has_confirmed_outlasts_a_removal(three, agents):  # noqa: F811
+    there, _, here = (node.mnt / "confirmed" for node in three.nodes)
+    here.write_text("old")
+    (writer,) = agents(three.nodes[2], name=here.name)
+    replace(there)
+    wait_for(here, "new")
+    assert writer("os.write(fd, b'1'), os.fsync(fd), os.pread(fd, 3, 0)") == "(1, None, b'1ld')"
+
+
 LOCKS = {
     "posix": "__import__('fcntl').lockf(fd, EX)",
     "ofd": "(f := __import__('fcntl')).fcntl(fd, f.F_OFD_SETLKW, "
