@@ -63,8 +63,6 @@ struct wrep_host {
 	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
 	 * kernel's cache; no read that starts after the return sees what was cached. [applier] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
-	/* Call wrep_file_show_growth(), then invalidate all of `file`. NULL: walrepl does both. [applier] */
-	void (*show_growth)(void *ctx, struct wrep_file *file);
 	/* `file`, of which `fd` is a descriptor of `mounted_open`, was made longer. When this returns, no answer that
 	 * names a former size can make the kernel take that for the file's any more. 0 or -errno. [applier] */
 	int (*settle)(void *ctx, struct wrep_file *file, int fd);
