@@ -727,7 +727,8 @@ static int note_owed(void *backup, struct fsd_entry *e)
 		json_object_set_new_nocheck(b->owed, e->path, json_true());
 		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), mtime);
 	}
-	if (wrep_is_transient_file(e->path) && fsd_client_is_unreplicated(b->data, b->node, e->path))
+	if (wrep_is_transient_file(e->path) &&
+	    fsd_client_is_unreplicated(b->data, b->node, e->path))
 		return 0;
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return fsd_inventory_add(b->inventory, e->path, &e->st);

@@ -180,7 +180,8 @@ static void print_description(const struct wrep_description *d)
 	if (d->kind == WREP_DESCRIBES_RENAME)
 		print_text(" to %s%s", fsd_shown(d->to, name), d->keep ? ", if that is free" : "");
 	if (d->link_to)
-		print_text(", a hard link to file %" PRIu64 " %s", d->link_to, fsd_shown(d->to, name));
+		print_text(", a hard link to file %" PRIu64 " %s", d->link_to,
+			   fsd_shown(d->to, name));
 	if (d->exchanges)
 		print_text(", in exchange with %" PRIu64, d->target_id);
 	else if (d->is_conditional && d->target_id)

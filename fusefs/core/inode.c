@@ -253,8 +253,8 @@ int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_
 	if (!inode)
 		return -ESTALE;
 	rv = inode->dir ? wrep_dir_check(inode->dir) : -ENOTDIR;
-	if (!rv && snprintf(path, FSD_PATH_SIZE, "%s/%s", wrep_dir_path(inode->dir), name) >
-			   WREP_PATH_MAX)
+	if (!rv &&
+	    snprintf(path, FSD_PATH_SIZE, "%s/%s", wrep_dir_path(inode->dir), name) > WREP_PATH_MAX)
 		rv = -ENAMETOOLONG;
 	fsd_inode_unref(fs, inode);
 	return rv;

@@ -22,8 +22,8 @@
 #include <unistd.h>
 #include "node/log.h"
 
-#define CONNECTIONS_MAX 128 /* of any service */
-#define REQUEST_MAX 32768   /* holds the longest path, with every byte escaped */
+#define CONNECTIONS_MAX 128	     /* of any service */
+#define REQUEST_MAX 32768	     /* holds the longest path, with every byte escaped */
 #define UNSENT_BYTES_MAX (16u << 20) /* of all answers but the latest */
 #define REST_FACTOR 9		     /* rest per unit of CPU time */
 #define REST_MIN_NS (2 * RLOG_NS_PER_MS)

@@ -10,9 +10,9 @@
  *
  * `by_id` follows the Raft log. The others are what applications see, and the applier changes them a little later. */
 struct wrep_tables {
-	struct wrep_map by_name, by_id;			  /* of struct wrep_db */
-	struct wrep_map links;				  /* those in by_name, by their file (links.c) */
-	struct wrep_dir *dirs;				  /* by path */
+	struct wrep_map by_name, by_id; /* of struct wrep_db */
+	struct wrep_map links;		/* those in by_name, by their file (links.c) */
+	struct wrep_dir *dirs;		/* by path */
 	struct wrep_children *files_by_dir, *dirs_by_dir; /* by_name and dirs, by directory */
 	uint64_t names_index;				  /* the entry that the names are as of */
 	struct wrep_dir *retired_dirs;			  /* during a snapshot transfer */

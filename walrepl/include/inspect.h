@@ -27,7 +27,8 @@ struct wrep_description {
 	enum wrep_description_kind kind;
 	/* Index of the database's CREATE entry, or the directory's MKDIR; in these themselves 0. */
 	uint64_t db_id;
-	uint64_t link_to; /* CREATE of a hard link: its file, whose name wrep_history_add() puts in `to` */
+	uint64_t
+		link_to; /* CREATE of a hard link: its file, whose name wrep_history_add() puts in `to` */
 	/* CREATE, MKDIR; of others "" unless wrep_history_add() knows it */
 	char name[WREP_PATH_MAX + 1];
 	bool is_dir; /* as wrep_history_add() knows it; RMDIR */
