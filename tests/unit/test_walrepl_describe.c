@@ -496,14 +496,14 @@ static void directories_and_renames_follow_the_entries(void **state)
 /* ---- beginning with a snapshot --------------------------------------------------------------- */
 
 static void start(struct wrep_history *h, uint64_t index, const struct wrep_manifest_db *dbs,
-		  size_t count)
+		  size_t count, bool has_groups)
 {
 	static uint64_t groups[] = {12, 15};
 	struct wrep_manifest m = {.dbs = (struct wrep_manifest_db *)(uintptr_t)dbs,
 				  .count = count,
 				  .redo_until = 17,
 				  .judged_until = 16,
-				  .group_count = 2,
+				  .group_count = has_groups ? 2 : 0,
 				  .groups = groups};
 	struct rlog_buf *payload = wrep_manifest_encode(&m);
 
@@ -538,7 +538,7 @@ static void entries_in_front_of_the_snapshot_do_not_count_again(void **state)
 
 	(void)state;
 	assert_int_equal(wrep_history_wants(h), 0);
-	start(h, 10, dbs, 3);
+	start(h, 10, dbs, 3, false);
 	assert_int_equal(wrep_history_wants(h), 17);
 	assert_databases(h, {"a.db", 2, 2}, {"b.db", 3, 5}, {"c.db", 12, 0});
 	/* in front, still in the log */
@@ -589,7 +589,7 @@ static void group_behind_the_snapshot_counts_if_the_manifest_names_it(void **sta
 	struct wrep_history *h = wrep_history_new();
 
 	(void)state;
-	start(h, 10, dbs, 2);
+	start(h, 10, dbs, 2, true);
 	assert_int_equal(add(h, 9, group(2, 1, 3, 1, 0)), WREP_HISTORY_IN_SNAPSHOT);
 	/* refused then, because of what b.db was */
 	assert_int_equal(add(h, 11, group(2, 2, 3, 2, 0)), WREP_HISTORY_PASSED_OVER);
@@ -613,7 +613,7 @@ static void database_made_and_removed_behind_the_snapshot_keeps_the_table_in_ord
 	struct wrep_history *h = wrep_history_new();
 
 	(void)state;
-	start(h, 10, dbs, 1);
+	start(h, 10, dbs, 1, false);
 	/* The name is taken by the one that was made later: as state.c has it. */
 	assert_int_equal(add(h, 11, create("a.db")), WREP_HISTORY_PASSED_OVER);
 	assert_int_equal(add(h, 12, create("b.db")), WREP_HISTORY_TAKES_EFFECT);
