@@ -520,10 +520,11 @@ static bool note_true_name(struct fsd_tar *t, char *read, char *listed)
 
 /* Release 0.1.0 did not mark the members whose names a conversion changes. Its list has their true names, in the order
  * of the members. */
-static bool is_as_listed(struct fsd_tar *t, json_t *listed)
+static bool is_as_listed(struct fsd_tar *t, json_t *list)
 {
+	json_t *listed = json_object_get(list, "sha256");
 	void *a = json_object_iter(t->sums), *b = json_object_iter(listed);
-	bool same = true;
+	bool same = !json_object_get(list, METADATA_SUM); /* else it is of a later release */
 
 	if (json_equal(listed, t->sums))
 		return true;
@@ -594,7 +595,7 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e)
 	if (json_object_get(list, OWN_SUM) && !json_equal(json_object_get(list, OWN_SUM), sum))
 		return refuse(
 			"the backup's list of its files does not match its checksum: it is damaged");
-	if (!is_as_listed(t, json_object_get(list, "sha256")))
+	if (!is_as_listed(t, list))
 		return refuse(
 			"the backup is damaged: its content does not match its list of files; "
 			"use another backup");

@@ -112,3 +112,14 @@ def test_damaged_database_keeps_no_other_file_from_being_restored(workspace, nod
         assert tar.extractfile("schema.db").read() == schema
     succeeds("restore", archive_of(workspace, node), workspace.base / "out")
     assert (workspace.base / "out/schema.db").read_bytes() == schema
+
+
+def test_damaged_name_in_the_list_is_not_taken_for_a_correction(workspace, node):
+    backup = workspace.base / "names.tar"
+    node.path("\U000e0041").write_text("text")
+    succeeds("backup", node.mnt, backup)
+    members, key, listed = backup.read_bytes().rpartition(b'"sha256"')
+    damaged = listed.replace("\U000e0041".encode(), "\U000e0042".encode())
+    assert damaged != listed
+    backup.write_bytes(members + key + damaged)
+    fails("does not match its list", "restore", backup, "--check")
