@@ -15,6 +15,7 @@
 
 static struct database imports[IMPORTS_MAX];
 static bool is_complete[IMPORTS_MAX];
+static struct bytes unfinished[IMPORTS_MAX]; /* the source of a cp that has not succeeded */
 static unsigned import_count;
 
 static uint8_t *put32(uint8_t *at, uint32_t value)
@@ -118,8 +119,13 @@ static int import(struct database *d, bool is_wal)
 
 	snprintf(side, sizeof(side), "%s%s", d->timeline.path, is_wal ? "-wal" : "-journal");
 	before->outcome = after->outcome = OUTCOME_UNKNOWN;
-	for (unsigned i = 0; !rv && i < 2; i++)
+	for (unsigned i = 0; !rv && i < 2; i++) {
+		if (!renames && i == side_is_first)
+			unfinished[d - imports] = bytes_copy(contents[0].data, contents[0].len);
 		rv = transfer(paths[i ^ side_is_first], contents[i ^ side_is_first], renames);
+		if (!rv)
+			unfinished[d - imports].len = 0;
+	}
 	if (rv)
 		sys_unlink(side);
 	else
@@ -147,6 +153,20 @@ static void importer_main(void *arg)
 	database_is_current(&imports[i]);
 }
 
+/* As on a local disk, a new file keeps what an interrupted cp has written. */
+static bool is_start_of_source(const struct database *d)
+{
+	const struct bytes source = unfinished[d - imports];
+	struct bytes found;
+	bool is;
+
+	if (!source.len || read_file(d->timeline.path, &found))
+		return false;
+	is = found.len && found.len < source.len && !memcmp(found.data, source.data, found.len);
+	free(found.data);
+	return is;
+}
+
 /* An import that failed may have left an orphaned side file, beside which the database cannot be opened (docs/reference/sqlite.md). */
 static const char *has_no_orphans(void *database)
 {
@@ -161,7 +181,7 @@ static const char *has_no_orphans(void *database)
 		snprintf(side, sizeof(side), ".%s.Ab3xYz%s", d->timeline.path, suffixes[i]);
 		sys_unlink(side);
 	}
-	return database_is_current(database);
+	return is_start_of_source(d) ? NULL : database_is_current(database);
 }
 
 static void imports_finish(void)
