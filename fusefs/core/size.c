@@ -95,6 +95,7 @@ static bool admit(struct fsd_size *size, const struct stat *st)
 	if (size->rights == rights)
 		return false;
 	/* The change of size may void this reply, so the rights do not count as delivered yet. */
+	size->rights = 0;
 	if (size->state != REFRESHING) {
 		size->bytes = (uint64_t)st->st_size;
 		size->state = KNOWN;
@@ -124,6 +125,27 @@ static int send_reply(void *arg)
 	return FSD_TASK_IDLE;
 }
 
+/* The reply to a change cannot be voided, so it must not change the size. May block. */
+static void take_kernel_size(struct fsd_held_reply *held)
+{
+	const off_t own =
+		held->is_change && held->req ? fsd_kernel_size(held->fs, held->inode->id) : -1;
+
+	if (own >= 0)
+		held->entry.attr.st_size = own;
+}
+
+static int send_late_reply(void *arg)
+{
+	struct fsd_held_reply *held = arg;
+
+	if (!fsd_enter_as(held->fs, NULL, true))
+		return FSD_TASK_IDLE;
+	take_kernel_size(held);
+	fsd_leave(held->fs);
+	return send_reply(held);
+}
+
 /* False: out of memory. */
 static bool hold(fuse_req_t req, struct fsd_inode *inode, const struct fuse_entry_param *reply,
 		 bool is_change)
@@ -139,7 +161,8 @@ static bool hold(fuse_req_t req, struct fsd_inode *inode, const struct fuse_entr
 					.entry = *reply};
 	if (is_change) /* the refresh must not wait for this reply */
 		fsd_settle_heard(held->fs, inode);
-	fsd_task_start(&held->late, FSD_ON_TIMER, send_reply, held, PATIENCE_MS);
+	fsd_task_start(&held->late, is_change ? FSD_ON_WORKER : FSD_ON_TIMER, send_late_reply, held,
+		       PATIENCE_MS);
 	LOCK_SCOPE(lock);
 	held->next = inode->cache.size.held;
 	inode->cache.size.held = held;
@@ -209,12 +232,8 @@ void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_
 
 		replies = held->next;
 		fsd_task_stop(&held->late);
-		if (held->is_change && held->req && may_wait) {
-			const off_t own = fsd_kernel_size(held->fs, inode->id);
-
-			if (own >= 0)
-				held->entry.attr.st_size = own;
-		}
+		if (may_wait)
+			take_kernel_size(held);
 		send_reply(held);
 		free(held);
 	}
