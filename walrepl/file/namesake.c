@@ -126,6 +126,8 @@ static int begin(struct wrep_db *db, const char *to, const struct wrep_op *op,
 	c->unlink.precondition.version_below = version + 1;
 	rc = wrep_assume_source(db->w, db->name, &c->unlink);
 	if (!rc)
+		rc = wrep_orphan_admit_content(db->w, to, fd);
+	if (!rc)
 		rc = wrep_orphan_copy(db->w, to, fd, &c->orphan);
 	if (rc)
 		end(c, rc);

@@ -1,6 +1,7 @@
 /* Applications open, close and rename orphaned side files (local/orphan.h). These operations also concern the file's database. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/attach.h"
@@ -15,6 +16,7 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/orphan.h"
+#include "reads.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
@@ -60,22 +62,55 @@ static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db *
 	return kind;
 }
 
-/* Is the database's only commit a copy on another node? This node cannot tell whether that included a side file. */
-static bool was_copied_elsewhere(struct wrep_db *db) REQUIRES(db->lock)
+struct catching_up {
+	struct wrep_op op; /* first */
+	struct wrep *w;
+	struct wrep_request *request;
+};
+
+static void caught_up(struct wrep_op *op, int result)
 {
-	return db->state.is_copy && db->state.version == 1 && db->local.foreign_version &&
-	       !db->txn.kind && wrep_has_namesakes(db->w);
+	struct catching_up *c = (struct catching_up *)op;
+
+	(void)result; /* a stale node decides by what it has */
+	wrep_wait_wake(c->w, c->request, 0);
+	free(c);
 }
 
-/* The side file `name` is not played now. With an `obstacle`, no copy of the database is likely to follow, so the call fails if
- * the file holds a transaction. 0 or -EBUSY. */
-static int leave_waiting(struct wrep_db *db, const char *name, const char *obstacle)
+/* Another node may just have copied the database, and the lookup of a side file does not catch up. So the first attempt of a
+ * request does. 0, WREP_AGAIN or -ENOMEM. */
+static int catch_up(struct wrep_db *db, struct wrep_op *op)
 {
-	if (obstacle && wrep_orphans_wait(db->w, db->name)) {
+	struct catching_up *c;
+
+	if (!op->request || op->hasty || op->notes.late_ms || !wrep_has_namesakes(db->w))
+		return 0;
+	c = calloc(1, sizeof *c);
+	if (!c)
+		return -ENOMEM;
+	wrep_wait_is_late(op); /* marks the request as repeated */
+	c->op.done = caught_up;
+	c->w = db->w;
+	c->request = wrep_wait_for_step(op);
+	if (wrep_catch_up(db->w, db->name, &c->op) != WREP_PENDING)
+		caught_up(&c->op, 0);
+	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): caught_up() frees it
+}
+
+/* The side file `f`, called `name`, is not played now. If its database `is_open` or was copied on another node, no copy of the
+ * database is likely to follow, so the call fails if the file holds a transaction. 0 or -errno. */
+static int leave_waiting(struct wrep_db *db, struct wrep_file *f, const char *name, bool is_open)
+{
+	const bool waits = wrep_orphans_wait(db->w, db->name);
+	const int rc = waits ? wrep_orphan_admit_file(f, name) : 0;
+
+	if (rc)
+		return rc;
+	if (waits && is_open) {
 		wrep_logf(db->w, 'W',
-			  "not committed: a side file cannot join its database, which %s; copy "
-			  "the database again on this node name=%s",
-			  obstacle, name);
+			  "not committed: a side file cannot join its database, which is still "
+			  "open; copy the database again on this node name=%s",
+			  name);
 		return -EBUSY;
 	}
 	wrep_logf(db->w, 'I',
@@ -92,7 +127,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	struct wrep_db *db;
 	const enum wrep_kind kind = resolve(w, name, &db);
 	const uint64_t played_index = wrep_orphan_played_index(f);
-	bool busy, belongs, is_remote;
+	bool busy, belongs;
 	int rc = 0;
 
 	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
@@ -118,17 +153,17 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		return 0;
 	}
 	busy = db->opens;
-	is_remote =
-		was_copied_elsewhere(db) && db->files[WREP_DB] && wrep_orphan_follows(f, kind, db);
 	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
 					   : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
+	if (!belongs && wrep_orphans_wait(w, db->name))
+		rc = catch_up(db, op);
 	if (!belongs)
-		rc = leave_waiting(db, name, is_remote ? "was copied on another node" : NULL);
+		rc = rc ? rc : leave_waiting(db, f, name, false);
 	else if (busy && wrep_wait_is_late(op))
-		rc = leave_waiting(db, name, "is still open");
+		rc = leave_waiting(db, f, name, true);
 	else if (busy)
 		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);
@@ -164,19 +199,21 @@ int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
-	bool open = false;
+	bool open = false, is_recent;
 	int rc = db ? wrep_links_admit_side_copy(db, name) : 0;
 
 	if (db && !rc) {
 		pthread_mutex_lock(&db->lock);
 		f = wrep_db_file(db, kind);
 		open = db->opens;
+		is_recent = wrep_copy_is_recent(db, db->local.index);
 		if (open && !wrep_wait_is_late(op))
 			rc = wrep_wait_closed(op, db, 0);
-		else if (!open && wrep_copy_is_recent(db, db->local.index) &&
-			 !wrep_db_may_write(db))
+		else if (!open && is_recent && !wrep_db_may_write(db))
 			rc = wrep_delegation_ask(db); /* later the rename cannot be repeated */
 		wrep_txn_unlock(db);
+		if (!open && !is_recent)
+			rc = catch_up(db, op);
 	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
@@ -209,8 +246,9 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 		return -EPERM;
 	rc = wrep_orphan_admit_name(w, to, op);
 	if (!rc)
-		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_local_rename(f, to, flags, NULL)
-							 : -EPERM;
+		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_orphan_admit_file(f, to) : -EPERM;
+	if (!rc)
+		rc = wrep_local_rename(f, to, flags, NULL);
 	op->notes.has_renamed = !rc;
 	return rc ? rc : pair(w, f, to, op);
 }

@@ -12,6 +12,8 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
+#include "db/namesakes.h"
+#include "db/naming.h"
 #include "db/sides.h"
 #include "db/table.h"
 #include "local/inside.h"
@@ -338,6 +340,62 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 	return fits;
 }
 
+/* Is the database's last commit a copy on another node? This node cannot tell whether that included a side file. */
+static bool was_copied_elsewhere(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->state.is_copy && db->local.foreign_version >= db->state.version &&
+	       !db->txn.kind && db->files[WREP_DB] && wrep_has_namesakes(db->w);
+}
+
+/* May `fd` hold transactions that such a copy lacks? */
+static bool may_complete_remote_copy(struct wrep_db *db, enum wrep_kind kind, int fd)
+{
+	bool is_foreign = false;
+	LOCK_SCOPE(db->lock);
+
+	if (!was_copied_elsewhere(db))
+		return false;
+	if (kind != WREP_WAL)
+		return kind == WREP_JOURNAL && wrep_playback_journal_holds(fd);
+	if (wrep_db_is_current(db) && !wrep_db_pin(db, true)) {
+		is_foreign = wrep_playback_wal_is_foreign(fd, db->files[WREP_DB]->fd);
+		wrep_db_unpin(db);
+	}
+	return !is_foreign && wrep_playback_wal_holds(fd);
+}
+
+int wrep_orphan_admit_content(struct wrep *w, const char *name, int fd)
+{
+	struct wrep_db *db;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
+	const bool is_refused = db && may_complete_remote_copy(db, kind, fd);
+
+	wrep_db_unref(db);
+	if (!is_refused)
+		return 0;
+	wrep_logf(w, 'W',
+		  "not committed: a side file cannot join its database, which was copied on "
+		  "another node; copy both on this node, the database first name=%s",
+		  name);
+	return -EBUSY;
+}
+
+int wrep_orphan_admit_file(struct wrep_file *f, const char *name)
+{
+	struct wrep_locals *l = f->w->locals;
+	int rc;
+
+	pthread_mutex_lock(&l->lock);
+	rc = wrep_local_pin(l, f->local);
+	pthread_mutex_unlock(&l->lock);
+	if (rc)
+		return rc;
+	rc = wrep_orphan_admit_content(f->w, name, f->fd);
+	LOCK_SCOPE(l->lock);
+	wrep_local_unpin(l, f->local);
+	return rc;
+}
+
 /* A whole copy without a transaction, such as any -shm, has nothing to play. */
 static void skip_if_void(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
 	REQUIRES(l->lock)
@@ -469,7 +527,8 @@ static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->loc
 	one->orphan.is_doubted = true;
 	wrep_logf(l->w, 'W',
 		  "a side file may belong to the previous copy of its database, which cannot be "
-		  "opened here until that file is copied again or removed name=%s",
+		  "opened here until that file is copied again or removed; other nodes read the "
+		  "database without it name=%s",
 		  one->path);
 }
 

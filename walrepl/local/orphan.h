@@ -62,6 +62,11 @@ void wrep_orphan_reopen(struct wrep_file *f);
 /* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */
 bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
 	REQUIRES(db->lock);
+/* May the content of `fd` be the side file `name`? 0; -EBUSY, with a log line: it may hold transactions of a database that was
+ * copied on another node. The caller holds no database's lock. */
+int wrep_orphan_admit_content(struct wrep *w, const char *name, int fd);
+/* The same for the content of the orphaned side file `f`; also -errno if that cannot be opened. */
+int wrep_orphan_admit_file(struct wrep_file *f, const char *name);
 /* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that gets the name `db` meet a side file that waits? */

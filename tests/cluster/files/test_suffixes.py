@@ -206,12 +206,44 @@ def test_wal_fails_beside_a_committed_copy_that_stays_open(places, pair):
     assert count(there / "x.db") == 3
 
 
-def test_wal_fails_beside_a_copy_from_another_node(places, pair):
+@pytest.mark.parametrize("how", ["new", "in place", "in two commits"])
+def test_wal_fails_beside_a_copy_from_another_node(places, pair, how):
     here, there = places
-    (there / "x.db").write_bytes(pair[""])
+    if how == "in place":
+        ok("sqlite3", there / "x.db", "CREATE TABLE earlier(x)")
+    cut = 5000 if how == "in two commits" else len(pair[""])
+    (there / "x.db").write_bytes(pair[""][:cut])
+    with open(there / "x.db", "ab") as file:
+        file.write(pair[""][cut:])
     with pytest.raises(OSError, match="busy"):
         (here / "x.db-wal").write_bytes(pair["-wal"])
     (here / "x.db").write_bytes(pair[""])
+    assert count(there / "x.db") == 3
+
+
+@pytest.mark.parametrize("source", ["part", "y.db-wal"])
+def test_refused_rename_to_a_side_name_changes_neither_name(places, pair, source):
+    here, there = places
+    (there / "x.db").write_bytes(pair[""])
+    (here / "x.db-wal").write_bytes(bytes(32))
+    ok("sqlite3", here / "y.db", "CREATE TABLE t(x)")
+    (here / source).write_bytes(pair["-wal"])
+    with pytest.raises(OSError, match="busy"):
+        (here / source).rename(here / "x.db-wal")
+    assert {source, "x.db-wal"} <= set(os.listdir(here))
+    assert (here / "x.db-wal").read_bytes() == bytes(32)
+    (here / "x.db").write_bytes(pair[""])
+    (here / source).rename(here / "x.db-wal")
+    assert count(there / "x.db") == 3
+
+
+def test_wal_between_two_copies_is_kept_until_it_is_copied_again(places, pair):
+    here, there = places
+    for suffix in ("", "-wal", ""):
+        (here / f"x.db{suffix}").write_bytes(pair[suffix])
+    with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+        count(here / "x.db")
+    (here / "x.db-wal").write_bytes((here / "x.db-wal").read_bytes())
     assert count(there / "x.db") == 3
 
 
