@@ -143,8 +143,8 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 
 /* One line for what is refused, naming the rule. */
 #define WREP_NAME_RULE                                                                              \
-	"beside a database, its name with -wal, -journal or -shm is reserved (below format level "  \
-	"8, every such name is); devices are not supported; with --files=refuse ordinary "          \
+	"SQLite databases reserve their names with -wal, -journal and -shm (below format level "    \
+	"8, every such name is reserved); devices are not supported; with --files=refuse ordinary " \
 	"files are only taken if they are to stay on this node (--local GLOB, --files=local)"
 
 /* What the request of an entry has assumed. Every node refuses the entry if that no longer holds. Directories are given by

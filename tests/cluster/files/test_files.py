@@ -180,7 +180,7 @@ def test_error_reaches_the_command_that_caused_it(cluster):
     refused(leader, "File exists", "ln", "-T", "a/x.db", "a/b")
     refused(leader, "not permitted", "mkfifo", "a/x.db-wal")
     refused(leader, "too long", "mkdir", "n" * 256)
-    assert "refused to create" in leader.log_text() or "refused link" in leader.log_text()
+    assert "refused mknod" in leader.log_text()
     follower = cluster.followers()[0]
     refused(follower, "not empty", "rmdir", "a")
     refused(follower, "File exists", "mkdir", "a")
