@@ -60,7 +60,7 @@ bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
 off_t fsd_kernel_size(struct fsd *fs, uint64_t number);
 /* Takes and releases the kernel's lock of the file, and leaves its size alone. [no thread that serves requests] */
 void fsd_seek_internal(struct fsd *fs, int fd);
-/* Does the request come from one of these two? */
+/* Does the request come from one of the calls above? */
 bool fsd_is_internal_open(struct fsd *fs, fuse_req_t req);
 
 /* False: walrepl is closing, and an answer must be made without it. `internal`: the handle says that the applier

@@ -23,7 +23,7 @@ void wrep_namesakes_remove(struct wrep *w, const char *path);
 bool wrep_is_namesake(struct wrep *w, const char *path);
 /* Does one have the name of the side file `kind` of `db`? False for WREP_DB. */
 bool wrep_side_is_taken(struct wrep *w, const char *db, enum wrep_kind kind);
-/* Of its -wal, -shm or -journal? */
+/* True if a namesake has the name of the -wal, -shm or -journal of `db`. */
 bool wrep_any_side_is_taken(struct wrep *w, const char *db);
 
 #endif
