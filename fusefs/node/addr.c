@@ -91,6 +91,16 @@ bool fsd_addr_is_dialable(const char *address)
 	       strtoul(port, NULL, 10) != 0;
 }
 
+static bool kernel_lacks_ipv6(void)
+{
+	const int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+	if (fd < 0)
+		return errno == EAFNOSUPPORT;
+	close(fd);
+	return false;
+}
+
 int fsd_addr_listen(const char *option, const char *address, bool is_dialled, char *actual,
 		    char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -103,6 +113,9 @@ int fsd_addr_listen(const char *option, const char *address, bool is_dialled, ch
 
 	if (address[0] == '*') { /* getaddrinfo() would take it for this machine alone */
 		snprintf(everywhere, sizeof(everywhere), "0.0.0.0%s", address + 1);
+		address = everywhere;
+	} else if (!strncmp(address, "[::]:", strlen("[::]:")) && kernel_lacks_ipv6()) {
+		snprintf(everywhere, sizeof(everywhere), "0.0.0.0%s", address + strlen("[::]"));
 		address = everywhere;
 	}
 	rv = resolve(address, &list, errmsg);

@@ -256,17 +256,20 @@ static void link_closed(struct rlog_conn *c, int error)
 
 static const void *ip_of(const struct sockaddr_storage *a, size_t *len)
 {
-	*len = a->ss_family == AF_INET ? 4 : 16;
+	const struct in6_addr *v6 = &((const struct sockaddr_in6 *)a)->sin6_addr;
+
+	/* A listener at [::] sees an IPv4 peer as ::ffff:A.B.C.D. */
+	*len = a->ss_family == AF_INET || IN6_IS_ADDR_V4MAPPED(v6) ? 4 : 16;
 	return a->ss_family == AF_INET ? (const void *)&((const struct sockaddr_in *)a)->sin_addr
-				       : &((const struct sockaddr_in6 *)a)->sin6_addr;
+				       : v6->s6_addr + 16 - *len;
 }
 
 static bool is_same_host(const struct sockaddr_storage *a, const struct sockaddr_storage *b)
 {
 	size_t len, other;
-	const void *ip = ip_of(a, &len);
+	const void *ip = ip_of(a, &len), *other_ip = ip_of(b, &other);
 
-	return a->ss_family == b->ss_family && memcmp(ip, ip_of(b, &other), len) == 0;
+	return len == other && memcmp(ip, other_ip, len) == 0;
 }
 
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address)

@@ -26,7 +26,8 @@ def refused(node, leader, says):
     assert node.wait_ended(30) != 0 and says in node.log_text(), node.log_text()
 
 
-def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
+@pytest.mark.parametrize("dual_stack", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace, dual_stack):
     network = Network(workspace, HOSTS)
     cluster = Cluster(workspace, HOSTS - 1, (), network.hosts, network.prefixes()).start()
     first, second = cluster.nodes
@@ -66,6 +67,8 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace):
     other = second if leader is first else first
     leader.stop()
     leader.options += ["--join", other.address]
+    if dual_stack:
+        leader.options += ["--listen", f"[::]:{leader.address.split(':')[1]}", "--advertise", leader.address]
     leader.start()
 
     def leads_again():  # refused as long as nothing was heard of it
