@@ -142,7 +142,7 @@ static int want_voters(const char *data, const char *text)
 	const int wanted = (int)fsd_parse_voters(text);
 	json_t *answer;
 
-	if (!wanted && strcmp(text, "all") != 0) {
+	if (!wanted && strcasecmp(text, "all") != 0) {
 		fsd_complain("member voters: %s is not one of 3, 5, 7, all", text);
 		return FSD_EXIT_USAGE;
 	}

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -44,7 +45,7 @@ static int parse_choice(const char *option, const char *text, const char *const 
 	for (int i = 0; i < count; i++) {
 		const size_t len = strlen(list);
 
-		if (!strcmp(text, names[i]))
+		if (!strcasecmp(text, names[i]))
 			return i;
 		snprintf(list + len, sizeof(list) - len, "%s%s", i ? ", " : "", names[i]);
 	}
@@ -69,6 +70,14 @@ static bool parse_follow(const char *text, enum fsd_lead *lead)
 		return true;
 	fsd_complain("--follow-writer=%s is not one of on, off", text);
 	return false;
+}
+
+static bool parse_mode(const char *text, enum fsd_mode *mode)
+{
+	const int i = parse_choice("mode", text, (const char *[]){"single", "all"}, 2);
+
+	*mode = i == 1 ? FSD_MODE_ALL : FSD_MODE_SINGLE;
+	return i >= 0;
 }
 
 static bool parse_role(const char *text, bool *stands_by)
@@ -116,7 +125,7 @@ static bool parse_grace(const char *option, const char *text, uint64_t *out_ms)
 static bool parse_name_cache(const char *option, const char *text, uint64_t *out_ms)
 {
 	*out_ms = WREP_NEVER;
-	return !strcmp(text, "off") || parse_grace(option, text, out_ms);
+	return !strcasecmp(text, "off") || parse_grace(option, text, out_ms);
 }
 
 static bool parse_voters(const char *text, unsigned *voters)
@@ -242,6 +251,14 @@ static bool parse_globs(const char *option, char *text, const char **list)
 		fsd_complain("--%s '%s': give a file name pattern such as '*.data' (%s)", option,
 			     text, why);
 	return !rv;
+}
+
+static void warn_of_globs(const char *option, const char *const *list)
+{
+	for (; *list; list++)
+		if (fsd_pattern_doubt(*list))
+			fsd_complain("warning: --%s '%s' %s: write patterns as in '*.log, *.tmp'",
+				     option, *list, fsd_pattern_doubt(*list));
 }
 
 static bool parse_files(const char *text, enum fsd_files *out)
@@ -429,6 +446,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 	switch (option) {
 	case FSD_OPT_DATA:
 		return parse_data(text, o);
+	case FSD_OPT_MODE:
+		return parse_mode(text, &o->mode);
 	case FSD_OPT_FOLLOW_WRITER:
 		return parse_follow(text, &o->lead);
 	case FSD_OPT_READS:
@@ -516,6 +535,32 @@ static bool take_of_file(void *arg, int option, char *value)
 	return take(option, value, p->options);
 }
 
+/* Sets the options that --mode stands for. False after a complaint. */
+static bool apply_mode(const struct parsed *p)
+{
+	struct fsd_options *o = p->options;
+	const bool is_all = o->mode == FSD_MODE_ALL;
+	const bool has_locks = p->on_command_line[FSD_OPT_LOCKS] || p->in_file[FSD_OPT_LOCKS];
+	const char *opposite = NULL;
+
+	if (o->mode == FSD_MODE_UNSET)
+		return true;
+	if (o->lead == (is_all ? FSD_LEAD_STAYS : FSD_LEAD_FOLLOWS))
+		opposite = is_all ? "--follow-writer=off" : "--follow-writer=on";
+	else if (is_all && has_locks && !o->replica.cluster_locks)
+		opposite = "--locks=node";
+	if (opposite) {
+		fsd_complain("--mode=%s contradicts %s: remove one of them%s%s",
+			     is_all ? "all" : "single", opposite,
+			     o->config ? " from the command line or from " : "",
+			     o->config ? o->config : "");
+		return false;
+	}
+	o->lead = is_all ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS;
+	o->replica.cluster_locks |= is_all;
+	return true;
+}
+
 static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
 	struct parsed p = {.options = o};
@@ -545,7 +590,9 @@ static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *on
 		o->missing_config = p.config + 1;
 	if (!o->encryption.secret)
 		o->encryption.secret = fsd_secret_credential();
-	return fit_together(o);
+	warn_of_globs("match", o->replica.match);
+	warn_of_globs("local", o->replica.local);
+	return apply_mode(&p) && fit_together(o);
 }
 
 static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks)
@@ -644,6 +691,7 @@ static int check(const struct fsd_options *options)
 
 	if (options->missing_config) /* a line has said so */
 		return FSD_EXIT_FAILED;
+	signal(SIGPIPE, SIG_IGN); /* a peer may hang up */
 	if (fsd_start_preview(options, &tls, line)) {
 		fsd_complain("%s", line);
 		return FSD_EXIT_FAILED;
@@ -662,11 +710,12 @@ int fsd_cmd_mount(int argc, char **argv)
 	int rv = parse(argc, argv, &options, &only_checks), pipe_fds[2];
 	pid_t child;
 
-	if (rv || only_checks)
-		return rv ? rv : check(&options);
-	if (options.foreground && !options.log)
-		return run(&options, -1);
-	options.tell = fsd_complain;
+	if (rv)
+		return rv;
+	if (only_checks || !options.foreground || options.log)
+		options.tell = fsd_complain;
+	if (only_checks)
+		return check(&options);
 	if (options.foreground)
 		return run(&options, -1);
 	if (pipe2(pipe_fds, O_CLOEXEC) || (child = fork()) < 0) {

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 #include "cli/command.h"
@@ -219,6 +220,17 @@ static void print_locks(json_t *locks)
 	}
 }
 
+/* An older daemon has no such key. */
+static void print_mode(json_t *status)
+{
+	if (fsd_client_says(status, "mode", "single"))
+		printf("mode     single: only the leader writes\n");
+	else if (fsd_client_says(status, "mode", "all"))
+		printf("mode     all: every node writes\n");
+	else if (json_object_get(status, "mode"))
+		printf("mode     none: every node writes, but most locks hold on one node (see --mode)\n");
+}
+
 static void print_handovers(json_t *follow)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -403,6 +415,7 @@ static void print_node(json_t *status)
 	if (fsd_client_number(status, "voters_wanted"))
 		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
 		       fsd_client_number(status, "voters_wanted"));
+	print_mode(status);
 	print_follow(json_object_get(status, "follow_writer"),
 		     !strcmp(fsd_client_text(status, "role", a), "leader"),
 		     delegations_are_on(status));
@@ -682,8 +695,8 @@ static int print_once(struct fsd_query *q, bool as_json)
 /* `text` is NULL for a bare --check. */
 static bool parse_scope(const char *text, bool *of_cluster)
 {
-	*of_cluster = text && !strcmp(text, "cluster");
-	if (!text || *of_cluster || !strcmp(text, "node"))
+	*of_cluster = text && !strcasecmp(text, "cluster");
+	if (!text || *of_cluster || !strcasecmp(text, "node"))
 		return true;
 	fsd_complain("--check=%s: give node or cluster", text);
 	return false;

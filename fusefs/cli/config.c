@@ -137,10 +137,18 @@ static char *bare_value(const char *name, char *text)
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
+/* Ignores letter case, and reads "_" as "-". */
+static bool spells(const char *word, const char *name)
+{
+	for (; *word && (*word == '_' ? '-' : tolower((unsigned char)*word)) == *name; word++)
+		name++;
+	return !*word && !*name;
+}
+
 static const struct option *find(const struct option *options, const char *name)
 {
 	for (const struct option *o = options; o->name; o++)
-		if (!strcmp(o->name, name))
+		if (spells(name, o->name))
 			return o;
 	return NULL;
 }
@@ -212,8 +220,8 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	const struct option *option = find(config->command->options, name);
 
 	if (!option && value && isalpha((unsigned char)name[0]) && !name[1] &&
-	    strchr(config->command->short_options, name[0]))
-		return config->take(config->arg, name[0], value);
+	    strchr(config->command->short_options, tolower((unsigned char)name[0])))
+		return config->take(config->arg, tolower((unsigned char)name[0]), value);
 	if (name[0] == '[') {
 		fsd_complain("this file has no sections: remove '%s'", name);
 		return false;
@@ -274,13 +282,13 @@ static bool take_line(const struct fsd_config *config, char *line)
 	if (*value)
 		*value++ = '\0';
 	name = fsd_text_trim(line);
-	if (has_value && !strcmp(name, "data") && as_first_release_read_it(value))
+	if (has_value && spells(name, "data") && as_first_release_read_it(value))
 		return take_option(config, name, as_first_release_read_it(value));
 	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
 	/* systemd's EnvironmentFile allows quotes around the whole value. */
-	if (has_value && !strcmp(name, "OPTIONS"))
+	if (has_value && spells(name, "options"))
 		return take_words(config, is_quoted(value) ? quoted_value(value) : value);
 	if (!has_value)
 		return take_option(config, name, NULL);

@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -105,7 +106,7 @@ static const char *node_option_name(const char *option)
 	const size_t len = strcspn(option, "=");
 
 	for (const struct option *o = fsd_command_find("mount")->options; o->name; o++)
-		if (strlen(o->name) == len && !strncmp(o->name, option, len))
+		if (strlen(o->name) == len && !strncasecmp(o->name, option, len))
 			return o->name;
 	return NULL;
 }
@@ -185,6 +186,8 @@ static bool add_kernel_option(struct fsd_fstab *line, const char *option)
 
 static bool add_node_option(struct fsd_fstab *line, const char *name, char *option)
 {
+	for (size_t i = 0; name[i]; i++) /* in lower case */
+		option[i] = name[i];
 	if (!fstab_add(line, "--", without_quotes(option)))
 		return false;
 	line->has_node_options = true;

@@ -223,6 +223,22 @@ static void warn_of_other_locks(json_t *quorum, char line[FSD_SHOWN_SIZE])
 		 fsd_shown(first, address), more);
 }
 
+static void warn_of_differences(json_t *quorum, char line[FSD_SHOWN_SIZE])
+{
+	char shown[FSD_SHOWN_SIZE];
+	json_t *sentence;
+	size_t i;
+
+	json_array_foreach(json_object_get(quorum, "differences"), i, sentence)
+	{
+		const size_t length = strlen(line);
+
+		if (json_is_string(sentence))
+			snprintf(line + length, FSD_SHOWN_SIZE - length, "; WARNING: %.500s",
+				 fsd_shown(json_string_value(sentence), shown));
+	}
+}
+
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 {
 	json_t *unhealthy = json_object_get(quorum, "unhealthy"), *member;
@@ -254,6 +270,7 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 		snprintf(line + length, FSD_SHOWN_SIZE - length,
 			 "; a cluster needs three voters to survive a failure");
 	warn_of_other_locks(quorum, line);
+	warn_of_differences(quorum, line);
 	return healthy > needed ? FSD_HEALTHY : FSD_AT_RISK;
 }
 

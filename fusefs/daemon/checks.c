@@ -23,6 +23,7 @@
 #include "node/paths.h"
 #include "ops/ops.h"
 #include "ops/strict.h"
+#include "tls.h"
 
 #define LOCK_PATIENCE_MS 10000
 #define PORT_PATIENCE_MS 5000
@@ -619,6 +620,33 @@ static int read_identity_beside(struct fsd_start *st)
 	return access(st->data, F_OK) ? 0 : check_foreign(st);
 }
 
+/* Fails if a node of --join refuses this node's secret or certificate, and none accepts it. */
+static int check_admission(struct fsd_start *st, bool is_mounted)
+{
+	const struct fsd_member_options *member = &st->options->member;
+	const struct fsd_daemon *daemon = st->fs->daemon;
+	const char *own = member->advertise ? member->advertise : member->listen;
+	bool is_refused = false;
+
+	for (const char *const *peer = member->join; *peer; peer++) {
+		int rv;
+
+		if (fsd_addr_same(*peer, own ? own : daemon->identity.address))
+			continue;
+		rv = rlog_tls_try(daemon->tls, *peer, PROBE_TIMEOUT_MS, st->errmsg);
+		if (!rv)
+			return 0;
+		is_refused |= rv == -EACCES;
+	}
+	/* A node that changes over falls back to plain TCP, and only root may use that within a machine. */
+	if (is_refused && !st->options->encryption.tls_also_plain && (daemon->tls || !geteuid()))
+		return -EACCES;
+	if (daemon->tls && (member->join[0] || (st->has_identity && !is_mounted)))
+		st->options->tell("warning: no other node has confirmed the secret or certificate: "
+				  "name a running member with --join");
+	return 0;
+}
+
 int fsd_start_check_beside(struct fsd_start *st)
 {
 	struct fsd_mountinfo mount;
@@ -642,7 +670,7 @@ int fsd_start_check_beside(struct fsd_start *st)
 		return rv;
 	st->fs->mountpoint = st->mountpoint;
 	rv = fsd_encryption_open(st->fs, st->options, st->errmsg);
-	if (rv || st->has_identity)
-		return rv;
-	return fsd_data_disk_check(st->options, st->mountpoint, st->data, st->errmsg);
+	if (!rv && !st->has_identity)
+		rv = fsd_data_disk_check(st->options, st->mountpoint, st->data, st->errmsg);
+	return rv ? rv : check_admission(st, !fsd_mountinfo_of_data(st->data, &mount));
 }

@@ -183,7 +183,7 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
  *   {"voters": 3, "needed": 2, "index": 17, "unhealthy": [{"node": "...", "address": "...", "connected": true, "why": "..."}]}
  *
  * "secret_conflict" also lists the addresses of members whose new secrets differ during a rotation, or none.
- * "other_locks" lists those of the members that have the other --locks mode.
+ * "other_locks" lists those of the members that have the other --locks mode. "differences": see fsd_ask_differences().
  *
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
  * busy cluster a voter is always a little behind, so a caller asks again with the "index" of the first answer.
@@ -219,10 +219,11 @@ static json_t *quorum_answer(struct fsd *fs, uint64_t index)
 							fsd_bytes_json(m->address), "connected",
 							(int)m->connected, "why", why[i]));
 	}
-	return json_pack("{s:i, s:i, s:o, s:o, s:o, s:o}", "voters", voters, "needed",
+	return json_pack("{s:i, s:i, s:o, s:o, s:o, s:o, s:o}", "voters", voters, "needed",
 			 voters / 2 + 1, "index", fsd_number_json(index), "unhealthy", unhealthy,
 			 "secret_conflict", secret_conflict(&status, states), "other_locks",
-			 other_locks(fs, &status, states));
+			 other_locks(fs, &status, states), "differences",
+			 fsd_ask_differences(fs->daemon->questions, &status, states));
 }
 
 /* ---- commands ----------------------------------------------------------------------------------- */

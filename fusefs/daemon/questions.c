@@ -5,6 +5,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -12,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "daemon/daemon.h"
 #include "guarded.h"
@@ -32,6 +34,7 @@ enum what {
 	ASKS_REMOVAL, /* about a member; reply: a place in `results`, and the quorum, a byte for each number */
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
 	ASKS_ORIGIN, /* reply: see put_origin() */
+	ASKS_SETUP, /* reply: see put_setup() */
 };
 
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
@@ -228,6 +231,66 @@ struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members)
 	return origin;
 }
 
+/* `b` and `c` are the mount point's owner and group. The text has four octal digits of its permissions, and then 1 or 0 for
+ * --follow-writer. It is empty if they are unknown. */
+#define SETUP_FOLLOW 4
+
+static void put_setup(const struct fsd *fs, struct fsd_note *reply)
+{
+	struct statx top;
+
+	if (statx(fs->top_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC,
+		  STATX_UID | STATX_GID | STATX_MODE, &top))
+		return;
+	reply->b = top.stx_uid;
+	reply->c = top.stx_gid;
+	snprintf(reply->text, sizeof(reply->text), "%04o%d", top.stx_mode & 07777u,
+		 (int)fs->follow_writer);
+}
+
+static void compare_setup(const struct fsd_note *own, const struct asked *other,
+			  const char *address, json_t *differences)
+{
+	if (!own->text[0] || strspn(other->text, "01234567") <= SETUP_FOLLOW)
+		return;
+	if (other->result != own->b || other->more != own->c ||
+	    strncmp(other->text, own->text, SETUP_FOLLOW) != 0)
+		json_array_append_new(
+			differences,
+			json_sprintf("the mount point has owner %u:%u and permissions %.4s on %s, "
+				     "but %u:%u and %.4s here: make them equal with chown and chmod",
+				     other->result, other->more, other->text, address, own->b,
+				     own->c, own->text));
+	if (other->text[SETUP_FOLLOW] != own->text[SETUP_FOLLOW])
+		json_array_append_new(differences,
+				      json_sprintf("only one of %s and this node has --mode=single: "
+						   "give all nodes the same mode", address));
+}
+
+json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,
+			    const struct fsd_member_state *states)
+{
+	const struct fsd_note question = {.kind = FSD_NOTE_QUESTION, .b = ASKS_SETUP};
+	const char *addresses[RLOG_MEMBERS_MAX] = {NULL};
+	json_t *differences = json_array();
+	struct fsd_note own = {0};
+	struct asking a = {0};
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_member *m = &status->members[i];
+
+		if (!(states[i].bits & FSD_TELLS_SETUP) || m->id == q->fs->daemon->identity.node)
+			continue;
+		addresses[a.count] = m->address;
+		a.asked[a.count++].node = m->id;
+	}
+	ask(q, &a, &question, STATES_MS);
+	put_setup(q->fs, &own);
+	for (unsigned i = 0; i < a.count; i++)
+		compare_setup(&own, &a.asked[i], addresses[i], differences);
+	return differences;
+}
+
 bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
 {
 	return atomic_exchange(&q->by_cluster_locks, false);
@@ -320,7 +383,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 	state->replied = true;
 	state->durable_low = (uint32_t)status.durable_index;
 	state->bits =
-		FSD_TELLS_INDEX | new_secret_bits(fs) | (fs->daemon->drained ? FSD_IS_DRAINED : 0) |
+		FSD_TELLS_INDEX | FSD_TELLS_SETUP | new_secret_bits(fs) | (fs->daemon->drained ? FSD_IS_DRAINED : 0) |
 		(health.disk_full ? FSD_IS_FULL : 0) | (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) |
@@ -356,6 +419,8 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_VOTERS) {
 		change_members(q->fs, &(struct fsd_member_change){.voters = w->question.c}, &reply);
+	} else if (w->question.b == ASKS_SETUP) {
+		put_setup(q->fs, &reply);
 	} else if (w->question.b == ASKS_ORIGIN) {
 		const struct fsd_origin origin = fsd_ask_origin(q, false);
 

@@ -33,6 +33,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
 #define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
 #define FSD_HAS_CLUSTER_LOCKS 128u
+#define FSD_TELLS_SETUP 0x8000u /* it answers fsd_ask_differences() */
 /* The upper half: during a rotation, a part of the newest secret's fingerprint that is not 0; otherwise 0. */
 #define FSD_NEW_SECRET 0xffff0000u
 
@@ -50,6 +51,12 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state);
  * that may wait] */
 void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, unsigned count,
 		    struct fsd_member_state *states);
+
+/* Compares what is set on each node separately: the mount point's owner and permissions, and --follow-writer. `states` is from
+ * fsd_ask_states(). Returns a new array with a sentence for each difference from this node. Waits for a moment. [any thread that
+ * may wait] */
+json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,
+			    const struct fsd_member_state *states);
 
 /* The cluster's origin as this node has it, or with `asks_members` as any connected member has it. Waits for a moment then.
  * [any thread that may wait] */

@@ -18,6 +18,9 @@ enum fsd_files { FSD_FILES_REPLICATE, FSD_FILES_LOCAL, FSD_FILES_REFUSE };
 /* --follow-writer. Not given: as when the data directory was made, or since somebody gave `on`. */
 enum fsd_lead { FSD_LEAD_AS_BEFORE, FSD_LEAD_FOLLOWS, FSD_LEAD_STAYS };
 
+/* --mode. The parser has set `lead` and `cluster_locks` from it. */
+enum fsd_mode { FSD_MODE_UNSET, FSD_MODE_SINGLE, FSD_MODE_ALL };
+
 /* How the node takes part in its cluster. */
 struct fsd_member_options {
 	const char *listen;    /* NULL: not given */
@@ -70,6 +73,7 @@ struct fsd_options {
 	const char *http;	/* HOST:PORT, or NULL */
 	bool foreground;
 	bool starts_empty; /* also where the data directory's disk seems to be missing */
+	enum fsd_mode mode;
 	enum fsd_lead lead;
 	bool terminates_revoked;   /* --revoked=terminate */
 	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
@@ -90,7 +94,7 @@ struct fsd_options {
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE]);
 
-/* Those checks of a start that can run beside the node: no lock, no port and no peer is touched, and nothing changes. 0 with
+/* Those checks of a start that can run beside the node: no lock and no port is taken, and nothing changes. 0 with
  * what a start would do in `line` and its secrets in `tls`, or -errno with the cause and the remedy in `line`. */
 struct rlog_tls_state;
 int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *tls,

@@ -41,6 +41,7 @@ static const char *const public_keys[] = {
 	"locks",
 	"log",
 	"members",
+	"mode",
 	"network",
 	"node",
 	"paths",

@@ -391,6 +391,10 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 	json_object_set_new(status, "paths", json_incref(r.paths));
 	json_object_set_new(status, "reads", reads_json(m->fs, &r));
 	json_object_set_new(status, "locks", json_incref(r.locks));
+	json_object_set_new(status, "mode",
+			    !m->fs->follow_writer  ? json_string("single")
+			    : m->fs->cluster_locks ? json_string("all")
+						   : json_null());
 	if (!brief)
 		json_object_set_new(status, "flocks", flocks_json(m->fs));
 	json_object_set_new(status, "archives", json_incref(r.archives));

@@ -92,24 +92,77 @@ static bool is_one_pattern(const char *text)
 	return false;
 }
 
-/* Rewrites the list syntax of other programs, which fnmatch() would accept and never match, with commas. */
+/* Does the last character of `text` close the bracket that the first one opens? */
+static bool is_enclosed(const char *text, char opening, char closing)
+{
+	size_t depth = 0;
+
+	for (const char *at = text; *text == opening && *at; at++) {
+		depth += *at == opening;
+		if (*at == closing && !--depth)
+			return !at[1];
+	}
+	return false;
+}
+
+/* Does "[...]" hold file names or patterns, rather than the characters and ranges of a class? */
+static bool holds_names(const char *text)
+{
+	bool has_letter = false, has_word = false, has_punctuation = false;
+
+	if (strchr("!^", text[1]) || !strncmp(text, "[[:", 3))
+		return false;
+	for (const char *at = text + 1; at[1]; at++) {
+		const bool precedes_letter = isalnum((unsigned char)at[1]) && at[2] != '-';
+
+		has_letter |= precedes_letter && *at != '-';
+		has_word |= precedes_letter && isalnum((unsigned char)*at) && at[-1] != '-';
+		has_punctuation |= *at == '*' || (precedes_letter && strchr(".,\"'", *at));
+	}
+	return (has_word && has_punctuation) ||
+	       (has_letter && (strstr(text, "*.") || strstr(text, ", ")));
+}
+
+/* Is all of `text` a list as JSON, YAML, TOML or a shell writes it? */
+static bool is_bracketed_list(const char *text, enum fsd_list_kind kind)
+{
+	const size_t len = strlen(text);
+
+	if (is_enclosed(text, '(', ')'))
+		return kind == FSD_LIST_WORDS || strstr(text, "*.");
+	if (len > 4 && text[0] == '[' && strchr("\"'", text[1]) && text[len - 2] == text[1] &&
+	    text[len - 1] == ']')
+		return true;
+	if (!is_enclosed(text, '[', ']'))
+		return false;
+	return kind == FSD_LIST_WORDS ? !strstr(text, "::") || strstr(text, "]:")
+				      : holds_names(text);
+}
+
+/* Replaces the brackets around a list, and the quotes around its items, with commas. */
+static void unwrap(char *text, enum fsd_list_kind kind)
+{
+	if (!is_bracketed_list(text, kind))
+		return;
+	text[strlen(text) - 1] = ',';
+	text[0] = ',';
+	while (*(text += separator_len(text))) {
+		char *end = strchr("\"'", *text) ? strchr(text + 1, *text) : NULL;
+
+		if (end)
+			*text = *end = ',';
+		text = end ? end : text + item_len(text, kind);
+	}
+}
+
+/* Rewrites the separators of other programs, which fnmatch() would accept and never match, with commas. */
 static void translate(char *text)
 {
-	const size_t text_len = strlen(text);
-
-	if (text[0] == '[' && (text[1] == '"' || text[1] == '\'') && text_len > 4 &&
-	    text[text_len - 2] == text[1] && text[text_len - 1] == ']') {
-		const char quote = text[1];
-
-		text[0] = text[text_len - 1] = ',';
-		for (char *at = text; (at = strchr(at, quote));)
-			*at = ',';
-	}
 	while (*(text += separator_len(text))) {
 		const bool is_suffix = !strncmp(text, "*.", 2);
 
 		for (; *text && *text != ','; text += part_len(text)) {
-			const size_t len = is_suffix ? strspn(text, " \t;|") : 0;
+			const size_t len = is_suffix ? strspn(text, " \t;|:") : 0;
 
 			if (len && !strncmp(text + len, "*.", 2)) {
 				memset(text, ',', len);
@@ -125,6 +178,7 @@ int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size
 	size_t count = 0;
 	bool is_single;
 
+	unwrap(text, kind);
 	if (kind == FSD_LIST_PATTERNS)
 		translate(text);
 	is_single = kind == FSD_LIST_PATTERNS && is_one_pattern(text);
@@ -150,6 +204,28 @@ int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size
 		text = next;
 	}
 	return 0;
+}
+
+const char *fsd_pattern_doubt(const char *pattern)
+{
+	const size_t len = strlen(pattern);
+
+	if (len < 2)
+		return NULL;
+	if (pattern[0] == '[' && element_len(pattern) == len)
+		return "matches only names of one character";
+	if (strchr("\"'`", pattern[0]) || strchr("\"'`", pattern[len - 1]))
+		return "matches only names with those quotes";
+	if (pattern[0] == '!')
+		return "excludes nothing, and matches only names that start with !";
+	if (pattern[0] == '^' || pattern[len - 1] == '$' || strstr(pattern, ".*\\."))
+		return "is not read as a regular expression";
+	if (pattern[0] == ',' || strstr(pattern, " *.") || strchr(pattern, '|'))
+		return "is read as one pattern";
+	for (const char *at = pattern; *at; at += element_len(at))
+		if (strchr("[]", *at) && element_len(at) == 1)
+			return "matches only names with that bracket";
+	return NULL;
 }
 
 /* Appends what `pattern` stands for. 0, -E2BIG or -ENOMEM. */

@@ -7,16 +7,20 @@
 
 /* ---- lists -------------------------------------------------------------------------------------- */
 
-/* Lists as people type them, in flags, configuration files and fstab: "A,B" or "A, B". */
+/* Lists as people type them, in flags, configuration files and fstab: "A,B", "A, B" or "[A, B]". */
 
 enum fsd_list_kind {
 	/* Items without blanks, such as addresses. Blanks separate them, too. */
 	FSD_LIST_WORDS,
 	/* Patterns of fnmatch(3). A comma in brackets or after a backslash belongs to its pattern. A
 	 * text that would have a lone "*" as an item is one pattern: "*,v". So does one in
-	 * braces. "*.a *.b", "*.a;*.b", "*.a|*.b" and a list in JSON are lists too. */
+	 * braces. "*.a *.b", "*.a;*.b", "*.a|*.b" and "*.a:*.b" are lists too.
+	 * A character class such as "[a,b]" or "[a-z.]" is not. */
 	FSD_LIST_PATTERNS,
 };
+
+/* For a valid pattern that is probably a mistake, a constant phrase that says how it is read; else NULL. */
+const char *fsd_pattern_doubt(const char *pattern);
 
 /* Splits `text` in place and appends its items to `items`, an array that ends with NULL and has room
  * for `max` items and that NULL. Empty items and the blanks around a comma are dropped.

@@ -81,6 +81,11 @@ void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out);
  * [any thread] */
 int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted);
 
+/* Greets the node at `address` (HOST:PORT) as a stranger, which changes nothing there. `tls` may be NULL. 0: it answers.
+ * -EACCES with a line in `errmsg`: it hangs up. Another -errno: unknown. Blocking. [any thread] */
+int rlog_tls_try(struct rlog_tls *tls, const char *address, unsigned timeout_ms,
+		 char errmsg[RLOG_ERRMSG_SIZE]);
+
 /* Can a peer without TLS connect? True with `tls` NULL. [any thread] */
 bool rlog_tls_admits_plain(const struct rlog_tls *tls);
 /* The accepted connections whose handshake has failed. 0 with `tls` NULL. [any thread] */

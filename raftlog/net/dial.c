@@ -191,6 +191,19 @@ uint64_t rlog_who_listens(const char *address, const struct rlog_joiner *asks, u
 	return found.id;
 }
 
+int rlog_tls_try(struct rlog_tls *tls, const char *address, unsigned timeout_ms,
+		 char errmsg[RLOG_ERRMSG_SIZE])
+{
+	const struct rlog_self stranger = {.id = UINT32_MAX, .address = "check:0", .tls = tls};
+	struct rlog_self found;
+	const int rv = rlog_dial_who(address, &stranger, timeout_ms, &found);
+
+	if (rv != -ECONNRESET && rv != -EPIPE)
+		return rv == -EACCES ? -EHOSTUNREACH : rv; /* a route forbids the connection */
+	rlog_dial_hung_up(address, errmsg);
+	return -EACCES;
+}
+
 static void sleep_ms(unsigned ms)
 {
 	poll(NULL, 0, (int)ms);

@@ -74,6 +74,50 @@ static void list_syntax_of_other_programs_is_understood(void **state)
 	assert_string_equal(split("", FSD_LIST_PATTERNS), "it is empty");
 }
 
+static void list_in_brackets_is_split(void **state)
+{
+	static const char *const cases[] = {"[*.log, *.tmp]",  "[*.log,*.tmp]",
+					    "[ *.log *.tmp ]", "[ \"*.log\" , '*.tmp', ]",
+					    "(*.log *.tmp)",   "('*.log' '*.tmp')"};
+
+	(void)state;
+	for (size_t i = 0; i < COUNT(cases); i++)
+		assert_string_equal(split(cases[i], FSD_LIST_PATTERNS), "<*.log><*.tmp>");
+	assert_string_equal(split("[*.o]", FSD_LIST_PATTERNS), "<*.o>");
+	assert_string_equal(split("[debug.log]", FSD_LIST_PATTERNS), "<debug.log>");
+	assert_string_equal(split("[cache,tmp]", FSD_LIST_PATTERNS), "<cache><tmp>");
+	assert_string_equal(split("[*.[ch], it's]", FSD_LIST_PATTERNS), "<*.[ch]><it's>");
+	assert_string_equal(split("[[::1]:1, \"b:2\"]", FSD_LIST_WORDS), "<[::1]:1><b:2>");
+}
+
+static void character_class_keeps_its_meaning(void **state)
+{
+	static const char *const cases[] = {"[abc]",	    "[a,b]",	    "[a-z,A-Z]",
+					    "[a-zA-Z.0-9]", "[*.]",	    "[, ]",
+					    "[!*.ab]",	    "[[:alpha:]*]", "[ab]*.[ch]",
+					    "[._]*.sw[a-p]"};
+	char expected[64];
+
+	(void)state;
+	for (size_t i = 0; i < COUNT(cases); i++) {
+		snprintf(expected, sizeof(expected), "<%s>", cases[i]);
+		assert_string_equal(split(cases[i], FSD_LIST_PATTERNS), expected);
+	}
+}
+
+static void pattern_of_another_syntax_is_doubted(void **state)
+{
+	static const char *const odd[] = {"[cache]", "[*.log",	 "*.tmp]",  "'*.log'",
+					  "!*.db",   ".*\\.log", "- *.log", "*.(a|b)"};
+	static const char *const usual[] = {"*", "*.[ch]", "~$*", ".*", "*,v", "\\[*", "a b"};
+
+	(void)state;
+	for (size_t i = 0; i < COUNT(odd); i++)
+		assert_non_null(fsd_pattern_doubt(odd[i]));
+	for (size_t i = 0; i < COUNT(usual); i++)
+		assert_null(fsd_pattern_doubt(usual[i]));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -81,6 +125,9 @@ int main(void)
 		cmocka_unit_test(patterns_are_split_at_commas),
 		cmocka_unit_test(single_pattern_stays_as_it_is),
 		cmocka_unit_test(list_syntax_of_other_programs_is_understood),
+		cmocka_unit_test(list_in_brackets_is_split),
+		cmocka_unit_test(character_class_keeps_its_meaning),
+		cmocka_unit_test(pattern_of_another_syntax_is_doubted),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

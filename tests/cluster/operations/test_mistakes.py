@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import shutil
 import socket
 import threading
@@ -81,9 +82,9 @@ def test_configuration_is_checked_beside_the_running_node(node, workspace):
 
 def test_lists_of_patterns_are_read_as_meant(workspace):
     config = workspace.base / "node.conf"
-    config.write_text("local = *.{log,t{mp,xt}}\nlocal = *.a *.b\n")
+    config.write_text("local = *.{log,t{mp,xt}}\nlocal = *.a *.b\nlocal = [*.c, *.d]\n")
     node = Node(workspace, "n1", options=["--config", config]).start()
-    for suffix in ("log", "tmp", "txt", "a", "b", "other"):
+    for suffix in ("log", "tmp", "txt", "a", "b", "c", "d", "other"):
         node.path(f"file.{suffix}").write_text("text")
     assert node.status()["files"]["count"] == 1 and node.status()["config"]["file"] == str(config)
 
@@ -142,6 +143,84 @@ def test_different_new_secrets_are_noticed_before_the_old_one_is_retired(workspa
     until("it is refused", lambda: "refuses the handshake" in dqlitefs(*mount, own).err, 60)
     assert dqlitefs(*mount, own).code == 1
     succeeds(*mount, workspace.base / "secret")
+
+
+def test_check_asks_the_nodes_of_join_about_the_secret(workspace):
+    right, wrong, mnt = (workspace.base / name for name in ("right", "wrong", "new"))
+    mnt.mkdir()
+    for file in (right, wrong):
+        succeeds("secret", file)
+    node = Node(workspace, "n1", options=["--secret", str(right)]).start()
+    check = ["mount", mnt, "--data", workspace.base / "new.data", "--join", node.address, "--check"]
+    assert succeeds(*check, "--secret", right).err == ""
+    for more in (["--secret", wrong], []):
+        result = dqlitefs(*check, *more)
+        assert (result.code, result.out) == (1, "") and "different secrets" in result.err, result
+    assert len(node.status()["members"]) == 1
+    node.stop()
+    for words in (check, ["mount", node.mnt, "--data", node.data, "--check"]):
+        result = dqlitefs(*words, "--secret", wrong)
+        assert result.code == 0 and "no other node has confirmed the secret" in result.err, result
+
+
+def test_cluster_check_warns_of_another_owner_and_another_mode(workspace):
+    cluster = Cluster(workspace).start()
+    first, _, last = cluster.nodes
+
+    def verdict():
+        return succeeds("status", first.mnt, "--check=CLUSTER").out
+
+    assert "WARNING" not in until("the cluster is healthy", verdict)
+    for node in cluster.nodes:
+        node.mnt.chmod(0o750)
+    for user, group, bits in ((1000, 0, 0o750), (0, 1000, 0o750), (0, 0, 0o700)):
+        os.chown(last.mnt, user, group)
+        last.mnt.chmod(bits)
+        warning = f"owner {user}:{group} and permissions {bits:04o} on {last.address}, but 0:0 and 0750 here"
+        until("it warns", lambda: warning in verdict())
+    last.mnt.chmod(0o750)
+    last.stop()
+    last.options.append("--mode=single")
+    last.start()
+    until("it warns", lambda: f"only one of {last.address} and this node has --mode=single" in verdict())
+    assert "owner" not in until("the cluster is healthy", verdict)
+
+
+@pytest.mark.parametrize(
+    "text, mode, locks",
+    [
+        ("MODE = All\nName_Cache = OFF", "all", "cluster"),
+        ("mode = single", "single", "node"),
+        ("mode = single\nlocks = CLUSTER\nfollow-writer = off", "single", "cluster"),
+        ("locks = cluster", "all", "cluster"),
+        ("", None, "node"),
+    ],
+)
+def test_mode_stands_for_its_options_in_any_letter_case(workspace, text, mode, locks):
+    mnt, config = workspace.base / "mnt", workspace.base / "node.conf"
+    mnt.mkdir()
+    config.write_text(f"DATA = {workspace.base}/Data\n{text}\n")
+    try:
+        assert (result := dqlitefs("mount", mnt, "--no-protect", "--config", config)).code == 0, result
+        status = json.loads(succeeds("status", mnt, "--json").out)
+        assert (status["mode"], status["locks"]["mode"]) == (mode, locks)
+        assert status["follow_writer"]["on"] == (mode != "single") and (workspace.base / "Data").is_dir()
+        assert f"\nmode     {mode or 'none'}: " in succeeds("status", mnt).out
+    finally:
+        dqlitefs("umount", mnt)
+
+
+@pytest.mark.parametrize(
+    "mode, other", [("mode=single", "follow-writer=on"), ("mode=all", "follow-writer=off"), ("mode=all", "locks=node")]
+)
+def test_option_that_contradicts_the_mode_is_refused_wherever_it_stands(tmp_path, mode, other):
+    config = tmp_path / "node.conf"
+    for words in ([mode, other], [other, mode]):
+        for in_file in range(3):
+            config.write_text("\n".join(words[:in_file]))
+            flags = [f"--{word}" for word in words[in_file:]]
+            result = dqlitefs("mount", tmp_path, "--check", "--config", config, *flags)
+            assert result.code == 2 and f"--{mode} contradicts --{other}" in result.err, result
 
 
 def test_can_write_is_true_where_a_write_succeeds(workspace):
