@@ -132,6 +132,21 @@ groups:
           summary: One commit in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more
           description: A majority must write each commit to disk. Compare the disks of the nodes in the dashboard, and look at the network.
 
+      - alert: DqlitefsApplicationDown
+        expr: max by (job) (dqlitefs_application_up) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The application of {{ $labels.job }} runs on no node
+          description: "'dqlitefs status' shows its state on each node. The output of 'dqlitefs run' there gives the cause."
+
+      - alert: DqlitefsApplicationFails
+        expr: increase(dqlitefs_application_failures_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The application has exited or become unhealthy on {{ $labels.instance }}
+          description: The output of 'dqlitefs run' on that node gives the cause. A later failover may need the node.
+
       - alert: DqlitefsRestartPending
         expr: dqlitefs_installed_is_newer == 1
         for: 1d

@@ -530,9 +530,43 @@ static void print_databases(json_t *status)
 	}
 }
 
+/* False also if no node reports on an application. */
+static bool is_application_down(json_t *status)
+{
+	const json_t *nodes = json_object_get(status, "application");
+
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		if (fsd_client_says(json_array_get(nodes, i), "state", "running"))
+			return false;
+	return json_array_size(nodes);
+}
+
+static void print_application(json_t *status)
+{
+	const json_t *nodes = json_object_get(status, "application");
+	char state[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
+
+	if (is_application_down(status))
+		printf("app      DOWN: no connected node reports it running; see the output of "
+		       "'dqlitefs run'\n");
+	for (size_t i = 0; i < json_array_size(nodes); i++) {
+		json_t *node = json_array_get(nodes, i);
+		const uint64_t failures = fsd_client_number(node, "failures");
+
+		printf("app      %s on %s", fsd_client_text(node, "state", state),
+		       fsd_client_text(node, "address", text));
+		if (failures)
+			printf("; %" PRIu64 " %s: %s", failures,
+			       failures == 1 ? "failure" : "failures, the last",
+			       fsd_client_text(node, "last_failure", text));
+		putchar('\n');
+	}
+}
+
 static void print(json_t *status)
 {
 	print_node(status);
+	print_application(status);
 	print_processes(json_object_get(status, "restart"), "restart",
 			"still uses a previous mount");
 	print_revoked(json_object_get(status, "revoked"));
@@ -641,6 +675,10 @@ static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 	code = check_node(q, &status, line);
 	if (of_cluster)
 		code = check_cluster(q, code, line);
+	/* Only a warning: an application that waits for this check could otherwise never start. */
+	if (code == FSD_HEALTHY && is_application_down(status))
+		snprintf(line + strlen(line), sizeof(line) - strlen(line),
+			 "; WARNING: the application is down");
 	if (code != FSD_EXIT_FAILED && as_json) {
 		json_object_set_new(status, "check",
 				    json_pack("{s:i, s:o}", "code", code, "message",

@@ -7,6 +7,7 @@
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true,
  *                                           "election_timeout_ms": 500}
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
+ *   {"command": "application", ...}        see fsd_application_answer()
  *   {"command": "quorum", "index": 17}     see quorum_answer(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
@@ -42,6 +43,7 @@
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
+#include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
@@ -678,6 +680,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 				  (json_int_t)sysconf(_SC_OPEN_MAX));
 	else if (!strcmp(command, "transfer"))
 		reply = answer_transfer(fs, to, keep_ms);
+	else if (!strcmp(command, "application"))
+		reply = fsd_application_answer(fs, request, 0);
 	else if (!strcmp(command, "drain"))
 		reply = answer_drain(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "stand_by"))
@@ -748,6 +752,8 @@ static json_t *answer_user(struct fsd *fs, json_t *request, const struct fsd_cal
 	json_t *answer = answer_query(fs, request);
 	char *named;
 
+	if (is_command(request, "application"))
+		return fsd_application_answer(fs, request, caller->user.uid);
 	if (!answer)
 		return error_answer(
 			"the status socket only answers queries: run this command as root "

@@ -13,7 +13,7 @@ int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE]);
 extern const struct fsd_service fsd_control_service;
 
 /* For the status socket (mount/status_socket.h), whose users are not trusted: only "status", "role", "quorum" and
- * "events", without what monitor/redact.c removes. */
+ * "events", without what monitor/redact.c removes. The owner of the mount may also send "application". */
 extern const struct fsd_service fsd_status_service;
 
 #endif

@@ -11,6 +11,7 @@
 #include "core/name_cache.h"
 #include "core/request.h"
 #include "core/settle.h"
+#include "daemon/application.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
 #include "daemon/host.h"
@@ -38,6 +39,7 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 		memcpy(r->replies[i].zone, states[i].zone, FSD_ZONE_SIZE);
 	}
 	fsd_follow_state(d->follow, &r->follow);
+	r->application = fsd_application_json(fs, &r->raft);
 	fsd_wish_state(d->wish, &r->wish);
 	r->revoked = fsd_revoked_json(d->revoked);
 	if (!r->is_for_status)

@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/drift.h"
 #include "daemon/handover.h"
@@ -71,6 +72,7 @@ static void take_wish(struct fsd_follow *f, uint64_t from, const struct fsd_note
 static void set_pin(struct fsd_follow *f, unsigned ms) REQUIRES(f->lock)
 {
 	f->pinned_until_ms = ms ? rlog_clock_ms() + ms : 0;
+	fsd_application_pin(f->pinned_until_ms);
 	fsd_task_schedule(&f->task, 0);
 }
 
@@ -131,6 +133,8 @@ static int may_go(struct fsd_follow *f, uint64_t node)
 	rlog_status(wrep_log(f->fs->wrep), &status);
 	if (status.awaits_change) /* while programs take turns without a pause nobody would lead for long enough */
 		return -EALREADY;
+	if (!fsd_application_may_move_to(node))
+		return -EHOSTUNREACH;
 	for (unsigned i = 0; i < status.member_count; i++) {
 		const struct rlog_member *m = &status.members[i];
 

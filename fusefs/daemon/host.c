@@ -17,6 +17,7 @@
 #include "core/reparent.h"
 #include "core/settle.h"
 #include "core/shm.h"
+#include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/questions.h"
@@ -435,6 +436,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_wish_answered(fs->daemon->wish, (enum fsd_answer)note.a);
 	else if (note.kind == FSD_NOTE_QUESTION || note.kind == FSD_NOTE_REPLY)
 		fsd_questions_told(fs->daemon->questions, from, &note);
+	else if (note.kind == FSD_NOTE_APPLICATION)
+		fsd_application_told(from, &note);
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }

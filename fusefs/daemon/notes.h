@@ -5,7 +5,7 @@
  *	| u32    | u32       | u32       | u32       |
  *	+--------+-----------+-----------+-----------+
  *
- * and up to 32 bytes of text, which only a reply has. A kind that is not known is ignored, and so is what follows what a
+ * and up to 32 bytes of text, which only some kinds have. A kind that is not known is ignored, and so is what follows what a
  * version knows: later ones may add both.
  */
 #ifndef FUSEFS_NOTES_H
@@ -24,6 +24,7 @@ enum fsd_note_kind {
 	FSD_NOTE_PIN,	   /* a: whoever leads keeps the lead for so many ms */
 	FSD_NOTE_QUESTION, /* questions.c; a: its number; b: what; c: about whom */
 	FSD_NOTE_REPLY,	   /* a: the question's number; b, c: what it says */
+	FSD_NOTE_APPLICATION, /* application.c; a: state | failover << 8; b: failures; c: yielded_ago_s */
 };
 
 #define FSD_NOTE_TEXT 33 /* with the terminating zero */

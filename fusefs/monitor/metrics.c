@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
 #include "delays.h"
@@ -328,6 +329,24 @@ static uint64_t open_descriptors(void)
 	return n > 3 ? n - 3 : 0; /* ".", ".." and that of this directory */
 }
 
+/* Without a report of `run`, the application is neither up nor down. */
+static void write_application(FILE *out, uint64_t node, const json_t *nodes)
+{
+	json_auto_t *id = fsd_hex_json(8, node);
+	const json_t *own = NULL;
+
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		if (json_equal(json_object_get(json_array_get(nodes, i), "node"), id))
+			own = json_array_get(nodes, i);
+	describe(out, "application_up", "gauge",
+		 "Whether the application runs on this node, and is healthy.");
+	if (own)
+		fprintf(out, "dqlitefs_application_up %d\n",
+			!strcmp(json_string_value(json_object_get(own, "state")), "running"));
+	count(out, "application_failures_total", fsd_number_of(json_object_get(own, "failures")),
+	      "How often the application has exited or become unhealthy on this node.");
+}
+
 static void write_program(FILE *out)
 {
 	struct fsd_installed installed;
@@ -377,6 +396,7 @@ static void write_mounted(FILE *out, const struct fsd_monitor *m)
 	write_databases(out, &r);
 	write_archives(out, r.archives);
 	write_revoked(out, &r);
+	write_application(out, m->identity->node, r.application);
 	fsd_readings_clear(&r);
 }
 

@@ -36,6 +36,7 @@ void fsd_readings_clear(struct fsd_readings *r)
 	free(r->databases);
 	json_decref(r->archives);
 	json_decref(r->revoked);
+	json_decref(r->application);
 	json_decref(r->paths);
 	json_decref(r->locks);
 }

@@ -65,6 +65,7 @@ struct fsd_readings {
 	struct fsd_wish_state wish;
 	struct fsd_follow_state follow;
 	json_t *revoked; /* the last search of daemon/revoked.c for holders of revoked handles */
+	json_t *application; /* its state on each node: daemon/application.c */
 	/* The rest is only for the status. */
 	bool is_drained;
 	const char *config, *missing_config; /* or NULL */

@@ -18,6 +18,7 @@
  * needs a rule in fsd_redact_status(). */
 static const char *const public_keys[] = {
 	"address",
+	"application",
 	"applied_index",
 	"archives",
 	"can_write",

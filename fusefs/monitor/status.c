@@ -397,6 +397,7 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 						   : json_null());
 	if (!brief)
 		json_object_set_new(status, "flocks", flocks_json(m->fs));
+	json_object_set_new(status, "application", json_incref(r.application));
 	json_object_set_new(status, "archives", json_incref(r.archives));
 	if (!brief)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",

@@ -7,6 +7,7 @@ from harness import Connection
 from network import DelayingNetwork
 from places import DISK, spread_over
 from stage import BASELINE, Session, figures_of, folder, resident_kib
+from supervised import Site
 
 ROUND_TRIPS_MS = [0, 1, 10]
 ONE, THREE = "one node", "three nodes"
@@ -183,6 +184,22 @@ def failover(stage):
         cluster.wait_voters()
 
 
+def hang(stage):
+    """A web application under `dqlitefs run` hangs in a transaction. Most of the time goes to the health check."""
+    brisk = ["--health-interval=1", "--health-timeout=1", "--health-retries=1"]
+    settings = [("--health-interval, -timeout and -retries 1", brisk), ("default health check", [])]
+    cluster = stage.three_nodes(options=["--follow-writer=off"])
+    for words, options in settings[: stage.scaled(1, 2)]:
+        for _ in stage.runs:
+            with Site(cluster, "--failover-after=1", *options) as site:
+                node = site.wait_settled()
+                begun = time.monotonic()
+                site.hang(node)
+                site.wait_answer([other for other in cluster.nodes if other is not node])
+                seconds = time.monotonic() - begun
+            stage.sheet.record(f"from a hang to the first answer on another node: {words}", seconds, "s")
+
+
 def alone(stage):
     """One writer on the leader, with nobody else on its database."""
     places = {DISK: stage.disk, THREE: stage.three_nodes().wait_follows().mnt}
@@ -196,4 +213,4 @@ def alone(stage):
                 stage.sheet.compare(words, run.get(THREE, "median"), run.get(other, "median"), "us", at_most=most)
 
 
-SPREAD = {part.__name__: part for part in (light, stale, forwarding, throughput, moving, failover, alone)}
+SPREAD = {part.__name__: part for part in (light, stale, forwarding, throughput, moving, failover, hang, alone)}

@@ -253,6 +253,7 @@ def boot_with_single_instance(machine, number, network, secret):
     usr = machine.directory / "usr"
     (usr / "sbin/arping").symlink_to("/usr/bin/busybox")
     (usr / "bin/cgi-bin").mkdir(parents=True)
+    (usr / "bin/health").write_text("ok")
     for name, text in (("app", "#!/bin/sh\nexec busybox httpd -f -p 8080 -h /usr/bin\n"), ("cgi-bin/store", STORE)):
         (usr / "bin" / name).write_text(text)
         (usr / "bin" / name).chmod(0o755)

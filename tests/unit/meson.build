@@ -7,6 +7,7 @@ unit_tests = {
   'test_fusefs_alias': [fusefs],
   'test_fusefs_archive_rules': [fusefs],
   'test_fusefs_attempts': [fusefs],
+  'test_fusefs_backoff': [fusefs],
   'test_fusefs_bare': [fusefs],
   'test_fusefs_config': [fusefs],
   'test_fusefs_drift': [fusefs],

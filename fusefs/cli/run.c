@@ -1,0 +1,328 @@
+/* The loop of `dqlitefs run`, which starts and stops the command as its node changes.
+ *
+ * It is a process of its own, so what it starts has the rights of whoever called it, not those of the daemon. It asks the
+ * daemon ten times a second; one that does not answer serves nothing. The other nodes replace a silent leader after one or
+ * two election timeouts, so `run` does not wait much longer for a leader's answer.
+ *
+ * With --health or --failover-after the command is a service: `run` restarts it after every failure, and reports its state.
+ */
+#include "cli/run.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include "cli/run_backoff.h"
+#include "cli/run_handles.h"
+#include "cli/run_report.h"
+#include "client/health.h"
+#include "node/paths.h"
+#include "scope.h"
+
+#define SILENT_ELECTIONS 2
+#define SILENT_MIN_MS 2000
+#define SILENT_MS 30000	 /* where leadership does not matter */
+#define RESUME_MS 1000	 /* for a daemon that was silent, to learn that it leads no longer */
+#define HANDOVER_MS 5000 /* the longest that a restart waits for a handover */
+
+enum place { PLACE_DOWN, PLACE_FOLLOWER, PLACE_LEADER };
+
+/* Times are by rlog_clock_ms(). */
+struct run {
+	const struct fsd_run_options *options;
+	const char *name;
+	enum place from; /* the command runs there, and above */
+	bool is_service, was_started;
+
+	struct fsd_query query;
+	enum place seen, acted;
+	uint64_t seen_since_ms, believe_from_ms;
+	bool is_explained;
+
+	struct fsd_run_processes processes;
+	struct fsd_run_handles handles;
+	struct fsd_run_health health;
+	struct fsd_backoff backoff;
+	struct fsd_run_reporter reporter;
+	struct fsd_application_report report;
+};
+
+/* ---- the node ----------------------------------------------------------------------------------- */
+
+/* `role` is the answer of a daemon at `place`. That of an older daemon lacks the election timeout. */
+static unsigned patience_ms(const struct run *r, enum place place, const json_t *role)
+{
+	const uint64_t ms = SILENT_ELECTIONS * fsd_client_number(role, "election_timeout_ms");
+
+	if (place != PLACE_LEADER || (r->from != PLACE_LEADER && !r->options->on_change) ||
+	    ms > SILENT_MS)
+		return SILENT_MS;
+	return ms > SILENT_MIN_MS ? (unsigned)ms : SILENT_MIN_MS;
+}
+
+static enum place look(struct run *r)
+{
+	json_auto_t *answer = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "role"));
+	enum place place = json_is_true(json_object_get(answer, "leads"))    ? PLACE_LEADER
+			   : json_is_true(json_object_get(answer, "serves")) ? PLACE_FOLLOWER
+									     : PLACE_DOWN;
+
+	if (answer)
+		fsd_query_set_patience(&r->query, patience_ms(r, place, answer));
+	if (fsd_query_is_overdue(&r->query))
+		r->believe_from_ms = rlog_clock_ms() + RESUME_MS;
+	return rlog_clock_ms() < r->believe_from_ms ? PLACE_DOWN : place;
+}
+
+/* Prints why the command does not run while the node is at `place`. */
+static void explain_wait(struct run *r, enum place place)
+{
+	char why[FSD_SHOWN_SIZE] = "the daemon does not answer";
+	json_t *status;
+
+	if (place == PLACE_FOLLOWER) {
+		fsd_complain("%s starts when this node becomes the leader", r->name);
+		return;
+	}
+	status = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "status"));
+	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
+		snprintf(why, sizeof(why), "the node is almost ready");
+	json_decref(status);
+	fsd_complain("%s starts when this node serves databases: %s", r->name, why);
+}
+
+/* A busy command often fails from a fault of its node before `run` has noticed that. Returns the fault; NULL: there is none. */
+static const char *fault_of_node(struct run *r)
+{
+	const enum place place = look(r);
+
+	if (place == PLACE_DOWN)
+		return "it failed while this node served no databases";
+	if (place < r->from)
+		return "it failed after this node lost leadership";
+	return fsd_run_handles_are_of_previous_mount(&r->handles)
+		       ? "it failed after the daemon was restarted"
+		       : NULL;
+}
+
+/* ---- the service's state ------------------------------------------------------------------------ */
+
+static enum fsd_application_state state_of(const struct run *r)
+{
+	if (r->processes.command.pid)
+		return r->health.has_passed ? FSD_APP_RUNNING : FSD_APP_STARTING;
+	if (r->seen >= r->from)
+		return r->report.state == FSD_APP_FAILED ? FSD_APP_FAILED : FSD_APP_STARTING;
+	return rlog_clock_ms() < r->backoff.declines_until_ms ? FSD_APP_FAILED : FSD_APP_STANDBY;
+}
+
+static enum fsd_failover failover_of(const struct run *r, enum fsd_application_state state)
+{
+	if (!r->options->failover_after)
+		return FSD_FAILOVER_OFF;
+	if (state == FSD_APP_FAILED && fsd_backoff_is_at_limit(&r->backoff))
+		return FSD_FAILOVER_YIELDS;
+	return state == FSD_APP_STANDBY && r->seen == PLACE_FOLLOWER ? FSD_FAILOVER_ACCEPTS
+								     : FSD_FAILOVER_DECLINES;
+}
+
+/* If even SIGKILL does not end the command, the report before its stop expires, and the daemon hands leadership over. */
+static void report(struct run *r, enum fsd_application_state state)
+{
+	const uint64_t now_ms = rlog_clock_ms(), yielded_ms = r->backoff.yielded_ms;
+	const bool is_stopping = r->processes.command.group &&
+				 (state == FSD_APP_STOPPING || state == FSD_APP_FAILED);
+
+	if (!r->is_service)
+		return;
+	fsd_backoff_observe(&r->backoff, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY,
+			    now_ms);
+	r->report.state = state;
+	r->report.failover = failover_of(r, state);
+	r->report.yielded_ago_s =
+		yielded_ms ? (uint32_t)((now_ms - yielded_ms) / 1000) : UINT32_MAX;
+	fsd_run_report(&r->reporter, &r->report, is_stopping ? r->options->grace_ms : 0);
+}
+
+/* ---- the command -------------------------------------------------------------------------------- */
+
+static int stop(struct run *r)
+{
+	if (r->processes.command.group)
+		report(r, FSD_APP_STOPPING);
+	return fsd_run_stop(&r->processes, r->options->grace_ms);
+}
+
+static void restart(struct run *r, const char *why)
+{
+	fsd_complain("restarting %s: %s", r->name, why);
+	stop(r);
+	r->acted = PLACE_DOWN;
+}
+
+/* The report comes first, so that a failover does not wait for a hung command to end. */
+static void fail(struct run *r, const char *cause)
+{
+	fsd_backoff_fail(&r->backoff, rlog_clock_ms());
+	r->report.failures++;
+	snprintf(r->report.cause, sizeof(r->report.cause), "%s", cause);
+	report(r, FSD_APP_FAILED);
+	if (r->reporter.reply == FSD_RUN_HANDS_OVER)
+		fsd_complain("moving %s to another node: %s", r->name, cause);
+	else if (r->report.failover == FSD_FAILOVER_YIELDS)
+		fsd_complain("restarting %s: %s, and no other node can take over now", r->name,
+			     cause);
+	else
+		fsd_complain("restarting %s: %s", r->name, cause);
+	fsd_run_stop(&r->processes, r->options->grace_ms);
+	r->acted = PLACE_DOWN;
+}
+
+/* False: not now. */
+static bool start(struct run *r)
+{
+	const uint64_t handover_ms = r->reporter.reply == FSD_RUN_HANDS_OVER ? HANDOVER_MS : 0;
+
+	if (rlog_clock_ms() < r->backoff.restart_ms + handover_ms)
+		return false;
+	fsd_run_handles_begin(&r->handles);
+	r->health = fsd_run_health_begin(&r->options->health);
+	r->was_started = true;
+	if (fsd_run_spawn(&r->processes, &r->processes.command, r->options->command))
+		return true;
+	if (r->is_service)
+		fail(r, "it could not start");
+	return false;
+}
+
+/* False: not now. */
+static bool act(struct run *r)
+{
+	static const char *const words[] = {"down", "follower", "leader"};
+	struct fsd_run_child *command = &r->processes.command;
+
+	if (r->options->on_change) { /* one call after the other */
+		r->options->command[r->options->words] = (char *)words[r->seen];
+		return !command->pid && fsd_run_spawn(&r->processes, command, r->options->command);
+	}
+	if (r->seen >= r->from)
+		return command->pid || start(r);
+	if (command->pid && fsd_query_is_overdue(&r->query))
+		fsd_complain("stopping %s: the daemon does not answer", r->name);
+	stop(r);
+	return true;
+}
+
+static void follow_node(struct run *r)
+{
+	const enum place now = look(r);
+
+	if (now != r->seen) {
+		r->seen = now;
+		r->seen_since_ms = rlog_clock_ms();
+		r->is_explained = false;
+	}
+	if (now != PLACE_LEADER)
+		fsd_backoff_stand_by(&r->backoff);
+	if (now != r->acted && rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms &&
+	    act(r))
+		r->acted = now;
+	if (!r->is_explained && !r->processes.command.pid &&
+	    now < (r->options->on_change ? PLACE_FOLLOWER : r->from)) {
+		explain_wait(r, now);
+		r->is_explained = true;
+	}
+}
+
+/* A fault of the node does not count against the command. Returns whether the command will start again. */
+static bool recover(struct run *r, const char *cause)
+{
+	const char *fault = fault_of_node(r);
+
+	if (fault)
+		restart(r, fault);
+	else if (r->is_service)
+		fail(r, cause);
+	return fault || r->is_service;
+}
+
+/* The command has ended by itself. Returns whether `run` continues. */
+static bool survives_exit(struct run *r)
+{
+	const int code = r->processes.command.code;
+	char cause[FSD_APP_CAUSE_SIZE];
+
+	if (r->options->on_change) {
+		r->processes.command.group = 0;
+		return true;
+	}
+	snprintf(cause, sizeof(cause), "it exited with code %d", code);
+	return !r->processes.stop_signal && (code || r->is_service) && recover(r, cause);
+}
+
+static void watch_command(struct run *r)
+{
+	const char *why = fsd_run_health_advance(&r->health, &r->processes);
+
+	if (why) {
+		recover(r, why);
+		return;
+	}
+	why = fsd_run_handles_look(&r->handles, r->processes.command.pid);
+	if (why)
+		restart(r, why);
+}
+
+/* The report precedes the look at the node: once the daemon announces a handover no longer, that look sees its result. */
+static int supervise(struct run *r)
+{
+	const struct fsd_run_child *command = &r->processes.command;
+
+	while (!r->processes.stop_signal) {
+		report(r, state_of(r));
+		if (r->options->failover_after && !r->was_started &&
+		    r->reporter.reply == FSD_RUN_DENIED)
+			return FSD_EXIT_FAILED;
+		follow_node(r);
+		fsd_run_wait(&r->processes);
+		if (command->group && !command->pid && !survives_exit(r))
+			return command->code;
+		if (command->pid && !r->options->on_change && r->seen != PLACE_DOWN &&
+		    !r->processes.stop_signal)
+			watch_command(r);
+	}
+	return stop(r);
+}
+
+/* The working directory, to be freed, if it lies in `mountpoint`; else NULL. */
+static char *directory_within(const char *mountpoint)
+{
+	AUTO_FREE char *directory = getcwd(NULL, 0);
+
+	return directory && fsd_path_within(directory, mountpoint) ? TAKE_POINTER(directory) : NULL;
+}
+
+int fsd_run(const struct fsd_run_options *options)
+{
+	struct run r = {.options = options,
+			.name = options->command[0],
+			.from = options->on_leader ? PLACE_LEADER : PLACE_FOLLOWER,
+			.is_service = options->health.argv || options->failover_after,
+			.handles.query = &r.query,
+			.backoff.limit = options->failover_after,
+			.reporter.query = &r.query};
+	AUTO_FREE char *directory = NULL;
+	int code;
+
+	if (fsd_query_open(&r.query, options->mountpoint))
+		return FSD_EXIT_FAILED;
+	fsd_run_prepare(&r.processes);
+	if (!options->on_change)
+		directory = directory_within(r.query.mount.mountpoint);
+	r.processes.directory = directory;
+	code = supervise(&r);
+	fsd_run_kill_check(&r.processes);
+	report(&r, FSD_APP_STOPPED);
+	json_decref(r.handles.searched);
+	fsd_query_close(&r.query);
+	return code;
+}

@@ -1,0 +1,20 @@
+/* `dqlitefs run`: a program that runs where the databases are, or where they are written. */
+#ifndef FUSEFS_CLI_RUN_H
+#define FUSEFS_CLI_RUN_H
+
+#include "cli/run_health.h"
+
+struct fsd_run_options {
+	const char *mountpoint;
+	char **command; /* with room for a word after it */
+	size_t words;
+	bool on_leader, on_change;
+	uint64_t settle_ms, grace_ms;
+	struct fsd_run_health_options health;
+	unsigned failover_after; /* 0: never */
+};
+
+/* Supervises the command until a stop signal, or an exit that is final. Returns the exit code of `run`. [main thread] */
+int fsd_run(const struct fsd_run_options *options);
+
+#endif

@@ -1,0 +1,54 @@
+#include "cli/run_backoff.h"
+
+#define CALM_MS 600000
+
+struct delay {
+	uint64_t first_ms, max_ms;
+};
+
+static const struct delay restart = {500, 30000}, decline = {10000, 300000};
+
+/* 0 for step 0. */
+static uint64_t delay_ms(const struct delay *delay, unsigned step)
+{
+	uint64_t ms = step ? delay->first_ms : 0;
+
+	for (unsigned i = 1; i < step && ms < delay->max_ms; i++)
+		ms *= 2;
+	return ms < delay->max_ms ? ms : delay->max_ms;
+}
+
+bool fsd_backoff_is_at_limit(const struct fsd_backoff *b)
+{
+	return b->limit && b->failures >= b->limit;
+}
+
+void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms)
+{
+	b->calm_since_ms = 0;
+	b->restart_ms = now_ms + delay_ms(&restart, b->failures);
+	b->failures++;
+	if (!fsd_backoff_is_at_limit(b))
+		return;
+	b->turns += b->failures == b->limit;
+	b->yielded_ms = now_ms;
+	b->declines_until_ms = now_ms + delay_ms(&decline, b->turns);
+}
+
+void fsd_backoff_stand_by(struct fsd_backoff *b)
+{
+	if (!fsd_backoff_is_at_limit(b))
+		return;
+	b->failures = 0;
+	b->restart_ms = 0;
+}
+
+void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms)
+{
+	if (!is_calm)
+		b->calm_since_ms = 0;
+	else if (!b->calm_since_ms)
+		b->calm_since_ms = now_ms;
+	else if (now_ms - b->calm_since_ms >= CALM_MS)
+		*b = (struct fsd_backoff){.limit = b->limit};
+}

@@ -1,0 +1,35 @@
+/* What `dqlitefs run` does after failures of its command: pure rules. Times are milliseconds of one clock, above 0.
+ *
+ * Restarts wait longer with each failure. After `limit` failures the node yields leadership, and declines it for a time that
+ * doubles with each such turn. So leadership moves ever more rarely while the command fails on every node.
+ */
+#ifndef FUSEFS_CLI_RUN_BACKOFF_H
+#define FUSEFS_CLI_RUN_BACKOFF_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Begins as all zeros, except for the limit. */
+struct fsd_backoff {
+	unsigned limit;		    /* --failover-after, or 0 */
+	unsigned failures;	    /* in this turn */
+	unsigned turns;		    /* that reached the limit */
+	uint64_t restart_ms;	    /* the command does not start before */
+	uint64_t yielded_ms;	    /* the last failure at or above the limit, or 0 */
+	uint64_t declines_until_ms; /* leadership should not come before */
+	uint64_t calm_since_ms;	    /* or 0 */
+};
+
+/* Counts a failure. */
+void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);
+
+/* Has this turn reached the limit? */
+bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
+
+/* The node does not lead. That ends a turn which has reached the limit. */
+void fsd_backoff_stand_by(struct fsd_backoff *b);
+
+/* `is_calm`: the command is healthy, or stands by. Ten minutes of that clear all failures. */
+void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms);
+
+#endif

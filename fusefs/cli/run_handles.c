@@ -1,0 +1,141 @@
+/* The daemon may not see the command, which can be in another PID namespace. So `run` asks which files are revoked, and
+ * searches the command's processes itself.
+ */
+#include "cli/run_handles.h"
+
+#include <unistd.h>
+#include "mount/numbers.h"
+#include "node/open_files.h"
+
+#define HANDLES_LOOK_MS 500
+#define SEARCH_AGAIN_MS 10000 /* for the same files, which another program may hold for days */
+#define ANCESTORS_MAX 64
+
+struct search {
+	pid_t child;
+	unsigned device;
+	json_t *inodes, *readable;
+	bool is_own, is_found;
+};
+
+/* daemon/revoked.h describes the answer. An older daemon's has none of the keys. */
+static json_t *ask_revoked(struct fsd_run_handles *h)
+{
+	return fsd_query_ask(h->query, json_pack("{s:s}", "command", "revoked"));
+}
+
+/* The size of the array if it lacks the file. */
+static size_t index_of(const json_t *inodes, const struct fsd_open_file *file)
+{
+	size_t i = 0;
+
+	while (i < json_array_size(inodes) &&
+	       fsd_number_of(json_array_get(inodes, i)) != (file->inode & ~FSD_LOST_ITS_NAME))
+		i++;
+	return i;
+}
+
+/* A file that `run` holds itself does not count: the next child would inherit it again. */
+static void note_file(const struct fsd_open_file *file, void *arg)
+{
+	struct search *s = arg;
+	const size_t at = index_of(s->inodes, file);
+
+	if (file->device != s->device || at == json_array_size(s->inodes))
+		return;
+	if (s->is_own)
+		json_array_remove(s->inodes, at);
+	else if (file->is_writable || index_of(s->readable, file) == json_array_size(s->readable))
+		s->is_found = true;
+}
+
+static int note_own_files(const struct fsd_process *process, void *arg)
+{
+	return fsd_process_descriptors(process, note_file, arg);
+}
+
+static int note_parent(const struct fsd_process *process, void *arg)
+{
+	*(pid_t *)arg = process->parent;
+	return 0;
+}
+
+static int search_if_of_command(const struct fsd_process *process, void *arg)
+{
+	struct search *s = arg;
+	pid_t ancestor = process->group == s->child ? s->child : process->pid;
+
+	for (int i = 0; i < ANCESTORS_MAX && ancestor > 1 && ancestor != s->child; i++) {
+		const pid_t pid = ancestor;
+
+		ancestor = 0;
+		fsd_process_visit(pid, note_parent, &ancestor);
+	}
+	if (ancestor != s->child)
+		return 0;
+	fsd_process_descriptors(process, note_file, s);
+	fsd_process_mappings(process, note_file, s);
+	return 0;
+}
+
+static bool holds_revoked(pid_t child, json_t *answer)
+{
+	struct search s = {.child = child,
+			   .device = (unsigned)fsd_client_number(answer, "device"),
+			   .inodes = json_object_get(answer, "inodes"),
+			   .readable = json_object_get(answer, "readable"),
+			   .is_own = true};
+
+	if (json_array_size(s.inodes))
+		fsd_process_visit(getpid(), note_own_files, &s);
+	s.is_own = false;
+	if (json_array_size(s.inodes))
+		fsd_process_visit_all(search_if_of_command, &s);
+	return s.is_found;
+}
+
+/* `answer` is that of ask_revoked(). */
+static bool is_of_later_mount(const struct fsd_run_handles *h, const json_t *answer)
+{
+	const uint64_t mount = fsd_client_number(answer, "mount");
+
+	return h->mount && mount && h->mount != mount;
+}
+
+const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	json_auto_t *answer = NULL;
+	uint64_t mount;
+
+	if (now_ms < h->next_look_ms)
+		return NULL;
+	h->next_look_ms = now_ms + HANDLES_LOOK_MS;
+	answer = ask_revoked(h);
+	mount = fsd_client_number(answer, "mount");
+	if (!mount)
+		return NULL;
+	if (is_of_later_mount(h, answer))
+		return "the daemon was restarted";
+	h->mount = mount;
+	if (now_ms < h->search_again_ms && json_equal(answer, h->searched))
+		return NULL;
+	h->search_again_ms = now_ms + SEARCH_AGAIN_MS;
+	json_decref(h->searched);
+	h->searched = json_deep_copy(answer);
+	return holds_revoked(child, answer) ? "its file handles were revoked" : NULL;
+}
+
+void fsd_run_handles_begin(struct fsd_run_handles *h)
+{
+	json_auto_t *answer = ask_revoked(h);
+
+	h->mount = fsd_client_number(answer, "mount");
+}
+
+bool fsd_run_handles_are_of_previous_mount(struct fsd_run_handles *h)
+{
+	json_auto_t *answer = ask_revoked(h);
+
+	return is_of_later_mount(h, answer);
+}

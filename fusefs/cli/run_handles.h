@@ -1,0 +1,24 @@
+/* Does the command of `dqlitefs run` hold file handles that can never work again? Each function may ask the daemon. */
+#ifndef FUSEFS_CLI_RUN_HANDLES_H
+#define FUSEFS_CLI_RUN_HANDLES_H
+
+#include "client/client.h"
+
+/* Begins as all zeros, except for the query. The owner releases `searched`. */
+struct fsd_run_handles {
+	struct fsd_query *query;
+	uint64_t mount;	  /* the daemon's number for the command's mount; 0: not known */
+	json_t *searched; /* the daemon's answer at the last search for revoked files */
+	uint64_t next_look_ms, search_again_ms;
+};
+
+/* The command is about to start. */
+void fsd_run_handles_begin(struct fsd_run_handles *h);
+
+/* Has the daemon restarted since then? */
+bool fsd_run_handles_are_of_previous_mount(struct fsd_run_handles *h);
+
+/* A constant that says why the command `child` has to start again now, or NULL. */
+const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child);
+
+#endif

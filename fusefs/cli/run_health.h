@@ -1,0 +1,28 @@
+/* The health check of `dqlitefs run`, with the rules of Docker's HEALTHCHECK. [main thread] */
+#ifndef FUSEFS_CLI_RUN_HEALTH_H
+#define FUSEFS_CLI_RUN_HEALTH_H
+
+#include "cli/run_process.h"
+
+struct fsd_run_health_options {
+	char **argv; /* NULL: there is no check */
+	uint64_t interval_ms, timeout_ms, start_period_ms;
+	unsigned retries;
+};
+
+/* Of one instance of the command. Times are by rlog_clock_ms(). */
+struct fsd_run_health {
+	const struct fsd_run_health_options *options;
+	uint64_t counts_from_ms; /* a check that begins earlier may fail */
+	uint64_t last_ms;	 /* when the current check began, or the last one ended */
+	unsigned misses;	 /* in a row */
+	bool has_passed;	 /* once; true without a check */
+};
+
+/* For a command that has just started. */
+struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
+
+/* Starts, times out or judges a check, and never waits. Returns a constant that says why the command is unhealthy, or NULL. */
+const char *fsd_run_health_advance(struct fsd_run_health *h, struct fsd_run_processes *p);
+
+#endif

@@ -1,0 +1,159 @@
+/* `run` is often a container's main process. It then gets the stop signal of the application's image, and inherits orphans. */
+#include "cli/run_process.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+#include "client/cli.h"
+#include "raftlog.h"
+#include "scope.h"
+
+#define EXIT_NOT_FOUND 127
+#define EXIT_SIGNAL 128
+
+void fsd_run_prepare(struct fsd_run_processes *p)
+{
+	/* Among them those of nginx, Apache, HAProxy and systemd. */
+	const int of_images[] = {SIGQUIT, SIGWINCH, SIGUSR1, SIGUSR2, SIGPWR, SIGRTMIN + 3};
+	struct sigaction inherited;
+
+	signal(SIGCHLD, SIG_DFL); /* if the parent ignored it, waitpid() would get no exit code */
+	prctl(PR_SET_CHILD_SUBREAPER, 1); /* a zombie that nobody collects would delay each stop */
+	sigemptyset(&p->signals);
+	sigaddset(&p->signals, SIGCHLD);
+	sigaddset(&p->signals, SIGTERM);
+	sigaddset(&p->signals, SIGINT);
+	sigaddset(&p->signals, SIGHUP);
+	for (size_t i = 0; i < sizeof(of_images) / sizeof(of_images[0]); i++)
+		if (!sigaction(of_images[i], NULL, &inherited) && inherited.sa_handler != SIG_IGN)
+			sigaddset(&p->signals, of_images[i]);
+	sigprocmask(SIG_BLOCK, &p->signals, NULL);
+}
+
+static _Noreturn void execute(const char *directory, char *const *argv, bool is_check)
+{
+	const int null_fd = is_check ? open("/dev/null", O_RDWR | O_CLOEXEC) : -1;
+	sigset_t none;
+
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	setpgid(0, 0);
+	prctl(PR_SET_PDEATHSIG, is_check ? SIGKILL : SIGTERM);
+	if (null_fd >= 0) {
+		dup2(null_fd, STDIN_FILENO);
+		dup2(null_fd, STDOUT_FILENO);
+	}
+	/* The working directory may lie in a previous mount. */
+	if (directory && chdir(directory))
+		fsd_complain("cannot change to %s: %s", directory, strerror(errno));
+	execvp(argv[0], argv);
+	fsd_complain("cannot run %s: %s", argv[0], strerror(errno));
+	_exit(EXIT_NOT_FOUND);
+}
+
+bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv)
+{
+	const pid_t pid = fork();
+
+	if (pid < 0) {
+		fsd_complain("cannot start a process: %s", strerror(errno));
+		return false;
+	}
+	if (!pid)
+		execute(p->directory, argv, child == &p->check);
+	setpgid(pid, pid); /* a signal for the group may come before the child has run */
+	*child = (struct fsd_run_child){.pid = pid, .group = pid};
+	return true;
+}
+
+static bool has_terminal(void)
+{
+	AUTO_CLOSE const int fd = open("/dev/tty", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+
+	return fd >= 0 || isatty(STDIN_FILENO) || isatty(STDOUT_FILENO) || isatty(STDERR_FILENO);
+}
+
+/* The kernel reports a terminal's new size, and programs such as sudo relay that. A container runtime signals from outside
+ * the PID namespace, so it has no pid here. */
+static bool is_resize(const siginfo_t *info)
+{
+	return info->si_signo == SIGWINCH &&
+	       (info->si_code == SI_KERNEL || (info->si_pid && has_terminal()));
+}
+
+static void collect(struct fsd_run_processes *p)
+{
+	int status;
+
+	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
+		struct fsd_run_child *child = pid == p->check.pid ? &p->check : &p->command;
+
+		if (pid != child->pid)
+			continue;
+		child->pid = 0;
+		child->code =
+			WIFSIGNALED(status) ? EXIT_SIGNAL + WTERMSIG(status) : WEXITSTATUS(status);
+	}
+}
+
+void fsd_run_wait(struct fsd_run_processes *p)
+{
+	const struct timespec patience = {.tv_nsec = FSD_RUN_LOOK_MS * 1000000L};
+	siginfo_t info;
+	const int signal = sigtimedwait(&p->signals, &info, &patience);
+
+	if (signal == SIGHUP) {
+		if (p->command.pid)
+			kill(p->command.pid, SIGHUP);
+	} else if (signal > 0 && signal != SIGCHLD && !p->stop_signal && !is_resize(&info)) {
+		p->stop_signal = signal == SIGINT ? SIGTERM : signal;
+	}
+	collect(p);
+}
+
+void fsd_run_kill_check(struct fsd_run_processes *p)
+{
+	if (p->check.group)
+		kill(-p->check.group, SIGKILL);
+	p->check = (struct fsd_run_child){0};
+}
+
+/* Processes that outlive the command would keep their handles, and write beside the next instance on this node.
+ *
+ * An image's stop signal goes to the command alone, as from a container runtime: to a worker it may mean something else. */
+int fsd_run_stop(struct fsd_run_processes *p, uint64_t grace_ms)
+{
+	const uint64_t until_ms = rlog_clock_ms() + grace_ms;
+	const pid_t pid = p->command.pid, group = p->command.group;
+	const bool is_of_image = pid && p->stop_signal && p->stop_signal != SIGTERM;
+
+	fsd_run_kill_check(p);
+	if (!group)
+		return 0;
+	if (is_of_image)
+		kill(pid, p->stop_signal);
+	else
+		kill(-group, SIGTERM);
+	while (p->command.pid) {
+		if (rlog_clock_ms() >= until_ms) {
+			kill(-group, SIGKILL);
+			kill(pid, SIGKILL); /* it may have left its group */
+		}
+		fsd_run_wait(p);
+	}
+	if (is_of_image)
+		kill(-group, SIGTERM);
+	while (!kill(-group, 0)) {
+		if (rlog_clock_ms() >= until_ms) {
+			kill(-group, SIGKILL);
+			break;
+		}
+		fsd_run_wait(p);
+	}
+	p->command.group = 0;
+	return pid ? p->command.code : 0;
+}

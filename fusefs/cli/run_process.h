@@ -1,0 +1,39 @@
+/* The processes of `dqlitefs run`, and the signals that it passes on to them. [main thread] */
+#ifndef FUSEFS_CLI_RUN_PROCESS_H
+#define FUSEFS_CLI_RUN_PROCESS_H
+
+#include <signal.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#define FSD_RUN_LOOK_MS 100
+
+/* A child and its process group. It has ended if it has a group and no pid. All zeros: there is none. */
+struct fsd_run_child {
+	pid_t pid, group;
+	int code; /* after its end: the exit code, as a shell gives it */
+};
+
+struct fsd_run_processes {
+	struct fsd_run_child command, check;
+	const char *directory; /* where they start, or NULL */
+	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
+	sigset_t signals;
+};
+
+/* Blocks the signals that fsd_run_wait() handles, and adopts the command's orphans. */
+void fsd_run_prepare(struct fsd_run_processes *p);
+
+/* Starts `child`, which is one of the two in `p`. Returns false after a line on stderr. */
+bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv);
+
+/* Waits for a signal, at most FSD_RUN_LOOK_MS, and collects the children that have ended. */
+void fsd_run_wait(struct fsd_run_processes *p);
+
+/* Kills the health check with its process group, without waiting. */
+void fsd_run_kill_check(struct fsd_run_processes *p);
+
+/* Ends the command and its process group, after `grace_ms` with SIGKILL. Returns its exit code; 0 if it was not running. */
+int fsd_run_stop(struct fsd_run_processes *p, uint64_t grace_ms);
+
+#endif

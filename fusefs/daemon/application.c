@@ -1,0 +1,323 @@
+#include "daemon/application.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include "daemon/daemon.h"
+#include "daemon/handover.h"
+#include "guarded.h"
+#include "node/application.h"
+#include "node/parse.h"
+#include "node/task.h"
+#include "node/values.h"
+
+#define SOURCES_MAX RLOG_MEMBERS_MAX
+#define TRANSFER_MS 2000
+#define RETRY_MS 10000 /* for a node that did not take over */
+#define ABSENT_MS 5000 /* for `run` to start or restart on a leader */
+
+static_assert(FSD_APP_CAUSE_SIZE == FSD_NOTE_TEXT, "a note has room for the cause");
+
+/* A `run` of this node, or another node. Its slot is free from `until_ms` on. */
+struct source {
+	uint64_t id, until_ms, retry_ms;
+	struct fsd_application_report report;
+};
+
+static struct fsd_task task;
+static _Atomic uint64_t pinned_until_ms;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
+static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
+static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
+static bool was_supervised GUARDED_BY(lock);
+
+/* ---- reports ------------------------------------------------------------------------------------ */
+
+static bool is_valid(const struct source *s)
+{
+	return rlog_clock_ms() < s->until_ms;
+}
+
+static struct source *find(struct source *all, uint64_t id) REQUIRES(lock)
+{
+	for (struct source *s = all; s < all + SOURCES_MAX; s++)
+		if (s->id == id && is_valid(s))
+			return s;
+	return NULL;
+}
+
+/* NULL: there is no room. */
+static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock)
+{
+	struct source *found = find(all, id);
+
+	for (struct source *s = all; !found && s < all + SOURCES_MAX; s++)
+		if (!is_valid(s)) {
+			*s = (struct source){.id = id};
+			found = s;
+		}
+	return found;
+}
+
+/* Merges the reports of this node's supervisors. Returns whether it has ever had one. */
+static bool own_report(struct fsd_application_report *own)
+{
+	bool is_known;
+
+	*own = (struct fsd_application_report){.yielded_ago_s = UINT32_MAX};
+	pthread_mutex_lock(&lock);
+	for (unsigned i = 0; i < SOURCES_MAX; i++) {
+		const struct fsd_application_report *r = &supervisors[i].report;
+
+		if (!is_valid(&supervisors[i]))
+			continue;
+		if (r->cause[0] && (!own->cause[0] || r->state > own->state))
+			memcpy(own->cause, r->cause, sizeof(own->cause));
+		if (r->state > own->state)
+			own->state = r->state;
+		if (r->failover > own->failover)
+			own->failover = r->failover;
+		if (r->yielded_ago_s < own->yielded_ago_s)
+			own->yielded_ago_s = r->yielded_ago_s;
+		own->failures += r->failures;
+	}
+	is_known = was_supervised;
+	pthread_mutex_unlock(&lock);
+	return is_known;
+}
+
+/* A copy; all zeros if that node reports nothing. */
+static struct source peer_of(uint64_t node)
+{
+	struct source copy = {0};
+	const struct source *peer;
+
+	pthread_mutex_lock(&lock);
+	peer = find(peers, node);
+	if (peer)
+		copy = *peer;
+	pthread_mutex_unlock(&lock);
+	return copy;
+}
+
+static void tell_members(struct fsd *fs, const struct rlog_status *status,
+			 const struct fsd_application_report *own)
+{
+	struct fsd_note note = {.kind = FSD_NOTE_APPLICATION,
+				.a = own->state | own->failover << 8,
+				.b = own->failures,
+				.c = own->yielded_ago_s};
+
+	memcpy(note.text, own->cause, sizeof(note.text));
+	for (unsigned i = 0; i < status->member_count; i++)
+		if (status->members[i].id != fs->daemon->identity.node)
+			fsd_note_send(wrep_log(fs->wrep), status->members[i].id, &note);
+}
+
+void fsd_application_told(uint64_t from, const struct fsd_note *note)
+{
+	struct fsd_application_report report = {.state = note->a & 0xff,
+						.failover = note->a >> 8 & 0xff,
+						.failures = note->b,
+						.yielded_ago_s = note->c};
+	struct source *peer;
+
+	if (report.state >= FSD_APP_STATES || report.failover >= FSD_FAILOVERS)
+		return;
+	memcpy(report.cause, note->text, sizeof(report.cause));
+	pthread_mutex_lock(&lock);
+	peer = find_or_add(peers, from);
+	if (peer) {
+		peer->report = report;
+		peer->until_ms = rlog_clock_ms() + FSD_APP_VALID_MS;
+	}
+	pthread_mutex_unlock(&lock);
+	fsd_task_schedule(&task, FSD_APP_REPORT_MS);
+}
+
+/* ---- failover ----------------------------------------------------------------------------------- */
+
+void fsd_application_pin(uint64_t until_ms)
+{
+	pinned_until_ms = until_ms;
+}
+
+bool fsd_application_may_move_to(uint64_t node)
+{
+	struct fsd_application_report own;
+
+	own_report(&own);
+	return !own.failover || peer_of(node).report.failover == FSD_FAILOVER_ACCEPTS;
+}
+
+/* The voter that yielded longest ago, so that each node gets a turn before any gets a second one. 0: none can take over. */
+static uint64_t successor(const struct rlog_status *status)
+{
+	struct source best = {0};
+
+	if (status->view.role != RLOG_LEADER || rlog_clock_ms() < pinned_until_ms)
+		return 0;
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_member *m = &status->members[i];
+		const struct source peer = peer_of(m->id);
+
+		if (m->role != RLOG_VOTER || !m->connected || m->missing == 1 ||
+		    peer.report.failover != FSD_FAILOVER_ACCEPTS || rlog_clock_ms() < peer.retry_ms)
+			continue;
+		if (!best.id || peer.report.yielded_ago_s > best.report.yielded_ago_s)
+			best = peer;
+	}
+	return best.id;
+}
+
+static void hand_over(struct fsd *fs, const struct rlog_status *status, const char *why)
+{
+	const uint64_t node = successor(status);
+	const int rv = node ? fsd_transfer(fs, node, TRANSFER_MS, why) : 0;
+	struct source *peer;
+
+	if (!rv || rv == -EALREADY)
+		return;
+	fsd_log('W', "a node did not take over the application node=%08" PRIx64 " error=\"%s\"",
+		node, strerror(-rv));
+	pthread_mutex_lock(&lock);
+	peer = find(peers, node);
+	if (peer)
+		peer->retry_ms = rlog_clock_ms() + RETRY_MS;
+	pthread_mutex_unlock(&lock);
+	fsd_task_schedule(&task, 0);
+}
+
+/* Runs every second while any node reports. */
+static int tell_and_decide(void *arg)
+{
+	static uint64_t absent_since_ms; /* this node leads without `run --failover-after`; or 0 */
+	struct fsd *fs = arg;
+	struct fsd_application_report own;
+	const bool is_known = own_report(&own);
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	if (own.failover == FSD_FAILOVER_ACCEPTS && fs->daemon->drained)
+		own.failover = FSD_FAILOVER_DECLINES;
+	if (is_known)
+		tell_members(fs, &status, &own);
+	if (own.failover || !successor(&status))
+		absent_since_ms = 0;
+	else if (!absent_since_ms)
+		absent_since_ms = rlog_clock_ms();
+	if (own.failover == FSD_FAILOVER_YIELDS)
+		hand_over(fs, &status, "handed over because the application fails on this node");
+	else if (absent_since_ms && rlog_clock_ms() - absent_since_ms >= ABSENT_MS)
+		hand_over(fs, &status,
+			  "handed over because this node has no 'run --failover-after'");
+	return is_known || absent_since_ms ? FSD_APP_REPORT_MS : FSD_TASK_IDLE;
+}
+
+void fsd_application_start(struct fsd *fs)
+{
+	fsd_task_start(&task, FSD_ON_WORKER, tell_and_decide, fs, FSD_TASK_IDLE);
+}
+
+void fsd_application_stop(void)
+{
+	fsd_task_stop(&task);
+}
+
+/* ---- answers ------------------------------------------------------------------------------------ */
+
+static bool parse_request(const json_t *request, struct source *out)
+{
+	const char *cause = json_string_value(json_object_get(request, "cause"));
+	const uint64_t state = fsd_number_of(json_object_get(request, "state"));
+	const uint64_t failover = fsd_number_of(json_object_get(request, "failover"));
+	const uint64_t failures = fsd_number_of(json_object_get(request, "failures"));
+	const uint64_t ago_s = fsd_number_of(json_object_get(request, "yielded_ago_s"));
+	const uint64_t busy_ms = fsd_number_of(json_object_get(request, "busy_ms"));
+
+	if (!cause || state >= FSD_APP_STATES || failover >= FSD_FAILOVERS || busy_ms > FSD_DAY_MS)
+		return false;
+	*out = (struct source){.id = fsd_number_of(json_object_get(request, "id")),
+			       .report = {.state = (enum fsd_application_state)state,
+					  .failover = (enum fsd_failover)failover,
+					  .failures = (uint32_t)failures,
+					  .yielded_ago_s = (uint32_t)ago_s}};
+	snprintf(out->report.cause, sizeof(out->report.cause), "%s", cause);
+	if (state != FSD_APP_STOPPED)
+		out->until_ms = rlog_clock_ms() + busy_ms + FSD_APP_VALID_MS;
+	return true;
+}
+
+/* False: there is no room. */
+static bool store(struct fsd *fs, const struct source *new)
+{
+	struct source *slot, old = {0};
+
+	pthread_mutex_lock(&lock);
+	slot = find_or_add(supervisors, new->id);
+	if (slot) {
+		old = *slot;
+		*slot = *new;
+	}
+	was_supervised = true;
+	pthread_mutex_unlock(&lock);
+	if (old.until_ms && new->report.failures > old.report.failures)
+		fsd_events_add(fs->daemon->events, &(struct fsd_event){.kind = "application-fail"},
+			       "the application failed on this node: %s", new->report.cause);
+	if (new->report.state != old.report.state || new->report.failover != old.report.failover)
+		fsd_task_schedule(&task, 0);
+	return slot;
+}
+
+static json_t *denial(const char *why)
+{
+	return json_pack("{s:s, s:b}", "error", why, "denied", 1);
+}
+
+json_t *fsd_application_answer(struct fsd *fs, const json_t *request, uid_t uid)
+{
+	struct rlog_status status;
+	struct source source;
+	struct stat top;
+
+	if (uid && (fstat(fs->top_fd, &top) || top.st_uid != uid))
+		return denial("only root and the owner of the mount point may report on the "
+			      "application: 'chown' the mount point to the application's user on "
+			      "every node");
+	if (!parse_request(request, &source))
+		return json_pack("{s:s}", "error", "not a request");
+	if (!store(fs, &source))
+		return denial("too many 'dqlitefs run' commands report to this node: stop one");
+	rlog_status(wrep_log(fs->wrep), &status);
+	return json_pack("{s:b}", "hands_over",
+			 source.report.failover == FSD_FAILOVER_YIELDS && successor(&status));
+}
+
+static json_t *member_json(const struct rlog_member *m, const struct fsd_application_report *r)
+{
+	static const char *const states[FSD_APP_STATES] = {"stopped",  "standby",  "running",
+							   "starting", "stopping", "failed"};
+
+	return json_pack("{s:o, s:o, s:s, s:o, s:o}", "node", fsd_hex_json(8, m->id), "address",
+			 fsd_bytes_json(m->address), "state", states[r->state], "failures",
+			 fsd_number_json(r->failures), "last_failure",
+			 r->cause[0] ? fsd_bytes_json(r->cause) : json_null());
+}
+
+json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status)
+{
+	json_t *list = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_member *m = &status->members[i];
+		struct source s = peer_of(m->id);
+
+		if (m->id == fs->daemon->identity.node ? own_report(&s.report)
+						       : s.id && m->connected)
+			json_array_append_new(list, member_json(m, &s.report));
+	}
+	return list;
+}

@@ -1,0 +1,38 @@
+/* What `dqlitefs run` reports to its daemon about the application, and what the daemons tell each other. */
+#ifndef FUSEFS_NODE_APPLICATION_H
+#define FUSEFS_NODE_APPLICATION_H
+
+#include <stdint.h>
+
+/* Both enums are on the wire, so their numbers stay. Of several applications on one node, the highest number counts. */
+enum fsd_application_state {
+	FSD_APP_STOPPED, /* `run` has ended, or reports no longer */
+	FSD_APP_STANDBY, /* it waits for its node to serve or to lead */
+	FSD_APP_RUNNING,
+	FSD_APP_STARTING, /* no health check has passed yet */
+	FSD_APP_STOPPING,
+	FSD_APP_FAILED, /* it waits for its restart, or for the end of its back-off */
+	FSD_APP_STATES,
+};
+
+enum fsd_failover {
+	FSD_FAILOVER_OFF,      /* without --failover-after */
+	FSD_FAILOVER_ACCEPTS,  /* leadership may come to this node */
+	FSD_FAILOVER_DECLINES, /* not now */
+	FSD_FAILOVER_YIELDS,   /* leadership should leave this node */
+	FSD_FAILOVERS,
+};
+
+#define FSD_APP_REPORT_MS 1000 /* between reports that say the same */
+#define FSD_APP_VALID_MS 5000  /* how long a report counts */
+#define FSD_APP_CAUSE_SIZE 33
+
+struct fsd_application_report {
+	enum fsd_application_state state;
+	enum fsd_failover failover;
+	uint32_t failures;		/* since `run` started */
+	uint32_t yielded_ago_s;		/* UINT32_MAX: not lately */
+	char cause[FSD_APP_CAUSE_SIZE]; /* of the last failure, any bytes; or empty */
+};
+
+#endif

@@ -1,0 +1,164 @@
+"""`dqlitefs run` on one node: health checks, the application's state, who may report it, and stop signals."""
+
+import json
+import os
+import signal
+import subprocess
+import termios
+
+import pytest
+from harness import PROGRAM, TOP, Node, Workspace, free_port, run, until
+from test_http import get
+from test_ordinary_users import ALICE, BOB, ask, open_up, user
+from test_run import has_ended
+from test_shipped_files import PROMTOOL
+
+SERVER = ["--", "sh", "-c", "echo $$ >>starts; exec sleep 1000"]
+
+
+@pytest.fixture(scope="module")
+def alone():
+    with Workspace() as workspace:
+        open_up(workspace)
+        port = free_port()
+        node = Node(workspace, "n1", options=["--http", f"127.0.0.1:{port}"]).start()
+        node.http = port
+        os.chown(node.mnt, ALICE, ALICE)
+        assert node.status()["application"] == [] and "\ndqlitefs_application_up" not in get(port, "/metrics")[1]
+        yield node
+
+
+@pytest.fixture
+def start(alone, tmp_path):
+    started = []
+
+    def start(*words, prefix=(), **more):
+        command = [*prefix, "env", "--default-signal", PROGRAM, "run", alone.mnt, "--settle=0", *words]
+        quiet = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.DEVNULL) | {"start_new_session": True}
+        started.append(subprocess.Popen(command, cwd=tmp_path, **quiet | more))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.terminate()
+        process.wait(20)
+
+
+@pytest.fixture
+def lines(tmp_path):
+    return lambda name: (tmp_path / name).read_text().split() if (tmp_path / name).exists() else []
+
+
+def report(node):
+    entries = node.status()["application"]
+    assert entries
+    return entries[0]["state"], entries[0]["failures"], entries[0]["last_failure"]
+
+
+def test_start_period_lasts_until_a_check_passes_and_every_view_shows_the_state(alone, start, lines, tmp_path):
+    supervisor = start("--health", "echo . >>checks; [ -e ok ]", "--health-interval=0.1", "--health-retries=1", *SERVER)
+    until("checks fail", lambda: len(lines("checks")) >= 3)
+    assert report(alone) == ("starting", 0, None) and "app      DOWN" in alone.text_status()
+    assert "\ndqlitefs_application_up 0\n" in get(alone.http, "/metrics")[1]
+    check = run([PROGRAM, "status", alone.mnt, "--check"])
+    assert check.code == 0 and "WARNING: the application is down" in check.out, check
+
+    (tmp_path / "ok").touch()
+    until("it is healthy", lambda: report(alone) == ("running", 0, None))
+    assert "\ndqlitefs_application_up 1\n" in get(alone.http, "/metrics")[1]
+
+    (tmp_path / "ok").unlink()
+    until("it restarts", lambda: report(alone) == ("starting", 1, "its health check failed"))
+    assert has_ended(lines("starts")[0])
+    assert f"app      starting on {alone.address}; 1 failure: its health check failed" in alone.text_status()
+    assert "\ndqlitefs_application_failures_total 1\n" in get(alone.http, "/metrics")[1]
+    assert "application-fail" in get(alone.http, "/events")[1]
+    supervisor.terminate()
+    supervisor.wait(20)
+    assert report(alone)[0] == "stopped"
+
+
+def test_only_failed_checks_in_a_row_count(alone, start, lines):
+    check = json.dumps(["sh", "-c", "echo . >>checks; exit $(($(wc -l <checks) % 2))"])
+    start("--health", check, "--health-interval=0.1", "--health-retries=2", "--health-start-period=0", *SERVER)
+    until("every second check fails", lambda: len(lines("checks")) >= 5)
+    assert report(alone) == ("running", 0, None)
+
+
+def test_hung_check_and_hung_command_are_killed_and_a_node_alone_restarts(alone, start, lines):
+    options = ["--health-interval=0.1", "--health-timeout=0.2", "--health-retries=1", "--health-start-period=0"]
+    options += ["--health", "sleep 1000 & echo $! >>checks; wait", "--grace=0.1", "--on-leader", "--failover-after=1"]
+    start(*options, "--", "sh", "-c", "trap '' TERM; " + SERVER[-1])
+    until("it restarts", lambda: lines("starts")[1:] and lines("checks"))
+    until("both are gone", lambda: has_ended(lines("starts")[0]) and has_ended(lines("checks")[0]))
+    assert report(alone)[2] == "its health check timed out"
+
+
+def test_user_who_does_not_own_the_mount_cannot_report(alone):
+    command = [*user(BOB), alone.workspace.base / "dqlitefs", "run", alone.mnt, "--settle=0", "--on-leader"]
+    refused = run([*command, "--failover-after=1", "--", "echo", "ran"], cwd="/")
+    assert (refused.code, refused.out) == (1, "") and "'chown' the mount point" in refused.err, refused
+    warned = run([*command, "--health=true", "--", "sh", "-c", "echo ran; kill $PPID; exec sleep 1000"], cwd="/")
+    assert warned.out == "ran\n" and warned.err.count("will not show the application") == 1, warned
+    assert "only answers queries" in ask(alone, user(ALICE), '{"command": "transfer"}').out
+    assert "not a request" in ask(alone, user(ALICE), '{"command": "application", "cause": "", "state": 6}').out
+
+
+@pytest.mark.parametrize(
+    ("options", "remedy"),
+    [
+        (["--failover-after=2"], "add --on-leader"),
+        (["--on-leader", "--failover-after=0"], "from 1 to"),
+        (["--on-leader", "--failover-after=30s"], "number of failures"),
+        (["--health-timeout=2"], "add --health"),
+        (["--health=true", "--health-interval=0"], "--health-interval"),
+        (["--health=true", "--on-change"], "remove --on-change"),
+        (["--health= "], "needs a command"),
+        (["--health", "--on-leader"], "needs a command"),
+        (["--health", "test", "x"], "in quotes"),
+        (["--health=['true']"], "JSON array"),
+        (['--health=["CMD", "true"]'], "JSON array"),
+        (['--health=["sleep", 1]'], "JSON array"),
+    ],
+)
+def test_wrong_options_are_refused_with_a_remedy(alone, options, remedy):
+    result = run([PROGRAM, "run", alone.mnt, *options, "--", "true"])
+    assert result.code == 2 and remedy in result.err, result
+
+
+@pytest.mark.parametrize("stop", [signal.SIGQUIT, signal.SIGWINCH, signal.SIGUSR1, signal.SIGRTMIN + 3])
+def test_stop_signal_of_an_image_reaches_the_command_and_ends_run(start, lines, stop):
+    supervisor = start("--", "bash", "-c", f"trap 'exit 7' {int(stop)}; sleep 1000 & echo $! >helper; wait")
+    helper = until("it runs", lambda: lines("helper"))[0]
+    supervisor.send_signal(stop)
+    assert supervisor.wait(20) == 7 and has_ended(helper)
+
+
+def test_resized_terminal_stops_nothing(start, lines):
+    master, terminal = os.openpty()
+    with open(master), open(terminal):
+        at_terminal = {"prefix": ["setsid", "--ctty"], "stdin": terminal, "start_new_session": False}
+        supervisor = start("--health=echo . >>checks", "--health-interval=0.1", *SERVER, **at_terminal)
+        until("it runs", lambda: lines("checks"))
+        for resize in (lambda: termios.tcsetwinsize(master, (50, 99)), lambda: supervisor.send_signal(signal.SIGWINCH)):
+            resize()
+            count = len(lines("checks"))
+            until("the checks continue", lambda count=count: len(lines("checks")) > count + 1)
+        assert len(lines("starts")) == 1
+
+
+@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
+def test_alert_fires_only_while_the_application_runs_on_no_node(tmp_path):
+    jobs = {"down": ["1 0x9", "0x10"], "moved": ["1 0x9", "0 0 1x8"]}
+    series = [
+        {"series": f'dqlitefs_application_up{{job="{job}",instance="n{i}"}}', "values": values}
+        for job, nodes in jobs.items()
+        for i, values in enumerate(nodes)
+    ]
+    firing = 'count by (job) (ALERTS{alertstate="firing",alertname="DqlitefsApplicationDown"})'
+    check = {"expr": firing, "eval_time": "5m", "exp_samples": [{"labels": '{job="down"}', "value": 1}]}
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": [check]}]
+    file = tmp_path / "test.yml"
+    file.write_text(json.dumps({"rule_files": [str(TOP / "packaging/prometheus-alerts.yml")], "tests": tests}))
+    result = run([PROMTOOL, "test", "rules", file], timeout=60)
+    assert result.code == 0, result
