@@ -224,12 +224,6 @@ static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) 
 	}
 	if (!w->op->handle)
 		return rc ? rc : wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, w->op);
-	/* No close could report that the rest of a copied database is incomplete (closes.h). */
-	if (!rc && begins && w->off && w->op->handle->closes_unseen && db->state.is_copy &&
-	    wrep_copy_is_unfinished(db, UINT64_MAX)) {
-		wrep_txn_drop(db, WREP_TXN_IDLE);
-		return wrep_copy_refuse(db, "this size would damage the database; empty it first");
-	}
 	/* SQLite cuts off the pages that its commit has freed, and no fsync follows. */
 	if (!rc && begins && w->off && db->txn.kind == WREP_TXN_UNJOURNALED &&
 	    wrep_unjournaled_is_whole(db))

@@ -2,6 +2,7 @@
 #include "file/unseen_close.h"
 
 #include "closes.h"
+#include "db/permission.h"
 #include "db/users.h"
 #include "local/local.h"
 #include "local/orphan.h"
@@ -13,6 +14,7 @@
 #include "txn/sender.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
+#include "txn/upload.h"
 #include "txn/waits.h"
 
 /* An empty file counts, because the connection that creates a database may be closed long after. */
@@ -80,20 +82,47 @@ static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQ
 	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
 		return;
 	handle->counter = wrep_db_counter(w->bytes);
-	handle->is_sqlite |= handle->closes_unseen && handle->counter == 1;
+	handle->is_sqlite |= handle->closes_unseen && !handle->uploads && handle->counter == 1;
 }
 
-static bool needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_first)
+/* Why no part of this copy may be committed; or NULL. */
+static const char *obstacle(struct wrep_db *db) REQUIRES(db->lock)
+{
+	uint64_t readers[RLOG_MEMBERS_MAX];
+
+	if (wrep_db_holds_database(db) && wrep_delegation_readers(db, readers))
+		return "another node has the database open; close it there, or copy with cp";
+	if (!db->w->config.replicates_files &&
+	    (!wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db)))
+		return "part of a database needs --files=replicate; copy with cp";
+	if (wrep_orphans_wait(db->w, db->name))
+		return "a side file waits for the whole database; copy with cp";
+	return NULL;
+}
+
+/* 1: the change `w` has to commit; 0: it may be SQLite's, or a FLUSH will come; -EBUSY. */
+static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_first)
 	REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
+	const char *reason;
 
 	if (!handle || !handle->closes_unseen || !handle->writes ||
 	    db->txn.state != WREP_TXN_WRITING)
-		return false;
-	return (db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite) ||
-	       (db->txn.kind == WREP_TXN_COPY &&
-		(completes_copy(db, w) || (is_first && is_patch(db, w))));
+		return 0;
+	if (db->txn.kind != WREP_TXN_COPY)
+		return db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite;
+	if (db->txn.failed || completes_copy(db, w) || (is_first && is_patch(db, w)))
+		return 1;
+	if (wrep_upload_may_be_sqlite(db, w, is_first))
+		return is_first && !w->bytes;
+	reason = obstacle(db);
+	if (reason && is_first)
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+	if (reason)
+		return wrep_writer_failed(db, w, wrep_copy_refuse(db, reason));
+	wrep_upload_from_copy(db, w);
+	return 1;
 }
 
 /* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for it. */
@@ -111,9 +140,11 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	}
 	rc = change(db, w);
 	wrep_fate_watch(db);
-	if (!rc)
-		recognize_sqlite(db, w);
-	if (rc || !needs_commit(db, w, is_first))
+	if (rc)
+		return rc;
+	recognize_sqlite(db, w);
+	rc = needs_commit(db, w, is_first);
+	if (rc != 1)
 		return rc;
 	rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 	if (rc != WREP_PENDING)

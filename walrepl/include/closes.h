@@ -7,8 +7,7 @@
  * local disk. Other requests then do the work of FLUSH:
  *
  *	a regular file		each write commits
- *	a copy			the write that completes the database commits
- *	a patch			a write of one header field commits, unless it may belong to a copy
+ *	a copy, patch or cut	each change commits or is refused, from the first one that SQLite would not make
  *	SQLite, no journal	the fstat(2) before its close waits for the commit
  *	anything left		RELEASE commits it, unless its writer was cut short
  *

@@ -3,19 +3,23 @@
 
 #include <errno.h>
 #include <string.h>
+#include <time.h>
 #include "closes.h"
 #include "db/attach.h"
 #include "db/users.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
 #include "sqlite/formats.h"
+#include "txn/shape.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
+#include "txn/unjournaled.h"
 #include "txn/waits.h"
 #include "whole.h"
 
 #define MIN_PAGE_BYTES 512U
 #define MAX_PAGE_BYTES 65536U
+#define KERNEL_PAGE_BYTES 4096U /* at least */
 
 /* SQLite truncates, writes a page, or extends the file by one byte. The kernel may split a large page. */
 static bool has_sqlites_shape(const struct wrep_write *w, uint32_t page_size)
@@ -93,6 +97,34 @@ void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w)
 {
 	if (w->op->handle && !may_be_spill(w, MAX_PAGE_BYTES))
 		wrep_users_note_uploader(db, w->op->handle);
+}
+
+/* SQLite never spills page 1. Only a later commit of an exclusive connection begins there without a new change counter. */
+bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, bool is_first)
+{
+	const uint32_t page_size = db->state.sum.page_size;
+	const uint32_t unit = page_size < KERNEL_PAGE_BYTES ? page_size : KERNEL_PAGE_BYTES;
+
+	if (!db->state.sum.page_count)
+		return (!is_first || w->off) && may_be_spill(w, MAX_PAGE_BYTES);
+	if (w->op->handle->uploads)
+		return false;
+	if (!w->bytes)
+		return w->off && wrep_unjournaled_is_whole(db);
+	if (w->len == 1) /* SQLITE_FCNTL_SIZE_HINT */
+		return !*(const uint8_t *)w->bytes && !is_first;
+	return w->len <= page_size && (w->off | w->len) % unit == 0 &&
+	       (w->off || !is_first || w->op->handle->syncs);
+}
+
+void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w)
+{
+	wrep_users_note_uploader(db, w->op->handle);
+	if (!db->w->config.replicates_files || !wrep_overlay_size(db->overlay) ||
+	    wrep_overlay_is_image(db))
+		return;
+	db->txn.kind = WREP_TXN_PLAIN;
+	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 }
 
 /* SQLite before 3.31 opens without O_NOFOLLOW. */

@@ -24,6 +24,11 @@ bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) RE
 bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* `w` has changed a regular file. */
 void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* `w` is in the overlay of a copy, and has begun it if `is_first`. May it come from an SQLite without locks and a journal? */
+bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, bool is_first)
+	REQUIRES(db->lock);
+/* That copy is about to be committed as it is, and its handle continues it as an upload. */
+void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* May an open with these flags be SQLite's, which has to find a complete upload as a database? */
 bool wrep_upload_may_meet_sqlite(int flags);
 /* An open with SQLite's flags waits for the uncommitted beginning of an upload, which SQLite would report as a damaged database.

@@ -95,12 +95,23 @@ static bool begins_copy(const struct wrep_write *w)
 		!wrep_db_header_parse(w->bytes, &page_size, &page_count) || w->len > page_size);
 }
 
+/* No close would commit such a write if it were taken for SQLite's (closes.h). */
+static bool is_by_unseen_copier(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+	const bool exceeds_page =
+		!db->txn.kind && wrep_db_holds_database(db) && w->len > db->state.sum.page_size;
+
+	return handle->closes_unseen && (handle->uploads || exceeds_page) && !wrep_journal_is_hot(db);
+}
+
 static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
 	REQUIRES(db->lock)
 {
 	if (wrep_hold_is_exclusive(lock))
 		return true;
-	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES)
+	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES ||
+	    is_by_unseen_copier(db, w))
 		return false;
 	if ((wrep_opens_as_sqlite(w->op->handle->flags) || lock == WREP_HOLD_MUTEX) &&
 	    !wrep_journal_is_hot(db) && begins_copy(w))

@@ -305,14 +305,15 @@ def test_copiers_own_connection_reads_no_old_rows(play):
     """)
 
 
-def test_cut_is_refused_at_once_if_no_close_could_report_it(play):
+def test_cut_commits_at_once_if_no_close_could_report_it(play):
     play("""
         put("a", image)
         fd = os.open("a", AS_SQLITE)
-        for size in 5000, 8192:
-            fails(errno.EBUSY, os.ftruncate, fd, size)
+        for size in 8192, 5000:
+            os.ftruncate(fd, size)
+            expect("a", image[:size])
+        os.write(fd, image)
         os.close(fd)
-        expect("a", image)
         is_database("a")
     """)
 

@@ -279,8 +279,8 @@ def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_clu
 
 
 @pytest.mark.parametrize("step", [512, 8192])
-def test_change_in_place_with_sqlites_flags_shows_no_half(shared_cluster, db, tmp_path, step):
-    """The kernel splits even a single write that begins within a page."""
+def test_change_in_place_with_sqlites_flags_is_refused_while_another_node_uses_it(shared_cluster, db, tmp_path, step):
+    """With cluster locks the close commits it as a whole."""
     node, other = shared_cluster.followers()
     sql(other, db, "CREATE TABLE t(x UNIQUE); INSERT INTO t VALUES(1)", busy_ms=10000)
     (tmp_path / db).write_bytes(other.path(db).read_bytes())
@@ -288,11 +288,16 @@ def test_change_in_place_with_sqlites_flags_shows_no_half(shared_cluster, db, tm
     local.executescript("INSERT INTO t VALUES(2)")
     local.close()
     new = (tmp_path / db).read_bytes()
+    if node.status()["locks"] == "node":
+        with Connection(other, db, 10000) as user:
+            user.execute("SELECT * FROM t")
+            sql(node, db, "BEGIN IMMEDIATE; COMMIT", busy_ms=10000)
+            with open(os.open(node.path(db), AS_SQLITE), "rb") as file, pytest.raises(OSError, match="busy"):
+                os.pwrite(file.fileno(), new[4099 : 4099 + step], 4099)
+            assert user.value("PRAGMA integrity_check") == "ok"
     with open(os.open(node.path(db), AS_SQLITE), "rb") as file:
         for offset in range(4099, len(new), step):
             os.pwrite(file.fileno(), new[offset : offset + step], offset)
-            assert sql(other, db, "PRAGMA integrity_check", busy_ms=10000) == "ok"
-        os.fsync(file)
     assert sql(other, db, "SELECT sum(x) FROM t", busy_ms=10000) == "3"
 
 

@@ -1,40 +1,76 @@
-"""With --locks=node the daemon learns late of the close of a handle with SQLite's flags. Its fsync is still exact."""
+"""With --locks=node no close of a handle with SQLite's flags reaches the daemon, so no other program's write waits for one."""
 
-import errno
 import mmap
 import os
 from contextlib import suppress
 
 import pytest
-from harness import Cluster, sql
+from harness import Node, sql, sql_file, until
+from test_lost_locks import AS_SQLITE, CONTAINED
 
-AS_SQLITE = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
+TABLE = "CREATE TABLE t AS SELECT randomblob({}) AS x"
 
 
-def test_what_fsync_has_reported_holds_after_a_crash(workspace):
-    node = Cluster(workspace, 1, options=["--locks=node"]).start().wait_follows()
-    for db in "patched", "copied":
-        sql(node, db, "CREATE TABLE t AS SELECT 'the old text' AS x", busy_ms=10000)
-    image = node.path("patched").read_bytes()
-    descriptors = [os.open(node.path(name), AS_SQLITE) for name in ("patched", "copied", "mapped")]
-    patched, copied, mapped = descriptors
+def start(workspace, *options, prefix=()):
+    node = Node(workspace, "n1", options=["--locks=node", *options], prefix=prefix).start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    return node
+
+
+@pytest.fixture
+def image(tmp_path):
+    sql_file(tmp_path / "image", TABLE.format(60000))
+    return (tmp_path / "image").read_bytes()
+
+
+@pytest.mark.parametrize("prefix", [(), CONTAINED], ids=["seeing", "blind"])
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def test_crash_leaves_what_a_local_disk_has(workspace, tmp_path, image, mode, prefix):
+    """A step is an offset and its bytes, or a size and None. The descriptors stay open, so no RELEASE helps."""
+    pieces = [(at, image[at : at + 8192]) for at in range(0, len(image), 8192)]
+    changes = {
+        "patched": [(9000, b"a newer text"), (20000, b"!")],
+        "pages": [(8192, b"x" * 8192), (20480, b"y" * 4096)],
+        "cut": [(5000, None)],
+        "emptied": [(0, None)],
+        "incomplete": [(0, None), (0, image[:-100])],
+        "half": pieces[:2],
+        "backwards": pieces[-2::-1],
+        "copied": pieces,
+    }
+    node = start(workspace, prefix=prefix)
+    for name in changes:
+        sql(node, name, f"PRAGMA journal_mode={mode}; {TABLE.format(30000)}", busy_ms=10000)
+        (tmp_path / name).write_bytes(node.path(name).read_bytes())
+    descriptors = []
     try:
-        os.pwrite(patched, b"a newer text", image.rindex(b"the old text"))
-        os.fsync(patched)
-        os.ftruncate(copied, 0)
-        os.write(copied, image[:-100])
-        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
-            os.fsync(copied)
-        os.write(mapped, b"old")
-        with mmap.mmap(mapped, 3) as mapping:
+        for name, steps in changes.items():
+            for path in tmp_path / name, node.path(name):
+                descriptors.append(fd := os.open(path, AS_SQLITE))
+                for at, data in steps:
+                    os.pwrite(fd, data, at) if data else os.ftruncate(fd, at)
+        descriptors.append(fd := os.open(node.path("mapped"), AS_SQLITE))
+        os.write(fd, b"old")
+        with mmap.mmap(fd, 3) as mapping:
             mapping[:] = b"new"
             mapping.flush()
             node.kill9()
     finally:
-        for descriptor in descriptors:
+        for fd in descriptors:
             with suppress(OSError):
-                os.close(descriptor)
+                os.close(fd)
     node.start()
-    assert sql(node, "patched", "SELECT x FROM t", busy_ms=20000) == "a newer text"
-    assert sql(node, "copied", "SELECT x FROM t") == "the old text"
+    assert [name for name in changes if node.path(name).read_bytes() != (tmp_path / name).read_bytes()] == []
+    assert sql(node, "copied", "INSERT INTO t VALUES(1); PRAGMA integrity_check", busy_ms=20000) == "ok"
     assert node.path("mapped").read_bytes() == b"new"
+
+
+def test_part_that_the_mount_cannot_keep_is_refused(workspace, image):
+    node = start(workspace, "--files=local")
+    sql(node, "a.db", TABLE.format(7), busy_ms=10000)
+    with open(os.open(node.path("a.db"), AS_SQLITE), "wb", 0) as file:
+        with pytest.raises(OSError, match="busy"):
+            file.truncate(0)
+        with pytest.raises(OSError, match="busy"):
+            file.write(image[:8192])
+    assert sql(node, "a.db", "SELECT length(x) FROM t", busy_ms=10000) == "7"
