@@ -459,7 +459,6 @@ int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool, struct wre
 	g->txn.page_count = e->page_count;
 	g->txn.image_count = e->total_pages;
 	g->file_bytes = wrep_entry_file_bytes(e);
-	g->padding = e->padding;
 	g->mtime_ns = e->mtime_ns;
 	g->sets_wal_mode = e->plain || !e->page_count;
 	if (spool) {
@@ -518,6 +517,12 @@ static int write_pages(int fd, const struct wrep_gathered *g)
 					    : wrep_spool_copy(g->spool, fd);
 }
 
+/* Does the file end within its last page? Neither SQLite nor the backlog can write that. */
+static bool has_tail(const struct wrep_gathered *g)
+{
+	return g->file_bytes != (uint64_t)g->txn.page_count * g->txn.page_size;
+}
+
 static bool is_moving(const struct wrep_gathered *g)
 {
 	return g->spool && g->spool->is_moving;
@@ -549,8 +554,6 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		return rc ? rc : -ENOENT;
 	rc = write_pages(f->fd, g);
 	if (!rc && ftruncate(f->fd, (off_t)g->file_bytes) < 0)
-		rc = -errno;
-	if (!rc && g->padding && ftruncate(f->fd, (off_t)(g->file_bytes + g->padding)) < 0)
 		rc = -errno;
 	if (!rc && plain)
 		rc = wrep_attr_set_mtime(f->fd, g->mtime_ns);
@@ -814,7 +817,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	pthread_mutex_unlock(&db->lock);
 	if (rc == 0)
 		return WREP_APPLY_TO_FILE;
-	if (rc == -EBUSY)
+	if (rc == -EBUSY && !has_tail(g))
 		rc = wrep_fence_close(db);
 	return rc ? rc : WREP_APPLY_THROUGH_SQLITE;
 }
@@ -1333,8 +1336,8 @@ static void record_transaction(struct wrep *w, struct wrep_work *work)
 	if (!t->work.buf || t->is_batched || wrep_db_is_removed(t->work.db) ||
 	    (t->spool && !wrep_queue_is_first_in(w->queue, work, t->spool->first_index)))
 		return;
-	if (gather_once(w, t) ||
-	    t->gathered.mode == WREP_COMMIT_PLAIN || /* it never waits for long */
+	if (gather_once(w, t) || has_tail(&t->gathered) ||
+	    t->gathered.mode == WREP_COMMIT_PLAIN || /* neither waits for long */
 	    wrep_gathered_record(t->work.db, t->base_version, t->work.index, &t->gathered,
 				 &t->spool))
 		return;

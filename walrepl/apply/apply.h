@@ -57,7 +57,6 @@ struct wrep_gathered {
 	bool changes_nothing; /* but the version */
 	bool was_written;     /* completely, by an attempt that failed in another database */
 	bool only_free_pages; /* wrep_apply_make_ready() has found that it writes no other page */
-	uint16_t padding;     /* zeros behind `file_bytes` */
 	uint64_t file_bytes;  /* how long the database's file is then */
 	int64_t mtime_ns;     /* PLAIN: and when it was written */
 };

@@ -223,7 +223,7 @@ bool wrep_is_whole_database(const void *head, size_t len, uint64_t size)
 	uint32_t page_size, page_count;
 
 	return len >= WREP_DB_HEADER_BYTES && wrep_db_header_parse(head, &page_size, &page_count) &&
-	       size % page_size == 0 && (uint64_t)page_count * page_size <= size;
+	       (page_count || size % page_size == 0) && (uint64_t)page_count * page_size <= size;
 }
 
 void wrep_image_close(struct wrep_image *image)

@@ -493,6 +493,17 @@ static enum wrep_commit_mode mode_of(struct wrep_difference *d, uint32_t page_co
 	return d->base.is_wal ? WREP_COMMIT_WAL : WREP_COMMIT_ROLLBACK;
 }
 
+/* Has a copy given the file another size? No transaction of SQLite keeps what lies behind the last page. */
+static bool is_resized_copy(const struct wrep_difference *d)
+{
+	LOCK_SCOPE(d->db->lock);
+
+	if (d->target.plain || (!d->pgno_count && d->target.version == d->db->local.version))
+		return false;
+	return d->target.file_bytes % d->page_size ||
+	       (d->db->state.is_copy && d->base.bytes && d->target.file_bytes != d->base.bytes);
+}
+
 int wrep_difference_seal(struct wrep_difference *d, struct wrep_difference_txn *out)
 {
 	const uint32_t page_count = pages_of(d->target.file_bytes, d->page_size);
@@ -518,6 +529,10 @@ int wrep_difference_seal(struct wrep_difference *d, struct wrep_difference_txn *
 			.ctx = d},
 		.mtime_ns = (int64_t)st.st_mtim.tv_sec * 1000000000 + st.st_mtim.tv_nsec,
 	};
+	if (is_resized_copy(d)) {
+		out->mode = WREP_COMMIT_REPLACE;
+		return 0;
+	}
 	/* In WAL mode the first page has the size, and the file may be longer. */
 	out->changes_nothing = !d->pgno_count && (d->target.file_bytes == d->base.bytes ||
 						  (d->base.is_wal && page_count));

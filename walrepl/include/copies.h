@@ -32,8 +32,8 @@ bool wrep_image_is_cut(struct wrep_image *image);
 int wrep_image_read(struct wrep_image *image, void *buf, size_t len, uint64_t off);
 void wrep_image_close(struct wrep_image *image);
 
-/* Does a file of `size` bytes, which begins with the `len` bytes at `head`, have all pages that its header names, and no part of
- * a page? A mount takes nothing else as a database. */
+/* Does a file of `size` bytes, which begins with the `len` bytes at `head`, have all pages that its header names?
+ * A mount takes nothing else as a database. */
 bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
 /* Has the file `name` a database's header, or a hot -journal? Ends this process's POSIX locks on it. */

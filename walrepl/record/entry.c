@@ -34,7 +34,7 @@
  *               64: u32 commit_mode | 68: u32 dropped_count
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
- *               a copy in version 7: 2: u16 padding, not 0
+ *               a copy in version 7: 2: u16 tail as below, not 0
  *   of a regular file
  *   PAGES        2: u16 1
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
@@ -70,7 +70,7 @@
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
  *   6 (level 7): the envelope with a precondition.
- *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT of a copy with padding.
+ *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT of a copy that ends within a page.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -368,9 +368,9 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 		rlog_put32(p + 64, e->commit_mode);
 		rlog_put32(p + 68, e->dropped_count);
 	}
-	if (e->padding) {
+	if (e->tail && !e->plain) {
 		p[1] = ENTRY_VERSION_NAMES;
-		rlog_put16(p + 2, e->padding);
+		rlog_put16(p + 2, e->tail);
 	}
 	if (e->plain)
 		rlog_put16(p + 2, e->type == WREP_ENTRY_COMMIT ? e->tail : 1);
@@ -576,8 +576,7 @@ static int check_commit(const struct wrep_entry *e)
 		return -EBADMSG;
 	if (e->tail && (!e->page_count || e->tail >= e->page_size))
 		return -EBADMSG;
-	if (e->padding &&
-	    (e->commit_mode != WREP_COMMIT_REPLACE || !e->page_count || e->padding >= e->page_size))
+	if (e->tail && !e->plain && e->commit_mode != WREP_COMMIT_REPLACE)
 		return -EBADMSG;
 	if (e->image_count > e->total_pages)
 		return -EBADMSG;
@@ -588,13 +587,13 @@ static int check_commit(const struct wrep_entry *e)
 	return 0;
 }
 
-/* What those of regular files and padded copies say in addition. */
+/* What those of regular files and of copies with a tail say in addition. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
 	uint16_t said = rlog_get16(p + 2);
 
 	if (p[1] == ENTRY_VERSION_NAMES) {
-		e->padding = said;
+		e->tail = said;
 		return said ? 0 : -EBADMSG;
 	}
 	if (!e->plain)

@@ -7,7 +7,7 @@
  *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts,
  *       128: its last commit was a copy)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
- *   58: u16 tail of an ordinary file, or padding of a copy | 60: u32 backlog
+ *   58: u16 tail of an ordinary file or a copy | 60: u32 backlog
  *   64: name, without a NUL
  *   then
  *    0: u64 judged_until | 8: group_count * u64 index
@@ -386,7 +386,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		if (d->is_hard_link)
 			rlog_put64(p + 48, d->link_to);
 		rlog_put16(p + 56, (uint16_t)name_len);
-		rlog_put16(p + 58, d->is_copy && !d->plain ? d->padding : d->tail);
+		rlog_put16(p + 58, d->tail);
 		rlog_put32(p + 60, d->backlog);
 		memcpy(p + DB_BYTES, d->name, name_len);
 		p += DB_BYTES + name_len;
@@ -549,9 +549,8 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 	d->plain = version >= MANIFEST_VERSION_PLAIN && rlog_get32(p + 40) & FLAG_PLAIN;
 	d->without_sumfile =
 		version >= MANIFEST_VERSION_SUMS && rlog_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
-	d->tail = d->plain ? rlog_get16(p + 58) : 0;
 	d->is_copy = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_COPY;
-	d->padding = d->is_copy && !d->plain ? rlog_get16(p + 58) : 0;
+	d->tail = d->is_copy || d->plain ? rlog_get16(p + 58) : 0;
 	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);
 	d->is_hard_link = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_HARD_LINK;

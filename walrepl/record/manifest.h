@@ -22,7 +22,7 @@ struct wrep_manifest_db {
 	/* As of a version that may be newer than `version`, and older than what will be redone. */
 	uint64_t checksum;
 	uint32_t page_size, page_count;
-	uint16_t tail, padding; /* as in struct wrep_entry */
+	uint16_t tail; /* as in struct wrep_entry */
 	bool wal_mode : 1;
 	bool plain : 1;    /* an ordinary file */
 	bool is_copy : 1; /* as in struct wrep_version; format level 8 */

@@ -249,9 +249,7 @@ static int begin_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	f->hash = calloc((size_t)d->page_count + 1, sizeof *f->hash);
 	if (!f->hash)
 		return -ENOMEM;
-	if (d->plain || !d->page_count || d->padding >= d->page_size) /* it has changed since */
-		d->padding = 0;
-	f->left = wrep_manifest_file_bytes(d) + d->padding;
+	f->left = wrep_manifest_file_bytes(d);
 	mtime_ns = (int64_t)rlog_get64(b + 24);
 	out->path = d->name;
 	out->st = (struct stat){.st_mode = S_IFREG | (rlog_get32(b + 8) & 07777),
@@ -415,8 +413,6 @@ int wrep_feed_read(struct wrep_feed *f, const void **bytes, size_t *len)
 	*len = 0;
 	if (!f->left)
 		return 0;
-	if (!f->content && f->next > f->d->page_count) /* only the padding is left */
-		f->content = memset(f->pages, 0, (size_t)f->left);
 	if (!f->content)
 		return read_pages(f, bytes, len);
 	*bytes = f->content;

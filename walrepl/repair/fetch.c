@@ -303,7 +303,7 @@ static int receive_sums(struct wrep_fetch *f, struct file *file, struct theirs *
 	d->page_count = rlog_get32(body + 4);
 	d->tail = rlog_get16(body + 20);
 	d->plain = rlog_get16(body + 22);
-	if (d->tail >= WREP_PLAIN_PAGE_BYTES || (d->plain && d->tail && d->tail >= d->page_size) ||
+	if ((d->tail && d->tail >= d->page_size) ||
 	    (d->plain && d->page_count && d->page_size != WREP_PLAIN_PAGE_BYTES))
 		return -EBADMSG;
 	if (theirs->first == 1)
@@ -448,8 +448,8 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 	got = rlog_read_some(file->fd, f->pages, len, off);
 	if (got <= 0)
 		return 0;
-	/* The last page of a regular file may end before it is full. */
-	rest = file->d->plain ? (page_size - (size_t)got % page_size) % page_size : 0;
+	/* The last page of a regular file or a copy may end before it is full. */
+	rest = file->d->plain || file->d->tail ? (page_size - (size_t)got % page_size) % page_size : 0;
 	memset(f->pages + got, 0, rest);
 	return (uint32_t)(((size_t)got + rest) / page_size);
 }
@@ -548,9 +548,6 @@ static int complete(struct wrep_fetch *f, struct file *file)
 		rc = wrep_difference_resize(file->difference, file->d->page_size,
 					    file->d->page_count);
 	else if (size != file->size && ftruncate(file->fd, (off_t)size) < 0)
-		rc = -errno;
-	if (!rc && !file->difference && size && !file->d->plain && file->d->padding &&
-	    ftruncate(file->fd, (off_t)(size + file->d->padding)) < 0)
 		rc = -errno;
 	if (!rc) /* last: what is written gives it another time */
 		rc = set_attributes(file->fd, file->about);

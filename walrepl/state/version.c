@@ -40,7 +40,6 @@ int wrep_version_restore(struct wrep_version *v, const struct wrep_manifest_db *
 	v->plain = d->plain;
 	v->tail = d->tail;
 	v->is_copy = d->is_copy && !d->plain && d->page_count;
-	v->padding = d->padding;
 	v->unverified = true;
 	return 0;
 }
@@ -201,7 +200,7 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	assert(index > v->index);
 	/* (An ordinary file has at least another time.) */
 	c->nothing = !c->pages.count && e->page_size == v->sum.page_size &&
-		     e->page_count == v->sum.page_count && !e->plain && !e->padding && !v->padding;
+		     e->page_count == v->sum.page_count && !e->plain && !e->tail && !v->tail;
 	if (v->without_sums) {
 		v->sum.page_size = e->page_size;
 		v->sum.page_count = e->page_count;
@@ -220,7 +219,6 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 		v->wal_mode = c->pages.wal_mode;
 	v->plain = e->plain && e->page_count;
 	v->is_copy = e->commit_mode == WREP_COMMIT_REPLACE && e->page_count;
-	v->padding = e->padding;
 	v->tail = e->tail;
 	return 0;
 }

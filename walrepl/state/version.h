@@ -25,7 +25,7 @@ struct wrep_version {
 	bool wal_mode;		 /* page 1 says so */
 	/* It is no database, but an ordinary file. (One without content is none: it may become either.) */
 	bool plain;
-	uint16_t tail, padding; /* as in struct wrep_entry */
+	uint16_t tail; /* as in struct wrep_entry */
 	/* The owner has no page images: checksums and sizes are the entries', and nothing is compared. */
 	bool without_sums;
 	bool unverified : 1; /* restored, and what the log's tail holds is not all applied again yet */

@@ -229,7 +229,6 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 	e->dropped_count = c->sending.dropped_count;
 	e->plain = c->mode == WREP_COMMIT_PLAIN;
 	e->tail = c->tail;
-	e->padding = c->padding;
 	e->mtime_ns = c->mtime_ns;
 }
 
@@ -780,14 +779,15 @@ static bool is_commit(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(
 	return db->txn.kind == WREP_TXN_UNJOURNALED ? !db->txn.differs : announced;
 }
 
-/* A copy keeps what lies behind the end that its header names: whole pages, and then zeros. */
+/* A copy keeps what lies behind the end that its header names. */
 static void keep_all_bytes(const struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const uint64_t size = wrep_overlay_size(db->overlay);
 
 	c->page_count = (uint32_t)(size / c->page_size);
 	if (rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES)
-		c->padding = (uint16_t)(size % c->page_size);
+		c->tail = (uint16_t)(size % c->page_size);
+	c->page_count += c->tail != 0;
 }
 
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)

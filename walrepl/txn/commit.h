@@ -81,8 +81,7 @@ struct wrep_commit {
 	uint64_t base_version;
 	uint64_t checksum;
 	uint32_t page_size, page_count;
-	uint16_t padding;	      /* of a copy, as in struct wrep_entry */
-	uint16_t tail;		      /* of a regular file, as in struct wrep_entry; */
+	uint16_t tail;		      /* as in struct wrep_entry */
 	int64_t mtime_ns;	      /* and when it was written last */
 	bool sets_wal_mode, wal_mode; /* page 1 is among the pages, or there is none any more */
 	struct wrep_page_change *changes;
@@ -98,8 +97,7 @@ struct wrep_commit {
 /* How long the file is that it leaves. */
 static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)
 {
-	return (uint64_t)c->page_count * c->page_size - (c->tail ? c->page_size - c->tail : 0) +
-	       c->padding;
+	return (uint64_t)c->page_count * c->page_size - (c->tail ? c->page_size - c->tail : 0);
 }
 
 void wrep_commit_free(struct wrep_commit *c);

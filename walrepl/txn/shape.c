@@ -26,6 +26,15 @@ static bool are_zeros(struct wrep_db *db, uint64_t off, size_t len) REQUIRES(db-
 	return zeros;
 }
 
+/* SQLite ignores what follows the last page, and a copy keeps it. But nobody appends to a database that SQLite has written, and
+ * no entry carries the lock page. */
+static bool may_have_trailer(struct wrep_db *db, uint32_t page_size) REQUIRES(db->lock)
+{
+	return rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES &&
+	       wrep_overlay_size(db->overlay) / page_size + 1 != wrep_lock_page(page_size) &&
+	       (db->state.is_copy || !wrep_db_holds_database(db) || wrep_overlay_holds(db->overlay, 0));
+}
+
 /* See SQLite's file format, 1.3. A file that shrinks is cut only after the commit, so the header's size
  * counts where it is valid, else that of the file. */
 bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
@@ -47,7 +56,7 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 	/* With SQLITE_FCNTL_CHUNK_SIZE there may be a piece of a page behind the last one. */
 	*whole = pages <= *page_count &&
 		 (file_size % size == 0 ||
-		  (pages && are_zeros(db, file_size / size * size, file_size % size)));
+		  (pages && (may_have_trailer(db, size) || are_zeros(db, file_size / size * size, file_size % size))));
 	if (pages && pages < *page_count)
 		*page_count = pages;
 	return true;
@@ -117,7 +126,7 @@ bool wrep_overlay_keeps_lock_page(struct wrep_db *db)
 	bool whole;
 
 	return wrep_overlay_shape(db, &page_size, &page_count, &whole) && page_size &&
-	       wrep_overlay_size(db->overlay) / page_size >= wrep_lock_page(page_size) &&
+	       wrep_overlay_size(db->overlay) > WREP_PENDING_BYTE &&
 	       is_counted(db, page_size, wrep_lock_page(page_size));
 }
 
@@ -140,7 +149,7 @@ static bool changes_kind(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->state.sum.page_count && db->state.plain != writes_plain(db);
 }
 
-/* The lowest page >= `pgno` that the overlay may have changed; 0: none. The last one of an ordinary file always may: a cut
+/* The lowest page >= `pgno` that the overlay may have changed; 0: none. The last one of a regular file or a copy always may: a cut
  * within it writes nothing, and what was behind counts as zeros then. When the file changes its kind, so may every page that the
  * checksum does not count yet. */
 static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_count,
@@ -151,7 +160,7 @@ static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_
 	if (changes_kind(db) && (pgno == 1 || !is_counted(db, page_size, pgno)))
 		return pgno;
 	next = wrep_overlay_next(db->overlay, page_size, pgno);
-	if (writes_plain(db) && pgno <= page_count && (!next || next > page_count))
+	if ((writes_plain(db) || db->txn.kind == WREP_TXN_COPY) && pgno <= page_count && (!next || next > page_count))
 		next = page_count;
 	if (!changes_kind(db))
 		return next;

@@ -5,8 +5,10 @@ import sqlite3
 import textwrap
 
 import pytest
-from harness import Cluster, Node, Workspace, sql, until
+from copies import succeeds
+from harness import Cluster, Node, Workspace, sql, sql_file, until
 from test_lock_files import start
+from test_open_during_transfer import away, wait_serving
 from test_ordinary_files import python
 
 PRELUDE = """
@@ -90,8 +92,6 @@ def test_trailing_and_missing_bytes_are_kept(play):
             put(on(i % 2, f"later{i}"), tail, len(image))
             for name in f"once{i}", f"later{i}":
                 expect(name, image + tail)
-                if tail == b"signature":
-                    os.truncate(name, len(image))
                 is_database(name)
         for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
             put(f"odd{i}", data)
@@ -99,6 +99,16 @@ def test_trailing_and_missing_bytes_are_kept(play):
         put("part.lock", image[:5000])
         os.rename("part.lock", "part")
         expect("part", image[:5000])
+        put("signed", image + b"signature")
+        for size in 4, 700, 0:
+            os.truncate(on(size % 3, "signed"), len(image) + size)
+            expect("signed", image + b"sign".ljust(size, b"\\0")[:size])
+        for mode in "DELETE", "MEMORY", "WAL":
+            put("signed", image + b"signature", 0, os.O_WRONLY | os.O_TRUNC)
+            with contextlib.closing(sqlite3.connect("signed", timeout=20)) as db:
+                db.executescript(f"PRAGMA journal_mode={mode}; PRAGMA cache_size=2")
+                db.executescript("BEGIN; INSERT INTO t SELECT x FROM t; ROLLBACK; INSERT INTO t SELECT x FROM t")
+            assert query(on(1, "signed"), "SELECT count(*), integrity_check FROM t, pragma_integrity_check") == [(2, "ok")]
         put("grown", image)
         os.truncate("grown", len(image) + 5)
         expect("grown", image + bytes(5))
@@ -327,3 +337,31 @@ def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
         os.close(fd)
         is_database("a")
     """)
+
+
+def test_transfer_keeps_the_bytes_behind_a_database(workspace, tmp_path):
+    cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
+    until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    tails = [(b"", bytes(7)), (bytes(7), b""), (bytes(7), bytes(7)), (b"", bytes(8192)), (b"old", b"new" * 2000)]
+    changes = {}
+    for mode in "DELETE", "WAL":
+        sql_file(tmp_path / mode, f"PRAGMA page_size=8192; PRAGMA journal_mode={mode}; CREATE TABLE t(x)")
+        image = (tmp_path / mode).read_bytes()
+        for i, (old, new) in enumerate(tails):
+            for name in f"open-{mode}{i}", f"closed-{mode}{i}":
+                leader.path(name).write_bytes(image + old)
+                changes[name] = image + old, image + new
+    holder = start(node, "import glob; files = [open(name) for name in glob.glob('open*')]; print(len(files)); input()")
+    try:
+        assert holder.stdout.readline() == "10\n"
+        with away(node, leader) as seen:
+            for name, (old, new) in changes.items():
+                if new != old:
+                    leader.path(name).write_bytes(new)
+        wait_serving(node, seen)
+        assert [name for name, (_, new) in changes.items() if node.path(name).read_bytes() != new] == []
+    finally:
+        holder.kill()
+        holder.wait(20)
+    succeeds("verify", node.mnt)
