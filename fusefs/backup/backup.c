@@ -75,6 +75,8 @@ struct backup {
 	json_t *owed;
 	json_t *inventory; /* the files of the moment that are not written yet */
 	json_t *firsts;	   /* hard_links.h */
+	json_t *regular; /* the paths of regular files that begin like a database; or NULL */
+	bool has_torn_database; /* the temporary copy has one */
 	int result;	   /* for which a walk was stopped */
 	json_t *local;	   /* the patterns of local files */
 	uint64_t index, rate, begun_ms;
@@ -523,7 +525,7 @@ static int put_database(struct backup *b, struct backup_database *d)
 	}
 	e.st.st_size = (off_t)wrep_view_size(d->view);
 	rv = add(b, &e);
-	b->databases_written++;
+	*(e.st.st_size ? &b->databases_written : &b->files) += 1;
 	while (!rv && len) {
 		rv = wrep_view_next(d->view, &page, &len, problem);
 		if (rv)
@@ -601,19 +603,43 @@ static int stop_unless_ok(struct backup *b, int rv)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
+/* Of an open file that begins like a database. The backup lists it if it is none, so that `restore` reports no damage.
+ * 1: it is a regular file; 0; -errno after a line. */
+static int note_if_regular(struct backup *b, const struct fsd_entry *e)
+{
+	const int rv = b->is_via_copy ? !b->has_torn_database && fsd_file_is_torn(e->dir_fd, e->name)
+				      : fsd_client_is_regular(b->data, b->node, e->path);
+
+	if (rv < 0)
+		fsd_complain("the daemon did not answer whether %s is a database: check 'dqlitefs status %s', "
+			     "and repeat the backup", e->path, b->mountpoint);
+	if (rv <= 0)
+		return rv;
+	if (!b->regular)
+		b->regular = json_array();
+	if (!json_array_append_new(b->regular, fsd_bytes_json(e->path)))
+		return 1;
+	fsd_complain("out of memory");
+	return -ENOMEM;
+}
+
 /* A regular file or a link. */
 static int put_file(struct backup *b, struct fsd_entry *e)
 {
+	size_t *count = &b->files;
 	int rv;
 
 	e->first_name = fsd_hard_links_first(b->firsts, &e->st);
 	rv = e->first_name ? 0 : fsd_entry_open(e);
 	if (rv)
 		return rv;
-	if (e->read && !b->is_via_copy && is_database(e) &&
-	    !fsd_client_is_regular(b->data, b->node, e->path))
-		return 0; /* it is newer than the moment */
-	b->files++;
+	if (e->read && (b->is_via_copy ? fsd_file_is_database(e->fd) : is_database(e))) {
+		rv = note_if_regular(b, e);
+		if (rv < 0 || (!rv && !b->is_via_copy)) /* such a database is newer than the moment */
+			return stop_unless_ok(b, rv);
+		count = rv ? count : &b->databases_written;
+	}
+	*count += 1;
 	rv = add(b, e);
 	if (!rv && e->read)
 		rv = put_content(b, e);
@@ -707,8 +733,8 @@ static int finish_tar(struct backup *b, time_t taken)
 	char when[32];
 
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&taken));
-	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o}", "taken", when, "index",
-						fsd_number_json(b->index)));
+	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o, s:O*}", "taken", when, "index",
+						fsd_number_json(b->index), "regular", b->regular));
 }
 
 /* ---- the first way: through the mount ------------------------------------------------------------- */
@@ -877,16 +903,15 @@ static int pack_copy(struct backup *b, const struct fsd_restored *copied)
 
 	b->rate = 0; /* the node is not read any more */
 	b->index = copied->index;
+	b->has_torn_database = copied->has_torn_database;
 	if (!rv)
 		rv = begin_tar(b, b->file_bytes + b->database_bytes);
 	if (!rv)
 		rv = walk(b, put_wanted, false);
-	if (!rv && *b->wanted && b->files < json_object_size(b->wanted_set)) {
+	if (!rv && *b->wanted && b->databases_written + b->files < json_object_size(b->wanted_set)) {
 		fsd_complain("give each database as 'dqlitefs status %s' lists it", b->mountpoint);
 		rv = -ENOENT;
 	}
-	b->databases_written = *b->wanted ? b->files : copied->databases;
-	b->files = *b->wanted ? 0 : copied->files;
 	return rv ? rv : finish_tar(b, (time_t)(copied->from_ms / 1000));
 }
 
@@ -927,8 +952,9 @@ static void clear(struct backup *b)
 	json_decref(b->owed);
 	json_decref(b->inventory);
 	json_decref(b->firsts);
+	json_decref(b->regular);
 	fsd_tar_free(b->tar);
-	b->firsts = b->local = b->directories = b->owed = b->inventory = NULL;
+	b->regular = b->firsts = b->local = b->directories = b->owed = b->inventory = NULL;
 	b->tar = NULL;
 	b->databases_written = b->files = 0;
 }

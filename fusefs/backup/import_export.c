@@ -416,10 +416,13 @@ static int copy_trailer(const struct fsd_entry *e, int fd)
 	return st.st_size != e->st.st_size && ftruncate(fd, copied.st_size) ? -errno : 0;
 }
 
-/* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database. */
-static bool needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
+/* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database.
+ * 1, 0 or -errno. */
+static int needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 {
-	return fsd_file_is_database(fd) && !fsd_client_is_regular(c->data, c->node, e->path);
+	const int is_regular = fsd_file_is_database(fd) ? fsd_client_is_regular(c->data, c->node, e->path) : 1;
+
+	return is_regular < 0 ? is_regular : !is_regular;
 }
 
 /* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
@@ -457,8 +460,11 @@ static int export_file(struct copy *c, struct fsd_entry *e)
 {
 	char problem[WREP_PROBLEM_SIZE] = "";
 	int rv = fsd_entry_open(e);
-	const bool is_database = !rv && needs_sqlite(c, e, e->fd);
+	const int need = rv ? 0 : needs_sqlite(c, e, e->fd);
+	const bool is_database = need > 0;
 
+	if (need < 0)
+		rv = need;
 	if (!rv && may_replace(c, e, is_database)) {
 		fsd_remove_on_signal(c->place.dir_fd, DRAFT);
 		rv = write_copy(c, e, is_database, problem);
@@ -613,7 +619,7 @@ static bool is_unfinished(const struct copy *c, const char *path, struct wrep_im
 	if ((uint64_t)there->st_size >= wrep_image_size(image))
 		return false;
 	return !there->st_size || (wrep_image_is_database(image) &&
-				   fsd_client_is_regular(c->own_data, c->node, path) &&
+				   fsd_client_is_regular(c->own_data, c->node, path) > 0 &&
 				   is_equal(&c->place, image, SAME_START) > 0);
 }
 

@@ -373,7 +373,7 @@ static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
 		fsd_complain("the archive has no database or file %s at that moment", p->only);
 		return -ENOENT;
 	}
-	counts->databases = fsd_file_is_database(fd);
+	counts->databases = fsd_file_is_database(fd) && !fsd_file_is_torn(root_fd, p->only);
 	counts->files = !counts->databases;
 	return fsd_walk(&(struct fsd_walk){remove_unwanted, .ctx = p, .root = "the archive"},
 			root_fd);
@@ -410,7 +410,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 				     replay.databases,
 				     replay.files,
 				     {p->choice.line->id, p->choice.index, p->choice.line->serial,
-				      0}};
+				      0},
+				     replay.has_torn_database};
 	return rv;
 }
 

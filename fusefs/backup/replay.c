@@ -208,18 +208,23 @@ static int check(struct node *n)
 {
 	struct wrep_files_status files;
 	struct wrep_db_status *all;
-	int rv = wrep_databases(n->wrep, &all, &n->r->databases, &files);
+	size_t count;
+	int rv = wrep_databases(n->wrep, &all, &count, &files);
 
 	if (rv)
 		return rv;
-	for (size_t i = 0; i < n->r->databases; i++) {
-		n->hidden_databases += is_hidden(n, all[i].name);
+	for (size_t i = 0; i < count; i++) {
+		if (all[i].page_count) {
+			n->r->databases++;
+			n->hidden_databases += is_hidden(n, all[i].name);
+			n->r->has_torn_database |= fsd_file_is_torn(n->data_fd, all[i].name);
+		}
 		if (!all[i].damaged && !all[i].behind)
 			continue;
 		fsd_complain("%s does not match the Raft log", all[i].name);
 		rv = -EUCLEAN;
 	}
-	n->r->files = files.count;
+	n->r->files = files.count + count - n->r->databases;
 	free(all);
 	return rv;
 }

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_REPLAY_H
 #define FUSEFS_REPLAY_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "client/progress.h"
@@ -12,7 +13,8 @@ struct fsd_replay {
 	uint64_t cluster_id;	       /* as there */
 	uint64_t first, last;	       /* the log has the entries after `first`, up to `last` */
 	struct fsd_progress *progress; /* or NULL */
-	size_t databases, files;       /* out */
+	size_t databases, files;       /* out; an empty file is no database */
+	bool has_torn_database; /* out: its size does not fit its header */
 };
 
 #define FSD_REPLAY_NODE 1u

@@ -30,7 +30,8 @@
 #define SHOWN 10      /* lines of each kind */
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
-#define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; its drafts have this prefix */
+#define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; all drafts have this prefix */
+#define DRAFT_PREFIX_SIZE (sizeof(MARKER) + 9)
 #define MARKER_LINE "\nline "
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
@@ -44,7 +45,7 @@ struct member {
 	uint64_t bytes;
 	struct timespec mtime;
 	bool is_database, lacks_target;
-	bool is_torn; /* a database whose size does not fit its header */
+	bool is_torn; /* it begins like a database, but its size does not fit its header */
 	bool is_done; /* by the interrupted restore */
 };
 
@@ -201,6 +202,22 @@ static void free_member(const struct member *m)
 	free(m->first_name);
 }
 
+/* A regular file can begin like a database, as a partial upload does. Only the source can tell that from damage. */
+static void find_regular_files(const struct restore *r)
+{
+	const json_t *listed = r->tar ? json_object_get(fsd_tar_list(r->tar), "regular") : NULL;
+
+	for (size_t i = 0; i < json_array_size(listed); i++) {
+		AUTO_FREE char *path = fsd_bytes_of(json_array_get(listed, i));
+		struct member *m = path ? find_member(r, path) : NULL;
+
+		if (m)
+			m->is_database = false;
+	}
+	for (size_t i = 0; r->restored && !r->restored->has_torn_database && i < r->count; i++)
+		r->members[i].is_database &= !r->members[i].is_torn;
+}
+
 /* Describes a hard link as the earlier file that it names. Without such a file it keeps having no type. */
 static void resolve_hard_link(const struct restore *r, struct member *m)
 {
@@ -344,6 +361,7 @@ static int select_members(struct restore *r)
 
 	if (r->count)
 		qsort(r->members, r->count, sizeof(*r->members), by_path);
+	find_regular_files(r);
 	for (size_t i = 0; i < r->count; i++)
 		if (r->members[i].first_name)
 			resolve_hard_link(r, &r->members[i]);
@@ -386,6 +404,96 @@ static int judge(struct restore *r)
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
 	return r->present || r->obstacles ? -ECANCELED : 0;
+}
+
+/* ---- drafts -------------------------------------------------------------------------------------- */
+
+/* An entry gets its name when it is complete. Until then it is in the top directory, as MARKER, a hash of its path and a random
+ * number. So a repeated restore finds what a killed one has left, and leaves the drafts of other restores alone. */
+
+static void draft_prefix(const char *path, char out[DRAFT_PREFIX_SIZE])
+{
+	uint32_t hash = 2166136261U; /* FNV-1a */
+
+	for (; *path; path++)
+		hash = (hash ^ (uint8_t)*path) * 16777619U;
+	snprintf(out, DRAFT_PREFIX_SIZE, MARKER ".%08" PRIx32, hash);
+}
+
+static struct fsd_sink new_draft(const struct restore *r, const char *path)
+{
+	struct fsd_sink draft = {.dir_fd = r->mount_fd, .progress = r->tar ? NULL : r->progress};
+	char prefix[DRAFT_PREFIX_SIZE];
+
+	draft_prefix(path, prefix);
+	snprintf(draft.name, sizeof(draft.name), "%s%016" PRIx64, prefix, fsd_identity_random64());
+	return draft;
+}
+
+/* Gives the draft its name, or removes it after the error `rv`. 0 or -errno. */
+static int end_draft(const struct fsd_sink *draft, const struct fsd_sink *to, int rv)
+{
+	if (!rv && renameat2(draft->dir_fd, draft->name, to->dir_fd, to->name,
+			     to->overwrites ? 0 : RENAME_NOREPLACE))
+		rv = -errno;
+	if (rv)
+		unlinkat(draft->dir_fd, draft->name, 0);
+	return rv;
+}
+
+static int remove_draft(void *restore, const char *name)
+{
+	const struct restore *r = restore;
+	bool is_own = r->marker_fd >= 0;
+	char prefix[DRAFT_PREFIX_SIZE];
+
+	if (strncmp(name, MARKER ".", sizeof(MARKER)) != 0)
+		return 0;
+	for (size_t i = 0; i < r->count && !is_own; i++) {
+		draft_prefix(r->members[i].path, prefix);
+		is_own = !strncmp(name, prefix, sizeof(prefix) - 1);
+	}
+	if (is_own)
+		unlinkat(r->mount_fd, name, 0);
+	return 0;
+}
+
+/* A file with one name is overwritten in place, so that the mount protects a database, and open files continue. */
+static bool needs_draft(const struct restore *r, const struct member *m)
+{
+	struct stat st;
+
+	if (S_ISDIR(m->type) || r->marker_fd >= 0)
+		return !S_ISDIR(m->type);
+	if (!r->force || look_up(r, m, &st))
+		return m->bytes > 0;
+	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1;
+}
+
+static int store_via_draft(const struct restore *r, const struct member *m, const struct fsd_sink *to,
+			   struct fsd_entry *e)
+{
+	const struct fsd_sink draft = new_draft(r, m->path);
+	const int rv = fsd_sink_store(&draft, e);
+
+	if (!rv)
+		fsd_sink_xattrs(&draft, e);
+	return end_draft(&draft, to, rv);
+}
+
+/* As fsd_hard_link_store(). */
+static int link_via_draft(const struct restore *r, const struct member *m, const struct fsd_sink *to,
+			  const struct fsd_sink *first)
+{
+	const struct fsd_sink draft = new_draft(r, m->path);
+	struct fsd_sink unused = *to;
+	int rv;
+
+	unused.overwrites = false;
+	rv = fsd_hard_link_store(&unused, first);
+	if (rv != -EEXIST || !to->overwrites)
+		return rv;
+	return end_draft(&draft, to, fsd_hard_link_store(&draft, first));
 }
 
 /* ---- --if-empty ---------------------------------------------------------------------------------- */
@@ -483,13 +591,6 @@ static int claim(struct restore *r)
 	return rv;
 }
 
-static int remove_draft(void *restore, const char *name)
-{
-	if (!strncmp(name, MARKER ".", sizeof(MARKER)))
-		unlinkat(((const struct restore *)restore)->mount_fd, name, 0);
-	return 0;
-}
-
 /* Takes the line of history from the marker. If that cannot be read, begin_marked() says so. */
 static void resume_line(const struct restore *r, struct fsd_moment *moment)
 {
@@ -522,25 +623,11 @@ static int begin_marked(struct restore *r)
 	if (!rv)
 		rv = rlog_write_all(r->marker_fd, line, (size_t)len, 0);
 	if (rv >= 0)
-		rv = fsync(r->marker_fd) ? -errno : fsd_each_name(r->mount_fd, remove_draft, r);
+		rv = fsync(r->marker_fd) ? -errno : 0;
 	if (rv)
 		fsd_complain("cannot write " MARKER " in the mount: %s", strerror(-rv));
 	r->resumes |= !rv; /* the marker now stays until the restore is complete */
 	return rv;
-}
-
-static int store_via_draft(const struct restore *r, const struct fsd_sink *to, struct fsd_entry *e)
-{
-	struct fsd_sink draft = {.dir_fd = r->mount_fd, .progress = to->progress};
-	int rv;
-
-	snprintf(draft.name, sizeof(draft.name), MARKER ".%016" PRIx64, fsd_identity_random64());
-	rv = fsd_sink_store(&draft, e);
-	if (rv)
-		return rv;
-	fsd_sink_xattrs(&draft, e);
-	return renameat2(draft.dir_fd, draft.name, to->dir_fd, to->name, RENAME_NOREPLACE) ? -errno
-											   : 0;
 }
 
 /* Returns the command's exit code. */
@@ -564,20 +651,17 @@ static int release(struct restore *r, int code)
  * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {
-	char draft[NAME_MAX + 1];
+	const struct fsd_sink draft = new_draft(r, path);
+	int rv = 0;
 
 	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
 		return 0;
-	snprintf(draft, sizeof(draft), MARKER ".%016" PRIx64, fsd_identity_random64());
-	if (renameat(to->dir_fd, to->name, r->mount_fd, draft)) {
-		if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
-			return -errno;
-	} else if (renameat(r->mount_fd, draft, to->dir_fd, to->name)) {
-		const int error = errno;
-
-		unlinkat(r->mount_fd, draft, 0);
-		return -error;
-	}
+	if (!renameat(to->dir_fd, to->name, draft.dir_fd, draft.name))
+		rv = end_draft(&draft, to, 0);
+	else if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
+		rv = -errno;
+	if (rv)
+		return rv;
 	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
 		fsd_complain("%s was restored as a local file, on this node only: to replicate it, "
 			     "use --files=replicate, copy it to another name and rename the copy",
@@ -589,20 +673,20 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
 	bool is_database = m->is_database;
-	const bool uses_draft = r->marker_fd >= 0 && !S_ISDIR(e->st.st_mode);
+	const bool uses_draft = needs_draft(r, m);
 	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
 	int rv;
 
-	assert(!r->present && !r->obstacles && !(r->force && uses_draft));
+	assert(!r->present && !r->obstacles);
 	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
 	if (!rv && !m->is_done)
-		rv = uses_draft ? store_via_draft(r, &to, e) : fsd_sink_store(&to, e);
+		rv = uses_draft ? store_via_draft(r, m, &to, e) : fsd_sink_store(&to, e);
 	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
 		rv = replicate(r, &to, m->path);
 	if (rv == -EIO && m->is_torn) {
 		fsd_complain(
-			"left out %s: it was damaged before the backup, and the mount refuses it; %s gives you its bytes",
+			"left out %s: it is only part of a database, and the mount refuses it; %s gives you its bytes",
 			m->path, r->tar ? "'tar -xf'" : "a restore into a directory");
 		r->unsound++;
 		return 0;
@@ -611,10 +695,11 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
 	}
-	if (m->is_torn && fsd_client_is_regular(r->mount.source, r->node, m->path)) {
-		fsd_complain("%s was restored unchanged, as a regular file: it begins like a "
-			     "database, but its size does not fit its header",
+	if (is_database && m->is_torn && fsd_client_is_regular(r->mount.source, r->node, m->path) > 0) {
+		fsd_complain("%s was restored unchanged, as a regular file: it is no complete database; "
+			     "use another backup, or try the .recover command of sqlite3",
 			     m->path);
+		r->unsound++;
 		is_database = false;
 	}
 	if (is_database)
@@ -638,7 +723,7 @@ static int store_hard_link(struct restore *r, const struct member *m)
 	int rv = first_fd < 0 ? first_fd : dir_fd;
 
 	if (rv >= 0 && !m->is_done)
-		rv = fsd_hard_link_store(&to, &first);
+		rv = link_via_draft(r, m, &to, &first);
 	if (rv >= 0) {
 		r->files++;
 		return 0;
@@ -699,6 +784,11 @@ static int check_member(void *restore, struct fsd_entry *e)
 	*(is_database ? &r->databases : &r->files) += 1;
 	if (!is_database)
 		return 0;
+	if (m->is_torn) {
+		fsd_complain("%s is damaged: its size does not fit its header", m->path);
+		r->unsound++;
+		return 0;
+	}
 	if (r->tar) {
 		const int fd = rlog_draft_open(r->mount_fd, "copy");
 		const int rv = fd < 0 ? fd : rlog_sync_and_close(fd, fsd_sink_content(fd, e, NULL));
@@ -769,6 +859,7 @@ static int restore_source(struct restore *r)
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
 	fsd_client_node(r->mount.source, r->node);
+	fsd_each_name(r->mount_fd, remove_draft, r);
 	if (read_source(r, "restoring", store_member) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",

@@ -11,6 +11,7 @@
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 #include "client/cli.h"
+#include "copies.h"
 #include "scope.h"
 
 #define PATIENCE_MS 30000
@@ -73,6 +74,17 @@ bool fsd_file_is_database(int fd)
 	char head[sizeof(SQLITE_HEADER)];
 
 	return fsd_bytes_are_database(head, pread(fd, head, sizeof(head), 0));
+}
+
+bool fsd_file_is_torn(int dir_fd, const char *name)
+{
+	struct stat st;
+	char head[512];
+	AUTO_CLOSE const int fd = fsd_name_open_file(dir_fd, name, &st);
+	const ssize_t len = fd < 0 ? 0 : pread(fd, head, sizeof(head), 0);
+
+	return fsd_bytes_are_database(head, len) &&
+	       !wrep_is_whole_database(head, (size_t)len, (uint64_t)st.st_size);
 }
 
 /* ---- listings ------------------------------------------------------------------------------------ */

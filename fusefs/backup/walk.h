@@ -42,6 +42,8 @@ int fsd_each_name(int dir_fd, int (*each)(void *ctx, const char *name), void *ct
 /* Do these bytes, or does this file, begin with the header of an SQLite database? */
 bool fsd_bytes_are_database(const void *bytes, ssize_t len);
 bool fsd_file_is_database(int fd);
+/* Does it begin like a database, with a size that does not fit its header? False also if it cannot be read. */
+bool fsd_file_is_torn(int dir_fd, const char *name);
 
 /* ---- entries ------------------------------------------------------------------------------------- */
 

@@ -211,10 +211,12 @@ bool fsd_client_is_unreplicated(const char *data, const char *node, const char *
 }
 
 /* A file without committed pages may be a database in its first transaction. */
-bool fsd_client_is_regular(const char *data, const char *node, const char *path)
+int fsd_client_is_regular(const char *data, const char *node, const char *path)
 {
 	json_auto_t *answer = describe_file(data, node, path);
 
+	if (!answer || json_object_get(answer, "error"))
+		return -ENOTCONN;
 	return fsd_client_flag(answer, "plain") && fsd_client_number(answer, "pages");
 }
 

@@ -32,9 +32,9 @@ const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE]);
 /* Does the daemon say that no replicated file or link has this path? A name does not tell: a replicated file can have that of a
  * local file. False also if it does not answer. Prints nothing. */
 bool fsd_client_is_unreplicated(const char *data, const char *node, const char *path);
-/* Does it say that this is a replicated regular file? A header does not tell: part of a database has one too. False also if it does
- * not answer. Prints nothing. */
-bool fsd_client_is_regular(const char *data, const char *node, const char *path);
+/* Does it say that this is a replicated regular file? A header does not tell: part of a database has one too. 1, 0, or -ENOTCONN if
+ * it does not answer. Prints nothing. */
+int fsd_client_is_regular(const char *data, const char *node, const char *path);
 
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
 json_t *fsd_client_unless_error(json_t *answer);

@@ -1,10 +1,12 @@
 """Files that are less or more than a database keep their bytes in each kind of copy."""
 
+import re
 import tarfile
 
 import pytest
 from copies import empty, fails, make_database, succeeds
 from harness import LEVEL, PROGRAM, Node, Workspace, run, sql, until
+from test_copies_checks import pack
 
 
 @pytest.fixture(scope="module")
@@ -46,13 +48,13 @@ def test_backup_keeps_regular_files_with_a_database_header(node, image, tmp_path
 
 
 def test_export_keeps_regular_files_with_a_database_header(node, image, tmp_path):
-    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
+    files = upload(node, part=image[:5000], magic=image[:16])
     succeeds("export", node.mnt, tmp_path / "export")
     assert {path.name: path.read_bytes() for path in (tmp_path / "export").iterdir()} == files
 
 
 def test_base_keeps_the_bytes_behind_a_database(node, image, tmp_path):
-    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192)
+    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192, signed=image + b"signature")
     node.stop()  # its snapshot puts the files into the base
     node.start()
     until("it leads", lambda: node.status()["role"] == "leader")
@@ -70,17 +72,52 @@ def test_import_replaces_only_the_start_of_the_same_database(node, image, tmp_pa
     sql(node, "image", "INSERT INTO t VALUES(1)", busy_ms=10000)
 
 
-def test_restore_accepts_a_partial_upload(node, image, tmp_path):
-    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
-    succeeds("backup", node.mnt, tmp_path / "a.tar")
+@pytest.mark.parametrize("options", [[], ["--via-copy"]], ids=["mount", "copy"])
+def test_restore_tells_a_partial_upload_from_damage(node, image, tmp_path, options):
+    files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16], **{"empty.db": b""})
+    counts = "1 database and 3 other files"
+    assert re.search("1 database .* 3 other files", succeeds("backup", node.mnt, tmp_path / "a.tar", *options).out)
+    assert counts in succeeds("restore", tmp_path / "a.tar", "--check").out
     empty(node.mnt)
-    result = run([PROGRAM, "restore", tmp_path / "a.tar", node.mnt], 60)
-    assert result.code == 0 and result.err.count("as a regular file") == 3, result
+    assert counts in succeeds("restore", tmp_path / "a.tar", node.mnt).out
     assert {name: node.path(name).read_bytes() for name in files} == files
+    damaged = pack(tmp_path / "b.tar", {"cut": image[:-1]})
+    fails("does not fit its header", "restore", damaged, "--check")
+    fails("no complete database", "restore", damaged, node.mnt)
+
+
+def traced(tmp_path, calls, fault, *words):
+    """Runs the command with strace's `fault` in those system calls."""
+    inject = [f"--inject={calls}:{fault}"] if fault else []
+    return run(["strace", "-o", tmp_path / "trace", f"--trace={calls}", *inject, PROGRAM, *words], 60)
+
+
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_killed_restore_leaves_each_name_as_it_was(node, tmp_path, is_linked):
+    new = b"new" * 1000000
+    words = "restore", pack(tmp_path / "a.tar", {"a": new}), node.mnt, "--force"
+    if is_linked:
+        upload(node, a=b"old")
+        node.path("b").hardlink_to(node.path("a"))
+    assert traced(tmp_path, "fchown", "signal=KILL", *words).code != 0
+    assert node.path("a").stat().st_size == 3 if is_linked else not node.path("a").exists()
+    succeeds(*words)
+    left = {path.name: path.read_bytes() for path in node.mnt.iterdir()}
+    assert left == {"a": new} | ({"b": b"old"} if is_linked else {})
+
+
+def test_backup_fails_if_the_daemon_does_not_say_what_a_file_is(node, image, tmp_path):
+    """That is the backup's last question."""
+    upload(node, part=image[:5000])
+    words = "backup", node.mnt, tmp_path / "a.tar"
+    assert traced(tmp_path, "connect", None, *words).code == 0
+    last = (tmp_path / "trace").read_text().count("connect(")
+    result = traced(tmp_path, "connect", f"error=ECONNREFUSED:when={last}+", *words)
+    assert result.code == 1 and "did not answer whether part is a database" in result.err, result
 
 
 def test_backup_and_export_keep_the_bytes_behind_a_database(node, image, tmp_path):
-    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192)
+    files = upload(node, zeros=image + bytes(7), pages=image + b"x" * 8192, signed=image + b"signature")
     succeeds("backup", node.mnt, tmp_path / "a.tar")
     assert members(tmp_path / "a.tar") == files
     succeeds("export", node.mnt, tmp_path / "export")
