@@ -73,12 +73,12 @@ struct backup {
 	json_t *directories; /* those that are written: a set of paths */
 	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
 	json_t *owed;
-	json_t *inventory; /* the files of the moment that are not written yet */
-	json_t *firsts;	   /* hard_links.h */
-	json_t *regular; /* the paths of regular files that begin like a database; or NULL */
+	json_t *inventory;	/* the files of the moment that are not written yet */
+	json_t *firsts;		/* hard_links.h */
+	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
-	int result;	   /* for which a walk was stopped */
-	json_t *local;	   /* the patterns of local files */
+	int result;		/* for which a walk was stopped */
+	json_t *local;		/* the patterns of local files */
 	uint64_t index, rate, begun_ms;
 	uint64_t file_bytes, database_bytes; /* at the start */
 	size_t databases_written, files;
@@ -607,12 +607,15 @@ static int stop_unless_ok(struct backup *b, int rv)
  * 1: it is a regular file; 0; -errno after a line. */
 static int note_if_regular(struct backup *b, const struct fsd_entry *e)
 {
-	const int rv = b->is_via_copy ? !b->has_torn_database && fsd_file_is_torn(e->dir_fd, e->name)
-				      : fsd_client_is_regular(b->data, b->node, e->path);
+	const int rv = b->is_via_copy
+			       ? !b->has_torn_database && fsd_file_is_torn(e->dir_fd, e->name)
+			       : fsd_client_is_regular(b->data, b->node, e->path);
 
 	if (rv < 0)
-		fsd_complain("the daemon did not answer whether %s is a database: check 'dqlitefs status %s', "
-			     "and repeat the backup", e->path, b->mountpoint);
+		fsd_complain(
+			"the daemon did not answer whether %s is a database: check 'dqlitefs status %s', "
+			"and repeat the backup",
+			e->path, b->mountpoint);
 	if (rv <= 0)
 		return rv;
 	if (!b->regular)
@@ -635,7 +638,8 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 		return rv;
 	if (e->read && (b->is_via_copy ? fsd_file_is_database(e->fd) : is_database(e))) {
 		rv = note_if_regular(b, e);
-		if (rv < 0 || (!rv && !b->is_via_copy)) /* such a database is newer than the moment */
+		if (rv < 0 ||
+		    (!rv && !b->is_via_copy)) /* such a database is newer than the moment */
 			return stop_unless_ok(b, rv);
 		count = rv ? count : &b->databases_written;
 	}
@@ -908,7 +912,8 @@ static int pack_copy(struct backup *b, const struct fsd_restored *copied)
 		rv = begin_tar(b, b->file_bytes + b->database_bytes);
 	if (!rv)
 		rv = walk(b, put_wanted, false);
-	if (!rv && *b->wanted && b->databases_written + b->files < json_object_size(b->wanted_set)) {
+	if (!rv && *b->wanted &&
+	    b->databases_written + b->files < json_object_size(b->wanted_set)) {
 		fsd_complain("give each database as 'dqlitefs status %s' lists it", b->mountpoint);
 		rv = -ENOENT;
 	}

@@ -420,7 +420,8 @@ static int copy_trailer(const struct fsd_entry *e, int fd)
  * 1, 0 or -errno. */
 static int needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 {
-	const int is_regular = fsd_file_is_database(fd) ? fsd_client_is_regular(c->data, c->node, e->path) : 1;
+	const int is_regular =
+		fsd_file_is_database(fd) ? fsd_client_is_regular(c->data, c->node, e->path) : 1;
 
 	return is_regular < 0 ? is_regular : !is_regular;
 }

@@ -11,7 +11,7 @@ struct fsd_restored {
 	int64_t from_ms; /* when it had been committed, and no later one */
 	size_t databases, files;
 	struct fsd_origin origin; /* for a cluster that gets these files */
-	bool has_torn_database; /* else each file that lacks pages was a regular file */
+	bool has_torn_database;	  /* else each file that lacks pages was a regular file */
 };
 
 /* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */

@@ -14,7 +14,7 @@ struct fsd_replay {
 	uint64_t first, last;	       /* the log has the entries after `first`, up to `last` */
 	struct fsd_progress *progress; /* or NULL */
 	size_t databases, files;       /* out; an empty file is no database */
-	bool has_torn_database; /* out: its size does not fit its header */
+	bool has_torn_database;	       /* out: its size does not fit its header */
 };
 
 #define FSD_REPLAY_NODE 1u

@@ -470,8 +470,8 @@ static bool needs_draft(const struct restore *r, const struct member *m)
 	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1;
 }
 
-static int store_via_draft(const struct restore *r, const struct member *m, const struct fsd_sink *to,
-			   struct fsd_entry *e)
+static int store_via_draft(const struct restore *r, const struct member *m,
+			   const struct fsd_sink *to, struct fsd_entry *e)
 {
 	const struct fsd_sink draft = new_draft(r, m->path);
 	const int rv = fsd_sink_store(&draft, e);
@@ -482,8 +482,8 @@ static int store_via_draft(const struct restore *r, const struct member *m, cons
 }
 
 /* As fsd_hard_link_store(). */
-static int link_via_draft(const struct restore *r, const struct member *m, const struct fsd_sink *to,
-			  const struct fsd_sink *first)
+static int link_via_draft(const struct restore *r, const struct member *m,
+			  const struct fsd_sink *to, const struct fsd_sink *first)
 {
 	const struct fsd_sink draft = new_draft(r, m->path);
 	struct fsd_sink unused = *to;
@@ -695,10 +695,12 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
 	}
-	if (is_database && m->is_torn && fsd_client_is_regular(r->mount.source, r->node, m->path) > 0) {
-		fsd_complain("%s was restored unchanged, as a regular file: it is no complete database; "
-			     "use another backup, or try the .recover command of sqlite3",
-			     m->path);
+	if (is_database && m->is_torn &&
+	    fsd_client_is_regular(r->mount.source, r->node, m->path) > 0) {
+		fsd_complain(
+			"%s was restored unchanged, as a regular file: it is no complete database; "
+			"use another backup, or try the .recover command of sqlite3",
+			m->path);
 		r->unsound++;
 		is_database = false;
 	}

@@ -59,8 +59,8 @@ struct wrep_kind_facts {
 	/* EMPTY and COPY: */
 	bool is_upload; /* the change begins or continues an upload (txn/upload.h) */
 	/* REGULAR and COPY: */
-	bool is_image;	 /* it is a complete database */
-	bool has_failed; /* a write has failed */
+	bool is_image;	      /* it is a complete database */
+	bool has_failed;      /* a write has failed */
 	bool keeps_lock_page; /* its checksum counts the page at 1 GiB, which no database has */
 };
 

@@ -109,11 +109,11 @@ struct wrep_entry {
 	bool plain;    /* PAGES, COMMIT: of a regular file; CREATE: of a symbolic link */
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
-	uint16_t tail;		/* of a regular file or a copy: the bytes of its last page; 0: all */
-	uint64_t base_version;	/* it leads from this version to base_version + 1 */
-	uint64_t checksum;	/* of the whole database afterwards (pagesum.h) */
-	uint32_t page_count;	/* size of the database afterwards */
-	uint32_t total_pages;	/* that count in the whole transaction, all parts */
+	uint16_t tail;	       /* of a regular file or a copy: the bytes of its last page; 0: all */
+	uint64_t base_version; /* it leads from this version to base_version + 1 */
+	uint64_t checksum;     /* of the whole database afterwards (pagesum.h) */
+	uint32_t page_count;   /* size of the database afterwards */
+	uint32_t total_pages;  /* that count in the whole transaction, all parts */
 	uint32_t dropped_count; /* of the parts' pages, those that do not; then no image is in it */
 	const uint8_t *dropped; /* dropped_count little-endian u32, ascending */
 	/* PAGES, COMMIT */

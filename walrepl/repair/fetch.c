@@ -449,7 +449,8 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 	if (got <= 0)
 		return 0;
 	/* The last page of a regular file or a copy may end before it is full. */
-	rest = file->d->plain || file->d->tail ? (page_size - (size_t)got % page_size) % page_size : 0;
+	rest = file->d->plain || file->d->tail ? (page_size - (size_t)got % page_size) % page_size
+					       : 0;
 	memset(f->pages + got, 0, rest);
 	return (uint32_t)(((size_t)got + rest) / page_size);
 }

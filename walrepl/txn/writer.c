@@ -102,7 +102,8 @@ static bool is_by_unseen_copier(struct wrep_db *db, const struct wrep_write *w) 
 	const bool exceeds_page =
 		!db->txn.kind && wrep_db_holds_database(db) && w->len > db->state.sum.page_size;
 
-	return handle->closes_unseen && (handle->uploads || exceeds_page) && !wrep_journal_is_hot(db);
+	return handle->closes_unseen && (handle->uploads || exceeds_page) &&
+	       !wrep_journal_is_hot(db);
 }
 
 static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
