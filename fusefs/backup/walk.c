@@ -78,7 +78,7 @@ bool fsd_file_is_database(int fd)
 
 bool fsd_file_is_torn(int dir_fd, const char *name)
 {
-	struct stat st;
+	struct stat st = {0};
 	char head[512];
 	AUTO_CLOSE const int fd = fsd_name_open_file(dir_fd, name, &st);
 	const ssize_t len = fd < 0 ? 0 : pread(fd, head, sizeof(head), 0);

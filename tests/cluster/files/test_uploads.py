@@ -108,7 +108,7 @@ def test_trailing_and_missing_bytes_are_kept(play):
             with contextlib.closing(sqlite3.connect("signed", timeout=20)) as db:
                 db.executescript(f"PRAGMA journal_mode={mode}; PRAGMA cache_size=2")
                 db.executescript("BEGIN; INSERT INTO t SELECT x FROM t; ROLLBACK; INSERT INTO t SELECT x FROM t")
-            assert query(on(1, "signed"), "SELECT count(*), integrity_check FROM t, pragma_integrity_check") == [(2, "ok")]
+            assert query(on(1, "signed"), "SELECT integrity_check FROM t, pragma_integrity_check") == [("ok",)] * 2
         put("grown", image)
         os.truncate("grown", len(image) + 5)
         expect("grown", image + bytes(5))

@@ -1,4 +1,4 @@
-"""With --locks=node no close of a handle with SQLite's flags reaches the daemon, so no other program's write waits for one."""
+"""With --locks=node no close of a handle with SQLite's flags reaches the daemon, so no write waits for one."""
 
 import mmap
 import os
