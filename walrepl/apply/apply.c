@@ -675,14 +675,25 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 	return rc;
 }
 
-/* Is there one in its file, until now? Applications have it open. db->lock held. */
-static bool shows_database(struct wrep_db *db) REQUIRES(db->lock)
+/* May a handle have read a database from the file, as it is until now? SQLite reads none that lacks pages. */
+static bool may_be_read_by_sqlite(struct wrep_db *db) REQUIRES(db->lock)
 {
-	uint8_t head[WREP_MAGIC_BYTES];
+	const struct wrep_file *f = db->files[WREP_DB];
+	uint8_t head[WREP_DB_HEADER_BYTES];
+	uint32_t page_size, page_count;
+	struct stat st;
 
-	return db->files[WREP_DB] &&
-	       rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0) == 0 &&
-	       wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
+	if (!db->opens || wrep_users_only_write_bytes(db) || !f || rlog_read_exact(f->fd, head, sizeof head, 0) ||
+	    !wrep_db_header_parse(head, &page_size, &page_count))
+		return false;
+	return db->local.wal_mode || fstat(f->fd, &st) < 0 ||
+	       (uint64_t)st.st_size + page_size > (uint64_t)page_count * page_size;
+}
+
+/* Do the handles outlast another node's copy? Their uncommitted writes do not. */
+static bool outlasts_copy(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->txn.kind && wrep_users_only_write_bytes(db);
 }
 
 /* Nobody waits for a regular file, nor is waited for. But what an application has written here since another node
@@ -694,7 +705,7 @@ static int make_plain_ready(struct wrep_db *db)
 	wrep_db_detach(db);
 	wrep_txn_abort_plain(db);
 	pthread_mutex_lock(&db->lock);
-	sqlite = db->overlay || (db->opens && shows_database(db));
+	sqlite = db->overlay || may_be_read_by_sqlite(db);
 	pthread_mutex_unlock(&db->lock);
 	return !sqlite || wrep_db_revoke(db) ? WREP_APPLY_TO_FILE : -EBUSY;
 }
@@ -790,7 +801,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	if (collector_of(db)) /* no application sees that */
 		return WREP_APPLY_TO_FILE;
 	pthread_mutex_lock(&db->lock);
-	open = db->opens > 0;
+	open = db->opens > 0 && !(g->mode == WREP_COMMIT_REPLACE && outlasts_copy(db));
 	undecided = db->pending;
 	db->apply.found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
 	/* After a failed attempt, the file may have this transaction's own counter. */

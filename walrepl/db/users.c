@@ -17,6 +17,7 @@
 #include "scope.h"
 
 #define STRANGER_LOG_MS 10000
+#define BYTE_WRITERS_MAX 511 /* further ones count as possible connections */
 
 bool wrep_users_keep(struct wrep_db *db)
 {
@@ -52,7 +53,7 @@ void wrep_users_lose(struct wrep_db *db)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->users.tid = 0;
-	db->users.connections = 0;
+	db->users.connections = db->users.byte_writers = 0;
 	wrep_users_note_reader(db, NULL, 0);
 	db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
 }
@@ -88,6 +89,20 @@ void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle)
 {
 	wrep_users_set_connection(db, handle, false);
 	handle->uploads = db->users.has_uploader = true;
+}
+
+void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is)
+{
+	if (!handle || handle->writes_bytes == is || (is && db->users.byte_writers == BYTE_WRITERS_MAX))
+		return;
+	assert(is || db->users.byte_writers);
+	is ? db->users.byte_writers++ : db->users.byte_writers--;
+	handle->writes_bytes = is;
+}
+
+bool wrep_users_only_write_bytes(const struct wrep_db *db)
+{
+	return db->opens && db->opens == db->users.byte_writers;
 }
 
 bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)

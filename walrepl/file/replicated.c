@@ -312,8 +312,10 @@ static void remove_user(struct wrep_file *f, struct wrep_handle *handle, bool in
 	if (internal)
 		return;
 	wrep_unseen_release(db, handle);
-	if (!f->revoked)
+	if (!f->revoked) {
 		wrep_users_set_connection(db, handle, false);
+		wrep_users_set_byte_writer(db, handle, false);
+	}
 	if (handle == db->extra->reader)
 		wrep_users_note_reader(db, NULL, 0);
 	is_last = !f->revoked && wrep_users_remove(db);

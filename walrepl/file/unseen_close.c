@@ -50,6 +50,15 @@ bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handl
 	       !handle->is_sqlite && !wrep_users_have_other_sqlite(f->db, handle);
 }
 
+bool wrep_file_is_uploading(struct wrep_file *f)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return f->db->files[WREP_DB] == f && wrep_users_only_write_bytes(f->db);
+}
+
 static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_base_header h;

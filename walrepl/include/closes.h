@@ -37,6 +37,9 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 /* Is it a copied database that no other handle may use as SQLite, so that `handle` may continue its upload? */
 bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle);
 
+/* Is it open, and only by writers that cannot be SQLite? Their writes may wait for the applier, as those to a regular file. */
+bool wrep_file_is_uploading(struct wrep_file *f);
+
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
 bool wrep_stat_may_wait(struct wrep_file *f);
 /* An attempt of that wait (requests.h). The host answers with the attributes, whatever the result. */

@@ -189,6 +189,7 @@ struct wrep_handle {
 	bool is_sqlite; /* it has behaved as an SQLite connection */
 	bool may_be_connection; /* it has SQLite's flags, and has not behaved otherwise */
 	bool uploads;		/* it has written the file as a regular one */
+	bool writes_bytes;	/* it is counted as a writer that cannot be SQLite */
 	bool began_journal; /* it has written the header of a -journal */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */

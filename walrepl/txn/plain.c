@@ -369,6 +369,7 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)
 		return -ESTALE;
+	wrep_upload_note_attempt(db, w);
 	rc = w->op->appends && db->local.foreign_version ? 0 : admit_size(db, w, w->off + w->len);
 	if (!rc)
 		rc = admit(db, w);

@@ -93,6 +93,19 @@ bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w)
 		(handle->closes_unseen || meets_only_zeros(w)));
 }
 
+/* Looking for the writer's lock is slow, so only a write that waits or meets a database pays for it. */
+void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w)
+{
+	struct wrep_handle *handle = w->op->handle;
+
+	if (!handle || handle->writes_bytes || handle->is_sqlite || db->files[WREP_JOURNAL])
+		return;
+	if (!has_sqlites_shape(w, MAX_PAGE_BYTES) ||
+	    (w->len > db->state.sum.page_size && w->op->tid && (db->state.is_copy || !wrep_db_may_write(db)) &&
+	     !wrep_writer_may_be_sqlite(db, w)))
+		wrep_users_set_byte_writer(db, handle, true);
+}
+
 void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w)
 {
 	if (w->op->handle && !may_be_spill(w, MAX_PAGE_BYTES))

@@ -22,6 +22,8 @@ bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w) REQUIRES
 bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* The same, and `w` is one of the changes above. */
 bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* `w` is about to change a regular file, and may have to wait for the commits of other nodes. */
+void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* `w` has changed a regular file. */
 void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* `w` is in the overlay of a copy, and has begun it if `is_first`. May it come from an SQLite without locks and a journal? */

@@ -365,3 +365,44 @@ def test_transfer_keeps_the_bytes_behind_a_database(workspace, tmp_path):
         holder.kill()
         holder.wait(20)
     succeeds("verify", node.mnt)
+
+
+def test_chunks_come_from_all_nodes_at_once(play):
+    """A handle that can read may be SQLite's until its first write."""
+    play("""
+        from concurrent.futures import ThreadPoolExecutor
+        def send(node):
+            for offset in range((node + 3) * 10000, len(image), 30000):
+                if flags == os.O_WRONLY:
+                    put(on(node, name), image[offset : offset + 10000], offset)
+                else:
+                    os.pwrite(fds[node], image[offset : offset + 10000], offset)
+                    os.fsync(fds[node])
+            os.close(fds[node])
+        for flags in os.O_WRONLY, os.O_RDWR:
+            for size in 0, len(image):
+                put(name := f"{flags}-{size}", bytes(size))
+                fds = []
+                for node in range(3):
+                    fds.append(os.open(on(node, name), flags))
+                    os.pwrite(fds[node], image[node * 10000 :][:10000], node * 10000)
+                    os.fsync(fds[node])
+                with ThreadPoolExecutor(3) as pool:
+                    list(pool.map(send, range(3)))
+                expect(name, image)
+                is_database(name)
+    """)
+
+
+def test_upload_revokes_only_who_may_have_read_a_database(play):
+    play("""
+        put("a", image[:5000])
+        with open(on(1, "a"), "rb", 0) as reader:
+            put("a", image[5000:9000], 5000)
+            assert on(1, "a").read_bytes() == reader.read() == image[:9000]
+        put("a", image[9000:], 9000)
+        with open(on(1, "a"), "rb", 0) as reader, open(on(1, "a"), "ab", 0):
+            put("a", b"more", len(image))
+            expect("a", image + b"more")
+            fails(errno.ESTALE, os.read, reader.fileno(), 1)
+    """)
