@@ -57,11 +57,13 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/long_wal.h"
 #include "db/shm.h"
 #include "db/spool.h"
 #include "db/sync.h"
 #include "db/table.h"
+#include "local/local.h"
 #include "local/orphan.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
@@ -741,12 +743,16 @@ static void keep_house(struct wrep *w)
 static void *snapshotter_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
-	bool has_more;
+	bool has_more, has_reported = false;
 
 	prctl(PR_SET_NAME, "snapshotter");
 	pthread_mutex_lock(&k->lock);
 	while (!k->stop) {
 		pthread_mutex_unlock(&k->lock);
+		if (!has_reported && wrep_has_namesakes(k->w)) {
+			wrep_locals_report_suffixes(k->w);
+			has_reported = true;
+		}
 		wrep_streaming_tick(k->w, false);
 		pthread_mutex_lock(&k->lock);
 		if (k->barrier == BARRIER_PASSED)

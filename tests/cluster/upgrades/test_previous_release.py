@@ -87,3 +87,24 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     cluster.wait_equal()
     check_all(cluster, folders, contents)
     no_complaints(cluster.nodes)
+
+
+@pytest.mark.parametrize("level", [7])
+def test_files_that_the_release_left_local_are_reported(workspace, release, level):
+    cluster = Cluster(workspace)
+    old, new, other = cluster.nodes
+    old.program = release
+    cluster.start()
+    until("the log has the release's level", lambda: levels(cluster) == {level})
+    cluster.wait_follows()
+    for node in old, new:
+        shell('mkdir "$1"; cd "$1"; echo text >a.lock; mv a.lock fix-wal; echo text >posix-shm', node.path(str(node)))
+    change(old, PROGRAM)
+    until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
+    cluster.wait_follows()
+    for node in old, new:
+        for name in f"{node}/fix-wal", f"{node}/posix-shm":
+            line = f"rename it and rename it back name={name}"
+            until(line, lambda node=node, line=line: line in node.log_text())
+            node.path(name).rename(node.path("aside")).rename(node.path(name))
+            assert other.path(name).read_text() == "text\n"
