@@ -367,7 +367,8 @@ static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 
 static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
 {
-	const bool may_wait = wrep_delegating(fs->wrep) && (wrep_file_is_ordinary(file) || wrep_file_is_uploading(file));
+	const bool may_wait = wrep_delegating(fs->wrep) &&
+			      (wrep_file_is_ordinary(file) || wrep_file_is_uploading(file));
 	struct fsd_cache *c = &inode->cache;
 	bool takes, has_pages, starts = false;
 

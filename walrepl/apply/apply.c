@@ -683,7 +683,8 @@ static bool may_be_read_by_sqlite(struct wrep_db *db) REQUIRES(db->lock)
 	uint32_t page_size, page_count;
 	struct stat st;
 
-	if (!db->opens || wrep_users_only_write_bytes(db) || !f || rlog_read_exact(f->fd, head, sizeof head, 0) ||
+	if (!db->opens || wrep_users_only_write_bytes(db) || !f ||
+	    rlog_read_exact(f->fd, head, sizeof head, 0) ||
 	    !wrep_db_header_parse(head, &page_size, &page_count))
 		return false;
 	return db->local.wal_mode || fstat(f->fd, &st) < 0 ||

@@ -93,7 +93,8 @@ void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle)
 
 void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is)
 {
-	if (!handle || handle->writes_bytes == is || (is && db->users.byte_writers == BYTE_WRITERS_MAX))
+	if (!handle || handle->writes_bytes == is ||
+	    (is && db->users.byte_writers == BYTE_WRITERS_MAX))
 		return;
 	assert(is || db->users.byte_writers);
 	is ? db->users.byte_writers++ : db->users.byte_writers--;

@@ -25,7 +25,8 @@ void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle
 /* The handle has written a regular file, and is no SQLite connection. */
 void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 /* The handle, which may be NULL, writes and cannot be SQLite; or it is being released. */
-void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is) REQUIRES(db->lock);
+void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is)
+	REQUIRES(db->lock);
 /* Is it open, and only by such handles? They cache no pages, so they outlast another node's copy. */
 bool wrep_users_only_write_bytes(const struct wrep_db *db) REQUIRES(db->lock);
 /* May another handle than `own`, which may be NULL, be an SQLite connection? */

@@ -101,8 +101,8 @@ void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w)
 	if (!handle || handle->writes_bytes || handle->is_sqlite || db->files[WREP_JOURNAL])
 		return;
 	if (!has_sqlites_shape(w, MAX_PAGE_BYTES) ||
-	    (w->len > db->state.sum.page_size && w->op->tid && (db->state.is_copy || !wrep_db_may_write(db)) &&
-	     !wrep_writer_may_be_sqlite(db, w)))
+	    (w->len > db->state.sum.page_size && w->op->tid &&
+	     (db->state.is_copy || !wrep_db_may_write(db)) && !wrep_writer_may_be_sqlite(db, w)))
 		wrep_users_set_byte_writer(db, handle, true);
 }
 
