@@ -68,10 +68,10 @@ spec:
           command:
             - dqlitefs-node
             - --secret=/etc/dqlitefs/secret
-            - --listen=0.0.0.0:7000
+            - --listen=[::]:7000
             - --advertise=$(POD_NAME).app-nodes:7000
             - --join=app-0.app-nodes:7000,app-1.app-nodes:7000,app-2.app-nodes:7000
-            - --http=0.0.0.0:7080
+            - --http=[::]:7080
             # Ends processes whose file handles are revoked, or of a previous mount. The kubelet restarts their container.
             - --revoked=terminate
             - --revoked-grace=30
@@ -115,8 +115,18 @@ spec:
               port: 7080
             timeoutSeconds: 5
             failureThreshold: 6
-          # No preStop hook: it would run while the application still writes. SIGTERM comes after the application has
-          # ended, and the daemon then hands leadership over.
+          # The pod's containers share one grace period. This hook runs at its start, and kills an application that has used up its
+          # part. SIGTERM reaches the other containers only after that, and the node then hands leadership over.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - >-
+                    (sleep 30; cd /proc; for pid in [0-9]*; do
+                    grep -q ' fuse.dqlitefs ' $pid/mounts && ! grep -q ' /var/lib/dqlitefs ' $pid/mounts && kill -KILL $pid;
+                    done) </dev/null >/dev/null 2>&1 &
           volumeMounts:
             - name: shared
               mountPath: /shared

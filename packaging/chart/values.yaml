@@ -23,10 +23,27 @@ app:
   # Required with mode single: the image's ENTRYPOINT and CMD. Kubernetes does not reveal them to a supervisor.
   command: []
   args: []
+  # true runs app.command as process 1, which inits such as s6-overlay need. See docs/kubernetes.md for the privileges.
+  init: false
   # The TCP port on which the application listens. Without it, the chart makes no Service.
   port: null
   # The time between SIGTERM and SIGKILL.
   graceSeconds: 30
+  # For mode single only: restarts an application that hangs. Set either the path or the command.
+  health:
+    # A path such as /healthz, which answers an HTTP request to 127.0.0.1 and app.port with a status of 200.
+    path: ""
+    # A command in the application's image, as a list of words.
+    command: []
+    intervalSeconds: 5
+    timeoutSeconds: 5
+    # The application restarts after so many failed checks in a row.
+    retries: 3
+    # How long the application may take to pass its first check.
+    startPeriodSeconds: 60
+  # For mode single only: moves the application to another pod after so many failures. 0 means never.
+  # By default 3 with a health check, and otherwise 0.
+  failoverAfter: null
   # These have the same form as in a container.
   env: []
   envFrom: []

@@ -414,6 +414,27 @@ def test_replaced_instance_cannot_write_after_a_pause_or_a_partition(cluster):
         release.check_pages()
 
 
+def test_application_that_hangs_is_restarted(cluster):
+    with installed(cluster, "single", "app.health.path=/wiki/timeline", "app.graceSeconds=3") as release:
+
+        def states():
+            status = json.loads(release.dqlitefs(release.leader(), "status", "--json"))
+            return [entry["state"] for entry in status["application"]]
+
+        wait("the health check passes", lambda: "running" in states())
+        with release.client(), release.fault("hang"):
+            release.signal(release.leader(), signal.SIGSTOP, "fossil")
+        release.check_pages()
+
+
+def test_application_that_does_not_stop_is_killed_before_its_node(cluster):
+    with installed(cluster, "all", "app.graceSeconds=3") as release:
+        release.signal("app-2", signal.SIGSTOP, "fossil")
+        # The kubelet itself would outwait this test.
+        cluster.kubectl("delete", "pod/app-2", "--grace-period=86400", "--wait=false")
+        assert "ended exit=0" in cluster.kubectl("logs", "--follow", "app-2", "-c", "dqlitefs")
+
+
 def test_recipes_restore_a_backup_and_recover_from_the_loss_of_two_volumes(cluster):
     with installed(cluster, "single") as release:
         with release.client():

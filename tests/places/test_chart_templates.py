@@ -61,6 +61,23 @@ def test_plain_manifest_has_the_nodes_of_the_chart():
 
 
 @pytest.mark.soak
+def test_default_values_pass_lint():
+    assert (result := run([kube.helm(), "lint", "--strict", CHART], kube.PATIENCE)).code == 0, result
+
+
+@pytest.mark.soak
+def test_health_values_reach_run():
+    def command(*values):
+        return set(render(*values)["StatefulSet", "app"]["spec"]["template"]["spec"]["containers"][0]["command"])
+
+    plain, check = command(), "app.health.command={check,a b}"
+    assert not re.search("health|failover", str(plain)) and command("app.health=null") == plain
+    assert command("app.failoverAfter=2") - plain == {"--failover-after=2"}
+    assert command(check) - command(check, "app.failoverAfter=0") == {"--failover-after=3"}
+    assert {'--health=["check","a b"]', "--health-start-period=0"} < command(check, "app.health.startPeriodSeconds=0")
+
+
+@pytest.mark.soak
 def test_optional_values_reach_their_objects():
     values = ["app.port=8080", "service.port=80", "app.user=1000680000", "app.group=0", "app.path=/data/"]
     values += ["podMonitor.enabled=true", "podMonitor.labels.release=monitor", "dqlitefs.existingSecret=mine"]
@@ -97,6 +114,13 @@ def test_optional_values_reach_their_objects():
         ("app.command=null", "ENTRYPOINT and CMD"),
         ("app.port=7000", "which the node uses"),
         ("app.livenessProbe.tcpSocket.port=80", "pods that stand by"),
+        ("app.health.path=/", "app.health.path needs it"),
+        ("app.health.path=healthz", "/app/health/path"),
+        ("app.health.path=/,app.health.command={check}", "remove one"),
+        ("app.health.command={check},mode=all", "use app.livenessProbe"),
+        ("app.init=true,app.command=null,mode=all", "app.init needs it"),
+        ("app.init=true,app.securityContext.runAsNonRoot=true", "starts the container as root"),
+        ("dqlitefs.options={--mode=all}", "which the chart decides"),
         ("app.imgae=x", "imgae"),
         ("service.type=NodePort", "app.port is missing"),
         ("mode=one", "'single', 'all'"),

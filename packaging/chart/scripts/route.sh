@@ -6,6 +6,10 @@
 set -eu
 account=/var/run/secrets/kubernetes.io/serviceaccount
 body="{\"spec\": {\"selector\": {\"statefulset.kubernetes.io/pod-name\": \"$POD_NAME\"}}}"
+case $KUBERNETES_SERVICE_HOST in
+*:*) host="[$KUBERNETES_SERVICE_HOST]" ;;
+*) host=$KUBERNETES_SERVICE_HOST ;;
+esac
 
 request() {
 	printf '%s\r\n' "PATCH /api/v1/namespaces/$(cat $account/namespace)/services/$SERVICE HTTP/1.0" \
@@ -17,7 +21,7 @@ request() {
 previous=
 while :; do
 	answer=$(request | timeout 10 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile $account/ca.crt \
-		-verify_hostname kubernetes.default.svc -connect "$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT" 2>&1) || true
+		-verify_hostname kubernetes.default.svc -connect "$host:$KUBERNETES_SERVICE_PORT" 2>&1) || true
 	case $answer in
 	*HTTP/1.?\ 200*) outcome="the Service $SERVICE leads to this pod" pause=2 ;;
 	*) outcome="cannot point the Service $SERVICE at this pod: $(echo "${answer:-no answer}" | tail -n 1)" pause=1 ;;

@@ -40,9 +40,24 @@
   {{- end }}
   {{- range list "startupProbe" "readinessProbe" "livenessProbe" }}
     {{- if get $app . }}
-      {{- $errors = append $errors (printf "app.%s would fail on the pods that stand by with mode single: remove it." .) }}
+      {{- $errors = append $errors (printf "app.%s would fail on the pods that stand by with mode single: use app.health instead." .) }}
     {{- end }}
   {{- end }}
+{{- end }}
+
+{{- $health := $app.health | default dict }}
+{{- if and (eq .Values.mode "all") (or $health.path $health.command $app.failoverAfter) }}
+  {{- $errors = append $errors "app.health and app.failoverAfter are for mode single: use app.livenessProbe with mode all." }}
+{{- else if and $health.path $health.command }}
+  {{- $errors = append $errors "app.health has both a path and a command: remove one." }}
+{{- else if and $health.path (not $app.port) }}
+  {{- $errors = append $errors "app.port is missing, and app.health.path needs it: set it to the port on which the application listens." }}
+{{- end }}
+{{- if and $app.init (not $app.command) (eq .Values.mode "all") }}
+  {{- $errors = append $errors "app.command is missing, and app.init needs it: set it to the image's ENTRYPOINT and CMD, such as [/init]." }}
+{{- end }}
+{{- if and $app.init ($app.securityContext | default dict).runAsNonRoot }}
+  {{- $errors = append $errors "app.init starts the container as root, and then changes to app.user: remove app.securityContext.runAsNonRoot." }}
 {{- end }}
 
 {{- if regexMatch `^v?0\.[12]\.` (.Values.dqlitefs.image.tag | default "") }}
@@ -51,12 +66,12 @@
 
 {{- /* `dqlitefs mount` accepts abbreviations. */}}
 {{- range .Values.dqlitefs.options }}
-  {{- if contains (regexFind "^[^=]*" . | print " ") " --data --listen --advertise --join --http --secret --tls --follow-writer --protect" }}
+  {{- if contains (regexFind "^[^=]*" . | print " ") " --data --listen --advertise --join --http --secret --tls --mode --follow-writer --protect" }}
     {{- $errors = append $errors (printf "dqlitefs.options has %s, which the chart decides: remove it." .) }}
   {{- end }}
 {{- end }}
 
-{{- $options := .Values.dqlitefs.options | default list | join " " | printf " %s " }}
+{{- $options := .Values.dqlitefs.options | default list | join " " | lower | printf " %s " }}
 {{- if and (eq .Values.mode "single") (regexMatch " --reads?=strict " $options) (not (regexMatch " --locks?=cluster " $options)) }}
   {{- $errors = append $errors "dqlitefs.options has --reads=strict, which needs --locks=cluster: add that option too." }}
 {{- end }}

@@ -2,6 +2,13 @@
 {{- $name := .Release.Name }}
 {{- $app := .Values.app }}
 {{- $single := include "dqlitefs.single" . }}
+{{- $isRecent := semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+{{- $drains := and (not $single) $app.port $isRecent }}
+{{- $init := list }}
+{{- if and $app.init $app.enabled }}
+{{- $init = list "/dqlitefs/dqlitefs-init" (int $app.user) (include "dqlitefs.group" .) | toStrings }}
+{{- end }}
+{{- $command := concat $init ($app.command | default list) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,6 +27,9 @@ spec:
       annotations:
         checksum/scripts: {{ (.Files.Glob "scripts/*").AsConfig | sha256sum }}
         kubectl.kubernetes.io/default-container: app
+        {{- if and $init (not $isRecent) }}
+        container.apparmor.security.beta.kubernetes.io/app: unconfined
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -68,10 +78,10 @@ spec:
           command: [sh, /scripts/node.sh]
           args:
             - --secret=/etc/dqlitefs/secret
-            - --listen=0.0.0.0:7000
+            - --listen=[::]:7000
             - --advertise=$(POD_NAME).{{ $name }}-nodes:7000
             - --join={{ $name }}-0.{{ $name }}-nodes:7000,{{ $name }}-1.{{ $name }}-nodes:7000,{{ $name }}-2.{{ $name }}-nodes:7000
-            - --http=0.0.0.0:7080
+            - --http=[::]:7080
             # Ends processes whose file handles are revoked. The kubelet restarts their container.
             - --revoked=terminate
             - --revoked-grace={{ int $app.graceSeconds }}
@@ -111,6 +121,20 @@ spec:
             httpGet: {path: /livez, port: 7080}
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- if not $single }}
+          # The pod's containers share one grace period. This hook runs at its start, and kills an application that has used up its
+          # part. SIGTERM reaches the other containers only after that, and the node then hands leadership over.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - >-
+                    (sleep {{ add $app.graceSeconds (empty $drains | ternary 0 5) }}; cd /proc; for pid in [0-9]*; do
+                    grep -q ' fuse.dqlitefs ' $pid/mounts && ! grep -q ' /var/lib/dqlitefs ' $pid/mounts && kill -KILL $pid;
+                    done) </dev/null >/dev/null 2>&1 &
+          {{- end }}
           volumeMounts:
             - {name: shared, mountPath: /shared, mountPropagation: Bidirectional}
             - {name: data, mountPath: /var/lib/dqlitefs}
@@ -176,11 +200,27 @@ spec:
             - --on-leader
             - --settle=0
             - --grace={{ int $app.graceSeconds }}
-            - --
-            {{- toYaml $app.command | nindent 12 }}
-          {{- else if $app.command }}
+            {{- $health := $app.health | default dict }}
+            {{- $check := $health.command }}
+            {{- with $health.path }}
+            {{- $check = splitList " " "/dqlitefs/ld.so --library-path /dqlitefs /dqlitefs/busybox wget -q -Y off -O /dev/null" }}
+            {{- $check = append $check (printf "http://127.0.0.1:%d%s" (int $app.port) .) }}
+            {{- end }}
+            {{- if $check }}
+            - {{ concat $init $check | toJson | print "--health=" | quote }}
+            {{- range $key, $option := dict "intervalSeconds" "--health-interval" "timeoutSeconds" "--health-timeout" "retries" "--health-retries" "startPeriodSeconds" "--health-start-period" }}
+            {{- if hasKey $health $key }}
+            - {{ $option }}={{ get $health $key | int }}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- with kindIs "invalid" $app.failoverAfter | ternary (empty $check | ternary 0 3) $app.failoverAfter }}
+            - --failover-after={{ int . }}
+            {{- end }}
+            {{- prepend $command "--" | toYaml | nindent 12 }}
+          {{- else if $command }}
           command:
-            {{- toYaml $app.command | nindent 12 }}
+            {{- toYaml $command | nindent 12 }}
           {{- end }}
           {{- range $key := list "args" "env" "envFrom" "startupProbe" "readinessProbe" "livenessProbe" }}
           {{- with get $app $key }}
@@ -195,7 +235,7 @@ spec:
             tcpSocket: {port: app}
             periodSeconds: 2
           {{- end }}
-          {{- if and (not $single) (semverCompare ">=1.30.0-0" $.Capabilities.KubeVersion.Version) }}
+          {{- if $drains }}
           # The Service still sends requests for a moment after the pod's deletion has begun.
           lifecycle:
             preStop:
@@ -205,6 +245,15 @@ spec:
           {{- end }}
           securityContext:
             {{- $ids := dict "runAsUser" (int $app.user) "runAsGroup" (include "dqlitefs.group" . | int) }}
+            {{- if $init }}
+            {{- /* dqlitefs-init drops SYS_ADMIN, and changes to app.user. */}}
+            {{- $added := dig "capabilities" "add" list ($app.securityContext | default dict) }}
+            {{- $added = list "SYS_ADMIN" "SETPCAP" "SETUID" "SETGID" "KILL" "CHOWN" "FOWNER" "DAC_OVERRIDE" | concat $added | uniq }}
+            {{- $ids = dict "runAsUser" 0 "runAsGroup" 0 "capabilities" (dict "add" $added) }}
+            {{- if $isRecent }}
+            {{- $_ := set $ids "appArmorProfile" (dict "type" "Unconfined") }}
+            {{- end }}
+            {{- end }}
             {{- merge $ids (omit ($app.securityContext | default dict) "runAsUser" "runAsGroup") | toYaml | nindent 12 }}
           resources:
             {{- toYaml $app.resources | nindent 12 }}

@@ -47,7 +47,8 @@ def test_critical_alert_fires_exactly_when_nobody_can_write(tmp_path, job, nodes
 def test_sidecar_is_not_drained_while_the_application_runs():
     """The kubelet runs a sidecar's preStop hook at once, and sends it SIGTERM only after the application has ended."""
     manifest = re.sub(r"#.*", "", (TOP / "packaging/kubernetes.yaml").read_text())
-    assert "restartPolicy: Always" in manifest and "preStop" not in manifest
+    hook = manifest.partition("preStop:")[2].partition("volumeMounts:")[0]
+    assert "restartPolicy: Always" in manifest and "(sleep 30;" in hook and not re.search("drain|transfer|umount", hook)
 
 
 @pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
