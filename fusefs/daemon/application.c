@@ -176,9 +176,11 @@ static uint64_t successor(const struct rlog_status *status)
 static void hand_over(struct fsd *fs, const struct rlog_status *status, const char *why)
 {
 	const uint64_t node = successor(status);
-	const int rv = node ? fsd_transfer(fs, node, TRANSFER_MS, why) : 0;
+	const int rv = node ? fsd_transfer(fs, node, TRANSFER_MS, why) : -EALREADY;
 	struct source *peer;
 
+	if (!rv)
+		fsd_log('W', "leadership was %s to=%08" PRIx64, why, node);
 	if (!rv || rv == -EALREADY)
 		return;
 	fsd_log('W', "a node did not take over the application node=%08" PRIx64 " error=\"%s\"",

@@ -188,7 +188,7 @@ def hang(stage):
     """A web application under `dqlitefs run` hangs in a transaction. Most of the time goes to the health check."""
     brisk = ["--health-interval=1", "--health-timeout=1", "--health-retries=1"]
     settings = [("--health-interval, -timeout and -retries 1", brisk), ("default health check", [])]
-    cluster = stage.three_nodes(options=["--follow-writer=off"])
+    cluster = stage.three_nodes(options=["--mode=single"])
     for words, options in settings[: stage.scaled(1, 2)]:
         for _ in stage.runs:
             with Site(cluster, "--failover-after=1", *options) as site:

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
-from harness import LEADER_ONLY, PROGRAM, Cluster, run, until
+from harness import PROGRAM, Cluster, run, until
 from supervised import Site, states
 
 
@@ -21,7 +21,7 @@ def visited(workspace, *options):
         while not done.wait(0.05):
             site.post(site.cluster.nodes)
 
-    with Site(Cluster(workspace, options=[LEADER_ONLY]).start(), *options) as site, ThreadPoolExecutor() as pool:
+    with Site(Cluster(workspace, options=["--mode=single"]).start(), *options) as site, ThreadPoolExecutor() as pool:
         client = pool.submit(visit)
         try:
             yield site
@@ -120,6 +120,16 @@ def broken_beside_a_drained_node(site, node):
     assert site.wait_answer() is last
 
 
+def broken_while_leadership_is_kept(site, node):
+    keep = [PROGRAM, "transfer", node.mnt, "--to", node.address, "--keep"]
+    assert run([*keep, "600"]).code == 0
+    site.configuration(node).unlink()
+    crash(site, node)
+    until("it is restarted there", lambda: any(entry["failures"] > 4 for entry in node.status()["application"]))
+    assert "the application fails on this node" not in node.log_text()
+    assert run([*keep, "1"]).code == 0
+
+
 def test_application_answers_again_after_one_fault_after_the_other(workspace):
     brisk = ["--health-interval=0.3", "--health-timeout=3", "--health-retries=1"]
     with visited(workspace, *brisk) as site:
@@ -129,10 +139,11 @@ def test_application_answers_again_after_one_fault_after_the_other(workspace):
 
 
 FAULTS = [crash, hang, broken_here, daemon_killed, supervisor_killed, node_paused, majority_away]
+FAULTS += [broken_everywhere, broken_beside_a_drained_node, broken_while_leadership_is_kept]
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("fault", [*FAULTS, broken_everywhere, broken_beside_a_drained_node])
+@pytest.mark.parametrize("fault", FAULTS)
 def test_application_answers_again_with_the_settings_of_the_manual(workspace, fault):
     with visited(workspace) as site:
         fault(site, site.wait_settled())

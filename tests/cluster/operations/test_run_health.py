@@ -8,6 +8,7 @@ import termios
 
 import pytest
 from harness import PROGRAM, TOP, Node, Workspace, free_port, run, until
+from test_events import BROWSER, browse
 from test_http import get
 from test_ordinary_users import ALICE, BOB, ask, open_up, user
 from test_run import has_ended
@@ -76,6 +77,20 @@ def test_start_period_lasts_until_a_check_passes_and_every_view_shows_the_state(
     supervisor.terminate()
     supervisor.wait(20)
     assert report(alone)[0] == "stopped"
+
+
+@pytest.mark.soak
+@pytest.mark.skipif(not BROWSER, reason="needs a browser (apt-get install chromium, or DQLITEFS_BROWSER=PATH)")
+def test_page_shows_an_application_that_keeps_failing(alone, start):
+    start("--health=false", "--", "sh", "-c", "exit 3")
+
+    def look():
+        page = browse(alone.workspace, alone.http)
+        assert f"The application has failed on {alone.address}: it exited with code 3</div>" in page
+        return page
+
+    page = until("the page shows the failure", look)
+    assert ">Application</th>" in page and ">failed, " in page and "'dqlitefs run'</div>" in page
 
 
 def test_only_failed_checks_in_a_row_count(alone, start, lines):
