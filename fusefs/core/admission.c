@@ -57,6 +57,7 @@ unsigned fsd_inflight_tick(enum fsd_stage stage)
 /* A thread of the daemon that is making a call on the mount. */
 struct opener {
 	pid_t tid;
+	_Atomic int rights_fd; /* the file of fsd_refresh_rights(), or -1 */
 	LIST_ENTRY(opener) entry;
 };
 
@@ -120,6 +121,7 @@ static void opener_begin(struct fsd_admission *a, struct opener *self)
 	LOCK_SCOPE(a->lock);
 
 	self->tid = gettid();
+	self->rights_fd = -1;
 	LIST_INSERT_HEAD(&a->openers, self, entry);
 	a->opener_count++;
 }
@@ -143,15 +145,67 @@ int fsd_open_internal(struct fsd *fs, uint64_t number)
 	return fd;
 }
 
+static int open_path(struct fsd *fs, uint64_t number)
+{
+	return fsd_clone_open_file(fs->clone, number, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* Sends no request. */
+static bool read_cached(int fd, struct statx *about)
+{
+	return fd >= 0 &&
+	       !statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, about);
+}
+
 static off_t cached_size(struct fsd *fs, uint64_t number)
 {
-	AUTO_CLOSE const int fd =
-		fsd_clone_open_file(fs->clone, number, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	AUTO_CLOSE const int fd = open_path(fs, number);
 	struct statx about;
 
-	if (fd < 0 || statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &about))
-		return -1;
-	return (off_t)about.stx_size;
+	return read_cached(fd, &about) ? (off_t)about.stx_size : -1;
+}
+
+static bool lacks_rights(int fd, const struct stat *st)
+{
+	struct statx about;
+
+	return read_cached(fd, &about) &&
+	       (about.stx_mode != st->st_mode || about.stx_uid != st->st_uid ||
+		about.stx_gid != st->st_gid || about.stx_nlink != st->st_nlink);
+}
+
+void fsd_refresh_rights(struct fsd *fs, uint64_t number, const struct stat *st)
+{
+	enum { TRIES = 8 }; /* a write or an invalidation voids the reply, as it does any other */
+	struct opener self;
+	struct statx about;
+
+	opener_begin(fs->admission, &self);
+	AUTO_CLOSE const int fd = open_path(fs, number);
+
+	self.rights_fd = fd;
+	for (int i = 0; i < TRIES && lacks_rights(fd, st); i++)
+		if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &about))
+			break;
+	opener_end(fs->admission, &self);
+}
+
+bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, struct stat *st)
+{
+	struct fsd_admission *a = fs->admission;
+	const struct opener *opener;
+	struct statx about;
+	int fd = -1;
+
+	pthread_mutex_lock(&a->lock);
+	LIST_FOREACH(opener, &a->openers, entry)
+		if (opener->tid == fuse_req_ctx(req)->pid)
+			fd = opener->rights_fd;
+	pthread_mutex_unlock(&a->lock);
+	if (!read_cached(fd, &about))
+		return false;
+	st->st_size = (off_t)about.stx_size;
+	return true;
 }
 
 off_t fsd_kernel_size(struct fsd *fs, uint64_t number)

@@ -177,25 +177,21 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
-/* Gives the kernel the file's size, but at most `limit`: the cache may have zeros in place of later growth. Returns that size,
- * or -1 if the kernel may have another. */
-static off_t refresh_size(const struct dropper *d, off_t limit)
+/* The kernel's size is at least `raised`. Lowers it to the file's, and returns that; -1 if the kernel may have another. */
+static off_t fit_size(const struct dropper *d, off_t raised)
 {
 	const uint64_t number = d->inode->id;
 	const off_t size = size_now(d);
-	const off_t raised = size < limit ? size : limit;
 	bool fits;
 	off_t after;
 
-	if (raised < 0)
+	if (size < 0)
 		return -1;
-	if (raised)
-		report(d->inode, fsd_raise_size(d->device_fd, number, (uint64_t)raised));
 	fits = fsd_lower_size(d->fs, number, (uint64_t)size);
 	after = size_now(d);
 	if (after < 0)
 		return -1;
-	if (after < size) { /* the raise may have overtaken a truncation */
+	if (after < size) { /* the file was cut meanwhile */
 		LOCK_SCOPE(lock);
 		d->inode->cache.outdated++;
 		return -1;
@@ -207,31 +203,57 @@ static off_t refresh_size(const struct dropper *d, off_t limit)
 	return fits && raised == size ? size : -1;
 }
 
-/* Drops the pages if they are outdated, then refreshes the size. Returns the count of changes that this has covered. */
-static unsigned drop_and_refresh(const struct dropper *d)
+static bool has_outdated_pages(const struct fsd_cache *c)
 {
-	const struct fsd_cache *c = &d->inode->cache;
-	struct fsd_held_reply *replies = fsd_size_refresh_begin(d->inode);
-	unsigned outdated;
-	bool drops, refreshes;
-	off_t limit;
+	LOCK_SCOPE(lock);
 
-	pthread_mutex_lock(&lock);
-	outdated = c->outdated;
-	pthread_mutex_unlock(&lock);
-	if (outdated && c->size.may_be_mapped) /* the kernel's lock orders local growth */
-		fsd_settle_ordinary(d->fs, d->inode);
-	limit = size_now(d);
-	pthread_mutex_lock(&lock);
-	drops = c->dropped != c->outdated; /* also for a change that only `limit` includes */
-	pthread_mutex_unlock(&lock);
-	if (drops)
-		report(d->inode, fsd_forget_inode(d->device_fd, d->inode->id));
-	pthread_mutex_lock(&lock);
-	refreshes = replies || !c->writes;
-	pthread_mutex_unlock(&lock);
-	fsd_size_refresh_end(d->inode, refreshes ? refresh_size(d, limit) : -1, replies, true);
-	return outdated;
+	return c->dropped != c->outdated;
+}
+
+static bool has_writes(const struct fsd_cache *c)
+{
+	LOCK_SCOPE(lock);
+
+	return c->writes;
+}
+
+/* Drops the pages if they are outdated. Then raises the kernel's size to the file's from before the drop: the cache may have
+ * zeros in place of later growth. `*size` gets the kernel's size, or -1. False: a cut was in the way. */
+static bool try_refresh(const struct dropper *d, bool is_awaited, off_t *size)
+{
+	struct fsd_inode *inode = d->inode;
+	const unsigned ticket = fsd_size_ticket(inode);
+	const off_t limit = size_now(d);
+	off_t raised;
+	int rv = 0;
+
+	*size = -1;
+	if (has_outdated_pages(&inode->cache)) /* also for a change that only `limit` includes */
+		report(inode, fsd_forget_inode(d->device_fd, inode->id));
+	raised = is_awaited || !has_writes(&inode->cache) ? size_now(d) : -1;
+	if (raised > limit)
+		raised = limit;
+	if (raised > 0 && fsd_kernel_size(d->fs, inode->id) < raised)
+		rv = fsd_size_raise(inode, d->device_fd, ticket, (uint64_t)raised);
+	if (rv == -EAGAIN)
+		return false;
+	report(inode, rv);
+	if (!rv && raised >= 0)
+		*size = fit_size(d, raised);
+	return true;
+}
+
+/* False: it has to be repeated. The kernel's lock of the file may belong to a call whose reply is held, so that is sent first. */
+static bool drop_and_refresh(const struct dropper *d)
+{
+	struct fsd_held_reply *replies = fsd_size_refresh_begin(d->inode);
+	int rv = has_outdated_pages(&d->inode->cache) ? fsd_settle_ordinary(d->fs, d->inode) : 0;
+	off_t size;
+
+	while (!try_refresh(d, replies, &size) && !rv)
+		rv = fsd_settle_ordinary(d->fs, d->inode);
+	fsd_size_refresh_end(d->inode, size, replies);
+	return rv != -ETIMEDOUT;
 }
 
 static void *dropper_main(void *arg)
@@ -242,11 +264,14 @@ static void *dropper_main(void *arg)
 	prctl(PR_SET_NAME, "fsd-drop");
 	pthread_mutex_lock(&lock);
 	while (c->dropped != c->outdated || fsd_size_is_awaited(d->inode)) {
+		const unsigned outdated = c->outdated;
+
 		pthread_mutex_unlock(&lock);
-		const unsigned dropped = drop_and_refresh(d);
+		const bool is_done = drop_and_refresh(d);
 
 		pthread_mutex_lock(&lock);
-		c->dropped = dropped;
+		if (is_done)
+			c->dropped = outdated;
 		pthread_cond_broadcast(&changed);
 	}
 	assert(c->is_dropping); /* a file has one such thread at a time */
@@ -291,7 +316,7 @@ static void wake_dropper(struct fsd *fs, struct fsd_inode *inode, bool is_outdat
 	pthread_mutex_unlock(&lock);
 	if (!starts || dropper_start(fs, inode))
 		return;
-	fsd_size_refresh_end(inode, -1, fsd_size_refresh_begin(inode), false);
+	fsd_size_refresh_failed(inode);
 	/* Each open drops the pages then, until the next thread has. */
 	pthread_mutex_lock(&lock);
 	c->is_dropping = false;
@@ -304,22 +329,11 @@ void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode)
 }
 
 bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
-			   const struct fuse_entry_param *reply)
+			   const struct fuse_entry_param *reply, enum fsd_size_reply kind)
 {
 	struct fsd *fs = fsd_of(req);
 
-	if (!fsd_size_holds_reply(req, inode, reply))
-		return false;
-	wake_dropper(fs, inode, false);
-	return true;
-}
-
-bool fsd_cache_holds_change(fuse_req_t req, struct fsd_inode *inode,
-			    const struct fuse_entry_param *reply)
-{
-	struct fsd *fs = fsd_of(req);
-
-	if (!fsd_size_holds_change(req, inode, reply))
+	if (!fsd_size_holds_reply(req, inode, reply, kind))
 		return false;
 	wake_dropper(fs, inode, false);
 	return true;
@@ -355,14 +369,19 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 {
 	const int device_fd = fsd_session_device(fs->session);
+	const unsigned ticket = fsd_size_ticket(inode);
+	struct fsd_cache *c = &inode->cache;
+	int rv = -EAGAIN;
 	struct stat st;
 
-	if (fsd_cache_has_pages(inode) || fsd_inode_attr(inode, &st) || !S_ISREG(st.st_mode) ||
-	    !st.st_size)
+	if (fsd_cache_has_pages(inode) || fsd_inode_attr(inode, &st) || !S_ISREG(st.st_mode))
 		return;
 	LOCK_SCOPE(lock);
-	if (!inode->cache.has_pages && !fsd_raise_size(device_fd, inode->id, (uint64_t)st.st_size))
+	if (!c->has_pages && !c->is_dropping)
+		rv = fsd_size_raise(inode, device_fd, ticket, (uint64_t)st.st_size);
+	if (!rv)
 		fsd_forget_inode(device_fd, inode->id); /* the empty page that this leaves */
+	c->has_pages |= rv == -EAGAIN;			/* leaves it to the thread */
 }
 
 static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)

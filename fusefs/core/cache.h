@@ -58,10 +58,7 @@ void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode);
 
 /* As fsd_size_holds_reply(), and starts the refresh. [any thread] */
 bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
-			   const struct fuse_entry_param *reply);
-/* Likewise for fsd_size_holds_change(). */
-bool fsd_cache_holds_change(fuse_req_t req, struct fsd_inode *inode,
-			    const struct fuse_entry_param *reply);
+			   const struct fuse_entry_param *reply, enum fsd_size_reply kind);
 
 /* Drops all pages and the attributes of a file. False, and nothing is done: no write to this file can wait for the applier,
  * so the caller drops them itself. [applier] */

@@ -37,6 +37,8 @@ struct fsd_handle {
 	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
 	/* walrepl counts it as an open of `inode->file`. */
 	bool is_open;
+	/* size.c's alone: its open(2) sets the kernel's size, and may not have returned */
+	_Atomic bool sets_size;
 	_Atomic uint64_t open_inode; /* handle.c's alone: `inode->id` while an application has it */
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;

@@ -38,7 +38,7 @@
 #include "core/inode.h"
 
 #define SECOND_NS 1000000000
-#define PATIENCE_NS (SECOND_NS / 2) /* less than a reply waits in size.c */
+#define PATIENCE_NS (SECOND_NS / 4) /* twice that is less than the applier waits in cache.c */
 
 struct fsd_settling {
 	pthread_mutex_t lock; /* the inodes' `settled` is written under it */
@@ -70,6 +70,11 @@ static void settled(struct fsd *fs, struct fsd_inode *inode, unsigned told)
 		pthread_cond_broadcast(&fs->settling->changed);
 	}
 	pthread_mutex_unlock(&fs->settling->lock);
+}
+
+bool fsd_is_settled(const struct fsd_inode *inode)
+{
+	return is_settled(inode, atomic_load(&inode->told));
 }
 
 void fsd_settle_tell(struct fsd_inode *inode)
@@ -172,15 +177,17 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 	return 0;
 }
 
-void fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
+int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
 {
 	const unsigned told = atomic_load(&inode->told);
-	const int fd = is_settled(inode, told) ? -1 : fsd_open_internal(fs, inode->id);
 	struct timespec deadline;
-	int rv;
+	int fd, rv;
 
+	if (is_settled(inode, told))
+		return 0;
+	fd = fsd_open_internal(fs, inode->id);
 	if (fd < 0)
-		return;
+		return fd;
 	rv = probe(fs, inode, told, fd, true);
 	close(fd);
 	clock_gettime(CLOCK_MONOTONIC, &deadline);
@@ -188,7 +195,8 @@ void fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
 	deadline.tv_nsec = (deadline.tv_nsec + PATIENCE_NS) % SECOND_NS;
 	pthread_mutex_lock(&fs->settling->lock);
 	while (!rv && !is_settled(inode, told))
-		rv = pthread_cond_clockwait(&fs->settling->changed, &fs->settling->lock,
-					    CLOCK_MONOTONIC, &deadline);
+		rv = -pthread_cond_clockwait(&fs->settling->changed, &fs->settling->lock,
+					     CLOCK_MONOTONIC, &deadline);
 	pthread_mutex_unlock(&fs->settling->lock);
+	return rv;
 }

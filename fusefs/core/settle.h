@@ -22,8 +22,10 @@ void fsd_settle_heard_path(struct fsd *fs, const char *path);
  * mount. 0 or -errno. [a thread that requests may wait for] */
 int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd);
 
-/* As fsd_settle(), for an ordinary file. Gives up after half a second: the kernel's lock may belong to an lseek(2) that waits
- * for the caller (size.h). [the thread in cache.c] */
-void fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode);
+/* As fsd_settle(), for an ordinary file. -ETIMEDOUT after a quarter of a second: the kernel's lock may belong to an lseek(2)
+ * that waits for the caller (size.h). [the thread in cache.c] */
+int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode);
+/* Is there nothing to wait for? [any thread] */
+bool fsd_is_settled(const struct fsd_inode *inode);
 
 #endif

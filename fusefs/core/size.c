@@ -1,22 +1,30 @@
 /* See size.h. */
 #include "core/size.h"
 
-#include <fcntl.h>
+#include <assert.h>
+#include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <xxhash.h>
 #include "core/admission.h"
+#include "core/handle.h"
 #include "core/inode.h"
 #include "core/settle.h"
+#include "mount/numbers.h"
 #include "mount/session.h"
+#include "node/process.h"
 #include "node/task.h"
 #include "scope.h"
 
-/* A refresh can wait for a page that a blocked write has locked. The reply then goes ahead. */
+#define LOOK_MS 20
+/* A refresh can wait for a page that a blocked write has locked. A reply that is safe without the refresh then goes ahead. */
 #define PATIENCE_MS 1000
+#define GIVE_UP_MS 60000 /* any other request fails */
+#define ANY_SIZE UINT64_MAX
 
 enum state {
+	NEW, /* the first reply makes the kernel's inode */
 	KNOWN,
+	EXPECTED, /* KNOWN once the call of `mover` has returned */
 	UNKNOWN,
 	REFRESHING, /* becomes KNOWN, unless a change makes it UNKNOWN first */
 };
@@ -25,178 +33,285 @@ struct fsd_held_reply {
 	struct fsd *fs;
 	fuse_req_t req;		 /* NULL once answered */
 	struct fsd_inode *inode; /* the request keeps it */
-	bool is_change;
+	enum fsd_size_reply kind;
 	struct fuse_entry_param entry;
-	struct fsd_task late;
+	struct fsd_task watch;
+	int waited_ms;
+	bool is_seek;
 	struct fsd_held_reply *next;
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf; every `state` and `held` */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* every struct fsd_size */
 
-static uint32_t rights_of(const struct stat *st)
+/* ---- the kernel's size -------------------------------------------------------------------------- */
+
+static bool is_tracked(const struct fsd_size *size)
 {
-	const uint32_t rights[] = {st->st_mode, st->st_uid, st->st_gid};
+	return size->state == KNOWN || size->state == EXPECTED;
+}
 
-	return (uint32_t)XXH3_64bits(rights, sizeof(rights));
+/* May a call that has its reply still give the kernel another size than `bytes`? */
+static bool may_be_cut(const struct fsd_inode *inode, uint64_t bytes) REQUIRES(lock)
+{
+	return !fsd_is_settled(inode) && inode->cache.size.cut_at != bytes;
+}
+
+static void note_cut(struct fsd_size *size, pid_t tid, uint64_t bytes) REQUIRES(lock)
+{
+	size->bytes = size->cut_at = bytes;
+	size->mover = tid;
+	size->cuts++;
 }
 
 void fsd_size_doubt(struct fsd_inode *inode)
 {
 	LOCK_SCOPE(lock);
 
-	inode->cache.size.state = UNKNOWN;
+	if (inode->cache.size.state != NEW)
+		inode->cache.size.state = UNKNOWN;
 }
 
-void fsd_size_opened(struct fsd_inode *inode, int flags)
+void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes)
 {
-	if ((flags & O_ACCMODE) == O_RDWR && wrep_file_is_ordinary(inode->file))
-		inode->cache.size.may_be_mapped = true;
-	if ((flags & O_TRUNC) && inode->cache.size.bytes)
-		fsd_size_doubt(inode);
+	const bool is_alone = !fsd_inode_may_be_open(fs, handle->inode);
+	struct fsd_size *size = &handle->inode->cache.size;
+	LOCK_SCOPE(lock);
+
+	if (size->state == NEW)
+		size->state = KNOWN;
+	else if (size->state != KNOWN || size->bytes != bytes)
+		size->state = is_alone ? EXPECTED : UNKNOWN;
+	/* A request that holds the kernel's lock may outlast this call. */
+	note_cut(size, is_alone ? tid : 0, bytes);
+	handle->sets_size = true;
+	size->openings++;
 }
 
-void fsd_size_written(struct fsd_inode *inode, uint64_t end)
+void fsd_size_heard_handle(struct fsd_handle *handle)
 {
-	struct fsd_size *size = &inode->cache.size;
-
-	if (!size->may_be_mapped)
+	if (!handle->sets_size || !atomic_exchange(&handle->sets_size, false))
 		return;
 	LOCK_SCOPE(lock);
-	if (end > size->bytes)
-		size->bytes = end;
+	assert(handle->inode->cache.size.openings > 0);
+	handle->inode->cache.size.openings--;
+	if (handle->inode->cache.size.state == REFRESHING)
+		handle->inode->cache.size.state = UNKNOWN;
 }
 
-void fsd_size_told(struct fsd_inode *inode, const struct stat *st)
+void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	struct fsd_size *size = &inode->cache.size;
-	LOCK_SCOPE(lock);
 
-	size->bytes = (uint64_t)st->st_size;
-	size->rights = rights_of(st);
-	if (size->state == REFRESHING)
+	if (!tid || size->mover != tid)
+		return;
+	LOCK_SCOPE(lock);
+	if (size->mover != tid)
+		return;
+	size->mover = 0;
+	if (size->state == EXPECTED)
+		size->state = KNOWN;
+	fsd_settle_heard(fs, inode);
+}
+
+/* During a cached write that extends the file, the kernel accepts no attributes. During a direct one it does. */
+void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached)
+{
+	struct fsd_size *size = &inode->cache.size;
+
+	if (size->state == UNKNOWN)
+		return;
+	LOCK_SCOPE(lock);
+	if (end <= size->bytes)
+		return;
+	size->bytes = end;
+	size->mover = tid;
+	if (is_tracked(size) && !size->openings)
+		size->state = is_cached ? KNOWN : EXPECTED;
+	else if (size->openings || !is_cached)
 		size->state = UNKNOWN;
 }
 
-/* May the kernel accept these attributes? */
-static bool admit(struct fsd_size *size, const struct stat *st)
+void fsd_size_changing(struct fsd_inode *inode)
 {
-	const uint32_t rights = rights_of(st);
-
-	if (!size->may_be_mapped) {
-		size->bytes = (uint64_t)st->st_size;
-		size->rights = rights;
-		return true;
-	}
+	struct fsd_size *size = &inode->cache.size;
 	LOCK_SCOPE(lock);
-	if (size->state == KNOWN && size->bytes == (uint64_t)st->st_size) {
-		size->rights = rights;
-		return true;
-	}
-	if (size->rights == rights)
-		return false;
-	/* The change of size may void this reply, so the rights do not count as delivered yet. */
-	size->rights = 0;
-	if (size->state != REFRESHING) {
-		size->bytes = (uint64_t)st->st_size;
+
+	if (size->state == EXPECTED && !size->openings) /* the write has released the lock */
 		size->state = KNOWN;
-	}
+	size->cut_at = ANY_SIZE;
+	size->mover = 0;
+	fsd_settle_tell(inode);
+}
+
+/* May the kernel accept a reply with this size now? */
+static bool admit(struct fsd_size *size, enum fsd_size_reply kind, pid_t tid, uint64_t bytes)
+{
+	LOCK_SCOPE(lock);
+	const bool is_same = size->state == NEW || (size->state == KNOWN && size->bytes == bytes);
+
+	if (!is_same && (kind != FSD_SIZE_CUTS || size->raising))
+		return false;
+	size->state = is_same || (is_tracked(size) && !size->openings) ? KNOWN : UNKNOWN;
+	size->bytes = bytes;
+	if (kind != FSD_SIZE_REPORTS)
+		note_cut(size, tid, bytes);
 	return true;
 }
 
-static int send_reply(void *arg)
+/* ---- held replies ------------------------------------------------------------------------------- */
+
+/* False: a raise may yet take effect after this reply. */
+static bool prepare_change(struct fsd_held_reply *held)
 {
-	struct fsd_held_reply *held = arg;
+	struct fsd_size *size = &held->inode->cache.size;
+	struct stat *st = &held->entry.attr;
+	uint64_t raising;
+	struct stat now;
+	off_t own;
+
+	fsd_size_changing(held->inode); /* no further raise begins */
+	pthread_mutex_lock(&lock);
+	raising = size->raising;
+	pthread_mutex_unlock(&lock);
+	own = fsd_kernel_size(held->fs, held->inode->id);
+	if (raising && own < (off_t)raising)
+		return false;
+	if (held->kind == FSD_SIZE_KEEPS && own >= 0)
+		st->st_size = own;
+	else if (!fsd_inode_attr(held->inode, &now))
+		st->st_size = now.st_size;
+	LOCK_SCOPE(lock);
+	if (size->state != KNOWN || size->bytes != (uint64_t)st->st_size)
+		size->state = UNKNOWN;
+	note_cut(size, fuse_req_ctx(held->req)->pid, (uint64_t)st->st_size);
+	return true;
+}
+
+static bool prepare_report(struct fsd_held_reply *held)
+{
+	struct fsd_size *size = &held->inode->cache.size;
+
+	fsd_refresh_rights(held->fs, held->inode->id, &held->entry.attr);
+	fsd_session_invalidate(held->fs->session, held->inode->id, FSD_ATTRIBUTES_ONLY, 0);
+	LOCK_SCOPE(lock);
+	/* If the kernel has evicted the inode, even a void lookup gives the new one its size. */
+	if (held->entry.ino && size->bytes != (uint64_t)held->entry.attr.st_size)
+		size->state = UNKNOWN;
+	return true;
+}
+
+/* Sends `error`, or else the reply if that is safe now. Blocks only without an error. */
+static void answer(struct fsd_held_reply *held, int error)
+{
+	const struct fuse_entry_param *entry = &held->entry;
 	struct fsd *fs = held->fs;
 
 	if (!held->req || !fsd_enter_as(fs, NULL, true)) /* the end of the mount ends the request */
-		return FSD_TASK_IDLE;
-	if (held->is_change) {
-		fsd_settle_tell(held->inode);
-		fsd_size_told(held->inode, &held->entry.attr);
-	} else {
-		fsd_session_invalidate(fs->session, held->inode->id, FSD_ATTRIBUTES_ONLY, 0);
+		return;
+	if (error || (held->kind == FSD_SIZE_REPORTS ? prepare_report : prepare_change)(held)) {
+		if (error)
+			fuse_reply_err(held->req, error);
+		else if (entry->ino)
+			error = -fuse_reply_entry(held->req, entry);
+		else
+			fuse_reply_attr(held->req, &entry->attr, 0);
+		if (error && entry->ino)
+			fsd_inode_forget(fs, entry->ino, 1);
+		held->req = NULL;
 	}
-	if (!held->entry.ino)
-		fuse_reply_attr(held->req, &held->entry.attr, 0);
-	else if (fuse_reply_entry(held->req, &held->entry))
-		fsd_inode_forget(fs, held->entry.ino, 1);
-	held->req = NULL;
 	fsd_leave(fs);
-	return FSD_TASK_IDLE;
 }
 
-/* The reply to a change cannot be voided, so it must not change the size. May block. */
-static void take_kernel_size(struct fsd_held_reply *held)
+/* lseek(2) holds the kernel's lock of the file, and returns the inode's size instead of the reply's. */
+static void detect_seek(struct fsd_held_reply *held)
 {
-	const off_t own =
-		held->is_change && held->req ? fsd_kernel_size(held->fs, held->inode->id) : -1;
-
-	if (own >= 0)
-		held->entry.attr.st_size = own;
+	if (!fsd_enter_as(held->fs, NULL, true))
+		return;
+	held->is_seek = fsd_process_seeks_end(fuse_req_ctx(held->req)->pid);
+	if (held->is_seek)
+		fsd_settle_heard(held->fs, held->inode);
+	fsd_leave(held->fs);
 }
 
-static int send_late_reply(void *arg)
+static bool needs_refresh(const struct fsd_held_reply *held)
+{
+	/* Before Linux 5.16, the refresh may wait for the lock of the lseek to close a file. */
+	if (held->is_seek && held->fs->can_omit_flush)
+		return true;
+	/* A truncation holds back the write-back that the refresh may wait for. */
+	return held->kind != FSD_SIZE_CUTS && held->waited_ms < PATIENCE_MS;
+}
+
+static int watch(void *arg)
 {
 	struct fsd_held_reply *held = arg;
 
-	if (!fsd_enter_as(held->fs, NULL, true))
-		return FSD_TASK_IDLE;
-	take_kernel_size(held);
-	fsd_leave(held->fs);
-	return send_reply(held);
+	held->waited_ms += LOOK_MS;
+	if (held->kind == FSD_SIZE_REPORTS && !held->is_seek)
+		detect_seek(held);
+	if (held->waited_ms >= GIVE_UP_MS)
+		answer(held, EIO);
+	else if (!needs_refresh(held))
+		answer(held, 0);
+	return held->req ? LOOK_MS : FSD_TASK_IDLE;
 }
 
-/* False: out of memory. */
-static bool hold(fuse_req_t req, struct fsd_inode *inode, const struct fuse_entry_param *reply,
-		 bool is_change)
+static void hold(struct fsd_held_reply *reply)
 {
 	struct fsd_held_reply *held = malloc(sizeof(*held));
+	struct fsd_size *size = &reply->inode->cache.size;
 
-	if (!held)
-		return false;
-	*held = (struct fsd_held_reply){.fs = fsd_of(req),
-					.req = req,
-					.inode = inode,
-					.is_change = is_change,
-					.entry = *reply};
-	if (is_change) /* the refresh must not wait for this reply */
-		fsd_settle_heard(held->fs, inode);
-	fsd_task_start(&held->late, is_change ? FSD_ON_WORKER : FSD_ON_TIMER, send_late_reply, held,
-		       PATIENCE_MS);
+	if (!held) {
+		answer(reply, ENOMEM);
+		return;
+	}
+	*held = *reply;
+	if (held->kind != FSD_SIZE_REPORTS) /* the refresh must not wait for this reply */
+		fsd_settle_heard(held->fs, held->inode);
+	fsd_task_start(&held->watch, FSD_ON_WORKER, watch, held, LOOK_MS);
 	LOCK_SCOPE(lock);
-	held->next = inode->cache.size.held;
-	inode->cache.size.held = held;
-	return true;
+	held->next = size->held;
+	size->held = held;
 }
 
 bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
-			  const struct fuse_entry_param *reply)
+			  const struct fuse_entry_param *reply, enum fsd_size_reply kind)
 {
+	const pid_t tid = fuse_req_ctx(req)->pid;
 	struct fsd *fs = fsd_of(req);
 
-	if (!inode->file || fsd_is_internal_open(fs, req)) /* those replies are always voided */
+	if (!S_ISREG(reply->attr.st_mode) || fsd_is_internal_open(fs, req)) /* see ops/attr.c */
 		return false;
-	if (admit(&inode->cache.size, &reply->attr) || !wrep_file_is_ordinary(inode->file))
+	fsd_size_heard_thread(fs, inode, tid);
+	if (admit(&inode->cache.size, kind, tid, (uint64_t)reply->attr.st_size))
 		return false;
-	if (!fsd_is_internal(fs, req) && hold(req, inode, reply, false))
-		return true;
-	fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
-	return false;
+	if (!wrep_file_is_ordinary(inode->file)) {
+		if (inode->cache.size.state != UNKNOWN)
+			fsd_size_doubt(inode);
+		return false;
+	}
+	if (kind == FSD_SIZE_REPORTS && fsd_is_internal(fs, req)) {
+		fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
+		return false;
+	}
+	hold(&(struct fsd_held_reply){
+		.fs = fs, .req = req, .inode = inode, .kind = kind, .entry = *reply});
+	return true;
 }
 
-bool fsd_size_holds_change(fuse_req_t req, struct fsd_inode *inode,
-			   const struct fuse_entry_param *reply)
+static void answer_all(struct fsd_held_reply *replies, int error)
 {
-	const struct fsd_size *size = &inode->cache.size;
-	bool is_same;
+	while (replies) {
+		struct fsd_held_reply *held = replies;
 
-	if (!size->may_be_mapped)
-		return false;
-	pthread_mutex_lock(&lock);
-	is_same = size->state == KNOWN && size->bytes == (uint64_t)reply->attr.st_size;
-	pthread_mutex_unlock(&lock);
-	return !is_same && wrep_file_is_ordinary(inode->file) && hold(req, inode, reply, true);
+		replies = held->next;
+		fsd_task_stop(&held->watch);
+		answer(held, error);
+		free(held);
+	}
 }
+
+/* ---- refreshes ---------------------------------------------------------------------------------- */
 
 bool fsd_size_is_awaited(struct fsd_inode *inode)
 {
@@ -217,24 +332,57 @@ struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode)
 	return replies;
 }
 
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies,
-			  bool may_wait)
+unsigned fsd_size_ticket(struct fsd_inode *inode)
+{
+	LOCK_SCOPE(lock);
+
+	return inode->cache.size.cuts;
+}
+
+static bool begin_raise(struct fsd_inode *inode, unsigned ticket, uint64_t bytes)
 {
 	struct fsd_size *size = &inode->cache.size;
+	LOCK_SCOPE(lock);
+
+	if (size->cuts != ticket || may_be_cut(inode, bytes))
+		return false;
+	assert(!size->raising);
+	size->raising = bytes;
+	if (is_tracked(size))
+		size->state = UNKNOWN;
+	return true;
+}
+
+int fsd_size_raise(struct fsd_inode *inode, int device_fd, unsigned ticket, uint64_t bytes)
+{
+	int rv;
+
+	if (!begin_raise(inode, ticket, bytes))
+		return -EAGAIN;
+	rv = bytes ? fsd_raise_size(device_fd, inode->id, bytes) : 0;
+	LOCK_SCOPE(lock);
+	inode->cache.size.raising = 0;
+	return rv;
+}
+
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies)
+{
+	struct fsd_size *size = &inode->cache.size;
+	bool stays;
 
 	pthread_mutex_lock(&lock);
-	size->state = size->state == REFRESHING && bytes >= 0 ? KNOWN : UNKNOWN;
+	assert(!size->raising); /* so no reply has to wait longer */
+	stays = bytes >= 0 && !may_be_cut(inode, (uint64_t)bytes) &&
+		(!size->openings || (!bytes && !size->cut_at));
+	size->state = size->state == REFRESHING && stays ? KNOWN : UNKNOWN;
 	if (bytes > (off_t)size->bytes)
 		size->bytes = (uint64_t)bytes;
 	pthread_mutex_unlock(&lock);
-	while (replies) {
-		struct fsd_held_reply *held = replies;
+	answer_all(replies, 0);
+}
 
-		replies = held->next;
-		fsd_task_stop(&held->late);
-		if (may_wait)
-			take_kernel_size(held);
-		send_reply(held);
-		free(held);
-	}
+void fsd_size_refresh_failed(struct fsd_inode *inode)
+{
+	answer_all(fsd_size_refresh_begin(inode), ENOMEM);
+	fsd_size_doubt(inode);
 }

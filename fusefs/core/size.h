@@ -1,16 +1,18 @@
-/* Keeps the kernel from learning the size of a mappable file through a reply to GETATTR or LOOKUP.
+/* The kernel's size of an ordinary file never grows while the kernel may still cut its cache at an earlier size.
  *
- * After a reply with a new size, fuse_change_attributes() cuts the cache there, without a lock. If the file has grown by then,
- * that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros.
+ * After a reply with a new size, the calling thread cuts the cache there (truncate_pagecache), however late it runs. If the file
+ * has grown by then, that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros.
  *
- * So the daemon tracks the kernel's size. A reply that may differ from it is held until the thread in cache.c has set the size
- * in a way that cuts nothing. Then the reply is voided by an invalidation: stat(2) returns its values, but the inode ignores
- * them. A reply with a new mode or owner is not held, because the kernel checks permissions against the inode.
+ *   GETATTR, LOOKUP  Nothing shows when that thread is done, so these never bring a new size. A reply that may differ from the
+ *                    kernel's size is held until the thread in cache.c has refreshed the size in a way that cuts nothing.
+ *                    An invalidation then voids the reply: stat(2) returns its values, but the inode ignores them.
+ *   SETATTR, LINK    These cannot be voided, but the kernel's lock of the file excludes local growth. A refresh raises the size
+ *                    only after that lock was released (settle.h), and the reply waits for a raise that has begun. Unless it
+ *                    truncates, it carries the kernel's own size, which no program sees.
+ *   CREATE           Neither voided nor locked, so it returns a file that the kernel knows only with O_TRUNC (ops/open.c).
+ *   OPEN, O_TRUNC    The cut at 0 zeroes nothing. The size stays unknown until a request shows that open(2) has returned.
  *
- * A reply to SETATTR or LINK cannot be voided, but no program sees its size. So it is held too, and then gets the kernel's own
- * size. The next refresh waits until the kernel has processed it (settle.h).
- *
- * [any thread; the lock in size.c is taken after that in cache.c]
+ * [any thread; the lock in size.c is taken after that in cache.c, and before that in settle.c]
  */
 #ifndef FUSEFS_CORE_SIZE_H
 #define FUSEFS_CORE_SIZE_H
@@ -18,41 +20,62 @@
 #include "mount/fuse.h"
 #include "mount/mount.h"
 
-struct fsd_inode;
+struct fsd_handle;
 struct fsd_held_reply;
+struct fsd_inode;
 
-/* Part of each inode, all zero at first. Only `may_be_mapped` is public. */
+/* Part of each inode, all zero at first. The fields are private. */
 struct fsd_size {
-	_Atomic uint64_t bytes;	     /* the kernel's size, if known */
+	uint64_t bytes;		     /* the kernel's size, if known */
+	uint64_t cut_at;	     /* the size in the last reply that could not be voided */
+	uint64_t raising;	     /* the target of the raise that is under way, or 0 */
 	struct fsd_held_reply *held; /* these wait for the next refresh */
-	_Atomic uint32_t rights;     /* a hash of the kernel's mode and owner */
-	_Atomic bool may_be_mapped;
-	uint8_t state;
+	unsigned cuts;		     /* counts the replies that could not be voided */
+	unsigned openings;	     /* handles with `sets_size` */
+	_Atomic pid_t mover;	     /* the thread whose call has set the size last, or 0 */
+	_Atomic uint8_t state;
 };
 
-/* The file is being opened with these flags of open(2). */
-void fsd_size_opened(struct fsd_inode *inode, int flags);
-/* A cached write that ends at byte `end` is about to succeed. */
-void fsd_size_written(struct fsd_inode *inode, uint64_t end);
-/* The kernel is about to accept these attributes. */
-void fsd_size_told(struct fsd_inode *inode, const struct stat *st);
+enum fsd_size_reply {
+	FSD_SIZE_REPORTS, /* GETATTR, LOOKUP */
+	FSD_SIZE_KEEPS,	  /* LINK, and a SETATTR without a size */
+	FSD_SIZE_CUTS,	  /* a truncation */
+};
+
+/* ---- requests ----------------------------------------------------------------------------------- */
+
+/* The creation or truncating open by thread `tid` is about to succeed, and gives the kernel a size of `bytes`. */
+void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes);
+/* A system call uses the handle, or it is released. */
+void fsd_size_heard_handle(struct fsd_handle *handle);
+/* Thread `tid` has begun another system call. */
+void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
+/* A write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
+void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached);
+/* A request that holds the kernel's lock of the file is about to set the size. Call it before the size is read. */
+void fsd_size_changing(struct fsd_inode *inode);
 /* The kernel's size may differ from the file's. */
 void fsd_size_doubt(struct fsd_inode *inode);
 
-/* True: the request is answered later, and the caller must start a refresh. A GETATTR has `reply->ino` 0; a lookup has been
- * counted. Only after fsd_enter(). */
+/* True: the request is answered later, and the caller must start a refresh. GETATTR and SETATTR have `reply->ino` 0; otherwise
+ * the lookup has been counted. FSD_SIZE_REPORTS needs fsd_enter() first, and the others fsd_size_changing(). */
 bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
-			  const struct fuse_entry_param *reply);
-/* The same for LINK, and for a SETATTR that does not truncate. Call fsd_settle_tell() first. */
-bool fsd_size_holds_change(fuse_req_t req, struct fsd_inode *inode,
-			   const struct fuse_entry_param *reply);
+			  const struct fuse_entry_param *reply, enum fsd_size_reply kind);
+
+/* ---- refreshes: one at a time for each inode ---------------------------------------------------- */
+
 /* Does a reply wait for the next refresh? */
 bool fsd_size_is_awaited(struct fsd_inode *inode);
-
-/* A refresh begins, before the file's size is read. Returns the replies for its end, or NULL. One at a time for each inode. */
+/* A refresh begins, before the file's size is read. Returns the replies for its end, or NULL. */
 struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode);
-/* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. `may_wait`: this thread serves no requests. */
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies,
-			  bool may_wait);
+/* The ticket for fsd_size_raise(). Take it before the file's size is read. */
+unsigned fsd_size_ticket(struct fsd_inode *inode);
+/* Raises the kernel's size to `bytes`, and waits for that page's lock. 0; -EAGAIN: a cut has come since the ticket, or may still
+ * be under way; -errno. */
+int fsd_size_raise(struct fsd_inode *inode, int device_fd, unsigned ticket, uint64_t bytes);
+/* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. [no thread that serves requests] */
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies);
+/* There is no thread for a refresh: the held requests fail with ENOMEM. */
+void fsd_size_refresh_failed(struct fsd_inode *inode);
 
 #endif

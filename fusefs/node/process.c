@@ -284,21 +284,22 @@ static bool is_rename(long number)
 	return false;
 }
 
+#define CALL_SIZE 256
+
 /* /proc/TID/syscall has "running", or the call's number first and the program counter last. That is 0 for a thread of the
- * kernel, such as a worker of io_uring, whose number means nothing. */
-bool fsd_process_may_be_renaming(pid_t tid)
+ * kernel, such as a worker of io_uring, whose number means nothing. Returns the number, or -1. */
+static long read_call(pid_t tid, int tries, char text[CALL_SIZE])
 {
-	char path[64], text[256], *last;
+	char path[64], *last;
 	ssize_t len = 0;
-	long number;
 	int fd;
 
 	snprintf(path, sizeof(path), "/proc/%d/syscall", tid);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
-		return true;
-	for (int i = 0; i < 500; i++) {
-		len = pread(fd, text, sizeof(text) - 1, 0);
+		return -1;
+	for (int i = 0; i < tries; i++) {
+		len = pread(fd, text, CALL_SIZE - 1, 0);
 		if (len <= 0 || text[0] != 'r')
 			break;
 		usleep(200);
@@ -306,6 +307,21 @@ bool fsd_process_may_be_renaming(pid_t tid)
 	close(fd);
 	text[len > 0 ? len : 0] = '\0';
 	last = strrchr(text, ' ');
-	number = strtol(text, NULL, 10);
-	return !last || !strtoull(last, NULL, 16) || number < 0 || is_rename(number);
+	return last && strtoull(last, NULL, 16) ? strtol(text, NULL, 10) : -1;
+}
+
+bool fsd_process_may_be_renaming(pid_t tid)
+{
+	char text[CALL_SIZE];
+	const long number = read_call(tid, 500, text);
+
+	return number < 0 || is_rename(number);
+}
+
+bool fsd_process_seeks_end(pid_t tid)
+{
+	char text[CALL_SIZE], whence[20];
+
+	return read_call(tid, 1, text) == SYS_lseek &&
+	       sscanf(text, "%*s %*s %*s %19s", whence) == 1 && strtol(whence, NULL, 16) == SEEK_END;
 }

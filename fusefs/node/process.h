@@ -31,6 +31,8 @@ bool fsd_process_is_dying(pid_t pid);
 /* The thread waits for an answer of the daemon. False if it is certain to be in another system call than a rename. Waits up to
  * 100 ms for the thread to go to sleep. */
 bool fsd_process_may_be_renaming(pid_t tid);
+/* Does the thread sleep in lseek(2) with SEEK_END? In doubt it does not. */
+bool fsd_process_seeks_end(pid_t tid);
 
 /* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
 struct fsd_rights {

@@ -111,10 +111,18 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 static void reply_attr(fuse_req_t req, struct fsd_inode *inode, const struct stat *st,
 		       double timeout_s)
 {
-	const struct fuse_entry_param reply = {.attr = *st, .attr_timeout = timeout_s};
+	struct fuse_entry_param reply = {.attr = *st, .attr_timeout = timeout_s};
+	struct fsd *fs = fsd_of(req);
 
-	if (!fsd_cache_holds_reply(req, inode, &reply))
+	if (fsd_is_internal_open(fs, req)) {
+		/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
+		 * file (after_write.c). After an invalidation it ignores the answer. */
+		if (!fsd_keep_kernel_size(fs, req, &reply.attr))
+			fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
+		fuse_reply_attr(req, &reply.attr, 0);
+	} else if (!fsd_cache_holds_reply(req, inode, &reply, FSD_SIZE_REPORTS)) {
 		fuse_reply_attr(req, st, timeout_s);
+	}
 }
 
 /* `by_handle`: the kernel asks for a read or write of an open file. */
@@ -144,10 +152,6 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 	/* The kernel is to look up the name that it keeps of a -journal that has gone. */
 	if (!rv && is_covered && is_journal(inode) && !st.st_nlink && !by_handle)
 		rv = -ESTALE;
-	/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
-	 * file (after_write.c). After an invalidation it ignores the answer. */
-	if (!rv && fsd_is_internal_open(fs, req))
-		fsd_session_invalidate(fs->session, ino, FSD_ATTRIBUTES_ONLY, 0);
 	if (rv && inode && !fsd_is_internal(fs, req)) {
 		const pid_t tid = fuse_req_ctx(req)->pid;
 
@@ -254,6 +258,8 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
 		return;
 	}
+	if (fi)
+		fsd_size_heard_handle(fsd_handle_of(fs, fi));
 	if (!fi && fsd_enter_as(fs, req, false)) {
 		waits = answer_later(fs, req, ino);
 		fsd_leave(fs);
@@ -288,16 +294,15 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
 
-	fsd_settle_tell(pend->inode);
+	fsd_size_changing(pend->inode);
 	if (pend->inode->dir)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)
 		result = attr_after_change(pend, &st);
-	if (!result && !pend->setattr.cuts &&
-	    fsd_cache_holds_change(pend->req, pend->inode, &(struct fuse_entry_param){.attr = st}))
+	if (!result &&
+	    fsd_cache_holds_reply(pend->req, pend->inode, &(struct fuse_entry_param){.attr = st},
+				  pend->setattr.cuts ? FSD_SIZE_CUTS : FSD_SIZE_KEEPS))
 		return;
-	if (!result)
-		fsd_size_told(pend->inode, &st);
 	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */
 	else if (
@@ -346,6 +351,8 @@ static int start_setattr(struct fsd_pend *pend)
 	int rv = 0;
 
 	fsd_settle_heard(pend->fs, inode);
+	if (pend->handle)
+		fsd_size_heard_handle(pend->handle);
 	pend->setattr.rest = pend->asked;
 	if (fsd_inode_attr(inode, &pend->setattr.before))
 		pend->setattr.before.st_mode = 0;

@@ -76,6 +76,8 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		fuse_reply_err(req, 0);
 		return;
 	}
+	fsd_size_heard_handle(handle);
+	fsd_size_heard_thread(fsd_of(req), handle->inode, fuse_req_ctx(req)->pid);
 	pend = fsd_pend_new(req,
 			    &(struct fsd_pend){.handle = handle, .lock.owner.id = fi->lock_owner});
 	if (!pend)
@@ -182,6 +184,19 @@ static bool end_write_back(struct fsd_pend *pend)
 	return was_counted && fsd_cache_write_back_end(pend->handle->inode);
 }
 
+static void note_size(const struct fsd_pend *pend, struct fsd_inode *inode, int result)
+{
+	/* An append to a file that has shrunk leaves the kernel with too large a size. */
+	const bool overshoots = !result && pend->op.offset < pend->off;
+
+	if (result || overshoots)
+		fsd_size_doubt(inode);
+	else
+		fsd_size_written(inode, pend->tid, pend->off + pend->size, pend->write.cached);
+	if (overshoots)
+		fsd_size_changing(inode);
+}
+
 static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
@@ -190,10 +205,8 @@ static void reply_write(struct fsd_pend *pend, int result)
 
 	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
-	if (!pend->write.cached)
-		fsd_size_doubt(inode);
-	else if (!result && !pend->write.from_mapping)
-		fsd_size_written(inode, pend->off + pend->size);
+	if (!pend->write.from_mapping)
+		note_size(pend, inode, result);
 	if (result)
 		atomic_store(&inode->failed_for, FSD_SOME_HOLDER);
 	else if (has_zeroed_content(pend, inode))
@@ -372,6 +385,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		fsd_cached_shm_write(req, handle->inode, buf, size, off);
 		return;
 	}
+	fsd_size_heard_handle(handle);
 	if (!fi->writepage) /* what is written back from a mapping comes without the lock */
 		fsd_settle_heard(fsd_of(req), handle->inode);
 	pend = fsd_pend_new(req, &args);
@@ -416,6 +430,7 @@ static int start_fallocate(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 
 	fsd_settle_heard(pend->fs, inode);
+	fsd_size_heard_handle(pend->handle);
 	if ((pend->flags & ~FALLOC_FL_KEEP_SIZE) || !wrep_file_is_ordinary(inode->file))
 		return -EOPNOTSUPP; /* after ENOSYS the kernel would ask for no file any more */
 	return fsd_killpriv_then(pend, inode, allocate);

@@ -29,12 +29,12 @@ static void reply_link(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
-	fsd_settle_tell(pend->inode);
+	fsd_size_changing(pend->inode);
 	if (fsd_inode_attr(pend->inode, &entry.attr))
 		entry.attr = pend->setattr.before;
 	fsd_name_cache_leads_to(pend->fs, pend->parent, pend->name, pend->inode);
 	fsd_inode_looked_up(pend->fs, pend->inode);
-	if (fsd_cache_holds_change(pend->req, pend->inode, &entry))
+	if (fsd_cache_holds_reply(pend->req, pend->inode, &entry, FSD_SIZE_KEEPS))
 		return;
 	if (fuse_reply_entry(pend->req, &entry))
 		fsd_inode_forget(pend->fs, entry.ino, 1);

@@ -31,6 +31,7 @@
 #include <xxhash.h>
 #include "core/admission.h"
 #include "core/catch_up.h"
+#include "core/handle.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/reparent.h"
@@ -189,9 +190,11 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		entry.attr_timeout = fsd_directory_moment(fs, inode->id);
 	inode->owner = entry.attr.st_uid;
 	fsd_inode_looked_up(fs, inode);
+	if (fi && (fsd_handle_of(fs, fi)->wrep.flags & O_TRUNC))
+		entry.attr.st_size = 0; /* the kernel may know the file: see core/size.h */
 	if (fi) /* a reply to CREATE cannot be voided */
-		fsd_size_told(inode, &entry.attr);
-	else if (fsd_cache_holds_reply(req, inode, &entry))
+		fsd_size_opened(fs, fsd_handle_of(fs, fi), 0, (uint64_t)entry.attr.st_size);
+	else if (fsd_cache_holds_reply(req, inode, &entry, FSD_SIZE_REPORTS))
 		return 0;
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)

@@ -58,7 +58,6 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 	if (wrep_file_kind(inode->file) != WREP_SHM) {
 		if (bypasses_cache(pend->fs, handle))
 			handle->io = FSD_IO_UNCACHED;
-		fsd_size_opened(inode, pend->flags);
 		if ((handle->wrep.flags & O_ACCMODE) != O_WRONLY &&
 		    !fsd_cache_open(inode)) /* the applier must not wait for a locked page */
 			handle->drops_cache = handle->opener == FSD_BY_APPLICATION;
@@ -101,6 +100,8 @@ static void reply_open(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
+	if (pend->flags & O_TRUNC)
+		fsd_size_opened(pend->fs, handle, pend->tid, 0);
 	handle->wrep.closes_unseen =
 		needs_no_flush(pend->fs, handle) || closes_as_sqlite(pend->fs, handle);
 	fsd_handle_describe(handle, &fi);
@@ -238,6 +239,16 @@ static int take_new_file(struct fsd_pend *pend, struct fuse_file_info *fi)
 	return rv;
 }
 
+/* Has another node given the name to a file that the kernel may have cached? The reply would cut that cache (core/size.h).
+ * After ESTALE the kernel looks the name up, and opens the file. */
+static bool has_met_known_file(const struct fsd_pend *pend)
+{
+	const struct fsd_inode *inode = pend->handle->inode;
+
+	return !(pend->flags & (O_EXCL | O_TRUNC)) && fsd_inode_is_looked_up(pend->fs, inode) &&
+	       wrep_file_is_regular(inode->file);
+}
+
 static void reply_create(struct fsd_pend *pend, int result)
 {
 	struct fsd *fs = pend->fs;
@@ -251,6 +262,8 @@ static void reply_create(struct fsd_pend *pend, int result)
 		result = create_without_writing(pend);
 	if (!result)
 		result = take_new_file(pend, &fi);
+	if (!result && has_met_known_file(pend))
+		result = -ESTALE;
 	if (result) {
 		fsd_name_cache_answers(pend->parent, pend->name, result);
 		fuse_reply_err(pend->req, -result);
@@ -301,6 +314,7 @@ static void reply_tmpfile(struct fsd_pend *pend, int result)
 	}
 	entry.ino = pend->handle->inode->id;
 	entry.attr.st_nlink = 1; /* the kernel subtracts it */
+	fsd_size_opened(pend->fs, pend->handle, 0, 0);
 	fsd_handle_describe(pend->handle, &fi);
 	fsd_inode_looked_up(pend->fs, pend->handle->inode);
 	pend->owns_handle = fuse_reply_create(pend->req, &entry, &fi) != 0;

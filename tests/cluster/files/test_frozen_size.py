@@ -30,3 +30,21 @@ def test_file_that_is_opened_beside_a_waiting_write_has_its_real_end(cluster):
         assert found in (content, content.ljust(100, b"\0")), "the file before the write, or after it"
     holder.resume()
     assert [writer.receive() for writer in writers.values()] == [None, None]
+
+
+def test_seek_finds_the_end_while_a_dirty_page_cannot_be_dropped(cluster):
+    wait_delegating(cluster)
+    cluster.wait_follows()
+    node, holder = cluster.followers()
+    here, there = Program(node), Program(holder)
+    there.do("fd = open('log', O_WRONLY | O_CREAT); write(fd, b'x' * 5000); fsync(fd)")
+    here.do("fd = open('log', O_RDWR); mapping = mmap.mmap(fd, 1); mapping[0] = ord('y')")
+    node.pause()
+    there.do("write(fd, b'x' * 1000); fsync(fd); pwrite(fd, b'x', 5999)")
+    holder.pause()  # the write-back waits for its delegation
+    node.resume()
+    until("the node has the growth", lambda: (node.data / "log").stat().st_size == 6000)
+    until("it shows the growth", lambda: here.value("fstat(fd).st_size") == 6000)
+    end = here.value("lseek(fd, 0, SEEK_END)")
+    holder.resume()
+    assert end == 6000

@@ -26,11 +26,13 @@ APPEND = "for _ in range(8): write(grower, b'x')"
 # The first pwrite waits for the other node's delegation, and so for its growth.
 RECALL = "write(grower, b'xxxx'); pwrite(fd, b'x', 0); time.sleep(0.005); pwrite(fd, b'xxxx', 8 * number - 3)"
 CUT = "write(grower, b'xxxxxx'); ftruncate(grower, 8 * number - 3); fsync(grower); pwrite(fd, b'xxxx', 8 * number - 3)"
+CHMOD = "for i in range(8): fchmod(grower, 0o600 + i); write(grower, b'x')"
 CASES = {
     "here": (0, "0", 60, APPEND),
     "elsewhere": (1, "O_DSYNC", 30, APPEND),
     "recalled": (1, "0", 30, RECALL),
     "shrunk": (1, "O_DSYNC", 30, CUT),
+    "new-mode": (1, "O_DSYNC", 30, CHMOD),
     "touched": (1, "O_DSYNC", 30, APPEND),
 }
 
@@ -53,3 +55,39 @@ def test_stat_discards_no_store_into_a_growing_file(nodes, name):  # noqa: F811
     writer.do(GROW_AND_STORE.format(grow=grow))
     assert [watcher.receive() for watcher in watchers] == [None] * 4
     assert nodes.nodes[2].path(name).read_bytes() == b"x" + b"xxxxxxxy" * rounds
+
+
+def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes):  # noqa: F811
+    wait_delegating(nodes)
+    writer, *watchers = (Program(nodes.nodes[0]) for _ in range(4))
+    writer.do("grower, fd = open('early', O_CREAT | O_WRONLY), open('early', O_RDONLY)")
+    for watcher in watchers:
+        watcher.do("fd = open('early', O_RDONLY)")
+        watcher.do(MAP)
+    for watcher in watchers:
+        watcher.send("while stat(fd).st_size < 400: pass")
+    writer.do("""
+        import time
+        for size in range(8, 401, 8):
+            for _ in range(8):
+                write(grower, b'x')
+            pread(fd, size, 0)
+            time.sleep(0.02)  # leaves the page cached for a late cut
+            if pread(fd, size, 0) != b'x' * size:
+                break
+        with mmap.mmap(open('early', O_RDWR), size) as mapping:
+            mapping[0] = ord('y')
+            mapping.flush()
+        write(grower, b'x' * (400 - size)); close(grower)
+    """)
+    assert [watcher.receive() for watcher in watchers] == [None] * 3
+    assert nodes.nodes[2].path("early").read_bytes() == b"y" + b"x" * 399
+
+
+def test_mode_that_changes_with_the_size_is_enforced(nodes):  # noqa: F811
+    wait_delegating(nodes)
+    here, there = Program(nodes.nodes[0]), Program(nodes.nodes[1])
+    here.do("fd = open('rights', O_CREAT | O_WRONLY, 0o644); write(fd, b'x'); fsync(fd)")
+    for mode in 0o755, 0o644:
+        there.do(f"fd = open('rights', O_WRONLY | O_APPEND); write(fd, b'x'); fchmod(fd, {mode}); close(fd)")
+        assert here.value("access('rights', X_OK)") == (mode == 0o755)
