@@ -76,6 +76,16 @@ static void read_records(struct fsd_former *f, int state_fd)
 		close(fd);
 }
 
+bool fsd_former_last(int state_fd, uint64_t *first)
+{
+	struct fsd_former f = {0};
+	struct stat st;
+
+	read_records(&f, state_fd);
+	*first = f.count ? f.records[f.count - 1].first : 0;
+	return f.count || (!fstatat(state_fd, RECORDS, &st, AT_SYMLINK_NOFOLLOW) && !st.st_size);
+}
+
 void fsd_former_save(const struct fsd_former *f, int state_fd)
 {
 	int fd = openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,

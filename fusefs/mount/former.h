@@ -24,6 +24,10 @@ struct fsd_former *fsd_former_new(void);
 /* This mount is there. Reads the previous ones from the state directory, and returns whether there are any. Call it once. */
 bool fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mounted *mounted);
 
+/* May the data directory have been mounted since the machine started? `*first` gets the lowest inode number of the last mount,
+ * or 0 if a full disk has lost it. */
+bool fsd_former_last(int state_fd, uint64_t *first);
+
 /* Is the file of a previous mount? In doubt it is not. */
 bool fsd_former_has(struct fsd_former *f, const struct fsd_open_file *file);
 

@@ -1,19 +1,25 @@
-/* DATA/.dqlitefs/lost-commits is an array of struct record. The first one names the latest mount and no journal.
- * No writer outlives the machine, so the file is never synced.
+/* DATA/.dqlitefs/lost-commits is an array of struct record. The first one names the latest mount, and has its first inode number
+ * in place of a journal. No writer outlives the machine, so the file is never synced.
+ *
+ * A daemon that cannot write a record empties the file, which needs no space. An earlier release does not write it at all. The next
+ * daemon then records ANY_JOURNAL for each dead mount of dqlitefs that the kernel still has.
  */
 #include "mount/lost_commits.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <xxhash.h>
+#include "mount/former.h"
 #include "mount/kernel.h"
 #include "node/log.h"
 #include "scope.h"
 
 #define FILE_NAME "lost-commits"
+#define ANY_JOURNAL 0
 
 struct record {
 	uint32_t device;	/* the mount's minor number; 0: the record is free */
@@ -27,6 +33,7 @@ static struct record *records GUARDED_BY(lock);
 static size_t record_count GUARDED_BY(lock);
 static uint64_t boot GUARDED_BY(lock);
 static int records_fd GUARDED_BY(lock) = -1;
+static bool lacks_records GUARDED_BY(lock); /* of previous mounts */
 
 static uint64_t read_boot(void)
 {
@@ -73,19 +80,63 @@ static void store(size_t index, struct record r) REQUIRES(lock)
 		records = more;
 	}
 	records[index] = r;
-	if (pwrite(records_fd, &r, sizeof(r), (off_t)(index * sizeof(r))) != sizeof(r))
+	if (records_fd < 0 ||
+	    pwrite(records_fd, &r, sizeof(r), (off_t)(index * sizeof(r))) == sizeof(r))
+		return;
+	if (ftruncate(records_fd, 0))
 		fsd_log('W',
 			"cannot write " FILE_NAME " error=\"%s\": end the applications before the "
 			"daemon starts again",
 			strerror(errno));
+	close(records_fd);
+	records_fd = -1;
 }
 
-int fsd_lost_commits_open(int state_fd)
+static bool has_setting(DIR *connections, unsigned device, const char *name, const char *value)
+{
+	char path[48], text[16] = "";
+
+	snprintf(path, sizeof(path), "%u/%s", device, name);
+	AUTO_CLOSE const int fd = openat(dirfd(connections), path, O_RDONLY | O_CLOEXEC);
+
+	return fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 && !strcmp(text, value);
+}
+
+/* The end of a daemon lifts the first limit (fuse_abort_conn). The second stays at 3/4 of what ops/ops.c has asked for, which
+ * rules out most other file systems. */
+static bool is_dead_mount(DIR *connections, unsigned device)
+{
+	return has_setting(connections, device, "max_background", "4294967295\n") &&
+	       has_setting(connections, device, "congestion_threshold", "48\n");
+}
+
+static void suspect_dead_mounts(void) REQUIRES(lock)
+{
+	const int fd = fsd_kernel_open_in("fusectl", ".", O_RDONLY | O_DIRECTORY);
+	DIR *connections = fd < 0 ? NULL : fdopendir(fd);
+
+	if (!connections) {
+		fsd_log('W', "cannot list the FUSE connections: end the applications that have used "
+			     "the previous mount");
+		if (fd >= 0)
+			close(fd);
+		return;
+	}
+	store(0, (struct record){0});
+	for (const struct dirent *entry; (entry = readdir(connections));) {
+		const unsigned device = (unsigned)strtoul(entry->d_name, NULL, 10);
+
+		if (is_dead_mount(connections, device))
+			store(record_count,
+			      (struct record){device, read_serial(device), boot, ANY_JOURNAL});
+	}
+	closedir(connections);
+}
+
+static int read_records(int state_fd) REQUIRES(lock)
 {
 	struct stat st;
-	LOCK_SCOPE(lock);
 
-	boot = read_boot();
 	records_fd = openat(state_fd, FILE_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (records_fd < 0) /* a node must be able to start on a full disk */
 		return errno == ENOSPC || errno == EDQUOT ? 0 : -errno;
@@ -98,7 +149,19 @@ int fsd_lost_commits_open(int state_fd)
 	return pread(records_fd, records, (size_t)st.st_size, 0) < 0 ? -errno : 0;
 }
 
-void fsd_lost_commits_mounted(unsigned device, bool has_node_locks)
+int fsd_lost_commits_open(int state_fd)
+{
+	LOCK_SCOPE(lock);
+	const int rv = read_records(state_fd);
+	const uint64_t recorded = !rv && record_count ? records[0].journal : 0;
+	uint64_t first;
+
+	boot = read_boot();
+	lacks_records = fsd_former_last(state_fd, &first) && (!recorded || recorded != first);
+	return rv;
+}
+
+void fsd_lost_commits_mounted(unsigned device, uint64_t first, bool has_node_locks)
 {
 	LOCK_SCOPE(lock);
 
@@ -106,7 +169,9 @@ void fsd_lost_commits_mounted(unsigned device, bool has_node_locks)
 		if (records[i].device &&
 		    (records[i].device == device || !mount_exists(&records[i])))
 			store(i, (struct record){0});
-	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, 0});
+	if (lacks_records && has_node_locks)
+		suspect_dead_mounts();
+	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, first});
 }
 
 void fsd_lost_commits_note(const char *journal, bool is_lost)
@@ -133,7 +198,7 @@ bool fsd_lost_commits_bar(const char *journal)
 	LOCK_SCOPE(lock);
 
 	for (size_t i = 1; i < record_count; i++) {
-		if (records[i].journal != hash || records[i].device == records[0].device)
+		if ((records[i].journal != hash && records[i].journal != ANY_JOURNAL) || records[i].device == records[0].device)
 			continue;
 		if (!mount_exists(&records[i])) {
 			store(i, (struct record){0});
@@ -142,10 +207,10 @@ bool fsd_lost_commits_bar(const char *journal)
 		fsd_log_limited(
 			&limit, 'W',
 			"refused a journal to a program that the daemon cannot tell from an "
-			"interrupted writer name=%s: restart the programs and containers "
+			"interrupted writer name=%s device=0:%u: restart the programs and containers "
 			"that still hold the previous mount, or give the daemon --pid=host "
 			"and CAP_SYS_PTRACE",
-			journal);
+			journal, records[i].device);
 		return true;
 	}
 	return false;

@@ -15,6 +15,7 @@
 #include "mount/guard.h"
 #include "mount/lost_commits.h"
 #include "mount/mountinfo.h"
+#include "mount/numbers.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "mount/syscalls.h"
@@ -147,13 +148,15 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 {
 	struct fsd_place *p = fs->place;
 	int rv = fsd_session_mount(fs->session, aside);
+	uint64_t first;
 
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot mount at %s: %s", fs->mountpoint,
 				fsd_session_complaint("libfuse gave no reason"));
 	p->mount_id = read_mount_id(AT_FDCWD, aside, &p->device);
 	start_guarding(fs, p->device);
-	fsd_lost_commits_mounted(p->device, !fs->cluster_locks);
+	fsd_numbers_of_databases(fs->numbers, &first);
+	fsd_lost_commits_mounted(p->device, first, !fs->cluster_locks);
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;

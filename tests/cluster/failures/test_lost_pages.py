@@ -204,6 +204,24 @@ def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(workspace, kil
     assert sql(node, "a.db", "SELECT x FROM t") == "later"
 
 
+@pytest.mark.parametrize("emptied", [["lost-commits"], ["lost-commits", "mounts"]], ids=["earlier-release", "full-disk"])
+def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, kill_at, emptied):
+    contained = ["unshare", "--pid", "--fork", "--kill-child"]
+    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[contained]).start().wait_follows()
+    sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=5000)
+    sql(node, "b.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)", busy_ms=5000)
+    writer = stop_at_commit(node, kill_at, "delete")
+    os.kill(daemon_of(node), signal.SIGKILL)
+    node.wait_ended()
+    for name in emptied:
+        os.truncate(node.data / ".dqlitefs" / name, 0)
+    node.start()
+    sql(node, "b.db", "INSERT INTO t VALUES('needs no journal')", busy_ms=20000)
+    refused = run(sqlite3_command(node.path("a.db")), stdin="PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES(1)")
+    check_commit_fails(writer)
+    assert "unable to open" in refused.err and "still hold the previous mount" in node.log_text()
+
+
 def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspace, kill_at):
     blind = ["setpriv", "--bounding-set=-sys_ptrace"]
     node = Cluster(workspace, 1, prefixes=[blind]).start().wait_follows()
