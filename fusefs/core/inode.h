@@ -33,6 +33,7 @@ struct fsd_inode {
 	_Atomic unsigned told, settled;
 	/* moved.c's alone: the number of its last rename by another node; 0: there was none */
 	_Atomic uint32_t move;
+	_Atomic bool misleads_unseen; /* moved.c's alone */
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
 	_Atomic bool has_had_flock; /* so its closes are to be reported (ops/open.c) */
 	_Atomic uid_t owner;	    /* in the answer to its last lookup */

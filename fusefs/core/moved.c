@@ -252,7 +252,10 @@ bool fsd_moved_is_busy(void)
  * to write, and would destroy the renamed file. On a fresh node the lookup has come first, so walrepl reports no such rename.
  *
  * Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
- * table that such threads have touched occupy memory. */
+ * table that such threads have touched occupy memory.
+ *
+ * The threads of an unseen PID namespace all have the ID 0, so a second attempt looks like another thread's first. They are
+ * refused every change through a renamed inode until one of them has looked that inode up by a current path. */
 static _Atomic uint32_t move_count, moves_known[MAX_THREADS];
 static _Atomic uint64_t misled_to[MAX_THREADS];
 
@@ -276,6 +279,7 @@ static void count_move(struct fsd *fs, uint64_t id)
 	if (!inode)
 		return;
 	atomic_store(&inode->move, atomic_fetch_add(&move_count, 1) + 1);
+	inode->misleads_unseen = true;
 	fsd_inode_unref(fs, inode);
 }
 
@@ -302,11 +306,18 @@ void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t move
 		atomic_store(&moves_known[tid % MAX_THREADS], moves);
 }
 
+void fsd_moved_found_unseen(struct fsd_inode *inode, bool is_misled, uint32_t moves)
+{
+	inode->misleads_unseen = is_misled || moves < atomic_load(&inode->move);
+	if (moves < atomic_load(&inode->move)) /* the store may have undone count_move() */
+		inode->misleads_unseen = true;
+}
+
 bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid)
 {
 	const uint32_t moves = fsd_moved_count(), known = atomic_load(&moves_known[tid % MAX_THREADS]);
-	struct fsd_inode *inode = known < moves ? fsd_inode_find(fs, directory) : NULL;
-	const bool misleads = inode && known < atomic_load(&inode->move);
+	struct fsd_inode *inode = !tid || known < moves ? fsd_inode_find(fs, directory) : NULL;
+	const bool misleads = inode && (tid ? known < atomic_load(&inode->move) : inode->misleads_unseen);
 
 	if (misleads)
 		fsd_moved_looked_up(inode, tid, moves);
@@ -317,7 +328,18 @@ bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid)
 
 void fsd_moved_misled(pid_t tid, uint64_t id)
 {
-	atomic_store(&misled_to[tid % MAX_THREADS], id);
+	if (tid)
+		atomic_store(&misled_to[tid % MAX_THREADS], id);
+}
+
+void fsd_moved_misled_unseen(struct fsd *fs, uint64_t directory)
+{
+	struct fsd_inode *inode = fsd_inode_find(fs, directory);
+
+	if (!inode)
+		return;
+	inode->misleads_unseen = true;
+	fsd_inode_unref(fs, inode);
 }
 
 int fsd_moved_admit_thread(pid_t tid, uint64_t id)
@@ -334,6 +356,8 @@ int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	const uint32_t move = atomic_load(&inode->move);
 
+	if (!tid)
+		return inode->misleads_unseen ? -ESTALE : 0;
 	if (fsd_moved_admit_thread(tid, inode->id))
 		return -ESTALE;
 	if (!move || atomic_load(&moves_known[tid % MAX_THREADS]) >= move)
@@ -371,6 +395,8 @@ int fsd_moved_admit_attributes(struct fsd *fs, const struct fsd_inode *inode, pi
 				   (move && atomic_load(&moves_known[tid % MAX_THREADS]) < move);
 	const bool is_overtaken = walk->found == inode->id && walk->moves < move;
 
+	if (!tid)
+		return inode->misleads_unseen ? -ESTALE : 0;
 	if (!is_overtaken && (!may_be_misled || fsd_inode_may_be_open(fs, inode)))
 		return 0;
 	fsd_moved_walk(tid, 0, 0, 0);

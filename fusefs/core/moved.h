@@ -19,6 +19,9 @@ bool fsd_moved_is_busy(void);
 uint32_t fsd_moved_count(void);
 /* Thread `tid` has found the inode by a name. `moves` is fsd_moved_count() from before the search. [any thread] */
 void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves);
+/* The same for a thread with the ID 0. `is_misled`: its directory may have lost that path. For such threads, "once" below
+ * means until this is called without `is_misled`. [any thread] */
+void fsd_moved_found_unseen(struct fsd_inode *inode, bool is_misled, uint32_t moves);
 /* Thread `tid` has come to the inode by a path, and wants to change its content. 0; -ESTALE, once: that may have been a
  * previous path, and the kernel is to resolve it again. [any thread] */
 int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
@@ -31,6 +34,8 @@ void fsd_moved_walk(pid_t tid, uint64_t parent, uint64_t id, uint32_t moves);
 bool fsd_moved_misleads(struct fsd *fs, uint64_t directory, pid_t tid);
 /* The thread has found inode `id` in such a directory, or nothing in directory `id`. [any thread] */
 void fsd_moved_misled(pid_t tid, uint64_t id);
+/* A thread with the ID 0 has looked a name up in such a directory. [any thread] */
+void fsd_moved_misled_unseen(struct fsd *fs, uint64_t directory);
 /* The thread uses inode `id` (0: a name). 0; -ESTALE, once after fsd_moved_misled(). [any thread] */
 int fsd_moved_admit_thread(pid_t tid, uint64_t id);
 /* May this node lack renames? [any thread] */

@@ -157,10 +157,9 @@ static int check_parents(struct fsd_pend *pend, const char *path)
 	if ((pend->parent == FUSE_ROOT_ID && !pend->new_parent) ||
 	    wrep_name_is_side_file(pend->fs->wrep, path))
 		return 0;
+	rv = fsd_moved_admit_thread(pend->tid, 0);
 	if (fsd_moved_misleads(pend->fs, pend->parent, pend->tid) ||
-	    fsd_moved_misleads(pend->fs, pend->new_parent, pend->tid))
-		fsd_moved_misled(pend->tid, pend->parent);
-	if (fsd_moved_admit_thread(pend->tid, 0))
+	    fsd_moved_misleads(pend->fs, pend->new_parent, pend->tid) || rv)
 		return -ESTALE;
 	wrep_name_pin(pend->fs->wrep, path, &source, &owner);
 	rv = check_parent(pend, WREP_SUBJECT_TARGET_DIR, false);

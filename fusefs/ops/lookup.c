@@ -240,6 +240,21 @@ static bool is_misled(struct fsd *fs, pid_t tid, fuse_ino_t parent, const struct
 		strcmp(path, waited->new_name) != 0);
 }
 
+/* `found`: NULL if the lookup fails. `moves`: see moved.h. */
+static void note_path(fuse_req_t req, fuse_ino_t parent, struct fsd_inode *found,
+		      const struct fsd_pend *waited, uint32_t moves)
+{
+	const pid_t tid = fuse_req_ctx(req)->pid;
+	const bool is_lost = is_misled(fsd_of(req), tid, parent, waited);
+
+	if (is_lost)
+		fsd_moved_misled(tid, found ? found->id : parent);
+	if (!tid && found)
+		fsd_moved_found_unseen(found, is_lost, moves);
+	if (!tid && is_lost)
+		fsd_moved_misled_unseen(fsd_of(req), parent);
+}
+
 static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name);
 static void reply_ready(struct fsd_pend *pend, int result);
 
@@ -296,8 +311,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
 	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
-	if (strcmp(name, ".") != 0 && is_misled(fs, fuse_req_ctx(req)->pid, parent, waited))
-		fsd_moved_misled(fuse_req_ctx(req)->pid, rv ? parent : inode->id);
+	if (strcmp(name, ".") != 0)
+		note_path(req, parent, rv ? NULL : inode, waited, moves);
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
 	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
 		reply_alias(fs, req, inode);

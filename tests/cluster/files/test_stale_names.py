@@ -10,12 +10,15 @@ from test_flock import agents  # noqa: F401  (a fixture)
 
 
 @pytest.fixture(scope="module")
-def three():
-    """The last node is always stale."""
+def three(request):
+    """The last node is always stale. With the parameter "contained" its daemon sees no application."""
     with Workspace() as workspace:
         network = Network(workspace, 3)
         options = "--xattrs", "--commit-timeout", "60"
-        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        prefixes = network.prefixes()
+        if getattr(request, "param", "") == "contained":
+            prefixes[2] = [*prefixes[2], "unshare", "--pid", "--fork", "--kill-child"]
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=prefixes)
         cluster.nodes[2].options = [*cluster.nodes[2].options, "--reads=eventual"]
         cluster.network = network
         cluster.start().have_lead(cluster.nodes[0])
@@ -71,7 +74,7 @@ def test_calls_change_nothing_in_a_renamed_directory(three, agents):  # noqa: F8
     assert set(results.values()) <= {"ENOENT", "ESTALE"}, results
 
 
-def test_calls_that_the_rename_overtakes_in_the_kernel_change_nothing(three, agents):  # noqa: F811
+def check_overtaken_calls(three, agents):  # noqa: F811
     """One call of each pair waits for the leader. The other has walked its path, and waits for the first."""
     there, _, here = (node.mnt for node in three.nodes)
     pairs = {name: [CALLS[name]] * 2 for name in ("unlink", "rmdir", "chmod", "xattr", "chmod-dir")}
@@ -93,6 +96,10 @@ def test_calls_that_the_rename_overtakes_in_the_kernel_change_nothing(three, age
         three.network.heal(2)
     results = {name: [program.receive() for program in pair] for name, pair in programs.items()}
     assert [name for name in pairs if state(there / f"above-{name}.1") != before] == [], results
+
+
+def test_calls_that_the_rename_overtakes_in_the_kernel_change_nothing(three, agents):  # noqa: F811
+    check_overtaken_calls(three, agents)
 
 
 def test_default_node_that_wakes_up_changes_nothing_in_a_renamed_directory(three, agents):  # noqa: F811
@@ -158,3 +165,12 @@ def test_descriptor_in_a_renamed_working_directory_stays_valid(three):
     until("the program has moved", lambda: program.value("getcwd()").endswith("/worked"))
     program.do("stat('f'); fchmod(fd, 0o600)")
     assert leader.path("worked/f").stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("three", ["contained"], indirect=True)
+def test_overtaken_calls_of_unseen_threads_change_nothing(three, agents):  # noqa: F811
+    check_overtaken_calls(three, agents)
+    renamed = three.nodes[2].path("above-open.1/parent/file")
+    until("the node has the new name", renamed.exists)
+    renamed.write_text("new")
+    renamed.unlink()
