@@ -179,17 +179,22 @@ static uint64_t term_of_base(struct fsd_source *s, const struct fsd_archived *fi
 	return term;
 }
 
-/* In one log, terms never fall. The other file costs a download, so it is read only if its time is out of order. */
+/* In one log, terms never fall. A reset may have set the clocks back too, so a part counts whatever its time. Another base
+ * costs a large download, so it is read only if its time is out of order. */
 int fsd_twins_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term)
 {
-	const struct fsd_archived *before = NULL;
+	const struct fsd_archived *later = NULL, *part = NULL;
 
-	for (const struct fsd_archived *a = s->catalog.files; a < base; a++)
-		if (a->cluster == base->cluster && a->last < base->first &&
-		    a->at_ms > base->at_ms &&
-		    !fsd_catalog_part(&s->catalog, a->cluster, a->last + 1))
-			before = a;
-	if (before && (before->is_base ? term_of_base(s, before) : term_of_part(s, before)) > term)
-		return refuse(before, base);
-	return 0;
+	for (const struct fsd_archived *a = s->catalog.files; a < base; a++) {
+		if (a->cluster != base->cluster || a->last >= base->first ||
+		    fsd_catalog_part(&s->catalog, a->cluster, a->last + 1))
+			continue;
+		if (a->at_ms > base->at_ms)
+			later = a;
+		else if (!a->is_base)
+			part = a;
+	}
+	if (later && (later->is_base ? term_of_base(s, later) : term_of_part(s, later)) > term)
+		return refuse(later, base);
+	return part && term_of_part(s, part) > term ? refuse(part, base) : 0;
 }

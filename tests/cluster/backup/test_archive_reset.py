@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from harness import PROGRAM, run, sql, sql_file
 from test_archive import restore
-from test_archive_lines import Archiving, archive_row, insert, refusal, rows, start
+from test_archive_lines import Archiving, archive_row, clock, insert, offset_clock, refusal, rows, start  # noqa: F401
 from test_archive_watched import wait_archive
 
 
@@ -66,6 +66,21 @@ def test_times_and_terms_across_a_gap_refuse(workspace, node, has_log):
     result = restore(store, workspace.base / "out", "--to", str(abandoned))
     assert result.code == 1 and "two copies of one cluster" in result.err, result
     assert not list(workspace.base.glob("out/*"))
+
+
+def test_terms_refuse_a_reset_that_has_set_the_clock_back(workspace, clock):  # noqa: F811
+    store, spool = workspace.base / "store", workspace.base / "spool"
+    clock.set(0)
+    node = start(workspace, "reset", clock.prefix)
+    snapshot, _ = abandon_rows(node, store, spool)
+    clock.set(-3600)
+    reset(node, snapshot)
+    node.stop()
+    node.start()
+    archive_row(node, spool, "later term")
+    shutil.copytree(spool, store, dirs_exist_ok=True)
+    result = restore(store, workspace.base / "out")
+    assert result.code == 1 and "two copies of one cluster" in result.err, result
 
 
 def test_two_archivers_that_agree_do_not_hide_another_history(workspace, node):
