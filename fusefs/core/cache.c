@@ -246,7 +246,7 @@ static bool try_refresh(const struct dropper *d, bool is_awaited, off_t *size)
 /* False: it has to be repeated. The kernel's lock of the file may belong to a call whose reply is held, so that is sent first. */
 static bool drop_and_refresh(const struct dropper *d)
 {
-	struct fsd_held_reply *replies = fsd_size_refresh_begin(d->inode);
+	struct fsd_size_wait *replies = fsd_size_refresh_begin(d->inode);
 	int rv = has_outdated_pages(&d->inode->cache) ? fsd_settle_ordinary(d->fs, d->inode) : 0;
 	off_t size;
 
@@ -404,6 +404,9 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 		c->is_dropping = true;
 	}
 	pthread_mutex_unlock(&lock);
+	/* Later, an lseek that waits for the size could keep the thread from settling. */
+	if (!takes && !fsd_is_settled(inode) && wrep_file_is_regular(file))
+		fsd_cache_outdate(fs, inode);
 	if (!takes)
 		return false;
 	if (!has_pages)

@@ -25,6 +25,7 @@ struct fsd_write {
 	bool written_back;   /* it is refused, and comes from a mapping */
 	bool is_write_back;  /* cache.h counts it among those from a mapping */
 	bool holds_pages;    /* cache.h counts it */
+	unsigned padding;    /* bytes at its end that are left out: size.h */
 	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
 };
 

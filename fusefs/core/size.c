@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -29,7 +30,7 @@ enum state {
 	REFRESHING, /* becomes KNOWN, unless a change makes it UNKNOWN first */
 };
 
-struct fsd_held_reply {
+struct fsd_size_wait {
 	struct fsd *fs;
 	fuse_req_t req;		 /* NULL once answered */
 	struct fsd_inode *inode; /* the request keeps it */
@@ -38,7 +39,7 @@ struct fsd_held_reply {
 	struct fsd_task watch;
 	int waited_ms;
 	bool is_seek;
-	struct fsd_held_reply *next;
+	struct fsd_size_wait *next;
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* every struct fsd_size */
@@ -61,6 +62,7 @@ static void note_cut(struct fsd_size *size, pid_t tid, uint64_t bytes) REQUIRES(
 	size->bytes = size->cut_at = bytes;
 	size->mover = tid;
 	size->cuts++;
+	size->padded_from = 0;
 }
 
 void fsd_size_doubt(struct fsd_inode *inode)
@@ -118,6 +120,8 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 {
 	struct fsd_size *size = &inode->cache.size;
 
+	if (size->padded_from)
+		size->padded_from = 0;
 	if (size->state == UNKNOWN)
 		return;
 	LOCK_SCOPE(lock);
@@ -129,6 +133,30 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 		size->state = is_cached ? KNOWN : EXPECTED;
 	else if (size->openings || !is_cached)
 		size->state = UNKNOWN;
+}
+
+void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len)
+{
+	uint64_t from = inode->cache.size.padded_from;
+
+	if (off < from && from < off + len)
+		atomic_compare_exchange_strong(&inode->cache.size.padded_from, &from, 0);
+}
+
+size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len)
+{
+	const uint64_t page_bytes = (uint64_t)getpagesize(), end = off + len;
+	uint64_t from = inode->cache.size.padded_from;
+	bool is_padding;
+
+	if (from <= off || from >= end)
+		return 0;
+	is_padding = (from - 1) / page_bytes == (end - 1) / page_bytes;
+	for (uint64_t at = from; is_padding && at < end; at++)
+		is_padding = !bytes[at - off];
+	if (!is_padding) /* a program uses the new size */
+		atomic_compare_exchange_strong(&inode->cache.size.padded_from, &from, 0);
+	return is_padding ? end - from : 0;
 }
 
 void fsd_size_changing(struct fsd_inode *inode)
@@ -149,9 +177,9 @@ static bool admit(struct fsd_size *size, enum fsd_size_reply kind, pid_t tid, ui
 	LOCK_SCOPE(lock);
 	const bool is_same = size->state == NEW || (size->state == KNOWN && size->bytes == bytes);
 
-	if (!is_same && (kind != FSD_SIZE_CUTS || size->raising))
+	if (!is_same && (kind != FSD_SIZE_CUTS || !is_tracked(size)))
 		return false;
-	size->state = is_same || (is_tracked(size) && !size->openings) ? KNOWN : UNKNOWN;
+	size->state = is_same || !size->openings ? KNOWN : UNKNOWN;
 	size->bytes = bytes;
 	if (kind != FSD_SIZE_REPORTS)
 		note_cut(size, tid, bytes);
@@ -161,7 +189,7 @@ static bool admit(struct fsd_size *size, enum fsd_size_reply kind, pid_t tid, ui
 /* ---- held replies ------------------------------------------------------------------------------- */
 
 /* False: a raise may yet take effect after this reply. */
-static bool prepare_change(struct fsd_held_reply *held)
+static bool prepare_change(struct fsd_size_wait *held)
 {
 	struct fsd_size *size = &held->inode->cache.size;
 	struct stat *st = &held->entry.attr;
@@ -184,10 +212,12 @@ static bool prepare_change(struct fsd_held_reply *held)
 	if (size->state != KNOWN || size->bytes != (uint64_t)st->st_size)
 		size->state = UNKNOWN;
 	note_cut(size, fuse_req_ctx(held->req)->pid, (uint64_t)st->st_size);
+	if (own > 0 && own < st->st_size)
+		size->padded_from = (uint64_t)own;
 	return true;
 }
 
-static bool prepare_report(struct fsd_held_reply *held)
+static bool prepare_report(struct fsd_size_wait *held)
 {
 	struct fsd_size *size = &held->inode->cache.size;
 
@@ -201,7 +231,7 @@ static bool prepare_report(struct fsd_held_reply *held)
 }
 
 /* Sends `error`, or else the reply if that is safe now. Blocks only without an error. */
-static void answer(struct fsd_held_reply *held, int error)
+static void answer(struct fsd_size_wait *held, int error)
 {
 	const struct fuse_entry_param *entry = &held->entry;
 	struct fsd *fs = held->fs;
@@ -223,7 +253,7 @@ static void answer(struct fsd_held_reply *held, int error)
 }
 
 /* lseek(2) holds the kernel's lock of the file, and returns the inode's size instead of the reply's. */
-static void detect_seek(struct fsd_held_reply *held)
+static void detect_seek(struct fsd_size_wait *held)
 {
 	if (!fsd_enter_as(held->fs, NULL, true))
 		return;
@@ -233,7 +263,7 @@ static void detect_seek(struct fsd_held_reply *held)
 	fsd_leave(held->fs);
 }
 
-static bool needs_refresh(const struct fsd_held_reply *held)
+static bool needs_refresh(const struct fsd_size_wait *held)
 {
 	/* Before Linux 5.16, the refresh may wait for the lock of the lseek to close a file. */
 	if (held->is_seek && held->fs->can_omit_flush)
@@ -244,7 +274,7 @@ static bool needs_refresh(const struct fsd_held_reply *held)
 
 static int watch(void *arg)
 {
-	struct fsd_held_reply *held = arg;
+	struct fsd_size_wait *held = arg;
 
 	held->waited_ms += LOOK_MS;
 	if (held->kind == FSD_SIZE_REPORTS && !held->is_seek)
@@ -256,9 +286,9 @@ static int watch(void *arg)
 	return held->req ? LOOK_MS : FSD_TASK_IDLE;
 }
 
-static void hold(struct fsd_held_reply *reply)
+static void hold(struct fsd_size_wait *reply)
 {
-	struct fsd_held_reply *held = malloc(sizeof(*held));
+	struct fsd_size_wait *held = malloc(sizeof(*held));
 	struct fsd_size *size = &reply->inode->cache.size;
 
 	if (!held) {
@@ -294,15 +324,18 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 		fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
 		return false;
 	}
-	hold(&(struct fsd_held_reply){
-		.fs = fs, .req = req, .inode = inode, .kind = kind, .entry = *reply});
+	hold(&(struct fsd_size_wait){.fs = fs,
+				     .req = req,
+				     .inode = inode,
+				     .kind = kind,
+				     .entry = *reply});
 	return true;
 }
 
-static void answer_all(struct fsd_held_reply *replies, int error)
+static void answer_all(struct fsd_size_wait *replies, int error)
 {
 	while (replies) {
-		struct fsd_held_reply *held = replies;
+		struct fsd_size_wait *held = replies;
 
 		replies = held->next;
 		fsd_task_stop(&held->watch);
@@ -320,11 +353,11 @@ bool fsd_size_is_awaited(struct fsd_inode *inode)
 	return inode->cache.size.held;
 }
 
-struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode)
+struct fsd_size_wait *fsd_size_refresh_begin(struct fsd_inode *inode)
 {
 	struct fsd_size *size = &inode->cache.size;
 	LOCK_SCOPE(lock);
-	struct fsd_held_reply *replies = size->held;
+	struct fsd_size_wait *replies = size->held;
 
 	size->held = NULL;
 	size->state = REFRESHING;
@@ -365,7 +398,7 @@ int fsd_size_raise(struct fsd_inode *inode, int device_fd, unsigned ticket, uint
 	return rv;
 }
 
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies)
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_size_wait *replies)
 {
 	struct fsd_size *size = &inode->cache.size;
 	bool stays;

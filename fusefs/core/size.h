@@ -12,6 +12,9 @@
  *   CREATE           Neither voided nor locked, so it returns a file that the kernel knows only with O_TRUNC (ops/open.c).
  *   OPEN, O_TRUNC    The cut at 0 zeroes nothing. The size stays unknown until a request shows that open(2) has returned.
  *
+ * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
+ * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
+ *
  * [any thread; the lock in size.c is taken after that in cache.c, and before that in settle.c]
  */
 #ifndef FUSEFS_CORE_SIZE_H
@@ -21,18 +24,19 @@
 #include "mount/mount.h"
 
 struct fsd_handle;
-struct fsd_held_reply;
+struct fsd_size_wait;
 struct fsd_inode;
 
 /* Part of each inode, all zero at first. The fields are private. */
 struct fsd_size {
-	uint64_t bytes;		     /* the kernel's size, if known */
-	uint64_t cut_at;	     /* the size in the last reply that could not be voided */
-	uint64_t raising;	     /* the target of the raise that is under way, or 0 */
-	struct fsd_held_reply *held; /* these wait for the next refresh */
-	unsigned cuts;		     /* counts the replies that could not be voided */
-	unsigned openings;	     /* handles with `sets_size` */
-	_Atomic pid_t mover;	     /* the thread whose call has set the size last, or 0 */
+	uint64_t bytes;		      /* the kernel's size, if known */
+	uint64_t cut_at;	      /* the size in the last reply that could not be voided */
+	uint64_t raising;	      /* the target of the raise that is under way, or 0 */
+	struct fsd_size_wait *held;   /* these wait for the next refresh */
+	_Atomic uint64_t padded_from; /* the kernel has zeroed the rest of this cached page; or 0 */
+	unsigned cuts;		      /* counts the replies that could not be voided */
+	unsigned openings;	      /* handles with `sets_size` */
+	_Atomic pid_t mover;	      /* the thread whose call has set the size last, or 0 */
 	_Atomic uint8_t state;
 };
 
@@ -52,6 +56,10 @@ void fsd_size_heard_handle(struct fsd_handle *handle);
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
 /* A write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
 void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached);
+/* The kernel reads `len` bytes at `off` into its cache. */
+void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len);
+/* How many bytes at the end of this write-back are the kernel's zeros, and no program's. Less than `len`. */
+size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len);
 /* A request that holds the kernel's lock of the file is about to set the size. Call it before the size is read. */
 void fsd_size_changing(struct fsd_inode *inode);
 /* The kernel's size may differ from the file's. */
@@ -67,14 +75,14 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 /* Does a reply wait for the next refresh? */
 bool fsd_size_is_awaited(struct fsd_inode *inode);
 /* A refresh begins, before the file's size is read. Returns the replies for its end, or NULL. */
-struct fsd_held_reply *fsd_size_refresh_begin(struct fsd_inode *inode);
+struct fsd_size_wait *fsd_size_refresh_begin(struct fsd_inode *inode);
 /* The ticket for fsd_size_raise(). Take it before the file's size is read. */
 unsigned fsd_size_ticket(struct fsd_inode *inode);
 /* Raises the kernel's size to `bytes`, and waits for that page's lock. 0; -EAGAIN: a cut has come since the ticket, or may still
  * be under way; -errno. */
 int fsd_size_raise(struct fsd_inode *inode, int device_fd, unsigned ticket, uint64_t bytes);
 /* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. [no thread that serves requests] */
-void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_held_reply *replies);
+void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_size_wait *replies);
 /* There is no thread for a refresh: the held requests fail with ENOMEM. */
 void fsd_size_refresh_failed(struct fsd_inode *inode);
 

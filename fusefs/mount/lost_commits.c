@@ -116,8 +116,9 @@ static void suspect_dead_mounts(void) REQUIRES(lock)
 	DIR *connections = fd < 0 ? NULL : fdopendir(fd);
 
 	if (!connections) {
-		fsd_log('W', "cannot list the FUSE connections: end the applications that have used "
-			     "the previous mount");
+		fsd_log('W',
+			"cannot list the FUSE connections: end the applications that have used "
+			"the previous mount");
 		if (fd >= 0)
 			close(fd);
 		return;
@@ -198,7 +199,8 @@ bool fsd_lost_commits_bar(const char *journal)
 	LOCK_SCOPE(lock);
 
 	for (size_t i = 1; i < record_count; i++) {
-		if ((records[i].journal != hash && records[i].journal != ANY_JOURNAL) || records[i].device == records[0].device)
+		if ((records[i].journal != hash && records[i].journal != ANY_JOURNAL) ||
+		    records[i].device == records[0].device)
 			continue;
 		if (!mount_exists(&records[i])) {
 			store(i, (struct record){0});

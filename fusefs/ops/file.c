@@ -135,6 +135,8 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	}
 	if (!fsd_enter(fs, req))
 		return;
+	if (!fi->lock_owner) /* only a read that bypasses the cache has one */
+		fsd_size_read(handle->inode, (uint64_t)off, size);
 	/* Over io_uring the reply's place in the ring is the buffer: no copy. */
 	if (fuse_req_is_uring(req) && fuse_req_get_payload(req, &buf, &room, NULL)) {
 		buf = own_buffer;
@@ -318,7 +320,7 @@ static int write_bytes(struct fsd_pend *pend)
 	int rv;
 
 	pend->op.done = write_done;
-	rv = wrep_file_write(pend->handle->inode->file, pend->bytes, pend->size, pend->off,
+	rv = wrep_file_write(pend->handle->inode->file, pend->bytes, pend->size - pend->write.padding, pend->off,
 			     &pend->op);
 	return rv == WREP_PENDING ? rv : commit_write(pend, rv);
 }
@@ -370,6 +372,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 						     .start = start_write,
 						     .reply = reply_write};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	const size_t padding = fi->writepage ? fsd_size_padding(handle->inode, buf, (uint64_t)off, size) : 0;
 	const struct fsd_pend args = {.ino = ino,
 				      .handle = handle,
 				      .bytes = buf,
@@ -378,6 +381,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 				      .flags = fi->flags,
 				      .write.cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
 				      .write.from_mapping = fi->writepage,
+.write.padding = (unsigned)padding,
 				      .killpriv = fsd_killpriv_of_file(fi)};
 	struct fsd_pend *pend;
 

@@ -192,7 +192,7 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 	fsd_inode_looked_up(fs, inode);
 	if (fi && (fsd_handle_of(fs, fi)->wrep.flags & O_TRUNC))
 		entry.attr.st_size = 0; /* the kernel may know the file: see core/size.h */
-	if (fi) /* a reply to CREATE cannot be voided */
+	if (fi)				/* a reply to CREATE cannot be voided */
 		fsd_size_opened(fs, fsd_handle_of(fs, fi), 0, (uint64_t)entry.attr.st_size);
 	else if (fsd_cache_holds_reply(req, inode, &entry, FSD_SIZE_REPORTS))
 		return 0;

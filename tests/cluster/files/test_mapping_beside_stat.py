@@ -91,3 +91,28 @@ def test_mode_that_changes_with_the_size_is_enforced(nodes):  # noqa: F811
     for mode in 0o755, 0o644:
         there.do(f"fd = open('rights', O_WRONLY | O_APPEND); write(fd, b'x'); fchmod(fd, {mode}); close(fd)")
         assert here.value("access('rights', X_OK)") == (mode == 0o755)
+
+
+EXTENSIONS = {
+    "ftruncate": "ftruncate(fd, 9000)",
+    "fallocate": "posix_fallocate(fd, 0, 9000)",
+    "same-page": "pwrite(fd, b'z', 6000)",
+    "next-page": "pwrite(fd, b'z', 9000)",
+    "direct": "pwrite(direct, b'z', 9000)",
+}
+
+
+@pytest.mark.parametrize("name", EXTENSIONS)
+def test_dirty_last_page_keeps_growth_that_arrives_during_an_extension(nodes, name):  # noqa: F811
+    """The dirty first page keeps the daemon from dropping the last one early."""
+    wait_delegating(nodes)
+    here, there = Program(nodes.nodes[0]), Program(nodes.nodes[1])
+    there.do(f"fd = open('{name}', O_CREAT | O_WRONLY); write(fd, b'x' * 5000); fsync(fd)")
+    here.do(f"fd, direct = open('{name}', O_RDWR), open('{name}', O_WRONLY)")
+    here.do("mapping = mmap.mmap(fd, 5000); mapping[0] = mapping[4999] = ord('y')")
+    there.do("write(fd, b'grown')")
+    here.do(f"{EXTENSIONS[name]}; fsync(fd)")
+    there.do("fsync(fd)")
+    assert nodes.nodes[2].path(name).read_bytes()[4998:5005] == b"xygrown"
+    here.do("mmap.mmap(fd, 5005)[5000:] = bytes(5); fsync(fd)")
+    assert nodes.nodes[2].path(name).read_bytes()[5000:5005] == bytes(5), "the program's own zeros count"

@@ -167,6 +167,25 @@ def test_descriptor_in_a_renamed_working_directory_stays_valid(three):
     assert leader.path("worked/f").stat().st_mode & 0o777 == 0o600
 
 
+def test_creation_that_meets_a_mapped_file_keeps_its_growth(three):
+    leader, _, stale = three.nodes
+    mapper, creator = Program(stale), Program(stale)
+    mapper.do("fd = open('mapped', O_RDWR | O_CREAT); write(fd, b'old'); fsync(fd); mapping = mmap.mmap(fd, 3)")
+    leader.path("mapped").write_bytes(b"new")
+    three.network.cut(2)
+    try:
+        leader.path("mapped").rename(leader.path("met"))
+        leader.path("met").write_bytes(b"new and more")
+        creator.send("fd = open('met', O_RDWR | O_CREAT)")
+        until("it waits", lambda: b"request_wait" in read_proc(creator.process.pid, "wchan"))
+    finally:
+        three.network.heal(2)
+    assert creator.receive() is None
+    until("the node has the growth", lambda: creator.value("pread(fd, 99, 0)") == b"new and more")
+    mapper.do("mapping[0] = ord('N'); fsync(fd)")
+    assert leader.path("met").read_bytes() == b"New and more"
+
+
 @pytest.mark.parametrize("three", ["contained"], indirect=True)
 def test_overtaken_calls_of_unseen_threads_change_nothing(three, agents):  # noqa: F811
     check_overtaken_calls(three, agents)
