@@ -100,6 +100,17 @@ void fsd_size_heard_handle(struct fsd_handle *handle)
 		handle->inode->cache.size.state = UNKNOWN;
 }
 
+void fsd_size_released(struct fsd *fs, struct fsd_handle *handle)
+{
+	fsd_size_heard_handle(handle);
+	if (!handle->inode || handle->inode->cache.size.state != EXPECTED)
+		return;
+	LOCK_SCOPE(lock);
+	if (handle->inode->cache.size.state == EXPECTED &&
+	    !fsd_inode_may_be_open(fs, handle->inode))
+		handle->inode->cache.size.state = KNOWN;
+}
+
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 {
 	struct fsd_size *size = &inode->cache.size;

@@ -15,7 +15,7 @@
  * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
  * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
  *
- * [any thread; the lock in size.c is taken after that in cache.c, and before that in settle.c]
+ * [any thread; the lock in size.c is taken after that in cache.c, and before those in settle.c and inode.c]
  */
 #ifndef FUSEFS_CORE_SIZE_H
 #define FUSEFS_CORE_SIZE_H
@@ -50,8 +50,10 @@ enum fsd_size_reply {
 
 /* The creation or truncating open by thread `tid` is about to succeed, and gives the kernel a size of `bytes`. */
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes);
-/* A system call uses the handle, or it is released. */
+/* A system call uses the handle. */
 void fsd_size_heard_handle(struct fsd_handle *handle);
+/* The handle ends, so all calls through it have returned. */
+void fsd_size_released(struct fsd *fs, struct fsd_handle *handle);
 /* Thread `tid` has begun another system call. */
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
 /* A write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
