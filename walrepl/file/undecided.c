@@ -260,7 +260,8 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	bool is_orphan;
 
 	if ((flags & O_ACCMODE) != O_RDWR || !wrep_side_opener_may_be_sqlite(w, name, flags) ||
-	    !wrep_names_split(name, &kind, base) || kind != WREP_WAL ||
+	    !wrep_names_split(name, &kind, base) ||
+	    (kind != WREP_WAL && (kind != WREP_SHM || !wrep_previous_is_open(w, base))) ||
 	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
 		return 0;
 	/* With --files=local, other programs may use such a name for a file of their own. */
@@ -270,9 +271,9 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	if (!is_orphan)
 		return 0;
 	wrep_logf(w, 'W',
-		  "refused the -wal to a program whose database was replaced: it must reopen the "
+		  "refused the %s to a program whose database was replaced: it must reopen the "
 		  "database database=%s",
-		  base);
+		  strrchr(name, '-'), base);
 	return -EISDIR; /* after any other error SQLite tries to open it for reading */
 }
 
