@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include "links.h"
+#include "state/side_names.h"
 #include "state/state.h"
 
 enum { FILE_ID = 1, LINK_ID, OTHER_ID, DIR_ID };
@@ -87,6 +88,61 @@ static void link_beyond_the_limit_changes_nothing(void **state)
 	assert_int_equal(apply(&e), 0);
 }
 
+#define FROM(name, below) \
+	.precondition = {.is_set = true, .source_name = name, .version_below = (below)}
+
+static void limit_on_the_version_holds_for_a_file_that_lives_on(void **state)
+{
+	struct wrep_version written = {.version = 2};
+
+	wrep_state_attach(replicated, FILE_ID, &written);
+	EXPECT(WREP_OUTDATED, UNLINK, .db_id = LINK_ID, FROM("link", 2));
+	EXPECT(WREP_OUTDATED, RENAME, .db_id = OTHER_ID, .name = "link",
+	       .condition = {true, LINK_ID, 1});
+	EXPECT(WREP_OUTDATED, RENAME, .db_id = FILE_ID, .name = "link",
+	       .condition = {true, LINK_ID, INT64_MAX}, FROM("file", 2));
+	EXPECT(WREP_OUTDATED, RENAME, .db_id = OTHER_ID, .name = "file", .exchanges = true,
+	       .condition = {true, FILE_ID, 1});
+	EXPECT(0, RENAME, .db_id = OTHER_ID, .name = "file", .exchanges = true,
+	       .condition = {true, FILE_ID, 2});
+	EXPECT(0, UNLINK, .db_id = LINK_ID, FROM("link", 3));
+}
+
+static void replay_that_meets_a_later_version_decides_alike(void **state)
+{
+	const struct wrep_entry exchange = {.type = WREP_ENTRY_RENAME,
+					    .db_id = OTHER_ID,
+					    .name = "file",
+					    .exchanges = true,
+					    .condition = {true, FILE_ID, 1}};
+	struct wrep_version written = {.version = 2};
+
+	wrep_state_attach(replicated, FILE_ID, &written);
+	assert_int_not_equal(apply(&exchange), 0);
+	replicated->multi.judged_until = last_index-- + 1;
+	assert_int_not_equal(apply(&exchange), 0);
+	assert_int_equal(apply(&exchange), 0); /* the manifest does not list this one */
+}
+
+#define NAMED(name) .precondition = {.is_set = true, .has_long_names = true, .source_name = name}
+
+static void directory_and_database_exclude_each_other_from_level_8(void **state)
+{
+	struct wrep_version database = {.sum.page_count = 1}, empty = {0};
+	struct wrep_change first = {.v = &empty, .e = {.db_id = OTHER_ID, .page_count = 1}};
+
+	wrep_state_attach(replicated, FILE_ID, &database);
+	EXPECT(-EPERM, MKDIR, .name = "file-wal", NAMED(""));
+	EXPECT(-EPERM, RENAME, .db_id = DIR_ID, .name = "link-journal", NAMED("dir"));
+	EXPECT(0, MKDIR, .name = "file-wal");
+	EXPECT(0, MKDIR, .name = "other-shm", NAMED(""));
+	EXPECT(-EPERM, RENAME, .db_id = FILE_ID, .name = "other", NAMED("file"));
+	assert_false(wrep_side_names_bar_commit(replicated, &first));
+	first.e.checks_directories = true;
+	assert_true(wrep_side_names_bar_commit(replicated, &first));
+	EXPECT(0, RENAME, .db_id = FILE_ID, .name = "other");
+}
+
 static void entry_keeps_its_bytes(void **state)
 {
 	static const uint8_t bytes[] = {14, 7, 1, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 'b'};
@@ -143,6 +199,9 @@ int main(void)
 		TEST(file_does_not_go_before_its_links),
 		TEST(rename_within_one_file_removes_a_name_only_on_purpose),
 		TEST(link_beyond_the_limit_changes_nothing),
+		TEST(limit_on_the_version_holds_for_a_file_that_lives_on),
+		TEST(replay_that_meets_a_later_version_decides_alike),
+		TEST(directory_and_database_exclude_each_other_from_level_8),
 		TEST(entry_keeps_its_bytes),
 		TEST(manifest_restores_a_link_only_to_an_older_file),
 	};

@@ -2,7 +2,6 @@
  *
  * A namesake's backing file is where the side file of `fix` would be. The Raft log keeps `fix` from being a database meanwhile
  * (state/side_names.h), but it may be empty or a regular file. So code that finds or removes side files by name asks here first.
- * For a directory, only the node that would make the database checks the rule.
  *
  * Any thread may call these functions. The table's lock is a leaf.
  */

@@ -12,7 +12,6 @@
 #include "db/links.h"
 #include "db/table.h"
 #include "file/file.h"
-#include "local/lock_file.h"
 #include "txn/proposal.h"
 #include "txn/waits.h"
 
@@ -35,7 +34,6 @@ int wrep_name_remove(struct wrep_db *db, const char *name, struct wrep_entry *e,
 	op->target = (struct wrep_pinned_name){.is_set = heir, .id = heir};
 	if (heir) {
 		e->type = WREP_ENTRY_RENAME;
-		e->precondition.version_below = 0;
 		rc = wrep_assume_target(db->w, e);
 	}
 	return rc ? rc : wrep_propose(db->w, db, e, 0, op);
@@ -81,16 +79,6 @@ static int exchange_with_link(struct wrep_db *db, const char *name, struct wrep_
 	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): exchanged() frees it
 }
 
-/* A lock file takes the exchange for a new version by this node, and forgets what other nodes have written before. */
-static int check_lock_files(struct wrep *w, const char *from, const char *to, pid_t tid)
-{
-	struct wrep_rename_condition unused;
-	char held[WREP_PATH_MAX + 1];
-
-	return wrep_lock_file_admit(w, wrep_lock_file_is_held(w, to, tid, held) ? held : from, to,
-				    &unused);
-}
-
 int wrep_name_vacate(struct wrep *w, const char *from, const char *to, struct wrep_op *op)
 {
 	struct wrep_db *db = wrep_db_record(w, to);
@@ -98,11 +86,8 @@ int wrep_name_vacate(struct wrep *w, const char *from, const char *to, struct wr
 	struct wrep_db *source = is_shared ? wrep_db_by_name(w, from) : NULL;
 	int rc = 0;
 
-	if (is_shared && source != db) {
-		rc = check_lock_files(w, from, to, op->tid);
-		if (!rc)
-			rc = exchange_with_link(db, to, op);
-	}
+	if (is_shared && source != db)
+		rc = exchange_with_link(db, to, op);
 	wrep_db_unref(source);
 	wrep_db_unref(db);
 	return rc;

@@ -51,6 +51,7 @@ struct lock_file {
 
 struct change {
 	uint64_t path_hash, index;
+	uint64_t written_id; /* a write changes the file under all its names; 0: it is no write */
 };
 
 struct wrep_lock_files {
@@ -147,7 +148,7 @@ void wrep_lock_file_gone(struct wrep *w, const char *path)
 
 /* The file that applications find under a name; all zero if there is none. */
 struct shown {
-	uint64_t id;
+	uint64_t id, name_id;	  /* they differ for a hard link */
 	uint64_t local_version;	  /* what they read */
 	uint64_t version, index;  /* what the log says */
 	uint64_t foreign_version; /* the last that another node has committed */
@@ -161,7 +162,11 @@ static struct shown look(struct wrep *w, const char *name)
 	if (!db)
 		return shown;
 	pthread_mutex_lock(&db->lock);
-	shown = (struct shown){record->id, db->local.version, db->state.version, db->state.index,
+	shown = (struct shown){db->id,
+			       record->id,
+			       db->local.version,
+			       db->state.version,
+			       db->state.index,
 			       db->local.foreign_version};
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(record);
@@ -270,7 +275,8 @@ static bool other_has_changed(struct wrep_lock_files *all, const struct record *
 	pthread_mutex_lock(&all->lock);
 	is_complete = all->recent[all->change_count % RECENT_CHANGES].index <= r->seen.index;
 	for (const struct change *c = all->recent; c < all->recent + RECENT_CHANGES; c++)
-		has_changed |= c->path_hash == hash && c->index > r->seen.index;
+		has_changed |= (c->path_hash == hash || (now->id && c->written_id == now->id)) &&
+			       c->index > r->seen.index;
 	pthread_mutex_unlock(&all->lock);
 	return has_changed || (!(is_complete && r->is_tracked) && now->index > r->seen.index);
 }
@@ -296,7 +302,7 @@ int wrep_lock_file_admit(struct wrep *w, const char *path, const char *target,
 		return -ESTALE;
 	}
 	if (rlog_format_needed(w->log) >= WREP_CONDITION_LEVEL)
-		*out = (struct wrep_rename_condition){true, now.id, now.version};
+		*out = (struct wrep_rename_condition){true, now.name_id, now.version};
 	return 0;
 }
 
@@ -308,14 +314,7 @@ static uint64_t id_of(const struct wrep *w, const char *path)
 {
 	const struct wrep_tree_node *n = wrep_tree_find_path(w->state->names, path);
 
-	return n && !n->is_dir ? n->id : 0;
-}
-
-static uint64_t version_of(const struct wrep *w, uint64_t id)
-{
-	const struct wrep_tree_node *n = wrep_tree_find(w->state->names, id);
-
-	return wrep_state_version(w->state, wrep_tree_follow(w->state->names, n)->id)->version;
+	return n && !n->is_dir ? wrep_tree_follow(w->state->names, n)->id : 0;
 }
 
 static void watch_name(struct wrep_lock_watch *watch, const char *path, uint64_t id)
@@ -339,7 +338,7 @@ void wrep_lock_files_before(struct wrep *w, const struct wrep_entry *e,
 		return;
 	n = wrep_tree_find(w->state->names, e->db_id);
 	if (n && !n->is_dir)
-		watch_name(watch, n->path, writes ? ANY_CHANGE : n->id);
+		watch_name(watch, n->path, writes ? ANY_CHANGE : id_of(w, n->path));
 	else if (n && e->exchanges)
 		watch_name(watch, n->path, 0);
 }
@@ -366,14 +365,15 @@ void wrep_lock_files_after(struct wrep *w, const struct wrep_lock_watch *watch, 
 		const char *path = watch->names[i].path;
 		const uint64_t was = watch->names[i].id, id = id_of(w, path);
 		/* Only this thread changes a version. */
-		const struct seen now = {id, id ? version_of(w, id) : 0, index};
+		const struct seen now = {id, id ? wrep_state_version(w->state, id)->version : 0,
+					 index};
 
 		if (id == was)
 			continue;
 		pthread_mutex_lock(&all->lock);
 		if (!is_own)
 			all->recent[all->change_count++ % RECENT_CHANGES] =
-				(struct change){hash_of(path), index};
+				(struct change){hash_of(path), index, was == ANY_CHANGE ? id : 0};
 		for (size_t s = 0; s < SUFFIXES; s++)
 			follow(find(all, path, suffixes[s]), was, &now, is_own);
 		pthread_mutex_unlock(&all->lock);

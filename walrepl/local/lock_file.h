@@ -3,7 +3,7 @@
  * and these requests fail with -ESTALE if another node has made, replaced, written or removed their target since then:
  *
  *  - the rename of the lock file to a replicated name (git's refs and index);
- *  - a rename over NAME, or the removal of NAME, by the process that made the lock file with O_EXCL (git's packed-refs,
+ *  - a rename over NAME, its exchange or its removal, by the process that made the lock file with O_EXCL (git's packed-refs,
  *    and its deletion of a ref).
  *
  * Changes that this node made do not count, as on a local disk.

@@ -12,9 +12,11 @@
 #include "base/wrep.h"
 #include "db/announce.h"
 #include "db/directory.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "local/tree.h"
 #include "names/names.h"
+#include "names/namesake.h"
 #include "record/entry.h"
 #include "snapshot/restore.h"
 #include "state/state.h"
@@ -90,6 +92,25 @@ static void release(struct wrep_work *work)
 	wrep_dir_unref(((struct dir_work *)work)->dir);
 }
 
+/* Makes and shows it. 0 or -errno. */
+static int place(struct wrep_dir *d, const struct wrep_entry *e, uint64_t index)
+{
+	/* Below that level, a database beside it may be using the name. */
+	const bool takes_name = e->precondition.has_long_names;
+	int rc;
+
+	if (takes_name)
+		wrep_namesake_arrives(d->w, e->name, index);
+	rc = wrep_dir_ensure(d->w, d->path, e);
+	if (!rc) /* it was there before a fetch */
+		rc = wrep_locals_return(d->w, d->id, d->path);
+	if (!rc)
+		wrep_dir_show(d, index);
+	if (takes_name)
+		wrep_namesakes_remove(d->w, e->name);
+	return rc;
+}
+
 static void run_mkdir(struct wrep *w, struct wrep_work *work)
 {
 	struct dir_work *change = (struct dir_work *)work;
@@ -103,15 +124,11 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	if (!rc)
-		rc = wrep_dir_ensure(w, d->path, &e);
-	if (!rc) /* it was there before a fetch */
-		rc = wrep_locals_return(w, d->id, d->path);
+		rc = place(d, &e, work->index);
 	if (wrep_is_shortage(rc)) {
 		wrep_put_off_for_space(w, work, d->path, rc, &change->logged);
 		return;
 	}
-	if (!rc)
-		wrep_dir_show(d, change->work.index);
 	wrep_work_end(&change->work, rc);
 	if (rc)
 		wrep_fatalf(w,
@@ -214,6 +231,8 @@ static struct dir_work *new_work(const struct wrep_work_ops *ops, struct wrep_di
 	work->dir = wrep_dir_ref(d);
 	work->work.index = index;
 	wrep_work_is_about(&work->work, WREP_LANE_NAMES);
+	if (ops != &dirattr_ops)
+		wrep_namesake_order(d->w, &work->work);
 	return work;
 }
 

@@ -34,7 +34,7 @@
  *               64: u32 commit_mode | 68: u32 dropped_count
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
- *               a copy in version 7: 2: u16 tail as below, not 0
+ *               in version 7: 2: u16 tail as below, 0 unless it is a copy
  *   of a regular file
  *   PAGES        2: u16 1
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
@@ -70,7 +70,7 @@
  *   4 (level 5): XATTR, which alone is of this version.
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
  *   6 (level 7): the envelope with a precondition.
- *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT of a copy that ends within a page.
+ *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT that makes a database, or ends within a page.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -368,7 +368,7 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 		rlog_put32(p + 64, e->commit_mode);
 		rlog_put32(p + 68, e->dropped_count);
 	}
-	if (e->tail && !e->plain) {
+	if ((e->tail && !e->plain) || e->checks_directories) {
 		p[1] = ENTRY_VERSION_NAMES;
 		rlog_put16(p + 2, e->tail);
 	}
@@ -594,7 +594,8 @@ static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 
 	if (p[1] == ENTRY_VERSION_NAMES) {
 		e->tail = said;
-		return said ? 0 : -EBADMSG;
+		e->checks_directories = true;
+		return 0;
 	}
 	if (!e->plain)
 		return said ? -EBADMSG : 0;
@@ -712,7 +713,8 @@ static int decode_member(const uint8_t *p, size_t len, size_t *at, struct wrep_e
 		return -EBADMSG;
 	bytes = rlog_get32(p + *at);
 	if (bytes < COMMIT_BYTES || bytes > len - start || padded(bytes) > len - start ||
-	    p[start] != WREP_ENTRY_COMMIT || p[start + 1] >= ENTRY_VERSION_PLAIN)
+	    p[start] != WREP_ENTRY_COMMIT || p[start + 1] == ENTRY_VERSION_PLAIN ||
+	    rlog_get16(p + start + 2))
 		return -EBADMSG;
 	for (size_t i = bytes; i < padded(bytes); i++)
 		if (p[start + i] != 0)
@@ -746,11 +748,13 @@ static bool suits(const struct wrep_precondition *c, enum wrep_entry_type type)
 		type == WREP_ENTRY_UNLINK || type == WREP_ENTRY_RMDIR || type == WREP_ENTRY_RENAME;
 	const bool has_target =
 		type == WREP_ENTRY_CREATE || type == WREP_ENTRY_MKDIR || type == WREP_ENTRY_RENAME;
+	const bool has_version =
+		type == WREP_ENTRY_UNLINK || (type == WREP_ENTRY_RENAME && c->has_long_names);
 	const uint32_t xattr_flags = type == WREP_ENTRY_XATTR ? XATTR_CREATE | XATTR_REPLACE : 0;
 
 	return (has_source || has_target || xattr_flags) &&
 	       has_source == (c->source_name[0] != 0) && (has_source || !c->source_dir) &&
-	       (has_target || !c->target_dir) && (type == WREP_ENTRY_UNLINK || !c->version_below) &&
+	       (has_target || !c->target_dir) && (has_version || !c->version_below) &&
 	       (type == WREP_ENTRY_RENAME || !c->replaced_dir) && !(c->xattr_flags & ~xattr_flags);
 }
 

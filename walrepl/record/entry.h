@@ -109,6 +109,7 @@ struct wrep_entry {
 	bool plain;    /* PAGES, COMMIT: of a regular file; CREATE: of a symbolic link */
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
+	bool checks_directories; /* it makes no database if a directory has a side file's name */
 	uint16_t tail;	       /* of a regular file or a copy: the bytes of its last page; 0: all */
 	uint64_t base_version; /* it leads from this version to base_version + 1 */
 	uint64_t checksum;     /* of the whole database afterwards (pagesum.h) */
@@ -131,7 +132,7 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
-	if (e->link_to || e->exchanges || (e->tail && !e->plain))
+	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories)
 		return RLOG_FORMAT_NAMES;
 	if (e->precondition.is_set)
 		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES

@@ -1,5 +1,5 @@
 /* Which multi-commits took effect, as far as a restart must know. The list also holds the other entries that
- * side_names.h has refused. Private to walrepl. */
+ * wrep_side_names_judge() has refused. Private to walrepl. */
 #ifndef WALREPL_STATE_MULTI_LIST_H
 #define WALREPL_STATE_MULTI_LIST_H
 

@@ -17,13 +17,13 @@ static bool is_database(const struct wrep_version *v)
 }
 
 /* Does a file have the name of a side file of `path`? */
-static bool is_taken(const struct wrep_replicated *s, const char *path)
+static bool is_taken(const struct wrep_replicated *s, const char *path, bool or_directory)
 {
 	char name[WREP_FILE_NAME_SIZE];
 
 	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++) {
 		wrep_names_file(path, kind, name);
-		if (find_file(s, name))
+		if (or_directory ? wrep_tree_find_path(s->names, name) : find_file(s, name))
 			return true;
 	}
 	return false;
@@ -39,15 +39,17 @@ const struct wrep_tree_node *wrep_side_names_base(const struct wrep_replicated *
 	return find_file(s, base);
 }
 
-bool wrep_side_names_bar_name(const struct wrep_replicated *s, const struct wrep_tree_node *n,
-			      const char *path)
+bool wrep_side_names_bar_name(const struct wrep_replicated *s, const struct wrep_entry *e,
+			      const struct wrep_tree_node *n, const char *path)
 {
 	const struct wrep_tree_node *base = wrep_side_names_base(s, path);
+	const bool is_dir = n ? n->is_dir : e->type == WREP_ENTRY_MKDIR;
 
-	if (n && n->is_dir)
+	if (is_dir && !e->precondition.has_long_names)
 		return false;
 	return (base && is_database(wrep_tree_follow(s->names, base)->data)) ||
-	       (n && is_database(wrep_tree_follow(s->names, n)->data) && is_taken(s, path));
+	       (n && !is_dir && is_database(wrep_tree_follow(s->names, n)->data) &&
+		is_taken(s, path, e->precondition.has_long_names));
 }
 
 bool wrep_side_names_bar_commit(const struct wrep_replicated *s, const struct wrep_change *c)
@@ -59,7 +61,7 @@ bool wrep_side_names_bar_commit(const struct wrep_replicated *s, const struct wr
 		return false;
 	file = wrep_tree_find(s->names, c->e.db_id);
 	for (const struct wrep_tree_node *n = file; n; n = wrep_tree_next_link(s->names, file, &at))
-		if (is_taken(s, n->path))
+		if (is_taken(s, n->path, c->e.checks_directories))
 			return true;
 	return false;
 }

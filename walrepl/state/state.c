@@ -186,7 +186,7 @@ static int check_precondition(const struct wrep_replicated *s, const struct wrep
 			return WREP_OUTDATED;
 		return n->was_exchanged ? -ESTALE : -ENOENT; /* an exchange frees no name */
 	}
-	if (v && c->version_below && v->version >= c->version_below)
+	if (v && e->type == WREP_ENTRY_UNLINK && c->version_below && v->version >= c->version_below)
 		return WREP_OUTDATED;
 	if (e->type == WREP_ENTRY_UNLINK || e->type == WREP_ENTRY_RMDIR)
 		return 0;
@@ -285,10 +285,10 @@ static int remove_directory(struct wrep_replicated *s, uint64_t index, const str
 
 /* After a restart the target may have been restored with a later version than it had at this entry. That decides alike:
  * versions only grow, and the target of a RENAME that took effect got no further one. */
-static bool condition_holds(const struct wrep_rename_condition *c,
-			    const struct wrep_tree_node *there)
+static bool condition_holds(const struct wrep_entry *e, const struct wrep_tree_node *there)
 {
-	const struct wrep_version *v = there && !there->is_dir ? there->data : NULL;
+	const struct wrep_rename_condition *c = &e->condition;
+	const struct wrep_version *v = there && !there->is_dir && !e->exchanges ? there->data : NULL;
 
 	if (!c->is_set)
 		return true;
@@ -320,7 +320,7 @@ static int rename_any(struct wrep_replicated *s, uint64_t index, const struct wr
 		leave(out, -EIO);
 		return 0;
 	}
-	if (!condition_holds(&e->condition, there)) {
+	if (!condition_holds(e, there)) {
 		refuse(out, e->exchanges ? WREP_OUTDATED : -ESTALE);
 		return 0;
 	}
@@ -355,12 +355,12 @@ static int set_attributes(struct wrep_replicated *s, uint64_t index, const struc
 static int check_side_names(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 			    const struct wrep_tree_node *n)
 {
-	const bool has_target = e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_RENAME;
+	const bool has_target = !n || e->type == WREP_ENTRY_RENAME;
 	const struct wrep_tree_node *from = n ? wrep_side_names_base(s, n->path) : NULL;
 	const struct wrep_tree_node *to = has_target ? wrep_side_names_base(s, e->name) : NULL;
 	const struct wrep_tree_node *other =
 		has_target && e->exchanges ? wrep_tree_find_path(s->names, e->name) : NULL;
-	const bool bars_other = n && other && wrep_side_names_bar_name(s, other, n->path);
+	const bool bars_other = n && other && wrep_side_names_bar_name(s, e, other, n->path);
 
 	s->beside[0] = from ? from->id : 0;
 	s->beside[1] = to ? to->id : 0;
@@ -369,7 +369,32 @@ static int check_side_names(struct wrep_replicated *s, uint64_t index, const str
 	if (e->type == WREP_ENTRY_CREATE && e->link_to)
 		n = wrep_tree_find(s->names, e->link_to);
 	return wrep_side_names_judge(s, index,
-				     bars_other || wrep_side_names_bar_name(s, n, e->name));
+				     bars_other || wrep_side_names_bar_name(s, e, n, e->name));
+}
+
+/* Has the file of the name `n` a version above `limit`, and does it outlive the entry? `moves`: so does the name. */
+static bool survivor_is_newer(const struct wrep_tree *t, const struct wrep_tree_node *n, bool moves,
+			      uint64_t limit)
+{
+	const struct wrep_tree_node *file = n && !n->is_dir ? wrep_tree_follow(t, n) : NULL;
+	const struct wrep_version *v = file && (moves || file != n) ? file->data : NULL;
+
+	return v && v->version > limit;
+}
+
+/* The limits on the versions of files that are exchanged, or have other names. Those get further versions, which a replay may meet.
+ * So the manifest lists the refusals, as for side names. 0, WREP_OUTDATED or -ENOMEM. */
+static int check_survivors(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
+			   const struct wrep_tree_node *n)
+{
+	const uint64_t below = e->precondition.version_below;
+	const bool is_outdated =
+		(below && survivor_is_newer(s->names, n, e->type == WREP_ENTRY_RENAME, below - 1)) ||
+		survivor_is_newer(s->names, wrep_tree_find(s->names, e->condition.id), e->exchanges,
+				  e->condition.version);
+	const int rc = wrep_side_names_judge(s, index, is_outdated);
+
+	return rc == -EPERM ? WREP_OUTDATED : rc;
 }
 
 int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
@@ -399,9 +424,11 @@ int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const str
 		error = -ENAMETOOLONG;
 	if (!error && !is_past)
 		error = check_side_names(s, index, e, n);
+	if (!error && !is_past)
+		error = check_survivors(s, index, e, n);
 	if (error == -ENOMEM)
 		return error;
-	if (error == -EPERM && makes && !e->link_to) /* the repeated call makes a side file */
+	if (error == -EPERM && e->type == WREP_ENTRY_CREATE && !e->link_to) /* the repeated call makes a side file */
 		error = WREP_OUTDATED;
 	if (error && is_past) /* it may be this entry that removed it */
 		leave(out, -EIO);

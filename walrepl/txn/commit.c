@@ -209,7 +209,7 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 
 /* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
  * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
-static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
+static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
 {
 	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
 	e->type = WREP_ENTRY_COMMIT;
@@ -229,6 +229,8 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 	e->dropped_count = c->sending.dropped_count;
 	e->plain = c->mode == WREP_COMMIT_PLAIN;
 	e->tail = c->tail;
+	e->checks_directories = !e->plain && !wrep_db_holds_database(c->db) &&
+				rlog_format_needed(c->db->w->log) >= RLOG_FORMAT_NAMES;
 	e->mtime_ns = c->mtime_ns;
 }
 
@@ -936,8 +938,13 @@ static int encode(struct wrep_multi_commit *g)
 	struct wrep_entry *members = calloc(g->count, sizeof *members);
 	int rc = members ? 0 : -ENOMEM;
 
-	for (uint32_t i = 0; i < g->count && !rc; i++)
-		commit_describe(g->members[i], &members[i]);
+	for (uint32_t i = 0; i < g->count && !rc; i++) {
+		struct wrep_commit *c = g->members[i];
+
+		pthread_mutex_lock(&c->db->lock);
+		commit_describe(c, &members[i]);
+		pthread_mutex_unlock(&c->db->lock);
+	}
 	if (!rc) {
 		g->request.buf = wrep_entry_alloc_group(members, g->count);
 		rc = g->request.buf ? 0 : -ENOMEM;
