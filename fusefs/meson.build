@@ -159,6 +159,7 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
+  'ops/retyped.c',
   'ops/strict.c',
   'ops/xattr.c',
 )

@@ -44,6 +44,7 @@
 #include "mount/status_socket.h"
 #include "node/process.h"
 #include "ops/ops.h"
+#include "ops/retyped.h"
 #include "reads.h"
 
 /* ---- aliases ------------------------------------------------------------------------------------ */
@@ -313,6 +314,12 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
 	if (strcmp(name, ".") != 0)
 		note_path(req, parent, rv ? NULL : inode, waited, moves);
+	if (!fsd_is_internal(fs, req) &&
+	    fsd_retyped_restarts(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode) &&
+	    (waited || look)) { /* else it answers a call that has made the name */
+		fsd_inode_unref(fs, inode);
+		rv = -ESTALE;
+	}
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
 	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
 		reply_alias(fs, req, inode);

@@ -99,6 +99,24 @@ def test_rename_loses_to_the_same_rename_between_its_lookups(workspace, tmp_path
     assert finish(late) == "ENOENT"
 
 
+def test_rename_to_itself_survives_a_directory_between_its_lookups(workspace, tmp_path_factory):
+    """The kernel finds a file and then a directory, and would return EISDIR without asking."""
+    hold = tmp_path_factory.mktemp("lookup") / "hold"
+    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_lookup')}", f"HOLD={hold}"]
+    cluster = at_level_7(Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start())
+    changer, renamer = cluster.nodes
+    python(changer, "open('job', 'w').write('work')")
+    cluster.wait_equal()
+    hold.touch()
+    late = start(renamer, RENAME.replace("claimed", "job"))
+    try:
+        until("the source's lookup is held back", hold.read_text)
+        python(changer, "import os; os.unlink('job'); os.mkdir('job')")
+    finally:
+        hold.unlink()
+    assert finish(late) == "ok"
+
+
 def test_thread_opens_a_file_under_its_new_name(three):
     script = """
 import os
