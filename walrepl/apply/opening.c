@@ -24,6 +24,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/permission.h"
 #include "db/previous.h"
 #include "db/sides.h"
@@ -99,6 +100,8 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 
 	if (op->meets_file && !owner_may_open(f, op->creator, flags))
 		return -ESTALE;
+	if (op->meets_file && wrep_db_has_links(f->db) && wrep_db_holds_database(f->db))
+		return -ESTALE; /* only a lookup notes the name: see names/hard_link.h */
 	if (f->db->files[WREP_DB] != f)
 		return admit_removed(f, flags);
 	rc = wrep_sides_admit(f->db, flags);
@@ -171,6 +174,7 @@ struct wrep_waiter {
 	struct wrep_op *op;	       /* w->lock, so not in `work`; NULL: it has been ended */
 	bool listed;		       /* w->lock */
 	bool awaits_leader;	       /* w->lock: in no queue, until the leader has answered */
+	bool is_in_time;	       /* it has come before a removal of the file was delivered */
 	bool is_announced;	       /* to the delegations */
 	struct wrep *w;
 	struct wrep_file *file; /* the one meant, a reference; NULL: whatever has the name */
@@ -360,19 +364,21 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	return rc;
 }
 
-/* The removal is delivered, and may not be applied yet. */
+/* The removal is delivered, and may not be applied yet. An open that it has overtaken counts as one just before it, also
+ * for SQLite: db/previous.h protects the next database. */
 static int open_removed(struct wrep *w, const struct wrep_waiter *o, struct wrep_op *op)
 {
 	const bool is_late = may_write(o->flags) && wrep_stale_now(w);
+	const int flags = o->is_in_time ? o->flags & ~O_NOFOLLOW : o->flags;
 	struct wrep_db *db = o->work.db;
 	LOCK_SCOPE(db->lock);
 
 	if (!o->file && wrep_db_may_linger(db) && !(o->flags & O_EXCL))
 		return WREP_OUTDATED; /* O_CREAT has met the file, and can create it now */
-	if (!o->file || !wrep_db_may_linger(db) || may_be_sqlite(db, o->flags) ||
+	if (!o->file || !wrep_db_may_linger(db) || may_be_sqlite(db, flags) ||
 	    (is_late && db->files[WREP_DB]))
 		return -ESTALE;
-	return wrep_file_opened(o->file, o->flags, false, op);
+	return wrep_file_opened(o->file, flags, false, op);
 }
 
 static void run_open(struct wrep *w, struct wrep_work *work)
@@ -421,6 +427,7 @@ struct wrep_work *wrep_open_new(struct wrep_db *db, struct wrep_file *f, int fla
 	o->op = op;
 	o->file = f ? wrep_file_ref(f) : NULL;
 	o->flags = flags;
+	o->is_in_time = !wrep_db_is_removed(db);
 	wrep_work_is_about(&o->work, db->id);
 	return &o->work;
 }

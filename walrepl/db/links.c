@@ -13,8 +13,8 @@
 #include "sqlite/names.h"
 
 struct hard_link {
-	char no_target[1]; /* first: `db->link` points here, and owns the struct */
-	_Atomic bool was_looked_up;
+	char no_target[1];	       /* first: `db->link` points here, and owns the struct */
+	const struct wrep_file *found; /* no reference: it is only compared */
 	struct wrep_db *db, *file;
 	LIST_ENTRY(hard_link) sibling; /* while it is shown */
 };
@@ -128,15 +128,24 @@ bool wrep_links_are_below(struct wrep_db *file, const char *dir)
 	return link;
 }
 
-void wrep_links_note_lookup(struct wrep_db *db)
+void wrep_links_note_lookup(struct wrep_db *db, const struct wrep_file *f)
 {
-	if (db && wrep_db_is_hard_link(db))
-		link_of(db)->was_looked_up = true;
+	link_of(db)->found = f;
 }
 
-bool wrep_links_take_lookup(struct wrep_db *db)
+bool wrep_links_has_led_to(const struct wrep_db *db, const struct wrep_file *f)
 {
-	return wrep_db_is_hard_link(db) && atomic_exchange(&link_of(db)->was_looked_up, false);
+	return f && link_of(db)->found == f;
+}
+
+void wrep_links_hold(struct wrep_db *file)
+{
+	file->listing.link_marks++;
+}
+
+void wrep_links_release(struct wrep_db *file)
+{
+	file->listing.link_marks--;
 }
 
 int wrep_links_admit_sqlite(struct wrep_db *db)

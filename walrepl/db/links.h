@@ -39,10 +39,13 @@ int wrep_links_admit_sqlite(struct wrep_db *db);
  * be played into the database. Needs no lock. */
 int wrep_links_admit_side_copy(struct wrep_db *db, const char *name);
 
-/* A program has looked up the name of `db`, which may be NULL. An open does not tell which name it has used. */
-void wrep_links_note_lookup(struct wrep_db *db);
-/* Is `db` a hard link for which that has happened since the last call? */
-bool wrep_links_take_lookup(struct wrep_db *db);
+/* A lookup of the hard link `db` has found the file `f`. An open does not tell which name it has used. */
+void wrep_links_note_lookup(struct wrep_db *db, const struct wrep_file *f) REQUIRES(db->lock);
+/* Is `f`, which may be NULL, what the last such lookup has found? Both need the lock of the file, not that of the link. */
+bool wrep_links_has_led_to(const struct wrep_db *db, const struct wrep_file *f) REQUIRES(db->lock);
+/* Between these two, wrep_db_has_links() stays true for `file`, even if its last hard link goes. */
+void wrep_links_hold(struct wrep_db *file);
+void wrep_links_release(struct wrep_db *file);
 
 /* For table.c: the hard link `db` enters or leaves the table of names, or leaves that of ids. */
 void wrep_links_show(struct wrep_db *db) REQUIRES(db->w->lock);

@@ -2,6 +2,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include "base/io.h"
 #include "base/report.h"
 #include "db/links.h"
 #include "db/namesakes.h"
@@ -11,6 +13,7 @@
 #include "file/file.h"
 #include "file/namesake.h"
 #include "file/special.h"
+#include "fresh/in_use.h"
 #include "links.h"
 #include "local/links.h"
 #include "local/local.h"
@@ -43,6 +46,37 @@ static int refuse_removed(struct wrep_db *db)
 	return rc;
 }
 
+struct question {
+	struct wrep_op op; /* first */
+	struct wrep *w;
+	struct wrep_request *request;
+};
+
+static void answered(struct wrep_op *op, int result)
+{
+	struct question *q = (struct question *)op;
+
+	wrep_wait_wake(q->w, q->request, result);
+	free(q);
+}
+
+/* A second name would end the writes of an application there. */
+static int ask_other_nodes(struct wrep_db *db, struct wrep_op *op)
+{
+	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;
+	struct question *q = malloc(sizeof *q);
+	int rc;
+
+	if (!q)
+		return -ENOMEM;
+	*q = (struct question){{.done = answered}, db->w, wrep_wait_for_step(op)};
+	op->notes.found_idle = true; /* a failure ends the request */
+	rc = wrep_in_use_ask(db, late_ms, &q->op);
+	if (rc != WREP_PENDING)
+		answered(&q->op, rc);
+	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): answered() frees it
+}
+
 static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *op)
 {
 	struct wrep_db *db = f->db;
@@ -68,6 +102,9 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 			       : wrep_wait_closed(op, db, 0);
 	if (wrep_orphans_wait(w, to))
 		return refuse(w, to, "a side file was copied there; copy its database too");
+	if (wrep_file_is_database(f) && !op->notes.found_idle)
+		return ask_other_nodes(db, op);
+	op->notes.found_idle = false; /* a repeated request asks again */
 	(void)snprintf(e.name, sizeof e.name, "%s", to);
 	rc = wrep_assume_target(w, &e);
 	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);

@@ -21,12 +21,24 @@ static struct wrep_file *seen(struct wrep_db *db, enum wrep_kind kind)
 	return wrep_db_seen(db, kind);
 }
 
-static void note_lookup(struct wrep *w, const char *name)
+/* `f` was found as `name`, which is not its first name. False: no hard link to it has that name any more. The note comes before the
+ * last look, so an applier that moves the link afterwards finds it (names/hard_link.h). */
+static bool note_hard_link(struct wrep_file *f, const char *name)
 {
-	struct wrep_db *record = wrep_db_record(w, name);
+	struct wrep_db *db = f->db, *link = wrep_db_record(db->w, name), *still = NULL;
+	bool holds = link != db && wrep_links_follow(link) == db;
 
-	wrep_links_note_lookup(record);
-	wrep_db_unref(record);
+	if (holds) {
+		pthread_mutex_lock(&db->lock);
+		if (db->files[WREP_DB] == f)
+			wrep_links_note_lookup(link, f);
+		pthread_mutex_unlock(&db->lock);
+		still = wrep_db_record(db->w, name);
+		holds = still == link;
+	}
+	wrep_db_unref(still);
+	wrep_db_unref(link);
+	return holds;
 }
 
 int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
@@ -37,12 +49,16 @@ int wrep_lookup(struct wrep *w, const char *name, struct wrep_file **out)
 	const bool may_come = db ? kind == WREP_DB : kind != WREP_SUPER;
 	int rc;
 
-	if (db && kind == WREP_DB && wrep_db_has_links(db))
-		note_lookup(w, name);
 	*out = db && kind != WREP_SUPER ? seen(db, kind) : NULL;
 	if (*out) {
+		const bool holds =
+			kind != WREP_DB || !strcmp(db->name, name) || note_hard_link(*out, name);
+
 		wrep_db_unref(db);
-		return 0;
+		if (holds)
+			return 0;
+		wrep_file_unref(*out);
+		return wrep_lookup(w, name, out);
 	}
 	if (db && kind == WREP_DB)
 		rc = wrep_name_has_changed(w, name, db) ? wrep_lookup(w, name, out) : -ENOENT;

@@ -11,6 +11,7 @@
 #include "base/work.h"
 #include "closes.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/naming.h"
 #include "db/previous.h"
 #include "db/users.h"
@@ -91,6 +92,8 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 /* Is there nothing that the applier has to do first? */
 static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
+	if (wrep_db_has_links(db) && wrep_db_holds_database(db)) /* see names/hard_link.h */
+		return false;
 	return !db->sender.aborts && !db->apply.last_closing && !db->apply.found_unused &&
 	       !wrep_delegation_open_waits(db->w, db->id) && ops_of(db)->open(db) == 0;
 }

@@ -95,6 +95,9 @@ enum wrep_fresh_kind {
 	/* Between any two members. */
 	WREP_FRESH_WATCH,   /* the sender watches these slots, or wants to */
 	WREP_FRESH_WATCHED, /* the sender's changes recall them from now on */
+	WREP_FRESH_ASK_USE, /* these three: see in_use.h */
+	WREP_FRESH_IN_USE,
+	WREP_FRESH_UNUSED,
 	WREP_FRESH_END,
 };
 

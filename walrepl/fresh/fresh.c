@@ -10,6 +10,7 @@
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
 #include "fresh/gate.h"
+#include "fresh/in_use.h"
 #include "fresh/inside.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
@@ -46,6 +47,7 @@ int wrep_fresh_new(struct wrep *w)
 void wrep_fresh_stop(struct wrep *w)
 {
 	wrep_gates_stop(w->fresh);
+	wrep_in_use_tick(w);
 }
 
 void wrep_fresh_free(struct wrep *w)
@@ -127,6 +129,7 @@ void wrep_fresh_tick(struct wrep *w)
 		return;
 	wrep_fresh_opened(w);
 	wrep_stale_tick(w);
+	wrep_in_use_tick(w);
 	if (!atomic_load(&f->is_on))
 		return;
 	count = rlog_contacts(w->log, members);
@@ -193,6 +196,8 @@ bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *byte
 	if (is_about_watches(w, &note)) {
 		if (wrep_opened(w))
 			wrep_watcher_told(w, from, &note, bytes);
+	} else if (note.kind >= WREP_FRESH_ASK_USE && note.kind <= WREP_FRESH_UNUSED) {
+		wrep_in_use_told(w, from, &note);
 	} else if (note.kind == WREP_FRESH_CONFIRM) {
 		if (wrep_opened(w))
 			asked(w, from, &note);

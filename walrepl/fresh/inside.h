@@ -45,6 +45,8 @@ struct wrep_fresh {
 	uint64_t viewed_ms GUARDED_BY(lock); /* when one of the two last changed */
 	/* arrival.c: those that wait for the applier */
 	LIST_HEAD(, wrep_arrival) arrivals GUARDED_BY(lock);
+	/* in_use.c */
+	LIST_HEAD(, wrep_use_query) use_queries GUARDED_BY(lock);
 
 	/* Only raftlog's thread uses these. */
 	struct rlog_sync nudge;

@@ -32,6 +32,7 @@
 #include "local/local.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
+#include "names/hard_link.h"
 #include "names/names.h"
 #include "names/namesake.h"
 #include "pages/pagesum.h"
@@ -61,6 +62,7 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 
 /* ---- the work ---------------------------------------------------------------------------------------- */
 
+#define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
 #define BEYOND_ALL_PAGES (1ULL << 62) /* an invalidation there drops only the attributes */
 
 struct change_work {
@@ -216,20 +218,6 @@ static void create(struct wrep *w, struct wrep_work *work)
 	}
 }
 
-static bool is_open_database(struct wrep_db *db)
-{
-	LOCK_SCOPE(db->lock);
-
-	return db->opens && wrep_db_holds_database(db) && !wrep_db_is_uploaded(db) &&
-	       !db->local.half_applied;
-}
-
-void wrep_hard_link_moved(struct wrep_db *db)
-{
-	if (wrep_links_take_lookup(db) && is_open_database(wrep_links_follow(db)))
-		wrep_db_revoke(wrep_links_follow(db));
-}
-
 void wrep_hard_link_changed(struct wrep_db *db)
 {
 	const int data_fd = db->w->config.data_fd;
@@ -238,7 +226,6 @@ void wrep_hard_link_changed(struct wrep_db *db)
 
 	if (file == db || is_retired(file))
 		return;
-	wrep_hard_link_moved(db);
 	/* This changes only the ctime. */
 	if (fstatat(data_fd, file->name, &st, AT_SYMLINK_NOFOLLOW) == 0)
 		utimensat(data_fd, file->name,
@@ -311,6 +298,11 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	bool is_written;
 	int rc = 0;
 
+	if (wrep_hard_link_is_busy(db)) {
+		wrep_work_put_off(work, SETTLE_MS);
+		return;
+	}
+	wrep_hard_link_begin_move(db);
 	wrep_db_detach(db);
 	wrep_db_linger(db, !c->work.op && wrep_stale_now(w));
 	pthread_mutex_lock(&db->lock);
@@ -351,6 +343,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_backlog_remove(db);
 		wrep_difference_abandon(db);
 	}
+	wrep_hard_link_end_move(db, !retired);
 	/* A stat of the name would go on to find what the kernel kept. Open connections would read the pages of a transaction
 	 * that has just been dropped. */
 	if (f && (!c->work.op || is_written))
@@ -458,8 +451,7 @@ static void push(const struct wrep_work_ops *ops, struct wrep_db *db, uint64_t i
 		wrep_namesake_order(db->w, &c->work);
 	}
 	wrep_work_is_about(&c->work, db->id);
-	if (ops == &hard_link_ops) /* a name never overtakes its data */
-		wrep_work_is_about(&c->work, wrep_links_follow(db)->id);
+	wrep_hard_link_order(db, &c->work);
 	wrep_queue_push(db->w->queue, &c->work);
 }
 

@@ -23,7 +23,7 @@
  * step 3.
  *
  * An exchange of two names is the same job, whether they are directories or files. Its step 4 is in snapshot/exchange.h. It is
- * never undone: if it fails after its first rename, the node stops, and the next start completes it.
+ * never undone: if it finds no space after its first rename, it waits where it is. The next start completes it, too.
  */
 #include <assert.h>
 #include <errno.h>
@@ -44,7 +44,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
-#include "db/links.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -52,6 +52,7 @@
 #include "local/orphan.h"
 #include "local/tree.h"
 #include "names/former.h"
+#include "names/hard_link.h"
 #include "names/names.h"
 #include "names/namesake.h"
 #include "scope.h"
@@ -302,7 +303,7 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 /* Step 4 has found no space. 0: all is as it was before; -errno. */
 static int undo(struct dir_rename *r, const struct wrep_move *m)
 {
-	int rc = wrep_dir_move_undo(r->w, m);
+	int rc = wrep_dir_move_undo(r->w, m, &r->plan);
 
 	for (size_t i = 0; i < r->count && !rc; i++) {
 		struct moved *one = &r->dbs[i];
@@ -310,6 +311,22 @@ static int undo(struct dir_rename *r, const struct wrep_move *m)
 
 		if (one->goes_on)
 			rc = let_go_of_file(one);
+	}
+	return rc;
+}
+
+/* Step 4 has found no space, and cannot be undone. No request may see the paths as they are, so those wait too. */
+static int finish_with_space(struct dir_rename *r, const struct wrep_move *m, int rc)
+{
+	wrep_logf(r->w, 'E',
+		  "disk full, replication waits: free some space outside the mount name=%s to=%s",
+		  m->from, m->to);
+	while (wrep_is_shortage(rc)) {
+		if (wrep_stopping(r->w))
+			return -ECANCELED;
+		wrep_space_missed(r->w);
+		usleep(WREP_FULL_RETRY_MS * 1000);
+		rc = wrep_dir_move_files(r->w, m, &r->plan, r->work.index);
 	}
 	return rc;
 }
@@ -330,6 +347,8 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 		return rc;
 	}
 	r->has_moved = true;
+	if (wrep_is_shortage(rc) && m->exchanges)
+		rc = finish_with_space(r, m, rc);
 	if (!r->work.op && wrep_stale_now(w)) { /* before any request can find the new paths */
 		wrep_announce_outdated_dirs(w, m);
 		for (size_t i = 0; i < r->count; i++)
@@ -416,7 +435,6 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 /* It was done: what is left over of the databases' former names. */
 static void tidy(struct wrep *w, const struct moved *one)
 {
-	wrep_hard_link_moved(one->db);
 	wrep_wal_aside_remove(w, one->db->id);
 	wrep_backlog_remove(one->db); /* all of it is in the file, and the manifest says so */
 	if (one->super)
@@ -436,16 +454,29 @@ static bool is_retired(struct dir_rename *r)
 static int attempt(struct dir_rename *r, const struct wrep_entry *e)
 {
 	const struct wrep_move m = {r->from, e->name, e->exchanges};
+	const bool takes_name = e->precondition.has_long_names && !e->exchanges;
 	struct wrep *w = r->w;
 	int rc = wrep_current_manifest_is_free(w) ? prepare(r) : -EBUSY;
 
 	if (rc)
 		return rc;
+	for (size_t i = 0; i < r->count; i++)
+		if (wrep_hard_link_is_busy(r->dbs[i].db))
+			return -EBUSY;
+	for (size_t i = 0; i < r->count; i++)
+		wrep_hard_link_begin_move(r->dbs[i].db);
+	if (takes_name)
+		wrep_namesake_arrives(w, e->name, r->work.index);
 	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
-	if (!wrep_current_manifest_try(w))
-		return -EBUSY;
-	rc = carry_out(r, &m);
-	wrep_current_manifest_unlock(w);
+	rc = -EBUSY;
+	if (wrep_current_manifest_try(w)) {
+		rc = carry_out(r, &m);
+		wrep_current_manifest_unlock(w);
+	}
+	if (takes_name)
+		wrep_namesakes_remove(w, e->name);
+	for (size_t i = 0; i < r->count; i++)
+		wrep_hard_link_end_move(r->dbs[i].db, !rc);
 	for (size_t i = 0; i < r->count && !rc; i++)
 		tidy(w, &r->dbs[i]);
 	return rc;
@@ -551,8 +582,7 @@ static void gather(void *arg, struct wrep_tree_node *n)
 	db->names.renames_pending++;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&r->work, db->id);
-	if (wrep_db_is_hard_link(db)) /* a name never overtakes its data */
-		wrep_work_is_about(&r->work, wrep_links_follow(db)->id);
+	wrep_hard_link_order(db, &r->work);
 }
 
 static void gather_all(struct dir_rename *r, const struct wrep_entry *e)

@@ -21,10 +21,7 @@ void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf
 void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf);
 /* It is removed, as the log says: no entry finds it any more. `is_own`: a call here waits for that. [raftlog's thread] */
 void wrep_db_unlinked(struct wrep_db *db, bool is_own);
-/* `db` has another path. If it is a hard link by which SQLite may have opened a database, that is revoked: the connection would
- * reach the side files of the next database there. No lock held. [applier] */
-void wrep_hard_link_moved(struct wrep_db *db);
-/* The same when it has got, changed or lost its own name, which also changes the attributes of its file. */
+/* `db` has got, changed or lost its name. If it is a hard link, that changes the attributes of its file. No lock held. [applier] */
 void wrep_hard_link_changed(struct wrep_db *db);
 /* Logs that a committed SETATTR of the file or directory `name` has failed with `rc`, if it has. */
 void wrep_attr_report(struct wrep *w, const char *name, int rc);

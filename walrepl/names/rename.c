@@ -78,6 +78,7 @@
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/former.h"
+#include "names/hard_link.h"
 #include "names/names.h"
 #include "names/namesake.h"
 #include "pages/pagesum.h"
@@ -572,11 +573,18 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 
 	if (rc)
 		return rc;
-	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
-	if (!wrep_current_manifest_try(w))
+	if (wrep_hard_link_is_busy(r->work.db) || wrep_hard_link_is_busy(r->replaced))
 		return -EBUSY;
-	rc = move(w, r, to);
-	wrep_current_manifest_unlock(w);
+	wrep_hard_link_begin_move(r->work.db);
+	wrep_hard_link_begin_move(r->replaced);
+	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
+	rc = -EBUSY;
+	if (wrep_current_manifest_try(w)) {
+		rc = move(w, r, to);
+		wrep_current_manifest_unlock(w);
+	}
+	wrep_hard_link_end_move(r->work.db, !rc);
+	wrep_hard_link_end_move(r->replaced, !rc);
 	if (rc)
 		return rc;
 	if (r->kept)
@@ -692,6 +700,8 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
 	if (replaced)
 		wrep_work_is_about(&r->work, replaced->id);
 	wrep_work_is_about(&r->work, WREP_LANE_NAMES);
+	wrep_hard_link_order(db, &r->work);
+	wrep_hard_link_order(replaced, &r->work);
 	wrep_namesake_order(w, &r->work);
 	wrep_queue_push(w->queue, &r->work);
 }

@@ -172,12 +172,13 @@ static int move_back(int fd, const struct wrep_move *m)
 	return errno == ENOENT && renameat(fd, m->to, fd, m->from) == 0 ? 0 : -errno;
 }
 
-int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m)
+int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m,
+		       const struct wrep_exchange_plan *plan)
 {
 	int rc;
 
 	if (m->exchanges)
-		return wrep_exchange_is_untouched(w, m) ? 0 : -ENOTSUP;
+		return wrep_exchange_is_untouched(w, m, plan) ? 0 : -ENOTSUP;
 	rc = move_back(w->config.data_fd, m);
 	if (!rc)
 		rc = move_back(w->config.shm_fd, m);

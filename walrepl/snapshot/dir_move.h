@@ -19,7 +19,8 @@ int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m,
 int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
 			const struct wrep_exchange_plan *plan, uint64_t index);
 /* That has failed: puts back, durably, what it has moved. 0 or -errno; -ENOTSUP: an exchange has begun. */
-int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m);
+int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m,
+		       const struct wrep_exchange_plan *plan);
 /* Make the move durable, and forget the note. 0 or -errno. */
 int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
 

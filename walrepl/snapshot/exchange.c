@@ -85,11 +85,17 @@ int wrep_exchange_files(struct wrep *w, const struct wrep_move *m,
 			const struct wrep_exchange_plan *plan)
 {
 	const char *kinds = plan->kinds;
-	int rc = exchange_in(w, w->config.data_fd, m, kinds[0] != '-', kinds[1] != '-');
+	const bool from_is_dir = kinds[0] == 'd', to_is_dir = kinds[1] == 'd';
+	int rc = 0;
 
+	/* Only this rename needs a new entry in a directory. It comes first, so that a full disk stops it before any change. */
+	if (from_is_dir != to_is_dir)
+		rc = exchange_in(w, wrep_locals_fd(w), m, from_is_dir, to_is_dir);
 	if (!rc)
-		rc = exchange_in(w, w->config.shm_fd, m, kinds[0] == 'd', kinds[1] == 'd');
-	return rc ? rc : exchange_in(w, wrep_locals_fd(w), m, kinds[0] == 'd', kinds[1] == 'd');
+		rc = exchange_in(w, w->config.data_fd, m, kinds[0] != '-', kinds[1] != '-');
+	if (!rc)
+		rc = exchange_in(w, w->config.shm_fd, m, from_is_dir, to_is_dir);
+	return !rc && from_is_dir && to_is_dir ? rotate(w, wrep_locals_fd(w), m) : rc;
 }
 
 /* A placeholder of the right kind stays, because the note of an earlier attempt may be in force. */
@@ -134,8 +140,13 @@ int wrep_exchange_prepare(struct wrep *w, const struct wrep_move *m,
 	return rc ? rc : make_placeholder(w->config.shm_fd, 'd');
 }
 
-bool wrep_exchange_is_untouched(struct wrep *w, const struct wrep_move *m)
+bool wrep_exchange_is_untouched(struct wrep *w, const struct wrep_move *m,
+				const struct wrep_exchange_plan *plan)
 {
+	const bool from_is_dir = plan->kinds[0] == 'd', to_is_dir = plan->kinds[1] == 'd';
+
+	if (from_is_dir != to_is_dir && wrep_locals_may_be_below(w, one_way(m, from_is_dir).to))
+		return false;
 	return next_step(w, w->config.data_fd, m) == FROM_TO_SPARE;
 }
 

@@ -118,7 +118,7 @@ static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 	return rc;
 }
 
-bool wrep_db_revoke(struct wrep_db *db)
+static bool revoke_handles(struct wrep_db *db, bool if_shown)
 {
 	struct wrep *w = db->w;
 	struct wrep_file *old[2];
@@ -128,7 +128,8 @@ bool wrep_db_revoke(struct wrep_db *db)
 	wrep_db_detach(db);
 	wrep_db_backing_name(db, WREP_SHM, name);
 	pthread_mutex_lock(&db->lock);
-	if (db->pending || db->life != WREP_LIVE) {
+	if (db->pending || db->life == WREP_RETIRED ||
+	    (db->life == WREP_REMOVED && (!if_shown || db->names.removal_applied))) {
 		pthread_mutex_unlock(&db->lock);
 		return false;
 	}
@@ -160,6 +161,16 @@ bool wrep_db_revoke(struct wrep_db *db)
 		wrep_fatalf(w, "cannot renew the files of a database name=%s error=%s", db->name,
 			    strerror(-rc));
 	return true;
+}
+
+bool wrep_db_revoke(struct wrep_db *db)
+{
+	return revoke_handles(db, false);
+}
+
+bool wrep_db_revoke_shown(struct wrep_db *db)
+{
+	return revoke_handles(db, true);
 }
 
 bool wrep_db_revoke_writer(struct wrep_db *db)

@@ -40,7 +40,9 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(d
  * the database file, without side files. False, and nothing is revoked, while a commit is undecided or when the database
  * was removed. No lock held. [applier] */
 bool wrep_db_revoke(struct wrep_db *db);
-/* The same, only if there is a transaction. */
+/* The same, also if a removal is delivered but not yet applied. */
+bool wrep_db_revoke_shown(struct wrep_db *db);
+/* As wrep_db_revoke(), only if there is a transaction. */
 bool wrep_db_revoke_writer(struct wrep_db *db);
 
 /* The daemon stops. Nothing but an abort tells readers that pages without a journal are not committed. No lock held. */

@@ -9,7 +9,8 @@ import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import Cluster, Connection, LossyDisk, Node, SqlError
+from conftest import preloaded
+from harness import Cluster, Connection, LossyDisk, Node, SqlError, until
 from test_archive import Archiver, restore
 from test_files import cut_anywhere, lead
 from test_open_during_transfer import away, wait_serving
@@ -199,6 +200,45 @@ def test_power_cut_leaves_both_names_or_both_exchanged(workspace, soak):
         steps.append((began, node.disk.ops(), content(top)))
     node.lose_power()
     cut_anywhere(node, steps, (first, steps[-1][1]), 0 if soak else 4, lambda: content(top))
+
+
+def node_that_fills(workspace, tmp_path_factory):
+    """A node, and the file that controls its workers/full_for_names.c."""
+    full = workspace.base / "full"
+    library = preloaded(tmp_path_factory, "full_for_names")
+    node = Node(workspace, "n1", prefix=["env", f"LD_PRELOAD={library}", f"FULL={full}"])
+    lead(node)
+    return node, full
+
+
+def test_exchange_waits_for_space_at_each_of_its_renames(workspace, tmp_path_factory, tmp_path, soak):
+    node, full = node_that_fills(workspace, tmp_path_factory)
+    top = fill(node.path("top"))
+    for place, side in itertools.product((top, fill(tmp_path)), "ab"):
+        (place / side / "dir/.~local").write_text(side)
+
+    def begin(names, passing):
+        before = node.log_text().count("no space for a name")
+        full.write_bytes(bytes(passing))
+        call = pool.submit(exchange, top, *names)
+        until("a rename is refused", lambda: node.log_text().count("no space for a name") > before)
+        assert exchange(tmp_path, *names) == 0
+        return call
+
+    with ThreadPoolExecutor() as pool:
+        for names, renames in zip(CHAIN, (3, 9, 5)):
+            for passing in range(renames) if soak else [renames - 1]:
+                call = begin(names, passing)
+                full.unlink()
+                assert call.result() == 0
+                assert content(top) == content(tmp_path)
+        call = begin(("a", "b"), 1)
+        node.process.terminate()
+        node.wait_ended()
+        assert call.result() != 0
+    full.unlink()
+    lead(node)
+    assert content(top) == content(tmp_path)
 
 
 def test_archive_replays_exchanges(node, workspace):

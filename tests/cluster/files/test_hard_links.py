@@ -153,6 +153,29 @@ def test_lock_file_replaces_the_first_of_two_names(places):
     assert [(two / name).read_text() for name in ("index", "copy")] == ["new", "old"]
 
 
+@pytest.mark.parametrize("lock, removes_first_name", [("index.lock", True), ("other.lock", False)])
+def test_lock_file_sees_a_remote_write_through_another_name(places, lock, removes_first_name):
+    one, two, _ = places
+    (one / "first").write_text("old")
+    os.link(one / "first", one / "index")
+    with open(one / lock, "x") as file:
+        file.write("new")
+    append(two / "first", " and more")
+    if removes_first_name:
+        os.unlink(one / "first")
+    assert error_of(os.rename, one / lock, one / "index") == errno.ESTALE
+    assert (one / "index").read_text() == "old and more"
+
+
+def test_holder_of_a_lock_file_removes_the_first_of_two_names(places):
+    one, two, _ = places
+    (one / "ref").write_text("old")
+    os.link(one / "ref", one / "copy")
+    with open(one / "ref.lock", "x"):
+        os.unlink(one / "ref")
+    assert os.listdir(two) == ["copy"]
+
+
 def test_tools_keep_hard_links(places, tmp_path):
     script = "mkdir d; echo x >d/a; ln d/a d/b; cp -a d e; cp -al d f; mkdir g; tar c d | tar x -C g; rm -r d"
     for top in (places[1], tmp_path):
@@ -300,6 +323,47 @@ def test_unused_connection_does_not_write_the_next_database_of_its_name(places, 
         assert db.execute("select * from t").fetchall() == [("new",)]
 
 
+@pytest.mark.parametrize("change", ["rm d/app.db", "mv d/new d/app.db", "mv d e"])
+def test_open_that_a_move_of_its_hard_link_overtakes_looks_again(places, change):
+    """O_PATH stands for a lookup whose open has yet to come."""
+    one, two, _ = places
+    (one / "d").mkdir()
+    link_old_beside_new(one / "d")
+    os.rename(one / "d/old", one / "old")
+    found = os.open(two / "d/app.db", os.O_PATH)
+    try:
+        assert run(change.split(), cwd=one).code == 0
+        assert error_of(lambda: open(f"/proc/self/fd/{found}", "r+b").close()) == errno.ESTALE
+    finally:
+        os.close(found)
+    with closing(sqlite3.connect(two / "old", timeout=30)) as db:
+        assert db.execute("select * from t").fetchall() == [("old",)]
+
+
+def test_database_that_is_open_on_another_node_is_not_linked(three, places):
+    one, two, _ = places
+    with closing(sqlite3.connect(one / "app.db", timeout=30)) as db:
+        db.executescript("pragma journal_mode=wal; create table t as select 1")
+        assert error_of(os.link, two / "app.db", two / "copy.db") == errno.EPERM
+        db.executescript("insert into t values (2)")
+    assert any("on another node has the database open" in node.log_text() for node in three.nodes)
+    os.link(two / "app.db", two / "copy.db")
+
+
+@pytest.mark.soak
+def test_database_is_linked_beside_a_dead_node_but_not_beside_a_silent_one(three, places):
+    top, away = three.wait_leader().mnt / places[0].name, three.followers()[0]
+    link_old_beside_new(top)
+    away.pause()
+    try:
+        assert error_of(os.link, top / "new", top / "second") == errno.ETIMEDOUT
+        away.kill9()
+        os.link(top / "new", top / "second")
+    finally:
+        away.kill9()
+        away.start()
+
+
 def test_next_database_of_a_name_gets_its_own_wal(places):
     """The kernel must not keep the name by which a reader has reached the -wal of the linked database."""
     one, two, third = places
@@ -315,6 +379,16 @@ def test_next_database_of_a_name_gets_its_own_wal(places):
     for name, rows in (("old", [("old",), (1,)]), ("app.db", [("new",), (2,)])):
         with closing(sqlite3.connect(third / name, timeout=30)) as db:
             assert db.execute("select * from t").fetchall() == rows
+
+
+def test_connection_to_a_removed_database_makes_no_replicated_shm(places):
+    """That file would keep the next one of the name from being a database."""
+    one, two, _ = places
+    link_old_beside_new(one)
+    with closing(sqlite3.connect(two / "new")):
+        os.unlink(one / "new")
+        assert error_of(os.open, two / "new-shm", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) == errno.EISDIR
+    assert not (one / "new-shm").exists()
 
 
 def database_with_wal(path):
