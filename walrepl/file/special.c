@@ -1,18 +1,28 @@
-/* See special.h. A rename over a replicated file has two steps: the Raft log removes that file, and the request is repeated.
- * The kernel keeps the directory locked, so a lookup on this node that comes in between waits for the second step. */
+/* See special.h. A rename over a replicated file has three steps:
+ *
+ *  1. The pipe or socket gets the new name as a second one, durably. The replicated file hides that.
+ *  2. The Raft log removes that file.
+ *  3. The pipe loses its previous name, or after a refusal the new one. It keeps both if the outcome is unknown.
+ *
+ * So whatever fails, the new name leads to the file or to the pipe.
+ */
 #include "file/special.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include "db/directory.h"
 #include "db/naming.h"
 #include "db/table.h"
+#include "durable.h"
 #include "local/links.h"
 #include "local/local.h"
+#include "local/tree.h"
 #include "sqlite/names.h"
-#include "txn/waits.h"
+
+#define PLACE_PATH_SIZE (WREP_PATH_MAX + NAME_MAX + 2)
 
 /* 0; -EEXIST or -EISDIR: a replicated file or directory has the name; -EPERM: it is that of a side file; -errno. */
 static int admit_name(struct wrep *w, const char *name)
@@ -51,41 +61,117 @@ int wrep_special_link(struct wrep_file *f, const char *to)
 	return wrep_local_link(f, to);
 }
 
-struct removal {
-	struct wrep_op op; /* first */
-	struct wrep *w;
-	struct wrep_request *request;
+/* A name whose directory another node may move meanwhile. */
+struct place {
+	struct wrep_dir *dir; /* a reference; NULL: the top */
+	char name[NAME_MAX + 1];
 };
+
+struct replacement {
+	struct wrep_op op; /* first; the removal */
+	struct wrep_op *asked;
+	struct wrep_file *file; /* a reference */
+	struct place from, to;
+};
+
+static int find_place(struct wrep *w, const char *path, struct place *out)
+{
+	const char *slash = strrchr(path, '/');
+	char above[WREP_PATH_MAX + 1];
+
+	(void)snprintf(out->name, sizeof out->name, "%.*s", NAME_MAX, slash ? slash + 1 : path);
+	if (!slash)
+		return 0;
+	(void)snprintf(above, sizeof above, "%.*s", (int)(slash - path), path);
+	return wrep_dir_lookup(w, above, &out->dir) ? WREP_OUTDATED : 0;
+}
+
+/* Has `f` this name? Then the next change of `f` is about it. `path` gets it in any case. */
+static bool choose(struct wrep_file *f, const struct place *p, char path[PLACE_PATH_SIZE])
+{
+	char chosen[WREP_PATH_MAX + 1];
+
+	(void)snprintf(path, PLACE_PATH_SIZE, "%s%s%s", p->dir ? wrep_dir_path(p->dir) : "",
+		       p->dir ? "/" : "", p->name);
+	return !wrep_locals_choose_name(f->w, path) && wrep_local_name(f, chosen) &&
+	       !strcmp(chosen, path);
+}
+
+/* Step 1. Another hidden local file of that name stays until step 3. */
+static int link_beneath(struct wrep_file *f, const char *to)
+{
+	char path[WREP_PATH_MAX + 1], *slash = NULL;
+	int rc = wrep_local_link(f, to);
+
+	if (rc && rc != -EEXIST)
+		return rc;
+	(void)snprintf(path, sizeof path, "%s", to);
+	do {
+		if (slash)
+			*slash = '\0';
+		rc = rlog_sync_parent(wrep_locals_fd(f->w), path);
+	} while (!rc && (slash = strrchr(path, '/')));
+	return rc;
+}
+
+/* Step 3. Returns the request's result, and frees `r`. */
+static int finish(struct replacement *r, int rc, bool is_unknown)
+{
+	char from[PLACE_PATH_SIZE], to[PLACE_PATH_SIZE];
+	struct wrep_file *f = r->file;
+	const bool is_linked = choose(f, &r->to, to);
+
+	if (rc && is_linked && !is_unknown)
+		wrep_local_unlink(f, NULL);
+	if (choose(f, &r->from, from) && !rc) {
+		rc = is_linked ? wrep_local_unlink(f, r->asked) : wrep_local_rename(f, to, 0, NULL);
+		choose(f, &r->to, to);
+	}
+	wrep_dir_unref(r->from.dir);
+	wrep_dir_unref(r->to.dir);
+	wrep_file_unref(f);
+	free(r);
+	return rc == WREP_AGAIN || rc == -ENOENT ? WREP_OUTDATED : rc;
+}
 
 static void removed(struct wrep_op *op, int result)
 {
-	struct removal *r = (struct removal *)op;
-	const bool repeats = result == WREP_OUTDATED || result == WREP_AGAIN || result == -ENOENT;
+	struct replacement *r = (struct replacement *)op;
+	struct wrep_op *asked = r->asked;
+	const bool is_refused = result == WREP_OUTDATED || result == -EROFS || result == -ENOSPC;
 
-	wrep_wait_wake(r->w, r->request, repeats ? 0 : result);
-	free(r);
+	asked->done(asked, finish(r, result, !is_refused));
 }
 
-static int remove_target(struct wrep *w, const char *name, struct wrep_op *op)
+static int replace_file(struct wrep_file *f, const char *to, struct wrep_op *op)
 {
-	struct removal *r;
+	char from[WREP_PATH_MAX + 1];
+	struct replacement *r;
 	int rc;
 
-	if (!wrep_writers_may_go_on(w))
+	if (!wrep_writers_may_go_on(f->w))
 		return -EROFS;
-	r = malloc(sizeof *r);
+	if (!wrep_local_name(f, from))
+		return -ENOENT;
+	r = calloc(1, sizeof *r);
 	if (!r)
 		return -ENOMEM;
 	r->op = (struct wrep_op){.done = removed,
 				 .tid = op->tid,
 				 .in_vain = op->in_vain,
 				 .source = op->target};
-	r->w = w;
-	r->request = wrep_wait_for_step(op);
-	rc = wrep_unlink(w, name, &r->op);
-	if (rc != WREP_PENDING)
-		removed(&r->op, rc);
-	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): removed() frees it
+	r->asked = op;
+	r->file = wrep_file_ref(f);
+	rc = find_place(f->w, from, &r->from);
+	if (!rc)
+		rc = find_place(f->w, to, &r->to);
+	if (!rc)
+		rc = link_beneath(f, to);
+	if (!rc)
+		rc = wrep_unlink(f->w, to, &r->op);
+	if (rc == WREP_PENDING)
+		return rc; // NOLINT(clang-analyzer-unix.Malloc): removed() frees it
+	return finish(r, rc, false);
 }
 
 int wrep_special_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op)
@@ -93,6 +179,6 @@ int wrep_special_rename(struct wrep_file *f, const char *to, unsigned flags, str
 	const int rc = admit_name(f->w, to);
 
 	if (rc == -EEXIST && !(flags & RENAME_NOREPLACE))
-		return remove_target(f->w, to, op);
+		return replace_file(f, to, op);
 	return rc ? rc : wrep_local_rename(f, to, flags, op);
 }

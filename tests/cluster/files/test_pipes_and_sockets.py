@@ -6,6 +6,8 @@ import stat
 
 import pytest
 from harness import sql_file
+from test_exchanged_names import node_that_fills
+from test_files import lead
 
 MAKERS = {
     "pipe": os.mkfifo,
@@ -46,6 +48,35 @@ def test_renames_to_and_from_any_name_are_those_of_a_local_disk(shared_cluster, 
             assert types(there.path(name)) == ({} if source in SPECIAL else found), name
             (here.path(name) / target).unlink()
             assert not types(here.path(name)), name  # nothing was merely hidden
+
+
+def pipe_and_file(node):
+    top = node.path("top")
+    top.mkdir()
+    for name in ("pipe", "file"):
+        MAKERS[name](top / name)
+    return top
+
+
+def test_pipe_that_finds_no_space_leaves_the_file(workspace, tmp_path_factory):
+    node, full = node_that_fills(workspace, tmp_path_factory)
+    top = pipe_and_file(node)
+    full.touch()
+    with pytest.raises(OSError, match="No space"):
+        os.rename(top / "pipe", top / "file")
+    assert types(top) == {"pipe": stat.S_IFIFO, "file": stat.S_IFREG}
+
+
+def test_crash_after_the_removal_leaves_the_pipe_under_the_name(workspace, tmp_path_factory):
+    node, full = node_that_fills(workspace, tmp_path_factory)
+    top = pipe_and_file(node)
+    full.mkdir()
+    with pytest.raises(OSError):
+        os.rename(top / "pipe", top / "file")
+    node.kill9()
+    full.rmdir()
+    lead(node)
+    assert types(top)["file"] == stat.S_IFIFO
 
 
 @pytest.mark.parametrize("kind", ["pipe", "socket", ".~local"])
