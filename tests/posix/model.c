@@ -559,11 +559,16 @@ static bool end_reading(struct step *s)
 
 /* ---- databases ---- */
 
-/* Has another program on the caller's node opened the file? With `to_write`: and begun to overwrite it? */
-static bool is_in_use(struct step *s, unsigned inode, bool to_write)
+enum use { USE_HERE, USE_TO_WRITE_HERE, USE_ANYWHERE };
+
+/* Has another program opened the file? USE_TO_WRITE_HERE: and begun to overwrite it? */
+static bool is_in_use(struct step *s, unsigned inode, enum use use)
 {
+	const bool to_write = use == USE_TO_WRITE_HERE;
+	const unsigned nodes = use == USE_ANYWHERE ? ~0U : 1U << s->call->node;
+
 	EACH_FILE(f, s)
-		if (f->inode == inode && f->node == s->call->node && f != own_file(s) &&
+		if (f->inode == inode && (nodes >> f->node & 1) && f != own_file(s) &&
 		    (f->written || !to_write))
 			return true;
 	/* A CALL_CAT has its file open between its steps, and so has a CALL_OPEN. */
@@ -571,7 +576,7 @@ static bool is_in_use(struct step *s, unsigned inode, bool to_write)
 		const struct posix_progress *p = &s->state->progress[i];
 		const struct posix_call *c = &s->history->calls[i];
 
-		if (c != s->call && c->node == s->call->node && p->phase == PHASE_ACTING &&
+		if (c != s->call && (nodes >> c->node & 1) && p->phase == PHASE_ACTING &&
 		    p->at[0] == inode && (c->verb == CALL_CAT || c->verb == CALL_OPEN) &&
 		    ((c->flags & O_TRUNC) || !to_write))
 			return true;
@@ -579,12 +584,15 @@ static bool is_in_use(struct step *s, unsigned inode, bool to_write)
 	return s->history->has_bystanders && !to_write;
 }
 
-/* Is this the refusal to move or overwrite a database, at or below `inode`, that is open? */
+/* Is this the refusal to overwrite a database that is open, or to move one, at or below `inode`, that is being written? A bystander
+ * may be in a transaction. */
 static bool is_busy(struct step *s, unsigned inode)
 {
+	const bool needs_writer = s->call->verb == CALL_RENAME && !s->history->has_bystanders;
+
 	for (unsigned i = TOP + 1; i < MODEL_INODES && inode && got(s, EBUSY); i++)
 		if (inode_at(s, i)->may_be_database && has_name_within(s, i, inode) &&
-		    is_in_use(s, i, false))
+		    is_in_use(s, i, needs_writer ? USE_TO_WRITE_HERE : USE_HERE))
 			return excuse(s, DIFFERENCE(BUSY_DATABASE));
 	return false;
 }
@@ -592,8 +600,8 @@ static bool is_busy(struct step *s, unsigned inode)
 /* Is this the refusal to open a database that is being overwritten? */
 static bool is_being_copied(struct step *s, unsigned inode)
 {
-	return got(s, EBUSY) && inode_at(s, inode)->may_be_database && is_in_use(s, inode, true) &&
-	       excuse(s, DIFFERENCE(BUSY_DATABASE));
+	return got(s, EBUSY) && inode_at(s, inode)->may_be_database &&
+	       is_in_use(s, inode, USE_TO_WRITE_HERE) && excuse(s, DIFFERENCE(BUSY_DATABASE));
 }
 
 /* Is this the refusal of a change to a database that is no whole copy? */
@@ -1379,7 +1387,7 @@ static bool link_name(struct step *s)
 		return returns(s, EEXIST);
 	if (is_directory(s, inode))
 		return returns(s, EPERM);
-	if (got(s, EPERM) && n->may_be_database && is_in_use(s, inode, false))
+	if (got(s, EPERM) && n->may_be_database && is_in_use(s, inode, USE_ANYWHERE))
 		return excuse(s, DIFFERENCE(BUSY_DATABASE)) && returns(s, EPERM);
 	if (is_gone || !commit_before_name(s, inode, s->call->path))
 		return false;
@@ -1400,7 +1408,7 @@ static bool rename_name(struct step *s)
 	const bool swaps = s->call->flags & RENAME_EXCHANGE;
 	const int error = rename_error(s, moved, victim);
 
-	if (is_busy(s, moved) || is_busy(s, victim))
+	if (is_busy(s, moved) || (swaps && is_busy(s, victim)))
 		return returns(s, EBUSY);
 	if (error || file_of(s, moved) == file_of(s, victim))
 		return returns(s, error);

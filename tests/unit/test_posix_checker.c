@@ -417,6 +417,8 @@ static void database_has_its_own_refusals(void **state)
 	assert_last_is_wrong();
 	file = opened(1, "a", O_RDWR);
 	ON(1, CALL_RENAME, .path = "a", .target = "b", .error = EBUSY);
+	assert_last_is_wrong();
+	ON(2, CALL_LINK, .path = "a", .target = "b", .error = EPERM);
 	assert_needs(BUSY_DATABASE);
 	ON(1, CALL_FLOCK, .file = file, .flags = LOCK_EX);
 	ON(2, CALL_FLOCK, .file = opened(2, "a", O_RDONLY), .flags = LOCK_EX);
@@ -801,6 +803,7 @@ static void open_may_be_refused_only_while_its_node_overwrites_the_database(void
 	ON(2, CALL_CAT, .path = "a", .error = EBUSY);
 	assert_last_is_wrong();
 	ON(0, CALL_CAT, .path = "a", .error = EBUSY);
+	ON(0, CALL_RENAME, .path = "a", .target = "b", .error = EBUSY);
 	assert_needs(BUSY_DATABASE);
 	ON(2, CALL_OPEN, .path = "a", .flags = O_WRONLY, .error = EROFS);
 	assert_calmly_wrong();
