@@ -757,13 +757,15 @@ int sys_linkat(int fd, const char *to)
 	return change_name(&(struct name_call){.change = LINK, .path = to, .linked = inode});
 }
 
-/* Locks two inodes in the order of their numbers. `b` may be NULL, or `a`. */
+/* As vfs_rename(): a directory before a file, and otherwise by number. `b` may be NULL, or `a`. */
 static void lock_two(struct inode *a, struct inode *b)
 {
-	if (b && b->number < a->number)
+	const bool b_is_first = b && (!a->file != !b->file ? !b->file : b->number < a->number);
+
+	if (b_is_first)
 		inode_lock(b);
 	inode_lock(a);
-	if (b && b->number > a->number)
+	if (b && b != a && !b_is_first)
 		inode_lock(b);
 }
 
