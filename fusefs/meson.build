@@ -110,6 +110,7 @@ fusefs_sources = files(
   'daemon/start.c',
   'daemon/wish.c',
   'monitor/archives.c',
+  'monitor/disk.c',
   'monitor/events.c',
   'monitor/history.c',
   'monitor/http.c',

@@ -380,6 +380,10 @@ static void print_trouble(json_t *status)
 			       "same --secret or --tls\n",
 			       fsd_shown(json_string_value(address), name));
 	}
+	if (fsd_client_number(status, "disk_hung_seconds"))
+		printf("STUCK    the disk of the data directory has not answered for %" PRIu64
+		       " s\n",
+		       fsd_client_number(status, "disk_hung_seconds"));
 	if (fsd_client_number(status, "stuck_seconds"))
 		printf("STUCK    a request has had no answer for %" PRIu64 " s\n",
 		       fsd_client_number(status, "stuck_seconds"));
@@ -565,6 +569,10 @@ static void print_application(json_t *status)
 
 static void print(json_t *status)
 {
+	if (!json_object_get(status, "members")) { /* a partial status may have nothing else */
+		print_trouble(status);
+		return;
+	}
 	print_node(status);
 	print_application(status);
 	print_processes(json_object_get(status, "restart"), "restart",
@@ -574,12 +582,15 @@ static void print(json_t *status)
 			"retries a refused write without pausing");
 	putchar('\n');
 	fsd_print_members(status);
-	print_databases(status);
+	if (fsd_client_flag(status, "partial"))
+		puts("\nthe databases cannot be listed while the node is stuck");
+	else
+		print_databases(status);
 }
 
 static json_t *ask(struct fsd_query *q)
 {
-	return fsd_query_call(q, json_pack("{s:s}", "command", "status"));
+	return fsd_query_call(q, json_pack("{s:s, s:b}", "command", "status", "partial", 1));
 }
 
 static bool may_recover(json_t *quorum)
@@ -661,10 +672,11 @@ static int check_node(struct fsd_query *q, json_t **status, char line[FSD_SHOWN_
 	return FSD_EXIT_FAILED;
 }
 
-/* The full status may wait for a stuck request, so the brief one is asked first. */
+/* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
 static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 {
-	json_auto_t *status = fsd_query_call(q, fsd_client_brief_status());
+	json_auto_t *status = fsd_query_call(q, json_pack("{s:s, s:b, s:b}", "command", "status",
+							  "brief", 1, "partial", 1));
 	char line[VERDICT_SIZE];
 	int code;
 

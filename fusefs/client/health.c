@@ -125,6 +125,15 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 	char text[FSD_SHOWN_SIZE];
 	enum fsd_health serving;
 
+	if (fsd_client_number(status, "disk_hung_seconds")) {
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "the disk of the data directory has not answered for %" PRIu64
+			 " s: check the device, and whether its file system is frozen",
+			 fsd_client_number(status, "disk_hung_seconds"));
+		return FSD_STUCK;
+	}
+	if (fsd_client_flag(status, "partial"))
+		return health_of_serving(status, line);
 	if (fsd_client_flag(status, "removed")) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "removed from the cluster: mount it again with --join");

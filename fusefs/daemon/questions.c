@@ -384,7 +384,8 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 	state->durable_low = (uint32_t)status.durable_index;
 	state->bits =
 		FSD_TELLS_INDEX | FSD_TELLS_SETUP | new_secret_bits(fs) | (fs->daemon->drained ? FSD_IS_DRAINED : 0) |
-		(health.disk_full ? FSD_IS_FULL : 0) | (trouble.stuck_seconds ? FSD_IS_STUCK : 0) |
+		(health.disk_full ? FSD_IS_FULL : 0) |
+		(trouble.stuck_seconds || trouble.disk_hung_seconds ? FSD_IS_STUCK : 0) |
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |

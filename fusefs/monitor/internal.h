@@ -8,6 +8,16 @@
 void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r);
 void fsd_readings_clear(struct fsd_readings *r);
 
+/* Waits for the readings that were abandoned, and abandons no more. [main thread] */
+void fsd_readings_stop(void);
+
+/* The watch over the disk of the data directory. `state_fd` is DATA/.dqlitefs. [start and stop: main thread] */
+struct fsd_disk *fsd_disk_new(void); /* NULL: out of memory */
+void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd);
+void fsd_disk_stop(struct fsd_disk *d);
+/* For how long it has not answered; 0 below five seconds. Never waits. */
+unsigned fsd_disk_hung_seconds(const struct fsd_disk *d);
+
 /* The metrics as text, to be freed; NULL: out of memory. `m` is NULL for a node that is not mounted yet. */
 char *fsd_metrics(const struct fsd_monitor *m);
 

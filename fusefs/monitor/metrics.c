@@ -79,7 +79,7 @@ static void write_reads(FILE *out, const struct fsd_readings *r)
 	      "How often another node has not confirmed a change in time.");
 }
 
-static void write_node(FILE *out, const struct fsd_readings *r)
+static void write_health(FILE *out, const struct fsd_readings *r)
 {
 	const struct rlog_status *s = &r->raft;
 
@@ -89,6 +89,14 @@ static void write_node(FILE *out, const struct fsd_readings *r)
 	       "Whether a fault of this node prevents opening a database.");
 	number(out, "stuck_seconds", r->trouble.stuck_seconds,
 	       "How long a request has been stuck; 0 if none is.");
+	number(out, "disk_hung_seconds", r->trouble.disk_hung_seconds,
+	       "How long the disk has not answered; 0 if it does.");
+}
+
+static void write_node(FILE *out, const struct fsd_readings *r)
+{
+	const struct rlog_status *s = &r->raft;
+
 	number(out, "disk_full", r->health.disk_full, "Whether the disk has no room for commits.");
 	write_reads(out, r);
 	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");
@@ -381,9 +389,12 @@ static void write_process(FILE *out)
 
 static void write_mounted(FILE *out, const struct fsd_monitor *m)
 {
-	struct fsd_readings r = {.lists_databases = true};
+	struct fsd_readings r = {.lists_databases = true, .may_be_partial = true};
 
 	fsd_readings_take(m, &r);
+	write_health(out, &r);
+	if (r.omission == FSD_OMITS_MOST)
+		return;
 	write_node(out, &r);
 	write_delays(out, "commit_seconds", r.commit_delays,
 		     "The time from submitting an entry on this node until a majority has it.");

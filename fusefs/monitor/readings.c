@@ -1,9 +1,19 @@
-/* Takes the readings (readings.h). */
+/* Takes the readings (readings.h).
+ *
+ * A thread that waits for the disk may hold nearly any lock. So readings that may be partial are taken by a thread of their own.
+ * The caller abandons that thread once the node is known to hang, and tries again with less.
+ */
+#include <pthread.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
+#include <time.h>
 #include "core/catch_up.h"
 #include "monitor/internal.h"
+#include "scope.h"
 
-void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r)
+#define LOOK_NS (250 * RLOG_NS_PER_MS)
+
+static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 {
 	struct fsd *fs = m->fs;
 	struct wrep *w = fs->wrep;
@@ -29,6 +39,126 @@ void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r)
 	r->commit_delays = wrep_commit_delays(w);
 	r->log_write_delays = rlog_write_delays(wrep_log(w));
 	r->archives = fsd_archives_json(m->state_fd);
+}
+
+/* ---- on a node that hangs ---- */
+
+struct job {
+	const struct fsd_monitor *m;
+	struct fsd_readings r;
+	enum { RUNS, DONE, ABANDONED } state; /* under the lock; an abandoned job frees itself */
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;
+static unsigned abandoned[2] GUARDED_BY(lock); /* by `lists_databases` */
+static bool has_stopped GUARDED_BY(lock);
+
+static void *run(void *arg)
+{
+	struct job *job = arg;
+
+	prctl(PR_SET_NAME, "fsd-readings");
+	take(job->m, &job->r);
+	LOCK_SCOPE(lock);
+	if (job->state == ABANDONED) {
+		abandoned[job->r.lists_databases]--;
+		fsd_readings_clear(&job->r);
+		free(job);
+	} else {
+		job->state = DONE;
+	}
+	pthread_cond_broadcast(&ended);
+	return NULL;
+}
+
+static bool hangs(const struct fsd_monitor *m, struct fsd_trouble *trouble)
+{
+	return fsd_monitor_trouble(m, trouble) &&
+	       (trouble->disk_hung_seconds || trouble->stuck_seconds);
+}
+
+/* False: the job is abandoned because of `*trouble`. */
+static bool await(struct job *job, struct fsd_trouble *trouble)
+{
+	LOCK_SCOPE(lock);
+	do {
+		struct timespec until;
+
+		clock_gettime(CLOCK_MONOTONIC, &until);
+		until.tv_nsec += LOOK_NS;
+		until.tv_sec += until.tv_nsec / (long)RLOG_NS_PER_S;
+		until.tv_nsec %= (long)RLOG_NS_PER_S;
+		while (job->state == RUNS &&
+		       !pthread_cond_clockwait(&ended, &lock, CLOCK_MONOTONIC, &until))
+			continue;
+		if (job->state == DONE)
+			return true;
+	} while (has_stopped || !hangs(job->m, trouble));
+	job->state = ABANDONED;
+	abandoned[job->r.lists_databases]++;
+	return false;
+}
+
+/* Would one more thread only join those that wait? */
+static bool is_futile(const struct fsd_monitor *m, const struct fsd_readings *r,
+		      struct fsd_trouble *trouble)
+{
+	LOCK_SCOPE(lock);
+	return abandoned[r->lists_databases] && hangs(m, trouble);
+}
+
+/* False: `r` is unchanged because of `*trouble`. */
+static bool try_to_take(const struct fsd_monitor *m, struct fsd_readings *r,
+			struct fsd_trouble *trouble)
+{
+	struct job *job;
+	pthread_t thread;
+
+	if (is_futile(m, r, trouble))
+		return false;
+	job = malloc(sizeof(*job));
+	if (job)
+		*job = (struct job){m, *r, RUNS};
+	if (!job || pthread_create(&thread, NULL, run, job)) {
+		take(m, r);
+	} else if (await(job, trouble)) {
+		pthread_join(thread, NULL);
+		*r = job->r;
+	} else {
+		pthread_detach(thread);
+		return false;
+	}
+	free(job);
+	return true;
+}
+
+void fsd_readings_take(const struct fsd_monitor *m, struct fsd_readings *r)
+{
+	struct fsd_trouble trouble, later;
+
+	if (!r->may_be_partial) {
+		take(m, r);
+		return;
+	}
+	if (try_to_take(m, r, &trouble))
+		return;
+	r->omission = FSD_OMITS_DATABASES;
+	r->lists_databases = false;
+	if (!try_to_take(m, r, &later)) {
+		r->omission = FSD_OMITS_MOST;
+		rlog_status(wrep_log(m->fs->wrep), &r->raft);
+	}
+	r->is_troubled = true;
+	r->trouble = trouble;
+}
+
+void fsd_readings_stop(void)
+{
+	LOCK_SCOPE(lock);
+	has_stopped = true;
+	while (abandoned[false] || abandoned[true])
+		pthread_cond_wait(&ended, &lock);
 }
 
 void fsd_readings_clear(struct fsd_readings *r)

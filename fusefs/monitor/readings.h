@@ -15,8 +15,9 @@
 #define FSD_HASTY_MAX 8
 
 struct fsd_trouble {
-	unsigned stuck_seconds; /* 0: no request is stuck */
-	int open_error;		/* 0, or the positive errno with which `name` cannot be opened */
+	unsigned stuck_seconds;	    /* 0: no request is stuck */
+	unsigned disk_hung_seconds; /* 0: the disk answers */
+	int open_error; /* 0, or the positive errno with which `name` cannot be opened */
 	char name[WREP_PATH_MAX + 1];
 };
 
@@ -44,6 +45,12 @@ struct fsd_follow_state {
 struct fsd_readings {
 	/* What to read. Listing needs the lock of each database, which a stuck request may hold. Asking waits for peers. */
 	bool is_for_status, lists_databases, asks_members;
+	bool may_be_partial; /* leave out what waits for a hung disk or a stuck request */
+	enum fsd_omission {
+		FSD_OMITS_NOTHING,
+		FSD_OMITS_DATABASES,
+		FSD_OMITS_MOST, /* all but `raft` and `trouble` */
+	} omission;
 
 	struct rlog_status raft;
 	struct rlog_tls_state tls;

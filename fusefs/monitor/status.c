@@ -321,8 +321,8 @@ static json_t *config_json(const struct fsd_readings *r)
 
 static json_t *trouble_json(const struct fsd_trouble *t)
 {
-	return json_pack("{s:o, s:o}", "stuck_seconds", fsd_number_json(t->stuck_seconds),
-			 "cannot_open",
+	return json_pack("{s:o, s:o, s:o}", "stuck_seconds", fsd_number_json(t->stuck_seconds),
+			 "disk_hung_seconds", fsd_number_json(t->disk_hung_seconds), "cannot_open",
 			 t->open_error ? json_pack("{s:o, s:s}", "name", fsd_bytes_json(t->name),
 						   "error", strerror(t->open_error))
 				       : json_null());
@@ -372,16 +372,31 @@ static json_t *flocks_json(struct fsd *fs)
 	return array;
 }
 
+static json_t *least_json(const struct fsd_monitor *m, const struct fsd_readings *r)
+{
+	json_t *status = json_pack("{s:o, s:o, s:b}", "node", fsd_hex_json(8, m->identity->node),
+				   "address", fsd_bytes_json(m->identity->address), "partial", 1);
+
+	json_object_update_new(status, trouble_json(&r->trouble));
+	return status;
+}
+
 json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 {
 	const bool brief = json_is_true(json_object_get(request, "brief"));
 	struct fsd_readings r = {.is_for_status = true,
 				 .lists_databases = !brief,
+				 .may_be_partial =
+					 !request ||
+					 json_is_true(json_object_get(request, "partial")),
 				 .asks_members = json_is_true(json_object_get(request, "ask"))};
 	json_t *status;
 
 	fsd_readings_take(m, &r);
+	if (r.omission == FSD_OMITS_MOST)
+		return least_json(m, &r);
 	status = node_json(m, &r);
+	json_object_set_new(status, "partial", json_boolean(r.omission));
 	json_object_update_new(status, trouble_json(&r.trouble));
 	json_object_update(status, r.revoked);
 	json_object_set_new(status, "delegations", delegations_json(&r));
@@ -395,11 +410,11 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 			    !m->fs->follow_writer  ? json_string("single")
 			    : m->fs->cluster_locks ? json_string("all")
 						   : json_null());
-	if (!brief)
+	if (r.lists_databases)
 		json_object_set_new(status, "flocks", flocks_json(m->fs));
 	json_object_set_new(status, "application", json_incref(r.application));
 	json_object_set_new(status, "archives", json_incref(r.archives));
-	if (!brief)
+	if (r.lists_databases)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",
 							 databases_json(&r), "files", "count",
 							 fsd_number_json(r.files.count), "bytes",

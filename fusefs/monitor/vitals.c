@@ -18,6 +18,7 @@
 #include "core/admission.h"
 #include "core/catch_up.h"
 #include "guarded.h"
+#include "monitor/internal.h"
 #include "mount/clone.h"
 #include "node/log.h"
 #include "node/task.h"
@@ -47,6 +48,7 @@ unsigned fsd_stall_seconds(const struct fsd_stall *s)
 
 struct fsd_vitals {
 	const struct fsd_monitor *m;
+	struct fsd_disk *disk;
 	struct fsd_task task;
 	pthread_mutex_t lock; /* a leaf */
 	struct fsd_trouble trouble GUARDED_BY(lock);
@@ -66,6 +68,11 @@ struct fsd_vitals *fsd_vitals_new(const struct fsd_monitor *m)
 
 	if (!v)
 		return NULL;
+	v->disk = fsd_disk_new();
+	if (!v->disk) {
+		free(v);
+		return NULL;
+	}
 	v->m = m;
 	pthread_mutex_init(&v->lock, NULL);
 	return v;
@@ -78,7 +85,8 @@ bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out)
 	pthread_mutex_lock(&v->lock);
 	*out = v->trouble;
 	pthread_mutex_unlock(&v->lock);
-	return out->stuck_seconds || out->open_error;
+	out->disk_hung_seconds = fsd_disk_hung_seconds(v->disk);
+	return out->stuck_seconds || out->disk_hung_seconds || out->open_error;
 }
 
 /* ---- databases that cannot be opened ------------------------------------------------------------- */
@@ -205,9 +213,11 @@ static int tick(void *arg)
 void fsd_vitals_start(struct fsd_vitals *v)
 {
 	fsd_task_start(&v->task, FSD_ON_WORKER, tick, v, TICK_MS);
+	fsd_disk_start(v->disk, wrep_log(v->m->fs->wrep), v->m->state_fd);
 }
 
 void fsd_vitals_stop(struct fsd_vitals *v)
 {
+	fsd_disk_stop(v->disk);
 	fsd_task_stop(&v->task);
 }

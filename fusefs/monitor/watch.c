@@ -554,6 +554,7 @@ void fsd_monitor_start(struct fsd_monitor *m, struct rlog_tls *tls, int state_fd
 
 void fsd_monitor_stop(struct fsd_monitor *m)
 {
+	fsd_readings_stop();
 	fsd_vitals_stop(m->vitals);
 	fsd_task_stop(&m->watch->task);
 }

@@ -8,7 +8,21 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, PYTHON, Cluster, LossyDisk, Node, SqlError, drop_cache, free_port, run, sql, until
+from harness import (
+    PROGRAM,
+    PYTHON,
+    Cluster,
+    Connection,
+    LossyDisk,
+    Node,
+    SqlError,
+    drop_cache,
+    free_port,
+    run,
+    sql,
+    until,
+)
+from test_full_disk import Disk
 from test_health import check, wait
 from test_http import get
 
@@ -90,6 +104,8 @@ def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
         assert get(deadlocked.http, "/livez") == (503, "a request is stuck\n")
     until("the hung disk is reported", lambda: readyz(hung) == 503, 60, 0.5)
     until("it is logged", lambda: "a request is stuck" in hung.log_text())
+    assert json.loads(get(hung.http, "/status")[1])["disk_hung_seconds"] >= 5
+    assert "\ndqlitefs_ready 0\n" in get(hung.http, "/metrics")[1]
     hung.lose_power()
 
     assert commit.poll() is None and "stuck" not in waiting.log_text()
@@ -97,6 +113,31 @@ def test_stuck_requests_are_reported_and_waiting_ones_are_not(workspace, db):
     assert commit.wait(30) == 0 and writer.wait(30) == 0
     until("it is ready again", lambda: "requests-answered" in event_kinds(deadlocked))
     assert check(deadlocked) == (0, "ok: leader\n") and readyz(deadlocked) == 200
+
+
+def test_status_and_metrics_answer_and_name_a_hung_disk(workspace, db):
+    node = Node(workspace, "n1")
+    disk = Disk(node)
+    start_alone(node)
+    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    with Connection(node, db, timeout=60) as writer:
+        writer.execute("INSERT INTO t VALUES(1)")
+        assert run(["fsfreeze", "--freeze", disk.point]).code == 0
+        try:
+            writer.send("INSERT INTO t VALUES(2)")  # its write hangs with the lock of the database
+            until("the status says so", lambda: "STUCK    the disk" in node.text_status())
+            status = json.loads(get(node.http, "/status")[1])
+            assert status["partial"] and status["disk_hung_seconds"] >= 5 and "databases" not in status
+            assert check(node)[0] == 10 and "has not answered" in check(node)[1]
+            code, metrics = get(node.http, "/metrics")
+            assert code == 200 and "\ndqlitefs_ready 0\n" in metrics
+            assert int(metrics.split("\ndqlitefs_disk_hung_seconds ")[1].split()[0]) >= 5
+            assert readyz(node) == 503
+        finally:
+            assert run(["fsfreeze", "--unfreeze", disk.point]).code == 0
+        writer.receive()
+    until("it is ready again", lambda: check(node)[0] == 0)
+    assert not node.status()["partial"] and node.database(db)
 
 
 def test_node_that_cannot_open_databases_is_not_ready_until_it_can(workspace, db):
