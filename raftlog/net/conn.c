@@ -484,6 +484,15 @@ struct rlog_conn *rlog_conn_new(struct rlog_conns *conns, struct rlog_ring *ring
 	return c;
 }
 
+bool rlog_conn_backs_off(const struct rlog_conn *c)
+{
+	struct tcp_info info = {0};
+	socklen_t len = sizeof info;
+
+	return getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+	       info.tcpi_retransmits > 0;
+}
+
 void rlog_conn_probe(const struct rlog_conn *c)
 {
 	/* A byte of urgent data, which has no place among the others (tcp(7)): a host that knows this connection

@@ -121,6 +121,8 @@ struct rlog_conn *rlog_conn_new(struct rlog_conns *conns, struct rlog_ring *ring
 void rlog_conn_watch(int fd, unsigned timeout_ms);
 /* Have it find out at once. The other side reads nothing. */
 void rlog_conn_probe(const struct rlog_conn *c);
+/* Has the kernel had no answer to what it sent, so that it waits ever longer between its attempts? */
+bool rlog_conn_backs_off(const struct rlog_conn *c);
 /* Connect it to `to`. */
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len);
 /* It is connected, and nothing has been received or sent. Begins the handshake, for which all messages wait. `tls` may

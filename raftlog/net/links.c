@@ -450,7 +450,6 @@ static void follow(struct rlog_link *link)
 	}
 }
 
-/* The node has another address now. */
 static void dial_again(struct rlog_link *link)
 {
 	if (link->conn != NULL)
@@ -571,6 +570,21 @@ static bool is_member_again(const struct rlog_net *net)
 bool rlog_net_removed(const struct rlog_net *net)
 {
 	return net->removed && !is_member_again(net);
+}
+
+/* A machine that has lost power closes nothing. The link would look sound until its next use, and a dial would wait for its
+ * next attempt, for longer than a leader waits for a silent member. Any message makes the rebooted host reset the link. */
+void rlog_links_revive(struct rlog_net *net, uint64_t id)
+{
+	struct rlog_link *link = link_find(net, id);
+
+	if (link == NULL)
+		return;
+	if (link->conn == NULL || link->conn->state == CONN_DIALING ||
+	    rlog_conn_backs_off(link->conn))
+		dial_again(link);
+	else if (link->up)
+		rlog_profiles_send(link->conn);
 }
 
 void rlog_links_lives(struct rlog_net *net, uint64_t id)

@@ -627,6 +627,7 @@ int __wrap_getsockopt(int fd, int level, int option, void *value, socklen_t *len
 	if (f && level == IPPROTO_TCP && option == TCP_INFO) {
 		*(struct tcp_info *)value =
 			(struct tcp_info){.tcpi_snd_cwnd = segments_of(f->socket),
+					  .tcpi_retransmits = f->socket->retry_ns > 2 * RETRY_NS,
 					  .tcpi_snd_mss = SEGMENT_BYTES};
 		return (int)sim_file_put(f, 0);
 	}
