@@ -58,6 +58,7 @@ raftlog_sources = files(
   'server/forward.c',
   'server/leadership.c',
   'server/members.c',
+  'server/pace.c',
   'server/peers.c',
   'server/receive.c',
   'server/refuse.c',

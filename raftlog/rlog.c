@@ -534,11 +534,6 @@ int rlog_install(struct rlog *l, struct rlog_buf *image, struct rlog_buf *payloa
 	return call(l, &c.call);
 }
 
-uint64_t rlog_drop_forwarded(struct rlog *l, uint64_t id)
-{
-	return rlog_server_drop_guests(l->server, id);
-}
-
 int rlog_dial(struct rlog *l, uint64_t id, const char *address, unsigned timeout_ms,
 	      char errmsg[RLOG_ERRMSG_SIZE])
 {

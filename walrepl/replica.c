@@ -216,6 +216,11 @@ static void on_caught_up(void *ctx)
 	wrep_caught_up_queue(ctx);
 }
 
+static int on_admit(void *ctx, uint64_t from, const struct rlog_buf *buf, uint64_t index)
+{
+	return wrep_delegations_admit(ctx, from, buf, index);
+}
+
 /* What the leader sends, and cannot be decoded, must not get into the log: no node could go on behind it. */
 static bool on_understands(void *ctx, const struct rlog_buf *buf)
 {
@@ -387,6 +392,7 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 		.told = on_told,
 		.tick = on_tick,
 		.understands = on_understands,
+		.admit = on_admit,
 	};
 	log.ctx = w;
 	log.refuses_forwarded = !w->config.follow_writer;

@@ -18,7 +18,7 @@ static uint64_t find_busiest(const struct fsd_drift *d, const struct rlog_status
 		const uint64_t entries = entries_of(d, &status->members[i]);
 
 		all += entries;
-		if (entries > most) {
+		if (entries > most && !status->members[i].is_slow) {
 			most = entries;
 			id = status->members[i].id;
 		}

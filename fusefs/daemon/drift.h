@@ -3,7 +3,7 @@
  *
  * The leader counts the entries of each member in periods of FSD_DRIFT_PERIOD_MS. A member must have submitted three
  * quarters of them, and at least FSD_DRIFT_ENTRIES, in each of FSD_DRIFT_PERIODS periods in a row. So a burst, a trickle
- * and an even load all leave leadership where it is. */
+ * and an even load all leave leadership where it is. It does not return to a member that has yielded it for being slow. */
 #ifndef FUSEFS_DAEMON_DRIFT_H
 #define FUSEFS_DAEMON_DRIFT_H
 

@@ -134,6 +134,10 @@ struct rlog_callbacks {
 	/* Can `deliver` do something with an entry of these bytes? Asked before an entry of another node is stored:
 	 * one that it cannot is refused. May be NULL. */
 	bool (*understands)(void *ctx, const struct rlog_buf *buf);
+	/* On the leader: may this entry of member `from`, which may be this node, enter the log? 0: yes, and it gets `index`.
+	 * -EROFS: it is refused with that error. -EAGAIN: it and the member's later entries wait, and the question is repeated
+	 * about every heartbeat. May be NULL. */
+	int (*admit)(void *ctx, uint64_t from, const struct rlog_buf *buf, uint64_t index);
 	/* Called about every RLOG_TICK_MS. May be NULL. */
 	void (*tick)(void *ctx);
 };
@@ -294,10 +298,6 @@ void rlog_submit(struct rlog *log, struct rlog_request *req);
  * The switch applies to every request that is submitted after the call. [any thread, under any lock] */
 void rlog_forward(struct rlog *log, bool on);
 
-/* On a leader: drops the entries of member `id` that have arrived and are not appended yet. A living member sends them
- * again. Returns the end of the log. [only from the callbacks] */
-uint64_t rlog_drop_forwarded(struct rlog *log, uint64_t id);
-
 /* One call of rlog_sync(), owned by the caller, alive until `done`. */
 struct rlog_sync {
 	/* Called on the loop with 0, -ETIMEDOUT or -EIO (the loop has ended; then perhaps before rlog_sync() returns). */
@@ -386,6 +386,7 @@ struct rlog_member {
 	uint64_t missing;      /* the first entry that its owner's files lack; 0: not known */
 	uint64_t submitted;    /* its entries that this node has appended as the leader; never falls within a term */
 	bool connected;	       /* this node's connection to it is up; true for itself */
+	bool is_slow;	       /* on the leader: it has lately yielded leadership for being slow */
 	bool is_gone;	       /* its process has ended: its port refuses connections; in rlog_status() only */
 	bool refuses;	       /* it accepts connections and ends each handshake; in rlog_status() only */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */

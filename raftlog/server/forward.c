@@ -206,6 +206,7 @@ struct stream {
 	uint64_t origin, id;
 	uint64_t next;
 	enum rlog_forward_verdict refusal; /* of number `next`; RLOG_FORWARD_RESUME: none */
+	bool is_deferred; /* the owner has put that entry off, so it counts as lost at the next probe */
 };
 
 /* ---- the queue ----------------------------------------------------------------------------- */
@@ -241,17 +242,6 @@ static void drop_first(struct rlog_server *s)
 	s->guests.bytes -= cost_of(&g->forward);
 	rlog_buf_unref(g->forward.buf);
 	free(g);
-}
-
-uint64_t rlog_server_drop_guests(struct rlog_server *s, uint64_t id)
-{
-	struct guest *g;
-
-	/* No member has the ID 0, so handle() skips these. */
-	STAILQ_FOREACH(g, &s->guests.queue, entry)
-		if (g->from == id)
-			g->from = 0;
-	return rlog_log_last(s->log);
 }
 
 void rlog_server_guests_free(struct rlog_server *s)
@@ -351,9 +341,17 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 	} else {
 		rv = rlog_server_room_for(s, rlog_log_record_bytes(RLOG_TAG_BYTES) +
 						     rlog_log_record_bytes(g->forward.buf->len));
-		if (rv == -ENOSPC)
-			stream->refusal = RLOG_FORWARD_NO_SPACE;
-		else if (rv != 0 || !append(s, p, g))
+		if (rv == -EAGAIN)
+			return false;
+		if (rv == 0 && s->cb.admit != NULL)
+			rv = s->cb.admit(s->ctx, g->from, g->forward.buf,
+					 rlog_log_last(s->log) + 2);
+		if (rv == -EAGAIN)
+			stream->is_deferred = true;
+		else if (rv != 0)
+			stream->refusal =
+				rv == -ENOSPC ? RLOG_FORWARD_NO_SPACE : RLOG_FORWARD_UNWANTED;
+		else if (!append(s, p, g))
 			return false;
 		else
 			stream->next++;
@@ -370,6 +368,9 @@ static bool handle(struct rlog_server *s, const struct guest *g)
 
 	if (stream == NULL)
 		return true;
+	if (stream->is_deferred && f->buf != NULL)
+		return true;
+	stream->is_deferred = false;
 	if (f->first > stream->next) {
 		stream->next = f->first;
 		stream->refusal = RLOG_FORWARD_RESUME;

@@ -44,6 +44,20 @@ struct peer {
 	bool is_held;		      /* the pending range waits for a batch */
 	uint64_t batch_ms, exempt_ms; /* it may wait until the first, but not before the second */
 	uint64_t matched, matched_order; /* its match index, and which answer brought that */
+
+	/* pace.c */
+	bool has_echoed; /* since this node's last ping; then the next two are current */
+	uint32_t trip_ms, majority_trip_ms; /* from this node to it; from it to a majority */
+	uint32_t write_ms; /* its longest write before its last report; 0: it has not reported */
+	uint64_t avoided_until_ms; /* it has been too slow as the leader */
+	unsigned yields;	   /* how often */
+};
+
+/* The leader's times against those of the other voters, summed over a period. */
+struct comparison {
+	uint64_t until_ms, own_ms, others_ms;
+	unsigned samples, slow_samples;
+	unsigned slow_periods; /* in a row, before this one */
 };
 
 TAILQ_HEAD(queue, rlog_request);
@@ -120,6 +134,15 @@ struct rlog_server {
 		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
 	} commits;
 
+	/* pace.c */
+	struct pace {
+		uint64_t term, last;	       /* as of the last turn */
+		uint64_t index, began_ms;      /* the entry that is being timed, or 0 */
+		uint64_t stored_ms, others_ms; /* its durations; NEVER: not over yet */
+		bool owes_survey;
+		struct comparison disk, links;
+	} pace;
+
 	/* leadership.c */
 	struct {
 		bool is_on;
@@ -147,7 +170,8 @@ struct rlog_server {
 		bool writing, probing;	     /* the disk owes an answer */
 		uint64_t write_ms, probe_ms; /* since when */
 		size_t write_bytes;
-		bool is_outrun; /* the other voters have long stored what this write holds */
+		uint64_t longest_ms; /* of the writes since the last report of pace.c */
+		bool is_outrun;	     /* the other voters have long stored what this write holds */
 		bool is_full;
 		bool refusing; /* submissions, because the log has no room for them */
 		uint64_t retry_ms;
@@ -348,6 +372,17 @@ void rlog_server_tell_commit(struct rlog_server *s, struct peer *p, struct rlog_
 void rlog_server_commit_told(struct rlog_server *s, const struct rlog_committed *notice);
 /* The leader tells the members that wait. A follower commits what it has stored meanwhile. */
 void rlog_server_commits_turn(struct rlog_server *s);
+
+/* ---- pace.c ---- */
+
+/* Have the voters other than this leader stored entry `index` on a majority of all voters' disks? */
+bool rlog_server_others_have(const struct rlog_server *s, uint64_t index);
+/* Handles a note of node `from`. Returns false if it is for the owner. */
+bool rlog_server_pace_told(struct rlog_server *s, uint64_t from, const struct rlog_note *note);
+/* Times the leader's entries. Call it in every turn, after the submissions. */
+void rlog_server_pace_turn(struct rlog_server *s);
+/* If this leader is too slow, tells the voters so, sets `*reason` to a constant, and returns its successor. Otherwise 0. */
+uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason);
 
 /* ---- leadership.c ---- */
 

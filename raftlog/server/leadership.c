@@ -2,7 +2,7 @@
  *
  * A transfer without a named target chooses a node whose files are up to date. After a leader's death, a follower whose
  * files lag lets the others campaign first. A leader that still cannot serve for a while yields to a node that can. Its
- * files may lack entries of earlier terms, or its disk may hang.
+ * files may lack entries of earlier terms, or its disk may hang. So does a leader that is much slower than the others (pace.c).
  */
 #include "server/inside.h"
 
@@ -44,22 +44,6 @@ bool rlog_server_disk_hangs(const struct rlog_server *s)
 	       (s->disk.probing && s->now - s->disk.probe_ms >= patience);
 }
 
-static bool majority_is_ahead(const struct rlog_server *s)
-{
-	const struct raft_configuration *conf = &s->raft.configuration;
-	unsigned voters = 0, ahead = 0;
-
-	for (unsigned i = 0; i < conf->n; i++) {
-		const uint64_t id = conf->servers[i].id;
-
-		if (conf->servers[i].role != RAFT_VOTER)
-			continue;
-		voters++;
-		ahead += id != s->id && rlog_server_match(s, id) > s->raft.last_stored;
-	}
-	return ahead > voters / 2;
-}
-
 /* Checks the write in progress. Without one, a leader of several voters probes the disk. */
 static void probe_tick(struct rlog_server *s)
 {
@@ -67,7 +51,8 @@ static void probe_tick(struct rlog_server *s)
 				    s->disk.write_bytes / SLOW_BYTES_PER_MS;
 
 	if (s->disk.writing && s->now - s->disk.write_ms >= allowed_ms && rlog_server_leads(s) &&
-	    rlog_server_needs(s) >= OUTRUN_LEVEL && majority_is_ahead(s))
+	    rlog_server_needs(s) >= OUTRUN_LEVEL &&
+	    rlog_server_others_have(s, s->raft.last_stored + 1))
 		s->disk.is_outrun = true;
 	if (s->io.probe == NULL || s->disk.writing || s->disk.probing || !rlog_server_leads(s) ||
 	    rlog_server_sole_voter(s) || s->now - s->disk.probe_ms < PROBE_MS)
@@ -490,6 +475,9 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 
 void rlog_server_yield_tick(struct rlog_server *s)
 {
+	const char *reason;
+	uint64_t faster;
+
 	if (!rlog_server_leads(s) || s->transfer.is_on || s->now < s->lead.yield_ms)
 		return;
 	probe_tick(s);
@@ -499,4 +487,6 @@ void rlog_server_yield_tick(struct rlog_server *s)
 	else if (rlog_server_ready(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))
 		hand_over(s, furthest_voter(s, s->lead.barrier_index, true),
 			  "its files are not up to date, or its disk is full");
+	else if ((faster = rlog_server_pace_yield(s, &reason)) != 0)
+		hand_over(s, faster, reason);
 }

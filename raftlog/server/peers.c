@@ -201,6 +201,7 @@ unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out
 				continue;
 			out[i].missing = s->peers[k].missing;
 			out[i].submitted = s->peers[k].submitted;
+			out[i].is_slow = s->now < s->peers[k].avoided_until_ms;
 		}
 		out[i].connected =
 			out[i].id == s->raft.id ||

@@ -44,7 +44,7 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 /* One has come. */
 static void take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
 {
-	if (s->cb.told != NULL && is_known(s, from))
+	if (!rlog_server_pace_told(s, from, note) && s->cb.told != NULL && is_known(s, from))
 		s->cb.told(s->ctx, from, note);
 }
 

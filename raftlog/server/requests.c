@@ -101,8 +101,10 @@ static bool fits(const struct rlog_log_room *room, uint64_t bytes, bool alone)
 	return bytes <= room->bytes || room->beyond == 0 || (alone && room->idle && room->spare);
 }
 
-/* Puts the waiting requests that fit into one step into the scratch. Raises `*level` to the highest of their levels. */
-static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, unsigned *level)
+/* Puts the waiting requests that fit into one step into the scratch. Raises `*level` to the highest of their levels.
+ * Sets `*verdict` to the owner's last answer. */
+static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, unsigned *level,
+		     int *verdict)
 {
 	struct rlog_request *req;
 	uint64_t bytes = 0;
@@ -114,6 +116,11 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 			break;
 		bytes += rlog_log_record_bytes(req->buf->len);
 		if (!fits(room, bytes, count == 0))
+			break;
+		if (s->cb.admit != NULL)
+			*verdict = s->cb.admit(s->ctx, s->id, req->buf,
+					       rlog_log_last(s->log) + 1 + count);
+		if (*verdict != 0)
 			break;
 		if (req->format > *level)
 			*level = req->format;
@@ -192,7 +199,11 @@ static bool submit_some(struct rlog_server *s)
 		refuse_first(s, -ENOSPC);
 	if (rv != 0)
 		return rv == -ENOSPC;
-	count = gather(s, &room, &level);
+	count = gather(s, &room, &level, &rv);
+	if (count == 0 && rv != -EAGAIN)
+		refuse_first(s, rv);
+	if (count == 0)
+		return rv != -EAGAIN;
 	if (!rlog_server_format_raise(s, level))
 		return false;
 	rv = rlog_server_submit_records(s, count, &first_index);

@@ -143,7 +143,7 @@ void rlog_server_turn(struct rlog_server *s)
 		rlog_server_regain,	 rlog_server_campaign_turn,  rlog_server_transfer_turn,
 		rlog_server_guests_turn, rlog_server_submit_waiting, rlog_server_forward_turn,
 		rlog_server_send_turn,	 rlog_server_commits_turn,   rlog_server_sync_turn,
-		rlog_server_start_write,
+		rlog_server_pace_turn,	 rlog_server_start_write,
 	};
 
 	if (!rlog_server_failed(s))

@@ -103,8 +103,6 @@ void rlog_server_room(struct rlog_server *s, uint64_t id);
 void rlog_server_submit(struct rlog_server *s, struct rlog_request *req);
 /* As rlog_forward() says. */
 void rlog_server_forward(struct rlog_server *s, bool on);
-/* As rlog_drop_forwarded() says. */
-uint64_t rlog_server_drop_guests(struct rlog_server *s, uint64_t id);
 /* As rlog_sync() says, but `done` is always called. */
 void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync);
 /* Until that time, or the next event, a sync has nothing to wait for. 0: it has. */

@@ -302,19 +302,22 @@ def take_turn(node):
 
 @contextmanager
 def sick(arena, choice):
-    """a follower that wrote last gets a slow, hung or full disk, or a slow or deaf link; the others must go on"""
+    """a node that wrote last gets a slow, hung or full disk, or a slow or deaf link; the others must go on"""
     *others, node = arena.nodes
     sickness = SICKNESSES[(arena.seed + sum(fault.name == "sick" for fault in arena.faults)) % len(SICKNESSES)]
 
-    def follows():
-        if arena.leader() is node:
-            run(harness.PROGRAM, "transfer", node.mnt)
-        return arena.leader() is not node
+    leads = sickness is slow_disk and arena.seed % 2 == 1
+
+    def has_its_role():
+        leader = arena.leader()
+        if leader and (leader is node) != leads:
+            run(harness.PROGRAM, "transfer", leader.mnt, *(["--to", node.address] if leads else []))
+        return (arena.leader() is node) == leads
 
     # After the previous fault, a node may not have noticed yet that it needs a snapshot transfer.
     arena.cluster.wait_caught_up(PATIENCE_SECONDS)
     arena.wait_whole()
-    wait(f"{node} follows", follows)
+    wait(f"{node} leads" if leads else f"{node} follows", has_its_role)
     must("touch", others[0].path("job.ballast"))
     harness.sql(others[0], "turn.ballast", TURN, PATIENCE_SECONDS, busy_ms=60000)
     arena.cluster.wait_caught_up(PATIENCE_SECONDS)

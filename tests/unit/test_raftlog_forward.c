@@ -202,19 +202,40 @@ static void leader_gives_no_read_index_right_after_a_failed_transfer(void **stat
 	assert_true(rlog_server_synced_until(r->server) > r->now);
 }
 
-static void entry_that_waits_for_a_transfer_can_be_dropped_and_sent_again(void **state)
+static int verdict;
+static uint64_t promised_index;
+
+static int admit(void *ctx, uint64_t from, const struct rlog_buf *buf, uint64_t index)
+{
+	promised_index = index;
+	return verdict;
+}
+
+static void owner_defers_admits_and_refuses_entries(void **state)
 {
 	struct rig *r = *state;
-	const uint64_t last = rlog_log_last(r->log);
+	const struct rlog_forward probe = {.term = r->server->lead.term,
+					   .stream = STREAM,
+					   .sequence = 3,
+					   .first = 1};
+	struct rlog_request own = {.buf = entry(), .done = on_done};
 
-	assert_int_equal(rlog_server_transfer(r->server, THIRD, HEARTBEAT_MS), 0);
-	turns(r);
+	r->server->cb.admit = admit;
+	verdict = -EAGAIN;
+	rlog_server_submit(r->server, &own);
 	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
-	assert_int_equal(rlog_server_drop_guests(r->server, OTHER), last);
-	pass(r, 2 * HEARTBEAT_MS);
-	assert_int_equal(rlog_server_transfer_result(r->server), -ETIMEDOUT);
-	assert_int_equal(rlog_log_last(r->log), last);
-	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 1);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 1}), 0);
+	assert_null(sent(r, RLOG_MSG_FORWARD_RESULT));
+	assert_int_equal(r->refused, 0);
+	verdict = -EROFS;
+	receive(r, OTHER, (struct rlog_message){RLOG_MSG_FORWARD, .forward = probe});
+	assert_answer(r, 1, RLOG_FORWARD_RESUME);
+	assert_int_equal(own.error, -EROFS);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_answer(r, 1, RLOG_FORWARD_UNWANTED);
+	verdict = 0;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 2}), 1);
+	assert_int_equal(promised_index, rlog_log_last(r->log));
 }
 
 /* ---- a follower ---------------------------------------------------------------------------- */
@@ -444,7 +465,7 @@ int main(void)
 		AS_LEADER(damaged_entry_stays_out_of_the_log),
 		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
 		AS_LEADER(leader_gives_no_read_index_right_after_a_failed_transfer),
-		AS_LEADER(entry_that_waits_for_a_transfer_can_be_dropped_and_sent_again),
+		AS_LEADER(owner_defers_admits_and_refuses_entries),
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
 		AS_FOLLOWER(only_the_leader_refuses),
 		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),

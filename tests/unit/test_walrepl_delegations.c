@@ -1,5 +1,6 @@
 /* The pure rules of delegations: three nodes' claims and the leader's table, over channels that delay and lose messages,
  * under changes of leader. The test stands in for delegation.c, the applier and the applications. */
+#include <errno.h>
 #include <string.h>
 #include "../rig/random.h"
 #include "delegation/claims.h"
@@ -644,6 +645,45 @@ static void malformed_messages_are_refused(void **state)
 	assert_false(wrep_message_decode(&note, &out));
 }
 
+/* Node 3 has lost file 1 to node 2, which has not asked for it. */
+static void cut_holder_off(void)
+{
+	begin(TIMEOUT_MS);
+	open_now(3, 1);
+	open_now(2, 1);
+	nodes[3].is_cut = true;
+	wait_ms(2 * TIMEOUT_MS);
+	nodes[3].is_cut = false;
+	wait_ms(TIMEOUT_MS);
+	check(holds(2, 1) && !holds(3, 1));
+}
+
+static void late_commit_is_refused_once_the_next_holder_writes(void **state)
+{
+	cut_holder_off();
+	nodes[2].is_stuck = true;
+	nodes[2].reason = WREP_REPORT_KEEPS;
+	check(wrep_table_admit(&table, 3, 1) == -EAGAIN);
+	wait_ms(TIMEOUT_MS);
+	check(wrep_table_admit(&table, 3, 1) == -EROFS);
+	check(wrep_table_admit(&table, 2, 1) == 0);
+}
+
+static void late_commit_follows_an_idle_holder_and_precedes_the_next(void **state)
+{
+	cut_holder_off();
+	check(wrep_table_admit(&table, 3, 1) == -EAGAIN);
+	wait_ms(10);
+	check(wrep_table_admit(&table, 3, 1) == 0 && !holds(2, 1));
+	wrep_table_appended(&table, 1, last_index + 1);
+	wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_BLOCKS);
+	wait_ms(100);
+	check(wrep_claims_state(&nodes[2].claims, 1) == WREP_CLAIM_GRANTED);
+	last_index++;
+	wait_ms(10);
+	check(holds(2, 1));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -678,6 +718,9 @@ int main(void)
 		cmocka_unit_test_teardown(creator_keeps_it_although_another_node_opens_first, end),
 		cmocka_unit_test_teardown(opens_wait_for_the_creators_first_commit_or_close, end),
 		cmocka_unit_test_teardown(idle_creator_delays_opens_only_briefly, end),
+		cmocka_unit_test_teardown(late_commit_is_refused_once_the_next_holder_writes, end),
+		cmocka_unit_test_teardown(late_commit_follows_an_idle_holder_and_precedes_the_next,
+					  end),
 		cmocka_unit_test(malformed_messages_are_refused),
 	};
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include "base/report.h"
 #include "delegation/table.h"
+#include "record/entry.h"
 
 #define TIMEOUT_MIN_MS 400u /* a few PINGs */
 #define OPEN_TIMEOUTS 2 /* an open waits long enough for the leader to give up a silent holder */
@@ -241,16 +242,33 @@ uint64_t wrep_grants(const struct wrep *w)
 
 /* ---- the leader ---------------------------------------------------------------------------------- */
 
-/* The next holder first applies a commit that is in the log. One that still waits to be appended would overtake its own. */
-static void forget(struct wrep *w, struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
+int wrep_delegations_admit(struct wrep *w, uint64_t from, const struct rlog_buf *buf,
+			   uint64_t index)
 {
-	for (uint32_t held = wrep_table_forget(&d->table, slots); held; held &= held - 1) {
-		const uint64_t last_index =
-			rlog_drop_forwarded(w->log, d->sessions.peers[__builtin_ctz(held)].node);
+	struct wrep_delegations *d = w->delegations;
+	struct wrep_entry e;
+	int rc = 0;
 
-		if (last_index > d->table.index)
-			d->table.index = last_index;
+	if (!d->delegates || wrep_entry_decode(buf, &e))
+		return 0;
+	enter(w, d);
+	if (e.type == WREP_ENTRY_GROUP) {
+		for (size_t at = 0; !rc && wrep_entry_member(buf, &at, &e);)
+			rc = wrep_table_admit(&d->table, from, e.db_id);
+		for (size_t at = 0; !rc && wrep_entry_member(buf, &at, &e);)
+			wrep_table_appended(&d->table, e.db_id, index);
+	} else if (e.type == WREP_ENTRY_COMMIT || e.type == WREP_ENTRY_PAGES) {
+		rc = wrep_table_admit(&d->table, from, e.db_id);
+		if (!rc)
+			wrep_table_appended(&d->table, e.db_id, index);
 	}
+	pthread_mutex_unlock(&d->lock);
+	return rc;
+}
+
+static void forget(struct wrep_delegations *d, uint32_t slots) REQUIRES(d->lock)
+{
+	wrep_table_forget(&d->table, slots);
 	d->has_lost_holders = true;
 }
 
@@ -283,7 +301,7 @@ static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64
 	if (lost && last_index > d->table.index)
 		d->table.index = last_index;
 	if (lost)
-		forget(w, d, lost);
+		forget(d, lost);
 	revoked = wrep_table_tick(&d->table, last_index);
 	d->has_lost_holders |= revoked > 0;
 	d->flock.leader_tick(d->flock.leader, members, count, now_ms);
@@ -323,15 +341,15 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	watch_members(w, d, 0);
 }
 
-static void take_as_leader(struct wrep *w, struct wrep_delegations *d, uint64_t from,
-			   const struct wrep_message *m) REQUIRES(d->lock)
+static void take_as_leader(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
+	REQUIRES(d->lock)
 {
 	unsigned slot = 0;
 	const enum wrep_session_event event =
 		wrep_sessions_receive(&d->sessions, from, m, d->claims.now_ms, &slot);
 
 	if (event == WREP_SESSION_BROKEN)
-		forget(w, d, 1u << slot);
+		forget(d, 1u << slot);
 	else if (event == WREP_SESSION_MESSAGE && m->kind == WREP_MSG_REPORT)
 		wrep_table_report(&d->table, slot, m);
 	else if (event == WREP_SESSION_MESSAGE)
@@ -488,7 +506,7 @@ bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note
 	if (!wrep_message_is_for_leader(&m))
 		is_news = take_as_member(d, from, &m);
 	else if (d->sessions.term)
-		take_as_leader(w, d, from, &m);
+		take_as_leader(d, from, &m);
 	has_recovered = finish_recovery(d);
 	leave_and_tell(w, d);
 	if (is_news)

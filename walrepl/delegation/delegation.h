@@ -22,6 +22,9 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_delegations_tick(struct wrep *w);
 /* False: the note is not about delegations. */
 bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
+/* As `admit` of struct rlog_callbacks. */
+int wrep_delegations_admit(struct wrep *w, uint64_t from, const struct rlog_buf *buf,
+			   uint64_t index);
 void wrep_delegations_delivered(struct wrep *w, uint64_t index);
 
 /* ---- the node ------------------------------------------------------------------------------------ */

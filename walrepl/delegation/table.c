@@ -10,6 +10,7 @@
 #include "delegation/table.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <stdlib.h>
 #include "hash.h"
 
@@ -37,6 +38,10 @@ struct wrep_table_entry {
 	uint64_t recalled_ms, recalled_index;
 	TAILQ_ENTRY(wrep_table_entry) in_recalled;
 	bool is_renewed;
+	bool is_wanted;	   /* the holder has asked for it */
+	uint64_t appended; /* the holder's last entry; 0: none */
+	/* Masks of slots: those whose late commit waits for the delegation, and those that have had it for that. */
+	uint32_t late, served;
 };
 
 static uint32_t bit(int slot)
@@ -127,6 +132,13 @@ static void set_holder(struct wrep_table *t, struct wrep_table_entry *e, int slo
 	if (e->holder != NOBODY)
 		e->last_holder = e->holder;
 	e->holder = (int8_t)slot;
+	if (e->appended > t->index)
+		t->index = e->appended;
+	e->appended = 0;
+	e->is_wanted = e->wants & bit(slot);
+	e->served |= e->late & bit(slot);
+	if (slot != NOBODY)
+		e->late = 0;
 	e->wants &= ~bit(slot);
 	e->informed = e->told_readers = e->confirmed = e->confirming = 0;
 	e->told_flags = 0;
@@ -157,7 +169,7 @@ static uint32_t lone_opener(const struct wrep_table_entry *e)
 /* The next holder. Without a holder, a node that may write gets it before it has to ask. */
 static int successor(const struct wrep_table_entry *e)
 {
-	uint32_t slots = (e->wants | lone_opener(e)) & ~bit(e->holder);
+	uint32_t slots = (e->wants | e->late | lone_opener(e)) & ~bit(e->holder);
 
 	if (!slots && e->holder == NOBODY)
 		slots = e->opening & e->writable ? e->opening & e->writable : e->writable;
@@ -343,12 +355,45 @@ void wrep_table_created(struct wrep_table *t, uint64_t id)
 	decide(t, e);
 }
 
-uint32_t wrep_table_forget(struct wrep_table *t, uint32_t slots)
+/* NOBODY: the member has no session. */
+static int slot_of(const struct wrep_table *t, uint64_t node)
 {
-	uint32_t holders = 0;
+	for (int slot = 0; slot < RLOG_MEMBERS_MAX; slot++)
+		if (t->sessions->peers[slot].state == WREP_PEER_UP && node_of(t, slot) == node)
+			return slot;
+	return NOBODY;
+}
 
+int wrep_table_admit(struct wrep_table *t, uint64_t node, uint64_t id)
+{
+	struct wrep_table_entry *e = find(t, id);
+	bool may_wait;
+	int slot;
+
+	if (!e || e->holder == NOBODY || node_of(t, e->holder) == node)
+		return 0;
+	slot = slot_of(t, node);
+	may_wait = !e->is_wanted && !e->appended && !e->is_renewed && !(e->served & bit(slot));
+	set_bit(&e->late, slot, may_wait);
+	decide(t, e);
+	return may_wait ? -EAGAIN : -EROFS;
+}
+
+void wrep_table_appended(struct wrep_table *t, uint64_t id, uint64_t index)
+{
+	struct wrep_table_entry *e = find(t, id);
+
+	if (e && e->holder != NOBODY) {
+		e->appended = index;
+		e->served = 0;
+	} else if (index > t->index) {
+		t->index = index;
+	}
+}
+
+void wrep_table_forget(struct wrep_table *t, uint32_t slots)
+{
 	for (struct wrep_table_entry *e = t->entries; e; e = e->hh.next) {
-		holders |= slots & bit(e->holder);
 		if (slots & bit(e->holder))
 			set_holder(t, e, NOBODY);
 		e->open &= ~slots;
@@ -356,8 +401,8 @@ uint32_t wrep_table_forget(struct wrep_table *t, uint32_t slots)
 		e->writable &= ~slots;
 		e->opening &= ~slots;
 		e->wants &= ~slots;
+		e->late &= ~slots;
 	}
-	return holders;
 }
 
 void wrep_table_review(struct wrep_table *t)

@@ -4,7 +4,8 @@
  * both believe that they hold a file cannot damage it, because every COMMIT names the version that it was built on.
  *
  * A recall makes the delegation a short lease. The holder releases it, or renews it because an application is writing.
- * The leader revokes it after wrep_table_patience_ms() without either, whatever the cause is.
+ * The leader revokes it after wrep_table_patience_ms() without either, whatever the cause is. A former holder's late
+ * commit enters the log before the next grant or never, so it cannot fail the next holder's transaction.
  *
  * Pure: reports go in, verdicts go out. No thread, no lock, no clock. Members are slots of `sessions`.
  */
@@ -46,9 +47,13 @@ void wrep_table_report(struct wrep_table *t, unsigned slot, const struct wrep_me
 /* The entry that creates file `id` has been delivered. Its creator holds it without a grant, so no other node gets it
  * before the creator has reported that, or the timeout of the sessions has passed. */
 void wrep_table_created(struct wrep_table *t, uint64_t id);
-/* These members, a mask of slots, hold and want nothing any more. Returns those that held something. Call
- * wrep_table_review() afterwards. */
-uint32_t wrep_table_forget(struct wrep_table *t, uint32_t slots);
+/* May a commit of member `node` to file `id`, or a part of one, enter the Raft log? 0: no other member holds the file.
+ * -EROFS: one does, whose transaction it could fail. -EAGAIN: the holder seems idle, and is recalled first. */
+int wrep_table_admit(struct wrep_table *t, uint64_t node, uint64_t id);
+/* It has become entry `index`, which each later holder applies first. */
+void wrep_table_appended(struct wrep_table *t, uint64_t id, uint64_t index);
+/* These members, a mask of slots, hold and want nothing any more. Call wrep_table_review() afterwards. */
+void wrep_table_forget(struct wrep_table *t, uint32_t slots);
 /* Decides about all files. Call it when the sessions may have finished their recovery. */
 void wrep_table_review(struct wrep_table *t);
 /* `last_index`: the end of the Raft log. Returns the slots of the members that have lost a delegation in this call. */

@@ -3,16 +3,26 @@
 Each fault lasts until the healthy node has had its turn, so no test measures time. The simulator checks the bound.
 """
 
+import subprocess
 from contextlib import contextmanager
 
 import pytest
-from harness import Cluster, Connection, Network, SqlError, Workspace, run, sql, until
+from harness import PYTHON, Cluster, Connection, Network, SqlError, Workspace, run, sql, until
 from test_flock import DONE, Agent
 from test_full_disk import Disk
 from test_ordinary_files import python
 
 INCREMENT = "UPDATE counter SET value = value + 1"
 VALUE = "SELECT value FROM counter"
+STUTTER = """if True:
+    import fcntl, os, sys, time
+    FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
+    fd = os.open(sys.argv[1], os.O_RDONLY)
+    while os.path.exists(sys.argv[2]):
+        fcntl.ioctl(fd, FIFREEZE, 0)
+        time.sleep(0.4)
+        fcntl.ioctl(fd, FITHAW, 0)
+        time.sleep(0.002)"""
 
 
 @pytest.fixture(scope="module")
@@ -107,6 +117,45 @@ def test_writer_on_a_hung_disk_loses_the_delegation_and_no_update_is_lost(cluste
     cluster.check_sound(db)
     assert [int(sql(node, db, VALUE, busy_ms=20000)) for node in cluster.nodes] == [acknowledged] * 3
     sql(sick, db, INCREMENT, busy_ms=20000)
+
+
+def test_late_commit_does_not_fail_the_transaction_of_the_next_holder(cluster, db):
+    healthy, _, far = cluster.nodes
+    with last_writer(far, db) as late, Connection(healthy, db, busy_ms=15000) as other:
+        assert other.value(VALUE) == 1
+        late.execute("BEGIN IMMEDIATE")
+        late.execute(INCREMENT)
+        cluster.network.cut(2)
+        try:
+            late.send("COMMIT")
+            other.execute("BEGIN IMMEDIATE")
+            other.execute("UPDATE counter SET value = value + 10")
+        finally:
+            cluster.network.heal(2)
+        has_committed = succeeds(late)
+        other.execute("COMMIT")
+        assert not has_committed and other.value(VALUE) == 11
+
+
+@pytest.mark.soak
+def test_leader_with_a_slow_disk_hands_over(cluster, db):
+    healthy, _, slow = cluster.nodes
+    cluster.have_lead(slow)
+    flag = slow.dir / "stutters"
+    flag.touch()
+    with last_writer(healthy, db) as writer:
+
+        def has_moved():
+            writer.execute(INCREMENT)
+            return "its disk is much slower" in slow.log_text()
+
+        with subprocess.Popen([PYTHON, "-c", STUTTER, cluster.disk.point, flag]):
+            try:
+                until("the leader yields", has_moved, 30)
+                until("another node leads", lambda: cluster.leader() is not slow)
+                writer.execute(INCREMENT)
+            finally:
+                flag.unlink()
 
 
 def test_node_on_a_hung_disk_loses_its_flock(cluster):

@@ -9,7 +9,6 @@
 #include "world/node.h"
 
 #define TROUBLE_S 10
-#define RECONNECT_NS (4 * SIM_S)
 #define ALL_CALLS ((1u << SIM_CALL_KINDS) - 1)
 #define MIB (1u << 20)
 
@@ -103,23 +102,16 @@ bool sim_node_may_end(void)
 	return !is_gentle || (whole_lives && whole_lives == sum_of_lives());
 }
 
-static bool has_just_rebooted(const struct sim_daemon *d)
-{
-	return d->rebooted_at && sim_now() <= d->rebooted_at + RECONNECT_NS;
-}
-
 bool sim_node_is_undisturbed(const struct sim_node *node)
 {
 	const struct sim_daemon *d = &sim_daemons[node->index];
 
-	/* After a power cut, other nodes' connections to it are stale. A new leader that finds its own broken takes the node's
-	 * delegations away. If the node itself becomes the leader, that can hit any other (docs/reference/consistency.md). */
-	for (unsigned i = 0; i < sim_node_count; i++)
-		if (has_just_rebooted(&sim_daemons[i]) &&
-		    sim_daemons[i].led_at > sim_daemons[i].rebooted_at)
-			return false;
-	return whole_lives && !d->must_stop && d->outrun_life != node->life &&
-	       !has_just_rebooted(d);
+	/* A leader whose disk is full refuses commits until it has handed over. */
+	if (has_sickness)
+		return sickness.node && sickness.node != node &&
+		       !(sickness.has_led && sickness.node->full_since) &&
+		       d->outrun_life != node->life;
+	return whole_lives && !d->must_stop && d->outrun_life != node->life;
 }
 
 static bool is_whole(struct sim_node *node)
@@ -436,7 +428,7 @@ static void make_sick(void)
 	static const struct {
 		void (*strike)(struct sim_node *node);
 		const char *counter;
-		bool is_slow, spares_leader;
+		bool is_slow, takes_longer;
 	} kinds[] = {
 		{hang_disk, "sickness: hung disk", false, false},
 		{fill_disk, "sickness: full disk", false, false},
@@ -444,7 +436,6 @@ static void make_sick(void)
 		{throttle, "sickness: slow link", false, true},
 		{cut_one_way, "sickness: one-way cut", false, false},
 	};
-	/* Every commit passes the leader's disk and links, so the bound does not cover slow ones there. */
 	const size_t count = sizeof kinds / sizeof *kinds;
 	const size_t kind = sim_setting("sickness", sim_below(count)) % count;
 	struct sim_node *node;
@@ -455,12 +446,16 @@ static void make_sick(void)
 	node = sim_leader();
 	if (!node || !sim_in_trouble())
 		return;
-	if (!sim_setting("sick-leader", !kinds[kind].spares_leader && sim_one_in(3)))
+	/* A leader cannot compare its bandwidth with that of the others (docs/reference/consistency.md). */
+	if (!sim_setting("sick-leader", kinds[kind].strike != throttle && sim_one_in(3)))
 		node = &sim_nodes[(node->index + sim_between(1, sim_node_count - 1)) %
 				  sim_node_count];
-	sickness = (struct sim_sickness){node, sim_now(), trouble_until,
-					 node == sim_leader() || kinds[kind].spares_leader ? 5 : 3,
-					 kinds[kind].is_slow};
+	sickness = (struct sim_sickness){node,
+					 sim_now(),
+					 trouble_until,
+					 node == sim_leader() || kinds[kind].takes_longer ? 5 : 3,
+					 kinds[kind].is_slow,
+					 node == sim_leader()};
 	sim_count(kinds[kind].counter);
 	kinds[kind].strike(node);
 }

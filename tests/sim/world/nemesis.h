@@ -21,6 +21,7 @@ struct sim_sickness {
 	uint64_t since, until;
 	unsigned timeouts; /* the bound of docs/reference/consistency.md, in election timeouts */
 	bool is_slow;	   /* its own applications make progress, but slowly */
+	bool has_led;	   /* when it fell sick */
 };
 const struct sim_sickness *sim_sickness(void);
 

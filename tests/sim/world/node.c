@@ -59,8 +59,6 @@ static void on_view(void *ctx, const struct rlog_view *view)
 {
 	struct sim_node *node = sim_machine()->node;
 
-	if (view->role == RLOG_LEADER && daemon_of(node)->view.role != RLOG_LEADER)
-		daemon_of(node)->led_at = sim_now();
 	daemon_of(node)->view = *view;
 	sim_witness_view(node, view);
 }
@@ -311,7 +309,6 @@ static void start(struct sim_timer *timer)
 
 	if (!m->has_power) {
 		m->has_power = true;
-		d->rebooted_at = node->life ? sim_now() : 0;
 		m->monotonic_offset = sim_between(SIM_S, 100000 * SIM_S) - sim_now();
 		m->realtime_offset = sim_below(10 * SIM_S);
 	}

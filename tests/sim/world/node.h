@@ -13,15 +13,13 @@ struct sim_daemon {
 	char address[RLOG_ADDRESS_MAX];
 	uint16_t port;
 	bool stands_by;
-	bool held;	      /* it is not started again until sim_node_release() */
-	bool must_stop;	      /* asked to, or it has failed */
-	bool log_is_damaged;  /* by the operator; then it may refuse to run */
-	bool refuses_log;     /* and it has */
-	bool disk_has_hung;   /* in this life */
-	unsigned visitors;    /* fibers inside sim_node_visit() */
-	uint64_t rebooted_at; /* after the last power cut; 0: there was none */
-	uint64_t led_at;      /* when it last became the leader */
-	unsigned whole_life;  /* the last life in which it served, and reached all members */
+	bool held;	     /* it is not started again until sim_node_release() */
+	bool must_stop;	     /* asked to, or it has failed */
+	bool log_is_damaged; /* by the operator; then it may refuse to run */
+	bool refuses_log;    /* and it has */
+	bool disk_has_hung;  /* in this life */
+	unsigned visitors;   /* fibers inside sim_node_visit() */
+	unsigned whole_life; /* the last life in which it served, and reached all members */
 	unsigned
 		outrun_life; /* the last in which it then fell behind the leader's whole Raft log */
 	struct sim_timer restart;

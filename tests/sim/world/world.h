@@ -163,7 +163,7 @@ bool sim_is_gentle(void);
 bool sim_has_sickness(void);
 /* May the node end now? Always, unless the run is gentle. */
 bool sim_node_may_end(void);
-/* Is the run gentle, has the cluster formed, and has this node neither just rebooted, nor begun to stop, nor lagged so far
+/* Is the run gentle, has the cluster formed, and has this node neither fallen sick, nor begun to stop, nor lagged so far
  * that it needed a snapshot transfer? */
 bool sim_node_is_undisturbed(const struct sim_node *node);
 

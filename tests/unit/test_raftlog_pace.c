@@ -1,0 +1,194 @@
+/* A leader that is slower than the other voters hands over, and no other leader does. */
+#include <string.h>
+#include "../rig/server_rig.h"
+#include "bytes.h"
+
+enum { SURVEY = 1, PING, ECHO, YIELDS, ASK_DISK, DISK, NOTE_BYTES = 13, MINUTE_MS = 60000 };
+
+/* In milliseconds. */
+struct speeds {
+	unsigned own_disk, other_disks;
+	unsigned own_trip, other_trips;
+};
+
+static void receive(struct rig *r, uint64_t from, struct rlog_message m)
+{
+	m.reads = RLOG_FORMAT_LEVEL;
+	rlog_server_receive(r->server, from, from == OTHER ? "node2:1" : "node3:1", &m);
+	turns(r);
+}
+
+static void tell(struct rig *r, uint64_t from, uint8_t kind, uint32_t clock_ms, uint32_t trip_ms)
+{
+	struct rlog_message m = {RLOG_MSG_NOTE, .note = {NOTE_BYTES, {[4] = kind}}};
+
+	rlog_put32(m.note.bytes + 5, clock_ms);
+	rlog_put32(m.note.bytes + 9, trip_ms);
+	receive(r, from, m);
+}
+
+static const uint8_t *sent(const struct rig *r, uint64_t to, uint8_t kind)
+{
+	for (unsigned i = 0; i < r->sent_count; i++)
+		if (r->sent[i].to == to && r->sent[i].m.type == RLOG_MSG_NOTE &&
+		    r->sent[i].m.note.bytes[4] == kind)
+			return r->sent[i].m.note.bytes;
+	return NULL;
+}
+
+static void acknowledge(struct rig *r)
+{
+	for (uint64_t id = OTHER; id <= THIRD; id++)
+		receive(r, id,
+			(struct rlog_message){RLOG_MSG_APPEND_RESULT,
+					      .append_result = {.version = 2,
+								.term = r->server->lead.term,
+								.last_log_index =
+									rlog_log_last(r->log)}});
+}
+
+static void step(struct rig *r)
+{
+	rlog_server_now(r->server, ++r->now);
+	rlog_server_yield_tick(r->server);
+}
+
+static void commit(struct rig *r, struct speeds of)
+{
+	const unsigned answer_ms = of.own_trip + of.other_disks;
+	const bool surveys = sent(r, OTHER, SURVEY);
+	const uint32_t began_ms = (uint32_t)r->now;
+	static struct rlog_request req;
+
+	req = (struct rlog_request){.buf = rlog_buf_new(8), .done = on_done};
+	memset(req.buf->data, 0, req.buf->len);
+	for (uint64_t id = OTHER; id <= THIRD; id++)
+		if (sent(r, id, ASK_DISK))
+			tell(r, id, DISK, 0, of.other_disks);
+	r->sent_count = r->applied_count = 0;
+	r->hangs = true;
+	rlog_server_submit(r->server, &req);
+	turns(r);
+	for (unsigned ms = 1; ms <= of.own_disk || ms <= answer_ms; ms++) {
+		step(r);
+		r->hangs = ms < of.own_disk;
+		turns(r);
+		for (uint64_t id = OTHER; id <= THIRD && surveys && ms == of.own_trip; id++)
+			tell(r, id, ECHO, began_ms, of.other_trips + (id == THIRD));
+		if (ms == answer_ms)
+			acknowledge(r);
+	}
+}
+
+/* Returns the successor that the leader has chosen within `ms`, or 0. */
+static uint64_t work(struct rig *r, unsigned ms, struct speeds of)
+{
+	for (const uint64_t until = r->now + ms; r->now < until && !r->server->transfer.is_on;)
+		commit(r, of);
+	return r->server->transfer.is_on ? r->server->transfer.to : 0;
+}
+
+static int set_up(void **state)
+{
+	struct rig *r = *state = rig_new();
+
+	send_entries(r, 2, 1, 1, 2, 3, 4);
+	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_NAMES));
+	lead(r);
+	acknowledge(r);
+	return 0;
+}
+
+static int tear_down(void **state)
+{
+	rig_free(*state);
+	return 0;
+}
+
+static const struct speeds slow_disk = {200, 5, 1, 1};
+
+static void slow_disk_ends_the_leadership(void **state)
+{
+	assert_true(work(*state, 4000, slow_disk));
+	assert_true(sent(*state, OTHER, YIELDS) && sent(*state, THIRD, YIELDS));
+}
+
+static void slow_disk_is_found_although_answers_are_late(void **state)
+{
+	assert_true(work(*state, 4000, (struct speeds){200, 5, 200, 200}));
+}
+
+static void slow_links_pass_it_to_the_nearest_voter(void **state)
+{
+	assert_int_equal(work(*state, 5000, (struct speeds){5, 5, 200, 1}), OTHER);
+}
+
+static void cluster_that_is_slow_everywhere_keeps_its_leader(void **state)
+{
+	assert_false(work(*state, MINUTE_MS, (struct speeds){400, 150, 1, 1}));
+	assert_false(work(*state, MINUTE_MS, (struct speeds){5, 5, 300, 100}));
+	assert_false(work(*state, MINUTE_MS, (struct speeds){5, 300, 1, 1}));
+}
+
+static void short_or_slight_slowness_moves_nothing(void **state)
+{
+	for (int i = 0; i < 5; i++) {
+		assert_false(work(*state, 1000, slow_disk));
+		assert_false(work(*state, 3000, (struct speeds){40, 1, 1, 1}));
+	}
+}
+
+static void sole_writer_is_more_patient(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = true;
+	assert_false(work(r, 15000, slow_disk));
+	assert_true(work(r, 5000, slow_disk));
+}
+
+static void former_slow_leaders_are_avoided_for_ever_longer(void **state)
+{
+	struct rig *r = *state;
+
+	tell(r, THIRD, YIELDS, 0, 0);
+	rlog_server_now(r->server, r->now += 10ull * MINUTE_MS);
+	tell(r, THIRD, YIELDS, 0, 0);
+	tell(r, OTHER, YIELDS, 0, 0);
+	assert_false(work(r, MINUTE_MS, slow_disk));
+	r->now += 9ull * MINUTE_MS;
+	step(r);
+	assert_int_equal(work(r, 4000, slow_disk), OTHER);
+	assert_true(rlog_server_find(r->server, THIRD)->avoided_until_ms > r->now);
+}
+
+static void surveyed_voter_reports_its_trip_to_a_majority(void **state)
+{
+	struct rig *r = *state;
+
+	tell(r, OTHER, SURVEY, 0, 0);
+	assert_non_null(sent(r, THIRD, PING));
+	tell(r, THIRD, ECHO, (uint32_t)r->now - 3, 0);
+	tell(r, OTHER, ECHO, (uint32_t)r->now - 200, 0);
+	r->sent_count = 0;
+	tell(r, OTHER, SURVEY, 0, 0);
+	assert_int_equal(rlog_get32(sent(r, OTHER, ECHO) + 9), 3);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(slow_disk_ends_the_leadership),
+		TEST(slow_disk_is_found_although_answers_are_late),
+		TEST(slow_links_pass_it_to_the_nearest_voter),
+		TEST(cluster_that_is_slow_everywhere_keeps_its_leader),
+		TEST(short_or_slight_slowness_moves_nothing),
+		TEST(sole_writer_is_more_patient),
+		TEST(former_slow_leaders_are_avoided_for_ever_longer),
+		TEST(surveyed_voter_reports_its_trip_to_a_majority),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
