@@ -8,6 +8,7 @@ from pathlib import Path
 import peers
 from cluster_locks import locks
 from django_site import Author, DjangoSite
+from everyday import everyday
 from harness import PROGRAM, Network, Node
 from places import DISK
 from sites import Instance, serve
@@ -277,4 +278,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
+PARTS += (everyday,)
 COSTS = {part.__name__: part for part in PARTS}

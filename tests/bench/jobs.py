@@ -1,5 +1,6 @@
 """jobs.py JOB ARGUMENT...: the measurements that client.c cannot make. Results are lines of JSON; times are in us."""
 
+import fcntl
 import json
 import os
 import random
@@ -68,6 +69,26 @@ def small_files(database, count, folder, files):
     mean = statistics.mean(commits(db, count))
     each = timed(write_files, folder, int(files)) / int(files)
     say(commit=mean, file=each, worst=max(commits(db, 2 * int(count))))
+
+
+def read_once(path: str, locks: bool) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    if locks:
+        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    os.read(fd, 8192)
+    if locks:
+        fcntl.flock(fd, fcntl.LOCK_UN)
+    os.close(fd)
+
+
+def commit_and_read(database: str, path: str, count: str) -> None:
+    """The means of a commit, of a read, and of a read under a shared flock, as .NET makes it."""
+    db = create(database)
+    means = {"commit": statistics.mean(timed(db.execute, "INSERT INTO t(b) VALUES(1)") for _ in range(int(count)))}
+    db.close()
+    for name, locks in (("plain", False), ("locked", True)):
+        means[name] = statistics.mean(timed(read_once, path, locks) for _ in range(int(count)))
+    say(**means)
 
 
 def copy_command(source, target):
@@ -203,5 +224,5 @@ def rename_tenth(top: str) -> None:
 
 if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
-    JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database, churn, rename_tenth)}
+    JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database, churn, rename_tenth, commit_and_read)}
     JOBS[sys.argv[1]](*sys.argv[2:])
