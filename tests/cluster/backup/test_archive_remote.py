@@ -169,7 +169,7 @@ def test_each_moment_comes_back_from_only_the_files_that_it_needs(workspace, nod
     assert remote.downloads() in ([bases[0], logs[0]], [bases[0], *logs[:2]])
     result = remote.restore(out)
     assert result.code == 0 and rows(out) == "1,2,3,4" and result.out.startswith("restored 1 database"), result
-    assert remote.downloads() == [bases[1], logs[3]]
+    assert remote.downloads() == [bases[1], logs[2], logs[3]]  # the term before the gap can show a reset
     result = remote.restore(out, "--to", idle)
     assert result.code == 0 and rows(out) == "1,2,3,4", result
     result = remote.restore(out, "--to", as_time(time.time() + 60))
