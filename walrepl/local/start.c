@@ -158,8 +158,8 @@ static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1],
 		} else if (S_ISREG(st.st_mode) && wrep_names_is_side(path) &&
 			   !wrep_name_is_for_local(l->w, path)) {
 			wrep_logf(l->w, 'W',
-				  "a file is on this node only: to replicate it, "
-				  "rename it and rename it back name=%s",
+				  "a file is on this node only: to replicate it, upgrade all "
+				  "members, then rename it and rename it back name=%s",
 				  path);
 		}
 	}
@@ -172,10 +172,12 @@ void wrep_locals_report_suffixes(struct wrep *w)
 	report_suffixes(w->locals, path, 0);
 }
 
-static void report_orphans(struct wrep_locals *l)
+static void report_unreplicated(struct wrep_locals *l)
 {
 	const struct wrep_local *one;
 
+	if (l->w->config.replicates_files)
+		wrep_locals_report_suffixes(l->w);
 	LOCK_SCOPE(l->lock);
 	LIST_FOREACH(one, &l->held, link)
 		wrep_logf(l->w, 'W',
@@ -216,7 +218,7 @@ int wrep_locals_open(struct wrep *w)
 	if (rc)
 		wrep_locals_close(w);
 	else
-		report_orphans(l);
+		report_unreplicated(l);
 	return rc;
 }
 

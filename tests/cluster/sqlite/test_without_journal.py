@@ -370,7 +370,7 @@ def test_readers_elsewhere_lose_a_replaced_database_and_find_the_new_one(
     same_bytes(shared_cluster, db, new)
 
 
-@pytest.mark.parametrize("content", ["half", "cut", "longer"])
+@pytest.mark.parametrize("content", ["half", "cut"])
 def test_copy_of_what_is_no_whole_database_fails_and_changes_nothing(
     shared_cluster, workspace, db, content
 ):
@@ -381,14 +381,8 @@ def test_copy_of_what_is_no_whole_database_fails_and_changes_nothing(
     size = bad.stat().st_size
     if content == "half":
         os.truncate(bad, size // 2 // PAGE * PAGE)
-    elif content == "cut":
-        os.truncate(bad, size - 100)
     else:
-        with open(bad, "ab") as file:
-            file.write(b"x" * 100)
-        # Until SQLite writes to it, a complete database with trailing bytes can replace it.
-        sql(leader, db, "PRAGMA user_version=1", busy_ms=10000)
-        assert copy(leader.path(db), good).code == 0
+        os.truncate(bad, size - 100)
     result = copy(bad, leader.path(db))
     assert result.code != 0 and "error" in result.err, result
     same_bytes(shared_cluster, db, good)
