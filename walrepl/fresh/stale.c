@@ -18,9 +18,19 @@
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
+/* The read indexes for wrep_stale_delays(), one at a time. */
+struct read_index {
+	struct rlog_sync sync; /* first */
+	_Atomic bool is_asked;
+	uint64_t asked_ms, period;    /* belong to whoever has set `is_asked` */
+	_Atomic uint64_t covers_ms;   /* all that was committed before this time is delivered */
+	_Atomic uint64_t vain_period; /* the last stale period in which a wait has failed */
+};
+
 struct wrep_stale {
 	struct rlog_sync sync; /* first */
 	struct wrep *w;
+	struct read_index for_locks;
 	_Atomic uint64_t lease_until_ms; /* 0: none; changed under the lock */
 
 	pthread_mutex_t lock; /* taken before that of the delegations, and after all others */
@@ -272,6 +282,56 @@ static void catch_up(struct wrep_stale *s)
 	s->began_ms = wrep_now_ms();
 	if (rlog_sync(s->w->log, &s->sync))
 		synced(&s->sync, 0);
+}
+
+/* ---- transactions that begin meanwhile ------------------------------------------------------------- */
+
+static void read_index_ended(struct rlog_sync *sync, int result)
+{
+	struct read_index *r = (struct read_index *)sync;
+
+	if (result)
+		r->vain_period = r->period;
+	else
+		r->covers_ms = r->asked_ms;
+	r->is_asked = false;
+}
+
+static void ask_read_index(struct wrep *w, struct read_index *r, uint64_t period)
+{
+	if (atomic_exchange(&r->is_asked, true))
+		return;
+	r->asked_ms = wrep_now_ms();
+	r->period = period;
+	r->sync.done = read_index_ended;
+	if (rlog_sync(w->log, &r->sync))
+		read_index_ended(&r->sync, 0);
+}
+
+bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version)
+{
+	struct wrep *w = db->w;
+	struct read_index *r = &w->fresh->stale->for_locks;
+	struct wrep_reads_status status;
+
+	if (!wrep_fresh_is_wanted(w->fresh) || w->config.strict_reads)
+		return false;
+	wrep_stale_describe(w, &status);
+	if (!status.staleness || status.stale_periods == r->vain_period || !wrep_is_ready(w) ||
+	    wrep_stopping(w) || wrep_has_no_space(w))
+		return false;
+	if (wrep_now_ms() >= arrived_ms + 2ull * wrep_delegation_session_ms(w)) {
+		r->vain_period = status.stale_periods;
+		return false;
+	}
+	if (r->covers_ms <= arrived_ms && wrep_now_ms() > arrived_ms)
+		ask_read_index(w, r, status.stale_periods);
+	if (r->covers_ms <= arrived_ms)
+		return true;
+	LOCK_SCOPE(db->lock);
+	if (!*version)
+		*version = db->state.version;
+	return db->life == WREP_LIVE && db->local.version < *version;
 }
 
 /* ---- this node's lease ----------------------------------------------------------------------------- */

@@ -33,6 +33,8 @@
 #include "fresh/confirmations.h"
 #include "reads.h"
 
+struct wrep_db;
+
 int wrep_stale_new(struct wrep *w); /* 0 or -ENOMEM; the node begins stale */
 void wrep_stale_free(struct wrep *w);
 
@@ -47,6 +49,12 @@ bool wrep_stale_now(struct wrep *w);
 
 /* 0 if the node is fresh. Otherwise the time of the first such call since it became stale. [any thread, no lock held] */
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
+
+/* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would
+ * read an old version, and then fail to write. So it waits for a read index, and until the files show that. After a wait of two
+ * election timeouts, none waits again in this stale period. `*version` begins as 0; repeat the call while it returns true.
+ * [any thread, no lock held] */
+bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version);
 
 /* Fills in the fields about this node's own state. [any thread, no lock held] */
 void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out);

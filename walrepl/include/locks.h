@@ -102,6 +102,7 @@ struct wrep_lock_wait {
 	unsigned asked;	     /* nodes */
 	uint64_t version;    /* of the database, at the first wish for the delegation */
 	uint64_t signals_ms; /* the last look for signals, from the arrival on */
+	uint64_t awaited;    /* the version for wrep_stale_delays() */
 };
 
 /* One call. The host provides the memory, zeroed but for the fields above `found`, until wrep_lease_end(). */

@@ -446,6 +446,44 @@ static int confirm_strict_read(const struct attempt *a)
 	return -EAGAIN;
 }
 
+/* Does the call begin a transaction that has to wait for this stale node? In WAL mode SQLite begins again if a commit was applied
+ * meanwhile. That attempt does not wait, or a busy writer elsewhere would starve it. */
+static bool awaits_commits(const struct attempt *a)
+{
+	const struct wrep_bytes of_transactions = {WREP_SHM_WRITE, SHM_LAST_READER};
+	struct wrep_lock_request *r = a->r;
+	const uint64_t byte = r->lock.bytes.first;
+	struct wrep_lock_holder *own;
+	uint64_t version;
+	bool waits;
+
+	if (!a->db || !a->op->request || r->owner.is_daemon || r->is_dry ||
+	    r->command != WREP_LOCK_TRY || r->lock.type != F_RDLCK || r->lock.bytes.last != byte ||
+	    (a->is_shm ? byte < WREP_SHM_READERS || byte > SHM_LAST_READER
+		       : byte != WREP_PENDING_BYTE))
+		return false;
+	waits = !wrep_db_may_begin(a->db) &&
+		wrep_stale_delays(a->db, a->op->request->arrived_ms, &r->wait.awaited) &&
+		!holds_up_applier(a);
+	if (!waits && !a->is_shm)
+		return false;
+	pthread_mutex_lock(&a->db->lock);
+	version = a->db->local.version;
+	pthread_mutex_unlock(&a->db->lock);
+	if (!r->wait.was_parked)
+		r->wait.version = version;
+	LOCK_SCOPE(a->w->locks->lock);
+	own = wrep_lock_table_holder(wrep_lock_table_file(&a->w->locks->table, r->number),
+				     &r->owner);
+	waits = waits && !blocks_applier_anywhere(a);
+	if (own && a->is_shm) {
+		waits &=
+			!own->repeats_read && !wrep_lock_table_meets(own, F_WRLCK, of_transactions);
+		own->repeats_read = !waits && version != r->wait.version;
+	}
+	return waits;
+}
+
 static int decide(const struct attempt *a)
 {
 	const enum intent intent = intent_of(a);
@@ -490,7 +528,7 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				  .db = f->kind == WREP_DB || f->kind == WREP_SHM ? f->db : NULL,
 				  .is_shm = f->kind == WREP_SHM,
 				  .seen = r->wait.changes};
-	const int rc = decide(&a);
+	const int rc = awaits_commits(&a) ? wait_for_change(&a, 1) : decide(&a);
 
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry)
 		wrep_locks_tell_exclusive(w, r->number, &r->lock);
