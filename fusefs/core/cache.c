@@ -181,7 +181,7 @@ static off_t size_now(const struct dropper *d)
 static off_t fit_size(const struct dropper *d, off_t raised)
 {
 	const uint64_t number = d->inode->id;
-	const off_t size = size_now(d);
+	const off_t size = size_now(d), before = fsd_kernel_size(d->fs, number);
 	bool fits;
 	off_t after;
 
@@ -199,6 +199,12 @@ static off_t fit_size(const struct dropper *d, off_t raised)
 	if (!fits && after == size) { /* a cached page may have served the read */
 		report(d->inode, fsd_forget_inode(d->device_fd, number));
 		fits = fsd_lower_size(d->fs, number, (uint64_t)size);
+	}
+	if (fits &&
+	    before >
+		    size) { /* the read has cached a page, which a handle with a lost lock must not get */
+		LOCK_SCOPE(lock);
+		d->inode->cache.outdated++;
 	}
 	return fits && raised == size ? size : -1;
 }
