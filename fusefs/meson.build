@@ -123,6 +123,7 @@ fusefs_sources = files(
   'monitor/watch.c',
   'mount/beneath.c',
   'mount/clone.c',
+  'mount/dead_handles.c',
   'mount/former.c',
   'mount/guard.c',
   'mount/kernel.c',

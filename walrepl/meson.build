@@ -159,6 +159,8 @@ walrepl_sources = files(
   'lock/flock_calls.c',
   'lock/flock_holders.c',
   'lock/flock_steps.c',
+  'lock/flock_written.c',
+  'lock/history.c',
   'lock/lock.c',
   'lock/protocol.c',
   'lock/scope.c',

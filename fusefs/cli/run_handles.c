@@ -4,6 +4,7 @@
 #include "cli/run_handles.h"
 
 #include <unistd.h>
+#include "mount/dead_handles.h"
 #include "mount/numbers.h"
 #include "node/open_files.h"
 
@@ -14,7 +15,7 @@
 struct search {
 	pid_t child;
 	unsigned device;
-	json_t *inodes, *readable;
+	json_t *inodes, *readable, *handles;
 	bool is_own, is_found;
 };
 
@@ -51,6 +52,7 @@ static void note_file(const struct fsd_open_file *file, void *arg)
 
 static int note_own_files(const struct fsd_process *process, void *arg)
 {
+	fsd_dead_handles_take(((struct search *)arg)->handles, process);
 	return fsd_process_descriptors(process, note_file, arg);
 }
 
@@ -75,6 +77,7 @@ static int search_if_of_command(const struct fsd_process *process, void *arg)
 		return 0;
 	fsd_process_descriptors(process, note_file, s);
 	fsd_process_mappings(process, note_file, s);
+	s->is_found |= fsd_dead_handles_take(s->handles, process);
 	return 0;
 }
 
@@ -84,12 +87,13 @@ static bool holds_revoked(pid_t child, json_t *answer)
 			   .device = (unsigned)fsd_client_number(answer, "device"),
 			   .inodes = json_object_get(answer, "inodes"),
 			   .readable = json_object_get(answer, "readable"),
+			   .handles = json_object_get(answer, "handles"),
 			   .is_own = true};
 
-	if (json_array_size(s.inodes))
+	if (json_array_size(s.inodes) || json_array_size(s.handles))
 		fsd_process_visit(getpid(), note_own_files, &s);
 	s.is_own = false;
-	if (json_array_size(s.inodes))
+	if (json_array_size(s.inodes) || json_array_size(s.handles))
 		fsd_process_visit_all(search_if_of_command, &s);
 	return s.is_found;
 }

@@ -128,17 +128,28 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 		fsd_stop_wake(fs->stop);
 }
 
-bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
+bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out)
 {
 	struct fsd_handles *all = fs->handles;
+	const struct fsd_handle *h;
 
-	for (*inode = 0; !*inode;) {
+	for (out->inode = 0; !out->inode;) {
 		LOCK_SCOPE(all->lock);
 		if (++*cursor > all->last_number)
 			return false;
-		*inode = all->blocks[*cursor / BLOCK_HANDLES][*cursor % BLOCK_HANDLES].open_inode;
+		h = &all->blocks[*cursor / BLOCK_HANDLES][*cursor % BLOCK_HANDLES];
+		*out = (struct fsd_open_handle){h->open_inode, (h->wrep.flags & O_ACCMODE) != O_RDONLY, h->stale_for};
 	}
 	return true;
+}
+
+bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
+{
+	struct fsd_open_handle handle;
+	const bool exists = fsd_handles_next(fs, cursor, &handle);
+
+	*inode = handle.inode;
+	return exists;
 }
 
 long fsd_directory_opens(struct fsd *fs)

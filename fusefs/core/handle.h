@@ -43,6 +43,7 @@ struct fsd_handle {
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
+	_Atomic pid_t stale_for; /* the process whose last write got ESTALE, FSD_SOME_HOLDER, or 0 */
 	/* signals.c's alone: no handled signal ends a lock call that is younger */
 	_Atomic unsigned lock_patience_ms;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */
@@ -65,6 +66,13 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 /* Walks the files that applications have open, one handle at a time. `*cursor` begins as 0. False: there are no more.
  * [any thread] */
 bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode);
+/* The same, with more about each. `*cursor` is then the handle's number. */
+struct fsd_open_handle {
+	uint64_t inode;
+	bool is_writable;
+	pid_t stale_for;
+};
+bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);
 
 /* The number of files that applications have open, or are opening. The first and the last one wake the main loop.
  * [any thread] */

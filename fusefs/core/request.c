@@ -200,7 +200,10 @@ static void start(struct fsd_pend *pend)
 		wrep_request_begin(pend->fs->wrep, &pend->request, &pend->op);
 	/* walrepl may still read the arguments when another thread has answered. */
 	fsd_pend_ref(pend);
-	rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
+	rv = pend->kind->enters == FSD_ENTERS_TO_WRITE ? wrep_flock_await(pend->fs->wrep, &pend->op)
+						       : 0;
+	if (!rv)
+		rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
 	if (rv != WREP_PENDING)
 		fsd_request_done(&pend->op, rv);
 	fsd_pend_unref(pend);

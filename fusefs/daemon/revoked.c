@@ -1,6 +1,7 @@
 /* A task looks once a second, in four steps:
  *
- *   1. It lists the revoked files that applications have open. A file counts from its second look on, so an application
+ *   1. It lists the revoked files that applications have open, and the dead handles of other files: those that have lost
+ *      their lock for good, or whose writes get ESTALE. Each counts from its second look on, so an application
  *      that reopens by itself is never named.
  *   2. It searches /proc for the holders of those files and of previous mounts. The process that opened a file says little,
  *      because descriptors are inherited and mappings outlive them. While nothing changes, it visits only the known holders.
@@ -9,8 +10,9 @@
  *
  * A holder *uses* a revoked file if a call on that file has failed lately. Calls on a previous mount never reach this daemon,
  * so every open file there counts as used. A directory of a previous mount is only named: its holder may be an idle shell.
- * So is a removed database until a call on it fails, because a leftover connection to it does no harm. A replaced one also
- * counts where it is open for writing, because SQLite refuses those writes without a call. A backup tool may read it to the end.
+ * So is a removed database until a call on it fails, because a leftover connection to it does no harm. A replaced one
+ * is in use where it is open for writing, because SQLite refuses those writes without a call. A backup tool may read it to the end.
+ * A dead handle is always in use, because a program relies on a lock without any call.
  *
  * Step 2 can block (node/open_files.h), so nothing waits for the task, not even the end of the daemon. Step 1 therefore
  * reaches walrepl through admission, as a request does.
@@ -19,6 +21,7 @@
 
 #include <signal.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -27,6 +30,8 @@
 #include "core/inode.h"
 #include "daemon/daemon.h"
 #include "daemon/notice.h"
+#include "locks.h"
+#include "mount/dead_handles.h"
 #include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
@@ -58,7 +63,20 @@ struct file {
 	uint64_t used_until_ms;
 	enum wrep_validity validity;
 	bool counts; /* the last look saw it too */
-	bool is_used, has_holder;
+	bool is_used, has_holder, has_writer;
+};
+
+struct handle {
+	uint64_t number; /* first: the key */
+	struct fsd_open_handle open;
+	pid_t user;
+	bool is_dead, has_holder;
+	json_t *description; /* of a dead one that counts; else NULL */
+};
+
+struct handles {
+	struct handle *all; /* by number */
+	size_t count;
 };
 
 struct holder {
@@ -90,6 +108,7 @@ struct fsd_revoked {
 	struct fsd_task task;
 	struct file *files; /* by inode */
 	size_t file_count;
+	struct handles dead;
 	struct holders holders;
 	bool reads_mappings, was_held;
 	uint64_t search_all_ms, terminations;
@@ -117,9 +136,9 @@ static void *grow(void *array, size_t count, size_t element_size)
 	return count & (count - 1) ? array : reallocarray(array, 2 * count + 1, element_size);
 }
 
-/* ---- 1. revoked files --------------------------------------------------------------------------- */
+/* ---- 1. revoked files and dead handles ---------------------------------------------------------- */
 
-static int by_inode(const void *a, const void *b)
+static int by_key(const void *a, const void *b)
 {
 	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
 
@@ -128,7 +147,7 @@ static int by_inode(const void *a, const void *b)
 
 static struct file *find_file(const struct fsd_revoked *r, uint64_t inode)
 {
-	return r->files ? bsearch(&inode, r->files, r->file_count, sizeof(*r->files), by_inode)
+	return r->files ? bsearch(&inode, r->files, r->file_count, sizeof(*r->files), by_key)
 			: NULL;
 }
 
@@ -140,6 +159,11 @@ static bool fails_everybody(const struct file *file)
 static bool is_reported(const struct file *file)
 {
 	return file->counts && (fails_everybody(file) || file->validity == WREP_HANDLES_REPLACED);
+}
+
+static bool is_in_use(const struct file *file, bool is_writable)
+{
+	return file->is_used || (file->validity == WREP_HANDLES_REPLACED && is_writable);
 }
 
 struct caller {
@@ -196,6 +220,7 @@ static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
 		file->used_until_ms = rlog_clock_ms() + IN_USE_MS;
 	file->is_used = rlog_clock_ms() < file->used_until_ms;
 	file->validity = validity;
+	file->has_writer = false;
 	if (known && !known->counts)
 		r->search_all_ms = 0;
 	file->counts = known;
@@ -203,24 +228,18 @@ static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
 }
 
 /* 0 or -ENOMEM. A file that begins to count makes a search of all processes due. */
-static int list_files(struct fsd_revoked *r)
+static int list_files(struct fsd_revoked *r, const struct handles *open)
 {
-	AUTO_FREE uint64_t *numbers = NULL;
+	AUTO_FREE uint64_t *numbers = calloc(open->count + 1, sizeof(*numbers));
 	AUTO_FREE struct file *files = NULL;
-	size_t open_count = 0, count = 0;
-	uint64_t cursor = 0, number;
+	size_t count = 0;
 
-	while (fsd_handles_next_open(r->fs, &cursor, &number)) {
-		uint64_t *grown = grow(numbers, open_count, sizeof(*numbers));
-
-		if (!grown)
-			return -ENOMEM;
-		numbers = grown;
-		numbers[open_count++] = number;
-	}
-	if (numbers)
-		qsort(numbers, open_count, sizeof(*numbers), by_inode);
-	for (size_t i = 0; i < open_count; i++) {
+	if (!numbers)
+		return -ENOMEM;
+	for (size_t i = 0; i < open->count; i++)
+		numbers[i] = open->all[i].open.inode;
+	qsort(numbers, open->count, sizeof(*numbers), by_key);
+	for (size_t i = 0; i < open->count; i++) {
 		struct file file, *grown;
 
 		if ((i && numbers[i] == numbers[i - 1]) || !examine(r, numbers[i], &file))
@@ -237,11 +256,126 @@ static int list_files(struct fsd_revoked *r)
 	return 0;
 }
 
+static struct handle *find_handle(const struct handles *handles, uint64_t number)
+{
+	return handles->all ? bsearch(&number, handles->all, handles->count, sizeof(*handles->all),
+				      by_key)
+			    : NULL;
+}
+
+/* 0 or -ENOMEM. */
+static int add_handle(struct handles *handles, const struct handle *handle)
+{
+	struct handle *grown = grow(handles->all, handles->count, sizeof(*grown));
+
+	if (!grown)
+		return -ENOMEM;
+	handles->all = grown;
+	handles->all[handles->count++] = *handle;
+	return 0;
+}
+
+static void free_handles(struct handles *handles)
+{
+	for (size_t i = 0; i < handles->count; i++)
+		json_decref(handles->all[i].description);
+	free(handles->all);
+}
+
+static void note_dead_lock(void *arg, const struct wrep_handle *locked, pid_t process)
+{
+	const struct fsd_handle *handle =
+		(const void *)((const char *)locked - offsetof(struct fsd_handle, wrep));
+	struct handle *h = find_handle(arg, handle->number);
+
+	if (h) {
+		h->is_dead = true;
+		h->user = process;
+	}
+}
+
+static void judge_handles(struct fsd_revoked *r, struct handles *open)
+{
+	for (size_t i = 0; i < open->count; i++) {
+		struct handle *h = &open->all[i];
+		struct file *file = find_file(r, h->open.inode);
+
+		if (file)
+			file->has_writer |= h->open.is_writable;
+		h->is_dead = !file && h->open.stale_for;
+		h->user = h->open.stale_for;
+	}
+	if (!fsd_enter_as(r->fs, NULL, true))
+		return;
+	wrep_flocks_each_dead(r->fs->wrep, note_dead_lock, open);
+	fsd_leave(r->fs);
+}
+
+static json_t *describe(const struct fsd_revoked *r, const struct handle *h,
+			const struct handles *open, uint64_t listed_ticks)
+{
+	struct fsd_dead_handle dead = {.file = {.device = r->mounted.device,
+						.inode = h->open.inode,
+						.is_writable = h->open.is_writable},
+				       .user = h->user,
+				       .alone_ticks = listed_ticks};
+
+	for (const struct handle *other = open->all; other < open->all + open->count; other++)
+		if (!other->is_dead && other->open.inode == h->open.inode &&
+		    other->open.is_writable == h->open.is_writable)
+			dead.alone_ticks = 0;
+	return fsd_dead_handle_json(&dead);
+}
+
+/* 0 or -ENOMEM. A handle that begins to count makes a search of all processes due. */
+static int list_dead_handles(struct fsd_revoked *r, struct handles *open, uint64_t listed_ticks)
+{
+	struct handles before = r->dead;
+	int rv = 0;
+
+	judge_handles(r, open);
+	r->dead = (struct handles){0};
+	for (size_t i = 0; !rv && i < open->count; i++)
+		if (open->all[i].is_dead)
+			rv = add_handle(&r->dead, &open->all[i]);
+	for (size_t i = 0; i < r->dead.count; i++) {
+		struct handle *h = &r->dead.all[i];
+		const struct handle *known = find_handle(&before, h->number);
+
+		if (!known || known->open.inode != h->open.inode)
+			continue;
+		h->description = describe(r, h, open, listed_ticks);
+		if (!known->description)
+			r->search_all_ms = 0;
+	}
+	free_handles(&before);
+	return rv;
+}
+
+/* 0 or -ENOMEM. */
+static int list_all(struct fsd_revoked *r)
+{
+	const uint64_t listed_ticks = fsd_ticks_now();
+	struct handles open = {0};
+	struct handle h = {0};
+	int rv = 0;
+
+	while (!rv && fsd_handles_next(r->fs, &h.number, &h.open))
+		rv = add_handle(&open, &h);
+	if (!rv)
+		rv = list_files(r, &open);
+	if (!rv)
+		rv = list_dead_handles(r, &open, listed_ticks);
+	free_handles(&open);
+	return rv;
+}
+
 /* ---- 2. their holders --------------------------------------------------------------------------- */
 
 struct search {
 	struct fsd_revoked *r;
-	struct holder one; /* the process at hand */
+	const struct fsd_process *process; /* the one at hand */
+	struct holder one;
 	struct holders found;
 };
 
@@ -259,13 +393,29 @@ static void note_file(const struct fsd_open_file *open_file, void *arg)
 				? HOLDS_REVOKED
 				: HOLDS_REMOVED;
 		file->has_holder = true;
-		s->one.is_using |= file->is_used;
+		s->one.is_using |= is_in_use(file, open_file->is_writable);
 	} else if (fsd_former_has(s->r->former, open_file)) {
 		holds = open_file->is_directory ? HOLDS_PREVIOUS_DIRECTORY : HOLDS_PREVIOUS_FILE;
 		s->one.is_using |= !open_file->is_directory;
 	}
 	if (holds > s->one.holds)
 		s->one.holds = holds;
+}
+
+static void note_descriptor(const struct fsd_open_file *open_file, void *arg)
+{
+	struct search *s = arg;
+
+	note_file(open_file, s);
+	for (size_t i = 0; i < s->r->dead.count; i++) {
+		struct handle *h = &s->r->dead.all[i];
+
+		if (!h->description || !fsd_dead_handle_is(h->description, s->process, open_file))
+			continue;
+		h->has_holder = s->one.is_using = true;
+		if (s->one.holds < HOLDS_REVOKED)
+			s->one.holds = HOLDS_REVOKED;
+	}
 }
 
 /* Fills `s->one` in. The daemon and its guard hold nothing. 0 or -errno. */
@@ -277,7 +427,8 @@ static int inspect(const struct fsd_process *p, struct search *s)
 	memcpy(s->one.name, p->name, sizeof(p->name));
 	if (p->pid == s->r->self || p->parent == s->r->self)
 		return 0;
-	rv = fsd_process_descriptors(p, note_file, s);
+	s->process = p;
+	rv = fsd_process_descriptors(p, note_descriptor, s);
 	return rv || !s->r->reads_mappings ? rv : fsd_process_mappings(p, note_file, s);
 }
 
@@ -339,6 +490,8 @@ static int search(struct search *s, bool everywhere)
 		rv = fsd_process_visit(r->holders.all[i].pid, add_if_holder, s);
 	for (size_t i = 0; i < r->file_count; i++)
 		s->found.unnamed_files += is_reported(&r->files[i]) && !r->files[i].has_holder;
+	for (size_t i = 0; i < r->dead.count; i++)
+		s->found.unnamed_files += r->dead.all[i].description && !r->dead.all[i].has_holder;
 	return rv;
 }
 
@@ -409,20 +562,24 @@ static void name_holders(const struct holders *holders, json_t *named, json_t *r
 static void publish(struct fsd_revoked *r)
 {
 	json_t *named = json_array(), *restart = json_array(), *status, *listed;
-	json_t *inodes = json_array(), *readable = json_array();
+	json_t *inodes = json_array(), *readable = json_array(), *handles = json_array();
 	bool in_use = false;
 
 	for (size_t i = 0; i < r->file_count; i++) {
 		if (!is_reported(&r->files[i]))
 			continue;
-		in_use |= r->files[i].is_used;
+		in_use |= is_in_use(&r->files[i], r->files[i].has_writer);
 		json_array_append_new(inodes, fsd_number_json(r->files[i].inode));
 		if (!fails_everybody(&r->files[i]))
 			json_array_append_new(readable, fsd_number_json(r->files[i].inode));
 	}
-	listed = json_pack("{s:o, s:o, s:o, s:o}", "mount", fsd_number_json(r->mounted.first),
+	for (size_t i = 0; i < r->dead.count; i++)
+		if (r->dead.all[i].description)
+			json_array_append_new(handles, json_deep_copy(r->dead.all[i].description));
+	in_use |= json_array_size(handles) > 0;
+	listed = json_pack("{s:o, s:o, s:o, s:o, s:o}", "mount", fsd_number_json(r->mounted.first),
 			   "device", fsd_number_json(r->mounted.device), "inodes", inodes,
-			   "readable", readable);
+			   "readable", readable, "handles", handles);
 	for (size_t i = 0; i < r->holders.count; i++)
 		in_use |= r->holders.all[i].is_using;
 	name_holders(&r->holders, named, restart);
@@ -586,7 +743,7 @@ static int look(void *arg)
 
 	if (fsd_stop_is_asked(r->fs->stop))
 		return FSD_TASK_IDLE;
-	if (!list_files(r) && !find_holders(r) && !fsd_stop_is_asked(r->fs->stop)) {
+	if (!list_all(r) && !find_holders(r) && !fsd_stop_is_asked(r->fs->stop)) {
 		tell(r, had_unnamed);
 		if (r->terminates)
 			terminate_due(r);

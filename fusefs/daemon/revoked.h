@@ -1,4 +1,4 @@
-/* Finds the processes that hold revoked file handles, or files of a previous mount. Only a restart helps most of them.
+/* The registry of handles that can never work again, and of their processes. Only a restart helps most of those.
  * `status`, /readyz, the metrics and `dqlitefs run` ask here. With --revoked=terminate, the daemon ends such processes.
  */
 #ifndef FUSEFS_DAEMON_REVOKED_H
@@ -28,7 +28,7 @@ json_t *fsd_revoked_json(struct fsd_revoked *r);
 
 /* A new object, with which a caller recognizes the holders itself: {"mount": a number that differs for each mount,
  * "device": its minor number, "inodes": the revoked files that are open, in ascending order, "readable": those of them
- * that count only if they are open for writing}. */
+ * that count only if they are open for writing, "handles": single dead handles, as in mount/dead_handles.h}. */
 json_t *fsd_revoked_files_json(struct fsd_revoked *r);
 
 #endif

@@ -26,6 +26,7 @@
 #include "core/settle.h"
 #include "core/shm.h"
 #include "node/log.h"
+#include "node/process.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
  * to be told to the other nodes then, whoever has got the lead since. */
@@ -213,6 +214,10 @@ static void reply_write(struct fsd_pend *pend, int result)
 		atomic_store(&inode->failed_for, FSD_SOME_HOLDER);
 	else if (has_zeroed_content(pend, inode))
 		fsd_cache_outdate(pend->fs, inode);
+	if (result == -ESTALE)
+		pend->handle->stale_for = pend->tid ? fsd_process_of(pend->tid) : FSD_SOME_HOLDER;
+	else if (pend->handle->stale_for)
+		pend->handle->stale_for = 0;
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);
 	op->hides_growth &= !result;
@@ -340,6 +345,8 @@ static int write_file(struct fsd_pend *pend)
 	if (fsd_pend_is_too_many(pend))
 		return wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
 	prepare_write(pend, inode);
+	if (pend->request.waits_ms && wrep_flock_await(pend->fs->wrep, &pend->op))
+		return WREP_AGAIN;
 	return fsd_killpriv_then(pend, inode, write_bytes);
 }
 

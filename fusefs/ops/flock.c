@@ -101,7 +101,8 @@ static bool guards_mappings(fuse_req_t req, const struct fsd_handle *handle)
 	if (!handle->has_flock || !fsd_enter_as(fs, req, false))
 		return false;
 	guards = wrep_file_kind(handle->inode->file) == WREP_DB &&
-		 wrep_flocks_span_nodes(fs->wrep) && !wrep_flock_is_lost(fs->wrep, &handle->wrep);
+		 wrep_flocks_span_nodes(fs->wrep) &&
+		 !wrep_flock_forfeit_if_lost(fs->wrep, &handle->wrep);
 	fsd_leave(fs);
 	return guards;
 }
@@ -123,23 +124,45 @@ void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int
 
 /* ---- other requests ------------------------------------------------------------------------------ */
 
-/* True: the handle has lost its lock, and the request is answered. walrepl refuses writes by itself. */
-static bool refuse_lost(fuse_req_t req, const struct fuse_file_info *fi)
+/* Then reads and fsync wait for the lock, or fail. walrepl refuses writes by itself. */
+static bool has_lost_lock(fuse_req_t req, const struct fsd_handle *handle)
 {
 	struct fsd *fs = fsd_of(req);
-	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
-	bool is_lost, is_database;
+	bool is_lost;
 
 	if (handle->opener != FSD_BY_APPLICATION || !fsd_enter_as(fs, req, false))
 		return false;
 	is_lost = wrep_flock_is_lost(fs->wrep, &handle->wrep);
-	is_database = is_lost && wrep_file_is_database(handle->inode->file);
 	fsd_leave(fs);
-	if (is_database)
-		fsd_reply_read_err(req, -EIO);
-	else if (is_lost)
-		fuse_reply_err(req, EIO);
 	return is_lost;
+}
+
+/* SQLite would take EIO for a damaged database. */
+static int await_lock(struct fsd_pend *pend)
+{
+	const int rv = wrep_flock_await(pend->fs->wrep, &pend->op);
+
+	if (rv || !wrep_flock_is_lost(pend->fs->wrep, pend->op.handle))
+		return rv;
+	return wrep_file_is_database(pend->handle->inode->file) ? -EBADMSG : -EIO;
+}
+
+static void resume_read(struct fsd_pend *pend, int result)
+{
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		fsd_op_read(pend->req, pend->ino, pend->size, (off_t)pend->off,
+			    &(struct fuse_file_info){.fh = pend->handle->number});
+}
+
+static void resume_fsync(struct fsd_pend *pend, int result)
+{
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		fsd_op_fsync(pend->req, pend->ino, pend->flags,
+			     &(struct fuse_file_info){.fh = pend->handle->number});
 }
 
 static void tell_walrepl(fuse_req_t req, const struct fuse_file_info *fi,
@@ -157,13 +180,32 @@ static void tell_walrepl(fuse_req_t req, const struct fuse_file_info *fi,
 void fsd_op_locked_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 			struct fuse_file_info *fi)
 {
-	if (!refuse_lost(req, fi))
+	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
+						     .start = await_lock,
+						     .reply = resume_read};
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+
+	if (has_lost_lock(req, handle))
+		fsd_request_begin(req, &kind,
+				  &(struct fsd_pend){.ino = ino,
+						     .handle = handle,
+						     .off = (uint64_t)off,
+						     .size = size});
+	else
 		fsd_op_read(req, ino, size, off, fi);
 }
 
 void fsd_op_locked_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
-	if (!refuse_lost(req, fi))
+	static const struct fsd_request_kind kind = {.start = await_lock, .reply = resume_fsync};
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+
+	if (has_lost_lock(req, handle))
+		fsd_request_begin(req, &kind,
+				  &(struct fsd_pend){.ino = ino,
+						     .handle = handle,
+						     .flags = datasync});
+	else
 		fsd_op_fsync(req, ino, datasync, fi);
 }
 

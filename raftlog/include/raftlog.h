@@ -84,6 +84,7 @@ struct rlog_view {
 	bool ready;
 	uint64_t term;
 	uint64_t leader_id; /* 0: none known */
+	uint64_t previous_term; /* leader only: of the entry before its first one; 0: not known */
 };
 
 /* A few bytes from the owner of one member to that of another: rlog_tell(), rlog_post(). */

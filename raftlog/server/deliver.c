@@ -82,6 +82,8 @@ static void tell_view(struct rlog_server *s)
 		rlog_server_log_lead(s, was_handed_over(s) ? 'I' : 'W',
 				     "this node is no longer the leader term=%llu",
 				     (unsigned long long)view.term);
+	if (s->lead.barrier_index > 1)
+		view.previous_term = rlog_server_term_of(s, s->lead.barrier_index - 1);
 	s->delivery.view = view;
 	s->cb.view(s->ctx, &view);
 }

@@ -37,15 +37,17 @@ struct node {
 	struct wrep_flock_claims claims;
 	struct wrep_flock_claim locks[CLAIMS];
 	int results[CLAIMS];
+	bool had_rival[CLAIMS]; /* since it was last held */
+	struct wrep_history history;
 	struct link from[NODES];
 };
 
 static struct {
 	struct node nodes[NODES];
-	uint64_t seed, random, now_ms, term, leader;
+	uint64_t seed, random, now_ms, term, previous_term, leader;
 	unsigned loss_permille;
 	bool has_ranges;
-	unsigned grants, losses, messages;
+	unsigned grants, losses, returns, messages;
 } world;
 
 static const struct rlog_contact members[NODES] = {{1, RLOG_VOTER, true, false},
@@ -94,6 +96,14 @@ static void changed(void *ctx, struct wrep_flock_claim *claim, int result)
 {
 	struct node *n = ctx;
 
+	if (!result && n->results[claim - n->locks] == -EIO) {
+		world.returns++;
+		if (n->had_rival[claim - n->locks])
+			fail_msg("regained after a rival: seed %lu at %lu ms", world.seed,
+				 world.now_ms);
+	}
+	if (!result)
+		n->had_rival[claim - n->locks] = false;
 	n->results[claim - n->locks] = result;
 	world.grants += result == 0;
 	world.losses += result == -EIO;
@@ -113,6 +123,7 @@ static void learn_view(struct node *n)
 	wrep_flock_leader_reset(&n->leads, clock_of(n));
 	n->sessions = (struct wrep_sessions){.wire = {post, n},
 					     .term = n->leader == n->id ? n->term : 0,
+					     .previous_term = world.previous_term,
 					     .timeout_ms = 500};
 	begin_session(n);
 }
@@ -129,12 +140,16 @@ static void start_node(struct node *n)
 	n->term = n->leader = 0;
 	n->session = (struct wrep_session){.wire = {post, n}, .id = below(1u << 30) << 20};
 	n->sessions = (struct wrep_sessions){0};
-	n->leads = (struct wrep_flock_leader){.sessions = &n->sessions, .lease_ms = LEASE_MS};
+	n->leads = (struct wrep_flock_leader){.sessions = &n->sessions,
+					      .history = &n->history,
+					      .lease_ms = LEASE_MS};
 	n->claims = (struct wrep_flock_claims){.session = &n->session,
+					       .history = &n->history,
 					       .lease_ms = LEASE_MS,
 					       .ticket = n->session.id,
 					       .changed = changed,
 					       .ctx = n};
+	memset(&n->history, 0, sizeof n->history);
 	memset(n->locks, 0, sizeof n->locks);
 }
 
@@ -193,14 +208,16 @@ static void check_exclusion(void)
 		const struct node *n = &world.nodes[i / CLAIMS];
 		const struct wrep_flock_claim *a = &n->locks[i % CLAIMS];
 
-		for (unsigned k = 0; k < i && believes(n, a); k++) {
-			const struct node *m = &world.nodes[k / CLAIMS];
+		for (unsigned k = 0; k < NODES * CLAIMS && believes(n, a); k++) {
+			struct node *m = &world.nodes[k / CLAIMS];
 			const struct wrep_flock_claim *b = &m->locks[k % CLAIMS];
+			const bool conflicts = k != i && a->file == b->file &&
+					       (a->is_exclusive || b->is_exclusive) &&
+					       (m != n || !(a->file & WREP_FLOCK_RANGES)) &&
+					       (m == n || !(a->is_local || b->is_local));
 
-			if (believes(m, b) && a->file == b->file &&
-			    (a->is_exclusive || b->is_exclusive) &&
-			    (m != n || !(a->file & WREP_FLOCK_RANGES)) &&
-			    (m == n || !(a->is_local || b->is_local)))
+			m->had_rival[k % CLAIMS] |= conflicts;
+			if (conflicts && believes(m, b))
 				fail_msg("two holders: seed %lu at %lu ms", world.seed,
 					 world.now_ms);
 		}
@@ -224,7 +241,8 @@ static void elect(struct node *leader, struct node *voter)
 	if (leader == voter || !runs(leader) || !runs(voter) || !is_reachable(leader) ||
 	    !is_reachable(voter))
 		return;
-	world.term++;
+	world.previous_term = world.term;
+	world.term += 2; /* one election has failed */
 	world.leader = leader->id;
 	learn_view(leader);
 	learn_view(voter);
@@ -464,6 +482,57 @@ static void other_requests_of_a_stalled_holder_do_not_extend_its_lease(void **st
 	assert_int_equal(result_of(6), 0);
 }
 
+static void reclaim(unsigned lock)
+{
+	wrep_flock_claims_reclaim(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
+}
+
+/* Lock 3 is away for three terms. The leader of the second grants `rival` for a moment, unless that is -1. */
+static bool is_regained(unsigned how, int rival, bool restarts)
+{
+	tear_down(NULL);
+	begin_world(1);
+	assert_int_equal(ask_and_wait(3, how), 0);
+	node_of(3)->cut_until_ms = UINT64_MAX;
+	elect(&world.nodes[2], &world.nodes[0]);
+	ask(7, 8, EXCLUSIVE);
+	run_ms(2 * LEASE_MS);
+	if (rival >= 0)
+		assert_int_equal(ask_and_wait(6, (unsigned)rival), 0);
+	release(6);
+	elect(&world.nodes[0], &world.nodes[2]);
+	if (restarts) {
+		stop_node(&world.nodes[2]);
+		start_node(&world.nodes[2]);
+	}
+	reclaim(3);
+	run_ms(3 * LEASE_MS);
+	node_of(3)->cut_until_ms = 0;
+	run_ms(2 * LEASE_MS);
+	assert_false(claim_of(3)->is_reclaim);
+	return believes(node_of(3), claim_of(3));
+}
+
+static void lock_is_regained_only_if_every_leader_vouches(void **state)
+{
+	assert_true(is_regained(EXCLUSIVE, -1, false));
+	assert_true(is_regained(SHARED, SHARED, false));
+	assert_true(is_regained(RANGES | EXCLUSIVE, EXCLUSIVE, false));
+	assert_false(is_regained(EXCLUSIVE, SHARED, false));
+	assert_false(is_regained(SHARED, EXCLUSIVE, false));
+	assert_false(is_regained(EXCLUSIVE, -1, true));
+}
+
+static void leader_grants_nothing_before_its_first_commit(void **state)
+{
+	elect(&world.nodes[2], &world.nodes[0]);
+	world.nodes[2].sessions.is_behind = true;
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), NO_RESULT);
+	world.nodes[2].sessions.is_behind = false;
+	run_ms(400);
+	assert_int_equal(result_of(3), 0);
+}
+
 /* ---- seeds --------------------------------------------------------------------------------------- */
 
 static void act_at_random(void)
@@ -572,6 +641,37 @@ static void no_two_nodes_believe_in_conflicting_locks(void **state)
 	assert_true(run_seeds(40, true, true) > 0);
 }
 
+static void reclaim_all(void)
+{
+	for (unsigned lock = 0; lock < NODES * CLAIMS; lock++)
+		if (runs(node_of(lock)) && claim_of(lock)->state == WREP_FLOCK_LOST &&
+		    claim_of(lock)->held.serial)
+			reclaim(lock);
+}
+
+static void no_lock_is_regained_after_a_rival(void **state)
+{
+	unsigned returns = 0;
+
+	for (uint64_t seed = 1; seed <= 100; seed++) {
+		tear_down(NULL);
+		begin_world(seed);
+		world.has_ranges = seed % 4 == 0;
+		world.loss_permille = (unsigned)below(50);
+		for (unsigned i = 0; i < 2000; i++) {
+			if (!below(1 + seed % 10))
+				act_at_random();
+			if (!below(40))
+				disturb(true);
+			reclaim_all();
+			run_ms(50);
+		}
+		returns += world.returns;
+		check_progress();
+	}
+	assert_true(returns > 50);
+}
+
 int main(void)
 {
 #define flock_test(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -588,6 +688,9 @@ int main(void)
 		flock_test(node_that_cannot_catch_up_withdraws_all_its_requests),
 		flock_test(node_that_cannot_unlock_withdraws_all_its_requests),
 		flock_test(other_requests_of_a_stalled_holder_do_not_extend_its_lease),
+		flock_test(lock_is_regained_only_if_every_leader_vouches),
+		flock_test(leader_grants_nothing_before_its_first_commit),
+		flock_test(no_lock_is_regained_after_a_rival),
 		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
 		flock_test(no_two_nodes_believe_in_conflicting_locks),
 	};

@@ -328,6 +328,7 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	d->sessions =
 		(struct wrep_sessions){.wire = {post, w},
 				       .term = term,
+				       .previous_term = d->view.previous_term,
 				       .timeout_ms = d->timeout_ms,
 				       .pong_flags =
 					       d->table.is_exclusive ? WREP_PONG_EXCLUSIVE : 0};

@@ -150,7 +150,8 @@ struct wrep_peer {
 struct wrep_sessions {
 	struct wrep_outlet wire;
 	uint64_t term;
-	unsigned timeout_ms; /* a member that is silent for this long is lost */
+	uint64_t previous_term; /* as in struct rlog_view */
+	unsigned timeout_ms;	/* a member that is silent for this long is lost */
 	uint8_t pong_flags;
 	uint64_t delivered; /* by the leader; the owner keeps this current */
 	bool is_behind; /* the leader has yet to deliver the entries of earlier terms: it recovers until then */

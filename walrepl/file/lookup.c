@@ -158,7 +158,8 @@ enum wrep_validity wrep_file_validity(struct wrep_file *f)
 		return wrep_local_is_revoked(f) ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;
 	pthread_mutex_lock(&f->db->lock);
 	is_revoked = f->revoked || f->db->life == WREP_RETIRED || (f->kind == WREP_DB && f->lost);
-	is_removed = f->db->life == WREP_REMOVED && is_database(f->db);
+	is_removed = f->db->life == WREP_REMOVED &&
+		     (is_database(f->db) || wrep_file_is_incomplete(f->db));
 	pthread_mutex_unlock(&f->db->lock);
 	if (is_revoked || !is_removed)
 		return is_revoked ? WREP_HANDLES_REVOKED : WREP_HANDLES_VALID;

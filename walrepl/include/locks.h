@@ -44,6 +44,15 @@ void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle);
 
 /* Has the handle lost its lock with the lease? Then its I/O must fail. [also under a database's lock] */
 bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
+/* The same, for a caller that then leaves writes uncommitted: the lock will not be regained. */
+bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle);
+/* Comes first in an attempt (requests.h) that a lost lock would fail. WREP_AGAIN while the node tries to regain a lock of
+ * op->handle or, with `cluster_locks`, of the caller's process, but for at most the length of a lease. Otherwise 0. */
+int wrep_flock_await(struct wrep *w, struct wrep_op *op);
+/* Calls `each` for the handles that fail until their lock ends. `process` has taken the lock; 0: not known. The handle lasts
+ * during the call, which must not block or call walrepl. */
+typedef void wrep_dead_lock_fn(void *arg, const struct wrep_handle *handle, pid_t process);
+void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg);
 /* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
  * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
 bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
@@ -115,8 +124,10 @@ struct wrep_lock_request {
 	struct wrep_lock found; /* out, of a test that ends with -EAGAIN */
 	bool is_dry; /* private, like the next: the attempt sets no lock, and returns 0 where it would */
 	struct wrep_lock_wait wait;
-	struct wrep_lease *lease; /* these two are private to walrepl/lock/fcntl_lease.c */
+	struct wrep_lease *lease; /* the rest is private to walrepl/lock/fcntl_lease.c */
 	unsigned lease_step;
+	bool awaits_revoked;
+	LIST_ENTRY(wrep_lock_request) revoked_link;
 };
 
 /* Makes one attempt (requests.h). Returns 0, WREP_AGAIN or -errno, and never WREP_PENDING.

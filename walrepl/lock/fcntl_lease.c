@@ -218,8 +218,18 @@ static void give_back(struct wrep *w, struct wrep_lock_request *r)
 	wrep_leases_trim(w, r->number);
 }
 
+static void stop_awaiting_revoked(struct wrep *w, struct wrep_lock_request *r)
+{
+	if (!r->awaits_revoked)
+		return;
+	LOCK_SCOPE(w->leases->lock);
+	LIST_REMOVE(r, revoked_link);
+	r->awaits_revoked = false;
+}
+
 void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r)
 {
+	stop_awaiting_revoked(w, r);
 	wrep_lock_end(w, r);
 	give_back(w, r);
 }
@@ -294,7 +304,7 @@ bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r)
 	pthread_mutex_lock(&w->leases->lock);
 	may = l->is_exclusive || r->lock.type == F_UNLCK;
 	pthread_mutex_unlock(&w->leases->lock);
-	may = may && !wrep_flock_is_lost(w, &l->name);
+	may = may && !wrep_flock_forfeit_if_lost(w, &l->name);
 	unref(l);
 	return may;
 }
@@ -319,37 +329,37 @@ static struct wrep_lease *held_at_close(struct wrep_leases *all, uint64_t number
 bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner)
 {
 	struct wrep_lease *l = w->leases->count ? held_at_close(w->leases, number, owner) : NULL;
-	const bool may = l && !wrep_flock_is_lost(w, &l->name);
+	const bool may = l && !wrep_flock_forfeit_if_lost(w, &l->name);
 
 	if (l)
 		unref(l);
 	return may;
 }
 
-/* Of the held leases on the request's file under another number, the next by address, with a reference; or NULL. `is_own`: those
- * of the request's owner; otherwise those of others that are in its way. */
-static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_request *r,
-				       bool is_own, uintptr_t after)
+/* Is it another owner's lease on the request's file under another number, and in the request's way? */
+static bool is_revoked_obstacle(const struct wrep_lease *l, const struct wrep_lock_request *r)
 {
-	const struct wrep_db *db = wrep_file_now(r->file)->db;
+	const struct wrep_db *db = wrep_file_now(r->file)->db, *other = wrep_file_now(l->file)->db;
+
+	return db && other && other->id == db->id && l->number != r->number &&
+	       (l->state == HELD || l->state == LOWERING) && l->owner.id != r->owner.id &&
+	       (l->is_exclusive || r->lock.type == F_WRLCK);
+}
+
+/* Of those leases, the next by address, with a reference; or NULL. */
+static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_request *r,
+				       uintptr_t after)
+{
 	struct wrep_lease *l, *next = NULL;
 
-	if (!db || !w->leases->count)
+	if (!w->leases->count)
 		return NULL;
 	LOCK_SCOPE(w->leases->lock);
-	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++) {
-		LIST_FOREACH(l, &w->leases->buckets[i], link) {
-			const struct wrep_db *other = wrep_file_now(l->file)->db;
-
-			if (!other || other->id != db->id || l->number == r->number ||
-			    (l->state != HELD && l->state != LOWERING))
-				continue;
-			if ((l->owner.id == r->owner.id) == is_own &&
-			    (is_own || l->is_exclusive || r->lock.type == F_WRLCK) &&
-			    (uintptr_t)l > after && (!next || (uintptr_t)l < (uintptr_t)next))
+	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++)
+		LIST_FOREACH(l, &w->leases->buckets[i], link)
+			if (is_revoked_obstacle(l, r) && (uintptr_t)l > after &&
+			    (!next || (uintptr_t)l < (uintptr_t)next))
 				next = l;
-		}
-	}
 	if (next)
 		next->refs++;
 	return next;
@@ -357,13 +367,13 @@ static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_re
 
 /* A file gets another number when its handles are revoked, and the table of locks goes by numbers. The holders are not told, so
  * their leases stand for their locks, as they do on other nodes. */
-static bool has_revoked_holder(struct wrep *w, const struct wrep_lock_request *r, bool is_own)
+static bool has_revoked_holder(struct wrep *w, const struct wrep_lock_request *r)
 {
 	struct wrep_lease *l;
 	uintptr_t after = 0;
 	bool has = false;
 
-	while (!has && (l = next_revoked(w, r, is_own, after))) {
+	while (!has && (l = next_revoked(w, r, after))) {
 		has = !wrep_flock_is_lost(w, &l->name);
 		after = (uintptr_t)l;
 		unref(l);
@@ -371,14 +381,40 @@ static bool has_revoked_holder(struct wrep *w, const struct wrep_lock_request *r
 	return has;
 }
 
-static int meet_revoked_holder(struct wrep *w, const struct wrep_lock_request *r,
-			       struct wrep_op *op)
+static bool waits_for_owner(struct wrep_leases *all, const struct wrep_lock_request *r,
+			    uint64_t owner) REQUIRES(all->lock)
+{
+	const struct wrep_lease *l;
+
+	for (unsigned i = 0; i < WREP_LEASE_BUCKETS; i++)
+		LIST_FOREACH(l, &all->buckets[i], link)
+			if (l->owner.id == owner && is_revoked_obstacle(l, r))
+				return true;
+	return false;
+}
+
+/* False: a holder in its way already waits for its owner. On one file, every longer cycle contains such a pair. */
+static bool await_revoked(struct wrep_leases *all, struct wrep_lock_request *r)
+{
+	const struct wrep_lock_request *other;
+
+	LOCK_SCOPE(all->lock);
+	LIST_FOREACH(other, &all->awaiting_revoked, revoked_link)
+		if (waits_for_owner(all, r, other->owner.id) &&
+		    waits_for_owner(all, other, r->owner.id))
+			return false;
+	LIST_INSERT_HEAD(&all->awaiting_revoked, r, revoked_link);
+	r->awaits_revoked = true;
+	return true;
+}
+
+static int meet_revoked_holder(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	if (wrep_file_validity(r->file) == WREP_HANDLES_REVOKED)
 		return -ESTALE;
 	if (r->command == WREP_LOCK_TRY)
 		return -EAGAIN;
-	if (has_revoked_holder(w, r, true)) /* two of them would wait for each other */
+	if (!await_revoked(w->leases, r))
 		return -EDEADLK;
 	return op->request->has_signal(op->request) ? -EINTR
 						    : wrep_wait_change(op, NULL, 0, SIGNALS_MS);
@@ -406,7 +442,7 @@ static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_o
 	rc = wrep_flock_share_file(r->file, op);
 	if (rc)
 		return rc;
-	if (has_revoked_holder(w, r, false))
+	if (has_revoked_holder(w, r))
 		return meet_revoked_holder(w, r, op);
 	r->is_dry = true;
 	rc = wrep_lock(w, r, op);
@@ -461,17 +497,20 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 	bool is_leased;
 	int rc = 0;
 
+	stop_awaiting_revoked(w, r);
 	if (r->lease_step != PINS)
 		return r->lease_step == AWAITS_TRIM ? await(w, r, op) : test(w, r, op);
 	if (r->owner.is_daemon || wrep_kind_is_side_file(r->file->kind))
 		return wrep_lock(w, r, op);
 	is_leased = r->lease ||
 		    (r->lock.type != F_UNLCK && wrep_lease_is_needed(r->file, &r->lock.bytes));
+	if (is_leased && !r->lease && op->request && wrep_flock_await(w, op))
+		return WREP_AGAIN;
 	if (r->command == WREP_LOCK_TEST) {
 		rc = wrep_lock(w, r, op);
 		if (rc || !is_leased)
 			return rc;
-		if (has_revoked_holder(w, r, false)) {
+		if (has_revoked_holder(w, r)) {
 			r->found = (struct wrep_lock){F_WRLCK, {0, INT64_MAX}, 0};
 			return -EAGAIN;
 		}

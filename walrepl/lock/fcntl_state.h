@@ -22,6 +22,7 @@ struct wrep_locks {
 struct wrep_leases {
 	pthread_mutex_t lock; /* before that of the lock table */
 	LIST_HEAD(, wrep_lease) buckets[WREP_LEASE_BUCKETS] GUARDED_BY(lock);
+	LIST_HEAD(, wrep_lock_request) awaiting_revoked GUARDED_BY(lock);
 	_Atomic unsigned count;
 };
 

@@ -9,9 +9,20 @@
 #include "locks.h"
 #include "scope.h"
 
-/* The other files that its process has written are committed before a lock ends; if they are more than this, all files are.
+/* Another file that the process of a lock has written. It is committed before the lock ends.
  * All processes that the daemon cannot see count as one, number 0. */
-#define WREP_FLOCK_WRITTEN_MAX 16
+struct wrep_written {
+	uint64_t id, since_ns;
+	UT_hash_handle hh;
+};
+
+/* What has become of a lock that the application was told of. flock_steps.c has the changes. */
+enum wrep_flock_loss {
+	WREP_LOSS_NONE,
+	WREP_LOSS_SUSPENDED, /* its lease has ended, and the node reclaims it */
+	WREP_LOSS_AUDITED,   /* the node has it again, and looks for discarded writes */
+	WREP_LOSS_FINAL,
+};
 
 /* One call of flock(2), or the end of the handle. */
 struct wrep_flock_call {
@@ -52,9 +63,14 @@ struct wrep_flock {
 	bool is_behind; /* it gave a lock back for that reason, and has not caught up since */
 	bool is_tainted; /* it is lost, and the writes that were made under it are not discarded yet */
 	uint64_t late_version; /* if it is unfenced, the version that a late commit makes; else 0 */
-	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* ids, or 0 */
-	bool wrote_more;
-	uint64_t written_ns; /* when its process first wrote any file under it, or 0 */
+	bool is_overtaken;     /* that commit has come, and a write was refused for it */
+	enum wrep_flock_loss loss;
+	bool is_undecided; /* an audit since the last tick has met a commit that may yet be refused */
+	uint64_t suspended_ms, reported_ns;
+	bool has_lost_writes;	      /* some that were made under it are discarded */
+	struct wrep_written *written; /* by id */
+	unsigned audited_count;	      /* of those, after the last audit */
+	uint64_t written_ns;	      /* when its process first wrote any file under it, or 0 */
 	struct rlog_sync sync;
 	bool is_due;
 	TAILQ_ENTRY(wrep_flock) due, link;
@@ -63,8 +79,10 @@ struct wrep_flock {
 
 struct wrep_flocks {
 	pthread_mutex_t *lock; /* that of the delegations, whose sessions carry the messages */
+	unsigned lease_ms;     /* constant */
 	struct wrep_flock_claims claims GUARDED_BY(lock);
 	struct wrep_flock_leader leader GUARDED_BY(lock); /* empty unless this node leads */
+	struct wrep_history history GUARDED_BY(lock);
 	struct wrep_flock *by_handle GUARDED_BY(lock);
 	TAILQ_HEAD(, wrep_flock) all GUARDED_BY(lock), due GUARDED_BY(lock);
 	/* A file that has a commit behind entry `doubt_index` is fenced against the leader's `doubt`, and all lower ones. */
@@ -80,11 +98,22 @@ struct wrep_flocks {
 	for (struct wrep_flock *l = TAILQ_FIRST(&(flocks)->all); l; l = TAILQ_NEXT(l, link))
 
 struct wrep_flock_action {
-	enum { NOTHING, ANSWER, COMMIT, CATCH_UP, FENCE, DISCARD, FREE } kind;
+	enum {
+		NOTHING,
+		ANSWER,
+		COMMIT,
+		CATCH_UP,
+		FENCE,
+		DISCARD,
+		AUDIT,
+		LOG_LOSS,
+		LOG_RETURN,
+		FREE
+	} kind;
 	struct wrep_op *op; /* ANSWER; may be NULL */
 	int result;
-	uint64_t written[WREP_FLOCK_WRITTEN_MAX]; /* COMMIT: ids, or 0 */
-	bool commits_all;
+	/* COMMIT, AUDIT: the other files, which the action owns, and since when a discarded write to the locked file counts. */
+	struct wrep_written *written;
 	uint64_t written_ns;
 	uint64_t index; /* FENCE: the file needs a commit behind this entry */
 };
@@ -113,6 +142,15 @@ void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wre
 	REQUIRES(*all->lock);
 /* It is in no list any more. No lock held. */
 void wrep_flock_free(struct wrep_flock *l);
+
+/* ---- flock_written.c ----------------------------------------------------------------------------- */
+
+/* Adds the file to l->written, which keeps the earliest time. The lock of struct wrep_flocks is held. */
+void wrep_flock_note_written(struct wrep_flock *l, uint64_t id, uint64_t since_ns);
+/* Frees the set, and leaves it empty. */
+void wrep_written_clear(struct wrep_written **set);
+/* Has l->written grown so far that an audit should remove the committed files? */
+bool wrep_flock_needs_audit(const struct wrep_flock *l);
 
 /* ---- flock_calls.c ------------------------------------------------------------------------------- */
 

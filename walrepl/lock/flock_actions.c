@@ -15,6 +15,7 @@
 
 void wrep_flock_free(struct wrep_flock *l)
 {
+	wrep_written_clear(&l->written);
 	wrep_file_unref(l->file);
 	free(l);
 }
@@ -52,8 +53,15 @@ static void committed(struct wrep_op *op, int result)
 	end_and_advance(c.lock, result || c.follows_loss ? -EIO : 0);
 }
 
-/* Commits the gathered writes of `db`. It also fails if writes were taken back earlier under the lock. */
-static void commit(struct wrep_flock *l, struct wrep_db *db, const struct wrep_flock_action *a)
+/* `since_ns` 0: no loss counts. */
+static bool has_lost_writes(const struct wrep_db *db, uint64_t since_ns) REQUIRES(db->lock)
+{
+	return since_ns && (db->extra->lost_ns >= since_ns ||
+			    (db->txn.kind == WREP_TXN_PLAIN && db->txn.state == WREP_TXN_ABORTING));
+}
+
+/* Commits the gathered writes of `db`. It also fails if writes were rolled back after `since_ns`. */
+static void commit(struct wrep_flock *l, struct wrep_db *db, uint64_t since_ns)
 {
 	struct commit *c = malloc(sizeof *c);
 	int rc = 0;
@@ -66,7 +74,7 @@ static void commit(struct wrep_flock *l, struct wrep_db *db, const struct wrep_f
 	pthread_mutex_unlock(l->w->flocks->lock);
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	c->follows_loss = a->written_ns && db->extra->lost_ns >= a->written_ns;
+	c->follows_loss = has_lost_writes(db, since_ns);
 	if (wrep_txn_is_plain(db))
 		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, &c->op);
 	wrep_txn_unlock(db);
@@ -82,21 +90,52 @@ static struct wrep_db *db_of(const struct wrep_flock *l)
 	return wrep_file_now(l->file)->db;
 }
 
-static void commit_all(struct wrep_flock *l, const struct wrep_flock_action *a)
+/* Notes whether writes were rolled back after `since_ns`. The file stays in l->written if it has uncommitted ones. */
+static void audit(struct wrep_flock *l, struct wrep_db *db, uint64_t since_ns)
 {
-	struct wrep_db *db;
+	pthread_mutex_lock(&db->lock);
+	pthread_mutex_lock(l->w->flocks->lock);
+	l->has_lost_writes |= has_lost_writes(db, since_ns);
+	if (db->pending && db->txn.kind == WREP_TXN_PLAIN && l->loss == WREP_LOSS_AUDITED) {
+		l->loss = WREP_LOSS_SUSPENDED;
+		l->is_undecided = true;
+	}
+	if (db != db_of(l) && (db->txn.kind || db->pending))
+		wrep_flock_note_written(l, db->id, since_ns);
+	l->audited_count = HASH_COUNT(l->written);
+	pthread_mutex_unlock(l->w->flocks->lock);
+	pthread_mutex_unlock(&db->lock);
+}
 
+/* Visits the locked file and the other written ones. */
+static void visit_files(struct wrep_flock *l, struct wrep_flock_action *a,
+			void (*visit)(struct wrep_flock *l, struct wrep_db *db, uint64_t since_ns))
+{
 	if (db_of(l))
-		commit(l, db_of(l), a);
-	if (a->commits_all)
-		WREP_EACH_USED_DB(db, l->w)
-			if (db != db_of(l))
-				commit(l, db, a);
-	for (unsigned i = 0; !a->commits_all && i < WREP_FLOCK_WRITTEN_MAX; i++) {
-		db = a->written[i] ? wrep_db_by_id(l->w, a->written[i]) : NULL;
+		visit(l, db_of(l), a->written_ns);
+	for (const struct wrep_written *file = a->written; file; file = file->hh.next) {
+		struct wrep_db *db = wrep_db_by_id(l->w, file->id);
+
 		if (db)
-			commit(l, db, a);
+			visit(l, db, file->since_ns);
 		wrep_db_unref(db);
+	}
+	wrep_written_clear(&a->written);
+}
+
+static void commit_all(struct wrep_flock *l, struct wrep_flock_action *a)
+{
+	visit_files(l, a, commit);
+	note_end(l, 0);
+}
+
+/* A lock on a revoked file is not regained: this node may have given its ranges to others (fcntl_lease.c). */
+static void audit_all(struct wrep_flock *l, struct wrep_flock_action *a)
+{
+	visit_files(l, a, audit);
+	if (wrep_file_validity(l->file) == WREP_HANDLES_REVOKED) {
+		LOCK_SCOPE(*l->w->flocks->lock);
+		l->has_lost_writes |= l->loss != WREP_LOSS_NONE;
 	}
 	note_end(l, 0);
 }
@@ -231,44 +270,70 @@ static void catch_up(struct wrep_flock *l)
 		push_barrier(l, true);
 }
 
-/* The lock is lost. The kernel forgets the file's pages, so that the next read through the handle fails. */
+/* The kernel forgets the pages of a file whose lock is lost, so that the next read through the handle waits or fails. The lock
+ * does not wait for this, because a request that waits for the lock may hold a page. */
+struct forgetting {
+	struct wrep_work work;	/* first */
+	struct wrep_file *file; /* a reference */
+};
+
 static void forget_pages(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_flock *l = ((struct barrier *)work)->lock;
+	w->config.host.invalidate(w->config.host_ctx, ((struct forgetting *)work)->file, 0, 0);
+}
 
-	if (db_of(l))
-		w->config.host.invalidate(w->config.host_ctx, wrep_file_now(l->file), 0, 0);
-	end_and_advance(l, 0);
+static void release_forgetting(struct wrep_work *work)
+{
+	wrep_file_unref(((struct forgetting *)work)->file);
 }
 
 static void discard(struct wrep_flock *l)
 {
 	static const struct wrep_work_ops ops = {.name = "lost flock",
 						 .run = forget_pages,
-						 .cancel = cancel_barrier};
-	struct barrier *b = wrep_work_make(sizeof *b, &ops);
+						 .release = release_forgetting};
 	struct wrep_db *db = db_of(l);
+	bool discards = false;
 
 	if (db) {
-		wrep_logf(l->w, 'W',
-			  "lost %s: its lease has ended; the program must close the file or "
-			  "unlock it name=%s process=%u",
-			  l->is_lease ? "an fcntl lock" : "a flock", db->name, l->claim.process);
+		struct forgetting *f = wrep_work_make(sizeof *f, &ops);
+
 		pthread_mutex_lock(&db->lock);
-		if (l->claim.is_exclusive && db->txn.kind == WREP_TXN_PLAIN &&
-		    db->txn.state == WREP_TXN_WRITING && !db->pending)
+		discards = l->claim.is_exclusive && db->txn.kind == WREP_TXN_PLAIN &&
+			   db->txn.state == WREP_TXN_WRITING && !db->pending;
+		if (discards)
 			wrep_txn_abort(db, WREP_ABORT_QUIETLY, NULL, -EIO);
 		wrep_txn_unlock(db);
+		f->file = wrep_file_ref(wrep_file_now(l->file));
+		wrep_work_is_about(&f->work, db->id);
+		wrep_queue_push(l->w->queue, &f->work);
 	}
 	pthread_mutex_lock(l->w->flocks->lock);
 	l->is_tainted = false;
+	l->has_lost_writes |= discards;
 	pthread_mutex_unlock(l->w->flocks->lock);
-	b->lock = l;
-	wrep_work_is_about(&b->work, WREP_FLOCK_ID(l->claim.file));
-	wrep_queue_push(l->w->queue, &b->work);
+	note_end(l, 0);
 }
 
-static void act(struct wrep_flock *l, const struct wrep_flock_action *a)
+static void log_outcome(struct wrep_flock *l, bool is_regained)
+{
+	const char *what = l->is_lease ? "an fcntl lock" : "a flock";
+	const struct wrep_db *db = db_of(l);
+
+	if (db && is_regained)
+		wrep_logf(
+			l->w, 'I',
+			"regained %s: nobody else had it after its lease ended name=%s process=%u",
+			what, db->name, l->claim.process);
+	else if (db)
+		wrep_logf(l->w, 'W',
+			  "lost %s: its lease has ended; the program must close the file or "
+			  "unlock it name=%s process=%u",
+			  what, db->name, l->claim.process);
+	note_end(l, 0);
+}
+
+static void act(struct wrep_flock *l, struct wrep_flock_action *a)
 {
 	if (a->kind == ANSWER && a->op)
 		a->op->done(a->op, a->result);
@@ -280,6 +345,10 @@ static void act(struct wrep_flock *l, const struct wrep_flock_action *a)
 		fence(l, a->index);
 	else if (a->kind == DISCARD)
 		discard(l);
+	else if (a->kind == AUDIT)
+		audit_all(l, a);
+	else if (a->kind == LOG_LOSS || a->kind == LOG_RETURN)
+		log_outcome(l, a->kind == LOG_RETURN);
 	else if (a->kind == FREE)
 		wrep_flock_free(l);
 }

@@ -1,14 +1,23 @@
 /* Questions about the holders of flocks and range leases: who they are, and whether they may still read and write. */
 #include "base/array.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "lock/flock.h"
+#include "txn/waits.h"
+
+#define AWAIT_MS 10 /* between two looks at a suspended lock */
 
 static bool is_lost(const struct wrep_flocks *all, const struct wrep_flock *l) REQUIRES(*all->lock)
 {
 	return l && l->is_reported &&
-	       wrep_flock_claim_is_lost(&all->claims, &l->claim, rlog_clock_ms());
+	       (l->loss || wrep_flock_claim_is_lost(&all->claims, &l->claim, rlog_clock_ms()));
+}
+
+static bool is_through(const struct wrep_flock *l, const struct wrep_handle *handle)
+{
+	return handle && (l->handle == handle || l->via == handle);
 }
 
 bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle)
@@ -22,6 +31,19 @@ bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle)
 	if (w->flocks->lease_count && handle)
 		WREP_EACH_FLOCK(l, w->flocks)
 			lost |= l->via == handle && is_lost(w->flocks, l);
+	return lost;
+}
+
+bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle)
+{
+	bool lost = false;
+
+	if (!wrep_flock_is_lost(w, handle))
+		return false;
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks)
+		if (is_through(l, handle) && is_lost(w->flocks, l))
+			lost = l->has_lost_writes = true;
 	return lost;
 }
 
@@ -53,16 +75,65 @@ bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
 	       is_barred(w, wrep_flock_process_of(w, tid));
 }
 
-static void note_written(struct wrep_flock *l, uint64_t id)
+/* Is it lost, but may be regained soon? */
+static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l)
+	REQUIRES(*all->lock)
 {
-	for (unsigned i = 0; i < WREP_FLOCK_WRITTEN_MAX; i++) {
-		if (!l->written[i] || l->written[i] == id) {
-			l->written[i] = id;
-			return;
-		}
-	}
-	l->wrote_more = true;
+	return is_lost(all, l) && l->loss != WREP_LOSS_FINAL &&
+	       (!l->loss || rlog_clock_ms() < l->suspended_ms + all->claims.lease_ms);
 }
+
+/* Any process, if that is 0. */
+static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t process)
+{
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks) {
+		if (!is_awaited(w->flocks, l))
+			continue;
+		if (is_through(l, handle) || (w->config.cluster_locks &&
+					      (!process || l->claim.process == (uint32_t)process)))
+			return true;
+	}
+	return false;
+}
+
+/* Spares each request a walk over all locks. */
+static bool may_have_awaited(struct wrep_flocks *all)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+
+	LOCK_SCOPE(*all->lock);
+	return now_ms >= all->claims.until_ms ? all->claims.until_ms > 0
+					      : now_ms < all->claims.lost_ms + all->claims.lease_ms;
+}
+
+int wrep_flock_await(struct wrep *w, struct wrep_op *op)
+{
+	pid_t process;
+
+	if (!w->flocks->count || !may_have_awaited(w->flocks) || !awaits(w, op->handle, 0))
+		return 0;
+	/* The second limit holds even if the Raft loop hangs, and never suspends the lock. */
+	if (wrep_closing(w) || rlog_clock_ms() >= op->request->arrived_ms + w->flocks->lease_ms)
+		return 0;
+	process = wrep_flock_process_of(w, op->tid);
+	return awaits(w, op->handle, process ? process : -1)
+		       ? wrep_wait_change(op, NULL, 0, AWAIT_MS)
+		       : 0;
+}
+
+void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg)
+{
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks) {
+		const struct wrep_handle *handle = l->is_lease ? l->via : l->handle;
+
+		if (handle && l->is_reported && (l->loss == WREP_LOSS_FINAL || l->is_overtaken))
+			each(arg, handle, (pid_t)l->claim.process);
+	}
+}
+
+/* ---- writes -------------------------------------------------------------------------------------- */
 
 static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
 {
@@ -78,18 +149,20 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 
 	if (!w->flocks->count)
 		return true;
-	if (wrep_flock_is_lost(w, op->handle))
+	/* A write without a thread may come from a mapping. Its program gets no error, so a refusal discards it. */
+	if (op->tid ? wrep_flock_is_lost(w, op->handle) : wrep_flock_forfeit_if_lost(w, op->handle))
 		return false;
 	process = db->txn.tid == op->tid ? db->txn.process : wrep_flock_process_of(w, op->tid);
 	pthread_mutex_lock(w->flocks->lock);
 	WREP_EACH_FLOCK(l, w->flocks) {
-		is_overtaken |= is_unfenced(l, db) && db->state.version >= l->late_version;
+		if (is_unfenced(l, db) && db->state.version >= l->late_version)
+			is_overtaken = l->is_overtaken = true;
 		if (!l->is_reported || l->claim.is_local || l->claim.process != (uint32_t)process)
 			continue;
 		if (!l->written_ns)
 			l->written_ns = rlog_clock_ns();
 		if (WREP_FLOCK_ID(l->claim.file) != db->id)
-			note_written(l, db->id);
+			wrep_flock_note_written(l, db->id, rlog_clock_ns());
 		admits &= !process || !bars_process(w->flocks, l);
 	}
 	pthread_mutex_unlock(w->flocks->lock);
@@ -113,8 +186,7 @@ bool wrep_flocks_admit_commit(struct wrep_db *db)
 		if (is_unfenced(l, db) && db->state.version < l->late_version)
 			l->late_version = 0; /* the log takes this commit or the late one */
 		if (!l->claim.is_local && WREP_FLOCK_ID(l->claim.file) == db->id &&
-		    l->claim.is_exclusive &&
-		    (l->claim.state == WREP_FLOCK_LOST ? l->is_tainted : is_lost(w->flocks, l)))
+		    l->claim.is_exclusive && (l->loss ? l->is_tainted : is_lost(w->flocks, l)))
 			admits = false;
 	}
 	return admits;

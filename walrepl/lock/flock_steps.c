@@ -10,9 +10,13 @@
  *
  * A node that does not catch up in time gives the lock back (lock/protocol.h). A call with LOCK_NB then fails with
  * ENOLCK. Any other call catches up without the lock, and asks again.
+ *
+ * A holder whose lease has ended regains its lock if nobody else has had it, and none of its writes was discarded:
+ *
+ *	NONE --> SUSPENDED <--> AUDITED --> NONE
+ *	             '--> FINAL <--'
  */
 #include <assert.h>
-#include <string.h>
 #include "lock/flock.h"
 
 #define FENCE_ROUNDS_MAX 200 /* at least a tick each */
@@ -40,6 +44,9 @@ static void answer(struct wrep_flocks *all, struct wrep_flock *l, int result,
 static void let_go(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock)
 {
 	l->is_reported = false;
+	l->loss = WREP_LOSS_NONE;
+	l->has_lost_writes = false;
+	wrep_written_clear(&l->written);
 	wrep_flock_claims_release(&all->claims, &l->claim, rlog_clock_ms());
 }
 
@@ -48,7 +55,7 @@ static void ask(struct wrep_flocks *all, struct wrep_flock *l, const struct wrep
 {
 	assert(call == TAILQ_FIRST(&l->calls) && call->operation != LOCK_UN);
 	wrep_flock_choose_scope(all, l);
-	l->is_reported = l->is_behind = false;
+	l->is_reported = l->is_behind = l->is_overtaken = false;
 	l->late_version = l->written_ns = 0;
 	l->step = WREP_STEP_ASKING;
 	l->claim.is_exclusive = call->operation == LOCK_EX;
@@ -70,6 +77,7 @@ static void proceed(struct wrep_flocks *all, struct wrep_flock *l, int result,
 	if (is_lost && call->operation != LOCK_UN) {
 		answer(all, l, -EIO, a);
 	} else if (l->is_lease && l->is_reported && call->operation == LOCK_SH) {
+		l->is_overtaken = false;
 		wrep_flock_claims_lower(&all->claims, &l->claim, rlog_clock_ms());
 		answer(all, l, result, a);
 	} else if (result || call->operation == LOCK_UN) {
@@ -108,15 +116,14 @@ static void begin(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flo
 	if (holds && call->operation == (l->claim.is_exclusive ? LOCK_EX : LOCK_SH)) {
 		answer(all, l, 0, a);
 	} else if (holds && !l->claim.is_local) {
-		*a = (struct wrep_flock_action){.kind = COMMIT, .commits_all = l->wrote_more};
-		memcpy(a->written, l->written, sizeof a->written);
-		memset(l->written, 0, sizeof l->written);
-		l->wrote_more = false;
-		a->written_ns = l->written_ns;
+		*a = (struct wrep_flock_action){.kind = COMMIT,
+						.written = TAKE_POINTER(l->written),
+						.written_ns = l->written_ns};
 		l->written_ns = 0;
 		l->step = WREP_STEP_COMMITTING;
 		l->claim.committing_ms = rlog_clock_ms();
-		l->result = 0;
+		l->result = l->has_lost_writes ? -EIO : 0;
+		l->has_lost_writes = false;
 	} else if (!l->is_lease || call->is_try || call->operation == LOCK_UN ||
 		   !follows_release(all, l)) {
 		proceed(all, l, 0, a);
@@ -180,6 +187,7 @@ static void conclude(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_
 		begin_fence(all, l, a);
 	} else if (l->claim.is_local || (has_caught_up && !l->result)) {
 		l->is_reported = true;
+		l->reported_ns = rlog_clock_ns();
 		l->claim.catching_up_ms = 0;
 		answer(all, l, 0, a);
 	} else if (l->fence_rounds >= FENCE_ROUNDS_MAX) {
@@ -204,6 +212,33 @@ static bool answer_while_behind(struct wrep_flocks *all, struct wrep_flock *l,
 	return true;
 }
 
+static void begin_audit(struct wrep_flock *l, struct wrep_flock_action *a)
+{
+	*a = (struct wrep_flock_action){.kind = AUDIT,
+					.written = TAKE_POINTER(l->written),
+					.written_ns = l->loss ? l->reported_ns : 0};
+}
+
+/* A call does not wait here, but in wrep_flock_await(). Older leaders may grant before they have committed an entry. */
+static void regain(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
+	REQUIRES(*all->lock)
+{
+	if (!l->claim.held.serial || l->has_lost_writes || !TAILQ_EMPTY(&l->calls) ||
+	    rlog_format_needed(l->w->log) < RLOG_FORMAT_NAMES) {
+		wrep_flock_claims_forfeit(&all->claims, &l->claim, rlog_clock_ms());
+		l->loss = WREP_LOSS_FINAL;
+		a->kind = LOG_LOSS;
+	} else if (l->loss == WREP_LOSS_AUDITED) {
+		l->loss = WREP_LOSS_NONE;
+		a->kind = LOG_RETURN;
+	} else if (l->claim.state == WREP_FLOCK_HELD && !l->is_undecided) {
+		l->loss = WREP_LOSS_AUDITED;
+		begin_audit(l, a);
+	} else if (l->claim.state == WREP_FLOCK_LOST) {
+		wrep_flock_claims_reclaim(&all->claims, &l->claim, rlog_clock_ms());
+	}
+}
+
 void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 {
 	if (answer_while_behind(all, l, a) || l->awaited)
@@ -213,6 +248,10 @@ void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wre
 		wrep_flock_claims_tick(&all->claims, rlog_clock_ms());
 	if (l->is_tainted) {
 		a->kind = DISCARD;
+	} else if (l->loss && l->loss != WREP_LOSS_FINAL) {
+		regain(all, l, a);
+	} else if (TAILQ_EMPTY(&l->calls) && wrep_flock_needs_audit(l)) {
+		begin_audit(l, a);
 	} else if (TAILQ_EMPTY(&l->calls)) {
 		if (l->claim.state != WREP_FLOCK_NONE || l->is_due)
 			return;

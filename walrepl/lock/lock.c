@@ -11,7 +11,13 @@ static void flock_changed(void *ctx, struct wrep_flock_claim *claim, int result)
 	if (claim->state == WREP_FLOCK_NONE)
 		l->result = result;
 	l->is_behind |= result == -ENOLCK;
-	l->is_tainted |= claim->state == WREP_FLOCK_LOST && l->is_reported;
+	if (claim->state == WREP_FLOCK_LOST && l->is_reported) {
+		if (!l->loss) {
+			l->is_tainted = true;
+			l->suspended_ms = rlog_clock_ms();
+		}
+		l->loss = WREP_LOSS_SUSPENDED;
+	}
 	wrep_flock_mark_due(ctx, l);
 }
 
@@ -35,12 +41,15 @@ static void init_flocks(struct wrep *w, struct wrep_flocks *all) UNCHECKED
 	const unsigned lease_ms = wrep_flock_lease_ms(wrep_delegation_session_ms(w));
 
 	all->lock = channel.lock;
+	all->lease_ms = lease_ms;
 	all->claims = (struct wrep_flock_claims){.session = channel.session,
+						 .history = &all->history,
 						 .lease_ms = lease_ms,
 						 .ticket = w->origin >> 1U,
 						 .changed = flock_changed,
 						 .ctx = all};
 	all->leader.sessions = channel.sessions;
+	all->leader.history = &all->history;
 	all->leader.lease_ms = lease_ms;
 	TAILQ_INIT(&all->all);
 	TAILQ_INIT(&all->due);
@@ -76,6 +85,9 @@ void wrep_locks_tick(struct wrep *w)
 			l->step = WREP_STEP_ASKING;
 			wrep_flock_mark_due(w->flocks, l);
 		}
+		l->is_undecided = false;
+		if (l->loss == WREP_LOSS_SUSPENDED || wrep_flock_needs_audit(l))
+			wrep_flock_mark_due(w->flocks, l);
 		wrep_flock_review_scope(w->flocks, l);
 	}
 	pthread_mutex_unlock(w->flocks->lock);

@@ -4,11 +4,13 @@
  *	flock_*.c    an flock or a range lease, from the call to the answer
  *	scope.c      which of them hold across the cluster
  *	protocol.h   who gets those: the leader's table, and each node's lease
+ *	history.h    what this node has granted as the leader
  *
  * After a failover, a holder keeps its lock if it reaches the new leader within its lease. The table is not in the Raft log, so
  * each node reports what it holds and what it waits for. The leader grants nothing until all members have reported, or a lease
  * has passed. The waiters then get the free locks, in the order in which this leader has heard of them. The new holder first
- * catches up (flock_steps.c). A holder whose lease has ended gets EIO (flock_holders.c).
+ * catches up (flock_steps.c). A holder whose lease has ended gets EIO (flock_holders.c), unless it
+ * regains the lock (flock_steps.c).
  *
  * SQLite's locks on a database have no lease. They stay within their node, and a writer waits for the delegation.
  */

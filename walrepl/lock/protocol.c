@@ -18,6 +18,7 @@
  *	node        value
  *	readers[0]  time_ms
  *	readers[1]  process
+ *	readers[2]  term, from RECLAIM on; releases below format level 8 ignore those types
  *
  * A clock is only ever compared with itself: a time that comes from the other side is sent back, or added to.
  */
@@ -32,12 +33,16 @@ enum type {
 	MSG_KEPT, /* `value`: that of PROBED */
 	MSG_ECHO, /* `value`: `time_ms` of CALL */
 	/* From the leader. The first four are in the order of enum wrep_flock_verdict. */
-	MSG_GRANTED, /* `time_ms`: the leader's `doubt` */
+	MSG_GRANTED, /* `time_ms`: the leader's `doubt`; `value`: the serial of its history */
 	MSG_DENIED,
 	MSG_DROPPED,
 	MSG_PROBED, /* `value`: a serial number */
 	MSG_CALL,   /* `time_ms`: the leader's clock */
-	MSG_LEASE,  /* until `time_ms` of the node's clock; `value`: the length of a full lease */
+	MSG_LEASE, /* until `time_ms` of the node's clock; `value`: the length of a full lease; `ticket`: that serial */
+	/* About lost locks. Only INQUIRY comes from the leader. */
+	MSG_RECLAIM, /* it was held at the point `term`, `value` */
+	MSG_INQUIRY, /* was such a lock free since the point `term`, `value`? `ticket`: the row's serial */
+	MSG_VOUCH, /* the answer of that term's leader: no if `has_lost`; `value`: the previous term */
 };
 
 struct message {
@@ -46,14 +51,24 @@ struct message {
 	bool is_adopted; /* CLAIM: the lock has held within its node so far */
 	bool is_raise;	 /* ASK */
 	bool has_lost;	 /* the node has lost a lock lately */
-	uint64_t file, ticket, value, time_ms;
+	uint64_t file, ticket, value, time_ms, term;
 	uint32_t process;
 };
+
+static bool is_from_leader(enum type type)
+{
+	return (type >= MSG_GRANTED && type <= MSG_LEASE) || type == MSG_INQUIRY;
+}
+
+static unsigned reader_count_of(enum type type)
+{
+	return type < MSG_RECLAIM ? 2 : 3;
+}
 
 static struct wrep_message pack(const struct message *m)
 {
 	return (struct wrep_message){
-		.kind = m->type < MSG_GRANTED ? WREP_MSG_FLOCK_REPORT : WREP_MSG_FLOCK_VERDICT,
+		.kind = is_from_leader(m->type) ? WREP_MSG_FLOCK_VERDICT : WREP_MSG_FLOCK_REPORT,
 		.flags =
 			(uint8_t)(m->type | (m->is_exclusive ? 0x10u : 0) |
 				  (m->is_try ? 0x20u : 0) |
@@ -62,8 +77,8 @@ static struct wrep_message pack(const struct message *m)
 		.id = m->file,
 		.index = m->ticket,
 		.node = m->value,
-		.reader_count = 2,
-		.readers = {m->time_ms, m->process},
+		.reader_count = reader_count_of(m->type),
+		.readers = {m->time_ms, m->process, m->term},
 	};
 }
 
@@ -71,7 +86,7 @@ static struct wrep_message pack(const struct message *m)
 static bool unpack(const struct wrep_message *m, struct message *out)
 {
 	if ((m->kind != WREP_MSG_FLOCK_REPORT && m->kind != WREP_MSG_FLOCK_VERDICT) ||
-	    m->reader_count != 2 || (m->flags & 0xfu) > MSG_LEASE)
+	    m->reader_count != reader_count_of(m->flags & 0xfu))
 		return false;
 	*out = (struct message){
 		.type = m->flags & 0xfu,
@@ -85,6 +100,7 @@ static bool unpack(const struct wrep_message *m, struct message *out)
 		.value = m->node,
 		.time_ms = m->readers[0],
 		.process = (uint32_t)m->readers[1],
+		.term = m->reader_count > 2 ? m->readers[2] : 0,
 	};
 	return true;
 }
@@ -181,6 +197,8 @@ static bool is_blocked(const struct wrep_flock_file *f, const struct wrep_flock_
 
 static void grant(struct wrep_flock_table *t, struct wrep_flock_row *r)
 {
+	if (t->history && !r->held.term)
+		wrep_history_grant(t->history, r->key.file, r->is_exclusive);
 	r->standing = WREP_FLOCK_HOLDS;
 	r->serial = 0;
 	t->tell(t->ctx, r, WREP_FLOCK_GRANTED);
@@ -209,7 +227,8 @@ static bool has_conflicting_holders(const struct wrep_flock_file *f)
 static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
 {
 	EACH_ROW(r, f) {
-		if (r->standing == WREP_FLOCK_HOLDS || r->is_stale)
+		if (r->standing == WREP_FLOCK_HOLDS || r->standing == WREP_FLOCK_RECLAIMS ||
+		    r->is_stale)
 			continue;
 		if (!t->is_frozen && !is_blocked(f, r))
 			grant(t, r);
@@ -252,7 +271,7 @@ static bool would_deadlock(const struct wrep_flock_file *f, const struct wrep_fl
 	return false;
 }
 
-/* A request, which WAITS or TRIES; it may be a repetition. It converts the node's lock with the ticket `replaces`, unless
+/* A request, which WAITS, TRIES or RECLAIMS; it may be a repetition. It converts the node's lock with the ticket `replaces`, unless
  * that is 0: that lock ends, and the request gets the first turn. */
 static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *like,
 		      uint64_t replaces)
@@ -273,7 +292,7 @@ static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *l
 	r->is_stale = false;
 	if (r->standing == WREP_FLOCK_HOLDS || (goes_first && !is_blocked(f, r)))
 		grant(t, r);
-	else if (r->standing == WREP_FLOCK_TRIES)
+	else if (r->standing == WREP_FLOCK_TRIES || r->standing == WREP_FLOCK_RECLAIMS)
 		r->serial = ++t->serial;
 	else if (would_deadlock(f, r))
 		deny(t, f, r);
@@ -392,7 +411,7 @@ static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p
 	const struct wrep_peer *session = &l->sessions->peers[slot];
 	struct wrep_message message = pack(m);
 
-	assert(m->type >= MSG_GRANTED);
+	assert(is_from_leader(m->type));
 	if (session->node == p->node &&
 	    (session->state == WREP_PEER_REPORTING || session->state == WREP_PEER_UP))
 		wrep_sessions_send(l->sessions, slot, &message);
@@ -408,7 +427,9 @@ static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_ve
 			&(struct message){.type = MSG_GRANTED + (int)verdict,
 					  .file = row->key.file,
 					  .ticket = row->key.ticket,
-					  .value = row->serial,
+					  .value = verdict == WREP_FLOCK_GRANTED
+							   ? l->history->serial
+							   : row->serial,
 					  .time_ms = l->doubt});
 }
 
@@ -417,8 +438,74 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 	wrep_flock_table_clear(&l->table);
 	*l = (struct wrep_flock_leader){.sessions = l->sessions,
 					.lease_ms = l->lease_ms,
-					.table = {.tell = tell, .ctx = l, .is_frozen = true},
+					.history = l->history,
+					.table = {.tell = tell,
+						  .ctx = l,
+						  .history = l->history,
+						  .is_frozen = true},
 					.since_ms = now_ms};
+}
+
+/* ---- reclaims ------------------------------------------------------------------------------------ */
+
+/* From where on the leader of `term` has to vouch for the reclaim. */
+static struct wrep_history_point doubtful_since(const struct wrep_flock_row *r, uint64_t term)
+{
+	return term == r->held.term ? r->held : (struct wrep_history_point){.term = term};
+}
+
+static void inquire(struct wrep_flock_leader *l, const struct wrep_flock_row *r)
+{
+	const struct message m = {.type = MSG_INQUIRY,
+				  .is_exclusive = r->is_exclusive,
+				  .file = r->key.file,
+				  .ticket = r->serial,
+				  .term = r->unproven_term,
+				  .value = doubtful_since(r, r->unproven_term).serial};
+
+	for (const struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
+		if (p->node)
+			send_to(l, p, &m);
+}
+
+/* This leader's own history still grows, so it is checked in the same step as the grant. */
+static void review_reclaims(struct wrep_flock_leader *l, struct wrep_flock_file *f)
+{
+	bool has_denied = false;
+
+	EACH_ROW(r, f) {
+		if (r->standing != WREP_FLOCK_RECLAIMS || r->is_stale)
+			continue;
+		if (!wrep_history_is_clear(l->history, doubtful_since(r, l->sessions->term), f->id,
+					   r->is_exclusive)) {
+			deny(&l->table, f, r);
+			has_denied = true;
+		} else if (r->unproven_term >= r->held.term) {
+			inquire(l, r);
+		} else if (!l->table.is_frozen && !is_blocked(f, r)) {
+			grant(&l->table, r);
+		}
+	}
+	if (has_denied)
+		settle(&l->table, f);
+}
+
+static void take_vouch(struct wrep_flock_table *t, const struct message *m)
+{
+	struct wrep_flock_file *f = find_file(t, m->file);
+
+	if (!f)
+		return;
+	EACH_ROW(r, f) {
+		if (r->standing != WREP_FLOCK_RECLAIMS || r->serial != m->ticket ||
+		    r->unproven_term != m->term)
+			continue;
+		if (m->has_lost || m->value >= m->term)
+			deny(t, f, r);
+		else
+			r->unproven_term = m->value;
+	}
+	settle(t, f);
 }
 
 /* ---- leases -------------------------------------------------------------------------------------- */
@@ -451,7 +538,10 @@ static void renew_leases(struct wrep_flock_leader *l)
 			continue;
 		p->until_ms = until;
 		send_to(l, p,
-			&(struct message){.type = MSG_LEASE, .time_ms = until, .value = length});
+			&(struct message){.type = MSG_LEASE,
+					  .time_ms = until,
+					  .value = length,
+					  .ticket = l->history->serial});
 	}
 }
 
@@ -492,7 +582,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 {
 	bool have_reported = l->member_count > 0;
 
-	if (!l->table.is_frozen)
+	if (!l->table.is_frozen || l->sessions->is_behind)
 		return;
 	for (unsigned i = 0; i < l->member_count; i++) {
 		const struct wrep_flock_peer *p = find_peer(l, l->members[i].id);
@@ -512,11 +602,14 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 	assert(count <= RLOG_MEMBERS_MAX);
 	memcpy(l->members, members, count * sizeof *members);
 	l->member_count = count;
+	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
 	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
 		if (now_ms >= p->heard_ms + l->lease_ms)
 			drop_all(l, p);
 	end_grace_if_due(l, now_ms);
 	table_tick(&l->table, now_ms);
+	EACH_FILE(f, &l->table)
+		review_reclaims(l, f);
 	keep_leases(l, now_ms);
 }
 
@@ -567,11 +660,23 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 	case MSG_CLAIM:
 		p->may_have_rows = true;
 		row.standing = WREP_FLOCK_HOLDS;
+		if (m->is_adopted)
+			wrep_history_grant(l->history, m->file, m->is_exclusive);
 		table_claim(&l->table, &row, l->table.is_frozen || m->is_adopted);
 		break;
 	case MSG_ASK:
 		p->may_have_rows = true;
 		table_ask(&l->table, &row, m->value);
+		break;
+	case MSG_RECLAIM:
+		p->may_have_rows = true;
+		row.standing = WREP_FLOCK_RECLAIMS;
+		row.held = (struct wrep_history_point){m->term, m->value};
+		row.unproven_term = wrep_history_term(l->history, l->sessions->term)->previous;
+		table_ask(&l->table, &row, 0);
+		break;
+	case MSG_VOUCH:
+		take_vouch(&l->table, m);
 		break;
 	case MSG_RELEASE:
 		table_release(&l->table, row.key);
@@ -597,6 +702,7 @@ void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
 	assert(slot < RLOG_MEMBERS_MAX);
 	if (!unpack(message, &m))
 		return;
+	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
 	p = peer_in(l, slot);
 	if (m.time_ms) {
 		p->heard_ms = now_ms;
@@ -632,6 +738,9 @@ static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 	if (is_listed(c))
 		HASH_DELETE(hh, all->by_ticket, c); // NOLINT(clang-analyzer-*): the table has it
 	c->state = state;
+	if (state == WREP_FLOCK_NONE || c->is_reclaim)
+		c->held.serial = 0;
+	c->is_reclaim = false;
 	c->probe = c->adopted_until_ms = c->catching_up_ms = c->committing_ms = 0;
 }
 
@@ -680,11 +789,25 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 							     .ticket = of->ticket,
 							     .value = value,
 							     .time_ms = time_ms,
+							     .term = of->held.term,
 							     .process = of->process});
 
-	assert(type < MSG_GRANTED);
+	assert(!is_from_leader(type));
 	assert(!of->is_local);
 	wrep_session_send(all->session, &message);
+	if (type == MSG_BEGIN || type == MSG_CLAIM)
+		all->claimed_seq = all->session->sent;
+}
+
+static void repeat_request(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	c->state = WREP_FLOCK_ASKING;
+	if (c->is_reclaim) {
+		c->asked_ms = all->now_ms;
+		send_to_leader(all, MSG_RECLAIM, c, c->held.serial);
+	} else {
+		send_to_leader(all, MSG_ASK, c, 0);
+	}
 }
 
 static struct wrep_flock_key local_key(const struct wrep_flock_claim *c)
@@ -697,7 +820,7 @@ static struct wrep_flock_key local_key(const struct wrep_flock_claim *c)
 bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
 			      uint64_t now_ms)
 {
-	return c->state == WREP_FLOCK_LOST ||
+	return c->state == WREP_FLOCK_LOST || c->is_reclaim ||
 	       (c->state == WREP_FLOCK_HELD && !c->is_local && now_ms >= all->until_ms &&
 		now_ms >= c->adopted_until_ms);
 }
@@ -706,6 +829,8 @@ bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct 
 static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int error)
 {
 	assert(is_listed(c));
+	if (c->is_reclaim)
+		error = -EIO;
 	leave(all, c, error == -EIO ? WREP_FLOCK_LOST : WREP_FLOCK_NONE);
 	if (c->state == WREP_FLOCK_LOST)
 		all->lost_ms = all->now_ms;
@@ -719,7 +844,7 @@ static void expire(struct wrep_flock_claims *all)
 	if (all->now_ms < all->until_ms)
 		return;
 	EACH_CLAIM(c, all)
-		if (wrep_flock_claim_is_lost(all, c, all->now_ms))
+		if (!c->is_reclaim && wrep_flock_claim_is_lost(all, c, all->now_ms))
 			fail(all, c, -EIO);
 }
 
@@ -730,6 +855,7 @@ static void hold_if_leased(struct wrep_flock_claims *all, struct wrep_flock_clai
 	    (!c->is_local && all->until_ms <= all->now_ms + all->length_ms / 2))
 		return;
 	c->state = WREP_FLOCK_HELD;
+	c->is_reclaim = false;
 	all->changed(all->ctx, c, 0);
 }
 
@@ -748,13 +874,16 @@ static void take_verdict(struct wrep_flock_claims *all, struct wrep_flock_claim 
 			fail(all, c, -EIO);
 	} else if (verdict == WREP_FLOCK_GRANTED) {
 		c->state = WREP_FLOCK_UNLEASED;
+		if (!c->is_local)
+			c->held = (struct wrep_history_point){all->session->term, serial};
 		hold_if_leased(all, c);
+	} else if (verdict == WREP_FLOCK_DENIED && c->is_reclaim) {
+		fail(all, c, -EIO);
 	} else if (verdict == WREP_FLOCK_DENIED) {
 		leave(all, c, WREP_FLOCK_NONE);
 		all->changed(all->ctx, c, -EAGAIN);
 	} else {
-		c->state = WREP_FLOCK_ASKING;
-		send_to_leader(all, MSG_ASK, c, 0);
+		repeat_request(all, c);
 	}
 }
 
@@ -793,6 +922,16 @@ static void answer_probes(struct wrep_flock_claims *all)
 
 /* ---- the owner's calls ---------------------------------------------------------------------------- */
 
+static void begin_asking(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
+{
+	c->state = WREP_FLOCK_ASKING;
+	c->ticket = ++all->ticket;
+	c->asked_ms = all->now_ms;
+	HASH_ADD(hh, all->by_ticket, ticket, sizeof c->ticket, c);
+	if (!c->hh.tbl)
+		abort();
+}
+
 void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			   uint64_t now_ms)
 {
@@ -800,12 +939,7 @@ void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_clai
 
 	all->now_ms = now_ms;
 	leave(all, c, WREP_FLOCK_NONE);
-	c->state = WREP_FLOCK_ASKING;
-	c->ticket = ++all->ticket;
-	c->asked_ms = now_ms;
-	HASH_ADD(hh, all->by_ticket, ticket, sizeof c->ticket, c);
-	if (!c->hh.tbl)
-		abort();
+	begin_asking(all, c);
 	if (!c->is_local) {
 		send_to_leader(all, MSG_ASK, c, replaces);
 		return;
@@ -819,6 +953,31 @@ void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_clai
 					   .is_exclusive = c->is_exclusive},
 		  replaces);
 	answer_probes(all);
+}
+
+void wrep_flock_claims_reclaim(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms)
+{
+	assert(c->state == WREP_FLOCK_LOST && c->held.serial);
+	if (all->session->stalled_ms >= all->lease_ms / 10)
+		return;
+	all->now_ms = now_ms;
+	c->is_reclaim = true;
+	c->is_try = c->is_raise = false;
+	begin_asking(all, c);
+	repeat_request(all, c);
+}
+
+void wrep_flock_claims_forfeit(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms)
+{
+	const bool was_listed = is_listed(c);
+
+	all->now_ms = now_ms;
+	leave(all, c, WREP_FLOCK_LOST);
+	c->held.serial = 0;
+	if (was_listed)
+		send_to_leader(all, MSG_RELEASE, c, 0);
 }
 
 void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
@@ -849,9 +1008,10 @@ static void report_one(struct wrep_flock_claims *all, struct wrep_flock_claim *c
 {
 	assert(is_listed(c));
 	c->probe = 0;
-	if (c->state == WREP_FLOCK_UNLEASED)
-		c->state = WREP_FLOCK_ASKING;
-	send_to_leader(all, c->state == WREP_FLOCK_HELD ? MSG_CLAIM : MSG_ASK, c, 0);
+	if (c->state == WREP_FLOCK_HELD)
+		send_to_leader(all, MSG_CLAIM, c, 0);
+	else
+		repeat_request(all, c);
 }
 
 static void adopt_those(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
@@ -895,16 +1055,40 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 	send_to_leader(all, MSG_END, NULL, 0);
 }
 
+/* Once the leader has seen every CLAIM, its table has each HELD lock: a DROPPED would have come before this message. */
 static void renew(struct wrep_flock_claims *all, const struct message *m)
 {
+	const bool confirms = all->session->acked >= all->claimed_seq;
+
 	if (m->time_ms > all->until_ms)
 		all->until_ms = m->time_ms;
 	all->length_ms = m->value;
 	EACH_CLAIM(c, all) {
+		if (confirms && c->state == WREP_FLOCK_HELD && !c->is_local)
+			c->held = (struct wrep_history_point){all->session->term, m->ticket};
 		if (c->adopted_until_ms <= all->until_ms)
 			c->adopted_until_ms = 0;
 		hold_if_leased(all, c);
 	}
+}
+
+/* The question comes in a later term, so this node's history of that term is complete. */
+static void vouch(struct wrep_flock_claims *all, const struct message *m)
+{
+	const struct wrep_history_point since = {m->term, m->value};
+	const struct wrep_led_term *led = wrep_history_term(all->history, m->term);
+	struct message answer = {.type = MSG_VOUCH,
+				 .file = m->file,
+				 .ticket = m->ticket,
+				 .term = m->term};
+	struct wrep_message packed;
+
+	if (!led)
+		return;
+	answer.has_lost = !wrep_history_is_clear(all->history, since, m->file, m->is_exclusive);
+	answer.value = led->previous;
+	packed = pack(&answer);
+	wrep_session_send(all->session, &packed);
 }
 
 void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_message *message,
@@ -913,7 +1097,7 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	struct message m;
 	struct wrep_flock_claim *c;
 
-	if (!unpack(message, &m) || m.type < MSG_GRANTED)
+	if (!unpack(message, &m) || !is_from_leader(m.type))
 		return;
 	all->now_ms = now_ms;
 	expire(all);
@@ -926,6 +1110,8 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 		send_to_leader(all, MSG_ECHO, NULL, m.time_ms);
 	else if (m.type == MSG_LEASE)
 		renew(all, &m);
+	else if (m.type == MSG_INQUIRY)
+		vouch(all, &m);
 	else if (c && !c->is_local)
 		take_verdict(all, c, m.type - MSG_GRANTED, m.value);
 	else if (m.type == MSG_GRANTED) /* perhaps the repetition of a denied request */
@@ -964,6 +1150,15 @@ static void give_up(struct wrep_flock_claims *all, struct wrep_flock_claim *stuc
 			fail(all, c, -ENOLCK);
 }
 
+/* A reclaim waits for a leader without a limit. */
+static bool is_overdue(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c)
+{
+	const uint64_t due_ms = c->asked_ms + all->lease_ms + TRY_PATIENCE_MS;
+
+	return c->is_reclaim ? all->session->heard_ms >= due_ms
+			     : c->is_try && all->now_ms >= due_ms;
+}
+
 void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms)
 {
 	struct wrep_flock_claim *stuck;
@@ -973,8 +1168,7 @@ void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms)
 	while ((stuck = next_stuck(all)))
 		give_up(all, stuck);
 	EACH_CLAIM(c, all)
-		if (!c->is_local && c->state != WREP_FLOCK_HELD && c->is_try &&
-		    now_ms >= c->asked_ms + all->lease_ms + TRY_PATIENCE_MS)
+		if (!c->is_local && c->state != WREP_FLOCK_HELD && is_overdue(all, c))
 			fail(all, c, -ENOLCK);
 	answer_probes(all);
 }

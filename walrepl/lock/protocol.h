@@ -10,6 +10,7 @@
 #include <sys/queue.h>
 #include "delegation/session.h"
 #include "hash.h"
+#include "lock/history.h"
 
 /* ---- the table ---------------------------------------------------------------------------------- */
 
@@ -37,7 +38,12 @@ struct wrep_flock_key {
 	uint64_t file, node, ticket;
 };
 
-enum wrep_flock_standing { WREP_FLOCK_HOLDS, WREP_FLOCK_WAITS, WREP_FLOCK_TRIES };
+enum wrep_flock_standing {
+	WREP_FLOCK_HOLDS,
+	WREP_FLOCK_WAITS,
+	WREP_FLOCK_TRIES,
+	WREP_FLOCK_RECLAIMS
+};
 
 struct wrep_flock_row {
 	struct wrep_flock_key key;
@@ -46,6 +52,9 @@ struct wrep_flock_row {
 	bool is_raise;	   /* of a request, as in the claim */
 	uint32_t process;  /* for status */
 	uint64_t since_ms; /* of the request */
+	/* Of a reclaim: when the lock was last known to be held, and the latest term whose leader has yet to vouch for it. */
+	struct wrep_history_point held;
+	uint64_t unproven_term;
 	/* The table's own. */
 	bool is_stale;	 /* its node reports again, and has not named it yet */
 	uint64_t serial; /* of a try; of a holder, that of the last try for which it was probed */
@@ -61,12 +70,13 @@ enum wrep_flock_verdict {
 
 struct wrep_flock_file;
 
-/* Begins zeroed, but for `tell`, `ctx` and `is_frozen`. */
+/* Begins zeroed, but for `tell`, `ctx`, `history` and `is_frozen`. */
 struct wrep_flock_table {
 	/* Must not call the table. */
 	void (*tell)(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict);
 	void *ctx;
-	bool is_frozen; /* holders may be missing from it, so it grants nothing */
+	struct wrep_history *history; /* gets each new holder; may be NULL */
+	bool is_frozen;		      /* holders may be missing from it, so it grants nothing */
 	struct wrep_flock_file *files;
 	uint64_t serial;
 };
@@ -92,6 +102,11 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  *
  * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
  * empty, nothing is sent.
+ *
+ * A node may *reclaim* a lost lock. It names the last point at which a leader's table had the lock. A leader grants only after
+ * it has committed an entry, so the terms of the Raft log name all leaders that can have granted since. From the latest one back,
+ * each of them vouches that it has granted no conflicting lock (history.h), and names the term before its own. A leader that
+ * is down or was restarted does not answer, and the lock stays lost.
  */
 
 /* T, which is long enough for an election. */
@@ -112,10 +127,11 @@ struct wrep_flock_peer {
 	uint64_t until_ms;  /* its last LEASE, by its clock */
 };
 
-/* Begins zeroed, but for `sessions` and `lease_ms`. */
+/* Begins zeroed, but for the first three fields. */
 struct wrep_flock_leader {
 	struct wrep_sessions *sessions;
 	unsigned lease_ms;
+	struct wrep_history *history;
 	struct wrep_flock_table table;
 	struct wrep_flock_peer peers[RLOG_MEMBERS_MAX];
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -125,7 +141,7 @@ struct wrep_flock_leader {
 	uint64_t doubt;
 };
 
-/* Forgets everything. Call it whenever `sessions` begins again or ends, and before the struct is freed. */
+/* Forgets everything but the history. Call it whenever `sessions` begins again or ends, and before the struct is freed. */
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
 /* A message of the session in `slot`. Ignores those that are not about flock. */
 void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
@@ -142,6 +158,7 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
  *
  * A release leads from any state to NONE, and a conversion from HELD to ASKING. UNLEASED is granted but waits for a lease. It
  * goes back to ASKING with a new session. A HELD lock is LOST when the lease ends, or when the leader drops it.
+ * A reclaim leads from LOST to ASKING. The lock counts as lost until it is HELD, and a failure leads back to LOST.
  *
  * Progress keeps a lock, and the lease alone does not. After three quarters of a lease the node gives up:
  *
@@ -178,6 +195,9 @@ struct wrep_flock_claim {
 	uint64_t catching_up_ms, committing_ms;
 
 	enum wrep_flock_state state;
+	bool is_reclaim;
+	struct wrep_history_point
+		held; /* the leader's table had it then; serial 0: it cannot be reclaimed */
 	uint64_t ticket, asked_ms;
 	uint64_t doubt;		   /* the leader's, at the grant */
 	uint64_t probe;		   /* the serial number that is not answered yet, or 0 */
@@ -189,9 +209,10 @@ struct wrep_flock_claim {
 /* A probe of a lock that may be leaving is answered after this time. */
 #define WREP_FLOCK_LEAVING_MS 200
 
-/* Begins zeroed, but for the first five fields. */
+/* Begins zeroed, but for the first six fields. */
 struct wrep_flock_claims {
 	struct wrep_session *session;
+	const struct wrep_history *history; /* of this node's terms as the leader */
 	unsigned lease_ms;
 	uint64_t ticket; /* the last one; start it at a random number below 2^63 */
 	/* The claim has become HELD (`result` 0) or LOST (-EIO). Or it has become NONE, because another lock is in the way
@@ -204,12 +225,19 @@ struct wrep_flock_claims {
 	uint64_t until_ms, length_ms; /* of the last lease */
 	uint64_t now_ms;	      /* of the call that is under way */
 	uint64_t lost_ms;	      /* when a lock was last lost; 0: never */
+	uint64_t claimed_seq;	      /* of the last CLAIM in this session */
 	bool has_probes;
 };
 
 /* Requests the lock; the claim is NONE, or HELD and to be converted. `changed` may be called before this returns. */
 void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			   uint64_t now_ms);
+/* Asks for a LOST lock again, which must have `held.serial`. Does nothing while the node's disk stalls. */
+void wrep_flock_claims_reclaim(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms);
+/* Makes a lock of the cluster LOST for good, from any state but NONE. `changed` is not called. */
+void wrep_flock_claims_forfeit(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t now_ms);
 /* Makes a HELD range lease shared. There is no moment without the lease, and no answer. */
 void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			     uint64_t now_ms);
@@ -219,7 +247,7 @@ void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_
 /* The local claims of `number` hold across the cluster from now on, as those of the file `id`. */
 void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
 			     uint64_t now_ms);
-/* Is it LOST, or will it be at the next call that names this time? */
+/* Is it LOST or being reclaimed, or will it be LOST at the next call that names this time? */
 bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
 			      uint64_t now_ms);
 

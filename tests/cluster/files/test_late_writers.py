@@ -4,6 +4,7 @@ import pytest
 from harness import Cluster, Network, Workspace, read_proc, until
 from test_flock import DONE, agents  # noqa: F401  (a fixture)
 from test_overtaken import recreate, replace
+from test_revoked import wait_named
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +41,9 @@ def test_write_to_a_file_that_was_gone_before_its_open_fails(three, agents, chan
         three.network.heal(2)
     assert writer.receive() in ("ESTALE", "EIO")
     wait_for(here, "new")
+    if has_delegation and change is replace:  # once, because it takes seconds
+        assert writer("os.write(late, b'+')") == "ESTALE"
+        wait_named(writer.node, {writer.process.pid: "revoked"})
 
 
 CUTS = {"open": "open('open', 'w').close()", "truncate": "os.truncate('truncate', 1)"}

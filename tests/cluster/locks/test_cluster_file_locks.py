@@ -1,5 +1,6 @@
 """With --locks=cluster, fcntl locks on regular files, flock on databases, and lock files hold across the cluster."""
 
+import select
 import signal
 
 import former
@@ -236,14 +237,17 @@ def test_revoked_handle_keeps_its_range_lock_and_gets_no_new_one(three, db, agen
 def test_revoked_readers_that_reopen_to_write_do_not_wait_for_each_other(three, db, agents):
     here, there = three.nodes[:2]
     sql(there, f"old-{db}", "CREATE TABLE t(x)", busy_ms=10000)
-    first, second = readers = agents(here, here, name=f"old-{db}")
+    readers = agents(here, here, name=f"old-{db}")
     assert [reader("lock('r', 0, 1)") for reader in readers] == [DONE] * 2
     there.path(f"old-{db}").rename(there.path(db))
     for reader in readers:
         assert reader(f"globals().update(old=fd, fd=os.open({db!r}, os.O_RDWR))") == DONE
-    assert {reader("wait('w', 0, 1)") for reader in readers} <= {"EDEADLK", "EDEADLOCK"}
-    assert second("fcntl.lockf(old, fcntl.LOCK_UN)") == DONE
-    assert [first("wait('w', 0, 1)"), second("lock('r', 0, 1)")] == [DONE, BUSY]
+        reader.send("wait('w', 0, 1)")
+    answered = select.select([reader.process.stdout for reader in readers], [], [], 60)[0]
+    refused, waiting = readers if readers[0].process.stdout in answered else reversed(readers)
+    assert refused.receive() in ("EDEADLK", "EDEADLOCK")
+    assert refused("fcntl.lockf(old, fcntl.LOCK_UN)") == DONE
+    assert [waiting.receive(), refused("lock('r', 0, 1)")] == [DONE, BUSY]
 
 
 @pytest.mark.soak

@@ -41,7 +41,7 @@ def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace,
     wait_everywhere(cluster, "counter", "3")
 
 
-@pytest.mark.parametrize("count", [1, 20])
+@pytest.mark.parametrize("count", [1, 20, 200])
 def test_unlock_commits_all_files_of_its_process(shared_cluster, agents, count):  # noqa: F811
     here, there = shared_cluster.nodes[:2]
     holder, bystander, successor = agents(here, here, there)

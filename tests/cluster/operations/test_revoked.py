@@ -182,6 +182,21 @@ def test_removed_database_ends_only_the_holders_that_it_fails(workspace):
     assert backup.lives and not backup.said("term")
 
 
+def test_writer_of_a_replaced_database_makes_the_node_unready(workspace):
+    """SQLite refuses its writes without a system call."""
+    other, node = pair(workspace)
+    for name in ("text", "text.new"):
+        other.path(name).write_text(name)
+    backup, writer = hold(node, "other.db"), hold(node, "other.db", "writable")
+    hold(node, "text", "writable")
+    other.path("text.new").rename(other.path("text"))
+    replace_elsewhere(other)
+    wait_named(node, {backup.pid: "removed", writer.pid: "revoked"})
+    until("the check fails", lambda: f"process {writer.pid} " in check(node)[1] and readyz(node) == 503, PATIENCE)
+    writer.process.kill()
+    wait_ready(node)
+
+
 @pytest.mark.parametrize("mode", ["DELETE", "MEMORY"])
 def test_large_rollback_elsewhere_revokes_nothing(shared_cluster, db, mode):
     """SQLite does not restore the free pages that the transaction has overwritten."""

@@ -1,0 +1,96 @@
+/* See dead_handles.h. */
+#include "mount/dead_handles.h"
+
+#include <fcntl.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+#include "mount/numbers.h"
+#include "node/values.h"
+#include "scope.h"
+
+uint64_t fsd_ticks_now(void)
+{
+	const uint64_t per_second = (uint64_t)sysconf(_SC_CLK_TCK);
+	struct timespec t;
+
+	clock_gettime(CLOCK_BOOTTIME, &t);
+	return (uint64_t)t.tv_sec * per_second + (uint64_t)t.tv_nsec * per_second / 1000000000;
+}
+
+/* The process's ID in its own PID namespace is the same for every observer. It ends the line "NSpid". 0: not known. */
+static uint64_t innermost_pid(const struct fsd_process *process)
+{
+	AUTO_CLOSE int fd = openat(process->fd, "status", O_RDONLY | O_CLOEXEC);
+	char text[8192], *line;
+	const ssize_t len = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
+
+	if (len < 0)
+		return 0;
+	text[len] = '\0';
+	line = strstr(text, "\nNSpid:\t");
+	if (!line)
+		return 0;
+	*strchrnul(line + 1, '\n') = '\0';
+	return strtoull(strrchr(line, '\t'), NULL, 10);
+}
+
+static int describe_user(const struct fsd_process *process, void *arg)
+{
+	json_object_set_new(arg, "user_pid", fsd_number_json(innermost_pid(process)));
+	json_object_set_new(arg, "user_ticks", fsd_number_json(process->started_ticks));
+	return 0;
+}
+
+json_t *fsd_dead_handle_json(const struct fsd_dead_handle *handle)
+{
+	json_t *json =
+		json_pack("{s:o, s:o, s:b, s:o}", "device", fsd_number_json(handle->file.device),
+			  "inode", fsd_number_json(handle->file.inode), "writable",
+			  (int)handle->file.is_writable, "alone_ticks",
+			  fsd_number_json(handle->alone_ticks));
+
+	if (json && handle->user > 0)
+		fsd_process_visit(handle->user, describe_user, json);
+	return json;
+}
+
+static uint64_t number(const json_t *handle, const char *key)
+{
+	return fsd_number_of(json_object_get(handle, key));
+}
+
+bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
+			const struct fsd_open_file *file)
+{
+	if (file->device != number(handle, "device") ||
+	    (file->inode & ~FSD_LOST_ITS_NAME) != number(handle, "inode") ||
+	    file->is_writable != json_is_true(json_object_get(handle, "writable")))
+		return false;
+	return process->started_ticks < number(handle, "alone_ticks") ||
+	       (process->started_ticks == number(handle, "user_ticks") &&
+		innermost_pid(process) == number(handle, "user_pid"));
+}
+
+struct taking {
+	json_t *handles;
+	const struct fsd_process *process;
+};
+
+static void take(const struct fsd_open_file *file, void *arg)
+{
+	const struct taking *t = arg;
+
+	for (size_t i = json_array_size(t->handles); i-- > 0;)
+		if (fsd_dead_handle_is(json_array_get(t->handles, i), t->process, file))
+			json_array_remove(t->handles, i);
+}
+
+bool fsd_dead_handles_take(json_t *handles, const struct fsd_process *process)
+{
+	const size_t count = json_array_size(handles);
+
+	if (count)
+		fsd_process_descriptors(process, take, &(struct taking){handles, process});
+	return json_array_size(handles) < count;
+}

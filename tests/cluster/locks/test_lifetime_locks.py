@@ -1,0 +1,121 @@
+"""A program that holds a lock for its lifetime regains it after its lease has ended, or is reported and restarted."""
+
+import os
+import signal
+
+import pytest
+from harness import PROGRAM, PYTHON, Cluster, read_proc, run, until
+from test_flock import BUSY, DONE, agents  # noqa: F401  (a fixture)
+from test_health import check
+from test_revoked import OWN_PIDS, PATIENCE, REVOKED, Program, hold, holding, named, revoked, wait_named, wait_ready
+from test_vitals import readyz, with_http
+
+FLOCK, LOCKF = "flock(fd, EX)", "__import__('fcntl').lockf(fd, EX)"
+WRITE = "os.pwrite(fd, b'x', 0), os.fsync(fd)"
+LOCKER = """
+import fcntl, os, signal, sys
+fcntl.flock(os.open(sys.argv[1], os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
+print("holds", os.getpid(), flush=True)
+signal.pause()
+"""
+
+
+def start(workspace, *options, prefix=()):
+    """The prefix is for the last node."""
+    cluster = Cluster(workspace, options=["--election-timeout=1250", *options], prefixes=[(), (), prefix])
+    node = with_http(cluster.nodes[2])
+    if prefix:
+        assert run(["mount", "--bind", "--make-shared", node.dir, node.dir]).code == 0
+    cluster.start()
+    until("level 8", lambda: all(each.status()["format"]["needed"] >= 8 for each in cluster.nodes), PATIENCE)
+    return cluster, cluster.nodes[0], node
+
+
+def supervised(node, *words):
+    return Program(node.workspace, PROGRAM, "run", node.mnt, "--settle=0", "--grace=1", "--", *words).wait_holds()
+
+
+@pytest.mark.parametrize("locks", ["cluster", pytest.param("node", marks=pytest.mark.soak)])
+def test_holders_on_a_paused_leader_continue_or_are_reported(workspace, agents, locks):  # noqa: F811
+    lock = LOCKF if locks == "cluster" else FLOCK
+    cluster, other, node = start(workspace, f"--locks={locks}")
+    cluster.have_lead(node)
+    writer, reader, loser, unsynced = (agents(node, name=name)[0] for name in ("written", "read", "taken", "unsynced"))
+    for holder, how in ((writer, lock), (reader, FLOCK), (loser, lock), (unsynced, FLOCK)):
+        assert holder(f"{how}, {WRITE}") == "(None, 1, None)"
+    _, rival = agents(node, other, name="taken")
+    hold(node, "taken")
+    assert reader("{__import__('pathlib').Path(f'own-{i}').write_text('x') for i in range(80)}") == "{1}"
+    assert unsynced("os.write(fd, b'y')") == "1"
+    node.pause()
+    writer.send(WRITE)
+    reader.send("os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED), os.pread(fd, 1, 0)")
+    assert rival(f"{lock}, os.close(fd)") == "(None, None)"
+    node.resume()
+    assert [writer.receive(), reader.receive()] == ["(1, None)", "(None, b'x')"]
+    assert agents(other, name="read")[0]("flock(fd, SH | NB)") == BUSY
+    assert loser(WRITE) == "EIO"
+    is_discarded = unsynced("os.fsync(fd)") == "EIO"  # the periodic commit may have come before the pause
+    assert other.path("unsynced").read_text() in ("xy" if is_discarded else "y")
+    dead = [loser, unsynced] if is_discarded else [loser]
+    wait_named(node, {holder.process.pid: "revoked" for holder in dead})
+    until("the node is unready", lambda: check(node)[0] == REVOKED and readyz(node) == 503, PATIENCE)
+    for holder in dead:
+        holder.end()
+    wait_ready(node)
+    assert reader("flock(fd, UN)") == DONE, "the discarded write is another process's"
+
+
+@pytest.mark.soak
+def test_holder_continues_after_the_majority_was_away(workspace, agents):  # noqa: F811
+    cluster, _, node = start(workspace, "--locks=cluster")
+    (holder,) = agents(node)
+    assert holder(FLOCK) == DONE
+    for each in cluster.nodes[:2]:
+        each.pause()
+    until("the lease has ended", lambda: holder.state() == "lost", PATIENCE)
+    assert holder(WRITE) == "EIO"
+    for each in cluster.nodes[:2]:
+        each.resume()
+    until("it has the lock again", lambda: holder.state() == "held", PATIENCE)
+    assert holder(WRITE) == "(1, None)" and not named(node)
+
+
+@pytest.mark.soak
+def test_terminate_ends_the_heir_of_a_lost_lock_and_spares_tail(workspace, agents):  # noqa: F811
+    _, other, node = start(workspace, "--revoked=terminate")
+    (rival,) = agents(other, name="job")
+    assert rival(WRITE) == "(1, None)"
+    script = 'exec 9>>"$0"; flock 9; echo holds $$; exec sleep 600'
+    heir = Program(workspace, "sh", "-c", script, node.path("job")).wait_holds()
+    tail = Program(workspace, "tail", "-f", node.path("job"))
+    until("it has read the file", tail.path.read_text, PATIENCE)
+    node.pause()
+    assert rival(FLOCK) == DONE
+    node.resume()
+    assert heir.process.wait(PATIENCE) == -signal.SIGTERM
+    wait_ready(node)
+    assert tail.lives and revoked(node)["terminations"] == 1
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("prefix", [(), OWN_PIDS], ids=["seen", "unseen"])
+def test_run_restarts_only_the_command_that_has_lost_its_lock(workspace, agents, prefix):  # noqa: F811
+    _, other, node = start(workspace, prefix=prefix)
+    app = supervised(node, PYTHON, "-c", LOCKER, node.path("job"))
+    bystander = supervised(node, *holding(node.path("job"), "open" if prefix else "writable"))
+    (rival,) = agents(other, name="job")
+    daemon = node.process.pid
+    if prefix:
+        daemon = int(read_proc(daemon, f"task/{daemon}/children"))
+    stopped = [app.process.pid, bystander.process.pid, daemon]  # `run` is to miss the outage
+    for pid in stopped:
+        os.kill(pid, signal.SIGSTOP)
+    assert rival(f"{FLOCK}, flock(fd, UN)") == "(None, None)"
+    os.kill(stopped.pop(), signal.SIGCONT)
+    until("the node is unready", lambda: check(node)[0] == REVOKED, PATIENCE)
+    for pid in stopped:
+        os.kill(pid, signal.SIGCONT)
+    app.wait_holds(2)
+    wait_ready(node)
+    assert len(app.said("holds")) == 2 and not bystander.said("term")
