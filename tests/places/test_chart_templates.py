@@ -66,6 +66,15 @@ def test_default_values_pass_lint():
 
 
 @pytest.mark.soak
+def test_exec_probe_drops_the_privileges_of_init():
+    probes = ["app.livenessProbe.exec.command={check}", "app.startupProbe.tcpSocket.port=80", "app.args={a}"]
+    found = render("mode=all", "app.init=true", "app.user=7", "app.group=8", *probes)
+    app = found["StatefulSet", "app"]["spec"]["template"]["spec"]["containers"][0]
+    assert app["livenessProbe"] == {"exec": {"command": ["/dqlitefs/dqlitefs-init", "7", "8", "check"]}}
+    assert app["startupProbe"] == {"tcpSocket": {"port": 80}}
+
+
+@pytest.mark.soak
 def test_health_values_reach_run():
     def command(*values):
         return set(render(*values)["StatefulSet", "app"]["spec"]["template"]["spec"]["containers"][0]["command"])

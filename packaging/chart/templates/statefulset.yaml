@@ -224,6 +224,9 @@ spec:
           {{- end }}
           {{- range $key := list "args" "env" "envFrom" "startupProbe" "readinessProbe" "livenessProbe" }}
           {{- with get $app $key }}
+          {{- if and $init (hasSuffix "Probe" $key) (dig "exec" "command" list .) }}
+          {{- $_ := concat $init .exec.command | set .exec "command" }}
+          {{- end }}
           {{- dict $key . | toYaml | nindent 10 }}
           {{- end }}
           {{- end }}
