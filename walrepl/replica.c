@@ -118,6 +118,13 @@ static uint64_t on_missing(void *ctx)
 	return wrep_queue_undone_entry(w->queue);
 }
 
+static bool on_suits_as_leader(void *ctx, uint64_t id)
+{
+	const struct wrep *w = ctx;
+
+	return !w->config.host.suits_as_leader || w->config.host.suits_as_leader(w->config.host_ctx, id);
+}
+
 void wrep_leads_last(struct wrep *w, bool on)
 {
 	atomic_store(&w->standing.leads_last, on);
@@ -389,6 +396,7 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 		.needs_state = on_needs_state,
 		.stream = on_stream,
 		.missing = on_missing,
+		.suits_as_leader = on_suits_as_leader,
 		.told = on_told,
 		.tick = on_tick,
 		.understands = on_understands,

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -147,10 +148,16 @@ void fsd_application_pin(uint64_t until_ms)
 
 bool fsd_application_may_move_to(uint64_t node)
 {
-	struct fsd_application_report own;
+	const struct fsd_application_report its = peer_of(node).report;
+	bool fails_over = false;
 
-	own_report(&own);
-	return !own.failover || peer_of(node).report.failover == FSD_FAILOVER_ACCEPTS;
+	pthread_mutex_lock(&lock);
+	for (unsigned i = 0; i < SOURCES_MAX; i++)
+		fails_over |= (supervisors[i].report.failover && is_valid(&supervisors[i])) ||
+			      (peers[i].report.failover && is_valid(&peers[i]));
+	pthread_mutex_unlock(&lock);
+	return !fails_over ||
+	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX);
 }
 
 /* The voter that yielded longest ago, so that each node gets a turn before any gets a second one. 0: none can take over. */
@@ -283,9 +290,11 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request, uid_t uid)
 {
 	struct rlog_status status;
 	struct source source;
-	struct stat top;
+	struct statx top;
+	bool hands_over;
 
-	if (uid && (fstat(fs->top_fd, &top) || top.st_uid != uid))
+	if (uid && (statx(fs->top_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_UID, &top) ||
+		    top.stx_uid != uid))
 		return denial("only root and the owner of the mount point may report on the "
 			      "application: 'chown' the mount point to the application's user on "
 			      "every node");
@@ -294,8 +303,10 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request, uid_t uid)
 	if (!store(fs, &source))
 		return denial("too many 'dqlitefs run' commands report to this node: stop one");
 	rlog_status(wrep_log(fs->wrep), &status);
-	return json_pack("{s:b}", "hands_over",
-			 source.report.failover == FSD_FAILOVER_YIELDS && successor(&status));
+	hands_over = source.report.failover == FSD_FAILOVER_YIELDS && successor(&status);
+	if (hands_over)
+		fsd_task_schedule(&task, 0);
+	return json_pack("{s:b}", "hands_over", hands_over);
 }
 
 static json_t *member_json(const struct rlog_member *m, const struct fsd_application_report *r)

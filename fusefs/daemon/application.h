@@ -29,7 +29,8 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note);
 /* No failover before that time of rlog_clock_ms(). [under any lock] */
 void fsd_application_pin(uint64_t until_ms);
 
-/* False if this node has `run --failover-after`, and `node` would not take over the application. */
+/* False if any node has `run --failover-after`, and `node` would not take over the application, or has given it up and not
+ * run it well since. [under any lock] */
 bool fsd_application_may_move_to(uint64_t node);
 
 /* The status' "application", as a new reference. */

@@ -442,6 +442,11 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }
 
+static bool suits_as_leader(void *ctx, uint64_t id)
+{
+	return fsd_application_may_move_to(id);
+}
+
 static void latecomer(void *ctx)
 {
 	fsd_follow_try(((struct fsd *)ctx)->daemon->follow);
@@ -494,6 +499,7 @@ const struct wrep_host fsd_host_calls = {
 	.log = log_line,
 	.view = view,
 	.told = told,
+	.suits_as_leader = suits_as_leader,
 	.latecomer = latecomer,
 	.ask_for_leadership = ask_for_leadership,
 	.contested = contested,

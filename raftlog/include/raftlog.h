@@ -139,6 +139,9 @@ struct rlog_callbacks {
 	 * -EROFS: it is refused with that error. -EAGAIN: it and the member's later entries wait, and the question is repeated
 	 * about every heartbeat. May be NULL. */
 	int (*admit)(void *ctx, uint64_t from, const struct rlog_buf *buf, uint64_t index);
+	/* On the leader: would member `id` be a good successor? A transfer without a target prefers such a member, and a slow
+	 * leader yields to no other. NULL: every member would. */
+	bool (*suits_as_leader)(void *ctx, uint64_t id);
 	/* Called about every RLOG_TICK_MS. May be NULL. */
 	void (*tick)(void *ctx);
 };

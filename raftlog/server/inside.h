@@ -292,6 +292,8 @@ void rlog_server_members_changed(struct rlog_server *s);
 uint64_t rlog_server_missing(struct rlog_server *s);
 /* The same for a member. Without a report, returns the first entry that its log lacks. */
 uint64_t rlog_server_missing_of(const struct rlog_server *s, uint64_t id);
+/* Asks the callback `suits_as_leader`. */
+bool rlog_server_suits_as_leader(const struct rlog_server *s, uint64_t id);
 /* Have this node's files lagged for a while? The second does not ask the owner again. */
 bool rlog_server_is_behind(struct rlog_server *s);
 bool rlog_server_was_behind(const struct rlog_server *s);

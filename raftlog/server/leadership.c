@@ -76,6 +76,14 @@ void rlog_server_probed(struct rlog_server *s)
 
 #define HOLD_BEHIND 256 /* entries a transfer's target may lack when submissions stop */
 
+/* How far the member's files are. One that serves and suits the owner gets a head start. */
+static uint64_t weighted_missing(const struct rlog_server *s, uint64_t id)
+{
+	const uint64_t missing = rlog_server_missing_of(s, id);
+
+	return missing > 1 && rlog_server_suits_as_leader(s, id) ? missing + HOLD_BEHIND : missing;
+}
+
 /* Chooses among the voters that answer: the requested one, else the one whose files are furthest, and among equals the
  * one with the longest log. Returns 0 if there is none. */
 static uint64_t transfer_target(const struct rlog_server *s)
@@ -85,7 +93,7 @@ static uint64_t transfer_target(const struct rlog_server *s)
 
 	for (unsigned i = 0; i < conf->n; i++) {
 		const struct raft_server *server = &conf->servers[i];
-		const uint64_t missing = rlog_server_missing_of(s, server->id);
+		const uint64_t missing = weighted_missing(s, server->id);
 		const uint64_t match = rlog_server_match(s, server->id);
 
 		if (server->id == s->raft.id || server->role != RAFT_VOTER ||

@@ -109,7 +109,8 @@ bool rlog_server_others_have(const struct rlog_server *s, uint64_t index)
 static bool may_succeed(const struct rlog_server *s, const struct peer *p)
 {
 	return s->now >= p->avoided_until_ms && rlog_server_heard(s, p->id) &&
-	       rlog_server_missing_of(s, p->id) > s->lead.barrier_index;
+	       rlog_server_missing_of(s, p->id) > s->lead.barrier_index &&
+	       rlog_server_suits_as_leader(s, p->id);
 }
 
 /* The possible successor with the shortest round trip to a majority, or else with the longest log; or NULL. */

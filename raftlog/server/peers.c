@@ -237,6 +237,11 @@ void rlog_server_forget_leader(struct rlog_server *s)
 	r->follower_state.current_leader.id = 0;
 }
 
+bool rlog_server_suits_as_leader(const struct rlog_server *s, uint64_t id)
+{
+	return s->cb.suits_as_leader == NULL || s->cb.suits_as_leader(s->ctx, id);
+}
+
 /* ---- how far the files are ---- */
 
 /* A node that has the whole log may still be useless as the leader: applications may keep entries out of a database, or

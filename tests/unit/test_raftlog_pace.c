@@ -162,6 +162,23 @@ static void former_slow_leaders_are_avoided_for_ever_longer(void **state)
 	assert_true(rlog_server_find(r->server, THIRD)->avoided_until_ms > r->now);
 }
 
+static uint64_t suitable;
+
+static bool suits(void *ctx, uint64_t id)
+{
+	return id == suitable;
+}
+
+static void slow_leader_yields_only_to_a_voter_that_suits_the_owner(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->cb.suits_as_leader = suits;
+	assert_false(work(r, MINUTE_MS, slow_disk));
+	suitable = OTHER;
+	assert_int_equal(work(r, 4000, slow_disk), OTHER);
+}
+
 static void surveyed_voter_reports_its_trip_to_a_majority(void **state)
 {
 	struct rig *r = *state;
@@ -187,6 +204,7 @@ int main(void)
 		TEST(short_or_slight_slowness_moves_nothing),
 		TEST(sole_writer_is_more_patient),
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
+		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
 		TEST(surveyed_voter_reports_its_trip_to_a_majority),
 	};
 

@@ -150,6 +150,8 @@ struct wrep_host {
 	void (*view)(void *ctx, const struct rlog_view *view);
 	/* Another member's host has called rlog_tell(). May be NULL. [raftlog's thread] */
 	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
+	/* As in struct rlog_callbacks. May be NULL. [raftlog's thread] */
+	bool (*suits_as_leader)(void *ctx, uint64_t id);
 	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has
 	 * waited in vain. May be NULL. [any thread, under a database's lock] */
 	void (*latecomer)(void *ctx);
