@@ -56,6 +56,7 @@ fusefs_sources = files(
   'cli/run_backoff.c',
   'cli/run_handles.c',
   'cli/run_health.c',
+  'cli/run_keeper.c',
   'cli/run_process.c',
   'cli/run_report.c',
   'cli/stopped.c',

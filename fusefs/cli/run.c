@@ -119,7 +119,9 @@ static enum fsd_failover failover_of(const struct run *r, enum fsd_application_s
 {
 	if (!r->options->failover_after)
 		return FSD_FAILOVER_OFF;
-	if (state == FSD_APP_FAILED && fsd_backoff_is_at_limit(&r->backoff))
+	/* An election can choose a node that declines. */
+	if (state == FSD_APP_FAILED && (fsd_backoff_is_at_limit(&r->backoff) ||
+					rlog_clock_ms() < r->backoff.declines_until_ms))
 		return FSD_FAILOVER_YIELDS;
 	return state == FSD_APP_STANDBY && r->seen == PLACE_FOLLOWER ? FSD_FAILOVER_ACCEPTS
 								     : FSD_FAILOVER_DECLINES;
@@ -136,6 +138,8 @@ static void report(struct run *r, enum fsd_application_state state)
 		return;
 	fsd_backoff_observe(&r->backoff, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY,
 			    now_ms);
+	if (state != FSD_APP_RUNNING) /* standing by is no evidence of a repair */
+		r->backoff.yielded_ms = yielded_ms;
 	r->report.state = state;
 	r->report.failover = failover_of(r, state);
 	r->report.yielded_ago_s =
@@ -149,7 +153,7 @@ static int stop(struct run *r)
 {
 	if (r->processes.command.group)
 		report(r, FSD_APP_STOPPING);
-	return fsd_run_stop(&r->processes, r->options->grace_ms);
+	return fsd_run_stop(&r->processes);
 }
 
 static void restart(struct run *r, const char *why)
@@ -173,7 +177,7 @@ static void fail(struct run *r, const char *cause)
 			     cause);
 	else
 		fsd_complain("restarting %s: %s", r->name, cause);
-	fsd_run_stop(&r->processes, r->options->grace_ms);
+	fsd_run_stop(&r->processes);
 	r->acted = PLACE_DOWN;
 }
 
@@ -182,7 +186,10 @@ static bool start(struct run *r)
 {
 	const uint64_t handover_ms = r->reporter.reply == FSD_RUN_HANDS_OVER ? HANDOVER_MS : 0;
 
-	if (rlog_clock_ms() < r->backoff.restart_ms + handover_ms)
+	if (r->report.failover == FSD_FAILOVER_YIELDS && !r->reporter.next_ms)
+		return false; /* the next reply tells whether another node takes over */
+	if (rlog_clock_ms() < r->backoff.restart_ms + handover_ms ||
+	    rlog_clock_ms() < r->seen_since_ms + handover_ms)
 		return false;
 	fsd_run_handles_begin(&r->handles);
 	r->health = fsd_run_health_begin(&r->options->health);
@@ -220,6 +227,7 @@ static void follow_node(struct run *r)
 		r->seen = now;
 		r->seen_since_ms = rlog_clock_ms();
 		r->is_explained = false;
+		r->reporter.next_ms = 0;
 	}
 	if (now != PLACE_LEADER)
 		fsd_backoff_stand_by(&r->backoff);
@@ -249,6 +257,7 @@ static bool recover(struct run *r, const char *cause)
 static bool survives_exit(struct run *r)
 {
 	const int code = r->processes.command.code;
+	const bool was_signalled = rlog_clock_ms() < r->processes.may_stop_until_ms;
 	char cause[FSD_APP_CAUSE_SIZE];
 
 	if (r->options->on_change) {
@@ -256,7 +265,12 @@ static bool survives_exit(struct run *r)
 		return true;
 	}
 	snprintf(cause, sizeof(cause), "it exited with code %d", code);
-	return !r->processes.stop_signal && (code || r->is_service) && recover(r, cause);
+	if (!r->processes.stop_signal && (code || (r->is_service && !was_signalled)) &&
+	    recover(r, cause))
+		return true;
+	if (was_signalled)
+		stop(r);
+	return false;
 }
 
 static void watch_command(struct run *r)
@@ -319,6 +333,8 @@ int fsd_run(const struct fsd_run_options *options)
 	if (!options->on_change)
 		directory = directory_within(r.query.mount.mountpoint);
 	r.processes.directory = directory;
+	r.processes.has_keepers = r.is_service;
+	r.processes.grace_ms = options->grace_ms;
 	code = supervise(&r);
 	fsd_run_kill_check(&r.processes);
 	report(&r, FSD_APP_STOPPED);

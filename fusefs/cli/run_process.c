@@ -8,12 +8,12 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+#include "cli/run_keeper.h"
 #include "client/cli.h"
 #include "raftlog.h"
 #include "scope.h"
 
 #define EXIT_NOT_FOUND 127
-#define EXIT_SIGNAL 128
 
 void fsd_run_prepare(struct fsd_run_processes *p)
 {
@@ -34,7 +34,8 @@ void fsd_run_prepare(struct fsd_run_processes *p)
 	sigprocmask(SIG_BLOCK, &p->signals, NULL);
 }
 
-static _Noreturn void execute(const char *directory, char *const *argv, bool is_check)
+static _Noreturn void execute(const char *directory, char *const *argv, bool is_check,
+			      int orphan_signal)
 {
 	const int null_fd = is_check ? open("/dev/null", O_RDWR | O_CLOEXEC) : -1;
 	sigset_t none;
@@ -42,7 +43,7 @@ static _Noreturn void execute(const char *directory, char *const *argv, bool is_
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	setpgid(0, 0);
-	prctl(PR_SET_PDEATHSIG, is_check ? SIGKILL : SIGTERM);
+	prctl(PR_SET_PDEATHSIG, orphan_signal);
 	if (null_fd >= 0) {
 		dup2(null_fd, STDIN_FILENO);
 		dup2(null_fd, STDOUT_FILENO);
@@ -55,16 +56,37 @@ static _Noreturn void execute(const char *directory, char *const *argv, bool is_
 	_exit(EXIT_NOT_FOUND);
 }
 
+static _Noreturn void become_child(const struct fsd_run_processes *p, pid_t parent,
+				   char *const *argv, bool is_check)
+{
+	if (p->has_keepers) {
+		setpgid(0, 0);
+		prctl(PR_SET_PDEATHSIG, SIGTERM);
+		if (getppid() != parent)
+			_exit(FSD_EXIT_FAILED);
+		fsd_run_fork_kept(is_check ? 0 : p->grace_ms);
+	}
+	execute(p->directory, argv, is_check, p->has_keepers ? SIGKILL : SIGTERM);
+}
+
 bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv)
 {
-	const pid_t pid = fork();
+	const pid_t parent = getpid();
+	sigset_t all, before;
+	pid_t pid;
 
+	sigfillset(&all);
+	sigprocmask(SIG_BLOCK, &all, &before);
+	pid = fork();
+	if (!pid)
+		become_child(p, parent, argv, child == &p->check);
+	sigprocmask(SIG_SETMASK, &before, NULL);
 	if (pid < 0) {
 		fsd_complain("cannot start a process: %s", strerror(errno));
 		return false;
 	}
-	if (!pid)
-		execute(p->directory, argv, child == &p->check);
+	if (child == &p->command)
+		p->may_stop_until_ms = 0;
 	setpgid(pid, pid); /* a signal for the group may come before the child has run */
 	*child = (struct fsd_run_child){.pid = pid, .group = pid};
 	return true;
@@ -85,6 +107,30 @@ static bool is_resize(const siginfo_t *info)
 	       (info->si_code == SI_KERNEL || (info->si_pid && has_terminal()));
 }
 
+/* SIGUSR1 stops HAProxy, but makes nginx reopen its logs. So the command decides what such a signal means, except in a pod with
+ * a shared PID namespace: Kubernetes signals only to stop. `docker kill` sends any signal, but to process 1. */
+static bool is_ambiguous(const struct fsd_run_processes *p, const siginfo_t *info)
+{
+	if (!info->si_pid && getpid() != 1)
+		return false;
+	return info->si_signo == SIGUSR1 || info->si_signo == SIGUSR2 ||
+	       (info->si_signo == SIGWINCH && p->command.pid);
+}
+
+static void take_signal(struct fsd_run_processes *p, const siginfo_t *info)
+{
+	const int signal = info->si_signo;
+
+	if (signal != SIGHUP && !is_ambiguous(p, info)) {
+		if (!p->stop_signal)
+			p->stop_signal = signal == SIGINT ? SIGTERM : signal;
+	} else if (p->command.pid) {
+		kill(p->command.pid, signal);
+		if (signal != SIGHUP)
+			p->may_stop_until_ms = rlog_clock_ms() + p->grace_ms;
+	}
+}
+
 static void collect(struct fsd_run_processes *p)
 {
 	int status;
@@ -95,8 +141,7 @@ static void collect(struct fsd_run_processes *p)
 		if (pid != child->pid)
 			continue;
 		child->pid = 0;
-		child->code =
-			WIFSIGNALED(status) ? EXIT_SIGNAL + WTERMSIG(status) : WEXITSTATUS(status);
+		child->code = fsd_run_exit_code(status);
 	}
 }
 
@@ -106,28 +151,25 @@ void fsd_run_wait(struct fsd_run_processes *p)
 	siginfo_t info;
 	const int signal = sigtimedwait(&p->signals, &info, &patience);
 
-	if (signal == SIGHUP) {
-		if (p->command.pid)
-			kill(p->command.pid, SIGHUP);
-	} else if (signal > 0 && signal != SIGCHLD && !p->stop_signal && !is_resize(&info)) {
-		p->stop_signal = signal == SIGINT ? SIGTERM : signal;
-	}
+	if (signal > 0 && signal != SIGCHLD && !is_resize(&info))
+		take_signal(p, &info);
 	collect(p);
 }
 
 void fsd_run_kill_check(struct fsd_run_processes *p)
 {
-	if (p->check.group)
-		kill(-p->check.group, SIGKILL);
+	if (p->check.pid)
+		kill(p->check.pid, FSD_KEEPER_KILL);
 	p->check = (struct fsd_run_child){0};
 }
 
 /* Processes that outlive the command would keep their handles, and write beside the next instance on this node.
  *
  * An image's stop signal goes to the command alone, as from a container runtime: to a worker it may mean something else. */
-int fsd_run_stop(struct fsd_run_processes *p, uint64_t grace_ms)
+int fsd_run_stop(struct fsd_run_processes *p)
 {
-	const uint64_t until_ms = rlog_clock_ms() + grace_ms;
+	const uint64_t until_ms = rlog_clock_ms() + p->grace_ms;
+	const int fatal = p->has_keepers ? FSD_KEEPER_KILL : SIGKILL;
 	const pid_t pid = p->command.pid, group = p->command.group;
 	const bool is_of_image = pid && p->stop_signal && p->stop_signal != SIGTERM;
 
@@ -140,8 +182,8 @@ int fsd_run_stop(struct fsd_run_processes *p, uint64_t grace_ms)
 		kill(-group, SIGTERM);
 	while (p->command.pid) {
 		if (rlog_clock_ms() >= until_ms) {
-			kill(-group, SIGKILL);
-			kill(pid, SIGKILL); /* it may have left its group */
+			kill(-group, fatal);
+			kill(pid, fatal); /* it may have left its group */
 		}
 		fsd_run_wait(p);
 	}

@@ -18,6 +18,9 @@ struct fsd_run_processes {
 	struct fsd_run_child command, check;
 	const char *directory; /* where they start, or NULL */
 	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
+	bool has_keepers;      /* each child is a keeper: run_keeper.h */
+	uint64_t grace_ms;     /* between the stop signal and SIGKILL */
+	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */
 	sigset_t signals;
 };
 
@@ -30,10 +33,10 @@ bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, cha
 /* Waits for a signal, at most FSD_RUN_LOOK_MS, and collects the children that have ended. */
 void fsd_run_wait(struct fsd_run_processes *p);
 
-/* Kills the health check with its process group, without waiting. */
+/* Kills the health check with its descendants, without waiting. */
 void fsd_run_kill_check(struct fsd_run_processes *p);
 
-/* Ends the command and its process group, after `grace_ms` with SIGKILL. Returns its exit code; 0 if it was not running. */
-int fsd_run_stop(struct fsd_run_processes *p, uint64_t grace_ms);
+/* Ends the command and its process group, after the grace period with SIGKILL. Returns its exit code; 0 if it was not running. */
+int fsd_run_stop(struct fsd_run_processes *p);
 
 #endif

@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import termios
+from pathlib import Path
 
 import pytest
 from harness import PROGRAM, TOP, Node, Workspace, free_port, run, until
@@ -113,7 +114,8 @@ def test_user_who_does_not_own_the_mount_cannot_report(alone):
     command = [*user(BOB), alone.workspace.base / "dqlitefs", "run", alone.mnt, "--settle=0", "--on-leader"]
     refused = run([*command, "--failover-after=1", "--", "echo", "ran"], cwd="/")
     assert (refused.code, refused.out) == (1, "") and "'chown' the mount point" in refused.err, refused
-    warned = run([*command, "--health=true", "--", "sh", "-c", "echo ran; kill $PPID; exec sleep 1000"], cwd="/")
+    script = "echo ran; kill $(cut -d ' ' -f 4 /proc/$PPID/stat); exec sleep 1000"
+    warned = run([*command, "--health=true", "--", "sh", "-c", script], cwd="/")
     assert warned.out == "ran\n" and warned.err.count("will not show the application") == 1, warned
     assert "only answers queries" in ask(alone, user(ALICE), '{"command": "transfer"}').out
     assert "not a request" in ask(alone, user(ALICE), '{"command": "application", "cause": "", "state": 6}').out
@@ -147,6 +149,56 @@ def test_stop_signal_of_an_image_reaches_the_command_and_ends_run(start, lines, 
     helper = until("it runs", lambda: lines("helper"))[0]
     supervisor.send_signal(stop)
     assert supervisor.wait(20) == 7 and has_ended(helper)
+
+
+def in_container(start, *words, init=()):
+    """Starts `run` in a PID namespace. Returns the outer process, and the pid of `run`."""
+    outer = start(*words, prefix=["timeout", "-k1", "100", "unshare", "--pid", "--kill-child", *init])
+    pid = outer.pid
+    for _ in range(3 if init else 2):
+        pid = int(until("it forks", Path(f"/proc/{pid}/task/{pid}/children").read_text).split()[0])
+    return outer, pid
+
+
+@pytest.mark.parametrize("options", [[], ["--health=true"]])
+@pytest.mark.parametrize("is_process_one", [False, True])
+def test_signal_that_reloads_the_command_ends_nothing(start, lines, options, is_process_one):
+    script = "trap 'echo $$ >>seen' USR1 USR2 WINCH; echo $$ >>seen; while :; do sleep 1000 & wait; done"
+    words = ["--grace=0", *options, "--", "bash", "-c", script]
+    pid = in_container(start, *words)[1] if is_process_one else start(*words).pid
+    for count, number in enumerate([signal.SIGUSR1, signal.SIGUSR2, signal.SIGWINCH, signal.SIGTERM], 1):
+        until("the command goes on", lambda count=count: len(lines("seen")) == count)
+        os.kill(pid, number)
+    assert len(set(lines("seen"))) == 1
+
+
+def test_service_that_stops_on_its_signal_is_not_restarted(start, lines):
+    supervisor = start("--health=true", "--", "bash", "-c", "trap 'exit 0' WINCH; sleep 1000 & echo $! >helper; wait")
+    helper = until("it runs", lambda: lines("helper"))[0]
+    supervisor.send_signal(signal.SIGWINCH)
+    assert supervisor.wait(20) == 0 and has_ended(helper)
+
+
+def test_stop_signal_in_a_pod_is_enforced(start, lines):
+    outer, pid = in_container(start, "--grace=0", "--health=true", *SERVER, init=["sh", "-c", '"$@"; exit', "sh"])
+    until("it runs", lambda: lines("starts"))
+    os.kill(pid, signal.SIGWINCH)
+    assert outer.wait(20) == 128 + signal.SIGKILL
+
+
+def test_processes_that_leave_their_group_end_with_the_check_or_the_instance(start, lines):
+    stray = "setsid sh -c 'trap \"\" TERM; echo $$ >>{}; exec sleep 100' & wait"
+    options = ["--health", stray.format("checks"), "--health-interval=0.1", "--health-timeout=0.3", "--grace=0.1"]
+    beside = ["sh", "-c", 'sleep 100 & echo $! >unrelated; exec "$@"', "sh"]
+    supervisor = start(*options, "--", "sh", "-c", "echo $$ >>starts; " + stray.format("workers"), prefix=beside)
+    until("the hung check is gone", lambda: lines("workers") and lines("checks") and has_ended(lines("checks")[0]))
+    os.kill(int(lines("starts")[0]), signal.SIGKILL)
+    until("it restarts", lambda: lines("workers")[1:])
+    assert has_ended(lines("workers")[0])
+    supervisor.terminate()
+    supervisor.wait(20)
+    assert has_ended(lines("workers")[1]) and not has_ended(lines("unrelated")[0])
+    os.kill(int(lines("unrelated")[0]), signal.SIGKILL)
 
 
 def test_resized_terminal_stops_nothing(start, lines):

@@ -1,10 +1,14 @@
 """A cluster with a member of the newest release stays at that release's format level, and works from both sides. It
 rises when the last member is upgraded."""
 
+import os
+import signal
+
 import former
 import pytest
 from harness import LEVEL, PROGRAM, Cluster, run, sql, until
 from test_former_landing import change, no_complaints, write_all_kinds
+from test_run_successors import pids, supervise, wait_states
 
 RELEASES = {6: former.LEVEL_6, 7: former.PREVIOUS}  # by format level
 
@@ -108,3 +112,44 @@ def test_files_that_the_release_left_local_are_reported(workspace, release, leve
             until(line, lambda node=node, line=line: line in node.log_text())
             node.path(name).rename(node.path("aside")).rename(node.path(name))
             assert other.path(name).read_text() == "text\n"
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("level", [7])
+def test_application_fails_over_beside_a_member_of_the_release(workspace, release):
+    cluster = Cluster(workspace, options=["--follow-writer=off"])
+    old, first, second = cluster.nodes
+    old.program = release
+    cluster.start()
+    cluster.have_lead(first)
+    for node in first, second, old:
+        supervise(node)
+    wait_states(first, {second: "standby"})
+    (first.dir / "broken").touch()
+    os.kill(pids(first)[0], signal.SIGKILL)
+    until("it moves to the upgraded node", lambda: pids(second))
+    for node in old, second:
+        cluster.have_lead(node)
+        until("the release's node has run it", lambda: pids(old))
+        assert run([PROGRAM, "status", node.mnt, "--check=cluster"]).code == 0
+    no_complaints([old])
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("level", [7])
+def test_list_of_local_names_that_the_release_misread_hides_no_file(workspace, release):
+    cluster = Cluster(workspace, options=["--local=[*.log]"])
+    for node in cluster.nodes:
+        node.program = release
+    cluster.start()
+    first, second, _ = cluster.nodes
+    shell('cd "$1"; for name in kept grown rewritten replaced; do echo old >$name.log; done', first.mnt)
+    for node in cluster.nodes:
+        change(node, PROGRAM)
+        cluster.wait_voters()
+    cluster.wait_follows()
+    shell('cd "$1"; echo more >>grown.log; echo new | tee rewritten.log a.log b.log; mv a.log replaced.log', first.mnt)
+    for node in cluster.nodes:
+        found = shell('cd "$1"; cat kept.log grown.log rewritten.log replaced.log', node.mnt)
+        assert found == ["old", "old", "more", "new", "new"]
+    assert first.path("b.log").exists() and not second.path("b.log").exists()

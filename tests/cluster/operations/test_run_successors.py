@@ -1,0 +1,63 @@
+"""Which node gets the application under `run --failover-after`, and what stays behind."""
+
+import os
+import signal
+import subprocess
+
+import pytest
+from harness import PROGRAM, Cluster, run, until
+from supervised import states
+from test_run import has_ended
+
+SCRIPT = "echo $$ >>starts; [ ! -e broken ] || exit 1; trap '' TERM; sleep 200 & echo $! >worker; wait"
+
+
+def supervise(node):
+    options = ["--on-leader", "--settle=0", "--grace=0.1", "--failover-after=1"]
+    process = subprocess.Popen([PROGRAM, "run", node.mnt, *options, "--", "sh", "-c", SCRIPT], cwd=node.dir)
+    node.workspace.children.append(process)
+    return process
+
+
+def pids(node, name="starts"):
+    path = node.dir / name
+    return [int(word) for word in path.read_text().split()] if path.exists() else []
+
+
+def wait_states(leader, others):
+    expected = {leader.address: "running"} | {node.address: state for node, state in others.items()}
+    until("the leader knows the states", lambda: states(leader) == expected and pids(leader, "worker"))
+
+
+@pytest.fixture
+def single(workspace):
+    return Cluster(workspace, options=["--mode=single"]).start()
+
+
+def test_drain_picks_the_node_with_the_application_and_a_killed_run_leaves_no_instance(single):
+    leader = single.wait_leader()
+    order = [member["address"] for member in leader.status()["members"]]
+    last = max(single.followers(), key=lambda node: order.index(node.address))
+    supervise(leader)
+    supervisor = supervise(last)
+    wait_states(leader, {last: "standby"})
+    assert run([PROGRAM, "drain", leader.mnt]).code == 0
+    assert single.wait_leader() is last
+    wait_states(last, {leader: "standby"})
+    supervisor.kill()
+    until("the worker is gone", lambda: has_ended(str(pids(last, "worker")[0])))
+
+
+@pytest.mark.soak
+def test_node_that_has_just_failed_hands_leadership_on_without_a_turn(single):
+    broken, sound = single.wait_leader(), single.followers()
+    for node in broken, *sound:
+        supervise(node)
+    wait_states(broken, dict.fromkeys(sound, "standby"))
+    (broken.dir / "broken").touch()
+    os.kill(pids(broken)[0], signal.SIGKILL)
+    successor = until("it moves", lambda: next(filter(pids, sound), None))
+    wait_states(successor, {node: "standby" for node in sound if node is not successor} | {broken: "failed"})
+    run([PROGRAM, "transfer", successor.mnt, "--to", broken.address, "--keep=0"])  # as an election might
+    until("it moves again", lambda: broken.log_text().count("the application fails on this node") == 2)
+    assert len(pids(broken)) == 1
