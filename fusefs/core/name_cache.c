@@ -85,12 +85,12 @@ static struct dir *dir_of(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 	return dir;
 }
 
-/* The same if the look's watch still lasts; else NULL. */
+/* The same if the look's watch allows caching and still lasts; else NULL. */
 static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
 	struct slot *slot = slot_of(look->dir_id);
 
-	if (!look->is_watched || look->recalls != slot->recalls)
+	if (!look->is_cached || look->recalls != slot->recalls)
 		return NULL;
 	slot->is_used = true;
 	return dir_of(look);
@@ -381,12 +381,15 @@ static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
 struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 {
 	struct fsd_look look = identify(fs, directory);
+	enum wrep_watch watch;
 
 	if (!look.number)
 		return look;
 	look.recalls = slot_of(look.dir_id)->recalls;
 	look.side_changes = fsd_names.side_changes;
-	look.is_watched = wrep_watch_look(fs->wrep, look.dir_id, fs->name_cache_ms);
+	watch = wrep_watch_look(fs->wrep, look.dir_id, fs->name_cache_ms);
+	look.is_watched = watch != WREP_UNWATCHED;
+	look.is_cached = watch == WREP_WATCHED_CACHED;
 	return look;
 }
 
@@ -468,7 +471,7 @@ static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *na
 	if (is_journal(inode))
 		return absence_of(fs, look, name) == WREP_ABSENT_BESIDE_DATABASE &&
 		       !fsd_inode_attr(inode, &st) && !st.st_size;
-	return look->is_watched && (inode->dir || wrep_file_is_watchable(inode->file));
+	return look->is_cached && (inode->dir || wrep_file_is_watchable(inode->file));
 }
 
 /* With a `path`, which it takes, the worker is to look the name up. False: the name cannot be kept. */
@@ -540,7 +543,7 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 	is_full = fsd_names.absent >= ABSENT_MAX;
 	if (absence == WREP_ABSENT_BESIDE_DATABASE)
 		name = admit(dir_of_side_file(look), text);
-	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_watched && !is_full &&
+	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_cached && !is_full &&
 		 is_missed_again(wrep_watch_name(look->dir_id, text)))
 		name = admit(watched_dir(look), text);
 	if (name) {

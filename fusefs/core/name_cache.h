@@ -37,6 +37,7 @@ struct fsd_look {
 	fuse_ino_t number; /* 0: nothing may be kept */
 	uint64_t dir_id;
 	bool is_watched; /* so the request need not catch up */
+	bool is_cached;	 /* and the kernel may keep the answer */
 	uint32_t recalls, side_changes;
 };
 struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory);

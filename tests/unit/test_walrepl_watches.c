@@ -64,6 +64,11 @@ static bool has_announced(void)
 	return t.set.bits[SLOT / 8] >> SLOT % 8 & 1;
 }
 
+static enum wrep_watch held(void)
+{
+	return wrep_watches_hold(t.rules, SLOT, t.view.now_ms);
+}
+
 static void look(void)
 {
 	for (unsigned i = 0; i < WREP_WATCH_LOOKS; i++)
@@ -85,7 +90,7 @@ static void watch(void)
 	assert_true(answer(t.watch.subject));
 	wrep_watches_synced(t.rules, true, t.view.applied);
 	advance();
-	assert_true(wrep_watches_hold(t.rules, SLOT));
+	assert_true(held());
 }
 
 static void be_recalled(uint8_t flags)
@@ -106,10 +111,10 @@ static void watch_needs_every_answer_and_then_the_read_index(void **state)
 	wrep_watches_synced(t.rules, true, 9);
 	t.view.applied = 8;
 	advance();
-	assert_false(wrep_watches_hold(t.rules, SLOT));
+	assert_false(held());
 	t.view.applied = 9;
 	advance();
-	assert_true(wrep_watches_hold(t.rules, SLOT));
+	assert_true(held());
 }
 
 static void recall_during_a_round_ends_the_watch_before_it_begins(void **state)
@@ -119,7 +124,7 @@ static void recall_during_a_round_ends_the_watch_before_it_begins(void **state)
 	be_recalled(0);
 	wrep_watches_synced(t.rules, true, 0);
 	advance();
-	assert_false(wrep_watches_hold(t.rules, SLOT) || has_announced());
+	assert_false(held() || has_announced());
 }
 
 static void slot_stays_announced_until_the_host_has_forgotten_it(void **state)
@@ -127,7 +132,7 @@ static void slot_stays_announced_until_the_host_has_forgotten_it(void **state)
 	watch();
 	t.is_locked = true;
 	be_recalled(0);
-	assert_false(wrep_watches_hold(t.rules, SLOT) || sent(WREP_FRESH_SHOWN));
+	assert_false(held() || sent(WREP_FRESH_SHOWN));
 	be_recalled(WREP_CONFIRM_REPEATED);
 	assert_int_equal(sent(WREP_FRESH_SHOWN), 1);
 	assert_true(has_announced());
@@ -149,24 +154,26 @@ static void directory_that_another_node_changes_is_left_alone(void **state)
 	watch();
 }
 
-static void directory_that_two_nodes_change_is_left_alone_for_long(void **state)
+static void directory_that_two_nodes_change_stays_uncached_for_long(void **state)
 {
 	const uint64_t began_ms = t.view.now_ms;
 
 	watch();
 	wrep_watches_changed_here(t.rules, SLOT, t.view.now_ms);
-	assert_true(wrep_watches_hold(t.rules, SLOT));
+	assert_int_equal(held(), WREP_WATCHED_CACHED);
 	be_recalled(0);
-	t.view.now_ms = began_ms + QUIET_MS * WREP_WATCH_CONTESTED - 1;
-	look();
-	assert_false(has_announced());
-	t.view.now_ms++;
+	t.view.now_ms += QUIET_MS;
 	watch();
+	wrep_watches_changed_here(t.rules, SLOT, began_ms + QUIET_MS);
+	t.view.now_ms = began_ms + QUIET_MS * WREP_WATCH_CONTESTED - 1;
+	assert_int_equal(held(), WREP_WATCHED_UNCACHED);
+	t.view.now_ms++;
+	assert_int_equal(held(), WREP_WATCHED_CACHED);
 	be_recalled(0);
 	t.view.now_ms += QUIET_MS;
 	watch();
 	wrep_watches_changed_here(t.rules, SLOT, t.view.now_ms);
-	assert_false(wrep_watches_hold(t.rules, SLOT));
+	assert_false(held());
 }
 
 static void writer_answers_after_the_entries_and_its_own_earlier_changes(void **state)
@@ -211,7 +218,7 @@ int main(void)
 		TEST(recall_during_a_round_ends_the_watch_before_it_begins),
 		TEST(slot_stays_announced_until_the_host_has_forgotten_it),
 		TEST(directory_that_another_node_changes_is_left_alone),
-		TEST(directory_that_two_nodes_change_is_left_alone_for_long),
+		TEST(directory_that_two_nodes_change_stays_uncached_for_long),
 		TEST(writer_answers_after_the_entries_and_its_own_earlier_changes),
 		TEST(member_counts_as_watching_everything_until_it_says_otherwise),
 	};

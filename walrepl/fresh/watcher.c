@@ -549,22 +549,23 @@ uint64_t wrep_dir_id(const struct wrep_dir *d)
 	return d ? d->id : 0;
 }
 
-bool wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms)
+enum wrep_watch wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms)
 {
 	struct wrep_watcher *k = w->fresh->watcher;
 	const unsigned slot = wrep_watch_slot(dir_id);
-	bool is_held, is_wanted;
+	enum wrep_watch watch;
+	bool is_wanted;
 
 	if (!atomic_load(&w->fresh->may_lease) || !wrep_catches_up(w) || !wrep_stale_has_lease(w))
-		return false;
+		return WREP_UNWATCHED;
 	pthread_mutex_lock(&k->lock);
-	is_held = wrep_watches_hold(k->watches, slot);
-	is_wanted = !is_held && k->is_fresh &&
+	watch = wrep_watches_hold(k->watches, slot, wrep_now_ms());
+	is_wanted = watch == WREP_UNWATCHED && k->is_fresh &&
 		    wrep_watches_look(k->watches, slot, quiet_ms, wrep_now_ms());
 	pthread_mutex_unlock(&k->lock);
 	if (is_wanted)
 		advance(k);
-	return is_held;
+	return watch;
 }
 
 void wrep_watches_review(struct wrep *w)

@@ -121,11 +121,6 @@ static void finish_leaving(struct wrep_watches *s)
 	}
 }
 
-bool wrep_watches_hold(const struct wrep_watches *s, unsigned slot)
-{
-	return s->slots[slot].state == HELD;
-}
-
 static bool is_recent(uint64_t then_ms, uint64_t span_ms, uint64_t now_ms)
 {
 	return then_ms && now_ms - then_ms < span_ms;
@@ -139,13 +134,22 @@ static bool is_contested(const struct wrep_watches *s, const struct slot *it, ui
 	       is_recent(it->changed_here_ms, span_ms, now_ms);
 }
 
+enum wrep_watch wrep_watches_hold(const struct wrep_watches *s, unsigned slot, uint64_t now_ms)
+{
+	const struct slot *it = &s->slots[slot];
+
+	if (it->state != HELD)
+		return WREP_UNWATCHED;
+	return is_contested(s, it, now_ms) ? WREP_WATCHED_UNCACHED : WREP_WATCHED_CACHED;
+}
+
 bool wrep_watches_look(struct wrep_watches *s, unsigned slot, unsigned quiet_ms, uint64_t now_ms)
 {
 	struct slot *it = &s->slots[slot];
 
 	s->quiet_ms = quiet_ms;
 	if (it->state != OFF || is_recent(it->changed_ms, quiet_ms, now_ms) ||
-	    is_contested(s, it, now_ms) || ++it->looks < WREP_WATCH_LOOKS)
+	    ++it->looks < WREP_WATCH_LOOKS)
 		return false;
 	enter(s, slot, WANTED);
 	return true;
@@ -184,8 +188,10 @@ void wrep_watches_changed(struct wrep_watches *s, uint64_t subject, uint64_t now
 
 void wrep_watches_changed_here(struct wrep_watches *s, unsigned slot, uint64_t now_ms)
 {
+	const bool is_cached = wrep_watches_hold(s, slot, now_ms) == WREP_WATCHED_CACHED;
+
 	s->slots[slot].changed_here_ms = now_ms;
-	if (is_contested(s, &s->slots[slot], now_ms))
+	if (is_cached && is_contested(s, &s->slots[slot], now_ms))
 		wrep_watches_end(s, slot);
 }
 

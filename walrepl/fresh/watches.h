@@ -23,8 +23,7 @@
 #include "watched.h"
 
 #define WREP_WATCH_LOOKS 4U /* until a slot is wanted */
-/* A directory that both this node and another one change stays unwatched this many times as long as one that only others change.
- * Calls that change it hold the kernel's lock, behind which a recall can get stuck. */
+/* A directory that both this node and another one change stays uncached this many times as long as one that only others change. */
 #define WREP_WATCH_CONTESTED 300U
 #define WREP_WATCH_AGAIN_MS 250U /* until an unanswered WATCH is repeated */
 
@@ -87,7 +86,7 @@ void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t d
 
 /* ---- as a watcher ---- */
 
-bool wrep_watches_hold(const struct wrep_watches *s, unsigned slot);
+enum wrep_watch wrep_watches_hold(const struct wrep_watches *s, unsigned slot, uint64_t now_ms);
 /* An application looks at a slot. True: that has made it wanted. */
 bool wrep_watches_look(struct wrep_watches *s, unsigned slot, unsigned quiet_ms, uint64_t now_ms);
 /* Ends the watch on a slot. */

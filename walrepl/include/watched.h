@@ -30,9 +30,17 @@ static inline unsigned wrep_watch_slot(uint64_t dir_id)
 /* A hash of a name in a directory, between WREP_NO_NAME and WREP_ALL_NAMES. */
 uint64_t wrep_watch_name(uint64_t dir_id, const char *name);
 
-/* An application is about to read something in the directory. True: it is watched. Otherwise a few such calls begin a watch,
- * if no other node has changed the directory for `quiet_ms`. */
-bool wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms);
+enum wrep_watch {
+	WREP_UNWATCHED,
+	/* The kernel is to keep nothing, because both this node and another one change the directory. Calls that change it hold
+	 * the kernel's lock, behind which the recall of a kept name can get stuck. */
+	WREP_WATCHED_UNCACHED,
+	WREP_WATCHED_CACHED,
+};
+
+/* An application is about to read something in the directory. A few such calls begin a watch, if no other node has changed
+ * the directory for `quiet_ms`. */
+enum wrep_watch wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms);
 
 /* A recall that the host could not complete at once may be complete by now. */
 void wrep_watches_review(struct wrep *w);

@@ -328,6 +328,35 @@ def test_watcher_that_missed_a_recall_is_fresh_only_without_its_cache(workspace)
     assert follower.path("file").read_text() == "content"
 
 
+def test_directory_that_two_nodes_change_needs_no_leader_and_no_cache(workspace):
+    """As .git, in which each node rewrites the index."""
+    cluster = Cluster(workspace, options=["--name-cache=0.5", "--election-timeout=5000"]).start()
+    leader, follower, _ = fresh_nodes(cluster)
+    there, here = leader.path("git"), follower.path("git")
+    there.mkdir()
+    (there / "HEAD").write_text("old")
+    (here / "index").write_text("index")
+
+    def look():
+        return read(here / "HEAD"), (here / "MERGE_HEAD").exists(), len(os.listdir(here))
+
+    def look_without_leader():
+        look()
+        with ThreadPoolExecutor(1) as pool:
+            leader.pause()
+            done = wait([pool.submit(look)], 0.2).done
+            leader.resume()
+        return done and done.pop().result()
+
+    before = stale_periods(cluster)
+    assert until("a look needs no round trip", look_without_leader) == (b"old", False, 2)
+    assert requests((here / "HEAD").stat) > 0 and requests((here / "MERGE_HEAD").exists) > 0
+    (there / "HEAD").write_text("newer")
+    (there / "MERGE_HEAD").touch()
+    assert look() == (b"newer", True, 3)
+    assert stale_periods(cluster) == before
+
+
 class Holds:
     """Where a daemon is held back: see workers/held_request.c."""
 

@@ -269,7 +269,7 @@ int request_committed(struct inode *inode, struct wrep_committed *out);
 
 /* Was a directory watched when a lookup began? */
 struct look {
-	bool is_watched;
+	bool is_watched, is_cached;
 	uint64_t recalls;
 };
 struct look names_look(struct inode *directory);

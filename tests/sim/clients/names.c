@@ -21,22 +21,26 @@ struct kept_name {
 	char text[PATH_BYTES];
 };
 
-static bool is_watched(struct mount *m, const struct wrep_dir *dir)
+static enum wrep_watch watch_of(struct mount *m, const struct wrep_dir *dir)
 {
-	return m->keeps_names && wrep_watch_look(m->wrep, wrep_dir_id(dir), m->quiet_ms);
+	return m->keeps_names ? wrep_watch_look(m->wrep, wrep_dir_id(dir), m->quiet_ms)
+			      : WREP_UNWATCHED;
 }
 
 struct look names_look(struct inode *directory)
 {
 	struct look look = {.recalls = directory->mount->recalls};
+	const enum wrep_watch watch =
+		directory->file ? WREP_UNWATCHED : watch_of(directory->mount, directory->dir);
 
-	look.is_watched = !directory->file && is_watched(directory->mount, directory->dir);
+	look.is_watched = watch != WREP_UNWATCHED;
+	look.is_cached = watch == WREP_WATCHED_CACHED;
 	return look;
 }
 
 bool names_lead_through_watches(struct mount *m, const char *path)
 {
-	bool is = is_watched(m, NULL);
+	bool is = watch_of(m, NULL) != WREP_UNWATCHED;
 
 	for (const char *slash = strchr(path, '/'); is && slash; slash = strchr(slash + 1, '/')) {
 		char parent[PATH_BYTES];
@@ -45,7 +49,7 @@ bool names_lead_through_watches(struct mount *m, const char *path)
 		snprintf(parent, sizeof(parent), "%.*s", (int)(slash - path), path);
 		if (wrep_dir_lookup(m->wrep, parent, &dir))
 			return false;
-		is = is_watched(m, dir);
+		is = watch_of(m, dir) != WREP_UNWATCHED;
 		wrep_dir_unref(dir);
 	}
 	return is;
@@ -57,7 +61,7 @@ void names_keep(const struct place *at, const struct look *look, const char *pat
 	struct mount *m = at->parent->mount;
 	struct kept_name *name;
 
-	if (!look->is_watched || at->parent->users < 0)
+	if (!look->is_cached || at->parent->users < 0)
 		return;
 	if (inode ? inode->file && !wrep_file_is_watchable(inode->file)
 		  : wrep_absence_of(m->wrep, path) != WREP_ABSENT_WHILE_WATCHED)
