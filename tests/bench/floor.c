@@ -1,4 +1,4 @@
-/* The floor of a commit through FUSE: the least that any durable FUSE file system has to do for SQLite in WAL mode.
+/* The floor of a commit or an open through FUSE: the least that any durable FUSE file system has to do for SQLite in WAL mode.
  *
  *   floor BACKING MOUNTPOINT [FUSE OPTIONS]
  *
@@ -23,7 +23,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define FILES_MAX 512 /* ever created: inode numbers are not reused */
+#define FILES_MAX 512
 #define CACHE_S 3600.0
 #define BLOCK_BYTES 4096
 #define RECORD_BYTES (2 * BLOCK_BYTES) /* one frame of a -wal, in whole blocks */
@@ -31,8 +31,9 @@
 
 struct file {
 	char name[NAME_MAX + 1]; /* empty once it is unlinked */
-	int fd;
-	int is_wal;
+	int fd;			 /* 0: the place is free */
+	int is_wal, is_shm;
+	int backing_id; /* for passthrough; 0: none */
 };
 
 /* Indexed by inode number. The lock guards the names and the count. */
@@ -40,6 +41,7 @@ static struct file files[FILES_MAX];
 static fuse_ino_t file_count = FUSE_ROOT_ID + 1;
 static pthread_mutex_t names_lock = PTHREAD_MUTEX_INITIALIZER;
 
+static int has_passthrough;
 static int log_fd;
 static atomic_uint log_records;
 static _Alignas(BLOCK_BYTES) char record[RECORD_BYTES];
@@ -89,17 +91,20 @@ static fuse_ino_t find(const char *name)
 /* Returns 0 if the table is full. */
 static fuse_ino_t add(const char *name, int fd)
 {
-	fuse_ino_t ino = 0;
+	fuse_ino_t ino = FUSE_ROOT_ID + 1;
 
 	pthread_mutex_lock(&names_lock);
-	if (file_count < FILES_MAX) {
-		ino = file_count++;
+	while (ino < file_count && files[ino].fd != 0)
+		ino++;
+	if (ino < FILES_MAX) {
+		file_count += ino == file_count;
 		snprintf(files[ino].name, sizeof files[ino].name, "%s", name);
 		files[ino].fd = fd;
 		files[ino].is_wal = strstr(name, "-wal") != NULL;
+		files[ino].is_shm = strstr(name, "-shm") != NULL;
 	}
 	pthread_mutex_unlock(&names_lock);
-	return ino;
+	return ino < FILES_MAX ? ino : 0;
 }
 
 static struct fuse_entry_param entry_of(fuse_ino_t ino)
@@ -118,19 +123,53 @@ static void on_init(void *context, struct fuse_conn_info *connection)
 {
 	(void)context;
 	connection->want &= ~(unsigned)(FUSE_CAP_AUTO_INVAL_DATA | FUSE_CAP_SPLICE_READ);
+#ifdef FUSE_CAP_PASSTHROUGH
+	has_passthrough = (connection->capable & FUSE_CAP_PASSTHROUGH) != 0;
+	connection->want |= connection->capable & FUSE_CAP_PASSTHROUGH;
+#endif
+}
+
+/* As in dqlitefs, the kernel passes a -shm through if it can. */
+static void choose_io(fuse_req_t request, struct file *file, struct fuse_file_info *info)
+{
+	info->keep_cache = 1;
+	if (!file->is_shm || !has_passthrough)
+		return;
+#ifdef FUSE_CAP_PASSTHROUGH
+	if (file->backing_id == 0)
+		file->backing_id = fuse_passthrough_open(request, file->fd);
+	info->backing_id = file->backing_id;
+	info->keep_cache = file->backing_id == 0;
+#else
+	(void)request;
+#endif
+}
+
+/* The kernel forgets all lookups of an unlinked file at once. */
+static void on_forget(fuse_req_t request, fuse_ino_t ino, uint64_t lookups)
+{
+	(void)lookups;
+	pthread_mutex_lock(&names_lock);
+	if (ino != FUSE_ROOT_ID && files[ino].name[0] == '\0') {
+#ifdef FUSE_CAP_PASSTHROUGH
+		if (files[ino].backing_id != 0)
+			fuse_passthrough_close(request, files[ino].backing_id);
+#endif
+		close(files[ino].fd);
+		files[ino] = (struct file){0};
+	}
+	pthread_mutex_unlock(&names_lock);
+	fuse_reply_none(request);
 }
 
 static void on_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
 	fuse_ino_t ino = find(name);
-	struct fuse_entry_param entry;
+	struct fuse_entry_param entry = {.entry_timeout = CACHE_S};
 
 	(void)parent;
-	if (ino == 0) {
-		fuse_reply_err(request, ENOENT);
-		return;
-	}
-	entry = entry_of(ino);
+	if (ino != 0)
+		entry = entry_of(ino);
 	fuse_reply_entry(request, &entry);
 }
 
@@ -169,14 +208,13 @@ static void on_create(fuse_req_t request, fuse_ino_t parent, const char *name, m
 		return;
 	}
 	entry = entry_of(ino);
-	info->keep_cache = 1;
+	choose_io(request, &files[ino], info);
 	fuse_reply_create(request, &entry, info);
 }
 
 static void on_open(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info)
 {
-	(void)ino;
-	info->keep_cache = 1;
+	choose_io(request, &files[ino], info);
 	fuse_reply_open(request, info);
 }
 
@@ -250,6 +288,7 @@ int main(int argc, char **argv)
 	struct fuse_lowlevel_ops operations = {
 		.init = on_init,
 		.lookup = on_lookup,
+		.forget = on_forget,
 		.getattr = on_getattr,
 		.setattr = on_setattr,
 		.create = on_create,

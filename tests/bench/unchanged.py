@@ -9,6 +9,7 @@ from places import DISK
 from stage import BASELINE, figures_of, succeed
 
 LEADER, FOLLOWER = "the leader", "a follower"
+FLOOR = "the FUSE floor"
 QUIET_S = 1.5  # a node caches a directory that no other node has changed for a second
 FAR_MS = 10
 PATIENCE_S = 5  # for a walk over the tree; a round trip for each file takes a minute or more
@@ -20,7 +21,7 @@ SELECTS = {
     "point select, WAL": (["select", "--file", "wal"], None),
     "point select, DELETE": (["select", "--file", "delete"], 1.3),
     "point select, TRUNCATE": (["select", "--file", "truncate"], 1.3),
-    "open, select, close in WAL mode": (["visit", "--file", "wal"], 1.5),
+    "open, select, close in WAL mode": (["visit", "--file", "wal"], None),
 }
 READS = {
     "stat, three directories deep": (["stat", "--file", FILE], 1.5),
@@ -49,14 +50,21 @@ def fill_folders(stage):
 
 def reads(stage):
     folders, sheet = fill_folders(stage), stage.sheet
+    floor = {FLOOR: stage.floor()}
+    stage.measure(["commit", "--file", "wal", "--rows", 1000, "--count", 1, "--turn", 1], floor)
     for _ in stage.runs:
         for words, (options, most) in (SELECTS | READS).items():
             places = {place: f"{'files' if words in READS else 'sqlite'}:{top}" for place, top in folders.items()}
+            if options[0] == "visit":
+                places |= floor
             found = stage.measure([*options, "--slice", 20, "--seconds", stage.scaled(0.02, 0.1)], places)
             for place in (each for each in places if each != DISK):
                 figures = found.get(place, "median"), found.get(DISK, "median")
                 target = most if place in (LEADER, FOLLOWER) else None
                 sheet.compare(f"{words}: {place} against the disk", *figures, "us", at_most=target)
+            for place in (LEADER, FOLLOWER) if FLOOR in places else ():
+                figures = found.get(place, "median"), found.get(FLOOR, "median")
+                sheet.compare(f"{words}: {place} against {FLOOR}", *figures, "us", at_most=1.2)
             if stage.baseline:
                 figures = found.get(LEADER, "median"), found.get(BASELINE, "median")
                 sheet.compare(f"{words}: {LEADER} against {BASELINE}", *figures, "us")
