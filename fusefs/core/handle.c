@@ -19,6 +19,7 @@ struct fsd_handles {
 	LIST_HEAD(, fsd_handle) unused GUARDED_BY(lock);
 	uint64_t last_number GUARDED_BY(lock);
 	_Atomic long of_apps, of_directories;
+	_Atomic bool last_close_wakes;
 	_Atomic(struct fsd_handle *) blocks[MAX_BLOCKS];
 };
 
@@ -68,7 +69,8 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 		return NULL;
 	if (opener == FSD_BY_READER)
 		all->of_directories++;
-	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0)
+	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0 &&
+	    (!wrep_may_write(fs->wrep) || wrep_is_contested(fs->wrep)))
 		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
 	return handle;
 }
@@ -123,8 +125,8 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	pthread_mutex_lock(&all->lock);
 	LIST_INSERT_HEAD(&all->unused, handle, entry);
 	pthread_mutex_unlock(&all->lock);
-	/* The last one to go may be what an unmounted directory was waiting for. */
-	if (of_app && atomic_fetch_sub(&all->of_apps, 1) == 1)
+	if (of_app && atomic_fetch_sub(&all->of_apps, 1) == 1 &&
+	    atomic_exchange(&all->last_close_wakes, false))
 		fsd_stop_wake(fs->stop);
 }
 
@@ -155,6 +157,12 @@ bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
 long fsd_directory_opens(struct fsd *fs)
 {
 	return atomic_load(&fs->handles->of_directories);
+}
+
+long fsd_app_opens_watch(struct fsd *fs)
+{
+	atomic_store(&fs->handles->last_close_wakes, true);
+	return fsd_app_opens(fs);
 }
 
 long fsd_app_opens(struct fsd *fs)

@@ -74,9 +74,11 @@ struct fsd_open_handle {
 };
 bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);
 
-/* The number of files that applications have open, or are opening. The first and the last one wake the main loop.
- * [any thread] */
+/* The number of files that applications have open, or are opening. The first one wakes the main loop if a writer could be
+ * refused. [any thread] */
 long fsd_app_opens(struct fsd *fs);
+/* The same, and the main loop wakes when that number next falls to 0. [any thread] */
+long fsd_app_opens_watch(struct fsd *fs);
 /* The number of open directories, the daemon's own included. [any thread] */
 long fsd_directory_opens(struct fsd *fs);
 

@@ -249,8 +249,8 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	start_threads(fs, &serving);
 	notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
-		fsd_wish_look(fs->daemon->wish);
-		if (!visible && !fsd_app_opens(fs)) {
+		fsd_wish_wake(fs->daemon->wish);
+		if (!visible && !fsd_app_opens_watch(fs)) {
 			fsd_log('I', "unmounted");
 			fsd_stop_ask(fs->stop, 0);
 			break;

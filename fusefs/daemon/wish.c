@@ -45,7 +45,7 @@ struct fsd_wish {
 	uint64_t unread_since_ms; /* it does not listen since then; 0: it does */
 
 	pthread_mutex_t lock; /* nothing is called while it is held */
-	bool stop GUARDED_BY(lock), listens GUARDED_BY(lock);
+	bool stop GUARDED_BY(lock);
 	/* The wish: since when, 0: there is none; the last attempt, how many so far, and the next comes within ... */
 	uint64_t since_ms GUARDED_BY(lock), last_ms GUARDED_BY(lock);
 	unsigned tried GUARDED_BY(lock), pause_ms GUARDED_BY(lock);
@@ -79,18 +79,6 @@ static void wake(struct fsd_wish *w) REQUIRES(w->lock)
 {
 	fsd_task_schedule(&w->task, 0);
 	fsd_locktrace_wake(w->trace);
-}
-
-void fsd_wish_look(struct fsd_wish *w)
-{
-	const bool listens = fsd_app_opens(w->fs) > 0;
-
-	pthread_mutex_lock(&w->lock);
-	if (listens != w->listens) {
-		w->listens = listens;
-		wake(w);
-	}
-	pthread_mutex_unlock(&w->lock);
 }
 
 void fsd_wish_wake(struct fsd_wish *w)
@@ -360,10 +348,10 @@ static int run(void *arg)
 
 	pthread_mutex_lock(&w->lock);
 	/* With --locks=cluster, every lock call is a request. */
-	listens = w->listens && !w->stop && !w->fs->cluster_locks;
+	listens = !w->stop && !w->fs->cluster_locks;
 	pthread_mutex_unlock(&w->lock);
 	ask(w);
-	if (!listens || !may_be_refused(w->fs->wrep))
+	if (!listens || !may_be_refused(w->fs->wrep) || !fsd_app_opens_watch(w->fs))
 		return linger(w);
 	if (!switch_on(w))
 		return DEAF_MS;

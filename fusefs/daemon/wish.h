@@ -19,10 +19,7 @@ struct fsd_wish *fsd_wish_new(struct fsd *fs);
 void fsd_wish_start(struct fsd_wish *w);
 void fsd_wish_stop(struct fsd_wish *w);
 
-/* Applications have files open, or none any more. [any thread] */
-void fsd_wish_look(struct fsd_wish *w);
-
-/* Whether writers can be refused here may have changed. [any thread, under any lock of walrepl] */
+/* Whether writers can be refused here, or files are open, may have changed. [any thread, under any lock of walrepl] */
 void fsd_wish_wake(struct fsd_wish *w);
 
 /* Somebody here wants to change what only the leader can, of whom no lock tells (requests.h). To be called again as long as

@@ -99,6 +99,22 @@ def test_unchanged_things_come_from_the_kernel(cluster, db):
         wait_cached(lambda: os.listdir(logo.parent), 1)
 
 
+def test_first_open_and_last_close_leave_the_main_loop_asleep(places, eager):
+    status = Path(f"/proc/{eager.leader().process.pid}/status")
+
+    def wakes():
+        return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", status.read_text(), re.M)[1])
+
+    def wakes_of_reads():
+        before = wakes()
+        for _ in range(200):
+            read(places[0] / "file")
+        return wakes() - before
+
+    (places[0] / "file").write_text("content")
+    assert min(wakes_of_reads() for _ in range(TIMES)) == 0  # any mount on the machine wakes it too
+
+
 NAMES = ["file", "link", "empty", "sub", "sub/inner", "new", "new/inner"]
 
 
