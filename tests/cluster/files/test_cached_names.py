@@ -451,3 +451,7 @@ def test_node_asks_without_the_cache_and_beside_older_releases(workspace, option
 
 def test_model_explains_a_cluster_that_caches_at_once(eager):
     check_cluster(eager, 30, "--seed", "1001")
+
+
+def test_model_explains_a_cluster_that_watches_without_the_cache(workspace):
+    check_cluster(Cluster(workspace, options=["--name-cache=0.002"]).start(), 30, "--seed", "2001")
