@@ -257,11 +257,28 @@ def requests_per_second(authors, seconds):
         return sum(pool.map(work, authors)) / (time.monotonic() - begun)
 
 
+def busy_us():
+    """The processor time of the whole machine so far."""
+    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
+    return (user + nice + system + irq + softirq) * 1e6 / os.sysconf("SC_CLK_TCK")
+
+
+def load_site(authors, seconds):
+    begun, before = time.monotonic(), busy_us()
+    rate = requests_per_second(authors, seconds)
+    busy = (busy_us() - before) / (time.monotonic() - begun)
+    return {"rate": rate, "cpu": busy / rate, "idle": max(0, 100 - busy / 1e4 / os.cpu_count())}
+
+
 def django(stage):
-    """Three Gunicorn servers behind HAProxy: all on the disk, all on one node, and one on each of three nodes."""
+    """Three Gunicorn servers behind HAProxy. On three nodes there is one on each, or all are on the leader."""
     DjangoSite.fetch()
-    site, one, cluster = DjangoSite(stage.workspace), stage.one_node(), stage.three_nodes()
-    folders = {DISK: [stage.disk] * 3, ONE: [one] * 3, THREE: [node.mnt for node in cluster.nodes]}
+    site, sheet = DjangoSite(stage.workspace), stage.sheet
+    folders = {DISK: [stage.disk] * 3, ONE: [stage.one_node()] * 3}
+    folders["the leader of three"] = [stage.three_nodes().wait_follows().mnt] * 3
+    for mode in ("node", "cluster"):
+        cluster = stage.three_nodes(mode, [f"--locks={mode}"])
+        folders[f"{THREE} with --locks={mode}"] = [node.mnt for node in cluster.nodes]
     authors = {}
     for i, (place, tops) in enumerate(folders.items()):
         instances = [Instance(site, f"web{i}{j}", top) for j, top in enumerate(tops)]
@@ -270,11 +287,14 @@ def django(stage):
         authors[place] = [Author(f"author{j}", port) for j in range(6)]
         requests_per_second(authors[place], stage.scaled(0.1, 0.5))
     for _ in stage.runs:
-        rates = {at: {"rate": requests_per_second(its, stage.scaled(0.2, 1.5))} for at, its in authors.items()}
-        run = figures_of("django", rates)
-        for place in (ONE, THREE):
-            figures = run.get(place, "rate"), run.get(DISK, "rate")
-            stage.sheet.compare(f"requests to a Django site: {place} against the disk", *figures, "/s")
+        run = figures_of("django", {at: load_site(its, stage.scaled(0.2, 3)) for at, its in authors.items()})
+        for place in folders:
+            sheet.record(f"idle CPU beside a Django site: {place}", run.get(place, "idle").value, "%")
+            if place == DISK:
+                continue
+            rates, cpu = ((run.get(place, what), run.get(DISK, what)) for what in ("rate", "cpu"))
+            sheet.compare(f"requests to a Django site: {place} against the disk", *rates, "/s", at_least=0.55)
+            sheet.compare(f"CPU for such a request: {place} against the disk", *cpu, "us")
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
