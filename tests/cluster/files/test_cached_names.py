@@ -454,4 +454,4 @@ def test_model_explains_a_cluster_that_caches_at_once(eager):
 
 
 def test_model_explains_a_cluster_that_watches_without_the_cache(workspace):
-    check_cluster(Cluster(workspace, options=["--name-cache=0.002"]).start(), 30, "--seed", "2001")
+    check_cluster(Cluster(workspace, options=["--name-cache=0.002"]).start(), 10, "--seed", "2001")
