@@ -121,10 +121,10 @@ static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_
 		return 0;
 	if (db->txn.kind != WREP_TXN_COPY)
 		return db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite;
+	if (!db->txn.failed && wrep_upload_may_be_sqlite(db, w, is_first))
+		return is_first && !w->bytes;
 	if (db->txn.failed || completes_copy(db, w) || (is_first && is_patch(db, w)))
 		return 1;
-	if (wrep_upload_may_be_sqlite(db, w, is_first))
-		return is_first && !w->bytes;
 	reason = obstacle(db);
 	if (reason && is_first)
 		wrep_txn_drop(db, WREP_TXN_IDLE);

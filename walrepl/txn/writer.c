@@ -38,6 +38,7 @@
 #include "txn/commit.h"
 #include "txn/exclusive.h"
 #include "txn/outdated.h"
+#include "txn/shape.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
@@ -70,19 +71,32 @@ static bool has_dot_lock(const struct wrep_db *db)
 	return fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
+/* Has SQLite committed since this possible connection was opened? Its change counter may then be too low (outdated.h). */
+static bool may_be_outdated(const struct wrep_db *db, const struct wrep_handle *handle)
+	REQUIRES(db->lock)
+{
+	return wrep_opens_as_sqlite(handle->flags) && !handle->uploads &&
+	       wrep_db_holds_database(db) && !db->state.is_copy &&
+	       handle->opened_version != db->local.version;
+}
+
+/* VACUUM and the backup API write a new page size in pages of the previous one. */
 static bool begins_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES] = {0};
 	uint32_t page_size, page_count;
 
 	if (w->off || w->len < sizeof head ||
-	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
+	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) ||
+	    (w->len != page_size &&
+	     (!wrep_db_holds_database(db) || w->len != db->state.sum.page_size)))
 		return false;
 	if (db->overlay)
 		wrep_overlay_read(db->overlay, w->file->fd, head, sizeof head, 0);
 	else
 		rlog_read_some(w->file->fd, head, sizeof head, 0);
-	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1;
+	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1 ||
+	       may_be_outdated(db, w->op->handle);
 }
 
 /* SQLite writes one page at a time, and does not begin by emptying the file. */
@@ -114,11 +128,12 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES ||
 	    is_by_unseen_copier(db, w))
 		return false;
+	if (begins_commit(db, w))
+		return true;
 	if ((wrep_opens_as_sqlite(w->op->handle->flags) || lock == WREP_HOLD_MUTEX) &&
 	    !wrep_journal_is_hot(db) && begins_copy(w))
 		return false;
-	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db) ||
-	       begins_commit(db, w);
+	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db);
 }
 
 static enum wrep_hold lock_of(const struct wrep_db *db, const struct wrep_write *w)
@@ -245,11 +260,28 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	return 0;
 }
 
+/* The pages that SQLite spills without a lock look like a copy, until page 1 begins their commit. */
+static void recognize_spills(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_handle *handle = w->op->handle;
+	struct wrep_txn *t = &db->txn;
+
+	if (t->kind != WREP_TXN_COPY || t->state != WREP_TXN_WRITING || t->failed || !handle ||
+	    !handle->writes || !wrep_opens_as_sqlite(handle->flags) || handle->uploads ||
+	    !wrep_db_holds_database(db) || !begins_commit(db, w) || !wrep_overlay_has_magic(db))
+		return;
+	handle->is_sqlite = true;
+	t->kind = WREP_TXN_UNJOURNALED;
+	t->lock = WREP_HOLD_OPEN;
+	wrep_exclusive_begin(db);
+}
+
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	enum wrep_hold lock = WREP_HOLD_UNKNOWN;
 	int hot, rc;
 
+	recognize_spills(db, w);
 	if (db->txn.kind == WREP_TXN_COPY) { /* there is no other writer */
 		if (db->txn.state != WREP_TXN_WRITING)
 			return -EIO;
