@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include "backup/backup.h"
+#include "backup/batch.h"
 #include "backup/destination.h"
 #include "backup/hard_links.h"
 #include "backup/output.h"
@@ -29,6 +30,7 @@
 #include "whole.h"
 
 #define SHOWN 10 /* lines about local files */
+#define WRITER_ADVICE "check whether a program is writing to it"
 
 struct copy {
 	const char *from, *to; /* in messages */
@@ -42,7 +44,8 @@ struct copy {
 	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
 	int (*hard_link)(struct copy *c, struct fsd_entry *e, const struct fsd_sink *first);
 	struct fsd_sink place;
-	json_t *firsts; /* hard_links.h */
+	json_t *firsts;		 /* hard_links.h */
+	struct fsd_batch *batch; /* of an import; the directories of its files are open */
 	int from_fd;
 
 	dev_t device, to_device;
@@ -146,9 +149,11 @@ static void sync_directory(struct copy *c, int fd, const char *path)
 static void leave(void *copy, const struct fsd_entry *e)
 {
 	struct copy *c = copy;
-	AUTO_CLOSE const int fd = TAKE_FD(c->to_fds[e->depth + 1]);
+	AUTO_CLOSE int fd = -1;
 	int rv;
 
+	fsd_batch_flush(c->batch);
+	fd = TAKE_FD(c->to_fds[e->depth + 1]);
 	assert(fd >= 0); /* the walk enters exactly the directories that enter() has opened */
 	/* An export updates an earlier copy. An import gives no directory of the mount to another owner. */
 	rv = c->own_data
@@ -241,6 +246,19 @@ static int copy_name(struct copy *c, struct fsd_entry *e)
 	return fsd_hard_links_note(&c->firsts, e->path, &e->st);
 }
 
+static void set_place(struct copy *c, const struct fsd_entry *e)
+{
+	c->place = (struct fsd_sink){.dir_fd = c->to_fds[e->depth], .progress = &c->progress};
+	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
+}
+
+/* False: the entry has to be copied alone. */
+static bool add_to_batch(struct copy *c, struct fsd_entry *e)
+{
+	return fsd_batch_takes(c->batch, e) && !fsd_entry_open(e) && !is_imported_database(c, e) &&
+	       !fsd_batch_add(c->batch, e);
+}
+
 static int copy_entry(void *copy, struct fsd_entry *e)
 {
 	struct copy *c = copy;
@@ -248,8 +266,11 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 
 	if (is_skipped(c, e->path))
 		return FSD_WALK_SKIP;
-	c->place = (struct fsd_sink){.dir_fd = c->to_fds[e->depth], .progress = &c->progress};
-	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
+	if (add_to_batch(c, e))
+		return 0;
+	if (!S_ISDIR(e->st.st_mode)) /* a side file depends on the files before it */
+		fsd_batch_flush(c->batch);
+	set_place(c, e);
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return copy_name(c, e);
 	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device, a socket or a pipe";
@@ -267,6 +288,31 @@ static void fail(void *copy, const char *path, int error)
 			  error == ESTALE	  ? "it is replaced faster than it can be copied"
 			  : error == ENAMETOOLONG ? "a path in it is too long"
 						  : strerror(error));
+}
+
+static int finish_batched(void *copy, struct fsd_entry *e, bool is_stored)
+{
+	struct copy *c = copy;
+
+	e->name = basename(e->path);
+	if (!e->depth) /* the walk may have ended */
+		e->dir_fd = c->from_fd;
+	if (!is_stored) {
+		set_place(c, e);
+		if (copy_file(c, e) && !faccessat(e->dir_fd, e->name, F_OK, AT_SYMLINK_NOFOLLOW))
+			fail(c, e->path, ESTALE);
+		return 0;
+	}
+	if (fsd_batch_matches(e, e->dir_fd, e->name) ||
+	    !fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
+		c->files++;
+		c->bytes += (uint64_t)e->st.st_size;
+	} else {
+		leave_out(c, e->path, "the copy differs from its source: " WRITER_ADVICE);
+	}
+	c->progress.passed += (uint64_t)e->st.st_size;
+	fsd_progress_show(&c->progress, 0);
+	return 0;
 }
 
 static int add_size(void *total, struct fsd_entry *e)
@@ -303,6 +349,7 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 		fsd_walk(&(struct fsd_walk){add_size, .fail = ignore, .ctx = &c->progress.total},
 			 from_fd);
 	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c}, from_fd);
+	fsd_batch_flush(c->batch);
 	json_decref(c->firsts);
 	sync_directory(c, to_fd, c->from);
 	fsd_progress_clear(&c->progress);
@@ -600,7 +647,7 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 
 	if (rv <= 0) {
 		leave_out(c, path, "the copy differs from its source: %s",
-			  rv ? strerror(-rv) : "check whether a program is writing to it");
+			  rv ? strerror(-rv) : WRITER_ADVICE);
 		return;
 	}
 	c->bytes += wrep_image_size(image);
@@ -732,7 +779,9 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount)
 			 .temp_fd = temp_fd,
 			 .file = import_file,
 			 .hard_link = import_hard_link};
+	AUTO_FREE struct fsd_batch *batch = fsd_batch_new(mount, to_fd, finish_batched, &c);
 
+	c.batch = batch;
 	fsd_client_node(mount->source, c.node);
 	if (temp_fd < 0)
 		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,

@@ -2,7 +2,7 @@
  *
  * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
  * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
- * stores the entries, each database as one transaction.
+ * stores the entries, each database as one transaction, and small new files in batches (batch.h).
  */
 #include <assert.h>
 #include <fcntl.h>
@@ -12,6 +12,7 @@
 #include <sys/file.h>
 #include <sys/statvfs.h>
 #include "backup/archive.h"
+#include "backup/batch.h"
 #include "backup/destination.h"
 #include "backup/hard_links.h"
 #include "backup/point_in_time.h"
@@ -35,6 +36,7 @@
 #define MARKER_LINE "\nline "
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
+#define QUESTION_BYTES 30000 /* the daemon takes no request above 32 KiB */
 
 /* What the first pass keeps of an entry. */
 struct member {
@@ -46,6 +48,7 @@ struct member {
 	struct timespec mtime;
 	bool is_database, lacks_target;
 	bool is_torn; /* it begins like a database, but its size does not fit its header */
+	bool is_new;  /* the mount has nothing at its path */
 	bool is_done; /* by the interrupted restore */
 };
 
@@ -68,6 +71,8 @@ struct restore {
 	struct member *members; /* sorted by path after the first pass */
 	size_t count, room;
 	json_t *firsts; /* of a tree: hard_links.h */
+	struct fsd_batch *batch;
+	size_t asked_end, admitted_end; /* of the members in the last question to the daemon */
 
 	unsigned present, obstacles, busy_looks;
 	uint64_t new_bytes, replaced_bytes;
@@ -271,14 +276,39 @@ static const char *contradiction(const struct restore *r, const struct member *m
 	return NULL;
 }
 
+static json_t *question_about(const struct member *m)
+{
+	return json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to", fsd_bytes_json(m->path),
+			 "bytes", fsd_number_json(m->bytes), "database", (int)m->is_database);
+}
+
+/* Asks about the next members too, so the calls must follow their order. False: this one needs a question of its own. */
+static bool is_admitted_with_others(struct restore *r, size_t index)
+{
+	json_auto_t *answer = NULL;
+	size_t bytes = 0;
+	json_t *files;
+
+	if (index < r->asked_end)
+		return index < r->admitted_end;
+	files = json_array();
+	for (r->asked_end = index; r->asked_end < r->count; r->asked_end++) {
+		json_auto_t *file = question_about(&r->members[r->asked_end]);
+
+		bytes += json_dumpb(file, NULL, 0, JSON_COMPACT) + 1;
+		if (bytes > QUESTION_BYTES || json_array_append(files, file))
+			break;
+	}
+	answer = fsd_client_ask(r->mount.source,
+				json_pack("{s:s, s:o}", "command", "admits_all", "files", files));
+	r->admitted_end = index + fsd_client_number(answer, "admitted");
+	return index < r->admitted_end;
+}
+
 /* A daemon that does not know this question refuses the file when it is written. */
 static int ask_daemon(const struct restore *r, const struct member *m)
 {
-	json_auto_t *answer =
-		fsd_client_ask(r->mount.source, json_pack("{s:s, s:o, s:o, s:b}", "command",
-							  "admits", "to", fsd_bytes_json(m->path),
-							  "bytes", fsd_number_json(m->bytes),
-							  "database", (int)m->is_database));
+	json_auto_t *answer = fsd_client_ask(r->mount.source, question_about(m));
 
 	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
 }
@@ -287,6 +317,8 @@ static const char *refusal(struct restore *r, const struct member *m)
 {
 	int rv;
 
+	if (is_admitted_with_others(r, (size_t)(m - r->members)))
+		return NULL;
 	while ((rv = ask_daemon(r, m)) == -EBUSY && r->busy_looks++ < BUSY_LOOKS)
 		usleep(BUSY_US);
 	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
@@ -303,12 +335,27 @@ static int look_up(const struct restore *r, const struct member *m, struct stat 
 	return fstatat(dir_fd, place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
 }
 
+/* A directory is judged before its content. */
+static bool is_in_new_directory(const struct restore *r, const struct member *m)
+{
+	const char *slash = strrchr(m->path, '/');
+	const struct member *directory;
+	char above[PATH_MAX];
+
+	if (!slash)
+		return false;
+	snprintf(above, sizeof(above), "%.*s", (int)(slash - m->path), m->path);
+	directory = find_member(r, above);
+	return directory && directory->is_new;
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
 static const char *obstacle(struct restore *r, struct member *m)
 {
 	struct stat st = {0}, source;
-	const int rv = look_up(r, m, &st);
+	const int rv = is_in_new_directory(r, m) ? -ENOENT : look_up(r, m, &st);
 
+	m->is_new = rv == -ENOENT;
 	if (rv && rv != -ENOENT)
 		return fsd_sink_why_not(rv, m->is_database);
 	r->new_bytes += is_linked(r, m) ? 0 : m->bytes;
@@ -682,6 +729,8 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
 	if (!rv && !m->is_done)
 		rv = uses_draft ? store_via_draft(r, m, &to, e) : fsd_sink_store(&to, e);
+	if (rv == -EEXIST && r->marker_fd >= 0 && fsd_batch_matches(e, dir_fd, to.name))
+		rv = 0; /* the last batch of a killed restore outlasts its lock */
 	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
 		rv = replicate(r, &to, m->path);
 	if (rv == -EIO && m->is_torn) {
@@ -741,13 +790,51 @@ static int store_hard_link(struct restore *r, const struct member *m)
 	return rv;
 }
 
+static int finish_batched(void *restore, struct fsd_entry *e, bool is_stored)
+{
+	struct restore *r = restore;
+
+	if (!is_stored)
+		return store_entry(r, find_member(r, e->path), e);
+	r->files++;
+	if (!r->tar) {
+		r->progress->passed += (uint64_t)e->st.st_size;
+		fsd_progress_show(r->progress, 0);
+	}
+	return 0;
+}
+
 static int store_member(void *restore, struct fsd_entry *e)
 {
-	const struct member *m = member_from(restore, e);
+	struct restore *r = restore;
+	const struct member *m = member_from(r, e);
 
 	if (!m)
 		return 0;
-	return is_linked(restore, m) ? store_hard_link(restore, m) : store_entry(restore, m, e);
+	if (m->is_new && !m->is_database && !m->first_name && fsd_batch_takes(r->batch, e)) {
+		int rv = fsd_entry_open(e);
+
+		if (!rv)
+			rv = fsd_batch_add(r->batch, e);
+		if (rv < 0)
+			fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
+		return rv ? FSD_WALK_STOP : 0;
+	}
+	/* A hard link or a side file depends on the files before it. */
+	if (!S_ISDIR(m->type) && fsd_batch_flush(r->batch))
+		return FSD_WALK_STOP;
+	return is_linked(r, m) ? store_hard_link(r, m) : store_entry(r, m, e);
+}
+
+/* Returns 0, or something else after a line. */
+static int store_members(struct restore *r)
+{
+	int rv;
+
+	r->batch = fsd_batch_new(&r->mount, r->mount_fd, finish_batched, r);
+	rv = read_source(r, "restoring", store_member) || fsd_batch_flush(r->batch);
+	free(r->batch);
+	return rv;
 }
 
 /* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
@@ -862,7 +949,7 @@ static int restore_source(struct restore *r)
 		return FSD_EXIT_FAILED;
 	fsd_client_node(r->mount.source, r->node);
 	fsd_each_name(r->mount_fd, remove_draft, r);
-	if (read_source(r, "restoring", store_member) || set_times(r) || record_origin(r)) {
+	if (store_members(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked ? "" : " with --force");

@@ -183,6 +183,19 @@ json_t *fsd_client_ask(const char *data, json_t *request)
 	return exchange(data, request, &error);
 }
 
+json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size)
+{
+	AUTO_CLOSE int fd = dial(data);
+	json_auto_t *consent = fd < 0 ? NULL : client_exchange(fd, request);
+
+	json_decref(request);
+	if (!consent || json_object_size(consent) ||
+	    send(fd, bytes, size, MSG_NOSIGNAL) != (ssize_t)size)
+		return NULL;
+	limit_wait(fd, 0);
+	return json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL);
+}
+
 json_t *fsd_client_brief_status(void)
 {
 	return json_pack("{s:s, s:b}", "command", "status", "brief", 1);

@@ -39,6 +39,10 @@ int fsd_client_is_regular(const char *data, const char *node, const char *path);
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
 json_t *fsd_client_unless_error(json_t *answer);
 
+/* As fsd_client_ask(), for a request whose `size` bytes follow when the daemon has agreed. Waits for the second answer without
+ * a time limit, as a call on the mount does. */
+json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size);
+
 /* A connection to that daemon for struct wrep_feed, without a line; -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);
 

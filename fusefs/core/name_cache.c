@@ -36,6 +36,8 @@
 
 #define ABSENT_MAX 65536U     /* missing names; the kernel does not tell when it drops one */
 #define LOOKUPS_BEFORE_KEPT 2 /* a call that removes or renames a name repeats its lookup once */
+#define SUSPEND_MS 1000
+#define SUSPEND_LOOK_US 200
 
 struct fsd_names fsd_names = {
 	.lock = PTHREAD_MUTEX_INITIALIZER,
@@ -327,6 +329,25 @@ bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 	return !slot->outdated && (!name || name->is_barring);
 }
 
+/* The recall voids the earlier looks, and later ones see the suspension. */
+bool fsd_name_cache_suspend(uint64_t dir_id)
+{
+	const uint64_t until_ms = rlog_clock_ms() + SUSPEND_MS;
+
+	slot_of(dir_id)->suspensions++;
+	while (!fsd_name_cache_recall(wrep_watch_slot(dir_id), WREP_ALL_NAMES, false)) {
+		if (rlog_clock_ms() >= until_ms)
+			return false;
+		usleep(SUSPEND_LOOK_US);
+	}
+	return true;
+}
+
+void fsd_name_cache_resume(uint64_t dir_id)
+{
+	slot_of(dir_id)->suspensions--;
+}
+
 void fsd_names_forget_inode(struct fsd_inode *inode)
 {
 	struct fsd_kept_name *name, *next;
@@ -387,6 +408,8 @@ struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 		return look;
 	look.recalls = slot_of(look.dir_id)->recalls;
 	look.side_changes = fsd_names.side_changes;
+	if (slot_of(look.dir_id)->suspensions)
+		return look;
 	watch = wrep_watch_look(fs->wrep, look.dir_id, fs->name_cache_ms);
 	look.is_watched = watch != WREP_UNWATCHED;
 	look.is_cached = watch == WREP_WATCHED_CACHED;

@@ -29,6 +29,10 @@ void fsd_name_cache_stop(struct fsd *fs);
 
 /* As `recall` of struct wrep_host. */
 bool fsd_name_cache_recall(unsigned slot, uint64_t name, bool is_urgent);
+/* The daemon is about to create a name in the directory, unknown to the kernel. The kernel keeps nothing of that directory until
+ * fsd_name_cache_resume(), which must follow in any case. False: it has not forgotten within a second. [a thread that may wait] */
+bool fsd_name_cache_suspend(uint64_t dir_id);
+void fsd_name_cache_resume(uint64_t dir_id);
 /* Is it a request of a worker of the name cache? Such a request must wait for nothing. */
 bool fsd_name_cache_is_own(fuse_req_t req);
 

@@ -58,6 +58,7 @@ struct dir {
 struct slot {
 	LIST_HEAD(, dir) dirs;
 	_Atomic uint32_t recalls;
+	_Atomic unsigned suspensions;
 	unsigned outdated; /* names and directories that the first step has yet to finish */
 	unsigned renames;  /* under way, out of its directories */
 	bool is_used;	   /* the kernel has got something under the present watch */

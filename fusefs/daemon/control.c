@@ -23,6 +23,7 @@
  *                                          {"page": 0, "damaged": false, ..., "more": [{...}, ...]}: see
  *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
  *                                          for each that was begun; it may be absent
+ *   {"command": "store", ...}              see store.h
  *   {"command": "archive", ...}            {}: see monitor/archives.c
  *   {"command": "origin", "members": B}    the cluster's origin: see fsd_ask_origin()
  *   anything that fails                    {"error": "one line"}
@@ -50,6 +51,7 @@
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
+#include "daemon/store.h"
 #include "node/secret.h"
 #include "node/stop.h"
 #include "node/values.h"
@@ -595,6 +597,22 @@ static json_t *answer_admits(struct fsd *fs, const char *name, const json_t *req
 	return json_pack("{s:i}", "refusal", -wrep_admits_copy(fs->wrep, name, bytes, is_database));
 }
 
+/* `files` are requests "admits". The answer counts those before the first refusal. */
+static json_t *answer_admits_all(struct fsd *fs, const json_t *files)
+{
+	size_t count = 0;
+
+	for (const json_t *file; (file = json_array_get(files, count)); count++) {
+		char *name = fsd_bytes_of(json_object_get(file, "to"));
+		json_auto_t *answer = name ? answer_admits(fs, name, file) : NULL;
+
+		free(name);
+		if (!answer || json_integer_value(json_object_get(answer, "refusal")))
+			break;
+	}
+	return json_pack("{s:i}", "admitted", (int)count);
+}
+
 static json_t *answer_token(struct fsd *fs, const json_t *request)
 {
 	const uint64_t minutes = fsd_number_of(json_object_get(request, "minutes"));
@@ -708,6 +726,10 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 				      (int)json_integer_value(json_object_get(request, "wanted")));
 	else if (!strcmp(command, "admits") && to)
 		reply = answer_admits(fs, to, request);
+	else if (!strcmp(command, "admits_all"))
+		reply = answer_admits_all(fs, json_object_get(request, "files"));
+	else if (!strcmp(command, "store"))
+		reply = fsd_store_answer(fs, request, caller->fd);
 	else if (!strcmp(command, "verify"))
 		reply = answer_verify(fs, to, request);
 	else

@@ -9,6 +9,8 @@
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
  * intact, and the rename can be repeated. For a lock file, step 3 is conditional (local/lock_file.h).
  *
+ * wrep_publish() takes steps 1 to 3 with content from memory.
+ *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
  * promotion in that slot.
@@ -26,16 +28,19 @@
 #include "base/work.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "kind/kind.h"
 #include "local/local.h"
 #include "local/lock_file.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
+#include "sqlite/names.h"
 #include "txn/proposal.h"
 #include "txn/unjournaled.h"
 #include "unnamed.h"
@@ -43,7 +48,6 @@
 
 #define SLICE_BYTES (1u << 20) /* are copied at once */
 #define AGAIN_MS 2	       /* between looks at whether a commit has been decided */
-#define STAGING_PREFIX ".~dqlitefs-staging-"
 #define STAGING_SIZE 64
 
 struct wrep_promotion {
@@ -54,6 +58,7 @@ struct wrep_promotion {
 	unsigned slot;
 	char staging[STAGING_SIZE];
 	struct wrep_file *local;   /* a reference; frozen */
+	const char *given;	   /* the content, if there is no local file */
 	struct stat st;		   /* of the local file */
 	char *content;		   /* room for a slice; of a symbolic link its target */
 	uint64_t copied_bytes;
@@ -85,7 +90,7 @@ static void proceed(struct wrep_promotion *p, int rc)
 
 bool wrep_promotion_is_staging(const char *path)
 {
-	return strncmp(path, STAGING_PREFIX, strlen(STAGING_PREFIX)) == 0;
+	return wrep_path_is_staging(path);
 }
 
 static void take_slot(struct wrep_promotion *p)
@@ -98,7 +103,7 @@ static void take_slot(struct wrep_promotion *p)
 	p->next = *at;
 	*at = p;
 	pthread_mutex_unlock(&p->w->lock);
-	snprintf(p->staging, sizeof p->staging, STAGING_PREFIX "%" PRIx64 "-%u", p->w->node_id,
+	snprintf(p->staging, sizeof p->staging, WREP_STAGING_PREFIX "%" PRIx64 "-%u", p->w->node_id,
 		 p->slot);
 }
 
@@ -121,7 +126,8 @@ static void finish(struct wrep_promotion *p, int result)
 
 	assert(result != WREP_PENDING);
 	free_slot(p);
-	wrep_local_thaw(p->local);
+	if (p->local)
+		wrep_local_thaw(p->local);
 	wrep_file_unref(p->local);
 	wrep_file_unref(p->staged);
 	free(p->content);
@@ -241,10 +247,20 @@ static void renamed(struct wrep_op *op, int result)
 		fail(p, result);
 		return;
 	}
-	wrep_lock_file_gone(p->w, p->from);
-	result = hand_over(p);
+	if (p->local) {
+		wrep_lock_file_gone(p->w, p->from);
+		result = hand_over(p);
+	}
 	close_staging(p);
 	finish(p, result);
+}
+
+static bool has_given_content(struct wrep_promotion *p)
+{
+	const size_t size = (size_t)p->st.st_size;
+
+	return wrep_file_read(p->staged, p->content, size + 1, 0) == (ssize_t)size &&
+	       memcmp(p->content, p->given, size) == 0;
 }
 
 /* Step 3. */
@@ -252,6 +268,8 @@ static void committed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
+	if (!result && p->given && !has_given_content(p))
+		result = -EIO;
 	/* As an open upload, a database keeps its handles. Those of an unnamed file cannot be SQLite's. */
 	if (result || !wrep_path_is_unnamed(p->from) || wrep_orphans_wait(p->w, p->rename.name))
 		close_staging(p);
@@ -356,6 +374,14 @@ static void copy(struct wrep_promotion *p)
 	wrep_queue_push(p->w->queue, &s->work);
 }
 
+static void write_given(struct wrep_promotion *p)
+{
+	const int rc = wrep_file_write(p->staged, p->given, (size_t)p->st.st_size, 0, then(p, written));
+
+	assert(rc != WREP_PENDING);
+	proceed(p, rc);
+}
+
 /* Step 2. `op->file` is open. */
 static void created(struct wrep_op *op, int result)
 {
@@ -376,6 +402,8 @@ static void created(struct wrep_op *op, int result)
 		committed(op, 0);
 	else if (!p->st.st_size)
 		proceed(p, wrep_file_setattr(p->staged, &times, then(p, committed)));
+	else if (p->given)
+		write_given(p);
 	else
 		copy(p);
 }
@@ -437,6 +465,57 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 		rc = prepare_content(p);
 	if (rc)
 		finish(p, rc);
+	else
+		create_staging(p);
+	return WREP_PENDING;
+}
+
+/* ---- content from memory ------------------------------------------------------------------------- */
+
+static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
+{
+	const char *path = file->path;
+	const size_t size = (size_t)file->st->st_size;
+
+	return (file->st->st_mode & ~(mode_t)0777) == S_IFREG && file->st->st_uid != (uid_t)-1 &&
+	       file->st->st_gid != (gid_t)-1 && wrep_names_path_valid(path, strlen(path)) &&
+	       !wrep_admits_copy(w, path, size, false) && !wrep_names_is_side(path) &&
+	       !wrep_name_is_for_local(w, path) && !wrep_orphans_wait(w, path) &&
+	       !wrep_path_is_staging(path) && !wrep_path_is_unnamed(path) &&
+	       (!size || wrep_first_bytes(file->content, size, 0) != WREP_CONTENT_DATABASE);
+}
+
+int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op)
+{
+	struct wrep_promotion *p;
+	struct wrep_file *there;
+	int rc;
+
+	if (!wrep_writers_may_begin(w))
+		return -EROFS;
+	if (!w->config.replicates_files || !wrep_has_preconditions(w) || !is_ordinary(w, file))
+		return -EOPNOTSUPP;
+	rc = wrep_lookup(w, file->path, &there);
+	if (!rc)
+		wrep_file_unref(there);
+	if (rc != -ENOENT)
+		return rc ? rc : -EEXIST;
+	p = calloc(1, sizeof *p);
+	if (!p)
+		return -ENOMEM;
+	p->asked = op;
+	p->w = w;
+	p->handle.flags = O_WRONLY;
+	p->st = *file->st;
+	p->st.st_atim = (struct timespec){.tv_nsec = UTIME_OMIT};
+	p->given = file->content;
+	p->content = malloc((size_t)p->st.st_size + 1);
+	take_slot(p);
+	rc = wrep_rename_entry(w, p->staging, file->path, RENAME_NOREPLACE, &p->rename);
+	if (!rc && p->rename.precondition.target_dir != file->dir_id)
+		rc = -ESTALE;
+	if (rc || !p->content)
+		finish(p, rc ? rc : -ENOMEM);
 	else
 		create_staging(p);
 	return WREP_PENDING;

@@ -103,7 +103,7 @@ def test_if_empty_restores_once_although_three_nodes_start_and_one_restore_is_ki
     for name, mode in (("a.db", "wal"), ("sub/plain", "delete"), ("z.db", "wal")):
         sql(node, name, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(300000))")
     for i in range(10):
-        node.path(f"sub/{i}").write_bytes(os.urandom(200_000))
+        node.path(f"sub/{i}").write_bytes(os.urandom(300_000))  # too large for a batch
     archive = archive_of(workspace, node)
     succeeds("backup", node.mnt, file)
     cluster.wait_follows()

@@ -1,0 +1,32 @@
+/* Gathers small new files for a mount, and has its daemon store them together (daemon/store.h). One thread. */
+#ifndef FUSEFS_BACKUP_BATCH_H
+#define FUSEFS_BACKUP_BATCH_H
+
+#include "backup/walk.h"
+#include "mount/mountinfo.h"
+
+struct fsd_batch;
+
+/* Gets each file in the order of its addition, as an entry that is open and has no name. It keeps `dir_fd` and `depth`. A file
+ * that is not stored is left to this function. Returns 0, or FSD_WALK_STOP, which drops the files after it. */
+typedef int fsd_batch_fn(void *ctx, struct fsd_entry *e, bool is_stored);
+
+/* `root_fd` is the top of `mount`, which must outlive the batch. Release it with free(). NULL: out of memory, or the mount takes
+ * no batches. The functions below accept NULL. */
+struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
+				fsd_batch_fn *finish, void *ctx);
+
+/* Is the entry a small regular file with one name, without extended attributes, and not named like a side file? */
+bool fsd_batch_takes(const struct fsd_batch *b, const struct fsd_entry *e);
+
+/* Reads such an entry, which is open, into the batch. A full batch is flushed first. Returns 0; FSD_WALK_STOP; -ESTALE if the
+ * file's size has changed; or -errno. */
+int fsd_batch_add(struct fsd_batch *b, struct fsd_entry *e);
+
+/* Stores and finishes all files. Returns 0 or FSD_WALK_STOP. */
+int fsd_batch_flush(struct fsd_batch *b);
+
+/* Is `e` an entry of a batch, and does the file `name` in the directory `dir_fd` have exactly its content? */
+bool fsd_batch_matches(const struct fsd_entry *e, int dir_fd, const char *name);
+
+#endif

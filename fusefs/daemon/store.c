@@ -1,0 +1,166 @@
+/* See store.h. The request's thread starts all files, and waits until walrepl has ended the last. */
+#include "daemon/store.h"
+
+#include <poll.h>
+#include <semaphore.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include "core/inode.h"
+#include "core/name_cache.h"
+#include "mount/place.h"
+#include "node/stop.h"
+#include "node/values.h"
+#include "scope.h"
+#include "unnamed.h"
+#include "watched.h"
+#include "whole.h"
+
+#define SILENCE_MS 5000 /* of a command that has announced files */
+/* Each file takes two descriptors, and applications must not run out of them. */
+#define DESCRIPTORS_MIN (32L * FSD_STORE_FILES_MAX)
+
+struct file {
+	struct wrep_op op; /* first */
+	struct batch *batch;
+	const char *path, *content;
+	struct stat st;
+	uint64_t dir_id;
+	bool suspends_cache, is_stored;
+};
+
+struct batch {
+	_Atomic unsigned references; /* the request, and each file that is under way */
+	_Atomic unsigned unfinished;
+	sem_t finished;
+	unsigned count;
+	struct file files[FSD_STORE_FILES_MAX];
+	char bytes[];
+};
+
+static void unref(struct batch *b)
+{
+	if (atomic_fetch_sub(&b->references, 1) != 1)
+		return;
+	sem_destroy(&b->finished);
+	free(b);
+}
+
+static int wait_for_command(void *arg, int fd, short events)
+{
+	return poll(&(struct pollfd){fd, events, 0}, 1, SILENCE_MS) ? 0 : -ETIMEDOUT;
+}
+
+/* False: the bytes are no list of files. */
+static bool decode(struct batch *b, size_t size)
+{
+	const char *at = b->bytes, *end = at + size;
+	struct fsd_store_header h;
+
+	while ((size_t)(end - at) > sizeof h && b->count < FSD_STORE_FILES_MAX) {
+		const char *path = at + sizeof h, *nul = memchr(path, 0, (size_t)(end - path));
+
+		memcpy(&h, at, sizeof h);
+		if (!nul || nul - path > WREP_PATH_MAX || h.content_bytes >= (size_t)(end - nul) ||
+		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S)
+			return false;
+		b->files[b->count++] = (struct file){.batch = b,
+						     .path = path,
+						     .content = nul + 1,
+						     .st = {.st_mode = h.mode,
+							    .st_uid = h.uid,
+							    .st_gid = h.gid,
+							    .st_size = h.content_bytes,
+							    .st_mtim = {h.mtime_s, h.mtime_ns}}};
+		at = nul + 1 + h.content_bytes;
+	}
+	return b->count && at == end;
+}
+
+static void ended(struct wrep_op *op, int result)
+{
+	struct file *f = (struct file *)op;
+	struct batch *b = f->batch;
+
+	f->is_stored = !result;
+	if (f->suspends_cache)
+		fsd_name_cache_resume(f->dir_id);
+	if (atomic_fetch_sub(&b->unfinished, 1) == 1)
+		sem_post(&b->finished);
+	unref(b);
+}
+
+/* Returns WREP_PENDING or -errno; -ETIMEDOUT if the kernel has not forgotten the directory. */
+static int start(struct fsd *fs, struct file *f)
+{
+	const char *slash = strrchr(f->path, '/');
+	char above[WREP_PATH_MAX + 1];
+	struct wrep_dir *dir = NULL;
+	int rv;
+
+	(void)snprintf(above, sizeof above, "%.*s", slash ? (int)(slash - f->path) : 0, f->path);
+	if (fsd_is_hidden(FUSE_ROOT_ID, f->path) ||
+	    (slash && wrep_dir_lookup(fs->wrep, above, &dir)))
+		return -ENOENT;
+	f->dir_id = wrep_dir_id(dir);
+	wrep_dir_unref(dir);
+	f->suspends_cache = true;
+	if (!fsd_name_cache_suspend(f->dir_id))
+		return -ETIMEDOUT;
+	f->op.done = ended;
+	wrep_paths_hold(fs->wrep);
+	rv = wrep_publish(fs->wrep,
+			  &(struct wrep_whole_file){f->path, f->dir_id, &f->st, f->content},
+			  &f->op);
+	wrep_paths_let_go(fs->wrep);
+	return rv;
+}
+
+/* False: the daemon stops. Files that wait for disk space end only with walrepl, which stops after this thread. */
+static bool store_all(struct fsd *fs, struct batch *b)
+{
+	struct timespec until;
+	int rv = 0;
+
+	b->references += b->count;
+	b->unfinished = b->count;
+	for (unsigned i = 0; i < b->count; i++) {
+		if (rv != -ETIMEDOUT)
+			rv = start(fs, &b->files[i]);
+		if (rv != WREP_PENDING)
+			ended(&b->files[i].op, rv);
+	}
+	do {
+		clock_gettime(CLOCK_REALTIME, &until);
+		until.tv_sec++;
+		rv = sem_timedwait(&b->finished, &until);
+	} while (rv && !fsd_stop_is_asked(fs->stop));
+	return !rv;
+}
+
+json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
+{
+	const struct rlog_waiter waiter = {.wait = wait_for_command};
+	const uint64_t size = fsd_number_of(json_object_get(request, "bytes"));
+	const uint64_t device = fsd_number_of(json_object_get(request, "device"));
+	json_t *stored = NULL;
+	struct batch *b;
+
+	if (size > FSD_STORE_BYTES_MAX || device != fsd_place_device(fs->place) ||
+	    sysconf(_SC_OPEN_MAX) < DESCRIPTORS_MIN)
+		return json_pack("{s:s}", "error", "write these files through the mount");
+	b = calloc(1, sizeof *b + size);
+	if (!b)
+		return NULL;
+	b->references = 1;
+	sem_init(&b->finished, 0, 0);
+	if (!rlog_send_whole(fd, "{}", 2, &waiter) &&
+	    !rlog_receive_whole(fd, b->bytes, size, &waiter) && decode(b, size) && store_all(fs, b))
+		stored = json_array();
+	for (unsigned i = 0; stored && i < b->count; i++)
+		json_array_append_new(stored, json_boolean(b->files[i].is_stored));
+	unref(b);
+	return stored ? json_pack("{s:o}", "stored", stored)
+		      : json_pack("{s:s}", "error",
+				  "not a list of files, or the daemon is stopping");
+}

@@ -1,0 +1,37 @@
+/* The control request "store", by which `restore` and `import` create many small files at once (backup/batch.h).
+ *
+ * The kernel locks a directory while it creates a file, so through the mount each file waits for Raft alone. These files go to
+ * walrepl directly, and share their round trips and disk writes.
+ *
+ *	-> {"command": "store", "device": minor number of the mount, "bytes": N}
+ *	<- {}, or an error if the daemon takes no files
+ *	-> N bytes; for each file | struct fsd_store_header | path, with its NUL | content |
+ *	<- {"stored": [true, false, ...]}
+ *
+ * A stored file is on a majority, and has been read back. The command writes any other file through the mount, which waits for
+ * a leader and reports errors. No file is replaced, and none has its name before it is complete.
+ */
+#ifndef FUSEFS_DAEMON_STORE_H
+#define FUSEFS_DAEMON_STORE_H
+
+#include <jansson.h>
+#include <stdint.h>
+
+/* walrepl leaves so many idle files unsynced. One that is synced before its rename is synced twice. */
+#define FSD_STORE_FILES_MAX 32U
+#define FSD_STORE_BYTES_MAX (2U << 20)
+
+/* In the byte order of the machine, at any alignment. */
+struct fsd_store_header {
+	int64_t mtime_s, mtime_ns;
+	uint32_t mode, uid, gid;
+	uint32_t content_bytes;
+};
+_Static_assert(sizeof(struct fsd_store_header) == 32, "another release may read it");
+
+struct fsd;
+
+/* Serves the request on the connection `fd`. Returns the last answer, or NULL when out of memory. [a thread that may wait] */
+json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd);
+
+#endif

@@ -1,0 +1,145 @@
+"""`restore` and `import` hand small new files to the daemon in batches."""
+
+import os
+import shutil
+import subprocess
+import time
+
+import pytest
+from copies import describe, dqlitefs, empty, fails, make_database, succeeds
+from harness import LEVEL, PROGRAM, Cluster, Workspace, run, until
+from test_copies_checks import pack
+
+FILES = 140  # several batches
+CONTENT = {f"f{i:03}": os.urandom(i * 20 + 1) for i in range(FILES)}
+
+
+def started(workspace):
+    cluster = Cluster(workspace, 3).start()
+    cluster.wait_follows()
+    until("the newest level", lambda: all(node.status()["format"]["needed"] == LEVEL for node in cluster.nodes))
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Workspace() as workspace:
+        yield started(workspace)
+
+
+@pytest.fixture
+def node(cluster):
+    empty(cluster.followers()[0].mnt)
+    return cluster.followers()[0]
+
+
+def fill(folder, count):
+    folder.mkdir(parents=True)
+    for i, name in enumerate(list(CONTENT)[:count]):
+        path = folder / name
+        path.write_bytes(CONTENT[name][1:])
+        os.chown(path, i % 3, i % 5)
+        path.chmod(0o600 | i % 64)
+        os.utime(path, (1000 + i, 2000 + i))
+    return folder
+
+
+def files_of(folder):
+    return {path.name: path.read_bytes() for path in folder.iterdir()}
+
+
+def count_calls(node, trace, *words):
+    """The system calls on the mount, and the connections to the daemon."""
+    before = node.status()["commit_index"]
+    result = run(["strace", "-y", "-o", trace, PROGRAM, *words, node.mnt], 90)
+    assert result.code == 0 and f"{FILES} other files" in result.out, result
+    assert (node.status()["commit_index"] - before) // FILES == 6, "three entries for a file, each with its tag"
+    return sum(f"<{node.mnt}" in line or line.startswith("connect(") for line in trace.read_text().splitlines())
+
+
+def test_small_files_cost_no_call_of_their_own(cluster, node, tmp_path):
+    source, backup = fill(tmp_path / "source/sub", FILES).parent, tmp_path / "a.tar"
+    os.utime(source / "sub", (5, 5))
+
+    def check():
+        for each in cluster.nodes:
+            times = [each.path(f"sub/{name}").stat().st_mtime for name in CONTENT]
+            assert times == list(range(2000, 2000 + FILES))
+            assert describe(each.mnt) == describe(source) and each.path("sub").stat().st_mtime == 5
+
+    assert count_calls(node, tmp_path / "trace", "import", source) < FILES / 2
+    check()
+    succeeds("backup", node.mnt, backup)
+    shutil.rmtree(node.path("sub"))
+    assert count_calls(node, tmp_path / "trace", "restore", backup) < FILES / 2
+    check()
+
+
+def test_kernel_forgets_the_missing_names_and_the_listing(cluster, node, tmp_path):
+    source = fill(tmp_path / "source", 3)
+    for _ in range(40):  # a node caches a directory after a quiet second
+        assert not any(files_of(each.mnt) or each.path("f001").exists() for each in cluster.nodes)
+        time.sleep(0.05)
+    succeeds("import", source, node.mnt)
+    for each in cluster.nodes:
+        assert each.path("f001").exists() and files_of(each.mnt) == files_of(source)
+
+
+def test_files_with_rules_of_their_own_keep_them(cluster, node, tmp_path):
+    source = fill(tmp_path / "source", 6)
+    make_database(source / "f002.db", ["row"])
+    (source / "f003.pid").write_text("1")
+    (source / "f004").chmod(0o4755)
+    (source / "link").hardlink_to(source / "f005")
+    node.path("f001").write_text("of an application")
+    node.path("f000").mkdir()
+    result = fails("left out f001: the mount has another file", "import", source, node.mnt)
+    assert "left out f000" in result.err and node.path("f000").is_dir()
+    node.path("f000").rmdir()
+    assert "f003.pid was imported as a local file" in result.err and "1 database and 6 other files" in result.out
+    assert node.path("f001").read_text() == "of an application" and not cluster.leader().path("f003.pid").exists()
+    node.path("f001").unlink()
+    succeeds("import", source, node.mnt)
+    assert describe(node.mnt) == describe(source) and node.path("link").stat().st_nlink == 2
+
+
+@pytest.mark.parametrize("option", ["ro", "rw"])
+def test_bind_mount_keeps_its_directory_and_its_mode(node, tmp_path, option):
+    source, point = fill(tmp_path / "source", 3), fill(tmp_path / "point", 0)
+    node.path("sub").mkdir()
+    script = f'mount -o bind,{option} "$1" "$2" && echo bound && "$3" import "$4" "$2"'
+    bound = node.mnt if option == "ro" else node.path("sub")
+    result = run(["unshare", "-m", "sh", "-c", script, "sh", bound, point, PROGRAM, source], 60)
+    assert "bound" in result.out and result.code == (option == "ro"), result
+    assert os.listdir(node.mnt) == ["sub"]
+
+
+def test_killed_restore_is_continued_beside_its_last_batch(node, tmp_path):
+    words = "restore", pack(tmp_path / "a.tar", CONTENT), node.mnt, "--if-empty"
+    trace = ["strace", "-o", tmp_path / "trace", "--trace=setsockopt"]
+    assert run([*trace, PROGRAM, *words], 90).code == 0
+    calls = (tmp_path / "trace").read_text().splitlines()
+    sent = next(i for i, call in enumerate(calls, 1) if "\\0" * 16 in call)  # it lifts the time limit for the answer
+    empty(node.mnt)
+    assert run([*trace, f"--inject=setsockopt:signal=KILL:when={sent}", PROGRAM, *words], 90).code != 0
+    succeeds(*words)
+    assert files_of(node.mnt) == CONTENT
+
+
+@pytest.mark.parametrize("victim", ["own", "leader"])
+def test_killed_daemon_leaves_only_complete_files(workspace, tmp_path, victim):
+    cluster = started(workspace)
+    leader, (node, other) = cluster.leader(), cluster.followers()
+    words = "restore", pack(tmp_path / "a.tar", CONTENT), node.mnt, "--force"
+    process = subprocess.Popen([PROGRAM, *words])
+    workspace.children.append(process)
+    until("the first file", lambda: set(os.listdir(node.data)) - {".dqlitefs"}, pause=0.001)
+    (node if victim == "own" else leader).kill9()
+    code = process.wait(90)
+    cluster.restart_dead()
+    cluster.wait_follows()
+    found = {name: data for name, data in files_of(other.mnt).items() if name in CONTENT}
+    assert found.items() <= CONTENT.items() and (code or found == CONTENT)
+    assert dqlitefs(*words).code == 0 and files_of(other.mnt) == CONTENT
+    cluster.wait_equal()
+    assert other.status()["files"]["count"] == FILES, "no staging file is left"
