@@ -5,6 +5,21 @@
 #include <stdlib.h>
 #include <string.h>
 #include "loop/loop.h"
+#include "plug.h"
+
+static _Thread_local bool is_plugged;
+
+void rlog_plug(void)
+{
+	is_plugged = true;
+}
+
+void rlog_unplug(struct rlog *l)
+{
+	is_plugged = false;
+	if (atomic_load(&l->inbox.submitted) != NULL)
+		rlog_loop_wake(l);
+}
 
 void rlog_submit(struct rlog *l, struct rlog_request *req)
 {
@@ -15,7 +30,9 @@ void rlog_submit(struct rlog *l, struct rlog_request *req)
 		req->next = head;
 	while (!atomic_compare_exchange_weak(&l->inbox.submitted, &head, req));
 	if (!atomic_load(&l->inbox.dead)) {
-		rlog_loop_wake(l);
+		if (!is_plugged)
+			rlog_loop_wake(l);
+		is_plugged = false;
 		return;
 	}
 	/* The loop has stopped. The thread that takes a request off the stack ends it. */

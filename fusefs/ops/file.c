@@ -27,17 +27,23 @@
 #include "core/shm.h"
 #include "node/log.h"
 #include "node/process.h"
+#include "plug.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
  * to be told to the other nodes then, whoever has got the lead since. */
 static int start_flush(struct fsd_pend *pend)
 {
 	struct wrep_file *file = pend->handle->inode->file;
+	struct rlog *log = wrep_log(pend->fs->wrep);
+	int rv;
 
 	if (wrep_handle_may_write(pend->op.handle) && wrep_file_is_ordinary(file))
 		pend->request.waits_ms = WREP_WAITS_LONG;
 	fsd_fcntl_closing(pend);
-	return wrep_file_flush(file, &pend->op);
+	rlog_plug(); /* a new file's attributes and its content are two entries */
+	rv = wrep_file_flush(file, &pend->op);
+	rlog_unplug(log);
+	return rv;
 }
 
 static int start_fsync(struct fsd_pend *pend)
