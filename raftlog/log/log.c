@@ -27,6 +27,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/random.h>
 #include "log/index.h"
 #include "log/meta.h"
@@ -625,6 +626,7 @@ static int next_segment(struct rlog_log *l, size_t record_bytes)
 
 #define WRITE_BYTES (4u << 20) /* records in one write, unless one alone is larger */
 #define STAGE_KEEP (WRITE_BYTES + 2 * RLOG_BLOCK)
+#define HUGE_PAGE_BYTES ((size_t)2 << 20)
 
 /* ---- writing ------------------------------------------------------------------------------ */
 
@@ -706,6 +708,18 @@ static uint64_t choose_batch(struct rlog_log *l, size_t *bytes)
 	return last;
 }
 
+/* A direct write hands each run of physical pages to the disk separately, so a large one is much faster from huge pages. */
+static uint8_t *stage_alloc(size_t bytes)
+{
+	const size_t huge_bytes = bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES;
+	const size_t unit = huge_bytes ? HUGE_PAGE_BYTES : RLOG_BLOCK;
+	uint8_t *stage = aligned_alloc(unit, (bytes + unit - 1) / unit * unit);
+
+	if (stage && huge_bytes)
+		(void)madvise(stage, huge_bytes, MADV_HUGEPAGE); /* small pages work too */
+	return stage;
+}
+
 /* Reserves memory to stage `need` bytes. Returns 0 or -ENOMEM. */
 static int stage_reserve(struct rlog_log *l, size_t need)
 {
@@ -721,7 +735,7 @@ static int stage_reserve(struct rlog_log *l, size_t need)
 		room = STAGE_KEEP;
 	if (room < need)
 		room = need;
-	bigger = aligned_alloc(RLOG_BLOCK, room);
+	bigger = stage_alloc(room);
 	if (!bigger)
 		return -ENOMEM;
 	if (l->write.stage)

@@ -2,12 +2,13 @@
 
 import hashlib
 import os
+import re
 import subprocess
 import time
 
 import pytest
 from conftest import preloaded
-from harness import Cluster, Connection, Node, run, sql, until
+from harness import Cluster, Connection, Node, read_proc, run, sql, until
 
 MIB = 1 << 20
 
@@ -96,6 +97,33 @@ def test_replacing_appending_and_overwriting_give_the_same_bytes_everywhere(work
             file.write(piece)
         content[offset:None if mode == "wb" else offset + count] = piece
         assert {digest(node) for node in cluster.nodes} == {hashlib.md5(content).hexdigest()}, f"step {i}"
+
+
+def test_each_byte_goes_to_the_temporary_file_the_log_and_its_place(workspace):
+    """Without io_uring the kernel counts the writes of the Raft log too."""
+    node = Node(workspace, "n1", options=["--io-uring=off", "--log-size", "1G"]).start()
+
+    def written_mib():
+        return int(re.search(rb"wchar: (\d+)", read_proc(node.process.pid, "io"))[1]) / MIB
+
+    node.path("first").write_bytes(os.urandom(MIB) * 20)  # uses up the segments that were filled with zeros
+    before = written_mib()
+    node.path("large").write_bytes(os.urandom(MIB) * 32)
+    assert 32 < written_mib() - before < 3.1 * 32
+
+
+@pytest.mark.skipif(not os.path.exists("/sys/kernel/mm/transparent_hugepage"), reason="the kernel has no huge pages")
+def test_only_large_writes_of_the_log_ask_for_huge_pages(workspace):
+    node = Node(workspace, "n1").start()
+
+    def huge_mib():
+        areas = re.findall(rb"^Size: +(\d+).*?^VmFlags:(.*?)$", read_proc(node.process.pid, "smaps"), re.M | re.S)
+        return sum(int(kib) for kib, flags in areas if b"hg" in flags.split()) / 1024
+
+    node.path("small").write_bytes(os.urandom(100_000))
+    assert huge_mib() == 0
+    node.path("large").write_bytes(os.urandom(MIB) * 32)
+    assert 2 <= huge_mib() <= 10  # an allocator may keep the outgrown buffers
 
 
 def test_space_that_was_reserved_for_a_commit_is_free_after_a_crash(workspace):
