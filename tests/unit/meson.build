@@ -57,6 +57,7 @@ unit_tests = {
   'test_raftlog_server_snapshot': [raftlog_inside],
   'test_raftlog_snapshot': [raftlog_inside],
   'test_raftlog_pace': [raftlog_inside],
+  'test_raftlog_plug': [raftlog_inside],
   'test_raftlog_thrift': [raftlog_inside],
   'test_raftlog_token': [raftlog],
   'test_raftlog_transfer': [raftlog_inside],
