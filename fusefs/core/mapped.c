@@ -1,7 +1,8 @@
 /* The kernel tells the daemon neither of a mapping nor of a dirty page, and writes nothing back at an unlock. So the daemon
  * finds the mappings in /proc, opens each file through the mount and calls fsync. The pages stay in the cache.
  *
- * Each step may wait for a request, and fsync waits for the delegation. So each call has a thread of its own.
+ * Each step may wait for a request, and fsync waits for the delegation. So each call has a thread of its own,
+ * unless no regular file is open for writing. A mapping that can be written keeps such a handle open.
  */
 #include "core/mapped.h"
 
@@ -18,6 +19,8 @@
 #include "core/inode.h"
 #include "guarded.h"
 #include "mount/place.h"
+
+#define HANDLES_MAX 1024 /* with more, a thread is faster than a look at each */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
 static pthread_cond_t ended = PTHREAD_COND_INITIALIZER;
@@ -44,6 +47,17 @@ static bool is_regular(const struct fsd_pend *pend, uint64_t number)
 	}
 	fsd_leave(pend->fs);
 	return is;
+}
+
+static bool may_have_dirty_pages(const struct fsd_pend *pend)
+{
+	struct fsd_open_handle handle;
+	uint64_t number = 0;
+
+	while (fsd_handles_next(pend->fs, &number, &handle))
+		if (number > HANDLES_MAX || (handle.is_writable && is_regular(pend, handle.inode)))
+			return true;
+	return false;
 }
 
 /* 0 or -errno. */
@@ -122,10 +136,15 @@ static void *job_main(void *arg)
 void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 		       void (*next)(struct fsd_pend *pend, int result))
 {
-	struct job *job = malloc(sizeof(*job));
+	struct job *job;
 	pthread_t thread;
 	int rv = -ENOMEM;
 
+	if (!may_have_dirty_pages(pend)) {
+		next(pend, 0);
+		return;
+	}
+	job = malloc(sizeof(*job));
 	if (job) {
 		*job = (struct job){pend, process, next};
 		pthread_mutex_lock(&lock);
