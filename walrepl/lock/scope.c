@@ -111,6 +111,12 @@ static bool is_same_file(const struct wrep_flock *a, const struct wrep_flock *b)
 	       (f->kind == WREP_DB && g->kind == WREP_DB && f->db->id == g->db->id);
 }
 
+/* A lost lock that may be regained counts too, or the leader would not learn of its rival. */
+static bool sets_scope(const struct wrep_flock_claim *c)
+{
+	return c->state == WREP_FLOCK_LOST ? c->held.serial > 0 : c->state != WREP_FLOCK_NONE;
+}
+
 void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l)
 {
 	if (l->is_lease) {
@@ -123,9 +129,7 @@ void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l)
 	l->claim.is_local = !l->id || !wrep_flocks_span_nodes(l->w);
 	l->claim.file = l->claim.is_local ? l->number : l->id;
 	WREP_EACH_FLOCK(other, all) {
-		if (!other->is_lease && is_same_file(l, other) &&
-		    other->claim.state != WREP_FLOCK_NONE &&
-		    other->claim.state != WREP_FLOCK_LOST) {
+		if (!other->is_lease && is_same_file(l, other) && sets_scope(&other->claim)) {
 			l->claim.is_local = other->claim.is_local;
 			l->claim.file = other->claim.file;
 		}
