@@ -83,12 +83,23 @@ bool rlog_may_have_successor(struct rlog *l)
 	return atomic_load(&l->sync.may_have_successor);
 }
 
-bool rlog_sync(struct rlog *l, struct rlog_sync *sync)
+uint64_t rlog_members_index(struct rlog *l)
+{
+	return atomic_load(&l->sync.members_index);
+}
+
+bool rlog_is_synced(struct rlog *l)
 {
 	const uint64_t until_ms = atomic_load(&l->sync.until_ms);
+
+	return until_ms == UINT64_MAX || (until_ms != 0 && rlog_clock_ms() < until_ms);
+}
+
+bool rlog_sync(struct rlog *l, struct rlog_sync *sync)
+{
 	struct rlog_sync *next;
 
-	if (until_ms == UINT64_MAX || (until_ms != 0 && rlog_clock_ms() < until_ms))
+	if (rlog_is_synced(l))
 		return true;
 	next = atomic_load_explicit(&l->inbox.syncs, memory_order_relaxed);
 	do

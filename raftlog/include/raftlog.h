@@ -321,6 +321,11 @@ struct rlog_sync {
  * that has delivered all of it, or the log needs less than RLOG_FORMAT_DELEGATIONS. A leader relies on having heard a
  * majority within the election timeout. [any thread, under any lock that `done` does not take] */
 bool rlog_sync(struct rlog *log, struct rlog_sync *sync);
+/* Would rlog_sync() return true now? [any thread, under any lock] */
+bool rlog_is_synced(struct rlog *log);
+
+/* The index of the last entry that has changed the members or their roles, committed or not. [any thread, under any lock] */
+uint64_t rlog_members_index(struct rlog *log);
 
 /* Has this leader asked another node to take over, which may have done so unnoticed? [any thread, under any lock] */
 bool rlog_may_have_successor(struct rlog *log);

@@ -375,6 +375,7 @@ static void publish_synced(struct rlog *l)
 {
 	atomic_store(&l->sync.until_ms, rlog_server_synced_until(l->server));
 	atomic_store(&l->sync.may_have_successor, rlog_server_may_have_successor(l->server));
+	atomic_store(&l->sync.members_index, rlog_server_members_index(l->server));
 }
 
 static void turn(struct rlog *l)

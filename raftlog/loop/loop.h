@@ -92,6 +92,7 @@ struct rlog {
 	struct {
 		_Atomic uint64_t until_ms; /* rlog_server_synced_until(), as last published */
 		_Atomic bool may_have_successor;
+		_Atomic uint64_t members_index;
 	} sync;
 
 	pthread_mutex_t lock;

@@ -662,3 +662,10 @@ bool rlog_server_amnesia_tick(struct rlog_server *s)
 			return take_out(s, &s->peers[i]);
 	return false;
 }
+
+uint64_t rlog_server_members_index(const struct rlog_server *s)
+{
+	const uint64_t uncommitted = s->raft.configuration_uncommitted_index;
+
+	return uncommitted != 0 ? uncommitted : s->raft.configuration_committed_index;
+}

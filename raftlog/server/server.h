@@ -108,7 +108,8 @@ void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync);
 /* Until that time, or the next event, a sync has nothing to wait for. 0: it has. */
 uint64_t rlog_server_synced_until(const struct rlog_server *s);
 bool rlog_server_may_have_successor(
-	const struct rlog_server *s); /* see rlog_may_have_successor() */
+	const struct rlog_server *s);				 /* see rlog_may_have_successor() */
+uint64_t rlog_server_members_index(const struct rlog_server *s); /* see rlog_members_index() */
 void rlog_server_resume(struct rlog_server *s);
 uint64_t rlog_server_delivered(const struct rlog_server *s); /* the last entry */
 

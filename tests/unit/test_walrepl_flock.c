@@ -10,7 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "lock/protocol.h"
+#include "lock/flock.h"
 
 #define NODES 3
 #define CLAIMS 3
@@ -46,7 +46,8 @@ static struct {
 	struct node nodes[NODES];
 	uint64_t seed, random, now_ms, term, previous_term, leader;
 	unsigned loss_permille;
-	bool has_ranges;
+	bool has_ranges, has_few_writers;
+	struct wrep_flock_log log;
 	unsigned grants, losses, returns, messages;
 } world;
 
@@ -135,12 +136,18 @@ static void stop_node(struct node *n)
 	wrep_flock_table_clear(&n->claims.local);
 }
 
+static struct wrep_flock_log describe_log(void *ctx)
+{
+	return world.log;
+}
+
 static void start_node(struct node *n)
 {
 	n->term = n->leader = 0;
 	n->session = (struct wrep_session){.wire = {post, n}, .id = below(1u << 30) << 20};
 	n->sessions = (struct wrep_sessions){0};
 	n->leads = (struct wrep_flock_leader){.sessions = &n->sessions,
+					      .log = describe_log,
 					      .history = &n->history,
 					      .lease_ms = LEASE_MS};
 	n->claims = (struct wrep_flock_claims){.session = &n->session,
@@ -259,6 +266,7 @@ static void begin_world(uint64_t seed)
 {
 	memset(&world, 0, sizeof world);
 	world.seed = world.random = seed;
+	world.log.members_index = 1;
 	for (unsigned i = 0; i < NODES; i++) {
 		world.nodes[i].id = i + 1;
 		world.nodes[i].clock_offset_ms = 1 + below(1000000);
@@ -533,6 +541,81 @@ static void leader_grants_nothing_before_its_first_commit(void **state)
 	assert_int_equal(result_of(3), 0);
 }
 
+/* The first node goes on as a leader that is cut off. */
+static void fail_over(void)
+{
+	world.nodes[0].cut_until_ms = UINT64_MAX;
+	elect(&world.nodes[2], &world.nodes[1]);
+}
+
+static void after_a_failover_only_a_lock_that_may_conflict_waits(void **state)
+{
+	ask(0, 8, EXCLUSIVE);
+	ask(2, 7, EXCLUSIVE);
+	release(2);
+	run_ms(LEASE_MS);
+	fail_over();
+	assert_int_equal(ask_and_wait(1, EXCLUSIVE), NO_RESULT);
+	ask(4, 8, SHARED);
+	ask(5, 9, EXCLUSIVE);
+	assert_int_equal(ask_and_wait(3, SHARED | TRY), 0);
+	assert_int_equal(result_of(4), NO_RESULT);
+	assert_int_equal(result_of(5), NO_RESULT);
+}
+
+static void first_lock_ever_does_not_wait_after_a_failover(void **state)
+{
+	fail_over();
+	assert_int_equal(ask_and_wait(3, SHARED), 0);
+}
+
+static void shared_lock_waits_if_the_only_witness_was_restarted(void **state)
+{
+	world.nodes[2].cut_until_ms = world.now_ms + 400;
+	assert_int_equal(ask_and_wait(0, EXCLUSIVE), 0);
+	stop_node(&world.nodes[1]);
+	start_node(&world.nodes[1]);
+	fail_over();
+	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
+}
+
+static void shared_lock_waits_if_the_members_have_changed(void **state)
+{
+	world.log.members_index++;
+	fail_over();
+	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
+}
+
+static void grant_names_the_read_index(void **state)
+{
+	world.log.read_index = UINT64_C(1) << 40;
+	assert_int_equal(ask_and_wait(3, SHARED), 0);
+	assert_int_equal(claim_of(3)->read_index, world.log.read_index);
+	release(3);
+	assert_int_equal(claim_of(3)->read_index, 0);
+}
+
+/* The file has become a database, whose new locks hold within the node. */
+static void rival_of_a_lock_that_may_be_regained_asks_the_leader(void **state) UNCHECKED
+{
+	static struct wrep_flocks all;
+	static struct wrep_file file;
+	struct wrep_flock lost = {.claim = {.file = 7, .state = WREP_FLOCK_LOST, .held = {1, 1}},
+				  .number = 70,
+				  .file = &file};
+	struct wrep_flock rival = {.number = 70, .file = &file};
+
+	TAILQ_INIT(&all.all);
+	TAILQ_INSERT_TAIL(&all.all, &lost, link);
+	wrep_flock_choose_scope(&all, &rival);
+	assert_false(rival.claim.is_local);
+	assert_int_equal(rival.claim.file, 7);
+	lost.claim.held.serial = 0;
+	wrep_flock_choose_scope(&all, &rival);
+	assert_true(rival.claim.is_local);
+	TAILQ_REMOVE(&all.all, &lost, link);
+}
+
 /* ---- seeds --------------------------------------------------------------------------------------- */
 
 static void act_at_random(void)
@@ -542,7 +625,9 @@ static void act_at_random(void)
 
 	if (!runs(node_of(lock)))
 		return;
-	if (c->state == WREP_FLOCK_NONE)
+	if (c->state == WREP_FLOCK_NONE && world.has_few_writers)
+		ask(lock, 1 + below(8), below(4) ? SHARED | TRY : EXCLUSIVE | TRY);
+	else if (c->state == WREP_FLOCK_NONE)
 		ask(lock, (1 + below(2)) | (world.has_ranges ? WREP_FLOCK_RANGES : 0),
 		    (unsigned)below(4));
 	else if (world.has_ranges && believes(node_of(lock), c) && !below(12))
@@ -672,6 +757,39 @@ static void no_lock_is_regained_after_a_rival(void **state)
 	assert_true(returns > 50);
 }
 
+static void early_shared_locks_meet_no_exclusive_one(void **state)
+{
+	unsigned early = 0;
+
+	for (uint64_t seed = 1; seed <= 100; seed++) {
+		tear_down(NULL);
+		begin_world(seed);
+		world.has_few_writers = true;
+		world.loss_permille = (unsigned)below(50);
+		for (unsigned i = 0; i < 1000; i++) {
+			const struct wrep_flock_table *t =
+				&world.nodes[world.leader - 1].leads.table;
+			const unsigned grants = world.grants;
+
+			act_at_random();
+			act_at_random();
+			if (!below(100)) {
+				world.nodes[world.leader - 1].cut_until_ms =
+					world.now_ms + below(LEASE_MS);
+				elect(&world.nodes[world.leader % NODES],
+				      &world.nodes[(world.leader + 1) % NODES]);
+			} else if (!below(200)) {
+				disturb(true);
+			}
+			reclaim_all();
+			run_ms(50);
+			early += t->is_frozen && t->shareable && world.grants > grants;
+		}
+		check_progress();
+	}
+	assert_true(early > 100);
+}
+
 int main(void)
 {
 #define flock_test(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -690,6 +808,13 @@ int main(void)
 		flock_test(other_requests_of_a_stalled_holder_do_not_extend_its_lease),
 		flock_test(lock_is_regained_only_if_every_leader_vouches),
 		flock_test(leader_grants_nothing_before_its_first_commit),
+		flock_test(after_a_failover_only_a_lock_that_may_conflict_waits),
+		flock_test(first_lock_ever_does_not_wait_after_a_failover),
+		flock_test(shared_lock_waits_if_the_only_witness_was_restarted),
+		flock_test(shared_lock_waits_if_the_members_have_changed),
+		flock_test(grant_names_the_read_index),
+		flock_test(rival_of_a_lock_that_may_be_regained_asks_the_leader),
+		flock_test(early_shared_locks_meet_no_exclusive_one),
 		flock_test(no_lock_is_regained_after_a_rival),
 		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
 		flock_test(no_two_nodes_believe_in_conflicting_locks),

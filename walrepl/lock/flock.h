@@ -115,7 +115,8 @@ struct wrep_flock_action {
 	/* COMMIT, AUDIT: the other files, which the action owns, and since when a discarded write to the locked file counts. */
 	struct wrep_written *written;
 	uint64_t written_ns;
-	uint64_t index; /* FENCE: the file needs a commit behind this entry */
+	uint64_t
+		index; /* FENCE: the file needs a commit behind this entry. CATCH_UP: the read index, or 0 */
 };
 
 /* ---- scope.c ------------------------------------------------------------------------------------- */

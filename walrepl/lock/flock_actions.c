@@ -263,10 +263,11 @@ static void synced(struct rlog_sync *sync, int result)
 		push_barrier(l, true);
 }
 
-static void catch_up(struct wrep_flock *l)
+/* The read index of the grant saves a second round trip. */
+static void catch_up(struct wrep_flock *l, uint64_t read_index)
 {
 	l->sync = (struct rlog_sync){.done = synced};
-	if (rlog_sync(l->w->log, &l->sync))
+	if ((read_index && l->w->delivery.last >= read_index) || rlog_sync(l->w->log, &l->sync))
 		push_barrier(l, true);
 }
 
@@ -340,7 +341,7 @@ static void act(struct wrep_flock *l, struct wrep_flock_action *a)
 	else if (a->kind == COMMIT)
 		commit_all(l, a);
 	else if (a->kind == CATCH_UP)
-		catch_up(l);
+		catch_up(l, a->index);
 	else if (a->kind == FENCE)
 		fence(l, a->index);
 	else if (a->kind == DISCARD)

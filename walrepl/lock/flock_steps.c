@@ -154,6 +154,7 @@ static void go_on_catching_up(struct wrep_flock *l, struct wrep_flock_action *a)
 		return;
 	}
 	a->kind = CATCH_UP;
+	a->index = l->claim.read_index;
 	l->step = WREP_STEP_CATCHING_UP;
 	if (l->claim.state == WREP_FLOCK_HELD && !l->claim.catching_up_ms)
 		l->claim.catching_up_ms = rlog_clock_ms();

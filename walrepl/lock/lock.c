@@ -26,6 +26,18 @@ static bool claims_exist(const struct wrep_flock_claims *claims)
 	return claims->by_ticket;
 }
 
+static struct wrep_flock_log describe_log(void *ctx)
+{
+	struct wrep *w = ctx;
+	struct wrep_flock_log log = {0};
+
+	if (rlog_is_synced(w->log))
+		log.read_index = w->delivery.last;
+	if (rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES)
+		log.members_index = rlog_members_index(w->log);
+	return log;
+}
+
 /* No other thread knows them yet. */
 static void init_flocks(struct wrep *w, struct wrep_flocks *all) UNCHECKED
 {
@@ -50,6 +62,8 @@ static void init_flocks(struct wrep *w, struct wrep_flocks *all) UNCHECKED
 						 .ctx = all};
 	all->leader.sessions = channel.sessions;
 	all->leader.history = &all->history;
+	all->leader.log = describe_log;
+	all->leader.ctx = w;
 	all->leader.lease_ms = lease_ms;
 	TAILQ_INIT(&all->all);
 	TAILQ_INIT(&all->due);

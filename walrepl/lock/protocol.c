@@ -17,7 +17,7 @@
  *	index       ticket
  *	node        value
  *	readers[0]  time_ms
- *	readers[1]  process
+ *	readers[1]  process; from the leader its read index, or 0
  *	readers[2]  term, from RECLAIM on; releases below format level 8 ignore those types
  *
  * A clock is only ever compared with itself: a time that comes from the other side is sent back, or added to.
@@ -26,18 +26,18 @@
 enum type {
 	/* From a node. `time_ms` is its clock, or 0 if the message must not extend its lease. */
 	MSG_BEGIN, /* a CLAIM or an ASK for all that it has follows, and then END */
-	MSG_END,
+	MSG_END,   /* `file`, `ticket`: those of the last CALL */
 	MSG_CLAIM,
 	MSG_ASK, /* `value`: the ticket of the lock that it converts, or 0 */
 	MSG_RELEASE,
 	MSG_KEPT, /* `value`: that of PROBED */
-	MSG_ECHO, /* `value`: `time_ms` of CALL */
+	MSG_ECHO, /* `value`: `time_ms` of CALL; `ticket`: its edition */
 	/* From the leader. The first four are in the order of enum wrep_flock_verdict. */
 	MSG_GRANTED, /* `time_ms`: the leader's `doubt`; `value`: the serial of its history */
 	MSG_DENIED,
 	MSG_DROPPED,
 	MSG_PROBED, /* `value`: a serial number */
-	MSG_CALL,   /* `time_ms`: the leader's clock */
+	MSG_CALL, /* `time_ms`: the leader's clock; `file`, `ticket`: struct wrep_flock_calm; `value`: the edition */
 	MSG_LEASE, /* until `time_ms` of the node's clock; `value`: the length of a full lease; `ticket`: that serial */
 	/* About lost locks. Only INQUIRY comes from the leader. */
 	MSG_RECLAIM, /* it was held at the point `term`, `value` */
@@ -51,7 +51,7 @@ struct message {
 	bool is_adopted; /* CLAIM: the lock has held within its node so far */
 	bool is_raise;	 /* ASK */
 	bool has_lost;	 /* the node has lost a lock lately */
-	uint64_t file, ticket, value, time_ms, term;
+	uint64_t file, ticket, value, time_ms, term, read_index;
 	uint32_t process;
 };
 
@@ -78,7 +78,8 @@ static struct wrep_message pack(const struct message *m)
 		.index = m->ticket,
 		.node = m->value,
 		.reader_count = reader_count_of(m->type),
-		.readers = {m->time_ms, m->process, m->term},
+		.readers = {m->time_ms, is_from_leader(m->type) ? m->read_index : m->process,
+			    m->term},
 	};
 }
 
@@ -100,6 +101,7 @@ static bool unpack(const struct wrep_message *m, struct message *out)
 		.value = m->node,
 		.time_ms = m->readers[0],
 		.process = (uint32_t)m->readers[1],
+		.read_index = m->readers[1],
 		.term = m->reader_count > 2 ? m->readers[2] : 0,
 	};
 	return true;
@@ -195,13 +197,34 @@ static bool is_blocked(const struct wrep_flock_file *f, const struct wrep_flock_
 	return false;
 }
 
+#define ALL_BUCKETS ((UINT64_C(1) << WREP_FLOCK_BUCKETS) - 1)
+
+static uint64_t bucket_of(uint64_t file)
+{
+	return UINT64_C(1) << file % WREP_FLOCK_BUCKETS;
+}
+
+static bool may_grant(const struct wrep_flock_table *t, const struct wrep_flock_file *f,
+		      const struct wrep_flock_row *r)
+{
+	return (!t->is_frozen || (!r->is_exclusive && (t->shareable & bucket_of(f->id)))) &&
+	       !is_blocked(f, r);
+}
+
+static void tell_grant(struct wrep_flock_table *t, struct wrep_flock_row *r)
+{
+	r->is_untold = r->is_exclusive && (t->unannounced & bucket_of(r->key.file));
+	if (!r->is_untold)
+		t->tell(t->ctx, r, WREP_FLOCK_GRANTED);
+}
+
 static void grant(struct wrep_flock_table *t, struct wrep_flock_row *r)
 {
 	if (t->history && !r->held.term)
 		wrep_history_grant(t->history, r->key.file, r->is_exclusive);
 	r->standing = WREP_FLOCK_HOLDS;
 	r->serial = 0;
-	t->tell(t->ctx, r, WREP_FLOCK_GRANTED);
+	tell_grant(t, r);
 }
 
 static void probe_holders(struct wrep_flock_table *t, const struct wrep_flock_file *f,
@@ -230,7 +253,7 @@ static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
 		if (r->standing == WREP_FLOCK_HOLDS || r->standing == WREP_FLOCK_RECLAIMS ||
 		    r->is_stale)
 			continue;
-		if (!t->is_frozen && !is_blocked(f, r))
+		if (may_grant(t, f, r))
 			grant(t, r);
 		else if (r->standing == WREP_FLOCK_TRIES)
 			probe_holders(t, f, r);
@@ -374,6 +397,26 @@ static void table_thaw(struct wrep_flock_table *t)
 		settle(t, f);
 }
 
+static void table_share(struct wrep_flock_table *t, uint64_t buckets)
+{
+	if (!(buckets & ~t->shareable))
+		return;
+	t->shareable |= buckets;
+	EACH_FILE(f, t)
+		settle(t, f);
+}
+
+static void table_announce(struct wrep_flock_table *t, uint64_t buckets)
+{
+	if (!(buckets & t->unannounced))
+		return;
+	t->unannounced &= ~buckets;
+	EACH_FILE(f, t)
+		EACH_ROW(r, f)
+			if (r->is_untold && !r->is_stale)
+				tell_grant(t, r);
+}
+
 static void table_tick(struct wrep_flock_table *t, uint64_t now_ms)
 {
 	EACH_FILE(f, t)
@@ -394,6 +437,7 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
 /* ---- the leader's side -------------------------------------------------------------------------- */
 
 #define CALL_MS 200
+#define BUSY_MS 2000 /* exclusive locks that follow each other so closely are announced once */
 
 static struct wrep_flock_peer *find_peer(struct wrep_flock_leader *l, uint64_t node)
 {
@@ -430,6 +474,7 @@ static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_ve
 					  .value = verdict == WREP_FLOCK_GRANTED
 							   ? l->history->serial
 							   : row->serial,
+					  .read_index = l->log(l->ctx).read_index,
 					  .time_ms = l->doubt});
 }
 
@@ -439,7 +484,11 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 	*l = (struct wrep_flock_leader){.sessions = l->sessions,
 					.lease_ms = l->lease_ms,
 					.history = l->history,
+					.log = l->log,
+					.ctx = l->ctx,
+					.edition = 1,
 					.table = {.tell = tell,
+						  .unannounced = ALL_BUCKETS,
 						  .ctx = l,
 						  .history = l->history,
 						  .is_frozen = true},
@@ -482,7 +531,7 @@ static void review_reclaims(struct wrep_flock_leader *l, struct wrep_flock_file 
 			has_denied = true;
 		} else if (r->unproven_term >= r->held.term) {
 			inquire(l, r);
-		} else if (!l->table.is_frozen && !is_blocked(f, r)) {
+		} else if (may_grant(&l->table, f, r)) {
 			grant(&l->table, r);
 		}
 	}
@@ -508,21 +557,95 @@ static void take_vouch(struct wrep_flock_table *t, const struct message *m)
 	settle(t, f);
 }
 
+/* ---- calm buckets -------------------------------------------------------------------------------- */
+
+/* A voter that has sent nothing is all zero. Returns their number. */
+static unsigned list_voters(struct wrep_flock_leader *l,
+			    const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX])
+{
+	static const struct wrep_flock_peer silent;
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < l->member_count; i++) {
+		const struct wrep_flock_peer *p = find_peer(l, l->members[i].id);
+
+		if (l->members[i].role == RLOG_VOTER)
+			voters[count++] = p ? p : &silent;
+	}
+	return count;
+}
+
+/* The buckets that were calm under the earlier leaders. */
+static uint64_t reported_calm(struct wrep_flock_leader *l)
+{
+	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
+	const unsigned count = list_voters(l, voters);
+	uint64_t buckets = 0;
+
+	for (unsigned b = 0; b < WREP_FLOCK_BUCKETS; b++) {
+		unsigned votes = 0;
+
+		for (unsigned i = 0; i < count; i++)
+			votes += voters[i]->calm.members_index == l->calm.members_index &&
+				 (voters[i]->calm.buckets & bucket_of(b));
+		if (votes > count / 2)
+			buckets |= bucket_of(b);
+	}
+	return buckets;
+}
+
+static void take_editions(struct wrep_flock_leader *l)
+{
+	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
+	const unsigned count = list_voters(l, voters);
+	uint64_t editions[RLOG_MEMBERS_MAX], confirmed, buckets = 0;
+
+	for (unsigned i = 0; i < count; i++)
+		editions[i] = voters[i]->edition;
+	confirmed = wrep_majority_ms(editions, count);
+	for (unsigned b = 0; b < WREP_FLOCK_BUCKETS; b++)
+		if (confirmed > l->buckets[b].calm_edition)
+			buckets |= bucket_of(b);
+	table_announce(&l->table, buckets & ~l->calm.buckets);
+}
+
+/* The file has an exclusive lock or request. */
+static void mark_busy(struct wrep_flock_leader *l, uint64_t file, uint64_t now_ms)
+{
+	l->buckets[file % WREP_FLOCK_BUCKETS].busy_until_ms = now_ms + BUSY_MS;
+	if (!(l->calm.buckets & bucket_of(file)))
+		return;
+	l->calm.buckets &= ~bucket_of(file);
+	l->buckets[file % WREP_FLOCK_BUCKETS].calm_edition = l->edition++;
+	l->called_ms = 0;
+}
+
+static void find_calm(struct wrep_flock_leader *l, uint64_t now_ms)
+{
+	if (l->table.is_frozen || !l->calm.members_index)
+		return;
+	EACH_FILE(f, &l->table)
+		EACH_ROW(r, f)
+			if (r->is_exclusive)
+				mark_busy(l, f->id, now_ms);
+	for (unsigned b = 0; b < WREP_FLOCK_BUCKETS; b++)
+		if (now_ms >= l->buckets[b].busy_until_ms)
+			l->calm.buckets |= bucket_of(b);
+	l->table.unannounced |= l->calm.buckets;
+}
+
 /* ---- leases -------------------------------------------------------------------------------------- */
 
 /* The last CALL that a majority of the voters has answered; 0: none. */
 static uint64_t confirmed_ms(struct wrep_flock_leader *l)
 {
 	uint64_t echoes[RLOG_MEMBERS_MAX];
-	unsigned voters = 0;
+	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
+	const unsigned count = list_voters(l, voters);
 
-	for (unsigned i = 0; i < l->member_count; i++) {
-		const struct wrep_flock_peer *p = find_peer(l, l->members[i].id);
-
-		if (l->members[i].role == RLOG_VOTER)
-			echoes[voters++] = p ? p->echoed_ms : 0;
-	}
-	return wrep_majority_ms(echoes, voters);
+	for (unsigned i = 0; i < count; i++)
+		echoes[i] = voters[i]->echoed_ms;
+	return wrep_majority_ms(echoes, count);
 }
 
 static void renew_leases(struct wrep_flock_leader *l)
@@ -547,16 +670,23 @@ static void renew_leases(struct wrep_flock_leader *l)
 
 static void call(struct wrep_flock_leader *l, const struct wrep_flock_peer *p, uint64_t now_ms)
 {
-	send_to(l, p, &(struct message){.type = MSG_CALL, .time_ms = now_ms});
+	send_to(l, p,
+		&(struct message){.type = MSG_CALL,
+				  .time_ms = now_ms,
+				  .file = l->calm.buckets,
+				  .ticket = l->calm.members_index,
+				  .value = l->edition});
 }
 
 static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 {
-	if (!l->table.files)
+	const bool is_due = !l->called_ms || now_ms >= l->called_ms + CALL_MS;
+
+	if (l->table.files)
+		renew_leases(l);
+	if (l->table.files ? !is_due : l->called_ms || l->table.is_frozen)
 		return;
-	renew_leases(l);
-	if (l->called_ms && now_ms < l->called_ms + CALL_MS)
-		return;
+	find_calm(l, now_ms);
 	l->called_ms = now_ms;
 	for (const struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
 		if (p->node)
@@ -589,8 +719,11 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 
 		have_reported = have_reported && p && p->has_reported;
 	}
-	if (!have_reported && now_ms < l->since_ms + l->lease_ms)
+	if (!have_reported && now_ms < l->since_ms + l->lease_ms) {
+		table_share(&l->table, reported_calm(l));
 		return;
+	}
+	l->called_ms = 0;
 	if (!have_reported)
 		raise_doubt(l);
 	table_thaw(&l->table);
@@ -599,7 +732,14 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms)
 {
+	const uint64_t members_index = l->log(l->ctx).members_index;
+
 	assert(count <= RLOG_MEMBERS_MAX);
+	if (members_index != l->calm.members_index)
+		l->called_ms = 0;
+	l->calm.members_index = members_index;
+	if (!members_index)
+		table_announce(&l->table, ~l->calm.buckets);
 	memcpy(l->members, members, count * sizeof *members);
 	l->member_count = count;
 	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
@@ -643,6 +783,8 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 
 	if (m->has_lost && (m->type == MSG_BEGIN || m->type == MSG_RELEASE))
 		raise_doubt(l);
+	if (m->is_exclusive)
+		mark_busy(l, m->file, now_ms);
 	switch (m->type) {
 	case MSG_BEGIN:
 		p->is_reporting = true;
@@ -651,10 +793,12 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 		break;
 	case MSG_END:
 		p->is_reporting = false;
+		if (!p->has_reported)
+			p->calm = (struct wrep_flock_calm){m->file, m->ticket};
 		p->has_reported = true;
 		table_drop(&l->table, p->node, false);
 		end_grace_if_due(l, now_ms);
-		if (l->table.files)
+		if (l->table.files || l->calm.buckets)
 			call(l, p, now_ms);
 		break;
 	case MSG_CLAIM:
@@ -687,6 +831,9 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 	case MSG_ECHO:
 		if (m->value > p->echoed_ms && m->value <= now_ms)
 			p->echoed_ms = m->value;
+		if (m->ticket <= l->edition)
+			p->edition = m->ticket;
+		take_editions(l);
 		break;
 	default:
 		break;
@@ -741,6 +888,7 @@ static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 	if (state == WREP_FLOCK_NONE || c->is_reclaim)
 		c->held.serial = 0;
 	c->is_reclaim = false;
+	c->read_index = 0;
 	c->probe = c->adopted_until_ms = c->catching_up_ms = c->committing_ms = 0;
 }
 
@@ -1052,7 +1200,11 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 	EACH_CLAIM(c, all)
 		if (!c->is_local && c->state != WREP_FLOCK_HELD)
 			report_one(all, c);
-	send_to_leader(all, MSG_END, NULL, 0);
+	send_to_leader(all, MSG_END,
+		       &(struct wrep_flock_claim){.file = all->calm.buckets,
+						  .ticket = all->calm.members_index},
+		       0);
+	all->calm.buckets = 0; /* a leader below format level 8 announces nothing */
 }
 
 /* Once the leader has seen every CLAIM, its table has each HELD lock: a DROPPED would have come before this message. */
@@ -1070,6 +1222,12 @@ static void renew(struct wrep_flock_claims *all, const struct message *m)
 			c->adopted_until_ms = 0;
 		hold_if_leased(all, c);
 	}
+}
+
+static void echo(struct wrep_flock_claims *all, const struct message *m)
+{
+	all->calm = (struct wrep_flock_calm){m->file, m->ticket};
+	send_to_leader(all, MSG_ECHO, &(struct wrep_flock_claim){.ticket = m->value}, m->time_ms);
 }
 
 /* The question comes in a later term, so this node's history of that term is complete. */
@@ -1104,10 +1262,12 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	if (m.type == MSG_CALL && keeps_silent(all))
 		return;
 	c = find(all, m.ticket);
-	if (c && m.type == MSG_GRANTED)
+	if (c && m.type == MSG_GRANTED) {
 		c->doubt = m.time_ms;
+		c->read_index = m.read_index;
+	}
 	if (m.type == MSG_CALL)
-		send_to_leader(all, MSG_ECHO, NULL, m.time_ms);
+		echo(all, &m);
 	else if (m.type == MSG_LEASE)
 		renew(all, &m);
 	else if (m.type == MSG_INQUIRY)

@@ -33,6 +33,9 @@
 
 #define WREP_FLOCK_PROBE_MS 1000 /* a holder that does not answer for this long has kept its lock */
 
+/* A set of files is a mask of buckets. With a prime, the flocks and range leases of a file are apart. */
+#define WREP_FLOCK_BUCKETS 61
+
 /* One lock or request. A node gives each of its requests a new ticket. */
 struct wrep_flock_key {
 	uint64_t file, node, ticket;
@@ -56,6 +59,7 @@ struct wrep_flock_row {
 	struct wrep_history_point held;
 	uint64_t unproven_term;
 	/* The table's own. */
+	bool is_untold;	 /* it HOLDS, but the grant waits until its bucket is announced */
 	bool is_stale;	 /* its node reports again, and has not named it yet */
 	uint64_t serial; /* of a try; of a holder, that of the last try for which it was probed */
 	TAILQ_ENTRY(wrep_flock_row) link;
@@ -76,7 +80,9 @@ struct wrep_flock_table {
 	void (*tell)(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict);
 	void *ctx;
 	struct wrep_history *history; /* gets each new holder; may be NULL */
-	bool is_frozen;		      /* holders may be missing from it, so it grants nothing */
+	bool is_frozen;		      /* holders may be missing from it, so it grants nothing ... */
+	uint64_t shareable;	      /* ... but shared locks in these buckets */
+	uint64_t unannounced;	      /* the buckets in which an exclusive grant is not told yet */
 	struct wrep_flock_file *files;
 	uint64_t serial;
 };
@@ -101,7 +107,15 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  * Both sides leave out the messages that a node with a stalled disk marks as no sign of life.
  *
  * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
- * empty, nothing is sent.
+ * empty, only changes are sent.
+ *
+ * A shared lock need not wait for a missing member. From format level 8, each CALL names the *calm* buckets, which have no
+ * exclusive lock; a frozen table has none. An exclusive grant is told only when its bucket is *announced*: a majority of the voters
+ * has answered a CALL without it. Each node reports the calm buckets of its last CALL, and none after a restart. A bucket that a
+ * majority of the same voters reports to a new leader has no exclusive holder, and no earlier leader can announce it any more.
+ *
+ * A node keeps no shared lock that its programs have released. If it fell silent, the leader could not tell that lock from one in
+ * use, and would have to refuse exclusive locks for T.
  *
  * A node may *reclaim* a lost lock. It names the last point at which a leader's table had the lock. A leader grants only after
  * it has committed an entry, so the terms of the Raft log name all leaders that can have granted since. From the latest one back,
@@ -115,28 +129,50 @@ static inline unsigned wrep_flock_lease_ms(unsigned election_timeout_ms)
 	return election_timeout_ms > 1250 ? 4 * election_timeout_ms : 5000;
 }
 
-/* By the slots of struct wrep_sessions. */
-struct wrep_flock_peer {
-	uint64_t node;	    /* 0: it has sent nothing */
-	bool is_reporting;  /* between BEGIN and END */
-	bool has_reported;  /* to this leader */
-	bool may_have_rows; /* in the table */
-	uint64_t heard_ms;  /* when its last sign of life came ... */
-	uint64_t sent_ms;   /* ... and when that was sent, by its clock */
-	uint64_t echoed_ms; /* the last CALL that it has answered */
-	uint64_t until_ms;  /* its last LEASE, by its clock */
+struct wrep_flock_calm {
+	uint64_t buckets;
+	uint64_t members_index; /* they count only among these members */
 };
 
-/* Begins zeroed, but for the first three fields. */
+/* By the slots of struct wrep_sessions. */
+struct wrep_flock_peer {
+	uint64_t node;		     /* 0: it has sent nothing */
+	bool is_reporting;	     /* between BEGIN and END */
+	bool has_reported;	     /* to this leader */
+	bool may_have_rows;	     /* in the table */
+	uint64_t heard_ms;	     /* when its last sign of life came ... */
+	uint64_t sent_ms;	     /* ... and when that was sent, by its clock */
+	uint64_t echoed_ms;	     /* the last CALL that it has answered */
+	uint64_t until_ms;	     /* its last LEASE, by its clock */
+	uint64_t edition;	     /* of the last CALL that it has answered */
+	struct wrep_flock_calm calm; /* in its first report */
+};
+
+/* What the leader's Raft log says now. */
+struct wrep_flock_log {
+	uint64_t read_index;	/* no member has delivered a later entry; 0: not known */
+	uint64_t members_index; /* of the last change of members; 0: the format level is below 8 */
+};
+
+/* Begins zeroed, but for the first five fields. */
 struct wrep_flock_leader {
 	struct wrep_sessions *sessions;
 	unsigned lease_ms;
 	struct wrep_history *history;
+	struct wrep_flock_log (*log)(void *ctx);
+	void *ctx;
 	struct wrep_flock_table table;
+	struct wrep_flock_calm calm;
+	uint64_t edition; /* grows whenever a bucket stops being calm */
+	struct {
+		uint64_t calm_edition; /* the last one in which it was calm */
+		uint64_t busy_until_ms;
+	} buckets[WREP_FLOCK_BUCKETS];
 	struct wrep_flock_peer peers[RLOG_MEMBERS_MAX];
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	unsigned member_count; /* 0 until the first tick */
-	uint64_t since_ms, called_ms;
+	uint64_t since_ms;
+	uint64_t called_ms; /* 0: there is news for the next CALL */
 	/* Grows whenever a node may have lost a lock, with a commit that could still enter the log. 0: none has. */
 	uint64_t doubt;
 };
@@ -200,6 +236,7 @@ struct wrep_flock_claim {
 		held; /* the leader's table had it then; serial 0: it cannot be reclaimed */
 	uint64_t ticket, asked_ms;
 	uint64_t doubt;		   /* the leader's, at the grant */
+	uint64_t read_index;	   /* likewise, as in struct wrep_flock_log */
 	uint64_t probe;		   /* the serial number that is not answered yet, or 0 */
 	uint64_t probed_ms;	   /* when the first of those came */
 	uint64_t adopted_until_ms; /* it was local, and needs no lease until then */
@@ -226,6 +263,7 @@ struct wrep_flock_claims {
 	uint64_t now_ms;	      /* of the call that is under way */
 	uint64_t lost_ms;	      /* when a lock was last lost; 0: never */
 	uint64_t claimed_seq;	      /* of the last CLAIM in this session */
+	struct wrep_flock_calm calm;  /* of the last CALL */
 	bool has_probes;
 };
 
