@@ -98,6 +98,21 @@ static bool holds_revoked(pid_t child, json_t *answer)
 	return s.is_found;
 }
 
+/* The command may have opened the file of another program's dead handle since the daemon looked. Its next look tells. */
+static bool surely_holds_revoked(struct fsd_run_handles *h, pid_t child, json_t *answer)
+{
+	json_auto_t *copy = json_deep_copy(answer);
+
+	if (!holds_revoked(child, copy)) {
+		h->found_ticks = 0;
+		return false;
+	}
+	if (!h->found_ticks)
+		h->found_ticks = fsd_ticks_now();
+	fsd_dead_handles_doubt(json_object_get(answer, "handles"), h->found_ticks);
+	return holds_revoked(child, answer);
+}
+
 /* `answer` is that of ask_revoked(). */
 static bool is_of_later_mount(const struct fsd_run_handles *h, const json_t *answer)
 {
@@ -127,13 +142,14 @@ const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child)
 	h->search_again_ms = now_ms + SEARCH_AGAIN_MS;
 	json_decref(h->searched);
 	h->searched = json_deep_copy(answer);
-	return holds_revoked(child, answer) ? "its file handles were revoked" : NULL;
+	return surely_holds_revoked(h, child, answer) ? "its file handles were revoked" : NULL;
 }
 
 void fsd_run_handles_begin(struct fsd_run_handles *h)
 {
 	json_auto_t *answer = ask_revoked(h);
 
+	h->found_ticks = 0;
 	h->mount = fsd_client_number(answer, "mount");
 }
 

@@ -9,6 +9,8 @@ struct fsd_run_handles {
 	struct fsd_query *query;
 	uint64_t mount;	  /* the daemon's number for the command's mount; 0: not known */
 	json_t *searched; /* the daemon's answer at the last search for revoked files */
+	uint64_t
+		found_ticks; /* since when every search has found something; 0: the last one has not */
 	uint64_t next_look_ms, search_again_ms;
 };
 

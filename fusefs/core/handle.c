@@ -94,8 +94,10 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
 	if (handle->opener == FSD_BY_READER)
 		return;
-	if (handle->opener == FSD_BY_APPLICATION)
+	if (handle->opener == FSD_BY_APPLICATION) {
 		atomic_store(&handle->open_inode, handle->inode->id);
+		handle->inode->opens[(handle->wrep.flags & O_ACCMODE) != O_RDONLY]++;
+	}
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
 	fsd_fi_set_noflush(fi, handle->opener != FSD_BY_APPLICATION || handle->wrep.closes_unseen);
 	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */

@@ -70,6 +70,7 @@ struct handle {
 	uint64_t number; /* first: the key */
 	struct fsd_open_handle open;
 	pid_t user;
+	unsigned opens; /* of a dead one: those of its file in its access mode, so far */
 	bool is_dead, has_holder;
 	json_t *description; /* of a dead one that counts; else NULL */
 };
@@ -294,6 +295,16 @@ static void note_dead_lock(void *arg, const struct wrep_handle *locked, pid_t pr
 	}
 }
 
+static void count_opens(struct fsd *fs, struct handle *h)
+{
+	struct fsd_inode *inode = fsd_inode_find(fs, h->open.inode);
+
+	if (!inode)
+		return;
+	h->opens = inode->opens[h->open.is_writable];
+	fsd_inode_unref(fs, inode);
+}
+
 static void judge_handles(struct fsd_revoked *r, struct handles *open)
 {
 	for (size_t i = 0; i < open->count; i++) {
@@ -308,6 +319,9 @@ static void judge_handles(struct fsd_revoked *r, struct handles *open)
 	if (!fsd_enter_as(r->fs, NULL, true))
 		return;
 	wrep_flocks_each_dead(r->fs->wrep, note_dead_lock, open);
+	for (size_t i = 0; i < open->count; i++)
+		if (open->all[i].is_dead)
+			count_opens(r->fs, &open->all[i]);
 	fsd_leave(r->fs);
 }
 
@@ -344,7 +358,7 @@ static int list_dead_handles(struct fsd_revoked *r, struct handles *open, uint64
 
 		if (!known || known->open.inode != h->open.inode)
 			continue;
-		h->description = describe(r, h, open, listed_ticks);
+		h->description = describe(r, h, open, known->opens == h->opens ? listed_ticks : 0);
 		if (!known->description)
 			r->search_all_ms = 0;
 	}

@@ -63,13 +63,21 @@ static uint64_t number(const json_t *handle, const char *key)
 bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
 			const struct fsd_open_file *file)
 {
-	if (file->device != number(handle, "device") ||
+	if (file->is_path || file->device != number(handle, "device") ||
 	    (file->inode & ~FSD_LOST_ITS_NAME) != number(handle, "inode") ||
 	    file->is_writable != json_is_true(json_object_get(handle, "writable")))
 		return false;
 	return process->started_ticks < number(handle, "alone_ticks") ||
 	       (process->started_ticks == number(handle, "user_ticks") &&
 		innermost_pid(process) == number(handle, "user_pid"));
+}
+
+void fsd_dead_handles_doubt(json_t *handles, uint64_t ticks)
+{
+	for (size_t i = 0; i < json_array_size(handles); i++)
+		if (number(json_array_get(handles, i), "alone_ticks") <= ticks)
+			json_object_set_new(json_array_get(handles, i), "alone_ticks",
+					    fsd_number_json(0));
 }
 
 struct taking {

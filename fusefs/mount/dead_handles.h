@@ -13,7 +13,8 @@
 struct fsd_dead_handle {
 	struct fsd_open_file file;
 	pid_t user; /* has taken its lock, or has written through it; 0: not known */
-	/* When the file had no sound handle with this access mode, by fsd_ticks_now(); 0: it has one. */
+	/* When the file had no sound handle with this access mode, by fsd_ticks_now(). 0: it has one, or has been opened so
+	 * since the previous description. */
 	uint64_t alone_ticks;
 };
 
@@ -27,5 +28,8 @@ bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
 			const struct fsd_open_file *file);
 /* Removes the handles that `process` holds from an array of descriptions, which may be NULL. True: there was one. */
 bool fsd_dead_handles_take(json_t *handles, const struct fsd_process *process);
+/* A descriptor that was seen at `ticks` may be a sound one that older descriptions do not know. Those in the array then match
+ * only their known user. */
+void fsd_dead_handles_doubt(json_t *handles, uint64_t ticks);
 
 #endif

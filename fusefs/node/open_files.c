@@ -62,11 +62,13 @@ int fsd_process_visit_all(fsd_process_visitor *visit, void *arg)
 }
 
 /* The mode of a link in /proc/PID/fd is the access mode of the descriptor. */
-static bool is_writable(int dir_fd, const char *name)
+static mode_t access_of(int dir_fd, const char *name)
 {
 	struct stat link;
 
-	return !fstatat(dir_fd, name, &link, AT_SYMLINK_NOFOLLOW) && (link.st_mode & S_IWUSR);
+	return fstatat(dir_fd, name, &link, AT_SYMLINK_NOFOLLOW)
+		       ? 0
+		       : link.st_mode & (S_IRUSR | S_IWUSR);
 }
 
 static void follow_link(int dir_fd, const char *name, fsd_file_visitor *note, void *arg)
@@ -77,14 +79,16 @@ static void follow_link(int dir_fd, const char *name, fsd_file_visitor *note, vo
 	if (statx(dir_fd, name, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, wanted, &about) ||
 	    about.stx_dev_major)
 		return;
+	const mode_t access = S_ISREG(about.stx_mode) ? access_of(dir_fd, name) : S_IRUSR;
+
 	note(&(struct fsd_open_file){.device = about.stx_dev_minor,
 				     .inode = about.stx_ino,
 				     .mount_id = about.stx_mask & STATX_MNT_ID_UNIQUE
 							 ? about.stx_mnt_id
 							 : 0,
 				     .is_directory = S_ISDIR(about.stx_mode),
-				     .is_writable =
-					     S_ISREG(about.stx_mode) && is_writable(dir_fd, name)},
+				     .is_writable = access & S_IWUSR,
+				     .is_path = !access},
 	     arg);
 }
 

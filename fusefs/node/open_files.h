@@ -32,6 +32,7 @@ struct fsd_open_file {
 	uint64_t inode;
 	uint64_t mount_id; /* never used again; 0 for a mapping, and before Linux 6.8 */
 	bool is_directory;
+	bool is_path;	  /* a regular file's descriptor with O_PATH, which has no handle */
 	bool is_writable; /* by this descriptor; false for a mapping */
 };
 

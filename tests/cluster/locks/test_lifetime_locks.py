@@ -18,6 +18,15 @@ fcntl.flock(os.open(sys.argv[1], os.O_RDWR | os.O_CREAT), fcntl.LOCK_EX)
 print("holds", os.getpid(), flush=True)
 signal.pause()
 """
+PASSER_BY = """
+import os, sys, time
+os.open(sys.argv[1], os.O_PATH) if sys.argv[2] == "path" else None
+print("holds", os.getpid(), flush=True)
+for _ in range(250):
+    with open(sys.argv[1] if sys.argv[2] == "read" else os.devnull):
+        time.sleep(0.023)
+    time.sleep(0.023)
+"""
 
 
 def start(workspace, *options, prefix=()):
@@ -119,3 +128,18 @@ def test_run_restarts_only_the_command_that_has_lost_its_lock(workspace, agents,
     app.wait_holds(2)
     wait_ready(node)
     assert len(app.said("holds")) == 2 and not bystander.said("term")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("how", ["read", "path"])
+def test_run_spares_a_command_that_uses_the_file_of_another_programs_lost_lock(workspace, agents, how):  # noqa: F811
+    _, other, node = start(workspace)
+    rival, loser = agents(other, node, name="job")
+    assert loser("flock(os.open('job', os.O_RDONLY), SH)") == DONE
+    node.pause()
+    assert rival(FLOCK) == DONE
+    node.resume()
+    wait_named(node, {loser.process.pid: "revoked"})
+    app = supervised(node, PYTHON, "-c", PASSER_BY, node.path("job"), how)
+    until("it ends or is restarted", lambda: not app.lives or len(app.said("holds")) > 1, PATIENCE)
+    assert len(app.said("holds")) == 1
