@@ -44,11 +44,13 @@
 #include "scope.h"
 #include "snapshot/snapshotter.h"
 #include "state/parts.h"
+#include "state/side_names.h"
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/commit.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
+#include "txn/recast.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
 
@@ -361,6 +363,9 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 		rc = end_without(&m, d->at.index, rc, bad);
 		if (rc < 0)
 			return rc;
+		if (rc == WREP_REFUSED && own && c.holds &&
+		    wrep_side_names_bar_commit(d->w->state, &c) && wrep_recast_refused_copy(own))
+			return 0;
 		if (rc == WREP_REFUSED && own && wrep_commit_send_again(own))
 			return 0;
 		if (rc == WREP_REFUSED && own)

@@ -1004,6 +1004,22 @@ static int write_all(struct backup *b)
 	return rv == DISTURBED ? start_over(b) : rv;
 }
 
+/* A database that was copied with a side file is a regular file until it is opened as SQLite does it. find_wanted() reports a
+ * failure. */
+static void open_copied(struct backup *b)
+{
+	for (char **name = b->wanted; *name; name++) {
+		if (name == b->wanted)
+			fsd_client_node(b->data, b->node);
+		if (fsd_client_is_regular(b->data, b->node, *name) <= 0)
+			continue;
+		const int fd = openat(b->root_fd, *name, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+
+		if (fd >= 0)
+			close(fd);
+	}
+}
+
 static void summarize(const struct backup *b, struct fsd_backed_up *out)
 {
 	*out = (struct fsd_backed_up){.index = b->index,
@@ -1050,6 +1066,8 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 	for (char **name = b->wanted; *name; name++)
 		json_object_set_new_nocheck(b->wanted_set, *name, json_true());
 	b->root_fd = rv ? rv : fsd_mount_root_open(mount);
+	if (b->root_fd >= 0)
+		open_copied(b);
 	rv = b->root_fd < 0 ? b->root_fd : write_all(b);
 	fsd_progress_clear(&b->progress);
 	if (!rv)

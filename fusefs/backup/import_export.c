@@ -463,13 +463,27 @@ static int copy_trailer(const struct fsd_entry *e, int fd)
 	return st.st_size != e->st.st_size && ftruncate(fd, copied.st_size) ? -errno : 0;
 }
 
+static bool has_side_file(const struct fsd_entry *e)
+{
+	char name[NAME_MAX + 16];
+
+	for (int i = 0; i < FSD_SIDES; i++) {
+		snprintf(name, sizeof(name), "%s%s", e->name, fsd_side_suffixes[i]);
+		if (!faccessat(e->dir_fd, name, F_OK, AT_SYMLINK_NOFOLLOW))
+			return true;
+	}
+	return false;
+}
+
 /* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database.
  * 1, 0 or -errno. */
 static int needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 {
-	const int is_regular =
-		fsd_file_is_database(fd) ? fsd_client_is_regular(c->data, c->node, e->path) : 1;
+	int is_regular;
 
+	if (!fsd_file_is_database(fd))
+		return 0;
+	is_regular = has_side_file(e) ? 0 : fsd_client_is_regular(c->data, c->node, e->path);
 	return is_regular < 0 ? is_regular : !is_regular;
 }
 

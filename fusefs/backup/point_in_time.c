@@ -68,7 +68,8 @@ struct plan {
 	const struct fsd_moment *moment;
 	struct fsd_progress *progress;
 	const char *only;
-	int64_t from_ms; /* when the chosen entry had been committed */
+	bool keeps_sides; /* of `only` */
+	int64_t from_ms;  /* when the chosen entry had been committed */
 };
 
 /* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
@@ -356,7 +357,9 @@ bool fsd_leads_to(const char *path, const char *only)
 static int remove_unwanted(void *plan, struct fsd_entry *e)
 {
 	const struct plan *p = plan;
-	const int rv = fsd_leads_to(e->path, p->only) ? 1 : fsd_tree_remove(e->dir_fd, e->name);
+	const bool stays = fsd_leads_to(e->path, p->only) ||
+			   (p->keeps_sides && fsd_is_side_of(e->path, p->only));
+	const int rv = stays ? 1 : fsd_tree_remove(e->dir_fd, e->name);
 
 	return rv > 0 ? 0 : rv ? rv : FSD_WALK_SKIP;
 }
@@ -373,7 +376,8 @@ static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
 		fsd_complain("the archive has no database or file %s at that moment", p->only);
 		return -ENOENT;
 	}
-	counts->databases = fsd_file_is_database(fd) && !fsd_file_is_torn(root_fd, p->only);
+	counts->databases = p->keeps_sides =
+		fsd_file_is_database(fd) && !fsd_file_is_torn(root_fd, p->only);
 	counts->files = !counts->databases;
 	return fsd_walk(&(struct fsd_walk){remove_unwanted, .ctx = p, .root = "the archive"},
 			root_fd);

@@ -33,6 +33,7 @@
 #define BUSY_US 50000
 #define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; all drafts have this prefix */
 #define DRAFT_PREFIX_SIZE (sizeof(MARKER) + 9)
+#define SIDE_SIZE (PATH_MAX + 16)
 #define MARKER_LINE "\nline "
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
@@ -46,7 +47,7 @@ struct member {
 	mode_t type;
 	uint64_t bytes;
 	struct timespec mtime;
-	bool is_database, lacks_target;
+	bool has_header, is_database, lacks_target;
 	bool is_torn; /* it begins like a database, but its size does not fit its header */
 	bool is_new;  /* the mount has nothing at its path */
 	bool is_done; /* by the interrupted restore */
@@ -162,6 +163,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
 		.mtime = e->st.st_mtim,
+		.has_header = fsd_bytes_are_database(bytes, got),
 		.is_database = fsd_bytes_are_database(bytes, got),
 		.is_torn = fsd_bytes_are_database(bytes, got) &&
 			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
@@ -207,6 +209,23 @@ static void free_member(const struct member *m)
 	free(m->first_name);
 }
 
+/* Does the source have the side file `i` of the member? `path` gets its path in any case. */
+static bool has_side(const struct restore *r, const struct member *m, int i, char path[SIDE_SIZE])
+{
+	snprintf(path, SIDE_SIZE, "%s%s", m->path, fsd_side_suffixes[i]);
+	return find_member(r, path);
+}
+
+/* SQLite must not open a database before its side files are restored too. */
+static void find_pairs(const struct restore *r)
+{
+	char path[SIDE_SIZE];
+
+	for (struct member *m = r->members; m < r->members + r->count; m++)
+		for (int i = 0; i < FSD_SIDES && m->is_database; i++)
+			m->is_database = !has_side(r, m, i, path);
+}
+
 /* A regular file can begin like a database, as a partial upload does. Only the source can tell that from damage. */
 static void find_regular_files(const struct restore *r)
 {
@@ -244,11 +263,12 @@ static bool is_linked(const struct restore *r, const struct member *m)
 /* The member that the second pass makes of this entry, or NULL. */
 static const struct member *member_from(const struct restore *r, const struct fsd_entry *e)
 {
-	const struct member *only = r->only ? find_member(r, r->only) : NULL;
-
-	if (!only || !only->first_name || S_ISDIR(e->st.st_mode))
+	if (!r->only)
 		return find_member(r, e->path);
-	return strcmp(e->path, only->first_name) ? NULL : only;
+	for (const struct member *m = r->members; m < r->members + r->count; m++)
+		if (!strcmp(e->path, m->first_name ? m->first_name : m->path))
+			return m;
+	return NULL;
 }
 
 /* Why the backup contradicts itself at this member; NULL: it does not. */
@@ -349,6 +369,37 @@ static bool is_in_new_directory(const struct restore *r, const struct member *m)
 	return directory && directory->is_new;
 }
 
+/* Does the mount have a copied side file `i` that SQLite would play into the restored member? `path` gets its path. */
+static bool meets_side(const struct restore *r, const struct member *m, int i, char path[SIDE_SIZE])
+{
+	struct stat st;
+
+	return m->has_header && !has_side(r, m, i, path) &&
+	       !look_up(r, &(struct member){.path = path}, &st) && S_ISREG(st.st_mode) &&
+	       !fsd_client_is_unreplicated(r->mount.source, r->node, path);
+}
+
+static void note_sides(struct restore *r, const struct member *m)
+{
+	char path[SIDE_SIZE];
+
+	for (int i = 0; i < FSD_SIDES && !r->force; i++)
+		if (meets_side(r, m, i, path) && r->present++ < SHOWN)
+			fsd_complain("the mount has %s already", path);
+}
+
+/* `dir_fd` is the member's directory. 0 or -errno. */
+static int remove_sides(const struct restore *r, const struct member *m, int dir_fd)
+{
+	char path[SIDE_SIZE];
+
+	for (int i = 0; i < FSD_SIDES && r->force; i++)
+		if (meets_side(r, m, i, path) && unlinkat(dir_fd, basename(path), 0) &&
+		    errno != ENOENT)
+			return -errno;
+	return 0;
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
 static const char *obstacle(struct restore *r, struct member *m)
 {
@@ -358,6 +409,7 @@ static const char *obstacle(struct restore *r, struct member *m)
 	m->is_new = rv == -ENOENT;
 	if (rv && rv != -ENOENT)
 		return fsd_sink_why_not(rv, m->is_database);
+	note_sides(r, m);
 	r->new_bytes += is_linked(r, m) ? 0 : m->bytes;
 	if (rv)
 		return refusal(r, m);
@@ -404,6 +456,7 @@ static void check_room(struct restore *r)
 static int select_members(struct restore *r)
 {
 	const struct member *wanted;
+	bool keeps_sides;
 	size_t kept = 0;
 
 	if (r->count)
@@ -412,8 +465,12 @@ static int select_members(struct restore *r)
 	for (size_t i = 0; i < r->count; i++)
 		if (r->members[i].first_name)
 			resolve_hard_link(r, &r->members[i]);
+	find_pairs(r);
+	wanted = r->only ? find_member(r, r->only) : NULL;
+	keeps_sides = wanted && wanted->has_header;
 	for (size_t i = 0; i < r->count; i++)
-		if (!r->only || fsd_leads_to(r->members[i].path, r->only))
+		if (!r->only || fsd_leads_to(r->members[i].path, r->only) ||
+		    (keeps_sides && fsd_is_side_of(r->members[i].path, r->only)))
 			r->members[kept++] = r->members[i];
 		else
 			free_member(&r->members[i]);
@@ -441,6 +498,7 @@ static void find_obstacles(struct restore *r, bool has_mount)
 
 static int judge(struct restore *r)
 {
+	fsd_client_node(r->mount.source, r->node);
 	find_obstacles(r, true);
 	check_room(r);
 	if (r->present)
@@ -727,6 +785,8 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 
 	assert(!r->present && !r->obstacles);
 	rv = dir_fd < 0 ? dir_fd : fsd_entry_open(e);
+	if (!rv)
+		rv = remove_sides(r, m, dir_fd);
 	if (!rv && !m->is_done)
 		rv = uses_draft ? store_via_draft(r, m, &to, e) : fsd_sink_store(&to, e);
 	if (rv == -EEXIST && r->marker_fd >= 0 && fsd_batch_matches(e, dir_fd, to.name))
@@ -773,6 +833,8 @@ static int store_hard_link(struct restore *r, const struct member *m)
 	struct fsd_entry copy = {.path = m->path, .dir_fd = first_fd, .name = first.name, .fd = -1};
 	int rv = first_fd < 0 ? first_fd : dir_fd;
 
+	if (rv >= 0)
+		rv = remove_sides(r, m, dir_fd);
 	if (rv >= 0 && !m->is_done)
 		rv = link_via_draft(r, m, &to, &first);
 	if (rv >= 0) {
@@ -947,7 +1009,6 @@ static int restore_source(struct restore *r)
 		return print_skipped("the cluster is not empty");
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
-	fsd_client_node(r->mount.source, r->node);
 	fsd_each_name(r->mount_fd, remove_draft, r);
 	if (store_members(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(

@@ -87,6 +87,18 @@ bool fsd_file_is_torn(int dir_fd, const char *name)
 	       !wrep_is_whole_database(head, (size_t)len, (uint64_t)st.st_size);
 }
 
+const char *const fsd_side_suffixes[FSD_SIDES] = {"-journal", "-wal", "-shm"};
+
+bool fsd_is_side_of(const char *path, const char *database)
+{
+	const size_t len = strlen(database);
+
+	for (int i = 0; i < FSD_SIDES && !strncmp(path, database, len); i++)
+		if (!strcmp(path + len, fsd_side_suffixes[i]))
+			return true;
+	return false;
+}
+
 /* ---- listings ------------------------------------------------------------------------------------ */
 
 struct listing {

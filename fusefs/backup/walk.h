@@ -42,6 +42,11 @@ int fsd_each_name(int dir_fd, int (*each)(void *ctx, const char *name), void *ct
 /* Do these bytes, or does this file, begin with the header of an SQLite database? */
 bool fsd_bytes_are_database(const void *bytes, ssize_t len);
 bool fsd_file_is_database(int fd);
+
+/* A database that was copied into a mount keeps its side files as regular files, until SQLite opens it. */
+#define FSD_SIDES 3
+extern const char *const fsd_side_suffixes[FSD_SIDES];
+bool fsd_is_side_of(const char *path, const char *database);
 /* Does it begin like a database, with a size that does not fit its header? False also if it cannot be read. */
 bool fsd_file_is_torn(int dir_fd, const char *name);
 

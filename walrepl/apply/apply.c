@@ -42,6 +42,7 @@
 #include "db/difference.h"
 #include "db/files.h"
 #include "db/permission.h"
+#include "db/sides.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -701,14 +702,25 @@ static bool outlasts_copy(struct wrep_db *db) REQUIRES(db->lock)
  * leads is outdated; and who had the file open while it was empty may have taken it for a database to be. */
 static int make_plain_ready(struct wrep_db *db)
 {
-	bool sqlite;
+	bool sqlite, has_wal;
+	int rc;
 
 	wrep_db_detach(db);
 	wrep_txn_abort_plain(db);
 	pthread_mutex_lock(&db->lock);
 	sqlite = db->overlay || may_be_read_by_sqlite(db);
+	has_wal = db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
-	return !sqlite || wrep_db_revoke(db) ? WREP_APPLY_TO_FILE : -EBUSY;
+	if (sqlite && !wrep_db_revoke(db))
+		return -EBUSY;
+	/* The commit brings only the pages that differ, and the others may still be in the -wal. */
+	rc = has_wal ? wrep_fence_last_checkpoint(db) : 0;
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&db->lock);
+	wrep_sides_remove(db);
+	wrep_txn_unlock(db);
+	return WREP_APPLY_TO_FILE;
 }
 
 /* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the

@@ -18,6 +18,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/sides.h"
 #include "db/spool.h"
 #include "db/table.h"
 #include "fresh/gate.h"
@@ -29,6 +30,7 @@
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/proposal.h"
+#include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
@@ -185,6 +187,16 @@ static bool overwrites_reader(struct wrep_db *db)
 	       db->extra->reader;
 }
 
+/* A regular file may have been a database. */
+static void remove_side_files(struct wrep_db *db)
+{
+	wrep_db_detach(db);
+	pthread_mutex_lock(&db->lock);
+	if (db->state.plain)
+		wrep_sides_remove(db);
+	wrep_txn_unlock(db);
+}
+
 static void run_install(struct wrep *w, struct wrep_work *work)
 {
 	struct install_work *i = (struct install_work *)work;
@@ -206,6 +218,8 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	if (there && (i->commit->copy.has_orphans ||
 		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
+	if (there && i->commit->mode == WREP_COMMIT_PLAIN && i->commit->page_count)
+		remove_side_files(i->commit->db);
 	if (there && revokes)
 		wrep_db_revoke(i->commit->db);
 

@@ -16,6 +16,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/namesakes.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "pages/capture.h"
@@ -139,7 +140,7 @@ struct wrep_file *wrep_db_file(struct wrep_db *db, enum wrep_kind kind)
 	int fd = -1;
 
 	if (!f && kind != WREP_DB && db->files[WREP_DB] && db->life == WREP_LIVE &&
-	    !wrep_db_is_plain(db) && !wrep_side_is_taken(db->w, db->name, kind)) {
+	    wrep_sides_may_exist(db) && !wrep_side_is_taken(db->w, db->name, kind)) {
 		/* The daemon's own SQLite makes -wal and -shm as well. Before the applier has made
 		 * the database itself, what lies under the name belonged to a former one. */
 		wrep_db_backing_name(db, kind, name);

@@ -10,6 +10,7 @@
 #include "db/db.h"
 #include "db/difference.h"
 #include "db/namesakes.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -49,7 +50,7 @@ static enum wrep_kind resolve_widely(struct wrep *w, const char *name, struct wr
 	}
 	if (found && kind != WREP_DB) {
 		pthread_mutex_lock(&found->lock);
-		has = !wrep_db_is_plain(found);
+		has = wrep_sides_may_exist(found);
 		pthread_mutex_unlock(&found->lock);
 	}
 	if (db)
@@ -66,16 +67,16 @@ static enum need need_of(struct wrep_db *db, enum wrep_kind kind)
 {
 	enum wrep_kind by_name;
 	LOCK_SCOPE(db->lock);
-	const bool is_plain = wrep_db_is_plain(db);
+	const bool is_plain = !wrep_sides_may_exist(db);
 
 	if (!is_plain && (db->state.sum.page_count || db->txn.kind || db->local.wal_mode ||
 			  db->files[kind == WREP_SUPER ? WREP_JOURNAL : kind]))
 		return NEEDS_IT;
-	if (is_plain ? !db->txn.kind : !db->opens)
+	if (is_plain || !db->opens)
 		return NEEDS_NOTHING;
-	if (wrep_names_kind(db->w->config.match, db->name, &by_name, NULL) && by_name == WREP_DB)
+	if (db->users.connections && wrep_names_kind(db->w->config.match, db->name, &by_name, NULL) && by_name == WREP_DB)
 		return NEEDS_IT;
-	return is_plain ? NEEDS_NOTHING : MAY_NEED_IT;
+	return MAY_NEED_IT;
 }
 
 static enum need need_beside(struct wrep *w, const char *name)

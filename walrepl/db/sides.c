@@ -9,6 +9,7 @@
 #include "base/report.h"
 #include "db/dir_times.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "locals.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -128,4 +129,15 @@ int wrep_sides_admit(struct wrep_db *db, int flags)
 		  "from a listing; repeat the copy database=%s",
 		  db->name);
 	return -EBUSY;
+}
+
+void wrep_sides_remove(struct wrep_db *db)
+{
+	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++) {
+		if (!db->files[kind] || db->life != WREP_LIVE)
+			continue;
+		if (!wrep_side_is_taken(db->w, db->name, kind))
+			unlinkat(wrep_dir_fd(db->w, kind), db->files[kind]->name, 0);
+		wrep_db_forget_file(db, kind);
+	}
 }

@@ -12,6 +12,15 @@
 
 #include "db/db.h"
 
+/* Can the file have side files? A database that has become a regular file keeps its -wal until the applier reaches that commit. */
+static inline bool wrep_sides_may_exist(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !wrep_db_is_plain(db) || (db->state.plain && db->local.wal_mode);
+}
+
+/* The database becomes a regular file. Its side files hold no transaction, and the daemon has no connection to it. */
+void wrep_sides_remove(struct wrep_db *db) REQUIRES(db->lock);
+
 /* Does the backing -wal have no content, or not exist? */
 bool wrep_sides_wal_is_empty(struct wrep_db *db) REQUIRES(db->lock);
 /* Has an application made or seen the side file `f`, which may be NULL? */

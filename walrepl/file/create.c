@@ -16,6 +16,7 @@
 #include "delegation/delegation.h"
 #include "file/leftover.h"
 #include "file/ops.h"
+#include "file/pair.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "record/entry.h"
@@ -75,7 +76,7 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 	if (!op->tid || wrep_hold_of(w, op->tid, db->files[WREP_DB]) >= WREP_HOLD_OPEN) {
 		if ((flags & O_ACCMODE) != O_WRONLY)
 			return 0; /* some programs' own VFS truncates */
-		if (!db->state.sum.page_count || wrep_db_is_plain(db))
+		if (!db->state.sum.page_count || wrep_db_is_plain(db) || wrep_db_is_uploaded(db))
 			return 1; /* it copies both files at once */
 	}
 	if (!wrep_wait_is_late(op))
@@ -122,7 +123,11 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     ? create_side_file(db, c->kind, c->as, c->internal, &f)
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
-	if (copied > 0) {
+	if (copied > 0 && wrep_has_namesakes(db->w)) {
+		rc = wrep_pair_before_copy(db, op);
+		if (!rc)
+			rc = wrep_database_create(db->w, c->name, c->as, false, op);
+	} else if (copied > 0) {
 		rc = wrep_links_admit_side_copy(db, c->name);
 		if (!rc)
 			rc = wrep_local_create(db->w, c->name, WREP_LOCAL_ORPHAN, c->as, op);
@@ -266,6 +271,9 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		return -EIO;
 	if (!internal && wrep_opens_as_copier(as->flags) && wrep_leftover_remove(w, name, op))
 		return WREP_AGAIN;
+	rc = internal ? 0 : wrep_pair_before_create(w, name, as->flags, op);
+	if (rc)
+		return rc;
 	kind = wrep_name_resolve(w, name, &db);
 	if (!db && !wrep_opens_as_copier(as->flags))
 		undecided = wrep_undecided_beside(w, name, op->tid);

@@ -135,8 +135,6 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
 		       struct wrep_op *op);
-/* May a file be renamed to the side file `name` now? 0, WREP_AGAIN or -EROFS; -EBUSY, with a log line: its database is in use. */
-int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op);
 /* The rest of that rename, if it has returned WREP_AGAIN after the file got its new `name`. */
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 

@@ -11,7 +11,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "file/namesake.h"
+#include "file/pair.h"
 #include "file/special.h"
 #include "fresh/in_use.h"
 #include "links.h"
@@ -82,10 +82,10 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 	struct wrep_db *db = f->db;
 	struct wrep *w = db->w;
 	struct wrep_entry e = {.type = WREP_ENTRY_CREATE, .link_to = db->id};
-	int rc = wrep_name_admit(w, to, RENAME_NOREPLACE);
+	int rc = wrep_pair_before_name(w, f, to, op);
 
-	if (rc == -EPERM)
-		return wrep_link_to_side_file(db, to, op);
+	if (!rc)
+		rc = wrep_name_admit(w, to, RENAME_NOREPLACE);
 	if (rc)
 		return rc == -EISDIR ? -EEXIST : rc;
 	if (wrep_file_validity(f) == WREP_HANDLES_REVOKED)
@@ -110,39 +110,10 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);
 }
 
-/* `cp -al` and tar link a database and its copied side files, in any order. The database already contains those, so a copy serves
- * as the link. */
-static int link_orphan(struct wrep_file *f, const char *to)
-{
-	char from[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1], to_base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind, to_kind;
-	int rc = -EPERM;
-
-	if (!wrep_local_name(f, from))
-		return -ENOENT;
-	if (wrep_is_namesake(f->w, to))
-		return -EEXIST;
-	if (wrep_names_split(from, &kind, base) && wrep_names_split(to, &to_kind, to_base) &&
-	    kind == to_kind) {
-		struct wrep_db *db = wrep_db_by_name(f->w, base);
-		struct wrep_db *neighbor = wrep_db_by_name(f->w, to_base);
-
-		if (db && (!neighbor || neighbor == db))
-			rc = wrep_orphan_duplicate(f, kind, to);
-		wrep_db_unref(neighbor);
-		wrep_db_unref(db);
-	}
-	if (rc == -EPERM)
-		return refuse(f->w, to, "a side file is linked only with its database; copy it");
-	return rc;
-}
-
 static int link_local(struct wrep_file *f, const char *to, struct wrep_op *op)
 {
 	if (wrep_undecided_is_replicated(f)) /* the other nodes get it first */
 		return wrep_become(f, O_RDWR, op);
-	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
-		return link_orphan(f, to);
 	if (!wrep_local_is(f, WREP_LOCAL_ORDINARY))
 		return refuse(f->w, to, "a side file has only one name; copy it instead");
 	if (wrep_local_is_special(f))

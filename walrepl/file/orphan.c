@@ -1,7 +1,6 @@
 /* Applications open, close and rename orphaned side files (local/orphan.h). These operations also concern the file's database. */
 #include <errno.h>
 #include <fcntl.h>
-#include <stdlib.h>
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/attach.h"
@@ -14,9 +13,9 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "file/pair.h"
 #include "local/local.h"
 #include "local/orphan.h"
-#include "reads.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
@@ -45,6 +44,10 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	const bool is_like_sqlite = (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags);
 	char name[WREP_PATH_MAX + 1];
 
+	if (!internal && wrep_pair_replaces(f, flags)) {
+		wrep_local_unlink(f, NULL);
+		return -ESTALE; /* the kernel creates it again */
+	}
 	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) ||
 	    !(is_like_sqlite || is_user(f->w, name, op->tid)))
 		return wrep_local_open(f, flags, internal);
@@ -62,51 +65,11 @@ static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db *
 	return kind;
 }
 
-struct catching_up {
-	struct wrep_op op; /* first */
-	struct wrep *w;
-	struct wrep_request *request;
-};
-
-static void caught_up(struct wrep_op *op, int result)
+/* The side file `name` is not played now. If its database `is_open`, no copy of the database is likely to follow, so the call
+ * fails if the file holds a transaction. 0 or -EBUSY. */
+static int leave_waiting(struct wrep_db *db, const char *name, bool is_open)
 {
-	struct catching_up *c = (struct catching_up *)op;
-
-	(void)result; /* a stale node decides by what it has */
-	wrep_wait_wake(c->w, c->request, 0);
-	free(c);
-}
-
-/* Another node may just have copied the database, and the lookup of a side file does not catch up. So the first attempt of a
- * request does. 0, WREP_AGAIN or -ENOMEM. */
-static int catch_up(struct wrep_db *db, struct wrep_op *op)
-{
-	struct catching_up *c;
-
-	if (!op->request || op->hasty || op->notes.late_ms || !wrep_has_namesakes(db->w))
-		return 0;
-	c = calloc(1, sizeof *c);
-	if (!c)
-		return -ENOMEM;
-	wrep_wait_is_late(op); /* marks the request as repeated */
-	c->op.done = caught_up;
-	c->w = db->w;
-	c->request = wrep_wait_for_step(op);
-	if (wrep_catch_up(db->w, db->name, &c->op) != WREP_PENDING)
-		caught_up(&c->op, 0);
-	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): caught_up() frees it
-}
-
-/* The side file `f`, called `name`, is not played now. If its database `is_open` or was copied on another node, no copy of the
- * database is likely to follow, so the call fails if the file holds a transaction. 0 or -errno. */
-static int leave_waiting(struct wrep_db *db, struct wrep_file *f, const char *name, bool is_open)
-{
-	const bool waits = wrep_orphans_wait(db->w, db->name);
-	const int rc = waits ? wrep_orphan_admit_file(f, name) : 0;
-
-	if (rc)
-		return rc;
-	if (waits && is_open) {
+	if (is_open && wrep_orphans_wait(db->w, db->name)) {
 		wrep_logf(db->w, 'W',
 			  "not committed: a side file cannot join its database, which is still "
 			  "open; copy the database again on this node name=%s",
@@ -158,12 +121,10 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
 					   : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
-	if (!belongs && wrep_orphans_wait(w, db->name))
-		rc = catch_up(db, op);
 	if (!belongs)
-		rc = rc ? rc : leave_waiting(db, f, name, false);
+		rc = leave_waiting(db, name, false);
 	else if (busy && wrep_wait_is_late(op))
-		rc = leave_waiting(db, f, name, true);
+		rc = leave_waiting(db, name, true);
 	else if (busy)
 		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);
@@ -194,7 +155,8 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
+/* Does a database have a side file of that name, or may it make one? -EBUSY, with a log line. */
+static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
@@ -212,8 +174,6 @@ int wrep_orphan_admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 		else if (!open && is_recent && !wrep_db_may_write(db))
 			rc = wrep_delegation_ask(db); /* later the rename cannot be repeated */
 		wrep_txn_unlock(db);
-		if (!open && !is_recent)
-			rc = catch_up(db, op);
 	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
@@ -240,13 +200,13 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 	    !wrep_names_split(to, &kind, base))
 		return wrep_name_refusal(to);
 	if (wrep_local_is(f, WREP_LOCAL_ORPHAN) && wrep_has_namesakes(w) &&
-	    (kind == WREP_DB || wrep_is_namesake(w, to)))
+	    (kind == WREP_DB || wrep_is_namesake(w, to) || wrep_orphan_has_transaction(f, kind)))
 		return -EXDEV; /* the program then copies it to all nodes */
 	if (kind == WREP_DB || kind == WREP_SUPER)
 		return -EPERM;
-	rc = wrep_orphan_admit_name(w, to, op);
+	rc = admit_name(w, to, op);
 	if (!rc)
-		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? wrep_orphan_admit_file(f, to) : -EPERM;
+		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? 0 : -EPERM;
 	if (!rc)
 		rc = wrep_local_rename(f, to, flags, NULL);
 	op->notes.has_renamed = !rc;

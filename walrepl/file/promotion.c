@@ -28,6 +28,7 @@
 #include "base/work.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/permission.h"
 #include "db/table.h"
@@ -42,6 +43,8 @@
 #include "record/entry.h"
 #include "sqlite/names.h"
 #include "txn/proposal.h"
+#include "txn/recast.h"
+#include "txn/sender.h"
 #include "txn/unjournaled.h"
 #include "unnamed.h"
 #include "whole.h"
@@ -305,8 +308,10 @@ static void written(struct wrep_op *op, int result)
 	}
 	pthread_mutex_lock(&db->lock);
 	wrep_unjournaled_set_times(db, &times);
-	pthread_mutex_unlock(&db->lock);
-	proceed(p, wrep_file_sync(p->staged, then(p, committed)));
+	if (db->txn.state == WREP_TXN_WRITING && wrep_any_side_is_taken(p->w, p->rename.name))
+		result = wrep_recast_as_regular(db, then(p, committed)); /* see pair.h */
+	wrep_txn_unlock(db);
+	proceed(p, result ? result : wrep_file_sync(p->staged, then(p, committed)));
 }
 
 static int copy_slice(struct wrep_promotion *p)

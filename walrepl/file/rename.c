@@ -7,12 +7,13 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/links.h"
+#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "file/exchange.h"
 #include "file/file.h"
 #include "file/leftover.h"
-#include "file/namesake.h"
+#include "file/pair.h"
 #include "file/special.h"
 #include "local/links.h"
 #include "local/local.h"
@@ -77,10 +78,6 @@ static int rename_database(struct wrep_db *db, const char *from, const char *to,
 	struct wrep_entry e;
 	int rc = admit_name(db->w, to, flags);
 
-	if (rc == -EPERM)
-		return wrep_rename_to_side_file(db, to, flags, op);
-	if (!rc)
-		rc = wrep_namesakes_before_rename(db, to, op);
 	if (!rc)
 		rc = wrep_rename_entry(db->w, from, to, flags, &e);
 	if (!rc)
@@ -144,6 +141,18 @@ static int rename_other(struct wrep *w, const char *from, const char *to, unsign
 	return rc;
 }
 
+static int prepare_pair(struct wrep *w, const char *from, const char *to, struct wrep_op *op)
+{
+	struct wrep_file *f;
+	int rc;
+
+	if ((!wrep_names_is_side(to) && !wrep_any_side_is_taken(w, to)) || wrep_lookup(w, from, &f))
+		return 0;
+	rc = wrep_pair_before_name(w, f, to, op);
+	wrep_file_unref(f);
+	return rc;
+}
+
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op)
 {
@@ -155,6 +164,10 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 	rc = wrep_locals_choose_name(w, to);
 	if (!rc)
 		rc = wrep_locals_choose_name(w, from);
+	if (!rc)
+		rc = prepare_pair(w, from, to, op);
+	if (!rc && flags == RENAME_EXCHANGE)
+		rc = prepare_pair(w, to, from, op);
 	if (!rc && !flags)
 		rc = wrep_name_vacate(w, from, to, op);
 	if (rc)

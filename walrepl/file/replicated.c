@@ -16,8 +16,8 @@
 #include "db/previous.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
-#include "file/namesake.h"
 #include "file/ops.h"
+#include "file/pair.h"
 #include "file/unseen_close.h"
 #include "fresh/stale.h"
 #include "record/entry.h"
@@ -159,7 +159,7 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 
 static int replicated_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
-	const int rc = internal ? 0 : wrep_namesakes_before_open(f, flags, op);
+	const int rc = internal ? 0 : wrep_pair_before_open(f, flags, op);
 
 	return rc ? rc : wrep_replicated_open(f->db, f, flags, internal, op);
 }
@@ -203,7 +203,7 @@ static int change(int (*attempt)(const struct wrep_write *w), struct wrep_write 
 
 static int replicated_write(const struct wrep_write *w)
 {
-	const int rc = wrep_namesakes_before_write(w);
+	const int rc = wrep_pair_before_write(w);
 
 	return rc ? rc : change(try_write, *w);
 }
@@ -279,10 +279,8 @@ static int replicated_flush(struct wrep_file *f, struct wrep_op *op)
 	struct wrep_db *db = f->db;
 	struct wrep_attr times;
 	bool sends_times;
-	int rc = wrep_namesakes_before_commit(db, op);
+	int rc;
 
-	if (rc)
-		return rc;
 	if (wrep_handle_may_write(op->handle))
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
@@ -295,10 +293,8 @@ static int replicated_flush(struct wrep_file *f, struct wrep_op *op)
 static int replicated_sync(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_db *db = f->db;
-	int rc = wrep_namesakes_before_commit(db, op);
+	int rc;
 
-	if (rc)
-		return rc;
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_txn_reports_loss(db, f, op, true) ? -EIO : ops_of(db)->sync(db, f, op);

@@ -11,6 +11,7 @@
 #include "db/users.h"
 #include "file/leftover.h"
 #include "file/ops.h"
+#include "file/pair.h"
 #include "local/local.h"
 #include "txn/waits.h"
 
@@ -87,7 +88,8 @@ int wrep_side_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	struct wrep_db *db = f->db;
 	int rc = internal ? 0 : wrep_stale_admit_open(db, f, flags, op);
 
-	if (!rc && !internal && (flags & O_TRUNC)) /* then -ESTALE, and the kernel creates it */
+	/* Then -ESTALE, and the kernel creates it. */
+	if (!rc && !internal && ((flags & O_TRUNC) || wrep_pair_replaces(f, flags)))
 		rc = wrep_leftover_remove(db->w, f->name, op);
 	if (!rc) {
 		pthread_mutex_lock(&db->lock);

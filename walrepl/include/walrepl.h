@@ -218,6 +218,8 @@ struct wrep_op_notes {
 	bool has_written;      /* and waits for the commit of that */
 	bool found_idle;       /* the connections to the databases that it changes */
 	bool has_detached;     /* the daemon's connection to a closed database */
+	bool has_caught_up;    /* before it joins a database with its copied side files */
+	bool has_asked_leader; /* to join them */
 	bool lacks_read_index; /* it has waited for one in vain */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };

@@ -12,8 +12,6 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/files.h"
-#include "db/namesakes.h"
-#include "db/naming.h"
 #include "db/sides.h"
 #include "db/table.h"
 #include "local/inside.h"
@@ -107,58 +105,6 @@ static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct 
 		openat(l->w->config.shm_fd, one->path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 
 	return from < 0 ? -errno : fill(l, one, from, st);
-}
-
-int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file **out)
-{
-	const bool holds = wrep_playback_wal_holds(fd) || wrep_playback_journal_holds(fd);
-	struct wrep_locals *l = w->locals;
-	struct wrep_local *one;
-	struct stat st;
-	int rc;
-	LOCK_SCOPE(l->lock);
-
-	if (fstat(fd, &st) < 0)
-		return -errno;
-	one = wrep_local_add_orphan(l, name, holds ? WREP_ORPHAN_COPIED : WREP_ORPHAN_PLAYED);
-	if (!one)
-		return -ENOMEM;
-	rc = fill(l, one, fd, &st);
-	if (!rc && holds)
-		rc = wrep_local_save_note(l, one);
-	if (rc)
-		wrep_local_take_out(l, one);
-	else
-		*out = wrep_local_ref(one);
-	return rc;
-}
-
-int wrep_orphan_duplicate(struct wrep_file *f, enum wrep_kind kind, const char *to)
-{
-	struct wrep_locals *l = f->w->locals;
-	struct wrep_local *one = f->local, *copy;
-	struct stat st;
-	int rc;
-	LOCK_SCOPE(l->lock);
-
-	if (!is_in(one, WREP_ORPHAN_PLAYED) &&
-	    (!is_in(one, WREP_ORPHAN_COPIED) || has_transaction(l, one, kind)))
-		return -EPERM;
-	copy = wrep_local_add_orphan(l, to, WREP_ORPHAN_PLAYED);
-	if (!copy)
-		return -ENOMEM;
-	copy->orphan.played_bytes = one->orphan.played_bytes;
-	copy->orphan.played_id = one->orphan.played_id;
-	copy->orphan.played_version = one->orphan.played_version;
-	copy->orphan.is_late = has_transaction(l, one, kind); /* see doubt() */
-	rc = wrep_local_pin(l, one);
-	if (!rc) {
-		rc = fstat(f->fd, &st) < 0 ? -errno : fill(l, copy, f->fd, &st);
-		wrep_local_unpin(l, one);
-	}
-	if (rc)
-		wrep_local_take_out(l, copy);
-	return rc;
 }
 
 void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index)
@@ -307,6 +253,13 @@ int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
 	return 1;
 }
 
+bool wrep_orphan_has_transaction(struct wrep_file *f, enum wrep_kind kind)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	return has_transaction(f->w->locals, f->local, kind);
+}
+
 bool wrep_orphan_awaits_close(struct wrep_file *f)
 {
 	LOCK_SCOPE(f->w->locals->lock);
@@ -338,62 +291,6 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 	pthread_mutex_unlock(&l->lock);
 	wrep_db_unpin(db);
 	return fits;
-}
-
-/* Is the database's last commit a copy on another node? This node cannot tell whether that included a side file. */
-static bool was_copied_elsewhere(struct wrep_db *db) REQUIRES(db->lock)
-{
-	return db->state.is_copy && db->local.foreign_version >= db->state.version &&
-	       !db->txn.kind && db->files[WREP_DB] && wrep_has_namesakes(db->w);
-}
-
-/* May `fd` hold transactions that such a copy lacks? */
-static bool may_complete_remote_copy(struct wrep_db *db, enum wrep_kind kind, int fd)
-{
-	bool is_foreign = false;
-	LOCK_SCOPE(db->lock);
-
-	if (!was_copied_elsewhere(db))
-		return false;
-	if (kind != WREP_WAL)
-		return kind == WREP_JOURNAL && wrep_playback_journal_holds(fd);
-	if (wrep_db_is_current(db) && !wrep_db_pin(db, true)) {
-		is_foreign = wrep_playback_wal_is_foreign(fd, db->files[WREP_DB]->fd);
-		wrep_db_unpin(db);
-	}
-	return !is_foreign && wrep_playback_wal_holds(fd);
-}
-
-int wrep_orphan_admit_content(struct wrep *w, const char *name, int fd)
-{
-	struct wrep_db *db;
-	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
-	const bool is_refused = db && may_complete_remote_copy(db, kind, fd);
-
-	wrep_db_unref(db);
-	if (!is_refused)
-		return 0;
-	wrep_logf(w, 'W',
-		  "not committed: a side file cannot join its database, which was copied on "
-		  "another node; copy both on this node, the database first name=%s",
-		  name);
-	return -EBUSY;
-}
-
-int wrep_orphan_admit_file(struct wrep_file *f, const char *name)
-{
-	struct wrep_locals *l = f->w->locals;
-	int rc;
-
-	pthread_mutex_lock(&l->lock);
-	rc = wrep_local_pin(l, f->local);
-	pthread_mutex_unlock(&l->lock);
-	if (rc)
-		return rc;
-	rc = wrep_orphan_admit_content(f->w, name, f->fd);
-	LOCK_SCOPE(l->lock);
-	wrep_local_unpin(l, f->local);
-	return rc;
 }
 
 /* A whole copy without a transaction, such as any -shm, has nothing to play. */

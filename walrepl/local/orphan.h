@@ -2,7 +2,8 @@
  *
  * There are two sources. A removed database *leaves* its side files, as on a local disk. They stay until somebody removes or
  * renames them, or a database of that name begins. And programs *copy* side files. A copier does not have the database open,
- * as SQLite has when it makes a side file.
+ * as SQLite has when it makes a side file. A copy is an orphaned file only below format level 8, or without --files=replicate.
+ * Otherwise it is replicated (file/pair.h).
  *
  * A copied directory becomes what it would be on a local disk, in whatever order its files come. The content of a copied -wal
  * or -journal counts when its database is a copy too:
@@ -42,11 +43,6 @@ void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct sta
 /* Entry `index` gives a database the name `db`, which ends the orphaned side files of that name. If `is_copy`, a program on
  * this node copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */
 void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy);
-/* Makes the whole side file `name` durably from the content of `fd`. 0 with a reference in `*out`, or -errno. */
-int wrep_orphan_copy(struct wrep *w, const char *name, int fd, struct wrep_file **out);
-/* Copies `f`, a side file of `kind`, to the name `to` as a played file. 0; -EPERM: `f` is still being written, or holds a
- * transaction that its database lacks; -errno. */
-int wrep_orphan_duplicate(struct wrep_file *f, enum wrep_kind kind, const char *to);
 /* Entry `index` gives `name` itself to a replicated file, which replaces the orphaned one. [applier] */
 void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
@@ -55,6 +51,8 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 /* An application closes `f`. 1: it is whole now, and may be played; 0: nothing has changed; -EIO: a write to it has failed.
  * `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
+/* Would SQLite take anything from `f` as a side file of `kind`? True if it cannot be read. */
+bool wrep_orphan_has_transaction(struct wrep_file *f, enum wrep_kind kind);
 /* Has `f` changed since its last close? Only then does a close follow that commits a write from a mapping. */
 bool wrep_orphan_awaits_close(struct wrep_file *f);
 /* Takes that close back, because it will be repeated from its beginning. */
@@ -62,11 +60,6 @@ void wrep_orphan_reopen(struct wrep_file *f);
 /* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */
 bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
 	REQUIRES(db->lock);
-/* May the content of `fd` be the side file `name`? 0; -EBUSY, with a log line: it may hold transactions of a database that was
- * copied on another node. The caller holds no database's lock. */
-int wrep_orphan_admit_content(struct wrep *w, const char *name, int fd);
-/* The same for the content of the orphaned side file `f`; also -errno if that cannot be opened. */
-int wrep_orphan_admit_file(struct wrep_file *f, const char *name);
 /* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that gets the name `db` meet a side file that waits? */

@@ -131,6 +131,11 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	return rc < 0 ? wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc) : rc;
 }
 
+int wrep_unjournaled_submit(struct wrep_db *db, struct wrep_op *op)
+{
+	return submit(db, WREP_TRIGGER_SYNC, op);
+}
+
 /* What the first bytes say. db->lock held. */
 static enum wrep_content content_of(struct wrep_db *db) REQUIRES(db->lock)
 {

@@ -9,6 +9,8 @@
 /* Commits the transaction, or lets `op` wait for its undecided commit. `op` may be NULL. Returns as wrep_file_sync(). */
 int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
 	REQUIRES(db->lock);
+/* The same for a WRITING transaction that keeps its kind, whatever its content. */
+int wrep_unjournaled_submit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* wrep_file_flush() of a handle of the database file. */
 int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Ends SQLite's transaction, on which the write `op` would build. `released`: the owner has released its lock.

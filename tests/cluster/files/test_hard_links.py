@@ -398,17 +398,12 @@ def database_with_wal(path):
         return path.read_bytes(), path.with_name(f"{path.name}-wal").read_bytes()
 
 
-def test_wal_is_not_copied_beside_a_hard_link(places, tmp_path):
-    """Only this node would show its rows, until the first name is removed."""
+def test_wal_is_copied_beside_a_hard_link(places, tmp_path):
     one, two, _ = places
     database, wal = database_with_wal(tmp_path / "source")
     (one / "a").write_bytes(database)
     os.link(one / "a", one / "b")
-    (one / "draft").write_bytes(wal)
-    assert error_of((one / "b-wal").write_bytes, wal) == errno.EPERM
-    assert error_of(os.rename, one / "draft", one / "b-wal") == errno.EPERM
-    os.unlink(one / "a")
-    os.rename(one / "draft", one / "b-wal")
+    (one / "b-wal").write_bytes(wal)
     with closing(sqlite3.connect(two / "b", timeout=30)) as db:
         assert db.execute("select * from t").fetchall() == [(1,), (2,)]
 
@@ -421,10 +416,10 @@ def test_file_becomes_no_database_while_a_side_name_of_its_link_is_taken(places,
     (one / "a").write_bytes(before)
     os.link(one / "a", one / "b")
     (two / "b-wal").write_bytes(wal)
-    assert error_of((one / "b").write_bytes, database) == errno.EIO
+    (one / "b").write_bytes(database)
     os.unlink(one / "a")
     for place in places:
-        assert [(place / name).read_bytes() for name in ("b", "b-wal")] == [before, wal]
+        assert [(place / name).read_bytes() for name in ("b", "b-wal")] == [database, wal]
 
 
 def test_maildir_delivery_goes_on_through_a_failover(three, places):

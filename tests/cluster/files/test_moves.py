@@ -273,6 +273,7 @@ def test_copied_directory_is_what_it_is_on_a_local_disk(
     commands = copied(tool, names, source, target)
     for command in commands:
         ok(*command)
+    assert rows(target / "x.db") == "1,2\nok"
     shared_cluster.wait_shown(f"{name}/x.db")
     for node in shared_cluster.nodes:
         assert rows(node.data / name / "x.db") == "1,2\nok", "the file alone has it, on all nodes"
@@ -288,8 +289,8 @@ def test_copied_directory_is_what_it_is_on_a_local_disk(
 
 @pytest.mark.parametrize("mode", ["wal", "delete", "same size"])
 @pytest.mark.parametrize("first", ["rsync dir", "cp -a"])
-@pytest.mark.parametrize("when", ["at once", "later"])
-def test_rsync_of_what_was_copied_before_takes_both_files_again(shared_node, workspace, folder, mode, first, when):
+@pytest.mark.parametrize("when", ["at once", "after use"])
+def test_rsync_of_what_was_copied_before_keeps_the_rows(shared_node, workspace, folder, mode, first, when):
     source = workspace.base / "source"
     if mode == "same size":  # with its -wal as without
         source.mkdir()
@@ -302,8 +303,8 @@ def test_rsync_of_what_was_copied_before_takes_both_files_again(shared_node, wor
     ok("mkdir", target)
     for command in copied(first, sorted(os.listdir(source), reverse=True), source, target):
         ok(*command)
-    if when == "later":
-        until("the side file looks empty", lambda: not any(f.stat().st_size for f in target.glob("x.db-[wj]*")))
+    if when == "after use":
+        assert rows(target / "x.db") == "1,2\nok"
     ok("rsync", "-a", f"{source}/", target)
     assert rows(target / "x.db") == "1,2\nok"
     ok("rm", "-rf", target)
@@ -318,7 +319,7 @@ def test_copied_side_file_without_its_database_is_never_passed_over(node, worksp
     for _ in range(2):
         result = run(["sqlite3", str(node.path("x.db")), "SELECT x FROM t"])
         assert result.code != 0 and "7" not in result.out, result
-        assert "copy the database again, or move that file aside" in node.log_text()
+        assert "copy them again, or move the side file aside" in node.log_text()
         node.kill9()
         node.start()
         assert ok("cmp", source / "x.db-wal", node.path("x.db-wal")) == ""
@@ -329,18 +330,16 @@ def test_copied_side_file_without_its_database_is_never_passed_over(node, worksp
     assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "1,2"
 
 
-def test_orphaned_wal_can_be_removed_after_a_refused_open_beside_another_writer(shared_cluster, workspace, db):
+def test_wal_is_not_copied_beside_a_database_that_is_open_on_another_node(shared_cluster, workspace, db):
     source = source_of(workspace.base / "source", "wal")
     holder, other = shared_cluster.leader(), shared_cluster.followers()[0]
     with Connection(holder, db, busy_ms=20000) as writer:
         writer.execute("PRAGMA journal_mode=WAL")
         writer.execute("CREATE TABLE t(x)")
-        writer.execute("BEGIN IMMEDIATE")
         shared_cluster.wait_shown(db)
-        ok("cp", source / "x.db-wal", other.path(db + "-wal"))
-        assert run(["sqlite3", str(other.path(db)), "SELECT count(*) FROM t"]).code != 0
-        ok("rm", other.path(db + "-wal"))
-        assert sql(other, db, "SELECT count(*) FROM t") == "0"
+        assert "busy" in run(["cp", source / "x.db-wal", other.path(db + "-wal")]).err
+        writer.execute("INSERT INTO t VALUES(1)")
+        assert sql(other, db, "SELECT count(*) FROM t") == "1"
 
 
 def test_reader_of_a_side_file_does_not_end_its_copy(node, workspace):
@@ -413,7 +412,8 @@ def test_side_file_of_an_open_database_is_not_overwritten(shared_cluster, worksp
     assert shared_cluster.wait_same(db, "SELECT group_concat(x) FROM t") == "7,9"
 
 
-def test_killed_copy_of_a_side_file_is_not_taken_for_all_of_it(node, workspace):
+def test_killed_copy_of_a_side_file_is_not_taken_for_all_of_it_below_level_8(workspace):
+    node = Cluster(workspace, 1).start(hold=7).nodes[0]
     source = source_of(workspace.base / "source", "wal")
     ok("cp", source / "x.db", node.mnt)
     script = (
@@ -427,11 +427,12 @@ def test_killed_copy_of_a_side_file_is_not_taken_for_all_of_it(node, workspace):
     assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "1,2"
 
 
-def test_side_file_that_does_not_belong_to_its_database_fails_its_copy(node, workspace):
+def test_side_file_that_does_not_belong_to_its_database_fails_its_open(node, workspace):
     source = source_of(workspace.base / "source", "wal")
     sql_file(workspace.base / "other.db", "PRAGMA page_size=8192; CREATE TABLE t(x); INSERT INTO t VALUES(5);")
     ok("cp", workspace.base / "other.db", node.path("x.db"))
-    result = run(["cp", str(source / "x.db-wal"), str(node.path("x.db-wal"))])
+    ok("cp", source / "x.db-wal", node.mnt)
+    result = run(["sqlite3", str(node.path("x.db")), "SELECT x FROM t"])
     assert result.code != 0, result
     assert "does not belong to the database" in node.log_text()
     ok("rm", node.path("x.db-wal"))

@@ -7,7 +7,7 @@ import os
 import sqlite3
 
 import pytest
-from harness import PROGRAM, Cluster, run, sql, until
+from harness import PROGRAM, Cluster, run, sql
 
 SUFFIXES = ["-wal", "-shm", "-journal", "-mj0A1B2C93D"]
 COUNT = "SELECT count(*) FROM t"
@@ -28,7 +28,7 @@ def places(shared_cluster, workspace):
     here, there = (n.path(workspace.base.name) for n in (shared_cluster.followers()[0], shared_cluster.leader()))
     here.mkdir()
     yield here, there
-    for place in (here, there):  # each node has its own played files
+    for place in (here, there):  # each node has its own side files
         ok("rm", "-rf", *place.iterdir())
 
 
@@ -150,13 +150,11 @@ def test_both_files_are_open_during_their_copy(places, pair, order):
     assert count(there / "x.db") == 3
 
 
-def test_wal_is_not_played_into_a_copy_that_was_used(places, pair):
+def test_wal_is_played_into_a_copy_that_was_used(places, pair):
     here, there = places
     (here / "x.db").write_bytes(pair[""])
     assert count(here / "x.db") == 1
     (here / "x.db-wal").write_bytes(pair["-wal"])
-    assert count(there / "x.db") == 1
-    (here / "x.db").write_bytes(pair[""])
     assert count(there / "x.db") == 3
 
 
@@ -195,19 +193,18 @@ def test_wal_is_copied_in_the_middle_of_its_database(places, pair, name):
     assert count(there / name) == 3
 
 
-def test_wal_fails_beside_a_committed_copy_that_stays_open(places, pair):
+def test_wal_is_copied_beside_a_committed_copy_that_stays_open(places, pair):
     here, there = places
     with open(here / "x.db", "wb", buffering=0) as file:
-        with pytest.raises(OSError, match="busy"), open(here / "x.db-wal", "wb") as wal:
+        with open(here / "x.db-wal", "wb") as wal:
             file.write(pair[""])
             os.fsync(file.fileno())
             wal.write(pair["-wal"])
-    (here / "x.db").write_bytes(pair[""])
     assert count(there / "x.db") == 3
 
 
 @pytest.mark.parametrize("how", ["new", "in place", "in two commits"])
-def test_wal_fails_beside_a_copy_from_another_node(places, pair, how):
+def test_wal_is_copied_beside_a_copy_from_another_node(places, pair, how):
     here, there = places
     if how == "in place":
         ok("sqlite3", there / "x.db", "CREATE TABLE earlier(x)")
@@ -215,35 +212,25 @@ def test_wal_fails_beside_a_copy_from_another_node(places, pair, how):
     (there / "x.db").write_bytes(pair[""][:cut])
     with open(there / "x.db", "ab") as file:
         file.write(pair[""][cut:])
-    with pytest.raises(OSError, match="busy"):
-        (here / "x.db-wal").write_bytes(pair["-wal"])
-    (here / "x.db").write_bytes(pair[""])
+    (here / "x.db-wal").write_bytes(pair["-wal"])
     assert count(there / "x.db") == 3
 
 
 @pytest.mark.parametrize("source", ["part", "y.db-wal"])
-def test_refused_rename_to_a_side_name_changes_neither_name(places, pair, source):
+def test_wal_is_renamed_over_another(places, pair, source):
     here, there = places
     (there / "x.db").write_bytes(pair[""])
     (here / "x.db-wal").write_bytes(bytes(32))
     ok("sqlite3", here / "y.db", "CREATE TABLE t(x)")
     (here / source).write_bytes(pair["-wal"])
-    with pytest.raises(OSError, match="busy"):
-        (here / source).rename(here / "x.db-wal")
-    assert {source, "x.db-wal"} <= set(os.listdir(here))
-    assert (here / "x.db-wal").read_bytes() == bytes(32)
-    (here / "x.db").write_bytes(pair[""])
     (here / source).rename(here / "x.db-wal")
     assert count(there / "x.db") == 3
 
 
-def test_wal_between_two_copies_is_kept_until_it_is_copied_again(places, pair):
+def test_wal_between_two_copies_is_kept(places, pair):
     here, there = places
     for suffix in ("", "-wal", ""):
         (here / f"x.db{suffix}").write_bytes(pair[suffix])
-    with pytest.raises(sqlite3.OperationalError, match="unable to open"):
-        count(here / "x.db")
-    (here / "x.db-wal").write_bytes((here / "x.db-wal").read_bytes())
     assert count(there / "x.db") == 3
 
 
@@ -258,7 +245,7 @@ def test_wal_follows_its_replaced_database_into_a_backup(places, pair):
     assert (count(here / "old.db"), count(here / "x.db")) == (3, 1)
 
 
-def test_played_wal_keeps_its_directory(places, pair):
+def test_copied_wal_keeps_its_directory(places, pair):
     """rsync --delay-updates tries to remove its directory after each file."""
     here, there = places
     (here / "d").mkdir()
@@ -281,13 +268,11 @@ def test_journal_without_a_transaction_keeps_its_time(places, pair):
     assert (here / "x.db-journal").stat().st_mtime == 1000
 
 
-@pytest.mark.soak
-def test_wal_is_continued_after_a_pause(places, pair):
+def test_wal_is_continued_on_another_node(places, pair):
     here, there = places
     (here / "x.db").write_bytes(pair[""])
     (here / "x.db-wal").write_bytes(pair["-wal"][:5000])
-    until("it looks empty", lambda: not (here / "x.db-wal").stat().st_size)
-    with open(here / "x.db-wal", "ab") as file:
+    with open(there / "x.db-wal", "ab") as file:
         file.write(pair["-wal"][5000:])
     assert count(there / "x.db") == 3
 

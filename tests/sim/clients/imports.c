@@ -119,6 +119,8 @@ static int import(struct database *d, bool is_wal)
 
 	snprintf(side, sizeof(side), "%s%s", d->timeline.path, is_wal ? "-wal" : "-journal");
 	before->outcome = after->outcome = OUTCOME_UNKNOWN;
+	if ((d - imports) % 2) /* over an earlier copy that nobody has used */
+		rv = transfer(paths[0], contents[0], true);
 	for (unsigned i = 0; !rv && i < 2; i++) {
 		if (!renames && i == side_is_first)
 			unfinished[d - imports] = bytes_copy(contents[0].data, contents[0].len);

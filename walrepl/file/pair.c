@@ -1,0 +1,720 @@
+/* See pair.h. */
+#include "file/pair.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include "apply/last_close.h"
+#include "base/attr.h"
+#include "base/phase.h"
+#include "base/report.h"
+#include "base/work.h"
+#include "bytes.h"
+#include "closes.h"
+#include "db/announce.h"
+#include "db/attach.h"
+#include "db/files.h"
+#include "db/links.h"
+#include "db/namesakes.h"
+#include "db/naming.h"
+#include "db/permission.h"
+#include "db/previous.h"
+#include "db/sides.h"
+#include "db/table.h"
+#include "db/users.h"
+#include "file/file.h"
+#include "file/ops.h"
+#include "kind/kind.h"
+#include "local/local.h"
+#include "local/undecided.h"
+#include "locals.h"
+#include "names/names.h"
+#include "pages/playback.h"
+#include "reads.h"
+#include "scope.h"
+#include "sqlite/names.h"
+#include "txn/plain.h"
+#include "txn/proposal.h"
+#include "txn/recast.h"
+#include "txn/sender.h"
+#include "txn/shape.h"
+#include "txn/side_files.h"
+#include "txn/waits.h"
+#include "whole.h"
+
+static bool updates(int flags)
+{
+	return (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND) && !wrep_opens_as_copier(flags);
+}
+
+/* ---- steps ------------------------------------------------------------------------------------- */
+
+/* An entry or a wait, after which the request is repeated. */
+struct step {
+	struct wrep_op op; /* first */
+	struct wrep *w;
+	struct wrep_request *request;
+	char removed[]; /* a name that the kernel has to forget, or "" */
+};
+
+static void step_done(struct wrep_op *op, int result)
+{
+	struct step *s = (struct step *)op;
+
+	if (!result && s->removed[0])
+		wrep_announce_name(s->w, s->removed);
+	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result);
+	free(s);
+}
+
+/* Aborts without memory, as wrep_work_make() does. */
+static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep_op *op)
+{
+	const size_t size = strlen(removed) + 1;
+	struct step *s = malloc(sizeof *s + size);
+
+	if (!s)
+		abort();
+	s->op = (struct wrep_op){.done = step_done, .in_vain = op->in_vain};
+	s->w = w;
+	s->request = wrep_wait_for_step(op);
+	memcpy(s->removed, removed, size);
+	return &s->op;
+}
+
+/* `rc` is the result of the call that got `step`. Returns WREP_AGAIN if the step has started, else `rc`. */
+static int step_result(struct wrep_op *step, int rc)
+{
+	if (rc == WREP_PENDING)
+		return WREP_AGAIN;
+	free(step);
+	return rc;
+}
+
+/* Until this node shows all names, and the content of `db`. WREP_AGAIN. */
+static int catch_up(struct wrep_db *db, struct wrep_op *op)
+{
+	struct wrep_op *step = step_new(db->w, "", op);
+	const int rc = wrep_catch_up(db->w, db->name, step);
+
+	op->notes.has_caught_up = true;
+	if (rc != WREP_PENDING)
+		step_done(step, rc);
+	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): step_done() frees it
+}
+
+static int refuse(const struct wrep_db *db, const char *why)
+{
+	wrep_logf(db->w, 'W', "refused to use a database with a copied side file: %s name=%s", why,
+		  db->name);
+	return -EBUSY;
+}
+
+static int wait_closed(struct wrep_db *db, const char *why, struct wrep_op *op)
+{
+	return wrep_wait_is_late(op) ? refuse(db, why) : wrep_wait_closed(op, db, 0);
+}
+
+/* For a condition that ends by itself, and wakes nobody. */
+static int wait_briefly(struct wrep_db *db, const char *why, struct wrep_op *op)
+{
+	return wrep_wait_is_late(op) ? refuse(db, why) : wrep_wait_change(op, NULL, 0, 5);
+}
+
+static bool is_settled(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->life == WREP_LIVE && db->files[WREP_DB] && wrep_db_is_current(db) &&
+	       !db->names.renames_pending;
+}
+
+/* 0 if this node may commit to the file now. */
+static int admit_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (op->request)
+		op->request->waits_ms = WREP_WAITS_LONG;
+	return wrep_db_may_begin(db) && is_settled(db) ? 0 : wrep_delegation_ask(db);
+}
+
+/* ---- the side files ---------------------------------------------------------------------------- */
+
+enum { JOURNAL, WAL, SHM, SIDES }; /* in the order of their removal */
+static const enum wrep_kind side_kinds[SIDES] = {WREP_JOURNAL, WREP_WAL, WREP_SHM};
+
+struct side {
+	struct wrep_db *db; /* a reference, or NULL */
+	uint64_t version;
+	int fd; /* -1 unless it holds a transaction */
+	bool is_written, lags;
+};
+
+struct sides {
+	const char *base;
+	struct side of[SIDES];
+	bool is_barred; /* a name belongs to something that SQLite has not made */
+};
+
+static bool has_transaction(const struct sides *all)
+{
+	return all->of[JOURNAL].fd >= 0 || all->of[WAL].fd >= 0;
+}
+
+/* A new descriptor of the committed content; -EPERM: it is a symbolic link; -errno. */
+static int open_content(struct side *s)
+{
+	struct wrep_db *db = s->db;
+	LOCK_SCOPE(db->lock);
+	const struct wrep_file *f = db->files[WREP_DB];
+	int rc = db->link ? -EPERM : !f ? -ENOENT : wrep_db_pin(db, false);
+
+	s->lags = !is_settled(db) && !db->pending;
+	if (rc)
+		return rc;
+	s->version = db->local.version;
+	s->is_written = db->txn.kind || db->users.has_uploader ||
+			(db->opens && f->is_new && !db->state.version);
+	rc = db->local.damaged ? -EBADMSG : fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
+	rc = rc == -1 ? -errno : rc;
+	wrep_db_unpin(db);
+	return rc;
+}
+
+/* 0; -EPERM: no side file has such content; -errno. */
+static int inspect(struct side *s, enum wrep_kind kind)
+{
+	uint8_t head[WREP_MAGIC_BYTES] = {0};
+	AUTO_CLOSE int fd = open_content(s);
+	int rc = fd < 0 ? fd : (int)rlog_read_some(fd, head, sizeof head, 0);
+	const enum wrep_content content = wrep_first_bytes(head, sizeof head, 0);
+
+	if (s->lags || rc < 0)
+		return s->lags ? 0 : rc;
+	if (content != WREP_CONTENT_SIDE_FILE && content != WREP_CONTENT_ZEROS)
+		return -EPERM;
+	if (kind == WREP_SHM)
+		return 0;
+	rc = kind == WREP_WAL ? wrep_playback_wal_holds(fd) : wrep_playback_journal_holds(fd);
+	if (rc > 0)
+		s->fd = TAKE_FD(fd);
+	return rc < 0 ? rc : 0;
+}
+
+/* 0 or -errno. Close `all` in both cases. */
+static int sides_open(struct sides *all, struct wrep *w, const char *base)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	int rc = 0;
+
+	*all = (struct sides){.base = base, .of = {{.fd = -1}, {.fd = -1}, {.fd = -1}}};
+	for (int i = 0; i < SIDES && !rc; i++) {
+		wrep_names_file(base, side_kinds[i], name);
+		all->of[i].db = wrep_db_by_name(w, name);
+		if (all->of[i].db)
+			rc = inspect(&all->of[i], side_kinds[i]);
+		else if (wrep_is_namesake(w, name))
+			rc = -EPERM;
+	}
+	all->is_barred = rc == -EPERM;
+	if (all->is_barred)
+		wrep_logf(w, 'W',
+			  "a file cannot be a database while another file has the name of its side "
+			  "file: rename that file name=%s",
+			  name);
+	return all->is_barred ? 0 : rc;
+}
+
+static void sides_close(struct sides *all)
+{
+	for (int i = 0; i < SIDES; i++) {
+		if (all->of[i].fd >= 0)
+			close(all->of[i].fd);
+		wrep_db_unref(all->of[i].db);
+	}
+}
+
+/* 0 if this node has all of their content. */
+static int sides_await(const struct sides *all, struct wrep_op *op)
+{
+	for (const struct side *s = all->of; s < all->of + SIDES; s++) {
+		if (s->lags)
+			return catch_up(s->db, op);
+		if (s->is_written)
+			return wait_closed(s->db, "wait until its copy has ended", op);
+	}
+	return 0;
+}
+
+static int remove_side(const struct side *s, const char *name, struct wrep_op *op)
+{
+	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK};
+	struct wrep_op *step;
+	const int rc = wrep_assume_source(s->db->w, name, &e);
+
+	if (rc)
+		return rc;
+	e.precondition.version_below = s->version + 1;
+	step = step_new(s->db->w, name, op);
+	return step_result(step, wrep_name_remove(s->db, name, &e, step));
+}
+
+/* 0 if none is left. */
+static int sides_remove_next(const struct sides *all, struct wrep_op *op)
+{
+	char name[WREP_FILE_NAME_SIZE];
+
+	for (int i = 0; i < SIDES; i++) {
+		wrep_names_file(all->base, side_kinds[i], name);
+		if (all->of[i].db)
+			return remove_side(&all->of[i], name, op);
+	}
+	return 0;
+}
+
+/* The file that `name` would be the side file `*kind` of, with a reference; or NULL. */
+static struct wrep_db *base_of(struct wrep *w, const char *name, enum wrep_kind *kind)
+{
+	char base[WREP_PATH_MAX + 1];
+
+	if (!wrep_names_split(name, kind, base) || *kind < WREP_WAL || *kind > WREP_JOURNAL)
+		return NULL;
+	return wrep_db_by_name(w, base);
+}
+
+/* ---- a database becomes a regular file ----------------------------------------------------------- */
+
+static bool has_own_transactions(struct wrep_db *db) REQUIRES(db->lock)
+{
+	bool has = true;
+
+	if (!wrep_db_pin(db, true)) {
+		has = wrep_journal_is_hot(db) || wrep_wal_has_frames(db);
+		wrep_db_unpin(db);
+	}
+	return has;
+}
+
+static int make_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const bool is_copied = (db->txn.kind == WREP_TXN_COPY || db->txn.kind == WREP_TXN_PLAIN) &&
+			       db->txn.state == WREP_TXN_WRITING && !db->txn.failed;
+	uint64_t readers[RLOG_MEMBERS_MAX];
+	struct wrep_op *step;
+	int rc;
+
+	if (db->pending)
+		return wrep_wait_decided(op, db);
+	if (!wrep_db_holds_database(db) && db->txn.kind != WREP_TXN_COPY)
+		return 0;
+	if (db->opens && !is_copied && !wrep_db_is_uploaded(db))
+		return wait_closed(db, "an application has the database open; close it first", op);
+	rc = admit_commit(db, op);
+	if (rc)
+		return rc;
+	if (!is_copied && !db->state.is_copy && wrep_delegation_readers(db, readers))
+		return wait_briefly(db, "it is open on another node; close it first", op);
+	if ((db->conn || wrep_last_close_is_due(db)) && wrep_last_close_await(db, op))
+		return WREP_AGAIN;
+	if (!is_copied && (db->txn.kind || wrep_db_is_fenced(db) || has_own_transactions(db)))
+		return wait_briefly(db, "its own side file is in use; open it with sqlite3 once",
+				    op);
+	step = step_new(db->w, "", op);
+	return step_result(step, wrep_recast_as_regular(db, step));
+}
+
+static bool is_open(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->opens;
+}
+
+bool wrep_pair_replaces(struct wrep_file *f, int flags)
+{
+	struct wrep *w = f->db ? f->db->w : f->w;
+	struct stat st;
+
+	if (wrep_side_only_reads(flags) || wrep_side_opener_may_be_sqlite(w, f->name, flags) ||
+	    !wrep_has_namesakes(w) || (f->db && updates(flags) && is_open(f->db)))
+		return false;
+	return (flags & O_TRUNC) || (!wrep_file_stat(f, &st) && !st.st_size);
+}
+
+int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op)
+{
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = make_regular(db, op);
+	wrep_txn_unlock(db);
+	return rc;
+}
+
+static bool is_written_by_sqlite(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_holds_database(db) && !db->state.is_copy;
+}
+
+static int bring_database(struct wrep_db *db, const char *to, struct wrep_op *op)
+{
+	struct sides all;
+	int rc = sides_open(&all, db->w, to);
+
+	if (!rc && all.is_barred)
+		rc = -EPERM;
+	if (!rc && has_transaction(&all) && is_written_by_sqlite(db))
+		rc = refuse(db,
+			    "the side file at the new name is another database's; move it aside");
+	sides_close(&all);
+	return rc ? rc : wrep_pair_before_copy(db, op);
+}
+
+static int bring_side_file(struct wrep_file *f, struct wrep_db *base, struct wrep_op *op)
+{
+	int rc = 0;
+
+	if (f->kind == WREP_DB)
+		rc = inspect(&(struct side){.db = f->db}, WREP_SHM);
+	else if (!wrep_local_is(f, WREP_LOCAL_ORDINARY) || !S_ISREG(wrep_file_type(f)))
+		return 0;
+	return rc ? rc : wrep_pair_before_copy(base, op);
+}
+
+int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op)
+{
+	enum wrep_kind kind;
+	struct wrep_db *base;
+	int rc = 0;
+
+	if (!wrep_has_namesakes(w))
+		return 0;
+	f = wrep_file_now(f);
+	base = base_of(w, to, &kind);
+	if (base && wrep_name_is_reserved(w, to))
+		rc = bring_side_file(f, base, op);
+	wrep_db_unref(base);
+	if (rc || f->kind != WREP_DB || !wrep_any_side_is_taken(w, to))
+		return rc;
+	rc = wrep_commit_data_first(f->db, NULL, op); /* that may make it a database */
+	return rc || !wrep_file_is_database(f) ? rc : bring_database(f->db, to, op);
+}
+
+/* ---- joining ----------------------------------------------------------------------------------- */
+
+/* Is it a regular file that begins like a database? */
+static bool may_join(struct wrep_db *db)
+{
+	bool may;
+	LOCK_SCOPE(db->lock);
+
+	if (!db->state.plain || db->life != WREP_LIVE || !db->files[WREP_DB] ||
+	    rlog_format_needed(db->w->log) < RLOG_FORMAT_NAMES || wrep_db_pin(db, true))
+		return false;
+	may = wrep_overlay_has_magic(db);
+	wrep_db_unpin(db);
+	return may;
+}
+
+/* A name of `db` that has side files, if any has. Returns the record of that name, with a reference. */
+static struct wrep_db *name_with_sides(struct wrep_db *db)
+{
+	struct wrep_db *found = NULL, *one;
+
+	if (wrep_db_has_links(db))
+		WREP_EACH_DB(one, db->w)
+			if (!found && wrep_links_follow(one) == db &&
+			    wrep_any_side_is_taken(db->w, one->name))
+				found = wrep_db_ref(one);
+	return found ? found : wrep_db_ref(db);
+}
+
+static int play(struct wrep_db *db, const struct sides *all, struct wrep_op *op) REQUIRES(db->lock)
+{
+	struct wrep_op *step = op ? step_new(db->w, "", op) : NULL;
+	const int rc =
+		step_result(step, wrep_recast_play(db, all->of[JOURNAL].fd, all->of[WAL].fd, step));
+
+	if (rc != -EBADMSG && rc != -EXDEV)
+		return rc;
+	return refuse(db, "the side file does not belong to the database, or not to it alone, or "
+			  "the database is incomplete; open both with SQLite where they come from, "
+			  "and copy them again, or move the side file aside");
+}
+
+static bool relies_on_leader(struct wrep *w)
+{
+	return !w->config.follow_writer && !wrep_writers_may_begin(w);
+}
+
+/* The note is its kind, and the file's ID as a u64. It may be lost, so each attempt sends it. */
+enum { NOTE_JOIN = 0x90, NOTE_BYTES = 9, ASK_MS = 20 };
+
+static int ask_leader(struct wrep_db *db, struct wrep_op *op)
+{
+	struct rlog_note note = {.len = NOTE_BYTES, .bytes = {NOTE_JOIN}};
+	struct wrep *w = db->w;
+	uint64_t leader;
+
+	if (!op->request)
+		return -EROFS;
+	if (rlog_clock_ms() - op->request->arrived_ms > wrep_commit_timeout_ms(w))
+		return refuse(db, "the leader has not joined them; see its daemon log");
+	pthread_mutex_lock(&w->lock);
+	leader = w->leadership.view.leader_id;
+	pthread_mutex_unlock(&w->lock);
+	rlog_put64(note.bytes + 1, db->id);
+	if (leader)
+		rlog_post(w->log, leader, &note);
+	op->notes.has_asked_leader = true;
+	return wrep_wait_change(op, NULL, 0, ASK_MS);
+}
+
+/* What is due when db->lock has been released. */
+enum sequel { NOTHING, REMOVE_SIDE, ASK_LEADER };
+
+/* Starts step 1 or 3, or sets `*sequel`. */
+static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel *sequel,
+		       struct wrep_op *op) REQUIRES(db->lock)
+{
+	const bool has_sides = all->of[JOURNAL].db || all->of[WAL].db || all->of[SHM].db;
+	struct wrep_op *step;
+	int rc;
+
+	if (db->pending)
+		return wrep_wait_decided(op, db);
+	if (!db->state.plain || db->life != WREP_LIVE || !db->files[WREP_DB] || db->local.damaged)
+		return 0;
+	if (!is_settled(db))
+		return wait_briefly(db, "this node lags; try again", op);
+	if (db->txn.kind || db->users.has_uploader)
+		return has_sides ? wait_closed(db, "wait until its copy has ended", op) : 0;
+	rc = has_transaction(all) ? 1 : wrep_recast_is_image(db);
+	if (rc <= 0)
+		return rc;
+	if (relies_on_leader(db->w)) {
+		*sequel = ASK_LEADER;
+		return has_transaction(all) && !op->notes.has_asked_leader ? play(db, all, NULL)
+									   : 0;
+	}
+	rc = admit_commit(db, op);
+	if (!rc && has_transaction(all))
+		rc = play(db, all, op);
+	*sequel = has_sides ? REMOVE_SIDE : NOTHING;
+	if (rc || has_sides)
+		return rc;
+	step = step_new(db->w, "", op);
+	return step_result(step, wrep_recast_as_database(db, step));
+}
+
+static bool lags(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return !db->pending && wrep_db_lags(db);
+}
+
+/* Starts the next step. 0: the file is a database, or cannot become one. */
+static int join(struct wrep_db *db, struct wrep_op *op)
+{
+	enum sequel sequel = NOTHING;
+	struct wrep_db *named;
+	struct sides all;
+	int rc = wrep_wait_ready(db->w, op);
+
+	if (rc)
+		return rc;
+	named = name_with_sides(db);
+	rc = sides_open(&all, db->w, named->name);
+	if (!rc && (!op->notes.has_caught_up || lags(db)))
+		rc = catch_up(db, op);
+	if (!rc && !all.is_barred)
+		rc = sides_await(&all, op);
+	if (!rc && !all.is_barred) {
+		pthread_mutex_lock(&db->lock);
+		rc = commit_next(db, &all, &sequel, op);
+		wrep_txn_unlock(db);
+	}
+	if (!rc && sequel)
+		rc = sequel == ASK_LEADER ? ask_leader(db, op) : sides_remove_next(&all, op);
+	sides_close(&all);
+	wrep_db_unref(named);
+	return rc;
+}
+
+static void run_step(struct wrep *w, struct wrep_work *work)
+{
+	if (may_join(work->db))
+		join(work->db, &(struct wrep_op){.notes.has_caught_up = true});
+}
+
+bool wrep_pair_told(struct wrep *w, const struct rlog_note *note)
+{
+	static const struct wrep_work_ops ops = {.name = "join",
+						 .run = run_step,
+						 .is_no_progress = true};
+	struct wrep_work *work;
+	struct wrep_db *db;
+
+	if (note->len != NOTE_BYTES || note->bytes[0] != NOTE_JOIN)
+		return false;
+	db = wrep_opened(w) ? wrep_db_by_id(w, rlog_get64(note->bytes + 1)) : NULL;
+	if (!db)
+		return true;
+	work = wrep_db_work_make(sizeof *work, &ops, db);
+	wrep_work_is_about(work, WREP_LANE_NAMES);
+	wrep_queue_push(w->queue, work);
+	wrep_db_unref(db);
+	return true;
+}
+
+/* SQLite removes the side files of a new database, but overlooks empty ones and the -shm. */
+static int clear_sides(struct wrep_db *db, struct wrep_op *op)
+{
+	struct sides all;
+	int rc = sides_open(&all, db->w, db->name);
+
+	if (!rc && !all.is_barred && !has_transaction(&all)) {
+		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
+		if (!rc)
+			rc = sides_remove_next(&all, op);
+	}
+	sides_close(&all);
+	return rc;
+}
+
+/* ---- is it SQLite? ------------------------------------------------------------------------------- */
+
+/* After any other error SQLite tries to open the file for reading. */
+static int for_sqlite(int rc)
+{
+	return rc == -EBUSY || rc == -EIO || rc == -ETIMEDOUT || rc == -ENOSPC ? -EISDIR : rc;
+}
+
+static bool is_empty(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return !db->state.sum.page_count && !wrep_db_is_plain(db) && db->life == WREP_LIVE;
+}
+
+/* Does SQLite open this side file of `db`? Its open of the database does not tell if it is read-only, as that of `cp -a` is, or
+ * lacks O_NOFOLLOW, as before version 3.31. */
+static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid_t tid)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	LOCK_SCOPE(db->lock);
+	struct wrep_file *f = db->files[WREP_DB];
+
+	if (!db->opens || !f)
+		return false;
+	if (updates(flags) &&
+	    (wrep_opens_as_sqlite(flags) || (!db->users.has_uploader && db->state.sum.page_count)))
+		return wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE;
+	return (updates(flags) || (kind == WREP_WAL && wrep_side_only_reads(flags))) &&
+	       host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
+}
+
+/* SQLite opens a journal that it has found hot without O_CREAT. It gets an empty one. */
+static void replace_journal(struct wrep_db *db)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	struct stat st;
+	LOCK_SCOPE(db->lock);
+
+	if (!wrep_db_holds_database(db) || !is_settled(db) || fstat(db->files[WREP_DB]->fd, &st))
+		return;
+	wrep_db_backing_name(db, WREP_JOURNAL, name);
+	AUTO_CLOSE const int fd =
+		openat(db->w->config.data_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+	if (fd >= 0)
+		wrep_attr_own(fd, st.st_mode, st.st_uid, st.st_gid);
+}
+
+/* SQLite must never get the replicated file `side`, or it would commit into it. */
+static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
+				struct wrep_op *op)
+{
+	const bool joins = may_join(db);
+	const int rc = joins ? join(db, op) : is_empty(db) ? clear_sides(db, op) : 0;
+
+	if (rc)
+		return for_sqlite(rc);
+	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
+		return joins ? for_sqlite(refuse(db, "it is no database; copy it again")) : 0;
+	if (kind == WREP_JOURNAL)
+		replace_journal(db);
+	return -ESTALE; /* the kernel looks the name up again */
+}
+
+static int open_side(struct wrep_file *f, int flags, struct wrep_op *op)
+{
+	struct wrep *w = f->db->w;
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind = WREP_DB;
+	struct wrep_db *db = base_of(w, f->name, &kind);
+	int rc = 0;
+
+	if (db && is_by_sqlite(db, kind, flags, op->tid))
+		rc = open_side_for_sqlite(db, f->db, kind, op);
+	wrep_db_unref(db);
+	if (rc || kind != WREP_WAL || !updates(flags) || !wrep_names_split(f->name, &kind, base) ||
+	    !wrep_previous_is_open(w, base))
+		return rc;
+	wrep_logf(w, 'W',
+		  "refused the -wal to a program whose database was replaced: it must reopen the "
+		  "database database=%s",
+		  base);
+	return -EISDIR;
+}
+
+int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
+{
+	const int rc = wrep_names_is_side(f->name) ? open_side(f, flags, op) : 0;
+
+	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
+		return rc;
+	return for_sqlite(join(f->db, op));
+}
+
+int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op)
+{
+	enum wrep_kind kind;
+	struct wrep_db *db = updates(flags) ? base_of(w, name, &kind) : NULL;
+	const int rc =
+		db && may_join(db) && is_by_sqlite(db, kind, flags, op->tid) ? join(db, op) : 0;
+
+	wrep_db_unref(db);
+	return for_sqlite(rc);
+}
+
+static bool is_unproven(const struct wrep_write *w)
+{
+	LOCK_SCOPE(w->file->db->lock);
+
+	return !w->op->handle->uploads && !w->op->handle->is_sqlite;
+}
+
+static bool begins_database(const struct wrep_write *w)
+{
+	LOCK_SCOPE(w->file->db->lock);
+
+	return !wrep_plain_takes(w) && wrep_writer_may_be_sqlite(w->file->db, w);
+}
+
+int wrep_pair_before_write(const struct wrep_write *w)
+{
+	const struct wrep_handle *handle = w->op->handle;
+	struct wrep_db *db = w->file->db;
+
+	/* Without a journal and O_NOFOLLOW, this is the first sign of SQLite. */
+	if (handle && updates(handle->flags) && !wrep_opens_as_sqlite(handle->flags) &&
+	    is_unproven(w) && may_join(db) &&
+	    wrep_hold_is_exclusive(wrep_hold_of(db->w, w->op->tid, w->file)))
+		return join(db, w->op);
+	if (w->off || !wrep_any_side_is_taken(db->w, db->name))
+		return 0;
+	return is_empty(db) && begins_database(w) ? clear_sides(db, w->op) : 0;
+}

@@ -1,0 +1,40 @@
+/* A database that was copied together with its -wal, -journal or -shm.
+ *
+ * Until SQLite uses such a *pair*, all its files are regular files. So programs copy, rename and link them in any order and from
+ * any node, and the daemon makes no side file of its own. The Raft log allows no database beside such a name
+ * (state/side_names.h). A database therefore becomes a regular file before the two meet.
+ *
+ * SQLite's first open *joins* the pair, in the order of SQLite's own recovery:
+ *
+ *   1. A commit plays the side files into the regular file.
+ *   2. Entries remove the side files, each only in the version that was played.
+ *   3. A commit makes the file a database. The Raft log refuses that if a side file has come meanwhile.
+ *
+ * Playing a file twice changes nothing. So SQLite would read the same rows after each entry, and any node can continue after a
+ * crash. A request keeps no state: each attempt starts the next step that the files need.
+ *
+ * The functions come before an operation. 0: it continues; WREP_AGAIN; -EROFS: this node may not write yet; -EBUSY, -EPERM or
+ * -EISDIR, with a log line; -errno. No lock is held. [any thread]
+ */
+#ifndef WALREPL_FILE_PAIR_H
+#define WALREPL_FILE_PAIR_H
+
+#include "txn/writer.h"
+
+/* `f` is a side file that only this node has. Does a copier open it, and keep none of its content? Then a replicated file has to
+ * take its place. */
+bool wrep_pair_replaces(struct wrep_file *f, int flags);
+/* A copier is about to create a side file of `db`. */
+int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
+/* `f`, which may be any file, is about to get the name `to` by a rename or a link. */
+int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
+
+/* An application opens or writes a replicated file, or creates any file. It may be SQLite. */
+int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op);
+int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op);
+int wrep_pair_before_write(const struct wrep_write *w);
+
+/* A node that never writes asks the leader for each step. Returns whether `note` is such a request. [raftlog's thread] */
+bool wrep_pair_told(struct wrep *w, const struct rlog_note *note);
+
+#endif

@@ -1,0 +1,151 @@
+/* See recast.h. */
+#include "txn/recast.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <time.h>
+#include "db/files.h"
+#include "delegation/delegation.h"
+#include "pages/playback.h"
+#include "txn/abort.h"
+#include "txn/commit.h"
+#include "txn/sender.h"
+#include "txn/shape.h"
+#include "txn/streaming.h"
+#include "txn/txn.h"
+#include "txn/unjournaled.h"
+
+/* Begins a transaction that keeps the file's time. Its overlay keeps the descriptor open. */
+static int begin(struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct stat st;
+	int rc = wrep_db_pin(db, false);
+
+	if (rc)
+		return rc;
+	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : wrep_txn_begin(db, WREP_TXN_PLAIN);
+	if (!rc) {
+		db->writing->mtime = st.st_mtim;
+		wrep_overlay_touch(db->overlay);
+	}
+	wrep_db_unpin(db);
+	return rc;
+}
+
+static bool is_image(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return wrep_overlay_is_image(db) && !wrep_overlay_keeps_lock_page(db);
+}
+
+int wrep_recast_is_image(struct wrep_db *db)
+{
+	int rc = begin(db);
+
+	if (rc)
+		return rc;
+	rc = is_image(db);
+	wrep_txn_drop(db, WREP_TXN_IDLE);
+	return rc;
+}
+
+int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = db->txn.kind ? 0 : begin(db);
+
+	if (rc)
+		return rc;
+	if (!wrep_txn_is_plain(db))
+		clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
+	db->txn.kind = WREP_TXN_PLAIN;
+	db->txn.is_promoted = false;
+	wrep_streaming_forget(db);
+	return wrep_unjournaled_submit(db, op);
+}
+
+int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = begin(db);
+
+	if (rc)
+		return rc;
+	if (db->opens) /* from now on, writers on other nodes wait for these readers */
+		wrep_delegation_opened(db->w, db->id, WREP_USE_DATABASE, false);
+	db->txn.kind = WREP_TXN_COPY;
+	db->txn.is_promoted = true;
+	return wrep_unjournaled_submit(db, op);
+}
+
+/* Have the side files brought every page from byte `end` on? */
+static bool covers_from(struct wrep_db *db, uint64_t end) REQUIRES(db->lock)
+{
+	uint32_t page_size, page_count;
+	bool is_whole;
+
+	wrep_overlay_shape(db, &page_size, &page_count, &is_whole);
+	for (uint64_t page = end / page_size; page < page_count; page++)
+		if (!wrep_overlay_holds(db->overlay, page * page_size))
+			return false;
+	return true;
+}
+
+/* A database that was copied during a checkpoint can be shorter than its header says. So can half a copy. */
+static int play(struct wrep_db *db, int journal_fd, int wal_fd) REQUIRES(db->lock)
+{
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	const bool was_image = is_image(db);
+	const int fd = db->files[WREP_DB]->fd;
+	int rc = 0;
+
+	if (journal_fd >= 0)
+		rc = wrep_playback_journal(journal_fd, db->overlay, fd);
+	else if (wrep_playback_wal_is_foreign(wal_fd, fd))
+		rc = -EBADMSG;
+	if (rc || !wrep_overlay_size(db->overlay))
+		return rc;
+	if (wal_fd >= 0)
+		rc = wrep_playback_wal(wal_fd, db->overlay, fd);
+	if (rc)
+		return rc;
+	return is_image(db) && (was_image || covers_from(db, size)) ? 0 : -EBADMSG;
+}
+
+int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep_op *op)
+{
+	int rc = begin(db);
+
+	if (rc)
+		return rc;
+	rc = play(db, journal_fd, wal_fd);
+	if (rc || !op || wrep_overlay_restores(db)) {
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+		return rc;
+	}
+	db->txn.strays = true;
+	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
+	return wrep_unjournaled_submit(db, op);
+}
+
+bool wrep_recast_refused_copy(struct wrep_commit *c)
+{
+	struct wrep_db *db = c->db;
+	bool is_copy;
+
+	pthread_mutex_lock(&db->lock);
+	is_copy = c->mode == WREP_COMMIT_REPLACE && db->w->config.replicates_files &&
+		  db->txn.state == WREP_TXN_COMMITTING && db->txn.write_count && !db->txn.strays;
+	if (is_copy) {
+		wrep_txn_enter(db, WREP_TXN_WRITING);
+		wrep_commit_detach(db);
+		if (wrep_recast_as_regular(db, NULL) == WREP_PENDING) {
+			db->pending->op = c->op;
+			db->pending->sharers = c->sharers;
+			c->op = c->sharers = NULL;
+		}
+	}
+	wrep_txn_unlock(db);
+	if (is_copy) {
+		wrep_commit_tell(c, -EIO);
+		wrep_commit_free(c);
+	}
+	return is_copy;
+}

@@ -1,0 +1,29 @@
+/* Commits that the daemon makes of its own accord, to turn a database into a regular file and back (file/pair.h).
+ *
+ * The file is live and current, and has no pending commit. The caller has checked that this node may write it, and calls
+ * wrep_txn_unlock(). Each commit returns 0 if there is nothing to commit, WREP_PENDING if `op` gets the outcome, or -errno.
+ */
+#ifndef WALREPL_TXN_RECAST_H
+#define WALREPL_TXN_RECAST_H
+
+#include "db/db.h"
+
+/* Is the regular file a complete database? It has no transaction, and this node need not be its writer. 1, 0 or -errno. */
+int wrep_recast_is_image(struct wrep_db *db) REQUIRES(db->lock);
+
+/* The file keeps its bytes and its time. A copy that is under way is committed as far as it has come. */
+int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* The reverse, for a regular file that is a complete database and has no transaction. */
+int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+
+/* Rolls the journal back and applies the -wal, as SQLite would. Either descriptor may be -1. The file stays a regular one.
+ * Without `op`, it only checks that this would succeed.
+ * -EBADMSG: the files do not make a complete database; -EXDEV: the journal names a super-journal. */
+int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep_op *op)
+	REQUIRES(db->lock);
+
+/* The Raft log has refused the copy `c`, because a file has just taken the name of one of its side files. Commits it as a regular
+ * file instead, and takes `c`. False: `c` is no application's copy. No lock held. */
+bool wrep_recast_refused_copy(struct wrep_commit *c);
+
+#endif
