@@ -647,10 +647,15 @@ static bool unwatch(struct wrep_waits *all, struct wrep_request *r, int result)
 	pthread_mutex_lock(&all->lock);
 	assert(r->wait.state == WREP_WAIT_WATCHED);
 	is_examined = all->examined == r;
-	if (is_examined)
-		r->wait.outcome = result;
-	else
+	if (!is_examined) {
 		unlist(all, r);
+	} else if (result == WREP_AGAIN && r->wait.until == WREP_UNTIL_WOKEN) {
+		r->wait.state = WREP_WAIT_PARKED; /* its step brings the outcome */
+		all->parked_count++;
+		want_round(all);
+	} else {
+		r->wait.outcome = result;
+	}
 	pthread_mutex_unlock(&all->lock);
 	return !is_examined;
 }
