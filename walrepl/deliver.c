@@ -351,7 +351,9 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	if (rc == WREP_TAKES_EFFECT) {
 		dead = take_given_up(&c);
 		spool = wrep_spool_take(c.parts);
-		if (asked)
+		if (asked && ends_database && db->state.plain)
+			asked->op = wrep_gate_regular(db, asked->op);
+		else if (asked)
 			asked->op = wrep_gate_commit(db, asked->op);
 		if (own)
 			let = let_through(db, own, spool);

@@ -873,7 +873,7 @@ static int store_member(void *restore, struct fsd_entry *e)
 
 	if (!m)
 		return 0;
-	if (m->is_new && !m->is_database && !m->first_name && fsd_batch_takes(r->batch, e)) {
+	if (m->is_new && !m->has_header && !m->first_name && fsd_batch_takes(r->batch, e)) {
 		int rv = fsd_entry_open(e);
 
 		if (!rv)

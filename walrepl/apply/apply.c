@@ -705,7 +705,6 @@ static int make_plain_ready(struct wrep_db *db)
 	bool sqlite, has_wal;
 	int rc;
 
-	wrep_db_detach(db);
 	wrep_txn_abort_plain(db);
 	pthread_mutex_lock(&db->lock);
 	sqlite = db->overlay || may_be_read_by_sqlite(db);
@@ -717,6 +716,7 @@ static int make_plain_ready(struct wrep_db *db)
 	rc = has_wal ? wrep_fence_last_checkpoint(db) : 0;
 	if (rc)
 		return rc;
+	wrep_db_detach(db); /* not before: a repeated checkpoint continues in that connection */
 	pthread_mutex_lock(&db->lock);
 	wrep_sides_remove(db);
 	wrep_txn_unlock(db);

@@ -4,6 +4,7 @@
 #include "db/files.h"
 #include "db/links.h"
 #include "db/naming.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -138,7 +139,7 @@ bool wrep_file_is_ordinary(struct wrep_file *f)
 		return wrep_local_is(f, WREP_LOCAL_ORDINARY) ||
 		       wrep_local_is(f, WREP_LOCAL_PLACEHOLDER);
 	LOCK_SCOPE(f->db->lock);
-	return wrep_db_is_plain(f->db) ||
+	return !wrep_sides_may_exist(f->db) ||
 	       (f->db->w->config.replicates_files && !f->db->state.sum.page_count);
 }
 

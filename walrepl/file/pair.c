@@ -23,7 +23,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "file/ops.h"
 #include "kind/kind.h"
 #include "local/local.h"
 #include "local/undecided.h"
@@ -41,6 +40,11 @@
 #include "txn/side_files.h"
 #include "txn/waits.h"
 #include "whole.h"
+
+static bool only_reads(int flags)
+{
+	return (flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY;
+}
 
 static bool updates(int flags)
 {
@@ -332,10 +336,12 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 	struct wrep *w = f->db ? f->db->w : f->w;
 	struct stat st;
 
-	if (wrep_side_only_reads(flags) || wrep_side_opener_may_be_sqlite(w, f->name, flags) ||
+	if (only_reads(flags) || wrep_side_opener_may_be_sqlite(w, f->name, flags) ||
 	    !wrep_has_namesakes(w) || (f->db && updates(flags) && is_open(f->db)))
 		return false;
-	return (flags & O_TRUNC) || (!wrep_file_stat(f, &st) && !st.st_size);
+	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW) : wrep_local_stat(f, &st))
+		return false;
+	return (flags & O_TRUNC) || !st.st_size;
 }
 
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op)
@@ -612,7 +618,7 @@ static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid
 	if (updates(flags) &&
 	    (wrep_opens_as_sqlite(flags) || (!db->users.has_uploader && db->state.sum.page_count)))
 		return wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE;
-	return (updates(flags) || (kind == WREP_WAL && wrep_side_only_reads(flags))) &&
+	return (updates(flags) || (kind == WREP_WAL && only_reads(flags))) &&
 	       host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
 }
 

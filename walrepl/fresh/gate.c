@@ -245,6 +245,13 @@ static bool may_bypass_kernel(const struct wrep_entry *e)
 	       wrep_path_is_staging(e->precondition.source_name);
 }
 
+struct wrep_op *wrep_gate_regular(struct wrep_db *db, struct wrep_op *op)
+{
+	if (!op || !atomic_load(&db->w->fresh->is_on))
+		return op;
+	return gate_for_all(db->w, WREP_SUBJECT_NAMES | db->id, db->state.index, op);
+}
+
 void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
 		     struct wrep_op **op)
 {

@@ -20,6 +20,8 @@ bool wrep_gate_announce(struct wrep_db *db) REQUIRES(db->lock);
 /* `op` waits for a transaction that has taken effect and has led to db->state.version. Returns the op to end in its
  * place, which has the same fields. That is `op` itself if no reader is to be waited for, or if it is NULL. */
 struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* The same for a commit that has made a database a regular file. Any kernel may have kept its name, so all nodes confirm. */
+struct wrep_op *wrep_gate_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* The entry `e` at `index` is about to be carried out. `db`: the file that it names, or NULL. `op`: where the op of an
  * application of this node is stored, or NULL if the entry is another node's or about content.

@@ -119,7 +119,8 @@ static int import(struct database *d, bool is_wal)
 
 	snprintf(side, sizeof(side), "%s%s", d->timeline.path, is_wal ? "-wal" : "-journal");
 	before->outcome = after->outcome = OUTCOME_UNKNOWN;
-	if ((d - imports) % 2) /* over an earlier copy that nobody has used */
+	/* Over an unused earlier copy. A mount that keeps side files local needs the database first for that. */
+	if ((d - imports) % 2 && workloads_replicate_files())
 		rv = transfer(paths[0], contents[0], true);
 	for (unsigned i = 0; !rv && i < 2; i++) {
 		if (!renames && i == side_is_first)
