@@ -25,7 +25,6 @@
 #include "file/file.h"
 #include "kind/kind.h"
 #include "local/local.h"
-#include "local/undecided.h"
 #include "locals.h"
 #include "names/names.h"
 #include "pages/playback.h"
@@ -336,10 +335,11 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 	struct wrep *w = f->db ? f->db->w : f->w;
 	struct stat st;
 
-	if (only_reads(flags) || wrep_side_opener_may_be_sqlite(w, f->name, flags) ||
-	    !wrep_has_namesakes(w) || (f->db && updates(flags) && is_open(f->db)))
+	if (only_reads(flags) || wrep_opens_as_sqlite(flags) || !wrep_has_namesakes(w) ||
+	    (f->db && updates(flags) && is_open(f->db)))
 		return false;
-	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW) : wrep_local_stat(f, &st))
+	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW)
+		  : wrep_local_stat(f, &st))
 		return false;
 	return (flags & O_TRUNC) || !st.st_size;
 }

@@ -69,7 +69,8 @@ def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_
     assert writer.value(f"rename('{node.path('file')}', '{node.path('final')}')") == ("EIO" if is_lost else None)
 
 
-def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(node, workspace):
+def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(workspace):
+    node = Cluster(workspace, 1).start(hold=7).nodes[0]  # later levels replicate such files
     for name in ("source.db", "target.db"):
         sql(node, name, "CREATE TABLE t(x)")
     node.path("target.db-wal").write_text("target")
