@@ -70,3 +70,17 @@ def test_database_grows_over_its_trailing_bytes(cluster, db, tmp_path, mode):
         for connection, statement in (one, "UPDATE t SET v = 3"), (other, GROW):
             connection.execute(statement)
             assert run([first.program, "verify", first.mnt]).code == 0
+    assert cluster.wait_same(db, CONTENT) == "200|1000\n4096\nok"
+
+
+def test_database_that_becomes_a_regular_file_keeps_the_frames_of_another_node(cluster, db):
+    writer, reader, _ = cluster.nodes
+    sql(writer, db, f"PRAGMA journal_mode=WAL; {TABLE}", busy_ms=20000)
+    with Connection(reader, db, busy_ms=20000) as connection:
+        assert connection.value("SELECT count(*) FROM t") == 100
+        sql(writer, db, f"{GROW}; PRAGMA wal_checkpoint(TRUNCATE)", busy_ms=20000)
+        assert connection.value("SELECT count(*) FROM t") == 200
+        content = b"text" + writer.path(db).read_bytes()[4:]
+        with open(writer.path(db), "r+b") as file:
+            file.write(b"text")
+    assert [node for node in cluster.nodes if node.path(db).read_bytes() != content] == []
