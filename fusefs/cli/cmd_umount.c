@@ -2,9 +2,11 @@
  * made the data directory clean, and is gone.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mount.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -15,15 +17,40 @@
 #include "client/programs.h"
 #include "mount/beneath.h"
 #include "mount/guard.h"
+#include "node/identity.h"
 #include "node/paths.h"
+#include "scope.h"
 
 #define END_TIMEOUT_MS 60000
+#define LOOK_MS 20
 
-static int wait_for_end(int pid_fd, const char *data)
+/* Waits for the daemon's lock of the data directory. */
+static bool gets_unlocked(int lock_fd)
 {
-	struct pollfd pfd = {.fd = pid_fd, .events = POLLIN};
+	for (int waited_ms = 0; waited_ms < END_TIMEOUT_MS; waited_ms += LOOK_MS) {
+		if (!flock(lock_fd, LOCK_SH | LOCK_NB))
+			return true;
+		usleep(LOOK_MS * 1000);
+	}
+	return false;
+}
 
-	if (poll(&pfd, 1, END_TIMEOUT_MS) == 1)
+/* A descriptor of the process, or of its lock file if this PID namespace lacks it (`pid` 0). -1 sets errno. */
+static int watch_daemon(pid_t pid, const char *data)
+{
+	char path[PATH_MAX + 32];
+
+	if (pid)
+		return (int)syscall(SYS_pidfd_open, pid, 0);
+	snprintf(path, sizeof(path), "%s/" FSD_STATE_DIR "/" FSD_LOCK_FILE, data);
+	return open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+}
+
+static int wait_for_end(pid_t pid, int fd, const char *data)
+{
+	struct pollfd pfd = {.fd = fd, .events = POLLIN};
+
+	if (pid ? poll(&pfd, 1, END_TIMEOUT_MS) == 1 : gets_unlocked(fd))
 		return 0;
 	fsd_complain("unmounted, but the daemon has not ended after %d s: see %s/.dqlitefs/log",
 		     END_TIMEOUT_MS / 1000, data);
@@ -111,7 +138,8 @@ static int unmount_cut_off(const char *path, const char *data)
 static int unmount(const char *path, const struct fsd_mountinfo *mount, bool forced)
 {
 	json_t *answer;
-	int pid, pid_fd;
+	AUTO_CLOSE int fd = -1;
+	pid_t pid;
 
 	fsd_guard_stand_in(path);
 	if (fsd_path_is_dead(path)) {
@@ -128,20 +156,14 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 	answer = fsd_client_call(mount->source, json_pack("{s:s}", "command", "pid"));
 	if (!answer)
 		return FSD_EXIT_FAILED;
-	pid = (int)json_integer_value(json_object_get(answer, "pid"));
-	json_decref(answer);
-	pid_fd = (int)syscall(SYS_pidfd_open, pid, 0);
-	if (pid_fd < 0) {
-		fsd_complain("cannot watch the daemon pid=%d: %s", pid, strerror(errno));
+	json_decref(answer); /* its number is that of the daemon's PID namespace */
+	pid = fsd_client_pid(mount->source);
+	fd = pid < 0 ? -1 : watch_daemon(pid, mount->source);
+	if (fd < 0) {
+		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
 		return FSD_EXIT_FAILED;
 	}
-	if (take_away(path)) {
-		close(pid_fd);
-		return FSD_EXIT_FAILED;
-	}
-	pid = wait_for_end(pid_fd, mount->source);
-	close(pid_fd);
-	return pid;
+	return take_away(path) ? FSD_EXIT_FAILED : wait_for_end(pid, fd, mount->source);
 }
 
 int fsd_cmd_umount(int argc, char **argv)

@@ -75,19 +75,27 @@ static int dial(const char *data)
 	return connect(fd, (struct sockaddr *)&sa, sizeof(sa)) ? -errno : TAKE_FD(fd);
 }
 
-/* A command that touches the mount of a stopped daemon hangs, and cannot even be killed. 0; else a line and -EAGAIN. */
-static int refuse_stopped(const struct fsd_mountinfo *mount)
+pid_t fsd_client_pid(const char *data)
 {
-	AUTO_CLOSE const int fd = dial(mount->source);
+	AUTO_CLOSE const int fd = dial(data);
 	struct ucred daemon;
 	socklen_t size = sizeof(daemon);
 
-	if (fd < 0 || getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) ||
-	    fsd_process_state(daemon.pid) != 'T')
+	if (fd < 0)
+		return fd;
+	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) ? -errno : daemon.pid;
+}
+
+/* A command that touches the mount of a stopped daemon hangs, and cannot even be killed. 0; else a line and -EAGAIN. */
+static int refuse_stopped(const struct fsd_mountinfo *mount)
+{
+	const pid_t pid = fsd_client_pid(mount->source);
+
+	if (pid <= 0 || fsd_process_state(pid) != 'T')
 		return 0;
 	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' resumes it, "
 		     "'kill -KILL %d' ends it",
-		     mount->mountpoint, daemon.pid, daemon.pid);
+		     mount->mountpoint, pid, pid);
 	return -EAGAIN;
 }
 

@@ -46,6 +46,9 @@ json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, si
 /* A connection to that daemon for struct wrep_feed, without a line; -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);
 
+/* The daemon's process ID in this PID namespace. 0: it has none here; -errno. */
+pid_t fsd_client_pid(const char *data);
+
 /* Is the control socket missing? The data directory was removed beneath its daemon, or this is another container. */
 bool fsd_client_is_cut_off(const char *data);
 

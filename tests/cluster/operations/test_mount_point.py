@@ -1,5 +1,6 @@
 """The mount point itself: the bare directory while nothing is mounted, and who is still at a former mount."""
 
+import fcntl
 import os
 import signal
 import subprocess
@@ -11,6 +12,7 @@ from harness import (
     PROGRAM,
     PYTHON,
     WORKERS,
+    Cluster,
     Connection,
     Node,
     Workspace,
@@ -261,6 +263,17 @@ def test_link_of_another_user_on_the_way_to_the_data_directory_is_refused(worksp
     node.start()
     node.stop()
     node.data = real
+
+
+@pytest.mark.parametrize("contained", ["daemon", "command"])
+def test_umount_waits_for_a_daemon_of_another_pid_namespace(workspace, contained):
+    prefix = {"daemon": [], "command": [], contained: ["unshare", "--pid", "--fork", "--kill-child"]}
+    node = Cluster(workspace, 1, prefixes=[prefix["daemon"]]).start().wait_follows()
+    result = run([*prefix["command"], PROGRAM, "umount", node.mnt], timeout=20)
+    assert result.code == 0 and not is_mounted(node.mnt), result
+    with open(node.data / ".dqlitefs/lock") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    assert node.wait_ended() == 0
 
 
 def test_umount_names_the_programs_that_use_the_mount_and_no_other(node):
