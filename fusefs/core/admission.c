@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -56,6 +57,7 @@ unsigned fsd_inflight_tick(enum fsd_stage stage)
 
 /* A thread of the daemon that is making a call on the mount. */
 struct opener {
+	_Atomic bool seeks; /* so it sends its GETATTR under the kernel's lock of the file */
 	pid_t tid;
 	_Atomic int rights_fd; /* the file of fsd_refresh_rights(), or -1 */
 	LIST_ENTRY(opener) entry;
@@ -122,6 +124,7 @@ static void opener_begin(struct fsd_admission *a, struct opener *self)
 
 	self->tid = gettid();
 	self->rights_fd = -1;
+	self->seeks = false;
 	LIST_INSERT_HEAD(&a->openers, self, entry);
 	a->opener_count++;
 }
@@ -174,23 +177,25 @@ static bool lacks_rights(int fd, const struct stat *st)
 		about.stx_gid != st->st_gid || about.stx_nlink != st->st_nlink);
 }
 
-void fsd_refresh_rights(struct fsd *fs, uint64_t number, const struct stat *st)
+bool fsd_refresh_rights(struct fsd *fs, uint64_t number, const struct stat *st)
 {
 	enum { TRIES = 8 }; /* a write or an invalidation voids the reply, as it does any other */
 	struct opener self;
 	struct statx about;
+	int tries;
 
 	opener_begin(fs->admission, &self);
 	AUTO_CLOSE const int fd = open_path(fs, number);
 
 	self.rights_fd = fd;
-	for (int i = 0; i < TRIES && lacks_rights(fd, st); i++)
+	for (tries = 0; tries < TRIES && lacks_rights(fd, st); tries++)
 		if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_BASIC_STATS, &about))
 			break;
 	opener_end(fs->admission, &self);
+	return tries < TRIES;
 }
 
-bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, struct stat *st)
+bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, bool needs_lock, struct stat *st)
 {
 	struct fsd_admission *a = fs->admission;
 	const struct opener *opener;
@@ -199,7 +204,7 @@ bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, struct stat *st)
 
 	pthread_mutex_lock(&a->lock);
 	LIST_FOREACH(opener, &a->openers, entry)
-		if (opener->tid == fuse_req_ctx(req)->pid)
+		if (opener->tid == fuse_req_ctx(req)->pid && (opener->seeks || !needs_lock))
 			fd = opener->rights_fd;
 	pthread_mutex_unlock(&a->lock);
 	if (!read_cached(fd, &about))
@@ -224,6 +229,8 @@ void fsd_seek_internal(struct fsd *fs, int fd)
 	struct opener self;
 
 	opener_begin(fs->admission, &self);
+	self.rights_fd = fd;
+	self.seeks = true;
 	lseek(fd, 0, SEEK_END);
 	opener_end(fs->admission, &self);
 }
@@ -238,6 +245,10 @@ bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size)
 		AUTO_CLOSE const int fd = fsd_open_internal(fs, number);
 		char byte;
 
+		if (fd >=
+		    0) /* a cached page would serve the read; this spares any that is in use */
+			posix_fadvise(fd, (off_t)(size - size % (uint64_t)getpagesize()), 0,
+				      POSIX_FADV_DONTNEED);
 		while (fd >= 0 && pread(fd, &byte, 1, (off_t)size) < 0 && errno == EINTR)
 			;
 		is_longer = fd >= 0 && cached_size(fs, number) > (off_t)size;

@@ -59,10 +59,11 @@ bool fsd_lower_size(struct fsd *fs, uint64_t number, uint64_t size);
 /* The size in the kernel's inode, in bytes, or -1. [no thread that serves requests] */
 off_t fsd_kernel_size(struct fsd *fs, uint64_t number);
 /* Makes the kernel fetch the mode, owner and link count if its own differ from `st`. It checks permissions against those.
- * Its size stays. [no thread that serves requests] */
-void fsd_refresh_rights(struct fsd *fs, uint64_t number, const struct stat *st);
-/* True: the GETATTR comes from that call, and `st` has got the kernel's own size. A later change of it voids the reply. */
-bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, struct stat *st);
+ * Its size stays. False: they may still differ. [no thread that serves requests] */
+bool fsd_refresh_rights(struct fsd *fs, uint64_t number, const struct stat *st);
+/* True: the GETATTR comes from that call or the next, and `st` has got the kernel's own size. A later change of it voids the reply,
+ * except that of a truncating open. So with `needs_lock`, only the next call counts. */
+bool fsd_keep_kernel_size(struct fsd *fs, fuse_req_t req, bool needs_lock, struct stat *st);
 /* Takes and releases the kernel's lock of the file, and leaves its size alone. [no thread that serves requests] */
 void fsd_seek_internal(struct fsd *fs, int fd);
 /* Does the request come from one of the calls above? */

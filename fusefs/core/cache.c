@@ -177,6 +177,18 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
+/* Its writes are not counted here, so a drop beside one could leave the previous content in the cache (after_write.c). */
+static bool is_database(const struct dropper *d)
+{
+	bool is;
+
+	if (!fsd_enter_as(d->fs, NULL, true))
+		return false;
+	is = !wrep_file_is_ordinary(d->inode->file) && !wrep_file_is_uploading(d->inode->file);
+	fsd_leave(d->fs);
+	return is;
+}
+
 /* The kernel's size is at least `raised`. Lowers it to the file's, and returns that; -1 if the kernel may have another. */
 static off_t fit_size(const struct dropper *d, off_t raised)
 {
@@ -189,7 +201,7 @@ static off_t fit_size(const struct dropper *d, off_t raised)
 		return -1;
 	fits = fsd_lower_size(d->fs, number, (uint64_t)size);
 	after = size_now(d);
-	if (after < 0)
+	if (after < 0 || ((after < size || !fits) && is_database(d)))
 		return -1;
 	if (after < size) { /* the file was cut meanwhile */
 		LOCK_SCOPE(lock);
@@ -253,7 +265,9 @@ static bool try_refresh(const struct dropper *d, bool is_awaited, off_t *size)
 static bool drop_and_refresh(const struct dropper *d)
 {
 	struct fsd_size_wait *replies = fsd_size_refresh_begin(d->inode);
-	int rv = has_outdated_pages(&d->inode->cache) ? fsd_settle_ordinary(d->fs, d->inode) : 0;
+	int rv = has_outdated_pages(&d->inode->cache) || is_database(d)
+			 ? fsd_settle_ordinary(d->fs, d->inode)
+			 : 0;
 	off_t size;
 
 	while (!try_refresh(d, replies, &size) && !rv)
@@ -343,6 +357,19 @@ bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 		return false;
 	wake_dropper(fs, inode, false);
 	return true;
+}
+
+bool fsd_cache_holds_open(fuse_req_t req, struct fsd_inode *inode,
+			  const struct fuse_entry_param *created, const struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	struct fsd_inode *kept = fsd_inode_find(fs, inode->id); /* the handle may end at once */
+	const bool holds = fsd_size_holds_open(req, created, fi);
+
+	if (holds)
+		wake_dropper(fs, kept, false);
+	fsd_inode_unref(fs, kept);
+	return holds;
 }
 
 /* Without a thread the applier drops the pages itself. A write that it then waits for ends at --commit-timeout. */

@@ -56,6 +56,9 @@ uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end);
 /* The kernel's pages differ from the file. They are dropped soon, and by each open until then. Waits for nothing. [any thread] */
 void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode);
 
+/* As fsd_size_holds_open() for a handle of `inode`, and starts the refresh. [any thread] */
+bool fsd_cache_holds_open(fuse_req_t req, struct fsd_inode *inode,
+			  const struct fuse_entry_param *created, const struct fuse_file_info *fi);
 /* As fsd_size_holds_reply(), and starts the refresh. [any thread] */
 bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			   const struct fuse_entry_param *reply, enum fsd_size_reply kind);

@@ -119,7 +119,6 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
-	fsd_size_released(fs, handle);
 	if (handle->is_open)
 		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
 	if (handle->inode)

@@ -59,7 +59,7 @@ static void refuse(struct fsd_pend *pend, int error)
 static void end_attempt(struct fsd_pend *pend)
 {
 	if (pend->owns_handle) {
-		fsd_handle_close(pend->fs, pend->handle, NULL);
+		fsd_size_close(pend->fs, pend->handle, NULL);
 		pend->handle = NULL;
 		pend->owns_handle = false;
 	}

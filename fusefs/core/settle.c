@@ -130,27 +130,34 @@ static void *probe_main(void *arg)
 	return NULL;
 }
 
-/* Begin to take the lock. Nobody waits for the thread itself: it may be there for longer than the request that it
- * was made for. */
-static int probe(struct fsd *fs, struct fsd_inode *inode, unsigned told, int fd, bool is_internal)
+static struct timespec end_of_patience(clockid_t clock)
+{
+	struct timespec deadline;
+
+	clock_gettime(clock, &deadline);
+	deadline.tv_sec += (deadline.tv_nsec + PATIENCE_NS) / SECOND_NS;
+	deadline.tv_nsec = (deadline.tv_nsec + PATIENCE_NS) % SECOND_NS;
+	return deadline;
+}
+
+/* Begin to take the lock. The thread may be there for longer than the request that it was made for. It is waited for only until
+ * `deadline` (CLOCK_REALTIME), or not at all if that is NULL. Takes `fd`: before Linux 5.16, its close needs the lock too. */
+static int probe(struct fsd *fs, struct fsd_inode *inode, int fd, bool is_internal, const struct timespec *deadline)
 {
 	struct probe *p = malloc(sizeof(*p));
 	pthread_t thread;
 	int rv;
 
-	if (!p)
+	if (!p) {
+		close(fd);
 		return -ENOMEM;
-	*p = (struct probe){.fs = fs, .told = told, .is_internal = is_internal};
-	p->fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-	if (p->fd < 0) {
-		rv = -errno;
-		free(p);
-		return rv;
 	}
+	*p = (struct probe){.fs = fs, .told = atomic_load(&inode->told), .fd = fd, .is_internal = is_internal};
 	p->inode = fsd_inode_find(fs, inode->id);
 	rv = p->inode ? -pthread_create(&thread, NULL, probe_main, p) : -ESTALE;
 	if (!rv) {
-		pthread_detach(thread);
+		if (!deadline || pthread_timedjoin_np(thread, NULL, deadline))
+			pthread_detach(thread);
 		return 0;
 	}
 	if (p->inode)
@@ -167,7 +174,8 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 
 	if (is_settled(inode, told))
 		return 0;
-	rv = probe(fs, inode, told, fd, false);
+	fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+	rv = fd < 0 ? -errno : probe(fs, inode, fd, false, NULL);
 	if (rv)
 		return rv;
 	pthread_mutex_lock(&fs->settling->lock);
@@ -175,6 +183,15 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 		pthread_cond_wait(&fs->settling->changed, &fs->settling->lock);
 	pthread_mutex_unlock(&fs->settling->lock);
 	return 0;
+}
+
+void fsd_settle_rights(struct fsd *fs, struct fsd_inode *inode)
+{
+	const int fd = fsd_open_internal(fs, inode->id);
+	const struct timespec deadline = end_of_patience(CLOCK_REALTIME);
+
+	if (fd >= 0)
+		probe(fs, inode, fd, true, &deadline);
 }
 
 int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
@@ -188,11 +205,8 @@ int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
 	fd = fsd_open_internal(fs, inode->id);
 	if (fd < 0)
 		return fd;
-	rv = probe(fs, inode, told, fd, true);
-	close(fd);
-	clock_gettime(CLOCK_MONOTONIC, &deadline);
-	deadline.tv_sec += (deadline.tv_nsec + PATIENCE_NS) / SECOND_NS;
-	deadline.tv_nsec = (deadline.tv_nsec + PATIENCE_NS) % SECOND_NS;
+	rv = probe(fs, inode, fd, true, NULL);
+	deadline = end_of_patience(CLOCK_MONOTONIC);
 	pthread_mutex_lock(&fs->settling->lock);
 	while (!rv && !is_settled(inode, told))
 		rv = -pthread_cond_clockwait(&fs->settling->changed, &fs->settling->lock,

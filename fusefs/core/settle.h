@@ -25,6 +25,9 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd);
 /* As fsd_settle(), for an ordinary file. -ETIMEDOUT after a quarter of a second: the kernel's lock may belong to an lseek(2)
  * that waits for the caller (size.h). [the thread in cache.c] */
 int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode);
+/* Makes the kernel fetch an invalidated mode and owner under its lock of the file. Waits a quarter of a second at most, for the
+ * same reason. [no thread that serves requests] */
+void fsd_settle_rights(struct fsd *fs, struct fsd_inode *inode);
 /* Is there nothing to wait for? [any thread] */
 bool fsd_is_settled(const struct fsd_inode *inode);
 

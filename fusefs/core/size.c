@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -36,9 +37,10 @@ struct fsd_size_wait {
 	struct fsd_inode *inode; /* the request keeps it */
 	enum fsd_size_reply kind;
 	struct fuse_entry_param entry;
+	struct fuse_file_info opened; /* FSD_SIZE_OPENS */
 	struct fsd_task watch;
 	int waited_ms;
-	bool is_seek;
+	bool is_seek, is_database;
 	struct fsd_size_wait *next;
 };
 
@@ -73,6 +75,24 @@ void fsd_size_doubt(struct fsd_inode *inode)
 		inode->cache.size.state = UNKNOWN;
 }
 
+void fsd_size_learn(struct fsd_inode *inode, int fd)
+{
+	struct fsd_size *size = &inode->cache.size;
+	struct statx told, kept;
+
+	if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_SIZE, &told))
+		return;
+	LOCK_SCOPE(lock);
+	if (size->state != UNKNOWN || size->raising || size->openings || !fsd_is_settled(inode))
+		return;
+	/* This one sends no request. */
+	if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &kept) ||
+	    kept.stx_size != told.stx_size)
+		return;
+	size->bytes = kept.stx_size;
+	size->state = KNOWN;
+}
+
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes)
 {
 	const bool is_alone = !fsd_inode_may_be_open(fs, handle->inode);
@@ -89,6 +109,13 @@ void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint6
 	size->openings++;
 }
 
+bool fsd_size_is_opening(struct fsd_inode *inode)
+{
+	LOCK_SCOPE(lock);
+
+	return inode->cache.size.openings;
+}
+
 void fsd_size_heard_handle(struct fsd_handle *handle)
 {
 	if (!handle->sets_size || !atomic_exchange(&handle->sets_size, false))
@@ -100,7 +127,7 @@ void fsd_size_heard_handle(struct fsd_handle *handle)
 		handle->inode->cache.size.state = UNKNOWN;
 }
 
-void fsd_size_released(struct fsd *fs, struct fsd_handle *handle)
+static void note_release(struct fsd *fs, struct fsd_handle *handle)
 {
 	fsd_size_heard_handle(handle);
 	if (!handle->inode || handle->inode->cache.size.state != EXPECTED)
@@ -109,6 +136,13 @@ void fsd_size_released(struct fsd *fs, struct fsd_handle *handle)
 	if (handle->inode->cache.size.state == EXPECTED &&
 	    !fsd_inode_may_be_open(fs, handle->inode))
 		handle->inode->cache.size.state = KNOWN;
+}
+
+void fsd_size_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
+{
+	if (handle)
+		note_release(fs, handle);
+	fsd_handle_close(fs, handle, req);
 }
 
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
@@ -152,6 +186,14 @@ void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len)
 
 	if (off < from && from < off + len)
 		atomic_compare_exchange_strong(&inode->cache.size.padded_from, &from, 0);
+}
+
+void fsd_size_read_short(struct fsd_inode *inode, uint64_t end)
+{
+	LOCK_SCOPE(lock);
+
+	if (is_tracked(&inode->cache.size) && end < inode->cache.size.bytes)
+		inode->cache.size.state = UNKNOWN;
 }
 
 size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len)
@@ -206,11 +248,13 @@ static bool prepare_change(struct fsd_size_wait *held)
 	struct stat *st = &held->entry.attr;
 	uint64_t raising;
 	struct stat now;
+	pid_t raiser;
 	off_t own;
 
 	fsd_size_changing(held->inode); /* no further raise begins */
 	pthread_mutex_lock(&lock);
 	raising = size->raising;
+	raiser = size->raiser;
 	pthread_mutex_unlock(&lock);
 	own = fsd_kernel_size(held->fs, held->inode->id);
 	if (raising && own < (off_t)raising)
@@ -219,6 +263,9 @@ static bool prepare_change(struct fsd_size_wait *held)
 		st->st_size = own;
 	else if (!fsd_inode_attr(held->inode, &now))
 		st->st_size = now.st_size;
+	/* A write may have given the kernel that size. A raise that waits for its page has set the size before. */
+	if (st->st_size < (off_t)raising && fsd_process_state(raiser) != 'D')
+		return false;
 	LOCK_SCOPE(lock);
 	if (size->state != KNOWN || size->bytes != (uint64_t)st->st_size)
 		size->state = UNKNOWN;
@@ -232,13 +279,41 @@ static bool prepare_report(struct fsd_size_wait *held)
 {
 	struct fsd_size *size = &held->inode->cache.size;
 
-	fsd_refresh_rights(held->fs, held->inode->id, &held->entry.attr);
+	if (!fsd_refresh_rights(held->fs, held->inode->id, &held->entry.attr) && !held->is_seek &&
+	    fsd_size_is_opening(held->inode))
+		fsd_settle_rights(held->fs, held->inode);
 	fsd_session_invalidate(held->fs->session, held->inode->id, FSD_ATTRIBUTES_ONLY, 0);
 	LOCK_SCOPE(lock);
 	/* If the kernel has evicted the inode, even a void lookup gives the new one its size. */
 	if (held->entry.ino && size->bytes != (uint64_t)held->entry.attr.st_size)
 		size->state = UNKNOWN;
 	return true;
+}
+
+static bool is_raising(const struct fsd_inode *inode)
+{
+	LOCK_SCOPE(lock);
+
+	return inode->cache.size.raising;
+}
+
+static bool prepare(struct fsd_size_wait *held)
+{
+	if (held->kind == FSD_SIZE_OPENS)
+		return !is_raising(held->inode);
+	return held->kind == FSD_SIZE_REPORTS ? prepare_report(held) : prepare_change(held);
+}
+
+/* 0 or -errno. */
+static int send_reply(const struct fsd_size_wait *held)
+{
+	const struct fuse_entry_param *entry = &held->entry;
+
+	if (held->kind == FSD_SIZE_OPENS)
+		return entry->ino ? fuse_reply_create(held->req, entry, &held->opened)
+				  : fuse_reply_open(held->req, &held->opened);
+	return entry->ino ? fuse_reply_entry(held->req, entry)
+			  : fuse_reply_attr(held->req, &entry->attr, 0);
 }
 
 /* Sends `error`, or else the reply if that is safe now. Blocks only without an error. */
@@ -249,13 +324,13 @@ static void answer(struct fsd_size_wait *held, int error)
 
 	if (!held->req || !fsd_enter_as(fs, NULL, true)) /* the end of the mount ends the request */
 		return;
-	if (error || (held->kind == FSD_SIZE_REPORTS ? prepare_report : prepare_change)(held)) {
+	if (error || prepare(held)) {
 		if (error)
 			fuse_reply_err(held->req, error);
-		else if (entry->ino)
-			error = -fuse_reply_entry(held->req, entry);
 		else
-			fuse_reply_attr(held->req, &entry->attr, 0);
+			error = -send_reply(held);
+		if (error && held->kind == FSD_SIZE_OPENS)
+			fsd_size_close(fs, fsd_handle_of(fs, &held->opened), NULL);
 		if (error && entry->ino)
 			fsd_inode_forget(fs, entry->ino, 1);
 		held->req = NULL;
@@ -274,11 +349,25 @@ static void detect_seek(struct fsd_size_wait *held)
 	fsd_leave(held->fs);
 }
 
+static bool lacks_size(const struct fsd_size_wait *held)
+{
+	off_t own;
+
+	if (!fsd_enter_as(held->fs, NULL, true))
+		return true;
+	own = fsd_kernel_size(held->fs, held->inode->id);
+	fsd_leave(held->fs);
+	return own < held->entry.attr.st_size;
+}
+
 static bool needs_refresh(const struct fsd_size_wait *held)
 {
 	/* Before Linux 5.16, the refresh may wait for the lock of the lseek to close a file. */
 	if (held->is_seek && held->fs->can_omit_flush)
 		return true;
+	/* SQLite would take a short read for a page of zeros. */
+	if (held->is_database && held->waited_ms >= PATIENCE_MS)
+		return lacks_size(held);
 	/* A truncation holds back the write-back that the refresh may wait for. */
 	return held->kind != FSD_SIZE_CUTS && held->waited_ms < PATIENCE_MS;
 }
@@ -307,7 +396,8 @@ static void hold(struct fsd_size_wait *reply)
 		return;
 	}
 	*held = *reply;
-	if (held->kind != FSD_SIZE_REPORTS) /* the refresh must not wait for this reply */
+	/* The refresh must not wait for a reply whose caller has the kernel's lock. */
+	if (held->kind == FSD_SIZE_KEEPS || held->kind == FSD_SIZE_CUTS)
 		fsd_settle_heard(held->fs, held->inode);
 	fsd_task_start(&held->watch, FSD_ON_WORKER, watch, held, LOOK_MS);
 	LOCK_SCOPE(lock);
@@ -320,13 +410,16 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 {
 	const pid_t tid = fuse_req_ctx(req)->pid;
 	struct fsd *fs = fsd_of(req);
+	bool is_ordinary;
 
 	if (!S_ISREG(reply->attr.st_mode) || fsd_is_internal_open(fs, req)) /* see ops/attr.c */
 		return false;
 	fsd_size_heard_thread(fs, inode, tid);
 	if (admit(&inode->cache.size, kind, tid, (uint64_t)reply->attr.st_size))
 		return false;
-	if (!wrep_file_is_ordinary(inode->file)) {
+	is_ordinary = wrep_file_is_ordinary(inode->file);
+	if (!is_ordinary && (wrep_file_kind(inode->file) != WREP_DB || kind != FSD_SIZE_REPORTS ||
+			     fsd_is_internal(fs, req))) {
 		if (inode->cache.size.state != UNKNOWN)
 			fsd_size_doubt(inode);
 		return false;
@@ -339,7 +432,25 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 				     .req = req,
 				     .inode = inode,
 				     .kind = kind,
+				     .is_database = !is_ordinary,
 				     .entry = *reply});
+	return true;
+}
+
+bool fsd_size_holds_open(fuse_req_t req, const struct fuse_entry_param *created,
+			 const struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	struct fsd_inode *inode = fsd_handle_of(fs, fi)->inode;
+
+	if (!is_raising(inode))
+		return false;
+	hold(&(struct fsd_size_wait){.fs = fs,
+				     .req = req,
+				     .inode = inode,
+				     .kind = FSD_SIZE_OPENS,
+				     .entry = created ? *created : (struct fuse_entry_param){0},
+				     .opened = *fi});
 	return true;
 }
 
@@ -392,6 +503,7 @@ static bool begin_raise(struct fsd_inode *inode, unsigned ticket, uint64_t bytes
 		return false;
 	assert(!size->raising);
 	size->raising = bytes;
+	size->raiser = gettid();
 	if (is_tracked(size))
 		size->state = UNKNOWN;
 	return true;

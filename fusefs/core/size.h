@@ -1,7 +1,8 @@
-/* The kernel's size of an ordinary file never grows while the kernel may still cut its cache at an earlier size.
+/* The kernel's size of an ordinary file or a database never grows while the kernel may still cut its cache at an earlier size.
  *
  * After a reply with a new size, the calling thread cuts the cache there (truncate_pagecache), however late it runs. If the file
- * has grown by then, that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros.
+ * has grown by then, that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros. SQLite
+ * would read them in a database whose pages are smaller than the kernel's.
  *
  *   GETATTR, LOOKUP  Nothing shows when that thread is done, so these never bring a new size. A reply that may differ from the
  *                    kernel's size is held until the thread in cache.c has refreshed the size in a way that cuts nothing.
@@ -10,7 +11,10 @@
  *                    only after that lock was released (settle.h), and the reply waits for a raise that has begun. Unless it
  *                    truncates, it carries the kernel's own size, which no program sees.
  *   CREATE           Neither voided nor locked, so it returns a file that the kernel knows only with O_TRUNC (ops/open.c).
- *   OPEN, O_TRUNC    The cut at 0 zeroes nothing. The size stays unknown until a request shows that open(2) has returned.
+ *   OPEN, O_TRUNC    The cut at 0 zeroes nothing. The reply waits for a raise that has begun. The size stays unknown until a request
+ *                    shows that open(2) has returned: the kernel sets it to 0 again under its lock, which voids no reply.
+ *
+ * The applier grows a database only after its own stat(2) has returned and SETATTR has settled, so those replies are not held.
  *
  * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
  * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
@@ -36,6 +40,7 @@ struct fsd_size {
 	_Atomic uint64_t padded_from; /* the kernel has zeroed the rest of this cached page; or 0 */
 	unsigned cuts;		      /* counts the replies that could not be voided */
 	unsigned openings;	      /* handles with `sets_size` */
+	pid_t raiser;		      /* the thread of `raising` */
 	_Atomic pid_t mover;	      /* the thread whose call has set the size last, or 0 */
 	_Atomic uint8_t state;
 };
@@ -44,26 +49,38 @@ enum fsd_size_reply {
 	FSD_SIZE_REPORTS, /* GETATTR, LOOKUP */
 	FSD_SIZE_KEEPS,	  /* LINK, and a SETATTR without a size */
 	FSD_SIZE_CUTS,	  /* a truncation */
+	FSD_SIZE_OPENS,	  /* OPEN and CREATE: see fsd_size_holds_open() */
 };
 
 /* ---- requests ----------------------------------------------------------------------------------- */
 
 /* The creation or truncating open by thread `tid` is about to succeed, and gives the kernel a size of `bytes`. */
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes);
+/* Call it after that. True: the request is answered later, its handle is taken, and the caller must start a refresh. `created`: the
+ * entry for CREATE, whose lookup has been counted; NULL for OPEN. */
+bool fsd_size_holds_open(fuse_req_t req, const struct fuse_entry_param *created,
+			 const struct fuse_file_info *fi);
+/* May such an open still set the kernel's size? */
+bool fsd_size_is_opening(struct fsd_inode *inode);
 /* A system call uses the handle. */
 void fsd_size_heard_handle(struct fsd_handle *handle);
-/* The handle ends, so all calls through it have returned. */
-void fsd_size_released(struct fsd *fs, struct fsd_handle *handle);
+/* As fsd_handle_close(), for a handle that may be a file's. All calls through it have returned. */
+void fsd_size_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
 /* Thread `tid` has begun another system call. */
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
 /* A write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
 void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached);
 /* The kernel reads `len` bytes at `off` into its cache. */
 void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len);
+/* Such a read ends early, at byte `end`. The kernel may lower its size to that. */
+void fsd_size_read_short(struct fsd_inode *inode, uint64_t end);
 /* How many bytes at the end of this write-back are the kernel's zeros, and no program's. Less than `len`. */
 size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len);
 /* A request that holds the kernel's lock of the file is about to set the size. Call it before the size is read. */
 void fsd_size_changing(struct fsd_inode *inode);
+/* Gives the kernel the size of the database that is open as `fd`, which saves the next stat(2) a refresh. [applier, while it
+ * excludes other writers] */
+void fsd_size_learn(struct fsd_inode *inode, int fd);
 /* The kernel's size may differ from the file's. */
 void fsd_size_doubt(struct fsd_inode *inode);
 

@@ -150,6 +150,8 @@ static int settle(void *ctx, struct wrep_file *file, int fd)
 
 	if (inode) {
 		rv = fsd_settle(fs, inode, fd);
+		if (!rv && wrep_file_is_database(file))
+			fsd_size_learn(inode, fd);
 		fsd_inode_unref(fs, inode);
 	}
 	return rv;

@@ -117,7 +117,7 @@ static void reply_attr(fuse_req_t req, struct fsd_inode *inode, const struct sta
 	if (fsd_is_internal_open(fs, req)) {
 		/* To take in another size the kernel locks the last page, which a write may hold until the cleaner has opened the
 		 * file (after_write.c). After an invalidation it ignores the answer. */
-		if (!fsd_keep_kernel_size(fs, req, &reply.attr))
+		if (!fsd_keep_kernel_size(fs, req, fsd_size_is_opening(inode), &reply.attr))
 			fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
 		fuse_reply_attr(req, &reply.attr, 0);
 	} else if (!fsd_cache_holds_reply(req, inode, &reply, FSD_SIZE_REPORTS)) {

@@ -118,7 +118,7 @@ void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	fsd_fcntl_release(req, handle);
 	/* Else this process is soon gone. */
 	if (fsd_enter_to_write_as(fs, req, handle->opener != FSD_BY_APPLICATION)) {
-		fsd_handle_close(fs, handle, req);
+		fsd_size_close(fs, handle, req);
 		fsd_leave(fs);
 	}
 	fuse_reply_err(req, 0);
@@ -154,6 +154,8 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
 	if (len < 0)
 		atomic_store(&handle->inode->failed_for, FSD_SOME_HOLDER);
+	else if ((size_t)len < size && !fi->lock_owner)
+		fsd_size_read_short(handle->inode, (uint64_t)(off + len));
 	if (len < 0)
 		fsd_reply_read_err(req, (int)len);
 	else

@@ -195,7 +195,8 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		entry.attr.st_size = 0; /* the kernel may know the file: see core/size.h */
 	if (fi)				/* a reply to CREATE cannot be voided */
 		fsd_size_opened(fs, fsd_handle_of(fs, fi), 0, (uint64_t)entry.attr.st_size);
-	else if (fsd_cache_holds_reply(req, inode, &entry, FSD_SIZE_REPORTS))
+	if (fi ? fsd_cache_holds_open(req, inode, &entry, fi)
+	       : fsd_cache_holds_reply(req, inode, &entry, FSD_SIZE_REPORTS))
 		return 0;
 	rv = fi ? fuse_reply_create(req, &entry, fi) : fuse_reply_entry(req, &entry);
 	if (rv)

@@ -105,7 +105,10 @@ static void reply_open(struct fsd_pend *pend, int result)
 	handle->wrep.closes_unseen =
 		needs_no_flush(pend->fs, handle) || closes_as_sqlite(pend->fs, handle);
 	fsd_handle_describe(handle, &fi);
-	pend->owns_handle = fuse_reply_open(pend->req, &fi) != 0;
+	if ((pend->flags & O_TRUNC) && fsd_cache_holds_open(pend->req, handle->inode, NULL, &fi))
+		pend->owns_handle = false;
+	else
+		pend->owns_handle = fuse_reply_open(pend->req, &fi) != 0;
 }
 
 /* Give the pend its handle. 0 or -ENOMEM.
