@@ -69,6 +69,21 @@ def test_database_that_shrinks_and_grows_is_read_to_its_end(pair, page_size):
         assert sizes == {there.path(name).stat().st_size}
 
 
+def test_growth_of_a_database_reaches_the_kernel_by_a_raise_and_not_by_stat(pair):
+    there, here = pair.nodes
+    sql(there, "raised.db", "CREATE TABLE t(x)", busy_ms=20000)
+    watcher = Program(here)
+    watcher.do("pin = open('raised.db', O_PATH); size = stat(pin).st_size")
+    pair.late.touch()
+    try:
+        sql(there, "raised.db", "INSERT INTO t VALUES(randomblob(9000))", busy_ms=20000)
+        watcher.send("while stat(pin).st_size == size: pass")
+        until("the raise has begun", lambda: pair.late.stat().st_size)
+    finally:
+        pair.late.unlink()
+    assert watcher.receive() is None
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_stat_zeroes_no_small_page_of_a_growing_database(pair, mode):
@@ -85,7 +100,8 @@ def test_stat_zeroes_no_small_page_of_a_growing_database(pair, mode):
     writer.send(f"""
         import time
         far = sqlite3.connect('{there.path(name)}', 30, isolation_level=None)
-        for number in range(20):
+        end = time.monotonic() + 45
+        while time.monotonic() < end:
             near = sqlite3.connect('{name}', 30, isolation_level=None)
             try:
                 for _ in range(3):
