@@ -151,6 +151,7 @@ walrepl_sources = files(
   'local/tree.c',
   'local/undecided.c',
   'lock/fcntl_calls.c',
+  'lock/fcntl_expected.c',
   'lock/fcntl_lease.c',
   'lock/fcntl_notes.c',
   'lock/fcntl_state.c',

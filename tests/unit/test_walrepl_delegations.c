@@ -372,6 +372,64 @@ static void writers_that_never_pause_take_turns(void **state)
 		assert_in_range(n->files[1].commits, 800, 1200);
 }
 
+static void wish(uint64_t node, enum wrep_wish kind)
+{
+	wrep_claims_wish(&nodes[node].claims, 1, kind);
+}
+
+/* Node 2 commits, pauses, and begins a transaction that is expected to write. Then node 3 asks. */
+static void recall_from_expected_writer(unsigned pause_ms)
+{
+	begin(TIMEOUT_MS);
+	open_now(2, 1);
+	open_now(3, 1);
+	try_to_write(&nodes[2], 1);
+	wait_ms(pause_ms);
+	wish(2, WREP_WISH_EXPECTED);
+	wish(3, WREP_WISH_REQUEST);
+	wait_ms(5);
+	assert_true(holds(2, 1) && wrep_claims_status(&nodes[2].claims, 1).is_recalled);
+}
+
+static void expected_writer_keeps_it_until_it_ends(void **state)
+{
+	recall_from_expected_writer(100);
+	wish(2, WREP_WISH_ENDED);
+	wait_ms(1);
+	assert_false(holds(2, 1));
+}
+
+static void expected_writers_that_never_commit_starve_nobody(void **state)
+{
+	recall_from_expected_writer(100);
+	for (int i = 0; i < 20; i++) {
+		wish(2, WREP_WISH_EXPECTED);
+		wait_ms(1);
+	}
+	assert_true(holds(3, 1));
+}
+
+static bool keeps_after_commit(unsigned pause_ms, bool another_waits)
+{
+	bool keeps;
+
+	recall_from_expected_writer(pause_ms);
+	if (another_waits)
+		wish(2, WREP_WISH_REQUEST);
+	try_to_write(&nodes[2], 1);
+	wait_ms(1);
+	keeps = holds(2, 1);
+	end(NULL);
+	return keeps;
+}
+
+static void lone_writer_that_pauses_gets_no_quantum(void **state)
+{
+	assert_false(keeps_after_commit(7, false));
+	assert_true(keeps_after_commit(7, true));
+	assert_true(keeps_after_commit(0, false));
+}
+
 /* The clock is the test's, so these are counts of steps. */
 static void sleeping_writers_leave_the_database_busy_and_wait_briefly(void **state)
 {
@@ -721,6 +779,9 @@ int main(void)
 		cmocka_unit_test_teardown(late_commit_is_refused_once_the_next_holder_writes, end),
 		cmocka_unit_test_teardown(late_commit_follows_an_idle_holder_and_precedes_the_next,
 					  end),
+		cmocka_unit_test_teardown(expected_writer_keeps_it_until_it_ends, end),
+		cmocka_unit_test_teardown(expected_writers_that_never_commit_starve_nobody, end),
+		cmocka_unit_test(lone_writer_that_pauses_gets_no_quantum),
 		cmocka_unit_test(malformed_messages_are_refused),
 	};
 

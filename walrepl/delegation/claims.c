@@ -37,6 +37,7 @@
 #define HANDOVER_MS 4 /* from the decision to release until the next holder's fence is open ... */
 #define HANDOVER_TRIPS 3 /* ... including the last commit, and the age of the recall */
 #define SLEEP_MAX_MS 100
+#define EXPECTED_MS 20 /* for a transaction that has read to begin writing */
 #define FEW_FAILURES 2 /* after so many in a row, a writer is taken to retry until it succeeds */
 
 /* All zero at first. */
@@ -55,6 +56,9 @@ struct turn {
 	/* Lock calls that have waited and failed since the last commit: how many, the last one's end, and the pause after it. */
 	unsigned failures;
 	uint64_t failed_ms, slept_ms;
+	uint64_t expected_ms; /* a transaction that reads is expected to write by then */
+	uint64_t ended_ms;    /* the end of the last such transaction that committed */
+	bool pauses; /* it follows a pause and no other writer waits here, so it needs no quantum */
 };
 
 static const uint8_t sleeps_ms[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, SLEEP_MAX_MS};
@@ -145,7 +149,9 @@ static void turn_committed(struct turn *t, uint64_t now_ms)
 {
 	if (t->wrote_ms < t->held_ms)
 		t->began_ms = now_ms;
+	t->pauses = t->pauses && t->expected_ms;
 	t->wrote_ms = now_ms;
+	t->expected_ms = 0;
 	t->failures = 0;
 }
 
@@ -190,14 +196,38 @@ static bool is_hot(const struct turn *t, uint64_t now_ms)
 	return now_ms <= t->wrote_ms + HOT_MS + 2ull * t->trip_ms;
 }
 
+static uint64_t quantum_end_ms(const struct turn *t)
+{
+	return t->began_ms + QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * t->trip_ms;
+}
+
+/* A transaction begins that is expected to write. After the quantum, it cannot delay a recall that came before it. */
+static void turn_expect(struct turn *t, bool is_recalled, uint64_t now_ms)
+{
+	const uint64_t asked_ms = t->wrote_ms < t->held_ms ? t->since_ms : now_ms;
+
+	t->pauses = !is_hot(t, asked_ms) && asked_ms > t->ended_ms + HOT_MS;
+	if (!is_recalled || now_ms < quantum_end_ms(t))
+		t->expected_ms = now_ms + EXPECTED_MS;
+}
+
+static void turn_ended(struct turn *t, uint64_t now_ms)
+{
+	t->expected_ms = 0;
+	if (t->ended_ms < t->wrote_ms)
+		t->ended_ms = now_ms;
+}
+
 /* The delegation is recalled. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
 static unsigned turn_keeps_ms(const struct turn *t, bool is_writing, uint64_t now_ms)
 {
-	const uint64_t ends_ms = t->began_ms + QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * t->trip_ms;
+	const uint64_t ends_ms = quantum_end_ms(t);
 
+	if (now_ms < t->expected_ms)
+		return 1;
 	if (t->wrote_ms < t->held_ms && !is_writing)
 		return turn_is_wanted(t, now_ms) ? 1 : 0;
-	if (!is_writing && !is_hot(t, now_ms))
+	if ((t->pauses && t->wrote_ms >= t->held_ms) || (!is_writing && !is_hot(t, now_ms)))
 		return 0;
 	return now_ms < ends_ms || (now_ms < t->needed_ms && now_ms < ends_ms + SLEEP_MAX_MS);
 }
@@ -517,8 +547,14 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 
 	if (wish == WREP_WISH_SERVED || wish == WREP_WISH_FAILED)
 		turn_answered(&claim->turn, wish == WREP_WISH_FAILED, c->now_ms);
+	else if (wish == WREP_WISH_EXPECTED)
+		turn_expect(&claim->turn, claim->is_recalled, c->now_ms);
+	else if (wish == WREP_WISH_ENDED)
+		turn_ended(&claim->turn, c->now_ms);
 	else if (claim->state != WREP_CLAIM_HELD)
 		turn_wish(&claim->turn, wish, c->now_ms);
+	else
+		claim->turn.pauses = false;
 	/* The holder is to know of each long sleep, so that it can go on writing meanwhile. */
 	if (turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))
 		claim->reported &= (uint8_t)~WREP_REPORT_WANTS;

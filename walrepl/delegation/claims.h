@@ -29,6 +29,9 @@ enum wrep_wish {
 	/* A lock call that has waited as a request is answered. */
 	WREP_WISH_SERVED, /* its writer goes on */
 	WREP_WISH_FAILED, /* its writer gets SQLITE_BUSY, and may sleep and try again */
+	/* A transaction that is expected to write (lock/fcntl_expected.h). */
+	WREP_WISH_EXPECTED, /* it begins to read */
+	WREP_WISH_ENDED,
 };
 
 enum wrep_claim_state {

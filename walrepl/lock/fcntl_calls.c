@@ -19,6 +19,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/stale.h"
+#include "lock/fcntl_expected.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
@@ -484,6 +485,28 @@ static bool awaits_commits(const struct attempt *a)
 	return waits;
 }
 
+/* Does the call begin a transaction that is expected to write, and has to wait for a handover? */
+static bool awaits_turn(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+	bool may_wait;
+
+	if (!a->is_shm || !a->db || r->owner.is_daemon || r->command != WREP_LOCK_TRY ||
+	    !wrep_delegating(a->w) || !wrep_expected_observe(a->db, r))
+		return false;
+	may_wait = waited_ms(a) < WREP_SHORT_MS && !r->wait.is_refused &&
+		   wrep_writers_may_begin(a->w) && !holds_up_applier(a);
+	pthread_mutex_lock(&a->w->locks->lock);
+	may_wait = may_wait && !blocks_applier_anywhere(a);
+	enlist(a, true);
+	pthread_mutex_unlock(&a->w->locks->lock);
+	if (!wrep_expected_awaits_turn(a->db, r, may_wait))
+		return false;
+	if (!r->wait.was_parked)
+		ask_holder(a);
+	return true;
+}
+
 static int decide(const struct attempt *a)
 {
 	const enum intent intent = intent_of(a);
@@ -528,7 +551,9 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				  .db = f->kind == WREP_DB || f->kind == WREP_SHM ? f->db : NULL,
 				  .is_shm = f->kind == WREP_SHM,
 				  .seen = r->wait.changes};
-	const int rc = awaits_commits(&a) ? wait_for_change(&a, 1) : decide(&a);
+	const int rc = awaits_commits(&a) ? wait_for_change(&a, 1)
+		       : awaits_turn(&a)  ? wait_for_change(&a, ASK_MS)
+					  : decide(&a);
 
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry)
 		wrep_locks_tell_exclusive(w, r->number, &r->lock);

@@ -15,6 +15,18 @@ struct wrep_range {
 	uint64_t since_ms; /* of the oldest lock that was merged into it */
 };
 
+/* What fcntl_expected.c has seen of an owner's transactions. */
+struct wrep_lock_habit {
+	enum {
+		WREP_HABIT_READS,   /* or is in no transaction */
+		WREP_HABIT_WAITED,  /* for its read mark */
+		WREP_HABIT_REPEATS, /* it has released that mark, perhaps to take a newer snapshot */
+		WREP_HABIT_WRITES,  /* it has asked for the write lock */
+	} step;
+	unsigned score;
+	uint64_t turn_until_ms;
+};
+
 /* An owner that has locks on one file. */
 struct wrep_lock_holder {
 	TAILQ_ENTRY(wrep_lock_holder) link;
@@ -25,6 +37,7 @@ struct wrep_lock_holder {
 	bool blocks_applier; /* the daemon was refused a lock that it needs, since these last changed */
 	bool tried_to_write; /* it has asked for the WAL write lock since its locks last changed */
 	bool repeats_read; /* its last read mark has waited for a commit, so SQLite takes it again */
+	struct wrep_lock_habit habit;
 	struct wrep_range *ranges; /* ascending, disjoint, at least one */
 	size_t count, room;
 };

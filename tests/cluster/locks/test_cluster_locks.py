@@ -118,6 +118,43 @@ def test_an_outdated_snapshot_cannot_write(pool):
     assert b.value("SELECT x FROM t") == 1
 
 
+def write_often(connection):
+    for _ in range(3):
+        connection.execute("UPDATE t SET x=x+1")
+
+
+def test_an_expected_writer_gets_the_delegation_before_its_snapshot(three, pool):
+    a, b, _ = pool("wal")
+
+    def read_brings_it():
+        write_often(b)
+        a.execute("UPDATE t SET x=0")
+        before = three.nodes[1].status()["delegations"]["grants"]
+        assert b.value("SELECT x FROM t") == 0
+        return three.nodes[1].status()["delegations"]["grants"] > before
+
+    until("a handover ends before the read gives up", read_brings_it)
+
+
+@pytest.mark.parametrize("node", [0, 1], ids=["same node", "other node"])
+def test_an_expected_writer_that_only_reads_blocks_nobody_and_is_forgotten(three, pool, db, node):
+    a = pool("wal")[0]
+    with Connection(three.nodes[node], db) as b:
+        write_often(b)
+        b.execute("BEGIN")
+        assert b.value("SELECT x FROM t") == 3
+        write_often(a)
+        b.execute("COMMIT")
+        write_often(b)
+        a.execute("BEGIN IMMEDIATE")
+        assert b.value("SELECT x FROM t") == b.value("SELECT x FROM t") == 9
+        a.execute("COMMIT")
+        write_often(a)
+        before = three.nodes[node].status()["delegations"]["grants"]
+        assert b.value("SELECT x FROM t") == 12
+        assert three.nodes[node].status()["delegations"]["grants"] == before
+
+
 def test_a_reader_that_would_write_does_not_deadlock_with_the_applier(pool):
     a, b, _ = pool("delete")
     b.execute("BEGIN")
