@@ -7,7 +7,7 @@
  *	links   its round trip to a majority     the shortest such trip of another voter
  *
  * A slow disk can also hold up the leader's loop, which then sees the answers late. So after a slow write it asks the voters
- * for their longest one, and counts that if it is shorter.
+ * for their longest one, and compares that with its own. A queue of many writes would be as long on any other node.
  *
  * Round trips are surveyed only after a slow commit, and while no entry is under way, because the load would follow
  * leadership. A cause that all nodes share slows both times, and so moves nothing.
@@ -232,9 +232,10 @@ static void survey(struct rlog_server *s)
 	send_to_voters(s, SURVEY);
 }
 
-/* Returns the write time within which a majority of others has reported, if that is below `best_ms`. Asks again. */
-static uint64_t reported_write_ms(struct rlog_server *s, uint64_t best_ms)
+/* Returns the write time within which a majority of others has reported, or UNKNOWN. Asks again. */
+static uint64_t reported_write_ms(struct rlog_server *s)
 {
+	uint64_t best_ms = UNKNOWN;
 	struct peer *voters[RLOG_MEMBERS_MAX];
 	unsigned majority;
 	const unsigned count = other_voters(s, voters, &majority);
@@ -265,8 +266,13 @@ static void time_entry(struct rlog_server *s)
 		return;
 	if (p->others_ms == NEVER)
 		p->others_ms = age_ms;
-	if (p->stored_ms >= s->timing.election_timeout_ms / DISK_PART)
-		p->others_ms = reported_write_ms(s, p->others_ms);
+	if (p->stored_ms >= s->timing.election_timeout_ms / DISK_PART) {
+		const uint64_t at_their_pace_ms =
+			p->stored_ms * reported_write_ms(s) / take_longest_write_ms(s);
+
+		if (at_their_pace_ms < p->others_ms)
+			p->others_ms = at_their_pace_ms;
+	}
 	compare(s, &p->disk, p->stored_ms, p->others_ms, DISK_PART);
 	p->owes_survey = age_ms >= s->timing.election_timeout_ms / LINKS_PART;
 	if (!p->owes_survey)

@@ -130,6 +130,35 @@ static void cluster_that_is_slow_everywhere_keeps_its_leader(void **state)
 	assert_false(work(*state, MINUTE_MS, (struct speeds){5, 300, 1, 1}));
 }
 
+/* Each entry of a burst takes a write of its own, so the last one waits for many. */
+static void queue_of_writes_is_no_slow_disk(void **state)
+{
+	enum { BURST = 6, WRITE_MS = 40 };
+	static struct rlog_request reqs[BURST];
+	struct rig *r = *state;
+
+	r->hangs = true;
+	for (int round = 0; round < 20; round++) {
+		for (uint64_t id = OTHER; id <= THIRD; id++)
+			tell(r, id, DISK, 0, WRITE_MS);
+		r->sent_count = r->applied_count = 0;
+		for (struct rlog_request *req = reqs; req < reqs + BURST; req++) {
+			*req = (struct rlog_request){.buf = rlog_buf_new(9000), .done = on_done};
+			memset(req->buf->data, 0, req->buf->len);
+			rlog_server_submit(r->server, req);
+		}
+		for (turns(r); r->writing; turns(r)) {
+			for (unsigned ms = 0; ms < WRITE_MS; ms++)
+				step(r);
+			r->writing = false;
+			rlog_server_written(r->server, memdisk_write_finish(r->disk));
+		}
+		acknowledge(r);
+		assert_int_equal(r->applied_count, BURST);
+		assert_false(r->server->transfer.is_on);
+	}
+}
+
 static void short_or_slight_slowness_moves_nothing(void **state)
 {
 	for (int i = 0; i < 5; i++) {
@@ -201,6 +230,7 @@ int main(void)
 		TEST(slow_disk_is_found_although_answers_are_late),
 		TEST(slow_links_pass_it_to_the_nearest_voter),
 		TEST(cluster_that_is_slow_everywhere_keeps_its_leader),
+		TEST(queue_of_writes_is_no_slow_disk),
 		TEST(short_or_slight_slowness_moves_nothing),
 		TEST(sole_writer_is_more_patient),
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
