@@ -101,9 +101,11 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	       fsd_client_number(db, "version") >= w->version + fsd_client_number(db, "behind");
 }
 
-static json_t *full_status(const struct wish *w)
+/* A request that waited for a hung disk would also keep the status socket from answering other users. */
+static json_t *status_request(const struct wish *w, bool is_brief)
 {
-	return json_pack("{s:s, s:o*}", "command", "status", "database",
+	return json_pack("{s:s, s:b, s:b, s:o*}", "command", "status", "partial", 1, "brief",
+			 (int)is_brief, "database",
 			 w->database ? fsd_bytes_json(w->database) : NULL);
 }
 
@@ -125,8 +127,7 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 
 	fsd_progress_init(&progress, w->progress);
 	for (;;) {
-		json_t *status =
-			fsd_query_call(q, is_brief ? fsd_client_brief_status() : full_status(w));
+		json_t *status = fsd_query_call(q, status_request(w, is_brief));
 		bool so = status && is_so(w, status, line);
 
 		is_brief = status && !w->database && !serves(status);

@@ -83,7 +83,8 @@ static void explain_wait(struct run *r, enum place place)
 		fsd_complain("%s starts when this node becomes the leader", r->name);
 		return;
 	}
-	status = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "status"));
+	status = fsd_query_ask(&r->query,
+			       json_pack("{s:s, s:b}", "command", "status", "partial", 1));
 	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
 		snprintf(why, sizeof(why), "the node is almost ready");
 	json_decref(status);

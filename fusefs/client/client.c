@@ -543,6 +543,10 @@ static void complain(const struct fsd_query *q)
 		fsd_complain("the daemon of %s has ended: mount it again, and restart containers "
 			     "that have the previous mount",
 			     mountpoint);
+	else if (q->error == -ETIMEDOUT && !q->uses_control)
+		fsd_complain("the daemon of %s does not answer (%s): see the daemon log; "
+			     "'dqlitefs status' as root tells whether its disk hangs",
+			     mountpoint, strerror(-q->error));
 	else
 		fsd_complain("the daemon of %s does not answer (%s): see the daemon log",
 			     mountpoint, strerror(-q->error));

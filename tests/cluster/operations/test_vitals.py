@@ -133,6 +133,8 @@ def test_status_and_metrics_answer_and_name_a_hung_disk(workspace, db):
             assert code == 200 and "\ndqlitefs_ready 0\n" in metrics
             assert int(metrics.split("\ndqlitefs_disk_hung_seconds ")[1].split()[0]) >= 5
             assert readyz(node) == 503
+            waited = wait(node, "--timeout", "0")
+            assert waited.code == 1 and "has not answered for" in waited.err
         finally:
             assert run(["fsfreeze", "--unfreeze", disk.point]).code == 0
         writer.receive()
