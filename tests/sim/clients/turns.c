@@ -20,8 +20,7 @@
 #define LEASE_NS (5 * SIM_S)
 #define TIMEOUT_MIN_NS (400 * SIM_MS)
 #define TURN_NS \
-	(100 * SIM_MS)	     /* another node's turn: SQLite's longest sleep between two attempts */
-#define YIELD_NS (3 * SIM_S) /* for which a slow leader compares itself with the others */
+	(100 * SIM_MS) /* another node's turn: SQLite's longest sleep between two attempts */
 #define BUSY_TIMEOUT_MS 20000
 
 /* What the programs of the sick node are doing with a right that they have got. */
@@ -60,8 +59,6 @@ static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 		return;
 	if (s->is_slow && (use->goes_on || use->ended_at > since))
 		since = use->goes_on ? sim_now() : use->ended_at;
-	if (s->is_slow && s->has_led)
-		since = MAX(since, s->since + YIELD_NS);
 	if (sim_now() > since + bound_ns)
 		sim_finding("%s on healthy node %u has waited %" PRIu64 " ms for sick node %u",
 			    what, process_node()->index, ms_since(since), s->node->index);
