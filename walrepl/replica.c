@@ -59,6 +59,7 @@
 #include "txn/unjournaled.h"
 #include "txn/unsynced.h"
 #include "txn/waits.h"
+#include "unnamed.h"
 
 #define CLOSE_POINT_MS 2000 /* for a last durable point */
 
@@ -613,7 +614,8 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 		pthread_mutex_lock(&db->lock);
 		if (!rc && db->life == WREP_LIVE && is_sound_file(db)) {
 			files->count++;
-			files->bytes +=
+			if (!wrep_path_is_staging(db->name)) /* no data for restore --if-empty */
+				files->bytes +=
 				(uint64_t)db->state.sum.page_count * db->state.sum.page_size;
 		} else if (!rc && db->life == WREP_LIVE) {
 			rc = wrep_array_reserve(&list, &room, living + 1, sizeof *list);

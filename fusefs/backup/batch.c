@@ -7,6 +7,7 @@
 #include "client/client.h"
 #include "copies.h"
 #include "daemon/store.h"
+#include "node/open_files.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -37,7 +38,9 @@ struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
 	struct stat st;
 
 	if (fstat(root_fd, &st) || st.st_ino != TOP_INODE || fstatvfs(root_fd, &fs) ||
-	    (fs.f_flag & ST_RDONLY))
+	    (fs.f_flag & ST_RDONLY) || mount->is_idmapped)
+		return NULL;
+	if (fsd_device_is_watched(mount->device)) /* the kernel would report no batched file */
 		return NULL;
 	b = calloc(1, sizeof(*b));
 	if (!b)

@@ -525,24 +525,53 @@ static void draft_prefix(const char *path, char out[DRAFT_PREFIX_SIZE])
 	snprintf(out, DRAFT_PREFIX_SIZE, MARKER ".%08" PRIx32, hash);
 }
 
-static struct fsd_sink new_draft(const struct restore *r, const char *path)
+/* May every user list and enter the directories on `path`? `dir_fd` is the last of them. */
+static bool is_public(int dir_fd, const char *path)
 {
-	struct fsd_sink draft = {.dir_fd = r->mount_fd, .progress = r->tar ? NULL : r->progress};
+	char up[PATH_MAX] = ".", *end = up + 1;
+	struct stat st;
+
+	for (; (path = strchr(path, '/')); path++, end = stpcpy(end, "/.."))
+		if (end + sizeof("/..") > up + sizeof(up) || fstatat(dir_fd, up, &st, 0) ||
+		    (st.st_mode & 055) != 055)
+			return false;
+	return true;
+}
+
+/* If a directory protects the entry, a private directory with the draft's name protects the draft. 0 or -errno; end_draft()
+ * must follow in any case. */
+static int begin_draft(const struct restore *r, const char *path, const struct fsd_sink *to,
+		       struct fsd_sink *draft)
+{
 	char prefix[DRAFT_PREFIX_SIZE];
 
+	*draft = (struct fsd_sink){.dir_fd = r->mount_fd, .progress = r->tar ? NULL : r->progress};
 	draft_prefix(path, prefix);
-	snprintf(draft.name, sizeof(draft.name), "%s%016" PRIx64, prefix, fsd_identity_random64());
-	return draft;
+	snprintf(draft->name, sizeof(draft->name), "%s%016" PRIx64, prefix,
+		 fsd_identity_random64());
+	if (is_public(to->dir_fd, path))
+		return 0;
+	if (mkdirat(r->mount_fd, draft->name, 0700))
+		return -errno;
+	const int fd = openat(r->mount_fd, draft->name, FSD_OPEN_DIRECTORY);
+
+	if (fd < 0)
+		return -errno;
+	draft->dir_fd = fd;
+	return 0;
 }
 
 /* Gives the draft its name, or removes it after the error `rv`. 0 or -errno. */
-static int end_draft(const struct fsd_sink *draft, const struct fsd_sink *to, int rv)
+static int end_draft(const struct restore *r, const struct fsd_sink *draft,
+		     const struct fsd_sink *to, int rv)
 {
 	if (!rv && renameat2(draft->dir_fd, draft->name, to->dir_fd, to->name,
 			     to->overwrites ? 0 : RENAME_NOREPLACE))
 		rv = -errno;
-	if (rv)
-		unlinkat(draft->dir_fd, draft->name, 0);
+	if (rv || draft->dir_fd != r->mount_fd)
+		fsd_tree_remove(r->mount_fd, draft->name);
+	if (draft->dir_fd != r->mount_fd)
+		close(draft->dir_fd);
 	return rv;
 }
 
@@ -559,7 +588,7 @@ static int remove_draft(void *restore, const char *name)
 		is_own = !strncmp(name, prefix, sizeof(prefix) - 1);
 	}
 	if (is_own)
-		unlinkat(r->mount_fd, name, 0);
+		fsd_tree_remove(r->mount_fd, name);
 	return 0;
 }
 
@@ -578,27 +607,29 @@ static bool needs_draft(const struct restore *r, const struct member *m)
 static int store_via_draft(const struct restore *r, const struct member *m,
 			   const struct fsd_sink *to, struct fsd_entry *e)
 {
-	const struct fsd_sink draft = new_draft(r, m->path);
-	const int rv = fsd_sink_store(&draft, e);
+	struct fsd_sink draft;
+	int rv = begin_draft(r, m->path, to, &draft);
 
 	if (!rv)
+		rv = fsd_sink_store(&draft, e);
+	if (!rv)
 		fsd_sink_xattrs(&draft, e);
-	return end_draft(&draft, to, rv);
+	return end_draft(r, &draft, to, rv);
 }
 
 /* As fsd_hard_link_store(). */
 static int link_via_draft(const struct restore *r, const struct member *m,
 			  const struct fsd_sink *to, const struct fsd_sink *first)
 {
-	const struct fsd_sink draft = new_draft(r, m->path);
-	struct fsd_sink unused = *to;
+	struct fsd_sink draft, unused = *to;
 	int rv;
 
 	unused.overwrites = false;
 	rv = fsd_hard_link_store(&unused, first);
 	if (rv != -EEXIST || !to->overwrites)
 		return rv;
-	return end_draft(&draft, to, fsd_hard_link_store(&draft, first));
+	rv = begin_draft(r, m->path, to, &draft);
+	return end_draft(r, &draft, to, rv ? rv : fsd_hard_link_store(&draft, first));
 }
 
 /* ---- --if-empty ---------------------------------------------------------------------------------- */
@@ -756,16 +787,19 @@ static int release(struct restore *r, int code)
  * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {
-	const struct fsd_sink draft = new_draft(r, path);
-	int rv = 0;
+	bool stays_local = false;
+	struct fsd_sink draft;
+	int rv;
 
 	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
 		return 0;
-	if (!renameat(to->dir_fd, to->name, draft.dir_fd, draft.name))
-		rv = end_draft(&draft, to, 0);
-	else if (errno != EXDEV && errno != EPERM) /* too large, or --files=refuse */
+	rv = begin_draft(r, path, to, &draft);
+	if (!rv && renameat(to->dir_fd, to->name, draft.dir_fd, draft.name)) {
 		rv = -errno;
-	if (rv)
+		stays_local = rv == -EXDEV || rv == -EPERM; /* too large, or --files=refuse */
+	}
+	rv = end_draft(r, &draft, to, rv);
+	if (rv && !stays_local)
 		return rv;
 	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
 		fsd_complain("%s was restored as a local file, on this node only: to replicate it, "

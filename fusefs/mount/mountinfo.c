@@ -65,6 +65,7 @@ bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 	mountpoint = strtok_r(NULL, " ", &save);
 	field = strtok_r(NULL, " ", &save);
 	out->read_only = field && !strncmp(field, "ro", 2);
+	out->is_idmapped = field && strstr(field, ",idmapped");
 	while (field && strcmp(field, "-"))
 		field = strtok_r(NULL, " ", &save);
 	return copy_field(out->mountpoint, sizeof(out->mountpoint), mountpoint) &&

@@ -11,6 +11,7 @@ struct fsd_mountinfo {
 	int id;
 	unsigned device; /* the minor number of one without a disk, whose major is 0; else 0 */
 	bool read_only; /* this mount, whatever its file system is */
+	bool is_idmapped;
 	char mountpoint[PATH_MAX];
 	char fstype[64];
 	char source[PATH_MAX]; /* of ours: the data directory */

@@ -46,6 +46,7 @@
 #include "ops/ops.h"
 #include "ops/retyped.h"
 #include "reads.h"
+#include "unnamed.h"
 
 /* ---- aliases ------------------------------------------------------------------------------------ */
 
@@ -155,6 +156,13 @@ static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, str
 	rv = wrep_lookup(fs->wrep, path, &file);
 	if (rv)
 		return rv;
+	/* These unlisted files wait in the top directory, without the protection of the directory that they are meant for. */
+	if (parent == FUSE_ROOT_ID &&
+	    (wrep_file_kind(file) == WREP_LOCAL ? wrep_path_is_unnamed(name)
+						: wrep_path_is_staging(name))) {
+		wrep_file_unref(file);
+		return -EACCES;
+	}
 	*out = fsd_inode_of(fs, file);
 	return *out ? 0 : -ENOMEM;
 }

@@ -1,0 +1,101 @@
+"""What other programs on the node see while `restore` and `import` store files."""
+
+import ctypes
+import os
+import subprocess
+
+import pytest
+from copies import describe, dqlitefs, empty, make_database, succeeds
+from harness import LEVEL, PYTHON, WORKERS, Node, run, until
+from test_batches import fill
+from test_copies_checks import pack
+from test_copies_uploads import traced
+
+IN_MOVED_TO, IN_CREATE = 0x80, 0x100
+NOBODY = 65534
+
+
+@pytest.fixture
+def node(workspace):
+    node = Node(workspace, "n1").start()
+    until("the newest level", lambda: node.status()["format"]["needed"] == LEVEL)
+    node.mnt.chmod(0o755)
+    return node
+
+
+def read_as_nobody(node, *names):
+    words = ["grep", "-rhs", "", *names]
+    return subprocess.run(words, cwd=node.mnt, user=NOBODY, group=NOBODY, capture_output=True, check=False).stdout
+
+
+def test_staging_file_is_closed_to_other_users(node):
+    """It has the mode of its target, but not the protection of the target's directory."""
+    name = ".~dqlitefs-staging-1-0"
+    for each in name, "public":
+        node.path("new").write_text(each)
+        node.path("new").chmod(0o644)
+        node.path("new").rename(node.path(each))
+    node.stop()  # the kernel knows no real staging file's name
+    node.start()
+    assert read_as_nobody(node, name, "public") == b"public\n"
+
+
+def test_staging_file_of_a_killed_daemon_is_no_data(node, tmp_path):
+    node.path("new").write_text("left")
+    node.path("new").rename(node.path(".~dqlitefs-staging-1-0"))
+    succeeds("restore", pack(tmp_path / "a.tar", {"a": b"a"}), node.mnt, "--if-empty")
+    assert os.listdir(node.mnt) == ["a"]
+
+
+@pytest.mark.parametrize("option", ["--force", "--if-empty"])
+def test_draft_is_as_private_as_its_directory(node, tmp_path, option):
+    node.path("private").mkdir(0o700)
+    node.path("private/open").mkdir(0o755)
+    for name, text in ("a", "public"), ("private/open/key", "secret"):
+        node.path(name).write_text(text * 50000)  # too large for a batch
+        node.path(name).chmod(0o644)
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
+    empty(node.mnt)
+    words = "restore", tmp_path / "a.tar", node.mnt, option
+    assert traced(tmp_path, "renameat,renameat2", "error=EIO:signal=KILL:when=2", *words).code != 0
+    seen = read_as_nobody(node, ".")
+    assert (b"public" in seen, b"secret" in seen) == (True, False)
+    succeeds(*words)
+    assert sorted(os.listdir(node.mnt)) == ["a", "private"]
+    assert node.path("private/open/key").read_text() == "secret" * 50000
+
+
+def test_each_kind_of_draft_reaches_a_private_directory(node, tmp_path):
+    private = node.path("private")
+    private.mkdir(0o700)
+    make_database(private / "a.db", ["one", "two"])
+    for name in "Gemfile.lock", "first":
+        (private / "new").write_text(name)
+        (private / "new").rename(private / name)
+    (private / "second").hardlink_to(private / "first")
+    (private / "symbolic").symlink_to("first")
+    before = describe(node.mnt)
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
+    empty(node.mnt)
+    for _ in range(2):
+        succeeds("restore", tmp_path / "a.tar", node.mnt, "--force")
+        assert describe(node.mnt) == before
+
+
+def test_inotify_reports_imported_files(node, tmp_path):
+    libc, source = ctypes.CDLL(None), fill(tmp_path / "source", 3)
+    with open(libc.inotify_init1(os.O_NONBLOCK), "rb", 0) as watch:
+        assert libc.inotify_add_watch(watch.fileno(), bytes(node.mnt), IN_CREATE | IN_MOVED_TO) >= 0
+        succeeds("import", source, node.mnt)
+        events = watch.read(4096) or b""
+    assert [name for name in os.listdir(source) if name.encode() not in events] == []
+
+
+def test_import_does_not_bypass_an_idmapped_mount(node, tmp_path):
+    """Its mapping lacks this user, so the kernel lets the command create nothing."""
+    if tuple(map(int, os.uname().release.split("-")[0].split(".")[:2])) < (6, 12):
+        pytest.skip("FUSE has idmapped mounts since Linux 6.12")
+    mapped = fill(node.dir / "mapped", 0)
+    assert run([PYTHON, "-B", WORKERS / "idmap.py", node.mnt, mapped, 100000]).code == 0
+    result = dqlitefs("import", fill(tmp_path / "source", 3), mapped)
+    assert (result.code, os.listdir(node.mnt)) == (1, []) and "3 left out" in result.out, result
