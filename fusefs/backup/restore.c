@@ -539,7 +539,7 @@ static bool is_public(int dir_fd, const char *path)
 }
 
 /* If a directory protects the entry, a private directory with the draft's name protects the draft. 0 or -errno; end_draft()
- * must follow in any case. */
+ * or leave_draft() must follow in any case. */
 static int begin_draft(const struct restore *r, const char *path, const struct fsd_sink *to,
 		       struct fsd_sink *draft)
 {
@@ -561,17 +561,32 @@ static int begin_draft(const struct restore *r, const char *path, const struct f
 	return 0;
 }
 
+/* 0 or -errno. */
+static int name_draft(const struct fsd_sink *draft, const struct fsd_sink *to)
+{
+	const unsigned flags = to->overwrites ? 0 : RENAME_NOREPLACE;
+
+	return renameat2(draft->dir_fd, draft->name, to->dir_fd, to->name, flags) ? -errno : 0;
+}
+
+/* Removes the draft's private directory, if that is empty. */
+static void leave_draft(const struct restore *r, const struct fsd_sink *draft)
+{
+	if (draft->dir_fd == r->mount_fd)
+		return;
+	close(draft->dir_fd);
+	unlinkat(r->mount_fd, draft->name, AT_REMOVEDIR);
+}
+
 /* Gives the draft its name, or removes it after the error `rv`. 0 or -errno. */
 static int end_draft(const struct restore *r, const struct fsd_sink *draft,
 		     const struct fsd_sink *to, int rv)
 {
-	if (!rv && renameat2(draft->dir_fd, draft->name, to->dir_fd, to->name,
-			     to->overwrites ? 0 : RENAME_NOREPLACE))
-		rv = -errno;
-	if (rv || draft->dir_fd != r->mount_fd)
+	if (!rv)
+		rv = name_draft(draft, to);
+	if (rv)
 		fsd_tree_remove(r->mount_fd, draft->name);
-	if (draft->dir_fd != r->mount_fd)
-		close(draft->dir_fd);
+	leave_draft(r, draft);
 	return rv;
 }
 
@@ -797,8 +812,11 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 	if (!rv && renameat(to->dir_fd, to->name, draft.dir_fd, draft.name)) {
 		rv = -errno;
 		stays_local = rv == -EXDEV || rv == -EPERM; /* too large, or --files=refuse */
+	} else if (!rv && (rv = name_draft(&draft, to))) {
+		fsd_complain("if %s is missing, its content is in %s at the top of the mount", path,
+			     draft.name);
 	}
-	rv = end_draft(r, &draft, to, rv);
+	leave_draft(r, &draft); /* it may be the mount's only copy */
 	if (rv && !stays_local)
 		return rv;
 	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)

@@ -82,6 +82,18 @@ def test_each_kind_of_draft_reaches_a_private_directory(node, tmp_path):
         assert describe(node.mnt) == before
 
 
+@pytest.mark.parametrize("mode", [0o700, 0o755])
+def test_stored_file_that_cannot_get_its_name_back_is_kept(node, tmp_path, mode):
+    node.path("app").mkdir(mode)
+    node.path("app/Gemfile.lock").write_text("old")
+    words = "restore", pack(tmp_path / "a.tar", {"app/Gemfile.lock": b"new"}), node.mnt, "--force"
+    result = traced(tmp_path, "renameat,renameat2", "error=ENOSPC:when=2", *words)
+    (kept,) = (path for path in node.mnt.rglob("*") if path.is_file())
+    assert (result.code, kept.read_text()) == (1, "new") and kept.name in result.err, result
+    succeeds(*words)
+    assert (os.listdir(node.mnt), node.path("app/Gemfile.lock").read_text()) == (["app"], "new")
+
+
 def test_inotify_reports_imported_files(node, tmp_path):
     libc, source = ctypes.CDLL(None), fill(tmp_path / "source", 3)
     with open(libc.inotify_init1(os.O_NONBLOCK), "rb", 0) as watch:
