@@ -37,6 +37,7 @@
 #include "guarded.h"
 #include "local/local.h"
 #include "local/lock_file.h"
+#include "lock/lock.h"
 #include "names/names.h"
 #include "pages/capture.h"
 #include "record/entry.h"
@@ -53,6 +54,7 @@
 #include "txn/recast.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
+#include "unnamed.h"
 
 /* A committed entry, as raftlog hands it over. */
 struct wrep_delivery {
@@ -594,6 +596,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	int rc = wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
 
 	(void)none;
+	if (!d->w->config.replicates_files) /* a new database may have been an empty local file */
+		wrep_flocks_expect_adoption(d->w, d->at.index);
 	if (!rc && effect.verdict == WREP_TAKES_EFFECT) {
 		db = wrep_db_new(d->w, d->e.name, d->at.index);
 		if (db && (!d->e.link.target ||
@@ -643,6 +647,8 @@ static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 
 static int deliver_rename(struct wrep_delivery *d, struct wrep_db *db)
 {
+	if (d->e.precondition.is_set && wrep_path_is_staging(d->e.precondition.source_name))
+		wrep_flocks_expect_adoption(d->w, d->e.db_id);
 	if (db && !d->e.exchanges)
 		wrep_rename_delivered(db, d->at.index, &d->e, d->buf, d->req);
 	else

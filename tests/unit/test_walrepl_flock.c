@@ -586,6 +586,38 @@ static void shared_lock_waits_if_the_members_have_changed(void **state)
 	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
 }
 
+/* Every node delivers the entry that makes a local file the replicated file `id`. */
+static void replicate(uint64_t id)
+{
+	for (struct node *n = world.nodes; n < world.nodes + NODES; n++)
+		wrep_flock_leader_expect_adoption(&n->leads, id, clock_of(n));
+}
+
+static void shared_lock_waits_for_an_unannounced_adopted_lock(void **state)
+{
+	replicate(8);
+	run_ms(4 * LEASE_MS);
+	ask(0, 70, EXCLUSIVE | LOCAL);
+	replicate(7);
+	fail_over();
+	wrep_flock_claims_adopt(&node_of(0)->claims, 70, 7, clock_of(node_of(0)));
+	ask(4, 8, SHARED);
+	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
+	assert_true(believes(node_of(0), claim_of(0)));
+	assert_int_equal(result_of(4), 0);
+	run_ms(LEASE_MS);
+	assert_int_equal(result_of(0), -EIO);
+	assert_int_equal(result_of(3), 0);
+}
+
+static void file_that_is_replicated_after_a_failover_gets_no_early_lock(void **state)
+{
+	fail_over();
+	run_ms(400);
+	replicate(7);
+	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
+}
+
 static void grant_names_the_read_index(void **state)
 {
 	world.log.read_index = UINT64_C(1) << 40;
@@ -812,6 +844,8 @@ int main(void)
 		flock_test(first_lock_ever_does_not_wait_after_a_failover),
 		flock_test(shared_lock_waits_if_the_only_witness_was_restarted),
 		flock_test(shared_lock_waits_if_the_members_have_changed),
+		flock_test(shared_lock_waits_for_an_unannounced_adopted_lock),
+		flock_test(file_that_is_replicated_after_a_failover_gets_no_early_lock),
 		flock_test(grant_names_the_read_index),
 		flock_test(rival_of_a_lock_that_may_be_regained_asks_the_leader),
 		flock_test(early_shared_locks_meet_no_exclusive_one),

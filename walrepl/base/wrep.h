@@ -44,6 +44,7 @@ struct wrep_up {
 	bool (*flock_admits_write)(struct wrep_db *db, const struct wrep_op *op);
 	bool (*flock_admits_commit)(struct wrep_db *db);
 	void (*held_up)(struct wrep_db *db, pid_t holder); /* as wrep_flocks_break_deadlock() */
+	void (*expect_adoption)(struct wrep *w, uint64_t id); /* as wrep_flocks_expect_adoption() */
 };
 
 /* How far the delivery of committed entries has come. deliver.c advances it. */

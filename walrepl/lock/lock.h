@@ -35,6 +35,8 @@ bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note
 /* Takes every lock that is due as far as it gets without waiting. Call it after each note. No lock held. */
 void wrep_locks_advance(struct wrep *w);
 
+/* The file `id` may just have taken the place of a local file that is locked on some node. No database's lock held. */
+void wrep_flocks_expect_adoption(struct wrep *w, uint64_t id);
 /* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call that waits for
  * the applier, if its process or an ancestor has such a lock.
  * All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */

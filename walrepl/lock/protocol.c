@@ -480,6 +480,9 @@ static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_ve
 
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 {
+	uint64_t kept[WREP_FLOCK_BUCKETS];
+
+	memcpy(kept, l->adopting_until_ms, sizeof kept);
 	wrep_flock_table_clear(&l->table);
 	*l = (struct wrep_flock_leader){.sessions = l->sessions,
 					.lease_ms = l->lease_ms,
@@ -493,6 +496,7 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 						  .history = l->history,
 						  .is_frozen = true},
 					.since_ms = now_ms};
+	memcpy(l->adopting_until_ms, kept, sizeof kept);
 }
 
 /* ---- reclaims ------------------------------------------------------------------------------------ */
@@ -575,8 +579,17 @@ static unsigned list_voters(struct wrep_flock_leader *l,
 	return count;
 }
 
+/* One lease each: for the node to adopt the lock, for its CLAIM to arrive, and for the CALLs before that to expire. */
+#define ADOPTION_LEASES UINT64_C(3)
+
+void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id, uint64_t now_ms)
+{
+	l->adopting_until_ms[id % WREP_FLOCK_BUCKETS] = now_ms + ADOPTION_LEASES * l->lease_ms;
+	l->table.shareable &= ~bucket_of(id);
+}
+
 /* The buckets that were calm under the earlier leaders. */
-static uint64_t reported_calm(struct wrep_flock_leader *l)
+static uint64_t reported_calm(struct wrep_flock_leader *l, uint64_t now_ms)
 {
 	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
 	const unsigned count = list_voters(l, voters);
@@ -588,7 +601,7 @@ static uint64_t reported_calm(struct wrep_flock_leader *l)
 		for (unsigned i = 0; i < count; i++)
 			votes += voters[i]->calm.members_index == l->calm.members_index &&
 				 (voters[i]->calm.buckets & bucket_of(b));
-		if (votes > count / 2)
+		if (votes > count / 2 && now_ms >= l->adopting_until_ms[b])
 			buckets |= bucket_of(b);
 	}
 	return buckets;
@@ -720,7 +733,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 		have_reported = have_reported && p && p->has_reported;
 	}
 	if (!have_reported && now_ms < l->since_ms + l->lease_ms) {
-		table_share(&l->table, reported_calm(l));
+		table_share(&l->table, reported_calm(l, now_ms));
 		return;
 	}
 	l->called_ms = 0;

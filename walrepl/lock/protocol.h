@@ -113,6 +113,8 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  * exclusive lock; a frozen table has none. An exclusive grant is told only when its bucket is *announced*: a majority of the voters
  * has answered a CALL without it. Each node reports the calm buckets of its last CALL, and none after a restart. A bucket that a
  * majority of the same voters reports to a new leader has no exclusive holder, and no earlier leader can announce it any more.
+ * The exception is an *adopted* lock, which was local and holds before it is announced. Every node learns from the Raft log which
+ * files may have one, and as a new leader grants nothing early in their buckets.
  *
  * A node keeps no shared lock that its programs have released. If it fell silent, the leader could not tell that lock from one in
  * use, and would have to refuse exclusive locks for T.
@@ -168,6 +170,7 @@ struct wrep_flock_leader {
 		uint64_t calm_edition; /* the last one in which it was calm */
 		uint64_t busy_until_ms;
 	} buckets[WREP_FLOCK_BUCKETS];
+	uint64_t adopting_until_ms[WREP_FLOCK_BUCKETS]; /* an adopted lock may be unannounced */
 	struct wrep_flock_peer peers[RLOG_MEMBERS_MAX];
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	unsigned member_count; /* 0 until the first tick */
@@ -177,8 +180,11 @@ struct wrep_flock_leader {
 	uint64_t doubt;
 };
 
-/* Forgets everything but the history. Call it whenever `sessions` begins again or ends, and before the struct is freed. */
+/* Forgets everything but the history and the expected adoptions. Call it whenever `sessions` begins again or ends, and before the
+ * struct is freed. */
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
+/* Some node may be about to adopt locks on the file `id`. Call it also while this node does not lead. */
+void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id, uint64_t now_ms);
 /* A message of the session in `slot`. Ignores those that are not about flock. */
 void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
 			       const struct wrep_message *message, uint64_t now_ms);

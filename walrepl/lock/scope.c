@@ -136,6 +136,12 @@ void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l)
 	}
 }
 
+void wrep_flocks_expect_adoption(struct wrep *w, uint64_t id)
+{
+	LOCK_SCOPE(*w->flocks->lock);
+	wrep_flock_leader_expect_adoption(&w->flocks->leader, id, rlog_clock_ms());
+}
+
 void wrep_flock_review_scope(struct wrep_flocks *all, struct wrep_flock *l)
 {
 	if (!l->claim.is_local || l->claim.state == WREP_FLOCK_NONE)

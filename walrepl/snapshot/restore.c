@@ -649,6 +649,8 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 		wrep_locals_drop_kept(w, m->names_index);
 	for (size_t i = 0; i < m->count && !rc; i++)
 		rc = restore_database(w, &m->dbs[i], m->names_index);
+	for (size_t i = 0; i < m->count; i++) /* a snapshot does not say which files were local */
+		w->up->expect_adoption(w, m->dbs[i].id);
 	for (size_t i = 0; i < m->link_count && !rc; i++)
 		rc = restore_link(w, &m->links[i]);
 	if (!rc)

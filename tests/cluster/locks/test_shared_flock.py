@@ -60,13 +60,17 @@ def test_after_a_failover_only_a_lock_that_may_conflict_waits(apart, agents):  #
     holder, waiter = agents(leader, survivor, name="written")
     (reader,) = agents(survivor, name="page")
     assert holder("flock(fd, EX)") == DONE
+    survivor.path("renamed.lock").write_text("no other node knows whether this was locked")
+    survivor.path("renamed.lock").rename(survivor.path("renamed"))
+    (doubter,) = agents(survivor, name="renamed")
     leader.kill9()
     waiter.wait_for("SH")
+    doubter.wait_for("SH")
     assert reader("flock(fd, SH), os.read(fd, 5)") == "(None, b'hello')"
-    assert waiter.state() == "waiting"
+    assert waiter.state() == doubter.state() == "waiting"
     holder.end()
     leader.start()
-    assert waiter.receive() == DONE
+    assert waiter.receive() == doubter.receive() == DONE
 
 
 @pytest.mark.soak
