@@ -347,6 +347,8 @@ int __wrap_pthread_cond_clockwait(pthread_cond_t *c, pthread_mutex_t *m, clockid
 {
 	const uint64_t ns = nanoseconds(t), offset = clock_offset(clock);
 
+	if ((int64_t)offset < 0) /* after a reboot, the machine's clock can be behind the world's */
+		return wait_until(c, m, ns < offset ? ns - offset : SIM_NEVER);
 	return wait_until(c, m, ns > offset ? ns - offset : 0);
 }
 
