@@ -29,7 +29,7 @@
 #define SLOW_SEGMENTS 4u /* the congestion window on a slow route */
 #define LOST_ONE_IN 8	 /* on a poor route */
 
-enum packet_kind { SYN, SYN_ACK, DATA, PROBE, FIN, RESET };
+enum packet_kind { SYN, SYN_ACK, DATA, KEEPALIVE, PROBE, FIN, RESET };
 
 struct packet {
 	STAILQ_ENTRY(packet) link;
@@ -203,7 +203,7 @@ static bool receive(struct sim_socket *from, struct packet *p)
 	} else if (s->state == CLOSED || s->state == BROKEN) {
 		if (p->kind != FIN && STAILQ_EMPTY(&s->out))
 			transmit(s, RESET, 0);
-	} else if (p->kind != PROBE) {
+	} else if (p->kind != KEEPALIVE && p->kind != PROBE) {
 		s->state = CONNECTED;
 		s->got_fin |= p->kind == FIN;
 		if (p->kind == DATA)
@@ -258,8 +258,19 @@ static void keep_alive(struct sim_timer *timer)
 	struct sim_socket *s = SIM_OWNER(timer, struct sim_socket, keepalive);
 
 	if (s->state == CONNECTED && STAILQ_EMPTY(&s->out))
-		transmit(s, PROBE, 0);
+		transmit(s, KEEPALIVE, 0);
 	sim_timer_set(timer, sim_now() + KEEPALIVE_NS);
+}
+
+/* TCP does not retransmit a keepalive, so a lost one delays no urgent byte. */
+static void forget_lost_keepalive(struct sim_socket *s)
+{
+	const struct packet *p = STAILQ_FIRST(&s->out);
+
+	if (!p || p->kind != KEEPALIVE || STAILQ_NEXT(p, link) || s->retry_ns == RETRY_NS)
+		return;
+	drop_all(&s->out);
+	s->retry_ns = RETRY_NS;
 }
 
 /* ---- sockets ---- */
@@ -512,6 +523,7 @@ static ssize_t send_some(struct sim_file *f, const struct iovec *iov, size_t cou
 	if (s->state != CONNECTED || s->sent_fin)
 		return take_error(s, EPIPE);
 	if (flags & MSG_OOB) {
+		forget_lost_keepalive(s);
 		transmit(s, PROBE, 0);
 		return 1;
 	}
