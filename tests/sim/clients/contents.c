@@ -73,7 +73,7 @@ int read_file(const char *path, struct bytes *out)
 	return (int)n;
 }
 
-int copy_file(const char *path, struct bytes content, bool *written)
+static int copy(const char *path, struct bytes content, bool *written, bool cleans_up)
 {
 	const struct wrep_attr times = {
 		.valid = WREP_ATTR_TIMES,
@@ -89,10 +89,22 @@ int copy_file(const char *path, struct bytes content, bool *written)
 		*written = !rv;
 	if (fd < 0)
 		return fd;
+	if (rv && cleans_up)
+		sys_ftruncate(fd, 0);
 	if (!rv && sim_one_in(4))
 		rv = sys_fsetattr(fd, &times);
 	if (!rv && sim_one_in(3))
 		rv = sys_fsync(fd);
 	closed = sys_close(fd);
 	return rv ? rv : closed;
+}
+
+int copy_file(const char *path, struct bytes content, bool *written)
+{
+	return copy(path, content, written, false);
+}
+
+int copy_file_or_nothing(const char *path, struct bytes content, bool *written)
+{
+	return copy(path, content, written, true);
 }

@@ -172,7 +172,10 @@ static void copy_over(struct database *d)
 		image.len -= d->page_bytes;
 	else
 		g->outcome = OUTCOME_UNKNOWN;
-	rv = copy_file(d->timeline.path, image, &written);
+	if (timeline_may_be_void(&d->timeline) && workloads_replicate_files())
+		rv = copy_file_or_nothing(d->timeline.path, image, &written);
+	else
+		rv = copy_file(d->timeline.path, image, &written);
 	generation_end(g, !rv		       ? OUTCOME_ACKNOWLEDGED
 			  : written && !is_cut ? OUTCOME_UNKNOWN
 					       : OUTCOME_REFUSED);

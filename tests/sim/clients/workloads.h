@@ -77,5 +77,7 @@ int read_file(const char *path, struct bytes *out);
 /* Writes a file as cp does, sometimes with its times or an fsync. 0 or -errno. `*written`, unless NULL, is set to
  * whether the open and all writes succeeded. */
 int copy_file(const char *path, struct bytes content, bool *written);
+/* The same, but after a failed write it empties the file. A new file would keep the part, as on a local disk. */
+int copy_file_or_nothing(const char *path, struct bytes content, bool *written);
 
 #endif
