@@ -22,6 +22,7 @@
 #include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "delegation/delegation.h"
 #include "file/file.h"
 #include "kind/kind.h"
 #include "local/local.h"
@@ -449,7 +450,7 @@ static int play(struct wrep_db *db, const struct sides *all, struct wrep_op *op)
 
 static bool relies_on_leader(struct wrep *w)
 {
-	return !w->config.follow_writer && !wrep_writers_may_begin(w);
+	return wrep_delegations_standing(w) == WREP_WRITERS_KEPT_OUT && !wrep_writers_may_begin(w);
 }
 
 /* The note is its kind, and the file's ID as a u64. It may be lost, so each attempt sends it. */

@@ -187,3 +187,16 @@ def test_backup_restore_and_export_of_a_pair(node, workspace, mode):
     put(node.mnt, pair)
     ok(PROGRAM, "export", node.mnt, workspace.base / "out")
     assert rows(workspace.base / "out") == "1,2"
+
+
+@pytest.mark.parametrize(("index", "option"), [(0, "--follow-writer=off"), (1, "--role=standby")])
+def test_pair_is_joined_for_a_node_that_gets_no_delegation(workspace, index, option):
+    cluster = Cluster(workspace, 2)
+    cluster.nodes[index].options = [*cluster.nodes[index].options, option]
+    leader, other = cluster.nodes
+    leader.start()
+    cluster.wait_leader()
+    other.start(join=leader.address)
+    cluster.wait_follows()
+    put(leader.mnt, make_pair(workspace, "delete"))
+    assert rows(other.mnt) == "1,2"
