@@ -49,6 +49,13 @@ struct wrep_question {
 	uint64_t first, last;
 };
 
+/* A side file that came after the copy of its database, and was played into it: local/orphan.c. */
+struct wrep_late_side {
+	uint64_t bytes, hash;		/* of the file; 0 bytes: there is none */
+	uint64_t sum_before, sum_after; /* the database's checksum without and with it */
+	bool is_repeated;		/* it was played into a later copy too */
+};
+
 /* It has parts as struct wrep_db does, and db->lock guards it. */
 struct wrep_extra {
 	/* ---- changed by db/ ---- */
@@ -80,6 +87,9 @@ struct wrep_extra {
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
 	struct rlog_allowance refusal_lines;
 	uint64_t lost_ns; /* when writes to the regular file were last taken back, or 0 */
+
+	/* ---- changed by local/ ---- */
+	struct wrep_late_side late_side; /* in the commit `copied.index` */
 
 	/* ---- changed by snapshot/ ---- */
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */

@@ -59,6 +59,7 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 {
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
+	int rc;
 
 	if (wrep_path_is_below(to, s->path))
 		return -EINVAL;
@@ -68,6 +69,9 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 		return wrep_name_refusal(to);
 	if (wrep_name_is_reserved(w, to))
 		return -EPERM;
+	rc = wrep_orphans_admit_name(s->db, to);
+	if (rc)
+		return rc;
 	if (!wrep_orphans_wait(w, to) && !wrep_orphans_wait(w, s->path))
 		return 0;
 	wrep_logf(w, 'W',

@@ -83,6 +83,15 @@ static int leave_waiting(struct wrep_db *db, const char *name, bool is_open)
 	return 0;
 }
 
+static int refuse_second(struct wrep *w, const char *name)
+{
+	wrep_logf(w, 'W',
+		  "not committed: the database has taken the previous side file of this name; copy "
+		  "the database again on this node name=%s",
+		  name);
+	return -EBUSY;
+}
+
 /* `f`, which is called `name`, is whole. If its database is a closed and complete copy too, `f` is played into it. As
  * wrep_file_flush(). */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
@@ -90,7 +99,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	struct wrep_db *db;
 	const enum wrep_kind kind = resolve(w, name, &db);
 	const uint64_t played_index = wrep_orphan_played_index(f);
-	bool busy, belongs;
+	bool busy, belongs, conflicts = false;
 	int rc = 0;
 
 	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
@@ -117,11 +126,18 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	}
 	busy = db->opens;
 	belongs = wrep_copy_is_recent(db, played_index) && wrep_orphan_follows(f, kind, db);
+	if (!belongs && wrep_copy_is_recent(db, db->local.index)) {
+		belongs = wrep_orphan_extends(f, db);
+		conflicts = !belongs && db->extra->late_side.is_repeated &&
+			    wrep_orphan_has_transaction(f, kind);
+	}
 	if (belongs && !busy) /* the copier must learn that this file stays uncommitted */
 		rc = wrep_db_may_write(db) ? wrep_copy_take_strays(db, op)
 					   : wrep_delegation_ask(db);
 	wrep_txn_unlock(db);
-	if (!belongs)
+	if (conflicts)
+		rc = refuse_second(w, name);
+	else if (!belongs)
 		rc = leave_waiting(db, name, false);
 	else if (busy && wrep_wait_is_late(op))
 		rc = leave_waiting(db, name, true);

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <sys/queue.h>
 #include "allowance.h"
+#include "db/extra.h"
 #include "guarded.h"
 #include "hash.h"
 #include "local/local.h"
@@ -35,6 +36,7 @@ struct wrep_orphan {
 	uint64_t played_index, played_bytes;
 	uint64_t played_ms;
 	uint64_t played_id, played_version; /* of the database, after that COMMIT */
+	struct wrep_late_side late;	    /* if `is_late` */
 	bool is_in_overlay;		    /* the database's next COMMIT contains it */
 	bool is_late;			    /* it came after its database */
 	bool is_doubted;		    /* it waits again, unchanged since it was played */

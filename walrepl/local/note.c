@@ -77,8 +77,10 @@ int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64
 	if (one->tag != WREP_LOCAL_ORPHAN)
 		return 0;
 	one->orphan.is_doubted = false;
-	if (off < one->orphan.played_bytes)
+	if (off < one->orphan.played_bytes) {
 		one->orphan.played_index = 0;
+		one->orphan.is_late = false;
+	}
 	if (one->orphan.state == WREP_ORPHAN_BROKEN)
 		return 0;
 	return wrep_local_set_state(l, one, WREP_ORPHAN_WRITING);

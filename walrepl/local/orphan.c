@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/sendfile.h>
 #include <unistd.h>
@@ -17,7 +18,9 @@
 #include "local/inside.h"
 #include "pages/playback.h"
 #include "scope.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
+#include "whole.h"
 
 #define PLAYED_MS 2000 /* a played file shows its content so long, for a copier that checks it */
 
@@ -288,6 +291,9 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 		wrep_local_unpin(l, one);
 	}
 	one->orphan.is_late = fits && has_transaction(l, one, kind);
+	one->orphan.late = (struct wrep_late_side){
+		.sum_before = db->extra->copied.strays ? db->extra->late_side.sum_before
+						       : db->state.sum.sum};
 	pthread_mutex_unlock(&l->lock);
 	wrep_db_unpin(db);
 	return fits;
@@ -367,6 +373,128 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to)
 
 /* ---- played --------------------------------------------------------------------------------------- */
 
+/* Of the file's first `bytes`; 0: they cannot be read. */
+static uint64_t hash_of(int fd, uint64_t bytes)
+{
+	uint8_t block[16384];
+	uint64_t hash = 0;
+
+	for (uint64_t off = 0; off < bytes; off += sizeof block) {
+		const size_t len = bytes - off < sizeof block ? bytes - off : sizeof block;
+
+		if (rlog_read_exact(fd, block, len, off))
+			return 0;
+		hash += wrep_page_hash((uint32_t)(off / sizeof block) + 1, block, len);
+	}
+	return hash;
+}
+
+bool wrep_orphan_extends(struct wrep_file *f, struct wrep_db *db)
+{
+	const struct wrep_late_side *late = &db->extra->late_side;
+	struct wrep_locals *l = f->w->locals;
+	struct wrep_local *one = f->local;
+	bool extends;
+	LOCK_SCOPE(l->lock);
+
+	if (!late->hash || wrep_local_pin(l, one))
+		return false;
+	extends = hash_of(one->file->fd, late->bytes) == late->hash;
+	wrep_local_unpin(l, one);
+	if (extends) {
+		one->orphan.is_late = true;
+		one->orphan.late = (struct wrep_late_side){.sum_before = late->sum_before};
+	}
+	return extends;
+}
+
+/* The checksum of the database, with its uncommitted writes; 0: it cannot be read. */
+static uint64_t sum_of(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const int fd = db->files[WREP_DB]->fd;
+	uint8_t head[WREP_DB_HEADER_BYTES];
+	uint32_t size, count;
+	uint64_t sum = 0;
+
+	if (!db->overlay)
+		return db->state.sum.sum;
+	if (wrep_overlay_read(db->overlay, fd, head, sizeof head, 0) != sizeof head ||
+	    !wrep_db_header_parse(head, &size, &count))
+		return 0;
+	uint8_t *page = malloc(size);
+	bool is_read = page;
+
+	for (uint32_t i = 0; is_read && i < wrep_overlay_size(db->overlay) / size; i++) {
+		const uint64_t off = (uint64_t)i * size;
+
+		is_read = wrep_overlay_read(db->overlay, fd, page, size, off) == size;
+		if (is_read && i + 1 != wrep_lock_page(size))
+			sum += wrep_page_hash(i + 1, page, size);
+	}
+	free(page);
+	return is_read ? sum : 0;
+}
+
+static bool is_played_late(const struct wrep_local *one)
+{
+	return is_in(one, WREP_ORPHAN_PLAYED) && one->orphan.is_late;
+}
+
+/* The pinned `db` replaces the database that the late file `one` was played into. 0; -EBUSY, with a log line; -errno. */
+static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db)
+	REQUIRES(l->lock) REQUIRES(db->lock)
+{
+	const uint64_t sum = sum_of(db);
+	int rc = wrep_local_pin(l, one);
+	bool is_unfit;
+
+	if (rc)
+		return rc;
+	is_unfit = wrep_playback_wal_is_unfit(one->file->fd, db->overlay, db->files[WREP_DB]->fd);
+	wrep_local_unpin(l, one);
+	if (is_unfit || sum == one->orphan.late.sum_after) {
+		one->orphan.is_late = false;
+		return 0;
+	}
+	if (sum && sum == one->orphan.late.sum_before) {
+		one->orphan.late.is_repeated = true;
+		rc = wrep_local_set_state(l, one, WREP_ORPHAN_WRITING);
+		return rc ? rc : wrep_local_set_state(l, one, WREP_ORPHAN_COPIED);
+	}
+	wrep_logf(
+		l->w, 'W',
+		"refused a database: a side file may belong to it or to its previous copy; remove "
+		"that file, then copy the database first and its side file second file=%s",
+		one->path);
+	return -EBUSY;
+}
+
+int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
+{
+	struct wrep_locals *l = db->w->locals;
+	int rc;
+
+	if (!l->held_count)
+		return 0;
+	LOCK_SCOPE(db->lock);
+
+	if (!wrep_db_holds_database(db) || !db->files[WREP_DB])
+		return 0;
+	rc = wrep_db_pin(db, true);
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&l->lock);
+	for (size_t i = 0; i < SIDES && !rc; i++) {
+		struct wrep_local *one = beside(l, to, sides[i]);
+
+		if (is_played_late(one) && one->orphan.played_id != db->id)
+			rc = admit_copy(l, one, db);
+	}
+	pthread_mutex_unlock(&l->lock);
+	wrep_db_unpin(db);
+	return rc;
+}
+
 static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db,
 		enum wrep_kind kind) REQUIRES(l->lock) REQUIRES(db->lock)
 {
@@ -380,6 +508,8 @@ static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *d
 	one->orphan.played_bytes = fstat(one->file->fd, &st) < 0 ? 0 : (uint64_t)st.st_size;
 	if (!has_transaction(l, one, kind)) /* its header may come last */
 		one->orphan.played_bytes = 0;
+	one->orphan.late.bytes = one->orphan.is_late ? one->orphan.played_bytes : 0;
+	one->orphan.late.hash = hash_of(one->file->fd, one->orphan.late.bytes);
 	one->orphan.played_index = 0;
 	one->orphan.is_in_overlay = true;
 	rc = kind == WREP_WAL ? wrep_playback_wal(one->file->fd, db->overlay, db_fd)
@@ -406,7 +536,9 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	for (size_t i = 0; i < SIDES && !rc; i++) {
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 
-		if (sides[i] == WREP_SHM || !is_in(one, WREP_ORPHAN_COPIED))
+		if (is_played_late(one) && wrep_overlay_size(db->overlay))
+			rc = admit_copy(l, one, db);
+		if (rc || sides[i] == WREP_SHM || !is_in(one, WREP_ORPHAN_COPIED))
 			continue;
 		rc = play(l, one, db, sides[i]);
 		*has_content |= one->orphan.played_bytes > 0;
@@ -417,7 +549,7 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 /* Its database was copied again. A file that came between the two copies may be of either, so it is not played unasked. */
 static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
-	if (!is_in(one, WREP_ORPHAN_PLAYED) || !one->orphan.is_late)
+	if (!is_played_late(one))
 		return;
 	one->orphan.is_late = false;
 	wrep_local_will_change(l, one, 0);
@@ -471,12 +603,11 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 	int result = 0;
 	LOCK_SCOPE(l->lock);
 
+	wrep_db_extra(db)->late_side = (struct wrep_late_side){0};
 	for (size_t i = 0; i < SIDES; i++) {
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 		int rc;
 
-		if (one && one->orphan.played_index != index)
-			doubt(l, one);
 		if (!is_in(one, WREP_ORPHAN_COPIED) ||
 		    (sides[i] != WREP_SHM && !one->orphan.is_in_overlay))
 			continue;
@@ -484,6 +615,9 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 		one->orphan.played_index = index;
 		one->orphan.played_id = db->id;
 		one->orphan.played_version = db->state.version;
+		one->orphan.late.sum_after = db->state.sum.sum;
+		if (one->orphan.is_late)
+			wrep_db_extra(db)->late_side = one->orphan.late;
 		one->orphan.looks_empty = false;
 		one->orphan.played_ms = wrep_now_ms();
 		/* Its note goes durably. Otherwise it would wait again after a power cut, for a database that contains it. */

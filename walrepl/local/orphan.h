@@ -14,9 +14,13 @@
  *    else has been committed to the database since, and that nobody has the database open or has used it here.
  *
  * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
- * fails. A side file is played once, and no commit lies between the copy of the database and its own. A side
+ * fails. No other commit lies between the copy of the database and that of its side file. A side
  * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
  * mixed with a database to which it does not belong. The daemon log names the remedy.
+ *
+ * A side file that came after its database is *late*. If another copy of the database follows, the file may belong to either.
+ * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other
+ * copy is refused.
  *
  * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
  * database that something was played into has the time of that commit, and the played file has none (1970). For tools that
@@ -60,6 +64,10 @@ void wrep_orphan_reopen(struct wrep_file *f);
 /* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */
 bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
 	REQUIRES(db->lock);
+/* Does `f` begin with all of the late side file that `db` contains? Then it can be played on top of that. */
+bool wrep_orphan_extends(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
+/* `db` is about to get the name `to`. 0, and a late side file of that name may wait again; -EBUSY, with a log line; -errno. */
+int wrep_orphans_admit_name(struct wrep_db *db, const char *to) EXCLUDES(db->lock);
 /* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that gets the name `db` meet a side file that waits? */
@@ -80,7 +88,7 @@ bool wrep_orphan_is_played(struct wrep_file *f);
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
 /* The same for the side file that waits beside the name `db`. */
 uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
-/* The file `id` is renamed to `db`. A side file that came after the previous database of that name may belong to this one, and
+/* The file `id` is renamed to `db`. A late side file that has come since wrep_orphans_admit_name() may belong to it, and
  * waits to be copied again or removed. [applier] */
 void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
 /* `f` lies beside `db`. If it waits only for that reason, and `db` is the version that it was played into, it counts as played

@@ -339,8 +339,10 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	struct paired *p;
 	bool is_copy, is_open;
 	uint64_t played_index;
-	int rc;
+	int rc = wrep_orphans_admit_name(db, to);
 
+	if (rc)
+		return rc;
 	if (!wrep_orphans_wait(w, to))
 		return submit_alone(db, e, op);
 	played_index = wrep_orphans_played_index(w, to);

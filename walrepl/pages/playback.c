@@ -111,23 +111,41 @@ static bool explains_size(const struct wal *w, uint32_t page_count, const uint8_
 	return !last[0] && !memcmp(last, last + 1, page_size - 1); /* it was never written */
 }
 
-bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd)
+static bool read_database(struct wrep_overlay *o, int fd, void *buf, size_t len, uint64_t off)
+{
+	return o ? wrep_overlay_read(o, fd, buf, len, off) == (ssize_t)len
+		 : !rlog_read_exact(fd, buf, len, off);
+}
+
+static bool is_foreign(int wal_fd, struct wrep_overlay *o, int db_fd, bool page_size_counts)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
 	uint32_t page_size, page_count;
 	struct wal w;
 
 	if (open_wal(&w, wal_fd) <= 0 || go_through(&w, UINT32_MAX, NULL, -1) || !w.count ||
-	    rlog_read_exact(db_fd, head, sizeof head, 0) ||
-	    !wrep_db_header_parse(head, &page_size, &page_count) || page_size != w.header.page_size)
+	    !read_database(o, db_fd, head, sizeof head, 0) ||
+	    !wrep_db_header_parse(head, &page_size, &page_count))
 		return false;
+	if (page_size != w.header.page_size)
+		return page_size_counts;
 	if (!wrep_page1_is_wal(head))
 		return true;
 	AUTO_FREE uint8_t *last = malloc(page_size);
 
 	return last && page_count &&
-	       !rlog_read_exact(db_fd, last, page_size, (uint64_t)(page_count - 1) * page_size) &&
+	       read_database(o, db_fd, last, page_size, (uint64_t)(page_count - 1) * page_size) &&
 	       !explains_size(&w, page_count, last);
+}
+
+bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd)
+{
+	return is_foreign(wal_fd, NULL, db_fd, false);
+}
+
+bool wrep_playback_wal_is_unfit(int wal_fd, struct wrep_overlay *o, int base_fd)
+{
+	return is_foreign(wal_fd, o, base_fd, true);
 }
 
 int wrep_playback_wal(int wal_fd, struct wrep_overlay *o, int base_fd)

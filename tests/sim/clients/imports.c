@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/databases.h"
-#include "format.h"
 
 #define IMPORTS_MAX 8
 #define SECTOR_BYTES 512
@@ -106,14 +105,6 @@ static int transfer(const char *path, struct bytes content, bool renames)
 	return rv;
 }
 
-static bool replicates_side_files(void)
-{
-	struct wrep *w = sim_fiber_node(sim_self())->wrep;
-
-	return workloads_replicate_files() && w &&
-	       rlog_format_needed(wrep_log(w)) >= RLOG_FORMAT_NAMES;
-}
-
 static int import(struct database *d, bool is_wal)
 {
 	struct generation *before = generation_begin(&d->timeline, false);
@@ -128,8 +119,7 @@ static int import(struct database *d, bool is_wal)
 
 	snprintf(side, sizeof(side), "%s%s", d->timeline.path, is_wal ? "-wal" : "-journal");
 	before->outcome = after->outcome = OUTCOME_UNKNOWN;
-	/* Over an unused earlier copy. A mount that keeps side files local needs the database first for that. */
-	if ((d - imports) % 2 && replicates_side_files())
+	if ((d - imports) % 2) /* over an earlier copy that nobody has used */
 		rv = transfer(paths[0], contents[0], true);
 	for (unsigned i = 0; !rv && i < 2; i++) {
 		if (!renames && i == side_is_first)

@@ -1,0 +1,62 @@
+"""Below format level 8, and without --files=replicate, a side file between two copies may belong to either."""
+
+import contextlib
+import sqlite3
+
+import pytest
+from harness import Cluster, run
+
+
+def versions(path):
+    """Files of one database. A name lists the rows that the file brings."""
+    found = {}
+    with contextlib.closing(sqlite3.connect(path)) as connection:
+        connection.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1);")
+        for database, wals in (("1", ["2", "23"]), ("123", ["4"])):
+            connection.executescript("PRAGMA wal_checkpoint(TRUNCATE)")
+            found[database] = path.read_bytes()
+            for wal in wals:
+                connection.executescript(f"INSERT INTO t VALUES({wal[-1]})")
+                found[f"{wal}-wal"] = path.with_name(f"{path.name}-wal").read_bytes()
+        connection.executescript("PRAGMA journal_mode=DELETE")
+        found["1234"] = path.read_bytes()
+    return found
+
+
+# The files in the order of their copies, and the rows afterwards. "!": that copy fails. "rm": the -wal is removed.
+CASES = {
+    "1 2-wal 1": "12",
+    "1 2-wal 1 2-wal 1 23-wal": "123",
+    "1 2-wal 23-wal 1": "123",
+    "1 2-wal 4-wal 123": "1234",
+    "1 23-wal 123 4-wal": "1234",
+    "1 2-wal 1234": "1234",
+    "1 4-wal !123 rm 123 4-wal": "1234",
+    "1 23-wal 1 !2-wal 1": "12",
+}
+TOOLS = {"cp": ["cp"], "new": ["cp", "--remove-destination"], "rsync": ["rsync", "-I"]}
+
+
+@pytest.mark.parametrize("mode", ["level 7", "local files"])
+def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace, mode):
+    if mode == "level 7":
+        cluster = Cluster(workspace, 2).start(hold=7)
+    else:
+        cluster = Cluster(workspace, 2, ["--files=local"]).start()
+    here, there = cluster.leader(), cluster.followers()[0]
+    files, source = versions(workspace.base / "source.db"), workspace.base / "file"
+    for tool, command in TOOLS.items():
+        for number, (steps, expected) in enumerate(CASES.items()):
+            db = f"{tool}{number}.db"
+            for step in steps.split():
+                if step == "rm":
+                    here.path(f"{db}-wal").unlink()
+                    continue
+                source.write_bytes(files[step.lstrip("!")])
+                result = run([*command, source, here.path(f"{db}-wal" if step.endswith("-wal") else db)])
+                assert bool(result.code) == step.startswith("!"), (tool, steps, step, result)
+            for node in (there, here):
+                with contextlib.closing(sqlite3.connect(node.path(db), timeout=20)) as connection:
+                    rows = connection.execute("SELECT group_concat(x, '') FROM t").fetchall()
+                assert rows == [(expected,)], (tool, steps)
+    assert "remove that file, then copy the database first" in here.log_text()
