@@ -224,5 +224,6 @@ def rename_tenth(top: str) -> None:
 
 if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
-    JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database, churn, rename_tenth, commit_and_read)}
+    JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database)}
+    JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read)}
     JOBS[sys.argv[1]](*sys.argv[2:])
