@@ -117,6 +117,24 @@ uint64_t wrep_links_newest(struct wrep_db *file, char path[WREP_PATH_MAX + 1])
 	return db->id;
 }
 
+uint64_t wrep_links_next_side(struct wrep_db *file, uint64_t after_id, char path[WREP_PATH_MAX + 1])
+{
+	LOCK_SCOPE(file->w->lock);
+	const struct family *family = family_of(file);
+	const struct wrep_db *next = NULL;
+	const struct hard_link *one;
+
+	if (family)
+		LIST_FOREACH(one, &family->links, sibling)
+			if (one->db->id > after_id && (!next || one->db->id < next->id) &&
+			    wrep_names_is_side(one->db->name))
+				next = one->db;
+	if (!next)
+		return 0;
+	(void)snprintf(path, WREP_PATH_MAX + 1, "%s", next->name);
+	return next->id;
+}
+
 bool wrep_links_are_below(struct wrep_db *file, const char *dir)
 {
 	LOCK_SCOPE(file->w->lock);

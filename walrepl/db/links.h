@@ -27,10 +27,13 @@ static inline bool wrep_db_has_links(const struct wrep_db *db)
 	return db->listing.link_marks > 0;
 }
 
-/* These three are about the shown hard links to `file`, and take w->lock. */
+/* These four are about the shown hard links to `file`, and take w->lock. */
 unsigned wrep_links_count(struct wrep_db *file);
 /* Copies the path of the newest one, and returns its id; 0: there is none. */
 uint64_t wrep_links_newest(struct wrep_db *file, char path[WREP_PATH_MAX + 1]);
+/* The same for the oldest one after `after_id` that has the suffix of a side file. */
+uint64_t wrep_links_next_side(struct wrep_db *file, uint64_t after_id,
+			      char path[WREP_PATH_MAX + 1]);
 bool wrep_links_are_below(struct wrep_db *file, const char *dir);
 
 /* May SQLite begin to write `db`? 0; -EMLINK, with a log line. */

@@ -123,6 +123,8 @@ void wrep_previous_release(const struct wrep_file *f)
 
 /* The host is asked outside the list's lock, so a search keeps its place by the serial. */
 struct search {
+	const char *name;
+	const struct wrep_file *current; /* or NULL */
 	pid_t tid;
 	pid_t process; /* -1: not looked up yet */
 	uint64_t serial, number;
@@ -139,15 +141,15 @@ static bool is_cleared(const struct previous *p, pid_t process)
 }
 
 /* Moves on to the next older file of the database's name that the process may lock. False: there is none. */
-static bool advance(const struct wrep_db *db, struct search *s) REQUIRES(db->lock)
+static bool advance(struct wrep *w, struct search *s)
 {
-	struct wrep_previous *all = db->w->previous;
-	const struct wrep_config *config = &db->w->config;
+	struct wrep_previous *all = w->previous;
+	const struct wrep_config *config = &w->config;
 
 	LOCK_SCOPE(all->lock);
 	for (const struct previous *p = all->first; p; p = p->next) {
-		if (p->serial >= s->serial || p->file == db->files[WREP_DB] ||
-		    strcmp(p->name, db->name) != 0)
+		if (p->serial >= s->serial || p->file == s->current ||
+		    strcmp(p->name, s->name) != 0)
 			continue;
 		if (s->process < 0)
 			s->process = s->tid ? config->host.process_of(config->host_ctx, s->tid) : 0;
@@ -169,21 +171,34 @@ static void clear(struct wrep_previous *all, const struct search *s)
 			p->cleared[p->cleared_count++ % CLEARED_MAX] = s->process;
 }
 
-bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again)
+static bool has_writer(struct wrep *w, const char *name, const struct wrep_file *current, pid_t tid,
+		       bool asks_again)
 {
 	static const struct wrep_bytes bytes = {WREP_PENDING_BYTE,
 						WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1};
-	const struct wrep_config *config = &db->w->config;
-	struct search s = {.tid = tid,
+	const struct wrep_config *config = &w->config;
+	struct search s = {.name = name,
+			   .current = current,
+			   .tid = tid,
 			   .process = -1,
 			   .serial = UINT64_MAX,
 			   .asks_again = asks_again};
 
-	while (advance(db, &s)) {
+	while (advance(w, &s)) {
 		if (config->host.has_lock(config->host_ctx, tid, s.number, &bytes, s.is_empty))
 			return true;
 		if (!s.is_empty && !asks_again)
-			clear(db->w->previous, &s);
+			clear(w->previous, &s);
 	}
 	return false;
+}
+
+bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again)
+{
+	return has_writer(db->w, db->name, db->files[WREP_DB], tid, asks_again);
+}
+
+bool wrep_previous_may_have_writer(struct wrep *w, const char *name, pid_t tid)
+{
+	return tid ? has_writer(w, name, NULL, tid, true) : wrep_previous_is_open(w, name);
 }

@@ -31,5 +31,7 @@ bool wrep_previous_is_open(struct wrep *w, const char *name);
  * The process has opened the current database, so its kernel knows of the move. `asks_again`: it need not have, and earlier
  * answers do not count. That is for removals. */
 bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again) REQUIRES(db->lock);
+/* The same for a name that need not be a database now, and without earlier answers. True if the host cannot see the thread. */
+bool wrep_previous_may_have_writer(struct wrep *w, const char *name, pid_t tid);
 
 #endif

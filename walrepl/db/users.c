@@ -29,6 +29,14 @@ bool wrep_users_keep(struct wrep_db *db)
 	return keep;
 }
 
+bool wrep_users_are_copying(const struct wrep_db *db)
+{
+	const struct wrep_file *f = db->files[WREP_DB];
+
+	return db->txn.kind || db->users.has_uploader || db->users.byte_writers ||
+	       (db->opens && f && f->is_new && !db->state.version);
+}
+
 void wrep_users_add(struct wrep_db *db, int flags)
 {
 	assert(db->pins);

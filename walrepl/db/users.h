@@ -7,6 +7,8 @@
 
 /* Are there any who would lose it if it was renamed? Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
+/* Has a program on this node made or written the regular file, and not closed it yet? */
+bool wrep_users_are_copying(const struct wrep_db *db) REQUIRES(db->lock);
 /* An open of the database file by an application begins, and ends. True: it was the last. */
 void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
 bool wrep_users_remove(struct wrep_db *db) REQUIRES(db->lock);

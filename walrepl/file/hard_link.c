@@ -71,7 +71,7 @@ static int ask_other_nodes(struct wrep_db *db, struct wrep_op *op)
 		return -ENOMEM;
 	*q = (struct question){{.done = answered}, db->w, wrep_wait_for_step(op)};
 	op->notes.found_idle = true; /* a failure ends the request */
-	rc = wrep_in_use_ask(db, late_ms, &q->op);
+	rc = wrep_in_use_ask(db, WREP_QUESTION_OPEN, late_ms, &q->op);
 	if (rc != WREP_PENDING)
 		answered(&q->op, rc);
 	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): answered() frees it

@@ -6,6 +6,7 @@
 #include <string.h>
 #include "apply/last_close.h"
 #include "base/attr.h"
+#include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
@@ -24,6 +25,7 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
+#include "fresh/in_use.h"
 #include "kind/kind.h"
 #include "local/local.h"
 #include "locals.h"
@@ -51,6 +53,12 @@ static bool updates(int flags)
 	return (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND) && !wrep_opens_as_copier(flags);
 }
 
+/* After any other error SQLite tries to open the file for reading. */
+static int for_sqlite(int rc)
+{
+	return rc == -EBUSY || rc == -EIO || rc == -ETIMEDOUT || rc == -ENOSPC ? -EISDIR : rc;
+}
+
 /* ---- steps ------------------------------------------------------------------------------------- */
 
 /* An entry or a wait, after which the request is repeated. */
@@ -58,6 +66,7 @@ struct step {
 	struct wrep_op op; /* first */
 	struct wrep *w;
 	struct wrep_request *request;
+	bool is_for_sqlite;
 	char removed[]; /* a name that the kernel has to forget, or "" */
 };
 
@@ -67,6 +76,8 @@ static void step_done(struct wrep_op *op, int result)
 
 	if (!result && s->removed[0])
 		wrep_announce_name(s->w, s->removed);
+	if (s->is_for_sqlite)
+		result = for_sqlite(result);
 	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result);
 	free(s);
 }
@@ -81,6 +92,7 @@ static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep
 		abort();
 	s->op = (struct wrep_op){.done = step_done, .in_vain = op->in_vain};
 	s->w = w;
+	s->is_for_sqlite = op->handle && wrep_opens_as_sqlite(op->handle->flags);
 	s->request = wrep_wait_for_step(op);
 	memcpy(s->removed, removed, size);
 	return &s->op;
@@ -174,8 +186,7 @@ static int open_content(struct side *s)
 	if (rc)
 		return rc;
 	s->version = db->local.version;
-	s->is_written = db->txn.kind || db->users.has_uploader ||
-			(db->opens && f->is_new && !db->state.version);
+	s->is_written = wrep_users_are_copying(db);
 	rc = db->local.damaged ? -EBADMSG : fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
 	rc = rc == -1 ? -errno : rc;
 	wrep_db_unpin(db);
@@ -235,6 +246,18 @@ static void sides_close(struct sides *all)
 	}
 }
 
+/* The rest of a copy that another node is making would go into a removed file. WREP_AGAIN. */
+static int await_other_nodes(struct wrep_db *side, struct wrep_op *op)
+{
+	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;
+	struct wrep_op *step = step_new(side->w, "", op);
+	const int rc = wrep_in_use_ask(side, WREP_QUESTION_COPYING, late_ms, step);
+
+	if (rc != WREP_PENDING)
+		step_done(step, rc);
+	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): step_done() frees it
+}
+
 /* 0 if this node has all of their content. */
 static int sides_await(const struct sides *all, struct wrep_op *op)
 {
@@ -243,6 +266,15 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 			return catch_up(s->db, op);
 		if (s->is_written)
 			return wait_closed(s->db, "wait until its copy has ended", op);
+	}
+	for (int i = JOURNAL; i <= WAL && op->request; i++) {
+		struct wrep_db *side = all->of[i].db;
+
+		if (!side || op->notes.finished_ids[i] == side->id)
+			continue;
+		op->notes.finished_ids[i] = side->id; /* a failure ends the request */
+		op->notes.has_caught_up = false;
+		return await_other_nodes(side, op);
 	}
 	return 0;
 }
@@ -435,6 +467,39 @@ static struct wrep_db *name_with_sides(struct wrep_db *db)
 	return found ? found : wrep_db_ref(db);
 }
 
+/* 0 if the side files of `name`, another name of `db`, add nothing to `all`. */
+static int admit_other_name(struct wrep_db *db, const struct sides *all, const char *name,
+			    struct wrep_op *op)
+{
+	struct sides other;
+	int rc = sides_open(&other, db->w, name);
+
+	for (int i = JOURNAL; i <= WAL && !rc; i++) {
+		const struct side *s = &other.of[i];
+
+		if (s->lags)
+			rc = catch_up(s->db, op);
+		else if ((s->fd >= 0 || s->is_written) && s->db != all->of[i].db)
+			rc = refuse(db, "its hard links have different side files; open a copy of "
+					"the database and its side file");
+	}
+	sides_close(&other);
+	return rc;
+}
+
+/* Side files that were made at different times would be played over each other. */
+static int admit_links(struct wrep_db *db, const struct sides *all, struct wrep_op *op)
+{
+	struct wrep_db *one;
+	int rc = 0;
+
+	if (wrep_db_has_links(db) && has_transaction(all))
+		WREP_EACH_DB(one, db->w)
+			if (!rc && wrep_links_follow(one) == db)
+				rc = admit_other_name(db, all, one->name, op);
+	return rc;
+}
+
 static int play(struct wrep_db *db, const struct sides *all, struct wrep_op *op) REQUIRES(db->lock)
 {
 	struct wrep_op *step = op ? step_new(db->w, "", op) : NULL;
@@ -536,6 +601,8 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 		rc = catch_up(db, op);
 	if (!rc && !all.is_barred)
 		rc = sides_await(&all, op);
+	if (!rc && !all.is_barred)
+		rc = admit_links(db, &all, op);
 	if (!rc && !all.is_barred) {
 		pthread_mutex_lock(&db->lock);
 		rc = commit_next(db, &all, &sequel, op);
@@ -590,12 +657,6 @@ static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 }
 
 /* ---- is it SQLite? ------------------------------------------------------------------------------- */
-
-/* After any other error SQLite tries to open the file for reading. */
-static int for_sqlite(int rc)
-{
-	return rc == -EBUSY || rc == -EIO || rc == -ETIMEDOUT || rc == -ENOSPC ? -EISDIR : rc;
-}
 
 static bool is_empty(struct wrep_db *db)
 {
@@ -656,30 +717,96 @@ static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum w
 	return -ESTALE; /* the kernel looks the name up again */
 }
 
-static int open_side(struct wrep_file *f, int flags, struct wrep_op *op)
+static int refuse_previous(struct wrep *w, const char *name, const char *base)
+{
+	wrep_logf(w, 'W',
+		  "refused the %s to a program whose database was replaced: it must reopen the "
+		  "database database=%s",
+		  strrchr(name, '-'), base);
+	return -EBUSY;
+}
+
+/* An SQLite that may not write, and whose lock the daemon cannot see, has got the replicated -wal. With the -shm it would go on
+ * reading that file after the join. */
+static int admit_unseen_reader(struct wrep_db *db, const char *base, struct wrep_op *op)
+{
+	char name[WREP_FILE_NAME_SIZE];
+	struct wrep_db *wal;
+	bool is_unseen;
+	int rc = 0;
+
+	pthread_mutex_lock(&db->lock);
+	is_unseen = db->users.connections && db->files[WREP_DB] &&
+		    wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) == WREP_HOLD_UNKNOWN;
+	pthread_mutex_unlock(&db->lock);
+	wrep_names_file(base, WREP_WAL, name);
+	wal = is_unseen && may_join(db) ? wrep_db_by_name(db->w, name) : NULL;
+	if (wal && is_open(wal))
+		rc = wait_briefly(db, "its reader may not write it; open it with sqlite3 once", op);
+	wrep_db_unref(wal);
+	return rc;
+}
+
+/* `name` is one of the names of `f`. */
+static int open_side(struct wrep_file *f, const char *name, int flags, struct wrep_op *op)
 {
 	struct wrep *w = f->db->w;
 	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind = WREP_DB;
-	struct wrep_db *db = base_of(w, f->name, &kind);
+	enum wrep_kind kind;
+	struct wrep_db *db;
 	int rc = 0;
 
-	if (db && is_by_sqlite(db, kind, flags, op->tid))
+	if (!wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
+		return 0;
+	db = base_of(w, name, &kind);
+	if (db && is_by_sqlite(db, kind, flags, op->tid)) {
+		op->notes.joins_id = db->id;
+		op->notes.joins_kind = kind;
 		rc = open_side_for_sqlite(db, f->db, kind, op);
+	} else if (db && kind == WREP_SHM && wrep_opens_as_sqlite(flags)) {
+		rc = admit_unseen_reader(db, base, op);
+	}
 	wrep_db_unref(db);
-	if (rc || kind != WREP_WAL || !updates(flags) || !wrep_names_split(f->name, &kind, base) ||
-	    !wrep_previous_is_open(w, base))
+	if (rc || !updates(flags))
 		return rc;
-	wrep_logf(w, 'W',
-		  "refused the -wal to a program whose database was replaced: it must reopen the "
-		  "database database=%s",
-		  base);
-	return -EISDIR;
+	if (kind == WREP_WAL
+		    ? wrep_previous_is_open(w, base)
+		    : kind == WREP_JOURNAL && wrep_previous_may_have_writer(w, base, op->tid))
+		return for_sqlite(refuse_previous(w, name, base));
+	return 0;
+}
+
+/* An open does not tell which name it has used. And a file with hard links outlasts the join, under another name. */
+static int open_by_any_name(struct wrep_file *f, int flags, struct wrep_op *op)
+{
+	struct wrep_db *db =
+		op->notes.joins_id ? wrep_db_by_id(f->db->w, op->notes.joins_id) : NULL;
+	char name[WREP_PATH_MAX + 1];
+	uint64_t id = 0;
+	int rc = db ? open_side_for_sqlite(db, f->db, op->notes.joins_kind, op) : 0;
+
+	wrep_db_unref(db);
+	if (!rc)
+		rc = open_side(f, f->name, flags, op);
+	while (!rc && wrep_db_has_links(f->db) && (id = wrep_links_next_side(f->db, id, name)))
+		rc = open_side(f, name, flags, op);
+	return rc;
+}
+
+/* SQLite removes its side files by name, also if its database has been replaced. */
+int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_op *op)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	if (!wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
+		return 0;
+	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 {
-	const int rc = wrep_names_is_side(f->name) ? open_side(f, flags, op) : 0;
+	const int rc = open_by_any_name(f, flags, op);
 
 	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
 		return rc;

@@ -8,6 +8,7 @@
 #include "db/users.h"
 #include "file/leftover.h"
 #include "file/ops.h"
+#include "file/pair.h"
 #include "local/links.h"
 #include "local/local.h"
 #include "local/lock_file.h"
@@ -87,6 +88,8 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	struct wrep_file *f;
 	int rc = wrep_name_confirm(db, name, op);
 
+	if (!rc)
+		rc = wrep_pair_before_unlink(db->w, name, op);
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&db->lock);

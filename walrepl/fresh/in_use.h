@@ -1,8 +1,9 @@
-/* Asks the other nodes whether an application has a database open, from format level 8 on.
+/* Asks the other nodes whether an application has a database open, or is copying a file, from format level 8 on.
  *
- * WREP_FRESH_ASK_USE has the database's ID as `subject`, and the asker's clock in nanoseconds as `version`. The answer repeats both.
- * Its `flags` are the number of members that the sender is connected to, itself included. So many must answer, and the leader
- * among them. A member that nobody reaches is therefore left out, and its applications are not found.
+ * WREP_FRESH_ASK_USE has the database's ID as `subject`, and the asker's clock in nanoseconds as `version`. Its `flags` are an enum
+ * wrep_use_question. The answer repeats the first two. Its `flags` are the number of members that the sender is connected to, itself
+ * included. So many must answer, and the leader among them. A member that nobody reaches is therefore left out, and
+ * its applications are not found.
  */
 #ifndef WALREPL_FRESH_IN_USE_H
 #define WALREPL_FRESH_IN_USE_H
@@ -10,9 +11,13 @@
 #include "db/db.h"
 #include "fresh/confirmations.h"
 
+enum wrep_use_question { WREP_QUESTION_OPEN, WREP_QUESTION_COPYING };
+
 /* Returns WREP_PENDING, -ENOMEM or -ENOTCONN. `op` ends with 0 if no other node has it open. Otherwise there is a log line, and -EPERM
- * if it is still open at `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer. No lock held. */
-int wrep_in_use_ask(struct wrep_db *db, uint64_t late_ms, struct wrep_op *op);
+ * (-EBUSY for a copy) if it is still open at `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer.
+ * The copy of such a node counts as killed instead, or a minority could keep a database closed. No lock held. */
+int wrep_in_use_ask(struct wrep_db *db, enum wrep_use_question question, uint64_t late_ms,
+		    struct wrep_op *op);
 /* One of the three messages has arrived. [raftlog's thread] */
 void wrep_in_use_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 /* Repeats the open questions, or gives them up. After wrep_gates_stop() it ends them all. No lock held. */

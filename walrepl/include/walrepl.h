@@ -214,6 +214,9 @@ struct wrep_op_notes {
 		late_ms; /* from then on it does not wait for others to close the database; 0: not set */
 	uint64_t committed_id; /* a rename has committed the writes to this file or directory */
 	uint64_t exchanged_ids[2]; /* the same for each side of an exchange */
+	uint64_t finished_ids[2]; /* a copied -journal and -wal that no other node is writing */
+	uint64_t joins_id; /* the database for which SQLite opens a copied side file, */
+	enum wrep_kind joins_kind; /* and which one */
 	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
 	bool found_idle;       /* the connections to the databases that it changes */

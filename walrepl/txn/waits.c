@@ -603,9 +603,11 @@ void wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wre
 	struct wrep_wait *wait = &request->wait;
 
 	assert(wait->state == WREP_WAIT_ACTIVE && !wait->db && !wait->watched);
-	/* The notes are of one try of the whole request, which starts over after -EROFS or WREP_OUTDATED. */
+	/* The notes are of one try of the whole request, which starts over after -EROFS or WREP_OUTDATED. But a
+	 * delegation could lapse each time that a silent node is asked about its copies again. */
 	if (wait->until == WREP_UNTIL_NOW || wait->until == WREP_UNTIL_RIGHT)
-		op->notes = (struct wrep_op_notes){0};
+		op->notes = (struct wrep_op_notes){
+			.finished_ids = {op->notes.finished_ids[0], op->notes.finished_ids[1]}};
 	op->request = request;
 	op->in_vain = gave_up(w->waits, request, WREP_UNTIL_RIGHT, 0);
 	wait->until = WREP_UNTIL_NOW;

@@ -1,0 +1,106 @@
+"""Other names, old connections and unfinished copies take no rows from a copied database and its side files."""
+
+import contextlib
+import os
+import sqlite3
+
+import pytest
+import test_pairs
+from harness import Cluster, Node, run
+from test_pairs import FILL, ROWS, files, make_pair, ok, put, rows
+
+places = test_pairs.places
+
+
+def connect(directory, access="rwc"):
+    uri = f"file:{directory}/x.db?mode={access}"
+    return contextlib.closing(sqlite3.connect(uri, uri=True, timeout=20, isolation_level=None))
+
+
+def test_links_to_a_database_with_different_wals_are_not_mixed(places, workspace):
+    """As `rsync --link-dest` makes them, if no checkpoint lies between two backups."""
+    old, new = places[0] / "old", places[0] / "new"
+    with connect(workspace.base) as source:
+        source.executescript(f"{FILL} PRAGMA journal_mode=WAL; UPDATE t SET x = 2")
+        for place in (old, new):
+            place.mkdir()
+            put(place, files(workspace.base))
+            source.execute("UPDATE t SET x = 3")
+    ok("ln", "-f", new / "x.db", old / "x.db")
+    before = files(old), files(new)
+    with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+        rows(places[1] / "new", "ro")
+    assert (files(old), files(new)) == before
+    (old / "x.db").unlink()
+    assert rows(places[1] / "new") == "3"
+
+
+@pytest.mark.parametrize("linked", [["x.db-wal"], ["x.db", "x.db-wal", "x.db-shm"]], ids=len)
+def test_read_only_connection_finds_a_wal_that_is_a_hard_link(places, workspace, linked):
+    pair, first = make_pair(workspace), places[0] / "first"
+    first.mkdir()
+    put(first, pair)
+    for name in pair:
+        ok("ln" if name in linked else "cp", first / name, places[0] / name)
+    with connect(places[1], "ro") as reader:
+        assert reader.execute(ROWS).fetchall() == [("1,2",)]
+        assert rows(places[1]) == "1,2"
+    assert rows(places[2] / "first") == rows(places[2]) == "1,2"
+
+
+@pytest.mark.parametrize("is_removed", [True, False])
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_connection_to_the_previous_database_leaves_the_side_files(places, workspace, mode, is_removed):
+    pair = make_pair(workspace, mode)
+    ok("sqlite3", workspace.base / "x.db", f"{FILL} PRAGMA journal_mode={mode}")
+    put(places[0], files(workspace.base))
+    with connect(places[1]) as old:
+        assert old.execute(ROWS).fetchall() == [("1",)]
+        if is_removed:
+            (places[0] / "x.db").unlink()
+        put(places[0], dict(reversed(pair.items())))
+        with contextlib.suppress(sqlite3.Error):
+            old.executescript(f"PRAGMA journal_mode=MEMORY; {ROWS}")
+    assert files(places[2]) == pair
+    assert rows(places[1]) == "1,2"
+
+
+@pytest.mark.parametrize("written", [0, 9000])
+def test_open_on_another_node_in_the_middle_of_the_wal_fails(places, workspace, written):
+    pair = make_pair(workspace)
+    put(places[0], {"x.db": pair["x.db"]})
+    with open(places[0] / "x.db-wal", "wb", buffering=0) as file:
+        file.write(pair["x.db-wal"][:written])
+        os.fsync(file.fileno())
+        with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+            sqlite3.connect(places[1] / "x.db")  # and does not become a read-only connection
+        file.write(pair["x.db-wal"][written:])
+    assert rows(places[1]) == "1,2"
+
+
+def test_frozen_follower_does_not_keep_the_database_closed(workspace):
+    cluster = Cluster(workspace, 3).start()
+    leader, frozen = cluster.leader(), cluster.followers()[0]
+    put(leader.mnt, make_pair(workspace))
+    frozen.pause()
+    try:
+        with connect(leader.mnt) as writer:
+            writer.execute("INSERT INTO t VALUES(3, 3)")
+    finally:
+        frozen.resume()
+    assert rows(frozen.mnt) == "1,2,3"
+
+
+def test_unseen_reader_on_a_read_only_mount_does_not_keep_the_copied_wal(workspace):
+    """It would never see a later commit."""
+    node = Node(workspace, "n1", prefix=["unshare", "--pid", "--fork", "--kill-child"]).start()
+    pair, view = make_pair(workspace), workspace.base / "view"
+    view.mkdir()
+    put(node.mnt, pair)
+    script = f"mount --bind -o ro {node.mnt} {view} && sqlite3 -readonly {view}/x.db '{ROWS}'"
+    assert "unable to open" in run(["unshare", "--mount", "sh", "-c", script]).err
+    ok("cp", "-a", *(node.path(name) for name in ("x.db", "x.db-wal", "x.db-shm")), view)
+    assert files(view) == pair
+    with connect(node.mnt) as writer:
+        writer.execute("INSERT INTO t VALUES(3, 3)")
+        assert run(["unshare", "--mount", "sh", "-c", script]).out.strip() == "1,2,3"
