@@ -110,7 +110,6 @@ struct probe {
 	struct fsd_inode *inode; /* a reference */
 	unsigned told;
 	int fd; /* its own */
-	bool is_internal;
 };
 
 static void *probe_main(void *arg)
@@ -119,10 +118,7 @@ static void *probe_main(void *arg)
 
 	prctl(PR_SET_NAME, "fsd-settle");
 	/* Should it fail, the connection is gone, and with it all answers. */
-	if (p->is_internal)
-		fsd_seek_internal(p->fs, p->fd);
-	else
-		lseek(p->fd, 0, SEEK_END);
+	fsd_seek_internal(p->fs, p->fd);
 	settled(p->fs, p->inode, p->told);
 	fsd_inode_unref(p->fs, p->inode);
 	close(p->fd);
@@ -142,7 +138,7 @@ static struct timespec end_of_patience(clockid_t clock)
 
 /* Begin to take the lock. The thread may be there for longer than the request that it was made for. It is waited for only until
  * `deadline` (CLOCK_REALTIME), or not at all if that is NULL. Takes `fd`: before Linux 5.16, its close needs the lock too. */
-static int probe(struct fsd *fs, struct fsd_inode *inode, int fd, bool is_internal, const struct timespec *deadline)
+static int probe(struct fsd *fs, struct fsd_inode *inode, int fd, const struct timespec *deadline)
 {
 	struct probe *p = malloc(sizeof(*p));
 	pthread_t thread;
@@ -152,7 +148,7 @@ static int probe(struct fsd *fs, struct fsd_inode *inode, int fd, bool is_intern
 		close(fd);
 		return -ENOMEM;
 	}
-	*p = (struct probe){.fs = fs, .told = atomic_load(&inode->told), .fd = fd, .is_internal = is_internal};
+	*p = (struct probe){.fs = fs, .told = atomic_load(&inode->told), .fd = fd};
 	p->inode = fsd_inode_find(fs, inode->id);
 	rv = p->inode ? -pthread_create(&thread, NULL, probe_main, p) : -ESTALE;
 	if (!rv) {
@@ -175,7 +171,7 @@ int fsd_settle(struct fsd *fs, struct fsd_inode *inode, int fd)
 	if (is_settled(inode, told))
 		return 0;
 	fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-	rv = fd < 0 ? -errno : probe(fs, inode, fd, false, NULL);
+	rv = fd < 0 ? -errno : probe(fs, inode, fd, NULL);
 	if (rv)
 		return rv;
 	pthread_mutex_lock(&fs->settling->lock);
@@ -191,7 +187,7 @@ void fsd_settle_rights(struct fsd *fs, struct fsd_inode *inode)
 	const struct timespec deadline = end_of_patience(CLOCK_REALTIME);
 
 	if (fd >= 0)
-		probe(fs, inode, fd, true, &deadline);
+		probe(fs, inode, fd, &deadline);
 }
 
 int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
@@ -205,7 +201,7 @@ int fsd_settle_ordinary(struct fsd *fs, struct fsd_inode *inode)
 	fd = fsd_open_internal(fs, inode->id);
 	if (fd < 0)
 		return fd;
-	rv = probe(fs, inode, fd, true, NULL);
+	rv = probe(fs, inode, fd, NULL);
 	deadline = end_of_patience(CLOCK_MONOTONIC);
 	pthread_mutex_lock(&fs->settling->lock);
 	while (!rv && !is_settled(inode, told))
