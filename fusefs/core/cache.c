@@ -177,7 +177,8 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
-/* Its writes are not counted here, so a drop beside one could leave the previous content in the cache (after_write.c). */
+/* Also true for a side file. Their writes are not counted here, so a drop beside one could leave the previous content in the
+ * cache (after_write.c). */
 static bool is_database(const struct dropper *d)
 {
 	bool is;
@@ -212,9 +213,8 @@ static off_t fit_size(const struct dropper *d, off_t raised)
 		report(d->inode, fsd_forget_inode(d->device_fd, number));
 		fits = fsd_lower_size(d->fs, number, (uint64_t)size);
 	}
-	if (fits &&
-	    before >
-		    size) { /* the read has cached a page, which a handle with a lost lock must not get */
+	/* The read has cached a page, which a handle with a lost lock must not get. */
+	if (fits && before > size && !is_database(d)) {
 		LOCK_SCOPE(lock);
 		d->inode->cache.outdated++;
 	}

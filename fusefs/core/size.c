@@ -48,6 +48,19 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* every struct fsd_siz
 
 /* ---- the kernel's size -------------------------------------------------------------------------- */
 
+static bool is_wal_or_journal(const struct fsd_inode *inode)
+{
+	const enum wrep_kind kind = wrep_file_kind(inode->file);
+
+	return kind == WREP_WAL || kind == WREP_JOURNAL;
+}
+
+/* A -shm either has no cache, or changes its size only through the kernel. */
+static bool has_sqlite_pages(const struct fsd_inode *inode)
+{
+	return wrep_file_kind(inode->file) == WREP_DB || is_wal_or_journal(inode);
+}
+
 static bool is_tracked(const struct fsd_size *size)
 {
 	return size->state == KNOWN || size->state == EXPECTED;
@@ -105,6 +118,9 @@ void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint6
 		size->state = is_alone ? EXPECTED : UNKNOWN;
 	/* A request that holds the kernel's lock may outlast this call. */
 	note_cut(size, is_alone ? tid : 0, bytes);
+	/* A reader may never use the -wal that it has created. The directory's lock keeps any stat(2) behind the creation. */
+	if (is_wal_or_journal(handle->inode) && !(handle->wrep.flags & O_TRUNC))
+		return;
 	handle->sets_size = true;
 	size->openings++;
 }
@@ -418,8 +434,8 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 	if (admit(&inode->cache.size, kind, tid, (uint64_t)reply->attr.st_size))
 		return false;
 	is_ordinary = wrep_file_is_ordinary(inode->file);
-	if (!is_ordinary && (wrep_file_kind(inode->file) != WREP_DB || kind != FSD_SIZE_REPORTS ||
-			     fsd_is_internal(fs, req))) {
+	if (!is_ordinary &&
+	    (!has_sqlite_pages(inode) || kind != FSD_SIZE_REPORTS || fsd_is_internal(fs, req))) {
 		if (inode->cache.size.state != UNKNOWN)
 			fsd_size_doubt(inode);
 		return false;

@@ -1,8 +1,8 @@
-/* The kernel's size of an ordinary file or a database never grows while the kernel may still cut its cache at an earlier size.
+/* The kernel's size of a file never grows while the kernel may still cut its cache at an earlier size.
  *
  * After a reply with a new size, the calling thread cuts the cache there (truncate_pagecache), however late it runs. If the file
  * has grown by then, that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros. SQLite
- * would read them in a database whose pages are smaller than the kernel's.
+ * would read them in a -wal, a -journal, or a database whose pages are smaller than the kernel's.
  *
  *   GETATTR, LOOKUP  Nothing shows when that thread is done, so these never bring a new size. A reply that may differ from the
  *                    kernel's size is held until the thread in cache.c has refreshed the size in a way that cuts nothing.
@@ -14,7 +14,7 @@
  *   OPEN, O_TRUNC    The cut at 0 zeroes nothing. The reply waits for a raise that has begun. The size stays unknown until a request
  *                    shows that open(2) has returned: the kernel sets it to 0 again under its lock, which voids no reply.
  *
- * The applier grows a database only after its own stat(2) has returned and SETATTR has settled, so those replies are not held.
+ * The applier grows a database or -wal only after its own stat(2) has returned and SETATTR has settled, so those replies are not held.
  *
  * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
  * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
