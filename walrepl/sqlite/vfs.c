@@ -191,6 +191,10 @@ static int grow(struct wrep_vfs_file *f, sqlite3_int64 off, sqlite3_int64 end)
 	if (f->v->host.settle(f->v->host.ctx, f->kind, f->mounted_fd))
 		/* for want of memory or descriptors: later */
 		return wrep_vfs_fails(f->v, "settle", 0, SQLITE_BUSY);
+	/* The host may have told the kernel a database's size already. This causes no request. */
+	if (f->kind == WREP_DB &&
+	    statx(f->mounted_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &known))
+		known.stx_size = 0;
 	for (int i = 0; i < LEARN_TRIES && known.stx_size < (uint64_t)want; i++)
 		/* ask; then see what the kernel kept of the answer */
 		if (statx(f->mounted_fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_SIZE,
