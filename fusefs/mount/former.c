@@ -86,6 +86,17 @@ bool fsd_former_last(int state_fd, uint64_t *first)
 	return f.count || (!fstatat(state_fd, RECORDS, &st, AT_SYMLINK_NOFOLLOW) && !st.st_size);
 }
 
+bool fsd_former_may_have_device(int state_fd, unsigned device)
+{
+	struct fsd_former f = {0};
+
+	read_records(&f, state_fd);
+	for (size_t i = 0; i < f.count; i++)
+		if (f.records[i].device == device)
+			return true;
+	return !f.count;
+}
+
 void fsd_former_save(const struct fsd_former *f, int state_fd)
 {
 	int fd = openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,

@@ -28,6 +28,9 @@ bool fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mou
  * or 0 if a full disk has lost it. */
 bool fsd_former_last(int state_fd, uint64_t *first);
 
+/* May one of the last two mounts have had this minor device number? In doubt it may. */
+bool fsd_former_may_have_device(int state_fd, unsigned device);
+
 /* Is the file of a previous mount? In doubt it is not. */
 bool fsd_former_has(struct fsd_former *f, const struct fsd_open_file *file);
 

@@ -2,7 +2,7 @@
  * in place of a journal. No writer outlives the machine, so the file is never synced.
  *
  * A daemon that cannot write a record empties the file, which needs no space. An earlier release does not write it at all. The next
- * daemon then records ANY_JOURNAL for each dead mount of dqlitefs that the kernel still has.
+ * daemon then records ANY_JOURNAL for each dead mount of dqlitefs that the kernel still has, unless that belongs to another node.
  */
 #include "mount/lost_commits.h"
 
@@ -15,6 +15,7 @@
 #include <xxhash.h>
 #include "mount/former.h"
 #include "mount/kernel.h"
+#include "mount/mountinfo.h"
 #include "node/log.h"
 #include "scope.h"
 
@@ -33,7 +34,8 @@ static struct record *records GUARDED_BY(lock);
 static size_t record_count GUARDED_BY(lock);
 static uint64_t boot GUARDED_BY(lock);
 static int records_fd GUARDED_BY(lock) = -1;
-static bool lacks_records GUARDED_BY(lock); /* of previous mounts */
+static int directory_fd GUARDED_BY(lock) = -1; /* the state directory; borrowed */
+static bool lacks_records GUARDED_BY(lock);    /* of previous mounts */
 
 static uint64_t read_boot(void)
 {
@@ -110,7 +112,14 @@ static bool is_dead_mount(DIR *connections, unsigned device)
 	       has_setting(connections, device, "congestion_threshold", "48\n");
 }
 
-static void suspect_dead_mounts(void) REQUIRES(lock)
+/* Another path alone proves nothing: the data directory may have moved, or the daemon into a container. */
+static bool is_foreign(unsigned device, const char *data) REQUIRES(lock)
+{
+	return fsd_mountinfo_has_other_source(device, data) &&
+	       !fsd_former_may_have_device(directory_fd, device);
+}
+
+static void suspect_dead_mounts(const char *data) REQUIRES(lock)
 {
 	const int fd = fsd_kernel_open_in("fusectl", ".", O_RDONLY | O_DIRECTORY);
 	DIR *connections = fd < 0 ? NULL : fdopendir(fd);
@@ -127,7 +136,7 @@ static void suspect_dead_mounts(void) REQUIRES(lock)
 	for (const struct dirent *entry; (entry = readdir(connections));) {
 		const unsigned device = (unsigned)strtoul(entry->d_name, NULL, 10);
 
-		if (is_dead_mount(connections, device))
+		if (is_dead_mount(connections, device) && !is_foreign(device, data))
 			store(record_count,
 			      (struct record){device, read_serial(device), boot, ANY_JOURNAL});
 	}
@@ -157,12 +166,14 @@ int fsd_lost_commits_open(int state_fd)
 	const uint64_t recorded = !rv && record_count ? records[0].journal : 0;
 	uint64_t first;
 
+	directory_fd = state_fd;
 	boot = read_boot();
 	lacks_records = fsd_former_last(state_fd, &first) && (!recorded || recorded != first);
 	return rv;
 }
 
-void fsd_lost_commits_mounted(unsigned device, uint64_t first, bool has_node_locks)
+void fsd_lost_commits_mounted(const char *data, unsigned device, uint64_t first,
+			      bool has_node_locks)
 {
 	LOCK_SCOPE(lock);
 
@@ -171,7 +182,7 @@ void fsd_lost_commits_mounted(unsigned device, uint64_t first, bool has_node_loc
 		    (records[i].device == device || !mount_exists(&records[i])))
 			store(i, (struct record){0});
 	if (lacks_records && has_node_locks)
-		suspect_dead_mounts();
+		suspect_dead_mounts(data);
 	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, first});
 }
 

@@ -12,11 +12,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Reads the records from the state directory. Call it once, before the others. 0 or -errno. */
+/* Reads the records from the state directory, which must stay open. Call it once, before the others. 0 or -errno. */
 int fsd_lost_commits_open(int state_fd);
 
-/* The new mount has that minor device number and first inode number, and no application sees it yet. Logs a failure. */
-void fsd_lost_commits_mounted(unsigned device, uint64_t first, bool has_node_locks);
+/* The new mount has that data directory, minor device number and first inode number, and no application sees it yet.
+ * Logs a failure. */
+void fsd_lost_commits_mounted(const char *data, unsigned device, uint64_t first,
+			      bool has_node_locks);
 
 /* Adds or removes one record for the path `journal`. It belongs to the latest mount, which during the start is the previous one.
  * Logs a failure. */

@@ -162,6 +162,13 @@ bool fsd_mountinfo_has_device(unsigned minor)
 	return !find(-1, &(struct query){.device = &minor}, &m);
 }
 
+bool fsd_mountinfo_has_other_source(unsigned minor, const char *data)
+{
+	struct fsd_mountinfo m;
+
+	return !find(-1, &(struct query){.device = &minor}, &m) && strcmp(m.source, data) != 0;
+}
+
 bool fsd_mountinfo_may_be_below(const char *directory)
 {
 	struct fsd_mountinfo m;

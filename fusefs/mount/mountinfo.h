@@ -26,6 +26,9 @@ unsigned fsd_mountinfo_count(const char *mountpoint);
 /* Is a file system without a disk mounted anywhere whose device has that minor number? */
 bool fsd_mountinfo_has_device(unsigned minor);
 
+/* Is it mounted, with another source than `data`? False if that cannot be told. */
+bool fsd_mountinfo_has_other_source(unsigned minor, const char *data);
+
 /* May something be mounted on or below this directory? Its path is relative to any mount. */
 bool fsd_mountinfo_may_be_below(const char *directory);
 

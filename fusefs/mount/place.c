@@ -156,7 +156,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	p->mount_id = read_mount_id(AT_FDCWD, aside, &p->device);
 	start_guarding(fs, p->device);
 	fsd_numbers_of_databases(fs->numbers, &first);
-	fsd_lost_commits_mounted(p->device, first, !fs->cluster_locks);
+	fsd_lost_commits_mounted(fs->data_path, p->device, first, !fs->cluster_locks);
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;

@@ -4,6 +4,7 @@ import fcntl
 import os
 import signal
 import sqlite3
+import struct
 import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -220,6 +221,24 @@ def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, 
     refused = run(sqlite3_command(node.path("a.db")), stdin="PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES(1)")
     check_commit_fails(writer)
     assert "unable to open" in refused.err and "still hold the previous mount" in node.log_text()
+
+
+def test_dead_mount_of_another_node_is_not_suspected_after_an_upgrade(workspace):
+    """Other tests may have dead mounts that bar journals, so this reads the records."""
+    node, other = (Cluster(workspace, 1, options=["--locks=node"], prefix=name).start().wait_follows() for name in "ab")
+    pins = [os.open(one.mnt, os.O_PATH) for one in (node, other)]
+    try:
+        own, foreign = (os.minor(os.fstat(pin).st_dev) for pin in pins)
+        other.kill9()
+        node.kill9()
+        records = node.data / ".dqlitefs" / "lost-commits"
+        records.unlink()
+        node.start()
+        suspects = [device for (device,) in struct.iter_unpack("I20x", records.read_bytes())]
+        assert own in suspects and foreign not in suspects
+    finally:
+        for pin in pins:
+            os.close(pin)
 
 
 def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspace, kill_at):
