@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from copies import describe, dqlitefs, empty, make_database, succeeds
 from harness import LEVEL, PYTHON, WORKERS, Node, run, until
-from test_batches import fill
+from test_small_files import fill
 from test_copies_checks import pack
 from test_copies_uploads import traced
 
