@@ -50,7 +50,7 @@ static void prepare(void)
 	put(dir_fd, "d/notes", "text", 4);
 }
 
-/* An orphaned side file keeps its name, which is all that follows the index and one space. */
+/* An orphaned side file keeps its name, which is all that follows the numbers and one space. */
 static bool load_stray(const uint8_t *content, size_t len)
 {
 	char *text = fuzz_text(content, len);
@@ -59,6 +59,8 @@ static bool load_stray(const uint8_t *content, size_t len)
 	const struct wrep_local *loaded;
 	bool is_loaded;
 
+	for (int more = strncmp(text, "played ", 7) == 0 ? 6 : 0; name && more; more--)
+		name = strchr(name + 1, ' ');
 	put(state_fd, "stray-1", "", 0);
 	MUST(wrep_locals_open(&restarted) == 0);
 	pthread_mutex_lock(&restarted.locals->lock);

@@ -804,10 +804,50 @@ int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
+/* On a handle of a database, `began_journal` means that its open has joined a -journal or a -wal. Each attempt has a new handle. */
+static void note_join(struct wrep_op *op)
+{
+	if (op->handle && !op->notes.joins_id &&
+	    (op->notes.finished_ids[JOURNAL] || op->notes.finished_ids[WAL]))
+		op->handle->began_journal = true;
+}
+
+/* A copier with SQLite's flags has joined the old database by opening it. Its copy would lack the side file. */
+static int admit_overwrite(const struct wrep_write *w)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
+	const struct wrep_handle *handle = w->op->handle;
+	struct wrep_db *db = w->file->db;
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+
+	if (!handle || !handle->began_journal) /* constant since the open */
+		return 0;
+	LOCK_SCOPE(db->lock);
+
+	if (handle->is_sqlite || handle->opened_version != db->state.version ||
+	    !db->state.sum.page_count)
+		return 0;
+	/* Without locks and a journal, SQLite may begin by spilling any page but the first. */
+	if (w->len <= db->state.sum.page_size && (w->len || w->off) &&
+	    (w->off || handle->writes || wrep_journal_is_hot(db) ||
+	     wrep_writer_may_be_sqlite(db, w) ||
+	     host->has_lock(ctx, w->op->tid, host->number_of(ctx, w->file), &shared, true)))
+		return 0;
+	return refuse(db, "the program's open has applied that file to the old database; copy both "
+			  "again, the database first");
+}
+
+int wrep_pair_before_truncate(const struct wrep_write *w)
+{
+	return w->off ? 0 : admit_overwrite(w);
+}
+
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	const int rc = open_by_any_name(f, flags, op);
 
+	note_join(op);
 	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
 		return rc;
 	return for_sqlite(join(f->db, op));
@@ -842,7 +882,10 @@ int wrep_pair_before_write(const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;
 	struct wrep_db *db = w->file->db;
+	const int rc = admit_overwrite(w);
 
+	if (rc)
+		return rc;
 	/* Without a journal and O_NOFOLLOW, this is the first sign of SQLite. */
 	if (handle && updates(handle->flags) && !wrep_opens_as_sqlite(handle->flags) &&
 	    is_unproven(w) && may_join(db) &&

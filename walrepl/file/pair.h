@@ -34,6 +34,7 @@ int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op);
 int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_op *op);
 int wrep_pair_before_write(const struct wrep_write *w);
+int wrep_pair_before_truncate(const struct wrep_write *w);
 
 /* A node that never writes asks the leader for each step. Returns whether `note` is such a request. [raftlog's thread] */
 bool wrep_pair_told(struct wrep *w, const struct rlog_note *note);

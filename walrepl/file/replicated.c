@@ -210,7 +210,9 @@ static int replicated_write(const struct wrep_write *w)
 
 static int replicated_truncate(const struct wrep_write *w)
 {
-	return change(try_truncate, *w);
+	const int rc = wrep_pair_before_truncate(w);
+
+	return rc ? rc : change(try_truncate, *w);
 }
 
 static int replicated_allocate(const struct wrep_write *w, bool keeps_size)

@@ -16,7 +16,7 @@
 #define SAVED "saved"
 #define NOTE_SUFFIX ".is"
 #define NOTE_NAME_SIZE 48
-#define NOTE_BYTES (WREP_PATH_MAX + 64)
+#define NOTE_BYTES (WREP_PATH_MAX + 192)
 
 /* note.c has the table of allowed changes. */
 enum wrep_orphan_state {
@@ -24,7 +24,7 @@ enum wrep_orphan_state {
 	WREP_ORPHAN_WRITING, /* a program copies it, and has not closed it */
 	WREP_ORPHAN_BROKEN,  /* a write has failed since it was last empty: every close fails */
 	WREP_ORPHAN_COPIED,  /* it is whole, and waits for the copy of its database */
-	WREP_ORPHAN_PLAYED, /* its database contains it; it goes when that is used, or with a restart */
+	WREP_ORPHAN_PLAYED,  /* its database contains it; it goes when that is used */
 };
 
 struct wrep_orphan {

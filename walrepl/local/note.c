@@ -6,6 +6,8 @@
  *   .dqlitefs/stray-N      the content
  *   .dqlitefs/stray-N.is   "left INDEX NAME" or "copied INDEX NAME"; INDEX is wrep_orphan.index
  *
+ * A played file has a note only if it is late: "played INDEX COMMIT BYTES ID VERSION SUM_BEFORE SUM_AFTER NAME".
+ *
  * The note is written after the content exists, and removed before it. A restart removes content that has no note.
  */
 #include <assert.h>
@@ -28,7 +30,7 @@ void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
 	(void)snprintf(name, NOTE_NAME_SIZE, "%s" NOTE_SUFFIX "%s", one->orphan.backing, suffix);
 }
 
-/* The first word of the note; NULL: a file in this state has no note. */
+/* The first word of the note; NULL: a file in this state has no note, unless it is late. */
 static const char *note_word(enum wrep_orphan_state state)
 {
 	if (state == WREP_ORPHAN_PLAYED)
@@ -40,13 +42,21 @@ int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one)
 {
 	char name[NOTE_NAME_SIZE], draft[NOTE_NAME_SIZE], text[NOTE_BYTES];
 	const char *word = note_word(one->orphan.state);
+	const struct wrep_orphan *o = &one->orphan;
 
 	assert(!one->is_gone);
 	wrep_local_note_name(one, "", name);
-	if (!word)
+	if (!word && !o->is_late)
 		return rlog_remove_file(l->w->config.state_fd, name);
 	wrep_local_note_name(one, "~", draft);
-	(void)snprintf(text, sizeof text, "%s %" PRIu64 " %s", word, one->orphan.index, one->path);
+	if (word)
+		(void)snprintf(text, sizeof text, "%s %" PRIu64 " %s", word, o->index, one->path);
+	else
+		(void)snprintf(text, sizeof text,
+			       "played %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64
+			       " %" PRIu64 " %" PRIu64 " %s",
+			       o->index, o->played_index, o->played_bytes, o->played_id,
+			       o->played_version, o->late.sum_before, o->late.sum_after, one->path);
 	return rlog_replace_file(l->w->config.state_fd, draft, name, text, strlen(text));
 }
 

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,6 +51,43 @@ static bool is_in(const struct wrep_local *one, enum wrep_orphan_state state)
 static bool is_pending(const struct wrep_local *one)
 {
 	return one && !is_in(one, WREP_ORPHAN_LEFT) && !is_in(one, WREP_ORPHAN_PLAYED);
+}
+
+static bool is_played_late(const struct wrep_local *one)
+{
+	return is_in(one, WREP_ORPHAN_PLAYED) && one->orphan.is_late;
+}
+
+/* Has a copy replaced the database that the late file `one` was played into? */
+static bool is_overwritten(const struct wrep_local *one, const struct wrep_db *db)
+	REQUIRES(db->lock)
+{
+	if (!is_played_late(one) || db->state.sum.sum == one->orphan.late.sum_after)
+		return false;
+	if (db->id != one->orphan.played_id)
+		return db->state.sum.page_count;
+	return db->state.is_copy || !wrep_db_holds_database(db);
+}
+
+/* Removes a side file of `db`. Another node cannot refuse a copy for the sake of this file, so its content is then saved. */
+static void retire(struct wrep_locals *l, struct wrep_local *one, const struct wrep_db *db)
+	REQUIRES(l->lock) REQUIRES(db->lock)
+{
+	const int dir_fd = l->w->config.state_fd;
+	char saved[NOTE_NAME_SIZE];
+
+	if (is_overwritten(one, db)) {
+		(void)snprintf(saved, sizeof saved, "overwritten-%" PRIu64 "-%s",
+			       one->orphan.played_index, one->orphan.backing);
+		const bool is_saved =
+			!linkat(dir_fd, one->orphan.backing, dir_fd, saved, 0) || errno == EEXIST;
+
+		wrep_logf(l->w, 'W',
+			  "a database was replaced without the side file that was copied here: if "
+			  "they belong together, copy both again on one node name=%s saved=%s%s",
+			  one->path, is_saved ? ".dqlitefs/" : "", is_saved ? saved : "no");
+	}
+	wrep_local_take_out(l, one);
 }
 
 /* Does it hold a transaction? A file that cannot be read may. */
@@ -337,7 +375,7 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 		    db->state.sum.page_count) /* it has nothing to play */
 			wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
 		else
-			wrep_local_take_out(l, one);
+			retire(l, one, db);
 	}
 	return 0;
 }
@@ -435,11 +473,6 @@ static uint64_t sum_of(struct wrep_db *db) REQUIRES(db->lock)
 	return is_read ? sum : 0;
 }
 
-static bool is_played_late(const struct wrep_local *one)
-{
-	return is_in(one, WREP_ORPHAN_PLAYED) && one->orphan.is_late;
-}
-
 /* The pinned `db` replaces the database that the late file `one` was played into. 0; -EBUSY, with a log line; -errno. */
 static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db)
 	REQUIRES(l->lock) REQUIRES(db->lock)
@@ -454,7 +487,7 @@ static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep
 	wrep_local_unpin(l, one);
 	if (is_unfit || sum == one->orphan.late.sum_after) {
 		one->orphan.is_late = false;
-		return 0;
+		return wrep_local_save_note(l, one);
 	}
 	if (sum && sum == one->orphan.late.sum_before) {
 		one->orphan.late.is_repeated = true;
@@ -620,7 +653,7 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 			wrep_db_extra(db)->late_side = one->orphan.late;
 		one->orphan.looks_empty = false;
 		one->orphan.played_ms = wrep_now_ms();
-		/* Its note goes durably. Otherwise it would wait again after a power cut, for a database that contains it. */
+		/* Its note changes durably. Otherwise it would wait again after a power cut, for a database that contains it. */
 		rc = wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
 		if (!rc)
 			continue;
@@ -650,7 +683,7 @@ uint64_t wrep_orphan_played_index(struct wrep_file *f)
 }
 
 /* False: the database has no played file of that kind. */
-static bool remove_played(struct wrep_db *db, enum wrep_kind kind)
+static bool remove_played(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
 {
 	struct wrep_locals *l = db->w->locals;
 	LOCK_SCOPE(l->lock);
@@ -659,15 +692,26 @@ static bool remove_played(struct wrep_db *db, enum wrep_kind kind)
 	skip_if_void(l, one, kind);
 	if (!is_in(one, WREP_ORPHAN_PLAYED))
 		return false;
-	wrep_local_take_out(l, one);
+	/* A restart applies the entries again that led to it. */
+	if (one->orphan.is_late && !one->orphan.played_ms &&
+	    db->local.index < one->orphan.played_index &&
+	    db->state.index <= one->orphan.played_index)
+		return false;
+	retire(l, one, db);
 	return true;
 }
 
 void wrep_orphans_make_way(struct wrep_db *db)
 {
-	for (size_t i = 0; i < SIDES && db->w->locals->held_count; i++)
-		if (sides[i] != WREP_JOURNAL && remove_played(db, sides[i]))
+	for (size_t i = 0; i < SIDES && db->w->locals->held_count; i++) {
+		bool is_removed;
+
+		pthread_mutex_lock(&db->lock);
+		is_removed = sides[i] != WREP_JOURNAL && remove_played(db, sides[i]);
+		pthread_mutex_unlock(&db->lock);
+		if (is_removed)
 			wrep_side_keep_name(db, sides[i]);
+	}
 }
 
 static bool is_played(const struct wrep_local *one)
@@ -675,34 +719,42 @@ static bool is_played(const struct wrep_local *one)
 	return one->tag == WREP_LOCAL_ORPHAN && is_in(one, WREP_ORPHAN_PLAYED) && !one->opens;
 }
 
-static uint64_t foreign_version_of(struct wrep *w, uint64_t id)
+static void retire_if_outdated(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db)
+	REQUIRES(db->lock)
 {
-	struct wrep_db *db = wrep_db_by_id(w, id);
-	uint64_t version = 0;
+	LOCK_SCOPE(l->lock);
 
-	if (db) {
-		LOCK_SCOPE(db->lock);
-		version = db->local.foreign_version;
-	}
-	wrep_db_unref(db);
-	return version;
+	if (one->is_gone || !is_played(one))
+		return;
+	if (db->id == one->orphan.played_id
+		    ? db->local.foreign_version > one->orphan.played_version
+		    : db->local.foreign_version && db->state.index > one->orphan.played_index &&
+			      is_overwritten(one, db))
+		retire(l, one, db);
 }
 
 static void tidy(struct wrep_locals *l, struct wrep_local *one)
 {
-	uint64_t id, version;
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	struct wrep_db *db;
+	bool has_base;
+	uint64_t id;
 
 	pthread_mutex_lock(&l->lock);
 	id = one->orphan.played_id;
+	has_base = wrep_names_split(one->path, &kind, base);
+	if (is_played(one) && one->orphan.played_ms)
+		one->orphan.looks_empty = wrep_now_ms() - one->orphan.played_ms > PLAYED_MS;
 	pthread_mutex_unlock(&l->lock);
-	version = foreign_version_of(l->w, id);
-	LOCK_SCOPE(l->lock);
-	if (one->is_gone || !is_played(one) || id != one->orphan.played_id)
-		return;
-	one->orphan.looks_empty =
-		one->orphan.played_ms && wrep_now_ms() - one->orphan.played_ms > PLAYED_MS;
-	if (id && version > one->orphan.played_version)
-		wrep_local_take_out(l, one);
+	db = wrep_db_by_id(l->w, id);
+	if (!db && has_base)
+		db = wrep_db_by_name(l->w, base);
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		retire_if_outdated(l, one, db);
+	}
+	wrep_db_unref(db);
 }
 
 void wrep_orphans_tidy(struct wrep *w)

@@ -20,7 +20,7 @@
  *
  * A side file that came after its database is *late*. If another copy of the database follows, the file may belong to either.
  * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other
- * copy is refused.
+ * copy is refused, also after a restart. Another node cannot know the file: after its copy, this node saves it and warns.
  *
  * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
  * database that something was played into has the time of that commit, and the played file has none (1970). For tools that
@@ -95,7 +95,7 @@ void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
  * again. Returns whether it does. */
 bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
 /* The daemon makes the database's own -wal and -shm, so the played ones go at once. [applier] */
-void wrep_orphans_make_way(struct wrep_db *db);
+void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
 /* Played files begin to look empty, and go when another node has written their database. [snapshotter] */
 void wrep_orphans_tidy(struct wrep *w);
 

@@ -60,6 +60,25 @@ static bool is_superseded(struct wrep_locals *l, const char *name, int note_fd) 
 		       : its.st_mtim.tv_nsec > mine.st_mtim.tv_nsec;
 }
 
+/* Fills `o` from a note. Returns the text after its numbers, or NULL. */
+static const char *parse_note(const char *text, struct wrep_orphan *o)
+{
+	uint64_t *const played[] = {&o->played_index,	&o->played_bytes,    &o->played_id,
+				    &o->played_version, &o->late.sum_before, &o->late.sum_after};
+	const char *rest = wrep_local_parse_number(text, "played ", &o->index);
+	const bool is_left = text[0] == 'l';
+
+	if (!rest) {
+		o->state = is_left ? WREP_ORPHAN_LEFT : WREP_ORPHAN_COPIED;
+		return wrep_local_parse_number(text, is_left ? "left " : "copied ", &o->index);
+	}
+	o->state = WREP_ORPHAN_PLAYED;
+	o->is_late = o->looks_empty = true;
+	for (size_t i = 0; rest && i < sizeof played / sizeof played[0]; i++)
+		rest = wrep_local_parse_number(rest, " ", played[i]);
+	return rest;
+}
+
 /* Adds the orphaned side file that `note` describes. A note that makes no sense adds nothing. 0 or -errno. */
 static int load_orphan(struct wrep_locals *l, const char *note, uint64_t number) REQUIRES(l->lock)
 {
@@ -69,23 +88,21 @@ static int load_orphan(struct wrep_locals *l, const char *note, uint64_t number)
 	const ssize_t len = fd < 0 ? -errno : rlog_read_some(fd, text, sizeof text - 1, 0);
 	struct wrep_local *one;
 	const char *rest;
-	uint64_t index;
-	bool is_left;
+	struct wrep_orphan noted = {0};
 
 	if (len < 0)
 		return len == -ENOENT ? 0 : (int)len;
 	text[len] = '\0';
-	is_left = text[0] == 'l';
-	rest = wrep_local_parse_number(text, is_left ? "left " : "copied ", &index);
+	rest = parse_note(text, &noted);
 	/* The name may begin with a space. */
 	if (!rest || *rest != ' ' || !is_orphan_name(l->w, rest + 1) ||
 	    is_superseded(l, rest + 1, fd))
 		return 0;
-	one = wrep_local_add_numbered(l, rest + 1, number,
-				      is_left ? WREP_ORPHAN_LEFT : WREP_ORPHAN_COPIED);
+	one = wrep_local_add_numbered(l, rest + 1, number, noted.state);
 	if (!one)
 		return -ENOMEM;
-	one->orphan.index = index;
+	memcpy(noted.backing, one->orphan.backing, sizeof noted.backing);
+	one->orphan = noted;
 	return 0;
 }
 
@@ -180,10 +197,12 @@ static void report_unreplicated(struct wrep_locals *l)
 		wrep_locals_report_suffixes(l->w);
 	LOCK_SCOPE(l->lock);
 	LIST_FOREACH(one, &l->held, link)
-		wrep_logf(l->w, 'W',
-			  "an orphaned side file is on this node only: copy its database here, or "
-			  "move the file aside name=%s",
-			  one->path);
+		if (one->orphan.state != WREP_ORPHAN_PLAYED)
+			wrep_logf(
+				l->w, 'W',
+				"an orphaned side file is on this node only: copy its database here, or "
+				"move the file aside name=%s",
+				one->path);
 }
 
 static int prepare(struct wrep_locals *l)

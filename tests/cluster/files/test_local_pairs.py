@@ -4,7 +4,7 @@ import contextlib
 import sqlite3
 
 import pytest
-from harness import Cluster, run
+from harness import Cluster, run, until
 
 
 def versions(path):
@@ -60,3 +60,42 @@ def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace, mode):
                     rows = connection.execute("SELECT group_concat(x, '') FROM t").fetchall()
                 assert rows == [(expected,)], (tool, steps)
     assert "remove that file, then copy the database first" in here.log_text()
+
+
+def rows(node, db):
+    with contextlib.closing(sqlite3.connect(node.path(db), timeout=20)) as connection:
+        return connection.execute("SELECT group_concat(x, '') FROM t").fetchone()[0]
+
+
+@pytest.mark.parametrize(("size", "end"), [(1, "stop"), (3, "kill9")])
+def test_played_wal_outlasts_a_restart(workspace, size, end):
+    cluster = Cluster(workspace, size, ["--files=local"]).start()
+    node, files = cluster.leader(), versions(workspace.base / "source.db")
+    for db, wal in (("equal.db", "2-wal"), ("changed.db", "4-wal"), ("used.db", "2-wal")):
+        node.path(db).write_bytes(files["1"])
+        node.path(f"{db}-wal").write_bytes(files[wal])
+    getattr(node, end)()
+    node.start()
+    cluster.wait_leader()
+    node.path("equal.db").write_bytes(files["1"])
+    assert rows(node, "equal.db") == rows(node, "used.db") == "12"
+    with pytest.raises(OSError, match=r"busy|Input/output"):
+        node.path("changed.db").write_bytes(files["123"])
+    node.path("changed.db-wal").unlink()
+    node.path("changed.db").write_bytes(files["123"])
+    node.path("changed.db-wal").write_bytes(files["4-wal"])
+    assert rows(node, "changed.db") == "1234"
+
+
+def test_wal_is_saved_if_another_node_replaces_its_database(workspace):
+    cluster = Cluster(workspace, 2).start(hold=7)
+    here, there = cluster.leader(), cluster.followers()[0]
+    files, source = versions(workspace.base / "source.db"), workspace.base / "file"
+    source.write_bytes(files["123"])
+    for tool, command in TOOLS.items():
+        here.path(f"{tool}.db").write_bytes(files["1"])
+        here.path(f"{tool}.db-wal").write_bytes(files["4-wal"])
+        assert not run([*command, source, there.path(f"{tool}.db")]).code
+        until("the warning", lambda tool=tool: f"name={tool}.db-wal saved=.dqlitefs/" in here.log_text())
+        assert rows(here, f"{tool}.db") == "123"
+    assert [path.read_bytes() for path in here.data.glob("**/overwritten-*")] == [files["4-wal"]] * len(TOOLS)

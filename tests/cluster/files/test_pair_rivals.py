@@ -104,3 +104,30 @@ def test_unseen_reader_on_a_read_only_mount_does_not_keep_the_copied_wal(workspa
     with connect(node.mnt) as writer:
         writer.execute("INSERT INTO t VALUES(3, 3)")
         assert run(["unshare", "--mount", "sh", "-c", script]).out.strip() == "1,2,3"
+
+
+@pytest.mark.parametrize(("truncates", "chunk"), [(True, 65536), (False, 65536), (False, 4096)])
+def test_copier_with_sqlites_flags_cannot_overwrite_what_its_open_has_joined(places, workspace, truncates, chunk):
+    pair = make_pair(workspace)
+
+    def copy(name):
+        with open(os.open(places[0] / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "r+b", 0) as file:
+            if truncates:
+                file.truncate(0)
+            for offset in range(0, len(pair[name]), chunk):
+                file.write(pair[name][offset : offset + chunk])
+
+    put(places[0], pair)
+    copy("x.db-wal")
+    with pytest.raises(OSError, match="busy"):
+        copy("x.db")
+    assert rows(places[1]) == "1,2"
+
+
+@pytest.mark.parametrize("journal", ["off", "delete"])
+@pytest.mark.parametrize("options", ["", "&nolock=1", "&vfs=unix-dotfile"])
+def test_connection_that_has_joined_a_pair_may_write(places, workspace, options, journal):
+    put(places[0], make_pair(workspace, "delete"))
+    with connect(places[0], f"rw{options}") as writer:
+        writer.executescript(f"PRAGMA journal_mode={journal}; PRAGMA cache_size=1; UPDATE t SET x = 7")
+    assert rows(places[1]) == "7,7"
