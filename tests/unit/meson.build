@@ -173,7 +173,7 @@ wrapped = {
     '-Wl,--wrap=wrep_file_host_data,--wrap=wrep_file_kind,--wrap=wrep_file_fd,--wrap=wrep_file_open',
     '-Wl,--wrap=wrep_file_release,--wrap=wrep_file_is_ordinary',
     '-Wl,--wrap=wrep_request_begin'],
-  'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
+  'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid,--wrap=wrep_flock_await',
     '-Wl,--wrap=fuse_req_userdata,--wrap=sysconf,--wrap=wrep_request_begin'],
   'test_raftlog_base': ['-Wl,--wrap=fsync,--wrap=close,--wrap=renameat,--wrap=pwrite64,--wrap=pread64'],
   'test_walrepl_answered': raftlog_is_rig,

@@ -88,6 +88,7 @@ static void lines_are_options(void **state)
 		{"match = \" # a=b \" # c\nmatch='\"'", "2= # a=b ;2=\";"},
 		{"insecure\nprotect = yes # a = b", "5;3;"},
 		{"insecure = no\nprotect = no", "4;"},
+		{"Match = *.a\nno_protect = yes", "2=*.a;4;"},
 		{"insecure # = no", "5;"},
 		{"\xef\xbb\xbf"
 		 "data = /srv\r\ninsecure\r\n",
@@ -122,10 +123,10 @@ static void what_is_wrong_is_refused_with_its_line(void **state)
 		const char *text, *complaint;
 	} cases[] = {
 		{"\n\ndate = /srv", ":3: there is no option 'date', the nearest is 'data'"},
-		{"data = \\\n/srv\nno_protect = yes", ":3: there is no option 'no_protect', the "
+		{"data = \\\n/srv\nno.protect = yes", ":3: there is no option 'no.protect', the "
 						      "nearest is 'no-protect'"},
 		{"--insecure", ":1: there is no option '--insecure', the nearest is 'insecure'"},
-		{"Match = *.a", "the nearest is 'match'"},
+		{"mutch = *.a", "the nearest is 'match'"},
 		{"= a", "no option ''"},
 		{": = a", "no option ':'"},
 		{"colour = red", "no option 'colour': see"},

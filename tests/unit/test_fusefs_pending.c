@@ -57,6 +57,12 @@ void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, str
 {
 }
 
+int __wrap_wrep_flock_await(struct wrep *w, struct wrep_op *op);
+int __wrap_wrep_flock_await(struct wrep *w, struct wrep_op *op)
+{
+	return 0;
+}
+
 static struct fsd_pend *started;
 
 static int start(struct fsd_pend *pend)
