@@ -804,12 +804,12 @@ int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
-/* On a handle of a database, `began_journal` means that its open has joined a -journal or a -wal. Each attempt has a new handle. */
+/* Each attempt of an open has a new handle. */
 static void note_join(struct wrep_op *op)
 {
 	if (op->handle && !op->notes.joins_id &&
 	    (op->notes.finished_ids[JOURNAL] || op->notes.finished_ids[WAL]))
-		op->handle->began_journal = true;
+		op->handle->has_joined = true;
 }
 
 /* A copier with SQLite's flags has joined the old database by opening it. Its copy would lack the side file. */
@@ -821,7 +821,7 @@ static int admit_overwrite(const struct wrep_write *w)
 	const struct wrep_host *host = &db->w->config.host;
 	void *ctx = db->w->config.host_ctx;
 
-	if (!handle || !handle->began_journal) /* constant since the open */
+	if (!handle || !handle->has_joined) /* constant since the open */
 		return 0;
 	LOCK_SCOPE(db->lock);
 
