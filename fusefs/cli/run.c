@@ -292,6 +292,10 @@ static int supervise(struct run *r)
 {
 	const struct fsd_run_child *command = &r->processes.command;
 
+	if (r->is_service) { /* else the first report says "standby", but declines to take over */
+		r->seen = look(r);
+		r->seen_since_ms = rlog_clock_ms();
+	}
 	while (!r->processes.stop_signal) {
 		report(r, state_of(r));
 		if (r->options->failover_after && !r->was_started &&
