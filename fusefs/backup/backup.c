@@ -603,7 +603,7 @@ static int stop_unless_ok(struct backup *b, int rv)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
-/* Of an open file that begins like a database. The backup lists it if it is none, so that `restore` reports no damage.
+/* The file is open and begins like a database. The backup lists it if it is none, so that `restore` reports no damage.
  * 1: it is a regular file; 0; -errno after a line. */
 static int note_if_regular(struct backup *b, const struct fsd_entry *e)
 {

@@ -10,7 +10,7 @@ struct fsd_run_health_options {
 	unsigned retries;
 };
 
-/* Of one instance of the command. Times are by rlog_clock_ms(). */
+/* The state for one instance of the command. Times are by rlog_clock_ms(). */
 struct fsd_run_health {
 	const struct fsd_run_health_options *options;
 	uint64_t counts_from_ms; /* a check that begins earlier may fail */

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-/* Both enums are on the wire, so their numbers stay. Of several applications on one node, the highest number counts. */
+/* Both enums are on the wire, so their numbers stay. With several applications on one node, the highest number counts. */
 enum fsd_application_state {
 	FSD_APP_STOPPED, /* `run` has ended, or reports no longer */
 	FSD_APP_STANDBY, /* it waits for its node to serve or to lead */

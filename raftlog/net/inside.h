@@ -144,7 +144,7 @@ bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage 
 void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
 /* The address of the other member `id` in the members' list; empty if it is not known. */
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
-/* Member `id` has connected anew, perhaps after a reboot. Checks the link to it, or dials it, at once. */
+/* Member `id` has reconnected, perhaps after a reboot. Checks the link to it, or dials it, at once. */
 void rlog_links_revive(struct rlog_net *net, uint64_t id);
 /* Node `id` has greeted this node; all connections that it made are closed. */
 void rlog_links_lives(struct rlog_net *net, uint64_t id);

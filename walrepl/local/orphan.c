@@ -411,7 +411,7 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to)
 
 /* ---- played --------------------------------------------------------------------------------------- */
 
-/* Of the file's first `bytes`; 0: they cannot be read. */
+/* The hash of the file's first `bytes`; 0: they cannot be read. */
 static uint64_t hash_of(int fd, uint64_t bytes)
 {
 	uint8_t block[16384];

@@ -346,7 +346,7 @@ static bool is_revoked_obstacle(const struct wrep_lease *l, const struct wrep_lo
 	       (l->is_exclusive || r->lock.type == F_WRLCK);
 }
 
-/* Of those leases, the next by address, with a reference; or NULL. */
+/* The next of those leases by address, with a reference; or NULL. */
 static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_request *r,
 				       uintptr_t after)
 {
