@@ -52,7 +52,7 @@ def c_source(sections: list[Section]) -> list[str]:
             lines.append(f'\t{{"{word}", {arguments[name]}_argument, NULL, {option_id(name)}}},')
         lines.append("\t{0}};")
         lines.append(f"static const char *const subcommands{number}[] = {c_strings(section.subcommands)};")
-        lines.append(f"static const char *const help{number}[] = {c_strings(render.help_text(section))};")
+        lines.append(f"static const char *const help{number}[] = {c_strings(render.help_text(section, sections))};")
         short = "".join(flag[1] + ":" * bool(value) for flag, value, _ in section.options if len(flag) == 2)
         rows.append(
             f'\t{{"{section.name}", {int(not section.task)}, options{number} + {len(abbreviations)}, options{number}, '

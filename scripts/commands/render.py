@@ -12,6 +12,7 @@ from table import SUMMARY_MAX, Block, Section, by_task
 WIDTH = 80
 LINK = re.compile(r"\[([^\]]+)\]\(([^)]+)\)")
 NO_DEFAULT = "-"
+NO_BREAK = "\N{NO-BREAK SPACE}"
 
 
 def prose(block: Block) -> str:
@@ -19,22 +20,27 @@ def prose(block: Block) -> str:
 
 
 def definitions(block: Block) -> Iterator[tuple[str, str]]:
-    """The rows of a table as terms with their text. A third column is introduced by its heading."""
-    for term, *cells in block.rows[block.kind == "table" :]:
+    """The rows of a table as terms with their text. An option's text ends with its default."""
+    for term, *default, text in block.rows[block.kind == "table" :]:
         if block.kind == "option":
-            cells.reverse()
-        text = cells[0]
-        if len(cells) > 1 and cells[1] not in ("", NO_DEFAULT):
-            label = "Default" if block.kind == "option" else block.rows[0][2]
-            text = f"{text.rstrip('.')}. {label}: {cells[1]}"
+            text = text.rstrip(".") + "." + ("" if default == [NO_DEFAULT] else f" Default: {default[0]}")
         yield term, text
 
 
-def references(section: Section) -> list[str]:
+def anchors(section: Section) -> set[str]:
+    titles = [section.title, *(prose(block) for block in section.blocks if block.kind == "heading")]
+    return {"#" + title.lower().replace(" ", "-") for title in titles}
+
+
+def introduction_length(section: Section) -> int:
+    """The number of blocks before the first heading. The examples follow them."""
+    return next((i for i, block in enumerate(section.blocks) if block.kind == "heading"), len(section.blocks))
+
+
+def references(section: Section, sections: list[Section]) -> list[str]:
     """Where the links of a section lead: other help topics, and pages of the manual."""
-    targets = [link[2] for block in section.blocks for row in block.rows for link in LINK.finditer(" ".join(row))]
-    own = {"#" + prose(block).lower().replace(" ", "-") for block in section.blocks if block.kind == "heading"}
-    topics = {f"'dqlitefs help {target[1:]}'" for target in targets if target[0] == "#" and target not in own}
+    targets = {link[2] for block in section.blocks for row in block.rows for link in LINK.finditer(" ".join(row))}
+    topics = {f"`dqlitefs help {other.name}`" for other in sections if anchors(other) & (targets - anchors(section))}
     pages = {posixpath.normpath("docs/reference/" + target.split("#")[0]) for target in targets if target[0] != "#"}
     return sorted(topics) + sorted(pages)
 
@@ -42,13 +48,14 @@ def references(section: Section) -> list[str]:
 def plain(markdown: str) -> str:
     """Code is put in quotes, except for options and placeholders."""
     unlinked = LINK.sub(r"\1", markdown)
-    return re.sub(r"`(?:(--[a-z-]+|[0-9A-Z]+)|([^`]*))`", lambda code: code[1] or f"'{code[2]}'", unlinked)
+    return re.sub(r"`(?:(--[a-z-]+|[A-Z_]+)|([^`]*))`", lambda code: code[1] or f"'{code[2]}'", unlinked)
 
 
 def wrap(markdown: str, first: str = "", indent: int = 0) -> list[str]:
-    return textwrap.wrap(
-        plain(markdown), WIDTH, initial_indent=first, subsequent_indent=" " * indent, break_on_hyphens=False
-    )
+    """No line ends inside code, or between "Default:" and its value."""
+    text = plain(re.sub(r"`[^`]*`|Default: ", lambda whole: whole[0].replace(" ", NO_BREAK), markdown))
+    lines = textwrap.wrap(text, WIDTH, initial_indent=first, subsequent_indent=" " * indent, break_on_hyphens=False)
+    return [line.replace(NO_BREAK, " ") for line in lines]
 
 
 def overview(sections: list[Section]) -> list[str]:
@@ -77,14 +84,14 @@ def help_block(block: Block) -> list[str]:
     return lines
 
 
-def help_text(section: Section) -> list[str]:
+def help_text(section: Section, sections: list[Section]) -> list[str]:
     usages = section.usages or [f"dqlitefs {section.name} SUBCOMMAND ..."]
     parts = [["Usage:", *(f"  {usage}" for usage in usages)] if section.task else [f"{section.title}:"]]
     parts += [help_block(block) for block in section.blocks]
     if section.examples:
-        parts.append(["Example:", *(f"  $ {example}" for example in section.examples)])
-    if references(section):
-        parts.append(wrap("See also: " + ", ".join(references(section)), indent=2))
+        parts.insert(1 + introduction_length(section), ["Example:", *(f"  $ {example}" for example in section.examples)])
+    if see_also := references(section, sections):
+        parts.append(wrap("See also: " + ", ".join(see_also), indent=2))
     return [line for part in parts for line in ("", *part)][1:]
 
 
@@ -124,9 +131,8 @@ def markdown(sections: list[Section]) -> str:
         if section.usages:
             parts.append("\n".join(["```text", *section.usages, "```"]))
         blocks = [markdown_block(block) for block in section.blocks]
-        if section.examples:
-            before = next((i for i, block in enumerate(section.blocks) if block.kind == "heading"), len(blocks))
-            blocks.insert(before, "\n".join(["Example:", "", "```sh", *section.examples, "```"]))
+        if any(" --" in example for example in section.examples):  # the others only repeat the usage
+            blocks.insert(introduction_length(section), "\n".join(["Example:", "", "```sh", *section.examples, "```"]))
         parts += blocks
     return "\n\n".join(parts) + "\n"
 
@@ -143,22 +149,25 @@ def roff_prose(text: str) -> str:
 
 
 def roff_code(lines: list[str]) -> list[str]:
-    return [".PP", ".RS 4", ".nf", *map(roff, lines), ".fi", ".RE"]
+    return [".PP", ".RS 2", ".nf", *map(roff, lines), ".fi", ".RE"]
+
+
+def roff_block(block: Block) -> list[str]:
+    if block.kind in ("heading", "paragraph"):
+        return [".PP", (".I " if block.kind == "heading" else "") + roff_prose(prose(block))]
+    if block.kind == "code":
+        return roff_code([row[0] for row in block.rows[1:-1]])
+    return [line for term, text in definitions(block) for line in (".TP", roff_prose(f"`{term}`"), roff_prose(text))]
 
 
 def roff_section(section: Section) -> list[str]:
     lines = [f".SS {section.name}" if section.task else f".SH {section.title.upper()}"]
     for usage in section.usages:
         lines += [roff_prose(f"`{usage}`"), ".br"]
-    for block in section.blocks:
-        if block.kind in ("heading", "paragraph"):
-            lines += [".PP", (".I " if block.kind == "heading" else "") + roff_prose(prose(block))]
-        elif block.kind == "code":
-            lines += roff_code([re.sub(r"\s+# .*", "", row[0]) for row in block.rows[1:-1]])
-        else:
-            for term, text in definitions(block):
-                lines += [".TP", roff_prose(f"`{term}`"), roff_prose(text)]
-    return lines + ([".PP", "Example:", *roff_code(section.examples)] if section.examples else [])
+    parts = [roff_block(block) for block in section.blocks]
+    if section.examples:
+        parts.insert(introduction_length(section), [".PP", "Example:", *roff_code(section.examples)])
+    return lines + [line for part in parts for line in part]
 
 
 def manual(sections: list[Section]) -> str:

@@ -119,7 +119,10 @@ def parse(text: str) -> list[Section]:
         elif line.startswith("### "):
             add_row(sections[-1], "heading", [line[4:]], continues=False)
         elif line.startswith("| "):
-            add_row(sections[-1], "table", [cell.strip() for cell in line[1:-1].split(" | ")], bool(previous))
+            cells = [cell.strip() for cell in line[1:-1].split(" | ")]
+            if len(cells) != 2:
+                raise ValueError(f"line {number}: the help can show only tables of two columns; write sentences")
+            add_row(sections[-1], "table", cells, bool(previous))
         elif line and not line.startswith(("%", "|---")):
             add_row(sections[-1], "paragraph", [line], bool(previous))
         previous = line

@@ -13,6 +13,7 @@ import table  # noqa: E402
 
 SECTIONS = table.parse(table.TABLE.read_text())
 COMMANDS = [section for section in SECTIONS if section.task]
+MARKDOWN = re.compile(r"\]\(|`|\*\*|^\s*(\||##)")
 each_command = pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command.name)
 
 
@@ -37,6 +38,31 @@ def test_overview_fits_one_screen_and_names_every_command():
     text = run([PROGRAM, "--help"]).out
     assert len(text.splitlines()) < 24 and max(map(len, text.splitlines())) <= 80
     assert [command.name for command in COMMANDS if f"  {command.name} " not in text] == []
+
+
+def test_help_is_plain_text_of_80_columns():
+    lines = run([PROGRAM, "help", "--all"]).out.splitlines()
+    assert len(lines) > len(SECTIONS)
+    assert [line for line in lines if len(line) > 80 or not line.isascii() or MARKDOWN.search(line)] == []
+
+
+def test_help_refers_only_to_topics_that_exist():
+    topics = set(re.findall(r"'dqlitefs\s+help\s+([a-z-]+)'", run([PROGRAM, "help", "--all"]).out))
+    assert topics
+    assert [topic for topic in topics if run([PROGRAM, "help", topic]).code != 0] == []
+
+
+@pytest.mark.parametrize(
+    "command, flags",
+    [
+        ("mount", "--data --listen --join --secret --mode"),
+        ("run", "--on-leader --health --failover-after"),
+        ("restore", "--force --to --check"),
+    ],
+)
+def test_first_screen_of_help_has_the_usual_options(command, flags):
+    screen = "\n".join(run([PROGRAM, "help", command]).out.splitlines()[:23])
+    assert set(flags.split()) <= set(re.findall(r"^  (--[a-z-]+)", screen, re.M))
 
 
 @each_command
@@ -130,10 +156,21 @@ def test_manual_page_has_every_option(tmp_path):
     assert re.findall(r"^\.TP\n\\fB(--?[a-z][a-z-]*)", page, re.M) == flags
 
 
+def test_manual_page_has_no_markdown_and_its_examples_fit_80_columns(tmp_path):
+    page = generated(tmp_path, "manual", "1.2.3").read_text()
+    assert [line for line in page.splitlines() if MARKDOWN.search(line)] == []
+    examples = re.findall(r"^\.RS (\d+)\n\.nf\n(.*?)^\.fi", page, re.M | re.S)
+    assert examples
+    for indent, text in examples:
+        lines = re.sub(r"\\(\(..|.)", "?", text).splitlines()  # an escape prints one character
+        assert 7 + int(indent) + max(map(len, lines)) <= 80, text  # man indents by 7
+
+
 @pytest.mark.parametrize(
     "rows, complaint",
     [
         ("@option --force | Replace files.", "line 5: @option"),
+        ("| Holds | Fails | Ends |", "line 5: the help can show only tables of two columns"),
         ("@option --a b c | - | Text", "is none of"),
         ("@released 1 | force", "--force was released and must stay"),
         ("@released 1 | force\n@option --force | - | Text\n@option --for | - | Text", "--for meant --force"),
