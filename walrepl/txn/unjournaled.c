@@ -90,6 +90,20 @@ static int64_t last_written(const struct wrep_writing *t)
 	return (int64_t)time.tv_sec * 1000000000 + time.tv_nsec;
 }
 
+/* Pages that change nothing may be an outdated commit or a rollback. A failed fsync suits both: COMMIT reports the error, and
+ * ROLLBACK ignores it. Otherwise only revocation tells the writer, and those who have read its pages. */
+static int refuse_outdated(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	if (db->txn.differs || trigger != WREP_TRIGGER_SYNC || !op ||
+	    op->handle != wrep_txn_owner(db))
+		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
+	/* SQLite then discards its cache, as if it had opened the file now. It may repeat the rollback until that succeeds. */
+	op->handle->opened_version = db->local.version;
+	wrep_txn_drop(db, WREP_TXN_IDLE);
+	return -EIO;
+}
+
 /* `op` waits for the outcome, and may be NULL. 0: there was nothing to commit. */
 static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op *op)
 	REQUIRES(db->lock)
@@ -106,7 +120,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 
 	assert(wrep_txn_lacks_journal(db));
 	if (wrep_outdated_refuses_commit(db))
-		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
+		return refuse_outdated(db, trigger, op);
 	c = calloc(1, sizeof *c);
 	if (!c)
 		return -ENOMEM;

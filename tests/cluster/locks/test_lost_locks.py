@@ -120,6 +120,37 @@ def test_same_update_without_a_journal_after_a_lost_lock_changes_nothing(blind, 
     assert sql(blind, db, SUM, busy_ms=10000) == "200\nok"
 
 
+@pytest.mark.parametrize("mode", ["MEMORY", "OFF"])
+def test_same_update_with_a_spill_after_a_lost_lock_is_refused(blind, db, mode):
+    sql(blind, db, f"{TABLE} CREATE TABLE unread AS SELECT * FROM t")
+    with connect(blind, db, f"PRAGMA journal_mode={mode}; BEGIN IMMEDIATE; UPDATE t SET v = v + 1") as late:
+        lose_locks(blind, db)
+        with Connection(blind, db) as other:
+            other.execute("UPDATE t SET v = v + 1")
+        late.execute("PRAGMA cache_size=5")
+        late.execute("SELECT sum(v) FROM unread").fetchall()
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+            late.commit()
+        if mode == "OFF":  # MEMORY has restored the older pages, and is revoked for that
+            late.execute("UPDATE t SET v = v + 1")
+    assert sql(blind, db, SUM, busy_ms=10000) == ("400\nok" if mode == "OFF" else "200\nok")
+
+
+@pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
+def test_rollback_of_spilled_pages_that_changed_nothing_revokes_nobody(seeing, db, locking):
+    """Its writes are those of an outdated commit that repeats the last one."""
+    sql(seeing, db, TABLE)
+    there_and_back = "".join(f"UPDATE t SET v = {v} WHERE rowid = {row};" for row in range(200) for v in (0, 1))
+    with Connection(seeing, db) as other:
+        with connect(seeing, db, "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=10") as writer:
+            other.execute("UPDATE t SET v = 1")
+            writer.execute(f"PRAGMA locking_mode={locking}")
+            writer.executescript(f"BEGIN; PRAGMA user_version=3; {there_and_back} ROLLBACK")
+            writer.executescript("UPDATE t SET v = v + 1; BEGIN; UPDATE t SET v = 9; ROLLBACK")
+        assert int(other.value("SELECT sum(v) FROM t")) == 400
+    assert sql(seeing, db, f"PRAGMA user_version; {SUM}") == "0\n400\nok"
+
+
 def test_same_update_as_another_nodes_after_a_lost_lock_is_refused(shared_cluster, db):
     node, other = shared_cluster.followers()
     sql(node, db, TABLE, busy_ms=10000)
