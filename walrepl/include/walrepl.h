@@ -200,6 +200,7 @@ struct wrep_handle {
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
 	uint64_t opened_version; /* of the database, at the open */
+	uint64_t written_ns;	 /* when its uncommitted or lost writes began; 0 after LOCK_UN */
 	struct wrep_process_watch watch;
 };
 

@@ -246,11 +246,31 @@ static int submit(const struct request *r)
 	return rc;
 }
 
+/* An unlock also commits what the handle wrote before it took the lock, so it has to report the loss of that. */
+static void cover_earlier_writes(struct wrep_db *db, struct wrep_handle *handle)
+{
+	struct wrep_flock *l;
+	uint64_t since_ns;
+
+	pthread_mutex_lock(&db->lock);
+	since_ns = handle->writes || handle->lost ? handle->written_ns : 0;
+	handle->written_ns = 0;
+	pthread_mutex_unlock(&db->lock);
+	if (!since_ns)
+		return;
+	LOCK_SCOPE(*db->w->flocks->lock);
+	l = wrep_flock_find(db->w, handle);
+	if (l && (!l->written_ns || since_ns < l->written_ns))
+		l->written_ns = since_ns;
+}
+
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op)
 {
 	const int rc = operation & LOCK_UN ? 0 : wrep_flock_share_file(file, op);
 
+	if ((operation & LOCK_UN) && wrep_file_now(file)->db)
+		cover_earlier_writes(wrep_file_now(file)->db, op->handle);
 	return rc ? rc : submit(&(struct request){w, number, file, operation, op, NULL});
 }
 

@@ -144,9 +144,12 @@ static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 {
 	struct wrep *w = db->w;
+	struct wrep_handle *handle = op->handle;
 	bool admits = true, is_overtaken = false;
 	pid_t process;
 
+	if (handle && (!handle->written_ns || !(handle->writes || handle->lost)))
+		handle->written_ns = rlog_clock_ns();
 	if (!w->flocks->count)
 		return true;
 	/* A write without a thread may come from a mapping. Its program gets no error, so a refusal discards it. */

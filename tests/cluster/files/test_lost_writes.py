@@ -89,7 +89,10 @@ def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(workspace)
 
 
 def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
-    """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it."""
+    """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it.
+
+    `unlocked` takes its lock only after it has lost a write.
+    """
     cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "3000"]).start()
     wait_delegating(cluster)
     node = cluster.wait_follows()
@@ -100,7 +103,9 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
             node.path(name).write_text("old")
         writer.do(f"from fcntl import *; lock, fd = (open(name, O_RDWR) for name in {names}); flock(lock, LOCK_EX)")
     together(others, "fd = open('bc'[me], O_RDWR)")
-    together(writers, "write(fd, b'new')")
+    unlocked = Program(node)
+    unlocked.do("from fcntl import *; fd = open('b', O_RDWR)")
+    together([*writers, unlocked], "write(fd, b'new')")
     followers = cluster.followers()
     for follower in followers:
         follower.pause()
@@ -111,3 +116,5 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
         follower.resume()
     assert [first, *together(writers[1:], "flock(lock, LOCK_UN)")] == ["EIO"] * 3
     assert together(writers, "flock(lock, LOCK_EX); write(fd, b'next'); flock(lock, LOCK_UN)") == [None] * 3
+    assert [unlocked.value("flock(fd, LOCK_EX) or flock(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
+    assert unlocked.value("close(fd)") == "EIO"
