@@ -89,7 +89,7 @@ def help_text(section: Section, sections: list[Section]) -> list[str]:
     parts = [["Usage:", *(f"  {usage}" for usage in usages)] if section.task else [f"{section.title}:"]]
     parts += [help_block(block) for block in section.blocks]
     if section.examples:
-        parts.insert(1 + introduction_length(section), ["Example:", *(f"  $ {example}" for example in section.examples)])
+        parts.insert(1 + introduction_length(section), ["Example:", *(f"  $ {line}" for line in section.examples)])
     if see_also := references(section, sections):
         parts.append(wrap("See also: " + ", ".join(see_also), indent=2))
     return [line for part in parts for line in ("", *part)][1:]
