@@ -22,7 +22,8 @@
 #include "fresh/confirmations.h"
 #include "watched.h"
 
-#define WREP_WATCH_LOOKS 4U /* until a slot is wanted */
+/* Looks until a slot is wanted. One path through a directory takes two: its attributes and a name. */
+#define WREP_WATCH_LOOKS 2U
 /* A directory that both this node and another one change stays uncached this many times as long as one that only others change. */
 #define WREP_WATCH_CONTESTED 300U
 #define WREP_WATCH_AGAIN_MS 250U /* until an unanswered WATCH is repeated */

@@ -182,10 +182,13 @@ def test_writer_waits_only_for_a_directory_that_another_node_has_looked_at(eager
             leader.path(f"{directory}/{i}").write_text("content")
         return reads(leader)["waits"] - before
 
-    for directory in ("unseen", "seen"):
+    for directory in ("unseen", "once", "seen"):
         leader.path(f"{db}.d/{directory}").mkdir(parents=True)
-    wait_cached(follower.path(f"{db}.d/seen/0").exists)
+    wait_cached(follower.path(f"{db}.d/missing").exists)  # so the follower can watch
+    assert not follower.path(f"{db}.d/once/0").exists()
+    wait_cached(follower.path(f"{db}.d/seen/0").exists)  # watches begin in order
     assert waits_for_files_in(f"{db}.d/unseen") == 0
+    assert waits_for_files_in(f"{db}.d/once") >= 1
     assert waits_for_files_in(f"{db}.d/seen") >= 1
 
 
