@@ -85,19 +85,23 @@ def microseconds(*command, limit_s=300):
 
 
 def walk_again(stage, network, command):
-    """The times of each run. The first walk has no delay, which only saves time."""
+    """The times of the second walk, and then of each run. The first walk has no delay, which only saves time."""
     network.set_round_trip(0)
     time.sleep(QUIET_S)
     succeed(*command)  # git rewrites its index, since inode numbers differ between nodes
     network.set_round_trip(FAR_MS)
     times = []
-    while len(times) < len(stage.runs) and None not in times:
+    while len(times) <= len(stage.runs) and None not in times:
         times.append(microseconds(*command, limit_s=PATIENCE_S))
     return times
 
 
 def tree(stage):
-    """A git working tree, which each node has walked before."""
+    """A git working tree, which each node has walked before.
+
+    The second walk has rows of its own. A follower's first git status reads every file. After a read Linux drops the
+    file's cached access time (fuse_invalidate_atime), so the second one makes a request for each file.
+    """
     network, files = DelayingNetwork(stage.workspace, 3), stage.scaled(100, 5000)
     cluster = stage.three_nodes(hosts=network.hosts, prefixes=network.prefixes())
     tops = {DISK: stage.disk / "tree", LEADER: cluster.wait_follows().path("tree")}
@@ -108,13 +112,13 @@ def tree(stage):
     tops[FOLLOWER] = cluster.followers()[0].path("tree")
     for name, command in (("ls -lR", ["ls", "-lR", "{}"]), ("git status", [*GIT, "-C", "{}", "status"])):
         walks = [walk_again(stage, network, [word.format(top) for word in command]) for top in tops.values()]
-        words = f"a repeated {name} of {files:,} files, {FAR_MS} ms between nodes"
-        for times in zip(*walks):
+        for i, times in enumerate(zip(*walks)):
+            words = f"{'a repeated' if i else 'the second'} {name} of {files:,} files, {FAR_MS} ms between nodes"
             if None in times:
                 stage.sheet.record(f"{words}: given up after", PATIENCE_S, "s", at_most=0)
                 break
             found = figures_of(name, {place: {"walk": us} for place, us in zip(tops, times)})
-            for place, other, most in ((LEADER, DISK, None), (FOLLOWER, LEADER, 2)):
+            for place, other, most in ((LEADER, DISK, None), (FOLLOWER, LEADER, 2 if i else None)):
                 figures = found.get(place, "walk"), found.get(other, "walk")
                 against = "the disk" if other == DISK else other
                 stage.sheet.compare(f"{words}: {place} against {against}", *figures, "us", at_most=most)
