@@ -73,8 +73,8 @@ static uint64_t open_bytes(const struct fsd_pend *pend)
 	uint64_t end = pend->off + pend->size;
 	uint64_t last;
 
-	if (!pend->size)
-		return 0;
+	if (!pend->size || pend->write.is_unlocked)
+		return pend->size;
 	last = (end - 1) / PAGE_BYTES * PAGE_BYTES;
 	if (end % PAGE_BYTES == 0 && pend->off <= last)
 		return pend->size;
@@ -107,6 +107,8 @@ static int answer(void *arg)
 
 	if (atomic_exchange(&pend->held.answered, true))
 		return FSD_TASK_IDLE;
+	if (pend->write.is_withdrawn)
+		fsd_cache_set_lacks_write(pend->handle->inode, false);
 	if (pend->op.hides_growth)
 		wrep_file_show_growth(pend->handle->inode->file);
 	if (pend->held.error || !pend->bytes) /* a fallocate has none */
@@ -135,7 +137,8 @@ static void clean(struct fsd_pend *pend)
 {
 	struct fsd *fs = pend->fs;
 	const uint64_t open = open_bytes(pend);
-	const uint64_t last = (pend->off + open) / PAGE_BYTES * PAGE_BYTES;
+	const uint64_t last =
+		open == pend->size ? behind(pend) : (pend->off + open) / PAGE_BYTES * PAGE_BYTES;
 	const uint64_t first = pend->op.forget_file ? 0
 			       : pend->held.error   ? pend->off
 						    : pend->write.stale_from;
@@ -157,6 +160,10 @@ static void clean(struct fsd_pend *pend)
 		drop(fs, pend->ino, behind(pend), 0);
 	if (readable > 0)
 		drop(fs, pend->ino, last, pend->size - open);
+	if (pend->held.repeats && readable >= 0) {
+		pend->write.is_unlocked = readable;
+		return;
+	}
 	answer(pend);
 	/* It cannot be opened: its name means another file by now, or everything ends. No write to it is
 	 * taken any more. */
@@ -173,7 +180,22 @@ static void finish(struct fsd_pend *pend)
 void fsd_refusals_clean(struct fsd_pend *pend)
 {
 	clean(pend);
-	finish(pend);
+	if (pend->held.repeats)
+		fsd_task_stop(&pend->held.late);
+	if (!pend->held.repeats || atomic_load(&pend->held.answered)) {
+		finish(pend);
+		return;
+	}
+	pend->held.repeats = false;
+	pend->write.is_withdrawn = true;
+	pend->request.resume(&fsd_pend_ref(pend)->request, WREP_AGAIN);
+}
+
+void fsd_refusals_withdraw(struct fsd_pend *pend)
+{
+	pend->held.repeats = true;
+	fsd_refusals_push(pend, EBUSY);
+	fsd_pend_unref(pend);
 }
 
 void fsd_refusals_push(struct fsd_pend *pend, int error)

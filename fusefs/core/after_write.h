@@ -13,6 +13,11 @@ struct fsd_pend;
  * at once: the kernel's cache ends with the session. [any thread; waits for nothing] */
 void fsd_refusals_push(struct fsd_pend *pend, int error);
 
+/* Takes a cached write out of the kernel's cache, and repeats it with `is_withdrawn`. Nobody reads its bytes then, so it may wait
+ * for others to close the database. It must end in fsd_refusals_push(). If the pages cannot be dropped, it gets EBUSY.
+ * Takes over the request's reference. [any thread; waits for nothing] */
+void fsd_refusals_withdraw(struct fsd_pend *pend);
+
 /* The cleaner. [the task of fs->refusals, see pending.h] */
 void fsd_refusals_clean(struct fsd_pend *pend);
 

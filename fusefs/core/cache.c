@@ -67,9 +67,16 @@ bool fsd_cache_open(struct fsd_inode *inode)
 
 	pthread_mutex_lock(&lock);
 	c->has_pages = true;
-	is_current = c->dropped == c->outdated;
+	is_current = c->dropped == c->outdated && !c->lacks_write;
 	pthread_mutex_unlock(&lock);
 	return is_current;
+}
+
+void fsd_cache_set_lacks_write(struct fsd_inode *inode, bool lacks)
+{
+	LOCK_SCOPE(lock);
+
+	inode->cache.lacks_write = lacks;
 }
 
 bool fsd_cache_size_is_frozen(struct fsd_inode *inode)

@@ -19,6 +19,7 @@ struct fsd_cache {
 	unsigned writes : 29; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
 	bool has_pages : 1;   /* a handle that can read has been opened */
+	bool lacks_write : 1; /* see fsd_cache_set_lacks_write() */
 	_Atomic unsigned
 		write_backs; /* writes from a mapping that have not reached the file yet; needs no lock */
 	struct fsd_size size; /* belongs to size.c */
@@ -33,6 +34,8 @@ bool fsd_cache_maps_direct(void);
 
 /* A handle that can read is being opened. False: the open must make the kernel drop its pages. [any thread] */
 bool fsd_cache_open(struct fsd_inode *inode);
+/* May the file hold a withdrawn write (after_write.h) that the cache lacks? Each open drops the pages meanwhile. [any thread] */
+void fsd_cache_set_lacks_write(struct fsd_inode *inode, bool lacks);
 /* Is a write under way on a file that has changed behind the kernel's back? The kernel accepts no new size until it ends, so
  * cached reads would end early, or go on with zeros. [any thread] */
 bool fsd_cache_size_is_frozen(struct fsd_inode *inode);

@@ -44,6 +44,7 @@ struct fsd_handle {
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
 	_Atomic pid_t stale_for; /* the process whose last write got ESTALE, FSD_SOME_HOLDER, or 0 */
+	_Atomic bool stays_busy; /* ops/file.c's alone: a write has waited in vain for others to close */
 	/* signals.c's alone: no handled signal ends a lock call that is younger */
 	_Atomic unsigned lock_patience_ms;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */

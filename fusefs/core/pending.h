@@ -25,6 +25,8 @@ struct fsd_write {
 	bool written_back;   /* it is refused, and comes from a mapping */
 	bool is_write_back;  /* cache.h counts it among those from a mapping */
 	bool holds_pages;    /* cache.h counts it */
+	bool is_withdrawn;   /* its bytes have left the cache, so that it may wait: after_write.h */
+	bool is_unlocked;    /* it is withdrawn, and keeps no page of the cache locked */
 	unsigned padding;    /* bytes at its end that are left out: size.h */
 	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
 };
@@ -41,6 +43,7 @@ struct fsd_setattr {
 /* A reply that waits until pages are dropped. Only after_write.c uses it. */
 struct fsd_held_reply {
 	int error;
+	bool repeats; /* the write is repeated instead, if the drop succeeds */
 	_Atomic bool answered;
 	struct fsd_task late;
 };

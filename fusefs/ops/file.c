@@ -169,6 +169,8 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 {
 	uint64_t from;
 
+	if (pend->write.is_withdrawn) /* others may have read the previous content meanwhile */
+		return true;
 	if (pend->write.cached ? !pend->write.holds_pages || pend->write.from_mapping : !fsd_cache_has_pages(inode))
 		return false;
 	from = fsd_cache_written(inode, pend->off, pend->off + pend->size);
@@ -222,6 +224,8 @@ static void reply_write(struct fsd_pend *pend, int result)
 		atomic_store(&inode->failed_for, FSD_SOME_HOLDER);
 	else if (has_zeroed_content(pend, inode))
 		fsd_cache_outdate(pend->fs, inode);
+	if (pend->write.is_withdrawn || pend->handle->stays_busy)
+		pend->handle->stays_busy = result == -EBUSY;
 	if (result == -ESTALE)
 		pend->handle->stale_for = pend->tid ? fsd_process_of(pend->tid) : FSD_SOME_HOLDER;
 	else if (pend->handle->stale_for)
@@ -328,14 +332,41 @@ static void write_done(struct wrep_op *op, int result)
 		fsd_request_done(op, result);
 }
 
+/* Was the write refused because it could not wait? The others may have closed the database already: the kernel sends RELEASE
+ * after close(2) has returned. A program that retries does not wait again, because the wait blocks all writers of the file. */
+static bool would_wait(const struct fsd_pend *pend, int result)
+{
+	return result == -EBUSY && pend->op.hasty && pend->op.notes.late_ms &&
+	       !pend->op.forget_file && !pend->write.from_mapping && !pend->handle->stays_busy;
+}
+
+/* The write may end without reply_write(). Returns WREP_PENDING. */
+static int withdraw(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	fsd_size_doubt(inode);
+	pend->op.forget_file = pend->write.holds_pages && fsd_cache_write_end(inode, false);
+	pend->write.holds_pages = false;
+	fsd_refusals_withdraw(pend);
+	return WREP_PENDING;
+}
+
 static int write_bytes(struct fsd_pend *pend)
 {
+	struct fsd_inode *inode = pend->handle->inode;
 	int rv;
 
 	pend->op.done = write_done;
-	rv = wrep_file_write(pend->handle->inode->file, pend->bytes, pend->size - pend->write.padding, pend->off,
+	if (pend->write.is_withdrawn)
+		fsd_cache_set_lacks_write(inode, true);
+	rv = wrep_file_write(inode->file, pend->bytes, pend->size - pend->write.padding, pend->off,
 			     &pend->op);
-	return rv == WREP_PENDING ? rv : commit_write(pend, rv);
+	if (rv == WREP_PENDING)
+		return rv;
+	if (pend->write.is_withdrawn && rv && !pend->op.notes.has_written)
+		fsd_cache_set_lacks_write(inode, false);
+	if (would_wait(pend, rv) && fsd_pend_keep_bytes(pend))
+		return withdraw(pend, inode);
+	return commit_write(pend, rv);
 }
 
 /* Returns as walrepl does. */
@@ -367,7 +398,8 @@ static int start_write(struct fsd_pend *pend)
 	int rv;
 
 	pend->op.offset = pend->off;
-	pend->op.hasty = pend->write.cached; /* while it waits, everybody reads it */
+	/* Everybody reads a write that waits in the cache. */
+	pend->op.hasty = pend->write.cached && !pend->write.is_withdrawn;
 	is_admitted = fsd_enter_to_write_as(fs, pend->req, false);
 	if (!is_admitted && !(file && fsd_enter_as(fs, pend->req, false))) /* others go on reading */
 		return -EIO;

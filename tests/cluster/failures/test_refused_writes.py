@@ -1,10 +1,13 @@
 """What is refused is out of the kernel's cache again: nobody reads it, and nobody commits it with a change
 of his own. What goes on with a transaction that failed is refused at once."""
 
+import ctypes
 import errno
+import mmap
 import os
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import (
@@ -26,6 +29,8 @@ PAGE = 4096
 ROWS = 300
 SEEN = "SELECT count(*), sum(b LIKE 'genuine%'), sum(b LIKE 'REFUSED%') FROM t"
 MAPPED = 100 << 20
+LIBC = ctypes.CDLL(None)
+LIBC.mmap.restype = ctypes.c_void_p
 
 # Writes bytes of page 6 that say REFUSED for genuine; how the kernel takes it is up to offset and length.
 WRITE = """
@@ -120,6 +125,45 @@ def test_refused_write_by_who_only_writes_is_never_in_the_cache(transport, db, m
         while writer.poll() is None:
             assert reader.execute(SEEN) == [(ROWS, ROWS, 0)]
         assert writer.communicate()[0].split() == ["EBUSY"] * 2
+
+
+@pytest.mark.parametrize(
+    "transport, mode, flags, skip, length",
+    [
+        ("on", "delete", 0, 0, PAGE),
+        ("off", "wal", 0, 100, 3 * PAGE),
+        ("on", "wal", os.O_NOFOLLOW, -5 * PAGE, 20 * PAGE),
+        ("off", "delete", os.O_NOFOLLOW, 1000, 2000),
+    ],
+    indirect=["transport"],
+)
+def test_cached_write_waits_unseen_for_a_late_release(transport, db, mode, flags, skip, length):
+    """To the daemon, a close during the write is a RELEASE that the write has overtaken."""
+    fill(transport, db, mode)
+    path, offset = transport.path(db), 5 * PAGE + skip
+    old = path.read_bytes()
+    new = old[offset : offset + length].replace(b"genuine", b"patched")
+    with ThreadPoolExecutor() as pool, open(os.open(path, os.O_RDWR | flags), "rb") as copier:
+        # A mapping ends without FLUSH, which would wait for the write.
+        with open(path, "rb") as file:
+            address = ctypes.c_void_p(LIBC.mmap(None, len(old), mmap.PROT_READ, mmap.MAP_SHARED, file.fileno(), None))
+        try:
+            assert ctypes.string_at(address, len(old)) == old
+            write = pool.submit(os.pwrite, copier.fileno(), new, offset)
+            until("the write has left the cache", lambda: not is_cached(address.value + offset + length - 1))
+            assert ctypes.string_at(address, len(old)) == old
+        finally:
+            LIBC.munmap(address, len(old))
+        assert write.result() == length
+        assert os.pread(copier.fileno(), length, offset) == new
+    assert path.read_bytes()[PAGE:] == (old[:offset] + new + old[offset + length :])[PAGE:] != old[PAGE:]
+    assert sql(transport, db, "PRAGMA integrity_check") == "ok"
+
+
+def is_cached(address):
+    state = ctypes.c_ubyte()
+    assert LIBC.mincore(ctypes.c_void_p(address // mmap.PAGESIZE * mmap.PAGESIZE), 1, ctypes.byref(state)) == 0
+    return state.value & 1
 
 
 def test_refused_writes_and_reads_of_the_same_pages_do_not_wait_for_each_other(transport, db, soak):
