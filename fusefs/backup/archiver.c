@@ -50,6 +50,7 @@
 #define IDLE_UPLOAD_INTERVALS 6 /* between two uploads of the idle mark */
 #define ORIGIN_MS 60000		/* between two questions to the other members */
 #define UPKEEP_MS 60000u	/* between two looks at the whole archive, at most */
+#define ELECTION_MS 3000	/* for a leader, at the end */
 #define LAST_MS 30000		/* for the command, at the end */
 
 enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUBLES };
@@ -763,10 +764,30 @@ static int write_last_commits(struct archive *a, uint64_t until_ms)
 	return a->seam.is_sure && !a->is_behind ? 0 : -ETIMEDOUT;
 }
 
-/* Archives and uploads what is committed by now. */
-static int end(struct archive *a)
+/* Waits until the node has all that the cluster has committed. False: that is not known. A daemon of an earlier release, or
+ * below format level 6, can only tell that it knows a leader. */
+static bool catch_up(const struct archive *a)
+{
+	const uint64_t until_ms = rlog_clock_ms() + ELECTION_MS;
+
+	do {
+		json_auto_t *answer =
+			fsd_client_ask(a->data, json_pack("{s:s}", "command", "catch_up"));
+
+		if (!answer)
+			return false;
+		if (!json_is_false(json_object_get(answer, "current")) && fsd_is_in_touch(a->data))
+			return true;
+		usleep(COURIER_MS * 1000);
+	} while (rlog_clock_ms() < until_ms);
+	return false;
+}
+
+/* Archives and uploads what the cluster has committed by now. False, after a line: some of it may be missing. */
+static bool end(struct archive *a)
 {
 	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
+	const bool is_current = catch_up(a);
 	const int rv = write_last_commits(a, until_ms);
 	uint64_t oldest;
 	size_t unsent;
@@ -775,6 +796,10 @@ static int end(struct archive *a)
 		fsd_log('W',
 			"the last commits may not be archived%s; the next start continues there",
 			a->feed ? "" : ": stop the archiver before its node");
+	if (!rv && !is_current)
+		fsd_log('W',
+			"the last commits may not be archived: the node is cut off from the cluster, or "
+			"lags; see 'dqlitefs status', and start the archiver again");
 	fsd_upkeep_stop(&a->upkeep);
 	write_origin(a);
 	if (fsd_courier_carries_idle_mark(&a->courier))
@@ -785,8 +810,10 @@ static int end(struct archive *a)
 	if (unsent)
 		fsd_log('W', "files are not uploaded yet; the next start uploads them files=%zu",
 			unsent);
+	else if (!oldest)
+		fsd_log('W', "files may not be uploaded yet: cannot list the archive's directory");
 	report(a, true);
-	return rv;
+	return !rv && is_current && oldest == UINT64_MAX;
 }
 
 static int run(struct archive *a)
@@ -806,7 +833,7 @@ static int run(struct archive *a)
 	}
 	report(a, false);
 	follow(a);
-	return end(a) || a->seam.is_parted ? FSD_EXIT_FAILED : 0;
+	return end(a) && !a->seam.is_parted ? 0 : FSD_EXIT_FAILED;
 }
 
 /* Returns the locked directory, or -errno after a line. */

@@ -26,6 +26,7 @@
  *   {"command": "store", ...}              see store.h
  *   {"command": "archive", ...}            {}: see monitor/archives.c
  *   {"command": "origin", "members": B}    the cluster's origin: see fsd_ask_origin()
+ *   {"command": "catch_up"}                {"current": true}: this node has all that the cluster had committed
  *   anything that fails                    {"error": "one line"}
  *
  * Names and texts in it are as values.h says.
@@ -37,6 +38,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -650,6 +652,31 @@ static json_t *answer_origin(struct fsd *fs, bool asks_members)
 	return fsd_origin_json(&origin);
 }
 
+struct catch_up {
+	struct rlog_sync sync; /* first */
+	sem_t ended;
+	int result;
+};
+
+static void caught_up(struct rlog_sync *sync, int result)
+{
+	struct catch_up *c = (struct catch_up *)sync;
+
+	c->result = result;
+	sem_post(&c->ended);
+}
+
+static json_t *answer_catch_up(struct fsd *fs)
+{
+	struct catch_up c = {.sync.done = caught_up};
+
+	sem_init(&c.ended, 0, 0);
+	if (!rlog_sync(wrep_log(fs->wrep), &c.sync))
+		TEMP_FAILURE_RETRY(sem_wait(&c.ended));
+	sem_destroy(&c.ended);
+	return json_pack("{s:b}", "current", !c.result);
+}
+
 /* An archive asks walrepl from now on, when it has read this answer. */
 static json_t *answer_feed(struct fsd *fs, int fd)
 {
@@ -717,6 +744,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))
 		reply = answer_feed(fs, caller->fd);
+	else if (!strcmp(command, "catch_up"))
+		reply = answer_catch_up(fs);
 	else if (!strcmp(command, "archive"))
 		reply = fsd_archives_answer(fs->daemon->state_fd, request);
 	else if (!strcmp(command, "origin"))

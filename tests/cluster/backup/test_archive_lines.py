@@ -59,8 +59,8 @@ def start(workspace, name, prefix=()):
 class Archiving:
     """An archiver with the node's program and clock, for the time of a `with` block. The node has data."""
 
-    def __init__(self, node, folder, *options):
-        self.node, self.folder = node, folder
+    def __init__(self, node, folder, *options, exit_code=0):
+        self.node, self.folder, self.exit_code = node, folder, exit_code
         command = [*node.prefix, node.program, "archive", node.mnt, folder, "--interval", "0.1", *options]
         self.before = self.written()
         self.process = subprocess.Popen(command)
@@ -77,7 +77,7 @@ class Archiving:
 
     def __exit__(self, *error):
         self.process.terminate()
-        assert self.process.wait(60) == 0
+        assert self.process.wait(60) == self.exit_code
 
     def commit(self, value):
         insert(self.node, value)
@@ -229,7 +229,7 @@ def test_time_that_the_clock_showed_twice_is_refused_with_both(workspace, clock,
 def test_lag_grows_after_a_step_back(workspace, clock, store):
     node = start(workspace, "n1", clock.prefix)
     insert(node, 1)
-    with Archiving(node, node.dir / "spool", "--command", f'cp -t {store} "$1"'):
+    with Archiving(node, node.dir / "spool", "--command", f'cp -t {store} "$1"', exit_code=1):
         wait_archive(node, "it is uploaded", lambda each: each["until"])
         clock.set(-3600)
         store.rename(store.with_name("away"))

@@ -11,7 +11,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, TOP, Network, free_port, run, sql, sql_file, until
+from harness import PROGRAM, TOP, Cluster, Network, free_port, run, sql, sql_file, until
 from test_archive import Archiver, files, restore
 
 
@@ -205,6 +205,22 @@ def test_archiver_that_outlives_its_node_reports_no_success(workspace, node):
     assert archiver.end() == 1 and "stop the archiver before its node" in archiver.log.read_text()
 
 
+def test_archiver_on_a_cut_off_node_reports_no_success(workspace):
+    """Its node may not have noticed yet."""
+    cluster = Cluster(workspace).start()
+    leader, (follower, other) = cluster.leader(), cluster.followers()
+    sql(leader, "a.db", "CREATE TABLE t(a)", busy_ms=10000)
+    archiver = Archiver(workspace, follower, workspace.base / "archive")
+    archiver.wait_base()
+    try:
+        for member in leader, other:
+            member.pause()
+        assert archiver.end() == 1 and "cut off from the cluster" in archiver.log.read_text()
+    finally:
+        for member in leader, other:
+            member.resume()
+
+
 def test_files_that_are_not_uploaded_yet_come_from_the_archivers_directory(workspace, node):
     remote, out, offline = Directory(workspace), workspace.base / "out", workspace.base / "offline"
     remote.upload = f"test ! -e {offline} && {remote.upload}"
@@ -212,7 +228,7 @@ def test_files_that_are_not_uploaded_yet_come_from_the_archivers_directory(works
     commit(node, 1)
     offline.touch()
     sql(node, "a.db", "INSERT INTO t VALUES(2)")
-    assert archiver.end() == 0 and "files are not uploaded yet" in archiver.log.read_text()
+    assert archiver.end() == 1 and "files are not uploaded yet" in archiver.log.read_text()
     before = sorted(list_of(archiver.folder))
     assert remote.restore(out).code == 0 and rows(out) == "1"
     assert remote.restore(archiver.folder, out).code == 0 and rows(out) == "1,2"
