@@ -300,6 +300,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	const uint32_t moves = fsd_moved_count();
 	struct fsd_inode *inode = NULL;
 	int rv = look_up(fs, parent, name, &inode);
+	bool is_kept;
 
 	/* A snapshot transfer has begun since the lookup was admitted. */
 	if (rv == -EAGAIN &&
@@ -347,10 +348,11 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (waited || (look && look->is_watched))
 		fsd_fresh_looked_up(fuse_req_ctx(req)->pid, inode->id);
 	fsd_name_cache_leads_to(fs, parent, name, inode);
-	if (look && fsd_name_cache_found(fs, req, look, name, inode))
-		reply_inode(fs, req, inode, NULL, FSD_KEPT_S);
-	else
-		fsd_entry_reply(fs, req, inode, NULL);
+	is_kept = (look && fsd_name_cache_found(fs, req, look, name, inode)) ||
+		  name_timeout(fs, inode) > 0;
+	if (is_kept)
+		fsd_retyped_keeps(parent, name, inode);
+	reply_inode(fs, req, inode, NULL, is_kept ? FSD_KEPT_S : 0);
 	fsd_inode_unref(fs, inode);
 }
 

@@ -6,6 +6,7 @@
 #include "node/process.h"
 
 #define SLOTS 1024
+#define FOUND_BITS 2
 
 enum found { FOUND_NOTHING, FOUND_FILE, FOUND_DIRECTORY };
 
@@ -15,11 +16,43 @@ static struct slot {
 	_Atomic enum found last, before;
 } slots[SLOTS];
 
+/* The names that the kernel may use without asking: each one's hash, with its enum found in the lowest bits. */
+static _Atomic uint64_t kept[SLOTS];
+
+static uint64_t hash_of(uint64_t parent, const char *name)
+{
+	return XXH3_64bits_withSeed(name, strlen(name), parent) << FOUND_BITS;
+}
+
+static enum found type_of(const struct fsd_inode *inode)
+{
+	return !inode ? FOUND_NOTHING : inode->dir ? FOUND_DIRECTORY : FOUND_FILE;
+}
+
+void fsd_retyped_keeps(uint64_t parent, const char *name, const struct fsd_inode *inode)
+{
+	const uint64_t hash = hash_of(parent, name);
+
+	kept[(hash >> FOUND_BITS) % SLOTS] = hash | type_of(inode);
+}
+
+/* The type that the kernel has kept, if this is the first answer to contradict it. */
+static enum found take_kept(uint64_t hash, enum found now)
+{
+	_Atomic uint64_t *slot = &kept[(hash >> FOUND_BITS) % SLOTS];
+	const uint64_t type = *slot ^ hash;
+
+	if (type > FOUND_DIRECTORY || type == now)
+		return FOUND_NOTHING;
+	*slot = 0;
+	return (enum found)type;
+}
+
 bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 			  const struct fsd_inode *inode)
 {
-	const uint64_t key = XXH3_64bits_withSeed(name, strlen(name), parent) + (uint64_t)tid;
-	const enum found now = !inode ? FOUND_NOTHING : inode->dir ? FOUND_DIRECTORY : FOUND_FILE;
+	const uint64_t hash = hash_of(parent, name), key = hash + (uint64_t)tid;
+	const enum found now = type_of(inode), cached = take_kept(hash, now);
 	struct slot *s = &slots[tid % SLOTS];
 	const enum found last = s->key == key ? s->last : FOUND_NOTHING;
 	const enum found source = s->key == key ? s->before : FOUND_NOTHING;
@@ -27,7 +60,7 @@ bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 			      fsd_process_may_be_renaming(tid);
 
 	s->key = restarts ? 0 : key;
-	s->before = last;
+	s->before = cached ? cached : last;
 	s->last = now;
 	return restarts;
 }

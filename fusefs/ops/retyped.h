@@ -5,7 +5,7 @@
  *
  * The second lookup sends two requests. The first checks the entry of the source, and fuse_dentry_revalidate() swallows its ESTALE.
  * The next replaces that entry, and gets the error. They look alike, so only their order tells them apart. The error therefore
- * misses a rename that had its source from the kernel's cache, or whose entry another thread has replaced first.
+ * misses a rename whose entry another thread has replaced first.
  */
 #ifndef FUSEFS_OPS_RETYPED_H
 #define FUSEFS_OPS_RETYPED_H
@@ -19,5 +19,8 @@
  * an inode, and for the threads of an unseen PID namespace (`tid` 0). [any thread] */
 bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 			  const struct fsd_inode *inode);
+
+/* The kernel may keep `inode` as that name, so a rename may find its source without a request. [any thread] */
+void fsd_retyped_keeps(uint64_t parent, const char *name, const struct fsd_inode *inode);
 
 #endif

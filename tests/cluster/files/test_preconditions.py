@@ -2,10 +2,11 @@
 
 import json
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, WORKERS, Cluster, Workspace, run, until
+from harness import PROGRAM, WORKERS, Cluster, Workspace, run, sql, until
 from test_lock_files import finish, start
 from test_ordinary_files import python
 
@@ -115,6 +116,26 @@ def test_rename_to_itself_survives_a_directory_between_its_lookups(workspace, tm
     finally:
         hold.unlink()
     assert finish(late) == "ok"
+
+
+def test_rename_to_itself_survives_a_directory_in_place_of_a_cached_name(workspace, tmp_path_factory):
+    """The kernel keeps a database's name, and asks only about the target. The changes overtake that request."""
+    hold = tmp_path_factory.mktemp("lookup") / "1"  # FUSE_LOOKUP
+    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold.parent}"]
+    cluster = Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start()
+    changer, renamer = cluster.nodes
+    sql(changer, "job", "CREATE TABLE t(a)", busy_ms=10000)
+    cluster.wait_equal()
+    renamer.path("job").stat()
+    hold.touch()
+    with ThreadPoolExecutor() as pool:
+        late = pool.submit(renamer.path("job").rename, renamer.path("job"))
+        try:
+            until("the target's lookup is held back", hold.read_text)
+            python(changer, "import os; os.unlink('job'); os.mkdir('job')")
+        finally:
+            hold.unlink()
+    assert late.result().is_dir()
 
 
 def test_thread_opens_a_file_under_its_new_name(three):
