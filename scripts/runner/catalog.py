@@ -96,8 +96,10 @@ FUZZ_RUNS = {
     "backup_names": 2000,
     "control": 2000,
     "http": 1000,
+    "listing": 5000,
     "node_files": 5000,
     "page_server": 1000,
+    "pax": 2000,
     "replica_files": 1000,
     "transfer": 100,
 }

@@ -116,7 +116,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 void fuzz_seeds(void)
 {
 	static const char idle[] = "{\"mark\": [10, 1000, 2000]}";
-	static const char list[] = "{\"marks\": [[9, 100, 200], [10, 300, 400]]}";
+	static const char list[] = "{\"marks\": [[9, 100, 200], [10, 300, 400, 1]]}";
 	uint8_t entries[WREP_STREAM_ENTRY_HEAD + 8] = {10};
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	static struct fuzz_bytes input;

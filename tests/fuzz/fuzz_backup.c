@@ -67,7 +67,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	return accepted;
 }
 
-static void seed(const char *name, const char *target)
+static void seed(const char *name, const char *target, const char *second_name)
 {
 	const struct fsd_entry directory = {.path = "first", .st.st_mode = S_IFDIR | 0755};
 	const struct stat st = {.st_mode = (target ? S_IFLNK : S_IFREG) | 0644, .st_size = 4};
@@ -79,6 +79,13 @@ static void seed(const char *name, const char *target)
 	MUST(tar && fsd_tar_add(tar, &directory) == 0);
 	MUST(fsd_tar_add(tar, &(struct fsd_entry){.path = name, .st = st, .target = target}) == 0);
 	MUST(target || fsd_tar_put(tar, "text", 4) == 0);
+	if (second_name) {
+		const struct fsd_entry link = {.path = second_name,
+					       .st.st_mode = 0644,
+					       .first_name = name};
+
+		MUST(fsd_tar_add(tar, &link) == 0);
+	}
 	MUST(fsd_tar_finish(tar, json_object()) == 0);
 	fsd_tar_free(tar);
 	len = pread(fd, file.data, sizeof file.data, 0);
@@ -88,7 +95,8 @@ static void seed(const char *name, const char *target)
 
 void fuzz_seeds(void)
 {
-	seed("first/./a.db", NULL);
-	seed("first/\xed\xa0\xbd\xed\xb8\x80\xff", NULL);
-	seed("link", "first/\xc3\xa4");
+	seed("first/./a.db", NULL, NULL);
+	seed("first/a", NULL, "b");
+	seed("first/\xed\xa0\xbd\xed\xb8\x80\xff", NULL, NULL);
+	seed("link", "first/\xc3\xa4", NULL);
 }

@@ -47,6 +47,7 @@ void fuzz_seeds(void)
 		"{\"command\":\"quorum\",\"index\":2}",
 		"{\"command\":\"policy\",\"hold\":0,\"close\":false}",
 		("{\"command\":\"archive\",\"directory\":\"/a\",\"running\":true,\"until\":9,"
+		 "\"line\":\"0000004d\",\"other_lines\":1,\"lag_ms\":5,"
 		 "\"index\":2,\"base_at\":8,\"interval_seconds\":1,\"problem\":\"full\"}"),
 		("{\"command\":\"transfer\",\"to\":\"" NODE_ADDRESS "\",\"keep_ms\":100}"),
 		"{\"command\":\"drain\",\"on\":false}",
@@ -56,6 +57,11 @@ void fuzz_seeds(void)
 		"{\"command\":\"token\",\"minutes\":60}",
 		"{\"command\":\"voters\",\"wanted\":3}",
 		"{\"command\":\"feed\"}",
+		"{\"command\":\"catch_up\"}",
+		"{\"command\":\"revoked\"}",
+		"{\"command\":\"origin\",\"members\":true}",
+		("{\"command\":\"application\",\"id\":1,\"state\":2,\"failover\":1,\"failures\":1,"
+		 "\"yielded_ago_s\":1,\"busy_ms\":1,\"cause\":\"exit 1\"}"),
 		"{\"command\":\"admits\",\"to\":\"d/a\\\\x80.db\",\"bytes\":4096,\"database\":true}",
 		("{\"command\":\"verify\",\"to\":\"" NODE_ADDRESS
 		 "\",\"name\":\"wal.db\",\"page\":1}"),

@@ -212,6 +212,45 @@ static void seed_regular_file(struct fuzz_bytes *log)
 	fuzz_seed(log->data, log->len);
 }
 
+/* Format level 8: a copy that ends within a page, hard links, an exchange and a long name. */
+static void seed_links(struct fuzz_bytes *log)
+{
+	static struct wrep_entry entries[] = {
+		{.type = WREP_ENTRY_CREATE, .name = "c", .link_to = 2},
+		{.type = WREP_ENTRY_MKDIR, .name = "d", .mode = 0755},
+		{.type = WREP_ENTRY_CREATE,
+		 .name = "d/fix-wal",
+		 .link_to = 2,
+		 .precondition.target_dir = 5},
+		{.type = WREP_ENTRY_RENAME,
+		 .db_id = 4,
+		 .name = "d",
+		 .exchanges = true,
+		 .condition = {true, 5, 0},
+		 .precondition.source_name = "c"},
+		{.type = WREP_ENTRY_RENAME,
+		 .db_id = 2,
+		 .name = "d",
+		 .condition = {true, 4, 0},
+		 .precondition.source_name = "b"},
+		{.type = WREP_ENTRY_CREATE},
+	};
+	struct wrep_entry copy = commit_of(1, 0);
+
+	begin(log);
+	copy.commit_mode = WREP_COMMIT_REPLACE;
+	copy.page_count = 1;
+	copy.tail = 200;
+	copy.checks_directories = true;
+	add_pages(log, &copy, 1);
+	memset(entries[FUZZ_COUNT(entries) - 1].name, 'n', 255);
+	for (size_t i = 0; i < FUZZ_COUNT(entries); i++) {
+		entries[i].precondition.is_set = entries[i].precondition.has_long_names = true;
+		add_buf(log, wrep_entry_encode(&entries[i]));
+		fuzz_seed(log->data, log->len);
+	}
+}
+
 void fuzz_seeds(void)
 {
 	static struct fuzz_bytes log;
@@ -219,5 +258,6 @@ void fuzz_seeds(void)
 	seed_names(&log);
 	seed_parts(&log);
 	seed_group(&log);
+	seed_links(&log);
 	seed_regular_file(&log);
 }

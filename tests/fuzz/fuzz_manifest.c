@@ -49,7 +49,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 
 void fuzz_seeds(void)
 {
-	for (unsigned level = 1; level <= 5; level += 2) {
+	for (unsigned level = 1; level <= RLOG_FORMAT_LEVEL; level++) {
 		struct rlog_buf *buf = sample_manifest(level);
 
 		fuzz_seed(buf->data, buf->len);

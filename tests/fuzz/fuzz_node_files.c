@@ -11,10 +11,12 @@
 #include "monitor/archives.c"
 #include "mount/former.h"
 #include "node/identity.h"
+#include "node/origin.h"
 
-enum kind { IDENTITY, POLICY, ARCHIVES, MOUNTS, KINDS };
+enum kind { IDENTITY, POLICY, ARCHIVES, MOUNTS, ORIGIN, KINDS };
 
-static const char *const names[KINDS] = {FSD_NODE_FILE, FSD_POLICY_FILE, FILE_NAME, "mounts"};
+static const char *const names[KINDS] = {FSD_NODE_FILE, FSD_POLICY_FILE, FILE_NAME, "mounts",
+					 "origin"};
 static char policy_path[PATH_MAX];
 static int directory_fd = -1;
 
@@ -117,10 +119,25 @@ static bool read_mounts(void)
 	return true;
 }
 
+static bool read_origin(void)
+{
+	const struct fsd_origin a = fsd_origin_read(directory_fd, FUZZ_CLUSTER);
+	struct fsd_origin b;
+
+	if (!a.fork)
+		return false;
+	MUST(unlinkat(directory_fd, names[ORIGIN], 0) == 0);
+	MUST(fsd_origin_write(directory_fd, FUZZ_CLUSTER, &a) == 0);
+	b = fsd_origin_read(directory_fd, FUZZ_CLUSTER);
+	MUST(a.parent == b.parent && a.fork == b.fork && a.serial == b.serial &&
+	     a.index == b.index);
+	return true;
+}
+
 bool fuzz_one(const uint8_t *input, size_t len)
 {
 	static bool (*const readers[KINDS])(void) = {read_identity, read_policy, read_archives,
-						     read_mounts};
+						     read_mounts, read_origin};
 	int fd;
 
 	if (!len)
@@ -166,4 +183,6 @@ void fuzz_seeds(void)
 	seed(ARCHIVES);
 	read_mounts();
 	seed(MOUNTS);
+	MUST(fsd_origin_write(directory_fd, FUZZ_CLUSTER, &(struct fsd_origin){1, 2, 3, 4}) == 0);
+	seed(ORIGIN);
 }

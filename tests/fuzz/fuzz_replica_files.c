@@ -110,12 +110,16 @@ void fuzz_seeds(void)
 {
 	static const char *const files[] = {"d/notes", "d/notes/x", WREP_STATE_DIR "/node",
 					    "../outside"};
-	static const char *const orphans[] = {"copied 3  a.db-wal", "left 3 d/a.db-journal"};
+	static const char *const orphans[] = {"copied 3  a.db-wal", "left 3 d/a.db-journal",
+					      "played 3 4 4152 2 1 77 78 a.db-wal"};
 	struct wrep_rename_notes notes = {0};
 
 	prepare();
 	MUST(wrep_dir_move_note(w, &(struct wrep_move){.from = "d", .to = "e"},
 				&(struct wrep_exchange_plan){0}, NAMES_INDEX) == 0);
+	seed(RENAMING);
+	MUST(wrep_dir_move_note(w, &(struct wrep_move){.from = "d", .to = "e", .exchanges = true},
+				&(struct wrep_exchange_plan){"d-"}, NAMES_INDEX) == 0);
 	seed(RENAMING);
 	for (size_t i = 0; i < FUZZ_COUNT(files); i++) {
 		const struct wrep_rename_note note = {NAMES_INDEX + 1 + i, 4 + i, files[i]};

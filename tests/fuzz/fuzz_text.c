@@ -102,6 +102,7 @@ void fuzz_seeds(void)
 		"a\\x80\\n\\\\\xc3\xa4\xe2\x80\x8f\xf0\x9f\x98\x80",
 		"[::1]:7000",
 		"a.example:1, 10.0.0.2:2",
+		"[*.log, *.{a,b}]",
 		"*.[a,b], c\\,d",
 		"36 35 0:52 / /mnt/a\\040b ro,nosuid shared:1 - fuse.dqlitefs /srv/data rw",
 	};

@@ -122,6 +122,8 @@ static void add_answers(struct fuzz_bytes *to, unsigned level, enum variant vari
 		add_sums(to, WREP_PLAIN_PAGE_BYTES, 1, NOTES_BYTES);
 		add_sums(to, 0, 0, variant == IMPOSSIBLE_TAIL);
 	}
+	if (level >= 8)
+		add_sums(to, 0, 0, 0);
 	if (variant == CHANGING)
 		frame_append(to, WREP_STREAM_GONE, "", 0);
 	else
@@ -185,6 +187,8 @@ void fuzz_seeds(void)
 		add_answers(&answers, level, level == 3 ? CHANGING : STEADY);
 		fuzz_seed(answers.data, answers.len);
 	}
+	add_answers(&answers, 8, STEADY);
+	fuzz_seed(answers.data, answers.len);
 	add_answers(&answers, 1, CHANGING);
 	fuzz_seed(answers.data, answers.len);
 	add_answers(&answers, 3, IMPOSSIBLE_TAIL);

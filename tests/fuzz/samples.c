@@ -41,6 +41,15 @@ static void add_regular_files(struct wrep_manifest *m)
 	MUST(wrep_manifest_add_link(m, 7, "a.db", 4) == 0);
 }
 
+static void add_hard_link(struct wrep_manifest *m)
+{
+	struct wrep_manifest_db *d = add_file(m, 8, "d/fix-wal");
+
+	d->plain = d->is_hard_link = true;
+	d->link_to = 6;
+	d->page_size = d->page_count = 0;
+}
+
 struct rlog_buf *sample_manifest(unsigned level)
 {
 	struct wrep_manifest m = {.redo_until = 9, .names_index = 9};
@@ -50,12 +59,14 @@ struct rlog_buf *sample_manifest(unsigned level)
 	add_directory(&m, 2, "d");
 	add_directory(&m, 3, "d/e");
 	add_file(&m, 4, "a.db")->wal_mode = true;
-	add_file(&m, 5, "d/b.db");
+	add_file(&m, 5, "d/b.db")->is_copy = level >= 8;
 	MUST(wrep_manifest_set_groups(&m, 12, (const uint64_t[]){10, 11}, 2) == 0);
 	if (level >= 3)
 		add_regular_files(&m);
 	if (level >= 5)
 		MUST(xattr && wrep_manifest_add_xattrs(&m, 4, xattr) == 0);
+	if (level >= 8)
+		add_hard_link(&m);
 	encoded = wrep_manifest_encode(&m);
 	MUST(encoded);
 	free(xattr);
