@@ -43,14 +43,14 @@
 struct member {
 	char *path;
 	char *first_name; /* of a hard link, which is otherwise described as that member; or NULL */
-	size_t position;  /* in the source */
-	mode_t type;
 	uint64_t bytes;
 	struct timespec mtime;
-	bool has_header, is_database, lacks_target;
-	bool is_torn; /* it begins like a database, but its size does not fit its header */
-	bool is_new;  /* the mount has nothing at its path */
-	bool is_done; /* by the interrupted restore */
+	uint32_t position; /* in the source */
+	uint16_t type;
+	bool has_header : 1, is_database : 1, lacks_target : 1;
+	bool is_torn : 1; /* it begins like a database, but its size does not fit its header */
+	bool is_new : 1;  /* the mount has nothing at its path */
+	bool is_done : 1; /* by the interrupted restore */
 };
 
 struct restore {
@@ -159,7 +159,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 	more[r->count] = (struct member){
 		.path = path,
 		.first_name = first_name,
-		.position = r->count,
+		.position = (uint32_t)r->count,
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
 		.mtime = e->st.st_mtim,

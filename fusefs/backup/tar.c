@@ -41,6 +41,8 @@ struct fsd_tar {
 	const char *source; /* in messages; or NULL */
 	struct fsd_progress *progress;
 	bool has_content;
+	EVP_MD_CTX *all_sums; /* see struct list_reader */
+	bool omits_sums;      /* `sums` stays empty */
 	json_t *list;
 	json_t *true_names; /* of members whose headers have another name, by that name */
 };
@@ -72,10 +74,11 @@ static struct fsd_tar *make(void)
 
 	if (t) {
 		t->digest = EVP_MD_CTX_new();
+		t->all_sums = EVP_MD_CTX_new();
 		t->sums = json_object();
 		t->true_names = json_object();
 	}
-	if (t && t->digest && t->sums && t->true_names)
+	if (t && t->digest && t->all_sums && t->sums && t->true_names)
 		return t;
 	out_of_memory();
 	fsd_tar_free(t);
@@ -92,6 +95,7 @@ void fsd_tar_free(struct fsd_tar *t)
 		archive_free(t->archive);
 	fsd_pax_free(t->pax);
 	EVP_MD_CTX_free(t->digest);
+	EVP_MD_CTX_free(t->all_sums);
 	json_decref(t->sums);
 	json_decref(t->true_names);
 	json_decref(t->list);
@@ -201,15 +205,25 @@ static json_t *hex_json(const unsigned char *digest, unsigned len)
 	return json_string(text);
 }
 
+static int digest_text(const char *text, size_t len, void *digest)
+{
+	return EVP_DigestUpdate(digest, text, len) ? 0 : -1;
+}
+
 static void end_sum(struct fsd_tar *t)
 {
+	json_auto_t *pair = NULL;
 	unsigned char digest[EVP_MAX_MD_SIZE];
 	unsigned len = 0;
 
 	if (!t->key)
 		return;
 	EVP_DigestFinal_ex(t->digest, digest, &len);
-	json_object_set_new(t->sums, t->key, hex_json(digest, len));
+	pair = json_pack("{s:o}", t->key, hex_json(digest, len));
+	if (!t->name)
+		json_dump_callback(pair, digest_text, t->all_sums, JSON_COMPACT);
+	if (!t->omits_sums)
+		json_object_update(t->sums, pair);
 	free(t->key);
 	t->key = NULL;
 }
@@ -429,6 +443,7 @@ struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress)
 
 	if (t) {
 		t->fd = fd;
+		t->omits_sums = true;
 		t->progress = !fstat(fd, &st) && st.st_size ? progress : NULL; /* not of a device */
 	}
 	return t;
@@ -455,7 +470,7 @@ static int begin_reading(struct fsd_tar *t, const char *doing)
 	t->archive = archive_read_new();
 	fsd_pax_free(t->pax);
 	t->pax = fsd_pax_new(t->fd);
-	if (!t->archive || !t->pax)
+	if (!t->archive || !t->pax || !EVP_DigestInit_ex(t->all_sums, EVP_sha256(), NULL))
 		return out_of_memory();
 	memset(t->metadata, 0, sizeof(t->metadata));
 	json_object_clear(t->sums);
@@ -559,30 +574,85 @@ int fsd_tar_correct_name(const struct fsd_tar *t, char **path)
 	return known && !name ? -ENOMEM : 0;
 }
 
-/* Compares the members before the list with it. */
-static int check_list(struct fsd_tar *t, struct fsd_entry *e)
+/* Tables of all sums take 500 bytes for each file. So a walk keeps one digest of the texts {"NAME":"SUM"} of its members, and
+ * reduces the sums in the list to the same form. Only if the digests differ is the file read again, with the tables. */
+struct list_reader {
+	EVP_MD_CTX *sums;
+	bool is_in_sums, is_in_pair, is_in_string, is_escaped;
+};
+
+/* False: `c` ends the sums. */
+static bool digest_listed(struct list_reader *r, char c)
 {
-	json_auto_t *list = NULL;
-	json_auto_t *sum = NULL;
-	json_auto_t *metadata = hex_json(t->metadata, sizeof(t->metadata));
+	if (!r->is_in_string && (c == ' ' || c == '\n'))
+		return true;
+	if (!r->is_in_string && (c == '}' || (c == ',' && r->is_in_pair))) {
+		EVP_DigestUpdate(r->sums, "}", r->is_in_pair);
+		r->is_in_pair = false;
+		return c == ',';
+	}
+	if (!r->is_in_pair)
+		EVP_DigestUpdate(r->sums, "{", 1);
+	EVP_DigestUpdate(r->sums, &c, 1);
+	r->is_in_pair = true;
+	r->is_in_string ^= c == '"' && !r->is_escaped;
+	r->is_escaped = c == '\\' && !r->is_escaped;
+	return true;
+}
+
+/* `*list` is NULL if the member is no JSON. */
+static int read_list(struct fsd_tar *t, struct fsd_entry *e, json_t **list)
+{
+	static const char opening[] = "\"sha256\": {";
+	const size_t opening_len = sizeof(opening) - 1;
+	struct list_reader r = {.sums = t->digest};
 	AUTO_FREE char *text = NULL;
 	const void *bytes;
-	json_int_t format;
 	size_t size = 0;
 	ssize_t len;
 
+	if (!EVP_DigestInit_ex(r.sums, EVP_sha256(), NULL))
+		return out_of_memory();
 	while ((len = read_member(e, &bytes)) > 0 && size + (size_t)len < LIST_MAX) {
 		char *longer = realloc(text, size + (size_t)len);
 
 		if (!longer)
 			return out_of_memory();
 		text = longer;
-		memcpy(text + size, bytes, (size_t)len);
-		size += (size_t)len;
+		for (const char *at = bytes; len--; at++) {
+			if (r.is_in_sums && digest_listed(&r, *at))
+				continue;
+			text[size++] = *at;
+			r.is_in_sums = t->omits_sums && size >= opening_len &&
+				       !memcmp(text + size - opening_len, opening, opening_len);
+		}
 	}
 	if (len < 0)
 		return (int)len;
-	list = json_loadb(text ? text : "", size, 0, NULL);
+	*list = json_loadb(text ? text : "", size, 0, NULL);
+	return 0;
+}
+
+/* Compares the members before the list with it. `seen` gets the digest of their sums. Clears t->omits_sums, and leaves t->list
+ * NULL, if that takes the tables. */
+static int check_list(struct fsd_tar *t, struct fsd_entry *e,
+		      unsigned char seen[SHA256_DIGEST_LENGTH])
+{
+	json_auto_t *list = NULL;
+	json_auto_t *sum = NULL;
+	json_auto_t *metadata = hex_json(t->metadata, sizeof(t->metadata));
+	unsigned char listed[SHA256_DIGEST_LENGTH];
+	const int rv = read_list(t, e, &list);
+	json_int_t format;
+
+	if (rv)
+		return rv;
+	EVP_DigestFinal_ex(t->all_sums, seen, NULL);
+	EVP_DigestFinal_ex(t->digest, listed, NULL);
+	if (t->omits_sums && memcmp(seen, listed, sizeof(listed)) != 0) {
+		t->omits_sums = false;
+		return 0;
+	}
 	if (!list)
 		return refuse("the backup's list of its files cannot be read: it is damaged");
 	format = json_integer_value(json_object_get(list, "format"));
@@ -669,7 +739,8 @@ static int visit_member(struct fsd_tar *t, struct fsd_entry *e, fsd_visit_fn *vi
 
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
-int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx)
+static int walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx,
+		unsigned char seen[SHA256_DIGEST_LENGTH])
 {
 	struct fsd_entry e;
 	int rv;
@@ -678,8 +749,24 @@ int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void
 	rv = begin_reading(t, doing);
 	while (!rv && !(rv = read_header(t, &e))) {
 		if (!strcmp(e.path, FSD_TAR_LIST))
-			return check_list(t, &e);
+			return check_list(t, &e, seen);
 		rv = visit_member(t, &e, visit, ctx);
 	}
+	return rv;
+}
+
+int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx)
+{
+	unsigned char visited[SHA256_DIGEST_LENGTH], checked[SHA256_DIGEST_LENGTH];
+	unsigned char metadata[SHA256_DIGEST_LENGTH];
+	int rv = walk(t, doing, visit, ctx, visited);
+
+	if (rv || t->list)
+		return rv;
+	memcpy(metadata, t->metadata, sizeof(metadata));
+	rv = walk(t, doing, NULL, NULL, checked);
+	if (!rv && (memcmp(visited, checked, sizeof(checked)) != 0 ||
+		    memcmp(metadata, t->metadata, sizeof(metadata)) != 0))
+		return refuse("the backup has changed while it was read: repeat the command");
 	return rv;
 }

@@ -41,7 +41,7 @@ void fsd_tar_name_source(struct fsd_tar *t, const char *source);
  * may be NULL; any result of it other than 0 ends the walk, and is returned. */
 int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx);
 
-/* The list, after a walk that succeeded. It lasts until the next walk. */
+/* The list, perhaps without the sums of the files, after a walk that succeeded. It lasts until the next walk. */
 json_t *fsd_tar_list(const struct fsd_tar *t);
 
 /* Release 0.1.0 wrote a few rare names wrongly into the headers, and correctly into the list. After the first walk, this
