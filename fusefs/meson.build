@@ -154,6 +154,7 @@ fusefs_sources = files(
   'node/task.c',
   'node/text.c',
   'node/values.c',
+  'ops/announce.c',
   'ops/attr.c',
   'ops/dir.c',
   'ops/fcntl.c',

@@ -7,7 +7,6 @@
 #include "client/client.h"
 #include "copies.h"
 #include "daemon/store.h"
-#include "node/open_files.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -39,8 +38,6 @@ struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
 
 	if (fstat(root_fd, &st) || st.st_ino != TOP_INODE || fstatvfs(root_fd, &fs) ||
 	    (fs.f_flag & ST_RDONLY) || mount->is_idmapped)
-		return NULL;
-	if (fsd_device_is_watched(mount->device)) /* the kernel would report no batched file */
 		return NULL;
 	b = calloc(1, sizeof(*b));
 	if (!b)
@@ -94,6 +91,8 @@ int fsd_batch_add(struct fsd_batch *b, struct fsd_entry *e)
 {
 	const struct fsd_store_header header = {.mtime_s = e->st.st_mtim.tv_sec,
 						.mtime_ns = e->st.st_mtim.tv_nsec,
+						.atime_s = e->st.st_atim.tv_sec,
+						.atime_ns = e->st.st_atim.tv_nsec,
 						.mode = e->st.st_mode,
 						.uid = e->st.st_uid,
 						.gid = e->st.st_gid,
@@ -136,8 +135,10 @@ int fsd_batch_flush(struct fsd_batch *b)
 		return 0;
 	if (b->count > 1) /* a single file shares nothing */
 		answer = fsd_client_send(b->mount->source,
-					 json_pack("{s:s, s:i, s:i}", "command", "store", "device",
-						   (int)b->mount->device, "bytes", (int)b->size),
+					 json_pack("{s:s, s:i, s:i, s:I}", "command", "store",
+						   "device", (int)b->mount->device, "bytes",
+						   (int)b->size, "user_namespace",
+						   fsd_store_user_namespace()),
 					 b->bytes, b->size);
 	stored = json_object_get(answer, "stored");
 	if (json_array_size(stored) != b->count)

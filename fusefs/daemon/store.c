@@ -1,4 +1,5 @@
-/* See store.h. The request's thread starts all files, and waits until walrepl has ended the last. */
+/* See store.h. The request's thread starts all files, and waits until walrepl has ended the last.
+ * Another thread then announces them. */
 #include "daemon/store.h"
 
 #include <poll.h>
@@ -6,11 +7,15 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include "core/inode.h"
 #include "core/name_cache.h"
+#include "mount/clone.h"
 #include "mount/place.h"
+#include "node/log.h"
 #include "node/stop.h"
 #include "node/values.h"
+#include "ops/announce.h"
 #include "scope.h"
 #include "unnamed.h"
 #include "watched.h"
@@ -30,9 +35,11 @@ struct file {
 };
 
 struct batch {
-	_Atomic unsigned references; /* the request, and each file that is under way */
+	_Atomic unsigned
+		references; /* the request, the announcer, and each file that is under way */
 	_Atomic unsigned unfinished;
 	sem_t finished;
+	int top_fd; /* of the clone, or -errno */
 	unsigned count;
 	struct file files[FSD_STORE_FILES_MAX];
 	char bytes[];
@@ -42,6 +49,8 @@ static void unref(struct batch *b)
 {
 	if (atomic_fetch_sub(&b->references, 1) != 1)
 		return;
+	if (b->top_fd >= 0)
+		close(b->top_fd);
 	sem_destroy(&b->finished);
 	free(b);
 }
@@ -62,7 +71,7 @@ static bool decode(struct batch *b, size_t size)
 
 		memcpy(&h, at, sizeof h);
 		if (!nul || nul - path > WREP_PATH_MAX || h.content_bytes >= (size_t)(end - nul) ||
-		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S)
+		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S || (uint64_t)h.atime_ns >= RLOG_NS_PER_S)
 			return false;
 		b->files[b->count++] = (struct file){.batch = b,
 						     .path = path,
@@ -71,6 +80,7 @@ static bool decode(struct batch *b, size_t size)
 							    .st_uid = h.uid,
 							    .st_gid = h.gid,
 							    .st_size = h.content_bytes,
+							    .st_atim = {h.atime_s, h.atime_ns},
 							    .st_mtim = {h.mtime_s, h.mtime_ns}}};
 		at = nul + 1 + h.content_bytes;
 	}
@@ -117,9 +127,21 @@ static int start(struct fsd *fs, struct file *f)
 }
 
 /* False: the daemon stops. Files that wait for disk space end only with walrepl, which stops after this thread. */
-static bool store_all(struct fsd *fs, struct batch *b)
+static bool await(struct fsd *fs, struct batch *b)
 {
 	struct timespec until;
+	int rv;
+
+	do {
+		clock_gettime(CLOCK_REALTIME, &until);
+		until.tv_sec++;
+		rv = sem_timedwait(&b->finished, &until);
+	} while (rv && !fsd_stop_is_asked(fs->stop));
+	return !rv;
+}
+
+static bool store_all(struct fsd *fs, struct batch *b)
+{
 	int rv = 0;
 
 	b->references += b->count;
@@ -130,12 +152,60 @@ static bool store_all(struct fsd *fs, struct batch *b)
 		if (rv != WREP_PENDING)
 			ended(&b->files[i].op, rv);
 	}
-	do {
-		clock_gettime(CLOCK_REALTIME, &until);
-		until.tv_sec++;
-		rv = sem_timedwait(&b->finished, &until);
-	} while (rv && !fsd_stop_is_asked(fs->stop));
-	return !rv;
+	return await(fs, b);
+}
+
+static void report_unannounced(int error)
+{
+	static struct fsd_log_limit limit;
+
+	fsd_log_limited(&limit, 'W', "inotify may miss restored or imported files error=\"%s\"",
+			strerror(-error));
+}
+
+static void *announcer_main(void *batch)
+{
+	const char *paths[FSD_STORE_FILES_MAX];
+	struct batch *b = batch;
+	unsigned count = 0;
+	int rv;
+
+	prctl(PR_SET_NAME, "fsd-announce");
+	for (unsigned i = 0; i < b->count; i++)
+		if (b->files[i].is_stored)
+			paths[count++] = b->files[i].path;
+	rv = fsd_announce(b->top_fd, paths, count);
+	if (rv)
+		report_unannounced(rv);
+	close(TAKE_FD(b->top_fd));
+	sem_post(&b->finished);
+	unref(b);
+	return NULL;
+}
+
+/* It takes a thread of its own, because a request that ends only with walrepl may hold a directory's lock. */
+static bool announce_all(struct fsd *fs, struct batch *b)
+{
+	pthread_t thread;
+	int rv;
+
+	b->top_fd = fsd_clone_dir(fs->clone);
+	b->references++;
+	rv = b->top_fd < 0 ? b->top_fd : -pthread_create(&thread, NULL, announcer_main, b);
+	if (rv) {
+		b->references--;
+		report_unannounced(rv);
+		return true;
+	}
+	pthread_detach(thread);
+	return await(fs, b);
+}
+
+json_int_t fsd_store_user_namespace(void)
+{
+	struct stat st;
+
+	return stat("/proc/self/ns/user", &st) ? 0 : (json_int_t)st.st_ino;
 }
 
 json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
@@ -143,19 +213,22 @@ json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
 	const struct rlog_waiter waiter = {.wait = wait_for_command};
 	const uint64_t size = fsd_number_of(json_object_get(request, "bytes"));
 	const uint64_t device = fsd_number_of(json_object_get(request, "device"));
+	const json_int_t users = json_integer_value(json_object_get(request, "user_namespace"));
 	json_t *stored = NULL;
 	struct batch *b;
 
-	if (size > FSD_STORE_BYTES_MAX || device != fsd_place_device(fs->place) ||
-	    sysconf(_SC_OPEN_MAX) < DESCRIPTORS_MIN)
+	if (size > FSD_STORE_BYTES_MAX || device != fsd_place_device(fs->place) || !users ||
+	    users != fsd_store_user_namespace() || sysconf(_SC_OPEN_MAX) < DESCRIPTORS_MIN)
 		return json_pack("{s:s}", "error", "write these files through the mount");
 	b = calloc(1, sizeof *b + size);
 	if (!b)
 		return NULL;
 	b->references = 1;
+	b->top_fd = -EBADF;
 	sem_init(&b->finished, 0, 0);
 	if (!rlog_send_whole(fd, "{}", 2, &waiter) &&
-	    !rlog_receive_whole(fd, b->bytes, size, &waiter) && decode(b, size) && store_all(fs, b))
+	    !rlog_receive_whole(fd, b->bytes, size, &waiter) && decode(b, size) &&
+	    store_all(fs, b) && announce_all(fs, b))
 		stored = json_array();
 	for (unsigned i = 0; stored && i < b->count; i++)
 		json_array_append_new(stored, json_boolean(b->files[i].is_stored));

@@ -3,13 +3,14 @@
  * The kernel locks a directory while it creates a file, so through the mount each file waits for Raft alone. These files go to
  * walrepl directly, and share their round trips and disk writes.
  *
- *	-> {"command": "store", "device": minor number of the mount, "bytes": N}
+ *	-> {"command": "store", "device": minor number of the mount, "bytes": N, "user_namespace": see below}
  *	<- {}, or an error if the daemon takes no files
  *	-> N bytes; for each file | struct fsd_store_header | path, with its NUL | content |
  *	<- {"stored": [true, false, ...]}
  *
- * A stored file is on a majority, and has been read back. The command writes any other file through the mount, which waits for
- * a leader and reports errors. No file is replaced, and none has its name before it is complete.
+ * A stored file is on a majority, has been read back, and is announced (ops/announce.h). The command writes any other file
+ * through the mount, which waits for a leader and reports errors. No file is replaced, and none has its name before it
+ * is complete.
  */
 #ifndef FUSEFS_DAEMON_STORE_H
 #define FUSEFS_DAEMON_STORE_H
@@ -23,11 +24,15 @@
 
 /* In the byte order of the machine, at any alignment. */
 struct fsd_store_header {
-	int64_t mtime_s, mtime_ns;
+	int64_t mtime_s, mtime_ns, atime_s, atime_ns;
 	uint32_t mode, uid, gid;
 	uint32_t content_bytes;
 };
-_Static_assert(sizeof(struct fsd_store_header) == 32, "another release may read it");
+_Static_assert(sizeof(struct fsd_store_header) == 48, "another release may read it");
+
+/* Identifies this process's user namespace; 0: unknown. The daemon takes files only from its own, because elsewhere the kernel
+ * translates owners and limits rights. */
+json_int_t fsd_store_user_namespace(void);
 
 struct fsd;
 

@@ -142,54 +142,6 @@ int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *no
 	return 0;
 }
 
-/* /proc/PID/fdinfo has a line for each watch. Returns -EBUSY if one has `text`; else as shortage(). */
-static int find_watch(const struct fsd_process *process, const char *number, const char *text)
-{
-	char path[sizeof("fdinfo/") + NAME_MAX], kind[32] = "";
-	AUTO_FREE char *line = NULL;
-	AUTO_CLOSE int fd = -1;
-	size_t room = 0;
-	FILE *info;
-	int rv = 0;
-
-	snprintf(path, sizeof(path), "fd/%s", number);
-	if (readlinkat(process->fd, path, kind, sizeof(kind) - 1) < 0 || !strstr(kind, "notify"))
-		return 0;
-	snprintf(path, sizeof(path), "fdinfo/%s", number);
-	fd = openat(process->fd, path, O_RDONLY | O_CLOEXEC);
-	info = fd < 0 ? NULL : fdopen(fd, "r");
-	if (!info)
-		return shortage();
-	TAKE_FD(fd);
-	while (!rv && getline(&line, &room, info) > 0)
-		rv = strstr(line, text) ? -EBUSY : 0;
-	fclose(info);
-	return rv;
-}
-
-static int find_any_watch(const struct fsd_process *process, void *text)
-{
-	AUTO_CLOSE int fd = openat(process->fd, "fd", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	AUTO_CLOSEDIR DIR *dir = fd < 0 ? NULL : fdopendir(fd);
-	const struct dirent *entry;
-	int rv = 0;
-
-	if (!dir)
-		return shortage();
-	TAKE_FD(fd);
-	while (!rv && (entry = readdir(dir)))
-		rv = find_watch(process, entry->d_name, text);
-	return rv;
-}
-
-bool fsd_device_is_watched(unsigned device)
-{
-	char text[32];
-
-	snprintf(text, sizeof(text), " sdev:%x ", device);
-	return fsd_process_visit_all(find_any_watch, text) != 0;
-}
-
 int fsd_process_signal(const struct fsd_process *process, int signal)
 {
 	return syscall(SYS_pidfd_send_signal, process->fd, signal, NULL, 0) ? -errno : 0;

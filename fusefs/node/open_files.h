@@ -52,9 +52,6 @@ typedef void fsd_file_visitor(const struct fsd_open_file *file, void *arg);
 int fsd_process_descriptors(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
 int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
 
-/* Does a process watch a file with this `device` through inotify or fanotify? Also true if descriptors or memory ran out. */
-bool fsd_device_is_watched(unsigned device);
-
 /* 0 or -errno; -ESRCH: it has ended. */
 int fsd_process_signal(const struct fsd_process *process, int signal);
 

@@ -34,6 +34,7 @@
 #include "core/shm.h"
 #include "core/signals.h"
 #include "mount/session.h"
+#include "ops/announce.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
 
@@ -96,7 +97,7 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 
 const struct fuse_lowlevel_ops fsd_ops = {
 	.init = init,
-	.lookup = fsd_op_lookup,
+	.lookup = fsd_op_announced_lookup,
 	.forget = fsd_op_forget,
 	.forget_multi = fsd_op_forget_multi,
 	.getattr = fsd_op_getattr,
@@ -106,16 +107,16 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.setxattr = fsd_op_setxattr,
 	.removexattr = fsd_op_removexattr,
 	.open = fsd_op_open,
-	.create = fsd_op_create,
+	.create = fsd_op_announced_create,
 #if FUSE_VERSION >= 317
 	.tmpfile = fsd_op_tmpfile,
 #endif
 	.read = fsd_op_locked_read,
 	.write = fsd_op_write,
-	.fallocate = fsd_op_fallocate,
-	.flush = fsd_op_locked_flush,
+	.fallocate = fsd_op_announced_fallocate,
+	.flush = fsd_op_announced_flush,
 	.fsync = fsd_op_locked_fsync,
-	.release = fsd_op_locked_release,
+	.release = fsd_op_announced_release,
 	.flock = fsd_op_flock,
 	.getlk = fsd_op_getlk,
 	.setlk = fsd_op_setlk,

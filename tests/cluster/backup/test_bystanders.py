@@ -2,16 +2,18 @@
 
 import ctypes
 import os
+import struct
 import subprocess
+from contextlib import ExitStack
 
 import pytest
 from copies import describe, dqlitefs, empty, make_database, succeeds
-from harness import LEVEL, PYTHON, WORKERS, Node, run, until
-from test_small_files import fill
+from harness import LEVEL, PROGRAM, PYTHON, WORKERS, Node, run, until
+from test_small_files import files_of, fill
 from test_copies_checks import pack
 from test_copies_uploads import traced
 
-IN_MOVED_TO, IN_CREATE = 0x80, 0x100
+EVENTS = [0x100, 0x2, 0x8]  # IN_CREATE, IN_MODIFY, IN_CLOSE_WRITE
 NOBODY = 65534
 
 
@@ -94,13 +96,50 @@ def test_stored_file_that_cannot_get_its_name_back_is_kept(node, tmp_path, mode)
     assert (os.listdir(node.mnt), node.path("app/Gemfile.lock").read_text()) == (["app"], "new")
 
 
-def test_inotify_reports_imported_files(node, tmp_path):
-    libc, source = ctypes.CDLL(None), fill(tmp_path / "source", 3)
-    with open(libc.inotify_init1(os.O_NONBLOCK), "rb", 0) as watch:
-        assert libc.inotify_add_watch(watch.fileno(), bytes(node.mnt), IN_CREATE | IN_MOVED_TO) >= 0
-        succeeds("import", source, node.mnt)
-        events = watch.read(4096) or b""
-    assert [name for name in os.listdir(source) if name.encode() not in events] == []
+def events_by_name(watch):
+    data, found = watch.read(1 << 20) or b"", {}
+    while data:
+        _, mask, _, size = struct.unpack_from("iIII", data)
+        if size:  # else it concerns the directory
+            found.setdefault(data[16 : 16 + size].rstrip(b"\0").decode(), []).append(mask)
+        data = data[16 + size :]
+    return found
+
+
+@pytest.mark.parametrize(("folder", "has_reader"), [(".", False), ("a/b", False), ("a", True)])
+def test_inotify_reports_imported_files_to_an_unseen_watcher(node, tmp_path, folder, has_reader):
+    """The reader opens files before they are announced, and must find them ever after."""
+    libc, files = ctypes.CDLL(None), files_of(fill(tmp_path / "source" / folder, 70))
+    target, opened = node.path(folder), {}
+    target.mkdir(parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        watch = stack.enter_context(open(libc.inotify_init1(os.O_NONBLOCK), "rb", 0))
+        assert libc.inotify_add_watch(watch.fileno(), bytes(target), sum(EVENTS)) >= 0
+        process = subprocess.Popen(["unshare", "-pf", "--mount-proc", PROGRAM, "import", tmp_path / "source", node.mnt])
+        node.workspace.children.append(process)
+
+        def has_read_all():
+            for name in sorted(os.listdir(target), reverse=True):
+                if name not in opened:
+                    opened[name] = stack.enter_context((target / name).open("rb"))
+                assert (target / name).read_bytes() == files[name]
+            return len(opened) == len(files)
+
+        if has_reader:
+            until("all files", has_read_all, pause=0)
+        assert process.wait(90) == 0
+        assert events_by_name(watch) == dict.fromkeys(files, EVENTS)
+        assert all(file.read() == files[name] for name, file in opened.items())
+    assert files_of(target) == files and "inotify" not in node.log_text()
+
+
+def test_restore_does_not_bypass_its_user_namespace(node, tmp_path):
+    """It maps only root, so the kernel lets the command give no file to another user."""
+    fill(node.path("sub"), 3)
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
+    empty(node.mnt)
+    result = run(["unshare", "-Ur", PROGRAM, "restore", tmp_path / "a.tar", node.mnt], 60)
+    assert (result.code, os.listdir(node.path("sub"))) == (1, ["f000"]) and "sub/f001" in result.err, result
 
 
 def test_import_does_not_bypass_an_idmapped_mount(node, tmp_path):

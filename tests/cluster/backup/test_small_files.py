@@ -7,11 +7,13 @@ import time
 
 import pytest
 from copies import describe, dqlitefs, empty, fails, make_database, succeeds
-from harness import LEVEL, PROGRAM, Cluster, Workspace, run, until
+from harness import LEVEL, PROGRAM, PYTHON, Cluster, Workspace, run, until
 from test_copies_checks import pack
 
 FILES = 140  # several batches
 CONTENT = {f"f{i:03}": os.urandom(i * 20 + 1) for i in range(FILES)}
+# A child of pytest would inherit its peak.
+PEAK_KIB = "import os, sys; print(os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)[2].ru_maxrss)"
 
 
 def started(workspace):
@@ -53,7 +55,7 @@ def count_calls(node, trace, *words):
     before = node.status()["commit_index"]
     result = run(["strace", "-y", "-o", trace, PROGRAM, *words, node.mnt], 90)
     assert result.code == 0 and f"{FILES} other files" in result.out, result
-    assert (node.status()["commit_index"] - before) // FILES == 6, "three entries for a file, each with its tag"
+    assert (node.status()["commit_index"] - before) // FILES == 8, "four entries for a file, each with its tag"
     return sum(f"<{node.mnt}" in line or line.startswith("connect(") for line in trace.read_text().splitlines())
 
 
@@ -61,18 +63,31 @@ def test_small_files_cost_no_call_of_their_own(cluster, node, tmp_path):
     source, backup = fill(tmp_path / "source/sub", FILES).parent, tmp_path / "a.tar"
     os.utime(source / "sub", (5, 5))
 
-    def check():
+    def check(first_atime):
         for each in cluster.nodes:
             times = [each.path(f"sub/{name}").stat().st_mtime for name in CONTENT]
             assert times == list(range(2000, 2000 + FILES))
+            times = [each.path(f"sub/{name}").stat().st_atime for name in CONTENT]
+            assert times == list(range(first_atime, first_atime + FILES))
             assert describe(each.mnt) == describe(source) and each.path("sub").stat().st_mtime == 5
 
     assert count_calls(node, tmp_path / "trace", "import", source) < FILES / 2
-    check()
+    check(1000)
     succeeds("backup", node.mnt, backup)
     shutil.rmtree(node.path("sub"))
     assert count_calls(node, tmp_path / "trace", "restore", backup) < FILES / 2
-    check()
+    check(2000)  # a backup has only the modification time
+
+
+def test_reading_a_backup_takes_little_memory_for_each_file(tmp_path):
+    def peak_bytes(count):
+        backup = pack(tmp_path / "a.tar", {f'a "{i}", }}': b"" for i in range(count)})
+        words = PYTHON, "-Sc", PEAK_KIB, PROGRAM, "restore", "--check", backup
+        result = run(["env", "ASAN_OPTIONS=quarantine_size_mb=0", *words], 90)
+        assert result.code == 0 and f"{count} other files" in result.out, result
+        return int(result.out.split()[-1]) * 1024
+
+    assert (peak_bytes(10000) - peak_bytes(2000)) / 8000 < 300
 
 
 def test_kernel_forgets_the_missing_names_and_the_listing(cluster, node, tmp_path):
@@ -143,3 +158,11 @@ def test_killed_daemon_leaves_only_complete_files(workspace, tmp_path, victim):
     assert dqlitefs(*words).code == 0 and files_of(other.mnt) == CONTENT
     cluster.wait_equal()
     assert other.status()["files"]["count"] == FILES, "no staging file is left"
+
+
+def test_list_in_another_spelling_is_compared_all_the_same(tmp_path):
+    """Python escapes the name, so the digests of the sums differ."""
+    backup = pack(tmp_path / "a.tar", {"\u00e4": b"content"})
+    succeeds("restore", "--check", backup)
+    backup.write_bytes(backup.read_bytes().replace(b"content", b"changed"))
+    fails("does not match its list", "restore", "--check", backup)
