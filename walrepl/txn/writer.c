@@ -194,6 +194,8 @@ static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQU
 
 	if (db->opens > own && !wrep_wait_is_late(op))
 		return wrep_wait_closed(op, db, own);
+	if (db->opens > own && op->hasty)
+		return -EBUSY; /* no line yet: the host repeats it once it may wait */
 	if (db->opens > own || db->txn.kind)
 		return wrep_copy_refuse(db, "an application has the database open; copy into it "
 					    "with: sqlite3 DB '.restore FILE'");
