@@ -185,7 +185,6 @@ def test_older_copy_with_sqlites_flags_is_not_taken_for_an_outdated_commit(blind
     sql(blind, db, TABLE)
     older = Path(blind.path(db)).read_bytes()
     sql(blind, db, "UPDATE t SET v = 1")
-    wait_closed(blind.path(db))
     with open(os.open(blind.path(db), AS_SQLITE), "wb") as file:
         file.write(older)
     assert sql(blind, db, SUM, busy_ms=10000) == "0\nok"
@@ -244,12 +243,6 @@ def test_pages_that_differ_only_on_the_freelist_are_not_outdated(seeing, db):
     assert sql(seeing, db, f"{script}; {SUM}") == "0\n100\nok"
 
 
-def wait_closed(path):
-    """The kernel's RELEASE comes after the close. A link waits for it, but a cached write is refused until then."""
-    os.link(path, path.with_name("closed"))
-    path.with_name("closed").unlink()
-
-
 @pytest.mark.parametrize("content", ["text", "database"])
 @pytest.mark.parametrize("exists", [False, True])
 def test_program_with_sqlites_flags_has_committed_before_its_close(shared_cluster, db, tmp_path, content, exists):
@@ -258,7 +251,6 @@ def test_program_with_sqlites_flags_has_committed_before_its_close(shared_cluste
     data = (tmp_path / "source").read_bytes() if content == "database" else b"text\n" * 30000
     if exists:
         sql(node, db, "CREATE TABLE previous(x)", busy_ms=10000)
-        wait_closed(node.path(db))
     with open(os.open(node.path(db), AS_SQLITE), "wb", buffering=0) as file:
         for at in range(0, len(data), 65536):
             file.write(data[at : at + 65536])
@@ -309,7 +301,6 @@ def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_clu
     """The second descriptor holds the kernel's RELEASE back."""
     node, other = shared_cluster.followers()
     sql(node, db, f"PRAGMA journal_mode={mode}; {TABLE}", busy_ms=10000)
-    wait_closed(node.path(db))
     descriptor = os.open(node.path(db), AS_SQLITE)
     with open(os.dup(descriptor), "rb"):
         os.pwrite(descriptor, b"\0\0\0\7", 60)
@@ -335,7 +326,6 @@ def test_change_in_place_with_sqlites_flags_is_refused_while_another_node_uses_i
             with open(os.open(node.path(db), AS_SQLITE), "rb") as file, pytest.raises(OSError, match="busy"):
                 os.pwrite(file.fileno(), new[4099 : 4099 + step], 4099)
             assert user.value("PRAGMA integrity_check") == "ok"
-    wait_closed(node.path(db))
     with open(os.open(node.path(db), AS_SQLITE), "rb") as file:
         for offset in range(4099, len(new), step):
             os.pwrite(file.fileno(), new[offset : offset + step], offset)
