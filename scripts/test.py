@@ -14,8 +14,9 @@ from runner.run import Run
 from runner.scratch import Scratch
 from runner.suite import OUT, TOP, processor_seconds
 
-KINDS = ("unit", "source", "sim", "fuzz", "cluster", "torture", "sweep", "tools", "compat", "places", "threads")
-MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "threads")
+SOAK_ONLY = ("address", "threads")
+MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", *SOAK_ONLY)
+KINDS = ("unit", "source", "sim", "fuzz", *MOUNTING)
 COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "tools", "compat")  # by --coverage
 
 
@@ -33,7 +34,7 @@ def parse_options() -> argparse.Namespace:
     for subject in options.subjects:
         if subject not in SUBJECTS:
             parser.error(f"there is no subject {subject!r}: choose from {', '.join(SUBJECTS)}")
-    if options.subjects and not options.threads:
+    if options.subjects and not options.address and not options.threads:
         options.cluster = True
     if options.j < 1:
         parser.error("-j wants a number of suites, 1 or more")
@@ -50,7 +51,7 @@ def chosen_kinds(options: argparse.Namespace) -> list[str]:
         return ["cluster"]
     if options.coverage:
         return list(COUNTED)
-    return [kind for kind in KINDS if kind != "threads" or options.soak]
+    return [kind for kind in KINDS if kind not in SOAK_ONLY or options.soak]
 
 
 def why_nothing_mounts() -> str:

@@ -1,6 +1,7 @@
 """The instrumented builds. Each is a meson build directory below build/, compiled by clang.
 
     sanitized   AddressSanitizer, UBSan and libFuzzer's counters: unit tests, simulators and fuzzers
+    address     AddressSanitizer and UBSan: the program
     threads     ThreadSanitizer: the program
     coverage    line counters that outlive SIGKILL: everything
 
@@ -42,9 +43,10 @@ SANITIZED = Build(
     "-fsanitize=address,undefined -fno-sanitize=pointer-overflow -fno-sanitize-recover=all",
     "-O0 -gline-tables-only -fsanitize-coverage=inline-8bit-counters,pc-table",
 )
+ADDRESS = Build("address", SANITIZED.flags, "-O1 -gline-tables-only -fno-omit-frame-pointer", "dqlitefs")
 THREADS = Build("threads", "-fsanitize=thread", "-O1 -gline-tables-only", "dqlitefs")
 COVERAGE = Build("coverage", "-fprofile-instr-generate", "-O0 -fcoverage-mapping -mllvm -runtime-counter-relocation")
-BUILDS = {build.name: build for build in (SANITIZED, THREADS, COVERAGE)}
+BUILDS = {build.name: build for build in (SANITIZED, ADDRESS, THREADS, COVERAGE)}
 
 
 @functools.cache

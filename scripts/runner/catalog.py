@@ -229,6 +229,16 @@ class Catalog:
             if self.soak and not self.options.passthrough and not self.options.io_uring:
                 yield from self.cluster_file("fallbacks", source, fallbacks)
 
+    def address(self) -> Iterator[Suite]:
+        """Without the leak check: it needs ptrace, and a command leaves its memory to the exit."""
+        env = {"DQLITEFS": str(builds.ADDRESS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
+        for source in CLUSTER_FILES:
+            for suite in self.cluster_file("address", source, env):
+                suite.needs = [*suite.needs, self.build(builds.ADDRESS)]
+                options = f"detect_leaks=0:log_path='{suite.log.with_suffix('.report')}'"
+                suite.env |= {variable: f"{usual}:{options}" for variable, usual in SANITIZERS.items()}
+                yield suite
+
     def threads(self) -> Iterator[Suite]:
         """Over /dev/fuse: ThreadSanitizer does not see how the kernel orders the requests in a ring."""
         env = {"DQLITEFS": str(builds.THREADS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
