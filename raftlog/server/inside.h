@@ -136,9 +136,10 @@ struct rlog_server {
 
 	/* pace.c */
 	struct pace {
-		uint64_t term, last;	       /* as of the last turn */
-		uint64_t index, began_ms;      /* the entry that is being timed, or 0 */
-		uint64_t stored_ms, others_ms; /* its durations; NEVER: not over yet */
+		uint64_t term, last;	  /* as of the last turn */
+		uint64_t index, began_ms; /* the entry that is being timed, or 0 */
+		uint64_t write_ms; /* a slow write, until the voters have reported theirs; or 0 */
+		uint64_t lost_ms; /* by how much the slow writes in a row have exceeded the limit */
 		bool owes_survey;
 		struct comparison disk, links;
 	} pace;
@@ -383,6 +384,8 @@ bool rlog_server_others_have(const struct rlog_server *s, uint64_t index);
 bool rlog_server_pace_told(struct rlog_server *s, uint64_t from, const struct rlog_note *note);
 /* Times the leader's entries. Call it in every turn, after the submissions. */
 void rlog_server_pace_turn(struct rlog_server *s);
+/* A write of the Raft log has ended after `write_ms`. */
+void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms);
 /* If this leader is too slow, tells the voters so, sets `*reason` to a constant, and returns its successor. Otherwise 0. */
 uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason);
 

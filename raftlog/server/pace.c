@@ -1,13 +1,14 @@
 /* Finds out whether the leader is much slower than the other voters. leadership.c then hands over.
  *
- * The leader times one entry after the other, and makes two comparisons:
+ * The leader makes two comparisons:
  *
- *	        its own time                     the others' time
- *	disk    until it has stored the entry    until a majority without it has
- *	links   its round trip to a majority     the shortest such trip of another voter
+ *	        its own time                    the others' time
+ *	disk    one write of the Raft log       the longest recent write of a majority without it
+ *	links   its round trip to a majority    the shortest such trip of another voter
  *
- * A slow disk can also hold up the leader's loop, which then sees the answers late. So after a slow write it asks the voters
- * for their longest one, and compares that with its own. A queue of many writes would be as long on any other node.
+ * A slow disk can also hold up the leader's loop, which then sees acknowledgements late. So after a slow write it asks the
+ * voters for their times. Slow periods end the leadership. So do slow writes in a row that have lost one and a half
+ * election timeouts, because writers would otherwise wait longer than beside a hung disk.
  *
  * Round trips are surveyed only after a slow commit, and while no entry is under way, because the load would follow
  * leadership. A cause that all nodes share slows both times, and so moves nothing.
@@ -21,6 +22,7 @@
  */
 #include "server/inside.h"
 
+#include <sys/param.h>
 #include "bytes.h"
 
 #define NOTE_BYTES 13 /* shorter than a profile, which begins alike */
@@ -52,14 +54,17 @@ static bool is_slower(uint64_t own_ms, uint64_t others_ms, uint64_t least_ms)
 	return own_ms >= least_ms && own_ms >= FACTOR * others_ms;
 }
 
+/* A short election timeout makes no disk slow. */
+static uint64_t timeout_ms(const struct rlog_server *s)
+{
+	return MAX(s->timing.election_timeout_ms, RLOG_ELECTION_TIMEOUT_MS);
+}
+
 /* A period is slow if its mean is, and if that is not the work of an outlier or two. */
 static void compare(const struct rlog_server *s, struct comparison *c, uint64_t own_ms,
 		    uint64_t others_ms, unsigned part)
 {
-	const unsigned timeout_ms = s->timing.election_timeout_ms;
-	const uint64_t least_ms =
-		(timeout_ms > RLOG_ELECTION_TIMEOUT_MS ? timeout_ms : RLOG_ELECTION_TIMEOUT_MS) /
-		part;
+	const uint64_t least_ms = timeout_ms(s) / part;
 	bool is_slow;
 
 	if (c->samples++ == 0)
@@ -232,7 +237,7 @@ static void survey(struct rlog_server *s)
 	send_to_voters(s, SURVEY);
 }
 
-/* Returns the write time within which a majority of others has reported, or UNKNOWN. Asks again. */
+/* Returns the write time within which a majority of others has reported, or UNKNOWN. */
 static uint64_t reported_write_ms(struct rlog_server *s)
 {
 	uint64_t best_ms = UNKNOWN;
@@ -249,8 +254,44 @@ static uint64_t reported_write_ms(struct rlog_server *s)
 		if (within >= majority && voters[i]->write_ms < best_ms)
 			best_ms = voters[i]->write_ms;
 	}
-	send_to_voters(s, ASK_DISK);
 	return best_ms;
+}
+
+/* A slow disk can make a leader step down, and regain its term afterwards. */
+static bool is_timed(const struct rlog_server *s)
+{
+	return (rlog_server_leads(s) || s->regain.term != 0) &&
+	       rlog_server_needs(s) >= RLOG_FORMAT_NAMES;
+}
+
+/* One write counts for at most a timeout, so a single stall is not enough. Voters that lack the entries may have had less to write. */
+static void judge_write(struct rlog_server *s, uint64_t others_ms)
+{
+	const uint64_t least_ms = timeout_ms(s) / DISK_PART;
+	struct pace *p = &s->pace;
+
+	if (others_ms == UNKNOWN)
+		return;
+	compare(s, &p->disk, p->write_ms, others_ms, DISK_PART);
+	if (!is_slower(p->write_ms, others_ms, least_ms))
+		p->lost_ms = 0;
+	else if (rlog_server_others_have(s, s->raft.last_stored))
+		p->lost_ms += MIN(p->write_ms - least_ms, timeout_ms(s));
+	p->write_ms = 0;
+}
+
+void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms)
+{
+	s->disk.longest_ms = MAX(s->disk.longest_ms, write_ms);
+	if (!is_timed(s))
+		return;
+	if (s->pace.write_ms != 0)
+		judge_write(s, reported_write_ms(s));
+	s->pace.write_ms = write_ms;
+	if (write_ms < timeout_ms(s) / DISK_PART)
+		judge_write(s, write_ms);
+	else
+		send_to_voters(s, ASK_DISK);
 }
 
 static void time_entry(struct rlog_server *s)
@@ -258,22 +299,8 @@ static void time_entry(struct rlog_server *s)
 	struct pace *p = &s->pace;
 	const uint64_t age_ms = s->now - p->began_ms;
 
-	if (p->stored_ms == NEVER && s->raft.last_stored >= p->index)
-		p->stored_ms = age_ms;
-	if (p->others_ms == NEVER && rlog_server_others_have(s, p->index))
-		p->others_ms = age_ms;
-	if (p->stored_ms == NEVER || s->raft.commit_index < p->index)
+	if (s->raft.last_stored < p->index || s->raft.commit_index < p->index)
 		return;
-	if (p->others_ms == NEVER)
-		p->others_ms = age_ms;
-	if (p->stored_ms >= s->timing.election_timeout_ms / DISK_PART) {
-		const uint64_t at_their_pace_ms =
-			p->stored_ms * reported_write_ms(s) / take_longest_write_ms(s);
-
-		if (at_their_pace_ms < p->others_ms)
-			p->others_ms = at_their_pace_ms;
-	}
-	compare(s, &p->disk, p->stored_ms, p->others_ms, DISK_PART);
 	p->owes_survey = age_ms >= s->timing.election_timeout_ms / LINKS_PART;
 	if (!p->owes_survey)
 		compare(s, &p->links, age_ms, age_ms, LINKS_PART);
@@ -285,10 +312,12 @@ void rlog_server_pace_turn(struct rlog_server *s)
 	const uint64_t last = rlog_log_last(s->log);
 	struct pace *p = &s->pace;
 
-	if (p->term != s->lead.term)
-		*p = (struct pace){.term = s->lead.term, .last = last};
-	if (!rlog_server_leads(s) || rlog_server_needs(s) < RLOG_FORMAT_NAMES)
+	if (p->term != s->raft.current_term)
+		*p = (struct pace){.term = s->raft.current_term, .last = last};
+	if (!rlog_server_leads(s) || !is_timed(s))
 		return;
+	if (p->write_ms != 0)
+		judge_write(s, reported_write_ms(s));
 	if (p->index != 0)
 		time_entry(s);
 	if (p->owes_survey && s->raft.commit_index == last)
@@ -296,7 +325,6 @@ void rlog_server_pace_turn(struct rlog_server *s)
 	if (p->index == 0 && last > p->last) {
 		p->index = last;
 		p->began_ms = s->now;
-		p->stored_ms = p->others_ms = NEVER;
 	}
 	p->last = last;
 }
@@ -305,9 +333,11 @@ uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason)
 {
 	const unsigned periods = s->guests.are_refused ? PERIODS_SINGLE : PERIODS;
 	const bool by_links = s->pace.links.slow_periods >= periods;
+	const bool by_disk = s->pace.disk.slow_periods >= periods ||
+			     (!s->guests.are_refused && s->pace.lost_ms > timeout_ms(s) * 3 / 2);
 	const struct peer *to;
 
-	if (s->pace.term != s->lead.term || (!by_links && s->pace.disk.slow_periods < periods))
+	if (s->pace.term != s->lead.term || (!by_links && !by_disk))
 		return 0;
 	to = fastest(s, by_links);
 	if (to == NULL)
@@ -315,6 +345,7 @@ uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason)
 	*reason = by_links ? "its network is much slower than that of the others"
 			   : "its disk is much slower than those of the others";
 	s->pace.disk = s->pace.links = (struct comparison){0};
+	s->pace.lost_ms = 0;
 	send_to_voters(s, YIELDS);
 	return to->id;
 }

@@ -91,8 +91,6 @@ static void note_durable(struct rlog_server *s)
 void rlog_server_written(struct rlog_server *s, int64_t result)
 {
 	assert(s->disk.writing);
-	if (s->now - s->disk.write_ms > s->disk.longest_ms)
-		s->disk.longest_ms = s->now - s->disk.write_ms;
 	s->disk.writing = s->disk.is_outrun = false;
 	rlog_log_write_end(s->log, result);
 	if (rlog_server_failed(s))
@@ -106,6 +104,7 @@ void rlog_server_written(struct rlog_server *s, int64_t result)
 		return;
 	}
 	note_space(s);
+	rlog_server_pace_written(s, s->now - s->disk.write_ms);
 	note_durable(s);
 }
 

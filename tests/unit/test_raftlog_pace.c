@@ -118,6 +118,19 @@ static void slow_disk_is_found_although_answers_are_late(void **state)
 	assert_true(work(*state, 4000, (struct speeds){200, 5, 200, 200}));
 }
 
+static void very_slow_disk_ends_it_after_two_writes(void **state)
+{
+	assert_true(work(*state, 1000, (struct speeds){450, 5, 1, 1}));
+}
+
+static void single_very_slow_writes_move_nothing(void **state)
+{
+	for (int i = 0; i < 5; i++) {
+		assert_false(work(*state, 1, (struct speeds){600, 5, 1, 1}));
+		assert_false(work(*state, 200, (struct speeds){5, 5, 1, 1}));
+	}
+}
+
 static void slow_links_pass_it_to_the_nearest_voter(void **state)
 {
 	assert_int_equal(work(*state, 5000, (struct speeds){5, 5, 200, 1}), OTHER);
@@ -228,6 +241,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(slow_disk_ends_the_leadership),
 		TEST(slow_disk_is_found_although_answers_are_late),
+		TEST(very_slow_disk_ends_it_after_two_writes),
+		TEST(single_very_slow_writes_move_nothing),
 		TEST(slow_links_pass_it_to_the_nearest_voter),
 		TEST(cluster_that_is_slow_everywhere_keeps_its_leader),
 		TEST(queue_of_writes_is_no_slow_disk),
