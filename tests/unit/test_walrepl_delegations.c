@@ -565,6 +565,15 @@ static void withdrawn_recall_that_was_answered_does_not_count_against_the_next(v
 	assert_in_range(wait_for_turn(10, 9999), TIMEOUT_MS, 2 * TIMEOUT_MS);
 }
 
+/* A transaction that began now would lose the delegation before its first renewal. */
+static void holder_that_recovers_just_before_the_revocation_admits_no_writer(void **state)
+{
+	begin_with_stuck_holder(0);
+	wait_for_turn(10, TIMEOUT_MS);
+	wrep_claims_committed(&nodes[2].claims, 1);
+	assert_int_equal(wrep_claims_step(&nodes[2].claims, 1, false).state, WREP_CLAIM_RELEASING);
+}
+
 static void open_transaction_keeps_it_although_its_node_lags(void **state)
 {
 	begin_with_stuck_holder(WREP_REPORT_KEEPS);
@@ -763,6 +772,8 @@ int main(void)
 			stuck_holder_loses_it_to_a_writer_that_waits_only_for_moments, end),
 		cmocka_unit_test_teardown(
 			withdrawn_recall_that_was_answered_does_not_count_against_the_next, end),
+		cmocka_unit_test_teardown(
+			holder_that_recovers_just_before_the_revocation_admits_no_writer, end),
 		cmocka_unit_test_teardown(open_transaction_keeps_it_although_its_node_lags, end),
 		cmocka_unit_test_teardown(commit_keeps_it_only_while_its_node_keeps_up, end),
 		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once,

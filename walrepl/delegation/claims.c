@@ -267,9 +267,10 @@ struct wrep_claim {
 	bool is_behind; /* it was revoked or forfeited, and the applier has not come to `index` since */
 	/* When the next renewal is due; 0: the leader awaits none. */
 	uint64_t renew_ms, blocked_ms;
-	bool is_unrenewed; /* it is in `unrenewed` */
-	bool owes_report;  /* the leader waits for a confirmation */
-	int reader_count;  /* -1: not known */
+	uint64_t renewed_ms; /* the time of the recall, or of the last renewal */
+	bool is_unrenewed;   /* it is in `unrenewed` */
+	bool owes_report;    /* the leader waits for a confirmation */
+	int reader_count;    /* -1: not known */
 	uint64_t *readers;
 	uint64_t readers_until_ms; /* they count until then, unless a verdict comes; 0: for ever */
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
@@ -375,6 +376,8 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t rene
 		claim->holds_seq = seq;
 	if (m.flags & ~claim->reported & WREP_REPORT_OPENING)
 		claim->open_seq = seq;
+	if (renewal)
+		claim->renewed_ms = c->now_ms;
 	claim->reported = flags;
 	claim->owes_report = false;
 }
@@ -639,8 +642,10 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
 		claim->index = m->index;
 	turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
-	if (is_recalled && (m->flags & WREP_VERDICT_TIMED) && !claim->renew_ms)
+	if (is_recalled && (m->flags & WREP_VERDICT_TIMED) && !claim->renew_ms) {
+		claim->renewed_ms = c->now_ms;
 		claim->renew_ms = c->now_ms + RENEW_MS;
+	}
 	claim->is_recalled = is_recalled;
 	claim->is_behind = false;
 	claim->is_shared = m->flags & WREP_VERDICT_SHARED;
@@ -796,6 +801,12 @@ static bool must_release(const struct wrep_claims *c, const struct wrep_claim *c
 	return !c->may_hold || (is_unneeded(claim) && claim->unused_ms + UNUSED_MS <= c->now_ms);
 }
 
+/* Could the leader revoke it before a transaction that begins now has renewed it? The leader waits for 5/8 of `timeout_ms`. */
+static bool expires_soon(const struct wrep_claims *c, const struct wrep_claim *claim)
+{
+	return claim->renew_ms && c->now_ms >= claim->renewed_ms + c->timeout_ms * 3 / 8;
+}
+
 struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool is_writing)
 {
 	struct wrep_claim *claim = find(c, id);
@@ -818,7 +829,8 @@ struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool
 			enter(c, claim, WREP_CLAIM_NONE);
 		else if (claim->is_recalled)
 			step.again_ms = BEHIND_MS;
-	} else if (claim->state == WREP_CLAIM_HELD && must_release(c, claim)) {
+	} else if (claim->state == WREP_CLAIM_HELD &&
+		   (must_release(c, claim) || expires_soon(c, claim))) {
 		enter(c, claim, WREP_CLAIM_RELEASING);
 	} else if (claim->state == WREP_CLAIM_HELD && claim->is_recalled) {
 		step.again_ms = turn_keeps_ms(&claim->turn, is_writing, c->now_ms);
