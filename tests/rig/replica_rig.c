@@ -170,6 +170,8 @@ void deliver_buf(struct rlog_buf *buf, struct rlog_request *req)
 	index_now++;
 }
 
+unsigned delivery_ms;
+
 enum wrep_entry_type deliver(bool known)
 {
 	struct rlog_request *req = take();
@@ -178,6 +180,7 @@ enum wrep_entry_type deliver(bool known)
 
 	assert_int_equal(wrep_entry_decode(buf, &e), 0);
 	req->buf = NULL;
+	req->submitted_ns = rlog_clock_ns() - delivery_ms * RLOG_NS_PER_MS;
 	if (!known)
 		req->done(req, RLOG_UNKNOWN);
 	deliver_buf(buf, known ? req : NULL);

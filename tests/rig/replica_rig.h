@@ -59,6 +59,8 @@ void deliver_buf(struct rlog_buf *buf, struct rlog_request *req);
 /* Deliver the next of what was submitted, to its originator or (`known` false) as one whose request
  * has ended. Returns what it was. */
 enum wrep_entry_type deliver(bool known);
+/* The entries of deliver() seem to have taken so long. */
+extern unsigned delivery_ms;
 /* It becomes the leader, and may write. */
 void lead(void);
 /* Another node makes a database: its id. */

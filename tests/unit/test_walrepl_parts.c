@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
@@ -508,7 +509,7 @@ static void large_transaction_is_sent_a_window_at_a_time(void **state)
 	f = make_database("a.db");
 	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
 	for (unsigned done = 0; done < PARTS; done++) {
-		assert_int_equal(waiting(), PARTS - done < 8 ? PARTS - done : 8);
+		assert_int_equal(waiting(), MIN(PARTS - done, MIN(2 + done, 8)));
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 		assert_int_equal(o.result, 1);
 	}
@@ -519,6 +520,40 @@ static void large_transaction_is_sent_a_window_at_a_time(void **state)
 	assert_int_equal(first_index(), 0);
 	wait_unnamed_files(0);
 	close_database(f);
+}
+
+/* Returns the most parts that were in flight. Each takes `trip_ms`, and `part_ms` for each one before it. */
+static unsigned widest_window(unsigned trip_ms, unsigned part_ms)
+{
+	unsigned widest = 0, sent = 0, ahead[PARTS] = {0};
+	struct wrep_file *f;
+	struct op o;
+
+	lead();
+	f = make_database("a.db");
+	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
+	for (unsigned done = 0; done < PARTS; done++) {
+		widest = MAX(widest, waiting());
+		for (; sent < done + waiting(); sent++)
+			ahead[sent] = sent - done;
+		delivery_ms = trip_ms + ahead[done] * part_ms;
+		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
+	}
+	delivery_ms = 0;
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(f);
+	return widest;
+}
+
+static void narrow_link_gets_few_parts_at_a_time(void **state)
+{
+	assert_int_equal(widest_window(2000, 2000), 3);
+}
+
+static void distant_link_gets_the_whole_window(void **state)
+{
+	assert_int_equal(widest_window(2000, 0), 8);
 }
 
 /* Parts `delivered` .. of the window end with `outcome`: no COMMIT, and the next one is taken. */
@@ -576,7 +611,7 @@ static void unknown_parts_that_come_later_are_discarded(void **state)
 	lead();
 	f = make_database("a.db");
 	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
-	for (unsigned i = 0; i < 8; i++)
+	for (unsigned i = 0; i < 2; i++)
 		assert_int_equal(deliver(false), WREP_ENTRY_PAGES);
 	assert_int_equal(wait_op(&o), -EIO);
 	assert_int_not_equal(first_index(), 0);
@@ -599,7 +634,7 @@ static void part_of_another_term_ends_the_transaction(void **state)
 	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	term_now = 2;
-	for (unsigned i = 0; i < 8; i++) {
+	for (unsigned i = 0; i < 3; i++) {
 		assert_int_equal(o.result, 1);
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	}
@@ -630,8 +665,8 @@ static void database_removed_meanwhile_ends_the_transaction(void **state)
 	rlog_buf_unref(buf);
 	assert_int_equal(wait_op(&unlink), 0);
 	/* what is on its way still comes, and nothing follows it */
-	assert_int_equal(waiting(), 8);
-	for (unsigned i = 0; i < 8; i++) {
+	assert_int_equal(waiting(), 4);
+	for (unsigned i = 0; i < 4; i++) {
 		assert_int_equal(o.result, 1);
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	}
@@ -1192,6 +1227,8 @@ int main(void)
 		TEST(commit_with_a_gap_in_its_parts_is_refused),
 		TEST(new_leader_discards_what_the_last_one_left),
 		TEST(large_transaction_is_sent_a_window_at_a_time),
+		TEST(narrow_link_gets_few_parts_at_a_time),
+		TEST(distant_link_gets_the_whole_window),
 		TEST(refused_part_ends_the_transaction),
 		TEST(unknown_part_ends_the_transaction),
 		TEST(unknown_parts_that_come_later_are_discarded),

@@ -310,9 +310,6 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 	wrep_commit_free(c);
 }
 
-/* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
- * transaction costs in memory here and in raftlog. */
-#define WINDOW_PARTS 8u
 /* Every other commit waits behind the parts in flight, so there are fewer while others commit. */
 #define SHARED_WINDOW_PARTS 2u
 #define SHARED_FOR_PARTS 32u /* after the last entry of others */
@@ -474,7 +471,9 @@ static unsigned window(struct wrep *w, struct wrep_outgoing *out)
 			out->shared_until_part = out->next_part + SHARED_FOR_PARTS;
 		out->others_index = others;
 	}
-	return out->next_part < out->shared_until_part ? SHARED_WINDOW_PARTS : WINDOW_PARTS;
+	return out->next_part < out->shared_until_part && out->window > SHARED_WINDOW_PARTS
+		       ? SHARED_WINDOW_PARTS
+		       : out->window;
 }
 
 /* As struct wrep_source says. */
@@ -655,7 +654,7 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db
 /* Has this node just committed to another file? db->lock held. */
 static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return atomic_load(&db->w->delivery.last) > db->state.index + WINDOW_PARTS &&
+	return atomic_load(&db->w->delivery.last) > db->state.index + WREP_WINDOW_MAX &&
 	       wrep_now_ms() - atomic_load(&db->w->txns->wrote_ms) < RECENT_MS;
 }
 
@@ -686,7 +685,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	assert(c->sending.unsent_count <= c->change_count);
 	assert(c->sending.guessed == c->sending.out->next_part);
 	if (c->sending.parts && others_are_busy(db))
-		c->sending.out->shared_until_part = c->sending.out->next_part + WINDOW_PARTS;
+		c->sending.out->shared_until_part = c->sending.out->next_part + WREP_WINDOW_MAX;
 	if (c->mode != WREP_COMMIT_WAL)
 		wrep_txn_enter(db, WREP_TXN_COMMITTING);
 	db->pending = c;

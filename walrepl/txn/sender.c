@@ -20,6 +20,9 @@
 #include "txn/commit.h"
 #include "txn/inside.h"
 
+#define FIRST_WINDOW 2u
+#define QUEUE_MS 100u /* for so long a part may wait behind the others */
+
 static void part_done(struct rlog_request *req, enum rlog_outcome outcome);
 
 struct wrep_discard {
@@ -136,6 +139,8 @@ struct wrep_outgoing *wrep_outgoing_new(struct wrep *w, const struct wrep_source
 
 	if (out) {
 		out->source = source;
+		out->window = FIRST_WINDOW;
+		out->fastest_ms = UINT64_MAX;
 		out->sequence = atomic_fetch_add(&w->txns->sequence, 1);
 	}
 	return out;
@@ -335,17 +340,31 @@ unsigned wrep_commit_timeout_ms(const struct wrep *w)
 					       : RLOG_COMMIT_TIMEOUT_MS;
 }
 
+/* Every commit and handover in the cluster waits behind the parts in flight. So the window grows only while they form no
+ * queue, as in TCP Vegas. */
+static void adapt_window(struct wrep_outgoing *out, uint64_t took_ms)
+{
+	if (took_ms < out->fastest_ms)
+		out->fastest_ms = took_ms;
+	if (took_ms - out->fastest_ms > QUEUE_MS)
+		out->window -= out->window > 1;
+	else
+		out->window += out->window < WREP_WINDOW_MAX;
+}
+
 /* A part ended: delivered in `term`, or by an error. `is_lost`: that error is a change of leader. */
 static void part_ended(struct rlog_request *req, uint64_t term, int error, bool is_lost)
 {
 	struct wrep_part_request *r = (struct wrep_part_request *)req;
 	struct wrep_outgoing *out = r->out;
 	struct wrep_db *db = r->db;
+	const uint64_t took_ms = (rlog_clock_ns() - req->submitted_ns) / RLOG_NS_PER_MS;
 
 	free(r);
 	pthread_mutex_lock(&db->lock);
 	assert(out->in_flight);
 	out->in_flight--;
+	adapt_window(out, took_ms);
 	if (!out->term)
 		out->term = term;
 	if (!error && (db->life != WREP_LIVE || out->term != term)) {

@@ -13,6 +13,10 @@
 
 struct wrep_source;
 
+/* PAGES entries in flight, of a MiB each: enough to keep disks and network busy, and what a large
+ * transaction costs in memory here and in raftlog. */
+#define WREP_WINDOW_MAX 8u
+
 /* The PAGES entries of a transaction that leave this node. Guarded by the database's lock. They belong
  * to `source`, or, when `given_up`, to nobody: then they go with the last that is in flight. */
 struct wrep_outgoing {
@@ -20,6 +24,8 @@ struct wrep_outgoing {
 	uint64_t sequence;
 	uint32_t next_part; /* the next to be submitted */
 	uint32_t in_flight; /* submitted, their end not told */
+	uint32_t window; /* how many may be in flight */
+	uint64_t fastest_ms; /* the shortest time that one has taken */
 	uint64_t term;	    /* of the parts delivered, 0: none yet */
 	int failed;	    /* -errno: given up, their COMMIT will not be submitted */
 	bool is_lost;	    /* they failed by a change of leader, and may be sent again */
