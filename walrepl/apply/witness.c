@@ -16,6 +16,7 @@
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/commit.h"
+#include "txn/proposal.h"
 #include "txn/sender.h"
 
 #define NICE (-10)		/* as the Raft loop's: a busy machine is not a sick one */
@@ -88,8 +89,8 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 			reason = WREP_REPORT_KEEPS;
 		else if (db)
 			reason = reason_of(db, is_blocked, has_advanced);
-		/* The writer may be waiting for the node, in a lookup. */
-		if (reason && wrep_arrivals_hold_up_requests(w))
+		/* The writer may be waiting for the node: in a lookup, or to create its journal in a locked directory. */
+		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w)))
 			reason = WREP_REPORT_COMMITS;
 		if (reason)
 			wrep_delegation_renew(w, id, reason);

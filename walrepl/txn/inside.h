@@ -8,8 +8,9 @@
 
 /* What the transactions of all databases share. */
 struct wrep_txns {
-	_Atomic uint64_t sequence; /* of the next transaction of this process */
-	_Atomic uint64_t wrote_ms; /* when an application last changed something */
+	_Atomic uint64_t sequence;	 /* of the next transaction of this process */
+	_Atomic uint64_t wrote_ms;	 /* when an application last changed something */
+	_Atomic unsigned proposal_count; /* submitted, and neither delivered nor failed */
 	_Atomic(struct wrep_discard *) refused_discards; /* to be submitted again */
 	_Atomic unsigned
 		streaming_count; /* databases that have sent parts of an incomplete transaction */

@@ -81,9 +81,16 @@ int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
 
 static void proposal_free(struct wrep_proposal *m)
 {
-	if (m)
-		wrep_db_unref(m->renamed);
+	if (!m)
+		return;
+	m->w->txns->proposal_count--;
+	wrep_db_unref(m->renamed);
 	free(m);
+}
+
+bool wrep_proposals_are_pending(const struct wrep *w)
+{
+	return w->txns->proposal_count > 0;
 }
 
 static void set_rename_is_unknown(struct wrep_db *db, bool is_unknown)
@@ -224,6 +231,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	m->pins_target = pins_target && db; /* a directory's -ESTALE is for the kernel */
 	m->open_flags = open_flags;
 	m->op = op;
+	w->txns->proposal_count++;
 	atomic_store(&w->txns->wrote_ms, wrep_now_ms());
 	wrep_watcher_submit(w, &m->request);
 	return WREP_PENDING;

@@ -42,6 +42,8 @@ int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct w
  * about, or NULL: none that there is. */
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
 		 struct wrep_op *op);
+/* Does such an entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
+bool wrep_proposals_are_pending(const struct wrep *w);
 /* A later entry of this node is applied, so no earlier RENAME of `db` can commit any more. Takes the lock. */
 void wrep_proposal_renames_decided(struct wrep_db *db);
 /* A request as it comes back to deliver.c: the kind is told by which struct it heads. */
