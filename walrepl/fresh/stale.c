@@ -31,6 +31,8 @@ struct wrep_stale {
 	struct rlog_sync sync; /* first */
 	struct wrep *w;
 	struct read_index for_locks;
+	_Atomic uint64_t
+		unsettled_until_ms;	 /* an election timeout after the last change of leader */
 	_Atomic uint64_t lease_until_ms; /* 0: none; changed under the lock */
 
 	pthread_mutex_t lock; /* taken before that of the delegations, and after all others */
@@ -308,6 +310,15 @@ static void ask_read_index(struct wrep *w, struct read_index *r, uint64_t period
 		read_index_ended(&r->sync, 0);
 }
 
+/* Has another node announced a commit, around a change of leader? Its writer may be dead, and the commit still take effect. */
+static bool expects_late_commit(struct wrep_db *db, uint64_t arrived_ms)
+{
+	if (arrived_ms >= db->w->fresh->stale->unsettled_until_ms)
+		return false;
+	LOCK_SCOPE(db->lock);
+	return db->extra->question.node != 0;
+}
+
 bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version)
 {
 	struct wrep *w = db->w;
@@ -317,8 +328,10 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *versio
 	if (!wrep_fresh_is_wanted(w->fresh) || w->config.strict_reads)
 		return false;
 	wrep_stale_describe(w, &status);
-	if (!status.staleness || status.stale_periods == r->vain_period || !wrep_is_ready(w) ||
-	    wrep_stopping(w) || wrep_has_no_space(w))
+	if (status.staleness ? status.stale_periods == r->vain_period
+			     : !expects_late_commit(db, arrived_ms))
+		return false;
+	if (!wrep_is_ready(w) || wrep_stopping(w) || wrep_has_no_space(w))
 		return false;
 	if (wrep_now_ms() >= arrived_ms + 2ull * wrep_delegation_session_ms(w)) {
 		r->vain_period = status.stale_periods;
@@ -558,6 +571,8 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 	pthread_mutex_lock(&s->lock);
 	led = s->view.role == RLOG_LEADER;
 	is_new_term = view->term != s->view.term;
+	if (view->leader_id != s->view.leader_id)
+		s->unsettled_until_ms = wrep_now_ms() + wrep_delegation_session_ms(w);
 	s->view = *view;
 	/* The successor does not wait for the session of a silent leader to end. */
 	if (led && !leads)

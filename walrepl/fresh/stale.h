@@ -53,7 +53,7 @@ uint64_t wrep_stale_awaited_ms(struct wrep *w);
 /* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would
  * read an old version, and then fail to write. So it waits for a read index, and until the files show that. After a wait of two
  * election timeouts, none waits again in this stale period. `*version` begins as 0; repeat the call while it returns true.
- * [any thread, no lock held] */
+ * Just after a change of leader, a fresh node waits too if another node has announced a commit. [any thread, no lock held] */
 bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version);
 
 /* Fills in the fields about this node's own state. [any thread, no lock held] */
