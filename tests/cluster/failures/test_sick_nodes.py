@@ -137,6 +137,49 @@ def test_late_commit_does_not_fail_the_transaction_of_the_next_holder(cluster, d
         assert not has_committed and other.value(VALUE) == 11
 
 
+def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db):
+    cluster = Cluster(workspace, 4, options=["--locks=cluster", "--election-timeout", "5000"]).start()
+    cluster.wait_voters()
+    leader, healthy, *others = cluster.nodes
+    with last_writer(leader, db) as dead, Connection(healthy, db) as successor:
+        assert successor.value(VALUE) == 1
+        dead.execute("BEGIN IMMEDIATE")
+        dead.execute(INCREMENT)
+        before = leader.status()["log"]["last_index"]
+        for node in others:
+            node.pause()
+        dead.send("COMMIT")
+        until("the commit has arrived", lambda: healthy.status()["log"]["last_index"] > before)
+        leader.kill9()
+        until("no leader is known", lambda: not healthy.status()["leader"])
+        successor.execute("BEGIN")
+        successor.send(VALUE)
+        assert not healthy.status()["leader"]
+        for node in others:
+            node.resume()
+        successor.receive()
+        successor.execute(INCREMENT)
+        successor.execute("COMMIT")
+        assert successor.value(VALUE) == 3
+
+
+def test_lagging_node_loses_the_delegation_while_a_change_locks_its_directory(cluster):
+    healthy, _, far = cluster.nodes
+    changer = Agent(far, "changer.job")
+    directory, db = str(far.mnt / "changed"), "changed/app.db"
+    assert changer(f"os.mkdir({directory!r})") == DONE
+    changer(f"os.dup2(os.open({directory!r}, os.O_RDONLY), fd)")
+    with last_writer(far, db, "DELETE") as stuck, Connection(healthy, db, busy_ms=15000) as other:
+        assert other.value(VALUE) == 1
+        stuck.execute("BEGIN IMMEDIATE")
+        with slow_link(cluster):
+            upload(healthy, "ballast", 3 << 20)
+            changer.send("os.fchmod(fd, 0o700)")
+            other.execute(INCREMENT)
+        changer.receive()
+    changer.end()
+
+
 @pytest.mark.soak
 def test_leader_with_a_slow_disk_hands_over(cluster, db):
     healthy, _, slow = cluster.nodes
