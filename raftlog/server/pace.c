@@ -60,7 +60,7 @@ static uint64_t timeout_ms(const struct rlog_server *s)
 	return MAX(s->timing.election_timeout_ms, RLOG_ELECTION_TIMEOUT_MS);
 }
 
-/* A period is slow if its mean is, and if that is not the work of an outlier or two. */
+/* A period is slow if its mean is, or if the times fill most of it. An outlier or two are not enough. */
 static void compare(const struct rlog_server *s, struct comparison *c, uint64_t own_ms,
 		    uint64_t others_ms, unsigned part)
 {
@@ -74,7 +74,8 @@ static void compare(const struct rlog_server *s, struct comparison *c, uint64_t 
 	c->others_ms += others_ms;
 	if (c->samples < PERIOD_SAMPLES || s->now < c->until_ms)
 		return;
-	is_slow = c->slow_samples > 2 && is_slower(c->own_ms, c->others_ms, least_ms * c->samples);
+	is_slow = c->slow_samples > 2 &&
+		  is_slower(c->own_ms, c->others_ms, MIN(least_ms * c->samples, PERIOD_MS * 3 / 4));
 	*c = (struct comparison){.slow_periods = is_slow ? c->slow_periods + 1 : 0};
 }
 
@@ -287,11 +288,13 @@ void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms)
 		return;
 	if (s->pace.write_ms != 0)
 		judge_write(s, reported_write_ms(s));
-	s->pace.write_ms = write_ms;
-	if (write_ms < timeout_ms(s) / DISK_PART)
-		judge_write(s, write_ms);
-	else
+	if (write_ms < timeout_ms(s) / DISK_PART) {
+		compare(s, &s->pace.disk, write_ms, write_ms, DISK_PART);
+		s->pace.lost_ms = 0;
+	} else {
+		s->pace.write_ms = write_ms;
 		send_to_voters(s, ASK_DISK);
+	}
 }
 
 static void time_entry(struct rlog_server *s)

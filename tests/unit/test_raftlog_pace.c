@@ -131,6 +131,15 @@ static void single_very_slow_writes_move_nothing(void **state)
 	}
 }
 
+static void fast_writes_between_stalls_hide_no_slow_disk(void **state)
+{
+	for (int i = 0; i < 12; i++) {
+		work(*state, 1, (struct speeds){400, 1, 1, 1});
+		work(*state, 30, (struct speeds){1, 1, 1, 1});
+	}
+	assert_true(work(*state, 0, slow_disk));
+}
+
 static void slow_links_pass_it_to_the_nearest_voter(void **state)
 {
 	assert_int_equal(work(*state, 5000, (struct speeds){5, 5, 200, 1}), OTHER);
@@ -243,6 +252,7 @@ int main(void)
 		TEST(slow_disk_is_found_although_answers_are_late),
 		TEST(very_slow_disk_ends_it_after_two_writes),
 		TEST(single_very_slow_writes_move_nothing),
+		TEST(fast_writes_between_stalls_hide_no_slow_disk),
 		TEST(slow_links_pass_it_to_the_nearest_voter),
 		TEST(cluster_that_is_slow_everywhere_keeps_its_leader),
 		TEST(queue_of_writes_is_no_slow_disk),
