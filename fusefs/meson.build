@@ -81,6 +81,7 @@ fusefs_sources = files(
   'core/pending.c',
   'core/reparent.c',
   'core/request.c',
+  'core/retyped.c',
   'core/settle.c',
   'core/shm.c',
   'core/signals.c',
@@ -165,7 +166,6 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
-  'ops/retyped.c',
   'ops/strict.c',
   'ops/xattr.c',
 )

@@ -8,6 +8,7 @@
 #include "core/inode.h"
 #include "core/name_cache_state.h"
 #include "core/request.h"
+#include "core/retyped.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -47,6 +48,7 @@ static void expire_first(struct dir *dir) REQUIRES(fsd_names.lock)
 	dir->expires_current = true;
 	pthread_mutex_unlock(&fsd_names.lock);
 	fsd_expire_name(device_fd, dir->number, name->text);
+	fsd_retyped_expired(dir->number, name->text);
 	pthread_mutex_lock(&fsd_names.lock);
 	if (dir->expires_current)
 		fsd_names_free(name);

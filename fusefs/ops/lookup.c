@@ -36,6 +36,7 @@
 #include "core/moved.h"
 #include "core/reparent.h"
 #include "core/request.h"
+#include "core/retyped.h"
 #include "links.h"
 #include "locals.h"
 #include "mount/clone.h"
@@ -44,7 +45,6 @@
 #include "mount/status_socket.h"
 #include "node/process.h"
 #include "ops/ops.h"
-#include "ops/retyped.h"
 #include "reads.h"
 #include "unnamed.h"
 

@@ -124,6 +124,8 @@ def test_rename_to_itself_survives_a_directory_in_place_of_a_cached_name(workspa
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold.parent}"]
     cluster = Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start()
     changer, renamer = cluster.nodes
+    if "this kernel does not expire" in renamer.log_text():
+        pytest.skip("this kernel expires a name without waiting for the rename")
     sql(changer, "job", "CREATE TABLE t(a)", busy_ms=10000)
     cluster.wait_equal()
     renamer.path("job").stat()
@@ -136,6 +138,23 @@ def test_rename_to_itself_survives_a_directory_in_place_of_a_cached_name(workspa
         finally:
             hold.unlink()
     assert late.result().is_dir()
+
+
+def test_rename_succeeds_after_both_cached_names_became_directories(three):
+    """The kernel would repeat it for only one of them."""
+    changer, renamer = three.nodes[:2]
+    names = "retyped-source", "retyped-target"
+    for name in names:
+        sql(changer, name, "CREATE TABLE t(a)", busy_ms=10000)
+    three.wait_equal()
+    for name in names:
+        renamer.path(name).stat()
+    for name in names:
+        changer.path(name).unlink()
+        changer.path(name).mkdir()
+    three.wait_equal()
+    source, target = map(renamer.path, names)
+    assert source.rename(target).is_dir() and not source.exists()
 
 
 def test_thread_opens_a_file_under_its_new_name(three):

@@ -1,5 +1,5 @@
 /* See retyped.h. */
-#include "ops/retyped.h"
+#include "core/retyped.h"
 
 #include <string.h>
 #include <xxhash.h>
@@ -46,6 +46,11 @@ static enum found take_kept(uint64_t hash, enum found now)
 		return FOUND_NOTHING;
 	*slot = 0;
 	return (enum found)type;
+}
+
+void fsd_retyped_expired(uint64_t parent, const char *name)
+{
+	take_kept(hash_of(parent, name), FOUND_NOTHING);
 }
 
 bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,

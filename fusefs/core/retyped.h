@@ -7,8 +7,8 @@
  * The next replaces that entry, and gets the error. They look alike, so only their order tells them apart. The error therefore
  * misses a rename whose entry another thread has replaced first.
  */
-#ifndef FUSEFS_OPS_RETYPED_H
-#define FUSEFS_OPS_RETYPED_H
+#ifndef FUSEFS_CORE_RETYPED_H
+#define FUSEFS_CORE_RETYPED_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -22,5 +22,7 @@ bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 
 /* The kernel may keep `inode` as that name, so a rename may find its source without a request. [any thread] */
 void fsd_retyped_keeps(uint64_t parent, const char *name, const struct fsd_inode *inode);
+/* The kernel has expired the name. That waits for a rename in `parent`, and later ones ask for their source. [any thread] */
+void fsd_retyped_expired(uint64_t parent, const char *name);
 
 #endif
