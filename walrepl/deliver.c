@@ -49,6 +49,7 @@
 #include "state/state.h"
 #include "state/version.h"
 #include "txn/commit.h"
+#include "txn/joined.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/recast.h"
@@ -631,10 +632,23 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	return 0;
 }
 
+/* The side file has been played even if its removal is refused. */
+static void note_played(const struct wrep_delivery *d, struct wrep_db *side)
+{
+	const struct wrep_tree_node *n;
+
+	if (!side || !d->e.precondition.is_played)
+		return;
+	n = wrep_tree_find(d->w->state->names, d->e.db_id);
+	n = n ? wrep_side_names_base(d->w->state, n->path) : NULL;
+	wrep_joined_delivered(side, n ? n->id : 0);
+}
+
 static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_name_effect effect;
 
+	note_played(d, db);
 	wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
 	if (effect.verdict == WREP_TAKES_EFFECT) {
 		wrep_db_unlinked(db, d->req);
@@ -647,6 +661,7 @@ static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 
 static int deliver_rename(struct wrep_delivery *d, struct wrep_db *db)
 {
+	note_played(d, db);
 	if (d->e.precondition.is_set && wrep_path_is_staging(d->e.precondition.source_name))
 		wrep_flocks_expect_adoption(d->w, d->e.db_id);
 	if (db && !d->e.exchanges)

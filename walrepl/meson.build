@@ -211,6 +211,7 @@ walrepl_sources = files(
   'txn/commit.c',
   'txn/exclusive.c',
   'txn/fate.c',
+  'txn/joined.c',
   'txn/journal_guard.c',
   'txn/lost.c',
   'txn/outdated.c',

@@ -48,9 +48,12 @@ struct member {
 	uint32_t position; /* in the source */
 	uint16_t type;
 	bool has_header : 1, is_database : 1, lacks_target : 1;
-	bool is_torn : 1; /* it begins like a database, but its size does not fit its header */
-	bool is_new : 1;  /* the mount has nothing at its path */
-	bool is_done : 1; /* by the interrupted restore */
+	bool is_torn : 1;   /* it begins like a database, but its size does not fit its header */
+	bool is_new : 1;    /* the mount has nothing at its path */
+	bool is_done : 1;   /* by the interrupted restore */
+	bool is_paired : 1; /* it begins like a database, and has side files */
+	bool is_side : 1;   /* of such a member */
+	bool begins_with_zero : 1;
 };
 
 struct restore {
@@ -73,6 +76,7 @@ struct restore {
 	size_t count, room;
 	json_t *firsts; /* of a tree: hard_links.h */
 	struct fsd_batch *batch;
+	int pairs_fd; /* with --check: a temporary directory for databases with side files */
 	size_t asked_end, admitted_end; /* of the members in the last question to the daemon */
 
 	unsigned present, obstacles, busy_looks;
@@ -167,6 +171,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.is_database = fsd_bytes_are_database(bytes, got),
 		.is_torn = fsd_bytes_are_database(bytes, got) &&
 			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
+		.begins_with_zero = got > 0 && bytes && !*(const uint8_t *)bytes,
 		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
 	};
 	r->count++;
@@ -222,8 +227,11 @@ static void find_pairs(const struct restore *r)
 	char path[SIDE_SIZE];
 
 	for (struct member *m = r->members; m < r->members + r->count; m++)
-		for (int i = 0; i < FSD_SIDES && m->is_database; i++)
-			m->is_database = !has_side(r, m, i, path);
+		for (int i = 0; i < FSD_SIDES && m->has_header; i++)
+			if (has_side(r, m, i, path)) {
+				m->is_database = false;
+				m->is_paired = find_member(r, path)->is_side = true;
+			}
 }
 
 /* A regular file can begin like a database, as a partial upload does. Only the source can tell that from damage. */
@@ -299,7 +307,8 @@ static const char *contradiction(const struct restore *r, const struct member *m
 static json_t *question_about(const struct member *m)
 {
 	return json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to", fsd_bytes_json(m->path),
-			 "bytes", fsd_number_json(m->bytes), "database", (int)m->is_database);
+			 "bytes", fsd_number_json(m->bytes), "database",
+			 m->is_database || (m->is_paired && !m->is_torn));
 }
 
 /* Asks about the next members too, so the calls must follow their order. False: this one needs a question of its own. */
@@ -615,7 +624,8 @@ static bool needs_draft(const struct restore *r, const struct member *m)
 	if (S_ISDIR(m->type) || r->marker_fd >= 0)
 		return !S_ISDIR(m->type);
 	if (!r->force || look_up(r, m, &st))
-		return m->bytes > 0;
+		return m->bytes > 0 &&
+		       !(m->is_side && m->begins_with_zero); /* only its name tells what that is */
 	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1;
 }
 
@@ -974,6 +984,50 @@ static int set_times(const struct restore *r)
 
 /* ---- --check ------------------------------------------------------------------------------------- */
 
+/* 0, or FSD_WALK_STOP after a line. */
+static int copy_for_check(int dir_fd, const char *name, struct fsd_entry *e)
+{
+	int rv = fsd_entry_open(e);
+	const int fd = rv ? rv : rlog_draft_open(dir_fd, name);
+
+	rv = fd < 0 ? fd : rlog_sync_and_close(fd, fsd_sink_content(fd, e, NULL));
+	if (rv)
+		fsd_complain("cannot copy %s to %s: %s", e->path, fsd_temporary_directory(),
+			     strerror(-rv));
+	return rv ? FSD_WALK_STOP : 0;
+}
+
+/* The copy is named after the number of its database. */
+static int copy_part_of_pair(const struct restore *r, const struct member *m, struct fsd_entry *e)
+{
+	const char *suffix = m->is_paired ? "" : strrchr(m->path, '-');
+	char name[PATH_MAX];
+
+	snprintf(name, sizeof(name), "%.*s", (int)(strlen(m->path) - strlen(suffix)), m->path);
+	m = find_member(r, name);
+	if (!m) /* --only names the side file */
+		return 0;
+	snprintf(name, sizeof(name), "%td%s", m - r->members, suffix);
+	return copy_for_check(r->pairs_fd, name, e);
+}
+
+static void check_pair(struct restore *r, const struct member *m)
+{
+	struct fsd_sink place = {.dir_fd = r->pairs_fd};
+	bool has_link = m->first_name;
+	char path[SIDE_SIZE];
+
+	for (int i = 0; i < FSD_SIDES; i++)
+		has_link |= has_side(r, m, i, path) && find_member(r, path)->first_name;
+	snprintf(place.name, sizeof(place.name), "%td", m - r->members);
+	if (has_link)
+		fsd_complain(
+			"%s was not checked, because it or its side file is a hard link: restore it, and run PRAGMA integrity_check",
+			m->path);
+	else
+		r->unsound += !fsd_sink_check_database(&place, m->path, NULL);
+}
+
 /* SQLite checks a database of a tree in place, and one of a tar file in the temporary directory r->mount_fd. */
 static int check_member(void *restore, struct fsd_entry *e)
 {
@@ -986,27 +1040,38 @@ static int check_member(void *restore, struct fsd_entry *e)
 		return 0;
 	*(is_database ? &r->databases : &r->files) += 1;
 	if (!is_database)
-		return 0;
+		return (m->is_paired || m->is_side) && S_ISREG(m->type) && !m->first_name
+			       ? copy_part_of_pair(r, m, e)
+			       : 0;
 	if (m->is_torn) {
 		fsd_complain("%s is damaged: its size does not fit its header", m->path);
 		r->unsound++;
 		return 0;
 	}
-	if (r->tar) {
-		const int fd = rlog_draft_open(r->mount_fd, "copy");
-		const int rv = fd < 0 ? fd : rlog_sync_and_close(fd, fsd_sink_content(fd, e, NULL));
-
-		if (rv) {
-			fsd_complain("cannot copy %s to %s: %s", e->path, fsd_temporary_directory(),
-				     strerror(-rv));
-			return FSD_WALK_STOP;
-		}
-	}
+	if (r->tar && copy_for_check(r->mount_fd, "copy", e))
+		return FSD_WALK_STOP;
 	snprintf(place.name, sizeof(place.name), "%s", r->tar ? "copy" : e->name);
 	r->unsound += !fsd_sink_check_database(&place, e->path, NULL);
 	if (!r->tar)
 		r->progress->passed += m->bytes;
 	return 0;
+}
+
+/* 0, or something else after a line. */
+static int check_members(struct restore *r)
+{
+	struct fsd_staging pairs;
+	int rv = fsd_staging_begin_temporary(&pairs);
+
+	if (rv)
+		return rv;
+	r->pairs_fd = pairs.fd;
+	rv = read_source(r, "checking databases", check_member);
+	for (size_t i = 0; i < r->count && !rv; i++)
+		if (r->members[i].is_paired)
+			check_pair(r, &r->members[i]);
+	fsd_staging_end(&pairs, false);
+	return rv;
 }
 
 /* ---- the command --------------------------------------------------------------------------------- */
@@ -1043,7 +1108,7 @@ static int record_origin(const struct restore *r)
 static int check_source(struct restore *r)
 {
 	find_obstacles(r, false);
-	if (r->obstacles || read_source(r, "checking databases", check_member) || r->unsound)
+	if (r->obstacles || check_members(r) || r->unsound)
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
 	return print_summary("checked", r->databases, r->files, r->taken);

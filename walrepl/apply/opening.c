@@ -102,6 +102,8 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 		return -ESTALE;
 	if (op->meets_file && wrep_db_has_links(f->db) && wrep_db_holds_database(f->db))
 		return -ESTALE; /* only a lookup notes the name: see names/hard_link.h */
+	if (op->handle)
+		op->handle->joins = f->db->extra->joined.count;
 	if (f->db->files[WREP_DB] != f)
 		return admit_removed(f, flags);
 	rc = wrep_sides_admit(f->db, flags);

@@ -49,7 +49,7 @@ struct wrep_question {
 	uint64_t first, last;
 };
 
-/* A side file that came after the copy of its database, and was played into it: local/orphan.c. */
+/* A side file that was played into the copy of its database: local/orphan.c. */
 struct wrep_late_side {
 	uint64_t bytes, hash;		/* of the file; 0 bytes: there is none */
 	uint64_t sum_before, sum_after; /* the database's checksum without and with it */
@@ -82,6 +82,10 @@ struct wrep_extra {
 		uint64_t index; /* of the COMMIT of what was copied here over it */
 		bool strays;	/* with what lay beside it */
 	} copied;
+	struct {
+		uint32_t count;	  /* how often it was played, or had a side file played into it */
+		uint64_t version; /* at the last of these */
+	} joined;
 	struct wrep_streaming *streaming; /* parts that leave before the transaction is complete */
 	const struct wrep_source *stream_source; /* where their entries come from */
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */

@@ -14,6 +14,7 @@
 #include "db/table.h"
 #include "scope.h"
 #include "sqlite/names.h"
+#include "unnamed.h"
 
 #define SECOND_WAL "-wal2"
 
@@ -29,7 +30,34 @@ static size_t first_builtin(const struct wrep *w)
 
 bool wrep_has_namesakes(struct wrep *w)
 {
-	return w->config.replicates_files && rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+	return rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+}
+
+bool wrep_name_replicates_bytes(struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	struct wrep_db *db;
+
+	if (w->config.replicates_files)
+		return true;
+	if (!wrep_has_namesakes(w) || !wrep_names_is_side(name))
+		return false;
+	if (wrep_is_namesake(w, name) || wrep_names_kind(w->config.match, name, &kind, NULL))
+		return true;
+	db = wrep_names_split(name, &kind, base) ? wrep_db_by_name(w, base) : NULL;
+	wrep_db_unref(db);
+	return db;
+}
+
+bool wrep_db_replicates_bytes(const struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+
+	return w->config.replicates_files ||
+	       (wrep_has_namesakes(w) &&
+		(wrep_is_namesake(w, db->name) || wrep_any_side_is_taken(w, db->name) ||
+		 wrep_path_is_staging(db->name)));
 }
 
 /* As wrep_name_resolve(), if every glob and every empty file reserved the names of side files. */
@@ -246,5 +274,5 @@ bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name)
 bool wrep_name_is_local(struct wrep *w, const char *name)
 {
 	return wrep_name_may_be_local(w, name) &&
-	       (w->config.all_local || wrep_name_is_for_local(w, name));
+	       ((w->config.all_local && !wrep_name_replicates_bytes(w, name)) || wrep_name_is_for_local(w, name));
 }

@@ -17,6 +17,11 @@ struct wrep_db;
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
 /* May new replicated files have the suffixes of side files (db/namesakes.h)? */
 bool wrep_has_namesakes(struct wrep *w);
+/* Does --files let a new file of this name be a replicated regular file? A copied side file is part of its database, so with
+ * namesakes every policy does (file/pair.h). No database's lock held. */
+bool wrep_name_replicates_bytes(struct wrep *w, const char *name);
+/* The same for a file that the Raft log has, which may be either part of such a pair. db->lock held. */
+bool wrep_db_replicates_bytes(const struct wrep_db *db);
 /* Can only a side file get this name? With namesakes, that holds beside a database, and beside a file that matches a glob and is
  * being written. Otherwise the suffix is enough. No database's lock held. */
 bool wrep_name_is_reserved(struct wrep *w, const char *name);

@@ -5,9 +5,13 @@
 #include <unistd.h>
 #include "apply/fence.h"
 #include "base/phase.h"
+#include "base/report.h"
+#include "db/table.h"
 #include "file/ops.h"
 #include "local/local.h"
 #include "local/undecided.h"
+#include "pages/playback.h"
+#include "sqlite/names.h"
 #include "txn/super_journal.h"
 
 static int local_write(const struct wrep_write *w)
@@ -118,13 +122,35 @@ static bool is_displaced(struct wrep_file *f)
 	return wrep_local_is_revoked(f) && wrep_undecided_name_is_replicated(f->w, f->name);
 }
 
+/* A database has come while a program copied its side file. It hides that file, and nothing would play it. */
+static int admit_hidden(struct wrep_file *f)
+{
+	char name[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	struct wrep_db *db;
+
+	if (!wrep_local_name(f, name) || !wrep_names_split(name, &kind, base) ||
+	    (kind != WREP_WAL && kind != WREP_JOURNAL))
+		return 0;
+	db = wrep_db_by_name(f->w, base);
+	wrep_db_unref(db);
+	if (!db || !(kind == WREP_WAL ? wrep_playback_wal_holds(f->fd)
+				      : wrep_playback_journal_holds(f->fd)))
+		return 0;
+	wrep_logf(
+		f->w, 'W',
+		"not committed: a side file was copied at the same time as its database; copy it again name=%s",
+		name);
+	return -EBUSY;
+}
+
 static int ordinary_flush(struct wrep_file *f, struct wrep_op *op)
 {
 	if (!wrep_handle_may_write(op->handle))
 		return 0;
 	if (is_displaced(f))
 		return -ESTALE;
-	return wrep_undecided_is_replicated(f) ? replicate_empty(f, op) : 0;
+	return wrep_undecided_is_replicated(f) ? replicate_empty(f, op) : admit_hidden(f);
 }
 
 static int ordinary_sync(struct wrep_file *f, struct wrep_op *op)

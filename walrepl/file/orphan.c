@@ -1,6 +1,7 @@
 /* Applications open, close and rename orphaned side files (local/orphan.h). These operations also concern the file's database. */
 #include <errno.h>
 #include <fcntl.h>
+#include <unistd.h>
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/attach.h"
@@ -51,6 +52,7 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) ||
 	    !(is_like_sqlite || is_user(f->w, name, op->tid)))
 		return wrep_local_open(f, flags, internal);
+	wrep_orphans_tidy(f->w); /* saves it, if its database has been replaced */
 	wrep_local_unlink(f, NULL);
 	return -ESTALE; /* SQLite then finds no such file */
 }
@@ -157,6 +159,8 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	if (!wrep_handle_may_write(op->handle) ||
 	    w->config.host.is_killed(w->config.host_ctx, op->tid))
 		return 0;
+	if (fsync(f->fd) < 0) /* no other node has these bytes */
+		return -errno;
 	rc = wrep_orphan_close(
 		f, op->notes.late_ms); /* it may have waited for the database's last close */
 	if (rc < 0)

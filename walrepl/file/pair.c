@@ -66,7 +66,6 @@ struct step {
 	struct wrep_op op; /* first */
 	struct wrep *w;
 	struct wrep_request *request;
-	bool is_for_sqlite;
 	char removed[]; /* a name that the kernel has to forget, or "" */
 };
 
@@ -76,8 +75,6 @@ static void step_done(struct wrep_op *op, int result)
 
 	if (!result && s->removed[0])
 		wrep_announce_name(s->w, s->removed);
-	if (s->is_for_sqlite)
-		result = for_sqlite(result);
 	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result);
 	free(s);
 }
@@ -92,7 +89,6 @@ static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep
 		abort();
 	s->op = (struct wrep_op){.done = step_done, .in_vain = op->in_vain};
 	s->w = w;
-	s->is_for_sqlite = op->handle && wrep_opens_as_sqlite(op->handle->flags);
 	s->request = wrep_wait_for_step(op);
 	memcpy(s->removed, removed, size);
 	return &s->op;
@@ -246,7 +242,7 @@ static void sides_close(struct sides *all)
 	}
 }
 
-/* The rest of a copy that another node is making would go into a removed file. WREP_AGAIN. */
+/* A copy that another node is making would fail (txn/joined.h). WREP_AGAIN. */
 static int await_other_nodes(struct wrep_db *side, struct wrep_op *op)
 {
 	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;
@@ -279,7 +275,7 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 	return 0;
 }
 
-static int remove_side(const struct side *s, const char *name, struct wrep_op *op)
+static int remove_side(const struct side *s, const char *name, bool is_played, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK};
 	struct wrep_op *step;
@@ -288,19 +284,20 @@ static int remove_side(const struct side *s, const char *name, struct wrep_op *o
 	if (rc)
 		return rc;
 	e.precondition.version_below = s->version + 1;
+	e.precondition.has_long_names = e.precondition.is_played = is_played;
 	step = step_new(s->db->w, name, op);
 	return step_result(step, wrep_name_remove(s->db, name, &e, step));
 }
 
 /* 0 if none is left. */
-static int sides_remove_next(const struct sides *all, struct wrep_op *op)
+static int sides_remove_next(const struct sides *all, bool joins, struct wrep_op *op)
 {
 	char name[WREP_FILE_NAME_SIZE];
 
 	for (int i = 0; i < SIDES; i++) {
 		wrep_names_file(all->base, side_kinds[i], name);
 		if (all->of[i].db)
-			return remove_side(&all->of[i], name, op);
+			return remove_side(&all->of[i], name, joins && i != SHM, op);
 	}
 	return 0;
 }
@@ -593,6 +590,8 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	struct sides all;
 	int rc = wrep_wait_ready(db->w, op);
 
+	if (op->request && op->handle)
+		op->request->joins_for_sqlite = wrep_opens_as_sqlite(op->handle->flags);
 	if (rc)
 		return rc;
 	named = name_with_sides(db);
@@ -609,7 +608,7 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 		wrep_txn_unlock(db);
 	}
 	if (!rc && sequel)
-		rc = sequel == ASK_LEADER ? ask_leader(db, op) : sides_remove_next(&all, op);
+		rc = sequel == ASK_LEADER ? ask_leader(db, op) : sides_remove_next(&all, true, op);
 	sides_close(&all);
 	wrep_db_unref(named);
 	return rc;
@@ -650,7 +649,7 @@ static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 	if (!rc && !all.is_barred && !has_transaction(&all)) {
 		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
 		if (!rc)
-			rc = sides_remove_next(&all, op);
+			rc = sides_remove_next(&all, false, op);
 	}
 	sides_close(&all);
 	return rc;
@@ -804,50 +803,37 @@ int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
-/* Each attempt of an open has a new handle. */
-static void note_join(struct wrep_op *op)
-{
-	if (op->handle && !op->notes.joins_id &&
-	    (op->notes.finished_ids[JOURNAL] || op->notes.finished_ids[WAL]))
-		op->handle->has_joined = true;
-}
-
-/* A copier with SQLite's flags has joined the old database by opening it. Its copy would lack the side file. */
+/* A copier with SQLite's flags would next open the old database, and so play the new side file into that. */
 static int admit_overwrite(const struct wrep_write *w)
 {
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
 	const struct wrep_handle *handle = w->op->handle;
-	struct wrep_db *db = w->file->db;
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
+	struct side side = {.db = w->file->db, .fd = -1};
+	struct wrep_db *base;
+	enum wrep_kind kind;
+	int rc = 0;
 
-	if (!handle || !handle->has_joined) /* constant since the open */
+	if (w->off || !handle || !wrep_opens_as_sqlite(handle->flags))
 		return 0;
-	LOCK_SCOPE(db->lock);
-
-	if (handle->is_sqlite || handle->opened_version != db->state.version ||
-	    !db->state.sum.page_count)
-		return 0;
-	/* Without locks and a journal, SQLite may begin by spilling any page but the first. */
-	if (w->len <= db->state.sum.page_size && (w->len || w->off) &&
-	    (w->off || handle->writes || wrep_journal_is_hot(db) ||
-	     wrep_writer_may_be_sqlite(db, w) ||
-	     host->has_lock(ctx, w->op->tid, host->number_of(ctx, w->file), &shared, true)))
-		return 0;
-	return refuse(db, "the program's open has applied that file to the old database; copy both "
-			  "again, the database first");
+	base = base_of(side.db->w, w->file->name, &kind);
+	if (base && may_join(base) && !inspect(&side, kind) && side.fd >= 0) {
+		close(side.fd);
+		rc = refuse(
+			base,
+			"a program with SQLite's open flags overwrites that file; copy both with cp");
+	}
+	wrep_db_unref(base);
+	return rc;
 }
 
 int wrep_pair_before_truncate(const struct wrep_write *w)
 {
-	return w->off ? 0 : admit_overwrite(w);
+	return admit_overwrite(w);
 }
 
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	const int rc = open_by_any_name(f, flags, op);
 
-	note_join(op);
 	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
 		return rc;
 	return for_sqlite(join(f->db, op));

@@ -35,7 +35,7 @@ static bool is_promoted(struct wrep_file *f, const char *to)
 	enum wrep_kind kind;
 	struct stat st;
 
-	if (!w->config.replicates_files || !wrep_names_split(to, &kind, base) ||
+	if (!wrep_name_replicates_bytes(w, to) || !wrep_names_split(to, &kind, base) ||
 	    wrep_name_is_reserved(w, to) ||
 	    (wrep_name_is_for_local(w, to) && wrep_name_may_be_local(w, to)))
 		return false;

@@ -24,6 +24,7 @@
 #include "requests.h"
 #include "sqlite/names.h"
 #include "txn/abort.h"
+#include "txn/joined.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
@@ -172,7 +173,9 @@ static int try_write(const struct wrep_write *w)
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	rc = wrep_unseen_change(db, w, ops_with(w)->write);
+	rc = wrep_joined_admit(db, w);
+	if (!rc)
+		rc = wrep_unseen_change(db, w, ops_with(w)->write);
 	wrep_txn_unlock(db);
 	return rc;
 }
@@ -185,7 +188,9 @@ static int try_truncate(const struct wrep_write *w)
 	if (!w->op->handle) /* truncate(2) commits */
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	rc = ops_with(w)->truncate(db, w);
+	rc = wrep_joined_admit(db, w);
+	if (!rc)
+		rc = ops_with(w)->truncate(db, w);
 	wrep_txn_unlock(db);
 	return rc;
 }

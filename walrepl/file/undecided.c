@@ -160,11 +160,13 @@ bool wrep_side_opener_may_be_sqlite(struct wrep *w, const char *name, int flags)
 
 static struct wrep_kind_facts facts_of(struct wrep *w, const char *name, enum wrep_kind_event event)
 {
+	const bool replicates = wrep_name_replicates_bytes(w, name);
+
 	return (struct wrep_kind_facts){.kind = WREP_IS_UNDECIDED,
 					.event = event,
-					.replicates_files = w->config.replicates_files,
+					.replicates_files = replicates,
 					.name = name,
-					.has_free_name = is_free(w, name),
+					.has_free_name = replicates && is_free(w, name),
 					.must_be_local = wrep_name_is_for_local(w, name)};
 }
 
@@ -173,6 +175,17 @@ static bool may_be_database(struct wrep *w, const char *name)
 	const struct wrep_kind_facts facts = facts_of(w, name, WREP_ON_SIDE_FILE);
 
 	return wrep_kind_decide(&facts) == WREP_IS_DATABASE;
+}
+
+/* A connection whose database was removed may write a side file too. */
+static bool copies_side_file(const struct wrep_write *change, const char *name)
+{
+	const struct wrep_handle *handle = change->op->handle;
+	struct wrep *w = change->file->w;
+
+	return handle && wrep_plain_begins_side_file(w, change) && is_free(w, name) &&
+	       !(wrep_names_is_side(name) &&
+		 wrep_side_opener_may_be_sqlite(w, name, handle->flags));
 }
 
 enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change)
@@ -185,6 +198,8 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change)
 	if (!wrep_local_name(change->file, name)) /* nobody else will ever see it */
 		return WREP_IS_LOCAL;
 	facts = facts_of(w, name, WREP_ON_WRITE);
+	if (!facts.replicates_files && copies_side_file(change, name))
+		facts.replicates_files = facts.has_free_name = true;
 	facts.may_be_local = wrep_name_is_local(w, name);
 	facts.is_short = change->bytes && !change->off && change->len < MIN_PAGE_BYTES;
 	kind = wrep_kind_of_first_write(w, change, facts);

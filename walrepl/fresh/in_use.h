@@ -15,7 +15,8 @@ enum wrep_use_question { WREP_QUESTION_OPEN, WREP_QUESTION_COPYING };
 
 /* Returns WREP_PENDING, -ENOMEM or -ENOTCONN. `op` ends with 0 if no other node has it open. Otherwise there is a log line, and -EPERM
  * (-EBUSY for a copy) if it is still open at `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer.
- * The copy of such a node counts as killed instead, or a minority could keep a database closed. No lock held. */
+ * For a copy that ends with 0, or a minority could keep a database closed: the join then fails the copier (txn/joined.h).
+ * No lock held. */
 int wrep_in_use_ask(struct wrep_db *db, enum wrep_use_question question, uint64_t late_ms,
 		    struct wrep_op *op);
 /* One of the three messages has arrived. [raftlog's thread] */

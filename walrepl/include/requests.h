@@ -98,11 +98,12 @@ struct wrep_request {
 	bool (*has_signal)(struct wrep_request *request);
 	pid_t tid;	     /* the thread that asks; 0: not known */
 	uint64_t arrived_ms; /* by rlog_clock_ms() */
-	/* An attempt may set the next three. */
+	/* An attempt may set the next four. */
 	unsigned waits_ms; /* after -EROFS, from the arrival on; 0: that result is final */
 	unsigned
 		catch_up_ms; /* for a node that makes no progress in catching up; 0: the commit timeout */
 	bool reads_names; /* that time counts from the last progress, also if the request came later */
+	bool joins_for_sqlite; /* a failure becomes EISDIR, or SQLite would open the file for reading */
 	struct wrep_wait wait;
 	/* Private to walrepl/file/stale_name.c. */
 	const char *found_as[WREP_SUBJECT_COUNT];

@@ -152,6 +152,7 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 struct wrep_precondition {
 	bool is_set;
 	bool has_long_names; /* paths may grow to WREP_PATH_MAX, not only to WREP_SHORT_PATH_MAX */
+	bool is_played;	     /* a join removes this side file; needs `has_long_names` */
 	/* UNLINK, RMDIR, RENAME: the entry's file or directory has this name in this directory. */
 	uint64_t source_dir;
 	char source_name[256];
@@ -191,7 +192,6 @@ struct wrep_handle {
 	bool uploads;		/* it has written the file as a regular one */
 	bool writes_bytes;	/* it is counted as a writer that cannot be SQLite */
 	bool began_journal; /* it has written the header of a -journal */
-	bool has_joined;    /* its open has played a copied -journal or -wal */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
@@ -199,6 +199,7 @@ struct wrep_handle {
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
+	uint32_t joins;	  /* of the file, at the open (txn/joined.h) */
 	uint64_t opened_version; /* of the database, at the open */
 	uint64_t written_ns;	 /* when its uncommitted or lost writes began; 0 after LOCK_UN */
 	struct wrep_process_watch watch;

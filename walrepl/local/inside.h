@@ -38,7 +38,7 @@ struct wrep_orphan {
 	uint64_t played_id, played_version; /* of the database, after that COMMIT */
 	struct wrep_late_side late;	    /* if `is_late` */
 	bool is_in_overlay;		    /* the database's next COMMIT contains it */
-	bool is_late;			    /* it came after its database */
+	bool is_late;			    /* a further copy of its database must respect it */
 	bool is_doubted;		    /* it waits again, unchanged since it was played */
 	bool looks_empty;		    /* while it is PLAYED */
 };

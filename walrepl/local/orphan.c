@@ -13,9 +13,12 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "closes.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/sides.h"
 #include "db/table.h"
+#include "durable.h"
 #include "local/inside.h"
 #include "pages/playback.h"
 #include "scope.h"
@@ -24,6 +27,8 @@
 #include "whole.h"
 
 #define PLAYED_MS 2000 /* a played file shows its content so long, for a copier that checks it */
+#define CAME_WITHOUT "a database has come without the side file that was copied here"
+#define REMEDY "if rows are missing, copy both files again on one node"
 
 static const enum wrep_kind sides[] = {WREP_JOURNAL, WREP_WAL, WREP_SHM}; /* in SQLite's order */
 #define SIDES (sizeof sides / sizeof sides[0])
@@ -58,36 +63,47 @@ static bool is_played_late(const struct wrep_local *one)
 	return is_in(one, WREP_ORPHAN_PLAYED) && one->orphan.is_late;
 }
 
-/* Has a copy replaced the database that the late file `one` was played into? */
-static bool is_overwritten(const struct wrep_local *one, const struct wrep_db *db)
-	REQUIRES(db->lock)
+/* Is it certain that no copy has replaced the database since `one` was played into it? Only its last commit is known. */
+static bool is_contained(const struct wrep_local *one, const struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (!is_played_late(one) || db->state.sum.sum == one->orphan.late.sum_after)
-		return false;
-	if (db->id != one->orphan.played_id)
-		return db->state.sum.page_count;
-	return db->state.is_copy || !wrep_db_holds_database(db);
+	return db->state.sum.sum == one->orphan.late.sum_after ||
+	       (db->id == one->orphan.played_id && wrep_db_holds_database(db) &&
+		!db->state.is_copy && db->state.version == one->orphan.played_version + 1);
 }
 
-/* Removes a side file of `db`. Another node cannot refuse a copy for the sake of this file, so its content is then saved. */
-static void retire(struct wrep_locals *l, struct wrep_local *one, const struct wrep_db *db)
-	REQUIRES(l->lock) REQUIRES(db->lock)
+/* Another node cannot refuse a copy for the sake of a file that only this one has. So its content outlives its name. */
+static void save(struct wrep_locals *l, const struct wrep_local *one, const char *why)
+	REQUIRES(l->lock)
 {
 	const int dir_fd = l->w->config.state_fd;
 	char saved[NOTE_NAME_SIZE];
 
-	if (is_overwritten(one, db)) {
-		(void)snprintf(saved, sizeof saved, "overwritten-%" PRIu64 "-%s",
-			       one->orphan.played_index, one->orphan.backing);
-		const bool is_saved =
-			!linkat(dir_fd, one->orphan.backing, dir_fd, saved, 0) || errno == EEXIST;
+	(void)snprintf(saved, sizeof saved, "overwritten-%" PRIu64 "-%s", one->orphan.index,
+		       one->orphan.backing);
+	const bool is_saved =
+		(!linkat(dir_fd, one->orphan.backing, dir_fd, saved, 0) || errno == EEXIST) &&
+		!rlog_sync_parent(dir_fd, saved);
 
-		wrep_logf(l->w, 'W',
-			  "a database was replaced without the side file that was copied here: if "
-			  "they belong together, copy both again on one node name=%s saved=%s%s",
-			  one->path, is_saved ? ".dqlitefs/" : "", is_saved ? saved : "no");
-	}
+	wrep_logf(l->w, 'W', "%s: " REMEDY " name=%s saved=%s%s", why, one->path,
+		  is_saved ? ".dqlitefs/" : "", is_saved ? saved : "no");
+}
+
+/* Removes a side file of `db`. `is_used`: an application opens `db`, which ends the file on a local disk too. */
+static void retire(struct wrep_locals *l, struct wrep_local *one, const struct wrep_db *db,
+		   bool is_used) REQUIRES(l->lock) REQUIRES(db->lock)
+{
+	if (is_played_late(one) && !is_contained(one, db))
+		save(l, one,
+		     "another copy may have replaced the database that a side file was applied to");
+	else if (is_played_late(one) && !is_used && db->state.is_copy)
+		save(l, one,
+		     "a side file was applied, and a further copy of its database will lack it");
 	wrep_local_take_out(l, one);
+}
+
+static int holds(int fd, enum wrep_kind kind)
+{
+	return kind == WREP_WAL ? wrep_playback_wal_holds(fd) : wrep_playback_journal_holds(fd);
 }
 
 /* Does it hold a transaction? A file that cannot be read may. */
@@ -100,8 +116,7 @@ static bool has_transaction(struct wrep_locals *l, struct wrep_local *one, enum 
 		return false;
 	if (wrep_local_pin(l, one))
 		return true;
-	rc = kind == WREP_WAL ? wrep_playback_wal_holds(one->file->fd)
-			      : wrep_playback_journal_holds(one->file->fd);
+	rc = holds(one->file->fd, kind);
 	wrep_local_unpin(l, one);
 	return rc != 0;
 }
@@ -259,6 +274,33 @@ static void take_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind 
 		wrep_local_take_out(l, one);
 }
 
+/* Such a file stays where it is if its database comes in another way. */
+static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
+{
+	char name[WREP_FILE_NAME_SIZE];
+
+	if (kind == WREP_SHM || wrep_has_namesakes(l->w))
+		return;
+	wrep_names_file(db, kind, name);
+	AUTO_CLOSE const int fd =
+		openat(l->fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+	if (fd >= 0 && holds(fd, kind) > 0)
+		wrep_logf(l->w, 'W', CAME_WITHOUT ": " REMEDY " name=%s saved=%s", name,
+			  fsync(fd) ? "no" : ".dqlitefs/local/");
+}
+
+/* The database has come without this file. The close of an unfinished copy fails. */
+static void abandon(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
+	REQUIRES(l->lock)
+{
+	if (is_pending(one) && has_transaction(l, one, kind))
+		save(l, one, CAME_WITHOUT);
+	if (is_in(one, WREP_ORPHAN_WRITING) && kind != WREP_SHM)
+		wrep_local_set_state(l, one, WREP_ORPHAN_BROKEN);
+	wrep_local_take_out(l, one);
+}
+
 void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy)
 {
 	struct wrep_locals *l = w->locals;
@@ -269,9 +311,11 @@ void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_c
 
 		if (!one && is_copy)
 			take_ordinary(l, db, sides[i]);
-		else if (one && index > one->orphan.index && !(is_copy && is_pending(one)) &&
+		else if (!one)
+			report_ordinary(l, db, sides[i]);
+		else if (index > one->orphan.index && !(is_copy && is_pending(one)) &&
 			 !is_in(one, WREP_ORPHAN_PLAYED))
-			wrep_local_take_out(l, one);
+			abandon(l, one, sides[i]);
 	}
 }
 
@@ -375,7 +419,7 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 		    db->state.sum.page_count) /* it has nothing to play */
 			wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
 		else
-			retire(l, one, db);
+			retire(l, one, db, wrep_opens_as_sqlite(flags));
 	}
 	return 0;
 }
@@ -541,6 +585,10 @@ static int play(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *d
 	one->orphan.played_bytes = fstat(one->file->fd, &st) < 0 ? 0 : (uint64_t)st.st_size;
 	if (!has_transaction(l, one, kind)) /* its header may come last */
 		one->orphan.played_bytes = 0;
+	if (!one->orphan.is_late && one->orphan.played_bytes) {
+		one->orphan.is_late = true;
+		one->orphan.late = (struct wrep_late_side){.sum_before = sum_of(db)};
+	}
 	one->orphan.late.bytes = one->orphan.is_late ? one->orphan.played_bytes : 0;
 	one->orphan.late.hash = hash_of(one->file->fd, one->orphan.late.bytes);
 	one->orphan.played_index = 0;
@@ -697,7 +745,7 @@ static bool remove_played(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->
 	    db->local.index < one->orphan.played_index &&
 	    db->state.index <= one->orphan.played_index)
 		return false;
-	retire(l, one, db);
+	retire(l, one, db, false);
 	return true;
 }
 
@@ -729,8 +777,9 @@ static void retire_if_outdated(struct wrep_locals *l, struct wrep_local *one, st
 	if (db->id == one->orphan.played_id
 		    ? db->local.foreign_version > one->orphan.played_version
 		    : db->local.foreign_version && db->state.index > one->orphan.played_index &&
-			      is_overwritten(one, db))
-		retire(l, one, db);
+			      is_played_late(one) && db->state.sum.page_count &&
+			      !is_contained(one, db))
+		retire(l, one, db, false);
 }
 
 static void tidy(struct wrep_locals *l, struct wrep_local *one)

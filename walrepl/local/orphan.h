@@ -2,7 +2,7 @@
  *
  * There are two sources. A removed database *leaves* its side files, as on a local disk. They stay until somebody removes or
  * renames them, or a database of that name begins. And programs *copy* side files. A copier does not have the database open,
- * as SQLite has when it makes a side file. A copy is an orphaned file only below format level 8, or without --files=replicate.
+ * as SQLite has when it makes a side file. A copy is an orphaned file only below format level 8.
  * Otherwise it is replicated (file/pair.h).
  *
  * A copied directory becomes what it would be on a local disk, in whatever order its files come. The content of a copied -wal
@@ -18,9 +18,10 @@
  * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
  * mixed with a database to which it does not belong. The daemon log names the remedy.
  *
- * A side file that came after its database is *late*. If another copy of the database follows, the file may belong to either.
+ * A played file with a transaction is *late* for the next copy of the database, and may belong to either copy.
  * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other
- * copy is refused, also after a restart. Another node cannot know the file: after its copy, this node saves it and warns.
+ * copy is refused, also after a restart. Another node cannot know the file: this node saves it and warns,
+ * unless it knows that SQLite has used the database with it.
  *
  * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
  * database that something was played into has the time of that commit, and the played file has none (1970). For tools that
@@ -96,7 +97,7 @@ void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
 bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
 /* The daemon makes the database's own -wal and -shm, so the played ones go at once. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
-/* Played files begin to look empty, and go when another node has written their database. [snapshotter] */
+/* Played files begin to look empty, and go when another node has written their database. No lock held. */
 void wrep_orphans_tidy(struct wrep *w);
 
 #endif

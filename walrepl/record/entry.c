@@ -53,7 +53,7 @@
  *
  *   A CREATE, UNLINK, MKDIR, RMDIR, RENAME or XATTR with a precondition is an envelope of the same type, in version 6:
  *                2: u16 source_len | 4: u16 xattr_flags (1: it is absent, 2: it is present)
- *                6: u16 has_long_names, 0 below level 8 | 8: u64 version_below
+ *                6: u8 has_long_names | 7: u8 is_played; both 0 below level 8 | 8: u64 version_below
  *               16: u64 source_dir | 24: u64 target_dir | 32: u64 replaced_dir
  *               40: source_name, without a NUL, and behind that the entry as drawn above, to the end
  *
@@ -319,7 +319,8 @@ static struct rlog_buf *encode_envelope(const struct wrep_precondition *c,
 	buf->data[1] = ENTRY_VERSION_PRECONDITION;
 	rlog_put16(buf->data + 2, (uint16_t)source_len);
 	rlog_put16(buf->data + 4, (uint16_t)c->xattr_flags);
-	rlog_put16(buf->data + 6, c->has_long_names);
+	buf->data[6] = c->has_long_names;
+	buf->data[7] = c->is_played;
 	rlog_put64(buf->data + 8, c->version_below);
 	rlog_put64(buf->data + 16, c->source_dir);
 	rlog_put64(buf->data + 24, c->target_dir);
@@ -755,6 +756,7 @@ static bool suits(const struct wrep_precondition *c, enum wrep_entry_type type)
 	return (has_source || has_target || xattr_flags) &&
 	       has_source == (c->source_name[0] != 0) && (has_source || !c->source_dir) &&
 	       (has_target || !c->target_dir) && (has_version || !c->version_below) &&
+	       (c->version_below || !c->is_played) &&
 	       (type == WREP_ENTRY_RENAME || !c->replaced_dir) && !(c->xattr_flags & ~xattr_flags);
 }
 
@@ -766,11 +768,12 @@ static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 
 	if (len < head || source_len >= sizeof c->source_name || memchr(source, '\0', source_len) ||
 	    memchr(source, '/', source_len) || decode(p + head, len - head, out) != 0 ||
-	    p[head] != p[0] || rlog_get16(p + 6) > 1)
+	    p[head] != p[0] || p[6] > 1 || p[7] > p[6])
 		return -EBADMSG;
 	c->is_set = true;
 	c->xattr_flags = rlog_get16(p + 4);
-	c->has_long_names = rlog_get16(p + 6);
+	c->has_long_names = p[6];
+	c->is_played = p[7];
 	c->version_below = rlog_get64(p + 8);
 	c->source_dir = rlog_get64(p + 16);
 	c->target_dir = rlog_get64(p + 24);

@@ -761,7 +761,8 @@ static void keep_house(struct wrep *w)
 static void *snapshotter_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
-	bool has_reported = wrep_has_namesakes(k->w); /* then the start has found all such files */
+	/* With namesakes, the start has found all such files. */
+	bool has_reported = wrep_has_namesakes(k->w) || !k->w->config.replicates_files;
 	bool has_more;
 
 	prctl(PR_SET_NAME, "snapshotter");

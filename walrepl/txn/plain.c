@@ -12,6 +12,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/naming.h"
 #include "db/permission.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -22,6 +23,7 @@
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/inside.h"
+#include "txn/joined.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
@@ -128,11 +130,17 @@ void wrep_kept_attr_end(struct wrep_db *db)
 
 /* ---- the kind of a file ------------------------------------------------------------------------- */
 
-/* It has no content, and no SQLite is about to give it some. db->lock held. */
-static bool is_open_to_all(const struct wrep_db *db) REQUIRES(db->lock)
+bool wrep_plain_begins_side_file(struct wrep *w, const struct wrep_write *change)
 {
-	return db->w->config.replicates_files && !db->state.sum.page_count && !db->txn.kind &&
-	       !db->pending;
+	return wrep_has_namesakes(w) &&
+	       wrep_first_bytes(change->bytes, change->len, change->off) == WREP_CONTENT_SIDE_FILE;
+}
+
+/* It has no content, and no SQLite is about to give it some. `w` may be NULL. */
+static bool is_open_to_all(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	return !db->state.sum.page_count && !db->txn.kind && !db->pending &&
+	       (wrep_db_replicates_bytes(db) || (w && wrep_plain_begins_side_file(db->w, w)));
 }
 
 /* It was removed, and is its holders' alone. db->lock held. */
@@ -179,16 +187,16 @@ bool wrep_plain_takes(const struct wrep_write *w)
 	struct wrep_db *db = w->file->db;
 
 	if (wrep_db_is_plain(db) || db->txn.is_promoted ||
-	    (is_removed(w->file) && is_open_to_all(db)))
+	    (is_removed(w->file) && is_open_to_all(db, w)))
 		return true;
 	if (db->state.is_copy)
 		return wrep_upload_continues(db, w);
-	if (!is_open_to_all(db) || !(w->len || w->off || (may_hide_commit(db) && !db->capture)))
+	if (!is_open_to_all(db, w) || !(w->len || w->off || (may_hide_commit(db) && !db->capture)))
 		return false;
 	const struct wrep_kind_facts facts = {
 		.kind = WREP_IS_EMPTY,
 		.event = wrep_journal_is_hot(db) ? WREP_ON_SIDE_FILE : WREP_ON_WRITE,
-		.replicates_files = db->w->config.replicates_files,
+		.replicates_files = true,
 		.is_upload =
 			writes_header(w) && !wrep_journal_is_hot(db) && wrep_upload_begins(db, w),
 	};
@@ -199,7 +207,7 @@ bool wrep_plain_takes(const struct wrep_write *w)
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags)
 {
 	return wrep_db_is_plain(db) || db->txn.is_promoted ||
-	       ((flags & O_TRUNC) && is_open_to_all(db));
+	       ((flags & O_TRUNC) && is_open_to_all(db, NULL));
 }
 
 /* An SQLite takes the file for its database, which its header does not say: it is encrypted. Of its transactions nothing
@@ -365,6 +373,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 
 	if (db->names.is_removal_late && (!w->op->handle || w->op->handle->may_be_late))
 		return -ESTALE;
+	if (wrep_joined_bars(db, w->op->handle))
+		return wrep_joined_refuse(db);
 	if (is_removed(f))
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)

@@ -84,4 +84,7 @@ bool wrep_plain_settle(struct wrep_db *db);
 /* Commit what has waited for long enough. No lock held. */
 void wrep_plain_tick(struct wrep *w);
 
+/* Does `change` begin the copy of a side file? That is replicated under any name and any --files, as a database is. */
+bool wrep_plain_begins_side_file(struct wrep *w, const struct wrep_write *change);
+
 #endif

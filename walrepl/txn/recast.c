@@ -131,8 +131,8 @@ bool wrep_recast_refused_copy(struct wrep_commit *c)
 	bool is_copy;
 
 	pthread_mutex_lock(&db->lock);
-	is_copy = c->mode == WREP_COMMIT_REPLACE && db->w->config.replicates_files &&
-		  db->txn.state == WREP_TXN_COMMITTING && db->txn.write_count && !db->txn.strays;
+	is_copy = c->mode == WREP_COMMIT_REPLACE && db->txn.state == WREP_TXN_COMMITTING &&
+		  db->txn.write_count && !db->txn.strays;
 	if (is_copy) {
 		wrep_txn_enter(db, WREP_TXN_WRITING);
 		wrep_commit_detach(db);

@@ -196,7 +196,7 @@ static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 	struct wrep_kind_facts facts = {
 		.kind = copies ? WREP_IS_COPY : WREP_IS_REGULAR,
 		.event = WREP_ON_COMMIT,
-		.replicates_files = db->w->config.replicates_files,
+		.replicates_files = wrep_db_replicates_bytes(db),
 		.has_failed = t->failed,
 	};
 

@@ -723,6 +723,8 @@ bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *resul
 	}
 	forget_condition(request);
 	assert(*result != WREP_AGAIN && *result != WREP_OUTDATED);
+	if (request->joins_for_sqlite && *result && *result != -ESTALE && *result != -EINTR)
+		*result = -EISDIR;
 	return false;
 }
 

@@ -71,6 +71,11 @@ static bool has_dot_lock(const struct wrep_db *db)
 	return fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
+static bool may_lock_otherwise(const struct wrep_db *db, enum wrep_hold lock)
+{
+	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db);
+}
+
 /* Has SQLite committed since this possible connection was opened? Its change counter may then be too low (outdated.h). */
 static bool may_be_outdated(const struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock)
@@ -133,7 +138,7 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 	if ((wrep_opens_as_sqlite(w->op->handle->flags) || lock == WREP_HOLD_MUTEX) &&
 	    !wrep_journal_is_hot(db) && begins_copy(w))
 		return false;
-	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db);
+	return may_lock_otherwise(db, lock);
 }
 
 static enum wrep_hold lock_of(const struct wrep_db *db, const struct wrep_write *w)
@@ -147,6 +152,13 @@ bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w)
 
 	return handle && (handle->flags & O_ACCMODE) != O_WRONLY && !(handle->flags & O_APPEND) &&
 	       (handle->is_sqlite || looks_like_sqlite(db, w, lock_of(db, w)));
+}
+
+bool wrep_writer_may_hold_lock(struct wrep_db *db, const struct wrep_write *w)
+{
+	const enum wrep_hold lock = lock_of(db, w);
+
+	return wrep_hold_is_exclusive(lock) || may_lock_otherwise(db, lock);
 }
 
 /* 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a transaction without a journal. */

@@ -25,6 +25,8 @@ struct wrep_write {
  *   WREP_AGAIN    an earlier transaction commits first; or it is a copy, and others have the database open
  *   -EBUSY        they have not closed it; -EROFS: this node may not write; WREP_LOCK_UNKNOWN; -errno */
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* Does the writer hold a write lock in one of SQLite's styles, or can its locks not be seen? */
+bool wrep_writer_may_hold_lock(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* Might wrep_writer_admit() take the request for SQLite's, without a hot journal? */
 bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* Looks the lock of a process that hides its descriptors up in the list of all locks. Reading that list can take seconds,

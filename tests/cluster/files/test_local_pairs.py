@@ -1,10 +1,10 @@
-"""Below format level 8, and without --files=replicate, a side file between two copies may belong to either."""
+"""Below format level 8, a side file between two copies may belong to either."""
 
 import contextlib
 import sqlite3
 
 import pytest
-from harness import Cluster, run, until
+from harness import Cluster, run, sql, until
 
 
 def versions(path):
@@ -26,6 +26,8 @@ def versions(path):
 # The files in the order of their copies, and the rows afterwards. "!": that copy fails. "rm": the -wal is removed.
 CASES = {
     "1 2-wal 1": "12",
+    "2-wal 1 1": "12",
+    "2-wal 1 4-wal 123": "1234",
     "1 2-wal 1 2-wal 1 23-wal": "123",
     "1 2-wal 23-wal 1": "123",
     "1 2-wal 4-wal 123": "1234",
@@ -37,12 +39,8 @@ CASES = {
 TOOLS = {"cp": ["cp"], "new": ["cp", "--remove-destination"], "rsync": ["rsync", "-I"]}
 
 
-@pytest.mark.parametrize("mode", ["level 7", "local files"])
-def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace, mode):
-    if mode == "level 7":
-        cluster = Cluster(workspace, 2).start(hold=7)
-    else:
-        cluster = Cluster(workspace, 2, ["--files=local"]).start()
+def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace):
+    cluster = Cluster(workspace, 2).start(hold=7)
     here, there = cluster.leader(), cluster.followers()[0]
     files, source = versions(workspace.base / "source.db"), workspace.base / "file"
     for tool, command in TOOLS.items():
@@ -69,7 +67,7 @@ def rows(node, db):
 
 @pytest.mark.parametrize(("size", "end"), [(1, "stop"), (3, "kill9")])
 def test_played_wal_outlasts_a_restart(workspace, size, end):
-    cluster = Cluster(workspace, size, ["--files=local"]).start()
+    cluster = Cluster(workspace, size).start(hold=7)
     node, files = cluster.leader(), versions(workspace.base / "source.db")
     for db, wal in (("equal.db", "2-wal"), ("changed.db", "4-wal"), ("used.db", "2-wal")):
         node.path(db).write_bytes(files["1"])
@@ -99,3 +97,28 @@ def test_wal_is_saved_if_another_node_replaces_its_database(workspace):
         until("the warning", lambda tool=tool: f"name={tool}.db-wal saved=.dqlitefs/" in here.log_text())
         assert rows(here, f"{tool}.db") == "123"
     assert [path.read_bytes() for path in here.data.glob("**/overwritten-*")] == [files["4-wal"]] * len(TOOLS)
+
+
+def test_wal_never_leaves_its_node_unreported(workspace):
+    cluster = Cluster(workspace, 2).start(hold=7)
+    here, there = cluster.leader(), cluster.followers()[0]
+    files = versions(workspace.base / "source.db")
+    for db in ("alone.db", "alone", "first.db"):
+        here.path(f"{db}-wal").write_bytes(files["2-wal"])
+    for db in ("first.db", "read.db", "written.db"):
+        here.path(db).write_bytes(files["1"])
+    for db in ("read.db", "written.db"):
+        here.path(f"{db}-wal").write_bytes(files["2-wal"])
+    here.path("read.db").open("r+b").close()
+    names = ["alone.db", "alone", "first.db", "read.db", "written.db"]
+    for db in names:
+        there.path(db).write_bytes(files["1"])
+    sql(there, "written.db", "INSERT INTO t VALUES(9)", busy_ms=20000)
+    for db in names:
+        until(f"the warning of {db}", lambda db=db: f"name={db}-wal saved=.dqlitefs/" in here.log_text())
+    saved = [*here.data.glob("**/overwritten-*"), *here.data.glob("**/local/alone-wal")]
+    assert [path.read_bytes() for path in saved] == [files["2-wal"]] * len(names)
+    with pytest.raises(OSError, match="output error"), here.path("open.db-wal").open("wb") as file:
+        file.write(files["2-wal"])
+        there.path("open.db").write_bytes(files["1"])
+        until("the database", here.path("open.db").exists)

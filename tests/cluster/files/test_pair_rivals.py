@@ -3,6 +3,7 @@
 import contextlib
 import os
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import test_pairs
@@ -15,6 +16,15 @@ places = test_pairs.places
 def connect(directory, access="rwc"):
     uri = f"file:{directory}/x.db?mode={access}"
     return contextlib.closing(sqlite3.connect(uri, uri=True, timeout=20, isolation_level=None))
+
+
+@contextlib.contextmanager
+def paused(node):
+    node.pause()
+    try:
+        yield
+    finally:
+        node.resume()
 
 
 def test_links_to_a_database_with_different_wals_are_not_mixed(places, workspace):
@@ -106,28 +116,94 @@ def test_unseen_reader_on_a_read_only_mount_does_not_keep_the_copied_wal(workspa
         assert run(["unshare", "--mount", "sh", "-c", script]).out.strip() == "1,2,3"
 
 
-@pytest.mark.parametrize(("truncates", "chunk"), [(True, 65536), (False, 65536), (False, 4096)])
-def test_copier_with_sqlites_flags_cannot_overwrite_what_its_open_has_joined(places, workspace, truncates, chunk):
-    pair = make_pair(workspace)
+def open_as_sqlite(path):
+    return open(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "r+b", 0)
 
-    def copy(name):
-        with open(os.open(places[0] / name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "r+b", 0) as file:
-            if truncates:
-                file.truncate(0)
-            for offset in range(0, len(pair[name]), chunk):
-                file.write(pair[name][offset : offset + chunk])
 
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_copier_with_sqlites_flags_cannot_overwrite_a_side_file(places, workspace, mode):
+    pair, name = make_pair(workspace, mode), "x.db-wal" if mode == "wal" else "x.db-journal"
     put(places[0], pair)
-    copy("x.db-wal")
-    with pytest.raises(OSError, match="busy"):
-        copy("x.db")
-    assert rows(places[1]) == "1,2"
+    with open_as_sqlite(places[0] / name) as file:
+        with pytest.raises(OSError, match="busy"):
+            file.truncate(0)
+        with pytest.raises(OSError, match="busy"):
+            file.write(pair[name])
+    assert files(places[1]) == pair
 
 
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_copier_with_sqlites_flags_cannot_overwrite_what_its_open_has_joined(places, workspace, mode):
+    pair = make_pair(workspace, mode)
+    content = pair["x.db"]
+    put(places[0], pair)
+    for place in (places[0], places[0], places[1]):
+        with open_as_sqlite(place / "x.db") as file:
+            counter = (int.from_bytes(file.read(28)[24:], "big") + 1).to_bytes(4, "big")
+            like_commit = content[:24] + counter + content[28:4096]
+            for offset, part in ((4096, content[4096:8192]), (0, like_commit), (0, content[:4096]), (0, content)):
+                with pytest.raises(OSError, match="busy"):
+                    os.pwrite(file.fileno(), part, offset)
+            with pytest.raises(OSError, match="busy"):
+                file.truncate(0)
+    assert rows(places[2]) == "1,2"
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
 @pytest.mark.parametrize("journal", ["off", "delete"])
 @pytest.mark.parametrize("options", ["", "&nolock=1", "&vfs=unix-dotfile"])
-def test_connection_that_has_joined_a_pair_may_write(places, workspace, options, journal):
-    put(places[0], make_pair(workspace, "delete"))
-    with connect(places[0], f"rw{options}") as writer:
-        writer.executescript(f"PRAGMA journal_mode={journal}; PRAGMA cache_size=1; UPDATE t SET x = 7")
+def test_connection_that_has_joined_a_pair_may_write(places, workspace, options, journal, mode):
+    def write():
+        with connect(places[0], f"rw{options}") as writer:
+            if options and mode == "wal":
+                writer.execute("PRAGMA locking_mode=EXCLUSIVE")
+            writer.executescript(f"PRAGMA journal_mode={journal}; PRAGMA cache_size=1; UPDATE t SET x = 7")
+
+    if (options, mode) == ("&nolock=1", "wal"):
+        options = "&vfs=unix-none"  # nolock=1 opens no database in WAL mode
+    put(places[0], make_pair(workspace, mode))
+    if (options, journal) == ("&nolock=1", "off"):  # nothing tells it from a copier
+        with pytest.raises(sqlite3.OperationalError, match="I/O error"):
+            write()
+        ok("sqlite3", places[0] / "x.db", ".timeout 20000", "VACUUM")
+    write()
     assert rows(places[1]) == "7,7"
+
+
+def test_copies_on_a_silent_node_fail_after_a_join(workspace):
+    cluster = Cluster(workspace, 3).start()
+    leader, silent, pair = cluster.leader(), cluster.followers()[0], make_pair(workspace)
+    cases = {"half": ("x.db-wal", 9000), "unsynced": ("x.db-wal", None), "database": ("x.db", 0)}
+    copiers, succeeded = {}, []
+    for case, (name, _) in cases.items():
+        silent.path(case).mkdir()
+        put(silent.path(case), pair if name == "x.db" else {"x.db": pair["x.db"]})
+    for case, (name, end) in cases.items():
+        copiers[case] = open(os.open(silent.path(case) / name, os.O_WRONLY | os.O_CREAT), "wb", 0)
+        copiers[case].write(pair[name][:end])
+    os.fsync(copiers["half"].fileno())
+    with paused(silent), ThreadPoolExecutor() as pool:
+        list(pool.map(rows, map(leader.path, cases)))
+    cluster.wait_caught_up()
+    for case, (name, _) in cases.items():
+        with contextlib.suppress(OSError):
+            with copiers[case] as file:
+                file.write(pair[name][file.tell() :])
+            succeeded.append(case)
+    assert {case: rows(leader.path(case)) for case in succeeded} == dict.fromkeys(succeeded, "1,2")
+    assert rows(leader.path("database")) == "1,2"
+
+
+def test_join_that_gets_no_delegation_leaves_no_read_only_connection(workspace):
+    cluster = Cluster(workspace, 3)
+    cluster.nodes[1].options = [*cluster.nodes[1].options, "--commit-timeout", "1"]
+    leader, hasty, frozen = cluster.start().nodes
+    cluster.have_lead(leader)
+    put(leader.mnt, make_pair(workspace))
+    frozen.pause()  # asking it takes longer than the commit timeout
+    try:
+        with pytest.raises(sqlite3.OperationalError, match="unable to open"):
+            sqlite3.connect(hasty.path("x.db"))
+    finally:
+        frozen.resume()
+    assert rows(leader.mnt) == "1,2"

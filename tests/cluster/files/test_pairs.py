@@ -2,12 +2,14 @@
 
 import contextlib
 import fcntl
+import itertools
 import os
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import PROGRAM, Cluster, Connection, run
+from harness import PROGRAM, Cluster, Connection, run, sql
+from test_archive import Archiver
 
 FILL = "CREATE TABLE t(x, y); INSERT INTO t VALUES(1, zeroblob(30000));"
 MORE = "INSERT INTO t VALUES(2, zeroblob(30000));"
@@ -200,3 +202,46 @@ def test_pair_is_joined_for_a_node_that_gets_no_delegation(workspace, index, opt
     cluster.wait_follows()
     put(leader.mnt, make_pair(workspace, "delete"))
     assert rows(other.mnt) == "1,2"
+
+
+@pytest.mark.parametrize(
+    ("policy", "mode"), [("local", "wal"), pytest.param("refuse", "delete", marks=pytest.mark.soak)]
+)
+def test_pair_is_replicated_although_other_files_are_not(workspace, policy, mode):
+    cluster = Cluster(workspace, 2, [f"--files={policy}"]).start()
+    (here, there), pair, backup = cluster.nodes, make_pair(workspace, mode), workspace.base / "backup.tar"
+    pair.setdefault("x.db-journal", bytes(512))
+    put(workspace.base, pair)
+    suffixes = [name.removeprefix("x.db") for name in pair]
+    orders = [suffixes, ["-wal" if mode == "wal" else "-journal"]]
+    tools = [["cp"], ["cp", "--remove-destination"], ["rsync", "-I"]]
+    names = []
+    for tool, order, ending in itertools.product(tools, orders, [".db", ""]):
+        names.append(f"{len(names)}{ending}")
+        for node, suffix in [*((here, suffix) for suffix in order), (there, "")]:
+            ok(*tool, workspace.base / f"x.db{suffix}", node.path(names[-1] + suffix))
+    ok(PROGRAM, "backup", here.mnt, backup)
+    for is_restored in (False, True):
+        if is_restored:
+            ok(PROGRAM, "restore", "--force", backup, here.mnt)
+        assert {name: sql(there, name, ROWS, busy_ms=20000).strip() for name in names} == dict.fromkeys(names, "1,2")
+        ok("rm", *map(here.path, names[:6]))
+    with pytest.raises(PermissionError) if policy == "refuse" else contextlib.nullcontext():
+        here.path("travel-journal").write_text("no part of a database")
+    assert not there.path("travel-journal").exists()
+
+
+@pytest.mark.parametrize("command", ["backup", "archive"])
+def test_check_of_a_backup_applies_the_side_files(node, workspace, command):
+    pair = make_pair(workspace, "delete")
+    for code, journal in enumerate([pair["x.db-journal"], bytes(512)]):
+        put(node.mnt, {**pair, "x.db-journal": journal})
+        if command == "backup":
+            ok(PROGRAM, command, node.mnt, workspace.base / str(code))
+        else:
+            archiver = Archiver(workspace, node, workspace.base / str(code))
+            archiver.wait_base()
+            archiver.process.terminate()
+            archiver.process.wait(60)
+        result = run([PROGRAM, "restore", "--check", workspace.base / str(code)])
+        assert (result.code, "a problem in x.db" in result.err) == (code, bool(code)), result

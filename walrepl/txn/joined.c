@@ -1,0 +1,85 @@
+/* See joined.h. */
+#include "txn/joined.h"
+
+#include <errno.h>
+#include "base/report.h"
+#include "closes.h"
+#include "db/attach.h"
+#include "db/links.h"
+#include "db/table.h"
+#include "kind/kind.h"
+#include "scope.h"
+#include "sqlite/formats.h"
+#include "txn/side_files.h"
+
+static void overtake(struct wrep_db *db)
+{
+	struct wrep_handle *writer;
+	LOCK_SCOPE(db->lock);
+
+	if (db->state.sum.page_count && !db->state.plain) /* another node has finished the join */
+		return;
+	wrep_db_extra(db)->joined.count++;
+	wrep_db_extra(db)->joined.version = db->state.version;
+	LIST_FOREACH(writer, &db->txn.writers, writers)
+		writer->lost = db->names.has_late_writes = true;
+}
+
+void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id)
+{
+	struct wrep_db *base = wrep_db_by_id(side->w, base_id);
+
+	overtake(wrep_links_follow(side));
+	if (base)
+		overtake(wrep_links_follow(base));
+	wrep_db_unref(base);
+}
+
+/* An open may still find a removed file. */
+bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
+{
+	return handle && db->extra->joined.count &&
+	       (handle->joins != db->extra->joined.count ||
+		(db->life == WREP_REMOVED && db->state.version == db->extra->joined.version));
+}
+
+int wrep_joined_refuse(const struct wrep_db *db)
+{
+	wrep_logf(
+		db->w, 'W',
+		"write refused: an open has applied the side file to its database during this copy; "
+		"copy both files again with cp, or, for SQLite without locks and a journal, run VACUUM in sqlite3 once name=%s",
+		db->name);
+	return -EBUSY;
+}
+
+/* The content of a page proves nothing: a copier may bring that of the next commit. */
+static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_file *wal = db->files[WREP_WAL];
+	const bool leaves_wal_mode =
+		!w->off && w->len >= WREP_DB_HEADER_BYTES && !wrep_page1_is_wal(w->bytes);
+
+	if (w->len > db->state.sum.page_size || (!w->len && !w->off))
+		return false;
+	if (wrep_journal_is_hot(db) || (wal && wal->is_used))
+		return true;
+	if (db->state.wal_mode)
+		return leaves_wal_mode && wrep_writer_may_be_sqlite(db, w);
+	return wrep_writer_may_hold_lock(db, w) && (w->off || wrep_writer_may_be_sqlite(db, w));
+}
+
+/* Once SQLite has committed, it would have consumed the side file on a local disk too. */
+int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	if (!db->extra->joined.count || !handle || handle->is_sqlite || !wrep_db_holds_database(db))
+		return 0;
+	if (!wrep_kind_suspects_sqlite(handle->flags) || handle->uploads)
+		return wrep_joined_bars(db, handle) ? wrep_joined_refuse(db) : 0;
+	if (db->state.version > db->extra->joined.version + 1 ||
+	    !(wrep_opens_as_sqlite(handle->flags) || wrep_joined_bars(db, handle)))
+		return 0;
+	return is_by_sqlite(db, w) ? 0 : wrep_joined_refuse(db);
+}

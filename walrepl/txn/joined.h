@@ -1,0 +1,22 @@
+/* Fails the copies that a join has overtaken (file/pair.h).
+ *
+ * A join cannot wait for a node that does not answer, and a copier with SQLite's flags starts one by opening the old database.
+ * The rest of such a copy would go into a removed side file, or overwrite the pages that were played. So the entry that removes a
+ * played file says so, and every node then refuses these writers.
+ */
+#ifndef WALREPL_TXN_JOINED_H
+#define WALREPL_TXN_JOINED_H
+
+#include "txn/writer.h"
+
+/* Such an entry removes `side`, which is a side file of the file `base_id`, or 0. No lock held. [delivery] */
+void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id);
+/* Has a join overtaken this handle, which may be NULL? */
+bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
+	REQUIRES(db->lock);
+/* Logs the refusal of its write, and returns -EBUSY. */
+int wrep_joined_refuse(const struct wrep_db *db) REQUIRES(db->lock);
+/* Judges a write or a truncation of a database. 0, or as wrep_joined_refuse(). */
+int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+
+#endif
