@@ -1,5 +1,7 @@
 /* See announce.h. The announcing thread finds no regular file, and its CREATE returns the existing one. The kernel locks the
- * directory across both requests and keeps neither answer, so other programs always find the file. */
+ * directory across both requests and keeps neither answer, so other programs always find the file.
+ *
+ * A file that the kernel knows already is only opened. Hiding it would detach its name from descriptors and mounts. */
 #include "ops/announce.h"
 
 #include <fcntl.h>
@@ -8,15 +10,13 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
-#include "mount/numbers.h"
 #include "ops/lookup.h"
 #include "ops/ops.h"
 #include "scope.h"
 
-#define ALIAS_HANDLE 0 /* no real handle has this number */
-
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER; /* no request takes it */
 static _Atomic pid_t announcer;				 /* the thread that holds `turn`, or 0 */
+static _Atomic bool is_creating;			 /* that thread */
 
 /* ---- the calls ---------------------------------------------------------------------------------- */
 
@@ -46,11 +46,34 @@ static bool are_siblings(const char *path, const char *other)
 	return len == basename(other) - other && !memcmp(path, other, (size_t)len);
 }
 
+/* Returns a descriptor or -errno. */
+static int create_or_open(int dir_fd, const char *name)
+{
+	const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
+	struct stat dir, st;
+	int fd;
+
+	is_creating = true;
+	fd = openat(dir_fd, name, flags | O_CREAT | O_EXCL, 0);
+	is_creating = false;
+	if (fd >= 0)
+		return fd;
+	if (errno != EEXIST || fstat(dir_fd, &dir) ||
+	    fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW))
+		return -errno;
+	if (!S_ISREG(st.st_mode) || st.st_dev != dir.st_dev)
+		return -ENOENT;
+	fd = openat(dir_fd, name, flags);
+	return fd < 0 ? -errno : fd;
+}
+
 static int raise_events(int dir_fd, const char *name)
 {
-	AUTO_CLOSE const int fd = openat(dir_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0);
+	AUTO_CLOSE const int fd = create_or_open(dir_fd, name);
 
-	return fd < 0 || fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1) ? -errno : 0;
+	if (fd < 0)
+		return fd;
+	return fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1) ? -errno : 0;
 }
 
 int fsd_announce(int top_fd, const char *const *paths, unsigned count)
@@ -66,7 +89,7 @@ int fsd_announce(int top_fd, const char *const *paths, unsigned count)
 			const int rv =
 				dir_fd < 0 ? dir_fd : raise_events(dir_fd, basename(paths[i]));
 
-			if (rv && rv != -ENOENT && rv != -ENOTDIR && rv != -EEXIST && rv != -ESTALE)
+			if (rv && rv != -ENOENT && rv != -ENOTDIR && rv != -ESTALE)
 				error = rv;
 		} while (++i < count && are_siblings(paths[i - 1], paths[i]));
 	}
@@ -83,21 +106,30 @@ static bool is_announcement(fuse_req_t req)
 	return tid && tid == fuse_req_ctx(req)->pid;
 }
 
-/* The replicated regular file of that name, with a reference; or NULL. */
-static struct wrep_file *find_regular(struct fsd *fs, fuse_ino_t parent, const char *name)
+static bool is_regular(struct wrep_file *file)
+{
+	return file && wrep_file_kind(file) == WREP_DB && wrep_file_is_ordinary(file);
+}
+
+/* The replicated regular file of that name, with a reference. NULL if there is none, or the kernel may know it: CREATE must not
+ * return such a file (core/size.h). */
+static struct fsd_inode *find_unknown(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
 	struct wrep_file *file = NULL;
 	char path[FSD_PATH_SIZE];
+	struct fsd_inode *inode;
+	struct stat st;
 	bool exists;
 
 	wrep_paths_hold(fs->wrep);
 	exists = !fsd_path(fs, parent, name, path) && !wrep_lookup(fs->wrep, path, &file);
 	wrep_paths_let_go(fs->wrep);
-	if (!exists)
-		return NULL;
-	if (wrep_file_kind(file) == WREP_DB && wrep_file_is_ordinary(file))
-		return file;
-	wrep_file_unref(file);
+	inode = exists ? fsd_inode_of(fs, file) : NULL;
+	if (!inode ||
+	    (is_regular(inode->file) && !fsd_inode_attr(inode, &st) && S_ISREG(st.st_mode) &&
+	     st.st_nlink == 1 && !fsd_inode_is_looked_up(fs, inode)))
+		return inode;
+	fsd_inode_unref(fs, inode);
 	return NULL;
 }
 
@@ -106,11 +138,12 @@ void fsd_op_announced_lookup(fuse_req_t req, fuse_ino_t parent, const char *name
 	struct fsd *fs = fsd_of(req);
 	bool hides = false;
 
-	if (is_announcement(req) && fsd_enter_as(fs, req, false)) {
-		struct wrep_file *file = find_regular(fs, parent, name);
+	if (is_announcement(req) && is_creating && fsd_enter_as(fs, req, false)) {
+		struct fsd_inode *inode = find_unknown(fs, parent, name);
 
-		hides = file;
-		wrep_file_unref(file);
+		hides = inode;
+		if (inode)
+			fsd_inode_unref(fs, inode);
 		fsd_leave(fs);
 	}
 	if (hides)
@@ -119,40 +152,23 @@ void fsd_op_announced_lookup(fuse_req_t req, fuse_ino_t parent, const char *name
 		fsd_op_lookup(req, parent, name);
 }
 
-/* A node ID that stands for nothing. The next lookup replaces it. */
-static void reply_alias(struct fsd *fs, fuse_req_t req, struct stat st)
+/* Takes the reference to `inode`. walrepl does not learn of the handle. */
+static void reply_opened(fuse_req_t req, struct fsd_inode *inode, int flags)
 {
-	const struct fuse_entry_param entry = {.ino = fsd_numbers_next(fs->numbers, false),
-					       .attr = st,
-					       .attr_timeout = FSD_KEPT_S};
-	struct fuse_file_info fi = {.fh = ALIAS_HANDLE};
-
-	fsd_fi_set_noflush(&fi, true);
-	fuse_reply_create(req, &entry, &fi);
-}
-
-/* walrepl does not learn of the handle. Returns 0 after a reply, or -errno. */
-static int reply_created(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode, int flags)
-{
+	struct fsd *fs = fsd_of(req);
+	struct fsd_handle *handle = fsd_handle_new(fs, FSD_BY_APPLIER, flags);
 	struct fuse_file_info fi = {0};
-	struct fsd_handle *handle;
-	struct stat st;
 
-	if (fsd_inode_attr(inode, &st) || !S_ISREG(st.st_mode))
-		return -ENOENT;
-	/* CREATE must not return an inode that the kernel knows (core/size.h). */
-	if (fsd_inode_is_looked_up(fs, inode) || st.st_nlink > 1) {
-		reply_alias(fs, req, st);
-		return 0;
+	if (handle) {
+		handle->inode = fsd_inode_find(fs, inode->id);
+		fsd_handle_describe(handle, &fi);
+		if (flags & O_CREAT ? fsd_entry_reply(fs, req, inode, &fi)
+				    : fuse_reply_open(req, &fi))
+			fsd_size_close(fs, handle, NULL);
+	} else {
+		fuse_reply_err(req, ENOMEM);
 	}
-	handle = fsd_handle_new(fs, FSD_BY_APPLIER, flags);
-	if (!handle)
-		return -ENOMEM;
-	handle->inode = fsd_inode_find(fs, inode->id);
-	fsd_handle_describe(handle, &fi);
-	if (fsd_entry_reply(fs, req, inode, &fi))
-		fsd_size_close(fs, handle, NULL);
-	return 0;
+	fsd_inode_unref(fs, inode);
 }
 
 void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
@@ -160,8 +176,6 @@ void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name
 {
 	struct fsd *fs = fsd_of(req);
 	struct fsd_inode *inode;
-	struct wrep_file *file;
-	int rv;
 
 	if (!is_announcement(req)) {
 		fsd_op_create(req, parent, name, mode, fi);
@@ -169,39 +183,41 @@ void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	file = find_regular(fs, parent, name);
-	rv = file ? -ENOMEM : -ENOENT;
-	inode = file ? fsd_inode_of(fs, file) : NULL;
-	if (inode) {
-		rv = reply_created(fs, req, inode, fi->flags);
-		fsd_inode_unref(fs, inode);
+	inode = find_unknown(fs, parent, name);
+	if (inode)
+		reply_opened(req, inode, fi->flags);
+	else
+		fuse_reply_err(req, EEXIST);
+	fsd_leave(fs);
+}
+
+void fsd_op_announced_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	struct fsd *fs = fsd_of(req);
+	struct fsd_inode *inode;
+
+	if (!is_announcement(req)) {
+		fsd_op_open(req, ino, fi);
+		return;
 	}
-	if (rv)
-		fuse_reply_err(req, -rv);
+	if (!fsd_enter(fs, req))
+		return;
+	inode = fsd_inode_find(fs, ino);
+	if (inode && is_regular(inode->file)) {
+		reply_opened(req, inode, fi->flags);
+	} else {
+		fuse_reply_err(req, ENOENT);
+		if (inode)
+			fsd_inode_unref(fs, inode);
+	}
 	fsd_leave(fs);
 }
 
 void fsd_op_announced_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
 				struct fuse_file_info *fi)
 {
-	if (is_announcement(req) || fi->fh == ALIAS_HANDLE)
+	if (is_announcement(req))
 		fuse_reply_err(req, 0);
 	else
 		fsd_op_fallocate(req, ino, mode, off, len, fi);
-}
-
-void fsd_op_announced_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
-{
-	if (fi->fh == ALIAS_HANDLE)
-		fuse_reply_err(req, 0);
-	else
-		fsd_op_locked_flush(req, ino, fi);
-}
-
-void fsd_op_announced_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
-{
-	if (fi->fh == ALIAS_HANDLE)
-		fuse_reply_err(req, 0);
-	else
-		fsd_op_locked_release(req, ino, fi);
 }

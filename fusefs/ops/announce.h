@@ -2,6 +2,7 @@
  *
  * Linux reports only calls on the mount. So a thread of the daemon creates, extends and closes each file once more, which raises
  * IN_CREATE, IN_MODIFY and IN_CLOSE_WRITE. The handlers below answer that thread without changing anything.
+ * A file that another program on this node has found before gets no IN_CREATE.
  */
 #ifndef FUSEFS_OPS_ANNOUNCE_H
 #define FUSEFS_OPS_ANNOUNCE_H
@@ -18,7 +19,6 @@ void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name
 			     struct fuse_file_info *fi);
 void fsd_op_announced_fallocate(fuse_req_t req, fuse_ino_t ino, int mode, off_t off, off_t len,
 				struct fuse_file_info *fi);
-void fsd_op_announced_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
-void fsd_op_announced_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
+void fsd_op_announced_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 
 #endif

@@ -108,7 +108,7 @@ def events_by_name(watch):
 
 @pytest.mark.parametrize(("folder", "has_reader"), [(".", False), ("a/b", False), ("a", True)])
 def test_inotify_reports_imported_files_to_an_unseen_watcher(node, tmp_path, folder, has_reader):
-    """The reader opens files before they are announced, and must find them ever after."""
+    """The reader opens files before they are announced, and must find them ever after. Those get no IN_CREATE."""
     libc, files = ctypes.CDLL(None), files_of(fill(tmp_path / "source" / folder, 70))
     target, opened = node.path(folder), {}
     target.mkdir(parents=True, exist_ok=True)
@@ -128,7 +128,10 @@ def test_inotify_reports_imported_files_to_an_unseen_watcher(node, tmp_path, fol
         if has_reader:
             until("all files", has_read_all, pause=0)
         assert process.wait(90) == 0
-        assert events_by_name(watch) == dict.fromkeys(files, EVENTS)
+        events = events_by_name(watch)
+        assert events.keys() == files.keys()
+        assert all(each == EVENTS or (has_reader and each == EVENTS[1:]) for each in events.values()), events
+        assert all(os.readlink(f"/proc/self/fd/{file.fileno()}") == file.name for file in opened.values())
         assert all(file.read() == files[name] for name, file in opened.items())
     assert files_of(target) == files and "inotify" not in node.log_text()
 
