@@ -579,6 +579,7 @@ int fsd_tar_correct_name(const struct fsd_tar *t, char **path)
 struct list_reader {
 	EVP_MD_CTX *sums;
 	bool is_in_sums, is_in_pair, is_in_string, is_escaped;
+	size_t start; /* where the sums were in the remaining text; 0: not found yet */
 };
 
 /* False: `c` ends the sums. */
@@ -587,8 +588,7 @@ static bool digest_listed(struct list_reader *r, char c)
 	if (!r->is_in_string && (c == ' ' || c == '\n'))
 		return true;
 	if (!r->is_in_string && (c == '}' || (c == ',' && r->is_in_pair))) {
-		EVP_DigestUpdate(r->sums, "}", r->is_in_pair);
-		r->is_in_pair = false;
+		EVP_DigestUpdate(r->sums, "}{", r->is_in_pair + (c == ','));
 		return c == ',';
 	}
 	if (!r->is_in_pair)
@@ -600,10 +600,15 @@ static bool digest_listed(struct list_reader *r, char c)
 	return true;
 }
 
-/* `*list` is NULL if the member is no JSON. */
+static bool ends_list(const char *text, size_t len)
+{
+	return (len == 2 && !memcmp(text, "}}", len)) || (len == 3 && !memcmp(text, "}\n}", len));
+}
+
+/* `*list` is NULL if the member is no JSON, or if omitted sums were not its last value. */
 static int read_list(struct fsd_tar *t, struct fsd_entry *e, json_t **list)
 {
-	static const char opening[] = "\"sha256\": {";
+	static const char opening[] = " \"sha256\": {";
 	const size_t opening_len = sizeof(opening) - 1;
 	struct list_reader r = {.sums = t->digest};
 	AUTO_FREE char *text = NULL;
@@ -623,13 +628,16 @@ static int read_list(struct fsd_tar *t, struct fsd_entry *e, json_t **list)
 			if (r.is_in_sums && digest_listed(&r, *at))
 				continue;
 			text[size++] = *at;
-			r.is_in_sums = t->omits_sums && size >= opening_len &&
+			r.is_in_sums = t->omits_sums && !r.start && size >= opening_len &&
 				       !memcmp(text + size - opening_len, opening, opening_len);
+			if (r.is_in_sums)
+				r.start = size;
 		}
 	}
 	if (len < 0)
 		return (int)len;
-	*list = json_loadb(text ? text : "", size, 0, NULL);
+	if (!r.start || ends_list(text + r.start, size - r.start))
+		*list = json_loadb(text ? text : "", size, 0, NULL);
 	return 0;
 }
 
@@ -649,7 +657,7 @@ static int check_list(struct fsd_tar *t, struct fsd_entry *e,
 		return rv;
 	EVP_DigestFinal_ex(t->all_sums, seen, NULL);
 	EVP_DigestFinal_ex(t->digest, listed, NULL);
-	if (t->omits_sums && memcmp(seen, listed, sizeof(listed)) != 0) {
+	if (t->omits_sums && (!list || memcmp(seen, listed, sizeof(listed)) != 0)) {
 		t->omits_sums = false;
 		return 0;
 	}

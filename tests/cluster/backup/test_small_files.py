@@ -1,8 +1,11 @@
 """`restore` and `import` hand small new files to the daemon in batches."""
 
+import hashlib
+import io
 import os
 import shutil
 import subprocess
+import tarfile
 import time
 
 import pytest
@@ -166,3 +169,22 @@ def test_list_in_another_spelling_is_compared_all_the_same(tmp_path):
     succeeds("restore", "--check", backup)
     backup.write_bytes(backup.read_bytes().replace(b"content", b"changed"))
     fails("does not match its list", "restore", "--check", backup)
+
+
+@pytest.mark.parametrize(
+    "sums",
+    [
+        '"sha256": {PAIR,}',
+        '"sha256": {PAIR}, "sha256": {}',
+        '"sha256":{}, "other": { "sha256": {PAIR}}',
+        '"sha256":{}, "\\"sha256": {PAIR}',
+    ],
+)
+def test_right_sums_in_a_wrong_list_are_refused(tmp_path, sums):
+    listed = '{"format": 1, "taken": "then", ' + sums.replace("PAIR", f'"a": "{hashlib.sha256().hexdigest()}"') + "}"
+    with tarfile.open(tmp_path / "a.tar", "w") as tar:
+        tar.addfile(tarfile.TarInfo("a"))
+        info = tarfile.TarInfo(".dqlitefs-backup.json")
+        info.size = len(listed)
+        tar.addfile(info, io.BytesIO(listed.encode()))
+    fails("damaged", "restore", "--check", tmp_path / "a.tar")
