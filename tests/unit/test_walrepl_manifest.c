@@ -354,7 +354,6 @@ static void file_without_sumfile_needs_version_6_and_one_page(void **state)
 
 	fill(&m);
 	m.dbs[3].without_sumfile = true;
-	m.dbs[3].page_count = 0;
 	buf = wrep_manifest_encode(&m);
 	assert_int_equal(wrep_manifest_decode(buf, &back), -EBADMSG);
 	rlog_buf_unref(buf);
@@ -369,41 +368,11 @@ static void file_without_sumfile_needs_version_6_and_one_page(void **state)
 	wrep_manifest_clear(&back);
 }
 
-static void hashes_of_several_pages_need_version_8_and_are_limited(void **state)
-{
-	const uint64_t hashes[WREP_MANIFEST_HASHES_MAX + 1] = {7, 0, UINT64_MAX, 4, 5, 6, 7, 8};
-	struct wrep_manifest m, back;
-
-	fill(&m);
-	m.dbs[3].without_sumfile = true;
-	m.dbs[3].wal_frames = 0;
-	for (uint32_t pages = 2; pages <= WREP_MANIFEST_HASHES_MAX + 1; pages++) {
-		const bool fits = pages <= WREP_MANIFEST_HASHES_MAX;
-		struct rlog_buf *buf;
-
-		m.dbs[3].page_count = pages;
-		assert_int_equal(wrep_manifest_keep_hashes(&m, &m.dbs[3], hashes), 0);
-		buf = wrep_manifest_encode(&m);
-		assert_int_equal(wrep_manifest_decode(buf, &back), fits ? 0 : -EBADMSG);
-		if (fits)
-			assert_memory_equal(back.dbs[3].hashes, hashes, pages * sizeof *hashes);
-		wrep_manifest_clear(&back);
-		buf->data[4] = 7;
-		assert_int_equal(wrep_manifest_decode(buf, &back), -EBADMSG);
-		buf->data[4] = 8;
-		while (--buf->len)
-			assert_int_equal(wrep_manifest_decode(buf, &back), -EBADMSG);
-		rlog_buf_unref(buf);
-	}
-	wrep_manifest_clear(&m);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(round_trip_same),
 		cmocka_unit_test(groups_come_back),
-		cmocka_unit_test(hashes_of_several_pages_need_version_8_and_are_limited),
 		cmocka_unit_test(earlier_versions_are_read),
 		cmocka_unit_test(cut_or_longer_refused),
 		cmocka_unit_test(what_no_database_is_called_refused),

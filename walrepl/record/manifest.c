@@ -8,7 +8,7 @@
  *       128: its last commit was a copy)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file or a copy | 60: u32 backlog
- *   64: name, without a NUL | with flag 8 and several pages: page_count * u64 hash
+ *   64: name, without a NUL
  *   then
  *    0: u64 judged_until | 8: group_count * u64 index
  *   then
@@ -42,7 +42,7 @@
  *   5: extended attributes. In version 4 nothing stands behind the links.
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
- *   8 (level 8): flags 16 and 128; flag 8 with up to WREP_MANIFEST_HASHES_MAX pages.
+ *   8 (level 8): flags 16 and 128.
  */
 #include "record/manifest.h"
 
@@ -103,16 +103,6 @@ const char *wrep_manifest_keep(struct wrep_manifest *m, const char *text, size_t
 	copy[len] = '\0';
 	t->used += len + 1;
 	return copy;
-}
-
-int wrep_manifest_keep_hashes(struct wrep_manifest *m, struct wrep_manifest_db *d,
-			      const void *hashes)
-{
-	const size_t len = wrep_manifest_hash_bytes(d);
-
-	if (len)
-		d->hashes = wrep_manifest_keep(m, hashes, len);
-	return len && !d->hashes ? -ENOMEM : 0;
 }
 
 void wrep_manifest_clear(struct wrep_manifest *m)
@@ -331,8 +321,7 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 static uint32_t version_of(const struct wrep_manifest *m)
 {
 	for (size_t i = 0; i < m->count; i++)
-		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy ||
-		    wrep_manifest_hash_bytes(&m->dbs[i]))
+		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy)
 			return MANIFEST_VERSION_NAMES;
 	for (size_t i = 0; i < m->xattr_count; i++)
 		if (!strcmp(m->xattrs[i].xattr->name, WREP_XATTR_STAMP))
@@ -359,7 +348,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 	uint8_t *p;
 
 	for (size_t i = 0; i < m->count; i++)
-		len += DB_BYTES + strlen(m->dbs[i].name) + wrep_manifest_hash_bytes(&m->dbs[i]);
+		len += DB_BYTES + strlen(m->dbs[i].name);
 	len += DIRS_HEAD_BYTES;
 	for (size_t i = 0; i < m->dir_count; i++)
 		len += DIR_BYTES + strlen(m->dirs[i].path);
@@ -393,8 +382,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
 					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
 		rlog_put32(p + 44, d->wal_frames);
-		if (!wrep_manifest_hash_bytes(d))
-			memcpy(p + 48, d->wal_salt, 8);
+		memcpy(p + 48, d->wal_salt, 8);
 		if (d->is_hard_link)
 			rlog_put64(p + 48, d->link_to);
 		rlog_put16(p + 56, (uint16_t)name_len);
@@ -402,8 +390,6 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		rlog_put32(p + 60, d->backlog);
 		memcpy(p + DB_BYTES, d->name, name_len);
 		p += DB_BYTES + name_len;
-		if (wrep_manifest_hash_bytes(d))
-			p = mempcpy(p, d->hashes, wrep_manifest_hash_bytes(d));
 	}
 	rlog_put64(p, m->judged_until);
 	for (size_t i = 0; i < m->group_count; i++)
@@ -572,18 +558,6 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 		d->link_to = rlog_get64(p + 48);
 }
 
-/* 0, -EBADMSG, -ENOMEM. */
-static int decode_hashes(const uint8_t *p, const uint8_t *end, uint32_t version,
-			 struct wrep_manifest *out, struct wrep_manifest_db *d)
-{
-	const uint32_t most = version >= MANIFEST_VERSION_NAMES && !d->wal_frames ? WREP_MANIFEST_HASHES_MAX : 1;
-
-	if (d->without_sumfile && (!d->page_count || d->page_count > most ||
-				   (size_t)(end - p) < wrep_manifest_hash_bytes(d)))
-		return -EBADMSG;
-	return wrep_manifest_keep_hashes(out, d, p);
-}
-
 int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 {
 	const uint8_t *p = buf->data, *end = p + buf->len;
@@ -621,15 +595,10 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		if (!wrep_names_path_valid(d->name, name_len) || d->id == 0 ||
 		    (d->page_count && !wrep_page_size_valid(d->page_size)) ||
 		    (d->tail && d->tail >= d->page_size) ||
-		    (d->is_hard_link && (d->link_to >= d->id || d->page_count)))
+		    (d->is_hard_link && (d->link_to >= d->id || d->page_count)) ||
+		    (d->without_sumfile && d->page_count != 1))
 			goto bad;
 		p += DB_BYTES + name_len;
-		rc = decode_hashes(p, end, version, out, d);
-		if (rc) {
-			wrep_manifest_clear(out);
-			return rc;
-		}
-		p += wrep_manifest_hash_bytes(d);
 	}
 	if (version > 1) {
 		ssize_t n = decode_groups(p, end, groups, out);

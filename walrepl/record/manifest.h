@@ -12,7 +12,6 @@
 #include "record/entry.h"
 
 #define WREP_WITHOUT_SUMFILE_LEVEL 6u
-#define WREP_MANIFEST_HASHES_MAX 8u /* of one file */
 
 /* One database: its file on disk holds everything up to `version`, and perhaps more (snapshot/restore.c). */
 struct wrep_manifest_db {
@@ -29,14 +28,12 @@ struct wrep_manifest_db {
 	bool is_copy : 1; /* as in struct wrep_version; format level 8 */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
 	bool gone : 1;
-	/* It needs no file of hashes. The hash of a single page is `checksum` (format level 6), and those of several are in
-	 * `hashes` (level 8). */
+	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */
 	bool without_sumfile : 1;
 	bool is_hard_link : 1;
 	union {
 		uint32_t wal_salt[2];
 		uint64_t link_to; /* the file of a hard link, which has a lower id */
-		const void *hashes; /* see `without_sumfile`; as in a file of hashes, at any alignment */
 	};
 	/* Pages that the database file lacks are in the first `wal_frames` frames of the -wal with this
 	 * salt (0: it lacks none). */
@@ -51,20 +48,6 @@ static inline uint64_t wrep_manifest_file_bytes(const struct wrep_manifest_db *d
 	const uint64_t whole = (uint64_t)d->page_count * d->page_size;
 
 	return whole && d->tail ? whole - d->page_size + d->tail : whole;
-}
-
-/* The size of `d->hashes`. */
-static inline size_t wrep_manifest_hash_bytes(const struct wrep_manifest_db *d)
-{
-	return d->without_sumfile && d->page_count > 1 ? d->page_count * sizeof(uint64_t) : 0;
-}
-
-/* The record is to describe a copy of the file, which gets a file of hashes. */
-static inline void wrep_manifest_drop_hashes(struct wrep_manifest_db *d)
-{
-	if (wrep_manifest_hash_bytes(d))
-		d->hashes = NULL;
-	d->without_sumfile = false;
 }
 
 /* One directory, and what it looks like. */
@@ -114,9 +97,6 @@ struct wrep_manifest {
 void wrep_manifest_clear(struct wrep_manifest *m);
 /* Copies `len` bytes of a name and adds a NUL. The copy lasts until wrep_manifest_clear(). NULL: out of memory. */
 const char *wrep_manifest_keep(struct wrep_manifest *m, const char *text, size_t len);
-/* Gives `d`, a record of `m`, such a copy of wrep_manifest_hash_bytes() at `hashes`. 0 or -ENOMEM. */
-int wrep_manifest_keep_hashes(struct wrep_manifest *m, struct wrep_manifest_db *d,
-			      const void *hashes);
 /* Room for one more at the end, zeroed; NULL: out of memory. */
 struct wrep_manifest_db *wrep_manifest_add(struct wrep_manifest *m);
 /* By id; wrep_manifest_find() wants it so. */

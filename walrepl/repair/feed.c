@@ -373,7 +373,7 @@ static int next_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	while (rc == -ENOENT && f->at < f->m.count) {
 		f->d = &f->m.dbs[f->at++];
 		f->d->wal_frames = 0;
-		wrep_manifest_drop_hashes(f->d);
+		f->d->without_sumfile = false;
 		if (!f->d->gone)
 			rc = begin_file(f, out);
 		f->d->gone = rc == -ENOENT; /* an entry that comes removes it */

@@ -707,7 +707,7 @@ static int fetch_files(struct wrep_fetch *f, struct wrep_manifest_db *dbs, size_
 
 	for (size_t i = 0; i < count; i++) {
 		dbs[i].wal_frames = 0;
-		wrep_manifest_drop_hashes(&dbs[i]);
+		dbs[i].without_sumfile = false;
 	}
 	for (size_t done = 0; done < count && !rc;) {
 		size_t n = 0;

@@ -527,7 +527,7 @@ static int change_databases(const struct wrep_current_manifest *c, struct wrep_m
 			out->name = keep_moved(m, d.name, move);
 			out->wal_frames = out->backlog = 0;
 		}
-		if (!out->name || wrep_manifest_keep_hashes(m, out, out->hashes))
+		if (!out->name)
 			return -ENOMEM;
 		kept++;
 	}

@@ -415,9 +415,8 @@ static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
 
 	if (!d->without_sumfile)
 		rc = wrep_sumfile_load(db->w->config.state_fd, d->id, d->page_count, &hash);
-	else if ((hash = malloc(d->page_count * sizeof *hash)))
-		memcpy(hash, d->page_count > 1 ? d->hashes : &d->checksum,
-		       d->page_count * sizeof *hash);
+	else if ((hash = malloc(sizeof *hash)))
+		*hash = d->checksum;
 	else
 		rc = -ENOMEM;
 	if (!rc)
@@ -425,7 +424,7 @@ static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
 	if (rc)
 		free(hash);
 	else if (d->without_sumfile)
-		wrep_pagesum_mark(&db->state.sum, 1); /* no file has this block of hashes yet */
+		wrep_pagesum_mark(&db->state.sum, 1); /* no file has its hash yet */
 	return rc;
 }
 

@@ -9,7 +9,7 @@
  *   2. Note version and index that the files show, and how many frames are committed in the -wal.
  *      Of what lags behind the log db/backlog.h says more.
  *   3. Sync the database file; sync the -wal, unless all its frames are in the database file already;
- *      store the page hashes that have changed, and sync them. Those of a small regular file go into the manifest.
+ *      store the page hashes that have changed, and sync them.
  *   4. Write the manifest, which names version and index, and salt and number of frames, and the
  *      transactions over several databases that came since S (state/multi_list.c).
  *
@@ -91,8 +91,6 @@
  */
 
 #define BATCH 32 /* databases */
-/* The size of a manifest is limited, so with more files than this it takes no further hashes. */
-#define NOTED_HASHES_FILES_MAX 500000
 
 /* The open transaction that kept a snapshot from reaching its index. */
 struct wrep_point_limit {
@@ -111,7 +109,7 @@ struct point {
 	struct wrep *w;
 	uint64_t index;
 	struct wrep_point_limit *limit;
-	bool may_omit_sumfiles, may_note_copies, may_note_hashes;
+	bool may_omit_sumfiles, may_note_copies;
 	struct wrep_manifest m;
 	struct wrep_db **all; /* those of m.dbs, in the same order; references */
 	size_t count;
@@ -204,18 +202,6 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 	return 0;
 }
 
-/* Saves a small regular file the creation and the sync of a file of hashes. */
-static void note_hashes(struct point *p, struct wrep_db *db, struct wrep_manifest_db *d)
-	REQUIRES(db->lock)
-{
-	if (!p->may_note_hashes || !d->plain || d->wal_frames || d->page_count < 2 ||
-	    d->page_count > WREP_MANIFEST_HASHES_MAX)
-		return;
-	d->without_sumfile = true;
-	if (wrep_manifest_keep_hashes(&p->m, d, db->state.sum.hash))
-		wrep_manifest_drop_hashes(d);
-}
-
 /* The snapshot may not pass the first part of a transaction that is not applied. */
 static void stop_before_parts(struct point *p, struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -244,15 +230,12 @@ static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
 	if (old && db->sync.noted == WREP_NOTED_CURRENT) {
 		*d = *old;
 		d->name = name;
-		rc = wrep_manifest_keep_hashes(&p->m, d, old->hashes);
 	} else if (wrep_array_reserve(&p->changed, &p->changed_capacity, p->changed_count + 1,
 				      sizeof *p->changed)) {
 		rc = -ENOMEM;
 	} else {
 		p->changed[p->changed_count++] = i;
 		rc = note(p, db, d, s);
-		if (!rc)
-			note_hashes(p, db, d);
 		rc = rc ? rc : 1;
 	}
 	wrep_wal_unlock(db, with_manifest);
@@ -389,7 +372,6 @@ static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *l
 	rlog_status(w->log, &status);
 	p.may_note_copies = status.format_needed >= RLOG_FORMAT_NAMES;
 	p.may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
-	p.may_note_hashes = p.may_note_copies && p.m.count <= NOTED_HASHES_FILES_MAX;
 	p.count = p.m.count;
 	if (!rc)
 		rc = sync_all(&p);

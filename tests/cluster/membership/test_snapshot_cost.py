@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from conftest import preloaded
 from fetching import Fetches, outgrow
-from harness import PROGRAM, Connection, Node, run, sql, until
+from harness import Connection, Node, sql, until
 
 OPTIONS = ("--log-size", "16M")
 DUE = 5 << 20  # bytes; more than a quarter of the Raft log
@@ -135,32 +135,6 @@ def test_rename_of_a_new_file_writes_no_manifest_and_survives(node):
     assert node.path("page").read_text() == "third"
     assert not node.path("page.new").exists()
     assert "damaged" not in node.log_text()
-
-
-def test_hashes_of_small_files_last_in_the_manifest(workspace, library):
-    node = Watched(workspace, "n1", library)
-    node.start()
-    until("the log needs level 8", lambda: node.status()["format"]["needed"] >= 8)
-    files = {f"small-{size}": os.urandom(size) for size in (4097, 20000, 32768)}
-
-    def check_after_restart():
-        node.restart_after_kill()
-        assert {name: node.path(f"b/{name}").read_bytes() for name in files} == files
-        assert run([PROGRAM, "verify", node.mnt]).code == 0 and "damaged" not in node.log_text()
-
-    node.path("a").mkdir()
-    for name, content in files.items():
-        node.path(f"a/{name}").write_bytes(content)
-    node.take_snapshot()
-    node.take_snapshot()  # this and the rename copy the records
-    node.path("a").rename(node.path("b"))
-    assert len(list(node.data.glob(".dqlitefs/sums-*"))) <= 1  # of the filler
-    check_after_restart()
-    for size in 40000, 9000, 50000:  # into a file of hashes, and back
-        files["small-32768"] = files["small-32768"][:size].ljust(size, b"\0")
-        os.truncate(node.path("b/small-32768"), size)
-        node.take_snapshot()
-        check_after_restart()
 
 
 def test_new_node_gets_small_files_of_every_shape_without_files_of_hashes(workspace, library):
