@@ -91,8 +91,6 @@ int fsd_batch_add(struct fsd_batch *b, struct fsd_entry *e)
 {
 	const struct fsd_store_header header = {.mtime_s = e->st.st_mtim.tv_sec,
 						.mtime_ns = e->st.st_mtim.tv_nsec,
-						.atime_s = e->st.st_atim.tv_sec,
-						.atime_ns = e->st.st_atim.tv_nsec,
 						.mode = e->st.st_mode,
 						.uid = e->st.st_uid,
 						.gid = e->st.st_gid,

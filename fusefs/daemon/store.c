@@ -71,7 +71,7 @@ static bool decode(struct batch *b, size_t size)
 
 		memcpy(&h, at, sizeof h);
 		if (!nul || nul - path > WREP_PATH_MAX || h.content_bytes >= (size_t)(end - nul) ||
-		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S || (uint64_t)h.atime_ns >= RLOG_NS_PER_S)
+		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S)
 			return false;
 		b->files[b->count++] = (struct file){.batch = b,
 						     .path = path,
@@ -80,7 +80,6 @@ static bool decode(struct batch *b, size_t size)
 							    .st_uid = h.uid,
 							    .st_gid = h.gid,
 							    .st_size = h.content_bytes,
-							    .st_atim = {h.atime_s, h.atime_ns},
 							    .st_mtim = {h.mtime_s, h.mtime_ns}}};
 		at = nul + 1 + h.content_bytes;
 	}

@@ -24,11 +24,11 @@
 
 /* In the byte order of the machine, at any alignment. */
 struct fsd_store_header {
-	int64_t mtime_s, mtime_ns, atime_s, atime_ns;
+	int64_t mtime_s, mtime_ns;
 	uint32_t mode, uid, gid;
 	uint32_t content_bytes;
 };
-_Static_assert(sizeof(struct fsd_store_header) == 48, "another release may read it");
+_Static_assert(sizeof(struct fsd_store_header) == 32, "another release may read it");
 
 /* Identifies this process's user namespace; 0: unknown. The daemon takes files only from its own, because elsewhere the kernel
  * translates owners and limits rights. */

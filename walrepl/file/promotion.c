@@ -271,6 +271,8 @@ static void committed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
+	if (!result && p->given && !has_given_content(p))
+		result = -EIO;
 	/* As an open upload, a database keeps its handles. Those of an unnamed file cannot be SQLite's. */
 	if (result || !wrep_path_is_unnamed(p->from) || wrep_orphans_wait(p->w, p->rename.name))
 		close_staging(p);
@@ -294,20 +296,6 @@ static struct wrep_attr times_of(const struct stat *st)
 	};
 }
 
-/* A commit carries no access time, and reading the file back would change it. */
-static void synced(struct wrep_op *op, int result)
-{
-	struct wrep_promotion *p = (struct wrep_promotion *)op;
-	const struct wrep_attr times = times_of(&p->st);
-
-	if (result || !p->given)
-		committed(op, result);
-	else if (!has_given_content(p))
-		committed(op, -EIO);
-	else
-		proceed(p, wrep_file_setattr(p->staged, &times, then(p, committed)));
-}
-
 static void written(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
@@ -321,9 +309,9 @@ static void written(struct wrep_op *op, int result)
 	pthread_mutex_lock(&db->lock);
 	wrep_unjournaled_set_times(db, &times);
 	if (db->txn.state == WREP_TXN_WRITING && wrep_any_side_is_taken(p->w, p->rename.name))
-		result = wrep_recast_as_regular(db, then(p, synced)); /* see pair.h */
+		result = wrep_recast_as_regular(db, then(p, committed)); /* see pair.h */
 	wrep_txn_unlock(db);
-	proceed(p, result ? result : wrep_file_sync(p->staged, then(p, synced)));
+	proceed(p, result ? result : wrep_file_sync(p->staged, then(p, committed)));
 }
 
 static int copy_slice(struct wrep_promotion *p)
@@ -524,6 +512,7 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 	p->w = w;
 	p->handle.flags = O_WRONLY;
 	p->st = *file->st;
+	p->st.st_atim = (struct timespec){.tv_nsec = UTIME_OMIT};
 	p->given = file->content;
 	p->content = malloc((size_t)p->st.st_size + 1);
 	take_slot(p);

@@ -30,7 +30,7 @@ static inline bool wrep_path_is_staging(const char *path)
 struct wrep_whole_file {
 	const char *path;
 	uint64_t dir_id;       /* of the directory that `path` has to be in (watched.h) */
-	const struct stat *st; /* mode, owner, size and times */
+	const struct stat *st; /* mode, owner, size and modification time */
 	const void *content;   /* must last until `done` */
 };
 

@@ -58,7 +58,7 @@ def count_calls(node, trace, *words):
     before = node.status()["commit_index"]
     result = run(["strace", "-y", "-o", trace, PROGRAM, *words, node.mnt], 90)
     assert result.code == 0 and f"{FILES} other files" in result.out, result
-    assert (node.status()["commit_index"] - before) // FILES == 8, "four entries for a file, each with its tag"
+    assert (node.status()["commit_index"] - before) // FILES == 6, "three entries for a file, each with its tag"
     return sum(f"<{node.mnt}" in line or line.startswith("connect(") for line in trace.read_text().splitlines())
 
 
@@ -66,20 +66,18 @@ def test_small_files_cost_no_call_of_their_own(cluster, node, tmp_path):
     source, backup = fill(tmp_path / "source/sub", FILES).parent, tmp_path / "a.tar"
     os.utime(source / "sub", (5, 5))
 
-    def check(first_atime):
+    def check():
         for each in cluster.nodes:
             times = [each.path(f"sub/{name}").stat().st_mtime for name in CONTENT]
             assert times == list(range(2000, 2000 + FILES))
-            times = [each.path(f"sub/{name}").stat().st_atime for name in CONTENT]
-            assert times == list(range(first_atime, first_atime + FILES))
             assert describe(each.mnt) == describe(source) and each.path("sub").stat().st_mtime == 5
 
     assert count_calls(node, tmp_path / "trace", "import", source) < FILES / 2
-    check(1000)
+    check()
     succeeds("backup", node.mnt, backup)
     shutil.rmtree(node.path("sub"))
     assert count_calls(node, tmp_path / "trace", "restore", backup) < FILES / 2
-    check(2000)  # a backup has only the modification time
+    check()
 
 
 def test_reading_a_backup_takes_little_memory_for_each_file(tmp_path):
