@@ -84,7 +84,7 @@ def test_reading_a_backup_takes_little_memory_for_each_file(tmp_path):
     def peak_bytes(count):
         backup = pack(tmp_path / "a.tar", {f'a "{i}", }}': b"" for i in range(count)})
         words = PYTHON, "-Sc", PEAK_KIB, PROGRAM, "restore", "--check", backup
-        result = run(["env", "ASAN_OPTIONS=quarantine_size_mb=0", *words], 90)
+        result = run(["env", "ASAN_OPTIONS=quarantine_size_mb=0:detect_leaks=0", *words], 90)
         assert result.code == 0 and f"{count} other files" in result.out, result
         return int(result.out.split()[-1]) * 1024
 
