@@ -3,6 +3,7 @@
 #include "db/naming.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
 #include <string.h>
@@ -13,8 +14,10 @@
 #include "db/sides.h"
 #include "db/table.h"
 #include "scope.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "unnamed.h"
+#include "whole.h"
 
 #define SECOND_WAL "-wal2"
 
@@ -33,6 +36,16 @@ bool wrep_has_namesakes(struct wrep *w)
 	return rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
 }
 
+static bool begins_like_database(struct wrep *w, const char *name)
+{
+	uint8_t head[WREP_MAGIC_BYTES];
+	AUTO_CLOSE const int fd =
+		openat(w->config.data_fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+
+	return fd >= 0 && !rlog_read_exact(fd, head, sizeof head, 0) &&
+	       wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
+}
+
 bool wrep_name_replicates_bytes(struct wrep *w, const char *name)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -47,7 +60,7 @@ bool wrep_name_replicates_bytes(struct wrep *w, const char *name)
 		return true;
 	db = wrep_names_split(name, &kind, base) ? wrep_db_by_name(w, base) : NULL;
 	wrep_db_unref(db);
-	return db;
+	return db && begins_like_database(w, base);
 }
 
 bool wrep_db_replicates_bytes(const struct wrep_db *db)

@@ -106,6 +106,9 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is it to be on all nodes, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
+/* Under `name`, would the ordinary local file `f` be a side file with a transaction that another node may need? False below format
+ * level 8. */
+bool wrep_undecided_needs_database(struct wrep_file *f, const char *name);
 
 /* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
 struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);

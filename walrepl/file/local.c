@@ -144,13 +144,32 @@ static int admit_hidden(struct wrep_file *f)
 	return -EBUSY;
 }
 
+/* Its first write did not show what it is. A database that is copied on another node would open without it. */
+static int admit_unreplicated(struct wrep_file *f)
+{
+	char name[WREP_PATH_MAX + 1];
+
+	if (!wrep_local_name(f, name) || !wrep_undecided_needs_database(f, name))
+		return 0;
+	wrep_logf(f->w, 'W',
+		  "not committed: a side file would stay on this node; remove it, and copy its "
+		  "database first name=%s",
+		  name);
+	return -EPERM;
+}
+
 static int ordinary_flush(struct wrep_file *f, struct wrep_op *op)
 {
+	int rc;
+
 	if (!wrep_handle_may_write(op->handle))
 		return 0;
 	if (is_displaced(f))
 		return -ESTALE;
-	return wrep_undecided_is_replicated(f) ? replicate_empty(f, op) : admit_hidden(f);
+	if (wrep_undecided_is_replicated(f))
+		return replicate_empty(f, op);
+	rc = admit_hidden(f);
+	return rc ? rc : admit_unreplicated(f);
 }
 
 static int ordinary_sync(struct wrep_file *f, struct wrep_op *op)

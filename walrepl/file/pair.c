@@ -650,6 +650,9 @@ static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
 		if (!rc)
 			rc = sides_remove_next(&all, false, op);
+	} else if (!rc && !all.is_barred && op->handle && op->handle->closes_unseen) {
+		/* No close would report that the commit fails. */
+		rc = refuse(db, "its copier behaves like SQLite; copy it with cp");
 	}
 	sides_close(&all);
 	return rc;

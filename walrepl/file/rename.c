@@ -35,6 +35,8 @@ static bool is_promoted(struct wrep_file *f, const char *to)
 	enum wrep_kind kind;
 	struct stat st;
 
+	if (!wrep_name_is_reserved(w, to) && wrep_undecided_needs_database(f, to))
+		return true;
 	if (!wrep_name_replicates_bytes(w, to) || !wrep_names_split(to, &kind, base) ||
 	    wrep_name_is_reserved(w, to) ||
 	    (wrep_name_is_for_local(w, to) && wrep_name_may_be_local(w, to)))

@@ -29,6 +29,7 @@
 #include "local/local.h"
 #include "local/undecided.h"
 #include "locals.h"
+#include "pages/playback.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/plain.h"
@@ -116,6 +117,12 @@ int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 
 /* ---- the decision ------------------------------------------------------------------------------ */
 
+static void release(struct wrep_file *f)
+{
+	if (!wrep_local_release(f, true)) /* it has become a database's meanwhile */
+		wrep_file_unpin_db(wrep_file_now(f)->db);
+}
+
 static bool is_local_database(struct wrep_file *f)
 {
 	uint8_t head[WREP_MAGIC_BYTES];
@@ -125,8 +132,7 @@ static bool is_local_database(struct wrep_file *f)
 		return false;
 	is_database = rlog_read_exact(f->fd, head, sizeof head, 0) == 0 &&
 		      wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
-	if (!wrep_local_release(f, true)) /* it has become a database's meanwhile */
-		wrep_file_unpin_db(wrep_file_now(f)->db);
+	release(f);
 	return is_database;
 }
 
@@ -177,13 +183,46 @@ static bool may_be_database(struct wrep *w, const char *name)
 	return wrep_kind_decide(&facts) == WREP_IS_DATABASE;
 }
 
+/* Is `name` that of a side file whose database is local, or would be? An empty file may still become a replicated one. */
+static bool has_local_base(struct wrep *w, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	struct wrep_file *f;
+	enum wrep_kind kind;
+	bool has;
+
+	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB)
+		return false;
+	has = !wrep_local_find(w, base, &f) && S_ISREG(wrep_file_type(f)) &&
+	      !wrep_local_is_undecided(f);
+	wrep_file_unref(f);
+	return has || wrep_name_is_for_local(w, base);
+}
+
+bool wrep_undecided_needs_database(struct wrep_file *f, const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	int holds;
+
+	if (!wrep_has_namesakes(f->w) || !wrep_names_split(name, &kind, base) ||
+	    (kind != WREP_WAL && kind != WREP_JOURNAL) || !S_ISREG(wrep_file_type(f)) ||
+	    has_local_base(f->w, name) || wrep_local_open(f, 0, true))
+		return false;
+	holds = kind == WREP_WAL ? wrep_playback_wal_holds(f->fd)
+				 : wrep_playback_journal_holds(f->fd);
+	release(f);
+	return holds > 0;
+}
+
 /* A connection whose database was removed may write a side file too. */
 static bool copies_side_file(const struct wrep_write *change, const char *name)
 {
 	const struct wrep_handle *handle = change->op->handle;
 	struct wrep *w = change->file->w;
 
-	return handle && wrep_plain_begins_side_file(w, change) && is_free(w, name) &&
+	return handle && wrep_plain_begins_side_file(w, change) &&
+	       !wrep_name_is_reserved(w, name) && !has_local_base(w, name) &&
 	       !(wrep_names_is_side(name) &&
 		 wrep_side_opener_may_be_sqlite(w, name, handle->flags));
 }
@@ -198,7 +237,7 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change)
 	if (!wrep_local_name(change->file, name)) /* nobody else will ever see it */
 		return WREP_IS_LOCAL;
 	facts = facts_of(w, name, WREP_ON_WRITE);
-	if (!facts.replicates_files && copies_side_file(change, name))
+	if (!facts.has_free_name && copies_side_file(change, name))
 		facts.replicates_files = facts.has_free_name = true;
 	facts.may_be_local = wrep_name_is_local(w, name);
 	facts.is_short = change->bytes && !change->off && change->len < MIN_PAGE_BYTES;

@@ -253,6 +253,9 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 	if (wrep_file_rollback_pending(db)) /* the writer is no SQLite, or has lost its lock */
 		return refuse_commit(db,
 				     "the -wal is written during a commit of the database file");
+	if (!off && len > WREP_WAL_HEADER_BYTES && (db->txn.kind || db->state.plain))
+		return refuse_commit(db, "a program copies the -wal while it writes the database; "
+					 "copy both with cp");
 	if (wrep_links_admit_sqlite(db))
 		return -EMLINK;
 	/* The fence keeps applications out; one that lost its lock is refused here. */

@@ -279,7 +279,7 @@ static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kin
 {
 	char name[WREP_FILE_NAME_SIZE];
 
-	if (kind == WREP_SHM || wrep_has_namesakes(l->w))
+	if (kind == WREP_SHM || (wrep_has_namesakes(l->w) && l->w->config.replicates_files))
 		return;
 	wrep_names_file(db, kind, name);
 	AUTO_CLOSE const int fd =

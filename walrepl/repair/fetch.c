@@ -963,14 +963,20 @@ static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 	for (size_t i = 0; i < count; i++) {
 		struct wrep_db *db = all[i];
 		const struct wrep_manifest_db *d = wrep_manifest_find(m, db->id);
+		bool may_be_joined;
 		bool stays =
 			d && !strcmp(d->name, db->name) && wrep_dirs_stay_above(w, m, db->name);
 
 		pthread_mutex_lock(&db->lock);
 		stays = stays || (d && wrep_db_keeps_users(db));
+		/* No entry will tell a copier of that (txn/joined.h). */
+		may_be_joined = d && !d->plain && d->page_count && d->version > db->state.version &&
+				(db->state.plain || db->users.byte_writers);
 		wrep_wal_unhold(db);
 		pthread_mutex_unlock(&db->lock);
-		if (!stays || !is_worth_keeping(db))
+		if (may_be_joined)
+			retire(db, "a side file may have been applied to it");
+		else if (!stays || !is_worth_keeping(db))
 			retire(db, stays ? NOT_WHOLE : "it was removed or renamed");
 		wrep_db_unref(db);
 	}

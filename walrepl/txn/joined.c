@@ -25,12 +25,19 @@ static void overtake(struct wrep_db *db)
 		writer->lost = db->names.has_late_writes = true;
 }
 
+static bool is_empty(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return !db->state.sum.page_count;
+}
+
 void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id)
 {
 	struct wrep_db *base = wrep_db_by_id(side->w, base_id);
 
 	overtake(wrep_links_follow(side));
-	if (base)
+	if (base && !is_empty(wrep_links_follow(side)))
 		overtake(wrep_links_follow(base));
 	wrep_db_unref(base);
 }

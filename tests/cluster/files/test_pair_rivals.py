@@ -1,13 +1,17 @@
 """Other names, old connections and unfinished copies take no rows from a copied database and its side files."""
 
 import contextlib
+import fcntl
 import os
 import sqlite3
+import sys
 from concurrent.futures import ThreadPoolExecutor
+from subprocess import PIPE, Popen
 
 import pytest
 import test_pairs
-from harness import Cluster, Node, run
+from fetching import flood, outgrow
+from harness import Cluster, Node, Workspace, run, sql
 from test_pairs import FILL, ROWS, files, make_pair, ok, put, rows
 
 places = test_pairs.places
@@ -207,3 +211,108 @@ def test_join_that_gets_no_delegation_leaves_no_read_only_connection(workspace):
     finally:
         frozen.resume()
     assert rows(leader.mnt) == "1,2"
+
+
+@pytest.mark.parametrize(("mode", "side"), [("wal", "x.db-wal"), ("delete", "x.db-journal")])
+def test_copier_that_updates_both_files_at_once_fails(places, workspace, mode, side):
+    pair = make_pair(workspace, mode)
+    database, beside = (os.open(places[0] / name, os.O_RDWR | os.O_CREAT) for name in ("x.db", side))
+    try:
+        os.write(database, pair["x.db"])
+        with pytest.raises(OSError, match="busy|Input/output"):
+            os.write(beside, pair[side])
+    finally:
+        os.close(beside)
+        os.close(database)
+    put(places[0], pair)
+    assert rows(places[1]) == "1,2"
+
+
+def test_copier_that_locks_like_sqlite_cannot_begin_a_database_beside_its_wal(places, workspace):
+    pair = make_pair(workspace)
+    put(places[0], {"x.db-wal": pair["x.db-wal"]})
+    with pytest.raises(OSError, match="busy|Input/output"), open_as_sqlite(places[0] / "x.db") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        for offset in range(0, len(pair["x.db"]), 4096):
+            file.write(pair["x.db"][offset : offset + 4096])
+    put(places[0], {"x.db": pair["x.db"]})
+    assert rows(places[1]) == "1,2"
+
+
+def test_empty_journal_does_not_bar_sqlite_without_locks(places, workspace):
+    ok("sqlite3", workspace.base / "x.db", f"PRAGMA journal_mode=TRUNCATE; {FILL}")
+    put(places[0], {**files(workspace.base), "x.db-journal": b""})
+    with connect(places[0], "rw&nolock=1") as writer:
+        writer.executescript("PRAGMA journal_mode=MEMORY; UPDATE t SET x = 7")
+    assert rows(places[1]) == "7"
+
+
+@pytest.fixture(scope="module")
+def unlike():
+    """A node with --files=local, and one without."""
+    with Workspace() as space:
+        cluster = Cluster(space, 2)
+        cluster.nodes[0].options.append("--files=local")
+        yield cluster.start().nodes
+
+
+def put_preallocated(path, content):
+    with open(path, "wb") as file:
+        file.truncate(len(content))
+        file.write(content)
+
+
+@pytest.mark.parametrize(("mode", "suffix"), [("wal", "-wal"), ("delete", "-journal")])
+@pytest.mark.parametrize("way", ["renamed", "touched", "preallocated"])
+def test_side_file_does_not_stay_local_before_its_database(unlike, workspace, way, mode, suffix):
+    (here, there), pair, name = unlike, make_pair(workspace, mode), way + mode
+    side, content = here.path(name + suffix), pair[f"x.db{suffix}"]
+    if way == "renamed":
+        put_preallocated(here.path("part"), content)
+        here.path("part").rename(side)
+    elif way == "touched":
+        here.path(name).touch()
+        side.write_bytes(content)
+    else:
+        with pytest.raises(PermissionError):
+            put_preallocated(side, content)
+        side.unlink()
+    there.path(name).write_bytes(pair["x.db"])
+    if way == "preallocated":
+        put_preallocated(side, content)
+    assert there.path(side.name).read_bytes() == content
+    assert sql(there, name, f"PRAGMA integrity_check; {ROWS}", busy_ms=20000).split() == ["ok", "1,2"]
+
+
+@pytest.mark.parametrize("text", ["", "no database at all"], ids=len)
+def test_note_beside_a_replicated_regular_file_stays_local(unlike, text):
+    (here, there), name = unlike, f"travel{len(text)}"
+    there.path(name).write_text(text)
+    here.path(f"{name}-journal").write_text("private")
+    assert not there.path(f"{name}-journal").exists()
+
+
+LATE_COPIER = """
+import os, sys
+content = open(sys.argv[1], "rb").read()
+with open(os.open(sys.argv[1], os.O_WRONLY), "wb") as file:
+    input("\\n")
+    file.write(content)
+"""
+
+
+@pytest.mark.soak
+def test_copy_fails_after_a_snapshot_transfer_has_brought_the_join(workspace):
+    cluster = Cluster(workspace, 3, ["--log-size=16M"]).start()
+    leader, silent = cluster.leader(), cluster.followers()[0]
+    put(silent.mnt, make_pair(workspace))
+    with Popen([sys.executable, "-c", LATE_COPIER, silent.path("x.db")], stdin=PIPE, stdout=PIPE) as copier:
+        copier.stdout.readline()
+        with paused(silent):
+            flood(leader, "grows.db")
+            assert rows(leader.mnt) == "1,2"
+            outgrow(leader, "grows.db")
+        cluster.wait_equal(60)
+        cluster.have_lead(silent)
+        copier.communicate(b"\n", 60)
+    assert (copier.returncode, rows(leader.mnt)) == (1, "1,2")
