@@ -10,6 +10,7 @@
 #include "kind/kind.h"
 #include "scope.h"
 #include "sqlite/formats.h"
+#include "txn/base_pages.h"
 #include "txn/side_files.h"
 
 static void overtake(struct wrep_db *db)
@@ -60,6 +61,15 @@ int wrep_joined_refuse(const struct wrep_db *db)
 	return -EBUSY;
 }
 
+/* SQLite never spills page 1, and its first commit advances the change counter. */
+static bool advances_counter(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_base_header base;
+
+	return w->len >= WREP_DB_HEADER_BYTES && wrep_base_header(db, true, &base) > 0 &&
+	       wrep_db_counter(w->bytes) == base.counter + 1;
+}
+
 /* The content of a page proves nothing: a copier may bring that of the next commit. */
 static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
@@ -73,7 +83,7 @@ static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 		return true;
 	if (db->state.wal_mode)
 		return leaves_wal_mode && wrep_writer_may_be_sqlite(db, w);
-	return wrep_writer_may_hold_lock(db, w) && (w->off || wrep_writer_may_be_sqlite(db, w));
+	return wrep_writer_may_hold_lock(db, w) && (w->off || advances_counter(db, w));
 }
 
 /* Once SQLite has committed, it would have consumed the side file on a local disk too. */

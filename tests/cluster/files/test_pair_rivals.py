@@ -239,6 +239,18 @@ def test_copier_that_locks_like_sqlite_cannot_begin_a_database_beside_its_wal(pl
     assert rows(places[1]) == "1,2"
 
 
+def test_lock_does_not_let_a_copier_undo_the_rollback(places, workspace):
+    pair = make_pair(workspace, "delete")
+    put(places[0], pair)
+    with open_as_sqlite(places[0] / "x.db") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        with pytest.raises(OSError, match="busy"):
+            file.write(pair["x.db"][:4096])
+    with connect(places[0]) as writer:
+        writer.executescript("PRAGMA journal_mode=OFF; INSERT INTO t VALUES(3, 3)")
+    assert rows(places[1]) == "1,2,3"
+
+
 def test_empty_journal_does_not_bar_sqlite_without_locks(places, workspace):
     ok("sqlite3", workspace.base / "x.db", f"PRAGMA journal_mode=TRUNCATE; {FILL}")
     put(places[0], {**files(workspace.base), "x.db-journal": b""})
