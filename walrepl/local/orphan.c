@@ -89,9 +89,13 @@ static void save(struct wrep_locals *l, const struct wrep_local *one, const char
 }
 
 /* Removes a side file of `db`. `is_used`: an application opens `db`, which ends the file on a local disk too. */
-static void retire(struct wrep_locals *l, struct wrep_local *one, const struct wrep_db *db,
-		   bool is_used) REQUIRES(l->lock) REQUIRES(db->lock)
+static void retire(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db, bool is_used)
+	REQUIRES(l->lock) REQUIRES(db->lock)
 {
+	if (is_played_late(one) && !is_used && db->state.sum.sum == one->orphan.late.sum_after) {
+		wrep_db_extra(db)->late_side = one->orphan.late;
+		wrep_db_extra(db)->late_side.is_retired = true;
+	}
 	if (is_played_late(one) && !is_contained(one, db))
 		save(l, one,
 		     "another copy may have replaced the database that a side file was applied to");
@@ -394,6 +398,9 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 {
 	struct wrep_locals *l = db->w->locals;
 
+	if (db->extra->late_side.is_retired && wrep_opens_as_sqlite(flags) &&
+	    (flags & O_ACCMODE) == O_RDWR)
+		wrep_db_extra(db)->late_side.is_retired = false;
 	if (!l->held_count || wrep_opens_as_copier(flags))
 		return 0;
 	LOCK_SCOPE(l->lock);
@@ -546,12 +553,47 @@ static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep
 	return -EBUSY;
 }
 
+/* The checksum of `db` if it is unused since it took in a side file that is gone, but would still be on a local disk; else 0. */
+static uint64_t retired_sum(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_late_side *late = &db->extra->late_side;
+
+	return late->is_retired && late->sum_after == db->state.sum.sum ? late->sum_after : 0;
+}
+
+static uint64_t retired_sum_at(struct wrep *w, const char *name)
+{
+	struct wrep_db *db = wrep_db_by_name(w, name);
+	uint64_t sum = 0;
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		sum = retired_sum(db);
+	}
+	wrep_db_unref(db);
+	return sum;
+}
+
+/* The pinned `db` replaces the database `name`, whose retired_sum() is `sum`. 0, or -EBUSY with a log line. */
+static int admit_without_side(struct wrep_locals *l, struct wrep_db *db, const char *name,
+			      uint64_t sum) REQUIRES(l->lock) REQUIRES(db->lock)
+{
+	if (!sum || any_waits(l, name) || sum_of(db) == sum)
+		return 0;
+	wrep_logf(l->w, 'W',
+		  "refused a database: its side file may have gone into its previous copy; remove "
+		  "the database, then copy both files again name=%s",
+		  name);
+	return -EBUSY;
+}
+
 int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
 {
 	struct wrep_locals *l = db->w->locals;
+	const uint64_t retired = retired_sum_at(db->w, to);
 	int rc;
 
-	if (!l->held_count)
+	if (!l->held_count && !retired)
 		return 0;
 	LOCK_SCOPE(db->lock);
 
@@ -561,6 +603,7 @@ int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&l->lock);
+	rc = admit_without_side(l, db, to, retired);
 	for (size_t i = 0; i < SIDES && !rc; i++) {
 		struct wrep_local *one = beside(l, to, sides[i]);
 
@@ -614,6 +657,8 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	LOCK_SCOPE(l->lock);
 
 	*has_content = false;
+	if (wrep_overlay_size(db->overlay))
+		rc = admit_without_side(l, db, db->name, retired_sum(db));
 	for (size_t i = 0; i < SIDES && !rc; i++) {
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 

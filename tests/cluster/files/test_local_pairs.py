@@ -4,7 +4,7 @@ import contextlib
 import sqlite3
 
 import pytest
-from harness import Cluster, run, sql, until
+from harness import LEADER_ONLY, Cluster, run, sql, until
 
 
 def versions(path):
@@ -122,3 +122,28 @@ def test_wal_never_leaves_its_node_unreported(workspace):
         file.write(files["2-wal"])
         there.path("open.db").write_bytes(files["1"])
         until("the database", here.path("open.db").exists)
+
+
+@pytest.mark.parametrize("cause", ["open", "transfer"])
+def test_copy_fails_if_the_daemon_has_removed_its_wal(workspace, cause):
+    cluster = Cluster(workspace, 3, [LEADER_ONLY]).start(hold=7)
+    here, files, source = cluster.leader(), versions(workspace.base / "source.db"), workspace.base / "file"
+    source.write_bytes(files["1"])
+    for db in ("cp.db", "rsync.db"):
+        here.path(db).write_bytes(files["1"])
+        here.path(f"{db}-wal").write_bytes(files["2-wal"])
+        if cause == "open":
+            here.path(db).open("r+b").close()
+    if cause == "transfer":
+        cluster.have_lead(cluster.followers()[0])
+        for db in ("cp.db", "rsync.db"):
+            here.path(db).read_bytes()
+        cluster.have_lead(here)
+    for tool in ("cp", "rsync"):
+        db = f"{tool}.db"
+        until("the removal", lambda db=db: f"name={db}-wal saved=.dqlitefs/" in here.log_text())
+        assert run([*TOOLS[tool], source, here.path(db)]).code
+        assert rows(here, db) == "12"
+        assert not run([*TOOLS[tool], source, here.path(db)]).code  # SQLite has ended the -wal, as on a local disk
+        assert rows(here, db) == "1"
+    assert "remove the database, then copy both files again" in here.log_text()
