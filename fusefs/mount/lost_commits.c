@@ -46,8 +46,8 @@ static uint64_t read_boot(void)
 	return len > 0 ? XXH3_64bits(text, (size_t)len) : 0;
 }
 
-/* Each FUSE mount has a directory in sysfs, whose inode numbers only grow. */
-static uint32_t read_serial(unsigned device)
+/* Each FUSE mount has a directory in sysfs, whose inode numbers only grow. Returns that number, or -errno. */
+static int64_t find_serial(unsigned device)
 {
 	char path[48];
 	struct stat st;
@@ -55,7 +55,18 @@ static uint32_t read_serial(unsigned device)
 	snprintf(path, sizeof(path), "devices/virtual/bdi/0:%u", device);
 	AUTO_CLOSE const int fd = fsd_kernel_open_in("sysfs", path, O_PATH);
 
-	return fd < 0 || fstat(fd, &st) ? 0 : (uint32_t)st.st_ino;
+	if (fd < 0)
+		return fd;
+	if (fstat(fd, &st))
+		return -errno;
+	return (uint32_t)st.st_ino;
+}
+
+static uint32_t read_serial(unsigned device)
+{
+	const int64_t serial = find_serial(device);
+
+	return serial < 0 ? 0 : (uint32_t)serial;
 }
 
 /* The kernel lists a connection until the last file of its mount is closed. In doubt the mount exists. */
@@ -67,9 +78,10 @@ static bool mount_exists(const struct record *r) REQUIRES(lock)
 		return false;
 	snprintf(name, sizeof(name), "%u", r->device);
 	AUTO_CLOSE const int fd = fsd_kernel_open_in("fusectl", name, O_PATH);
-	const uint32_t serial = read_serial(r->device);
+	const int64_t serial = r->serial ? find_serial(r->device) : 0;
 
-	return fd != -ENOENT && (!serial || !r->serial || serial == r->serial);
+	/* The connection may be that of a later mount with this number, which has ended between the two lookups. */
+	return fd != -ENOENT && serial != -ENOENT && (serial <= 0 || serial == r->serial);
 }
 
 static void store(size_t index, struct record r) REQUIRES(lock)

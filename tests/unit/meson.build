@@ -17,6 +17,7 @@ unit_tests = {
   'test_fusefs_list': [fusefs],
   'test_fusefs_locks': [fusefs],
   'test_fusefs_locktrace': [fusefs],
+  'test_fusefs_lost_commits': [fusefs],
   'test_fusefs_mountinfo': [fusefs],
   'test_fusefs_numbers': [fusefs],
   'test_fusefs_open': [fusefs, threads],
@@ -168,6 +169,7 @@ raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap
 wrapped = {
   'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
     '-Wl,--wrap=fsd_clone_open_file'],
+  'test_fusefs_lost_commits': ['-Wl,--wrap=fsd_kernel_open_in'],
   'test_fusefs_open': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_req_userdata,--wrap=fuse_reply_open',
     '-Wl,--wrap=fuse_passthrough_open,--wrap=fuse_passthrough_close,--wrap=wrep_applier_tid',
     '-Wl,--wrap=wrep_file_host_data,--wrap=wrep_file_kind,--wrap=wrep_file_fd,--wrap=wrep_file_open',
