@@ -1,5 +1,5 @@
 /* SQLite without a journal writes pages under its EXCLUSIVE lock, and one of them is refused: nothing is left of the others
- * when it hears of that. The test is SQLite. */
+ * when it hears of that. The test is SQLite, or a program that uploads a database. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -278,6 +278,63 @@ static void page_refused_during_an_abort_takes_the_others_along(void **state)
 	close_database(file);
 }
 
+static void open_for_upload(void)
+{
+	w->config.replicates_files = true;
+	locker = 0;
+	lead();
+	file = make_database("a.db");
+	handle_of(file)->flags = O_WRONLY;
+}
+
+static void expect_failed_upload(void)
+{
+	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+	uint8_t page[PAGE];
+
+	assert_int_equal(wrep_file_read(file, page, PAGE, 0), 0);
+	assert_int_equal(truncate_file(file, 0, &o.op), 0); /* it may clean up */
+	assert_int_equal(flush_file(file, &o.op), -EIO);
+	close_database(file);
+}
+
+static void upload_does_not_continue_behind_lost_pages(void **state)
+{
+	struct op o;
+
+	open_for_upload();
+	assert_int_equal(write_page(1, 1, &o), 0);
+	wrep_txn_abort_plain(file->db);
+	assert_int_equal(write_page(2, 1, &o), -EIO);
+	expect_failed_upload();
+}
+
+/* The first page waits for the commit of the truncation, and is repeated before and after the rollback. */
+static void upload_does_not_begin_behind_a_failed_truncation(void **state)
+{
+	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
+	uint8_t page[PAGE];
+	int rc;
+
+	open_for_upload();
+	pthread_mutex_lock(&file->db->lock);
+	file->db->sender.may_return = true;
+	pthread_mutex_unlock(&file->db->lock);
+	assert_int_equal(truncate_file(file, 0, &o.op), 0);
+	fill_page(page, 1, 1);
+	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), WREP_AGAIN);
+	struct rlog_request *truncation = take();
+
+	hold_applier();
+	end(truncation, RLOG_UNKNOWN);
+	rc = write_page(1, 1, &o);
+	wrep_txn_abort_plain(file->db);
+	applier_is_held = false;
+	assert_int_equal(rc, -EIO);
+	assert_int_equal(write_page(1, 1, &o), -EIO);
+	expect_failed_upload();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -298,6 +355,10 @@ int main(void)
 		cmocka_unit_test_setup_teardown(refused_truncation_takes_the_spilled_pages_along,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(refused_page_leaves_alone_what_waits_for_raft,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(upload_does_not_continue_behind_lost_pages, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(upload_does_not_begin_behind_a_failed_truncation,
 						setup, teardown),
 	};
 

@@ -192,6 +192,7 @@ struct wrep_handle {
 	bool uploads;		/* it has written the file as a regular one */
 	bool writes_bytes;	/* it is counted as a writer that cannot be SQLite */
 	bool began_journal; /* it has written the header of a -journal */
+	bool began_database; /* it has uploaded the header of a database */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */

@@ -276,6 +276,16 @@ static int begin(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
 
+/* Would the change leave a database with pages missing? Writers of other files learn of a loss at fsync or close. */
+static bool continues_lost_upload(const struct wrep_db *db, const struct wrep_write *w)
+	REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	return handle && (handle->lost || db->txn.state == WREP_TXN_ABORTING) &&
+	       (handle->began_database || writes_header(w)) && (w->len || w->off);
+}
+
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool begun = db->txn.kind == WREP_TXN_PLAIN;
@@ -284,7 +294,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	bool is_unnoted;
 	int rc;
 
-	if (!db->up->flock_admits_write(db, w->op))
+	if (!db->up->flock_admits_write(db, w->op) || continues_lost_upload(db, w))
 		return -EIO;
 	if (db->pending || (db->txn.kind && !begun))
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
@@ -399,6 +409,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
 	wrep_upload_note(db, w);
+	if (w->op->handle && writes_header(w))
+		w->op->handle->began_database = true;
 	return 0;
 }
 
