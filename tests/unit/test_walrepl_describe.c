@@ -493,6 +493,23 @@ static void directories_and_renames_follow_the_entries(void **state)
 	wrep_history_free(h);
 }
 
+static void commit_that_a_directory_bars_has_no_effect(void **state)
+{
+	struct wrep_entry e = {.type = WREP_ENTRY_COMMIT,
+			       .db_id = 1,
+			       .page_size = 512,
+			       .page_count = 7,
+			       .commit_mode = WREP_COMMIT_WAL,
+			       .checks_directories = true};
+	struct wrep_history *h = wrep_history_new();
+
+	assert_int_equal(add(h, 1, create("a")), WREP_HISTORY_TAKES_EFFECT);
+	assert_int_equal(add(h, 2, mkdir_entry("a-wal")), WREP_HISTORY_TAKES_EFFECT);
+	assert_int_equal(add(h, 3, describe(wrep_entry_alloc(&e))), WREP_HISTORY_PASSED_OVER);
+	assert_int_equal(add(h, 4, commit(1, 0)), WREP_HISTORY_TAKES_EFFECT);
+	wrep_history_free(h);
+}
+
 /* ---- beginning with a snapshot --------------------------------------------------------------- */
 
 static void start(struct wrep_history *h, uint64_t index, const struct wrep_manifest_db *dbs,
@@ -687,6 +704,7 @@ int main(void)
 		cmocka_unit_test(commit_without_all_of_its_parts_has_no_effect),
 		cmocka_unit_test(parts_of_another_term_or_discarded_have_no_effect),
 		cmocka_unit_test(name_made_again_is_another_database),
+		cmocka_unit_test(commit_that_a_directory_bars_has_no_effect),
 		cmocka_unit_test(many_databases_are_found_by_id),
 		cmocka_unit_test(group_takes_effect_on_all_or_none),
 		cmocka_unit_test(group_behind_the_snapshot_counts_if_the_manifest_names_it),

@@ -55,13 +55,14 @@ struct wrep_description {
 	uint32_t page_size;
 	uint32_t pages; /* in this entry */
 	/* COMMIT */
-	uint64_t base_version;	/* leads from it to base_version + 1 */
-	uint64_t checksum;	/* of the whole database afterwards */
-	uint32_t total_pages;	/* that count, in all parts */
-	uint32_t dropped_pages; /* of the parts, that do not */
-	uint32_t page_count;	/* of the database afterwards */
-	bool wal;		/* else written with a rollback journal, or: */
-	bool plain;		/* of an ordinary file */
+	uint64_t base_version;	 /* leads from it to base_version + 1 */
+	uint64_t checksum;	 /* of the whole database afterwards */
+	uint32_t total_pages;	 /* that count, in all parts */
+	uint32_t dropped_pages;	 /* of the parts, that do not */
+	uint32_t page_count;	 /* of the database afterwards */
+	bool wal;		 /* else written with a rollback journal, or: */
+	bool plain;		 /* of an ordinary file */
+	bool checks_directories; /* it makes no database if a directory has a side file's name */
 	/* GROUP: the COMMITs */
 	struct wrep_description *members; /* NULL for other kinds */
 	uint32_t member_count;

@@ -43,6 +43,7 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		.page_count = e->page_count,
 		.wal = e->type == WREP_ENTRY_COMMIT && e->commit_mode == WREP_COMMIT_WAL,
 		.plain = e->plain,
+		.checks_directories = e->checks_directories,
 		.precondition = e->precondition,
 	};
 	out->is_dir = e->type == WREP_ENTRY_MKDIR || e->type == WREP_ENTRY_RMDIR;

@@ -209,6 +209,7 @@ static void entry_of(const struct wrep_description *d, struct wrep_entry *e)
 		.page_count = d->page_count,
 		.page_size = d->page_size,
 		.plain = d->plain,
+		.checks_directories = d->checks_directories,
 	};
 	strcpy(e->name, d->kind == WREP_DESCRIBES_RENAME ? d->to : d->name);
 }
