@@ -109,7 +109,7 @@ void fuzz_seeds(void)
 	frame_append(&answers, WREP_STREAM_GONE, "", 0);
 	add_file(&answers, 4096, 1, 10);
 	add_file(&answers, 0, 0, 0);
-	frame_append(&answers, WREP_STREAM_END, (uint8_t[8]){10}, 8);
+	frame_append(&answers, WREP_STREAM_END, (uint8_t[24]){10, [8] = 10, [16] = 10}, 24);
 	rlog_put64(log + WREP_STREAM_LOG_HEAD, 10);
 	rlog_put32(log + WREP_STREAM_LOG_HEAD + 16, 5);
 	frame_append(&answers, WREP_STREAM_LOG, log, sizeof log);

@@ -66,7 +66,7 @@ void fuzz_seeds(void)
 		files += seed_file(id);
 	MUST(files == 3);
 	frame_append(&questions, WREP_STREAM_OPEN, (uint8_t[8]){0}, 8);
-	frame_append(&questions, WREP_STREAM_END, "", 0);
+	frame_append(&questions, WREP_STREAM_END, &(uint8_t){WREP_STREAM_WITH_VERDICTS}, 1);
 	frame_append(&questions, WREP_STREAM_LOG, (uint8_t[12]){1}, 12);
 	fuzz_seed(questions.data, questions.len);
 }

@@ -980,11 +980,15 @@ static void manifest_names_the_groups_behind_its_snapshot(void **state)
 	assert_int_equal(wrep_manifest_decode(snapshot, &m), 0);
 	assert_int_equal(m.judged_until, index_now);
 	wrep_manifest_clear(&m);
+	assert_int_equal(wrep_snapshotter_hold(w, 5000), 0);
 	for (int i = 0; i < 3; i++) {
 		t[0].base_version++;
 		t[1].base_version++;
 		deliver_foreign(t, 2);
 	}
+	/* a peer that holds the former snapshot still needs them */
+	assert_int_equal(wrep_snapshotter_take(w, 5000), 0);
+	wrep_snapshotter_unhold(w);
 	pthread_mutex_lock(&w->delivery.lock);
 	assert_int_equal(w->state->multi.count, 3);
 	pthread_mutex_unlock(&w->delivery.lock);

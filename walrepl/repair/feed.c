@@ -352,13 +352,15 @@ static int tell_content(struct wrep_feed *f, const void *content, size_t len,
 
 static int finish(struct wrep_feed *f, struct wrep_feed_item *out)
 {
-	int rc = ask(f, WREP_STREAM_END, 0, WREP_STREAM_END);
+	int rc;
 
-	if (!rc && f->stream.len != 8)
-		rc = -EBADMSG;
+	f->question[0] = WREP_STREAM_WITH_VERDICTS;
+	rc = ask(f, WREP_STREAM_END, 1, WREP_STREAM_END);
+	if (!rc)
+		rc = wrep_wire_take_end(&f->stream, &f->m);
 	if (rc)
 		return rc;
-	f->base->until = f->m.redo_until = rlog_get64(f->stream.body);
+	f->base->until = f->m.redo_until;
 	f->manifest = wrep_manifest_encode(&f->m);
 	if (!f->manifest)
 		return -ENOMEM;

@@ -1051,13 +1051,12 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 		rc = fetch_files(f, m->dbs, m->count);
 	/* Before the syncs: the leader may not wait for as long as they take. */
 	if (!rc)
-		rc = fetch_ask(f, WREP_STREAM_END, "", 0, WREP_STREAM_END);
-	if (!rc && f->stream.len != 8)
-		rc = -EBADMSG;
-	if (!rc) {
-		m->redo_until = rlog_get64(f->stream.body);
+		rc = fetch_ask(f, WREP_STREAM_END, &(uint8_t){WREP_STREAM_WITH_VERDICTS}, 1,
+			       WREP_STREAM_END);
+	if (!rc)
+		rc = wrep_wire_take_end(&f->stream, m);
+	if (!rc)
 		rc = wrep_dirs_prepare(f->w, m, true);
-	}
 	if (!rc)
 		rc = fetch_sync_all(&f->sync);
 	fetch_sync_end(&f->sync);

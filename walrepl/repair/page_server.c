@@ -33,12 +33,14 @@
 #include "db/table.h"
 #include "guarded.h"
 #include "pages/capture.h"
+#include "record/manifest.h"
 #include "repair/inside.h"
 #include "repair/page_check.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/snapshotter.h"
+#include "txn/commit.h"
 
 /* ---- entries for an archive ---- */
 
@@ -455,14 +457,18 @@ static int send_pages(struct wrep_page_server *o)
 
 static int send_end(struct wrep_page_server *o)
 {
+	struct wrep_manifest m = {0};
+	int rc = wrep_multi_commits_note(o->w, &m);
 	/* Hashes and pages that were served are of this entry or earlier ones: the second, while none has been
 	 * delivered since the start. */
 	const uint64_t delivering = atomic_load(&o->w->delivery.current),
 		       delivered = atomic_load(&o->w->delivery.last);
-	uint8_t index[8];
 
-	rlog_put64(index, delivering > delivered ? delivering : delivered);
-	return wrep_wire_send(&o->stream, WREP_STREAM_END, index, sizeof index);
+	m.redo_until = delivering > delivered ? delivering : delivered;
+	if (!rc)
+		rc = wrep_wire_answer_end(&o->stream, &m);
+	wrep_manifest_clear(&m);
+	return rc;
 }
 
 /* A peer may come again at once, and again. */

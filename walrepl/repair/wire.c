@@ -9,9 +9,11 @@
 #include <sys/socket.h>
 #include <xxhash.h>
 #include "bytes.h"
+#include "record/manifest.h"
 #include "whole.h"
 
 #define HEAD_BYTES 16
+#define VERDICTS_AT 16 /* in the answer to END */
 #define LOOK_MS 1000
 #define PATIENCE 10 /* looks */
 #define BUFFER_BYTES (64u << 10)
@@ -183,5 +185,52 @@ int wrep_wire_receive(struct wrep_wire *s)
 	rc = get(s, s->body, s->len);
 	if (!rc && XXH3_64bits(s->body, s->len) != rlog_get64(head + 8))
 		rc = -EBADMSG;
+	return rc;
+}
+
+int wrep_wire_answer_end(struct wrep_wire *s, const struct wrep_manifest *m)
+{
+	const bool with_verdicts = s->len && s->body[0] == WREP_STREAM_WITH_VERDICTS;
+	const size_t len = VERDICTS_AT + m->group_count * 8;
+	uint8_t *body = malloc(len);
+	int rc;
+
+	if (!body)
+		return -ENOMEM;
+	rlog_put64(body, m->redo_until);
+	rlog_put64(body + 8, m->judged_until);
+	for (size_t i = 0; i < m->group_count; i++)
+		rlog_put64(body + VERDICTS_AT + i * 8, m->groups[i]);
+	rc = wrep_wire_send(s, WREP_STREAM_END, body, with_verdicts ? len : 8);
+	free(body);
+	return rc;
+}
+
+static int take_verdicts(const struct wrep_wire *s, struct wrep_manifest *m)
+{
+	const uint64_t judged_until = rlog_get64(s->body + 8);
+	const size_t count = (s->len - VERDICTS_AT) / 8;
+	uint64_t *indices = calloc(count + 1, sizeof *indices);
+	int rc = indices ? 0 : -ENOMEM;
+
+	for (size_t i = 0; i < count && !rc; i++) {
+		indices[i] = rlog_get64(s->body + VERDICTS_AT + i * 8);
+		if (indices[i] > judged_until || (i && indices[i] <= indices[i - 1]))
+			rc = -EBADMSG;
+	}
+	if (!rc)
+		rc = wrep_manifest_set_groups(m, judged_until, indices, count);
+	free(indices);
+	return rc;
+}
+
+int wrep_wire_take_end(const struct wrep_wire *s, struct wrep_manifest *m)
+{
+	int rc = !s->len || s->len % 8 ? -EBADMSG : 0;
+
+	if (!rc && s->len >= VERDICTS_AT)
+		rc = take_verdicts(s, m);
+	if (!rc)
+		m->redo_until = rlog_get64(s->body);
 	return rc;
 }

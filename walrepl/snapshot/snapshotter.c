@@ -68,6 +68,7 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
+#include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
@@ -335,6 +336,8 @@ static void drop_released_frames(struct point *p)
 	}
 }
 
+static bool is_held(struct wrep_snapshotter *k);
+
 static int publish(struct point *p)
 {
 	struct wrep *w = p->w;
@@ -349,7 +352,8 @@ static int publish(struct point *p)
 	drop_released_frames(p);
 	rc = wrep_current_manifest_publish(w, &p->m, p->index);
 	wrep_current_manifest_unlock(w);
-	if (!rc)
+	/* A peer that is fetching needs the verdicts since an earlier snapshot. */
+	if (!rc && !is_held(w->snapshotter))
 		wrep_multi_commits_forget(w, p->index);
 	return rc;
 }
@@ -467,6 +471,12 @@ static int wait_served(struct wrep_snapshotter *k, unsigned ticket, unsigned tim
 	while (!rc && (int)(k->done - ticket) < 0 && !k->stop)
 		rc = rlog_cond_wait(&k->told, &k->lock, until);
 	return rc ? rc : k->stop ? -EIO : k->done_rc;
+}
+
+static bool is_held(struct wrep_snapshotter *k)
+{
+	LOCK_SCOPE(k->lock);
+	return k->holds;
 }
 
 int wrep_snapshotter_hold(struct wrep *w, unsigned timeout_ms)

@@ -14,9 +14,9 @@
  *   one behind it             no member has it, and each is there if and only if it was when the entry
  *                             was first delivered: it is judged anew
  *
- * The list begins behind S again whenever a snapshot is taken. It is the same for a peer that fetches (the
- * leader's manifest comes with it, and the pages, however new, change nothing about versions); a database
- * that the leader has removed since, the peer keeps until the log removes it there (repair/fetch.c).
+ * The list begins behind S again whenever a snapshot is taken, unless a peer or an archive is fetching. Those get the versions
+ * of the manifest, but the size and kind that each file has when they ask for it, and side_names.h judges by these. So they
+ * get the list again after the last file (END in repair/wire.h), and put it into their manifest.
  */
 #include "state/multi_list.h"
 
