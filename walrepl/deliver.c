@@ -649,8 +649,10 @@ static int deliver_unlink(struct wrep_delivery *d, struct wrep_db *db)
 	struct wrep_name_effect effect;
 
 	note_played(d, db);
-	wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
-	if (effect.verdict == WREP_TAKES_EFFECT) {
+	if (wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect)) {
+		wrep_fatalf(d->w, "out of memory while removing a file");
+		wrep_proposal_finish(d->req, -ENOMEM);
+	} else if (effect.verdict == WREP_TAKES_EFFECT) {
 		wrep_db_unlinked(db, d->req);
 		wrep_unlink_queue(db, d->at.index, d->buf, d->req);
 	} else {
