@@ -84,6 +84,7 @@ walrepl_sources = files(
   'db/state_files.c',
   'db/sync.c',
   'db/table.c',
+  'db/unqueried.c',
   'db/users.c',
   'db/xattr.c',
   'delegation/claims.c',

@@ -25,7 +25,7 @@ const char *fsd_sink_why_not(int result, bool is_database)
 		       "leader";
 	case EBUSY:
 	case ETXTBSY:
-		return "an application has it open in the mount";
+		return "an application has it open in the mount, or the daemon log has the cause";
 	case ENOSPC:
 		return "there is no space left, or it is larger than --max-transaction (4G)";
 	case EFBIG:

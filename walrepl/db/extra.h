@@ -70,6 +70,9 @@ struct wrep_extra {
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
+	/* The versions at which an open on this node last joined it, and a query followed; or 0: unqueried.c. */
+	uint64_t joining_version, queried_version;
+	pid_t overwriter_tid; /* has last tried to empty it before that query; or 0 */
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;

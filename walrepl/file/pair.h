@@ -28,11 +28,13 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags);
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
 /* `f`, which may be any file, is about to get the name `to` by a rename or a link. */
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
+/* A rename is about to replace the file `name`, if there is one. */
+int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op);
 
 /* An application opens, writes or removes a replicated file, or creates any file. It may be SQLite. */
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op);
-int wrep_pair_before_unlink(struct wrep *w, const char *name, const struct wrep_op *op);
+int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op *op);
 int wrep_pair_before_write(const struct wrep_write *w);
 int wrep_pair_before_truncate(const struct wrep_write *w);
 

@@ -89,7 +89,7 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	int rc = wrep_name_confirm(db, name, op);
 
 	if (!rc)
-		rc = wrep_pair_before_unlink(db->w, name, op);
+		rc = wrep_pair_before_unlink(db, name, op);
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&db->lock);

@@ -12,6 +12,7 @@
 #include "links.h"
 #include "locals.h"
 #include "locks.h"
+#include "queries.h"
 #include "reads.h"
 #include "requests.h"
 #include "strict_reads.h"
@@ -325,6 +326,8 @@ static int announce_lookup(const struct place *at)
 	struct request r = {0};
 	int rv = begin_at(&r, at, false, path);
 
+	if (!rv)
+		wrep_note_lookup(w, path, r.op.tid);
 	if (!rv && !wrep_side_may_be_asked_for(w, path))
 		return end_at(&r, 0);
 	wrep_paths_let_go(w);
