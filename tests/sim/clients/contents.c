@@ -82,15 +82,19 @@ static int copy(const char *path, struct bytes content, bool *written, bool clea
 	};
 	const int fd =
 		sys_open(path, O_CREAT | O_TRUNC | (sim_one_in(4) ? O_RDWR : O_WRONLY), 0644);
-	int rv = fd < 0 ? fd : write_all(fd, content, 0);
-	int closed;
+	int rv, closed;
 
 	if (written)
-		*written = !rv;
+		*written = false;
 	if (fd < 0)
 		return fd;
+	process_defer_kill(cleans_up); /* a killed copier could not clean up */
+	rv = write_all(fd, content, 0);
+	if (written)
+		*written = !rv;
 	if (rv && cleans_up)
 		sys_ftruncate(fd, 0);
+	process_defer_kill(false);
 	if (!rv && sim_one_in(4))
 		rv = sys_fsetattr(fd, &times);
 	if (!rv && sim_one_in(3))

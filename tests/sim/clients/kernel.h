@@ -88,6 +88,7 @@ struct process {
 	pid_t pid;
 	unsigned threads;
 	bool is_killed, has_ended, has_had_threads;
+	bool defers_kill, has_pending_kill;
 	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool vfs_mutex;

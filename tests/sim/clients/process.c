@@ -132,6 +132,23 @@ static void process_kill(struct process *p)
 	sim_wake(p);
 }
 
+static void kill_or_defer(struct process *p)
+{
+	if (p->defers_kill)
+		p->has_pending_kill = true;
+	else
+		process_kill(p);
+}
+
+void process_defer_kill(bool defers)
+{
+	struct process *p = process_self();
+
+	p->defers_kill = defers;
+	if (p->has_pending_kill)
+		kill_or_defer(p);
+}
+
 _Noreturn void process_die(void)
 {
 	struct process *p = process_self();
@@ -274,7 +291,7 @@ void process_step(enum step step)
 
 	sim_yield();
 	if (is_hit(p->kill_odds, step))
-		process_kill(p);
+		kill_or_defer(p);
 	if (!p->is_killed && is_hit(p->stall_odds, step))
 		stall(ONE_OF(stalls));
 	if (!p->is_killed && is_hit(p->upset_odds, step))
@@ -360,7 +377,7 @@ bool process_run(struct sim_node *node, const struct program *program)
 		sim_wait(&p->has_ended, kill_at);
 		if (sim_now() >= kill_at) {
 			kill_at = SIM_NEVER;
-			process_kill(p);
+			kill_or_defer(p);
 		}
 	}
 	return !p->is_killed;

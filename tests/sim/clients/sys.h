@@ -53,6 +53,8 @@ bool process_has_had_threads(void); /* has it called thread_start()? */
 uint64_t process_walked_stale_at(void);
 /* SIGKILL for the calling process. */
 _Noreturn void process_die(void);
+/* While `defers`, a random kill stays pending, as a blocked signal does. */
+void process_defer_kill(bool defers);
 /* Sleeps; a kill ends the sleep and the thread. */
 void process_sleep(uint64_t ns);
 /* A mutex between the threads of one process. `*held` is false at first. */
