@@ -1,6 +1,6 @@
 /* A node's claims: what it has and wants of each file that is open here or delegated to it.
  *
- *	         the leader grants           the node has applied the grant's index
+ *	         the leader grants           the grant's index is delivered here
  *	NONE ─────────────────────→ GRANTED ────────────────────────────────────────→ HELD
  *	  ↑                                                                            │ recalled, or unused
  *	  └─────────────────────────── RELEASING ←─────────────────────────────────────┘

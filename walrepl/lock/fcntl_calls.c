@@ -447,6 +447,15 @@ static int confirm_strict_read(const struct attempt *a)
 	return -EAGAIN;
 }
 
+/* A node holds the delegation once the last holder's commits are delivered, which can be before its files show them. */
+static bool shows_all_commits(struct wrep_db *db)
+{
+	if (!wrep_db_may_begin(db))
+		return false;
+	LOCK_SCOPE(db->lock);
+	return !wrep_db_lags(db);
+}
+
 /* Does the call begin a transaction that has to wait for this stale node? In WAL mode SQLite begins again if a commit was applied
  * meanwhile. That attempt does not wait, or a busy writer elsewhere would starve it. */
 static bool awaits_commits(const struct attempt *a)
@@ -463,7 +472,7 @@ static bool awaits_commits(const struct attempt *a)
 	    (a->is_shm ? byte < WREP_SHM_READERS || byte > SHM_LAST_READER
 		       : byte != WREP_PENDING_BYTE))
 		return false;
-	waits = !wrep_db_may_begin(a->db) &&
+	waits = !shows_all_commits(a->db) &&
 		wrep_stale_delays(a->db, a->op->request->arrived_ms, &r->wait.awaited) &&
 		!holds_up_applier(a);
 	if (!waits && !a->is_shm)

@@ -7,7 +7,8 @@ import subprocess
 from contextlib import contextmanager
 
 import pytest
-from harness import PYTHON, Cluster, Connection, Network, SqlError, Workspace, run, sql, until
+from conftest import preloaded
+from harness import PYTHON, Cluster, Connection, Hang, Network, SqlError, Workspace, run, sql, until
 from test_flock import DONE, Agent
 from test_full_disk import Disk
 from test_ordinary_files import python
@@ -137,26 +138,55 @@ def test_late_commit_does_not_fail_the_transaction_of_the_next_holder(cluster, d
         assert not has_committed and other.value(VALUE) == 11
 
 
-def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db):
-    cluster = Cluster(workspace, 4, options=["--locks=cluster", "--election-timeout", "5000"]).start()
-    cluster.wait_voters()
+@contextmanager
+def held(flag):
+    """See workers/held_request.c."""
+    flag.touch()
+    try:
+        yield flag
+    finally:
+        flag.unlink(missing_ok=True)
+
+
+@pytest.mark.parametrize("begins", ["leaderless", "granted"])
+def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tmp_path_factory, begins):
+    """The successor's node gets the delegation before it has applied that commit."""
+    hold = tmp_path_factory.mktemp("hold")
+    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold}"]
+    cluster = Cluster(workspace, 4, ["--locks=cluster"], prefixes=[(), holding, (), ()])
     leader, healthy, *others = cluster.nodes
+    # A transaction waits for a leader for one election timeout. After a split vote, the others need two of theirs.
+    for node in cluster.nodes:
+        node.options = [*node.options, "--election-timeout", "5000" if node in others else "60000"]
+    cluster.start().wait_voters()
     with last_writer(leader, db) as dead, Connection(healthy, db) as successor:
         assert successor.value(VALUE) == 1
-        dead.execute("BEGIN IMMEDIATE")
-        dead.execute(INCREMENT)
-        before = leader.status()["log"]["last_index"]
-        for node in others:
-            node.pause()
-        dead.send("COMMIT")
-        until("the commit has arrived", lambda: healthy.status()["log"]["last_index"] > before)
-        leader.kill9()
-        until("no leader is known", lambda: not healthy.status()["leader"])
-        successor.execute("BEGIN")
-        successor.send(VALUE)
-        assert not healthy.status()["leader"]
-        for node in others:
-            node.resume()
+        with held(hold / "applier") as applier, held(hold / "wal") as wal:
+            leader.path("obstacle").mkdir()
+            until("the applier is held back", applier.read_text)
+            dead.execute("BEGIN IMMEDIATE")
+            dead.execute(INCREMENT)
+            before = leader.status()["log"]["last_index"]
+            for node in others:
+                node.pause()
+            dead.send("COMMIT")
+            until("the commit has arrived", lambda: healthy.status()["log"]["last_index"] > before)
+            leader.kill9()
+            until("it asks for votes", lambda: healthy.status()["role"] == "candidate")
+            successor.execute("BEGIN")
+            if begins == "leaderless":
+                successor.send(VALUE)
+            assert not healthy.status()["leader"]
+            for node in others:
+                node.resume()
+            until("the grant", lambda: healthy.status()["delegations"]["held"])
+            until("the commit is delivered", lambda: healthy.status()["applied_index"] > before)
+            applier.unlink()
+            until("the commit is being applied", wal.read_text)
+            if begins == "granted":
+                successor.send(VALUE)
+            with pytest.raises(Hang):
+                successor.receive(0.2)
         successor.receive()
         successor.execute(INCREMENT)
         successor.execute("COMMIT")

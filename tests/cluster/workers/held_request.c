@@ -2,10 +2,11 @@
  *
  * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
  * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
- * A thread that waits first writes to that file.
+ * With "wal", it waits before it writes to a -wal. A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <linux/fuse.h>
 #include <stdio.h>
@@ -58,6 +59,16 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 __attribute__((destructor)) static void hold_exit(void)
 {
 	hold("exit");
+}
+
+ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
+{
+	char link[32], path[PATH_MAX] = "";
+
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+	if (readlink(link, path, sizeof(path) - 1) > 0 && !fnmatch("*-wal", path, 0))
+		hold("wal");
+	return syscall(SYS_pwrite64, fd, buf, n, offset);
 }
 
 int fchown(int fd, uid_t owner, gid_t group)
