@@ -208,6 +208,7 @@ static void begin(fuse_req_t req, const struct fsd_request_kind *kind, const str
 	assert(!pend->bytes); /* they would not outlast the handler */
 	pend->kind = kind;
 	pend->op.done = caught_up;
+	fsd_pend_ref(pend); /* another thread may answer before `catch_up` returns */
 	if (fsd_enter_as(fs, req, false)) {
 		/* With strict reads the request has caught up before its handler. */
 		if (!fs->strict_reads && !fsd_is_internal(fs, req) && wrep_catches_up(fs->wrep))
@@ -216,6 +217,7 @@ static void begin(fuse_req_t req, const struct fsd_request_kind *kind, const str
 	}
 	if (rv != WREP_PENDING)
 		fsd_request_run(pend, kind);
+	fsd_pend_unref(pend);
 }
 
 void fsd_fresh_names(fuse_req_t req, const struct fsd_request_kind *kind,
