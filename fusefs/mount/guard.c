@@ -53,7 +53,8 @@
 #include "node/process.h"
 
 #define ANSWER_TIMEOUT_MS 5000
-#define DEATH_SIGNAL SIGUSR1
+/* In a fork of a process with threads, ThreadSanitizer runs only the handlers of synchronous signals. */
+#define DEATH_SIGNAL SIGPIPE
 #define SOCKET 0 /* the guard's only descriptor, at first */
 
 /* The first byte of the daemon's messages to it. Others are an enum fsd_guarded, and come with the descriptor. */
