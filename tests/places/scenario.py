@@ -11,6 +11,7 @@ A place has these methods. `node` is 1, 2 or 3, and a script is for busybox's sh
 """
 
 import json
+import re
 import shlex
 
 from harness import until
@@ -88,6 +89,12 @@ class Scenario:
         lines = [line.split() for line in self.app(node, "cat acknowledged; echo .").splitlines()[:-1]]
         return {mode: {int(row) for of, row in lines if of == mode} for mode in MODES}
 
+    def complaints(self, node):
+        """The writer's last error and the node's last distinct warnings, newest first: CI cuts a long message."""
+        warnings = re.findall(r"Z ([WE] .*?)(?: held_back=\d+)?$", self.place.log(node), re.MULTILINE)
+        newest = list(dict.fromkeys(reversed(warnings)))[:4]
+        return " | ".join([self.app(node, "tail -n 1 errors"), *(line[:220] for line in newest)])
+
     def wait_commits(self, *nodes):
         """Until the writer on each node has committed in both modes after this call."""
         before = {node: self.acknowledged(node) for node in nodes}
@@ -95,7 +102,7 @@ class Scenario:
 
             def check():
                 now = self.acknowledged(node)
-                assert all(now[mode] > before[node][mode] for mode in MODES), self.app(node, "tail -n 3 errors")
+                assert all(now[mode] > before[node][mode] for mode in MODES), self.complaints(node)
                 return True
 
             wait(f"the writer on node {node} commits in both modes", check)
