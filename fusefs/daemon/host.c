@@ -296,9 +296,14 @@ static bool writes_on_dead_mount(void *ctx, pid_t tid)
 	return !fs->cluster_locks && fsd_writes_on_dead_mount(tid, fsd_place_device(fs->place));
 }
 
-static void note_lost_journal(void *ctx, const char *journal, bool is_lost)
+static uint32_t record_commit(void *ctx, const char *journal)
 {
-	fsd_lost_commits_note(journal, is_lost);
+	return fsd_lost_commits_record(journal);
+}
+
+static void erase_commit(void *ctx, uint32_t record)
+{
+	fsd_lost_commits_erase(record);
 }
 
 static bool bars_journal(void *ctx, const char *journal)
@@ -485,7 +490,8 @@ const struct wrep_host fsd_host_calls = {
 	.blocker = blocker,
 	.hold_of = hold_of,
 	.writes_on_dead_mount = writes_on_dead_mount,
-	.note_lost_journal = note_lost_journal,
+	.record_commit = record_commit,
+	.erase_commit = erase_commit,
 	.bars_journal = bars_journal,
 	.has_lock = has_lock,
 	.number_of = number_of,

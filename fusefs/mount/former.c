@@ -24,10 +24,12 @@
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
 #include "node/log.h"
+#include "scope.h"
 
 #define RECORDS "mounts"
 #define RECORDS_MAX 32 /* former mounts that are remembered */
 #define BOOT_SIZE 64
+#define LINE_SIZE 64
 #define FIRST_NUMBERS (1U << 20) /* a mount that began 0.1 s later has none of them */
 
 struct record {
@@ -97,31 +99,29 @@ bool fsd_former_may_have_device(int state_fd, unsigned device)
 	return !f.count;
 }
 
+/* An empty file means that a mount is unrecorded (fsd_former_last), so a kill must not leave one. One write replaces the text, and
+ * covers the rest of a longer one with empty lines. */
 void fsd_former_save(const struct fsd_former *f, int state_fd)
 {
-	int fd = openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW,
-			0600);
-	FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
-	char boot[BOOT_SIZE];
-	bool ok = file;
+	AUTO_CLOSE const int fd =
+		openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	char text[BOOT_SIZE + (RECORDS_MAX + 1) * LINE_SIZE];
+	size_t len;
 
-	read_boot(boot);
-	if (file) {
-		fputs(boot, file);
-		for (size_t i = 0; i < f->count; i++)
-			if (f->records[i].used || i + 2 >= f->count)
-				fprintf(file, "%u %" PRIu64 " %" PRIu64 "\n", f->records[i].device,
-					f->records[i].first, f->records[i].mount_id);
-		ok = !ferror(file);
-		ok &= !fclose(file);
-	} else if (fd >= 0) {
-		close(fd);
-	}
-	if (!ok)
-		fsd_log('W',
-			"cannot record this mount error=%s: programs that outlive it will not be "
-			"named",
-			strerror(errno));
+	read_boot(text);
+	len = strlen(text);
+	for (size_t i = 0; i < f->count; i++)
+		if (f->records[i].used || i + 2 >= f->count)
+			len += (size_t)snprintf(text + len, LINE_SIZE, "%u %" PRIu64 " %" PRIu64 "\n",
+						f->records[i].device, f->records[i].first,
+						f->records[i].mount_id);
+	memset(text + len, '\n', sizeof(text) - len);
+	if (fd >= 0 && pwrite(fd, text, sizeof(text), 0) == sizeof(text) && !ftruncate(fd, (off_t)len))
+		return;
+	fsd_log('W', "cannot record this mount error=%s: programs that outlive it will not be named",
+		strerror(errno));
+	if (fd >= 0 && ftruncate(fd, 0))
+		fsd_log('W', "cannot empty the file " RECORDS " error=%s", strerror(errno));
 }
 
 /* ---- the mounts -------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
  */
 #include "mount/lost_commits.h"
 
+#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -35,6 +36,7 @@ static size_t record_count GUARDED_BY(lock);
 static uint64_t boot GUARDED_BY(lock);
 static int records_fd GUARDED_BY(lock) = -1;
 static int directory_fd GUARDED_BY(lock) = -1; /* the state directory; borrowed */
+static bool is_emptied GUARDED_BY(lock);       /* the next change writes all records */
 static bool lacks_records GUARDED_BY(lock);    /* of previous mounts */
 
 static uint64_t read_boot(void)
@@ -84,24 +86,33 @@ static bool mount_exists(const struct record *r) REQUIRES(lock)
 	return fd != -ENOENT && serial != -ENOENT && (serial <= 0 || serial == r->serial);
 }
 
+static bool write_records(size_t from, size_t count) REQUIRES(lock)
+{
+	const size_t len = count * sizeof(*records);
+
+	return pwrite(records_fd, &records[from], len, (off_t)(from * sizeof(*records))) ==
+	       (ssize_t)len;
+}
+
 static void store(size_t index, struct record r) REQUIRES(lock)
 {
 	if (index == record_count) {
 		struct record *more = reallocarray(records, ++record_count, sizeof(r));
 
 		if (!more)
-			abort(); /* the journal is still there for the next start */
+			abort(); /* the writer's request then fails */
 		records = more;
 	}
 	records[index] = r;
-	if (records_fd < 0 ||
-	    pwrite(records_fd, &r, sizeof(r), (off_t)(index * sizeof(r))) == sizeof(r))
+	if (records_fd < 0)
 		return;
-	if (ftruncate(records_fd, 0))
-		fsd_log('W',
-			"cannot write " FILE_NAME " error=\"%s\": end the applications before the "
-			"daemon starts again",
-			strerror(errno));
+	is_emptied = !(is_emptied ? write_records(0, record_count) : write_records(index, 1));
+	if (!is_emptied || !ftruncate(records_fd, 0))
+		return;
+	fsd_log('W',
+		"cannot write " FILE_NAME " error=\"%s\": end the applications before the daemon "
+		"starts again",
+		strerror(errno));
 	close(records_fd);
 	records_fd = -1;
 }
@@ -171,16 +182,22 @@ static int read_records(int state_fd) REQUIRES(lock)
 	return pread(records_fd, records, (size_t)st.st_size, 0) < 0 ? -errno : 0;
 }
 
+/* Has the mount with that first inode number kept records? They name a later one if its daemon was killed during the start. */
+static bool covers(uint64_t first) REQUIRES(lock)
+{
+	return record_count && first && records[0].boot == boot &&
+	       (boot ? records[0].journal >= first : records[0].journal == first);
+}
+
 int fsd_lost_commits_open(int state_fd)
 {
 	LOCK_SCOPE(lock);
 	const int rv = read_records(state_fd);
-	const uint64_t recorded = !rv && record_count ? records[0].journal : 0;
 	uint64_t first;
 
 	directory_fd = state_fd;
 	boot = read_boot();
-	lacks_records = fsd_former_last(state_fd, &first) && (!recorded || recorded != first);
+	lacks_records = fsd_former_last(state_fd, &first) && !covers(first);
 	return rv;
 }
 
@@ -198,21 +215,28 @@ void fsd_lost_commits_mounted(const char *data, unsigned device, uint64_t first,
 	store(0, (struct record){has_node_locks ? device : 0, read_serial(device), boot, first});
 }
 
-void fsd_lost_commits_note(const char *journal, bool is_lost)
+uint32_t fsd_lost_commits_record(const char *journal)
 {
-	const struct record none = {0};
 	struct record r;
-	size_t i = 1;
+	uint32_t i = 1;
 	LOCK_SCOPE(lock);
 
 	if (!record_count || !records[0].device)
-		return;
+		return 0;
 	r = records[0];
 	r.journal = XXH3_64bits(journal, strlen(journal));
-	while (i < record_count && memcmp(&records[i], is_lost ? &none : &r, sizeof(r)) != 0)
+	while (i < record_count && records[i].device)
 		i++;
-	if (is_lost || i < record_count)
-		store(i, is_lost ? r : none);
+	store(i, r);
+	return i;
+}
+
+void fsd_lost_commits_erase(uint32_t record)
+{
+	LOCK_SCOPE(lock);
+
+	assert(record && record < record_count);
+	store(record, (struct record){0});
 }
 
 bool fsd_lost_commits_bar(const char *journal)

@@ -103,6 +103,7 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 
 	(void)ino;
 	(void)datasync;
+	handle->wrep.was_synced = true;
 	fsd_settle_heard(fsd_of(req), handle->inode);
 	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */

@@ -7,8 +7,11 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 #include "mount/lost_commits.h"
 #include "scope.h"
@@ -30,7 +33,7 @@ static bool bars_after_restart(int sysfs_at_mount, int fusectl_now, int sysfs_no
 	in_fusectl = -EPERM;
 	in_sysfs = sysfs_at_mount;
 	fsd_lost_commits_mounted("data", 52, 1, true);
-	fsd_lost_commits_note(JOURNAL, true);
+	fsd_lost_commits_record(JOURNAL);
 	fsd_lost_commits_mounted("data", 53, 2, true);
 	in_fusectl = fusectl_now;
 	in_sysfs = sysfs_now;
@@ -60,9 +63,39 @@ static void mount_that_has_ended_bars_nothing(void **state)
 	assert_false(bars_after_restart(ours, -EPERM, -ENOENT));
 }
 
+static void records_return_after_a_failed_write(void **state)
+{
+	const size_t record_bytes = 24;
+	char directory[] = "/tmp/lost-commits-XXXXXX";
+	struct rlimit limit;
+	uint32_t device;
+
+	assert_non_null(mkdtemp(directory));
+	AUTO_CLOSE const int state_fd = open(directory, O_PATH | O_CLOEXEC);
+
+	assert_int_equal(fsd_lost_commits_open(state_fd), 0);
+	AUTO_CLOSE const int fd = openat(state_fd, "lost-commits", O_RDONLY | O_CLOEXEC);
+
+	assert_false(unlinkat(state_fd, "lost-commits", 0) || rmdir(directory));
+	in_fusectl = in_sysfs = -EPERM;
+	fsd_lost_commits_mounted("data", 52, 1, true);
+	getrlimit(RLIMIT_FSIZE, &limit);
+	setrlimit(RLIMIT_FSIZE, &(struct rlimit){record_bytes + 1, limit.rlim_max});
+	fsd_lost_commits_record(JOURNAL);
+	setrlimit(RLIMIT_FSIZE, &limit);
+	assert_int_equal(lseek(fd, 0, SEEK_END), 0);
+	fsd_lost_commits_record("b.db-journal");
+	for (size_t i = 0; i < 3; i++) {
+		assert_int_equal(pread(fd, &device, sizeof device, (off_t)(i * record_bytes)),
+				 sizeof device);
+		assert_int_equal(device, 52);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(records_return_after_a_failed_write),
 		cmocka_unit_test(mount_that_may_exist_bars_the_journal),
 		cmocka_unit_test(mount_that_has_ended_bars_nothing),
 	};

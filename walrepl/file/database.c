@@ -23,6 +23,7 @@
 #include "txn/commit.h"
 #include "txn/fate.h"
 #include "txn/journal_guard.h"
+#include "txn/lost.h"
 #include "txn/outdated.h"
 #include "txn/plain.h"
 #include "txn/side_files.h"
@@ -302,7 +303,10 @@ static int database_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 	if (op->handle->writes && db->txn.kind == WREP_TXN_JOURNALED) {
 		const int rc = wrep_journal_admit_sync(db, op);
 
-		return rc ? rc : wrep_super_sync(db, op);
+		if (rc)
+			return rc;
+		wrep_lost_expect_commit(db, op->handle);
+		return wrep_super_sync(db, op);
 	}
 	/* Any handle of the file commits a copy. */
 	if (op->handle->writes || (db->txn.kind == WREP_TXN_COPY && !wrep_file_is_unlinked(f)))

@@ -184,6 +184,7 @@ struct wrep_pinned_name {
 struct wrep_handle {
 	int flags;	    /* of open(2) */
 	bool closes_unseen; /* set by the host: no flush precedes the release */
+	_Atomic bool was_synced; /* set by the host: an fsync has come */
 	/* Private, and guarded by the lock of the file's database. */
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
@@ -201,6 +202,7 @@ struct wrep_handle {
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
 	uint32_t joins;	  /* of the file, at the open (txn/joined.h) */
+	uint32_t commit_record; /* from the host's record_commit(), or 0 (txn/lost.h) */
 	uint64_t opened_version; /* of the database, at the open */
 	uint64_t written_ns;	 /* when its uncommitted or lost writes began; 0 after LOCK_UN */
 	struct wrep_process_watch watch;

@@ -117,9 +117,10 @@ struct wrep_host {
 	/* Does the process of thread `tid`, which is not 0, hold SQLite's EXCLUSIVE lock on a mount whose daemon has ended?
 	 * Slow. May be NULL. [as process_of] */
 	bool (*writes_on_dead_mount)(void *ctx, pid_t tid);
-	/* A hot -journal of that path is discarded, perhaps under its writer; or that writer has closed the database. During
-	 * wrep_open() the journal is one of the previous mount. May be NULL. [any, under any lock] */
-	void (*note_lost_journal)(void *ctx, const char *journal, bool is_lost);
+	/* A writer may next remove the -journal of that path, to commit. Returns the number of a record that outlives the daemon,
+	 * or 0 if none is needed. Both may be NULL. [any, under any lock] */
+	uint32_t (*record_commit)(void *ctx, const char *journal);
+	void (*erase_commit)(void *ctx, uint32_t record);
 	/* May such a writer of a previous mount still exist? The host then logs a refusal. May be NULL. [the same] */
 	bool (*bars_journal)(void *ctx, const char *journal);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */

@@ -150,27 +150,14 @@ void wrep_retired_note_log(struct wrep *w, uint64_t names_index)
 			  strerror(-rc));
 }
 
-/* The file at `path` is about to be removed. If it is a hot journal, its writer may have outlived the previous daemon. */
-static void note_if_hot(struct wrep *w, const char *path)
-{
-	AUTO_CLOSE const int fd =
-		openat(w->config.data_fd, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-
-	if (fd >= 0 && w->config.host.note_lost_journal && wrep_journal_read_hot(fd))
-		w->config.host.note_lost_journal(w->config.host_ctx, path, true);
-}
-
 static void remove_unless_known(struct wrep *w, const char *name)
 {
-	char journal[WREP_FILE_NAME_SIZE];
 	struct wrep_db *db = wrep_db_by_name(w, name);
 
 	wrep_db_unref(db);
 	if (db || !wrep_names_path_valid(name, strlen(name)))
 		return;
 	unlinkat(w->config.data_fd, name, 0);
-	wrep_names_file(name, WREP_JOURNAL, journal);
-	note_if_hot(w, journal);
 	wrep_side_files_remove(w, name);
 }
 
@@ -548,8 +535,6 @@ static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *n
 	}
 	if (!wrep_name_is_left_over(w, path, data))
 		return 0;
-	if (data && S_ISREG(st.st_mode))
-		note_if_hot(w, path);
 	return unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
 }
 

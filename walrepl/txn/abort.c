@@ -401,6 +401,7 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 				  : t->kind == WREP_TXN_UNJOURNALED && handle && handle->writes;
 
 	wrep_txn_leave(db, handle);
+	wrep_lost_expect_nothing(db, handle);
 	if (handle && handle->lost) {
 		wrep_lost_forget(db->w, handle);
 		db->sender.loss_bars_rename = false;

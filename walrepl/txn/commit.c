@@ -63,6 +63,7 @@
 #include "state/multi_list.h"
 #include "state/state.h"
 #include "txn/inside.h"
+#include "txn/lost.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
@@ -804,6 +805,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		rc = -EIO;
 		goto fail;
 	}
+	wrep_lost_expect_nothing(db, wrep_txn_owner(db));
 	if (c->mode == WREP_COMMIT_PLAIN) {
 		wrep_overlay_plain_shape(db, &c->page_size, &c->page_count, &c->tail);
 	} else if (!wrep_overlay_shape(db, &c->page_size, &c->page_count, &whole)) {

@@ -55,6 +55,11 @@ static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
 	return has_author(db) && db->extra->author.is_at_work;
 }
 
+bool wrep_journal_author_syncs(const struct wrep_db *db)
+{
+	return has_author(db) && db->extra->author.handle->was_synced;
+}
+
 /* A child's close of an inherited descriptor may look like the author's own, until the author's next write. */
 void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
 			     const struct wrep_op *flush)
@@ -105,6 +110,7 @@ static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
 	    base.page_count <= db->state.sum.page_count)
 		return refuse_outdated(db);
 	handle->began_journal = true;
+	handle->was_synced = false;
 	wrep_db_extra(db)->author = (struct wrep_journal_author){.handle = handle,
 								 .file = db->files[WREP_JOURNAL],
 								 .is_at_work = true,

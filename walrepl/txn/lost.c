@@ -27,10 +27,26 @@ struct wrep_lost {
 	char journal[WREP_FILE_NAME_SIZE]; /* "" once it no longer bars anything */
 };
 
-static void tell_host(struct wrep *w, const struct wrep_lost *lost, bool is_lost)
+void wrep_lost_expect_commit(struct wrep_db *db, struct wrep_handle *writer)
 {
-	if (w->config.host.note_lost_journal && lost->journal[0])
-		w->config.host.note_lost_journal(w->config.host_ctx, lost->journal, is_lost);
+	const struct wrep_config *config = &db->w->config;
+	char journal[WREP_FILE_NAME_SIZE];
+
+	if (writer->commit_record || !config->host.record_commit)
+		return;
+	wrep_names_file(db->name, WREP_JOURNAL, journal);
+	writer->commit_record = config->host.record_commit(config->host_ctx, journal);
+}
+
+void wrep_lost_expect_nothing(struct wrep_db *db, struct wrep_handle *writer)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	/* The daemon's end releases all handles, although their writers live. */
+	if (!writer || !writer->commit_record || wrep_closing(db->w))
+		return;
+	config->host.erase_commit(config->host_ctx, writer->commit_record);
+	writer->commit_record = 0;
 }
 
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
@@ -45,7 +61,6 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 	lost->tid = db->txn.tid;
 	lost->process = wrep_users_process_of(db, lost->tid);
 	snprintf(lost->journal, sizeof lost->journal, "%s", journal->name);
-	tell_host(w, lost, true);
 	pthread_mutex_lock(&w->txns->lost_lock);
 	lost->next = w->txns->lost;
 	w->txns->lost = lost;
@@ -54,8 +69,6 @@ void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal)
 
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 {
-	const bool has_closed = handle && !wrep_closing(w); /* the daemon's end releases all */
-
 	pthread_mutex_lock(&w->txns->lost_lock);
 	for (struct wrep_lost **at = &w->txns->lost, *lost; (lost = *at);) {
 		if (handle && lost->handle != handle) {
@@ -63,8 +76,6 @@ void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 			continue;
 		}
 		*at = lost->next;
-		if (has_closed)
-			tell_host(w, lost, false);
 		free(lost);
 	}
 	pthread_mutex_unlock(&w->txns->lost_lock);
@@ -89,10 +100,8 @@ static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 			   w->config.host.process_of(w->config.host_ctx, tid) == lost->process) {
 			barred = removes;
 			lost->process = 0;
-			if (removes || tid == lost->tid) {
-				tell_host(w, lost, false);
+			if (removes || tid == lost->tid)
 				lost->journal[0] = '\0';
-			}
 		}
 	}
 	pthread_mutex_unlock(&w->txns->lost_lock);

@@ -4,13 +4,21 @@
  * next writer's. So the loss is recorded with the writer's thread, until its handle is closed.
  *
  * The kernel names no thread of a pid namespace that the daemon cannot see. While such a writer is recorded, no unseen
- * thread may remove that -journal, or create one that it could not remove. The host keeps such records across a restart.
+ * thread may remove that -journal, or create one that it could not remove.
+ *
+ * The daemon's end loses pages too. A writer learns of that from a write, an fsync, or a removal that has already arrived. So the
+ * host records it for the next daemon only between the last of these calls on the database and the arrival of its commit.
  * [any thread; the list's lock is a leaf]
  */
 #ifndef WALREPL_TXN_LOST_H
 #define WALREPL_TXN_LOST_H
 
 #include "db/db.h"
+
+/* After this request, the writer may remove its -journal without another call on the database. */
+void wrep_lost_expect_commit(struct wrep_db *db, struct wrep_handle *writer) REQUIRES(db->lock);
+/* Its commit has arrived, or it is closed. `writer` may be NULL. */
+void wrep_lost_expect_nothing(struct wrep_db *db, struct wrep_handle *writer) REQUIRES(db->lock);
 
 /* Records the owner of the transaction, which has `journal` open or has just closed it. db->lock held. */
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal) REQUIRES(db->lock);

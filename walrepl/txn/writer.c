@@ -37,6 +37,8 @@
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
+#include "txn/journal_guard.h"
+#include "txn/lost.h"
 #include "txn/outdated.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -267,6 +269,8 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	if (rc)
 		return rc;
 	wrep_txn_join(db, op);
+	if (hot && !wrep_journal_author_syncs(db))
+		wrep_lost_expect_commit(db, op->handle);
 	if (!hot && begins)
 		wrep_exclusive_begin(db);
 	else if (!hot)

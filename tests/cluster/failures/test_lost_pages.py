@@ -19,12 +19,19 @@ COMMITS = {
     "truncate": ("TRUNCATE", ["main"], "ftruncate", "-journal"),
     "attach": ("DELETE", ["main", "b"], "unlink", "-mj*"),
 }
+# The same for the calls before it.
+STEPS = {
+    **COMMITS,
+    "write": ("DELETE", ["main"], "pwrite", "/a.db"),
+    "sync": ("DELETE", ["main"], "fdatasync", "/a.db"),
+}
+CONTAINED = ["unshare", "--pid", "--fork", "--kill-child"]
 
 
 @pytest.fixture
 def cluster(workspace, request):
     """With the parameter "contained" its daemons have processes of their own, and see no application's."""
-    prefix = ["unshare", "--pid", "--fork", "--kill-child"] if getattr(request, "param", "") == "contained" else []
+    prefix = CONTAINED if getattr(request, "param", "") == "contained" else []
     options = ("--reader-limit", "1", "--election-timeout", "1500")
     cluster = Cluster(workspace, options=options, prefixes=[prefix] * 3).start()
     for db in ("a.db", "b.db"):
@@ -32,11 +39,12 @@ def cluster(workspace, request):
     return cluster
 
 
-def stop_at_commit(node, kill_at, how):
-    mode, schemas, call, suffix = COMMITS[how]
+def stop_at_commit(node, kill_at, how, synchronous="FULL"):
+    mode, schemas, call, suffix = STEPS[how]
     settings = {"KILL_CALL": call, "KILL_SUFFIX": suffix, "KILL_WHEN": "before", "KILL_N": "1", "KILL_STOPS": "1"}
     writer = Connection(node, "a.db", busy_ms=5000, env={"LD_PRELOAD": str(kill_at), **settings})
     writer.execute(f"PRAGMA journal_mode={mode}")
+    writer.execute(f"PRAGMA synchronous={synchronous}")
     writer.execute("ATTACH ? AS b", str(node.path("b.db")))
     writer.execute("BEGIN")
     for schema in schemas:
@@ -183,16 +191,83 @@ def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(wo
     assert sql(node, "a.db", "SELECT x FROM t") == "later"
 
 
-@pytest.mark.parametrize("ends", [[signal.SIGKILL], [signal.SIGTERM, signal.SIGKILL]], ids=["killed", "twice"])
-def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(workspace, kill_at, ends):
-    contained = ["unshare", "--pid", "--fork", "--kill-child"]
-    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[contained]).start().wait_follows()
+@pytest.fixture
+def contained(workspace):
+    """A single node that sees no application's process."""
+    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[CONTAINED]).start().wait_follows()
     for db in "a.db", "b.db":
         sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
-    writer = stop_at_commit(node, kill_at, "delete")
+    return node
+
+
+def end_daemon(node, number=signal.SIGKILL):
+    os.kill(daemon_of(node), number)
+    node.wait_ended()
+
+
+def launch_gated(node, kill_at, gate, call, suffix):
+    """The daemon's first such call waits at the FIFO `gate`."""
+    os.mkfifo(gate)
+    settings = [f"KILL_CALL={call}", f"KILL_SUFFIX={suffix}", "KILL_WHEN=before", "KILL_N=1", f"KILL_WAITS={gate}"]
+    node.prefix = [*CONTAINED, "env", f"LD_PRELOAD={kill_at}", *settings]
+    node.launch()
+    node.prefix = CONTAINED
+
+
+def restart_at_gate(node, gate):
+    def open_gate():
+        with suppress(OSError):  # ENXIO without a reader
+            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
+
+    with open(until("the daemon waits at the gate", open_gate), "w"):
+        end_daemon(node)
+    node.start()
+
+
+@pytest.mark.parametrize("step, end", [("write", "SIGKILL"), ("sync", "SIGKILL"), ("sync", "SIGTERM")])
+def test_unseen_writer_that_is_bound_to_fail_bars_no_journal(contained, kill_at, step, end):
+    writer = stop_at_commit(contained, kill_at, step)
+    end_daemon(contained, signal.Signals[end])
+    contained.start()
+    sql(contained, "a.db", "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')", busy_ms=20000)
+    check_commit_fails(writer)
+    assert contained.path("a.db-journal").exists()
+    assert sql(contained, "a.db", "SELECT x FROM t") == "later"
+
+
+@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
+def test_unseen_writer_whose_commit_had_arrived_bars_no_journal(contained, kill_at, tmp_path, synchronous):
+    end_daemon(contained)
+    launch_gated(contained, kill_at, tmp_path / "gate", "pwrite", "/c.db")
+    contained.wait_mounted()
+    with Connection(contained, "c.db", busy_ms=20000) as writer:
+        writer.execute(f"PRAGMA synchronous={synchronous}")
+        writer.send("CREATE TABLE t(x)")
+        restart_at_gate(contained, tmp_path / "gate")
+        with pytest.raises(SqlError, match="disk I/O error"):
+            writer.receive()
+        assert sql(contained, "c.db", "INSERT INTO t VALUES('later'); SELECT x FROM t", busy_ms=20000) == "later"
+
+
+def test_daemon_that_is_killed_during_its_start_bars_no_journal(contained, kill_at, tmp_path):
+    with Connection(contained, "b.db", busy_ms=5000) as idle:
+        idle.execute("INSERT INTO t VALUES('holds the first mount')")
+        end_daemon(contained)
+        launch_gated(contained, kill_at, tmp_path / "gate", "pwrite", "/.dqlitefs/mounts")
+        restart_at_gate(contained, tmp_path / "gate")
+        assert sql(contained, "b.db", "INSERT INTO t VALUES(2); SELECT count(*) FROM t", busy_ms=20000) == "2"
+
+
+@pytest.mark.parametrize(
+    "ends, synchronous",
+    [([signal.SIGKILL], "FULL"), ([signal.SIGTERM, signal.SIGKILL], "FULL"), ([signal.SIGKILL], "OFF")],
+    ids=["killed", "twice", "unsynced"],
+)
+def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(contained, kill_at, ends, synchronous):
+    node = contained
+    writer = stop_at_commit(node, kill_at, "delete", synchronous)
     for number in ends:
-        os.kill(daemon_of(node), number)
-        node.wait_ended()
+        end_daemon(node, number)
         node.start()
     sql(node, "b.db", "INSERT INTO t VALUES('other database')", busy_ms=20000)
     later = "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')"
@@ -207,13 +282,11 @@ def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(workspace, kil
 
 @pytest.mark.parametrize("emptied", [["lost-commits"], ["lost-commits", "mounts"]], ids=["earlier-release", "full-disk"])
 def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, kill_at, emptied):
-    contained = ["unshare", "--pid", "--fork", "--kill-child"]
-    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[contained]).start().wait_follows()
+    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[CONTAINED]).start().wait_follows()
     sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=5000)
     sql(node, "b.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)", busy_ms=5000)
     writer = stop_at_commit(node, kill_at, "delete")
-    os.kill(daemon_of(node), signal.SIGKILL)
-    node.wait_ended()
+    end_daemon(node)
     for name in emptied:
         os.truncate(node.data / ".dqlitefs" / name, 0)
     node.start()
