@@ -325,11 +325,11 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *versio
 	struct read_index *r = &w->fresh->stale->for_locks;
 	struct wrep_reads_status status;
 
-	if (!wrep_fresh_is_wanted(w->fresh) || w->config.strict_reads)
+	if (!wrep_fresh_is_wanted(w->fresh))
 		return false;
 	wrep_stale_describe(w, &status);
-	if (status.staleness ? status.stale_periods == r->vain_period
-			     : !expects_late_commit(db, arrived_ms))
+	if (status.staleness && !w->config.strict_reads ? status.stale_periods == r->vain_period
+							: !expects_late_commit(db, arrived_ms))
 		return false;
 	if (!wrep_is_ready(w) || wrep_stopping(w) || wrep_has_no_space(w))
 		return false;

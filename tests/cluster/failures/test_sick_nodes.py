@@ -148,14 +148,14 @@ def held(flag):
         flag.unlink(missing_ok=True)
 
 
-@pytest.mark.parametrize("begins", ["leaderless", "granted"])
-def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tmp_path_factory, begins):
+@pytest.mark.parametrize("begins, reads", [("leaderless", "fresh"), ("granted", "fresh"), ("granted", "strict")])
+def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tmp_path_factory, begins, reads):
     """The successor's node gets the delegation before it has applied that commit."""
     hold = tmp_path_factory.mktemp("hold")
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold}"]
-    cluster = Cluster(workspace, 4, ["--locks=cluster"], prefixes=[(), holding, (), ()])
+    cluster = Cluster(workspace, 4, ["--locks=cluster", f"--reads={reads}"], prefixes=[(), holding, (), ()])
     leader, healthy, *others = cluster.nodes
-    # A transaction waits for a leader for one election timeout. After a split vote, the others need two of theirs.
+    # The transaction must outwait a split vote, which costs the others up to two election timeouts.
     for node in cluster.nodes:
         node.options = [*node.options, "--election-timeout", "5000" if node in others else "60000"]
     cluster.start().wait_voters()
