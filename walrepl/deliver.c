@@ -47,6 +47,7 @@
 #include "state/parts.h"
 #include "state/side_names.h"
 #include "state/state.h"
+#include "state/unqueried.h"
 #include "state/version.h"
 #include "txn/commit.h"
 #include "txn/joined.h"
@@ -368,6 +369,10 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 		rc = end_without(&m, d->at.index, rc, bad);
 		if (rc < 0)
 			return rc;
+		if (rc == WREP_REFUSED && own && wrep_unqueried_bars_commit(&c)) {
+			deliver_end_own(own, wrep_joined_refuse_unqueried(db));
+			return 0;
+		}
 		if (rc == WREP_REFUSED && own && c.holds &&
 		    wrep_side_names_bar_commit(d->w->state, &c) && wrep_recast_refused_copy(own))
 			return 0;
@@ -752,6 +757,8 @@ static int deliver_discard(struct wrep_delivery *d, struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	wrep_version_discard(&db->state, &d->e, d->at.index, &given_up);
+	if (d->e.is_query)
+		wrep_db_touch(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_apply_queue_drop(d->w, wrep_spool_take(given_up));
 	wrep_discard_delivered(d->req);

@@ -35,6 +35,7 @@
 #include "delegation/delegation.h"
 #include "deliver.h"
 #include "file/pair.h"
+#include "file/unqueried.h"
 #include "fresh/fresh.h"
 #include "local/local.h"
 #include "lock/lock.h"
@@ -209,7 +210,8 @@ static void on_told(void *ctx, uint64_t from, const struct rlog_note *note)
 	struct wrep *w = ctx;
 
 	if (!wrep_locks_told(w, from, note) && !wrep_delegations_told(w, from, note) &&
-	    !wrep_fresh_told(w, from, note) && !wrep_pair_told(w, note) && w->config.host.told)
+	    !wrep_fresh_told(w, from, note) && !wrep_pair_told(w, note) &&
+	    !wrep_unqueried_told(w, note) && w->config.host.told)
 		w->config.host.told(w->config.host_ctx, from, note);
 	wrep_locks_advance(w);
 }

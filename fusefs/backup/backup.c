@@ -1011,20 +1011,8 @@ static void open_copied(struct backup *b)
 	for (char **name = b->wanted; *name; name++) {
 		if (name == b->wanted)
 			fsd_client_node(b->data, b->node);
-		if (fsd_client_is_regular(b->data, b->node, *name) <= 0)
-			continue;
-		const int fd = openat(b->root_fd, *name, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
-		char side[PATH_MAX];
-		struct stat st;
-
-		if (fd < 0)
-			continue;
-		/* As a query does. Otherwise the database could not be overwritten. */
-		for (int i = 0; i < 2; i++) {
-			snprintf(side, sizeof side, "%s%s", *name, i ? "-wal" : "-journal");
-			fstatat(b->root_fd, side, &st, AT_SYMLINK_NOFOLLOW);
-		}
-		close(fd);
+		if (fsd_client_is_regular(b->data, b->node, *name) > 0)
+			fsd_mimic_query(b->root_fd, *name, O_RDWR);
 	}
 }
 

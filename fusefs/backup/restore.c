@@ -409,6 +409,24 @@ static int remove_sides(const struct restore *r, const struct member *m, int dir
 	return 0;
 }
 
+/* Before any file is stored: afterwards, the side file that an open has applied could be a restored one. */
+static void query_replaced(const struct restore *r)
+{
+	for (size_t i = 0; i < r->count && r->force; i++) {
+		const struct member *m = &r->members[i];
+		struct fsd_sink place;
+		struct stat st;
+
+		if (m->is_new || !m->has_header)
+			continue;
+		AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, r->mount_fd, m->path, false);
+
+		if (dir_fd >= 0 && !fstatat(dir_fd, place.name, &st, AT_SYMLINK_NOFOLLOW) &&
+		    S_ISREG(st.st_mode) && st.st_size)
+			fsd_mimic_query(dir_fd, place.name, O_RDONLY);
+	}
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
 static const char *obstacle(struct restore *r, struct member *m)
 {
@@ -1127,6 +1145,7 @@ static int restore_source(struct restore *r)
 	if (rv || judge(r) || (is_marked && begin_marked(r)))
 		return FSD_EXIT_FAILED;
 	fsd_each_name(r->mount_fd, remove_draft, r);
+	query_replaced(r);
 	if (store_members(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",

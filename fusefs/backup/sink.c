@@ -263,6 +263,17 @@ int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e)
 	return rv ? rv : fsd_sink_time(&directory, before.st_mtim);
 }
 
+void fsd_mimic_query(int dir_fd, const char *path, int access)
+{
+	AUTO_CLOSE const int fd = openat(dir_fd, path, access | O_NOFOLLOW | O_CLOEXEC);
+	char side[PATH_MAX];
+	struct stat st;
+
+	snprintf(side, sizeof side, "%s-journal", path);
+	if (fd >= 0)
+		fstatat(dir_fd, side, &st, AT_SYMLINK_NOFOLLOW);
+}
+
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)
 {
 	char full[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE];

@@ -50,6 +50,10 @@ void fsd_sink_lost_xattrs(const char *path, int result);
  * `done` may be NULL. A part that only the application can check gets a line too, and is no failure. */
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done);
 
+/* Makes the calls by which a mount recognizes a query, which a database needs after its copied side file was applied, before it can
+ * be replaced. `access` is O_RDONLY, or O_RDWR, which first applies such a file. Reports no failure. */
+void fsd_mimic_query(int dir_fd, const char *path, int access);
+
 /* What the -errno of a mount means for a file that is stored there. */
 const char *fsd_sink_why_not(int result, bool is_database);
 

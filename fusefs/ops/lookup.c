@@ -45,7 +45,6 @@
 #include "mount/status_socket.h"
 #include "node/process.h"
 #include "ops/ops.h"
-#include "queries.h"
 #include "reads.h"
 #include "unnamed.h"
 
@@ -474,23 +473,19 @@ static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *nam
 }
 
 /* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a
- * database. `new_name` is the path of the -journal. */
+ * database, or awaits its first query. `new_name` is the path of the -journal. */
 static int start_asking(struct fsd_pend *pend)
 {
 	return wrep_side_asked_for(pend->fs->wrep, pend->new_name, &pend->op);
 }
 
-/* True: start_asking() is due. */
-static bool announce_lookup(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
-			    char path[FSD_PATH_SIZE])
+static bool may_be_asked_for(struct fsd *fs, fuse_ino_t parent, const char *name,
+			     char path[FSD_PATH_SIZE])
 {
 	bool may;
 
 	wrep_paths_hold(fs->wrep);
-	may = !fsd_path(fs, parent, name, path);
-	if (may && !fsd_name_cache_is_own(req))
-		wrep_note_lookup(fs->wrep, path, fuse_req_ctx(req)->pid);
-	may = may && wrep_side_may_be_asked_for(fs->wrep, path);
+	may = !fsd_path(fs, parent, name, path) && wrep_side_may_be_asked_for(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return may;
 }
@@ -569,7 +564,8 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	is_internal = fsd_is_internal(fs, req);
 	if (!is_internal && !fsd_name_cache_is_own(req) && has_to_wait(fs, parent, name))
 		answer_when_ready(req, parent, name);
-	else if (!is_internal && announce_lookup(fs, req, parent, name, path))
+	else if (!is_internal && !fsd_name_cache_is_own(req) &&
+		 may_be_asked_for(fs, parent, name, path))
 		fsd_request_begin(req, &asks,
 				  &(struct fsd_pend){.parent = parent,
 						     .name = name,

@@ -258,6 +258,7 @@ bool rig_snapshot_note(struct rig_snapshot *s, struct state_rig *r)
 	d->page_size = db->version.sum.page_size;
 	d->page_count = db->version.sum.page_count;
 	d->wal_mode = db->version.wal_mode;
+	d->is_unqueried = db->version.is_unqueried;
 	return true;
 }
 

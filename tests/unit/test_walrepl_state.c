@@ -549,6 +549,84 @@ static int at_index(uint64_t index, int (*deliver_it)(struct transaction), struc
 	return deliver_it(t);
 }
 
+/* A commit that leaves the file empty. */
+static int commit_as(uint64_t id, enum wrep_commit_mode mode, bool joins)
+{
+	return deliver(wrep_entry_encode(
+		&(struct wrep_entry){.type = WREP_ENTRY_COMMIT,
+				     .db_id = id,
+				     .base_version = wrep_state_version(r->state, id)->version,
+				     .commit_mode = mode,
+				     .plain = mode == WREP_COMMIT_PLAIN,
+				     .joins = joins}));
+}
+
+static int query(uint64_t id, uint64_t version)
+{
+	return deliver(wrep_entry_encode(&(struct wrep_entry){.type = WREP_ENTRY_DISCARD,
+							      .db_id = id,
+							      .sequence = version,
+							      .is_query = true}));
+}
+
+static void joined_file_is_not_replaced_before_a_query(void **state)
+{
+	const uint64_t a = created("a.db"), b = created("b.db");
+	const struct wrep_entry exchange = {.type = WREP_ENTRY_RENAME,
+					    .db_id = b,
+					    .exchanges = true,
+					    .condition = {true, a, INT64_MAX},
+					    .name = "a.db"};
+
+	for (int step = 0; step < 2; step++) {
+		assert_int_equal(commit_as(a, step ? WREP_COMMIT_REPLACE : WREP_COMMIT_PLAIN, true),
+				 WREP_TAKES_EFFECT);
+		assert_int_equal(query(a, 0), WREP_REFUSED);
+		assert_int_equal(commit_as(a, WREP_COMMIT_PLAIN, false), WREP_REFUSED);
+		assert_int_equal(commit_as(a, WREP_COMMIT_REPLACE, false), WREP_REFUSED);
+		assert_int_equal(unlink_db(a), WREP_REFUSED);
+		assert_int_equal(rename_db(a, "c.db", false), WREP_REFUSED);
+		assert_int_equal(rename_db(b, "a.db", false), WREP_REFUSED);
+		assert_int_equal(deliver(wrep_entry_encode(&exchange)), WREP_REFUSED);
+	}
+	assert_int_equal(query(a, 2), WREP_TAKES_EFFECT);
+	assert_int_equal(deliver(wrep_entry_encode(&exchange)), WREP_TAKES_EFFECT);
+}
+
+static void transaction_or_early_query_frees_a_joined_file(void **state)
+{
+	const uint64_t a = created("a.db"), b = created("b.db");
+
+	assert_int_equal(commit_as(a, WREP_COMMIT_PLAIN, true), WREP_TAKES_EFFECT);
+	assert_int_equal(commit_as(a, WREP_COMMIT_ROLLBACK, false), WREP_TAKES_EFFECT);
+	assert_int_equal(commit_as(b, WREP_COMMIT_PLAIN, true), WREP_TAKES_EFFECT);
+	assert_int_equal(query(b, 2), WREP_TAKES_EFFECT);
+	assert_int_equal(commit_as(b, WREP_COMMIT_REPLACE, true), WREP_TAKES_EFFECT);
+	assert_int_equal(rename_db(a, "b.db", false), WREP_TAKES_EFFECT);
+}
+
+static void replay_refuses_a_removal_although_the_manifest_knows_the_later_query(void **state)
+{
+	const uint64_t a = created("a.db");
+	struct rig_snapshot s;
+	struct rlog_buf *bytes;
+
+	assert_int_equal(commit_as(a, WREP_COMMIT_PLAIN, true), WREP_TAKES_EFFECT);
+	rig_snapshot_begin(&s, r, index_now, index_now);
+	assert_int_equal(unlink_db(a), WREP_REFUSED);
+	assert_int_equal(query(a, 1), WREP_TAKES_EFFECT);
+	assert_true(rig_snapshot_note(&s, r));
+	bytes = rig_snapshot_end(&s, r, index_now);
+	index_now = s.index;
+	rig_snapshot_clear(&s, r);
+	state_rig_free(r);
+	r = state_rig_restore(bytes->data, bytes->len);
+	rlog_buf_unref(bytes);
+	assert_int_equal(unlink_db(a), WREP_REFUSED);
+	assert_int_equal(query(a, 1), WREP_TAKES_EFFECT);
+	assert_int_equal(unlink_db(a), WREP_TAKES_EFFECT);
+}
+
 static void database_does_not_take_again_what_it_was_restored_with(void **state)
 {
 	struct wrep_manifest m = {.names_index = 8};
@@ -1200,6 +1278,9 @@ int main(void)
 		state_test(rename_replaces_what_has_the_name),
 		state_test(conditional_rename_over_a_changed_target_changes_nothing),
 		state_test(multi_commit_takes_effect_on_all_or_none),
+		state_test(joined_file_is_not_replaced_before_a_query),
+		state_test(transaction_or_early_query_frees_a_joined_file),
+		state_test(replay_refuses_a_removal_although_the_manifest_knows_the_later_query),
 		state_test(database_does_not_take_again_what_it_was_restored_with),
 		state_test(names_up_to_the_restored_ones_change_none_again),
 		state_test(multi_commit_on_both_sides_of_a_snapshot_is_judged_by_the_manifest),

@@ -29,7 +29,6 @@
 #include "db/previous.h"
 #include "db/sides.h"
 #include "db/table.h"
-#include "db/unqueried.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "fresh/reader.h"
@@ -131,8 +130,6 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 			wrep_lost_bars_open(f->db->w, f->name, op->tid);
 		wrep_txn_note_journal(f->db, op->tid, false);
 	}
-	if (f->kind != WREP_DB && !internal)
-		wrep_unqueried_note_side(f->db, op->tid);
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;
 	else if (f->kind == WREP_DB && !internal && f->db->local.half_applied &&

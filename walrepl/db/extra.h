@@ -70,9 +70,6 @@ struct wrep_extra {
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
-	/* The versions at which an open on this node last joined it, and a query followed; or 0: unqueried.c. */
-	uint64_t joining_version, queried_version;
-	pid_t overwriter_tid; /* has last tried to empty it before that query; or 0 */
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;
@@ -95,6 +92,12 @@ struct wrep_extra {
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
 	struct rlog_allowance refusal_lines;
 	uint64_t lost_ns; /* when writes to the regular file were last taken back, or 0 */
+
+	/* ---- changed by file/ ---- */
+	struct wrep_query_report { /* unqueried.c */
+		uint64_t version, leader;
+		uint64_t since_ms, due_ms; /* of the first note about these two, and of the next */
+	} query_report;
 
 	/* ---- changed by local/ ---- */
 	struct wrep_late_side late_side; /* in the commit `copied.index` */

@@ -22,20 +22,20 @@
 #include "db/previous.h"
 #include "db/sides.h"
 #include "db/table.h"
-#include "db/unqueried.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/file.h"
+#include "file/unqueried.h"
 #include "fresh/in_use.h"
 #include "kind/kind.h"
 #include "local/local.h"
 #include "locals.h"
 #include "names/names.h"
 #include "pages/playback.h"
-#include "queries.h"
 #include "reads.h"
 #include "scope.h"
 #include "sqlite/names.h"
+#include "txn/joined.h"
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/recast.h"
@@ -149,6 +149,52 @@ static int admit_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	return wrep_db_may_begin(db) && is_settled(db) ? 0 : wrep_delegation_ask(db);
 }
 
+/* ---- before the first query -------------------------------------------------------------------- */
+
+static bool is_damaged(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->local.damaged;
+}
+
+/* 0 once this node knows of the queries that have ended on other nodes. */
+static int await_queries(struct wrep_db *db, struct wrep_op *op)
+{
+	struct wrep_op *step;
+	int rc;
+
+	if (!op->request || !wrep_db_is_unqueried(db))
+		return 0;
+	if (is_damaged(db)) /* no query can open it */
+		return wrep_unqueried_report(db, op);
+	if (!wrep_catches_up(db->w))
+		return wrep_wait_is_late(op) ? 0 : wrep_wait_change(op, NULL, 0, 5);
+	if (op->notes.has_caught_up)
+		return 0;
+	op->notes.has_caught_up = true;
+	step = step_new(db->w, "", op);
+	rc = wrep_catch_up(db->w, "", step);
+	return step_result(step, rc);
+}
+
+/* The Raft log decides (state/unqueried.h). This check fails the request before it has changed anything. */
+static int admit_replacement(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = await_queries(db, op);
+
+	return !rc && wrep_db_is_unqueried(db) ? wrep_joined_refuse_unqueried(db) : rc;
+}
+
+int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op)
+{
+	struct wrep_db *db = wrep_db_by_name(w, name);
+	const int rc = db ? admit_replacement(db, op) : 0;
+
+	wrep_db_unref(db);
+	return rc;
+}
+
 /* ---- the side files ---------------------------------------------------------------------------- */
 
 enum { JOURNAL, WAL, SHM, SIDES }; /* in the order of their removal */
@@ -244,12 +290,12 @@ static void sides_close(struct sides *all)
 	}
 }
 
-/* WREP_AGAIN. */
-static int ask_other_nodes(struct wrep_db *db, enum wrep_use_question question, struct wrep_op *op)
+/* A copy that another node is making would fail (txn/joined.h). WREP_AGAIN. */
+static int await_other_nodes(struct wrep_db *side, struct wrep_op *op)
 {
 	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;
-	struct wrep_op *step = step_new(db->w, "", op);
-	const int rc = wrep_in_use_ask(db, question, late_ms, step);
+	struct wrep_op *step = step_new(side->w, "", op);
+	const int rc = wrep_in_use_ask(side, WREP_QUESTION_COPYING, late_ms, step);
 
 	if (rc != WREP_PENDING)
 		step_done(step, rc);
@@ -272,8 +318,7 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 			continue;
 		op->notes.finished_ids[i] = side->id; /* a failure ends the request */
 		op->notes.has_caught_up = false;
-		/* A copy that another node is making would fail (txn/joined.h). */
-		return ask_other_nodes(side, WREP_QUESTION_COPYING, op);
+		return await_other_nodes(side, op);
 	}
 	return 0;
 }
@@ -379,8 +424,10 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op)
 {
-	int rc;
+	int rc = admit_replacement(db, op);
 
+	if (rc)
+		return rc;
 	pthread_mutex_lock(&db->lock);
 	rc = make_regular(db, op);
 	wrep_txn_unlock(db);
@@ -563,9 +610,6 @@ static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel 
 	rc = has_transaction(all) ? 1 : wrep_recast_is_image(db);
 	if (rc <= 0)
 		return rc;
-	if (op->request && op->request->joins_for_sqlite && !op->notes.joins_id &&
-	    has_transaction(all))
-		wrep_unqueried_note_join(db);
 	if (relies_on_leader(db->w)) {
 		*sequel = ASK_LEADER;
 		return has_transaction(all) && !op->notes.has_asked_leader ? play(db, all, NULL)
@@ -720,6 +764,8 @@ static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum w
 		return for_sqlite(rc);
 	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
 		return joins ? for_sqlite(refuse(db, "it is no database; copy it again")) : 0;
+	if (wrep_unqueried_report(db, op))
+		return WREP_AGAIN;
 	if (kind == WREP_JOURNAL)
 		replace_journal(db);
 	return -ESTALE; /* the kernel looks the name up again */
@@ -801,56 +847,17 @@ static int open_by_any_name(struct wrep_file *f, int flags, struct wrep_op *op)
 	return rc;
 }
 
-void wrep_note_lookup(struct wrep *w, const char *name, pid_t tid)
-{
-	enum wrep_kind kind;
-	struct wrep_db *db = wrep_names_is_side(name) ? base_of(w, name, &kind) : NULL;
-
-	if (!db)
-		return;
-	pthread_mutex_lock(&db->lock);
-	wrep_unqueried_note_side(db, tid);
-	pthread_mutex_unlock(&db->lock);
-	wrep_db_unref(db);
-}
-
-/* 0 unless new content would lack a side file that a mere open has removed (db/unqueried.h). */
-static int admit_new_content(struct wrep_db *db, struct wrep_op *op)
-{
-	bool is_unqueried;
-
-	pthread_mutex_lock(&db->lock);
-	is_unqueried = wrep_unqueried_here(db) && (!db->txn.kind || db->pending);
-	pthread_mutex_unlock(&db->lock);
-	if (!is_unqueried || !op->request || op->notes.finished_ids[0] == db->id ||
-	    wrep_side_is_taken(db->w, db->name, WREP_JOURNAL) ||
-	    wrep_side_is_taken(db->w, db->name, WREP_WAL))
-		return 0;
-	op->notes.finished_ids[0] = db->id; /* no side file needs it; a failure ends the request */
-	return ask_other_nodes(db, WREP_QUESTION_QUERIED, op);
-}
-
 /* SQLite removes its side files by name, also if its database has been replaced. */
 int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
 	char base[WREP_PATH_MAX + 1];
 	struct wrep *w = db->w;
 	enum wrep_kind kind;
+	const int rc = admit_replacement(db, op);
 
-	if (wrep_unqueried_take_overwriter(db, op->tid)) /* `cp -f` removes what it cannot open */
-		return admit_new_content(db, op);
-	if (!wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
-		return 0;
+	if (rc || !wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
+		return rc;
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
-}
-
-int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op)
-{
-	struct wrep_db *db = wrep_db_by_name(w, name);
-	const int rc = db ? admit_new_content(db, op) : 0;
-
-	wrep_db_unref(db);
-	return rc;
 }
 
 /* A copier with SQLite's flags would next open the old database, and so play the new side file into that. */
@@ -860,12 +867,10 @@ static int admit_overwrite(const struct wrep_write *w)
 	struct side side = {.db = w->file->db, .fd = -1};
 	struct wrep_db *base;
 	enum wrep_kind kind;
-	int rc = 0;
+	int rc = await_queries(side.db, w->op); /* for wrep_joined_admit() */
 
-	if (!handle || !wrep_opens_as_sqlite(handle->flags))
-		return admit_new_content(side.db, w->op);
-	if (w->off)
-		return 0;
+	if (rc || w->off || !handle || !wrep_opens_as_sqlite(handle->flags))
+		return rc;
 	base = base_of(side.db->w, w->file->name, &kind);
 	if (base && may_join(base) && !inspect(&side, kind) && side.fd >= 0) {
 		close(side.fd);
@@ -886,10 +891,8 @@ int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	const int rc = open_by_any_name(f, flags, op);
 
-	if (!rc && (flags & O_TRUNC)) {
-		wrep_unqueried_note_overwriter(f->db, op->tid);
-		return admit_new_content(f->db, op);
-	}
+	if (!rc && (flags & O_TRUNC))
+		return admit_replacement(f->db, op);
 	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
 		return rc;
 	return for_sqlite(join(f->db, op));

@@ -6,7 +6,7 @@
  *
  * SQLite's first open *joins* the pair, in the order of SQLite's own recovery:
  *
- *   1. A commit plays the side files into the regular file.
+ *   1. A commit plays the side files into the regular file. Nothing can replace that until a query (state/unqueried.h).
  *   2. Entries remove the side files, each only in the version that was played.
  *   3. A commit makes the file a database. The Raft log refuses that if a side file has come meanwhile.
  *
@@ -28,7 +28,7 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags);
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
 /* `f`, which may be any file, is about to get the name `to` by a rename or a link. */
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
-/* A rename is about to replace the file `name`, if there is one. */
+/* A rename is about to take `name` from its file, if it has one. */
 int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op);
 
 /* An application opens, writes or removes a replicated file, or creates any file. It may be SQLite. */

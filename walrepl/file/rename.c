@@ -131,7 +131,7 @@ static int rename_other(struct wrep *w, const char *from, const char *to, unsign
 
 	if (rc)
 		return rc == -EAGAIN ? -EROFS : rc; /* the node is not ready */
-	if (wrep_undecided_is_replicated(f))	    /* the other nodes get it first */
+	if (wrep_undecided_is_replicated(f)) /* the other nodes get it first */
 		rc = wrep_become(f, O_RDWR, op);
 	else if (wrep_local_is(f, WREP_LOCAL_ORDINARY))
 		rc = rename_ordinary(f, from, to, flags, op);
@@ -167,11 +167,13 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 	if (!rc)
 		rc = wrep_locals_choose_name(w, from);
 	if (!rc)
+		rc = wrep_pair_before_replace(w, from, op);
+	if (!rc && flags != RENAME_NOREPLACE)
+		rc = wrep_pair_before_replace(w, to, op);
+	if (!rc)
 		rc = prepare_pair(w, from, to, op);
 	if (!rc && flags == RENAME_EXCHANGE)
 		rc = prepare_pair(w, to, from, op);
-	if (!rc && !flags)
-		rc = wrep_pair_before_replace(w, to, op);
 	if (!rc && !flags)
 		rc = wrep_name_vacate(w, from, to, op);
 	if (rc)

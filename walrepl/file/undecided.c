@@ -25,6 +25,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/ops.h"
+#include "file/unqueried.h"
 #include "kind/kind.h"
 #include "local/local.h"
 #include "local/undecided.h"
@@ -369,7 +370,7 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 	struct wrep_file *f = empty_beside(w, name);
 
 	wrep_file_unref(f);
-	return f;
+	return f || wrep_unqueried_watches(w, name);
 }
 
 static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
@@ -412,10 +413,10 @@ static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_file *f = empty_beside(w, name);
-	int rc = 0;
+	int rc = wrep_unqueried_look_up(w, name, op);
 
 	/* A daemon that stops takes no write, and may have no applier to close a fence. */
-	if (f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
+	if (!rc && f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
 	    !wrep_closing(w))
 		rc = fence_sqlite(f, op);
 	wrep_file_unref(f);

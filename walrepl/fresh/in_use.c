@@ -6,13 +6,11 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/table.h"
-#include "db/unqueried.h"
 #include "db/users.h"
 #include "fresh/inside.h"
 #include "scope.h"
 
 #define PATIENCE_ELECTIONS 5U
-#define HAS_JOINED 0x80U
 
 struct wrep_use_query {
 	LIST_ENTRY(wrep_use_query) link;
@@ -22,7 +20,6 @@ struct wrep_use_query {
 	uint64_t began_ns, late_ms, until_ms;
 	uint64_t user;	    /* a node that had it open after `late_ms`, or 0 */
 	uint64_t last_user; /* a node whose last answer was yes, or 0 */
-	bool has_joiner;    /* a node is in the state WREP_JOIN_OPENED */
 	/* The nodes that do not use it. This one is the first. */
 	struct wrep_use_answer {
 		uint64_t node;
@@ -74,8 +71,6 @@ static int outcome(struct wrep_fresh *f, const struct wrep_use_query *q) REQUIRE
 
 	if (!f->confirmations)
 		return -ENOTCONN;
-	if (q->question == WREP_QUESTION_QUERIED && q->last_user)
-		return 0;
 	if (q->user)
 		return q->question == WREP_QUESTION_OPEN ? -EPERM : -EBUSY;
 	for (unsigned i = 0; i < q->count; i++) {
@@ -83,12 +78,10 @@ static int outcome(struct wrep_fresh *f, const struct wrep_use_query *q) REQUIRE
 		has_all &= q->answers[i].connected <= q->count;
 	}
 	if (has_leader && has_all)
-		return q->has_joiner ? -EBUSY : 0;
+		return 0;
 	if (wrep_now_ms() < q->until_ms)
 		return WREP_PENDING;
-	if (q->question == WREP_QUESTION_OPEN)
-		return -ETIMEDOUT;
-	return q->last_user || q->has_joiner ? -EBUSY : 0;
+	return q->question == WREP_QUESTION_OPEN ? -ETIMEDOUT : q->last_user ? -EBUSY : 0;
 }
 
 static struct wrep_use_query *take_decided(struct wrep_fresh *f, int *result)
@@ -116,13 +109,7 @@ static void finish_decided(struct wrep *w)
 				  "refused link: an application on another node has the database "
 				  "open; close it first database=%s node=%08llx",
 				  q->db->name, (unsigned long long)q->user);
-		if (result == -EBUSY && q->has_joiner)
-			wrep_logf(w, 'W',
-				  "refused to overwrite a database: an open has applied its copied "
-				  "side file, which this copy would lack; remove the database and "
-				  "copy both files again, or query it once database=%s",
-				  q->db->name);
-		else if (result == -EBUSY)
+		if (result == -EBUSY)
 			wrep_logf(w, 'W',
 				  "refused to open a database: another node is copying its side "
 				  "file; wait until that has ended name=%s node=%08llx",
@@ -138,15 +125,9 @@ static void finish_decided(struct wrep *w)
 	}
 }
 
-static bool is_joiner(struct wrep_db *db, unsigned question)
-{
-	return question == WREP_QUESTION_QUERIED && wrep_unqueried_state(db) == WREP_JOIN_OPENED;
-}
-
 static int begin(struct wrep_fresh *f, struct wrep_db *db, enum wrep_use_question question,
 		 uint64_t late_ms, struct wrep_op *op)
 {
-	const bool has_joined = is_joiner(db, question);
 	LOCK_SCOPE(f->lock);
 	struct wrep_use_query *q = f->confirmations ? calloc(1, sizeof *q) : NULL;
 
@@ -159,7 +140,6 @@ static int begin(struct wrep_fresh *f, struct wrep_db *db, enum wrep_use_questio
 		late_ms + (uint64_t)(question == WREP_QUESTION_OPEN ? PATIENCE_ELECTIONS : 1) *
 				  f->election_ms;
 	q->op = op;
-	q->has_joiner = has_joined;
 	q->question = question;
 	LIST_INSERT_HEAD(&f->use_queries, q, link);
 	ask_all(f->w, q);
@@ -177,8 +157,6 @@ int wrep_in_use_ask(struct wrep_db *db, enum wrep_use_question question, uint64_
 
 static bool is_used(struct wrep_db *db, uint8_t question)
 {
-	if (question == WREP_QUESTION_QUERIED)
-		return wrep_unqueried_state(db) == WREP_JOIN_QUERIED;
 	if (question != WREP_QUESTION_COPYING)
 		return wrep_users_keep(db);
 	LOCK_SCOPE(db->lock);
@@ -188,10 +166,9 @@ static bool is_used(struct wrep_db *db, uint8_t question)
 static void answer(struct wrep *w, uint64_t asker, struct wrep_fresh_note note)
 {
 	struct wrep_db *db = wrep_db_by_id(w, note.subject);
-	const bool has_joined = db && is_joiner(db, note.flags);
 
 	note.kind = db && is_used(db, note.flags) ? WREP_FRESH_IN_USE : WREP_FRESH_UNUSED;
-	note.flags = (uint8_t)(count_connected(w) | (has_joined ? HAS_JOINED : 0));
+	note.flags = (uint8_t)count_connected(w);
 	wrep_fresh_post(w, asker, &note);
 	wrep_db_unref(db);
 }
@@ -208,10 +185,8 @@ static void heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fresh_n
 			q->last_user = from;
 		else if (q->last_user == from)
 			q->last_user = 0;
-		if (note->flags & HAS_JOINED)
-			q->has_joiner = true;
 		if (note->kind == WREP_FRESH_UNUSED)
-			note_answer(q, from, note->flags & ~HAS_JOINED);
+			note_answer(q, from, note->flags);
 		else if (wrep_now_ms() >= q->late_ms)
 			q->user = from;
 	}

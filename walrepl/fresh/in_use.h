@@ -3,7 +3,7 @@
  * WREP_FRESH_ASK_USE has the database's ID as `subject`, and the asker's clock in nanoseconds as `version`. Its `flags` are an enum
  * wrep_use_question. The answer repeats the first two. Its `flags` are the number of members that the sender is connected to, itself
  * included. So many must answer, and the leader among them. A member that nobody reaches is therefore left out, and
- * its applications are not found. Bit 7 of the `flags` means WREP_JOIN_OPENED.
+ * its applications are not found.
  */
 #ifndef WALREPL_FRESH_IN_USE_H
 #define WALREPL_FRESH_IN_USE_H
@@ -11,12 +11,11 @@
 #include "db/db.h"
 #include "fresh/confirmations.h"
 
-enum wrep_use_question { WREP_QUESTION_OPEN, WREP_QUESTION_COPYING, WREP_QUESTION_QUERIED };
+enum wrep_use_question { WREP_QUESTION_OPEN, WREP_QUESTION_COPYING };
 
 /* Returns WREP_PENDING, -ENOMEM or -ENOTCONN. `op` ends with 0 if no other node has it open. Otherwise there is a log line, and -EPERM
  * (-EBUSY for a copy) if it is still open at `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer.
  * For a copy that ends with 0, or a minority could keep a database closed: the join then fails the copier (txn/joined.h).
- * WREP_QUESTION_QUERIED ends with -EBUSY if a node has joined the database and none has queried it (db/unqueried.h), else with 0.
  * No lock held. */
 int wrep_in_use_ask(struct wrep_db *db, enum wrep_use_question question, uint64_t late_ms,
 		    struct wrep_op *op);

@@ -12,7 +12,6 @@
 #include "db/links.h"
 #include "db/naming.h"
 #include "db/table.h"
-#include "db/unqueried.h"
 #include "fresh/gate.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"
@@ -593,7 +592,7 @@ static bool needs_no_side_file(struct wrep_db *db, enum wrep_kind kind)
 
 	if (db->life != WREP_LIVE || !wrep_db_holds_database(db) || !wrep_db_is_current(db))
 		return false;
-	if (wrep_unqueried_here(db)) /* only a lookup shows the first query */
+	if (db->state.is_unqueried) /* only a lookup shows the first query */
 		return false;
 	return kind == WREP_JOURNAL || (kind == WREP_WAL && !db->state.wal_mode);
 }

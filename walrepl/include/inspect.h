@@ -50,6 +50,7 @@ struct wrep_description {
 	gid_t gid;
 	/* PAGES, COMMIT, DISCARD */
 	uint64_t origin, sequence; /* of the transaction */
+	bool is_query;		   /* DISCARD: it reports a query of version `sequence` instead */
 	/* PAGES, COMMIT */
 	uint32_t part; /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
 	uint32_t page_size;
@@ -63,6 +64,8 @@ struct wrep_description {
 	bool wal;		 /* else written with a rollback journal, or: */
 	bool plain;		 /* of an ordinary file */
 	bool checks_directories; /* it makes no database if a directory has a side file's name */
+	bool replaces;		 /* it is a copy of a database */
+	bool joins;		 /* it joins a database with its copied side file */
 	/* GROUP: the COMMITs */
 	struct wrep_description *members; /* NULL for other kinds */
 	uint32_t member_count;

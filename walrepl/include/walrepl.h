@@ -312,7 +312,8 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 
 /* Somebody is about to look for `name`. Is that the -journal or the -wal of an empty file that is open? Then he may
  * be an SQLite, which is to write to it: tell, and go on when `done` is called, or with 0. On a node that may not write
- * the file is locked then, as a database would be. */
+ * the file is locked then, as a database would be. The same goes for a joined database before its first query, with
+ * WREP_AGAIN (file/unqueried.h). */
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name);
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op);
 

@@ -44,6 +44,9 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		.wal = e->type == WREP_ENTRY_COMMIT && e->commit_mode == WREP_COMMIT_WAL,
 		.plain = e->plain,
 		.checks_directories = e->checks_directories,
+		.replaces = e->commit_mode == WREP_COMMIT_REPLACE,
+		.joins = e->joins,
+		.is_query = e->is_query,
 		.precondition = e->precondition,
 	};
 	out->is_dir = e->type == WREP_ENTRY_MKDIR || e->type == WREP_ENTRY_RMDIR;

@@ -210,6 +210,9 @@ static void entry_of(const struct wrep_description *d, struct wrep_entry *e)
 		.page_size = d->page_size,
 		.plain = d->plain,
 		.checks_directories = d->checks_directories,
+		.commit_mode = d->replaces ? WREP_COMMIT_REPLACE : WREP_COMMIT_ROLLBACK,
+		.joins = d->joins,
+		.is_query = d->is_query,
 	};
 	strcpy(e->name, d->kind == WREP_DESCRIBES_RENAME ? d->to : d->name);
 }

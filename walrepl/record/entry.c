@@ -31,7 +31,7 @@
  *                 : page numbers, image_count * u32
  *   COMMIT      as PAGES up to 40, then
  *               40: u64 base_version | 48: u64 checksum | 56: u32 page_count | 60: u32 total_pages
- *               64: u32 commit_mode | 68: u32 dropped_count
+ *               64: u16 commit_mode | 66: u16 joins, 0 below level 8 | 68: u32 dropped_count
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
  *               in version 7: 2: u16 tail as below, 0 unless it is a copy
@@ -40,6 +40,7 @@
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
  *               72: i64 mtime_ns; then the rest as above
  *   DISCARD     16: u64 origin | 24: u64 sequence
+ *               in version 7 it reports a query: 16: u64 0 | 24: u64 the version that was read
  *   GROUP       db_id is 0, 2: u16 member_count, at least 2
  *               16: for each member, in ascending order of db_id:
  *                     u32 len | u32 0 | a COMMIT entry of len bytes | zeros up to a multiple of 8
@@ -71,6 +72,7 @@
  *   5 (level 6): a RENAME with a condition, which alone is of this version.
  *   6 (level 7): the envelope with a precondition.
  *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT that makes a database, or ends within a page.
+ *      A DISCARD that reports a query.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -273,6 +275,8 @@ static struct rlog_buf *encode_discard(const struct wrep_entry *e)
 
 	if (buf == NULL)
 		return NULL;
+	if (e->is_query)
+		buf->data[1] = ENTRY_VERSION_NAMES;
 	rlog_put64(buf->data + 16, e->origin);
 	rlog_put64(buf->data + 24, e->sequence);
 	return buf;
@@ -366,7 +370,8 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 		rlog_put64(p + 48, e->checksum);
 		rlog_put32(p + 56, e->page_count);
 		rlog_put32(p + 60, e->total_pages);
-		rlog_put32(p + 64, e->commit_mode);
+		rlog_put16(p + 64, (uint16_t)e->commit_mode);
+		rlog_put16(p + 66, e->joins);
 		rlog_put32(p + 68, e->dropped_count);
 	}
 	if ((e->tail && !e->plain) || e->checks_directories) {
@@ -550,7 +555,8 @@ static int decode_discard(const uint8_t *p, size_t len, struct wrep_entry *e)
 		return -EBADMSG;
 	e->origin = rlog_get64(p + 16);
 	e->sequence = rlog_get64(p + 24);
-	return 0;
+	e->is_query = p[1] == ENTRY_VERSION_NAMES;
+	return e->is_query && e->origin ? -EBADMSG : 0;
 }
 
 /* Page numbers: ascending, and within what the entry says of the database. */
@@ -577,7 +583,7 @@ static int check_commit(const struct wrep_entry *e)
 		return -EBADMSG;
 	if (e->tail && (!e->page_count || e->tail >= e->page_size))
 		return -EBADMSG;
-	if (e->tail && !e->plain && e->commit_mode != WREP_COMMIT_REPLACE)
+	if ((e->tail || e->joins) && !e->plain && e->commit_mode != WREP_COMMIT_REPLACE)
 		return -EBADMSG;
 	if (e->image_count > e->total_pages)
 		return -EBADMSG;
@@ -627,9 +633,10 @@ static int decode_images(const uint8_t *p, size_t len, struct wrep_entry *e)
 		e->checksum = rlog_get64(p + 48);
 		e->page_count = rlog_get32(p + 56);
 		e->total_pages = rlog_get32(p + 60);
-		e->commit_mode = rlog_get32(p + 64);
+		e->commit_mode = rlog_get16(p + 64);
+		e->joins = rlog_get16(p + 66);
 		e->dropped_count = rlog_get32(p + 68);
-		if (e->dropped_count && p[1] < 2)
+		if ((e->dropped_count && p[1] < 2) || rlog_get16(p + 66) > 1)
 			return -EBADMSG;
 		rc = check_commit(e);
 		if (rc != 0)
@@ -673,7 +680,8 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	if ((p[1] == ENTRY_VERSION_XATTR) != (out->type == WREP_ENTRY_XATTR))
 		return -EBADMSG;
 	if (p[1] >= ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME &&
-	    !(p[1] == ENTRY_VERSION_NAMES && out->type == WREP_ENTRY_COMMIT))
+	    !(p[1] == ENTRY_VERSION_NAMES &&
+	      (out->type == WREP_ENTRY_COMMIT || out->type == WREP_ENTRY_DISCARD)))
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&

@@ -105,11 +105,13 @@ struct wrep_entry {
 	uint32_t member_count; /* GROUP: see wrep_entry_member() */
 	/* PAGES, COMMIT, DISCARD: which transaction; unique over all nodes and restarts. */
 	uint64_t origin, sequence;
+	bool is_query; /* DISCARD: of no transaction; SQLite has queried version `sequence` */
 	uint32_t part; /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
 	bool plain;    /* PAGES, COMMIT: of a regular file; CREATE: of a symbolic link */
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
 	bool checks_directories; /* it makes no database if a directory has a side file's name */
+	bool joins;		 /* it is a step of a join (state/unqueried.h) */
 	uint16_t tail;	       /* of a regular file or a copy: the bytes of its last page; 0: all */
 	uint64_t base_version; /* it leads from this version to base_version + 1 */
 	uint64_t checksum;     /* of the whole database afterwards (pagesum.h) */
@@ -132,7 +134,8 @@ struct wrep_entry {
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
-	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories)
+	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories ||
+	    e->joins || e->is_query)
 		return RLOG_FORMAT_NAMES;
 	if (e->precondition.is_set)
 		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES

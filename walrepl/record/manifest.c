@@ -5,7 +5,7 @@
  *    0: u64 id | 8: u64 version | 16: u64 index | 24: u64 checksum
  *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file,
  *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts,
- *       128: its last commit was a copy)
+ *       128: its last commit was a copy, 256: no query has followed its join)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file or a copy | 60: u32 backlog
  *   64: name, without a NUL
@@ -42,7 +42,7 @@
  *   5: extended attributes. In version 4 nothing stands behind the links.
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
- *   8 (level 8): flags 16 and 128.
+ *   8 (level 8): flags 16, 128 and 256.
  */
 #include "record/manifest.h"
 
@@ -69,6 +69,7 @@
 #define FLAG_WITHOUT_SUMFILE 8u
 #define FLAG_HARD_LINK 16u
 #define FLAG_COPY 128u
+#define FLAG_UNQUERIED 256u
 #define DIRS_HEAD_BYTES 16u
 #define DIR_BYTES 32u
 #define LINKS_HEAD_BYTES 8u
@@ -321,7 +322,7 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 static uint32_t version_of(const struct wrep_manifest *m)
 {
 	for (size_t i = 0; i < m->count; i++)
-		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy)
+		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy || m->dbs[i].is_unqueried)
 			return MANIFEST_VERSION_NAMES;
 	for (size_t i = 0; i < m->xattr_count; i++)
 		if (!strcmp(m->xattrs[i].xattr->name, WREP_XATTR_STAMP))
@@ -379,6 +380,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 		rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
 					   (d->gone || d->backlog ? FLAG_GONE : 0) |
 					   (d->plain ? FLAG_PLAIN : 0) | (d->is_copy ? FLAG_COPY : 0) |
+					   (d->is_unqueried ? FLAG_UNQUERIED : 0) |
 					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
 					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
 		rlog_put32(p + 44, d->wal_frames);
@@ -550,6 +552,7 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 	d->without_sumfile =
 		version >= MANIFEST_VERSION_SUMS && rlog_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
 	d->is_copy = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_COPY;
+	d->is_unqueried = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_UNQUERIED;
 	d->tail = d->is_copy || d->plain ? rlog_get16(p + 58) : 0;
 	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);

@@ -26,6 +26,7 @@ struct wrep_manifest_db {
 	bool wal_mode : 1;
 	bool plain : 1;    /* an ordinary file */
 	bool is_copy : 1; /* as in struct wrep_version; format level 8 */
+	bool is_unqueried : 1; /* the same */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
 	bool gone : 1;
 	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */

@@ -140,6 +140,7 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
 	d->is_copy = p->may_note_copies && db->state.is_copy;
+	d->is_unqueried = db->state.is_unqueried;
 	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
 	db->sync.noted = WREP_NOTED_CURRENT;
 }

@@ -49,6 +49,7 @@
 #include "state/multi_list.h"
 #include "state/name_tree.h"
 #include "state/side_names.h"
+#include "state/unqueried.h"
 #include "state/version.h"
 
 struct wrep_replicated *wrep_state_new(void)
@@ -383,7 +384,8 @@ static bool survivor_is_newer(const struct wrep_tree *t, const struct wrep_tree_
 }
 
 /* The limits on the versions of files that are exchanged, or have other names. Those get further versions, which a replay may meet.
- * So the manifest lists the refusals, as for side names. 0, WREP_OUTDATED or -ENOMEM. */
+ * So the manifest lists the refusals, as for side names. That also holds for an unqueried file, whose repeated request
+ * finds the mark. 0, WREP_OUTDATED or -ENOMEM. */
 static int check_survivors(struct wrep_replicated *s, uint64_t index, const struct wrep_entry *e,
 			   const struct wrep_tree_node *n)
 {
@@ -392,7 +394,7 @@ static int check_survivors(struct wrep_replicated *s, uint64_t index, const stru
 		(below && survivor_is_newer(s->names, n, e->type == WREP_ENTRY_RENAME, below - 1)) ||
 		survivor_is_newer(s->names, wrep_tree_find(s->names, e->condition.id), e->exchanges,
 				  e->condition.version);
-	const int rc = wrep_side_names_judge(s, index, is_outdated);
+	const int rc = wrep_side_names_judge(s, index, is_outdated || wrep_unqueried_bars_name(s, e));
 
 	return rc == -EPERM ? WREP_OUTDATED : rc;
 }
@@ -509,7 +511,8 @@ int wrep_state_commit(struct wrep_replicated *s, struct wrep_log_position at, st
 	}
 	if (!judge_all(at, c, 1))
 		return WREP_REFUSED;
-	rc = wrep_side_names_judge(s, at.index, wrep_side_names_bar_commit(s, c));
+	rc = wrep_side_names_judge(s, at.index,
+				   wrep_side_names_bar_commit(s, c) || wrep_unqueried_bars_commit(c));
 	if (rc)
 		return rc == -EPERM ? WREP_REFUSED : rc;
 	return take_effect(s, at.index, c, 1, &bad);

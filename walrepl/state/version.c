@@ -40,6 +40,7 @@ int wrep_version_restore(struct wrep_version *v, const struct wrep_manifest_db *
 	v->plain = d->plain;
 	v->tail = d->tail;
 	v->is_copy = d->is_copy && !d->plain && d->page_count;
+	v->is_unqueried = d->is_unqueried;
 	v->unverified = true;
 	return 0;
 }
@@ -109,6 +110,12 @@ enum wrep_verdict wrep_version_discard(struct wrep_version *v, const struct wrep
 	*given_up = NULL;
 	if (index <= v->index)
 		return WREP_PAST;
+	if (e->is_query) {
+		if (v->version > e->sequence) /* the mark may be that of a later join */
+			return WREP_REFUSED;
+		v->is_unqueried = false;
+		return WREP_TAKES_EFFECT;
+	}
 	if (!wrep_parts_same(v->parts, e->origin, e->sequence))
 		return WREP_REFUSED;
 	*given_up = wrep_version_take_parts(v);
@@ -219,6 +226,8 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 		v->wal_mode = c->pages.wal_mode;
 	v->plain = e->plain && e->page_count;
 	v->is_copy = e->commit_mode == WREP_COMMIT_REPLACE && e->page_count;
+	if (!e->joins || e->plain)
+		v->is_unqueried = e->joins;
 	v->tail = e->tail;
 	return 0;
 }

@@ -30,6 +30,7 @@ struct wrep_version {
 	bool without_sums;
 	bool unverified : 1; /* restored, and what the log's tail holds is not all applied again yet */
 	bool is_copy : 1; /* a database whose last commit was a copy (txn/upload.h) */
+	bool is_unqueried : 1; /* see unqueried.h */
 	struct wrep_pagesum sum;
 	struct wrep_parts *parts; /* of the open transaction; owned, or NULL */
 };

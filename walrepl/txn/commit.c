@@ -230,6 +230,7 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) R
 	e->dropped_count = c->sending.dropped_count;
 	e->plain = c->mode == WREP_COMMIT_PLAIN;
 	e->tail = c->tail;
+	e->joins = c->joins;
 	e->checks_directories = !e->plain && !wrep_db_holds_database(c->db) &&
 				rlog_format_needed(c->db->w->log) >= RLOG_FORMAT_NAMES;
 	e->mtime_ns = c->mtime_ns;

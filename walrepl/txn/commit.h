@@ -73,6 +73,7 @@ struct wrep_commit {
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
 	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
+	bool joins;	    /* as in struct wrep_entry */
 	struct wrep_held_journal journal;
 	struct wrep_commit_copy copy;
 	struct wrep_commit_member member;

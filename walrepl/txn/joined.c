@@ -61,6 +61,17 @@ int wrep_joined_refuse(const struct wrep_db *db)
 	return -EBUSY;
 }
 
+int wrep_joined_refuse_unqueried(const struct wrep_db *db)
+{
+	wrep_logf(
+		db->w, 'W',
+		"refused to replace or remove a database: an open has applied its copied side "
+		"file, which a new copy would lack; run one query on it, such as PRAGMA "
+		"schema_version, then repeat the command, with the side file if it copies one name=%s",
+		db->name);
+	return -EBUSY;
+}
+
 /* SQLite never spills page 1, and its first commit advances the change counter. */
 static bool advances_counter(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
@@ -70,20 +81,39 @@ static bool advances_counter(struct wrep_db *db, const struct wrep_write *w) REQ
 	       wrep_db_counter(w->bytes) == base.counter + 1;
 }
 
+static bool uses_side_file(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_file *wal = db->files[WREP_WAL];
+
+	return wrep_journal_is_hot(db) || (wal && wal->is_used);
+}
+
 /* The content of a page proves nothing: a copier may bring that of the next commit. */
 static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	const struct wrep_file *wal = db->files[WREP_WAL];
 	const bool leaves_wal_mode =
 		!w->off && w->len >= WREP_DB_HEADER_BYTES && !wrep_page1_is_wal(w->bytes);
 
 	if (w->len > db->state.sum.page_size || (!w->len && !w->off))
 		return false;
-	if (wrep_journal_is_hot(db) || (wal && wal->is_used))
+	if (uses_side_file(db))
 		return true;
 	if (db->state.wal_mode)
 		return leaves_wal_mode && wrep_writer_may_be_sqlite(db, w);
 	return wrep_writer_may_hold_lock(db, w) && (w->off || advances_counter(db, w));
+}
+
+/* SQLite finds the mark only if the report of its query has failed. The Raft log judges the writer of an empty file. */
+static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_handle *handle = w->op->handle;
+
+	if (!handle || !wrep_kind_suspects_sqlite(handle->flags) || db->state.plain)
+		return false;
+	if (handle->is_sqlite || !db->state.sum.page_count)
+		return true;
+	return (uses_side_file(db) || db->extra->query_report.version >= db->state.version) &&
+	       is_by_sqlite(db, w);
 }
 
 /* Once SQLite has committed, it would have consumed the side file on a local disk too. */
@@ -91,6 +121,8 @@ int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;
 
+	if (db->state.is_unqueried && !may_write_unqueried(db, w))
+		return wrep_joined_refuse_unqueried(db);
 	if (!db->extra->joined.count || !handle || handle->is_sqlite || !wrep_db_holds_database(db))
 		return 0;
 	if (!wrep_kind_suspects_sqlite(handle->flags) || handle->uploads)

@@ -16,6 +16,8 @@ bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle
 	REQUIRES(db->lock);
 /* Logs the refusal of its write, and returns -EBUSY. */
 int wrep_joined_refuse(const struct wrep_db *db) REQUIRES(db->lock);
+/* The same for a request that would replace an unqueried file (state/unqueried.h). Needs no lock. */
+int wrep_joined_refuse_unqueried(const struct wrep_db *db);
 /* Judges a write or a truncation of a database. 0, or as wrep_joined_refuse(). */
 int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 

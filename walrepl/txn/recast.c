@@ -72,6 +72,7 @@ int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op)
 		wrep_delegation_opened(db->w, db->id, WREP_USE_DATABASE, false);
 	db->txn.kind = WREP_TXN_COPY;
 	db->txn.is_promoted = true;
+	db->txn.joins = true;
 	return wrep_unjournaled_submit(db, op);
 }
 
@@ -116,11 +117,12 @@ int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep
 	if (rc)
 		return rc;
 	rc = play(db, journal_fd, wal_fd);
-	if (rc || !op || wrep_overlay_restores(db)) {
+	if (rc || !op || (db->state.is_unqueried && wrep_overlay_restores(db))) {
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		return rc;
 	}
 	db->txn.strays = true;
+	db->txn.joins = true;
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	return wrep_unjournaled_submit(db, op);
 }

@@ -31,6 +31,7 @@ struct wrep_discard {
 	/* To submit it again: raftlog does not give the entry back. */
 	uint64_t db_id, origin, sequence;
 	bool ends_doubt; /* see wrep_commit_doubt() */
+	bool is_query;
 	struct wrep_discard *next;
 };
 
@@ -45,7 +46,7 @@ static void discard_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_discard *d = (struct wrep_discard *)req;
 
-	if (d->ends_doubt || (outcome == RLOG_REFUSED && req->error == -ENOSPC))
+	if (d->ends_doubt || (!d->is_query && outcome == RLOG_REFUSED && req->error == -ENOSPC))
 		submit_later(d);
 	else /* it is in the log, or the next leader submits another */
 		free(d);
@@ -58,9 +59,11 @@ static void submit(struct wrep_discard *d)
 		.db_id = d->db_id,
 		.origin = d->origin,
 		.sequence = d->sequence,
+		.is_query = d->is_query,
 	};
 
 	d->request = (struct rlog_request){.buf = wrep_entry_encode(&e), .done = discard_done};
+	d->request.format = wrep_entry_level(&e);
 	if (d->request.buf)
 		rlog_submit(d->w->log, &d->request);
 	else
@@ -94,6 +97,16 @@ void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64
 	if (!d)
 		return;
 	*d = (struct wrep_discard){.w = w, .db_id = db_id, .origin = origin, .sequence = sequence};
+	submit(d);
+}
+
+void wrep_submit_query(struct wrep *w, uint64_t db_id, uint64_t version)
+{
+	struct wrep_discard *d = malloc(sizeof *d);
+
+	if (!d)
+		return;
+	*d = (struct wrep_discard){.w = w, .db_id = db_id, .sequence = version, .is_query = true};
 	submit(d);
 }
 

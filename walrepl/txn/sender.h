@@ -98,6 +98,8 @@ unsigned wrep_commit_timeout_ms(const struct wrep *w);
 /* Tell all nodes that these parts wait for nothing. Behind a COMMIT whose outcome is unknown it does no
  * harm: the log keeps the order in which the two were submitted. No lock held. */
 void wrep_submit_discard(struct wrep *w, uint64_t db_id, uint64_t origin, uint64_t sequence);
+/* Tells all nodes that SQLite has queried that version (state/unqueried.h). The entry may be lost. No lock held. */
+void wrep_submit_query(struct wrep *w, uint64_t db_id, uint64_t version);
 /* A commit of the database has ended with an unknown outcome. The next one would be refused if that takes effect after all.
  * So the write fence closes until a later entry of this node is delivered, which is a DISCARD of nothing. No lock held. */
 void wrep_commit_doubt(struct wrep_db *db);

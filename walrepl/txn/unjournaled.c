@@ -126,6 +126,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 		return -ENOMEM;
 	c->mode = modes[t->kind];
 	c->trigger = trigger;
+	c->joins = t->joins;
 	c->may_be_undone = t->kind == WREP_TXN_UNJOURNALED && trigger == WREP_TRIGGER_SYNC;
 	c->refused = wrep_txn_abort_refused;
 	c->op = op;

@@ -12,7 +12,6 @@
 #include "links.h"
 #include "locals.h"
 #include "locks.h"
-#include "queries.h"
 #include "reads.h"
 #include "requests.h"
 #include "strict_reads.h"
@@ -324,14 +323,16 @@ static int announce_lookup(const struct place *at)
 	struct wrep *w = at->parent->mount->wrep;
 	char path[PATH_BYTES];
 	struct request r = {0};
-	int rv = begin_at(&r, at, false, path);
+	int rv;
 
-	if (!rv)
-		wrep_note_lookup(w, path, r.op.tid);
-	if (!rv && !wrep_side_may_be_asked_for(w, path))
-		return end_at(&r, 0);
-	wrep_paths_let_go(w);
-	return end(&r, rv ? rv : wrep_side_asked_for(w, path, &r.op));
+	do {
+		rv = begin_at(&r, at, false, path);
+		if (!rv && !wrep_side_may_be_asked_for(w, path))
+			return end_at(&r, 0);
+		wrep_paths_let_go(w);
+		rv = end(&r, rv ? rv : wrep_side_asked_for(w, path, &r.op));
+	} while (rv == WREP_AGAIN);
+	return rv;
 }
 
 static bool lookup_waits(const struct place *at)
