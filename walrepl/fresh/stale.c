@@ -22,7 +22,7 @@ enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 struct read_index {
 	struct rlog_sync sync; /* first */
 	_Atomic bool is_asked;
-	uint64_t asked_ms, period;    /* belong to whoever has set `is_asked` */
+	uint64_t asked_ms;	      /* belongs to whoever has set `is_asked` */
 	_Atomic uint64_t covers_ms;   /* all that was committed before this time is delivered */
 	_Atomic uint64_t vain_period; /* the last stale period in which a wait has failed */
 };
@@ -288,23 +288,21 @@ static void catch_up(struct wrep_stale *s)
 
 /* ---- transactions that begin meanwhile ------------------------------------------------------------- */
 
+/* A read index fails after one election timeout, which is before a silent leader has a successor. The waiter then asks again. */
 static void read_index_ended(struct rlog_sync *sync, int result)
 {
 	struct read_index *r = (struct read_index *)sync;
 
-	if (result)
-		r->vain_period = r->period;
-	else
+	if (!result)
 		r->covers_ms = r->asked_ms;
 	r->is_asked = false;
 }
 
-static void ask_read_index(struct wrep *w, struct read_index *r, uint64_t period)
+static void ask_read_index(struct wrep *w, struct read_index *r)
 {
 	if (atomic_exchange(&r->is_asked, true))
 		return;
 	r->asked_ms = wrep_now_ms();
-	r->period = period;
 	r->sync.done = read_index_ended;
 	if (rlog_sync(w->log, &r->sync))
 		read_index_ended(&r->sync, 0);
@@ -338,7 +336,7 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *versio
 		return false;
 	}
 	if (r->covers_ms <= arrived_ms && wrep_now_ms() > arrived_ms)
-		ask_read_index(w, r, status.stale_periods);
+		ask_read_index(w, r);
 	if (r->covers_ms <= arrived_ms)
 		return true;
 	LOCK_SCOPE(db->lock);

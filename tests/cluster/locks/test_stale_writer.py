@@ -1,7 +1,10 @@
 """With --locks=cluster, a writer that is alone needs no busy timeout, even on a node that a backup has made stale."""
 
+import time
+
 import pytest
-from harness import read_proc, until
+from freshness import fresh_nodes, reads
+from harness import Cluster, Connection, read_proc, sql, until
 from pauses import standstill
 from test_cluster_locks import JOURNALS, pool, three  # noqa: F401
 
@@ -16,3 +19,19 @@ def test_transaction_waits_for_the_commits_that_its_node_lacks(three, pool, jour
         until("it waits for the daemon", lambda: "request_wait_answer" in str(read_proc(last.process.pid, "wchan")))
     last.receive()
     assert last.value("SELECT x FROM t") == 3
+
+
+def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
+    """Its first read index fails after one election timeout."""
+    cluster = Cluster(workspace, 2, ["--locks=cluster", "--election-timeout", "1000"]).start()
+    sql(cluster.nodes[0], db, "CREATE TABLE t(x)", busy_ms=20000)
+    cluster.wait_equal()
+    with Connection(cluster.nodes[1], db, 20000) as reader, Connection(cluster.nodes[0], db, 20000) as writer:
+        reader.execute("SELECT x FROM t")
+        writer.execute("BEGIN IMMEDIATE")  # the reader's node would not wait if it had the delegation
+        fresh_nodes(cluster)
+        cluster.nodes[0].kill9()
+        until("it is stale", lambda: not reads(cluster.nodes[1])["fresh"])
+        began = time.monotonic()
+        assert reader.value("SELECT count(*) FROM t") == 0
+        assert time.monotonic() - began > 1.99
