@@ -11,6 +11,8 @@
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
+#define RENAME_POLL_MS 2
+
 int wrep_file_cannot_open(struct wrep_db *db, int rc)
 {
 	if (rc == WREP_PENDING) /* it may be answered by now, and the database gone */
@@ -65,6 +67,13 @@ int wrep_file_ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off)
 	return wrep_space_is_short(f->db->w, len)
 		       ? wrep_ask_to_grow(f->fd, off + len, WREP_LOG_NEEDS)
 		       : 0;
+}
+
+int wrep_file_await_rename(struct wrep_db *db, struct wrep_op *op)
+{
+	if (!db->extra->seen || !op->request || wrep_closing(db->w) || wrep_wait_is_late(op))
+		return 0;
+	return wrep_wait_change(op, NULL, 0, RENAME_POLL_MS);
 }
 
 int wrep_file_admit_open(struct wrep_file *f)

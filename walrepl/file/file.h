@@ -28,6 +28,9 @@ bool wrep_file_is_unlinked(const struct wrep_file *f) REQUIRES(f->db->lock);
 bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
 /* May an application open this file of a database? 0, -ESTALE or -EBADMSG. */
 int wrep_file_admit_open(struct wrep_file *f) REQUIRES(f->db->lock);
+/* Comes before -ESTALE, which the kernel retries only once. While the database is being renamed, a stale node would find the
+ * previous name again, so the request waits for up to a second. 0 or WREP_AGAIN. */
+int wrep_file_await_rename(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Ends a handle of a database's file. `first`, unless it is NULL, runs under db->lock before. No lock held. */
 typedef void wrep_release_fn(struct wrep_file *f, struct wrep_handle *handle, bool internal);
 void wrep_db_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal,

@@ -85,7 +85,7 @@ static int truncate_pinned(const struct wrep_write *w)
 	pthread_mutex_lock(&db->lock);
 	if (!op->handle && f->kind == WREP_DB && wrep_file_is_unlinked(f) &&
 	    !wrep_file_lingers(f, true))
-		rc = -ESTALE; /* the kernel looks the name up again */
+		rc = wrep_file_await_rename(db, op) ? WREP_AGAIN : -ESTALE;
 	else
 		rc = wrep_db_pin(db, false);
 	if (!rc)

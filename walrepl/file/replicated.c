@@ -119,6 +119,8 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 	if (f) {
 		pthread_mutex_lock(&db->lock);
 		rc = internal ? wrep_file_opened(f, flags, true, op) : wrep_file_admit_open(f);
+		if (rc == -ESTALE && !internal && wrep_file_await_rename(db, op))
+			rc = WREP_AGAIN;
 		pthread_mutex_unlock(&db->lock);
 		if (rc || internal)
 			return wrep_file_cannot_open(db, rc);

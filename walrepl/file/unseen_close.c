@@ -4,6 +4,7 @@
 #include "closes.h"
 #include "db/permission.h"
 #include "db/users.h"
+#include "file/file.h"
 #include "local/local.h"
 #include "local/orphan.h"
 #include "scope.h"
@@ -191,6 +192,8 @@ bool wrep_stat_may_wait(struct wrep_file *f)
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);
+	if (f->revoked)
+		return f->db->extra->seen != NULL;
 	return f->db->files[WREP_DB] == f && may_wait(f->db);
 }
 
@@ -232,7 +235,10 @@ int wrep_stat_wait(struct wrep_file *f, struct wrep_op *op)
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	rc = may_wait(db) ? wait_for_writer(db, op) : 0;
+	if (wrep_file_now(f)->revoked)
+		rc = wrep_file_await_rename(db, op);
+	else
+		rc = may_wait(db) ? wait_for_writer(db, op) : 0;
 	wrep_txn_unlock(db);
 	return rc;
 }
