@@ -6,6 +6,7 @@
 #include <time.h>
 #include "closes.h"
 #include "db/attach.h"
+#include "db/namesakes.h"
 #include "db/users.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
@@ -44,6 +45,14 @@ static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w, uint32_
 	return w->len <= page_size && wrep_writer_may_be_sqlite(db, w);
 }
 
+/* Any program can have SQLite's open flags, and a connection knows nothing of an empty file before its first query. But its
+ * open has not joined the side files that were copied ahead. */
+static bool is_used_by_sqlite(struct wrep_db *db, const struct wrep_handle *own) REQUIRES(db->lock)
+{
+	return wrep_users_have_other_sqlite(db, own) &&
+	       (db->users.by_sqlite || wrep_any_side_is_taken(db->w, db->name));
+}
+
 /* A waiting side file is played at the commit, so no commit may come before the end of the copy. */
 bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w)
 {
@@ -53,8 +62,8 @@ bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w)
 	if (w->len < WREP_DB_HEADER_BYTES ||
 	    !wrep_db_header_parse(w->bytes, &page_size, &page_count))
 		page_size = MAX_PAGE_BYTES;
-	return !wrep_users_have_other_sqlite(db, w->op->handle) &&
-	       !is_by_sqlite(db, w, page_size) && !wrep_orphans_wait(db->w, db->name);
+	return !is_used_by_sqlite(db, w->op->handle) && !is_by_sqlite(db, w, page_size) &&
+	       !wrep_orphans_wait(db->w, db->name);
 }
 
 bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w)

@@ -406,3 +406,22 @@ def test_upload_revokes_only_who_may_have_read_a_database(play):
             expect("a", image + b"more")
             fails(errno.ESTALE, os.read, reader.fileno(), 1)
     """)
+
+
+def test_empty_file_takes_a_database_unless_sqlite_has_queried_it(play):
+    play("""
+        for name, before in ("new", b""), ("new.db", b""), ("emptied", b"text"):
+            put(name, before)
+            with contextlib.closing(sqlite3.connect(name, timeout=20, isolation_level=None)) as idle:
+                os.truncate(name, 0)
+                put(name, image, 0, os.O_WRONLY | os.O_TRUNC)
+                expect(name, image)
+                for count in 1, 3, 5:
+                    assert idle.execute("SELECT count(*) FROM t").fetchall() == [(count,)], name
+                    idle.execute("INSERT INTO t VALUES(1)")
+                    query(on(1, name), "INSERT INTO t VALUES(2)")
+            assert query(on(2, name), "SELECT count(*), integrity_check FROM t, pragma_integrity_check") == [(7, "ok")]
+        with contextlib.closing(sqlite3.connect("queried", timeout=20)) as db:
+            db.execute("SELECT * FROM sqlite_master").fetchall()
+            fails(errno.EBUSY, put, "queried", image)
+    """)
