@@ -11,6 +11,7 @@
 #include "base/work.h"
 #include "db/attach.h"
 #include "db/table.h"
+#include "db/users.h"
 #include "delegation/delegation.h"
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
@@ -56,8 +57,17 @@ static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
 		q->node = 0;
 }
 
+/* Writers do not wait for a node that has opened a regular file. Once that is emptied or holds a database, they must. */
+static void report_earlier_opens(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->opens && !wrep_users_only_write_bytes(db) &&
+	    (db->state.is_copy || !db->state.sum.page_count))
+		wrep_delegation_opened(db->w, db->id, WREP_USE_DATABASE, false);
+}
+
 void wrep_reader_review(struct wrep_db *db)
 {
+	report_earlier_opens(db);
 	answer(db, shown_version(db));
 }
 

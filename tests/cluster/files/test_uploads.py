@@ -425,3 +425,21 @@ def test_empty_file_takes_a_database_unless_sqlite_has_queried_it(play):
             db.execute("SELECT * FROM sqlite_master").fetchall()
             fails(errno.EBUSY, put, "queried", image)
     """)
+
+
+def test_connection_that_opened_a_regular_file_reads_fresh_once_that_is_a_database(play):
+    play("""
+        for name in "overwritten", "emptied":
+            put(name, b"text")
+            query("barrier", f"CREATE TABLE {name}(x)")  # the RELEASE arrives meanwhile
+            with contextlib.closing(sqlite3.connect(name, timeout=20)) as early:
+                if name == "emptied":
+                    os.truncate(name, 0)
+                    early.executescript("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+                else:
+                    put(name, image)
+                with contextlib.closing(sqlite3.connect(on(1, name), timeout=20, isolation_level=None)) as writer:
+                    for count in range(2, 40):
+                        writer.execute("INSERT INTO t VALUES(1)")
+                        assert early.execute("SELECT count(*) FROM t").fetchall() == [(count,)], name
+    """)
