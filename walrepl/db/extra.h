@@ -54,7 +54,6 @@ struct wrep_late_side {
 	uint64_t bytes, hash;		/* of the file; 0 bytes: there is none */
 	uint64_t sum_before, sum_after; /* the database's checksum without and with it */
 	bool is_repeated;		/* it was played into a later copy too */
-	bool is_retired;		/* the daemon has removed it before SQLite came */
 };
 
 /* It has parts as struct wrep_db does, and db->lock guards it. */

@@ -167,11 +167,14 @@ static int journal_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES
 
 static int journal_flush(struct wrep_file *f, struct wrep_op *op)
 {
+	int rc;
+
 	pthread_mutex_lock(&f->db->lock);
+	rc = wrep_journal_admit_close(f, op->handle);
 	wrep_txn_note_journal_closed(f, op->handle);
 	wrep_journal_note_close(f->db, op->handle, op);
 	wrep_txn_unlock(f->db);
-	return 0;
+	return rc;
 }
 
 static void note_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)

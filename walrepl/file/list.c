@@ -9,6 +9,7 @@
 #include "db/table.h"
 #include "file/file.h"
 #include "local/local.h"
+#include "local/orphan.h"
 
 int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name), void *arg)
 {
@@ -33,6 +34,8 @@ int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const cha
 			pthread_mutex_lock(&all[i]->lock);
 			f = wrep_db_seen(all[i], k);
 			name = f && wrep_side_list(f) ? wrep_dir_name_in(f->name, path) : NULL;
+			if (name && k == WREP_WAL && wrep_orphan_exists(all[i], k))
+				name = NULL; /* it is listed below */
 			pthread_mutex_unlock(&all[i]->lock);
 			if (name && !wrep_promotion_is_staging(f->name))
 				stop = each(arg, name);

@@ -15,10 +15,14 @@
 #include "db/users.h"
 #include "file/file.h"
 #include "file/pair.h"
+#include "kind/kind.h"
 #include "local/local.h"
 #include "local/orphan.h"
+#include "scope.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
+#include "txn/shape.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
@@ -49,12 +53,71 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 		wrep_local_unlink(f, NULL);
 		return -ESTALE; /* the kernel creates it again */
 	}
-	if (!wrep_orphan_is_played(f) || !wrep_local_name(f, name) ||
-	    !(is_like_sqlite || is_user(f->w, name, op->tid)))
+	if (!wrep_local_name(f, name) ||
+	    !(wrep_orphan_is_played(f) ? is_like_sqlite || is_user(f->w, name, op->tid)
+				       : is_like_sqlite && is_user(f->w, name, op->tid)))
 		return wrep_local_open(f, flags, internal);
-	wrep_orphans_tidy(f->w); /* saves it, if its database has been replaced */
-	wrep_local_unlink(f, NULL);
+	if (flags & O_TRUNC)
+		wrep_local_unlink(f, NULL);
+	else
+		wrep_orphan_withdraw(f, wrep_name_resolve(f->w, name, NULL));
 	return -ESTALE; /* SQLite then finds no such file */
+}
+
+/* The database of the side file `name`, with a reference, if it is open beside a late file; else NULL. */
+static struct wrep_db *watched_base(struct wrep *w, const char *name)
+{
+	struct wrep_db *db = NULL;
+
+	if (wrep_orphans_may_exist(w) && wrep_names_is_side(name))
+		wrep_name_resolve(w, name, &db);
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		if (db->opens && wrep_orphans_are_late(db))
+			return db;
+	}
+	wrep_db_unref(db);
+	return NULL;
+}
+
+bool wrep_orphan_watches(struct wrep *w, const char *name)
+{
+	struct wrep_db *db = watched_base(w, name);
+
+	wrep_db_unref(db);
+	return db;
+}
+
+/* Each first query looks for the side files. Before version 3.31, only its lock identifies SQLite. */
+void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
+{
+	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
+	const struct wrep_host *host = &w->config.host;
+	void *ctx = w->config.host_ctx;
+	struct wrep_db *db = watched_base(w, name);
+
+	if (!db)
+		return;
+	pthread_mutex_lock(&db->lock);
+	if (db->files[WREP_DB]) {
+		struct wrep_file *f = db->files[WREP_DB];
+		const bool locks = host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
+
+		if (locks || (db->users.connections && wrep_hold_of(w, tid, f) != WREP_HOLD_NONE))
+			wrep_orphans_consume(db, locks);
+	}
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_unref(db);
+}
+
+int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle)
+{
+	if (!handle || !wrep_kind_suspects_sqlite(handle->flags) || !db->state.is_copy ||
+	    !wrep_db_holds_database(db) || !wrep_orphans_are_late(db))
+		return 0;
+	return wrep_copy_refuse(
+		db,
+		"an update in place would undo the copied side file; remove both files, and copy them again with cp");
 }
 
 /* As wrep_name_resolve(), but also finds a regular file, whose commit may be about to make it a database. */
@@ -67,22 +130,34 @@ static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db *
 	return kind;
 }
 
-/* The side file `name` is not played now. If its database `is_open`, no copy of the database is likely to follow, so the call
- * fails if the file holds a transaction. 0 or -EBUSY. */
-static int leave_waiting(struct wrep_db *db, const char *name, bool is_open)
+int wrep_orphan_refuse(struct wrep *w, const char *name)
 {
-	if (is_open && wrep_orphans_wait(db->w, db->name)) {
-		wrep_logf(db->w, 'W',
-			  "not committed: a side file cannot join its database, which is still "
-			  "open; copy the database again on this node name=%s",
-			  name);
-		return -EBUSY;
+	wrep_logf(
+		w, 'W',
+		"not committed: below format level 8, a side file must follow an unused copy of its "
+		"database on the same node; copy the database here, then this file name=%s",
+		name);
+	return -EBUSY;
+}
+
+/* Nothing has played `f`. 0 if it holds no transaction, or a copy of its database is under way here, whose close will play it. */
+static int admit_waiting(struct wrep *w, struct wrep_file *f, const char *name)
+{
+	struct wrep_db *db;
+	const enum wrep_kind kind = resolve(w, name, &db);
+	bool is_copied = false;
+
+	if (db) {
+		pthread_mutex_lock(&db->lock);
+		is_copied = db->txn.state == WREP_TXN_WRITING && db->files[WREP_DB] &&
+			    (db->txn.kind == WREP_TXN_COPY ||
+			     (db->txn.kind == WREP_TXN_PLAIN && wrep_overlay_is_image(db)));
+		pthread_mutex_unlock(&db->lock);
 	}
-	wrep_logf(db->w, 'I',
-		  "an orphaned side file waits for its database to be copied: until then the "
-		  "database cannot be opened name=%s",
-		  name);
-	return 0;
+	wrep_db_unref(db);
+	if (is_copied || (kind != WREP_WAL && kind != WREP_JOURNAL) || !wrep_orphan_waits(f, kind))
+		return 0;
+	return wrep_orphan_refuse(w, name);
 }
 
 static int refuse_second(struct wrep *w, const char *name)
@@ -104,12 +179,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	bool busy, belongs, conflicts = false;
 	int rc = 0;
 
-	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) { /* the database may come later */
-		if (!db)
-			wrep_logf(w, 'I',
-				  "a side file stays on this node only, until its database is "
-				  "copied here name=%s",
-				  name);
+	if (!db || (kind != WREP_WAL && kind != WREP_JOURNAL)) {
 		wrep_db_unref(db);
 		return 0;
 	}
@@ -139,11 +209,9 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	wrep_txn_unlock(db);
 	if (conflicts)
 		rc = refuse_second(w, name);
-	else if (!belongs)
-		rc = leave_waiting(db, name, false);
-	else if (busy && wrep_wait_is_late(op))
-		rc = leave_waiting(db, name, true);
-	else if (busy)
+	else if (belongs && busy && wrep_wait_is_late(op))
+		rc = admit_waiting(w, f, name);
+	else if (belongs && busy)
 		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);
 	return rc;
@@ -163,9 +231,11 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 		return -errno;
 	rc = wrep_orphan_close(
 		f, op->notes.late_ms); /* it may have waited for the database's last close */
-	if (rc < 0)
-		return rc;
-	rc = rc && wrep_local_name(f, name) ? pair(w, f, name, op) : 0;
+	if (rc < 0 || !wrep_local_name(f, name))
+		return rc < 0 ? rc : 0;
+	rc = rc ? pair(w, f, name, op) : 0;
+	if (!rc) /* at each close: the first may be that of a child, which ignores the error */
+		rc = admit_waiting(w, f, name);
 	if (rc != -EROFS)
 		return rc;
 	/* The database's delegation has lapsed since its copy. The close waits for it, and is repeated. */
@@ -175,13 +245,14 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-/* Does a database have a side file of that name, or may it make one? -EBUSY, with a log line. */
-static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
+/* Does a database have a side file of that name, or may it make one? Or is there no copy to play the file into, if it
+ * `needs_copy`? -EBUSY, with a log line. */
+static int admit_name(struct wrep *w, const char *name, bool needs_copy, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
-	bool open = false, is_recent;
+	bool open = false, is_recent = false;
 	int rc = db ? wrep_links_admit_side_copy(db, name) : 0;
 
 	if (db && !rc) {
@@ -197,6 +268,8 @@ static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
+	if (!rc && needs_copy && !is_recent)
+		return wrep_orphan_refuse(w, name);
 	if (rc || (!f && !open))
 		return rc;
 	wrep_logf(
@@ -205,6 +278,14 @@ static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 		"it first",
 		name);
 	return -EBUSY;
+}
+
+/* A file that was played before may move ahead of its database, which contains it. */
+static int pair_renamed(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
+{
+	const int rc = pair(w, f, name, op);
+
+	return rc || wrep_orphan_played_index(f) ? rc : admit_waiting(w, f, name);
 }
 
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
@@ -224,20 +305,25 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 		return -EXDEV; /* the program then copies it to all nodes */
 	if (kind == WREP_DB || kind == WREP_SUPER)
 		return -EPERM;
-	rc = admit_name(w, to, op);
+	rc = admit_name(w, to,
+			wrep_local_is(f, WREP_LOCAL_ORPHAN) &&
+				(kind == WREP_WAL || kind == WREP_JOURNAL) &&
+				!wrep_orphan_played_index(f) &&
+				wrep_orphan_has_transaction(f, kind),
+			op);
 	if (!rc)
 		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? 0 : -EPERM;
 	if (!rc)
 		rc = wrep_local_rename(f, to, flags, NULL);
 	op->notes.has_renamed = !rc;
-	return rc ? rc : pair(w, f, to, op);
+	return rc ? rc : pair_renamed(w, f, to, op);
 }
 
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_file *f;
 	const bool is_orphan = !wrep_local_find(w, name, &f) && wrep_local_is(f, WREP_LOCAL_ORPHAN);
-	const int rc = is_orphan ? pair(w, f, name, op) : 0;
+	const int rc = is_orphan ? pair_renamed(w, f, name, op) : 0;
 
 	wrep_file_unref(f);
 	return rc;

@@ -206,9 +206,9 @@ bool wrep_undecided_needs_database(struct wrep_file *f, const char *name)
 	enum wrep_kind kind;
 	int holds;
 
-	if (!wrep_has_namesakes(f->w) || !wrep_names_split(name, &kind, base) ||
-	    (kind != WREP_WAL && kind != WREP_JOURNAL) || !S_ISREG(wrep_file_type(f)) ||
-	    has_local_base(f->w, name) || wrep_local_open(f, 0, true))
+	if (!wrep_names_split(name, &kind, base) || (kind != WREP_WAL && kind != WREP_JOURNAL) ||
+	    !S_ISREG(wrep_file_type(f)) || has_local_base(f->w, name) ||
+	    wrep_local_open(f, 0, true))
 		return false;
 	holds = kind == WREP_WAL ? wrep_playback_wal_holds(f->fd)
 				 : wrep_playback_journal_holds(f->fd);
@@ -370,7 +370,7 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 	struct wrep_file *f = empty_beside(w, name);
 
 	wrep_file_unref(f);
-	return f || wrep_unqueried_watches(w, name);
+	return f || wrep_unqueried_watches(w, name) || wrep_orphan_watches(w, name);
 }
 
 static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
@@ -415,6 +415,7 @@ int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 	struct wrep_file *f = empty_beside(w, name);
 	int rc = wrep_unqueried_look_up(w, name, op);
 
+	wrep_orphan_note_lookup(w, name, op->tid);
 	/* A daemon that stops takes no write, and may have no applier to close a fence. */
 	if (!rc && f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
 	    !wrep_closing(w))

@@ -193,6 +193,8 @@ struct wrep_handle {
 	bool uploads;		/* it has written the file as a regular one */
 	bool writes_bytes;	/* it is counted as a writer that cannot be SQLite */
 	bool began_journal; /* it has written the header of a -journal */
+	bool wrote_record; /* and then a page number alone, as SQLite does */
+	uint64_t journal_end; /* of its writes to a -journal, in bytes */
 	bool began_database; /* it has uploaded the header of a database */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */

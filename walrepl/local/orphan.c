@@ -13,7 +13,6 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
-#include "closes.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/sides.h"
@@ -28,6 +27,7 @@
 
 #define PLAYED_MS 2000 /* a played file shows its content so long, for a copier that checks it */
 #define CAME_WITHOUT "a database has come without the side file that was copied here"
+#define WAS_APPLIED "a side file was applied, and a further copy of its database will lack it"
 #define REMEDY "if rows are missing, copy both files again on one node"
 
 static const enum wrep_kind sides[] = {WREP_JOURNAL, WREP_WAL, WREP_SHM}; /* in SQLite's order */
@@ -88,20 +88,15 @@ static void save(struct wrep_locals *l, const struct wrep_local *one, const char
 		  is_saved ? ".dqlitefs/" : "", is_saved ? saved : "no");
 }
 
-/* Removes a side file of `db`. `is_used`: an application opens `db`, which ends the file on a local disk too. */
+/* Removes a side file of `db`. `is_used`: SQLite reads `db`, which ends the file on a local disk too. */
 static void retire(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db, bool is_used)
 	REQUIRES(l->lock) REQUIRES(db->lock)
 {
-	if (is_played_late(one) && !is_used && db->state.sum.sum == one->orphan.late.sum_after) {
-		wrep_db_extra(db)->late_side = one->orphan.late;
-		wrep_db_extra(db)->late_side.is_retired = true;
-	}
 	if (is_played_late(one) && !is_contained(one, db))
 		save(l, one,
 		     "another copy may have replaced the database that a side file was applied to");
 	else if (is_played_late(one) && !is_used && db->state.is_copy)
-		save(l, one,
-		     "a side file was applied, and a further copy of its database will lack it");
+		save(l, one, WAS_APPLIED);
 	wrep_local_take_out(l, one);
 }
 
@@ -398,9 +393,6 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 {
 	struct wrep_locals *l = db->w->locals;
 
-	if (db->extra->late_side.is_retired && wrep_opens_as_sqlite(flags) &&
-	    (flags & O_ACCMODE) == O_RDWR)
-		wrep_db_extra(db)->late_side.is_retired = false;
 	if (!l->held_count || wrep_opens_as_copier(flags))
 		return 0;
 	LOCK_SCOPE(l->lock);
@@ -410,7 +402,8 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 
 		skip_if_void(l, one, sides[i]);
 		/* A program that copies the database takes a played file along. An SQLite is kept from it when it opens that. */
-		if (!one || (is_in(one, WREP_ORPHAN_PLAYED) && (flags & O_ACCMODE) == O_RDONLY))
+		if (!one || is_played_late(one) ||
+		    (is_in(one, WREP_ORPHAN_PLAYED) && (flags & O_ACCMODE) == O_RDONLY))
 			continue;
 		/* SQLite itself removes the side files of an empty database. */
 		if (is_pending(one) && db->state.sum.page_count &&
@@ -426,9 +419,69 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 		    db->state.sum.page_count) /* it has nothing to play */
 			wrep_local_set_state(l, one, WREP_ORPHAN_PLAYED);
 		else
-			retire(l, one, db, wrep_opens_as_sqlite(flags));
+			abandon(l, one, sides[i]);
 	}
 	return 0;
+}
+
+bool wrep_orphans_may_exist(struct wrep *w)
+{
+	return w->locals->held_count;
+}
+
+bool wrep_orphans_are_late(struct wrep_db *db)
+{
+	struct wrep_locals *l = db->w->locals;
+
+	if (!l->held_count)
+		return false;
+	LOCK_SCOPE(l->lock);
+
+	return is_played_late(beside(l, db->name, WREP_JOURNAL)) ||
+	       is_played_late(beside(l, db->name, WREP_WAL));
+}
+
+void wrep_orphans_consume(struct wrep_db *db, bool is_certain)
+{
+	struct wrep_locals *l = db->w->locals;
+	LOCK_SCOPE(l->lock);
+
+	for (size_t i = 0; i < SIDES; i++) {
+		struct wrep_local *one = beside(l, db->name, sides[i]);
+
+		if (is_played_late(one))
+			retire(l, one, db, is_certain);
+	}
+}
+
+void wrep_orphan_withdraw(struct wrep_file *f, enum wrep_kind kind)
+{
+	struct wrep_locals *l = f->w->locals;
+	LOCK_SCOPE(l->lock);
+
+	if (f->local->is_gone)
+		return;
+	if (is_played_late(f->local))
+		save(l, f->local, WAS_APPLIED);
+	abandon(l, f->local, kind);
+}
+
+bool wrep_orphan_exists(struct wrep_db *db, enum wrep_kind kind)
+{
+	struct wrep_locals *l = db->w->locals;
+
+	if (!l->held_count)
+		return false;
+	LOCK_SCOPE(l->lock);
+
+	return beside(l, db->name, kind);
+}
+
+bool wrep_orphan_waits(struct wrep_file *f, enum wrep_kind kind)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+
+	return is_pending(f->local) && has_transaction(f->w->locals, f->local, kind);
 }
 
 static bool any_waits(struct wrep_locals *l, const char *db) REQUIRES(l->lock)
@@ -553,47 +606,12 @@ static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep
 	return -EBUSY;
 }
 
-/* The checksum of `db` if it is unused since it took in a side file that is gone, but would still be on a local disk; else 0. */
-static uint64_t retired_sum(const struct wrep_db *db) REQUIRES(db->lock)
-{
-	const struct wrep_late_side *late = &db->extra->late_side;
-
-	return late->is_retired && late->sum_after == db->state.sum.sum ? late->sum_after : 0;
-}
-
-static uint64_t retired_sum_at(struct wrep *w, const char *name)
-{
-	struct wrep_db *db = wrep_db_by_name(w, name);
-	uint64_t sum = 0;
-
-	if (db) {
-		LOCK_SCOPE(db->lock);
-		sum = retired_sum(db);
-	}
-	wrep_db_unref(db);
-	return sum;
-}
-
-/* The pinned `db` replaces the database `name`, whose retired_sum() is `sum`. 0, or -EBUSY with a log line. */
-static int admit_without_side(struct wrep_locals *l, struct wrep_db *db, const char *name,
-			      uint64_t sum) REQUIRES(l->lock) REQUIRES(db->lock)
-{
-	if (!sum || any_waits(l, name) || sum_of(db) == sum)
-		return 0;
-	wrep_logf(l->w, 'W',
-		  "refused a database: its side file may have gone into its previous copy; remove "
-		  "the database, then copy both files again name=%s",
-		  name);
-	return -EBUSY;
-}
-
 int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
 {
 	struct wrep_locals *l = db->w->locals;
-	const uint64_t retired = retired_sum_at(db->w, to);
 	int rc;
 
-	if (!l->held_count && !retired)
+	if (!l->held_count)
 		return 0;
 	LOCK_SCOPE(db->lock);
 
@@ -603,7 +621,6 @@ int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&l->lock);
-	rc = admit_without_side(l, db, to, retired);
 	for (size_t i = 0; i < SIDES && !rc; i++) {
 		struct wrep_local *one = beside(l, to, sides[i]);
 
@@ -657,8 +674,6 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	LOCK_SCOPE(l->lock);
 
 	*has_content = false;
-	if (wrep_overlay_size(db->overlay))
-		rc = admit_without_side(l, db, db->name, retired_sum(db));
 	for (size_t i = 0; i < SIDES && !rc; i++) {
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 
@@ -775,8 +790,8 @@ uint64_t wrep_orphan_played_index(struct wrep_file *f)
 	return f->local->orphan.played_index;
 }
 
-/* False: the database has no played file of that kind. */
-static bool remove_played(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
+/* False: the database has no played file of that kind. A late one stays behind the daemon's file. */
+static bool give_way(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
 {
 	struct wrep_locals *l = db->w->locals;
 	LOCK_SCOPE(l->lock);
@@ -785,24 +800,20 @@ static bool remove_played(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->
 	skip_if_void(l, one, kind);
 	if (!is_in(one, WREP_ORPHAN_PLAYED))
 		return false;
-	/* A restart applies the entries again that led to it. */
-	if (one->orphan.is_late && !one->orphan.played_ms &&
-	    db->local.index < one->orphan.played_index &&
-	    db->state.index <= one->orphan.played_index)
-		return false;
-	retire(l, one, db, false);
+	if (!one->orphan.is_late)
+		wrep_local_take_out(l, one);
 	return true;
 }
 
 void wrep_orphans_make_way(struct wrep_db *db)
 {
 	for (size_t i = 0; i < SIDES && db->w->locals->held_count; i++) {
-		bool is_removed;
+		bool was_listed;
 
 		pthread_mutex_lock(&db->lock);
-		is_removed = sides[i] != WREP_JOURNAL && remove_played(db, sides[i]);
+		was_listed = sides[i] != WREP_JOURNAL && give_way(db, sides[i]);
 		pthread_mutex_unlock(&db->lock);
-		if (is_removed)
+		if (was_listed)
 			wrep_side_keep_name(db, sides[i]);
 	}
 }
@@ -820,7 +831,10 @@ static void retire_if_outdated(struct wrep_locals *l, struct wrep_local *one, st
 	if (one->is_gone || !is_played(one))
 		return;
 	if (db->id == one->orphan.played_id
-		    ? db->local.foreign_version > one->orphan.played_version
+		    ? db->local.foreign_version > one->orphan.played_version ||
+			      (is_played_late(one) && !db->state.is_copy &&
+			       wrep_db_holds_database(db) &&
+			       db->state.version > one->orphan.played_version)
 		    : db->local.foreign_version && db->state.index > one->orphan.played_index &&
 			      is_played_late(one) && db->state.sum.page_count &&
 			      !is_contained(one, db))

@@ -5,8 +5,7 @@
  * as SQLite has when it makes a side file. A copy is an orphaned file only below format level 8.
  * Otherwise it is replicated (file/pair.h).
  *
- * A copied directory becomes what it would be on a local disk, in whatever order its files come. The content of a copied -wal
- * or -journal counts when its database is a copy too:
+ * The content of a copied -wal or -journal counts when its database is a copy too:
  *
  *  - When the copy of a database is closed, the whole side files beside it are *played* into it (pages/playback.h). Both are
  *    one transaction, and the close waits for it.
@@ -15,17 +14,17 @@
  *
  * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
  * fails. No other commit lies between the copy of the database and that of its side file. A side
- * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
- * mixed with a database to which it does not belong. The daemon log names the remedy.
+ * file that is played into nothing fails its close, because another node would accept the database without it. The file still
+ * waits, and meanwhile nobody can open the database here. The daemon log names the remedy.
  *
  * A played file with a transaction is *late* for the next copy of the database, and may belong to either copy.
  * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other
- * copy is refused, also after a restart. Another node cannot know the file: this node saves it and warns,
- * unless it knows that SQLite has used the database with it.
+ * copy is refused, also after a restart. As on a local disk, the file stays until SQLite's first query or its removal.
+ * Another node cannot know the file. If that replaces the database, this node saves the file and warns.
  *
  * A tool that copies the same files again skips those whose size and time are unchanged, and must take both or neither. So a
  * database that something was played into has the time of that commit, and the played file has none (1970). For tools that
- * compare content, it soon looks empty. It can still be renamed and appended to, and stays until the database is used.
+ * compare content, it soon looks empty. It can still be renamed and appended to.
  *
  * Any thread may call these functions, with any lock but that of the table of local files.
  */
@@ -58,6 +57,10 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
 /* Would SQLite take anything from `f` as a side file of `kind`? True if it cannot be read. */
 bool wrep_orphan_has_transaction(struct wrep_file *f, enum wrep_kind kind);
+/* The same, unless it has been played. */
+bool wrep_orphan_waits(struct wrep_file *f, enum wrep_kind kind);
+/* Removes `f`, which SQLite must not open. A copied transaction is saved, with a log line. */
+void wrep_orphan_withdraw(struct wrep_file *f, enum wrep_kind kind);
 /* Has `f` changed since its last close? Only then does a close follow that commits a write from a mapping. */
 bool wrep_orphan_awaits_close(struct wrep_file *f);
 /* Takes that close back, because it will be repeated from its beginning. */
@@ -95,9 +98,17 @@ void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
 /* `f` lies beside `db`. If it waits only for that reason, and `db` is the version that it was played into, it counts as played
  * again. Returns whether it does. */
 bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
-/* The daemon makes the database's own -wal and -shm, so the played ones go at once. [applier] */
+/* The daemon makes the database's own -wal and -shm, which take the names of the played ones. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
-/* Played files begin to look empty, and go when another node has written their database. No lock held. */
+/* False if this node has no orphaned side file. Takes no lock. */
+bool wrep_orphans_may_exist(struct wrep *w);
+/* Does an orphaned file have the name of this side file of `db`? */
+bool wrep_orphan_exists(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
+/* Does a late side file lie beside `db`? */
+bool wrep_orphans_are_late(struct wrep_db *db) REQUIRES(db->lock);
+/* SQLite reads `db`, which ends its late side files. They are saved unless that `is_certain`. */
+void wrep_orphans_consume(struct wrep_db *db, bool is_certain) REQUIRES(db->lock);
+/* Played files begin to look empty, and go when SQLite or another node has written their database. No lock held. */
 void wrep_orphans_tidy(struct wrep *w);
 
 #endif

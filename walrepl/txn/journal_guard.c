@@ -185,11 +185,31 @@ int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len,
 		return -EIO;
 	if (!is_own && is_in_use(db))
 		return refuse(db, "a second writer of the -journal", -EPERM);
+	op->handle->wrote_record |= is_own && len == NUMBER_BYTES && off % 8 == 0;
+	if (off + len > op->handle->journal_end)
+		op->handle->journal_end = off + len;
 	if (!off && wrep_journal_header_parse(buf, len, &h))
 		return admit_header(db, &h, op->handle);
 	if (is_own)
 		return admit_record(db, buf, len, off);
 	return op->handle->began_journal ? refuse_outdated(db) : 0;
+}
+
+/* SQLite ignores the result of this close, so a mistake costs only the log line. */
+int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *handle)
+{
+	struct wrep_journal_header h;
+
+	if (!handle || handle->wrote_record || !handle->journal_end ||
+	    wrep_journal_read_header(f->fd, 0, &h) <= 0 || !h.page_count ||
+	    handle->journal_end < (uint64_t)h.sector + h.page_size)
+		return 0;
+	wrep_logf(
+		f->db->w, 'W',
+		"not committed: a program has copied the -journal while it had the database open; "
+		"remove both files, and copy them with cp database=%s",
+		f->db->name);
+	return -EBUSY;
 }
 
 /* ---- the end ------------------------------------------------------------------------------------- */

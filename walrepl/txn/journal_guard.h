@@ -34,5 +34,9 @@ bool wrep_journal_author_syncs(const struct wrep_db *db) REQUIRES(db->lock);
 /* A descriptor of the handle, which may be of any file of the database, is closed. `flush` NULL: the handle is gone. */
 void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
 			     const struct wrep_op *flush) REQUIRES(db->lock);
+/* A close of the -journal. 0, or -EBUSY with a log line: it is hot, and no record was written as SQLite writes one. Other nodes
+ * would read the database without this copy. */
+int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *handle)
+	REQUIRES(f->db->lock);
 
 #endif

@@ -1,10 +1,13 @@
-"""Below format level 8, a side file between two copies may belong to either."""
+"""Below format level 8, a copied side file is committed with its database, or a call fails."""
 
 import contextlib
+import os
 import sqlite3
 
 import pytest
-from harness import LEADER_ONLY, Cluster, run, sql, until
+from harness import LEADER_ONLY, Cluster, Workspace, run, sql, until
+from test_pair_rivals import open_as_sqlite
+from test_pairs import make_pair, ok
 
 
 def versions(path):
@@ -26,11 +29,10 @@ def versions(path):
 # The files in the order of their copies, and the rows afterwards. "!": that copy fails. "rm": the -wal is removed.
 CASES = {
     "1 2-wal 1": "12",
-    "2-wal 1 1": "12",
-    "2-wal 1 4-wal 123": "1234",
+    "!2-wal 1 2-wal": "12",
     "1 2-wal 1 2-wal 1 23-wal": "123",
     "1 2-wal 23-wal 1": "123",
-    "1 2-wal 4-wal 123": "1234",
+    "1 2-wal !4-wal 123 4-wal": "1234",
     "1 23-wal 123 4-wal": "1234",
     "1 2-wal 1234": "1234",
     "1 4-wal !123 rm 123 4-wal": "1234",
@@ -104,7 +106,8 @@ def test_wal_never_leaves_its_node_unreported(workspace):
     here, there = cluster.leader(), cluster.followers()[0]
     files = versions(workspace.base / "source.db")
     for db in ("alone.db", "alone", "first.db"):
-        here.path(f"{db}-wal").write_bytes(files["2-wal"])
+        with pytest.raises(OSError, match="busy"):
+            here.path(f"{db}-wal").write_bytes(files["2-wal"])
     for db in ("first.db", "read.db", "written.db"):
         here.path(db).write_bytes(files["1"])
     for db in ("read.db", "written.db"):
@@ -125,25 +128,93 @@ def test_wal_never_leaves_its_node_unreported(workspace):
 
 
 @pytest.mark.parametrize("cause", ["open", "transfer"])
-def test_copy_fails_if_the_daemon_has_removed_its_wal(workspace, cause):
+def test_played_wal_stays_until_the_first_query(workspace, cause):
     cluster = Cluster(workspace, 3, [LEADER_ONLY]).start(hold=7)
     here, files, source = cluster.leader(), versions(workspace.base / "source.db"), workspace.base / "file"
     source.write_bytes(files["1"])
-    for db in ("cp.db", "rsync.db"):
+    names = [f"{name}.db" for name in (*TOOLS, "removed", "queried")]
+    for db in names:
         here.path(db).write_bytes(files["1"])
         here.path(f"{db}-wal").write_bytes(files["2-wal"])
-        if cause == "open":
-            here.path(db).open("r+b").close()
-    if cause == "transfer":
+    if cause == "transfer":  # a follower makes a -wal of its own
         cluster.have_lead(cluster.followers()[0])
-        for db in ("cp.db", "rsync.db"):
-            here.path(db).read_bytes()
-        cluster.have_lead(here)
-    for tool in ("cp", "rsync"):
-        db = f"{tool}.db"
-        until("the removal", lambda db=db: f"name={db}-wal saved=.dqlitefs/" in here.log_text())
-        assert run([*TOOLS[tool], source, here.path(db)]).code
-        assert rows(here, db) == "12"
-        assert not run([*TOOLS[tool], source, here.path(db)]).code  # SQLite has ended the -wal, as on a local disk
+    for db in names:
+        sqlite3.connect(here.path(db)).close()
+        assert os.listdir(here.mnt).count(f"{db}-wal") == 1
+    here.path("removed.db-wal").unlink()
+    assert rows(here, "queried.db") == "12"
+    here.kill9()
+    here.start()
+    cluster.have_lead(here)
+    ok("ls", "-l", here.mnt)
+    for tool, command in TOOLS.items():
+        ok(*command, source, here.path(f"{tool}.db"))
+        assert rows(here, f"{tool}.db") == "12"
+    for db in names:  # the -wal is gone, as on a local disk
+        ok("cp", source, here.path(db))
         assert rows(here, db) == "1"
-    assert "remove the database, then copy both files again" in here.log_text()
+    assert not list(here.data.glob("**/overwritten-*"))
+
+
+@pytest.fixture(scope="module")
+def held():
+    with Workspace() as space:
+        yield Cluster(space, 2).start(hold=7).nodes
+
+
+@pytest.fixture(params=[("wal", "-wal"), ("delete", "-journal")], ids=["wal", "journal"])
+def copy(request, held, workspace):
+    """The name of a new database, that of its side file, and the content of each."""
+    (mode, suffix), db = request.param, f"{workspace.base.name}/x.db"
+    pair = make_pair(workspace, mode)
+    held[0].path(db).parent.mkdir()
+    return db, db + suffix, pair["x.db"], pair["x.db" + suffix]
+
+
+@pytest.mark.parametrize("before", ["nothing", "used", "copied elsewhere"])
+def test_side_file_that_would_stay_on_its_node_fails(held, copy, workspace, before):
+    (here, there), (db, side, content, side_content), source = held, copy, workspace.base / "file"
+    if before == "used":
+        sql(here, db, "CREATE TABLE t(x)", busy_ms=20000)
+    elif before == "copied elsewhere":
+        there.path(db).write_bytes(content)
+    source.write_bytes(side_content)
+    for command in reversed(TOOLS.values()):
+        assert run([*command, source, here.path(side)]).code
+    with pytest.raises(OSError, match="busy"), here.path(side).open("wb", 0) as file:
+        file.write(side_content)
+        with contextlib.suppress(OSError):
+            os.close(os.dup(file.fileno()))
+    assert f"copy the database here, then this file name={side}" in here.log_text()
+    here.path(db).write_bytes(content)
+    here.path(side).write_bytes(side_content)
+    assert rows(there, db) == rows(here, db) == "12"
+
+
+def test_update_in_place_cannot_undo_a_played_file(held, copy):
+    (here, there), (db, side, content, side_content) = held, copy
+    here.path(db).write_bytes(content)
+    with here.path(db).open("wb", 0) as file:  # its close commits both
+        file.write(content)
+        here.path(side).write_bytes(side_content)
+    with open_as_sqlite(here.path(db)) as file:
+        for change in (lambda: file.write(content), lambda: file.write(content[:4096]), file.truncate):
+            with pytest.raises(OSError, match="busy"):
+                change()
+    with pytest.raises(OSError, match="busy"), here.path(db).open("r+b", 0) as file:
+        file.write(content[:4096])
+    sql(here, db, "INSERT INTO t VALUES(3, 3)", busy_ms=20000)
+    assert rows(there, db) == "123"
+
+
+def test_connection_never_commits_into_a_file_that_was_copied_after_its_open(held, copy, workspace):
+    (here, there), (db, side, content, side_content), source = held, copy, workspace.base / "file"
+    here.path(db).write_bytes(content)
+    here.path(side).write_bytes(side_content)
+    source.write_bytes(side_content)
+    with contextlib.closing(sqlite3.connect(here.path(db), timeout=20)) as connection:
+        assert run(["cp", source, here.path(side)]).code
+        with contextlib.suppress(sqlite3.OperationalError):  # a journal looks hot, and then vanishes
+            connection.execute("SELECT x FROM t").fetchall()
+        connection.executescript("INSERT INTO t VALUES(3, 3)")
+        assert rows(there, db) == "123"
