@@ -110,7 +110,6 @@ static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
 	    base.page_count <= db->state.sum.page_count)
 		return refuse_outdated(db);
 	handle->began_journal = true;
-	handle->was_synced = false;
 	wrep_db_extra(db)->author = (struct wrep_journal_author){.handle = handle,
 								 .file = db->files[WREP_JOURNAL],
 								 .is_at_work = true,
@@ -188,6 +187,7 @@ int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len,
 	op->handle->wrote_record |= is_own && len == NUMBER_BYTES && off % 8 == 0;
 	if (off + len > op->handle->journal_end)
 		op->handle->journal_end = off + len;
+	op->handle->was_synced = false;
 	if (!off && wrep_journal_header_parse(buf, len, &h))
 		return admit_header(db, &h, op->handle);
 	if (is_own)

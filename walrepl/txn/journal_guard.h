@@ -28,7 +28,8 @@ int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 /* May the owner of a transaction under the -journal sync the database? 0 or -errno; WREP_PENDING: it fails later. */
 int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* Has the author synced this -journal? Then it also syncs the database before it commits. */
+/* Has the author synced this -journal since its last write? Then it is committing, and also syncs the database. The sync of a
+ * spill proves nothing, because synchronous=OFF may follow; SQLite writes another header after it. */
 bool wrep_journal_author_syncs(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* A descriptor of the handle, which may be of any file of the database, is closed. `flush` NULL: the handle is gone. */

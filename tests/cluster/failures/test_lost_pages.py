@@ -5,6 +5,7 @@ import os
 import signal
 import sqlite3
 import struct
+import subprocess
 import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -278,6 +279,31 @@ def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(contained, kil
     assert "still hold the previous mount" in node.log_text()
     until("the previous mount has gone", lambda: not run(sqlite3_command(node.path("a.db")), stdin=later).code)
     assert sql(node, "a.db", "SELECT x FROM t") == "later"
+
+
+def test_unseen_writer_that_stops_syncing_after_a_spill_finds_no_later_journal(contained, kill_at):
+    """SQLite accepts the pragma during a statement that commits by itself."""
+    script = """
+        import sqlite3, sys
+        db = sqlite3.connect(sys.argv[1], isolation_level=None)
+        db.execute("PRAGMA cache_size=10")
+        rows = db.execute("INSERT INTO t VALUES(zeroblob(200000)), (2) RETURNING 1")
+        db.execute("PRAGMA synchronous=OFF")
+        rows.fetchall()
+        """
+    stop = ["KILL_CALL=unlink", "KILL_SUFFIX=-journal", "KILL_WHEN=before", "KILL_N=1", "KILL_STOPS=1"]
+    command = ["env", f"LD_PRELOAD={kill_at}", *stop, PYTHON, "-c", textwrap.dedent(script), contained.path("a.db")]
+    writer = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    contained.workspace.children.append(writer)
+    until("it stands still", lambda: "(stopped)" in Path(f"/proc/{writer.pid}/status").read_text())
+    end_daemon(contained)
+    contained.start()
+    sql(contained, "b.db", "INSERT INTO t VALUES('other database')", busy_ms=20000)
+    later = "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')"
+    refused = run(sqlite3_command(contained.path("a.db"), 20000), stdin=later)
+    writer.send_signal(signal.SIGCONT)
+    assert "disk I/O error" in writer.communicate()[1]
+    assert "unable to open" in refused.err
 
 
 @pytest.mark.parametrize("emptied", [["lost-commits"], ["lost-commits", "mounts"]], ids=["earlier-release", "full-disk"])
