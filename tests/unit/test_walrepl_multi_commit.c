@@ -20,6 +20,7 @@
 #include "../rig/foreign.h"
 #include "../rig/replica_rig.h"
 #include "apply/opening.h"
+#include "base/phase.h"
 #include "db/db.h"
 #include "db/files.h"
 #include "db/table.h"
@@ -1002,6 +1003,15 @@ static void manifest_names_the_groups_behind_its_snapshot(void **state)
 	wait_local_version("b.db", 4);
 }
 
+static void failed_node_records_no_verdicts(void **state)
+{
+	struct wrep_manifest m = {0};
+
+	foreign_database("a.db");
+	assert_true(wrep_phase_fail(w));
+	assert_int_equal(wrep_multi_commits_note(w, &m), -EBUSY);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -1031,6 +1041,7 @@ int main(void)
 		TEST(group_is_applied_again_where_it_is_missing),
 		TEST(refused_group_stays_refused),
 		TEST(manifest_names_the_groups_behind_its_snapshot),
+		TEST(failed_node_records_no_verdicts),
 	};
 
 	return replica_run("walrepl_multi_commit", tests, sizeof(tests) / sizeof(tests[0]));

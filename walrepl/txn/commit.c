@@ -45,6 +45,7 @@
 #include <unistd.h>
 #include "advice.h"
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -1126,7 +1127,11 @@ int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m)
 	int rc;
 
 	pthread_mutex_lock(&w->delivery.lock);
-	rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivery.last), m);
+	/* The entry at which a node has failed counts as delivered, but its verdict may be missing. */
+	if (wrep_stopping(w) && !wrep_delivers(w))
+		rc = -EBUSY;
+	else
+		rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivery.last), m);
 	pthread_mutex_unlock(&w->delivery.lock);
 	return rc;
 }

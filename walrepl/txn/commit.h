@@ -169,7 +169,8 @@ bool wrep_multi_commit_send_again(struct wrep_multi_commit *g);
 /* It is in the files: tell the application. Its members were freed. No lock held. */
 void wrep_multi_commit_done(struct wrep_multi_commit *g);
 
-/* Put into the manifest what it has to say of groups: everything that is delivered. Takes the lock. */
+/* Put into the manifest what it has to say of groups: everything that is delivered. Takes the lock.
+ * 0, -ENOMEM, or -EBUSY if the node has failed. */
 int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m);
 /* The snapshot is at `index` now: those before it need not be known any more. Takes the lock. */
 void wrep_multi_commits_forget(struct wrep *w, uint64_t index);
