@@ -33,6 +33,7 @@ class Scratch:
     def __init__(self, soak: bool) -> None:
         where = os.environ.get("DQLITEFS_TMP")
         self.path = Path(tempfile.mkdtemp(prefix="dqlitefs-test-", dir=where or "/var/tmp"))
+        self.path.chmod(0o755)  # some tests run programs as other users
         self.in_memory = not where and not soak and self.mount()
 
     def mount(self) -> bool:
