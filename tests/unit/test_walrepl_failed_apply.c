@@ -46,7 +46,7 @@ static void copy_journal(const char *name)
 
 	assert_int_equal(wrep_local_create(w, name, WREP_LOCAL_ORPHAN, &as, &o.op), 0);
 	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
-	assert_int_equal(flush_file(o.op.file, &o.op), -EBUSY); /* but it waits */
+	assert_int_equal(flush_file(o.op.file, &o.op), 0);
 	wrep_file_release(o.op.file, NULL, false);
 	wrep_file_unref(o.op.file);
 }

@@ -109,7 +109,8 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is it to be on all nodes, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
-/* Under `name`, would the ordinary local file `f` be a side file with a transaction that another node may need? */
+/* Under `name`, would the ordinary local file `f` be a side file with a transaction that another node may need? False below format
+ * level 8. */
 bool wrep_undecided_needs_database(struct wrep_file *f, const char *name);
 
 /* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
@@ -146,8 +147,6 @@ int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 bool wrep_orphan_watches(struct wrep *w, const char *name);
 /* The thread `tid` (0: unseen) looks `name` up. Such a query ends the played file. No lock held. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid);
-/* Logs that the copied side file `name` would stay on this node, and returns -EBUSY. */
-int wrep_orphan_refuse(struct wrep *w, const char *name);
 /* A write or truncation of `db`. 0, or -EBUSY with a log line: `handle` could pass for SQLite, but no query has ended a played file. */
 int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock);

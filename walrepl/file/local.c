@@ -6,7 +6,6 @@
 #include "apply/fence.h"
 #include "base/phase.h"
 #include "base/report.h"
-#include "db/naming.h"
 #include "db/table.h"
 #include "file/ops.h"
 #include "local/local.h"
@@ -145,15 +144,13 @@ static int admit_hidden(struct wrep_file *f)
 	return -EBUSY;
 }
 
-/* Its first write did not show what it is, or the format level is too low. A database that is copied on another node would open without it. */
+/* Its first write did not show what it is. A database that is copied on another node would open without it. */
 static int admit_unreplicated(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1];
 
 	if (!wrep_local_name(f, name) || !wrep_undecided_needs_database(f, name))
 		return 0;
-	if (!wrep_has_namesakes(f->w))
-		return wrep_orphan_refuse(f->w, name);
 	wrep_logf(f->w, 'W',
 		  "not committed: a side file would stay on this node; remove it, and copy its "
 		  "database first name=%s",

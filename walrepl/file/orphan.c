@@ -22,7 +22,6 @@
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
-#include "txn/shape.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
@@ -130,34 +129,44 @@ static enum wrep_kind resolve(struct wrep *w, const char *name, struct wrep_db *
 	return kind;
 }
 
-int wrep_orphan_refuse(struct wrep *w, const char *name)
+static int refuse_open(struct wrep *w, const char *name)
 {
-	wrep_logf(
-		w, 'W',
-		"not committed: below format level 8, a side file must follow an unused copy of its "
-		"database on the same node; copy the database here, then this file name=%s",
-		name);
+	wrep_logf(w, 'W',
+		  "not committed: a side file cannot join its database, which is still open; copy "
+		  "the database again on this node name=%s",
+		  name);
 	return -EBUSY;
 }
 
-/* Nothing has played `f`. 0 if it holds no transaction, or a copy of its database is under way here, whose close will play it. */
-static int admit_waiting(struct wrep *w, struct wrep_file *f, const char *name)
+/* Is it open, other than for a copy whose close will play its side files? */
+static bool is_kept_open(struct wrep_db *db, uint64_t played_index)
+{
+	LOCK_SCOPE(db->lock);
+
+	if (!db->opens || db->txn.kind == WREP_TXN_COPY || !wrep_db_holds_database(db))
+		return false;
+	return (db->users.connections && db->state.sum.page_count) ||
+	       wrep_copy_is_recent(db, played_index);
+}
+
+/* Nothing has played `f`, so it waits for a copy of its database. None is likely to follow while that is open: then the call
+ * fails with -EBUSY if `f` holds a transaction. As wrep_file_flush(). */
+static int admit_waiting(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = resolve(w, name, &db);
-	bool is_copied = false;
+	const bool waits = (kind == WREP_WAL || kind == WREP_JOURNAL) && wrep_orphan_waits(f, kind);
+	int rc = 0;
 
-	if (db) {
-		pthread_mutex_lock(&db->lock);
-		is_copied = db->txn.state == WREP_TXN_WRITING && db->files[WREP_DB] &&
-			    (db->txn.kind == WREP_TXN_COPY ||
-			     (db->txn.kind == WREP_TXN_PLAIN && wrep_overlay_is_image(db)));
-		pthread_mutex_unlock(&db->lock);
-	}
+	if (waits && db && is_kept_open(db, wrep_orphan_played_index(f)))
+		rc = wrep_wait_is_late(op) ? refuse_open(w, name) : wrep_wait_closed(op, db, 0);
+	else if (waits)
+		wrep_logf(w, db ? 'W' : 'I',
+			  "a side file stays on this node only, until its database is copied here; "
+			  "other nodes lack its rows name=%s",
+			  name);
 	wrep_db_unref(db);
-	if (is_copied || (kind != WREP_WAL && kind != WREP_JOURNAL) || !wrep_orphan_waits(f, kind))
-		return 0;
-	return wrep_orphan_refuse(w, name);
+	return rc;
 }
 
 static int refuse_second(struct wrep *w, const char *name)
@@ -210,7 +219,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 	if (conflicts)
 		rc = refuse_second(w, name);
 	else if (belongs && busy && wrep_wait_is_late(op))
-		rc = admit_waiting(w, f, name);
+		rc = wrep_orphan_waits(f, kind) ? refuse_open(w, name) : 0;
 	else if (belongs && busy)
 		rc = wrep_wait_closed(op, db, 0);
 	wrep_db_unref(db);
@@ -235,7 +244,7 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 		return rc < 0 ? rc : 0;
 	rc = rc ? pair(w, f, name, op) : 0;
 	if (!rc) /* at each close: the first may be that of a child, which ignores the error */
-		rc = admit_waiting(w, f, name);
+		rc = admit_waiting(w, f, name, op);
 	if (rc != -EROFS)
 		return rc;
 	/* The database's delegation has lapsed since its copy. The close waits for it, and is repeated. */
@@ -245,14 +254,13 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-/* Does a database have a side file of that name, or may it make one? Or is there no copy to play the file into, if it
- * `needs_copy`? -EBUSY, with a log line. */
-static int admit_name(struct wrep *w, const char *name, bool needs_copy, struct wrep_op *op)
+/* Does a database have a side file of that name, or may it make one? -EBUSY, with a log line. */
+static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
 	const enum wrep_kind kind = wrep_name_resolve(w, name, &db);
 	struct wrep_file *f = NULL;
-	bool open = false, is_recent = false;
+	bool open = false, is_recent;
 	int rc = db ? wrep_links_admit_side_copy(db, name) : 0;
 
 	if (db && !rc) {
@@ -268,8 +276,6 @@ static int admit_name(struct wrep *w, const char *name, bool needs_copy, struct 
 	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
-	if (!rc && needs_copy && !is_recent)
-		return wrep_orphan_refuse(w, name);
 	if (rc || (!f && !open))
 		return rc;
 	wrep_logf(
@@ -280,12 +286,11 @@ static int admit_name(struct wrep *w, const char *name, bool needs_copy, struct 
 	return -EBUSY;
 }
 
-/* A file that was played before may move ahead of its database, which contains it. */
 static int pair_renamed(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	const int rc = pair(w, f, name, op);
 
-	return rc || wrep_orphan_played_index(f) ? rc : admit_waiting(w, f, name);
+	return rc ? rc : admit_waiting(w, f, name, op);
 }
 
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
@@ -305,12 +310,7 @@ int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsi
 		return -EXDEV; /* the program then copies it to all nodes */
 	if (kind == WREP_DB || kind == WREP_SUPER)
 		return -EPERM;
-	rc = admit_name(w, to,
-			wrep_local_is(f, WREP_LOCAL_ORPHAN) &&
-				(kind == WREP_WAL || kind == WREP_JOURNAL) &&
-				!wrep_orphan_played_index(f) &&
-				wrep_orphan_has_transaction(f, kind),
-			op);
+	rc = admit_name(w, to, op);
 	if (!rc)
 		rc = wrep_local_is(f, WREP_LOCAL_ORPHAN) ? 0 : -EPERM;
 	if (!rc)

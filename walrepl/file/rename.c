@@ -119,8 +119,6 @@ static int rename_ordinary(struct wrep_file *f, const char *from, const char *to
 	}
 	if (!wrep_name_may_be_local(f->w, to))
 		return -EXDEV; /* the program then copies it */
-	if (!wrep_has_namesakes(f->w) && wrep_undecided_needs_database(f, to))
-		return wrep_orphan_refuse(f->w, to);
 	return may_be_called(f, to) ? wrep_local_rename(f, to, flags, op) : -EPERM;
 }
 

@@ -206,9 +206,9 @@ bool wrep_undecided_needs_database(struct wrep_file *f, const char *name)
 	enum wrep_kind kind;
 	int holds;
 
-	if (!wrep_names_split(name, &kind, base) || (kind != WREP_WAL && kind != WREP_JOURNAL) ||
-	    !S_ISREG(wrep_file_type(f)) || has_local_base(f->w, name) ||
-	    wrep_local_open(f, 0, true))
+	if (!wrep_has_namesakes(f->w) || !wrep_names_split(name, &kind, base) ||
+	    (kind != WREP_WAL && kind != WREP_JOURNAL) || !S_ISREG(wrep_file_type(f)) ||
+	    has_local_base(f->w, name) || wrep_local_open(f, 0, true))
 		return false;
 	holds = kind == WREP_WAL ? wrep_playback_wal_holds(f->fd)
 				 : wrep_playback_journal_holds(f->fd);

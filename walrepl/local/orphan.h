@@ -5,7 +5,8 @@
  * as SQLite has when it makes a side file. A copy is an orphaned file only below format level 8.
  * Otherwise it is replicated (file/pair.h).
  *
- * The content of a copied -wal or -journal counts when its database is a copy too:
+ * A copied directory becomes what it would be on a local disk, in whatever order its files come. The content of a copied -wal
+ * or -journal counts when its database is a copy too:
  *
  *  - When the copy of a database is closed, the whole side files beside it are *played* into it (pages/playback.h). Both are
  *    one transaction, and the close waits for it.
@@ -14,8 +15,8 @@
  *
  * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
  * fails. No other commit lies between the copy of the database and that of its side file. A side
- * file that is played into nothing fails its close, because another node would accept the database without it. The file still
- * waits, and meanwhile nobody can open the database here. The daemon log names the remedy.
+ * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
+ * mixed with a database to which it does not belong. The daemon log names the remedy.
  *
  * A played file with a transaction is *late* for the next copy of the database, and may belong to either copy.
  * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other

@@ -1,4 +1,4 @@
-"""Below format level 8, a copied side file is committed with its database, or a call fails."""
+"""Below format level 8, a side file between two copies may belong to either."""
 
 import contextlib
 import os
@@ -29,10 +29,11 @@ def versions(path):
 # The files in the order of their copies, and the rows afterwards. "!": that copy fails. "rm": the -wal is removed.
 CASES = {
     "1 2-wal 1": "12",
-    "!2-wal 1 2-wal": "12",
+    "2-wal 1 1": "12",
+    "2-wal 1 4-wal 123": "1234",
     "1 2-wal 1 2-wal 1 23-wal": "123",
     "1 2-wal 23-wal 1": "123",
-    "1 2-wal !4-wal 123 4-wal": "1234",
+    "1 2-wal 4-wal 123": "1234",
     "1 23-wal 123 4-wal": "1234",
     "1 2-wal 1234": "1234",
     "1 4-wal !123 rm 123 4-wal": "1234",
@@ -106,8 +107,7 @@ def test_wal_never_leaves_its_node_unreported(workspace):
     here, there = cluster.leader(), cluster.followers()[0]
     files = versions(workspace.base / "source.db")
     for db in ("alone.db", "alone", "first.db"):
-        with pytest.raises(OSError, match="busy"):
-            here.path(f"{db}-wal").write_bytes(files["2-wal"])
+        here.path(f"{db}-wal").write_bytes(files["2-wal"])
     for db in ("first.db", "read.db", "written.db"):
         here.path(db).write_bytes(files["1"])
     for db in ("read.db", "written.db"):
@@ -172,22 +172,17 @@ def copy(request, held, workspace):
 
 
 @pytest.mark.parametrize("before", ["nothing", "used", "copied elsewhere"])
-def test_side_file_that_would_stay_on_its_node_fails(held, copy, workspace, before):
+@pytest.mark.parametrize("tool", ["cp", "rsync"])
+def test_side_file_may_come_first(held, copy, workspace, before, tool):
     (here, there), (db, side, content, side_content), source = held, copy, workspace.base / "file"
     if before == "used":
         sql(here, db, "CREATE TABLE t(x)", busy_ms=20000)
     elif before == "copied elsewhere":
         there.path(db).write_bytes(content)
-    source.write_bytes(side_content)
-    for command in reversed(TOOLS.values()):
-        assert run([*command, source, here.path(side)]).code
-    with pytest.raises(OSError, match="busy"), here.path(side).open("wb", 0) as file:
-        file.write(side_content)
-        with contextlib.suppress(OSError):
-            os.close(os.dup(file.fileno()))
-    assert f"copy the database here, then this file name={side}" in here.log_text()
-    here.path(db).write_bytes(content)
-    here.path(side).write_bytes(side_content)
+    for name, data in ((side, side_content), (db, content)):
+        source.write_bytes(data)
+        ok(*TOOLS[tool], source, here.path(name))
+        assert f"other nodes lack its rows name={side}" in here.log_text()
     assert rows(there, db) == rows(here, db) == "12"
 
 
