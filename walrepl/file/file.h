@@ -148,7 +148,7 @@ bool wrep_orphan_watches(struct wrep *w, const char *name);
 /* The thread `tid` (0: unseen) looks `name` up. Such a query ends the played file. No lock held. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid);
 /* A write or truncation of `db`. 0, or -EBUSY with a log line: `handle` could pass for SQLite, but no query has ended a played file. */
-int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle)
+int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle, bool empties)
 	REQUIRES(db->lock);
 
 /* ---- promotion.c: a local file is renamed to a replicated name --------------------------------- */

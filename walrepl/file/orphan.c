@@ -4,6 +4,7 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "base/wrep.h"
+#include "closes.h"
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -52,6 +53,8 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 		wrep_local_unlink(f, NULL);
 		return -ESTALE; /* the kernel creates it again */
 	}
+	if (!internal && wrep_orphan_expire(f))
+		return -ESTALE; /* in a copy of the directory, it would undo later commits */
 	if (!wrep_local_name(f, name) ||
 	    !(wrep_orphan_is_played(f) ? is_like_sqlite || is_user(f->w, name, op->tid)
 				       : is_like_sqlite && is_user(f->w, name, op->tid)))
@@ -87,7 +90,7 @@ bool wrep_orphan_watches(struct wrep *w, const char *name)
 	return db;
 }
 
-/* Each first query looks for the side files. Before version 3.31, only its lock identifies SQLite. */
+/* Each first query looks for the side files. Before version 3.31, its open flags do not identify SQLite. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 {
 	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
@@ -97,23 +100,30 @@ void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 
 	if (!db)
 		return;
+	const enum wrep_kind kind = wrep_name_resolve(w, name, NULL);
+
 	pthread_mutex_lock(&db->lock);
 	if (db->files[WREP_DB]) {
 		struct wrep_file *f = db->files[WREP_DB];
 		const bool locks = host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
+		const bool holds = wrep_hold_of(w, tid, f) != WREP_HOLD_NONE;
 
-		if (locks || (db->users.connections && wrep_hold_of(w, tid, f) != WREP_HOLD_NONE))
+		if (locks || (holds && db->users.connections))
 			wrep_orphans_consume(db, locks);
+		else if (holds && !db->txn.kind && (kind == WREP_WAL || kind == WREP_JOURNAL))
+			wrep_orphans_note_search(db, kind);
 	}
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 }
 
-int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle)
+int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle, bool empties)
 {
 	if (!handle || !wrep_kind_suspects_sqlite(handle->flags) || !db->state.is_copy ||
 	    !wrep_db_holds_database(db) || !wrep_orphans_are_late(db))
 		return 0;
+	if (!wrep_opens_as_sqlite(handle->flags) && (empties || db->txn.kind == WREP_TXN_COPY))
+		return 0; /* a whole copy, which meets the file at its close */
 	return wrep_copy_refuse(
 		db,
 		"an update in place would undo the copied side file; remove both files, and copy them again with cp");
@@ -200,7 +210,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		wrep_db_unref(db);
 		return rc;
 	}
-	if (wrep_orphan_rejoin(f, db)) {
+	if (wrep_orphan_is_played(f) || wrep_orphan_rejoin(f, db)) {
 		pthread_mutex_unlock(&db->lock);
 		wrep_db_unref(db);
 		return 0;

@@ -273,20 +273,52 @@ static void take_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind 
 		wrep_local_take_out(l, one);
 }
 
-/* Such a file stays where it is if its database comes in another way. */
-static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
+/* Does an ordinary local file with a transaction have that side name? Returns its descriptor, or -1. */
+static int open_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
 {
 	char name[WREP_FILE_NAME_SIZE];
 
 	if (kind == WREP_SHM || (wrep_has_namesakes(l->w) && l->w->config.replicates_files))
-		return;
+		return -1;
 	wrep_names_file(db, kind, name);
-	AUTO_CLOSE const int fd =
-		openat(l->fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	const int fd = openat(l->fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
 
-	if (fd >= 0 && holds(fd, kind) > 0)
+	if (fd < 0 || holds(fd, kind) > 0)
+		return fd;
+	close(fd);
+	return -1;
+}
+
+/* `db` is about to get the name `to`. If that is in use, its side files belong to what is replaced. */
+static void take_ordinaries(struct wrep_locals *l, struct wrep_db *db, const char *to)
+{
+	struct wrep_db *replaced = wrep_db_by_name(l->w, to);
+
+	wrep_db_unref(replaced);
+	LOCK_SCOPE(db->lock);
+
+	if (replaced || !wrep_db_holds_database(db) || !faccessat(l->fd, to, F_OK, 0))
+		return;
+	pthread_mutex_lock(&l->lock);
+	for (size_t i = 0; i < SIDES; i++) {
+		AUTO_CLOSE const int fd = open_ordinary(l, to, sides[i]);
+
+		if (fd >= 0)
+			take_ordinary(l, to, sides[i]);
+	}
+	pthread_mutex_unlock(&l->lock);
+}
+
+/* Such a file stays where it is if its database comes in another way. */
+static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
+{
+	AUTO_CLOSE const int fd = open_ordinary(l, db, kind);
+	char name[WREP_FILE_NAME_SIZE];
+
+	wrep_names_file(db, kind, name);
+	if (fd >= 0)
 		wrep_logf(l->w, 'W', CAME_WITHOUT ": " REMEDY " name=%s saved=%s", name,
-			  fsync(fd) ? "no" : ".dqlitefs/local/");
+			  fsync(fd) || rlog_sync_parent(l->fd, name) ? "no" : ".dqlitefs/local/");
 }
 
 /* The database has come without this file. The close of an unfinished copy fails. */
@@ -330,8 +362,8 @@ int wrep_orphan_close(struct wrep_file *f, bool is_repeated)
 		return -EIO;
 	if (one->is_gone || is_in(one, WREP_ORPHAN_LEFT))
 		return 0;
-	if (!is_in(one, WREP_ORPHAN_WRITING))
-		return is_repeated;
+	if (!is_in(one, WREP_ORPHAN_WRITING)) /* the commit of a child's close may be under way */
+		return is_repeated || is_in(one, WREP_ORPHAN_COPIED);
 	one->orphan.is_in_overlay = false;
 	wrep_local_set_state(l, one, WREP_ORPHAN_COPIED); /* the note stays the same */
 	return 1;
@@ -451,6 +483,21 @@ void wrep_orphans_consume(struct wrep_db *db, bool is_certain)
 
 		if (is_played_late(one))
 			retire(l, one, db, is_certain);
+	}
+}
+
+void wrep_orphans_note_search(struct wrep_db *db, enum wrep_kind kind)
+{
+	struct wrep_locals *l = db->w->locals;
+	LOCK_SCOPE(l->lock);
+	struct wrep_local *sought = beside(l, db->name, kind);
+	struct wrep_local *other = beside(l, db->name, kind == WREP_WAL ? WREP_JOURNAL : WREP_WAL);
+
+	if (!sought && is_played_late(other)) {
+		retire(l, other, db, false);
+	} else if (kind == WREP_JOURNAL && is_played_late(sought)) {
+		sought->orphan.looks_empty = true;
+		sought->orphan.played_ms = 0;
 	}
 }
 
@@ -611,6 +658,8 @@ int wrep_orphans_admit_name(struct wrep_db *db, const char *to)
 	struct wrep_locals *l = db->w->locals;
 	int rc;
 
+	if (!wrep_has_namesakes(db->w))
+		take_ordinaries(l, db, to);
 	if (!l->held_count)
 		return 0;
 	LOCK_SCOPE(db->lock);
@@ -749,6 +798,9 @@ int wrep_orphans_played(struct wrep_db *db, uint64_t index)
 		struct wrep_local *one = beside(l, db->name, sides[i]);
 		int rc;
 
+		/* It may have grown during the commit. Its next close then extends this part. */
+		if (is_pending(one) && one->orphan.is_late && db->extra->copied.strays)
+			wrep_db_extra(db)->late_side = one->orphan.late;
 		if (!is_in(one, WREP_ORPHAN_COPIED) ||
 		    (sides[i] != WREP_SHM && !one->orphan.is_in_overlay))
 			continue;
@@ -828,7 +880,7 @@ static void retire_if_outdated(struct wrep_locals *l, struct wrep_local *one, st
 {
 	LOCK_SCOPE(l->lock);
 
-	if (one->is_gone || !is_played(one))
+	if (one->is_gone || !is_in(one, WREP_ORPHAN_PLAYED))
 		return;
 	if (db->id == one->orphan.played_id
 		    ? db->local.foreign_version > one->orphan.played_version ||
@@ -863,6 +915,16 @@ static void tidy(struct wrep_locals *l, struct wrep_local *one)
 		retire_if_outdated(l, one, db);
 	}
 	wrep_db_unref(db);
+}
+
+bool wrep_orphan_expire(struct wrep_file *f)
+{
+	if (!wrep_orphan_is_played(f) || !wrep_orphan_played_index(f))
+		return false;
+	tidy(f->w->locals, f->local);
+	LOCK_SCOPE(f->w->locals->lock);
+
+	return f->local->is_gone;
 }
 
 void wrep_orphans_tidy(struct wrep *w)

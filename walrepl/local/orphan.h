@@ -53,7 +53,7 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
 /* ---- while they wait ------------------------------------------------------------------------------ */
 
-/* An application closes `f`. 1: it is whole now, and may be played; 0: nothing has changed; -EIO: a write to it has failed.
+/* An application closes `f`. 1: it is whole now, and may be played; 0: nothing is left to play; -EIO: a write to it has failed.
  * `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
 /* Would SQLite take anything from `f` as a side file of `kind`? True if it cannot be read. */
@@ -109,7 +109,12 @@ bool wrep_orphan_exists(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lo
 bool wrep_orphans_are_late(struct wrep_db *db) REQUIRES(db->lock);
 /* SQLite reads `db`, which ends its late side files. They are saved unless that `is_certain`. */
 void wrep_orphans_consume(struct wrep_db *db, bool is_certain) REQUIRES(db->lock);
+/* A possible SQLite looks for the -journal or -wal. A late -journal no longer looks hot. A copier would not ask for the name that
+ * is missing, so that ends the late file, which is saved. */
+void wrep_orphans_note_search(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Played files begin to look empty, and go when SQLite or another node has written their database. No lock held. */
 void wrep_orphans_tidy(struct wrep *w);
+/* The same for `f`, even if it is open. Returns whether it has gone. */
+bool wrep_orphan_expire(struct wrep_file *f);
 
 #endif

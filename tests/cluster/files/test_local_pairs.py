@@ -1,8 +1,10 @@
 """Below format level 8, a side file between two copies may belong to either."""
 
 import contextlib
+import fcntl
 import os
 import sqlite3
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import LEADER_ONLY, Cluster, Workspace, run, sql, until
@@ -213,3 +215,66 @@ def test_connection_never_commits_into_a_file_that_was_copied_after_its_open(hel
             connection.execute("SELECT x FROM t").fetchall()
         connection.executescript("INSERT INTO t VALUES(3, 3)")
         assert rows(there, db) == "123"
+
+
+def test_wal_may_come_before_a_rename_to_a_name_that_matches_no_pattern(held, workspace):
+    (here, there), files = held, versions(workspace.base / "source.db")
+    here.path("data-wal").write_bytes(files["2-wal"])
+    here.path(".data.tmp").write_bytes(files["1"])
+    here.path(".data.tmp").rename(here.path("data"))
+    assert rows(there, "data") == rows(here, "data") == "12"
+
+
+def test_second_copy_may_truncate_after_its_open(held, copy):
+    """As .NET does."""
+    (here, there), (db, side, content, side_content) = held, copy
+    here.path(db).write_bytes(content)
+    here.path(side).write_bytes(side_content)
+    with here.path(db).open("r+b", 0) as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.truncate()
+        file.write(content)
+    assert rows(there, db) == rows(here, db) == "12"
+
+
+def test_query_without_locks_or_open_flags_ends_a_played_file(held, copy):
+    """The calls of an SQLite before 3.31. A journal with content would fail a read-only connection."""
+    (here, there), (db, side, content, side_content) = held, copy
+    here.path(db).write_bytes(content)
+    here.path(side).write_bytes(side_content)
+    with here.path(db).open("rb"):
+        for suffix in ("-journal", "-wal"):
+            with contextlib.suppress(FileNotFoundError):
+                assert not here.path(db + suffix).stat().st_size
+    assert f"name={side} saved=.dqlitefs/" in here.log_text()
+    assert rows(there, db) == rows(here, db) == "12"
+
+
+def test_wal_may_grow_while_the_close_of_a_child_commits_it(workspace):
+    cluster = Cluster(workspace, 2, [LEADER_ONLY]).start(hold=7)
+    here, there, files = cluster.leader(), cluster.followers()[0], versions(workspace.base / "source.db")
+    here.path("x.db").write_bytes(files["1"])
+    with here.path("x.db-wal").open("wb", 0) as file, ThreadPoolExecutor() as pool:
+        before = here.status()["log"]["last_index"]
+        file.write(files["2-wal"])
+        there.pause()
+        try:
+            close = pool.submit(os.close, os.dup(file.fileno()))
+            until("the commit is on its way", lambda: here.status()["log"]["last_index"] > before)
+            file.write(files["23-wal"].removeprefix(files["2-wal"]))
+        finally:
+            there.resume()
+        close.result()
+    assert rows(there, "x.db") == rows(here, "x.db") == "123"
+
+
+def test_played_journal_cannot_be_copied_after_a_later_commit(held, workspace):
+    (here, there), pair = held, make_pair(workspace, "delete")
+    for suffix in ("", "-journal"):
+        here.path(f"later.db{suffix}").write_bytes(pair[f"x.db{suffix}"])
+    with here.path("later.db-journal").open("rb"):  # defers the periodic removal
+        sql(there, "later.db", "INSERT INTO t VALUES(3, 3)", busy_ms=20000)
+        until("the commit", lambda: here.path("later.db").read_bytes() == there.path("later.db").read_bytes())
+        with pytest.raises(FileNotFoundError):
+            here.path("later.db-journal").read_bytes()
+    assert rows(here, "later.db") == "123"
