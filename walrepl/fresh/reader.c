@@ -57,11 +57,12 @@ static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
 		q->node = 0;
 }
 
-/* Writers do not wait for a node that has opened a regular file. Once that is emptied or holds a database, they must. */
+/* Writers do not wait for a node that has opened a regular file. Once that is emptied or holds a database, they must.
+ * No entry tells that a snapshot transfer has emptied it. */
 static void report_earlier_opens(struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (db->opens && !wrep_users_only_write_bytes(db) &&
-	    (db->state.is_copy || !db->state.sum.page_count))
+	if (db->opens && !wrep_users_only_write_bytes(db) && !db->state.plain &&
+	    (db->state.is_copy || !db->state.sum.page_count || wrep_db_is_kept(db)))
 		wrep_delegation_opened(db->w, db->id, WREP_USE_DATABASE, false);
 }
 
