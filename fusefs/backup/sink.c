@@ -270,8 +270,10 @@ void fsd_mimic_query(int dir_fd, const char *path, int access)
 	struct stat st;
 
 	snprintf(side, sizeof side, "%s-journal", path);
-	if (fd >= 0)
-		fstatat(dir_fd, side, &st, AT_SYMLINK_NOFOLLOW);
+	if (fd < 0 || !fstatat(dir_fd, side, &st, AT_SYMLINK_NOFOLLOW) || errno != ENAMETOOLONG)
+		return;
+	snprintf(side, sizeof side, "%s-wal", path);
+	fstatat(dir_fd, side, &st, AT_SYMLINK_NOFOLLOW);
 }
 
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)

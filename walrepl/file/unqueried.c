@@ -52,7 +52,7 @@ bool wrep_unqueried_watches(struct wrep *w, const char *name)
 	return db;
 }
 
-/* SQLite's lock may be missing or unseen. Only the -journal counts then, because applications watch the size of the -wal. */
+/* SQLite's lock may be missing or unseen. Only a query's first lookup counts then, because applications watch the size of the -wal. */
 static bool begins_query(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 {
 	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
@@ -60,10 +60,11 @@ static bool begins_query(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 	void *ctx = db->w->config.host_ctx;
 	LOCK_SCOPE(db->lock);
 	struct wrep_file *f = db->files[WREP_DB];
+	const bool is_first = kind == WREP_JOURNAL || !wrep_names_has_room(db->name, WREP_JOURNAL);
 
 	if (!db->opens || !f)
 		return false;
-	return kind == WREP_JOURNAL && db->users.connections
+	return is_first && db->users.connections
 		       ? wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE
 		       : host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
 }

@@ -122,7 +122,8 @@ int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep
 		return rc;
 	}
 	db->txn.strays = true;
-	db->txn.joins = true;
+	/* The join of an emptied file ends here, and leaves the side files to SQLite. */
+	db->txn.joins = wrep_overlay_size(db->overlay) || db->state.is_unqueried;
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	return wrep_unjournaled_submit(db, op);
 }

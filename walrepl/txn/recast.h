@@ -17,7 +17,8 @@ int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* Rolls the journal back and applies the -wal, as SQLite would. Either descriptor may be -1. The file stays a regular one.
- * The commit marks it as unqueried, also if no byte changes. Without `op`, it only checks that this would succeed.
+ * The commit marks it as unqueried, also if no byte changes, unless it empties the file.
+ * Without `op`, it only checks that this would succeed.
  * -EBADMSG: the files do not make a complete database; -EXDEV: the journal names a super-journal. */
 int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep_op *op)
 	REQUIRES(db->lock);

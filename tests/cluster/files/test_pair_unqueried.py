@@ -9,11 +9,11 @@ import sys
 import pytest
 import test_pairs
 from fetching import Fetches, outgrow
-from harness import PROGRAM, Cluster, run
+from harness import PROGRAM, Cluster, Node, run
 from test_archive import Archiver
 from test_exchanged_names import exchange
 from test_pair_rivals import connect
-from test_pairs import FILL, ROWS, make_pair, ok, put, rows
+from test_pairs import FILL, ROWS, files, make_pair, ok, put, rows
 
 places = test_pairs.places
 
@@ -106,6 +106,32 @@ def test_pair_is_removable_after_tools_or_a_read_only_connection_have_read_it(pl
     put(places[0], pair)
     assert rows(places[1], "ro") == "1,2"
     (places[0] / "x.db").unlink()
+
+
+def test_file_that_its_journal_empties_keeps_that_journal_and_is_removable(places, workspace):
+    with connect(workspace.base) as first:
+        first.executescript(f"PRAGMA cache_size=2; BEGIN; {FILL}")
+        journal = files(workspace.base)["x.db-journal"]
+        first.execute("COMMIT")
+    pair = {"x.db-journal": journal, **files(workspace.base)}
+    for access in "ro", "rw&nolock=1":
+        join(places[0], pair)
+        with connect(places[1], access) as reader:
+            assert reader.execute("SELECT * FROM sqlite_master").fetchall() == []
+        (places[2] / "x.db").unlink()
+    join(places[0], pair)
+    ok("cp", workspace.base / "x.db", places[1])
+    assert files(places[2]) == pair
+
+
+def test_unseen_query_counts_if_the_name_has_no_room_for_a_journal(workspace):
+    node = Node(workspace, "n1", prefix=["unshare", "--pid", "--fork", "--kill-child"]).start()
+    path = node.path("x" * 250)
+    pair = {name.replace("x.db", path.name): content for name, content in make_pair(workspace).items()}
+    for query in ["sqlite3", path, ROWS], [PROGRAM, "backup", node.mnt, workspace.base / "backup", path.name]:
+        put(node.mnt, pair)
+        ok(*query)
+        path.unlink()
 
 
 def test_refusal_outlasts_the_joiner_until_a_node_that_never_writes_queries(workspace, source):
