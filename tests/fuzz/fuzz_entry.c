@@ -251,6 +251,28 @@ static void seed_links(struct fuzz_bytes *log)
 	}
 }
 
+/* Format level 8: both commits of a join, its first query, and the removal that this admits. */
+static void seed_join(struct fuzz_bytes *log)
+{
+	static const struct wrep_entry entries[] = {
+		{.type = WREP_ENTRY_DISCARD, .db_id = 1, .sequence = 2, .is_query = true},
+		{.type = WREP_ENTRY_UNLINK, .db_id = 1},
+	};
+	struct wrep_entry play = commit_of(1, 0), promotion = commit_of(1, 1);
+
+	begin(log);
+	play.joins = play.plain = true;
+	play.commit_mode = WREP_COMMIT_PLAIN;
+	play.page_size = WREP_PLAIN_PAGE_BYTES;
+	add_pages(log, &play, 1);
+	promotion.joins = promotion.checks_directories = true;
+	promotion.commit_mode = WREP_COMMIT_REPLACE;
+	add_pages(log, &promotion, 1);
+	for (size_t i = 0; i < FUZZ_COUNT(entries); i++)
+		add_buf(log, wrep_entry_encode(&entries[i]));
+	fuzz_seed(log->data, log->len);
+}
+
 void fuzz_seeds(void)
 {
 	static struct fuzz_bytes log;
@@ -260,4 +282,5 @@ void fuzz_seeds(void)
 	seed_group(&log);
 	seed_links(&log);
 	seed_regular_file(&log);
+	seed_join(&log);
 }

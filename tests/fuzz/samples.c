@@ -54,12 +54,14 @@ struct rlog_buf *sample_manifest(unsigned level)
 {
 	struct wrep_manifest m = {.redo_until = 9, .names_index = 9};
 	struct wrep_xattr *xattr = wrep_xattr_new("user.a", "value", 5);
+	struct wrep_manifest_db *copy;
 	struct rlog_buf *encoded;
 
 	add_directory(&m, 2, "d");
 	add_directory(&m, 3, "d/e");
 	add_file(&m, 4, "a.db")->wal_mode = true;
-	add_file(&m, 5, "d/b.db")->is_copy = level >= 8;
+	copy = add_file(&m, 5, "d/b.db");
+	copy->is_copy = copy->is_unqueried = level >= 8;
 	MUST(wrep_manifest_set_groups(&m, 12, (const uint64_t[]){10, 11}, 2) == 0);
 	if (level >= 3)
 		add_regular_files(&m);
