@@ -31,6 +31,7 @@ def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
         writer.execute("BEGIN IMMEDIATE")  # the reader's node would not wait if it had the delegation
         fresh_nodes(cluster)
         cluster.nodes[0].kill9()
+        until("no late message can refresh it", lambda: not cluster.nodes[1].status()["leader"])
         until("it is stale", lambda: not reads(cluster.nodes[1])["fresh"])
         began = time.monotonic()
         assert reader.value("SELECT count(*) FROM t") == 0
