@@ -103,8 +103,10 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 		       struct fsd_mountinfo *out)
 {
 	/* A dead mount's own directory cannot be asked, but the way to it can. */
-	if (fsd_path_resolve(mountpoint, path)) {
-		fsd_complain("no such directory: %s", mountpoint);
+	const int rv = fsd_path_resolve(mountpoint, path);
+
+	if (rv) {
+		fsd_complain("cannot use the mount point %s: %s", mountpoint, strerror(-rv));
 		return -ENOENT;
 	}
 	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))

@@ -32,28 +32,32 @@
 #define GATHER_TIMEOUT_MS 60000
 #define SILENT_MS 500 /* who has not answered then does not */
 
+static int refuse_mountpoint(struct fsd_start *st, int rv)
+{
+	const char *given = st->options->mountpoint;
+
+	if (rv == -ENOENT)
+		return fsd_fail(st->errmsg, rv,
+				"the mount point %s does not exist: make it with mkdir", given);
+	return fsd_fail(st->errmsg, rv, "cannot use the mount point %s: %s", given, strerror(-rv));
+}
+
 static int check_mountpoint(struct fsd_start *st)
 {
 	const char *given = st->options->mountpoint;
 	struct fsd_mountinfo mount;
 	struct statx stat_buf;
+	const int rv = fsd_path_resolve(given, st->mountpoint);
 
-	if (fsd_path_resolve(given, st->mountpoint))
-		return fsd_fail(st->errmsg, -ENOENT,
-				"the mount point %s does not exist: make it with mkdir", given);
+	if (rv)
+		return refuse_mountpoint(st, rv);
 	fsd_guard_stand_in(st->mountpoint);
 	/* The daemon is asked, if there is one, and not what the kernel remembers. */
 	if (statx(AT_FDCWD, st->mountpoint, AT_STATX_FORCE_SYNC, STATX_TYPE, &stat_buf)) {
-		if (errno == ENOENT)
-			return fsd_fail(st->errmsg, -ENOENT,
-					"the mount point %s does not exist: make it with mkdir",
-					given);
-		if (!fsd_path_error_is_dead(errno) || fsd_mountinfo_at(st->mountpoint, &mount)) {
-			int rv = -errno;
+		const int error = errno;
 
-			return fsd_fail(st->errmsg, rv, "cannot use the mount point %s: %s", given,
-					strerror(-rv));
-		}
+		if (!fsd_path_error_is_dead(error) || fsd_mountinfo_at(st->mountpoint, &mount))
+			return refuse_mountpoint(st, -error);
 		if (strcmp(mount.fstype, FSD_FSTYPE))
 			return fsd_fail(st->errmsg, -ENOTCONN,
 					"a dead mount of type %s is at %s: remove it with umount",
@@ -650,13 +654,12 @@ static int check_admission(struct fsd_start *st, bool is_mounted)
 int fsd_start_check_beside(struct fsd_start *st)
 {
 	struct fsd_mountinfo mount;
-	int rv;
+	int rv = fsd_path_resolve(st->options->mountpoint, st->mountpoint);
 
-	if (fsd_path_resolve(st->options->mountpoint, st->mountpoint) ||
-	    (fsd_mountinfo_at(st->mountpoint, &mount) && access(st->mountpoint, F_OK)))
-		return fsd_fail(st->errmsg, -ENOENT,
-				"the mount point %s does not exist: make it with mkdir",
-				st->options->mountpoint);
+	if (rv)
+		return refuse_mountpoint(st, rv);
+	if (fsd_mountinfo_at(st->mountpoint, &mount) && access(st->mountpoint, F_OK))
+		return refuse_mountpoint(st, -errno);
 	if ((rv = check_paths(st)) || (rv = check_nesting(st)))
 		return rv;
 	if (!fsd_mountinfo_at(st->mountpoint, &mount) && !strcmp(mount.fstype, FSD_FSTYPE) &&

@@ -184,6 +184,14 @@ def test_command_says_whether_a_directory_is_missing_or_no_mount(place, command)
     refused(place, command, place / "plain", mentions=["is not a dqlitefs mount", remedy])
 
 
+def test_unreachable_mount_point_is_not_called_missing(place):
+    (place / "file").touch()
+    point = place / "file" / "mnt"
+    mount = ["mount", point, "--data", place / "data"]
+    for words in (["status", point], mount, [*mount, "--check"]):
+        refused(place, *words, mentions=["cannot use the mount point", "Not a directory"])
+
+
 def test_scope_of_a_check_without_the_equals_sign_gets_a_suggestion(place):
     refused(place, "status", place / "mnt", "--check", "cluster", mentions=["--check=cluster"])
     refused(place, "status", "--check", "node", place / "mnt", mentions=["--check=node"])
