@@ -213,7 +213,8 @@ def test_lagging_node_loses_the_delegation_while_a_change_locks_its_directory(cl
 @pytest.mark.soak
 def test_leader_with_a_slow_disk_hands_over(cluster, db):
     healthy, _, slow = cluster.nodes
-    cluster.have_lead(slow)
+    # Without --keep, leadership also moves to the node that commits most.
+    must(healthy.program, "transfer", healthy.mnt, "--to", slow.address, "--keep", "600")
     flag = slow.dir / "stutters"
     flag.touch()
     with last_writer(healthy, db) as writer:
@@ -224,7 +225,8 @@ def test_leader_with_a_slow_disk_hands_over(cluster, db):
 
         with subprocess.Popen([PYTHON, "-c", STUTTER, cluster.disk.point, flag]):
             try:
-                until("the leader yields", has_moved, 30)
+                # A pause shortens the stall that the next write sees, and only 0.3 s or more count here.
+                until("the leader yields", has_moved, 30, pause=0.01)
                 until("another node leads", lambda: cluster.leader() is not slow)
                 writer.execute(INCREMENT)
             finally:
