@@ -3,19 +3,16 @@
  * Whoever computes the end of a wait from it waits for an hour longer. Other clocks are left alone.
  */
 #define _GNU_SOURCE
-#include <dlfcn.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 #define STEP_S 3600
 
 int clock_gettime(clockid_t clock, struct timespec *now)
 {
-	static int (*real)(clockid_t clock, struct timespec * now);
-	int rv;
+	const int rv = (int)syscall(SYS_clock_gettime, clock, now);
 
-	if (!real)
-		*(void **)&real = dlsym(RTLD_NEXT, "clock_gettime");
-	rv = real(clock, now);
 	if (!rv && clock == CLOCK_REALTIME)
 		now->tv_sec += STEP_S;
 	return rv;
