@@ -231,7 +231,7 @@ class Catalog:
 
     def address(self) -> Iterator[Suite]:
         """Without the leak check: it needs ptrace, and a command leaves its memory to the exit."""
-        env = {"DQLITEFS": str(builds.ADDRESS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
+        env = {"DQLITEFS": str(builds.ADDRESS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0", "DQLITEFS_SANITIZED": "1"}
         for source in CLUSTER_FILES:
             for suite in self.cluster_file("address", source, env):
                 suite.needs = [*suite.needs, self.build(builds.ADDRESS)]

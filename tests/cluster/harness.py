@@ -31,6 +31,8 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[2]
 PROGRAM = os.environ.get("DQLITEFS", str(TOP / "build" / "dqlitefs"))
+# Set by scripts/test --address. The sanitizer's own memory then counts as PROGRAM's.
+SANITIZED = os.environ.get("DQLITEFS_SANITIZED") == "1"
 LOSSYFS = os.environ.get("LOSSYFS", str(TOP / "build" / "tests" / "lossy" / "lossyfs"))
 WORKERS = Path(__file__).resolve().parent / "workers"
 SQLITE3 = shutil.which("sqlite3") or "sqlite3"

@@ -36,6 +36,12 @@ from harness import (
 ENDS_WITHIN = 60  # it takes a moment; without the guard it would never end
 
 
+@pytest.fixture(autouse=True)
+def daemon_handles_sigsegv(monkeypatch):
+    """AddressSanitizer would report the signal that a test sends."""
+    monkeypatch.setenv("ASAN_OPTIONS", "handle_segv=0", prepend=":")
+
+
 def guard_of(node):
     """The number of the guard process, a child of the daemon."""
     for entry in Path("/proc").iterdir():

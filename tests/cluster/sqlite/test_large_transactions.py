@@ -12,6 +12,7 @@ import pytest
 from fetching import LARGE_PAGES
 from harness import (
     PROGRAM,
+    SANITIZED,
     Connection,
     Hang,
     SqlError,
@@ -66,7 +67,7 @@ def unnamed_files(node):
 def check_memory(cluster, pages):
     bound = BOUND_MIB + pages * PER_PAGE / (1 << 20)
     peaks = {node.name: peak_mib(node) for node in cluster.running}
-    assert all(peak < bound for peak in peaks.values()), f"over {bound:.0f} MiB: {peaks}"
+    assert SANITIZED or all(peak < bound for peak in peaks.values()), f"over {bound:.0f} MiB: {peaks}"
 
 
 def check_no_unnamed_files(cluster):
