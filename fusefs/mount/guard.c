@@ -8,11 +8,15 @@
  * is a dying thread of the daemon's whose ring holds one of them, it waits for itself (seen on Linux
  * 6.18): the process never ends, nor does any sync(2) on that machine.
  *
- * Three things wake the guard when the daemon dies, each for what the others do not see:
+ * Four things wake the guard when the daemon dies, each for what the others do not see:
  *
  *   PDEATHSIG     The kernel sends it when the *thread* dies that forked, whatever becomes of the
- *                 daemon's other threads. That thread never touches the mount, so nothing keeps it
- *                 from dying; the main thread, which does, would not be good enough.
+ *                 daemon's other threads. That thread never touches the mount, so it begins to exit at
+ *                 once; the main thread, which does, would not be good enough.
+ *   a mutex       PDEATHSIG comes at the end of that exit. If the thread is the last one, it first
+ *                 closes the daemon's files, and without FOPEN_NOFLUSH (Linux 5.16, libfuse 3.11) it
+ *                 waits for the mount there. So it holds a robust mutex, which the kernel releases
+ *                 earlier. The guard tries that mutex while no message comes.
  *   the socket    is closed when the whole process is gone: before PDEATHSIG was set.
  *   a message     from the handler of signals that dump core. The kernel waits for all threads
  *                 before it dumps, and only then lets them die.
@@ -53,6 +57,7 @@
 #include "node/process.h"
 
 #define ANSWER_TIMEOUT_MS 5000
+#define PARENT_CHECK_MS 500
 /* In a fork of a process with threads, ThreadSanitizer runs only the handlers of synchronous signals. */
 #define DEATH_SIGNAL SIGPIPE
 #define SOCKET 0 /* the guard's only descriptor, at first */
@@ -75,6 +80,7 @@ static int abort_fd = -1, daemon_fd = -1;
 static int guarded[] =
 	{[FSD_GUARDED_MOUNT] = -1, [FSD_GUARDED_DEVICE] = -1, [FSD_GUARDED_SHM] = -1};
 static const struct fsd_numbers *numbers; /* in memory that it shares with the daemon */
+static pthread_mutex_t *parent_alive; /* shared too; robust, and held by the thread that forked */
 
 /* 0 or -errno. */
 static int end_connection(void)
@@ -110,6 +116,16 @@ static void on_death(int signal)
 	leave(true);
 }
 
+/* Safe after the fork: these calls neither allocate nor take another lock. */
+static bool parent_is_exiting(void)
+{
+	const int rv = pthread_mutex_trylock(parent_alive);
+
+	if (!rv)
+		pthread_mutex_unlock(parent_alive);
+	return rv == EOWNERDEAD;
+}
+
 /* The next message's byte; -1: the daemon is dead. `*fd`: the descriptor that came along. */
 static int next_message(struct message *message, int *fd)
 {
@@ -122,8 +138,13 @@ static int next_message(struct message *message, int *fd)
 			     .msg_iovlen = 1,
 			     .msg_control = &control,
 			     .msg_controllen = sizeof(control)};
+	struct pollfd pfd = {.fd = SOCKET, .events = POLLIN};
 	ssize_t got;
 
+	while (poll(&pfd, 1, PARENT_CHECK_MS) <= 0) {
+		if (parent_is_exiting())
+			return -1;
+	}
 	do
 		got = recvmsg(SOCKET, &msg, MSG_CMSG_CLOEXEC);
 	while (got < 0 && errno == EINTR);
@@ -278,17 +299,17 @@ static void *parent_main(void *arg)
 	struct fsd_guard *guard = arg;
 
 	prctl(PR_SET_NAME, "fsd-guarded");
+	pthread_mutex_lock(parent_alive);
 	guard->pid = fork();
 	if (!guard->pid)
 		guard_main(guard->child_fd);
 	if (guard->pid < 0)
 		guard->pid = -errno;
 	sem_post(&guard->forked);
-	if (guard->pid < 0)
-		return NULL;
-	while (waitpid(guard->pid, NULL, 0) < 0 && errno == EINTR)
+	while (guard->pid > 0 && waitpid(guard->pid, NULL, 0) < 0 && errno == EINTR)
 		;
-	if (!atomic_load(&guard->stopping))
+	pthread_mutex_unlock(parent_alive);
+	if (guard->pid > 0 && !atomic_load(&guard->stopping))
 		fsd_log('W',
 			"the guard process died pid=%d: if this daemon is killed too, it may hang "
 			"until its FUSE connection is aborted; mount again when convenient",
@@ -296,11 +317,32 @@ static void *parent_main(void *arg)
 	return NULL;
 }
 
+/* 0 or -errno. It is never freed. */
+static int make_parent_mutex(void)
+{
+	pthread_mutexattr_t attr;
+
+	parent_alive = mmap(NULL, sizeof(*parent_alive), PROT_READ | PROT_WRITE,
+			    MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+	if (parent_alive == MAP_FAILED)
+		return -errno;
+	pthread_mutexattr_init(&attr);
+	pthread_mutexattr_setpshared(&attr, PTHREAD_PROCESS_SHARED);
+	pthread_mutexattr_setrobust(&attr, PTHREAD_MUTEX_ROBUST);
+	/* User-mode emulators lack robust mutexes. A plain one never reports a death. */
+	if (pthread_mutex_init(parent_alive, &attr))
+		pthread_mutex_init(parent_alive, NULL);
+	pthread_mutexattr_destroy(&attr);
+	return 0;
+}
+
 /* Fork it. 0 or -errno. */
 static int guard_fork(struct fsd_guard *guard)
 {
-	int ends[2], rv;
+	int ends[2], rv = make_parent_mutex();
 
+	if (rv)
+		return rv;
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends))
 		return -errno;
 	guard->fd = ends[0];
