@@ -165,7 +165,7 @@ def test_gibibyte_commits_in_bounded_memory(cluster, mode):
     hot, _ = cluster.followers()
     with Connection(hot, "a.db", busy_ms=60000, timeout=300) as reader:
         assert reader.value("SELECT count(*) FROM t") == 0
-        sql(leader, "a.db", load(pages), timeout=900)
+        sql(leader, "a.db", load(pages), timeout=900, busy_ms=10000)
         until("it is seen", lambda: reader.value("SELECT count(*) FROM t") == pages, 600)
     cluster.wait_equal(600)
     check_memory(cluster, pages)
