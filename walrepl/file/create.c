@@ -106,7 +106,7 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, c->internal);
 	held = !rc;
-	f = rc ? NULL : wrep_db_file(db, c->kind);
+	f = rc ? NULL : wrep_db_seen(db, c->kind);
 	if (f && (c->as->flags & O_EXCL))
 		rc = -EEXIST;
 	else if (

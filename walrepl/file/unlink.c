@@ -88,7 +88,6 @@ static int propose_removal(struct wrep_db *db, const char *name, struct wrep_ent
 static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = db->id};
-	struct wrep_file *f;
 	int rc = wrep_name_confirm(db, name, op);
 
 	if (!rc)
@@ -96,15 +95,14 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&db->lock);
-	f = wrep_db_file(db, WREP_DB);
-	if (!f)
+	/* A database has no file while it is renamed. The Raft log then decides what has the name. */
+	if (!db->files[WREP_DB] && !db->names.renames_pending)
 		rc = -ENOENT;
 	else if (!wrep_writers_may_go_on(db->w))
 		rc = -EROFS;
 	else
 		rc = wrep_copiers_admit_removal(db, op->tid, &e.precondition.version_below);
 	pthread_mutex_unlock(&db->lock);
-	wrep_file_unref(f);
 	return rc ? rc : propose_removal(db, name, &e, op);
 }
 

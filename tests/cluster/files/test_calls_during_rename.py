@@ -1,11 +1,17 @@
-"""On a stale node, one rename of a database fails no call with ESTALE, although the kernel repeats a call only once."""
+"""Calls that reach a node while it applies the rename of a database."""
+
+import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import preloaded
 from harness import Cluster, Workspace, sql, until
 from pauses import await_request
+from test_exchanged_names import exchange
 from test_lock_files import start
 
+FUSE_UNLINK, FUSE_CREATE = 10, 35
 CALL = """
 import errno, os, sys, time
 name = sys.argv[1]
@@ -40,6 +46,7 @@ def held(tmp_path_factory):
 
 @pytest.mark.parametrize("call", CALLS)
 def test_call_by_the_previous_name_meets_the_rename(held, call):
+    """None fails with ESTALE, although the kernel repeats a call only once."""
     cluster, notes = held
     first, _, last = cluster.nodes
     name = f"{call}/held.bin"
@@ -59,3 +66,75 @@ def test_call_by_the_previous_name_meets_the_rename(held, call):
         (notes / "hold").unlink()
     assert caller.communicate(timeout=60)[0] == "ok\n"
     assert renamer.wait(60) == 0
+
+
+@pytest.fixture(scope="module")
+def racing(tmp_path_factory):
+    """As `held`, but "hold" is a directory, whose files also hold back requests: see workers/held_request.c."""
+    notes = tmp_path_factory.mktemp("racing")
+    libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in ("held_sync", "held_request"))
+    prefix = ["env", f"LD_PRELOAD={libraries}", f"HOLD={notes}/hold", f"SYNCS={notes}/syncs"]
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--fuse-uring=off"], prefixes=[(), (), prefix]).start(), notes
+
+
+def race(racing, opcode, call, rename):
+    """The last node answers the lookup of `call` before `rename`, and its request within it."""
+    cluster, notes = racing
+    first, request = cluster.nodes[0], notes / "hold" / str(opcode)
+    cluster.wait_equal()
+    (notes / "syncs").write_text("")
+    request.parent.mkdir()
+    request.touch()
+    with ThreadPoolExecutor() as pool:
+        try:
+            called = pool.submit(call)
+            until("the request is held", request.read_text)
+            renamed = pool.submit(rename)
+            until("the rename is held", lambda: "held.bin" in (notes / "syncs").read_text())
+            before = first.status()["commit_index"]
+            request.unlink()
+            until("the call is decided", lambda: called.done() or first.status()["commit_index"] > before)
+        finally:
+            shutil.rmtree(request.parent)
+    assert not renamed.result()
+    called.result()
+
+
+# How the database moves, the name that is removed meanwhile, and the name that stays.
+MOVES = {
+    "exchange": (lambda top: exchange(top, "held.bin", "other"), "held.bin", "other"),
+    "directory": (lambda top: os.rename(top, f"{top}.new"), "held.bin", "other"),
+    "link": (lambda top: os.rename(top / "held.bin", top / "new"), "other", "new"),
+}
+
+
+@pytest.mark.parametrize("move", MOVES)
+def test_unlink_finds_a_name_that_the_rename_keeps(racing, move):
+    first, _, last = racing[0].nodes
+    rename, name, left = MOVES[move]
+    top = first.path(move)
+    top.mkdir()
+    sql(first, f"{move}/held.bin", "CREATE TABLE t(x)", busy_ms=10000)
+    if move == "link":
+        os.link(top / "held.bin", top / "other")
+    else:
+        (top / "other").touch()
+    race(racing, FUSE_UNLINK, last.path(f"{move}/{name}").unlink, lambda: rename(top))
+    (stays,) = last.mnt.glob(f"{move}*/*")
+    assert (stays.name, bool(stays.stat().st_size)) == (left, move != "directory")
+
+
+def test_exclusive_create_finds_a_database_that_is_being_exchanged(racing):
+    first, _, last = racing[0].nodes
+    top = first.path("create")
+    top.mkdir()
+    (top / "other").touch()
+    sql(first, "create/draft", "CREATE TABLE t(x)", busy_ms=10000)
+
+    def rename():
+        os.rename(top / "draft", top / "held.bin")
+        return exchange(top, "held.bin", "other")
+
+    with pytest.raises(FileExistsError):
+        race(racing, FUSE_CREATE, lambda: last.path("create/held.bin").touch(exist_ok=False), rename)
