@@ -151,5 +151,25 @@ int wrep_idle_revoke(struct wrep_db *db, struct wrep_op *op)
 	((struct idle_check *)work)->until_ms = 0; /* it would block the database's lane */
 	wrep_work_is_about(work, db->id);
 	wrep_txn_push_later(db, work);
+	wrep_db_extra(db)->overwriter = (struct wrep_overwriter){.tid = op->tid};
 	return WREP_AGAIN;
+}
+
+int wrep_idle_open_result(struct wrep_db *db, int rc, const struct wrep_op *op)
+{
+	const struct wrep_overwriter was = db->extra->overwriter;
+
+	if (!was.tid || was.tid != op->tid || op->notes.found_idle)
+		return rc;
+	if (rc == WREP_AGAIN) {
+		wrep_db_extra(db)->overwriter.is_blocked |= db->opens > 0;
+		return rc;
+	}
+	wrep_db_extra(db)->overwriter = (struct wrep_overwriter){0};
+	if (rc != -ESTALE || !was.is_blocked)
+		return rc;
+	wrep_logf(db->w, 'W',
+		  "refused to overwrite name=%s: another program had it open; repeat the command",
+		  db->name);
+	return -EBUSY;
 }

@@ -15,5 +15,8 @@ int wrep_idle_check(struct wrep *w, const struct wrep_move *m, struct wrep_op *o
 /* Revokes the handles of a database that is about to be overwritten, unless a transaction does not end. Returns WREP_AGAIN, after
  * which the request may fail as above. wrep_txn_unlock() is to follow. */
 int wrep_idle_revoke(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* That revocation costs the open the kernel's only retry after ESTALE. If the retry waits for another handle and is revoked too,
+ * it ends as that wait would have. Returns the result of any open's attempt: `rc`, or for that case -EBUSY with a log line. */
+int wrep_idle_open_result(struct wrep_db *db, int rc, const struct wrep_op *op) REQUIRES(db->lock);
 
 #endif

@@ -116,6 +116,8 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 	if (overwrites_own(f, flags, op))
 		return wrep_idle_revoke(f->db, op);
 	rc = wrep_writer_admit_open(f->db, flags, op);
+	if ((flags & O_TRUNC) || rc != WREP_AGAIN)
+		rc = wrep_idle_open_result(f->db, rc, op);
 	return rc ? rc : wrep_orphans_admit(f->db, flags);
 }
 
@@ -379,7 +381,7 @@ static int open_removed(struct wrep *w, const struct wrep_waiter *o, struct wrep
 		return WREP_OUTDATED; /* O_CREAT has met the file, and can create it now */
 	if (!o->file || !wrep_db_may_linger(db) || may_be_sqlite(db, flags) ||
 	    (is_late && db->files[WREP_DB]))
-		return -ESTALE;
+		return o->flags & O_TRUNC ? wrep_idle_open_result(db, -ESTALE, op) : -ESTALE;
 	return wrep_file_opened(o->file, flags, false, op);
 }
 

@@ -105,6 +105,10 @@ struct wrep_extra {
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */
 
 	/* ---- changed by apply/ ---- */
+	struct wrep_overwriter { /* idle.c: the open that has revoked its own process's handles */
+		pid_t tid;
+		bool is_blocked; /* its repetition has met another handle */
+	} overwriter;
 	/* About handles that were revoked, because applications would not notice a change. */
 	struct rlog_allowance unnoticed_lines;
 	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */

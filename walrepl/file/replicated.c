@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include "apply/idle.h"
 #include "apply/last_close.h"
 #include "apply/opening.h"
 #include "base/phase.h"
@@ -121,6 +122,8 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		rc = internal ? wrep_file_opened(f, flags, true, op) : wrep_file_admit_open(f);
 		if (rc == -ESTALE && !internal && wrep_file_await_rename(db, op))
 			rc = WREP_AGAIN;
+		else if (rc && (flags & O_TRUNC))
+			rc = wrep_idle_open_result(db, rc, op);
 		pthread_mutex_unlock(&db->lock);
 		if (rc || internal)
 			return wrep_file_cannot_open(db, rc);
