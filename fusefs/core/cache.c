@@ -45,7 +45,7 @@
 #define PATIENCE_S 1
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
-static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `dropped` or `writes` */
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `attempted`, `dropped` or `writes` */
 static atomic_bool maps_direct;
 
 void fsd_cache_init(struct fuse_conn_info *conn)
@@ -297,6 +297,7 @@ static void *dropper_main(void *arg)
 		const bool is_done = drop_and_refresh(d);
 
 		pthread_mutex_lock(&lock);
+		c->attempted = outdated;
 		if (is_done)
 			c->dropped = outdated;
 		pthread_cond_broadcast(&changed);
@@ -389,7 +390,8 @@ static void drop_here(struct fsd *fs, struct fsd_inode *inode)
 	pthread_mutex_unlock(&lock);
 }
 
-/* `may_give_up`: no SQLite relies on the drop. */
+/* `may_give_up`: no SQLite relies on the drop. Otherwise the pages must go, but the size need not settle: the kernel's lock may
+ * belong to an unlink or rename that waits for the applier, and whose path no longer leads to this file. */
 static void await_drop(const struct fsd_cache *c, bool may_give_up)
 {
 	struct timespec deadline;
@@ -399,9 +401,9 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 	deadline.tv_sec += PATIENCE_S;
 	pthread_mutex_lock(&lock);
 	while (!rv && c->dropped != c->outdated && !c->writes)
-		rv = may_give_up
-			     ? pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline)
-			     : pthread_cond_wait(&changed, &lock);
+		rv = pthread_cond_clockwait(&changed, &lock, CLOCK_MONOTONIC, &deadline);
+	while (rv && !may_give_up && c->attempted != c->outdated && !c->writes)
+		pthread_cond_wait(&changed, &lock);
 	pthread_mutex_unlock(&lock);
 }
 

@@ -15,6 +15,7 @@ struct fsd_inode;
 struct fsd_cache {
 	unsigned outdated;    /* counts the changes that the kernel did not make itself */
 	unsigned dropped;     /* those of them whose pages are gone */
+	unsigned attempted;   /* as `dropped`, but the refresh may have to be repeated */
 	unsigned cleaned;     /* `dropped` at the end of the last cached write */
 	unsigned writes : 29; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
