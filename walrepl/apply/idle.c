@@ -159,14 +159,15 @@ int wrep_idle_open_result(struct wrep_db *db, int rc, const struct wrep_op *op)
 {
 	const struct wrep_overwriter was = db->extra->overwriter;
 
-	if (!was.tid || was.tid != op->tid || op->notes.found_idle)
+	if (!was.tid || was.tid != op->tid || !op->request || op->notes.found_idle)
 		return rc;
 	if (rc == WREP_AGAIN) {
-		wrep_db_extra(db)->overwriter.is_blocked |= db->opens > 0;
+		if (db->opens)
+			wrep_db_extra(db)->overwriter.blocked_ms = op->request->arrived_ms;
 		return rc;
 	}
 	wrep_db_extra(db)->overwriter = (struct wrep_overwriter){0};
-	if (rc != -ESTALE || !was.is_blocked)
+	if (rc != -ESTALE || was.blocked_ms != op->request->arrived_ms)
 		return rc;
 	wrep_logf(db->w, 'W',
 		  "refused to overwrite name=%s: another program had it open; repeat the command",

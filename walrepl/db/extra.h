@@ -107,7 +107,7 @@ struct wrep_extra {
 	/* ---- changed by apply/ ---- */
 	struct wrep_overwriter { /* idle.c: the open that has revoked its own process's handles */
 		pid_t tid;
-		bool is_blocked; /* its repetition has met another handle */
+		uint64_t blocked_ms; /* the arrival of its retry, if that has met another handle */
 	} overwriter;
 	/* About handles that were revoked, because applications would not notice a change. */
 	struct rlog_allowance unnoticed_lines;
