@@ -109,7 +109,7 @@ struct wrep_txn {
 	bool has_header : 1;  /* PLAIN: it has written a database header */
 	bool is_promoted : 1; /* COPY: it was PLAIN until its commit, and is so again if that fails */
 	bool joins : 1;	      /* as in struct wrep_entry */
-	enum wrep_hold lock : 6; /* UNJOURNALED: what `process` held at the first write */
+	enum wrep_hold lock : 5; /* UNJOURNALED: what `process` held at the first write */
 	pid_t tid;		 /* of the last write; 0: of another pid namespace */
 	pid_t process;		 /* of that thread, unless it is JOURNALED */
 	uint32_t write_count;	 /* may wrap */
