@@ -78,6 +78,7 @@ fusefs_sources = files(
   'core/moved.c',
   'core/name_cache.c',
   'core/name_cache_kernel.c',
+  'core/own_change.c',
   'core/pending.c',
   'core/reparent.c',
   'core/request.c',

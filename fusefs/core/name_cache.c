@@ -17,9 +17,9 @@
  * take effect after an expiry, and undo it. So only two kinds of answers have a timeout. One is the answer to a first lookup, which
  * holds the lock. The other goes to the directory's worker, which looks up a name that applications keep asking for.
  *
- * Renames. A name takes its timeout along, perhaps into a directory that nobody recalls. Such a *stray* name is expired right
- * after the rename. Until then, a path through its directory catches up, which bars it if another node has changed the name.
- * No name gets a timeout while a rename out of its directory is under way.
+ * Removals and renames. The kernel would use a kept name during its change (own_change.h), and a renamed one would take its timeout
+ * along. No worker can expire the name, because the call holds the lock. So the request gets ESTALE, and the kernel repeats it after
+ * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  *
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
@@ -30,12 +30,14 @@
 #include "core/admission.h"
 #include "core/inode.h"
 #include "core/name_cache_state.h"
+#include "core/own_change.h"
 #include "core/request.h"
 #include "mount/clone.h"
 #include "scope.h"
 
 #define ABSENT_MAX 65536U     /* missing names; the kernel does not tell when it drops one */
 #define LOOKUPS_BEFORE_KEPT 2 /* a call that removes or renames a name repeats its lookup once */
+#define RETRY_AWAITED_MS 60000
 #define SUSPEND_MS 1000
 #define SUSPEND_LOOK_US 200
 
@@ -257,9 +259,8 @@ void fsd_names_free(struct fsd_kept_name *name)
 	point_to(name, NULL);
 	wrep_map_remove(&fsd_names.names, &name->hash, sizeof name->hash, name);
 	dir->names--;
-	dir->strays -= name->is_stray;
 	dir->bars -= name->is_barring;
-	fsd_names.obstacles -= name->is_stray + name->is_barring;
+	fsd_names.bars -= name->is_barring;
 	dir->has_given_up &= is_barred(dir);
 	if (name->state >= OUTDATED &&
 	    (name->is_barring || name->is_awaited || TAILQ_EMPTY(&dir->due)))
@@ -284,7 +285,7 @@ static void bar(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 		return;
 	name->is_barring = true;
 	name->dir->bars++;
-	fsd_names.obstacles++;
+	fsd_names.bars++;
 	fsd_names.drop_attributes(name->dir->number);
 }
 
@@ -442,9 +443,8 @@ static bool grant_to_worker(pid_t tid, const struct fsd_look *look, const char *
 	const struct fsd_kept_name *name = find_name(dir, text);
 
 	if (!name || dir->worker != tid || name != dir->current || name->state >= OUTDATED ||
-	    name->inode != inode || fsd_names.stray_waits)
+	    name->inode != inode)
 		return false;
-	fsd_names.grants += !dir->has_granted;
 	dir->has_granted = true;
 	return true;
 }
@@ -497,6 +497,17 @@ static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *na
 	return look->is_cached && (inode->dir || wrep_file_is_watchable(inode->file));
 }
 
+static struct retry *retry_of(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
+{
+	return &fsd_names.retries[wrep_watch_name(parent, text) % RETRIES];
+}
+
+static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
+{
+	return retry_of(parent, text)->until_ms > rlog_clock_ms() ||
+	       fsd_own_change_of(parent, text) != FSD_UNCHANGED;
+}
+
 /* With a `path`, which it takes, the worker is to look the name up. False: the name cannot be kept. */
 static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode *inode, char *path)
 {
@@ -506,7 +517,7 @@ static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode
 	fuse_ino_t before = 0;
 
 	pthread_mutex_lock(&fsd_names.lock);
-	if (!slot->renames && look->recalls == slot->recalls &&
+	if (!is_being_changed(look->number, text) && look->recalls == slot->recalls &&
 	    (!inode->kept.name || inode->kept.name == find_name(find_dir(look->number), text)))
 		name = admit(is_side_file ? dir_of_side_file(look) : watched_dir(look), text);
 	if (name)
@@ -592,86 +603,59 @@ bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t par
 	return name && (name->dir->number != parent || strcmp(name->text, text) != 0);
 }
 
-/* The rename holds the locks of both directories, so both expiries come after it. */
-static int follow_rename(struct fsd_kept_name *source, const struct fsd_look *to,
-			 const char *new_text, fuse_ino_t inodes[2]) REQUIRES(fsd_names.lock)
-{
-	struct dir *dir = dir_of(to);
-	struct fsd_kept_name *target = dir ? name_of(dir, new_text) : NULL;
+/* ---- changes on this node ----------------------------------------------------------------------- */
 
-	if (!target)
-		return -ENOMEM;
-	inodes[0] = point_to(source, NULL);
-	inodes[1] = point_to(target, NULL);
-	expire_soon(source);
-	expire_soon(target);
-	dir->strays += !target->is_stray;
-	fsd_names.obstacles += !target->is_stray;
-	target->is_stray = target->may_lead_on = true;
-	if (target == dir->current) /* that expiry may have come before the rename */
-		dir->expires_current = false;
-	return 0;
+static bool is_being_granted(const struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
+{
+	return name == name->dir->current && name->dir->has_granted;
 }
 
-static int follow_if_kept(const struct fsd_look *from, const char *text, const struct fsd_look *to,
-			  const char *new_text)
+/* The answer for an outdated name has no timeout. */
+void fsd_name_cache_asked(fuse_ino_t parent, const char *text)
 {
-	struct fsd_kept_name *source;
-	fuse_ino_t inodes[2] = {0};
-	int rv;
-
-	pthread_mutex_lock(&fsd_names.lock);
-	source = find_name(find_dir(from->number), text);
-	if (source && !source->may_lead_on)
-		source = NULL;
-	rv = source ? follow_rename(source, to, new_text, inodes) : 0;
-	pthread_mutex_unlock(&fsd_names.lock);
-	if (!source || rv)
-		return rv;
-	fsd_names.drop_attributes(to->number);
-	for (unsigned i = 0; i < 2; i++)
-		if (inodes[i])
-			fsd_names.drop_attributes(inodes[i]);
-	return 0;
-}
-
-/* Each half of `pend->off` is 0, or 1 + a slot that counts the rename. */
-static void count_rename(struct fsd_pend *pend, const struct fsd_look *from)
-{
-	const unsigned slot = wrep_watch_slot(from->dir_id);
 	LOCK_SCOPE(fsd_names.lock);
+	struct fsd_kept_name *name = find_name(find_dir(parent), text);
 
-	pend->off = pend->off << 32 | (1 + slot);
-	fsd_names.slots[slot].renames++;
+	if (name && name->state >= OUTDATED && !is_being_granted(name))
+		name->may_lead_on = false;
 }
 
-int fsd_name_cache_renames(struct fsd_pend *pend)
+int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text)
 {
-	const struct fsd_look from = identify(pend->fs, pend->parent);
-	const struct fsd_look to = identify(pend->fs, pend->new_parent);
-	const bool exchanges = pend->flags & RENAME_EXCHANGE;
-	int rv;
+	LOCK_SCOPE(fsd_names.lock);
+	struct fsd_kept_name *name = find_name(find_dir(parent), text);
 
-	if (!from.number || !to.number)
+	if (name && name->inode)
+		fsd_names.drop_attributes(point_to(name, NULL));
+	if (!name || !name->may_lead_on)
 		return 0;
-	if (!pend->off) {
-		count_rename(pend, &from);
-		if (exchanges)
-			count_rename(pend, &to);
-	}
-	rv = follow_if_kept(&from, pend->name, &to, pend->new_name);
-	return rv || !exchanges ? rv : follow_if_kept(&to, pend->new_name, &from, pend->name);
+	expire_soon(name);
+	return is_being_granted(name) ? -EAGAIN : -ESTALE;
 }
 
 /* A lookup that has found the previous name may be answered later still. */
-void fsd_name_cache_renamed(struct fsd_pend *pend)
+void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent)
 {
-	LOCK_SCOPE(fsd_names.lock);
+	const struct fsd_look look = identify(fs, parent);
 
-	for (uint64_t slots = (uint64_t)pend->off; slots; slots >>= 32) {
-		fsd_names.slots[(uint32_t)slots - 1].renames--;
-		fsd_names.slots[(uint32_t)slots - 1].recalls++;
-	}
+	if (look.number)
+		slot_of(look.dir_id)->recalls++;
+}
+
+void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, int result)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	struct retry *retry;
+
+	pthread_mutex_lock(&fsd_names.lock);
+	retry = retry_of(parent, text);
+	if (result == -ESTALE)
+		*retry = (struct retry){now_ms + RETRY_AWAITED_MS,
+					retry->until_ms > now_ms && retry->tid != tid ? 0 : tid};
+	else if (tid && retry->tid == tid)
+		retry->until_ms = 0;
+	pthread_mutex_unlock(&fsd_names.lock);
+	fsd_name_cache_answers(parent, text, result);
 }
 
 /* After these errors the kernel looks the name up again, or nothing has changed. After any other, the change may have been made. */
@@ -798,17 +782,15 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode)
 		inode->kept.doubt = NO_DOUBT;
 }
 
-enum fsd_passage fsd_name_cache_passage(fuse_ino_t directory)
+bool fsd_name_cache_is_barred(fuse_ino_t directory)
 {
 	const struct dir *dir;
 
-	if (!fsd_names.obstacles)
-		return FSD_PASSES;
+	if (!fsd_names.bars)
+		return false;
 	LOCK_SCOPE(fsd_names.lock);
 	dir = find_dir(directory);
-	if (dir && dir->strays)
-		return FSD_CATCHES_UP;
-	return dir && is_barred(dir) ? FSD_MAY_WAIT : FSD_PASSES;
+	return dir && is_barred(dir);
 }
 
 bool fsd_name_cache_holds(struct fsd_pend *pend)

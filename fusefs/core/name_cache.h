@@ -57,10 +57,16 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
 				   const char *name);
 
-/* An attempt of the rename `pend` begins: the kernel will move the name with its timeout. 0 or -ENOMEM. Uses `pend->off`. */
-int fsd_name_cache_renames(struct fsd_pend *pend);
-/* The rename is about to be answered. */
-void fsd_name_cache_renamed(struct fsd_pend *pend);
+/* A lookup of an application has arrived. */
+void fsd_name_cache_asked(fuse_ino_t parent, const char *name);
+
+/* An attempt to remove or rename the name has begun (own_change.h). 0: the kernel does not keep the name; -ESTALE: it does, and that
+ * answer ends it; -EAGAIN: the same in a moment. */
+int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name);
+/* The attempt is about to end. */
+void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent);
+/* Its request is about to be answered with `result`. */
+void fsd_name_cache_change_ends(fuse_ino_t parent, const char *name, pid_t tid, int result);
 /* A request that changes this name is about to be answered with `result`. */
 void fsd_name_cache_answers(fuse_ino_t parent, const char *name, int result);
 
@@ -85,13 +91,8 @@ enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode);
 bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode);
 void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 
-/* The kernel asks for a directory's attributes before it uses a name in it, unless it keeps them. */
-enum fsd_passage {
-	FSD_PASSES,
-	FSD_CATCHES_UP, /* first; and then as the next */
-	FSD_MAY_WAIT,	/* see fsd_name_cache_holds() */
-};
-enum fsd_passage fsd_name_cache_passage(fuse_ino_t directory);
+/* The kernel asks for a directory's attributes before it uses a name in it, unless it keeps them. True: that request may have to wait. */
+bool fsd_name_cache_is_barred(fuse_ino_t directory);
 /* True: the GETATTR `pend` of a directory waits, and is resumed through fs->caught_up. Takes `pend` in any case. */
 bool fsd_name_cache_holds(struct fsd_pend *pend);
 /* May the kernel keep the attributes that a request has read after this look? */

@@ -13,7 +13,6 @@
 #include "mount/numbers.h"
 #include "mount/session.h"
 
-static pthread_cond_t granted = PTHREAD_COND_INITIALIZER; /* `grants` has become 0 */
 /* These are open while there are workers, which may outlive the session. */
 static int worker_device_fd GUARDED_BY(fsd_names.lock), worker_top_fd GUARDED_BY(fsd_names.lock);
 
@@ -27,31 +26,18 @@ static void drop_attributes(fuse_ino_t number)
 
 /* ---- the workers -------------------------------------------------------------------------------- */
 
-/* A timeout on its way may follow the name that a rename has moved. It arrives without waiting for anything. */
-static void await_grants(void) REQUIRES(fsd_names.lock)
-{
-	fsd_names.stray_waits++;
-	while (fsd_names.grants)
-		pthread_cond_wait(&granted, &fsd_names.lock);
-	fsd_names.stray_waits--;
-}
-
 /* An error means that the kernel does not know the name, or that the mount has gone. */
 static void expire_first(struct dir *dir) REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->due);
 	const int device_fd = worker_device_fd;
 
-	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
-	if (name->is_stray)
-		await_grants();
-	dir->expires_current = true;
 	pthread_mutex_unlock(&fsd_names.lock);
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
 	fsd_expire_name(device_fd, dir->number, name->text);
 	fsd_retyped_expired(dir->number, name->text);
 	pthread_mutex_lock(&fsd_names.lock);
-	if (dir->expires_current)
-		fsd_names_free(name);
+	fsd_names_free(name);
 }
 
 static void look_up_first(struct dir *dir) REQUIRES(fsd_names.lock)
@@ -63,13 +49,10 @@ static void look_up_first(struct dir *dir) REQUIRES(fsd_names.lock)
 
 	name->path = NULL;
 	fsd_names_move(name, KEPT, false);
-	dir->expires_current = false;
 	pthread_mutex_unlock(&fsd_names.lock);
 	statx(top_fd, path, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC, 0, &unused);
 	free(path);
 	pthread_mutex_lock(&fsd_names.lock);
-	if (dir->has_granted && --fsd_names.grants == 0)
-		pthread_cond_broadcast(&granted);
 	dir->has_granted = false;
 }
 

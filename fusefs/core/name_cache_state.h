@@ -11,6 +11,7 @@
 
 #define WORKERS_MAX 64
 #define MISSES 4096U
+#define RETRIES 4096U
 #define RETRY_MS 50
 
 enum name_state { KEPT, WANTED, OUTDATED, DUE };
@@ -26,7 +27,7 @@ struct fsd_kept_name {
 	char *path;		 /* WANTED: owned */
 	enum name_state state : 2;
 	bool is_barring : 1;
-	bool is_absent : 1, is_stray : 1;
+	bool is_absent : 1;
 	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
 	bool is_awaited : 1; /* by a recall */
 	char text[];
@@ -40,11 +41,11 @@ struct dir {
 	bool is_ready, is_outdated; /* it is in that list */
 	bool is_forgotten;	    /* by the kernel */
 	struct names kept, wanted, due;
-	unsigned names, strays, bars;
+	unsigned names, bars;
 
 	pid_t worker;		       /* 0: it has none */
 	struct fsd_kept_name *current; /* the worker's, until it has the lock again */
-	bool expires_current, has_granted;
+	bool has_granted;	       /* a timeout for that name is on its way to the worker */
 
 	STAILQ_HEAD(, fsd_pend) held;
 	uint64_t held_since_ms;
@@ -60,8 +61,13 @@ struct slot {
 	_Atomic uint32_t recalls;
 	_Atomic unsigned suspensions;
 	unsigned outdated; /* names and directories that the first step has yet to finish */
-	unsigned renames;  /* under way, out of its directories */
 	bool is_used;	   /* the kernel has got something under the present watch */
+};
+
+/* The kernel is about to repeat a change of a name after ESTALE. */
+struct retry {
+	uint64_t until_ms; /* the retry may never arrive */
+	pid_t tid;	   /* 0: unseen, or several */
 };
 
 extern struct fsd_names {
@@ -69,9 +75,9 @@ extern struct fsd_names {
 	struct fsd_task task;
 	void (*drop_attributes)(fuse_ino_t number); /* needs no lock of the kernel's */
 	_Atomic uint32_t side_changes;
-	_Atomic unsigned obstacles; /* bars and stray names */
+	_Atomic unsigned bars;
 
-	/* It also guards the slots, directories and names. Only the lock of the tasks comes after it. */
+	/* It also guards the slots, directories and names. Only the locks of the tasks and of own_change.c come after it. */
 	pthread_mutex_t lock;
 	struct wrep_map names GUARDED_BY(lock), dirs GUARDED_BY(lock); /* by hash; by number */
 	struct names outdated_names GUARDED_BY(lock);
@@ -79,8 +85,7 @@ extern struct fsd_names {
 	TAILQ_HEAD(, dir) holding GUARDED_BY(lock);
 	bool is_stopped GUARDED_BY(lock); /* no request is held any more */
 	unsigned absent GUARDED_BY(lock);
-	unsigned grants GUARDED_BY(lock);      /* timeouts that are on their way to a worker */
-	unsigned stray_waits GUARDED_BY(lock); /* workers that wait for those */
+	struct retry retries[RETRIES] GUARDED_BY(lock); /* by the hash of the name */
 	uint32_t misses[MISSES] GUARDED_BY(lock);
 	struct slot slots[WREP_WATCH_SLOTS];
 	_Atomic pid_t workers[WORKERS_MAX];

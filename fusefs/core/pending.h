@@ -57,6 +57,12 @@ struct fsd_flock_wait {
 	bool has_ended_wait; /* ... and has */
 };
 
+/* An attempt of a removal or rename. The lock of own_change.c guards it. */
+struct fsd_own_change {
+	LIST_ENTRY(fsd_pend) link;
+	bool with_target, is_submitted;
+};
+
 /* A request's place in FSD_STAGE_PENDING (admission.h). Only fsd_pend_count() uses it. */
 struct fsd_watched {
 	bool is_counted;
@@ -99,6 +105,7 @@ struct fsd_pend {
 	struct fsd_setattr setattr;
 	struct fsd_held_reply held;
 	struct fsd_flock_wait flock;
+	struct fsd_own_change change;
 	struct wrep_lock_request lock; /* of an fcntl lock; a FLUSH has the owner's ID here */
 };
 

@@ -103,7 +103,7 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 		fsd_reply_read_err(req, rv);
 	else
 		fuse_reply_attr(req, &st,
-				fsd_name_cache_passage(FUSE_ROOT_ID) == FSD_PASSES ? ROOT_TIMEOUT_S : 0);
+				fsd_name_cache_is_barred(FUSE_ROOT_ID) ? 0 : ROOT_TIMEOUT_S);
 	if (inside)
 		fsd_leave(fs);
 }
@@ -225,11 +225,10 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	static const struct fsd_request_kind follows = {.enters = FSD_ENTERS_ITSELF,
 							.start = start_beside_writer,
 							.reply = reply_doubted};
-	const enum fsd_passage passage = fsd_name_cache_passage(ino);
 	struct fsd_inode *inode = fsd_inode_find(fs, ino);
 	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
-	const bool waits = (is_in_doubt || has_writer || passage != FSD_PASSES) &&
+	const bool waits = (is_in_doubt || has_writer || fsd_name_cache_is_barred(ino)) &&
 			   !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req);
 
 	if (waits && has_writer)
@@ -238,8 +237,6 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 		fsd_fresh_open(req, &doubts,
 			       &(struct fsd_pend){.ino = ino,
 						  .flags = fsd_name_cache_doubt_may_end(inode)});
-	else if (waits && passage == FSD_CATCHES_UP)
-		fsd_fresh_names(req, &passes, &(struct fsd_pend){.ino = ino});
 	else if (waits)
 		fsd_request_begin(req, &passes, &(struct fsd_pend){.ino = ino});
 	if (inode)

@@ -34,6 +34,7 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/moved.h"
+#include "core/own_change.h"
 #include "core/reparent.h"
 #include "core/request.h"
 #include "core/retyped.h"
@@ -125,7 +126,7 @@ static void alias_forget(uint64_t id)
  * jiffy. Another node's change of the mode ends it sooner (moved.c). */
 double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory)
 {
-	return fs->strict_reads || fsd_name_cache_passage(directory) != FSD_PASSES ? 0 : 1e-6;
+	return fs->strict_reads || fsd_name_cache_is_barred(directory) ? 0 : 1e-6;
 }
 
 /* Seconds for which the kernel may keep the name. */
@@ -380,7 +381,7 @@ static void reply_lookup(struct fsd_pend *pend, int result)
 		answer(pend->req, pend->parent, pend->name, pend, NULL);
 }
 
-static bool is_directory(struct fsd *fs, const char *path)
+bool fsd_is_directory(struct fsd *fs, const char *path)
 {
 	struct wrep_dir *dir;
 
@@ -412,7 +413,7 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, bool 
 	if (!wrep_catches_up(fs->wrep))
 		return false;
 	wrep_paths_hold(fs->wrep);
-	is = !fsd_path(fs, parent, name, path) && !is_directory(fs, path) &&
+	is = !fsd_path(fs, parent, name, path) && !fsd_is_directory(fs, path) &&
 	     (!is_watched || escapes_watch(fs, path)) && wrep_name_is_shared(fs->wrep, path);
 	wrep_paths_let_go(fs->wrep);
 	return is;
@@ -542,16 +543,49 @@ static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent
 		answer(req, parent, name, NULL, &look);
 }
 
-/* A node that has not caught up does not know yet which names there are: "no such file" would be a
- * wrong answer, on which SQLite makes a new database. */
-void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+static int start_beside_change(struct fsd_pend *pend)
+{
+	const enum fsd_own_change_state change = fsd_own_change_of(pend->parent, pend->name);
+
+	if (change == FSD_CHANGE_BEGINS)
+		return wrep_wait_change(&pend->op, NULL, 0, 1);
+	return change == FSD_CHANGE_SUBMITTED ? -ESTALE : 0;
+}
+
+static void serve_application(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	static const struct fsd_request_kind asks = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start_asking,
 						     .reply = reply_lookup};
-	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
-	bool is_internal;
+
+	if (has_to_wait(fs, parent, name))
+		answer_when_ready(req, parent, name);
+	else if (may_be_asked_for(fs, parent, name, path))
+		fsd_request_begin(req, &asks,
+				  &(struct fsd_pend){.parent = parent,
+						     .name = name,
+						     .new_name = path});
+	else
+		answer_or_catch_up(fs, req, parent, name);
+}
+
+static void reply_beside_change(struct fsd_pend *pend, int result)
+{
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		serve_application(pend->fs, pend->req, pend->parent, pend->name);
+}
+
+/* A node that has not caught up does not know yet which names there are: "no such file" would be a
+ * wrong answer, on which SQLite makes a new database. */
+void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+	static const struct fsd_request_kind meets_change = {.enters = FSD_ENTERS_TO_READ,
+							     .start = start_beside_change,
+							     .reply = reply_beside_change};
+	struct fsd *fs = fsd_of(req);
 
 	if (look_up_by_number(fs, req, parent, name) || fsd_status_socket_lookup(req, parent, name))
 		return;
@@ -561,19 +595,17 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	is_internal = fsd_is_internal(fs, req);
-	if (!is_internal && !fsd_name_cache_is_own(req) && has_to_wait(fs, parent, name))
-		answer_when_ready(req, parent, name);
-	else if (!is_internal && !fsd_name_cache_is_own(req) &&
-		 may_be_asked_for(fs, parent, name, path))
-		fsd_request_begin(req, &asks,
-				  &(struct fsd_pend){.parent = parent,
-						     .name = name,
-						     .new_name = path});
-	else if (is_internal)
+	if (fsd_is_internal(fs, req)) {
 		fsd_lookup_reply(fs, req, parent, name);
-	else
+	} else if (fsd_name_cache_is_own(req)) {
 		answer_or_catch_up(fs, req, parent, name);
+	} else if (fsd_own_change_of(parent, name) != FSD_UNCHANGED) {
+		fsd_request_begin(req, &meets_change,
+				  &(struct fsd_pend){.parent = parent, .name = name});
+	} else {
+		fsd_name_cache_asked(parent, name);
+		serve_application(fs, req, parent, name);
+	}
 	fsd_leave(fs);
 }
 

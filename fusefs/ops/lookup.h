@@ -46,4 +46,7 @@ void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const c
 /* A program on this node has renamed something to `name`. Call it before the answer: see above. */
 void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name);
 
+/* Does the path lead to a directory now? [any thread, once inside] */
+bool fsd_is_directory(struct fsd *fs, const char *path);
+
 #endif

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/own_change.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "mount/status_socket.h"
@@ -24,9 +25,16 @@ static void reply_entry(struct fsd_pend *pend, int result)
 		fsd_lookup_reply(pend->fs, pend->req, pend->parent, pend->name);
 }
 
+static void note_result(struct fsd_pend *pend, int result)
+{
+	fsd_name_cache_change_ends(pend->parent, pend->name, pend->tid, result);
+	if (pend->new_parent)
+		fsd_name_cache_change_ends(pend->new_parent, pend->new_name, pend->tid, result);
+}
+
 static void reply_removal(struct fsd_pend *pend, int result)
 {
-	fsd_name_cache_answers(pend->parent, pend->name, result);
+	note_result(pend, result);
 	fuse_reply_err(pend->req, -result);
 }
 
@@ -202,16 +210,68 @@ void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
 	fsd_leave(fs);
 }
 
+/* ---- attempts that take a name from its file (core/own_change.h) ---------------------------------- */
+
+#define GRANT_WAIT_MS 1000
+
+static void end_change(struct fsd_pend *pend)
+{
+	fsd_name_cache_changed(pend->fs, pend->parent);
+	if (pend->new_parent)
+		fsd_name_cache_changed(pend->fs, pend->new_parent);
+	fsd_own_change_end(pend);
+}
+
+static void change_done(struct wrep_op *op, int result)
+{
+	end_change(fsd_pend_of(op));
+	fsd_request_done(op, result);
+}
+
+/* 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
+static int begin_change(struct fsd_pend *pend, bool with_target)
+{
+	int source, target = 0;
+
+	pend->op.done = change_done;
+	fsd_own_change_begin(pend, with_target);
+	source = fsd_name_cache_withdraws(pend->parent, pend->name);
+	if (with_target)
+		target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name);
+	if ((source == -EAGAIN || target == -EAGAIN) &&
+	    rlog_clock_ms() < pend->request.arrived_ms + GRANT_WAIT_MS)
+		return wrep_wait_change(&pend->op, NULL, 0, 1);
+	return source || target ? -ESTALE : 0;
+}
+
+/* Returns `rv`, the attempt's result so far. */
+static int change_begun(struct fsd_pend *pend, int rv)
+{
+	if (rv == -ESTALE) /* before the names can be kept again */
+		note_result(pend, rv);
+	if (rv == WREP_PENDING)
+		fsd_own_change_submitted(pend);
+	else
+		end_change(pend);
+	return rv;
+}
+
 /* ---- removal ------------------------------------------------------------------------------------ */
 
 static int start_unlink(struct fsd_pend *pend, const char *path)
 {
+	struct wrep *w = pend->fs->wrep;
 	int rv;
 
 	fsd_settle_heard_path(pend->fs, path);
 	fsd_name_cache_removes(pend->fs, pend->parent, pend->name);
 	rv = pin_source(pend, path);
-	return rv ? rv : wrep_unlink(pend->fs->wrep, path, &pend->op);
+	if (rv)
+		return rv;
+	if (wrep_name_is_side_file(w, path)) /* no other node sees it */
+		return wrep_unlink(w, path, &pend->op);
+	rv = begin_change(pend, false);
+	return change_begun(pend, rv ? rv : wrep_unlink(w, path, &pend->op));
 }
 
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
@@ -241,13 +301,15 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	rv = pin_source(pend, from);
 	if (!rv)
 		rv = pin_target(pend, to);
-	if (!rv)
-		rv = fsd_name_cache_renames(pend);
+	if (rv)
+		return rv;
+	/* A directory replaces only an empty one. */
+	rv = begin_change(pend, (pend->flags & RENAME_EXCHANGE) || !fsd_is_directory(fs, from));
 	if (!rv)
 		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)
 		fsd_log_refusal("to rename to or from a file that is not a database", pend->new_name);
-	return rv;
+	return change_begun(pend, rv);
 }
 
 static void reply_rename(struct fsd_pend *pend, int result)
@@ -256,8 +318,6 @@ static void reply_rename(struct fsd_pend *pend, int result)
 		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
 	if (!result && (pend->flags & RENAME_EXCHANGE))
 		fsd_lookup_renamed(pend->fs, pend->parent, pend->name);
-	fsd_name_cache_renamed(pend);
-	fsd_name_cache_answers(pend->new_parent, pend->new_name, result);
 	reply_removal(pend, result);
 }
 

@@ -257,13 +257,13 @@ def test_name_that_is_looked_up_during_its_rename_is_not_kept_afterwards(eager, 
     wait_cached((here / "missing").exists)
     wait_cached((there / "target/missing").exists)
     (here / "file").write_text("content")
-    with ThreadPoolExecutor(1) as pool:
+    with ThreadPoolExecutor(7) as pool:
         watcher.pause()
         try:
             renaming = pool.submit((here / "file").rename, here / "target/file")
             for _ in range(6):  # while the rename waits for its recall
                 wait([renaming], 0.05)
-                (here / "file").exists()
+                pool.submit((here / "file").exists)
         finally:
             watcher.resume()
         renaming.result()
