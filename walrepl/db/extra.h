@@ -47,6 +47,7 @@ struct wrep_journal_author {
 struct wrep_question {
 	uint64_t node; /* 0: none */
 	uint64_t first, last;
+	uint64_t asked_ms; /* when it last asked */
 };
 
 /* A side file that was played into the copy of its database: local/orphan.c. */

@@ -209,6 +209,7 @@ static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIR
 		q->first = version;
 	if (q->last < version)
 		q->last = version;
+	q->asked_ms = wrep_now_ms();
 }
 
 bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)

@@ -308,16 +308,50 @@ static void ask_read_index(struct wrep *w, struct read_index *r)
 		read_index_ended(&r->sync, 0);
 }
 
-/* Has another node announced a commit, around a change of leader? Its writer may be dead, and the commit still take effect. */
-static bool expects_late_commit(struct wrep_db *db, uint64_t arrived_ms)
+/* All zero if the node is no member. */
+static struct rlog_contact contact_of(struct wrep *w, uint64_t node)
 {
-	if (arrived_ms >= db->w->fresh->stale->unsettled_until_ms)
-		return false;
-	LOCK_SCOPE(db->lock);
-	return db->extra->question.node != 0;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
+		if (members[i].id == node)
+			return members[i];
+	return (struct rlog_contact){0};
 }
 
-bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version)
+/* Nobody reports that an announced commit is lost, so the wait for its delivery gives up after an election timeout. */
+static bool is_announced(const struct wrep_db *db, uint64_t at_ms) REQUIRES(db->lock)
+{
+	const struct wrep_question *q = &db->extra->question;
+
+	return q->node && at_ms < q->asked_ms + wrep_delegation_session_ms(db->w);
+}
+
+/* Has another node announced a commit, and is there a sign that its writer may be dead? The commit can still take effect. */
+static bool expects_late_commit(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed)
+{
+	LOCK_SCOPE(db->lock);
+	const uint64_t writer = db->extra->question.node;
+
+	if (was_delayed || arrived_ms < db->w->fresh->stale->unsettled_until_ms)
+		return writer != 0;
+	return is_announced(db, arrived_ms) && !contact_of(db->w, writer).connected;
+}
+
+/* A read index covers only what is committed, so an announced commit counts too. `*version` never rises once it is set. */
+static bool lacks_version(struct wrep_db *db, uint64_t *version)
+{
+	LOCK_SCOPE(db->lock);
+	uint64_t newest = db->state.version;
+
+	if (db->extra->question.last > newest && is_announced(db, wrep_now_ms()))
+		newest = db->extra->question.last;
+	if (!*version || *version > newest)
+		*version = newest;
+	return db->life == WREP_LIVE && db->local.version < *version;
+}
+
+bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed, uint64_t *version)
 {
 	struct wrep *w = db->w;
 	struct read_index *r = &w->fresh->stale->for_locks;
@@ -326,8 +360,9 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *versio
 	if (!wrep_fresh_is_wanted(w->fresh))
 		return false;
 	wrep_stale_describe(w, &status);
-	if (status.staleness && !w->config.strict_reads ? status.stale_periods == r->vain_period
-							: !expects_late_commit(db, arrived_ms))
+	if (status.staleness && !w->config.strict_reads
+		    ? status.stale_periods == r->vain_period
+		    : !expects_late_commit(db, arrived_ms, was_delayed))
 		return false;
 	if (!wrep_is_ready(w) || wrep_stopping(w) || wrep_has_no_space(w))
 		return false;
@@ -337,12 +372,7 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *versio
 	}
 	if (r->covers_ms <= arrived_ms && wrep_now_ms() > arrived_ms)
 		ask_read_index(w, r);
-	if (r->covers_ms <= arrived_ms)
-		return true;
-	LOCK_SCOPE(db->lock);
-	if (!*version)
-		*version = db->state.version;
-	return db->life == WREP_LIVE && db->local.version < *version;
+	return r->covers_ms <= arrived_ms || lacks_version(db, version);
 }
 
 /* ---- this node's lease ----------------------------------------------------------------------------- */
@@ -464,20 +494,10 @@ static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_n
 		wrep_fresh_post(s->w, node, &answer);
 }
 
-static bool is_gone(struct wrep *w, uint64_t node)
-{
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-
-	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
-		if (members[i].id == node)
-			return members[i].is_gone;
-	return false;
-}
-
 /* True: the node has no lease any more. Otherwise it is asked to give it back. */
 static bool end_lease_of(struct wrep_stale *s, uint64_t node)
 {
-	if (wrep_lessor_suspend(&s->lessor, node, is_gone(s->w, node), wrep_now_ms()))
+	if (wrep_lessor_suspend(&s->lessor, node, contact_of(s->w, node).is_gone, wrep_now_ms()))
 		return true;
 	wrep_fresh_post(s->w, node, &(struct wrep_fresh_note){.kind = WREP_FRESH_REVOKE});
 	return false;

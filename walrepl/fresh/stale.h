@@ -51,10 +51,15 @@ bool wrep_stale_now(struct wrep *w);
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
 
 /* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would
- * read an old version, and then fail to write. So it waits for a read index, and until the files show that. After a wait of two
- * election timeouts, none waits again in this stale period. `*version` begins as 0; repeat the call while it returns true.
- * Just after a change of leader, a fresh node waits too if another node has announced a commit. [any thread, no lock held] */
-bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, uint64_t *version);
+ * read an old version, and then fail to write. So it waits until the files show a read index, and a commit that another node has
+ * announced. After a wait of two election timeouts, none waits again in this stale period.
+ *
+ * A fresh node waits too if the writer of an announced commit may be dead: the leader has just changed, or the connection to
+ * the writer's node is down. Without such a sign, a dead writer looks like a live one, for which no reader waits.
+ *
+ * `*version` begins as 0. Repeat the call, with `was_delayed`, while it returns true. [any thread, no lock held] */
+bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed,
+		       uint64_t *version);
 
 /* Fills in the fields about this node's own state. [any thread, no lock held] */
 void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out);

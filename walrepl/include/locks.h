@@ -107,7 +107,7 @@ struct wrep_lock_wait {
 	_Atomic bool is_refused; /* by an answer */
 	_Atomic unsigned noes;	 /* the other answers */
 	/* The rest belongs to the attempts. */
-	bool was_parked, has_asked, has_wished;
+	bool was_parked, was_delayed, has_asked, has_wished;
 	unsigned asked;	     /* nodes */
 	uint64_t version;    /* of the database, at the first wish for the delegation */
 	uint64_t signals_ms; /* the last look for signals, from the arrival on */

@@ -31,6 +31,7 @@
 #define RELEASE_MS 500	/* for a RELEASE that may be on its way */
 #define ANSWERS_MS 300	/* for the answers to USES */
 #define GAVE_UP_MS 2000 /* a call so soon after one that has given up is its retry */
+#define REPEAT_MS 400	/* longer than any sleep of SQLite before it takes a read mark again */
 #define CHAIN_MAX 10	/* owners in a deadlock, as in Linux */
 
 #define SHM_LAST_READER (WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1)
@@ -473,7 +474,8 @@ static bool awaits_commits(const struct attempt *a)
 		       : byte != WREP_PENDING_BYTE))
 		return false;
 	waits = !shows_all_commits(a->db) &&
-		wrep_stale_delays(a->db, a->op->request->arrived_ms, &r->wait.awaited) &&
+		wrep_stale_delays(a->db, a->op->request->arrived_ms, r->wait.was_delayed,
+				  &r->wait.awaited) &&
 		!holds_up_applier(a);
 	if (!waits && !a->is_shm)
 		return false;
@@ -487,10 +489,13 @@ static bool awaits_commits(const struct attempt *a)
 				     &r->owner);
 	waits = waits && !blocks_applier_anywhere(a);
 	if (own && a->is_shm) {
-		waits &=
-			!own->repeats_read && !wrep_lock_table_meets(own, F_WRLCK, of_transactions);
-		own->repeats_read = !waits && version != r->wait.version;
+		waits &= a->op->request->arrived_ms >= own->repeats_until_ms &&
+			 !wrep_lock_table_meets(own, F_WRLCK, of_transactions);
+		own->repeats_until_ms = !waits && r->wait.was_delayed && version != r->wait.version
+						? wrep_now_ms() + REPEAT_MS
+						: 0;
 	}
+	r->wait.was_delayed |= waits;
 	return waits;
 }
 

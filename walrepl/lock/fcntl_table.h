@@ -36,7 +36,8 @@ struct wrep_lock_holder {
 	bool may_end; /* a descriptor of its handle was closed, and the RELEASE may be on its way */
 	bool blocks_applier; /* the daemon was refused a lock that it needs, since these last changed */
 	bool tried_to_write; /* it has asked for the WAL write lock since its locks last changed */
-	bool repeats_read; /* its last read mark has waited for a commit, so SQLite takes it again */
+	/* Its last read mark has waited for a commit. SQLite takes it again by this time, unless it had seen that commit. */
+	uint64_t repeats_until_ms;
 	struct wrep_lock_habit habit;
 	struct wrep_range *ranges; /* ascending, disjoint, at least one */
 	size_t count, room;

@@ -1,12 +1,14 @@
 """With --locks=cluster, a writer that is alone needs no busy timeout, even on a node that a backup has made stale."""
 
+import select
 import time
 
 import pytest
 from freshness import fresh_nodes, reads
-from harness import Cluster, Connection, read_proc, sql, until
+from harness import Cluster, Connection, Hang, read_proc, sql, until
 from pauses import standstill
 from test_cluster_locks import JOURNALS, pool, three  # noqa: F401
+from test_flock import DONE, Agent
 
 
 @pytest.mark.parametrize("journal", JOURNALS)
@@ -36,3 +38,62 @@ def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
         began = time.monotonic()
         assert reader.value("SELECT count(*) FROM t") == 0
         assert time.monotonic() - began > 1.99
+
+
+def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(three, pool, db):  # noqa: F811
+    """SQLite keeps the mark that has waited if its snapshot already had the commit."""
+    writer, _, _ = pool("WAL")
+    writer.execute("UPDATE t SET x = 1")
+    reader = Agent(three.nodes[2], db)
+    lock = "sys.modules['fcntl'].lockf(shm, {}, 1, {})".format
+    try:
+        assert reader("(shm := os.open(sys.argv[1] + '-shm', os.O_RDWR))").isdigit()
+        assert reader(lock("SH | NB", 128)) == DONE
+        for _ in range(2):
+            time.sleep(0.5)  # SQLite would have repeated the call by now
+            with standstill(three.nodes[2]):
+                writer.execute("UPDATE t SET x = x + 1")
+                began = time.monotonic()
+                reader.send(lock("SH | NB", 127))
+                is_answered = select.select([reader.process.stdout], [], [], 0.2)[0]
+                assert not is_answered or time.monotonic() - began > 0.79, "it neither waits nor has given up"
+            assert reader.receive() == DONE
+            assert reader(lock("UN", 127)) == DONE
+            fresh_nodes(three)
+    finally:
+        reader.end()
+
+
+@pytest.mark.parametrize("journal, leader_is", [("WAL", "new"), ("DELETE", "new"), ("WAL", "settled")])
+def test_commit_of_a_dead_follower_precedes_the_next_transaction(workspace, db, journal, leader_is):
+    """The commit has no majority yet, so no read index covers it. A leader is new for one election timeout."""
+    timeout_s = 60 if leader_is == "new" else 10
+    cluster = Cluster(workspace, 4, ["--locks=cluster", "--election-timeout", str(timeout_s * 1000)]).start()
+    cluster.wait_voters()
+    leader, follower, *others = fresh_nodes(cluster)
+    sql(leader, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t(x); INSERT INTO t VALUES(0)", busy_ms=20000)
+    if leader_is == "settled":
+        time.sleep(timeout_s)
+    with Connection(follower, db, 20000) as dead, Connection(leader, db) as survivor:
+        assert survivor.value("SELECT x FROM t") == 0
+        dead.execute("BEGIN IMMEDIATE")
+        dead.execute("UPDATE t SET x = x + 1")
+        before = leader.status()["log"]["last_index"]
+        for node in others:
+            node.pause()
+        dead.send("COMMIT")
+        until("the commit has arrived", lambda: leader.status()["log"]["last_index"] > before)
+        if leader_is == "settled":
+            assert survivor.value("SELECT x FROM t") == 0, "no reader waits for a live writer"
+        follower.kill9()
+        until("the connection is down", lambda: not all(m["connected"] for m in leader.status()["members"]))
+        survivor.execute("BEGIN")
+        survivor.send("SELECT x FROM t")
+        with pytest.raises(Hang):
+            survivor.receive(0.2)
+        for node in others:
+            node.resume()
+        survivor.receive()
+        survivor.execute("UPDATE t SET x = x + 1")
+        survivor.execute("COMMIT")
+        assert survivor.value("SELECT x FROM t") == 2
