@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/opening.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -38,7 +39,15 @@ static void nothing_of_database(struct wrep_db *db)
 {
 }
 
+static unsigned damages;
+
+static void count_damage(struct wrep *replica, const char *reason, struct wrep_db *damaged)
+{
+	damages++;
+}
+
 static const struct wrep_up up = {
+	.damaged = count_damage,
 	.db_closing = nothing_of_database,
 	.db_freed = nothing_of_database,
 	.housekeeping_due = wrep_snapshotter_wake,
@@ -370,6 +379,20 @@ static void side_file_whose_directory_has_become_a_file_is_gone(void **state)
 	assert_int_equal(unlinkat(w.config.data_fd, "d", 0), 0);
 }
 
+static void missing_file_is_no_damage_once_the_node_stops(void **state)
+{
+	struct stat st;
+
+	wrep_phase_init(&w.phase);
+	assert_int_equal(unlinkat(w.config.data_fd, "a.db", 0), 0);
+	assert_int_equal(wrep_db_file_stat(db->files[WREP_DB], &st), -ESTALE);
+	assert_int_equal(damages, 1);
+
+	wrep_phase_close(&w);
+	assert_int_equal(wrep_db_file_stat(db->files[WREP_DB], &st), -ESTALE);
+	assert_int_equal(damages, 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -393,6 +416,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(shortage_is_told_now_and_then, setup, teardown),
 		cmocka_unit_test_setup_teardown(side_file_whose_directory_has_become_a_file_is_gone,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(missing_file_is_no_damage_once_the_node_stops, setup, teardown),
 	};
 	int failed;
 

@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -580,6 +581,9 @@ void wrep_file_unpin(struct wrep_file *f)
 
 void wrep_db_missing(struct wrep_db *db)
 {
+	/* A stop cancels a rename that waits for space. Its file stays aside until the next start. */
+	if (wrep_stopping(db->w))
+		return;
 	db->w->up->damaged(db->w, "the database file is gone from the data directory", db);
 }
 
