@@ -99,6 +99,11 @@ struct wrep_extra {
 		uint64_t since_ms, due_ms; /* of the first note about these two, and of the next */
 	} query_report;
 
+	/* ---- changed by lock/ ---- */
+	/* Until then, a lock call on the database [0] or its -shm [1] repeats one that gave up waiting for the cluster. The lock
+	 * table cannot remember that: the file may have no lock between the two. */
+	uint64_t retries_until_ms[2];
+
 	/* ---- changed by local/ ---- */
 	struct wrep_late_side late_side; /* in the commit `copied.index` */
 

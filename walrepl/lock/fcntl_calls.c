@@ -251,19 +251,26 @@ static bool lacks_right(const struct attempt *a, enum intent intent)
 /* Has F_SETLK waited for `limit_ms`? SQLite's busy handler counts only its own sleeps, so the retries do not wait again. */
 static bool gives_up(const struct attempt *a, unsigned limit_ms)
 {
-	struct wrep_locks *all = a->w->locks;
 	const uint64_t now_ms = wrep_now_ms();
-	struct wrep_locked_file *file;
 	bool is_retry;
 
-	LOCK_SCOPE(all->lock);
-	file = wrep_lock_table_file(&all->table, a->r->number);
-	is_retry = file && file->gave_up_ms && now_ms < file->gave_up_ms + GAVE_UP_MS;
+	if (!a->db)
+		return waited_ms(a) >= limit_ms;
+	LOCK_SCOPE(a->db->lock);
+	is_retry = now_ms < a->db->extra->retries_until_ms[a->is_shm];
 	if (waited_ms(a) < (is_retry ? WREP_SHORT_MS : limit_ms))
 		return false;
-	if (file && (!is_retry || a->r->wait.has_wished))
-		file->gave_up_ms = now_ms;
+	if (!is_retry || a->r->wait.has_wished)
+		wrep_db_extra(a->db)->retries_until_ms[a->is_shm] = now_ms + GAVE_UP_MS;
 	return true;
+}
+
+/* A writer has got its lock, so the next one waits in full. */
+static void end_retries(const struct attempt *a)
+{
+	LOCK_SCOPE(a->db->lock);
+	if (a->db->extra->retries_until_ms[a->is_shm])
+		wrep_db_extra(a->db)->retries_until_ms[a->is_shm] = 0;
 }
 
 /* Asks for the right to write. False: it will not come soon. */
@@ -404,8 +411,6 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 		return DECIDED;
 	*rc = wrep_lock_table_set(&all->table, r->number, &r->owner, &r->lock,
 				  a->op->request ? a->op->request->wait.attempt_ms : wrep_now_ms());
-	if (!*rc && intent == WRITE)
-		wrep_lock_table_file(&all->table, r->number)->gave_up_ms = 0;
 	wrep_locks_wake(a->w, r->number, r->owner.is_daemon);
 	return DECIDED;
 }
@@ -542,6 +547,8 @@ static int decide(const struct attempt *a)
 		return meet_daemon(a, intent);
 	if (outcome == MEETS_APPLICATION)
 		return wait_for_change(a, r->owner.is_daemon ? DAEMON_MS : SIGNALS_MS);
+	if (!rc && intent == WRITE && a->db && !r->is_dry)
+		end_retries(a);
 	return rc ? rc : confirm_strict_read(a);
 }
 

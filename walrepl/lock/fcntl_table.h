@@ -48,7 +48,6 @@ struct wrep_locked_file {
 	uint64_t number;
 	UT_hash_handle hh;
 	TAILQ_HEAD(, wrep_lock_holder) holders;
-	uint64_t gave_up_ms; /* when a call last gave up waiting for the cluster, or 0 */
 };
 
 /* All zero is empty. */

@@ -26,6 +26,7 @@ from harness import (
     sql,
     until,
 )
+from pauses import standstill
 
 OPTION = "--locks=cluster"
 NO_TRACING = [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
@@ -274,6 +275,23 @@ def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
         b.send("INSERT INTO t VALUES(1)")
         until("status has the reason", lambda: "to write: there is no leader" in follower.text_status())
         b.kill9()
+
+
+def test_retries_do_not_wait_again_on_a_removed_database(workspace, db):
+    """It has no write fence, and so no lock between the retries. A commit timeout for each would outlast the test."""
+    cluster = Cluster(workspace, 2, [OPTION, "--commit-timeout", "3"]).start()
+    until("all delegate", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
+    leader, (follower,) = cluster.wait_follows(), cluster.followers()
+    sql(leader, db, "CREATE TABLE t(x)")
+    cluster.wait_equal()
+    with Connection(leader, db, busy_ms=60000) as holder, Connection(follower, db, busy_ms=2000) as writer:
+        assert writer.value("SELECT count(*) FROM t") == 0
+        holder.execute("BEGIN IMMEDIATE")
+        holder.execute("COMMIT")
+        leader.path(db).unlink()
+        until("it is removed", lambda: not (follower.data / db).exists())
+        with standstill(follower):  # it cannot accept the delegation
+            is_locked(writer, "BEGIN IMMEDIATE")
 
 
 @pytest.mark.parametrize("how", ["level 5", LEADER_ONLY])
