@@ -128,6 +128,7 @@ walrepl_sources = files(
   'fresh/fresh.c',
   'fresh/gate.c',
   'fresh/in_use.c',
+  'fresh/moves.c',
   'fresh/probes.c',
   'fresh/reader.c',
   'fresh/removal.c',

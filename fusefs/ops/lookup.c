@@ -12,7 +12,7 @@
  * in a directory that this node watches (core/name_cache.h).
  *
  * With fresh reads, a lookup in any other directory first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
- * a change to a directory or a database does not return on the other node before this one has carried it out. SQLite's
+ * other nodes announce its rename beforehand, and their other changes to it return only when this node shows them. SQLite's
  * probes for side files do not wait either.
  *
  * A directory that is renamed keeps its number, so that who has it open, or is in it, goes on. The kernel knows by the
@@ -413,8 +413,9 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, bool 
 	if (!wrep_catches_up(fs->wrep))
 		return false;
 	wrep_paths_hold(fs->wrep);
-	is = !fsd_path(fs, parent, name, path) && !fsd_is_directory(fs, path) &&
-	     (!is_watched || escapes_watch(fs, path)) && wrep_name_is_shared(fs->wrep, path);
+	is = !fsd_path(fs, parent, name, path) && (!is_watched || escapes_watch(fs, path)) &&
+	     (fsd_is_directory(fs, path) ? wrep_dir_may_have_moved(fs->wrep, path)
+					 : wrep_name_is_shared(fs->wrep, path));
 	wrep_paths_let_go(fs->wrep);
 	return is;
 }

@@ -4,6 +4,8 @@
  * for a read index. If the path is another by then, it ends with ESTALE, and the kernel looks the name up again.
  *
  * An open must work without a leader, because the program may only read. Its handle is then checked at its first change.
+ *
+ * A fresh node does the same for a database whose move is announced (fresh/moves.h), because the kernel keeps that name.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +18,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "file/file.h"
+#include "fresh/moves.h"
 #include "fresh/stale.h"
 #include "scope.h"
 #include "txn/waits.h"
@@ -127,10 +130,20 @@ static int check_file(struct wrep_db *db, bool waits, struct wrep_op *op)
 	return rc != WREP_AGAIN && found && found != path_unless_removed(db) ? -ESTALE : rc;
 }
 
+/* For a request that has come by the database's own name. */
+static int check_own_name(struct wrep_file *f, bool waits, struct wrep_op *op)
+{
+	const char **found = op->request ? &op->request->found_as[WREP_SUBJECT_FILE] : NULL;
+
+	if (found && !*found && wrep_moves_concern(f))
+		*found = f->db->name;
+	return check_file(f->db, waits, op);
+}
+
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op)
 {
 	f = wrep_file_now(f);
-	return f->kind == WREP_DB ? check_file(f->db, waits, op) : 0;
+	return f->kind == WREP_DB ? check_own_name(f, waits, op) : 0;
 }
 
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op)
@@ -151,7 +164,10 @@ int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, st
 
 	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY || (is_side_file && f->kind != WREP_WAL))
 		return 0;
-	rc = check_file(db, !is_side_file && (cuts || (f && wrep_file_is_ordinary(f))), op);
+	if (f && wrep_moves_concern(f))
+		rc = check_own_name(f, true, op);
+	else
+		rc = check_file(db, !is_side_file && (cuts || (f && wrep_file_is_ordinary(f))), op);
 	if (rc == WREP_AGAIN || rc == -ESTALE || (rc && cuts))
 		return rc;
 	if (op->handle && op->request && !op->request->knows_names)

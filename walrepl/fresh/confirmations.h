@@ -49,6 +49,8 @@
  *	SUSPEND, SUSPENDED   the ID of a node      the writer's clock, at its request
  *	WATCH                the round's serial    the last entry that the watcher had
  *	WATCHED              the same              0
+ *	ASK_MOVE             a change's number     0
+ *	MOVE_ENDED           the same              the last entry that the writer has
  *
  * Pure.
  */
@@ -98,6 +100,8 @@ enum wrep_fresh_kind {
 	WREP_FRESH_ASK_USE, /* these three: see in_use.h */
 	WREP_FRESH_IN_USE,
 	WREP_FRESH_UNUSED,
+	WREP_FRESH_ASK_MOVE, /* these two: see moves.h */
+	WREP_FRESH_MOVE_ENDED,
 	WREP_FRESH_END,
 };
 

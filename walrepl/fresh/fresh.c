@@ -12,6 +12,7 @@
 #include "fresh/gate.h"
 #include "fresh/in_use.h"
 #include "fresh/inside.h"
+#include "fresh/moves.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "fresh/watcher.h"
@@ -56,6 +57,7 @@ void wrep_fresh_free(struct wrep *w)
 		return;
 	wrep_gates_stop(w->fresh);
 	wrep_watcher_free(w);
+	wrep_moves_free(w);
 	wrep_stale_free(w);
 	pthread_mutex_destroy(&w->fresh->lock);
 	free(w->fresh);
@@ -182,7 +184,8 @@ static bool is_about_watches(const struct wrep *w, const struct wrep_fresh_note 
 {
 	if (note->kind == WREP_FRESH_CONFIRM)
 		return wrep_subject_is_recall(note->subject) && !w->config.eventual_reads;
-	return note->kind == WREP_FRESH_WATCH || note->kind == WREP_FRESH_WATCHED;
+	return note->kind == WREP_FRESH_WATCH || note->kind == WREP_FRESH_WATCHED ||
+	       note->kind == WREP_FRESH_ASK_MOVE || note->kind == WREP_FRESH_MOVE_ENDED;
 }
 
 bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *bytes)

@@ -47,6 +47,8 @@ struct wrep_fresh {
 	LIST_HEAD(, wrep_arrival) arrivals GUARDED_BY(lock);
 	/* in_use.c */
 	LIST_HEAD(, wrep_use_query) use_queries GUARDED_BY(lock);
+	/* moves.c */
+	LIST_HEAD(, wrep_pending_move) moves GUARDED_BY(lock);
 
 	/* Only raftlog's thread uses these. */
 	struct rlog_sync nudge;

@@ -14,14 +14,15 @@
 #include "db/table.h"
 #include "fresh/gate.h"
 #include "fresh/inside.h"
+#include "fresh/moves.h"
 #include "fresh/stale.h"
 #include "fresh/watches.h"
 #include "reads.h"
 #include "scope.h"
 #include "sqlite/names.h"
 
-#define NAME_SUBJECTS_MAX \
-	4U /* of a rename: two names, the directory that moves, and the one it replaces */
+/* Of a rename: two names, the directory that moves, the one it replaces, and two announcements. */
+#define NAME_SUBJECTS_MAX 6U
 
 /* An entry of this node that changes what watches cover, from before its recalls until its delivery or failure. */
 struct change {
@@ -227,6 +228,26 @@ static void add_commit(const struct scope *s, const struct wrep_entry *e)
 	wrep_db_unref(db);
 }
 
+/* `id`, which may be 0, loses its name in `dir_id`. Other files need no announcement, because their lookups catch up. */
+static void add_move(const struct scope *s, uint64_t dir_id, uint64_t id)
+{
+	struct wrep_db *db = id ? wrep_db_by_id(s->w, id) : NULL;
+
+	if (db ? holds_database(db) && !wrep_db_has_links(db) : id != 0)
+		s->add(s->arg, wrep_move_subject(wrep_watch_slot(dir_id), id));
+	wrep_db_unref(db);
+}
+
+/* What a rename exchanges, or the file that it replaces; or 0. */
+static uint64_t displaced_id(struct wrep *w, const struct wrep_entry *e)
+{
+	struct wrep_db *db = e->exchanges ? NULL : wrep_db_by_name(w, e->name);
+	const uint64_t id = db ? db->id : e->condition.id;
+
+	wrep_db_unref(db);
+	return id;
+}
+
 /* The kernel checks some calls against the owner that a file had at its last lookup, and reads extended attributes without
  * asking for any other. So a change of either recalls the name. */
 static void add_all(const struct scope *s, const struct rlog_buf *buf, const struct wrep_entry *e)
@@ -261,8 +282,12 @@ static void add_all(const struct scope *s, const struct rlog_buf *buf, const str
 		add_file(s, db, true);
 	else
 		add(s, e->db_id, WREP_NO_NAME);
-	if (e->type == WREP_ENTRY_RENAME)
+	if (e->type == WREP_ENTRY_RENAME || e->type == WREP_ENTRY_UNLINK)
+		add_move(s, e->precondition.source_dir, e->db_id);
+	if (e->type == WREP_ENTRY_RENAME) {
 		add_target(s, e);
+		add_move(s, e->precondition.target_dir, displaced_id(s->w, e));
+	}
 	wrep_db_unref(db);
 }
 
@@ -348,6 +373,16 @@ static void recalled(struct wrep_op *op, int result)
 	pthread_mutex_unlock(&k->lock);
 }
 
+/* This node's kernel keeps the name of a database, too. The host guards those of directories. */
+static void announce_here(const struct change *c, uint64_t id)
+{
+	struct wrep_db *db = wrep_db_by_id(c->w, id);
+
+	if (db)
+		wrep_moves_announced(c->w, id, c->w->node_id, c->number);
+	wrep_db_unref(db);
+}
+
 static void recall(struct change *c)
 {
 	struct wrep_watcher *k = c->w->fresh->watcher;
@@ -360,12 +395,15 @@ static void recall(struct change *c)
 
 	for (unsigned i = 0; i < c->count && count; i++) {
 		struct wrep_notice notice = {.subject = c->subjects[i], .version = c->number};
+		const bool is_move = wrep_recall_is_move(notice.subject);
 
+		if (is_move)
+			announce_here(c, wrep_recall_name(notice.subject));
 		pthread_mutex_lock(&k->lock);
 		for (unsigned m = 0; m < count; m++)
 			if (!(skips_gone && others[m].is_gone) &&
-			    wrep_watches_concern(k->watches, others[m].id,
-						 wrep_recall_slot(notice.subject)))
+			    (is_move || wrep_watches_concern(k->watches, others[m].id,
+							     wrep_recall_slot(notice.subject))))
 				notice.readers[notice.count++] = others[m];
 		pthread_mutex_unlock(&k->lock);
 		if (notice.count)
@@ -433,8 +471,11 @@ void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req)
 static void note_foreign(void *arg, uint64_t subject)
 {
 	struct wrep_watcher *k = arg;
-	LOCK_SCOPE(k->lock);
 
+	if (wrep_recall_is_move(subject) && wrep_catches_up(k->w))
+		wrep_moves_delivered(k->w, wrep_recall_name(subject),
+				     atomic_load(&k->w->delivery.current));
+	LOCK_SCOPE(k->lock);
 	wrep_watches_changed(k->watches, subject, wrep_now_ms());
 }
 
@@ -507,6 +548,7 @@ void wrep_watcher_tick(struct wrep *w)
 	struct wrep_watcher *k = w->fresh->watcher;
 	struct wrep_reads_status reads;
 
+	wrep_moves_tick(w, last_applied(w));
 	wrep_stale_describe(w, &reads);
 	if (reads.staleness)
 		give_up(w);
@@ -524,12 +566,34 @@ void wrep_watcher_greet(struct wrep *w, uint64_t node)
 	wrep_watches_greet(k->watches, node);
 }
 
+/* One recall can stand for earlier changes with the same subject, so those must have ended too. */
+static void answer_about_move(struct wrep_watcher *k, uint64_t node, uint64_t number)
+{
+	const struct wrep_fresh_note ended = {.kind = WREP_FRESH_MOVE_ENDED,
+					      .subject = number,
+					      .version = atomic_load(&k->w->delivery.last)};
+	LOCK_SCOPE(k->lock);
+
+	if (TAILQ_EMPTY(&k->changes) || TAILQ_FIRST(&k->changes)->number > number)
+		wrep_fresh_post(k->w, node, &ended);
+}
+
 void wrep_watcher_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note,
 		       const struct rlog_note *bytes)
 {
 	struct wrep_watcher *k = w->fresh->watcher;
 	struct wrep_watch_set set;
 
+	if (note->kind == WREP_FRESH_ASK_MOVE) {
+		answer_about_move(k, from, note->subject);
+		return;
+	}
+	if (note->kind == WREP_FRESH_MOVE_ENDED) {
+		wrep_moves_ended(w, from, note->subject, note->version);
+		return;
+	}
+	if (note->kind == WREP_FRESH_CONFIRM && wrep_recall_is_move(note->subject))
+		wrep_moves_announced(w, wrep_recall_name(note->subject), from, note->version);
 	if (note->kind == WREP_FRESH_WATCH && !wrep_watch_note_decode(bytes, &set))
 		return;
 	pthread_mutex_lock(&k->lock);

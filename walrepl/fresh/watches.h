@@ -53,6 +53,17 @@ static inline uint64_t wrep_recall_name(uint64_t subject)
 	return subject & WREP_ALL_NAMES;
 }
 
+/* A recall that announces a move (moves.h) has an ID for its name. Earlier releases take it for a plain recall of the slot. */
+static inline uint64_t wrep_move_subject(unsigned slot, uint64_t id)
+{
+	return wrep_recall_subject(WREP_WATCH_SLOTS + slot, id);
+}
+
+static inline bool wrep_recall_is_move(uint64_t subject)
+{
+	return wrep_subject_id(subject) >> 48 >= WREP_WATCH_SLOTS;
+}
+
 /* What the rules decide. None of these may call back. */
 struct wrep_watch_effects {
 	/* `set` is NULL except in a WATCH. */

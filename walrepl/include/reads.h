@@ -10,6 +10,8 @@ bool wrep_catches_up(struct wrep *w);
 
 /* Can another node change what `path` leads to? False for the side files of databases and for local files. */
 bool wrep_name_is_shared(struct wrep *w, const char *path);
+/* May other nodes already show the directory under another name? Otherwise a lookup that finds it need not catch up. */
+bool wrep_dir_may_have_moved(struct wrep *w, const char *path);
 
 /* Waits until this node shows every name change that was committed before the call, and the content of the file at
  * `path` unless that is "". It waits while the node makes progress. Returns 0; WREP_PENDING; or -ETIMEDOUT: no leader answers

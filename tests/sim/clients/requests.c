@@ -628,6 +628,8 @@ int request_setattr(struct inode *inode, const struct wrep_attr *attr)
 
 	do {
 		rv = begin(&r, inode->mount, true);
+		if (!rv && inode->file)
+			rv = wrep_file_check_name(inode->file, true, &r.op);
 		if (!rv)
 			rv = inode->file ? wrep_file_setattr(inode->file, attr, &r.op)
 					 : wrep_dir_setattr(inode->dir, attr, &r.op);
@@ -787,6 +789,8 @@ int request_link(struct inode *inode, const struct place *to)
 
 	do {
 		rv = begin_at(&r, to, true, path);
+		if (!rv)
+			rv = wrep_file_check_name(inode->file, true, &r.op);
 		rv = end_at(&r, rv ? rv : wrep_link_any(r.mount->wrep, inode->file, path, &r.op));
 	} while (rv == WREP_AGAIN);
 	return rv;

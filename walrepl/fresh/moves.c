@@ -1,0 +1,138 @@
+/* See moves.h. */
+#include "fresh/moves.h"
+
+#include <stdlib.h>
+#include "db/db.h"
+#include "db/directory.h"
+#include "fresh/inside.h"
+#include "reads.h"
+#include "scope.h"
+
+struct wrep_pending_move {
+	LIST_ENTRY(wrep_pending_move) link;
+	enum { ANNOUNCED, ENDED } state;
+	uint64_t id, node, number;
+	uint64_t
+		index; /* ENDED: its last possible entry; ANNOUNCED: the last move of `id` since, or 0 */
+};
+
+static void add(struct wrep_fresh *f, struct wrep_pending_move move) REQUIRES(f->lock)
+{
+	struct wrep_pending_move *m = malloc(sizeof *m);
+
+	if (!m)
+		abort(); /* as wrep_work_make() */
+	*m = move;
+	LIST_INSERT_HEAD(&f->moves, m, link);
+}
+
+void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t number)
+{
+	const struct wrep_pending_move *m;
+	LOCK_SCOPE(w->fresh->lock);
+
+	LIST_FOREACH(m, &w->fresh->moves, link)
+		if (m->id == id && m->node == node && m->number == number)
+			return;
+	add(w->fresh, (struct wrep_pending_move){.id = id, .node = node, .number = number});
+}
+
+void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index)
+{
+	struct wrep_pending_move *m;
+	LOCK_SCOPE(w->fresh->lock);
+
+	LIST_FOREACH(m, &w->fresh->moves, link)
+		if (m->state == ANNOUNCED && m->id == id)
+			m->index = index;
+	add(w->fresh, (struct wrep_pending_move){.state = ENDED, .id = id, .index = index});
+}
+
+void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index)
+{
+	struct wrep_pending_move *m;
+	LOCK_SCOPE(w->fresh->lock);
+
+	LIST_FOREACH(m, &w->fresh->moves, link)
+		if (m->state == ANNOUNCED && m->node == node && m->number == number) {
+			m->state = ENDED;
+			m->index = index;
+		}
+}
+
+static bool is_connected(uint64_t node, const struct rlog_contact *members, unsigned count)
+{
+	for (unsigned i = 0; i < count; i++)
+		if (members[i].id == node)
+			return members[i].connected;
+	return false;
+}
+
+void wrep_moves_tick(struct wrep *w, uint64_t applied)
+{
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	const unsigned count = rlog_contacts(w->log, members);
+	const bool expires_names = wrep_fresh_expires_names(w);
+	struct wrep_pending_move *m, *next;
+	LOCK_SCOPE(w->fresh->lock);
+
+	for (m = LIST_FIRST(&w->fresh->moves); m; m = next) {
+		next = LIST_NEXT(m, link);
+		if (m->state == ANNOUNCED &&
+		    (m->node == w->node_id || is_connected(m->node, members, count))) {
+			wrep_fresh_post(w, m->node,
+					&(struct wrep_fresh_note){.kind = WREP_FRESH_ASK_MOVE,
+								  .subject = m->number});
+		} else if ((m->state == ENDED || m->index) && m->index <= applied &&
+			   !expires_names) {
+			LIST_REMOVE(m, link);
+			free(m);
+		}
+	}
+}
+
+void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */
+{
+	struct wrep_pending_move *m, *next;
+
+	for (m = LIST_FIRST(&w->fresh->moves); m; m = next) {
+		next = LIST_NEXT(m, link);
+		free(m);
+	}
+}
+
+static bool includes(struct wrep *w, uint64_t id)
+{
+	const struct wrep_pending_move *m;
+	LOCK_SCOPE(w->fresh->lock);
+
+	LIST_FOREACH(m, &w->fresh->moves, link)
+		if (m->id == id)
+			return true;
+	return false;
+}
+
+/* Once the kernel has lost the name of a removed file, a request for it has come by a descriptor. */
+bool wrep_moves_concern(struct wrep_file *f)
+{
+	struct wrep_db *db = f->db;
+
+	if (f->kind != WREP_DB || !includes(db->w, db->id))
+		return false;
+	if (wrep_fresh_expires_names(db->w))
+		return true;
+	LOCK_SCOPE(db->lock);
+	return db->files[WREP_DB] == f;
+}
+
+bool wrep_dir_may_have_moved(struct wrep *w, const char *path)
+{
+	struct wrep_dir *dir;
+	bool may;
+
+	if (wrep_dir_lookup(w, path, &dir))
+		return true;
+	may = includes(w, dir->id);
+	wrep_dir_unref(dir);
+	return may;
+}

@@ -1,0 +1,34 @@
+/* The directories and databases that may be losing their names.
+ *
+ * Calls use these names without catching up, so that SQLite needs no round trip. But a program may have learned of a change
+ * from a faster node, and would then destroy the file under its new name. So the writer *announces* such a *move* to all
+ * members before it submits it, as a recall (watcher.h). Calls by that one name catch up until the move is forgotten here:
+ *
+ *	the recall              the writer answers ASK_MOVE           this node has applied that
+ *	──────────→ ANNOUNCED ─────────────────────────────→ ENDED ─────────────────────────────→ forgotten
+ *	                        with the last entry it has             entry, and expired its names
+ *
+ * The move of an unreachable writer may still be committed, so it stays until a move of that ID is applied. One that is
+ * delivered without an announcement, as from an earlier release, begins as ENDED.
+ *
+ * Any thread may call these functions. They take the folder's lock.
+ */
+#ifndef WALREPL_FRESH_MOVES_H
+#define WALREPL_FRESH_MOVES_H
+
+#include "base/wrep.h"
+
+/* `id` is that of the directory or database, and `number` that of the node's change. Both abort without memory. */
+void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t number);
+void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index);
+/* The node's change has failed, or is an entry up to `index`. */
+void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index);
+
+/* Asks about the announced moves, and forgets those that have ended by the entry `applied`. */
+void wrep_moves_tick(struct wrep *w, uint64_t applied);
+void wrep_moves_free(struct wrep *w);
+
+/* May a request have come to the file by a name that it has lost on other nodes? No database's lock held. */
+bool wrep_moves_concern(struct wrep_file *f);
+
+#endif
