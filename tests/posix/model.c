@@ -185,10 +185,18 @@ static unsigned find(struct step *s, unsigned directory, char name)
 	return own && (!shared || choose(s, 2)) ? own : shared;
 }
 
-/* The same for a lookup that the Raft log does not check. */
+static bool only_reads(const struct posix_call *c)
+{
+	if (c->verb == CALL_OPEN)
+		return (c->flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY;
+	return c->verb < CALL_CHMOD || (c->verb == CALL_RENAME && !strcmp(c->path, c->target));
+}
+
+/* The same for a lookup that the Raft log does not check. A call that only reads may rest on an earlier meaning too. */
 static unsigned look_up_now(struct step *s, unsigned directory, char name)
 {
-	const unsigned inode = got(s, 0) ? predecessor(s, directory, name) : 0;
+	const unsigned inode =
+		got(s, 0) && only_reads(s->call) ? predecessor(s, directory, name) : 0;
 
 	return inode ? inode : find(s, directory, name);
 }

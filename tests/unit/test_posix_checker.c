@@ -172,6 +172,21 @@ static void other_node_may_keep_a_directory_until_its_removal_returns(void **sta
 	assert_last_is_wrong();
 }
 
+static void rename_under_way_excuses_no_change_by_the_previous_path(void **state)
+{
+	unsigned slow;
+
+	ON(0, CALL_MKDIR, .path = "a");
+	make("a/c", CALL_WRITE, 'x');
+	slow = ON(0, CALL_RENAME, .path = "a", .target = "b");
+	history.calls[slow].ended = 1000;
+	ON(1, CALL_STAT, .path = "a", .error = ENOENT);
+	ON(2, CALL_CAT, .path = "a/c", TEXT("x"));
+	assert_needs(CHANGE_UNDER_WAY);
+	ON(2, CALL_UNLINK, .path = "a/c");
+	assert_last_is_wrong();
+}
+
 static void truncation_may_show_on_its_own_node_first_until_it_returns(void **state)
 {
 	unsigned slow;
@@ -915,6 +930,7 @@ int main(void)
 		TEST(directories_stay_a_tree),
 		TEST(walk_and_change_are_two_steps),
 		TEST(other_node_may_keep_a_directory_until_its_removal_returns),
+		TEST(rename_under_way_excuses_no_change_by_the_previous_path),
 		TEST(truncation_may_show_on_its_own_node_first_until_it_returns),
 		TEST(synchronous_write_may_show_on_its_own_node_first_until_it_returns),
 		TEST(call_that_commits_is_not_lost_with_an_earlier_write),
