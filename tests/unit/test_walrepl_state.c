@@ -605,6 +605,29 @@ static void transaction_or_early_query_frees_a_joined_file(void **state)
 	assert_int_equal(rename_db(a, "b.db", false), WREP_TAKES_EFFECT);
 }
 
+/* A report about a half-joined file names the next version, which a later join may have taken. */
+static void late_query_leaves_the_mark_of_the_next_join(void **state)
+{
+	const struct wrep_manifest_db d = {.id = 5,
+					   .name = "a.db",
+					   .version = 2,
+					   .index = 8,
+					   .page_size = WREP_PLAIN_PAGE_BYTES,
+					   .page_count = 1,
+					   .plain = true,
+					   .is_unqueried = true};
+	const struct wrep_entry late = {.is_query = true, .sequence = 2},
+				timely = {.is_query = true, .sequence = 3};
+	struct wrep_version v = {.without_sums = true};
+	struct wrep_parts *given_up;
+
+	assert_int_equal(wrep_version_restore(&v, &d, NULL), 0);
+	assert_int_equal(wrep_version_discard(&v, &late, 9, &given_up), WREP_REFUSED);
+	assert_true(v.is_unqueried);
+	assert_int_equal(wrep_version_discard(&v, &timely, 10, &given_up), WREP_TAKES_EFFECT);
+	assert_false(v.is_unqueried);
+}
+
 static void replay_refuses_a_removal_although_the_manifest_knows_the_later_query(void **state)
 {
 	const uint64_t a = created("a.db");
@@ -1280,6 +1303,7 @@ int main(void)
 		state_test(multi_commit_takes_effect_on_all_or_none),
 		state_test(joined_file_is_not_replaced_before_a_query),
 		state_test(transaction_or_early_query_frees_a_joined_file),
+		state_test(late_query_leaves_the_mark_of_the_next_join),
 		state_test(replay_refuses_a_removal_although_the_manifest_knows_the_later_query),
 		state_test(database_does_not_take_again_what_it_was_restored_with),
 		state_test(names_up_to_the_restored_ones_change_none_again),

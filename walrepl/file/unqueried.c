@@ -79,19 +79,14 @@ int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op)
 	return rc;
 }
 
-/* The version with which the join ends. Its last commit may overtake the entry that reports a query. */
-static uint64_t joined_version(const struct wrep_db *db) REQUIRES(db->lock)
-{
-	return db->state.version + db->state.plain;
-}
-
 /* Sends the note if that is due. Returns since when this node reports this version to this leader, which may be 0. */
 static uint64_t tell(struct wrep_db *db, uint64_t leader)
 {
 	struct rlog_note note = {.len = NOTE_BYTES, .bytes = {NOTE_QUERIED}};
 	LOCK_SCOPE(db->lock);
 	struct wrep_query_report *r = &wrep_db_extra(db)->query_report;
-	const uint64_t version = joined_version(db), now_ms = wrep_now_ms();
+	/* The join's last commit may overtake the entry. */
+	const uint64_t version = db->state.version + db->state.plain, now_ms = wrep_now_ms();
 
 	if (r->version != version || r->leader != leader)
 		*r = (struct wrep_query_report){version, leader, now_ms, now_ms};
@@ -124,14 +119,6 @@ int wrep_unqueried_report(struct wrep_db *db, struct wrep_op *op)
 	return wrep_wait_change(op, NULL, 0, LOOK_MS);
 }
 
-/* A repeated note can arrive after the next join has begun. */
-static bool awaits_report(struct wrep_db *db, uint64_t version)
-{
-	LOCK_SCOPE(db->lock);
-
-	return db->state.is_unqueried && db->life == WREP_LIVE && joined_version(db) <= version;
-}
-
 bool wrep_unqueried_told(struct wrep *w, const struct rlog_note *note)
 {
 	struct wrep_db *db;
@@ -139,7 +126,7 @@ bool wrep_unqueried_told(struct wrep *w, const struct rlog_note *note)
 	if (note->len != NOTE_BYTES || note->bytes[0] != NOTE_QUERIED)
 		return false;
 	db = wrep_opened(w) ? wrep_db_by_id(w, rlog_get64(note->bytes + 1)) : NULL;
-	if (db && awaits_report(db, rlog_get64(note->bytes + 9)))
+	if (db && wrep_db_is_unqueried(db))
 		wrep_submit_query(w, db->id, rlog_get64(note->bytes + 9));
 	wrep_db_unref(db);
 	return true;

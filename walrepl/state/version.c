@@ -111,7 +111,8 @@ enum wrep_verdict wrep_version_discard(struct wrep_version *v, const struct wrep
 	if (index <= v->index)
 		return WREP_PAST;
 	if (e->is_query) {
-		if (v->version > e->sequence) /* the mark may be that of a later join */
+		/* A report names the version that ends its join. The mark may be that of a later one. */
+		if (v->version + v->plain > e->sequence)
 			return WREP_REFUSED;
 		v->is_unqueried = false;
 		return WREP_TAKES_EFFECT;
