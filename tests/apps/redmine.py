@@ -1,7 +1,7 @@
 """Redmine as Debian configures it, with its database and attachments in the shared directory.
 
 That configuration has a rollback journal, a plain BEGIN and no busy timeout. Overlapping requests then fail on a local
-disk too, so the site has one user.
+disk too, so the site has one user. That user wants no mail, because the thread that composes it overlaps requests.
 """
 
 import os
@@ -20,9 +20,11 @@ AS_INSTALLED = 'mount -t overlay overlay -o "lowerdir=$1/usr:/usr" /usr && mount
 NAME = "reporter"
 PASSWORD = "a test's password"
 PREPARE = f"""
+ActiveJob::Base.queue_adapter = :test
 Redmine::DefaultData::Loader.load("en")
 Project.create!(name: "Project", identifier: "project")
-User.create!(login: "{NAME}", password: "{PASSWORD}", admin: true, firstname: "A", lastname: "B", mail: "a@example.org")
+User.create!(login: "{NAME}", password: "{PASSWORD}", admin: true, firstname: "A", lastname: "B", mail: "a@example.org",
+             mail_notification: "none")
 """
 
 
