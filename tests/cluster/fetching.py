@@ -76,7 +76,7 @@ def outgrow(node, db):
 def flood(node, db):
     """Write more than the node's queue and both sockets hold for a paused peer, which then gets no later entry."""
     script = "CREATE TABLE IF NOT EXISTS flood(x);" + "REPLACE INTO flood(rowid, x) VALUES(1, randomblob(4000000));" * 12
-    sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; {script}", timeout=180, busy_ms=60000)
+    sql(node, db, f"PRAGMA page_size=65536; PRAGMA journal_mode=WAL; {script}", timeout=180, busy_ms=60000)
 
 
 def segments(node):
