@@ -98,6 +98,10 @@ struct wrep_extra {
 		uint64_t version, leader;
 		uint64_t since_ms, due_ms; /* of the first note about these two, and of the next */
 	} query_report;
+	struct wrep_linker { /* hard_link.c: the last thread that tried to link the replaced file */
+		pid_t tid;
+		bool was_refused;
+	} linker;
 
 	/* ---- changed by lock/ ---- */
 	/* Until then, a lock call on the database [0] or its -shm [1] repeats one that gave up waiting for the cluster. The lock

@@ -20,6 +20,7 @@
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/names.h"
+#include "scope.h"
 #include "sqlite/names.h"
 #include "txn/proposal.h"
 #include "txn/waits.h"
@@ -36,14 +37,27 @@ static int refuse(struct wrep *w, const char *to, const char *why)
 	return -EPERM;
 }
 
-/* On ESTALE the kernel looks the source up again. */
-static int refuse_removed(struct wrep_db *db)
+/* Is the file open, and has the thread tried to link it before? */
+static bool repeats_by_descriptor(struct wrep_db *db, pid_t tid)
+{
+	LOCK_SCOPE(db->lock);
+
+	if (!db->opens)
+		return false;
+	if (db->extra->linker.was_refused && db->extra->linker.tid == tid)
+		return true;
+	wrep_db_extra(db)->linker = (struct wrep_linker){tid, true};
+	return false;
+}
+
+/* On ESTALE the kernel looks the source up again. Its name then leads to the successor, but a descriptor does not. */
+static int refuse_removed(struct wrep_db *db, pid_t tid)
 {
 	struct wrep_db *successor = wrep_db_by_name(db->w, db->name);
-	const int rc = successor ? -ESTALE : -ENOENT;
+	const bool is_final = !successor || (successor != db && repeats_by_descriptor(db, tid));
 
 	wrep_db_unref(successor);
-	return rc;
+	return is_final ? -ENOENT : -ESTALE;
 }
 
 struct question {
@@ -91,7 +105,7 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 	if (wrep_file_validity(f) == WREP_HANDLES_REVOKED)
 		return -ESTALE;
 	if (wrep_db_is_removed(db))
-		return refuse_removed(db);
+		return refuse_removed(db, op->tid);
 	rc = wrep_writers_may_go_on(w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
 	if (rc)
 		return rc;

@@ -553,3 +553,16 @@ def test_link_is_refused_below_format_level_8(workspace):
     top = cluster.nodes[0].mnt
     (top / "a").write_text("content")
     assert error_of(os.link, top / "a", top / "b") == errno.EPERM
+
+
+@pytest.mark.parametrize("replacer", [0, 1])
+def test_descriptor_of_a_replaced_file_cannot_be_linked(places, replacer):
+    here, there = places[0], places[replacer]
+    (here / "a").write_text("old")
+    (here / "a").chmod(0o4644)  # as with fs.protected_hardlinks=0, the kernel does not refresh the link count
+    (there / "b").write_text("new")
+    with (here / "a").open() as old:
+        (there / "b").rename(there / "a")
+        until("it is replaced", lambda: os.listdir(here) == ["a"])
+        with pytest.raises(FileNotFoundError):  # a descriptor makes Python call linkat()
+            os.link(f"/proc/self/fd/{old.fileno()}", here / "c", src_dir_fd=old.fileno())
