@@ -518,11 +518,16 @@ def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
     node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk).start()
     chance = seeded(tmp_path, node.mnt)
 
+    def refusals():
+        return node.log_text().count("the last writes to the file were lost")
+
     def work():
         """Returns the call that the cut has met."""
         while True:
-            call = random_call(chance)
+            call, before = random_call(chance), refusals()
             error = error_of(call, node.mnt)
+            if error == errno.EIO and refusals() > before:  # once, after an earlier cut has met an append
+                error = error_of(call, node.mnt)
             if error not in (0, errno.ENOENT, errno.EEXIST):
                 return call
             assert error == error_of(call, tmp_path)
