@@ -80,6 +80,7 @@ fusefs_sources = files(
   'core/name_cache_kernel.c',
   'core/own_change.c',
   'core/pending.c',
+  'core/recheck.c',
   'core/reparent.c',
   'core/request.c',
   'core/retyped.c',

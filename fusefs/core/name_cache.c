@@ -20,6 +20,7 @@
  * Removals and renames. The kernel would use a kept name during its change (own_change.h), and a renamed one would take its timeout
  * along. No worker can expire the name, because the call holds the lock. So the request gets ESTALE, and the kernel repeats it after
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
+ * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
  *
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
@@ -241,7 +242,7 @@ static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
 	struct fsd_inode *before = name->inode;
 
 	fsd_names.absent -= name->is_absent;
-	name->is_absent = false;
+	name->is_absent = name->may_hide = false;
 	if (before)
 		before->kept.name = NULL;
 	name->inode = inode;
@@ -442,11 +443,11 @@ static bool grant_to_worker(pid_t tid, const struct fsd_look *look, const char *
 	struct dir *dir = find_dir(look->number);
 	const struct fsd_kept_name *name = find_name(dir, text);
 
-	if (!name || dir->worker != tid || name != dir->current || name->state >= OUTDATED ||
-	    name->inode != inode)
+	if (!name || dir->worker != tid || name != dir->current)
 		return false;
-	dir->has_granted = true;
-	return true;
+	/* If the worker asks again, the kernel has discarded the first answer. */
+	dir->has_granted = name->state < OUTDATED && name->inode == inode;
+	return dir->has_granted;
 }
 
 static bool is_asked_for_again(struct fsd_inode *inode)
@@ -502,9 +503,18 @@ static struct retry *retry_of(fuse_ino_t parent, const char *text) REQUIRES(fsd_
 	return &fsd_names.retries[wrep_watch_name(parent, text) % RETRIES];
 }
 
+static bool has_hint(const struct retry_hint hints[RETRIES], uint64_t hash)
+{
+	return hints[hash % RETRIES].hash == hash &&
+	       hints[hash % RETRIES].until_ms > rlog_clock_ms();
+}
+
 static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
 {
-	return retry_of(parent, text)->until_ms > rlog_clock_ms() ||
+	const struct retry *retry = retry_of(parent, text);
+	const bool is_about_it = !retry->hash || retry->hash == wrep_watch_name(parent, text);
+
+	return (is_about_it && retry->until_ms > rlog_clock_ms()) ||
 	       fsd_own_change_of(parent, text) != FSD_UNCHANGED;
 }
 
@@ -557,13 +567,14 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 	return false;
 }
 
-/* Most names are missed once, just before they are created. */
+/* Most names are missed once, just before they are created. Most calls that create one also ask in spite of a timeout. */
 static bool is_missed_again(uint64_t hash) REQUIRES(fsd_names.lock)
 {
-	const uint32_t before = fsd_names.misses[hash % MISSES];
+	const uint32_t mark = (uint32_t)(hash / MISSES);
+	const bool is_again = fsd_names.misses[hash % MISSES] == mark;
 
-	fsd_names.misses[hash % MISSES] = (uint32_t)(hash / MISSES);
-	return before == fsd_names.misses[hash % MISSES];
+	fsd_names.misses[hash % MISSES] = is_again ? 0 : mark;
+	return is_again;
 }
 
 bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *text)
@@ -578,12 +589,14 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 	if (absence == WREP_ABSENT_BESIDE_DATABASE)
 		name = admit(dir_of_side_file(look), text);
 	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_cached && !is_full &&
+		 !is_being_changed(look->number, text) &&
+		 !has_hint(fsd_names.creations, wrep_watch_name(look->number, text)) &&
 		 is_missed_again(wrep_watch_name(look->dir_id, text)))
 		name = admit(watched_dir(look), text);
 	if (name) {
 		before = point_to(name, NULL);
 		name->may_lead_on = false;
-		name->is_absent = absence == WREP_ABSENT_WHILE_WATCHED;
+		name->is_absent = name->may_hide = absence == WREP_ABSENT_WHILE_WATCHED;
 		fsd_names.absent += name->is_absent;
 	}
 	pthread_mutex_unlock(&fsd_names.lock);
@@ -610,14 +623,54 @@ static bool is_being_granted(const struct fsd_kept_name *name) REQUIRES(fsd_name
 	return name == name->dir->current && name->dir->has_granted;
 }
 
-/* The answer for an outdated name has no timeout. */
-void fsd_name_cache_asked(fuse_ino_t parent, const char *text)
+static void await_retry(fuse_ino_t parent, const char *text, pid_t tid) REQUIRES(fsd_names.lock)
 {
+	const uint64_t now_ms = rlog_clock_ms(), hash = wrep_watch_name(parent, text);
+	struct retry *retry = retry_of(parent, text);
+	const bool is_taken = retry->until_ms > now_ms;
+
+	retry->hash = is_taken && retry->hash != hash ? 0 : hash;
+	retry->tid = is_taken && retry->tid != tid ? 0 : tid;
+	retry->until_ms = now_ms + RETRY_AWAITED_MS;
+}
+
+/* The answer for an outdated name has no timeout. */
+void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
+{
+	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
 	LOCK_SCOPE(fsd_names.lock);
+	const bool is_retry = has_hint(fsd_names.retriers, hash);
 	struct fsd_kept_name *name = find_name(find_dir(parent), text);
 
-	if (name && name->state >= OUTDATED && !is_being_granted(name))
+	if (is_retry)
+		await_retry(parent, text, tid);
+	if (!name)
+		return;
+	if (is_retry)
+		expire_soon(name);
+	name->may_hide = false;
+	if (name->state >= OUTDATED && !is_being_granted(name))
 		name->may_lead_on = false;
+}
+
+bool fsd_name_cache_hides(fuse_ino_t parent, const char *text)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	const struct fsd_kept_name *name = find_name(find_dir(parent), text);
+
+	return name && name->may_hide;
+}
+
+void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *text, int result)
+{
+	if (result == -ESTALE) {
+		const uint64_t hash = wrep_watch_name(parent, text);
+		LOCK_SCOPE(fsd_names.lock);
+
+		fsd_names.creations[hash % RETRIES] =
+			(struct retry_hint){hash, rlog_clock_ms() + RETRY_AWAITED_MS};
+	}
+	fsd_name_cache_answers(parent, text, result);
 }
 
 int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text)
@@ -644,16 +697,21 @@ void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent)
 
 void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, int result)
 {
-	const uint64_t now_ms = rlog_clock_ms();
+	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
+	struct retry_hint *retrier;
 	struct retry *retry;
 
 	pthread_mutex_lock(&fsd_names.lock);
 	retry = retry_of(parent, text);
-	if (result == -ESTALE)
-		*retry = (struct retry){now_ms + RETRY_AWAITED_MS,
-					retry->until_ms > now_ms && retry->tid != tid ? 0 : tid};
-	else if (tid && retry->tid == tid)
+	retrier = &fsd_names.retriers[hash % RETRIES];
+	if (retrier->hash == hash)
+		retrier->until_ms = 0;
+	if (result == -ESTALE) {
+		await_retry(parent, text, tid);
+		*retrier = (struct retry_hint){hash, retry->until_ms};
+	} else if (tid && retry->tid == tid) {
 		retry->until_ms = 0;
+	}
 	pthread_mutex_unlock(&fsd_names.lock);
 	fsd_name_cache_answers(parent, text, result);
 }

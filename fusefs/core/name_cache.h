@@ -58,16 +58,22 @@ bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t par
 				   const char *name);
 
 /* A lookup of an application has arrived. */
-void fsd_name_cache_asked(fuse_ino_t parent, const char *name);
+void fsd_name_cache_asked(fuse_ino_t parent, const char *name, pid_t tid);
+
+/* A request is about to make this name. True: the kernel would report it as missing while other nodes show it. The answer ESTALE
+ * ends that. */
+bool fsd_name_cache_hides(fuse_ino_t parent, const char *name);
+/* That request, unless it is a rename, is about to be answered with `result`. */
+void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *name, int result);
 
 /* An attempt to remove or rename the name has begun (own_change.h). 0: the kernel does not keep the name; -ESTALE: it does, and that
  * answer ends it; -EAGAIN: the same in a moment. */
 int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name);
 /* The attempt is about to end. */
 void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent);
-/* Its request is about to be answered with `result`. */
+/* The removal or rename is about to get `result`. After -ESTALE, the name is not kept until the call has been repeated. */
 void fsd_name_cache_change_ends(fuse_ino_t parent, const char *name, pid_t tid, int result);
-/* A request that changes this name is about to be answered with `result`. */
+/* Another request that changes this name is about to be answered with `result`. */
 void fsd_name_cache_answers(fuse_ino_t parent, const char *name, int result);
 
 /* The daemon may have created a side file, unknown to the kernel. */

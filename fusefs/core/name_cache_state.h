@@ -28,6 +28,7 @@ struct fsd_kept_name {
 	enum name_state state : 2;
 	bool is_barring : 1;
 	bool is_absent : 1;
+	bool may_hide : 1; /* nobody has asked for it since its absence got a timeout */
 	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
 	bool is_awaited : 1; /* by a recall */
 	char text[];
@@ -66,8 +67,15 @@ struct slot {
 
 /* The kernel is about to repeat a change of a name after ESTALE. */
 struct retry {
+	uint64_t hash;	   /* of the name; 0: several */
 	uint64_t until_ms; /* the retry may never arrive */
 	pid_t tid;	   /* 0: unseen, or several */
+};
+
+/* Another trace of a retry. One that needs its place displaces it. */
+struct retry_hint {
+	uint64_t hash;
+	uint64_t until_ms;
 };
 
 extern struct fsd_names {
@@ -86,6 +94,9 @@ extern struct fsd_names {
 	bool is_stopped GUARDED_BY(lock); /* no request is held any more */
 	unsigned absent GUARDED_BY(lock);
 	struct retry retries[RETRIES] GUARDED_BY(lock); /* by the hash of the name */
+	/* By the thread and the name's text: the retry may end in another directory. */
+	struct retry_hint retriers[RETRIES] GUARDED_BY(lock);
+	struct retry_hint creations[RETRIES] GUARDED_BY(lock); /* their absence is not kept */
 	uint32_t misses[MISSES] GUARDED_BY(lock);
 	struct slot slots[WREP_WATCH_SLOTS];
 	_Atomic pid_t workers[WORKERS_MAX];

@@ -21,6 +21,7 @@
 #include "core/inode.h"
 #include "core/killpriv.h"
 #include "core/moved.h"
+#include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "locals.h"
@@ -251,6 +252,10 @@ void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 	if (fsd_status_socket_getattr(req, ino))
 		return;
+	if (!fi && fsd_recheck_refuses(req)) {
+		fuse_reply_err(req, ESTALE);
+		return;
+	}
 	if (ino == FSD_BY_NUMBER_ID) {
 		fuse_reply_attr(req, &(struct stat)FSD_BY_NUMBER_ATTR, 0);
 		return;

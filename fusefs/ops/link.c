@@ -13,6 +13,8 @@ static int start_link(struct fsd_pend *pend, const char *path)
 	int rv;
 
 	fsd_settle_heard(pend->fs, pend->inode);
+	if (fsd_name_cache_hides(pend->parent, pend->name))
+		return -ESTALE;
 	rv = pend->inode->file ? fsd_request_check_name(pend) : -EPERM;
 	if (!rv)
 		rv = fsd_inode_attr(pend->inode, &pend->setattr.before);
@@ -24,7 +26,7 @@ static void reply_link(struct fsd_pend *pend, int result)
 {
 	struct fuse_entry_param entry = {.ino = pend->ino};
 
-	fsd_name_cache_answers(pend->parent, pend->name, result);
+	fsd_name_cache_creation_ends(pend->parent, pend->name, result);
 	if (result) {
 		fuse_reply_err(pend->req, -result);
 		return;

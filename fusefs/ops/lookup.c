@@ -330,6 +330,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	    (waited || look)) { /* else it answers a call that has made the name */
 		fsd_inode_unref(fs, inode);
 		rv = -ESTALE;
+		fsd_name_cache_change_ends(parent, name, fuse_req_ctx(req)->pid, rv);
 	}
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
 	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
@@ -560,6 +561,7 @@ static void serve_application(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 						     .reply = reply_lookup};
 	char path[FSD_PATH_SIZE];
 
+	fsd_name_cache_asked(parent, name, fuse_req_ctx(req)->pid);
 	if (has_to_wait(fs, parent, name))
 		answer_when_ready(req, parent, name);
 	else if (may_be_asked_for(fs, parent, name, path))
@@ -604,7 +606,6 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		fsd_request_begin(req, &meets_change,
 				  &(struct fsd_pend){.parent = parent, .name = name});
 	} else {
-		fsd_name_cache_asked(parent, name);
 		serve_application(fs, req, parent, name);
 	}
 	fsd_leave(fs);

@@ -10,6 +10,7 @@
 #include "core/admission.h"
 #include "core/inode.h"
 #include "core/own_change.h"
+#include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "mount/status_socket.h"
@@ -18,7 +19,7 @@
 /* Answer a request that has made a name. */
 static void reply_entry(struct fsd_pend *pend, int result)
 {
-	fsd_name_cache_answers(pend->parent, pend->name, result);
+	fsd_name_cache_creation_ends(pend->parent, pend->name, result);
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	else
@@ -99,8 +100,11 @@ static int start_mkdir(struct fsd_pend *pend, const char *path)
 {
 	const struct wrep_new_file as =
 		fsd_new_file(pend->fs, pend->req, pend->parent, S_IFDIR | pend->asked.mode);
-	const int rv = wrep_mkdir(pend->fs->wrep, path, &as, &pend->op);
+	int rv;
 
+	if (fsd_name_cache_hides(pend->parent, pend->name))
+		return -ESTALE;
+	rv = wrep_mkdir(pend->fs->wrep, path, &as, &pend->op);
 	if (rv == -EPERM)
 		fsd_log_refusal("to make a directory with the name of a database's side file",
 				pend->name);
@@ -164,6 +168,8 @@ static int start_symlink(struct fsd_pend *pend, const char *path)
 {
 	const struct wrep_new_file as = fsd_new_file(pend->fs, pend->req, pend->parent, 0777);
 
+	if (fsd_name_cache_hides(pend->parent, pend->name))
+		return -ESTALE;
 	return wrep_symlink(pend->fs->wrep, pend->new_name, path, &as, &pend->op);
 }
 
@@ -212,7 +218,7 @@ void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
 
 /* ---- attempts that take a name from its file (core/own_change.h) ---------------------------------- */
 
-#define GRANT_WAIT_MS 1000
+#define WITHDRAWAL_MS 1000
 
 static void end_change(struct fsd_pend *pend)
 {
@@ -228,20 +234,45 @@ static void change_done(struct wrep_op *op, int result)
 	fsd_request_done(op, result);
 }
 
-/* 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
-static int begin_change(struct fsd_pend *pend, bool with_target)
+/* The rename of a directory needs the kernel's retry if another node exchanges its source, or moves its target (state/state.c).
+ * It replaces only an empty directory, so paths to the target can stay. */
+static int withdraw_directory(struct fsd_pend *pend, const char *path)
 {
-	int source, target = 0;
+	const bool is_rechecking = pend->change.has_recheck && fsd_recheck_is_running(pend->parent);
+	const int rv = is_rechecking ? -EAGAIN : fsd_name_cache_withdraws(pend->parent, pend->name);
+
+	if (rv != -ESTALE || pend->change.has_recheck)
+		return rv;
+	pend->change.has_recheck = fsd_recheck_begin(pend->fs, pend->parent, path);
+	return pend->change.has_recheck ? -EAGAIN : rv;
+}
+
+static int withdraw_names(struct fsd_pend *pend)
+{
+	const int source = fsd_name_cache_withdraws(pend->parent, pend->name);
+	int target;
+
+	if (!pend->new_parent)
+		return source;
+	target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name);
+	if (source == -EAGAIN || target == -EAGAIN)
+		return -EAGAIN;
+	return source || target || fsd_name_cache_hides(pend->new_parent, pend->new_name) ? -ESTALE : 0;
+}
+
+/* 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
+static int begin_change(struct fsd_pend *pend, const char *path)
+{
+	const bool moves_directory = pend->new_parent && !(pend->flags & RENAME_EXCHANGE) &&
+				     fsd_is_directory(pend->fs, path);
+	int rv;
 
 	pend->op.done = change_done;
-	fsd_own_change_begin(pend, with_target);
-	source = fsd_name_cache_withdraws(pend->parent, pend->name);
-	if (with_target)
-		target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name);
-	if ((source == -EAGAIN || target == -EAGAIN) &&
-	    rlog_clock_ms() < pend->request.arrived_ms + GRANT_WAIT_MS)
+	fsd_own_change_begin(pend, pend->new_parent && !moves_directory);
+	rv = moves_directory ? withdraw_directory(pend, path) : withdraw_names(pend);
+	if (rv == -EAGAIN && rlog_clock_ms() < pend->request.arrived_ms + WITHDRAWAL_MS)
 		return wrep_wait_change(&pend->op, NULL, 0, 1);
-	return source || target ? -ESTALE : 0;
+	return rv ? -ESTALE : 0;
 }
 
 /* Returns `rv`, the attempt's result so far. */
@@ -270,7 +301,7 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 		return rv;
 	if (wrep_name_is_side_file(w, path)) /* no other node sees it */
 		return wrep_unlink(w, path, &pend->op);
-	rv = begin_change(pend, false);
+	rv = begin_change(pend, path);
 	return change_begun(pend, rv ? rv : wrep_unlink(w, path, &pend->op));
 }
 
@@ -303,8 +334,7 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 		rv = pin_target(pend, to);
 	if (rv)
 		return rv;
-	/* A directory replaces only an empty one. */
-	rv = begin_change(pend, (pend->flags & RENAME_EXCHANGE) || !fsd_is_directory(fs, from));
+	rv = begin_change(pend, from);
 	if (!rv)
 		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
 	if (rv == -EPERM)

@@ -1,6 +1,7 @@
-"""Calls beside an unlink or rename on their own node."""
+"""Calls beside a change of a name on their own node."""
 
 import os
+from contextlib import suppress
 
 import pytest
 from conftest import preloaded
@@ -10,6 +11,7 @@ from test_cached_names import wait_cached
 from test_lock_files import finish, start
 from test_preconditions import at_level_7
 
+FUSE_UNLINK, FUSE_RENAME = 10, 12
 UNSEEN = ["unshare", "--pid", "--fork", "--kill-child"]
 APPEND = "f = os.open('d', os.O_WRONLY | os.O_APPEND); os.write(f, b'+'); os.fsync(f)"
 EXCHANGE = "import ctypes; assert not ctypes.CDLL(None).renameat2(-100, b'n', -100, b'd', 2)"
@@ -53,8 +55,12 @@ def held(request, tmp_path_factory):
         yield cluster, holds / "applier", caches
 
 
-def inodes(top):
-    return {name: (top / name).stat().st_ino for name in FILES if (top / name).exists()}
+def inodes(top, names):
+    found = {}
+    for name in names:
+        with suppress(FileNotFoundError):
+            found[name] = (top / name).stat().st_ino
+    return found
 
 
 def wait_blocked_or_ended(process):
@@ -68,36 +74,115 @@ def wait_blocked_or_ended(process):
     until("the call waits", rests)
 
 
-@pytest.mark.parametrize("case", CASES)
-def test_call_follows_a_change_that_another_node_shows(held, case):
-    change, call, result, differences = CASES[case]
-    cluster, hold, caches = held
-    node = cluster.nodes[0]
-    here, there = node.path(case), cluster.nodes[1].path(case)
+def make_files(cluster, top):
+    """Returns the directory on the first node and on another one."""
+    here, there = (node.path(top) for node in cluster.nodes[:2])
     fresh_nodes(cluster)
     (here / "s").mkdir(parents=True)
-    node.path(f"{case}.other").mkdir()
     for name, text in FILES.items():
         (here / name).write_text(text)
-    before = inodes(there)
-    caller = start(node, CALLER.format(call), case)
+    return here, there
+
+
+def start_caller(cluster, top, call):
+    caller = start(cluster.nodes[0], CALLER.format(call), top)
     caller.stdout.readline()
-    if caches:
-        wait_cached(lambda: inodes(here))
+    return caller
+
+
+def call_during(held, top, change, caller):
+    """The result of a call that begins when another node shows the change, and its own node does not."""
+    cluster, hold, _ = held
+    node, there = cluster.nodes[0], cluster.nodes[1].path(top)
+    node.path(f"{top}.other").mkdir()
+    before = inodes(there, "des")
     hold.touch()
     try:
-        blocker = start(node, f"open('{case}.other/f', 'x')")
+        blocker = start(node, f"open('{top}.other/f', 'x')")
         until("the applier is held", hold.read_text)
-        changer = start(node, f"import os; os.chdir('{case}'); {change}")
-        until("another node shows the change", lambda: inodes(there) != before)
+        changer = start(node, f"import os; os.chdir('{top}'); {change}")
+        until("another node shows the change", lambda: inodes(there, "des") != before)
         print(file=caller.stdin, flush=True)
         caller.stdout.readline()
         wait_blocked_or_ended(caller)
     finally:
         hold.unlink()
-    assert [finish(child) for child in (blocker, changer, caller)] == ["", "", result]
+    assert [finish(blocker), finish(changer)] == ["", ""]
+    return finish(caller)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_call_follows_a_change_that_another_node_shows(held, case):
+    change, call, result, differences = CASES[case]
+    cluster, _, caches = held
+    here, there = make_files(cluster, case)
+    caller = start_caller(cluster, case, call)
+    if caches:
+        wait_cached(lambda: inodes(here, FILES))
+    assert call_during(held, case, change, caller) == result
     found = {str(path.relative_to(there)): path.read_text() for path in there.rglob("*") if path.is_file()}
     assert found == {name: text for name, text in (FILES | differences).items() if text}
+
+
+MAKERS = {"mkdir": "'e'", "symlink": "'d', 'e'", "link": "'d', 'e'", "rename": "'fresh', 'e'"}
+
+
+@pytest.mark.parametrize("misses", [1, 2])
+@pytest.mark.parametrize("maker", MAKERS)
+def test_new_name_is_found_once_another_node_shows_it(held, maker, misses):
+    cluster, _, caches = held
+    top = f"{maker}-{misses}"
+    here, _ = make_files(cluster, top)
+    caller = start_caller(cluster, top, "os.lstat('e')")
+    if caches:
+        wait_cached((here / "missing").exists)
+    with open(here / "fresh", "w"):
+        change = "os.path.exists('e'); " * misses + f"os.{maker}({MAKERS[maker]})"
+        assert call_during(held, top, change, caller) == "ok"
+
+
+def switch_during(held, scratch, opcode, call):
+    """The link "current" passes from one directory to another when the call's first request has left. Returns both."""
+    cluster, hold, caches = held
+    tops = [make_files(cluster, f"{top}-{opcode}")[0] for top in ("blue", "green")]
+    current, requests = scratch / "current", hold.with_name(str(opcode))
+    current.symlink_to(tops[0])
+    if caches:
+        wait_cached(lambda: [inodes(top, FILES) for top in tops])
+    requests.touch()
+    try:
+        caller = start(cluster.nodes[0], f"import os; os.chdir('{scratch}'); {call}")
+        until("the request is held", requests.read_text)
+        current.unlink()
+        current.symlink_to(tops[1])
+    finally:
+        requests.unlink()
+    finish(caller)
+    return tops
+
+
+def test_unlink_succeeds_while_its_path_passes_to_another_directory(held, tmp_path):
+    tops = switch_during(held, tmp_path, FUSE_UNLINK, "os.unlink('current/d')")
+    assert sorted((top / "d").exists() for top in tops) == [False, True]
+
+
+def test_rename_of_a_directory_saves_the_retry_for_races_with_other_nodes(held, tmp_path):
+    tops = switch_during(held, tmp_path, FUSE_RENAME, "os.rename('current/s', 'current/t')")
+    assert [(top / "t").exists() for top in tops] == [True, False]
+
+
+def test_rename_succeeds_after_its_source_has_become_a_directory(held):
+    cluster, _, caches = held
+    here, there = make_files(cluster, "retyped")
+    script = "import os; os.chdir('retyped'); os.open('d', os.O_PATH); print(); input(); os.rename('d', 'e')"
+    renamer = start(cluster.nodes[0], script)
+    renamer.stdout.readline()
+    (there / "d").unlink()
+    (there / "d").mkdir()
+    if caches:
+        wait_cached((here / "missing").exists)
+    finish(renamer)
+    assert (there / "e").is_dir()
 
 
 REPLACER = """
