@@ -50,7 +50,7 @@
  *	WATCH                the round's serial    the last entry that the watcher had
  *	WATCHED              the same              0
  *	ASK_MOVE             a change's number     0
- *	MOVE_ENDED           the same              the last entry that the writer has
+ *	MOVE_ENDED           the same, or less     the last entry that the writer has
  *
  * Pure.
  */

@@ -12,8 +12,8 @@ struct wrep_pending_move {
 	LIST_ENTRY(wrep_pending_move) link;
 	enum { ANNOUNCED, ENDED } state;
 	uint64_t id, node, number;
-	uint64_t
-		index; /* ENDED: its last possible entry; ANNOUNCED: the last move of `id` since, or 0 */
+	/* ENDED: its last possible entry. ANNOUNCED: the last move of `id` since, or 0. */
+	uint64_t index;
 };
 
 static void add(struct wrep_fresh *f, struct wrep_pending_move move) REQUIRES(f->lock)
@@ -54,41 +54,41 @@ void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t i
 	LOCK_SCOPE(w->fresh->lock);
 
 	LIST_FOREACH(m, &w->fresh->moves, link)
-		if (m->state == ANNOUNCED && m->node == node && m->number == number) {
+		if (m->state == ANNOUNCED && m->node == node && m->number <= number) {
 			m->state = ENDED;
 			m->index = index;
 		}
 }
 
-static bool is_connected(uint64_t node, const struct rlog_contact *members, unsigned count)
-{
-	for (unsigned i = 0; i < count; i++)
-		if (members[i].id == node)
-			return members[i].connected;
-	return false;
-}
-
 void wrep_moves_tick(struct wrep *w, uint64_t applied)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	uint64_t newest[RLOG_MEMBERS_MAX] = {0}; /* of each member's announced changes */
 	const unsigned count = rlog_contacts(w->log, members);
 	const bool expires_names = wrep_fresh_expires_names(w);
 	struct wrep_pending_move *m, *next;
 	LOCK_SCOPE(w->fresh->lock);
 
 	for (m = LIST_FIRST(&w->fresh->moves); m; m = next) {
+		unsigned i = 0;
+
 		next = LIST_NEXT(m, link);
-		if (m->state == ANNOUNCED &&
-		    (m->node == w->node_id || is_connected(m->node, members, count))) {
-			wrep_fresh_post(w, m->node,
-					&(struct wrep_fresh_note){.kind = WREP_FRESH_ASK_MOVE,
-								  .subject = m->number});
-		} else if ((m->state == ENDED || m->index) && m->index <= applied &&
-			   !expires_names) {
+		while (i < count && members[i].id != m->node)
+			i++;
+		if (m->state == ANNOUNCED && i < count &&
+		    (m->node == w->node_id || members[i].connected || !m->index)) {
+			if (newest[i] < m->number)
+				newest[i] = m->number;
+		} else if (m->index <= applied && !expires_names) {
 			LIST_REMOVE(m, link);
 			free(m);
 		}
 	}
+	for (unsigned i = 0; i < count; i++)
+		if (newest[i])
+			wrep_fresh_post(w, members[i].id,
+					&(struct wrep_fresh_note){.kind = WREP_FRESH_ASK_MOVE,
+								  .subject = newest[i]});
 }
 
 void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */

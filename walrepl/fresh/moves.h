@@ -8,8 +8,10 @@
  *	──────────→ ANNOUNCED ─────────────────────────────→ ENDED ─────────────────────────────→ forgotten
  *	                        with the last entry it has             entry, and expired its names
  *
- * The move of an unreachable writer may still be committed, so it stays until a move of that ID is applied. One that is
- * delivered without an announcement, as from an earlier release, begins as ENDED.
+ * The writer repeats the announcement until the change ends, for members that restart, join or return meanwhile.
+ *
+ * The move of an unreachable writer may still be committed, so it stays until a move of that ID is applied, or the writer is
+ * removed. One that is delivered without an announcement, as from an earlier release or after an unknown outcome, begins as ENDED.
  *
  * Any thread may call these functions. They take the folder's lock.
  */
@@ -21,7 +23,7 @@
 /* `id` is that of the directory or database, and `number` that of the node's change. Both abort without memory. */
 void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t number);
 void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index);
-/* The node's change has failed, or is an entry up to `index`. */
+/* The node's changes up to `number` have failed, or are entries up to `index`. */
 void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index);
 
 /* Asks about the announced moves, and forgets those that have ended by the entry `applied`. */

@@ -31,10 +31,10 @@ struct change {
 	struct rlog_request *req;
 	uint64_t number, began_ns;
 	TAILQ_ENTRY(change) link, unsent_link;
-	enum { RECALLING, RECALLED, SUBMITTING, SUBMITTED } state;
+	enum { LISTING, RECALLING, RECALLED, SUBMITTING, SUBMITTED } state;
 	bool has_ended;
 	unsigned count;
-	uint64_t subjects[];
+	uint64_t subjects[]; /* written without the lock while LISTING */
 };
 
 struct wrep_watcher {
@@ -440,6 +440,7 @@ void wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 	pthread_mutex_unlock(&k->lock);
 	add_all(&(struct scope){w, add_subject, c, false}, req->buf, &e);
 	pthread_mutex_lock(&k->lock);
+	c->state = RECALLING;
 	TAILQ_INSERT_TAIL(&k->unsent, c, unsent_link);
 	pthread_mutex_unlock(&k->lock);
 	recall(c);
@@ -543,11 +544,37 @@ static bool give_up(struct wrep *w)
 	return wrep_watches_end_all(k->watches);
 }
 
+static void announce_again(const struct change *c, uint64_t subject)
+{
+	const struct wrep_fresh_note note = {.kind = WREP_FRESH_CONFIRM,
+					     .flags = WREP_CONFIRM_COMMITTED,
+					     .subject = subject,
+					     .version = c->number};
+	struct rlog_contact others[RLOG_MEMBERS_MAX];
+
+	for (unsigned m = other_members(c->w, others); m-- > 0;)
+		if (others[m].connected)
+			wrep_fresh_post(c->w, others[m].id, &note);
+}
+
+static void repeat_moves(struct wrep_watcher *k)
+{
+	const struct change *c;
+	LOCK_SCOPE(k->lock);
+
+	TAILQ_FOREACH(c, &k->changes, link)
+		for (unsigned i = 0; c->state != LISTING && i < c->count; i++)
+			if (wrep_recall_is_move(c->subjects[i]))
+				announce_again(c, c->subjects[i]);
+}
+
 void wrep_watcher_tick(struct wrep *w)
 {
 	struct wrep_watcher *k = w->fresh->watcher;
 	struct wrep_reads_status reads;
 
+	if (atomic_load(&w->fresh->may_lease))
+		repeat_moves(k);
 	wrep_moves_tick(w, last_applied(w));
 	wrep_stale_describe(w, &reads);
 	if (reads.staleness)
@@ -566,16 +593,17 @@ void wrep_watcher_greet(struct wrep *w, uint64_t node)
 	wrep_watches_greet(k->watches, node);
 }
 
-/* One recall can stand for earlier changes with the same subject, so those must have ended too. */
+/* Says how far the changes up to `number` have ended without a gap. */
 static void answer_about_move(struct wrep_watcher *k, uint64_t node, uint64_t number)
 {
-	const struct wrep_fresh_note ended = {.kind = WREP_FRESH_MOVE_ENDED,
-					      .subject = number,
-					      .version = atomic_load(&k->w->delivery.last)};
+	struct wrep_fresh_note ended = {.kind = WREP_FRESH_MOVE_ENDED,
+					.subject = number,
+					.version = atomic_load(&k->w->delivery.last)};
 	LOCK_SCOPE(k->lock);
 
-	if (TAILQ_EMPTY(&k->changes) || TAILQ_FIRST(&k->changes)->number > number)
-		wrep_fresh_post(k->w, node, &ended);
+	if (!TAILQ_EMPTY(&k->changes) && TAILQ_FIRST(&k->changes)->number <= number)
+		ended.subject = TAILQ_FIRST(&k->changes)->number - 1;
+	wrep_fresh_post(k->w, node, &ended);
 }
 
 void wrep_watcher_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note,

@@ -57,14 +57,17 @@ def three(request, tmp_path_factory):
 
 
 @contextmanager
-def late_log(cluster):
-    """The last node hears nothing from the leader."""
-    network = cluster.network
-    network.ip("-n", network.names[0], "route", "add", "blackhole", network.hosts[2])
+def muted(network, sender, receiver):
+    network.ip("-n", network.names[sender], "route", "add", "blackhole", network.hosts[receiver])
     try:
         yield
     finally:
-        network.ip("-n", network.names[0], "route", "del", "blackhole", network.hosts[2])
+        network.ip("-n", network.names[sender], "route", "del", "blackhole", network.hosts[receiver])
+
+
+def late_log(cluster):
+    """The last node hears nothing from the leader."""
+    return muted(cluster.network, 0, 2)
 
 
 @contextmanager
@@ -141,18 +144,19 @@ def test_open_on_the_same_node_follows_the_removal_of_a_database(three):
     check(three, "own", "unlink", three.nodes[2], late_applier(three, "blocked"))
 
 
+def needs_leader(cluster, directory):
+    """Does the last node's lookup catch up?"""
+    fresh_nodes(cluster)
+    caller = start(cluster.nodes[2], f"import os; print(); input(); print(); os.stat('{directory}'); os._exit(0)")
+    caller.stdout.readline()
+    with late_log(cluster):
+        begin(caller)
+        wait_blocked_or_ended(caller)
+        return caller.poll() != 0
+
+
 def test_lookup_needs_no_leader_once_the_move_has_ended(three):
-    _, there, here = three.nodes
+    there = three.nodes[1]
     there.path("before").mkdir()
     there.path("before").rename(there.path("after"))
-
-    def is_answered_alone():
-        fresh_nodes(three)
-        caller = start(here, "import os; print(); input(); print(); os.stat('after'); os._exit(0)")
-        caller.stdout.readline()
-        with late_log(three):
-            begin(caller)
-            wait_blocked_or_ended(caller)
-            return caller.poll() == 0
-
-    until("the move is forgotten", is_answered_alone)
+    until("the move is forgotten", lambda: not needs_leader(three, "after"))

@@ -1,0 +1,56 @@
+"""A node dies between the announcement of a move and its commit."""
+
+import pytest
+from freshness import fresh_nodes
+from harness import PROGRAM, Cluster, Network, Workspace, run, until
+from test_announced_moves import muted, needs_leader, write
+from test_lock_files import finish, start
+from test_preconditions import at_level_7
+
+
+@pytest.fixture
+def patient():
+    """Nodes that a test may kill. No wait of theirs gives up soon."""
+    options = ["--fuse-uring=off", "--election-timeout=10000", "--commit-timeout=60", "--name-cache=off"]
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start())
+        cluster.network = network
+        cluster.have_lead(cluster.nodes[0])
+        write(cluster.nodes[0].path("x/f"), "old")
+        fresh_nodes(cluster)
+        yield cluster
+
+
+def announce_to_paused(writer, reader):
+    """Returns the program whose rename of x waits for `reader`."""
+    waits = writer.status()["reads"]["waits"]
+    reader.pause()
+    changer = start(writer, "import os; os.rename('x', 'y')")
+    until("the move is announced", lambda: writer.status()["reads"]["waits"] > waits)
+    return changer
+
+
+def test_move_of_a_removed_writer_is_forgotten(patient):
+    leader, writer, here = patient.nodes
+    changer = announce_to_paused(writer, here)
+    writer.pause()
+    here.resume()
+    here.path("x/f").stat()  # by the end of this round trip, it has read the announcement
+    writer.kill9()
+    changer.wait()
+    # A leader removes nobody during its first election timeout.
+    until("the writer is removed", lambda: run([PROGRAM, "member", "remove", leader.mnt, writer.address]).code == 0)
+    until("the move is forgotten", lambda: not needs_leader(patient, "x"))
+
+
+def test_node_that_restarts_after_its_confirmation_learns_of_the_move(patient):
+    _, writer, here = patient.nodes
+    changer = announce_to_paused(writer, here)
+    with muted(patient.network, 1, 0):
+        here.resume()
+        here.path("x/f").stat()
+        here.kill9()
+        here.start()
+        until("the node knows of the move", lambda: needs_leader(patient, "x"))
+    finish(changer)
