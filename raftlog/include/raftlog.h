@@ -85,6 +85,8 @@ struct rlog_view {
 	uint64_t term;
 	uint64_t leader_id; /* 0: none known */
 	uint64_t previous_term; /* leader only: of the entry before its first one; 0: not known */
+	/* The last leader of an earlier view has answered this node's request for a vote, within an election timeout. */
+	bool former_leader_answers;
 };
 
 /* A few bytes from the owner of one member to that of another: rlog_tell(), rlog_post(). */

@@ -54,6 +54,13 @@ static bool was_handed_over(const struct rlog_server *s)
 	return s->now < s->transfer.until_ms && s->transfer.result == 0;
 }
 
+static bool has_just_voted(const struct rlog_server *s, uint64_t id)
+{
+	const struct peer *p = rlog_server_find(s, id);
+
+	return p != NULL && p->voted_ms != 0 && s->now - p->voted_ms < s->raft.election_timeout;
+}
+
 static void tell_view(struct rlog_server *s)
 {
 	struct rlog_view view = {.term = s->raft.current_term, .ready = rlog_server_ready(s)};
@@ -84,6 +91,9 @@ static void tell_view(struct rlog_server *s)
 				     (unsigned long long)view.term);
 	if (s->lead.barrier_index > 1)
 		view.previous_term = rlog_server_term_of(s, s->lead.barrier_index - 1);
+	view.former_leader_answers = has_just_voted(s, s->delivery.last_leader);
+	if (view.leader_id != 0)
+		s->delivery.last_leader = view.leader_id;
 	s->delivery.view = view;
 	s->cb.view(s->ctx, &view);
 }

@@ -16,6 +16,7 @@ struct peer {
 	uint64_t id;
 	char address[RLOG_ADDRESS_MAX];
 	uint64_t heard_ms;     /* its last message of any kind; 0: never */
+	uint64_t voted_ms;     /* its last answer to a request for a vote or pre-vote; 0: never */
 	uint64_t keepalive_ms; /* when this node last told it that a message is still arriving */
 
 	/* The peer's last report about itself. Zero or empty: it has reported nothing. */
@@ -244,6 +245,7 @@ struct rlog_server {
 		uint64_t catch_up_term,
 			catch_up_index; /* what the leader of that term had committed */
 		struct rlog_view view;	/* as last told */
+		uint64_t last_leader;	/* of the last view that had one */
 		unsigned view_needs;	/* the level that the log needed then */
 	} delivery;
 };

@@ -327,6 +327,8 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	if (!rlog_server_format_receive(s, p, m))
 		goto out;
 	p->heard_ms = s->now;
+	if (m->type == RLOG_MSG_VOTE_RESULT)
+		p->voted_ms = s->now;
 	if (m->type >= RLOG_MSG_NOTE) {
 		receive_beside_raft(s, p, m);
 		goto out;

@@ -77,6 +77,25 @@ static void follower_of_a_leader_that_has_gone_asks_for_votes_at_once(void **sta
 	assert_int_equal(r->server->raft.current_term, TERM + 1);
 }
 
+static void new_leader_knows_that_the_former_one_has_voted(void **state)
+{
+	struct rig *r = *state;
+
+	lead(r);
+	assert_true(r->server->delivery.view.former_leader_answers);
+}
+
+static void vote_of_another_node_is_no_sign_of_the_former_leader(void **state)
+{
+	struct rig *r = *state;
+
+	rlog_server_gone(r->server, OTHER);
+	pass(r, AT_ONCE_MS);
+	answer_pre_vote(r, true);
+	assert_int_equal(r->server->delivery.view.term, TERM + 1);
+	assert_false(r->server->delivery.view.former_leader_answers);
+}
+
 /* Two nodes whose terms are apart, where the one behind has the longer log: only it can win. */
 static void candidate_of_a_former_term_learns_the_newest_from_who_refuses(void **state)
 {
@@ -232,6 +251,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(candidate_of_a_former_term_learns_the_newest_from_who_refuses),
 		TEST(follower_of_a_leader_that_has_gone_asks_for_votes_at_once),
+		TEST(new_leader_knows_that_the_former_one_has_voted),
+		TEST(vote_of_another_node_is_no_sign_of_the_former_leader),
 		TEST(refused_follower_asks_again_and_no_term_passes),
 		TEST(follower_that_is_asked_by_a_shorter_log_asks_in_its_place),
 		TEST(vote_itself_is_not_hurried),

@@ -318,7 +318,7 @@ static void note_levels(struct wrep_delegations *d, const struct rlog_status *st
 				p->renews = status->members[i].format_reads >= WREP_FORMAT_RENEWALS;
 }
 
-/* `term` 0: this node does not lead. The former leader has been silent since before the election. */
+/* `term` 0: this node does not lead. The former leader has been silent since before the election, unless it has voted. */
 static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQUIRES(d->lock)
 {
 	if (term == d->sessions.term)
@@ -337,7 +337,8 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 	d->is_invited = true;
 	d->has_lost_holders = true;
 	d->ticked_ms = d->claims.now_ms;
-	if (d->former_leader && d->former_leader != w->node_id && d->session.heard_ms)
+	if (d->former_leader && d->former_leader != w->node_id && d->session.heard_ms &&
+	    !d->view.former_leader_answers)
 		wrep_sessions_heard(&d->sessions, d->former_leader, d->session.heard_ms);
 	watch_members(w, d, 0);
 }
