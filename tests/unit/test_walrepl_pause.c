@@ -4,6 +4,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
+#include "base/work.h"
+#include "base/wrep.h"
 #include "db/db.h"
 
 #define SOON_MS 20u
@@ -190,6 +192,31 @@ static void databases_that_stood_still_can_be_made_to_again_at_once(void **state
 	close_database(f);
 }
 
+static void poll_for_ever(struct wrep *replica, struct wrep_work *work)
+{
+	wrep_work_put_off(work, LONG_MS);
+}
+
+/* A handover polls while it keeps a recalled delegation for a writer, which the pause keeps out. */
+static void quiesce_waits_only_for_work_that_holds_changes_back(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "poll",
+						 .run = poll_for_ever,
+						 .is_no_progress = true};
+	struct wrep_work *in_lane = wrep_work_make(sizeof *in_lane, &ops);
+	struct wrep_quiesced still;
+
+	lead();
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	assert_int_equal(wrep_quiesce(w, LONG_MS, LONG_MS, &still), 0);
+	wrep_work_is_about(in_lane, WREP_LANE_NAMES);
+	wrep_queue_push(w->queue, in_lane);
+	assert_int_equal(wrep_quiesce_end(w, still.ticket), 0);
+	while (!wrep_writers_may_begin(w))
+		usleep(500);
+	assert_int_equal(wrep_quiesce(w, SOON_MS, LONG_MS, &still), -EBUSY);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -205,6 +232,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(
 			databases_that_stood_still_can_be_made_to_again_at_once, setup, teardown),
+		cmocka_unit_test_setup_teardown(quiesce_waits_only_for_work_that_holds_changes_back,
+						setup, teardown),
 	};
 
 	return replica_run("pause", tests, sizeof tests / sizeof *tests);

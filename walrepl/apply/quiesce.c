@@ -3,7 +3,7 @@
  *
  * Two change a database's files. The applications of this node do, where it leads: they pause, each at the end of his
  * transaction (pause.c). The applier does: it rests in a work of its own, which begins when everything before it is done
- * and nothing put off. So the files show what the log says up to an entry, and nothing behind that. Should the lead go
+ * and no change put off. So the files show what the log says up to an entry, and nothing behind that. Should the lead go
  * meanwhile, or come, nothing changes: fences are opened, and what others commit is applied, by the same thread.
  *
  * Opens wait as long as it lasts, and writers find the databases locked. So it ends by itself, if nobody ends it.

@@ -571,12 +571,14 @@ uint64_t wrep_queue_done_count(struct wrep_queue *q)
 
 bool wrep_queue_has_put_off(struct wrep_queue *q)
 {
-	bool has;
+	const struct wrep_work *work;
 
 	pthread_mutex_lock(&q->lock);
-	has = !TAILQ_EMPTY(&q->put_off);
+	TAILQ_FOREACH(work, &q->put_off, state_link)
+		if (work->scope != WREP_WORK_LANES || work->place_count || !work->ops->is_no_progress)
+			break;
 	pthread_mutex_unlock(&q->lock);
-	return has;
+	return work != NULL;
 }
 
 bool wrep_queue_is_stuck(struct wrep_queue *q)

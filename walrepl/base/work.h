@@ -162,8 +162,9 @@ bool wrep_queue_is_closed(struct wrep_queue *q);
 bool wrep_queue_holds(struct wrep_queue *q,
 		      const char *name);	      /* one of that kind that does not run? */
 uint64_t wrep_queue_done_count(struct wrep_queue *q); /* so far */
-bool wrep_queue_has_put_off(struct wrep_queue *q);    /* any work but the one that runs? */
-/* The same, but false while a work that yields is under way: whoever waits may be waiting for that one. */
+/* Is a work put off that does more than poll? One that polls is in no lane, and `is_no_progress`. */
+bool wrep_queue_has_put_off(struct wrep_queue *q);
+/* Is any work put off? False while a work that yields is under way: whoever waits may be waiting for that one. */
 bool wrep_queue_is_stuck(struct wrep_queue *q);
 /* The first entry that is not carried out and needs the log; 0: there is none. */
 uint64_t wrep_queue_oldest_entry(struct wrep_queue *q);
