@@ -75,8 +75,7 @@ void wrep_moves_tick(struct wrep *w, uint64_t applied)
 		next = LIST_NEXT(m, link);
 		while (i < count && members[i].id != m->node)
 			i++;
-		if (m->state == ANNOUNCED && i < count &&
-		    (m->node == w->node_id || members[i].connected || !m->index)) {
+		if (m->state == ANNOUNCED && i < count && (!members[i].is_gone || !m->index)) {
 			if (newest[i] < m->number)
 				newest[i] = m->number;
 		} else if (m->index <= applied && !expires_names) {

@@ -10,8 +10,9 @@
  *
  * The writer repeats the announcement until the change ends, for members that restart, join or return meanwhile.
  *
- * The move of an unreachable writer may still be committed, so it stays until a move of that ID is applied, or the writer is
- * removed. One that is delivered without an announcement, as from an earlier release or after an unknown outcome, begins as ENDED.
+ * The move of an unreachable writer may still be committed, so it stays until the writer is removed, or its process has ended
+ * and a move of that ID is applied.
+ * One that is delivered without an announcement, as from an earlier release or after an unknown outcome, begins as ENDED.
  *
  * Any thread may call these functions. They take the folder's lock.
  */

@@ -1,10 +1,11 @@
 """A node dies between the announcement of a move and its commit."""
 
 import pytest
-from freshness import fresh_nodes
+from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Network, Workspace, run, until
-from test_announced_moves import muted, needs_leader, write
+from test_announced_moves import begin, late_log, muted, needs_leader, write
 from test_lock_files import finish, start
+from test_own_name_change import wait_blocked_or_ended
 from test_preconditions import at_level_7
 
 
@@ -54,3 +55,28 @@ def test_node_that_restarts_after_its_confirmation_learns_of_the_move(patient):
         here.start()
         until("the node knows of the move", lambda: needs_leader(patient, "x"))
     finish(changer)
+
+
+@pytest.mark.soak
+def test_move_of_a_silent_writer_outlasts_other_moves(patient):
+    leader, writer, here = patient.nodes
+    mode = leader.path("x").stat().st_mode
+    changer = announce_to_paused(writer, here)
+    writer.pause()
+    here.resume()
+    here.path("x/f").stat()
+    with muted(patient.network, 1, 2):
+        leader.path("x").rename(leader.path("z"))
+        leader.path("z").rename(leader.path("x"))
+        until("the link is down", lambda: not all(member["connected"] for member in here.status()["members"]), 45)
+        until("the node is fresh", lambda: reads(here)["fresh"])
+        caller = start(here, "import os; os.stat('x/f'); print(); input(); print(); os.chmod('x', 0o711)")
+        caller.stdout.readline()
+        with late_log(patient):
+            writer.resume()
+            until("the leader shows the move", leader.path("y").exists)
+            begin(caller)
+            wait_blocked_or_ended(caller)
+        caller.wait()
+    finish(changer)
+    assert leader.path("y").stat().st_mode == mode
