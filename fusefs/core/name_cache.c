@@ -22,6 +22,10 @@
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
  *
+ * Pauses. A refused lookup makes the kernel detach the mounts below a directory, and getcwd fails in there (d_invalidate()). So the
+ * rename of a kept directory *pauses* its parent. Paths wait as at a bar, and the expiry gets the lock only when the kernel has moved
+ * the entry. A pause may end at any time without making the node stale, because the refusal remains.
+ *
  * Listings. The kernel notices its own changes. But it fills its cache from any handle, at any time. So a listing is kept only
  * if it fits into one answer, and while no handle of an earlier *generation* is open.
  */
@@ -39,6 +43,7 @@
 #define ABSENT_MAX 65536U     /* missing names; the kernel does not tell when it drops one */
 #define LOOKUPS_BEFORE_KEPT 2 /* a call that removes or renames a name repeats its lookup once */
 #define RETRY_AWAITED_MS 60000
+#define PAUSE_TAIL_MS 5
 #define SUSPEND_MS 1000
 #define SUSPEND_LOOK_US 200
 
@@ -252,6 +257,12 @@ static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
 	return before && before != inode ? before->id : 0;
 }
 
+static void pause_for(struct dir *dir, const struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
+{
+	fsd_names.bars += (name != NULL) - (dir->paused_for != NULL);
+	dir->paused_for = name;
+}
+
 void fsd_names_free(struct fsd_kept_name *name)
 {
 	struct dir *dir = name->dir;
@@ -260,6 +271,8 @@ void fsd_names_free(struct fsd_kept_name *name)
 	point_to(name, NULL);
 	wrep_map_remove(&fsd_names.names, &name->hash, sizeof name->hash, name);
 	dir->names--;
+	if (dir->paused_for == name)
+		pause_for(dir, NULL);
 	dir->bars -= name->is_barring;
 	fsd_names.bars -= name->is_barring;
 	dir->has_given_up &= is_barred(dir);
@@ -686,6 +699,39 @@ int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text)
 	return is_being_granted(name) ? -EAGAIN : -ESTALE;
 }
 
+void fsd_name_cache_pause(fuse_ino_t parent, const char *text, uint64_t until_ms)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+
+	if (!name || name->state != DUE)
+		return;
+	pause_for(name->dir, name);
+	name->dir->answered_ms = UINT64_MAX;
+	name->dir->paused_until_ms = until_ms;
+	fsd_names.drop_attributes(parent);
+}
+
+void fsd_name_cache_unpause(fuse_ino_t parent)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	struct dir *dir = find_dir(parent);
+
+	if (dir)
+		pause_for(dir, NULL);
+}
+
+/* A request that arrives after the rename's answer may hold the lock that the expiry needs. */
+bool fsd_name_cache_is_paused(fuse_ino_t directory, uint64_t arrived_ms)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	LOCK_SCOPE(fsd_names.lock);
+	const struct dir *dir = find_dir(directory);
+
+	return dir && dir->paused_for && now_ms < dir->paused_until_ms &&
+	       (arrived_ms < dir->answered_ms || now_ms < dir->answered_ms + PAUSE_TAIL_MS);
+}
+
 /* A lookup that has found the previous name may be answered later still. */
 void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent)
 {
@@ -700,8 +746,12 @@ void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
 	struct retry_hint *retrier;
 	struct retry *retry;
+	struct dir *dir;
 
 	pthread_mutex_lock(&fsd_names.lock);
+	dir = find_dir(parent);
+	if (dir && dir->answered_ms == UINT64_MAX)
+		dir->answered_ms = rlog_clock_ms();
 	retry = retry_of(parent, text);
 	retrier = &fsd_names.retriers[hash % RETRIES];
 	if (retrier->hash == hash)
@@ -848,7 +898,12 @@ bool fsd_name_cache_is_barred(fuse_ino_t directory)
 		return false;
 	LOCK_SCOPE(fsd_names.lock);
 	dir = find_dir(directory);
-	return dir && is_barred(dir);
+	return dir && (is_barred(dir) || dir->paused_for);
+}
+
+unsigned fsd_name_cache_hold_ms(const struct fsd *fs)
+{
+	return fs->names_timeout_ms / 8;
 }
 
 bool fsd_name_cache_holds(struct fsd_pend *pend)
@@ -880,7 +935,7 @@ bool fsd_name_cache_holds(struct fsd_pend *pend)
 
 struct fsd_pend *fsd_names_take_released(void)
 {
-	const unsigned limit_ms = fsd_names.fs->names_timeout_ms / 8; /* half an election timeout */
+	const unsigned limit_ms = fsd_name_cache_hold_ms(fsd_names.fs);
 	struct fsd_pend *pend;
 	struct dir *dir;
 

@@ -69,6 +69,11 @@ void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *name, int resul
 /* An attempt to remove or rename the name has begun (own_change.h). 0: the kernel does not keep the name; -ESTALE: it does, and that
  * answer ends it; -EAGAIN: the same in a moment. */
 int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name);
+/* If the name was kept, paths through `parent` are to wait until the kernel has finished its rename, or until `until_ms`. */
+void fsd_name_cache_pause(fuse_ino_t parent, const char *name, uint64_t until_ms);
+void fsd_name_cache_unpause(fuse_ino_t parent);
+/* Does that still hold for a GETATTR? Both times are those of rlog_clock_ms(). */
+bool fsd_name_cache_is_paused(fuse_ino_t directory, uint64_t arrived_ms);
 /* The attempt is about to end. */
 void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent);
 /* The removal or rename is about to get `result`. After -ESTALE, the name is not kept until the call has been repeated. */
@@ -99,6 +104,8 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 
 /* The kernel asks for a directory's attributes before it uses a name in it, unless it keeps them. True: that request may have to wait. */
 bool fsd_name_cache_is_barred(fuse_ino_t directory);
+/* The limit of that wait: half an election timeout. */
+unsigned fsd_name_cache_hold_ms(const struct fsd *fs);
 /* True: the GETATTR `pend` of a directory waits, and is resumed through fs->caught_up. Takes `pend` in any case. */
 bool fsd_name_cache_holds(struct fsd_pend *pend);
 /* May the kernel keep the attributes that a request has read after this look? */

@@ -52,6 +52,10 @@ struct dir {
 	uint64_t held_since_ms;
 	bool has_given_up; /* on the present bars */
 
+	const struct fsd_kept_name *paused_for; /* or NULL; it counts among fsd_names.bars */
+	uint64_t paused_until_ms;
+	uint64_t answered_ms; /* the rename of that name; UINT64_MAX: not yet */
+
 	enum { LISTING_UNKNOWN, LISTING_SUITS, LISTING_KEPT } listing;
 	uint32_t generation;
 	unsigned handles, old_handles;

@@ -8,8 +8,10 @@
  * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
  */
 #include "ops/ops.h"
+#include "reads.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -214,12 +216,36 @@ static int start_beside_writer(struct fsd_pend *pend)
 	return WREP_PENDING;
 }
 
+static const struct fsd_request_kind passes = {.enters = FSD_ENTERS_ITSELF,
+					       .start = fsd_fresh_start,
+					       .reply = reply_passage};
+
+/* The rename waits for the daemon's own threads, and may wait for a transaction that holds up the applier. */
+static bool is_paused(struct fsd *fs, fuse_req_t req, fuse_ino_t directory, uint64_t arrived_ms)
+{
+	return fsd_name_cache_is_paused(directory, arrived_ms) &&
+	       rlog_clock_ms() < arrived_ms + fsd_name_cache_hold_ms(fs) &&
+	       tgkill(getpid(), fuse_req_ctx(req)->pid, 0) != 0 && !wrep_is_held_up(fs->wrep);
+}
+
+static int start_paused(struct fsd_pend *pend)
+{
+	const bool waits = is_paused(pend->fs, pend->req, pend->ino, pend->request.arrived_ms);
+
+	return waits ? wrep_wait_change(&pend->op, NULL, 0, 1) : 0;
+}
+
+static void reply_paused(struct fsd_pend *pend, int result)
+{
+	fsd_request_begin(pend->req, &passes, &(struct fsd_pend){.ino = pend->ino});
+}
+
 /* False: the request need not wait for anything, and is still to be answered. Only once inside. */
 static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 {
-	static const struct fsd_request_kind passes = {.enters = FSD_ENTERS_ITSELF,
-						       .start = fsd_fresh_start,
-						       .reply = reply_passage};
+	static const struct fsd_request_kind pauses = {.enters = FSD_ENTERS_TO_READ,
+						       .start = start_paused,
+						       .reply = reply_paused};
 	static const struct fsd_request_kind doubts = {.enters = FSD_ENTERS_ITSELF,
 						       .start = fsd_fresh_start,
 						       .reply = reply_doubted};
@@ -238,6 +264,8 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 		fsd_fresh_open(req, &doubts,
 			       &(struct fsd_pend){.ino = ino,
 						  .flags = fsd_name_cache_doubt_may_end(inode)});
+	else if (waits && is_paused(fs, req, ino, rlog_clock_ms()))
+		fsd_request_begin(req, &pauses, &(struct fsd_pend){.ino = ino});
 	else if (waits)
 		fsd_request_begin(req, &passes, &(struct fsd_pend){.ino = ino});
 	if (inode)

@@ -241,6 +241,8 @@ static int withdraw_directory(struct fsd_pend *pend, const char *path)
 	const bool is_rechecking = pend->change.has_recheck && fsd_recheck_is_running(pend->parent);
 	const int rv = is_rechecking ? -EAGAIN : fsd_name_cache_withdraws(pend->parent, pend->name);
 
+	fsd_name_cache_pause(pend->parent, pend->name,
+			     pend->request.arrived_ms + fsd_name_cache_hold_ms(pend->fs));
 	if (rv != -ESTALE || pend->change.has_recheck)
 		return rv;
 	pend->change.has_recheck = fsd_recheck_begin(pend->fs, pend->parent, path);
@@ -335,8 +337,11 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	if (rv)
 		return rv;
 	rv = begin_change(pend, from);
-	if (!rv)
-		rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
+	if (rv)
+		return change_begun(pend, rv);
+	rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);
+	if (rv == WREP_AGAIN) /* it may wait for a program that needs a path */
+		fsd_name_cache_unpause(pend->parent);
 	if (rv == -EPERM)
 		fsd_log_refusal("to rename to or from a file that is not a database", pend->new_name);
 	return change_begun(pend, rv);

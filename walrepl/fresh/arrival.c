@@ -244,6 +244,11 @@ bool wrep_catches_up(struct wrep *w)
 	return wrep_fresh_is_wanted(w->fresh) && wrep_is_ready(w) && !wrep_stopping(w);
 }
 
+bool wrep_is_held_up(struct wrep *w)
+{
+	return wrep_queue_has_put_off(w->queue);
+}
+
 bool wrep_arrivals_hold_up_requests(const struct wrep *w)
 {
 	return w->fresh->request_arrivals > 0;

@@ -21,6 +21,9 @@ int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op);
 /* The same for a file that a request has reached without a lookup. */
 int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op);
 
+/* Has the applier put off a change, for example because of an application's lock? */
+bool wrep_is_held_up(struct wrep *w);
+
 /* Why this node is stale. Only a stale node answers with old data. */
 enum wrep_staleness {
 	WREP_NOT_STALE,
