@@ -6,17 +6,21 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "base/wrep.h"
+#include "db/shm.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 
 #define CLEARED_MAX 16
 
-struct previous {
-	struct previous *next;
+struct wrep_previous_db {
+	struct wrep_previous_db *next;
 	uint64_t serial;	      /* descends along the list */
 	const struct wrep_file *file; /* only compared; its handles keep it alive */
 	uint64_t number;	      /* of the file, as wrep_host's number_of */
 	unsigned handle_count;
+	/* Guarded by the database's lock: its revoked -shm, a reference, or NULL; the next in db->extra->revoked. */
+	struct wrep_file *shm;
+	struct wrep_previous_db *next_revoked;
 	bool is_empty;
 	pid_t cleared[CLEARED_MAX]; /* a ring of the processes that were found without the lock */
 	unsigned cleared_count;
@@ -25,7 +29,7 @@ struct previous {
 
 struct wrep_previous {
 	pthread_mutex_t lock;
-	struct previous *first GUARDED_BY(lock);
+	struct wrep_previous_db *first GUARDED_BY(lock);
 	uint64_t last_serial GUARDED_BY(lock);
 };
 
@@ -38,12 +42,13 @@ int wrep_previous_new(struct wrep *w)
 	return 0;
 }
 
-void wrep_previous_free(struct wrep *w) UNCHECKED
+void wrep_previous_free(struct wrep *w, void (*unref)(struct wrep_file *shm)) UNCHECKED
 {
 	if (!w->previous)
 		return;
-	for (struct previous *p = w->previous->first, *next; p; p = next) {
+	for (struct wrep_previous_db *p = w->previous->first, *next; p; p = next) {
 		next = p->next;
+		unref(p->shm);
 		free(p);
 	}
 	pthread_mutex_destroy(&w->previous->lock);
@@ -51,24 +56,25 @@ void wrep_previous_free(struct wrep *w) UNCHECKED
 }
 
 /* The link that leads to the record of `f`, or the end of the list. */
-static struct previous **find(struct wrep_previous *all, const struct wrep_file *f)
+static struct wrep_previous_db **find(struct wrep_previous *all, const struct wrep_file *f)
 	REQUIRES(all->lock)
 {
-	struct previous **at = &all->first;
+	struct wrep_previous_db **at = &all->first;
 
 	while (*at && (*at)->file != f)
 		at = &(*at)->next;
 	return at;
 }
 
-void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
+/* Returns the record if it is new. */
+static struct wrep_previous_db *add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock)
 {
 	struct wrep_previous *all = db->w->previous;
-	struct previous *p;
+	struct wrep_previous_db *p;
 	struct stat st;
 
 	if (!f || !db->opens || wrep_db_is_plain(db))
-		return;
+		return NULL;
 	const uint64_t number = db->w->config.host.number_of(db->w->config.host_ctx, f);
 	const char *name = f->name;
 	const size_t name_bytes = strlen(name) + 1;
@@ -78,45 +84,91 @@ void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 	p = *find(all, f);
 	if (p) { /* a removed file can get further handles */
 		p->handle_count = db->opens;
-		return;
+		return NULL;
 	}
 	p = malloc(sizeof *p + name_bytes);
 	if (!p)
 		abort(); /* as wrep_work_make() */
-	*p = (struct previous){.next = all->first,
-			       .serial = ++all->last_serial,
-			       .file = f,
-			       .number = number,
-			       .handle_count = db->opens,
-			       .is_empty = is_empty};
+	*p = (struct wrep_previous_db){.next = all->first,
+				       .serial = ++all->last_serial,
+				       .file = f,
+				       .number = number,
+				       .handle_count = db->opens,
+				       .is_empty = is_empty};
 	memcpy(p->name, name, name_bytes);
 	all->first = p;
+	return p;
+}
+
+void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
+{
+	add(db, f);
+}
+
+bool wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
+{
+	struct wrep_previous_db *p;
+
+	wrep_shm_spoil(shm);
+	p = add(db, f);
+	if (!p || !shm)
+		return false;
+	p->shm = shm;
+	p->next_revoked = db->extra->revoked;
+	wrep_db_extra(db)->revoked = p;
+	return true;
+}
+
+void wrep_previous_outdate(struct wrep_db *db)
+{
+	struct wrep_wal_index_head head;
+
+	for (const struct wrep_previous_db *p = db->extra->revoked; p; p = p->next_revoked) {
+		if (p->shm->fd < 0)
+			continue;
+		wrep_shm_read_head(p->shm, &head);
+		if (wrep_wal_index_is_valid(&head))
+			wrep_shm_spoil(p->shm);
+	}
+}
+
+static struct wrep_file *take_shm(struct wrep_db *db, struct wrep_previous_db *p) REQUIRES(db->lock)
+{
+	struct wrep_previous_db **at = &wrep_db_extra(db)->revoked;
+
+	while (*at != p)
+		at = &(*at)->next_revoked;
+	*at = p->next_revoked;
+	return p->shm;
 }
 
 bool wrep_previous_is_open(struct wrep *w, const char *name)
 {
 	LOCK_SCOPE(w->previous->lock);
 
-	for (const struct previous *p = w->previous->first; p; p = p->next)
+	for (const struct wrep_previous_db *p = w->previous->first; p; p = p->next)
 		if (strcmp(p->name, name) == 0)
 			return true;
 	return false;
 }
 
-void wrep_previous_release(const struct wrep_file *f)
+struct wrep_file *wrep_previous_release(const struct wrep_file *f)
 {
 	struct wrep_previous *all = f->db->w->previous;
-	struct previous **at, *p;
+	struct wrep_previous_db **at, *p;
+	struct wrep_file *shm;
 
 	if (!f->revoked && f->db->life == WREP_LIVE)
-		return;
+		return NULL;
 	LOCK_SCOPE(all->lock);
 	at = find(all, f);
 	p = *at;
 	if (!p || --p->handle_count)
-		return;
+		return NULL;
 	*at = p->next;
+	shm = p->shm ? take_shm(f->db, p) : NULL;
 	free(p);
+	return shm;
 }
 
 /* ---- looking for writers ------------------------------------------------------------------------- */
@@ -132,7 +184,7 @@ struct search {
 	bool asks_again; /* it ignores `cleared` */
 };
 
-static bool is_cleared(const struct previous *p, pid_t process)
+static bool is_cleared(const struct wrep_previous_db *p, pid_t process)
 {
 	for (size_t i = 0; process && i < CLEARED_MAX; i++)
 		if (p->cleared[i] == process)
@@ -147,7 +199,7 @@ static bool advance(struct wrep *w, struct search *s)
 	const struct wrep_config *config = &w->config;
 
 	LOCK_SCOPE(all->lock);
-	for (const struct previous *p = all->first; p; p = p->next) {
+	for (const struct wrep_previous_db *p = all->first; p; p = p->next) {
 		if (p->serial >= s->serial || p->file == s->current ||
 		    strcmp(p->name, s->name) != 0)
 			continue;
@@ -166,7 +218,7 @@ static bool advance(struct wrep *w, struct search *s)
 static void clear(struct wrep_previous *all, const struct search *s)
 {
 	LOCK_SCOPE(all->lock);
-	for (struct previous *p = all->first; p; p = p->next)
+	for (struct wrep_previous_db *p = all->first; p; p = p->next)
 		if (p->serial == s->serial)
 			p->cleared[p->cleared_count++ % CLEARED_MAX] = s->process;
 }

@@ -14,7 +14,6 @@
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/previous.h"
-#include "db/shm.h"
 #include "db/sides.h"
 #include "db/users.h"
 #include "local/orphan.h"
@@ -80,9 +79,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 				old->files[k]->revoked = true;
 			wrep_db_forget_file(db, k);
 		}
-		/* Else what readers have cached might be all that they need. */
-		wrep_shm_spoil(old->files[WREP_SHM]);
-		wrep_previous_add(db, old->files[WREP_DB]);
+		if (wrep_previous_revoke(db, old->files[WREP_DB], old->files[WREP_SHM])) wrep_file_ref(old->files[WREP_SHM]);
 		wrep_users_lose(db);
 	}
 	wrep_txn_unlock(db);

@@ -18,7 +18,6 @@
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/previous.h"
-#include "db/shm.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "record/entry.h"
@@ -144,10 +143,10 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 	if (old[1])
 		old[1]->revoked = true;
 	wrep_db_forget_file(db, WREP_WAL);
-	wrep_shm_spoil(db->files[WREP_SHM]);
+	if (wrep_previous_revoke(db, old[0], db->files[WREP_SHM]))
+		wrep_file_ref(db->files[WREP_SHM]);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
-	wrep_previous_add(db, old[0]);
 	wrep_users_lose(db);
 	wrep_txn_unlock(db);
 	for (int i = 0; i < 2; i++) {
