@@ -278,6 +278,19 @@ int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms, struct
 	return rc == -EBUSY && wrep_descriptor_shortages(w) != shortages ? -EMFILE : rc;
 }
 
+bool wrep_quiesce_is_waiting(struct wrep *w)
+{
+	struct wrep_quiesce *q = w->applier->quiesce;
+	bool is;
+
+	if (wrep_writers_may_begin(w))
+		return false;
+	pthread_mutex_lock(&q->lock);
+	is = q->state == QUIESCE_COMES;
+	pthread_mutex_unlock(&q->lock);
+	return is;
+}
+
 int wrep_quiesce_end(struct wrep *w, uint64_t ticket)
 {
 	struct wrep_quiesce *q = w->applier->quiesce;

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "apply/opening.h"
+#include "apply/quiesce.h"
 #include "base/attr.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -176,17 +177,16 @@ static bool is_entitled(struct wrep *w)
 }
 
 /* As mkdir, the entry passes a pause that still waits for a transaction: that may be the caller's, or need the directory which
- * the kernel has locked for this call. A copier's open begins a transaction, and has to wait. */
+ * the kernel has locked for this call. A copier passes only such a pause of a backup, and then waits in its first write. */
 static int create_by_log(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			 struct wrep_op *op)
 {
 	const bool may = is_entitled(w);
+	const bool passes = !wrep_opens_as_copier(as->flags) || wrep_quiesce_is_waiting(w);
 
 	if (may && op->request)
 		op->request->waits_ms = WREP_WAITS_LONG; /* no placeholder is due */
-	return wrep_database_create(w, name, as,
-				    may && wrep_delegating(w) && !wrep_opens_as_copier(as->flags),
-				    op);
+	return wrep_database_create(w, name, as, may && wrep_delegating(w) && passes, op);
 }
 
 /* The Raft log decides which file gets a new name. But on a node that cannot write, a program that may be SQLite gets an undecided

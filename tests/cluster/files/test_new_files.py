@@ -17,6 +17,7 @@ os.open(name, os.O_CREAT | int(eval(flags, vars(os))))
 print(os.path.exists(f"{elsewhere}/{name}"))
 """
 KINDS = [("file", "O_RDWR"), ("mark", "O_RDONLY"), ("log", "O_RDWR | O_APPEND"), ("new.db", "O_RDWR")]
+KINDS += [("copy", "O_WRONLY | O_TRUNC"), ("temporary", "O_RDWR | O_EXCL")]
 
 
 @pytest.fixture(scope="module")
@@ -56,14 +57,13 @@ def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(
 
 def test_creation_outlasts_a_pause_that_is_longer_than_the_commit_timeout(workspace):
     node, other, _ = Cluster(workspace, options=["--commit-timeout", "2"]).start().nodes
-    kinds = [*KINDS, ("copy", "O_WRONLY")]
-    assert run(["mkdir", *(node.path(f"{name}.d") for name, _ in kinds)]).code == 0  # a creation locks its directory
+    assert run(["mkdir", *(node.path(f"{name}.d") for name, _ in KINDS)]).code == 0  # a creation locks its directory
     with standstill(node):
-        programs = [start(node, CREATE, f"{name}.d/{name}", flags, other.mnt) for name, flags in kinds]
+        programs = [start(node, CREATE, f"{name}.d/{name}", flags, other.mnt) for name, flags in KINDS]
         for program in programs:
             await_request(program)
         time.sleep(2.2)
-    assert [finish(program) for program in programs] == ["True"] * len(kinds)
+    assert [finish(program) for program in programs] == ["True"] * len(KINDS)
 
 
 def test_creations_beside_handovers_reach_all_nodes(three):
@@ -84,7 +84,7 @@ for i in itertools.takewhile(lambda _: not select.select([0], [], [], 0)[0], ite
 
 
 def test_only_writer_creates_on_all_nodes(leader_only):
-    for kind in [*KINDS, ("copy", "O_WRONLY")]:
+    for kind in KINDS:
         assert python(leader_only.leader(), CREATE, *kind, leader_only.followers()[0].mnt) == "True", kind
 
 
