@@ -132,6 +132,25 @@ static void failed_write_to_a_file_that_is_being_replaced_stops_the_node(void **
 	close_database(file);
 }
 
+/* It may hold a part of the commit, or the zeros that fill its last page. */
+static void regular_file_is_unreadable_after_a_failed_write(void **state)
+{
+	struct rlog_buf *commit;
+	struct wrep_file *file;
+	char byte;
+
+	w->config.replicates_files = true;
+	lead();
+	file = make_database("text.db");
+	commit = late_commit(file);
+	break_file(file);
+	deliver_buf(commit, NULL);
+	rlog_buf_unref(commit);
+	expect_failure("cannot apply a committed transaction");
+	assert_int_equal(wrep_file_read(file, &byte, 1, 0), -ESTALE);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -140,6 +159,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			failed_write_to_a_file_that_is_being_replaced_stops_the_node, setup,
 			teardown),
+		cmocka_unit_test_setup_teardown(regular_file_is_unreadable_after_a_failed_write,
+						setup, teardown),
 	};
 
 	return replica_run("walrepl_failed_apply", tests, sizeof tests / sizeof *tests);

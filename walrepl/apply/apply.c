@@ -530,7 +530,7 @@ static bool is_moving(const struct wrep_gathered *g)
 }
 
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
- * until it is done. Of a regular file all may look. */
+ * until it is done. Of a regular file all may look, unless the failure is final. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);
@@ -559,6 +559,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	if (!rc && plain)
 		rc = wrep_attr_set_mtime(f->fd, g->mtime_ns);
 	pthread_mutex_lock(&db->lock);
+	if (rc && rc != -EINPROGRESS && !wrep_apply_waits(rc))
+		db->local.half_applied = true;
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
