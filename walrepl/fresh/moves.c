@@ -10,9 +10,9 @@
 
 struct wrep_pending_move {
 	LIST_ENTRY(wrep_pending_move) link;
-	enum { ANNOUNCED, ENDED } state;
+	enum { ANNOUNCED, ENDED, MISSED } state;
 	uint64_t id, node, number;
-	/* ENDED: its last possible entry. ANNOUNCED: the last move of `id` since, or 0. */
+	/* ENDED: its last possible entry. MISSED: its entry. ANNOUNCED: the last move of `id` since, or 0. */
 	uint64_t index;
 };
 
@@ -39,13 +39,33 @@ void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t n
 
 void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index)
 {
+	struct wrep_pending_move move = {.state = MISSED, .id = id, .index = index};
 	struct wrep_pending_move *m;
 	LOCK_SCOPE(w->fresh->lock);
 
-	LIST_FOREACH(m, &w->fresh->moves, link)
+	LIST_FOREACH(m, &w->fresh->moves, link) {
 		if (m->state == ANNOUNCED && m->id == id)
 			m->index = index;
-	add(w->fresh, (struct wrep_pending_move){.state = ENDED, .id = id, .index = index});
+		if (m->state != MISSED && m->id == id && m->index >= index)
+			move.state = ENDED;
+	}
+	add(w->fresh, move);
+}
+
+bool wrep_moves_can_be_missed(struct wrep *w)
+{
+	return wrep_catches_up(w) && atomic_load(&w->fresh->has_peers);
+}
+
+bool wrep_moves_missed(struct wrep *w, uint64_t index)
+{
+	const struct wrep_pending_move *m;
+	LOCK_SCOPE(w->fresh->lock);
+
+	LIST_FOREACH(m, &w->fresh->moves, link)
+		if (m->state == MISSED && (!index || m->index == index))
+			return true;
+	return false;
 }
 
 void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index)

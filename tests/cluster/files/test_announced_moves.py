@@ -26,9 +26,9 @@ CASES = {
     "unlink": ("os.unlink('d.db')", "open('d.db', 'w').close()", "ok", {"d.db": ""}),
 }
 CALLER = """
-import ctypes, os, sqlite3, sys
+import ctypes, glob, os, sqlite3, sys
 os.chdir(sys.argv[1])
-os.stat('d.db')
+[os.stat(name) for name in glob.glob('**/*.db', recursive=True)]
 print()
 input()
 print()
@@ -111,14 +111,14 @@ def begin(program):
     program.stdout.readline()
 
 
-def check(cluster, top, case, changing_node, delay):
-    change, call, result, differences = CASES[case]
+def check(cluster, top, case, changing_node, delay, files=FILES):
+    change, call, result, differences = case
     there, _, here = (node.path(top) for node in cluster.nodes)
     cluster.have_lead(cluster.nodes[0])
     fresh_nodes(cluster)
-    for name, text in FILES.items():
+    for name, text in files.items():
         write(here / name, text)
-    before = [inode(there / name) for name in FILES]
+    before = [inode(there / name) for name in files]
     changer = start(changing_node, CALLER.format(change), top)
     caller = start(cluster.nodes[2], CALLER.format(call), top)
     for program in changer, caller:
@@ -127,21 +127,21 @@ def check(cluster, top, case, changing_node, delay):
         wait_cached((here / "x/s/f").stat)
     with delay:
         begin(changer)
-        until("the leader shows the change", lambda: [inode(there / name) for name in FILES] != before)
+        until("the leader shows the change", lambda: [inode(there / name) for name in files] != before)
         begin(caller)
         wait_blocked_or_ended(caller)
     assert [program.stdout.read().strip() for program in (changer, caller)] == ["ok", result]
     found = {str(path.relative_to(there)): read(path) for path in there.rglob("*") if path.is_file()}
-    assert found == {name: text for name, text in (FILES | differences).items() if text is not None}
+    assert found == {name: text for name, text in (files | differences).items() if text is not None}
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_call_on_a_third_node_follows_the_move(three, case):
-    check(three, case, case, three.nodes[1], late_log(three))
+    check(three, case, CASES[case], three.nodes[1], late_log(three))
 
 
 def test_open_on_the_same_node_follows_the_removal_of_a_database(three):
-    check(three, "own", "unlink", three.nodes[2], late_applier(three, "blocked"))
+    check(three, "own", CASES["unlink"], three.nodes[2], late_applier(three, "blocked"))
 
 
 def needs_leader(cluster, directory):

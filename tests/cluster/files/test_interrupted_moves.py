@@ -58,7 +58,8 @@ def test_node_that_restarts_after_its_confirmation_learns_of_the_move(patient):
 
 
 @pytest.mark.soak
-def test_move_of_a_silent_writer_outlasts_other_moves(patient):
+@pytest.mark.parametrize("event", ["other_moves", "restart"])
+def test_call_follows_the_move_of_a_silent_writer(patient, event):
     leader, writer, here = patient.nodes
     mode = leader.path("x").stat().st_mode
     changer = announce_to_paused(writer, here)
@@ -66,8 +67,12 @@ def test_move_of_a_silent_writer_outlasts_other_moves(patient):
     here.resume()
     here.path("x/f").stat()
     with muted(patient.network, 1, 2):
-        leader.path("x").rename(leader.path("z"))
-        leader.path("z").rename(leader.path("x"))
+        if event == "restart":
+            here.kill9()
+            here.start()
+        else:
+            leader.path("x").rename(leader.path("z"))
+            leader.path("z").rename(leader.path("x"))
         until("the link is down", lambda: not all(member["connected"] for member in here.status()["members"]), 45)
         until("the node is fresh", lambda: reads(here)["fresh"])
         caller = start(here, "import os; os.stat('x/f'); print(); input(); print(); os.chmod('x', 0o711)")

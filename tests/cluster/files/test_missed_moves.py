@@ -1,0 +1,50 @@
+"""A fresh node changes nothing by a lost name although nobody has announced the move, as release 0.3.0 does not."""
+
+import former
+import pytest
+from harness import Cluster, Network, Workspace
+from test_announced_moves import FILES, check, late_log
+from test_preconditions import at_level_7
+
+# The first test may have to build the release.
+pytestmark = pytest.mark.limit(600)
+
+MOVE_X, X_MOVED = "os.rename('x', 'y')", {"x/s/f": None, "y/s/f": "old", "x/d.db": None, "y/d.db": "old"}
+MOVE_DB, DB_MOVED = "os.rename('d.db', 'e.db')", {"d.db": None, "e.db": "old"}
+CASES = {
+    "unlink_file": (MOVE_X, "os.unlink('x/s/f')", "ENOENT", X_MOVED),
+    "overwrite_file": (MOVE_X, "open('x/s/f', 'w')", "ENOENT", X_MOVED),
+    "truncate_file": (MOVE_X, "os.truncate('x/s/f', 1)", "ENOENT", X_MOVED),
+    "chmod_directory": (MOVE_X, "os.chmod('x', 0o700)", "ENOENT", X_MOVED),
+    "rename_directory": (MOVE_X, "os.rename('x', 'w')", "ENOENT", X_MOVED),
+    "rename_subdirectory": (MOVE_X, "os.rename('x/s', 's')", "ENOENT", X_MOVED),
+    "unlink_database_below": (MOVE_X, "os.unlink('x/d.db')", "ENOENT", X_MOVED),
+    "overwrite_database_below": (MOVE_X, "open('x/d.db', 'w').close()", "ENOENT", X_MOVED),
+    "replace_database_below": (MOVE_X, "os.rename('n.db', 'x/d.db')", "ENOENT", X_MOVED),
+    "truncate_database": (MOVE_DB, "os.truncate('d.db', 0)", "ENOENT", DB_MOVED),
+    "overwrite_database": (MOVE_DB, "open('d.db', 'w').close()", "ok", DB_MOVED | {"d.db": ""}),
+    "chmod_database": (MOVE_DB, "os.chmod('d.db', 0o600)", "ENOENT", DB_MOVED),
+    "unlink_database": (MOVE_DB, "os.unlink('d.db')", "ENOENT", DB_MOVED),
+    "replace_database": (MOVE_DB, "os.rename('n.db', 'd.db')", "ok", DB_MOVED | {"d.db": "new", "n.db": None}),
+}
+
+
+@pytest.fixture(scope="module")
+def mixed():
+    """The second node runs the release."""
+    try:
+        release = former.program(former.PREVIOUS)
+    except former.Unavailable as error:
+        pytest.skip(str(error))
+    options = ["--fuse-uring=off", "--election-timeout=5000", "--name-cache=off"]
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.nodes[1].program = release
+        cluster.network, cluster.caches = network, False
+        yield at_level_7(cluster.start(hold=7))
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_call_follows_a_move_that_was_not_announced(mixed, case):
+    check(mixed, case, CASES[case], mixed.nodes[1], late_log(mixed), FILES | {"x/d.db": "old"})
