@@ -21,6 +21,7 @@
 #include "db/permission.h"
 #include "db/table.h"
 #include "file/file.h"
+#include "fresh/arrival.h"
 #include "fresh/moves.h"
 #include "fresh/stale.h"
 #include "scope.h"
@@ -49,6 +50,11 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 
 	op->notes.lacks_read_index = true;
 	wrep_wait_wake(w, op->request, 0);
+}
+
+static void release(struct wrep_work *work)
+{
+	wrep_arrivals_count_request(((struct catch_up *)work)->w, -1);
 }
 
 /* Only a second lookup needs the applier. On a full disk that may be waiting for this very truncation. */
@@ -89,6 +95,7 @@ static int catch_up(struct wrep *w, struct wrep_db *db, struct wrep_op *op)
 	static const struct wrep_work_ops ops = {.name = "check a name",
 						 .run = run,
 						 .cancel = cancel,
+						 .release = release,
 						 .follows_log = true,
 						 .is_no_progress = true};
 	struct catch_up *c;
@@ -104,6 +111,7 @@ static int catch_up(struct wrep *w, struct wrep_db *db, struct wrep_op *op)
 	c->work.is_awaited = true;
 	wrep_work_is_about(&c->work, db ? db->id : WREP_LANE_NAMES);
 	wrep_wait_for_step(op);
+	wrep_arrivals_count_request(w, 1);
 	if (rlog_sync(w->log, &c->sync))
 		synced(&c->sync, 0);
 	return WREP_AGAIN;

@@ -254,6 +254,11 @@ bool wrep_arrivals_hold_up_requests(const struct wrep *w)
 	return w->fresh->request_arrivals > 0;
 }
 
+void wrep_arrivals_count_request(struct wrep *w, int change)
+{
+	w->fresh->request_arrivals += (unsigned)change;
+}
+
 static int begin_request(struct wrep_arrival *a)
 {
 	a->is_request = true;

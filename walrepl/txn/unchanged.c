@@ -8,6 +8,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/table.h"
+#include "fresh/arrival.h"
 #include "fresh/gate.h"
 #include "fresh/stale.h"
 #include "reads.h"
@@ -103,6 +104,7 @@ static void release_comparison(struct wrep_work *work)
 {
 	struct comparison *c = (struct comparison *)work;
 
+	wrep_arrivals_count_request(c->w, -1);
 	if (c->dir)
 		wrep_dir_unref(c->dir);
 }
@@ -145,6 +147,7 @@ int wrep_set_unless_unchanged(struct wrep_db *db, struct wrep_dir *dir,
 	c->w = w;
 	c->dir = db ? NULL : wrep_dir_ref(dir);
 	c->attr = *attr;
+	wrep_arrivals_count_request(w, 1);
 	if (rlog_sync(w->log, &c->sync))
 		synced(&c->sync, 0);
 	return WREP_PENDING;

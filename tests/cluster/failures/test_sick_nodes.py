@@ -193,18 +193,19 @@ def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tm
         assert successor.value(VALUE) == 3
 
 
-def test_lagging_node_loses_the_delegation_while_a_change_locks_its_directory(cluster):
+@pytest.mark.parametrize("name, mode", [("changed", 0o700), pytest.param("unchanged", 0o750, marks=pytest.mark.soak)])
+def test_lagging_node_loses_the_delegation_while_a_change_locks_its_directory(cluster, name, mode):
     healthy, _, far = cluster.nodes
     changer = Agent(far, "changer.job")
-    directory, db = str(far.mnt / "changed"), "changed/app.db"
-    assert changer(f"os.mkdir({directory!r})") == DONE
+    directory, db = str(far.mnt / name), f"{name}/app.db"
+    assert changer(f"os.mkdir({directory!r}, 0o750)") == DONE
     changer(f"os.dup2(os.open({directory!r}, os.O_RDONLY), fd)")
     with last_writer(far, db, "DELETE") as stuck, Connection(healthy, db, busy_ms=15000) as other:
         assert other.value(VALUE) == 1
         stuck.execute("BEGIN IMMEDIATE")
         with slow_link(cluster):
             upload(healthy, "ballast", 3 << 20)
-            changer.send("os.fchmod(fd, 0o700)")
+            changer.send(f"os.fchmod(fd, {mode})")
             other.execute(INCREMENT)
         changer.receive()
     changer.end()
