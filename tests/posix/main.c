@@ -146,6 +146,12 @@ static struct status ask_status(unsigned node)
 	return status;
 }
 
+static bool has_stayed_fresh(struct status before, struct status now)
+{
+	return before.is_fresh && now.is_fresh && before.pid == now.pid &&
+	       before.stale_periods == now.stale_periods;
+}
+
 /* Marks the calls since `from` on each node that has not been fresh since `statuses`, and renews those. Returns how many nodes
  * that has hit which are meant to be fresh. */
 static unsigned mark_stale(struct status *statuses, uint64_t from)
@@ -156,8 +162,7 @@ static unsigned mark_stale(struct status *statuses, uint64_t from)
 		const struct status before = statuses[node], now = ask_status(node);
 
 		statuses[node] = now;
-		if (before.is_fresh && now.is_fresh && before.pid == now.pid &&
-		    before.stale_periods == now.stale_periods)
+		if (has_stayed_fresh(before, now))
 			continue;
 		posix_history_mark_stale(&shared->round.history, node, from, UINT64_MAX);
 		stale_count += !now.is_eventual;
@@ -167,7 +172,7 @@ static unsigned mark_stale(struct status *statuses, uint64_t from)
 
 /* ---- the processes of a round ---- */
 
-enum job { MAKE, FURNISH, WARM, ACT, READ_BACK, CLEAR };
+enum job { MAKE, ENTER, FURNISH, WARM, ACT, READ_BACK, CLEAR };
 
 /* Begins together with the other actors, unless a fault holds one up. */
 static void act(unsigned actor)
@@ -191,8 +196,8 @@ static bool do_job(enum job job, unsigned node, unsigned actor)
 		return is_inside && (!mkdir(round_name, 0755) || errno == EEXIST);
 	is_inside = is_inside && !chdir(round_name);
 	__atomic_fetch_add(&shared->ready, job == ACT, __ATOMIC_SEQ_CST);
-	if (!is_inside)
-		return false;
+	if (!is_inside || job == ENTER)
+		return is_inside;
 	if (job == FURNISH)
 		posix_round_furnish(&shared->round, &posix_linux);
 	else if (job == WARM)
@@ -331,6 +336,19 @@ static bool suffices(bool has_read, unsigned stale_count, unsigned rereads)
 	       (options.has_faults && rereads >= REREADS_MAX && stale_count < options.node_count);
 }
 
+/* A stale node can show the round's directory late. False: a fresh one has missed it, or it has not come. */
+static bool await_directory(const struct status *statuses, uint64_t began)
+{
+	for (unsigned node = 0; node < options.node_count; node++)
+		while (!await(start(ENTER, node, 0))) {
+			const struct status now = ask_status(node);
+
+			if (!now.pid || has_stayed_fresh(statuses[node], now) || !may_retry(began))
+				return false;
+		}
+	return true;
+}
+
 static void run_round(uint64_t seed, struct status *statuses)
 {
 	struct posix_round *r = &shared->round;
@@ -346,7 +364,8 @@ static void run_round(uint64_t seed, struct status *statuses)
 			fail("its directory cannot be created");
 			return;
 		}
-	is_whole = race(r);
+	is_whole = await_directory(statuses, began);
+	is_whole &= race(r);
 	raced = r->history.count;
 	for (uint64_t from = 0;; from = posix_linux.now()) {
 		const bool has_read = read_back();
