@@ -336,14 +336,15 @@ static bool suffices(bool has_read, unsigned stale_count, unsigned rereads)
 	       (options.has_faults && rereads >= REREADS_MAX && stale_count < options.node_count);
 }
 
-/* A stale node can show the round's directory late. False: a fresh one has missed it, or it has not come. */
+/* A stale node can show the round's directory late. False: a fresh or strict one has missed it, or it has not come. */
 static bool await_directory(const struct status *statuses, uint64_t began)
 {
 	for (unsigned node = 0; node < options.node_count; node++)
 		while (!await(start(ENTER, node, 0))) {
 			const struct status now = ask_status(node);
 
-			if (!now.pid || has_stayed_fresh(statuses[node], now) || !may_retry(began))
+			if (options.has_strict_reads || !now.pid ||
+			    has_stayed_fresh(statuses[node], now) || !may_retry(began))
 				return false;
 		}
 	return true;
