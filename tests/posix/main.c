@@ -172,7 +172,7 @@ static unsigned mark_stale(struct status *statuses, uint64_t from)
 
 /* ---- the processes of a round ---- */
 
-enum job { MAKE, ENTER, FURNISH, WARM, ACT, READ_BACK, CLEAR };
+enum job { MAKE, FIND, FURNISH, WARM, ACT, READ_BACK, CLEAR };
 
 /* Begins together with the other actors, unless a fault holds one up. */
 static void act(unsigned actor)
@@ -196,8 +196,10 @@ static bool do_job(enum job job, unsigned node, unsigned actor)
 		return is_inside && (!mkdir(round_name, 0755) || errno == EEXIST);
 	is_inside = is_inside && !chdir(round_name);
 	__atomic_fetch_add(&shared->ready, job == ACT, __ATOMIC_SEQ_CST);
-	if (!is_inside || job == ENTER)
-		return is_inside;
+	if (job == FIND)
+		return is_inside || errno != ENOENT;
+	if (!is_inside)
+		return false;
 	if (job == FURNISH)
 		posix_round_furnish(&shared->round, &posix_linux);
 	else if (job == WARM)
@@ -340,7 +342,7 @@ static bool suffices(bool has_read, unsigned stale_count, unsigned rereads)
 static bool await_directory(const struct status *statuses, uint64_t began)
 {
 	for (unsigned node = 0; node < options.node_count; node++)
-		while (!await(start(ENTER, node, 0))) {
+		while (!await(start(FIND, node, 0))) {
 			const struct status now = ask_status(node);
 
 			if (options.has_strict_reads || !now.pid ||
