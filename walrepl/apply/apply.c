@@ -530,7 +530,7 @@ static bool is_moving(const struct wrep_gathered *g)
 }
 
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
- * until it is done. Of a regular file all may look, unless the failure is final. */
+ * until it is done. Programs can read a regular file meanwhile, but not after a final failure. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);

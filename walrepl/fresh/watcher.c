@@ -21,7 +21,7 @@
 #include "scope.h"
 #include "sqlite/names.h"
 
-/* Of a rename: two names, the directory that moves, the one it replaces, and two announcements. */
+/* A rename recalls the most: two names, the directory that moves, the one it replaces, and two announcements. */
 #define NAME_SUBJECTS_MAX 6U
 
 /* An entry of this node that changes what watches cover, from before its recalls until its delivery or failure. */
