@@ -71,7 +71,13 @@ SECONDS = {
 SHARE = 90
 
 # The files of cluster tests that run an earlier commit's program.
-NEED_FORMER = ("test_former_landing", "test_open_during_transfer", "test_previous_release", "test_upgrade")
+NEED_FORMER = (
+    "test_former_landing",
+    "test_missed_moves",
+    "test_open_during_transfer",
+    "test_previous_release",
+    "test_upgrade",
+)
 
 # The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.
 THREAD_TESTS = """

@@ -17,7 +17,7 @@ os.open(name, os.O_CREAT | int(eval(flags, vars(os))))
 print(os.path.exists(f"{elsewhere}/{name}"))
 """
 KINDS = [("file", "O_RDWR"), ("mark", "O_RDONLY"), ("log", "O_RDWR | O_APPEND"), ("new.db", "O_RDWR")]
-KINDS += [("copy", "O_WRONLY | O_TRUNC"), ("temporary", "O_RDWR | O_EXCL")]
+KINDS += [("copy", "O_WRONLY"), ("overwrite", "O_WRONLY | O_TRUNC"), ("temporary", "O_RDWR | O_EXCL")]
 
 
 @pytest.fixture(scope="module")
