@@ -33,6 +33,7 @@
 #include "delegation/delegation.h"
 #include "fresh/gate.h"
 #include "fresh/reader.h"
+#include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "guarded.h"
 #include "local/local.h"
@@ -844,6 +845,8 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 			    (unsigned long long)d->at.index);
 		return 0;
 	}
+	if (wrep_strays_delivered(w, d->req))
+		return 0;
 	wrep_watcher_delivering(w, d->buf, &d->e, d->req);
 	h = &handlers[d->e.type];
 	db = d->e.db_id ? wrep_db_by_id(w, d->e.db_id) : NULL;

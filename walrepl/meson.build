@@ -133,6 +133,7 @@ walrepl_sources = files(
   'fresh/reader.c',
   'fresh/removal.c',
   'fresh/stale.c',
+  'fresh/strays.c',
   'fresh/strict.c',
   'fresh/watcher.c',
   'fresh/watches.c',

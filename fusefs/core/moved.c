@@ -251,8 +251,7 @@ bool fsd_moved_is_busy(void)
 #define MAX_THREADS (4 << 20) /* the kernel's PID_MAX_LIMIT */
 
 /* A stale node can find a file by a name that it has lost before the call began. An open or truncation then waits for the right
- * to write, and would destroy the renamed file. On a fresh node the lookup has come first, so walrepl reports no such rename,
- * except that of a directory whose announcement it has missed.
+ * to write, and would destroy the renamed file. On a fresh node the lookup has come first, so walrepl reports no such rename.
  *
  * Renames are numbered. Each thread has the count as of its last lookup of a renamed file. Only the pages of the
  * table that such threads have touched occupy memory.

@@ -15,7 +15,7 @@ void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 /* Is a name that was reported here still to be expired? [any thread] */
 bool fsd_moved_is_busy(void);
 
-/* How many files and directories other nodes have renamed so far while this one was stale, or unannounced. [any thread] */
+/* How many files and directories other nodes have renamed so far while this one was stale. [any thread] */
 uint32_t fsd_moved_count(void);
 /* Thread `tid` has found the inode by a name. `moves` is fsd_moved_count() from before the search. [any thread] */
 void fsd_moved_looked_up(const struct fsd_inode *inode, pid_t tid, uint32_t moves);

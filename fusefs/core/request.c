@@ -132,9 +132,7 @@ int fsd_request_check_name(struct fsd_pend *pend)
 	/* Notes the path, so that no rename falls between the two checks. */
 	check_inode(pend, false);
 	rv = fsd_moved_admit_attributes(pend->fs, pend->inode, pend->tid);
-	if (!rv)
-		rv = check_inode(pend, true);
-	return rv || !pend->inode->dir ? rv : wrep_await_missed_moves(pend->fs->wrep, &pend->op);
+	return rv ? rv : check_inode(pend, true);
 }
 
 static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool waits)
@@ -147,24 +145,6 @@ static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool wait
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);
 	return rv;
-}
-
-/* The kernel finds a directory or database without a lookup that catches up. */
-static bool is_dir_or_database(struct wrep *w, const char *path)
-{
-	struct wrep_file *file;
-	struct wrep_dir *dir;
-	bool is;
-
-	if (wrep_dir_lookup(w, path, &dir) == 0) {
-		wrep_dir_unref(dir);
-		return true;
-	}
-	if (wrep_lookup(w, path, &file))
-		return false;
-	is = wrep_file_is_database(file);
-	wrep_file_unref(file);
-	return is;
 }
 
 /* The Raft log checks the whole path of a new name, so only the loss of a replicated name has to wait. */
@@ -183,12 +163,7 @@ static int check_parents(struct fsd_pend *pend, const char *path)
 		return -ESTALE;
 	wrep_name_pin(pend->fs->wrep, path, &source, &owner);
 	rv = check_parent(pend, WREP_SUBJECT_TARGET_DIR, false);
-	if (!rv)
-		rv = check_parent(pend, WREP_SUBJECT_DIR, source.id);
-	if (!rv && source.id && pend->parent != FUSE_ROOT_ID &&
-	    is_dir_or_database(pend->fs->wrep, path))
-		rv = wrep_await_missed_moves(pend->fs->wrep, &pend->op);
-	return rv;
+	return rv ? rv : check_parent(pend, WREP_SUBJECT_DIR, source.id);
 }
 
 static int start_at_path(struct fsd_pend *pend)

@@ -318,6 +318,7 @@ struct rlog_sync {
  * delivered before this call has been delivered here. It gets -ETIMEDOUT after an election timeout in which no entry has
  * arrived or been delivered; if no leader has answered by then, later calls get -ETIMEDOUT at once, until a leader answers again.
  * It also gets -ETIMEDOUT at once if it needs an entry that a full or hung disk cannot store.
+ * From RLOG_FORMAT_NAMES on, no entry of an earlier process of this node is committed behind that index.
  *
  * Returns true, without calling `done` or waking the loop, if there is nothing to wait for: this node is a ready leader
  * that has delivered all of it, or the log needs less than RLOG_FORMAT_DELEGATIONS. A leader relies on having heard a

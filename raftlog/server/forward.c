@@ -205,6 +205,7 @@ struct guest {
 struct stream {
 	uint64_t origin, id;
 	uint64_t next;
+	uint64_t last_index;		   /* of its entries; 0: none */
 	enum rlog_forward_verdict refusal; /* of number `next`; RLOG_FORWARD_RESUME: none */
 	bool is_deferred; /* the owner has put that entry off, so it counts as lost at the next probe */
 };
@@ -279,6 +280,23 @@ static struct stream *stream_of(struct rlog_server *s, const struct guest *g)
 	return &streams[s->guests.stream_count++];
 }
 
+uint64_t rlog_server_other_streams_end(const struct rlog_server *s, uint64_t origin, uint64_t id)
+{
+	const struct guest *g;
+	uint64_t index = 0;
+
+	STAILQ_FOREACH(g, &s->guests.queue, entry)
+		if (g->from == origin && g->forward.stream != id)
+			return UNPLACED;
+	for (size_t i = 0; s->guests.term == s->lead.term && i < s->guests.stream_count; i++) {
+		const struct stream *stream = &s->guests.streams[i];
+
+		if (stream->origin == origin && stream->id != id && stream->last_index > index)
+			index = stream->last_index;
+	}
+	return index;
+}
+
 static void answer(struct rlog_server *s, const struct peer *p, const struct guest *g,
 		   const struct stream *stream)
 {
@@ -304,7 +322,8 @@ static unsigned level_of(const struct guest *g)
 }
 
 /* Returns false if this node may not append now. */
-static bool append(struct rlog_server *s, struct peer *p, const struct guest *g)
+static bool append(struct rlog_server *s, struct peer *p, const struct guest *g,
+		   struct stream *stream)
 {
 	const struct rlog_tag tag = {g->from, g->forward.stream, g->forward.sequence};
 	struct rlog_buf *barrier = rlog_buf_new(RLOG_TAG_BYTES);
@@ -323,9 +342,13 @@ static bool append(struct rlog_server *s, struct peer *p, const struct guest *g)
 		rv = rlog_server_submit_records(s, 2, &index);
 	}
 	rlog_buf_unref(barrier);
-	if (rv == 0) /* the step may have moved the peers */
-		rlog_server_await_commit(s, g->forward.urgent ? 0 : g->from, index + 1);
-	return rv == 0;
+	if (rv != 0)
+		return false;
+	stream->next++;
+	stream->last_index = index + 1;
+	/* The step may have moved the peers. */
+	rlog_server_await_commit(s, g->forward.urgent ? 0 : g->from, index + 1);
+	return true;
 }
 
 /* Appends the entry that the stream expects, or notes its refusal. Returns false if it has to wait. */
@@ -351,10 +374,8 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 		else if (rv != 0)
 			stream->refusal =
 				rv == -ENOSPC ? RLOG_FORWARD_NO_SPACE : RLOG_FORWARD_UNWANTED;
-		else if (!append(s, p, g))
-			return false;
 		else
-			stream->next++;
+			return append(s, p, g, stream);
 	}
 	return true;
 }

@@ -460,6 +460,8 @@ void rlog_server_guest_arrived(struct rlog_server *s, uint64_t from,
 			       const struct rlog_forward *forward);
 /* Appends, answers or drops what is queued, as far as that is possible now. */
 void rlog_server_guests_turn(struct rlog_server *s);
+/* The last entry of this term that member `origin` has sent in another stream than `id`. 0: none; UNPLACED: one is queued. */
+uint64_t rlog_server_other_streams_end(const struct rlog_server *s, uint64_t origin, uint64_t id);
 void rlog_server_guests_free(struct rlog_server *s);
 
 /* ---- sync.c ---- */

@@ -53,8 +53,12 @@ uint64_t rlog_server_synced_until(const struct rlog_server *s)
 
 static void answer(struct rlog_server *s, struct peer *p)
 {
-	const uint64_t index = rlog_server_read_index(s);
+	uint64_t index = rlog_server_other_streams_end(s, p->id, p->question.stream);
 
+	if (index == UNPLACED) /* the question comes again */
+		return;
+	if (index < rlog_server_read_index(s))
+		index = rlog_server_read_index(s);
 	rlog_server_await_commit(s, p->id, index);
 	rlog_server_tell_commit(s, p,
 				(struct rlog_committed){.stream = p->question.stream,

@@ -209,6 +209,39 @@ static void member_counts_as_watching_everything_until_it_says_otherwise(void **
 	assert_false(wrep_watches_concern(t.rules, OTHER, SLOT));
 }
 
+static uint64_t gaps_closed_by_read_index(bool has_read_index)
+{
+	wrep_watches_synced(t.rules, has_read_index, t.view.applied);
+	advance();
+	return wrep_watches_closed_gaps(t.rules);
+}
+
+static void round_closes_only_the_gaps_before_it(void **state)
+{
+	t.view.gaps = 1;
+	advance();
+	t.view.gaps = 2;
+	assert_true(answer(t.watch.subject));
+	assert_int_equal(gaps_closed_by_read_index(true), 1);
+	assert_true(answer(t.watch.subject));
+	assert_int_equal(gaps_closed_by_read_index(false), 1);
+	assert_true(answer(t.watch.subject));
+	assert_int_equal(gaps_closed_by_read_index(true), 2);
+	assert_false(answer(t.watch.subject));
+}
+
+static void gap_stays_open_beside_strays_or_a_member_that_was_not_asked(void **state)
+{
+	t.view.gaps = 1;
+	t.view.expects_strays = true;
+	advance();
+	assert_false(answer(t.watch.subject));
+	t.view.expects_strays = false;
+	assert_true(advance());
+	t.other.id++;
+	assert_int_equal(gaps_closed_by_read_index(true), 0);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -220,6 +253,8 @@ int main(void)
 		TEST(directory_that_another_node_changes_is_left_alone),
 		TEST(directory_that_two_nodes_change_stays_uncached_for_long),
 		TEST(writer_answers_after_the_entries_and_its_own_earlier_changes),
+		TEST(round_closes_only_the_gaps_before_it),
+		TEST(gap_stays_open_beside_strays_or_a_member_that_was_not_asked),
 		TEST(member_counts_as_watching_everything_until_it_says_otherwise),
 	};
 

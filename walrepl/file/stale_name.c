@@ -5,9 +5,7 @@
  *
  * An open must work without a leader, because the program may only read. Its handle is then checked at its first change.
  *
- * A fresh node does the same for a database whose move is announced (fresh/moves.h), because the kernel keeps that name.
- * It can miss an announcement, so it also catches up before it truncates, removes or renames a database or directory, or
- * changes its attributes. No lookup has done that for these calls.
+ * A fresh node does the same for a database that may be moving (fresh/moves.h), because the kernel keeps that name.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -17,7 +15,6 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
-#include "db/links.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "file/file.h"
@@ -66,19 +63,12 @@ static bool needs_applier(struct wrep_db *db, const char *path)
 			((db->life != WREP_LIVE || db->name != path) && !wrep_has_no_space(db->w)));
 }
 
-static bool dir_needs_applier(const struct catch_up *c)
-{
-	return c->op->request->found_as[WREP_SUBJECT_DIR] || wrep_stale_now(c->w) ||
-	       wrep_moves_missed(c->w, 0);
-}
-
 static void synced(struct rlog_sync *sync, int result)
 {
 	struct catch_up *c = (struct catch_up *)((char *)sync - offsetof(struct catch_up, sync));
 	struct wrep_db *db = c->work.db;
 
-	if (!result && (db ? needs_applier(db, c->op->request->found_as[WREP_SUBJECT_FILE])
-			   : dir_needs_applier(c))) {
+	if (!result && (!db || needs_applier(db, c->op->request->found_as[WREP_SUBJECT_FILE]))) {
 		wrep_queue_push(c->w->queue, &c->work);
 		return;
 	}
@@ -124,16 +114,6 @@ static bool may_miss_renames(struct wrep *w, const struct wrep_op *op)
 	return op->request && wrep_delegating(w) && wrep_stale_now(w);
 }
 
-static bool may_miss_moves(struct wrep *w, const struct wrep_op *op)
-{
-	return op->request && wrep_delegating(w) && wrep_moves_can_be_missed(w);
-}
-
-static bool has_kept_name(struct wrep_file *f)
-{
-	return wrep_file_is_database(f) && !wrep_db_has_links(f->db);
-}
-
 /* Returns the path that the request has found on a stale node, or NULL. A new path has a new address. */
 static const char *note(struct wrep *w, enum wrep_subject what, const char *path,
 			struct wrep_op *op)
@@ -165,8 +145,6 @@ static int check_own_name(struct wrep_file *f, bool waits, struct wrep_op *op)
 
 	if (found && !*found && wrep_moves_concern(f))
 		*found = f->db->name;
-	if (found && !*found && waits && may_miss_moves(f->db->w, op) && has_kept_name(f))
-		*found = path_unless_removed(f->db);
 	return check_file(f->db, waits, op);
 }
 
@@ -185,11 +163,6 @@ int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, 
 	return found && waits ? catch_up(d->w, NULL, op) : 0;
 }
 
-int wrep_await_missed_moves(struct wrep *w, struct wrep_op *op)
-{
-	return may_miss_moves(w, op) ? catch_up(w, NULL, op) : 0;
-}
-
 /* ---- handles ----------------------------------------------------------------------------------- */
 
 int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, struct wrep_op *op)
@@ -199,7 +172,7 @@ int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, st
 
 	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY || (is_side_file && f->kind != WREP_WAL))
 		return 0;
-	if (f && (wrep_moves_concern(f) || (cuts && !is_side_file)))
+	if (f && wrep_moves_concern(f))
 		rc = check_own_name(f, true, op);
 	else
 		rc = check_file(db, !is_side_file && (cuts || (f && wrep_file_is_ordinary(f))), op);

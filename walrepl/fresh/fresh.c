@@ -15,6 +15,7 @@
 #include "fresh/moves.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
+#include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "reads.h"
 
@@ -40,9 +41,12 @@ int wrep_fresh_new(struct wrep *w)
 							   : RLOG_ELECTION_TIMEOUT_MS;
 	f->started_ms = wrep_now_ms();
 	f->nudge.done = nudged;
+	f->gaps = 1;
 	pthread_mutex_init(&f->lock, NULL);
 	w->fresh = f;
-	return wrep_stale_new(w) || wrep_watcher_new(w) ? -ENOMEM : wrep_gates_start(f);
+	if (wrep_stale_new(w) || wrep_strays_new(w) || wrep_watcher_new(w))
+		return -ENOMEM;
+	return wrep_gates_start(f);
 }
 
 void wrep_fresh_stop(struct wrep *w)
@@ -58,6 +62,7 @@ void wrep_fresh_free(struct wrep *w)
 	wrep_gates_stop(w->fresh);
 	wrep_watcher_free(w);
 	wrep_moves_free(w);
+	wrep_strays_free(w);
 	wrep_stale_free(w);
 	pthread_mutex_destroy(&w->fresh->lock);
 	free(w->fresh);
@@ -85,6 +90,7 @@ void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
 	atomic_store(&w->fresh->follows, view->leader_id && view->leader_id != w->node_id);
 	wrep_fresh_opened(w);
 	wrep_stale_viewed(w, view);
+	wrep_strays_viewed(w, view);
 	wrep_gates_viewed(w->fresh, view);
 }
 
@@ -138,6 +144,7 @@ void wrep_fresh_tick(struct wrep *w)
 	greet(f, members, count);
 	wrep_gates_tick(f, members, count);
 	wrep_arrivals_tick(f);
+	wrep_strays_tick(w);
 	wrep_watcher_tick(w);
 }
 

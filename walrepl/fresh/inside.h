@@ -13,6 +13,7 @@ struct wrep_arrival;
 struct wrep_confirmations;
 struct wrep_gate;
 struct wrep_stale;
+struct wrep_strays;
 struct wrep_watcher;
 
 struct wrep_fresh {
@@ -20,6 +21,7 @@ struct wrep_fresh {
 	unsigned election_ms;
 	uint64_t started_ms;
 	struct wrep_stale *stale;
+	struct wrep_strays *strays;
 	struct wrep_watcher *watcher;
 	/* The node is stale, and may have missed a recall. Ends all watches, and begins none until it is fresh. True: the kernel has
 	 * forgotten what they covered. [raftlog's thread, no lock held] */
@@ -35,6 +37,8 @@ struct wrep_fresh {
 	_Atomic uint64_t open_removed;
 	/* Until then a writer is known not to wait for this node. */
 	_Atomic uint64_t unawaited_until_ms;
+	/* How often this node may have missed announcements, and how many of these gaps are closed (moves.h). */
+	_Atomic uint64_t gaps, closed_gaps;
 
 	pthread_mutex_t lock; /* taken after a database's, and before that of stale.c */
 	/* gate.c */

@@ -4,15 +4,17 @@
 #include <stdlib.h>
 #include "db/db.h"
 #include "db/directory.h"
+#include "db/links.h"
 #include "fresh/inside.h"
+#include "fresh/stale.h"
 #include "reads.h"
 #include "scope.h"
 
 struct wrep_pending_move {
 	LIST_ENTRY(wrep_pending_move) link;
-	enum { ANNOUNCED, ENDED, MISSED } state;
+	enum { ANNOUNCED, ENDED } state;
 	uint64_t id, node, number;
-	/* ENDED: its last possible entry. MISSED: its entry. ANNOUNCED: the last move of `id` since, or 0. */
+	/* ENDED: its last possible entry. ANNOUNCED: the last move of `id` since, or 0. */
 	uint64_t index;
 };
 
@@ -39,33 +41,13 @@ void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t n
 
 void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index)
 {
-	struct wrep_pending_move move = {.state = MISSED, .id = id, .index = index};
 	struct wrep_pending_move *m;
 	LOCK_SCOPE(w->fresh->lock);
 
-	LIST_FOREACH(m, &w->fresh->moves, link) {
+	LIST_FOREACH(m, &w->fresh->moves, link)
 		if (m->state == ANNOUNCED && m->id == id)
 			m->index = index;
-		if (m->state != MISSED && m->id == id && m->index >= index)
-			move.state = ENDED;
-	}
-	add(w->fresh, move);
-}
-
-bool wrep_moves_can_be_missed(struct wrep *w)
-{
-	return wrep_catches_up(w) && atomic_load(&w->fresh->has_peers);
-}
-
-bool wrep_moves_missed(struct wrep *w, uint64_t index)
-{
-	const struct wrep_pending_move *m;
-	LOCK_SCOPE(w->fresh->lock);
-
-	LIST_FOREACH(m, &w->fresh->moves, link)
-		if (m->state == MISSED && (!index || m->index == index))
-			return true;
-	return false;
+	add(w->fresh, (struct wrep_pending_move){.state = ENDED, .id = id, .index = index});
 }
 
 void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index)
@@ -99,6 +81,7 @@ void wrep_moves_tick(struct wrep *w, uint64_t applied)
 			if (newest[i] < m->number)
 				newest[i] = m->number;
 		} else if (m->index <= applied && !expires_names) {
+			w->fresh->gaps += m->state == ANNOUNCED;
 			LIST_REMOVE(m, link);
 			free(m);
 		}
@@ -120,28 +103,34 @@ void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */
 	}
 }
 
-static bool includes(struct wrep *w, uint64_t id)
-{
-	const struct wrep_pending_move *m;
-	LOCK_SCOPE(w->fresh->lock);
+enum prospect { STAYS, IS_LISTED, IS_UNKNOWN };
 
-	LIST_FOREACH(m, &w->fresh->moves, link)
+/* A node without a lease is stale until it has applied a later read index, so its gap does not count yet. */
+static enum prospect prospect_of(struct wrep *w, uint64_t id)
+{
+	struct wrep_fresh *f = w->fresh;
+	const bool counts_gaps = f->has_peers && wrep_catches_up(w) && wrep_stale_has_lease(w);
+	const struct wrep_pending_move *m;
+	LOCK_SCOPE(f->lock);
+
+	LIST_FOREACH(m, &f->moves, link)
 		if (m->id == id)
-			return true;
-	return false;
+			return IS_LISTED;
+	return counts_gaps && f->closed_gaps != f->gaps ? IS_UNKNOWN : STAYS;
 }
 
 /* Once the kernel has lost the name of a removed file, a request for it has come by a descriptor. */
 bool wrep_moves_concern(struct wrep_file *f)
 {
 	struct wrep_db *db = f->db;
+	const enum prospect prospect = f->kind == WREP_DB ? prospect_of(db->w, db->id) : STAYS;
 
-	if (f->kind != WREP_DB || !includes(db->w, db->id))
+	if (prospect == STAYS || (prospect == IS_UNKNOWN && wrep_db_has_links(db)))
 		return false;
-	if (wrep_fresh_expires_names(db->w))
+	if (prospect == IS_LISTED && wrep_fresh_expires_names(db->w))
 		return true;
 	LOCK_SCOPE(db->lock);
-	return db->files[WREP_DB] == f;
+	return db->files[WREP_DB] == f && (prospect == IS_LISTED || wrep_db_holds_database(db));
 }
 
 bool wrep_dir_may_have_moved(struct wrep *w, const char *path)
@@ -151,7 +140,7 @@ bool wrep_dir_may_have_moved(struct wrep *w, const char *path)
 
 	if (wrep_dir_lookup(w, path, &dir))
 		return true;
-	may = includes(w, dir->id);
+	may = prospect_of(w, dir->id) != STAYS;
 	wrep_dir_unref(dir);
 	return may;
 }

@@ -8,13 +8,12 @@
  *	──────────→ ANNOUNCED ─────────────────────────────→ ENDED ─────────────────────────────→ forgotten
  *	                        with the last entry it has             entry, and expired its names
  *
- * The writer repeats the announcement until the change ends, for members that restart, join or return meanwhile.
+ * Writers leave out a node without a lease, so each new lease begins with a *gap*: any name may be moving, and calls by all of
+ * them catch up. A round of watches.h closes the gap, and needs every member. Below level 8 a member may announce nothing, so
+ * the gap stays open. A stray of this node's (strays.h) opens one too.
  *
- * The move of an unreachable writer may still be committed, so it stays until the writer is removed, or its process has ended
- * and a move of that ID is applied.
- *
- * A move that is delivered without an announcement, as from an earlier release or after an unknown outcome, is MISSED. It is
- * applied as on a stale node, so a call that has caught up meanwhile resolves its path again (file/stale_name.c).
+ * The move of an unreachable writer may still be committed. It becomes a gap once the writer is removed, or its process has
+ * ended and a move of that ID is applied. A move that is delivered without an announcement begins as ENDED.
  *
  * Any thread may call these functions. They take the folder's lock.
  */
@@ -32,11 +31,6 @@ void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t i
 /* Asks about the announced moves, and forgets those that have ended by the entry `applied`. */
 void wrep_moves_tick(struct wrep *w, uint64_t applied);
 void wrep_moves_free(struct wrep *w);
-
-/* False on a node that is alone, or whose lookups do not catch up. */
-bool wrep_moves_can_be_missed(struct wrep *w);
-/* Is the entry `index`, or any entry if that is 0, a missed move? True at least until it is applied. */
-bool wrep_moves_missed(struct wrep *w, uint64_t index);
 
 /* May a request have come to the file by a name that it has lost on other nodes? No database's lock held. */
 bool wrep_moves_concern(struct wrep_file *f);

@@ -411,8 +411,10 @@ static void take_lease(struct wrep_stale *s, uint64_t from, const struct wrep_fr
 	enter(s);
 	is_new = !atomic_load(&s->lease_until_ms);
 	if (from == s->view.leader_id && note->subject == s->serial &&
-	    note->version > atomic_load(&s->lease_until_ms) && note->version > wrep_now_ms())
+	    note->version > atomic_load(&s->lease_until_ms) && note->version > wrep_now_ms()) {
+		s->w->fresh->gaps += is_new;
 		atomic_store(&s->lease_until_ms, note->version);
+	}
 	pthread_mutex_unlock(&s->lock);
 	if (is_new)
 		catch_up(s);

@@ -16,6 +16,7 @@
 #include "fresh/inside.h"
 #include "fresh/moves.h"
 #include "fresh/stale.h"
+#include "fresh/strays.h"
 #include "fresh/watches.h"
 #include "reads.h"
 #include "scope.h"
@@ -45,7 +46,10 @@ struct wrep_watcher {
 	struct wrep_watches *watches GUARDED_BY(lock);
 	TAILQ_HEAD(, change) changes GUARDED_BY(lock), unsent GUARDED_BY(lock); /* oldest first */
 	uint64_t next_number GUARDED_BY(lock);
-	bool is_fresh GUARDED_BY(lock); /* as of the last tick */
+	/* As of the last tick: */
+	bool is_fresh GUARDED_BY(lock);
+	_Atomic bool all_announce;
+	_Atomic uint64_t committed_members; /* a value of rlog_members_index() that is committed */
 };
 
 /* ---- the rules ------------------------------------------------------------------------------------- */
@@ -94,6 +98,14 @@ static uint64_t last_applied(struct wrep *w)
 
 static void synced(struct rlog_sync *sync, int result);
 
+/* The changes below this number have ended, also those of earlier processes. 0: none is known to have. */
+static uint64_t oldest_change(struct wrep_watcher *k) REQUIRES(k->lock)
+{
+	if (wrep_strays_may_exist(k->w))
+		return 0;
+	return TAILQ_EMPTY(&k->changes) ? k->next_number : TAILQ_FIRST(&k->changes)->number;
+}
+
 /* No lock held. */
 static void advance(struct wrep_watcher *k)
 {
@@ -105,10 +117,13 @@ static void advance(struct wrep_watcher *k)
 	view.count = other_members(k->w, others);
 	view.delivered = atomic_load(&k->w->delivery.last);
 	view.next_change = k->next_number;
-	view.oldest_change =
-		TAILQ_EMPTY(&k->changes) ? k->next_number : TAILQ_FIRST(&k->changes)->number;
+	view.oldest_change = oldest_change(k);
+	view.expects_strays =
+		!view.oldest_change || k->committed_members != rlog_members_index(k->w->log);
+	view.gaps = k->is_fresh && k->all_announce ? k->w->fresh->gaps : k->w->fresh->closed_gaps;
 	view.now_ms = wrep_now_ms();
 	syncs = wrep_watches_advance(k->watches, &view);
+	k->w->fresh->closed_gaps = wrep_watches_closed_gaps(k->watches);
 	pthread_mutex_unlock(&k->lock);
 	if (syncs && rlog_sync(k->w->log, &k->sync))
 		synced(&k->sync, 0);
@@ -446,7 +461,8 @@ void wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 	recall(c);
 }
 
-static void end_change(struct wrep_watcher *k, const struct rlog_request *req)
+/* A stray would arrive like another node's change, but without a recall or an announcement. */
+static void end_change(struct wrep_watcher *k, const struct rlog_request *req, bool is_unknown)
 {
 	LOCK_SCOPE(k->lock);
 	struct change *c;
@@ -456,15 +472,20 @@ static void end_change(struct wrep_watcher *k, const struct rlog_request *req)
 			break;
 	if (!c)
 		return;
+	if (is_unknown && c->count) {
+		wrep_strays_add(k->w);
+		k->w->fresh->gaps++;
+		wrep_watches_end_all(k->watches);
+	}
 	TAILQ_REMOVE(&k->changes, c, link);
 	c->has_ended = true;
 	if (c->state == SUBMITTED)
 		free(c);
 }
 
-void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req)
+void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req, enum rlog_outcome outcome)
 {
-	end_change(w->fresh->watcher, req);
+	end_change(w->fresh->watcher, req, outcome == RLOG_UNKNOWN);
 }
 
 /* ---- delivery -------------------------------------------------------------------------------------- */
@@ -522,7 +543,7 @@ void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const s
 		add_all(&(struct scope){w, note_foreign, k, false}, buf, e);
 		return;
 	}
-	end_change(k, req);
+	end_change(k, req, false);
 	add_linked_file(&(struct scope){w, end_watch, k, false}, e);
 	add_all(&(struct scope){w, note_own, k, true}, buf, e);
 	if (e->type != WREP_ENTRY_RENAME ||
@@ -544,28 +565,17 @@ static bool give_up(struct wrep *w)
 	return wrep_watches_end_all(k->watches);
 }
 
-static void announce_again(const struct change *c, uint64_t subject)
+/* Until a member's removal is committed, its last changes may be uncommitted too. */
+static void note_members(struct wrep_watcher *k)
 {
-	const struct wrep_fresh_note note = {.kind = WREP_FRESH_CONFIRM,
-					     .flags = WREP_CONFIRM_COMMITTED,
-					     .subject = subject,
-					     .version = c->number};
-	struct rlog_contact others[RLOG_MEMBERS_MAX];
+	const uint64_t index = rlog_members_index(k->w->log);
+	struct rlog_status status;
 
-	for (unsigned m = other_members(c->w, others); m-- > 0;)
-		if (others[m].connected)
-			wrep_fresh_post(c->w, others[m].id, &note);
-}
-
-static void repeat_moves(struct wrep_watcher *k)
-{
-	const struct change *c;
-	LOCK_SCOPE(k->lock);
-
-	TAILQ_FOREACH(c, &k->changes, link)
-		for (unsigned i = 0; c->state != LISTING && i < c->count; i++)
-			if (wrep_recall_is_move(c->subjects[i]))
-				announce_again(c, c->subjects[i]);
+	if (k->committed_members == index)
+		return;
+	rlog_status(k->w->log, &status);
+	if (status.commit_index >= index)
+		k->committed_members = index;
 }
 
 void wrep_watcher_tick(struct wrep *w)
@@ -573,8 +583,8 @@ void wrep_watcher_tick(struct wrep *w)
 	struct wrep_watcher *k = w->fresh->watcher;
 	struct wrep_reads_status reads;
 
-	if (atomic_load(&w->fresh->may_lease))
-		repeat_moves(k);
+	note_members(k);
+	k->all_announce = rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
 	wrep_moves_tick(w, last_applied(w));
 	wrep_stale_describe(w, &reads);
 	if (reads.staleness)
@@ -601,6 +611,8 @@ static void answer_about_move(struct wrep_watcher *k, uint64_t node, uint64_t nu
 					.version = atomic_load(&k->w->delivery.last)};
 	LOCK_SCOPE(k->lock);
 
+	if (wrep_strays_may_exist(k->w))
+		return;
 	if (!TAILQ_EMPTY(&k->changes) && TAILQ_FIRST(&k->changes)->number <= number)
 		ended.subject = TAILQ_FIRST(&k->changes)->number - 1;
 	wrep_fresh_post(k->w, node, &ended);

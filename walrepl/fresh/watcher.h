@@ -15,7 +15,7 @@
  * cannot be had within the commit timeout, the request is refused. Its `done` has to call wrep_watcher_failed() first. No lock
  * held. */
 void wrep_watcher_submit(struct wrep *w, struct rlog_request *req);
-void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req);
+void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req, enum rlog_outcome outcome);
 /* The entry `e`, decoded from `buf`, is about to be carried out. `req`: its request, or NULL. [raftlog's thread] */
 void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const struct wrep_entry *e,
 			     const struct rlog_request *req);

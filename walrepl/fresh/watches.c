@@ -40,8 +40,9 @@ struct wrep_watches {
 	/* The round that makes the ASKED slots HELD. */
 	enum { IDLE, ASKING, SYNCING, APPLYING } round;
 	uint64_t serial, index, sent_ms;
-	unsigned quiet_ms; /* of the last look */
-	bool has_news;	   /* the set has changed since it was sent */
+	uint64_t gaps, closed_gaps; /* they differ during a round that closes some */
+	unsigned quiet_ms;	    /* of the last look */
+	bool has_news;		    /* the set or the serial has changed since it was sent */
 	struct wrep_watch_set set;
 	unsigned counts[STATES];
 	unsigned recall_count;
@@ -283,18 +284,18 @@ bool wrep_watches_concern(const struct wrep_watches *s, uint64_t node, unsigned 
 	       s->peers[place].set.bits[slot / 8] >> slot % 8 & 1;
 }
 
-static bool is_member(const struct wrep_watch_view *view, uint64_t id)
+static bool is_live_member(const struct wrep_watch_view *view, uint64_t id)
 {
 	for (unsigned i = 0; i < view->count; i++)
 		if (view->others[i].id == id)
-			return true;
+			return !view->others[i].is_gone;
 	return false;
 }
 
-/* A node that is not known as a member gets no answer, because no change would be recalled from it. */
+/* A node that is not known as a live member gets no answer, because no change would be recalled from it. */
 static void answer_peer(struct wrep_watches *s, struct peer *p, const struct wrep_watch_view *view)
 {
-	if (!is_member(view, p->id)) {
+	if (!is_live_member(view, p->id)) {
 		*p = (struct peer){0};
 		return;
 	}
@@ -344,21 +345,29 @@ bool wrep_watches_advance(struct wrep_watches *s, const struct wrep_watch_view *
 	for (struct peer *p = s->peers; p < s->peers + RLOG_MEMBERS_MAX; p++)
 		if (p->id)
 			answer_peer(s, p, view);
-	if (s->round == APPLYING && view->applied >= s->index)
+	if (s->round == APPLYING && view->applied >= s->index) {
 		enter_all(s, ASKED, HELD);
-	if (s->round != SYNCING && !s->counts[ASKED])
+		/* The read index may have brought other members. */
+		if (!view->expects_strays && all_have_answered(s, view))
+			s->closed_gaps = s->gaps;
+		s->gaps = s->closed_gaps;
+	}
+	if (s->round != SYNCING && !s->counts[ASKED] && s->gaps == s->closed_gaps)
 		s->round = IDLE;
-	if (s->round == IDLE && s->counts[WANTED] && all_are_connected(view)) {
+	if (s->round == IDLE && (s->counts[WANTED] || view->gaps > s->closed_gaps) &&
+	    all_are_connected(view)) {
+		s->gaps = view->gaps;
 		enter_all(s, WANTED, ASKED);
 		s->round = ASKING;
 		s->serial++;
+		s->has_news = true;
 		s->index = view->delivered;
 	}
 	/* Before the answers, so that a writer's next change finds the slot free. */
 	if (s->has_news || (s->round == ASKING && view->now_ms - s->sent_ms >= WREP_WATCH_AGAIN_MS))
 		send_set(s, view);
 	answer_recalls(s);
-	if (s->round != ASKING || !all_have_answered(s, view))
+	if (s->round != ASKING || view->expects_strays || !all_have_answered(s, view))
 		return false;
 	s->round = SYNCING;
 	return true;
@@ -368,10 +377,17 @@ void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t d
 {
 	assert(s->round == SYNCING);
 	s->round = APPLYING;
-	if (has_read_index)
+	if (has_read_index) {
 		s->index = delivered;
-	else
-		enter_all(s, ASKED, OFF);
+		return;
+	}
+	enter_all(s, ASKED, OFF);
+	s->gaps = s->closed_gaps;
+}
+
+uint64_t wrep_watches_closed_gaps(const struct wrep_watches *s)
+{
+	return s->closed_gaps;
 }
 
 /* ---- beginning and end ----------------------------------------------------------------------------- */

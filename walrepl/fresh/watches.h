@@ -13,6 +13,7 @@
  * A member answers a WATCH with WATCHED in two steps. First it applies all entries that the watcher had when it asked, so that it
  * knows which directory each file is in. Then it waits for the end of all changes that it had begun by then. Each later change
  * finds the slot in the set, and each earlier one is in the read index that the watcher asks for next.
+ * So a round also closes the gaps in the announcements of moves (moves.h), and may begin for that alone.
  *
  * Pure: no thread, no lock and no clock. Times are in milliseconds of one clock. One caller at a time.
  */
@@ -81,6 +82,8 @@ struct wrep_watch_view {
 	uint64_t delivered, applied; /* the last entry with no gap before it */
 	/* This node's changes are numbered as they begin. Those below `oldest_change` have ended. */
 	uint64_t oldest_change, next_change;
+	bool expects_strays; /* no answer covers all changes that may still be committed */
+	uint64_t gaps;	     /* that are closed, or that a round would close */
 	uint64_t now_ms;
 };
 
@@ -98,6 +101,8 @@ void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t d
 
 /* ---- as a watcher ---- */
 
+/* The view's `gaps` at the beginning of the last complete round. */
+uint64_t wrep_watches_closed_gaps(const struct wrep_watches *s);
 enum wrep_watch wrep_watches_hold(const struct wrep_watches *s, unsigned slot, uint64_t now_ms);
 /* An application looks at a slot. True: that has made it wanted. */
 bool wrep_watches_look(struct wrep_watches *s, unsigned slot, unsigned quiet_ms, uint64_t now_ms);

@@ -120,12 +120,9 @@ bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *resul
 
 /* Each attempt calls these before it changes what it has found by a path. 0; -ESTALE: this node was stale, and the path has
  * changed since the first call. With `waits` a stale node first catches up: WREP_AGAIN; -EROFS or -ENOSPC if it cannot.
- * A fresh node does the same for a database. [any thread] */
+ * A fresh node does the same for a database that is being renamed or removed. [any thread] */
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op);
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op);
-/* For a change whose lookups have not caught up. 0 once the host has been told, by dir_outdated, of all earlier moves that
- * nobody has announced; else as above with `waits`. [any thread] */
-int wrep_await_missed_moves(struct wrep *w, struct wrep_op *op);
 
 /* Until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes it calls
  * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */

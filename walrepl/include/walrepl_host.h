@@ -74,7 +74,7 @@ struct wrep_host {
 	/* These five report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
 	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did
-	 *   dir_outdated  `dir` or a directory above it is about to be renamed, unannounced or on a stale node
+	 *   dir_outdated  this node is stale, and `dir` or a directory above it is about to be renamed
 	 *   dir_left      `dir` had the path `from`; dir_moved follows
 	 *   dir_moved     a directory is called `name` in `parent` now
 	 *   file_moved    `file` has another path, and is the same incarnation */

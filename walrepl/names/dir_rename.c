@@ -48,7 +48,6 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "fresh/moves.h"
 #include "fresh/stale.h"
 #include "local/orphan.h"
 #include "local/tree.h"
@@ -350,8 +349,7 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	r->has_moved = true;
 	if (wrep_is_shortage(rc) && m->exchanges)
 		rc = finish_with_space(r, m, rc);
-	/* Before any request can find the new paths. */
-	if (!r->work.op && (wrep_stale_now(w) || wrep_moves_missed(w, r->work.index))) {
+	if (!r->work.op && wrep_stale_now(w)) { /* before any request can find the new paths */
 		wrep_announce_outdated_dirs(w, m);
 		for (size_t i = 0; i < r->count; i++)
 			if (r->dbs[i].goes_on)

@@ -598,7 +598,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	struct wrep_commit *c = (struct wrep_commit *)req;
 	struct wrep_db *db = c->db;
 
-	wrep_watcher_failed(db->w, req);
+	wrep_watcher_failed(db->w, req, outcome);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(db->w, 'W',
 			  "commit outcome unknown: no majority answered in time; the "
@@ -922,7 +922,7 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_multi_commit *g = (struct wrep_multi_commit *)req;
 
-	wrep_watcher_failed(g->w, req);
+	wrep_watcher_failed(g->w, req, outcome);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(g->w, 'W',
 			  "commit outcome unknown: no majority answered in time; the application "

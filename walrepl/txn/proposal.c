@@ -109,7 +109,7 @@ static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
 
-	wrep_watcher_failed(m->w, req);
+	wrep_watcher_failed(m->w, req, outcome);
 	if (outcome == RLOG_UNKNOWN && m->renamed)
 		set_rename_is_unknown(m->renamed, true);
 	if (outcome == RLOG_UNKNOWN)

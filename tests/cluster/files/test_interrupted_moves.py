@@ -1,4 +1,6 @@
-"""A node dies between the announcement of a move and its commit."""
+"""A node or link fails between the announcement of a move and its commit."""
+
+from contextlib import ExitStack
 
 import pytest
 from freshness import fresh_nodes, reads
@@ -10,9 +12,10 @@ from test_preconditions import at_level_7
 
 
 @pytest.fixture
-def patient():
-    """Nodes that a test may kill. No wait of theirs gives up soon."""
-    options = ["--fuse-uring=off", "--election-timeout=10000", "--commit-timeout=60", "--name-cache=off"]
+def patient(request):
+    """Nodes that a test may kill. No wait of theirs gives up soon, unless the parameter is a commit timeout."""
+    timeout = getattr(request, "param", 60)
+    options = ["--fuse-uring=off", "--election-timeout=10000", f"--commit-timeout={timeout}", "--name-cache=off"]
     with Workspace() as workspace:
         network = Network(workspace, 3)
         cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start())
@@ -57,11 +60,24 @@ def test_node_that_restarts_after_its_confirmation_learns_of_the_move(patient):
     finish(changer)
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("event", ["other_moves", "restart"])
+def remove_by_previous_name(cluster, let_commit):
+    """The last node tries that when only the leader shows the move."""
+    leader, _, here = cluster.nodes
+    until("the node is fresh", lambda: reads(here)["fresh"])
+    caller = start(here, "import os; os.stat('x/f'); print(); input(); print(); os.chdir('x'); os.unlink('f')")
+    caller.stdout.readline()
+    with late_log(cluster):
+        let_commit()
+        until("the leader shows the move", leader.path("y").exists)
+        begin(caller)
+        wait_blocked_or_ended(caller)
+    assert caller.wait() != 0
+    assert leader.path("y/f").read_text() == "old"
+
+
+@pytest.mark.parametrize("event", [pytest.param("other_moves", marks=pytest.mark.soak), "restart"])
 def test_call_follows_the_move_of_a_silent_writer(patient, event):
     leader, writer, here = patient.nodes
-    mode = leader.path("x").stat().st_mode
     changer = announce_to_paused(writer, here)
     writer.pause()
     here.resume()
@@ -74,14 +90,18 @@ def test_call_follows_the_move_of_a_silent_writer(patient, event):
             leader.path("x").rename(leader.path("z"))
             leader.path("z").rename(leader.path("x"))
         until("the link is down", lambda: not all(member["connected"] for member in here.status()["members"]), 45)
-        until("the node is fresh", lambda: reads(here)["fresh"])
-        caller = start(here, "import os; os.stat('x/f'); print(); input(); print(); os.chmod('x', 0o711)")
-        caller.stdout.readline()
-        with late_log(patient):
-            writer.resume()
-            until("the leader shows the move", leader.path("y").exists)
-            begin(caller)
-            wait_blocked_or_ended(caller)
-        caller.wait()
+        remove_by_previous_name(patient, writer.resume)
     finish(changer)
-    assert leader.path("y").stat().st_mode == mode
+    until("lookups need no leader again", lambda: not needs_leader(patient, "y"))
+
+
+@pytest.mark.parametrize("patient", [2], indirect=True)
+def test_call_follows_a_move_whose_outcome_was_unknown(patient):
+    _, writer, here = patient.nodes
+    changer = announce_to_paused(writer, here)
+    with ExitStack() as link:
+        link.enter_context(muted(patient.network, 1, 0))
+        here.resume()
+        assert changer.wait() != 0
+        remove_by_previous_name(patient, link.close)
+    until("lookups need no leader again", lambda: not needs_leader(patient, "y"))

@@ -3,7 +3,7 @@
 import former
 import pytest
 from harness import Cluster, Network, Workspace
-from test_announced_moves import FILES, check, late_log
+from test_announced_moves import FILES, INSERT, check, late_log
 from test_preconditions import at_level_7
 
 # The first test may have to build the release.
@@ -26,22 +26,26 @@ CASES = {
     "chmod_database": (MOVE_DB, "os.chmod('d.db', 0o600)", "ENOENT", DB_MOVED),
     "unlink_database": (MOVE_DB, "os.unlink('d.db')", "ENOENT", DB_MOVED),
     "replace_database": (MOVE_DB, "os.rename('n.db', 'd.db')", "ok", DB_MOVED | {"d.db": "new", "n.db": None}),
+    "connect": ("os.rename('n.db', 'd.db')", INSERT, "ok", {"d.db": "new1", "n.db": None}),
+    "open_database": (MOVE_DB, "os.open('d.db', os.O_RDWR)", "ENOENT", DB_MOVED),
+    "open_directory": (MOVE_X, "os.unlink('f', dir_fd=os.open('x/s', 0))", "ENOENT", X_MOVED),
+    "enter_directory": (MOVE_X, "os.chdir('x/s'); os.unlink('f')", "ENOENT", X_MOVED),
 }
 
 
-@pytest.fixture(scope="module")
-def mixed():
+@pytest.fixture(scope="module", params=["off", "0"], ids=["uncached", "cached"])
+def mixed(request):
     """The second node runs the release."""
     try:
         release = former.program(former.PREVIOUS)
     except former.Unavailable as error:
         pytest.skip(str(error))
-    options = ["--fuse-uring=off", "--election-timeout=5000", "--name-cache=off"]
+    options = ["--fuse-uring=off", "--election-timeout=5000", f"--name-cache={request.param}"]
     with Workspace() as workspace:
         network = Network(workspace, 3)
         cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.nodes[1].program = release
-        cluster.network, cluster.caches = network, False
+        cluster.network, cluster.caches = network, request.param != "off"
         yield at_level_7(cluster.start(hold=7))
 
 

@@ -1,0 +1,26 @@
+/* A *stray* is a change of this node that nobody waits for, but that may still be committed: its outcome is unknown, or an
+ * earlier process has submitted it. While there may be one, the node tells nobody that its changes have ended (watcher.h).
+ *
+ * A read index decides the strays of earlier processes and terms. For those of this term, the node commits an entry without
+ * effect, which none of them can follow.
+ */
+#ifndef WALREPL_FRESH_STRAYS_H
+#define WALREPL_FRESH_STRAYS_H
+
+#include "base/wrep.h"
+
+int wrep_strays_new(struct wrep *w); /* 0 or -ENOMEM; there may be strays at first */
+void wrep_strays_free(struct wrep *w);
+
+/* [any thread, any lock] */
+void wrep_strays_add(struct wrep *w);
+bool wrep_strays_may_exist(const struct wrep *w);
+
+/* ---- raftlog's thread ---- */
+
+void wrep_strays_viewed(struct wrep *w, const struct rlog_view *view);
+void wrep_strays_tick(struct wrep *w);
+/* `req`, which may be NULL, is being delivered. True: it is the entry without effect. */
+bool wrep_strays_delivered(struct wrep *w, const struct rlog_request *req);
+
+#endif
