@@ -530,7 +530,7 @@ static bool is_moving(const struct wrep_gathered *g)
 }
 
 /* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
- * until it is done. Programs can read a regular file meanwhile, but not after a final failure. */
+ * until it is done. Programs can read a regular file meanwhile, but not after a failure. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);
@@ -559,7 +559,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	if (!rc && plain)
 		rc = wrep_attr_set_mtime(f->fd, g->mtime_ns);
 	pthread_mutex_lock(&db->lock);
-	if (rc && rc != -EINPROGRESS && !wrep_apply_waits(rc))
+	if (rc && rc != -EINPROGRESS)
 		db->local.half_applied = true;
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
@@ -1104,7 +1104,10 @@ int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int 
 	assert(way == WREP_APPLY_THROUGH_SQLITE || way == WREP_APPLY_TO_FILE);
 	if (!wrep_ask_room(db->w->config.data_fd, bytes + PLENTY))
 		return 0;
-	/* It may be all holes. And who reads one while it is written sees a part of it anyway. */
+	/* A slice frees what it takes, and stopping here would leave a part of the commit readable. */
+	if (is_moving(g))
+		return 0;
+	/* It may be all holes. */
 	if (g->mode == WREP_COMMIT_PLAIN || collector_of(db))
 		return wrep_ask_room(db->w->config.data_fd, bytes);
 	pthread_mutex_lock(&db->lock);

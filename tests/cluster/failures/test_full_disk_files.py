@@ -4,6 +4,7 @@ import os
 from contextlib import suppress
 
 import pytest
+from conftest import preloaded
 from harness import Cluster, Network, read_proc, until
 from test_files_on_any_node import Program, wait_delegating
 from test_full_disk import MIB, disks, small  # noqa: F401  (fixtures)
@@ -74,3 +75,26 @@ def test_node_with_a_full_disk_truncates_no_renamed_file(behind):
     assert program.receive() in ("ENOENT", "ENOSPC")
     disk.give_back()
     assert kept.read_text() == "old"
+
+
+@pytest.mark.parametrize("size", [MIB // 16, 6 * MIB])
+def test_file_with_a_part_of_a_commit_is_unreadable_until_there_is_room(workspace, tmp_path_factory, size):
+    flag = workspace.base / "fills"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fills_amid_a_file')}", f"FILLS_WHILE={flag}"]
+    cluster = Cluster(workspace, prefixes=[(), (), prefix]).start()
+    leader, _, full = cluster.nodes
+    cluster.have_lead(leader)
+    leader.path("victim").write_bytes(b"o" * size)
+    until("it has arrived", lambda: full.path("victim").exists() and full.path("victim").stat().st_size == size)
+    reader = Program(full)
+    reader.do("fd = open('victim', O_RDONLY)")
+    flag.touch()
+    with leader.path("victim").open("r+b") as file:
+        file.write(b"n" * size)
+    until("the applier waits", lambda: "free some space database=victim" in full.log_text())
+    assert set((full.data / "victim").read_bytes()) == set(b"on")
+    read = f"bytes(set(pread({{}}, {size}, 0))).decode()".format
+    assert reader.value(read("fd")) == "ESTALE"
+    assert reader.value(read("open('victim', O_RDONLY)")) == "ESTALE"
+    flag.unlink()
+    until("the same descriptor reads all of it", lambda: reader.value(read("fd")) == "n")
