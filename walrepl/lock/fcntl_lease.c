@@ -530,6 +530,8 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 		give_back(w, r);
 		return rc;
 	}
+	if (r->lock.type == F_UNLCK)
+		wrep_flock_cover_writes(&r->lease->name, r->file, op->handle);
 	pthread_mutex_lock(&w->leases->lock);
 	r->lease->pins--;
 	pthread_mutex_unlock(&w->leases->lock);

@@ -172,4 +172,8 @@ void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
 int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep_file *file,
 		     int operation, struct wrep_op *op);
 
+/* An unlock also commits what `handle` wrote before the lock. This makes the end of the lock or lease `name` report the loss of that. */
+void wrep_flock_cover_writes(const struct wrep_handle *name, struct wrep_file *file,
+			     struct wrep_handle *handle);
+
 #endif

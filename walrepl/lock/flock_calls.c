@@ -246,12 +246,15 @@ static int submit(const struct request *r)
 	return rc;
 }
 
-/* An unlock also commits what the handle wrote before it took the lock, so it has to report the loss of that. */
-static void cover_earlier_writes(struct wrep_db *db, struct wrep_handle *handle)
+void wrep_flock_cover_writes(const struct wrep_handle *name, struct wrep_file *file,
+			     struct wrep_handle *handle)
 {
+	struct wrep_db *db = wrep_file_now(file)->db;
 	struct wrep_flock *l;
 	uint64_t since_ns;
 
+	if (!db || !handle)
+		return;
 	pthread_mutex_lock(&db->lock);
 	since_ns = handle->writes || handle->lost ? handle->written_ns : 0;
 	handle->written_ns = 0;
@@ -259,7 +262,7 @@ static void cover_earlier_writes(struct wrep_db *db, struct wrep_handle *handle)
 	if (!since_ns)
 		return;
 	LOCK_SCOPE(*db->w->flocks->lock);
-	l = wrep_flock_find(db->w, handle);
+	l = wrep_flock_find(db->w, name);
 	if (l && (!l->written_ns || since_ns < l->written_ns))
 		l->written_ns = since_ns;
 }
@@ -269,8 +272,8 @@ int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int oper
 {
 	const int rc = operation & LOCK_UN ? 0 : wrep_flock_share_file(file, op);
 
-	if ((operation & LOCK_UN) && wrep_file_now(file)->db)
-		cover_earlier_writes(wrep_file_now(file)->db, op->handle);
+	if (operation & LOCK_UN)
+		wrep_flock_cover_writes(op->handle, file, op->handle);
 	return rc ? rc : submit(&(struct request){w, number, file, operation, op, NULL});
 }
 

@@ -3,6 +3,7 @@
 import os
 import time
 
+import pytest
 from conftest import preloaded
 from harness import Cluster, run, sql, sql_file
 from test_files_on_any_node import Program, together, wait_delegating
@@ -88,12 +89,13 @@ def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(workspace)
     assert node.path("target.db-wal").read_text() == "source"
 
 
-def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
+@pytest.mark.parametrize("locks", ["node", "cluster"])
+def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it.
 
-    `unlocked` takes its lock only after it has lost a write.
+    `unlocked` and `ranged` take their locks only after they have lost a write.
     """
-    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "3000"]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout=1", "--election-timeout=3000", f"--locks={locks}"]).start()
     wait_delegating(cluster)
     node = cluster.wait_follows()
     files = {"a.mutex": "a", "b.mutex": "b", "c": "c"}
@@ -103,9 +105,9 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
             node.path(name).write_text("old")
         writer.do(f"from fcntl import *; lock, fd = (open(name, O_RDWR) for name in {names}); flock(lock, LOCK_EX)")
     together(others, "fd = open('bc'[me], O_RDWR)")
-    unlocked = Program(node)
-    unlocked.do("from fcntl import *; fd = open('b', O_RDWR)")
-    together([*writers, unlocked], "write(fd, b'new')")
+    unlocked, ranged = Program(node), Program(node)
+    together([unlocked, ranged], "from fcntl import *; fd = open('b', O_RDWR)")
+    together([*writers, unlocked, ranged], "write(fd, b'new')")
     followers = cluster.followers()
     for follower in followers:
         follower.pause()
@@ -117,4 +119,6 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace):
     assert [first, *together(writers[1:], "flock(lock, LOCK_UN)")] == ["EIO"] * 3
     assert together(writers, "flock(lock, LOCK_EX); write(fd, b'next'); flock(lock, LOCK_UN)") == [None] * 3
     assert [unlocked.value("flock(fd, LOCK_EX) or flock(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
-    assert unlocked.value("close(fd)") == "EIO"
+    if locks == "cluster":
+        assert [ranged.value("lockf(fd, LOCK_EX) or lockf(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
+    assert together([unlocked, ranged], "close(fd)") == ["EIO"] * 2
