@@ -647,7 +647,6 @@ static void await_retry(fuse_ino_t parent, const char *text, pid_t tid) REQUIRES
 	retry->until_ms = now_ms + RETRY_AWAITED_MS;
 }
 
-/* The answer for an outdated name has no timeout. */
 void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 {
 	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
@@ -662,8 +661,22 @@ void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 	if (is_retry)
 		expire_soon(name);
 	name->may_hide = false;
-	if (name->state >= OUTDATED && !is_being_granted(name))
-		name->may_lead_on = false;
+}
+
+static uint64_t thread_bit(pid_t tid)
+{
+	return tid == FSD_ANY_THREAD ? UINT64_MAX : UINT64_C(1) << (unsigned)tid % 64;
+}
+
+/* The answer for an outdated name has no timeout. The kernel uses the previous one until the asking thread has run, which only that
+ * thread's next request proves. Threads that share a bit, as all unseen ones do, are trusted for each other. */
+void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+
+	if (name && name->state >= OUTDATED && !is_being_granted(name))
+		name->answered |= thread_bit(tid);
 }
 
 bool fsd_name_cache_hides(fuse_ino_t parent, const char *text)
@@ -686,14 +699,14 @@ void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *text, int resul
 	fsd_name_cache_answers(parent, text, result);
 }
 
-int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text)
+int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text, pid_t tid)
 {
 	LOCK_SCOPE(fsd_names.lock);
 	struct fsd_kept_name *name = find_name(find_dir(parent), text);
 
 	if (name && name->inode)
 		fsd_names.drop_attributes(point_to(name, NULL));
-	if (!name || !name->may_lead_on)
+	if (!name || !name->may_lead_on || (name->answered & thread_bit(tid)))
 		return 0;
 	expire_soon(name);
 	return is_being_granted(name) ? -EAGAIN : -ESTALE;

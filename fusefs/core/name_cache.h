@@ -59,6 +59,8 @@ bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t par
 
 /* A lookup of an application has arrived. */
 void fsd_name_cache_asked(fuse_ino_t parent, const char *name, pid_t tid);
+/* It is about to be answered. */
+void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *name, pid_t tid);
 
 /* A request is about to make this name. True: the kernel would report it as missing while other nodes show it. The answer ESTALE
  * ends that. */
@@ -67,8 +69,9 @@ bool fsd_name_cache_hides(fuse_ino_t parent, const char *name);
 void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *name, int result);
 
 /* An attempt to remove or rename the name has begun (own_change.h). 0: the kernel does not keep the name; -ESTALE: it does, and that
- * answer ends it; -EAGAIN: the same in a moment. */
-int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name);
+ * answer ends it; -EAGAIN: the same in a moment. Only the lookups of `tid` count, which must have returned. */
+#define FSD_ANY_THREAD (-1)
+int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name, pid_t tid);
 /* If the name was kept, paths through `parent` are to wait until the kernel has finished its rename, or until `until_ms`. */
 void fsd_name_cache_pause(fuse_ino_t parent, const char *name, uint64_t until_ms);
 void fsd_name_cache_unpause(fuse_ino_t parent);

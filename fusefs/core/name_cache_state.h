@@ -25,6 +25,7 @@ struct fsd_kept_name {
 	struct dir *dir;
 	struct fsd_inode *inode; /* no reference; or NULL */
 	char *path;		 /* WANTED: owned */
+	uint64_t answered; /* threads that got an answer since it was outdated: thread_bit() */
 	enum name_state state : 2;
 	bool is_barring : 1;
 	bool is_absent : 1;

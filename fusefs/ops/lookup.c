@@ -322,6 +322,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		rv = -ETIMEDOUT;
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
+	if (waited || look)
+		fsd_name_cache_lookup_ends(parent, name, fuse_req_ctx(req)->pid);
 	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
 	if (strcmp(name, ".") != 0)
 		note_path(req, parent, rv ? NULL : inode, waited, moves);

@@ -239,7 +239,8 @@ static void change_done(struct wrep_op *op, int result)
 static int withdraw_directory(struct fsd_pend *pend, const char *path)
 {
 	const bool is_rechecking = pend->change.has_recheck && fsd_recheck_is_running(pend->parent);
-	const int rv = is_rechecking ? -EAGAIN : fsd_name_cache_withdraws(pend->parent, pend->name);
+	const pid_t tid = pend->change.has_recheck ? FSD_ANY_THREAD : pend->tid;
+	const int rv = is_rechecking ? -EAGAIN : fsd_name_cache_withdraws(pend->parent, pend->name, tid);
 
 	fsd_name_cache_pause(pend->parent, pend->name,
 			     pend->request.arrived_ms + fsd_name_cache_hold_ms(pend->fs));
@@ -251,12 +252,12 @@ static int withdraw_directory(struct fsd_pend *pend, const char *path)
 
 static int withdraw_names(struct fsd_pend *pend)
 {
-	const int source = fsd_name_cache_withdraws(pend->parent, pend->name);
+	const int source = fsd_name_cache_withdraws(pend->parent, pend->name, pend->tid);
 	int target;
 
 	if (!pend->new_parent)
 		return source;
-	target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name);
+	target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name, pend->tid);
 	if (source == -EAGAIN || target == -EAGAIN)
 		return -EAGAIN;
 	return source || target || fsd_name_cache_hides(pend->new_parent, pend->new_name) ? -ESTALE : 0;

@@ -2,7 +2,8 @@
  *
  * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
  * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
- * With "wal", it waits before it writes to a -wal. A thread that waits first writes to that file.
+ * With "wal", it waits before it writes to a -wal. With "symlink", the first answer that finds a symbolic link waits.
+ * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -11,6 +12,7 @@
 #include <linux/fuse.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -45,6 +47,16 @@ ssize_t read(int fd, void *buf, size_t nbytes)
 	return got;
 }
 
+static void hold_first(const char *name)
+{
+	char path[PATH_MAX];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "%s/%s", getenv("HOLD"), name);
+	if (stat(path, &st) == 0 && !st.st_size)
+		hold(name);
+}
+
 /* Only an expiry has flags, which older headers call padding. */
 ssize_t writev(int fd, const struct iovec *parts, int count)
 {
@@ -53,6 +65,9 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 	if (header && parts[0].iov_len == sizeof(*header) && !header->unique &&
 	    header->error == FUSE_NOTIFY_INVAL_ENTRY && ((const uint32_t *)parts[1].iov_base)[3])
 		hold("expiry");
+	if (count == 2 && parts[1].iov_len == sizeof(struct fuse_entry_out) &&
+	    S_ISLNK(((const struct fuse_entry_out *)parts[1].iov_base)->attr.mode))
+		hold_first("symlink");
 	return syscall(SYS_writev, fd, parts, count);
 }
 
