@@ -37,7 +37,8 @@ static int refuse(struct wrep *w, const char *to, const char *why)
 	return -EPERM;
 }
 
-/* Is the file open, and has the thread tried to link it before? */
+/* Is the file open, and has the thread tried to link it before? Unseen threads count as one, so a link by name can get ENOENT beside
+ * a replacement. It can on a local disk too (vfs_link()). */
 static bool repeats_by_descriptor(struct wrep_db *db, pid_t tid)
 {
 	LOCK_SCOPE(db->lock);
