@@ -261,7 +261,7 @@ static void release(struct wrep *w)
 	rlog_free(w->log);
 	wrep_applier_free(w);
 	wrep_fresh_free(w);
-	wrep_previous_free(w, wrep_file_unref);
+	wrep_previous_free(w);
 	wrep_pins_free(w);
 	wrep_txns_free(w);
 	wrep_repair_free(w);

@@ -165,15 +165,14 @@ static bool read_cached(void *ctx, struct wrep_file *shm, void *buf, size_t len)
 	       fsd_cached_shm_retrieve(fs, fsd_inode_number(fs, shm), buf, len);
 }
 
-static int spoil_cached(void *ctx, struct wrep_file *shm)
+static int spoil_cached(void *ctx, uint64_t number)
 {
 	struct fsd *fs = ctx;
 	int rv = 0;
 
 	if (fsd_clone_is_there(fs->clone))
-		rv = fsd_forget_cached_wal_index(fsd_session_device(fs->session),
-						 fsd_inode_number(fs, shm));
-	report("invalidation of the wal-index", wrep_file_name(shm), rv);
+		rv = fsd_forget_cached_wal_index(fsd_session_device(fs->session), number);
+	report("invalidation of the wal-index", "*-shm", rv);
 	return rv == -ENOENT ? 0 : rv;
 }
 

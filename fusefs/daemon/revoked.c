@@ -757,6 +757,10 @@ static int look(void *arg)
 
 	if (fsd_stop_is_asked(r->fs->stop))
 		return FSD_TASK_IDLE;
+	if (fsd_enter_as(r->fs, NULL, true)) {
+		wrep_spoil_revoked(r->fs->wrep);
+		fsd_leave(r->fs);
+	}
 	if (!list_all(r) && !find_holders(r) && !fsd_stop_is_asked(r->fs->stop)) {
 		tell(r, had_unnamed);
 		if (r->terminates)

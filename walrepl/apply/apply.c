@@ -42,6 +42,7 @@
 #include "db/difference.h"
 #include "db/files.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/sides.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -885,6 +886,7 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	bool lags;
 
 	assert(wrep_is_applier(db->w));
+	wrep_previous_spoil(db);
 	pthread_mutex_lock(&db->lock);
 	assert(applied_version(db) == base_version);
 	advance(db, g, index);

@@ -19,7 +19,6 @@ struct wrep_difference;
 struct wrep_file;
 struct wrep_handle;
 struct wrep_outgoing;
-struct wrep_previous_db;
 struct wrep_seen;
 struct wrep_source;
 struct wrep_streaming;
@@ -64,7 +63,6 @@ struct wrep_extra {
 	struct wrep_backlog *backlog;	    /* what the files lag behind, on disk; or NULL */
 	struct wrep_difference *difference; /* while a snapshot transfer keeps it; or NULL */
 	struct wrep_seen *seen;		    /* by its name, while that changes: files.c */
-	struct wrep_previous_db *revoked;   /* those that are open with a -shm: previous.c */
 	/* A program whose database was replaced: users.c. */
 	struct rlog_allowance stranger_lines;
 	const struct wrep_handle *reader; /* the last that was opened read-only, while it is open */

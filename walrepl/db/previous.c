@@ -2,9 +2,12 @@
 #include "db/previous.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
+#include "base/report.h"
 #include "base/wrep.h"
 #include "db/shm.h"
 #include "scope.h"
@@ -12,15 +15,15 @@
 
 #define CLEARED_MAX 16
 
-struct wrep_previous_db {
-	struct wrep_previous_db *next;
+struct previous {
+	struct previous *next;
 	uint64_t serial;	      /* descends along the list */
 	const struct wrep_file *file; /* only compared; its handles keep it alive */
 	uint64_t number;	      /* of the file, as wrep_host's number_of */
+	uint64_t db_id;
+	int shm_fd;	     /* owned: the backing file of its revoked -shm, or -1 */
+	uint64_t cached_shm; /* the number of that -shm without passthrough, or 0 */
 	unsigned handle_count;
-	/* Guarded by the database's lock: its revoked -shm, a reference, or NULL; the next in db->extra->revoked. */
-	struct wrep_file *shm;
-	struct wrep_previous_db *next_revoked;
 	bool is_empty;
 	pid_t cleared[CLEARED_MAX]; /* a ring of the processes that were found without the lock */
 	unsigned cleared_count;
@@ -29,8 +32,9 @@ struct wrep_previous_db {
 
 struct wrep_previous {
 	pthread_mutex_t lock;
-	struct wrep_previous_db *first GUARDED_BY(lock);
+	struct previous *first GUARDED_BY(lock);
 	uint64_t last_serial GUARDED_BY(lock);
+	_Atomic unsigned shm_count; /* records with a `shm_fd` */
 };
 
 int wrep_previous_new(struct wrep *w)
@@ -42,39 +46,46 @@ int wrep_previous_new(struct wrep *w)
 	return 0;
 }
 
-void wrep_previous_free(struct wrep *w, void (*unref)(struct wrep_file *shm)) UNCHECKED
+static void free_record(struct wrep_previous *all, struct previous *p)
+{
+	if (p->shm_fd >= 0) {
+		close(p->shm_fd);
+		all->shm_count--;
+	}
+	free(p);
+}
+
+void wrep_previous_free(struct wrep *w) UNCHECKED
 {
 	if (!w->previous)
 		return;
-	for (struct wrep_previous_db *p = w->previous->first, *next; p; p = next) {
+	for (struct previous *p = w->previous->first, *next; p; p = next) {
 		next = p->next;
-		unref(p->shm);
-		free(p);
+		free_record(w->previous, p);
 	}
 	pthread_mutex_destroy(&w->previous->lock);
 	free(w->previous);
 }
 
 /* The link that leads to the record of `f`, or the end of the list. */
-static struct wrep_previous_db **find(struct wrep_previous *all, const struct wrep_file *f)
+static struct previous **find(struct wrep_previous *all, const struct wrep_file *f)
 	REQUIRES(all->lock)
 {
-	struct wrep_previous_db **at = &all->first;
+	struct previous **at = &all->first;
 
 	while (*at && (*at)->file != f)
 		at = &(*at)->next;
 	return at;
 }
 
-/* Returns the record if it is new. */
-static struct wrep_previous_db *add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock)
+void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
 {
 	struct wrep_previous *all = db->w->previous;
-	struct wrep_previous_db *p;
+	struct previous *p;
 	struct stat st;
 
 	if (!f || !db->opens || wrep_db_is_plain(db))
-		return NULL;
+		return;
 	const uint64_t number = db->w->config.host.number_of(db->w->config.host_ctx, f);
 	const char *name = f->name;
 	const size_t name_bytes = strlen(name) + 1;
@@ -84,91 +95,120 @@ static struct wrep_previous_db *add(struct wrep_db *db, struct wrep_file *f) REQ
 	p = *find(all, f);
 	if (p) { /* a removed file can get further handles */
 		p->handle_count = db->opens;
-		return NULL;
+		return;
 	}
 	p = malloc(sizeof *p + name_bytes);
 	if (!p)
 		abort(); /* as wrep_work_make() */
-	*p = (struct wrep_previous_db){.next = all->first,
-				       .serial = ++all->last_serial,
-				       .file = f,
-				       .number = number,
-				       .handle_count = db->opens,
-				       .is_empty = is_empty};
+	*p = (struct previous){.next = all->first,
+			       .serial = ++all->last_serial,
+			       .file = f,
+			       .number = number,
+			       .db_id = db->id,
+			       .shm_fd = -1,
+			       .handle_count = db->opens,
+			       .is_empty = is_empty};
 	memcpy(p->name, name, name_bytes);
 	all->first = p;
-	return p;
-}
-
-void wrep_previous_add(struct wrep_db *db, struct wrep_file *f)
-{
-	add(db, f);
-}
-
-bool wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
-{
-	struct wrep_previous_db *p;
-
-	wrep_shm_spoil(shm);
-	p = add(db, f);
-	if (!p || !shm)
-		return false;
-	p->shm = shm;
-	p->next_revoked = db->extra->revoked;
-	wrep_db_extra(db)->revoked = p;
-	return true;
-}
-
-void wrep_previous_outdate(struct wrep_db *db)
-{
-	struct wrep_wal_index_head head;
-
-	for (const struct wrep_previous_db *p = db->extra->revoked; p; p = p->next_revoked) {
-		if (p->shm->fd < 0)
-			continue;
-		wrep_shm_read_head(p->shm, &head);
-		if (wrep_wal_index_is_valid(&head))
-			wrep_shm_spoil(p->shm);
-	}
-}
-
-static struct wrep_file *take_shm(struct wrep_db *db, struct wrep_previous_db *p) REQUIRES(db->lock)
-{
-	struct wrep_previous_db **at = &wrep_db_extra(db)->revoked;
-
-	while (*at != p)
-		at = &(*at)->next_revoked;
-	*at = p->next_revoked;
-	return p->shm;
 }
 
 bool wrep_previous_is_open(struct wrep *w, const char *name)
 {
 	LOCK_SCOPE(w->previous->lock);
 
-	for (const struct wrep_previous_db *p = w->previous->first; p; p = p->next)
+	for (const struct previous *p = w->previous->first; p; p = p->next)
 		if (strcmp(p->name, name) == 0)
 			return true;
 	return false;
 }
 
-struct wrep_file *wrep_previous_release(const struct wrep_file *f)
+void wrep_previous_release(const struct wrep_file *f)
 {
 	struct wrep_previous *all = f->db->w->previous;
-	struct wrep_previous_db **at, *p;
-	struct wrep_file *shm;
+	struct previous **at, *p;
 
 	if (!f->revoked && f->db->life == WREP_LIVE)
-		return NULL;
+		return;
 	LOCK_SCOPE(all->lock);
 	at = find(all, f);
 	p = *at;
 	if (!p || --p->handle_count)
-		return NULL;
+		return;
 	*at = p->next;
-	shm = p->shm ? take_shm(f->db, p) : NULL;
-	free(p);
-	return shm;
+	free_record(all, p);
+}
+
+/* ---- revoked wal-indexes ------------------------------------------------------------------------- */
+
+/* Adds a descriptor of `shm` to the record of `f`, if that has one. 0 or -errno. */
+static int keep_shm(struct wrep *w, const struct wrep_file *f, struct wrep_file *shm)
+{
+	const struct wrep_config *config = &w->config;
+	const uint64_t cached =
+		config->cached_shm ? config->host.number_of(config->host_ctx, shm) : 0;
+	struct wrep_previous *all = w->previous;
+
+	LOCK_SCOPE(all->lock);
+	struct previous *p = *find(all, f);
+
+	if (!p || p->shm_fd >= 0)
+		return 0;
+	p->shm_fd = fcntl(shm->fd, F_DUPFD_CLOEXEC, 0);
+	if (p->shm_fd < 0)
+		return -errno;
+	p->cached_shm = cached;
+	all->shm_count++;
+	return 0;
+}
+
+void wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
+{
+	int rc;
+
+	wrep_previous_add(db, f);
+	rc = shm && shm->fd >= 0 ? keep_shm(db->w, f, shm) : 0;
+	wrep_shm_spoil(shm);
+	if (rc)
+		wrep_logf(db->w, 'W',
+			  "revoked connections may go on reading their caches; restart their "
+			  "applications database=%s error=%s",
+			  db->name, strerror(-rc));
+}
+
+/* Invalidates the backing files of the records below `*serial`, and stops after one that the kernel caches. Returns the number
+ * of that -shm, or 0 at the end. */
+static uint64_t spoil_backing(struct wrep_previous *all, const struct wrep_db *db, uint64_t *serial)
+{
+	LOCK_SCOPE(all->lock);
+
+	for (const struct previous *p = all->first; p; p = p->next) {
+		if (p->serial >= *serial || p->shm_fd < 0 || (db && p->db_id != db->id))
+			continue;
+		*serial = p->serial;
+		if (wrep_wal_index_spoil(p->shm_fd) == 1 && p->cached_shm)
+			return p->cached_shm;
+	}
+	return 0;
+}
+
+/* `db` is NULL for all. The host may wait for a page that the kernel is reading, so it is called without a lock. */
+static void spoil(struct wrep *w, const struct wrep_db *db)
+{
+	uint64_t serial = UINT64_MAX, cached;
+
+	while (w->previous->shm_count && (cached = spoil_backing(w->previous, db, &serial)))
+		w->config.host.spoil_cached(w->config.host_ctx, cached);
+}
+
+void wrep_previous_spoil(const struct wrep_db *db)
+{
+	if (db)
+		spoil(db->w, db);
+}
+
+void wrep_spoil_revoked(struct wrep *w)
+{
+	spoil(w, NULL);
 }
 
 /* ---- looking for writers ------------------------------------------------------------------------- */
@@ -184,7 +224,7 @@ struct search {
 	bool asks_again; /* it ignores `cleared` */
 };
 
-static bool is_cleared(const struct wrep_previous_db *p, pid_t process)
+static bool is_cleared(const struct previous *p, pid_t process)
 {
 	for (size_t i = 0; process && i < CLEARED_MAX; i++)
 		if (p->cleared[i] == process)
@@ -199,7 +239,7 @@ static bool advance(struct wrep *w, struct search *s)
 	const struct wrep_config *config = &w->config;
 
 	LOCK_SCOPE(all->lock);
-	for (const struct wrep_previous_db *p = all->first; p; p = p->next) {
+	for (const struct previous *p = all->first; p; p = p->next) {
 		if (p->serial >= s->serial || p->file == s->current ||
 		    strcmp(p->name, s->name) != 0)
 			continue;
@@ -218,7 +258,7 @@ static bool advance(struct wrep *w, struct search *s)
 static void clear(struct wrep_previous *all, const struct search *s)
 {
 	LOCK_SCOPE(all->lock);
-	for (struct wrep_previous_db *p = all->first; p; p = p->next)
+	for (struct previous *p = all->first; p; p = p->next)
 		if (p->serial == s->serial)
 			p->cleared[p->cleared_count++ % CLEARED_MAX] = s->process;
 }

@@ -16,21 +16,25 @@
 
 #include "db/db.h"
 
-int wrep_previous_new(struct wrep *w); /* 0 or -ENOMEM */
-/* No other thread is left. `unref` gets the remaining references, or NULL. */
-void wrep_previous_free(struct wrep *w, void (*unref)(struct wrep_file *shm));
+int wrep_previous_new(struct wrep *w);	 /* 0 or -ENOMEM */
+void wrep_previous_free(struct wrep *w); /* no other thread is left */
 
 /* `f`, which may be NULL, ceases to be the database of its name. db->opens still counts its handles. */
 void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock);
-/* The same for a revoked `f`. Invalidates the wal-index in `shm`, which may be NULL, so that SQLite distrusts its cache.
- * True: it keeps `shm`, and the caller must add a reference for that. */
-bool wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
+/* An application has closed a handle of `f`, which may be any database file. */
+void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
+
+/* As wrep_previous_add(), for a revoked `f`. Also invalidates the wal-index in `shm`, which may be NULL, so that SQLite
+ * distrusts its cache. */
+void wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
 	REQUIRES(db->lock);
-/* The database shows a new version. Invalidates those wal-indexes again: a commit or checkpoint that was under way at the
- * revocation writes a valid header without a request. */
-void wrep_previous_outdate(struct wrep_db *db) REQUIRES(db->lock);
-/* An application has closed a handle of `f`, which may be any database file. Returns that reference, or NULL. */
-struct wrep_file *wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
+/* Invalidates the revoked wal-indexes of `db` again. A commit or checkpoint that was under way stores a valid header in its
+ * mapping, and no other byte of a wal-index can fail a read from SQLite's cache. So this is called
+ *   - at each write and truncation: one of them follows every restart of the -wal, and precedes every commit of this node;
+ *   - at each unlock of a -shm: one follows every header, but the daemon sees it only with cluster locks;
+ *   - when another node's commit is applied.
+ * `db` may be NULL. [no lock held] */
+void wrep_previous_spoil(const struct wrep_db *db);
 
 /* Is a previous database of this name still open? */
 bool wrep_previous_is_open(struct wrep *w, const char *name);

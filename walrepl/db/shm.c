@@ -36,6 +36,7 @@ int wrep_shm_spoil(struct wrep_file *shm)
 	/* The backing file first: a page that the kernel reads in between is spoiled by one of the two. */
 	rc = wrep_wal_index_spoil(shm->fd);
 	if (rc == 1 && config->cached_shm)
-		rc = config->host.spoil_cached(config->host_ctx, shm);
+		rc = config->host.spoil_cached(config->host_ctx,
+					       config->host.number_of(config->host_ctx, shm));
 	return rc < 0 ? rc : 0;
 }

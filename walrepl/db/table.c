@@ -511,7 +511,6 @@ void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wa
 	db->local.version = version;
 	db->local.index = index;
 	db->local.wal_mode = wal_mode;
-	wrep_previous_outdate(db);
 }
 
 bool wrep_db_lags(const struct wrep_db *db)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include "apply/opening.h"
 #include "db/files.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "local/local.h"
 #include "requests.h"
@@ -53,6 +54,7 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 		return -EIO;
 	if (!len)
 		return 0;
+	wrep_previous_spoil(w.file->db);
 	rc = wrep_stale_admit_change(w.file, op);
 	if (rc)
 		return rc == WREP_AGAIN || rc == -EROFS ? rc
@@ -77,6 +79,7 @@ static int truncate_pinned(const struct wrep_write *w)
 	struct wrep_op *op = w->op;
 	int rc;
 
+	wrep_previous_spoil(db);
 	rc = op->handle ? 0 : wrep_file_check_name(f, true, op);
 	if (!rc && f->kind == WREP_DB)
 		rc = wrep_stale_admit_change(f, op);

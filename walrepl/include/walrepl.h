@@ -439,6 +439,10 @@ int wrep_wal_index_spoil(int shm_fd);
 /* The bytes of a -shm that this sets to zero: `isInit` in both copies of the header. */
 #define WREP_WAL_INDEX_INIT_BYTE(copy) (12u + 48u * (copy))
 
+/* Invalidates the wal-indexes of all revoked connections again. Call it periodically: a writer that was suspended within its
+ * commit makes its wal-index valid without a request. [any thread, no lock held] */
+void wrep_spoil_revoked(struct wrep *w);
+
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off);
 
 /* All of `buf` or nothing. A write that completes a transaction is held back: WREP_PENDING, and

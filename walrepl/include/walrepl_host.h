@@ -69,8 +69,9 @@ struct wrep_host {
 	/* With wrep_config.cached_shm only. Copy the first `len` bytes of a -shm out of the kernel's cache; false: it does not
 	 * have them. [any, even under a database's lock] */
 	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
-	/* Do to the kernel's cache of it what wrep_wal_index_spoil() did to the backing file. 0 or -errno. [the same] */
-	int (*spoil_cached)(void *ctx, struct wrep_file *shm);
+	/* Do to the kernel's cache of the -shm with that number what wrep_wal_index_spoil() did to the backing file.
+	 * 0 or -errno. [the same] */
+	int (*spoil_cached)(void *ctx, uint64_t number);
 	/* These five report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
 	 *   name_changed  `name` in `parent` (NULL: the top) no longer leads to what it did

@@ -16,6 +16,7 @@
  */
 #include "base/io.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/stale.h"
@@ -587,6 +588,8 @@ int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	if (r->lock.bytes.first > r->lock.bytes.last || r->lock.bytes.last > INT64_MAX)
 		return -EINVAL;
+	if (r->lock.type == F_UNLCK && r->file->kind == WREP_SHM)
+		wrep_previous_spoil(r->file->db);
 	return make_attempt(w, r, op);
 }
 

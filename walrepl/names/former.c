@@ -79,8 +79,7 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 				old->files[k]->revoked = true;
 			wrep_db_forget_file(db, k);
 		}
-		if (wrep_previous_revoke(db, old->files[WREP_DB], old->files[WREP_SHM]))
-			wrep_file_ref(old->files[WREP_SHM]);
+		wrep_previous_revoke(db, old->files[WREP_DB], old->files[WREP_SHM]);
 		wrep_users_lose(db);
 	}
 	wrep_txn_unlock(db);

@@ -61,7 +61,7 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/links.h"
-#include "db/shm.h"
+#include "db/previous.h"
 #include "db/spool.h"
 #include "db/state_files.h"
 #include "db/sync.h"
@@ -822,7 +822,7 @@ static void retire(struct wrep_db *db, const char *cause)
 	wrep_difference_end(db);
 	file[0] = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
-	wrep_shm_spoil(db->files[WREP_SHM]);
+	wrep_previous_revoke(db, file[0], db->files[WREP_SHM]);
 	if (!db->pending) {
 		wrep_txn_lose(db);
 		wrep_db_forget_files(db);
@@ -1110,6 +1110,7 @@ static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index
 	const int rc = wrep_restore(w, m, m->redo_until);
 	struct wrep_db *db;
 
+	wrep_spoil_revoked(w);
 	if (wrep_is_shortage(rc)) {
 		atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);
 		retire_or_keep_all(f);

@@ -143,8 +143,7 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 	if (old[1])
 		old[1]->revoked = true;
 	wrep_db_forget_file(db, WREP_WAL);
-	if (wrep_previous_revoke(db, old[0], db->files[WREP_SHM]))
-		wrep_file_ref(db->files[WREP_SHM]);
+	wrep_previous_revoke(db, old[0], db->files[WREP_SHM]);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);
 	wrep_users_lose(db);

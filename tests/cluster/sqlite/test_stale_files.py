@@ -1,7 +1,6 @@
 """Files that outlive their use, and processes that come in between: a journal whose writer is dead,
 a -wal that somebody removed, a checkpoint beside a commit, a lock held through changes of role."""
 
-import mmap
 import os
 import time
 
@@ -167,19 +166,3 @@ def test_side_file_with_transactions_is_not_emptied(node, db):
             open(node.path(db + "-journal"), "wb")
         connection.execute("ROLLBACK")
     assert sql(node, db, "SELECT count(*) FROM t") == "1"
-
-
-def test_wal_index_that_is_written_after_a_revocation_hides_no_commit(node, db):
-    """A commit or checkpoint that was under way writes that header. Here the test does."""
-    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
-    with Connection(node, db) as old, node.path(db).open("rb"):  # only its users may open the -shm
-        old.execute("INSERT INTO t VALUES(0)")  # with an empty -wal, each query would call fstat
-        assert old.value("SELECT count(*) FROM t") == 1
-        with node.path(f"{db}-shm").open("r+b") as file, mmap.mmap(file.fileno(), 96) as index:
-            header = index[:]
-            node.path(db).rename(node.path("new.db"))
-            assert index[:] != header
-            index[:] = header
-            sql(node, "new.db", "INSERT INTO t VALUES(1)")
-            with pytest.raises(SqlError, match="disk I/O error"):
-                old.value("SELECT count(*) FROM t")

@@ -121,7 +121,7 @@ static bool read_cached(void *ctx, struct wrep_file *shm, void *buf, size_t len)
 	return pread(wrep_file_fd(shm), buf, len, 0) == (ssize_t)len;
 }
 
-static int spoil_cached(void *ctx, struct wrep_file *shm)
+static int spoil_cached(void *ctx, uint64_t number)
 {
 	return 0;
 }

@@ -426,7 +426,7 @@ static enum outcome outcome_of_commit(int rc, bool is_atomic)
 }
 
 /* A revocation invalidates the wal-index. If it comes between a commit frame and SQLite's update of the wal-index, that update
- * makes the index valid again. The revoked connections then read their caches until they miss a page (docs/reference/sqlite.md). */
+ * makes the index valid again. The revoked connections can then read their caches for a while (docs/reference/sqlite.md). */
 static void note_revocation(struct connection *c, unsigned i)
 {
 	if (has_moved(c, i))

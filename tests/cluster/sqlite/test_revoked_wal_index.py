@@ -1,0 +1,121 @@
+"""A commit or checkpoint that ends after a revocation makes its wal-index valid again. Its connection must not go on
+reading its cache."""
+
+import contextlib
+import mmap
+import os
+import struct
+
+import pytest
+from harness import Cluster, Connection, SqlError, sql, until
+from test_cached_shm import CACHED
+from test_open_during_transfer import OPTIONS, away, wait_serving
+
+TABLE = "PRAGMA journal_mode=WAL; CREATE TABLE t(x)"
+COUNT = "SELECT count(*) FROM t"
+MAX_FRAME, BACKFILL = 16, 96  # offsets in a wal-index
+
+both_kinds_of_shm = pytest.mark.parametrize("options", [[], CACHED], ids=["default", "cached"])
+
+
+def start(workspace, *options):
+    cluster = Cluster(workspace, options=options).start()
+    leader = cluster.wait_leader()
+    sql(leader, "a.db", TABLE, busy_ms=30000)
+    return leader, cluster.followers()[0]
+
+
+def rename(leader, node):
+    """Revokes the handles on `node`, which would itself refuse a rename beside a transaction."""
+    leader.path("a.db").rename(leader.path("b.db"))
+    until("the node shows the new name", node.path("b.db").exists)
+
+
+def is_refused(connection):
+    try:
+        connection.value(COUNT)
+    except SqlError as error:
+        assert "disk I/O error" in str(error)
+        return True
+    return False
+
+
+@pytest.fixture
+def revoke_in_commit(kill_at, tmp_path):
+    """Calls `revoke` between a connection's commit frame and its update of the wal-index, and returns the writer."""
+    gate = tmp_path / "gate"
+    os.mkfifo(gate)
+    env = {"LD_PRELOAD": str(kill_at), "KILL_WAITS": str(gate), "KILL_SUFFIX": "-wal"}
+    env.update(KILL_CALL="pwrite", KILL_WHEN="after", KILL_N="2")  # a frame's header and its page
+
+    def run(node, revoke):
+        first = stack.enter_context(Connection(node, "a.db", 30000))
+        first.execute("INSERT INTO t VALUES(0)")  # writes the header of the -wal
+        old = stack.enter_context(Connection(node, "a.db", 30000, env=env))
+        old.execute("PRAGMA synchronous=NORMAL")
+        old.send("INSERT INTO t VALUES(1)")
+        with gate.open("w"):
+            revoke()
+        old.receive()
+        return old
+
+    with contextlib.ExitStack() as stack:
+        yield run
+
+
+@both_kinds_of_shm
+def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, options):
+    leader, node = start(workspace, "--locks=node", *options)
+    with Connection(node, "a.db", 60000) as old, Connection(node, "a.db") as reader:
+        old.execute("INSERT INTO t VALUES(0)")
+        reader.execute("BEGIN")
+        assert reader.value(COUNT) == old.value(COUNT) == 1
+        old.send("PRAGMA wal_checkpoint(TRUNCATE)")
+        with (
+            node.path("a.db").open("rb"),  # only its users may open the -shm
+            node.path("a.db-shm").open("r+b") as file,
+            mmap.mmap(file.fileno(), BACKFILL + 4) as index,
+        ):
+            frames = struct.unpack_from("I", index, MAX_FRAME)
+            until("the checkpoint has copied all", lambda: struct.unpack_from("I", index, BACKFILL) == frames)
+        rename(leader, node)
+        sql(node, "b.db", "INSERT INTO t VALUES(1)", busy_ms=30000)
+        reader.execute("ROLLBACK")
+        with pytest.raises(SqlError, match="disk I/O error"):
+            old.receive()
+        assert is_refused(old)
+
+
+@both_kinds_of_shm
+def test_late_commit_with_cluster_locks_is_the_last_success(workspace, revoke_in_commit, options):
+    leader, node = start(workspace, "--locks=cluster", *options)
+    assert is_refused(revoke_in_commit(node, lambda: rename(leader, node)))
+
+
+@both_kinds_of_shm
+def test_late_commit_hides_no_later_one(workspace, revoke_in_commit, options):
+    leader, node = start(workspace, "--locks=node", *options)
+    old = revoke_in_commit(node, lambda: rename(leader, node))
+    sql(node, "b.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
+    assert is_refused(old)
+
+
+@both_kinds_of_shm
+def test_late_commit_is_noticed_without_any_request(workspace, revoke_in_commit, options):
+    leader, node = start(workspace, "--locks=node", *options)
+    old = revoke_in_commit(node, lambda: rename(leader, node))
+    until("the old connection fails", lambda: is_refused(old))
+
+
+def test_commit_that_ends_after_a_transfer_hides_no_later_one(workspace, revoke_in_commit):
+    leader, node = start(workspace, "--locks=node", *OPTIONS)
+
+    def transfer():
+        with away(node, leader) as seen:
+            leader.path("a.db").rename(leader.path("b.db"))
+        wait_serving(node, seen)
+
+    old = revoke_in_commit(node, transfer)
+    sql(leader, "b.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
+    until("the node shows the commit", lambda: sql(node, "b.db", COUNT, busy_ms=30000) == "3")
+    assert is_refused(old)
