@@ -215,9 +215,7 @@ def is_leader_only(request):
 @pytest.fixture
 def shared_node(reused_node):
     """A mount for tests that leave it as it was, but for their own database."""
-    node = reused_node.get()
-    harness.until("the shared node leads", lambda: node.status()["role"] == "leader")
-    return node
+    return reused_node.get().wait_settled()
 
 
 @pytest.fixture
@@ -231,9 +229,7 @@ def shared_cluster(request, reused_cluster, reused_leader_only_cluster):
 @pytest.fixture
 def node(workspace):
     """A mount for this test alone."""
-    node = harness.Node(workspace, "n1").start()
-    harness.until("the node leads", lambda: node.status()["role"] == "leader")
-    return node
+    return harness.Node(workspace, "n1").start().wait_settled()
 
 
 @pytest.fixture

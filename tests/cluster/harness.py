@@ -39,6 +39,7 @@ SQLITE3 = shutil.which("sqlite3") or "sqlite3"
 PYTHON = sys.executable
 # Any node writes, as for a user who gives no option. A test that needs a follower to refuse writes passes this.
 LEADER_ONLY = "--follow-writer=off"
+FIRST_AUTOMATIC_LEVEL = 6  # from this format level on, a leader raises the level without a write
 # The newest format level, to which a log rises unless it is held.
 LEVEL = int(re.search(r"define RLOG_FORMAT_LEVEL (\d+)", (TOP / "raftlog/include/format.h").read_text())[1])
 # Seconds after which a wait gives up, unless the test says otherwise. Far more than any takes, also on a crowded machine.
@@ -645,6 +646,22 @@ class Node:
         self.wait_mounted(timeout)
         return self
 
+    def wait_settled(self, timeout=PATIENCE):
+        """Until it has applied the entries that a start causes, so that a test can count its own. A node already leads
+        while it raises the format level, and lists a voter before that change is committed."""
+
+        def last_index():
+            status = self.status()
+            assert status["leader"] and status["role"] != "candidate", f"{self} has no leader"
+            if self.program == PROGRAM:
+                level, possible = status["format"]["needed"], status["format"]["all_read"] or 0
+                assert level >= possible or possible < FIRST_AUTOMATIC_LEVEL, f"{self} is at level {level}"
+            return status["log"]["last_index"]
+
+        goal = until(f"{self} has appended its first entries", last_index, timeout)
+        until(f"{self} has applied entry {goal}", lambda: self.status()["applied_index"] >= goal, timeout)
+        return self
+
     @property
     def running(self):
         return self.process is not None and self.process.poll() is None
@@ -819,7 +836,7 @@ class Cluster:
         for node in self.nodes[1:]:
             node.start(join=self.nodes[0].address)
         self.wait_voters(timeout=timeout)
-        self.wait_follows(timeout)  # who has just started it asks who leads
+        self.wait_follows(timeout).wait_settled(timeout)  # who has just started it asks who leads
         return self
 
     @property

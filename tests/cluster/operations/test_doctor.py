@@ -5,7 +5,7 @@ import os
 import shutil
 
 import pytest
-from harness import PROGRAM, PYTHON, WORKERS, Node, run, sql, tree, until
+from harness import PROGRAM, PYTHON, WORKERS, Node, run, sql, tree
 
 DEFAULTS = ["--fuse-uring=auto", "--io-uring=auto", "--passthrough=auto"]
 
@@ -107,7 +107,6 @@ def test_existing_node_starts_with_a_warning_where_a_new_one_is_refused(node, db
 def test_data_directory_inside_a_mount_is_refused_before_it_is_made(workspace, node):
     inner = Node(workspace, "n2")
     (workspace.base / "link").symlink_to(node.mnt)
-    until("the outer node is idle", lambda: node.status()["leads"])
     before = node.status()["commit_index"]
     for inner.data in (node.mnt, node.mnt / "data", workspace.base / "link" / "data"):
         result = mount(inner)
