@@ -62,17 +62,22 @@ def append(path, text):
 
 
 def random_call(chance, names=NAMES):
-    """A function of the top directory."""
+    """A function of the top directory. Its `source` is the name that it links or renames, and `written` the name to
+    which it adds bytes. Either can be None."""
     one, other, number = chance.choice(names), chance.choice(names), chance.randrange(64)
-    calls = [
-        lambda top: os.link(top / one, top / other, follow_symlinks=False),
-        lambda top: os.rename(top / one, top / other),
-        lambda top: os.unlink(top / one),
-        lambda top: append(top / one, "x" * number),
-        lambda top: os.chmod(top / one, 0o600 | number),
-        lambda top: os.symlink("no/where", top / one),
-    ]
-    return chance.choices(calls, [12, 5, 4, 3, 1, 1])[0]
+    calls = {
+        "link": lambda top: os.link(top / one, top / other, follow_symlinks=False),
+        "rename": lambda top: os.rename(top / one, top / other),
+        "unlink": lambda top: os.unlink(top / one),
+        "append": lambda top: append(top / one, "x" * number),
+        "chmod": lambda top: os.chmod(top / one, 0o600 | number),
+        "symlink": lambda top: os.symlink("no/where", top / one),
+    }
+    kind = chance.choices(list(calls), [12, 5, 4, 3, 1, 1])[0]
+    call = calls[kind]
+    call.source = one if kind in ("link", "rename") else None
+    call.written = one if kind == "append" and number else None
+    return call
 
 
 def seeded(*tops):
@@ -513,24 +518,29 @@ def test_connection_ends_when_a_transfer_replaces_its_hard_link(three, places):
         assert "disk I/O error" in shell.communicate("select * from t;", 30)[1]
 
 
-def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
+def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak, request):
+    """A file that has lost an append may refuse one link or rename after each start, until it is written again."""
     disk = LossyDisk(workspace, "disk")
     node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk).start()
     chance = seeded(tmp_path, node.mnt)
+    lost = set()  # the inodes of those files in tmp_path
 
-    def refusals():
-        return node.log_text().count("the last writes to the file were lost")
+    def inode(name):
+        return (tmp_path / name).lstat().st_ino if name and os.path.lexists(tmp_path / name) else None
 
     def work():
         """Returns the call that the cut has met."""
+        refused = set()
         while True:
-            call, before = random_call(chance), refusals()
+            call = random_call(chance)
             error = error_of(call, node.mnt)
-            if error == errno.EIO and refusals() > before:  # once, after an earlier cut has met an append
+            if error == errno.EIO and inode(call.source) in lost - refused:
+                refused.add(inode(call.source))
                 error = error_of(call, node.mnt)
             if error not in (0, errno.ENOENT, errno.EEXIST):
                 return call
             assert error == error_of(call, tmp_path)
+            lost.discard(inode(call.written))
 
     for _ in range(60 if soak else 2):
         disk.cut(chance.randint(20, 300))
@@ -543,12 +553,16 @@ def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak):
         disk.restore(chance.randrange(1 << 32))
         node.start(timeout=30)
         until("the node leads", lambda: node.status()["leads"])
-        found = files(node.mnt)
+        found, call = files(node.mnt), last.result()
         for name in found.keys() - files(tmp_path).keys():
             if found[name][1:4:2] == (1, b"") and len(found) > len(files(tmp_path)):
                 (tmp_path / name).touch()  # an append has only created its file
         if found != files(tmp_path):
-            error_of(last.result(), tmp_path)
+            error_of(call, tmp_path)
+            lost.discard(inode(call.written))
+        elif call.written and (tmp_path / call.written).is_file():
+            lost.add(inode(call.written))
+            request.addfinalizer((tmp_path / call.written).open().close)  # no later file gets its inode number
         assert found == files(tmp_path)
 
 
