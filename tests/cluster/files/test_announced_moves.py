@@ -9,7 +9,7 @@ from freshness import fresh_nodes
 from harness import Cluster, Network, Workspace, until
 from test_cached_names import wait_cached
 from test_lock_files import finish, start
-from test_own_name_change import UNSEEN, wait_blocked_or_ended
+from test_own_name_change import UNSEEN, on_both_transports, wait_blocked_or_ended
 from test_preconditions import at_level_7
 
 FILES = {"x/s/f": "old", "z/s/f": "new", "d.db": "old", "n.db": "new"}
@@ -40,12 +40,13 @@ except FileNotFoundError:
 """
 
 
-@pytest.fixture(scope="module", params=["cached", "unseen"])
+@pytest.fixture(scope="module", params=on_both_transports(["cached", "unseen"]))
 def three(request, tmp_path_factory):
     """The first node leads. With "unseen", the last one's daemon sees no application, and no node caches names."""
+    kind, transport = request.param
     holds = tmp_path_factory.mktemp("holds")
-    caches = request.param == "cached"
-    options = ["--fuse-uring=off", "--election-timeout=5000", "--name-cache=0" if caches else "--name-cache=off"]
+    caches = kind == "cached"
+    options = [*transport, "--election-timeout=5000", "--name-cache=0" if caches else "--name-cache=off"]
     with Workspace() as workspace:
         network = Network(workspace, 3)
         prefixes = network.prefixes()

@@ -42,14 +42,26 @@ except FileNotFoundError:
 """
 
 
-@pytest.fixture(scope="module", params=["cached", "unseen", "uncached"])
+def on_both_transports(kinds):
+    """Fixture parameters (kind, options): /dev/fuse, and in a soak also the default transport."""
+    default = [pytest.param((kind, []), id=f"{kind}-default", marks=pytest.mark.soak) for kind in kinds]
+    return [pytest.param((kind, ["--fuse-uring=off"]), id=kind) for kind in kinds] + default
+
+
+VARIANTS = on_both_transports(["cached", "unseen", "uncached"])
+# held_request.c sees only the requests that the daemon reads from /dev/fuse.
+HOLDS_REQUEST = pytest.mark.parametrize("held", [each for each in VARIANTS if not each.marks], indirect=True)
+
+
+@pytest.fixture(scope="module", params=VARIANTS)
 def held(request, tmp_path_factory):
     """A cluster, the file that holds its first node's applier, and whether the kernel keeps names."""
+    kind, transport = request.param
     holds = tmp_path_factory.mktemp("holds")
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={holds}"]
-    prefix += UNSEEN if request.param == "unseen" else []
-    caches = request.param != "uncached"
-    options = ["--fuse-uring=off", "--name-cache=0" if caches else "--name-cache=off"]
+    prefix += UNSEEN if kind == "unseen" else []
+    caches = kind != "uncached"
+    options = [*transport, "--name-cache=0" if caches else "--name-cache=off"]
     with Workspace() as workspace:
         cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start())
         yield cluster, holds / "applier", caches
@@ -161,11 +173,13 @@ def switch_during(held, scratch, opcode, call):
     return tops
 
 
+@HOLDS_REQUEST
 def test_unlink_succeeds_while_its_path_passes_to_another_directory(held, tmp_path):
     tops = switch_during(held, tmp_path, FUSE_UNLINK, "os.unlink('current/d')")
     assert sorted((top / "d").exists() for top in tops) == [False, True]
 
 
+@HOLDS_REQUEST
 def test_rename_of_a_directory_saves_the_retry_for_races_with_other_nodes(held, tmp_path):
     tops = switch_during(held, tmp_path, FUSE_RENAME, "os.rename('current/s', 'current/t')")
     assert [(top / "t").exists() for top in tops] == [True, False]
