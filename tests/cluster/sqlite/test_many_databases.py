@@ -147,7 +147,7 @@ def test_node_without_descriptors_refuses_opens_and_goes_on(workspace):
     visit(node, "make", numbers, processes=1)
     holder, failed = hold(node, numbers)
     assert failed and all("unable to open" in line for line in failed), failed
-    fewest = 85 if "shm=cached" in node.log_text() else 110
+    fewest = 88 if "shm=cached" in node.log_text() else 110
     assert len(numbers) - len(failed) > fewest, "WAL mode takes three descriptors, or four without passthrough"
     assert "out of file descriptors" in node.log_text()
     with pytest.raises(SqlError):
