@@ -308,6 +308,7 @@ static void end(struct wrep *w)
 	if (wrep_applier_runs(w))
 		stop(w);
 	wrep_applier_end_rest(w);
+	wrep_waits_end_rest(w);
 	wrep_locks_clear(w);
 	WREP_EACH_DB(db, w) {
 		pthread_mutex_lock(&db->lock);

@@ -4,12 +4,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 #include "../rig/foreign.h"
+#include "base/work.h"
+#include "base/wrep.h"
 #include "bytes.h"
 #include "db/db.h"
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
 #include "sqlite/formats.h"
+#include "txn/waits.h"
 
 #define PAGES 4u
 #define SQLITE 7
@@ -240,6 +243,45 @@ static void lookup_behind_a_stop_does_not_wait_for_the_applier(void **state)
 	close_database(file);
 }
 
+static struct op with_ended_step, with_queued_step;
+
+static int start_ended_step(struct wrep_op *op)
+{
+	if (op->notes.has_caught_up)
+		return -ENOTCONN;
+	op->notes.has_caught_up = true;
+	wrep_wait_wake(w, wrep_wait_for_step(op), 0);
+	return WREP_AGAIN;
+}
+
+static void fail_step(struct wrep *replica, struct wrep_work *work)
+{
+	wrep_wait_wake(replica, &with_queued_step.request, -EIO);
+}
+
+static int start_queued_step(struct wrep_op *op)
+{
+	static const struct wrep_work_ops ops = {.name = "step",
+						 .run = fail_step,
+						 .cancel = fail_step};
+
+	wrep_wait_for_step(op);
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	return WREP_AGAIN;
+}
+
+/* An open finds the replica running, and its thread goes on only after the stop. */
+static void step_behind_a_stop_ends_at_the_close(void **state)
+{
+	wrep_stop(w);
+	serve(&with_ended_step, start_ended_step);
+	serve(&with_queued_step, start_queued_step);
+	assert_int_equal(with_queued_step.result, 1); /* its step still refers to it */
+	assert_int_equal(teardown(state), 0);
+	assert_int_equal(with_ended_step.result, -ENOTCONN);
+	assert_int_equal(with_queued_step.result, -EIO);
+}
+
 /* ---- page servers ---- */
 
 /* A new socket gets the lowest free descriptor. */
@@ -262,6 +304,7 @@ static void stop_beside_an_ending_page_server_spares_other_sockets(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup(step_behind_a_stop_ends_at_the_close, setup),
 		cmocka_unit_test_setup_teardown(
 			stop_beside_an_ending_page_server_spares_other_sockets, setup, teardown),
 		cmocka_unit_test_setup_teardown(

@@ -662,7 +662,7 @@ static bool unwatch(struct wrep_waits *all, struct wrep_request *r, int result)
 	return !is_examined;
 }
 
-/* False: the replica stops. */
+/* False: the replica stops. A step refers to its request, so that is parked even then. */
 static bool park(struct wrep *w, struct wrep_request *r)
 {
 	struct wrep_waits *all = w->waits;
@@ -674,8 +674,7 @@ static bool park(struct wrep *w, struct wrep_request *r)
 		r->wait.outcome = WREP_PENDING;
 	pthread_mutex_lock(&all->lock);
 	assert(r->wait.state == WREP_WAIT_ACTIVE);
-	assert(!has_step || all->life != STOPPED); /* no step starts so late */
-	parks = parks && all->life != STOPPED;
+	parks = has_step || (parks && all->life != STOPPED);
 	if (parks) {
 		r->wait.state = WREP_WAIT_PARKED;
 		TAILQ_INSERT_TAIL(&all->list, r, wait.link);
@@ -765,6 +764,18 @@ void wrep_waits_stop(struct wrep *w)
 	pthread_mutex_unlock(&all->lock);
 	if (runs)
 		pthread_join(all->thread, NULL);
+}
+
+void wrep_waits_end_rest(struct wrep *w)
+{
+	struct wrep_waits *all = w->waits;
+
+	if (!all || !all->parked_count)
+		return;
+	pthread_mutex_lock(&all->lock);
+	if (all->life == STOPPED)
+		make_round(all);
+	pthread_mutex_unlock(&all->lock);
 }
 
 /* No other thread knows it any more. */

@@ -13,6 +13,8 @@
 int wrep_waits_new(struct wrep *w);
 /* The replica is closing, and has ended its commits and jobs. Returns when no request is parked. */
 void wrep_waits_stop(struct wrep *w);
+/* An open that runs beside the stop can still start a step. Resumes such requests, after wrep_applier_end_rest(). */
+void wrep_waits_end_rest(struct wrep *w);
 void wrep_waits_free(struct wrep *w);
 
 /* Has the request waited long enough for others to close the database? Its first call starts the time. */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "clients/kernel.h"
+#include "txn/waits.h"
 #include "world/net.h"
 #include "world/node.h"
 
@@ -166,8 +167,10 @@ void processes_kill(struct mount *m)
 	/* A handler can queue work after the applier has stopped. The daemon ends that in wrep_close(), which frees what these
 	 * processes still use. So that step comes early here. */
 	while ((p = LIST_FIRST(&m->processes)))
-		if (sim_wait(&p->has_ended, sim_now() + LATE_WORK_NS) == -ETIMEDOUT)
+		if (sim_wait(&p->has_ended, sim_now() + LATE_WORK_NS) == -ETIMEDOUT) {
 			wrep_applier_end_rest(m->wrep);
+			wrep_waits_end_rest(m->wrep);
+		}
 }
 
 void processes_vanish(struct mount *m)
