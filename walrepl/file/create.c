@@ -212,6 +212,8 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	if (!wrep_opens_as_copier(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
 		return -EIO;
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
+	if (!rc)
+		rc = wrep_pair_admit_side(w, name, as->flags, op->tid);
 	if (rc)
 		return rc;
 	if (is_shared && wrep_opens_as_copier(as->flags) && !wrep_writers_may_go_on(w) &&

@@ -780,6 +780,19 @@ static int refuse_previous(struct wrep *w, const char *name, const char *base)
 	return -EBUSY;
 }
 
+int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	if (!updates(flags) || !wrep_names_split(name, &kind, base))
+		return 0;
+	if (kind == WREP_WAL ? wrep_previous_is_open(w, base)
+			     : kind == WREP_JOURNAL && wrep_previous_may_have_writer(w, base, tid))
+		return for_sqlite(refuse_previous(w, name, base));
+	return 0;
+}
+
 /* An SQLite that may not write, and whose lock the daemon cannot see, has got the replicated -wal. With the -shm it would go on
  * reading that file after the join. */
 static int admit_unseen_reader(struct wrep_db *db, const char *base, struct wrep_op *op)
@@ -821,13 +834,7 @@ static int open_side(struct wrep_file *f, const char *name, int flags, struct wr
 		rc = admit_unseen_reader(db, base, op);
 	}
 	wrep_db_unref(db);
-	if (rc || !updates(flags))
-		return rc;
-	if (kind == WREP_WAL
-		    ? wrep_previous_is_open(w, base)
-		    : kind == WREP_JOURNAL && wrep_previous_may_have_writer(w, base, op->tid))
-		return for_sqlite(refuse_previous(w, name, base));
-	return 0;
+	return rc ? rc : wrep_pair_admit_side(w, name, flags, op->tid);
 }
 
 /* An open does not tell which name it has used. And a file with hard links outlasts the join, under another name. */

@@ -38,6 +38,10 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 int wrep_pair_before_write(const struct wrep_write *w);
 int wrep_pair_before_truncate(const struct wrep_write *w);
 
+/* May thread `tid` open or create `name`, which is no database's own side file? Not if it may be SQLite on a previous database
+ * (db/previous.h): its pages would be played into the next copy. 0; -EISDIR, with a log line. */
+int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid);
+
 /* A node that never writes asks the leader for each step. Returns whether `note` is such a request. [raftlog's thread] */
 bool wrep_pair_told(struct wrep *w, const struct rlog_note *note);
 

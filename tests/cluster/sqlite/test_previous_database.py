@@ -1,6 +1,7 @@
 """A process reopens a database while one of its connections is in a write transaction on the previous one."""
 
 import os
+import shutil
 import signal
 import subprocess
 import textwrap
@@ -39,9 +40,17 @@ def locks(request):
     return f"--locks={request.param}"
 
 
-def start_until_pause(node, script, env=None):
+@pytest.fixture
+def gate(kill_at, tmp_path):
+    """An environment in which the first open of a journal waits until the pipe KILL_WAITS is closed."""
+    os.mkfifo(tmp_path / "gate")
+    call = {"KILL_CALL": "open", "KILL_SUFFIX": "-journal", "KILL_WHEN": "before", "KILL_N": "1"}
+    return {**call, "LD_PRELOAD": str(kill_at), "KILL_WAITS": str(tmp_path / "gate")}
+
+
+def start_until_pause(node, script, env=None, name="a.db"):
     process = subprocess.Popen(
-        [PYTHON, "-c", textwrap.dedent(PRELUDE) + textwrap.dedent(script), node.path("a.db")],
+        [PYTHON, "-c", textwrap.dedent(PRELUDE) + textwrap.dedent(script), node.path(name)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -61,14 +70,11 @@ def replace(node, content):
     os.rename(node.path("b.db"), node.path("a.db"))
 
 
-def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, kill_at, tmp_path, locks):
+def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, gate, locks):
     """Revocation and reopening fall between SQLite's check that the file has not moved and its open of the journal."""
     cluster = Cluster(workspace, options=("--reader-limit", "1", "--election-timeout", "1500", locks)).start()
     sql(cluster.wait_follows(), "a.db", TWO_TABLES, busy_ms=10000)
     node, other = cluster.followers()
-    os.mkfifo(tmp_path / "gate")
-    gate = {"KILL_CALL": "open", "KILL_SUFFIX": "-journal", "KILL_WHEN": "before", "KILL_N": "1"}
-    gate.update(LD_PRELOAD=str(kill_at), KILL_WAITS=str(tmp_path / "gate"))
     script = """
         writer = threading.Thread(target=attempt, args=(old, "BEGIN IMMEDIATE", "UPDATE t SET v = 0", "COMMIT"))
         writer.start()
@@ -89,6 +95,28 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
     assert finish(process) == ["[(2, 2)]", IO_ERROR, "[(2, 3)]"]
     cluster.check_sound("a.db")
     assert sql(other, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|3"
+
+
+@pytest.mark.parametrize("name", ["a.db", "store"])
+def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, locks, name):
+    """The removal falls between SQLite's check that the file has not moved and its creation of the journal."""
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, name, TWO_TABLES)
+    sql(node, "b.db", TWO_TABLES.replace("1", "2"))
+    script = """
+        writer = threading.Thread(target=attempt, args=(old, "UPDATE t SET v = 0"))
+        writer.start()
+        with open(os.environ["KILL_WAITS"], "w"):
+            pause()
+        writer.join()
+        """
+    process = start_until_pause(node, script, gate, name)
+    os.unlink(node.path(name))
+    outcomes = finish(process)
+    shutil.copyfile(node.path("b.db"), node.path(name))
+
+    assert sql(node, name, "SELECT * FROM t, u", busy_ms=10000) == "2|2"
+    assert outcomes == ["unable to open database file"]
 
 
 def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
