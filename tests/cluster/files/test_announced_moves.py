@@ -9,7 +9,7 @@ from freshness import fresh_nodes
 from harness import Cluster, Network, Workspace, until
 from test_cached_names import wait_cached
 from test_lock_files import finish, start
-from test_own_name_change import UNSEEN, on_both_transports, wait_blocked_or_ended
+from test_own_name_change import CALLER, UNSEEN, on_both_transports, wait_blocked_or_ended
 from test_preconditions import at_level_7
 
 FILES = {"x/s/f": "old", "z/s/f": "new", "d.db": "old", "n.db": "new"}
@@ -25,19 +25,7 @@ CASES = {
     "replace": ("os.rename('n.db', 'd.db')", INSERT, "ok", {"d.db": "new1", "n.db": None}),
     "unlink": ("os.unlink('d.db')", "open('d.db', 'w').close()", "ok", {"d.db": ""}),
 }
-CALLER = """
-import ctypes, glob, os, sqlite3, sys
-os.chdir(sys.argv[1])
-[os.stat(name) for name in glob.glob('**/*.db', recursive=True)]
-print()
-input()
-print()
-try:
-    {}
-    print('ok')
-except FileNotFoundError:
-    print('ENOENT')
-"""
+STAT = "[os.stat(name) for name in glob.glob('**/*.db', recursive=True)]"
 
 
 @pytest.fixture(scope="module", params=on_both_transports(["cached", "unseen"]))
@@ -120,8 +108,8 @@ def check(cluster, top, case, changing_node, delay, files=FILES):
     for name, text in files.items():
         write(here / name, text)
     before = [inode(there / name) for name in files]
-    changer = start(changing_node, CALLER.format(change), top)
-    caller = start(cluster.nodes[2], CALLER.format(call), top)
+    changer = start(changing_node, CALLER.format(STAT, change), top)
+    caller = start(cluster.nodes[2], CALLER.format(STAT, call), top)
     for program in changer, caller:
         program.stdout.readline()
     if cluster.caches:

@@ -27,10 +27,12 @@ CASES = {
     "directory": ("os.rename('s', 't')", "os.unlink('s/f')", "ENOENT", {"s/f": None, "t/f": "inner"}),
     "reopen": ("os.rename('d', 'e')", "os.truncate(f'/proc/self/fd/{kept[0]}', 1)", "ok", {"d": None, "e": "o"}),
 }
+KEEP = "kept = [os.open(name, os.O_PATH) for name in ('d', 's/f')]"
+# Takes a preparation and the call.
 CALLER = """
-import os, sys
+import ctypes, glob, os, sqlite3, sys
 os.chdir(sys.argv[1])
-kept = [os.open(name, os.O_PATH) for name in ('d', 's/f')]
+{}
 print()
 input()
 print()
@@ -97,7 +99,7 @@ def make_files(cluster, top):
 
 
 def start_caller(cluster, top, call):
-    caller = start(cluster.nodes[0], CALLER.format(call), top)
+    caller = start(cluster.nodes[0], CALLER.format(KEEP, call), top)
     caller.stdout.readline()
     return caller
 
