@@ -202,6 +202,46 @@ static void leader_gives_no_read_index_right_after_a_failed_transfer(void **stat
 	assert_true(rlog_server_synced_until(r->server) > r->now);
 }
 
+/* The answer that a process of the second node gets, or 0. */
+static uint64_t read_index_for(struct rig *r, uint64_t stream)
+{
+	const struct rlog_question question = {r->server->lead.term, stream, 1};
+
+	r->sent_count = 0;
+	receive(r, OTHER, (struct rlog_message){RLOG_MSG_SYNC, .question = question});
+	for (unsigned i = 0; i < r->sent_count; i++)
+		if (r->sent[i].m.type == RLOG_MSG_COMMITTED && r->sent[i].m.committed.serial != 0)
+			return r->sent[i].m.committed.read_index;
+	return 0;
+}
+
+static void read_index_covers_the_entries_of_an_earlier_process(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t committed = rlog_log_last(r->log);
+
+	r->hangs = true;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 1);
+	assert_int_equal(read_index_for(r, STREAM), committed);
+	assert_int_equal(read_index_for(r, STREAM + 1), rlog_log_last(r->log));
+	r->hangs = false;
+	turns(r);
+}
+
+/* The leader appends nothing during a transfer. */
+static void read_index_waits_for_a_queued_entry_of_an_earlier_process(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t before = rlog_log_last(r->log);
+
+	assert_int_equal(rlog_server_transfer(r->server, OTHER, HEARTBEAT_MS), 0);
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_int_equal(read_index_for(r, STREAM), before);
+	assert_int_equal(read_index_for(r, STREAM + 1), 0);
+	pass(r, 2 * HEARTBEAT_MS);
+	assert_int_equal(read_index_for(r, STREAM + 1), before + 2);
+}
+
 static int verdict;
 static uint64_t promised_index;
 
@@ -465,6 +505,8 @@ int main(void)
 		AS_LEADER(damaged_entry_stays_out_of_the_log),
 		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
 		AS_LEADER(leader_gives_no_read_index_right_after_a_failed_transfer),
+		AS_LEADER(read_index_covers_the_entries_of_an_earlier_process),
+		AS_LEADER(read_index_waits_for_a_queued_entry_of_an_earlier_process),
 		AS_LEADER(owner_defers_admits_and_refuses_entries),
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
 		AS_FOLLOWER(only_the_leader_refuses),
