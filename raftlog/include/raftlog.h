@@ -68,7 +68,7 @@ struct rlog_request {
 	/* The entry is useless in a later term: it ends as REFUSED instead of being submitted again (rlog_forward()). */
 	bool single_term;
 	uint64_t submitted_ns; /* when, by rlog_clock_ns() */
-	/* private to raftlog */
+	/* private to raftlog; after UNKNOWN, `done` may read `term`, in which the entry was last sent */
 	struct rlog_request *next; /* in the inbox */
 	TAILQ_ENTRY(rlog_request) entry;
 	uint64_t index, term, deadline_ms, order, sequence;

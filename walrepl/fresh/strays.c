@@ -15,17 +15,21 @@ struct wrep_strays {
 	struct rlog_sync sync; /* first */
 	struct rlog_request request;
 	_Atomic uint64_t added, decided; /* counts */
+	_Atomic uint64_t last_term;	 /* of any stray; written before `added` */
 
 	/* Only raftlog's thread uses these. */
 	struct rlog_view view;
-	uint64_t noticed, last_term; /* so many strays are of this term, or of earlier ones */
-	uint64_t deciding;	     /* so many precede `sync` or `request`; 0: both are idle */
+	uint64_t deciding; /* so many precede `sync` or `request`; 0: both are idle */
 	uint64_t submit_at_ms;
 };
 
-void wrep_strays_add(struct wrep *w)
+void wrep_strays_add(struct wrep *w, uint64_t term)
 {
-	w->fresh->strays->added++;
+	struct wrep_strays *s = w->fresh->strays;
+
+	if (s->last_term < term)
+		s->last_term = term;
+	s->added++;
 }
 
 bool wrep_strays_may_exist(const struct wrep *w)
@@ -70,7 +74,7 @@ static void submit(struct wrep *w, struct wrep_strays *s)
 	s->request = (struct rlog_request){.buf = wrep_entry_encode(&e), .done = failed};
 	if (!s->request.buf)
 		return;
-	s->deciding = s->noticed;
+	s->deciding = s->added;
 	rlog_submit(w->log, &s->request);
 }
 
@@ -82,15 +86,12 @@ void wrep_strays_viewed(struct wrep *w, const struct rlog_view *view)
 void wrep_strays_tick(struct wrep *w)
 {
 	struct wrep_strays *s = w->fresh->strays;
+	const uint64_t added = s->added;
 
-	if (s->noticed != s->added) {
-		s->noticed = s->added;
-		s->last_term = s->view.term;
-	}
-	if (s->deciding || s->decided == s->noticed || !s->view.leader_id)
+	if (s->deciding || s->decided == added || !s->view.leader_id)
 		return;
 	if (s->view.term > s->last_term) {
-		s->deciding = s->noticed;
+		s->deciding = added;
 		if (rlog_sync(w->log, &s->sync))
 			end_attempt(s, true);
 	} else if (wrep_now_ms() >= s->submit_at_ms) {
@@ -105,7 +106,7 @@ int wrep_strays_new(struct wrep *w)
 	if (!s)
 		return -ENOMEM;
 	s->sync.done = synced;
-	s->added = s->noticed = 1;
+	s->added = 1;
 	w->fresh->strays = s;
 	return 0;
 }

@@ -12,8 +12,9 @@
 int wrep_strays_new(struct wrep *w); /* 0 or -ENOMEM; there may be strays at first */
 void wrep_strays_free(struct wrep *w);
 
+/* `term`: in which the entry was last sent. [one thread at a time, any lock] */
+void wrep_strays_add(struct wrep *w, uint64_t term);
 /* [any thread, any lock] */
-void wrep_strays_add(struct wrep *w);
 bool wrep_strays_may_exist(const struct wrep *w);
 
 /* ---- raftlog's thread ---- */

@@ -473,7 +473,7 @@ static void end_change(struct wrep_watcher *k, const struct rlog_request *req, b
 	if (!c)
 		return;
 	if (is_unknown && c->count) {
-		wrep_strays_add(k->w);
+		wrep_strays_add(k->w, req->term);
 		k->w->fresh->gaps++;
 		wrep_watches_end_all(k->watches);
 	}

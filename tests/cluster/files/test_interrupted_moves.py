@@ -1,11 +1,13 @@
 """A node or link fails between the announcement of a move and its commit."""
 
+import os
 from contextlib import ExitStack
 
 import pytest
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Network, Workspace, run, until
 from test_announced_moves import begin, late_log, muted, needs_leader, write
+from test_cached_names import wait_cached
 from test_lock_files import finish, start
 from test_own_name_change import wait_blocked_or_ended
 from test_preconditions import at_level_7
@@ -105,3 +107,32 @@ def test_call_follows_a_move_whose_outcome_was_unknown(patient):
         assert changer.wait() != 0
         remove_by_previous_name(patient, link.close)
     until("lookups need no leader again", lambda: not needs_leader(patient, "y"))
+
+
+@pytest.mark.soak
+def test_unknown_outcome_ends_on_a_former_leader_that_may_not_write(workspace):
+    """A snapshot transfer hides the outcome, when the node already follows its successor."""
+    options = ["--follow-writer=off", "--commit-timeout=120", "--log-size=4M"]
+    options += ["--name-cache=0", "--election-timeout=3000"]
+    network = Network(workspace, 3)
+    cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start())
+    deposed = cluster.nodes[2]
+    cluster.have_lead(deposed)
+    fresh_nodes(cluster)
+    deposed.path("x").mkdir()
+    changer = start(deposed, "import os; os.chdir('x'); print(); input(); print(); os.mkdir('y')")
+    changer.stdout.readline()
+    before = deposed.status()["log"]["last_index"]
+    network.cut(2)
+    begin(changer)
+    until("the change is on its way", lambda: deposed.status()["log"]["last_index"] > before)
+    leader = cluster.wait_leader(other_than=deposed)
+
+    def is_compacted():
+        leader.path("filler").write_bytes(os.urandom(1 << 20))
+        return leader.status()["log"]["first_index"] > before + 2
+
+    until("the log is compacted", is_compacted)
+    network.heal(2)
+    assert changer.wait() != 0
+    wait_cached(deposed.path("x").stat)
