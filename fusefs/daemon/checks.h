@@ -14,7 +14,7 @@ struct fsd_start {
 	char *errmsg;
 	char mountpoint[PATH_MAX], data[PATH_MAX], raft[PATH_MAX + 32];
 	bool has_identity, has_raft;
-	bool made_data, made_state; /* by this start */
+	bool made_data, made_state, made_cluster; /* by this start */
 	int listen_fd;
 	/* --join, without this node itself; NULL-terminated */
 	const char *peers[FSD_PEERS_MAX + 1];

@@ -225,6 +225,7 @@ static int begin_cluster(struct fsd_start *st)
 					  .voters = st->options->member.voters};
 	const int rv = rlog_bootstrap(st->raft, &self, st->errmsg);
 
+	st->made_cluster = !rv;
 	if (!rv)
 		fsd_notice(st->options, 'I', "started a new, empty cluster");
 	return rv;
@@ -518,6 +519,20 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 		   options->member.voters, number, fs->mountpoint, options->member.voters);
 }
 
+/* A new log has the first format level, at which calls such as `link` fail. Its leader raises that at once. */
+static void await_format_level(const struct fsd *fs)
+{
+	struct rlog_status status;
+
+	for (unsigned waited_ms = 0; waited_ms < fs->commit_timeout_ms; waited_ms += 2) {
+		rlog_status(wrep_log(fs->wrep), &status);
+		if (status.view.ready && (status.format_needed >= status.format_level ||
+					  status.format_level < RLOG_FORMAT_DELEGATIONS))
+			return;
+		usleep(2000);
+	}
+}
+
 static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 {
 	int rv = fsd_tasks_start();
@@ -554,6 +569,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rv = start_replication(&st);
 	if (rv)
 		return rv;
+	if (st.made_cluster)
+		await_format_level(fs);
 	beneath_fd = fsd_beneath_open(fs->mountpoint);
 	rv = start_serving(fs, errmsg);
 	if (!rv) {

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from copies import dqlitefs, succeeds
 from fetching import outgrow
-from harness import LEVEL, Cluster, run, sql, until
+from harness import LEVEL, Cluster, Node, run, sql, until
 from test_archive import Archiver
 
 DEEP = "/".join(["d" * 255] * 15 + ["e" * 200])  # leaves 54 bytes for a name
@@ -247,3 +247,12 @@ def test_directory_rename_keeps_the_limit_on_all_paths(node):
         assert libc.renameat2(AT_FDCWD, f"{DEEP}/few".encode(), AT_FDCWD, b"many", RENAME_EXCHANGE) == -1
         assert ctypes.get_errno() == errno.ENOSPC
         os.rename("many", "longer")
+
+
+def test_first_call_in_a_new_cluster_may_use_a_long_name(workspace):
+    writes = "pwritev2,pwritev,pwrite64,fdatasync"
+    slow_disk = ["strace", "-Df", "--seccomp-bpf", "-o", workspace.base / "trace", f"--trace={writes}"]
+    slow_disk += [f"--inject={writes}:delay_enter=300ms"]
+    node = Node(workspace, "n1", options=["--io-uring=off"], prefix=slow_disk).start()
+    node.path(WIDE).touch()
+    assert os.listdir(node.mnt) == [WIDE]
