@@ -21,6 +21,7 @@
  * along. No worker can expire the name, because the call holds the lock. So the request gets ESTALE, and the kernel repeats it after
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
+ * Nothing tells the retry of an unseen thread from another thread's call, so its change waits for a recheck (recheck.h).
  *
  * Pauses. A refused lookup makes the kernel detach the mounts below a directory, and getcwd fails in there (d_invalidate()). So the
  * rename of a kept directory *pauses* its parent. Paths wait as at a bar, and the expiry gets the lock only when the kernel has moved
@@ -522,13 +523,17 @@ static bool has_hint(const struct retry_hint hints[RETRIES], uint64_t hash)
 	       hints[hash % RETRIES].until_ms > rlog_clock_ms();
 }
 
-static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
+static bool awaits_retry(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
 {
 	const struct retry *retry = retry_of(parent, text);
 	const bool is_about_it = !retry->hash || retry->hash == wrep_watch_name(parent, text);
 
-	return (is_about_it && retry->until_ms > rlog_clock_ms()) ||
-	       fsd_own_change_of(parent, text) != FSD_UNCHANGED;
+	return is_about_it && retry->until_ms > rlog_clock_ms();
+}
+
+static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
+{
+	return awaits_retry(parent, text) || fsd_own_change_of(parent, text) != FSD_UNCHANGED;
 }
 
 /* With a `path`, which it takes, the worker is to look the name up. False: the name cannot be kept. */
@@ -663,20 +668,41 @@ void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 	name->may_hide = false;
 }
 
-static uint64_t thread_bit(pid_t tid)
-{
-	return tid == FSD_ANY_THREAD ? UINT64_MAX : UINT64_C(1) << (unsigned)tid % 64;
-}
-
 /* The answer for an outdated name has no timeout. The kernel uses the previous one until the asking thread has run, which only that
- * thread's next request proves. Threads that share a bit, as all unseen ones do, are trusted for each other. */
-void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid)
+ * thread's next request proves. A retry and a recheck ask while the directory is locked, so no first lookup sets its timeout later. */
+void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid, bool is_recheck)
 {
 	LOCK_SCOPE(fsd_names.lock);
 	struct fsd_kept_name *name = find_name(find_dir(parent), text);
 
-	if (name && name->state >= OUTDATED && !is_being_granted(name))
-		name->answered |= thread_bit(tid);
+	if (!name || name->state < OUTDATED || is_being_granted(name))
+		return;
+	name->was_asked = true;
+	if (is_recheck ||
+	    (tid && has_hint(fsd_names.retriers, wrep_watch_name((uint64_t)tid, text))))
+		name->asker = tid;
+}
+
+/* `tid` has returned from its lookups. */
+static bool is_withdrawn(struct fsd_kept_name *name, pid_t tid) REQUIRES(fsd_names.lock)
+{
+	if (name && tid && name->asker == tid)
+		name->may_lead_on = false;
+	return !name || !name->may_lead_on;
+}
+
+bool fsd_name_cache_rechecked(fuse_ino_t parent, const char *text, pid_t tid)
+{
+	LOCK_SCOPE(fsd_names.lock);
+
+	return is_withdrawn(find_name(find_dir(parent), text), tid);
+}
+
+bool fsd_name_cache_awaits_retry(fuse_ino_t parent, const char *text)
+{
+	LOCK_SCOPE(fsd_names.lock);
+
+	return awaits_retry(parent, text);
 }
 
 bool fsd_name_cache_hides(fuse_ino_t parent, const char *text)
@@ -706,10 +732,11 @@ int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text, pid_t tid)
 
 	if (name && name->inode)
 		fsd_names.drop_attributes(point_to(name, NULL));
-	if (!name || !name->may_lead_on || (name->answered & thread_bit(tid)))
+	if (is_withdrawn(name, tid))
 		return 0;
 	expire_soon(name);
-	return is_being_granted(name) ? -EAGAIN : -ESTALE;
+	name->was_asked |= is_being_granted(name);
+	return !tid || name->was_asked ? -EAGAIN : -ESTALE;
 }
 
 void fsd_name_cache_pause(fuse_ino_t parent, const char *text, uint64_t until_ms)

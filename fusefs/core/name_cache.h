@@ -60,7 +60,7 @@ bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t par
 /* A lookup of an application has arrived. */
 void fsd_name_cache_asked(fuse_ino_t parent, const char *name, pid_t tid);
 /* It is about to be answered. */
-void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *name, pid_t tid);
+void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *name, pid_t tid, bool is_recheck);
 
 /* A request is about to make this name. True: the kernel would report it as missing while other nodes show it. The answer ESTALE
  * ends that. */
@@ -69,9 +69,12 @@ bool fsd_name_cache_hides(fuse_ino_t parent, const char *name);
 void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *name, int result);
 
 /* An attempt to remove or rename the name has begun (own_change.h). 0: the kernel does not keep the name; -ESTALE: it does, and that
- * answer ends it; -EAGAIN: the same in a moment. Only the lookups of `tid` count, which must have returned. */
-#define FSD_ANY_THREAD (-1)
+ * answer ends it; -EAGAIN: it may, and needs a recheck (recheck.h). `tid` is the caller, or 0 if it is unseen. */
 int fsd_name_cache_withdraws(fuse_ino_t parent, const char *name, pid_t tid);
+/* The thread of a recheck has returned from its lookups so far. True: the kernel does not keep the name. */
+bool fsd_name_cache_rechecked(fuse_ino_t parent, const char *name, pid_t tid);
+/* May a change of the name have had its one ESTALE already? */
+bool fsd_name_cache_awaits_retry(fuse_ino_t parent, const char *name);
 /* If the name was kept, paths through `parent` are to wait until the kernel has finished its rename, or until `until_ms`. */
 void fsd_name_cache_pause(fuse_ino_t parent, const char *name, uint64_t until_ms);
 void fsd_name_cache_unpause(fuse_ino_t parent);

@@ -25,12 +25,13 @@ struct fsd_kept_name {
 	struct dir *dir;
 	struct fsd_inode *inode; /* no reference; or NULL */
 	char *path;		 /* WANTED: owned */
-	uint64_t answered; /* threads that got an answer since it was outdated: thread_bit() */
+	pid_t asker;		 /* see fsd_name_cache_lookup_ends(); or 0 */
 	enum name_state state : 2;
 	bool is_barring : 1;
 	bool is_absent : 1;
 	bool may_hide : 1; /* nobody has asked for it since its absence got a timeout */
 	bool may_lead_on : 1; /* the kernel may keep it with an inode, also if `inode` is NULL by now */
+	bool was_asked : 1;  /* while outdated, so a change may be a retry */
 	bool is_awaited : 1; /* by a recall */
 	char text[];
 };

@@ -61,7 +61,6 @@ struct fsd_flock_wait {
 struct fsd_own_change {
 	LIST_ENTRY(fsd_pend) link;
 	bool with_target, is_submitted;
-	bool has_recheck; /* ops/name.c has begun one (recheck.h) */
 };
 
 /* A request's place in FSD_STAGE_PENDING (admission.h). Only fsd_pend_count() uses it. */

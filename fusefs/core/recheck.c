@@ -9,6 +9,8 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "core/admission.h"
+#include "core/name_cache.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "scope.h"
@@ -16,18 +18,30 @@
 struct recheck {
 	LIST_ENTRY(recheck) link;
 	fuse_ino_t parent;
-	_Atomic pid_t tid; /* until it has had its ESTALE; else -1 */
+	uint64_t arrived_ms; /* of the request that it serves */
+	_Atomic pid_t tid;   /* -1: not known yet */
+	bool was_refused;
 	int top_fd;
 	char path[];
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* before the name cache's */
 static LIST_HEAD(, recheck) running GUARDED_BY(lock);
+static _Atomic unsigned running_count;
+_Atomic uint64_t fsd_rechecks;
+
+static bool has_worked(const struct recheck *r)
+{
+	const char *slash = strrchr(r->path, '/');
+
+	return fsd_name_cache_rechecked(r->parent, slash ? slash + 1 : r->path, r->tid);
+}
 
 static void finish(struct recheck *r)
 {
 	pthread_mutex_lock(&lock);
 	LIST_REMOVE(r, link);
+	running_count--;
 	pthread_mutex_unlock(&lock);
 	if (r->top_fd >= 0)
 		close(r->top_fd);
@@ -48,47 +62,79 @@ static void *recheck_main(void *arg)
 	return NULL;
 }
 
-bool fsd_recheck_begin(struct fsd *fs, fuse_ino_t parent, const char *path)
-{
-	const size_t size = strlen(path) + 1;
-	struct recheck *r = malloc(sizeof *r + size);
-	pthread_t thread;
-
-	if (!r)
-		return false;
-	*r = (struct recheck){.parent = parent, .tid = -1, .top_fd = fsd_clone_dir(fs->clone)};
-	memcpy(r->path, path, size);
-	pthread_mutex_lock(&lock);
-	LIST_INSERT_HEAD(&running, r, link);
-	pthread_mutex_unlock(&lock);
-	if (r->top_fd < 0 || pthread_create(&thread, NULL, recheck_main, r)) {
-		finish(r);
-		return false;
-	}
-	pthread_detach(thread);
-	return true;
-}
-
-bool fsd_recheck_is_running(fuse_ino_t parent)
+static bool is_running(const struct fsd_pend *pend, const char *path)
 {
 	const struct recheck *r;
 	LOCK_SCOPE(lock);
 
 	LIST_FOREACH(r, &running, link)
-		if (r->parent == parent)
+		if (r->arrived_ms == pend->request.arrived_ms && !strcmp(r->path, path))
 			return true;
 	return false;
 }
 
-bool fsd_recheck_refuses(fuse_req_t req)
+void fsd_recheck_begin(const struct fsd_pend *pend, fuse_ino_t parent, const char *path)
+{
+	const size_t size = strlen(path) + 1;
+	struct recheck *r = is_running(pend, path) ? NULL : malloc(sizeof *r + size);
+	pthread_t thread;
+
+	if (!r)
+		return;
+	*r = (struct recheck){.parent = parent,
+			      .arrived_ms = pend->request.arrived_ms,
+			      .tid = -1,
+			      .top_fd = fsd_clone_dir(pend->fs->clone)};
+	memcpy(r->path, path, size);
+	pthread_mutex_lock(&lock);
+	LIST_INSERT_HEAD(&running, r, link);
+	running_count++;
+	pthread_mutex_unlock(&lock);
+	if (r->top_fd < 0 || pthread_create(&thread, NULL, recheck_main, r))
+		finish(r);
+	else
+		pthread_detach(thread);
+}
+
+static struct recheck *recheck_of(fuse_req_t req) REQUIRES(lock)
 {
 	struct recheck *r;
-	LOCK_SCOPE(lock);
 
 	LIST_FOREACH(r, &running, link)
-		if (r->tid == fuse_req_ctx(req)->pid) {
-			r->tid = -1;
-			return true;
-		}
-	return false;
+		if (r->tid == fuse_req_ctx(req)->pid)
+			break;
+	return r;
+}
+
+bool fsd_recheck_is_own(fuse_req_t req)
+{
+	if (!running_count)
+		return false;
+	LOCK_SCOPE(lock);
+	return recheck_of(req);
+}
+
+static int advance(fuse_req_t req)
+{
+	LOCK_SCOPE(lock);
+	struct recheck *r = recheck_of(req);
+
+	if (r && has_worked(r))
+		return -ECANCELED;
+	if (!r || r->was_refused)
+		return 0;
+	r->was_refused = true;
+	return -ESTALE;
+}
+
+int fsd_recheck_getattr(struct fsd *fs, fuse_req_t req)
+{
+	const int rv = running_count ? advance(req) : 0;
+
+	if (rv == -ECANCELED && fsd_enter_as(fs, req, false)) {
+		fsd_rechecks++;
+		wrep_waits_look(fs->wrep);
+		fsd_leave(fs);
+	}
+	return rv;
 }

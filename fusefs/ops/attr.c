@@ -256,7 +256,7 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
 	const bool waits = (is_in_doubt || has_writer || fsd_name_cache_is_barred(ino)) &&
-			   !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req);
+			   !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req) && !fsd_recheck_is_own(req);
 
 	if (waits && has_writer)
 		fsd_request_begin(req, &follows, &(struct fsd_pend){.ino = ino});
@@ -276,12 +276,13 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	struct fsd *fs = fsd_of(req);
+	const int refusal = fi ? 0 : fsd_recheck_getattr(fs, req);
 	bool waits = false;
 
 	if (fsd_status_socket_getattr(req, ino))
 		return;
-	if (!fi && fsd_recheck_refuses(req)) {
-		fuse_reply_err(req, ESTALE);
+	if (refusal) {
+		fuse_reply_err(req, -refusal);
 		return;
 	}
 	if (ino == FSD_BY_NUMBER_ID) {

@@ -35,6 +35,7 @@
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/own_change.h"
+#include "core/recheck.h"
 #include "core/reparent.h"
 #include "core/request.h"
 #include "core/retyped.h"
@@ -322,8 +323,9 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		rv = -ETIMEDOUT;
 	if (waited)
 		fsd_catch_up_report(waited, name, rv);
-	if (waited || look)
-		fsd_name_cache_lookup_ends(parent, name, fuse_req_ctx(req)->pid);
+	if ((waited || look) && rv != -ENOMEM) /* which leaves the entry as it is */
+		fsd_name_cache_lookup_ends(parent, name, fuse_req_ctx(req)->pid,
+					   fsd_recheck_is_own(req));
 	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
 	if (strcmp(name, ".") != 0)
 		note_path(req, parent, rv ? NULL : inode, waited, moves);
@@ -604,6 +606,8 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		fsd_lookup_reply(fs, req, parent, name);
 	} else if (fsd_name_cache_is_own(req)) {
 		answer_or_catch_up(fs, req, parent, name);
+	} else if (fsd_recheck_is_own(req)) {
+		answer(req, parent, name, NULL, &(struct fsd_look){0});
 	} else if (fsd_own_change_of(parent, name) != FSD_UNCHANGED) {
 		fsd_request_begin(req, &meets_change,
 				  &(struct fsd_pend){.parent = parent, .name = name});

@@ -219,6 +219,7 @@ void fsd_op_readlink(fuse_req_t req, fuse_ino_t ino)
 /* ---- attempts that take a name from its file (core/own_change.h) ---------------------------------- */
 
 #define WITHDRAWAL_MS 1000
+#define FIRST_WITHDRAWAL_MS 50 /* if the kernel's retry can be spent */
 
 static void end_change(struct fsd_pend *pend)
 {
@@ -234,48 +235,61 @@ static void change_done(struct wrep_op *op, int result)
 	fsd_request_done(op, result);
 }
 
+/* -EAGAIN, or -ESTALE after `limit_ms`. The pause then lets the expiry take the lock before the retry does. */
+static int recheck(struct fsd_pend *pend, fuse_ino_t parent, const char *name, const char *path, unsigned limit_ms)
+{
+	if (rlog_clock_ms() >= pend->request.arrived_ms + limit_ms) {
+		fsd_name_cache_pause(parent, name, rlog_clock_ms() + FIRST_WITHDRAWAL_MS);
+		return -ESTALE;
+	}
+	fsd_recheck_begin(pend, parent, path);
+	return -EAGAIN;
+}
+
 /* The rename of a directory needs the kernel's retry if another node exchanges its source, or moves its target (state/state.c).
  * It replaces only an empty directory, so paths to the target can stay. */
 static int withdraw_directory(struct fsd_pend *pend, const char *path)
 {
-	const bool is_rechecking = pend->change.has_recheck && fsd_recheck_is_running(pend->parent);
-	const pid_t tid = pend->change.has_recheck ? FSD_ANY_THREAD : pend->tid;
-	const int rv = is_rechecking ? -EAGAIN : fsd_name_cache_withdraws(pend->parent, pend->name, tid);
+	const int rv = fsd_name_cache_withdraws(pend->parent, pend->name, pend->tid);
 
 	fsd_name_cache_pause(pend->parent, pend->name,
 			     pend->request.arrived_ms + fsd_name_cache_hold_ms(pend->fs));
-	if (rv != -ESTALE || pend->change.has_recheck)
-		return rv;
-	pend->change.has_recheck = fsd_recheck_begin(pend->fs, pend->parent, path);
-	return pend->change.has_recheck ? -EAGAIN : rv;
+	return rv ? recheck(pend, pend->parent, pend->name, path, WITHDRAWAL_MS) : 0;
 }
 
-static int withdraw_names(struct fsd_pend *pend)
+static int withdraw_name(struct fsd_pend *pend, fuse_ino_t parent, const char *name, const char *path)
 {
-	const int source = fsd_name_cache_withdraws(pend->parent, pend->name, pend->tid);
+	const int rv = fsd_name_cache_withdraws(parent, name, pend->tid);
+
+	if (rv != -EAGAIN)
+		return rv;
+	return recheck(pend, parent, name, path, fsd_name_cache_awaits_retry(parent, name) ? WITHDRAWAL_MS : FIRST_WITHDRAWAL_MS);
+}
+
+static int withdraw_names(struct fsd_pend *pend, const char *from, const char *to)
+{
+	const int source = withdraw_name(pend, pend->parent, pend->name, from);
 	int target;
 
-	if (!pend->new_parent)
+	if (!to)
 		return source;
-	target = fsd_name_cache_withdraws(pend->new_parent, pend->new_name, pend->tid);
+	target = withdraw_name(pend, pend->new_parent, pend->new_name, to);
 	if (source == -EAGAIN || target == -EAGAIN)
 		return -EAGAIN;
 	return source || target || fsd_name_cache_hides(pend->new_parent, pend->new_name) ? -ESTALE : 0;
 }
 
-/* 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
-static int begin_change(struct fsd_pend *pend, const char *path)
+/* `to`: NULL for a removal. 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
+static int begin_change(struct fsd_pend *pend, const char *from, const char *to)
 {
-	const bool moves_directory = pend->new_parent && !(pend->flags & RENAME_EXCHANGE) &&
-				     fsd_is_directory(pend->fs, path);
+	const bool moves_directory = to && !(pend->flags & RENAME_EXCHANGE) && fsd_is_directory(pend->fs, from);
+	const uint64_t rechecks = fsd_rechecks;
 	int rv;
 
 	pend->op.done = change_done;
-	fsd_own_change_begin(pend, pend->new_parent && !moves_directory);
-	rv = moves_directory ? withdraw_directory(pend, path) : withdraw_names(pend);
-	if (rv == -EAGAIN && rlog_clock_ms() < pend->request.arrived_ms + WITHDRAWAL_MS)
-		return wrep_wait_change(&pend->op, NULL, 0, 1);
-	return rv ? -ESTALE : 0;
+	fsd_own_change_begin(pend, to && !moves_directory);
+	rv = moves_directory ? withdraw_directory(pend, from) : withdraw_names(pend, from, to);
+	return rv == -EAGAIN ? wrep_wait_change(&pend->op, &fsd_rechecks, rechecks, 1) : rv;
 }
 
 /* Returns `rv`, the attempt's result so far. */
@@ -304,7 +318,7 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 		return rv;
 	if (wrep_name_is_side_file(w, path)) /* no other node sees it */
 		return wrep_unlink(w, path, &pend->op);
-	rv = begin_change(pend, path);
+	rv = begin_change(pend, path, NULL);
 	return change_begun(pend, rv ? rv : wrep_unlink(w, path, &pend->op));
 }
 
@@ -337,7 +351,7 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 		rv = pin_target(pend, to);
 	if (rv)
 		return rv;
-	rv = begin_change(pend, from);
+	rv = begin_change(pend, from, to);
 	if (rv)
 		return change_begun(pend, rv);
 	rv = wrep_rename(fs->wrep, from, to, (unsigned)pend->flags, &pend->op);

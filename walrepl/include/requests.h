@@ -128,6 +128,8 @@ int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, 
  * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
 int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
 		     unsigned within_ms);
+/* A condition may have come true. [any thread] */
+void wrep_waits_look(struct wrep *w);
 /* 0 if this node has caught up; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);
 /* Notes whether the node has made progress in catching up. The host calls it now and then. [any thread] */

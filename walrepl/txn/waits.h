@@ -41,9 +41,7 @@ void wrep_wait_wake(struct wrep *w, struct wrep_request *request, int result);
 void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
 		     void (*withdraw)(struct wrep *w, struct wrep_op *op));
 
-/* A condition may have come true. */
-void wrep_waits_look(struct wrep *w);
-/* The same after this node has got a delegation. */
+/* As wrep_waits_look(), after this node has got a delegation. */
 void wrep_waits_granted(struct wrep *w);
 
 #endif

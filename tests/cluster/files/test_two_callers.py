@@ -2,20 +2,21 @@
 
 from contextlib import contextmanager
 
+import pytest
 from conftest import preloaded
 from harness import Cluster, until
 from test_cached_names import wait_cached
 from test_lock_files import start
-from test_own_name_change import call_during, make_files, start_caller
+from test_own_name_change import UNSEEN, call_during, make_files, start_caller
 from test_preconditions import at_level_7
 
-# The daemon tells threads apart by their ID modulo 64.
+# A thread whose ID has the same low bits as another one's.
 IN_THREAD = """
 import os, threading
 from concurrent.futures import ThreadPoolExecutor
 while True:
     with ThreadPoolExecutor(1) as pool:
-        if pool.submit(threading.get_native_id).result() % 64 != {} % 64:
+        if pool.submit(threading.get_native_id).result() % 64 == {} % 64:
             pool.submit(os.unlink, 'e').result()
             break
 """
@@ -30,19 +31,20 @@ def holding(file):
         file.unlink()
 
 
-def test_removal_does_not_rely_on_the_unfinished_lookup_of_another_thread(workspace, tmp_path_factory, tmp_path):
-    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}"]
+@pytest.mark.parametrize("unshare", [[], UNSEEN], ids=["seen", "unseen"])
+def test_removal_ignores_the_unfinished_lookup_of_another_thread(workspace, tmp_path_factory, tmp_path, unshare):
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}", *unshare]
     options = ["--fuse-uring=off", "--name-cache=0"]
     cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start())
     here, there = make_files(cluster, "asked")
     (here / "e").symlink_to("s")
-    (here / "s/g").write_text("other")
     caller = start_caller(cluster, "asked", "os.truncate('e/f', 0)")
-    wait_cached(lambda: [(here / name).lstat() for name in ("e", "s/f", "s/g")])
+    wait_cached(lambda: [(here / name).lstat() for name in ("e", "s/f")])
     with holding(tmp_path / "expiry") as expiry, holding(tmp_path / "symlink") as answer:
         (there / "other").mkdir()
         until("the names are outdated", expiry.read_text)
-        asker = start(cluster.nodes[0], "import os; os.unlink('asked/e/g')")  # its retry checks each name
+        # The second miss is cached, so mkdir gets ESTALE. Its retry checks each name.
+        asker = start(cluster.nodes[0], "import os; os.path.exists('asked/e/g'); os.mkdir('asked/e/g')")
         until("the lookup is held", answer.read_text)
         result = call_during((cluster, tmp_path / "applier", True), "asked", IN_THREAD.format(asker.pid), caller)
     asker.communicate(timeout=60)
