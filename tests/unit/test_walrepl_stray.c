@@ -98,6 +98,18 @@ static void rename_that_a_crash_interrupts_replaces_its_target(void **state)
 	}
 }
 
+/* Such a file would block its database, and nobody could remove it. */
+static void note_without_content_goes_at_a_restart(void **state)
+{
+	struct wrep_file *found;
+
+	wrep_close(w);
+	put_state("stray-1.is", "copied 3 a.db-wal", 1);
+	start();
+	assert_int_equal(wrep_local_find(w, "a.db-wal", &found), -ENOENT);
+	assert_int_equal(faccessat(state_fd, "stray-1.is", F_OK, 0), -1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -110,6 +122,8 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(rename_that_a_crash_interrupts_replaces_its_target,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(note_without_content_goes_at_a_restart, setup,
+						teardown),
 	};
 
 	return replica_run("walrepl_stray", tests, sizeof tests / sizeof *tests);

@@ -8,7 +8,7 @@
  *
  * A played file has a note only if it is late: "played INDEX COMMIT BYTES ID VERSION SUM_BEFORE SUM_AFTER NAME".
  *
- * The note is written after the content exists, and removed before it. A restart removes content that has no note.
+ * The note is written after the content exists. A crash or a disk error can leave either alone, and a restart then removes it.
  */
 #include <assert.h>
 #include <errno.h>

@@ -3,6 +3,8 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -79,19 +81,30 @@ static const char *parse_note(const char *text, struct wrep_orphan *o)
 	return rest;
 }
 
-/* Adds the orphaned side file that `note` describes. A note that makes no sense adds nothing. 0 or -errno. */
+/* 0 or -errno. */
+static int find_content(const struct wrep_locals *l, uint64_t number)
+{
+	char name[NOTE_NAME_SIZE];
+	struct stat st;
+
+	(void)snprintf(name, sizeof name, ORPHAN_PREFIX "%" PRIu64, number);
+	return fstatat(l->w->config.state_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 ? -errno : 0;
+}
+
+/* Adds the orphaned side file that `note` describes, unless the note makes no sense or has outlived the file. 0 or -errno. */
 static int load_orphan(struct wrep_locals *l, const char *note, uint64_t number) REQUIRES(l->lock)
 {
 	AUTO_CLOSE const int fd =
 		openat(l->w->config.state_fd, note, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	char text[NOTE_BYTES];
 	const ssize_t len = fd < 0 ? -errno : rlog_read_some(fd, text, sizeof text - 1, 0);
+	const int rc = len < 0 ? (int)len : find_content(l, number);
 	struct wrep_local *one;
 	const char *rest;
 	struct wrep_orphan noted = {0};
 
-	if (len < 0)
-		return len == -ENOENT ? 0 : (int)len;
+	if (rc)
+		return rc == -ENOENT ? 0 : rc;
 	text[len] = '\0';
 	rest = parse_note(text, &noted);
 	/* The name may begin with a space. */
