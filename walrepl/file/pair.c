@@ -785,10 +785,12 @@ int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 
-	if (!updates(flags) || !wrep_names_split(name, &kind, base))
+	if (!updates(flags & ~O_TRUNC) || !wrep_names_split(name, &kind, base) ||
+	    (kind != WREP_WAL && kind != WREP_JOURNAL))
 		return 0;
-	if (kind == WREP_WAL ? wrep_previous_is_open(w, base)
-			     : kind == WREP_JOURNAL && wrep_previous_may_have_writer(w, base, tid))
+	/* SQLite need not hold a lock. But only a lock tells a VFS that truncates from a copier. */
+	if (flags & O_TRUNC ? tid && wrep_previous_may_have_writer(w, base, tid)
+			    : wrep_previous_is_open(w, base))
 		return for_sqlite(refuse_previous(w, name, base));
 	return 0;
 }
@@ -913,7 +915,7 @@ int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct 
 		db && may_join(db) && is_by_sqlite(db, kind, flags, op->tid) ? join(db, op) : 0;
 
 	wrep_db_unref(db);
-	return for_sqlite(rc);
+	return flags & O_TRUNC ? wrep_pair_admit_side(w, name, flags, op->tid) : for_sqlite(rc);
 }
 
 static bool is_unproven(const struct wrep_write *w)

@@ -97,13 +97,15 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
     assert sql(other, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|3"
 
 
-@pytest.mark.parametrize("name", ["a.db", "store"])
-def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, locks, name):
+@pytest.mark.parametrize(("name", "nolock"), [("a.db", 0), ("store", 0), ("store", 1)])
+def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, locks, name, nolock):
     """The removal falls between SQLite's check that the file has not moved and its creation of the journal."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
     sql(node, name, TWO_TABLES)
     sql(node, "b.db", TWO_TABLES.replace("1", "2"))
-    script = """
+    script = f"""
+        uri = "file:" + sys.argv[1] + "?nolock={nolock}"
+        old = sqlite3.connect(uri, uri=True, isolation_level=None, timeout=60, check_same_thread=False)
         writer = threading.Thread(target=attempt, args=(old, "UPDATE t SET v = 0"))
         writer.start()
         with open(os.environ["KILL_WAITS"], "w"):
@@ -117,6 +119,31 @@ def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(worksp
 
     assert sql(node, name, "SELECT * FROM t, u", busy_ms=10000) == "2|2"
     assert outcomes == ["unable to open database file"]
+
+
+@pytest.mark.parametrize("change", ["removed", "replaced"])
+def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(workspace, locks, change):
+    """Some programs' own VFS creates journals with the flags of a copier."""
+    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    sql(node, "a.db", TWO_TABLES)
+    script = """
+        old.execute("BEGIN IMMEDIATE")
+        pause()
+        try:
+            open(sys.argv[1] + "-journal", "w+")
+        except IsADirectoryError:
+            print("refused")
+        """
+    process = start_until_pause(node, script)
+    if change == "removed":
+        node.path("a.db").unlink()
+    else:
+        replace(node, TWO_TABLES)
+    node.path("a.db-journal").open("w+").close()
+    node.path("a.db-journal").unlink()
+
+    assert finish(process) == ["refused"]
+    assert not node.path("a.db-journal").exists()
 
 
 def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
