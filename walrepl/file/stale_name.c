@@ -172,10 +172,13 @@ int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, st
 
 	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY || (is_side_file && f->kind != WREP_WAL))
 		return 0;
-	if (f && wrep_moves_concern(f))
+	if (f && wrep_moves_concern(f)) {
 		rc = check_own_name(f, true, op);
-	else
+		if (op->notes.lacks_read_index) /* only a stale node checks the first change */
+			wrep_stale_declare(db->w, WREP_STALE_GAVE_UP);
+	} else {
 		rc = check_file(db, !is_side_file && (cuts || (f && wrep_file_is_ordinary(f))), op);
+	}
 	if (rc == WREP_AGAIN || rc == -ESTALE || (rc && cuts))
 		return rc;
 	if (op->handle && op->request && !op->request->knows_names)

@@ -4,8 +4,9 @@ import os
 from contextlib import ExitStack
 
 import pytest
+from conftest import preloaded
 from freshness import fresh_nodes, reads
-from harness import PROGRAM, Cluster, Network, Workspace, run, until
+from harness import PROGRAM, Cluster, Connection, Network, Workspace, run, sql, until
 from test_announced_moves import begin, late_log, muted, needs_leader, write
 from test_cached_names import wait_cached
 from test_lock_files import finish, start
@@ -136,3 +137,23 @@ def test_unknown_outcome_ends_on_a_former_leader_that_may_not_write(workspace):
     network.heal(2)
     assert changer.wait() != 0
     wait_cached(deposed.path("x").stat)
+
+
+def test_open_that_cannot_rule_out_a_move_makes_the_node_stale(workspace, tmp_path_factory, tmp_path):
+    """Only then does its first write check the name. At level 7, any database may be moving."""
+    hold = tmp_path / "hold"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_log')}", f"HOLD={hold}"]
+    options = ["--io-uring=off", "--election-timeout=2000"]
+    cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[(), (), prefix]).start(hold=7))
+    leader, _, here = cluster.nodes
+    cluster.have_lead(leader)
+    write(leader.path("other.db"), "old")
+    fresh_nodes(cluster)
+    with Connection(here, "d.db", 30000) as kept, ExitStack() as stack:
+        kept.execute("CREATE TABLE t(a)")  # a further open then waits for nothing else
+        here.path("d.db").stat()
+        hold.touch()
+        stack.callback(hold.unlink)
+        sql(leader, "other.db", "INSERT INTO t VALUES (1)", busy_ms=30000)
+        stack.callback(os.close, os.open(here.path("d.db"), os.O_RDWR))
+        assert not reads(here)["fresh"]
