@@ -9,6 +9,8 @@
 #include "pages/capture.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
+#include "txn/sender.h"
+#include "txn/unjournaled.h"
 
 #define FRAMES 17u /* so many make the -wal long enough to be lengthened (file/wal.c) */
 #define FRAME (24u + PAGE)
@@ -83,10 +85,11 @@ static void zeros_ahead_complete_no_refused_transaction(void **state)
 	close_database(file);
 }
 
-static _Atomic bool goes_on;
+static _Atomic bool is_standing, goes_on;
 
 static void stand_still(struct wrep *replica, struct wrep_work *work)
 {
+	is_standing = true;
 	while (!goes_on)
 		usleep(500);
 }
@@ -201,6 +204,71 @@ static void writer_of_a_removed_database_does_not_read_back_previous_pages(void 
 		wrep_file_unref(found);
 	assert_int_equal(wrep_file_read(file, page, PAGE, PAGE), -ESTALE);
 	close_database(file);
+}
+
+/* Without a journal and fsync, connections may have cached the pages of the refused commit. */
+static void overtake_unsynced_commit(bool is_removal_applied)
+{
+	static const struct wrep_work_ops ops = {.name = "stand still", .run = stand_still};
+	struct wrep_entry removal = {.type = WREP_ENTRY_UNLINK, .name = "a.db"};
+	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+	struct wrep_file *file, *found;
+	struct rlog_buf *buf;
+	uint8_t page[PAGE];
+	struct op o;
+	ssize_t result;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, 2, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	o = (struct op){.op.done = op_done, .result = 1};
+	for (uint32_t i = 0; i < 2; i++) {
+		fill_page(page, i + 1, 2);
+		while ((result = write_file(file, page, PAGE, i * PAGE, &o.op)) == WREP_AGAIN)
+			usleep(500);
+		assert_int_equal(result, 0);
+	}
+	pthread_mutex_lock(&file->db->lock);
+	assert_int_equal(file->db->txn.kind, WREP_TXN_UNJOURNALED);
+	result = wrep_unjournaled_commit(file->db, WREP_TRIGGER_CLOSE, &o.op);
+	wrep_txn_unlock(file->db);
+	assert_int_equal(result, WREP_PENDING);
+
+	goes_on = is_removal_applied;
+	is_standing = false;
+	wrep_work_is_about(work, file->db->id);
+	wrep_queue_push(w->queue, work);
+	while (!is_standing)
+		usleep(500);
+	if (!is_removal_applied)
+		end(take(), RLOG_REFUSED);
+	removal.db_id = file->db->id;
+	buf = wrep_entry_encode(&removal);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	for (; is_removal_applied && !wrep_lookup(w, "a.db", &found); usleep(500))
+		wrep_file_unref(found);
+	if (is_removal_applied)
+		assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	goes_on = true;
+	assert_int_equal(wait_op(&o), -EIO);
+	if (is_removal_applied)
+		assert_int_equal(wrep_file_stat(file, &(struct stat){0}), -ESTALE);
+	result = wrep_file_read(file, page, PAGE, PAGE);
+	close_database(file);
+	assert_int_equal(result, -ESTALE);
+}
+
+static void unsynced_commit_behind_an_applied_removal_ends_reads(void **state)
+{
+	overtake_unsynced_commit(true);
+}
+
+static void unsynced_commit_refused_just_before_a_removal_ends_reads(void **state)
+{
+	overtake_unsynced_commit(false);
 }
 
 /* ---- split writes ---- */
@@ -319,6 +387,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(
 			commit_that_the_wal_cannot_take_has_an_unknown_outcome, setup, teardown),
+		cmocka_unit_test_setup_teardown(unsynced_commit_behind_an_applied_removal_ends_reads, setup, teardown),
+		cmocka_unit_test_setup_teardown(unsynced_commit_refused_just_before_a_removal_ends_reads, setup, teardown),
 	};
 
 	return replica_run("walrepl_refused_commit", tests, sizeof(tests) / sizeof(tests[0]));

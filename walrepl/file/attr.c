@@ -63,7 +63,7 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 			wrep_growth_limit(db, st);
 	} else if (!rc) {
 		/* SQLite has closed its -wal before it, or we, removed the name. */
-		stale = f->kind == WREP_WAL ||
+		stale = f->kind == WREP_WAL || (f->kind == WREP_DB && f->lost) ||
 			(f->kind == WREP_DB && !db->opens && !wrep_file_lingers(f, false));
 	}
 	pthread_mutex_unlock(&db->lock);

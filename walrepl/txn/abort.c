@@ -242,6 +242,8 @@ static void discard(const struct abort_work *a)
 		f = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 		if (kind == WREP_TXN_UNJOURNALED && a->commit && wrep_txn_owner(db))
 			wrep_txn_owner(db)->refused = true;
+		if (kind == WREP_TXN_UNJOURNALED && revokes && db->life == WREP_REMOVED)
+			wrep_txn_removed(db);
 		if (kind == WREP_TXN_PLAIN)
 			lose_plain(db, a);
 		else if (revokes)

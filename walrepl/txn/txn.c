@@ -213,8 +213,10 @@ void wrep_txn_was_in_time(struct wrep_db *db)
 
 void wrep_txn_removed(struct wrep_db *db)
 {
-	if (db->overlay && !db->pending && !wrep_db_is_plain(db) && wrep_txn_owner(db) &&
-	    db->files[WREP_DB])
+	const bool has_writer = !db->pending && !wrep_db_is_plain(db) && wrep_txn_owner(db);
+	const bool may_be_cached = db->txn.kind == WREP_TXN_UNJOURNALED && db->txn.revokes;
+
+	if (db->overlay && (has_writer || may_be_cached) && db->files[WREP_DB])
 		db->files[WREP_DB]->lost = true;
 }
 

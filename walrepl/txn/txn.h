@@ -62,8 +62,8 @@ void wrep_plain_let_go(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_txn_removed_late(struct wrep_db *db) REQUIRES(db->lock);
 /* The transaction's commit has taken effect, so its writers have opened the file before any removal. */
 void wrep_txn_was_in_time(struct wrep_db *db) REQUIRES(db->lock);
-/* A database is removed, and its overlay is about to be dropped. If the writer is alive, reads of the file fail from now on:
- * SQLite would take the previous content of a page that it has spilled for damage. db->lock held. */
+/* A database is removed, and its overlay is about to be dropped. If the writer is alive, or connections may have cached its
+ * pages, reads and fstat of the file then fail: SQLite would mix those pages with the previous content. db->lock held. */
 void wrep_txn_removed(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif
