@@ -308,6 +308,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
 	op->appends = (delegates || !pend->write.cached) && !pend->write.from_mapping && (pend->flags & O_APPEND);
+	op->was_emptied = inode->was_emptied;
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->write.cached && fsd_cache_has_pages(inode);
 }

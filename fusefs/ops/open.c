@@ -138,6 +138,8 @@ static int make_handle(struct fsd_pend *pend)
 
 static int open_file(struct fsd_pend *pend)
 {
+	if (pend->flags & O_TRUNC)
+		pend->handle->inode->was_emptied = true;
 	return wrep_file_open(pend->handle->inode->file, pend->flags,
 			      pend->handle->opener != FSD_BY_APPLICATION, &pend->op);
 }

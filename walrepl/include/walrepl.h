@@ -247,6 +247,9 @@ struct wrep_op {
 	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
 	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
 	bool appends, is_piece;
+	/* in, of an append: an open has truncated the file. The kernel sets its size to 0 only afterwards, so its offset may lack
+	 * the writes in between. */
+	bool was_emptied;
 	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size
 	 * stays as it was until wrep_file_show_growth(). */
 	bool bypasses_cache, hides_growth;

@@ -240,12 +240,14 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 	return now < t->delayed_ms + PIECES_MS;
 }
 
-/* The kernel appends at the size that it learned last. That is wrong after a commit of another node, or after writes were
- * taken back. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
+/* The kernel appends at the size that it learned last. That is wrong after a commit of another node, after writes were
+ * taken back, or after O_TRUNC met a write. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
 	REQUIRES(db->lock)
 {
-	if (!w->op->appends || w->off == size || (!db->local.foreign_version && w->off < size))
+	const bool may_lag = db->local.foreign_version || w->op->was_emptied;
+
+	if (!w->op->appends || w->off == size || (!may_lag && w->off < size))
 		return w->off;
 	w->op->offset = size;
 	return size;
