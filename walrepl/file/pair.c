@@ -33,6 +33,7 @@
 #include "names/names.h"
 #include "pages/playback.h"
 #include "reads.h"
+#include "repair/scrubber.h"
 #include "scope.h"
 #include "sqlite/names.h"
 #include "txn/joined.h"
@@ -319,6 +320,21 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 		op->notes.finished_ids[i] = side->id; /* a failure ends the request */
 		op->notes.has_caught_up = false;
 		return await_other_nodes(side, op);
+	}
+	return 0;
+}
+
+/* Playback would commit a damaged page, or stop at it. Then the join would remove the sound copies on the other nodes. */
+static int sides_verify(const struct sides *all)
+{
+	for (const struct side *s = all->of; s <= &all->of[WAL]; s++) {
+		const int rc = s->db ? wrep_scrub_cached(s->db) : 0;
+
+		if (rc == -EBADMSG || (s->db && is_damaged(s->db)))
+			return refuse(s->db, "that file is damaged on this node; try again after "
+					     "its repair, or copy both files again");
+		if (rc)
+			return rc;
 	}
 	return 0;
 }
@@ -650,6 +666,8 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 		rc = catch_up(db, op);
 	if (!rc && !all.is_barred)
 		rc = sides_await(&all, op);
+	if (!rc) /* damage may be what bars them */
+		rc = sides_verify(&all);
 	if (!rc && !all.is_barred)
 		rc = admit_links(db, &all, op);
 	if (!rc && !all.is_barred) {

@@ -48,9 +48,11 @@ static bool rest(struct wrep_scrub *s, uint64_t ns)
 	return !stop;
 }
 
-/* Look at some pages from byte `*off` on, read from the disk, not from memory, into `chunk`. Returns the bytes read, and
+enum source { FROM_DISK, FROM_CACHE };
+
+/* Look at some pages from byte `*off` on, read into `chunk`. Returns the bytes read, and
  * moves on; 0: that was the end, or the file is missing. Nothing is done about what is `found`. */
-static size_t scrub_chunk(struct wrep_db *db, uint64_t *off, uint8_t *chunk,
+static size_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off, uint8_t *chunk,
 			  struct wrep_found *found)
 {
 	struct wrep_file *f;
@@ -72,7 +74,8 @@ static size_t scrub_chunk(struct wrep_db *db, uint64_t *off, uint8_t *chunk,
 	}
 	if (len > end - *off)
 		len = (size_t)(end - *off);
-	posix_fadvise(f->fd, (off_t)*off, (off_t)len, POSIX_FADV_DONTNEED);
+	if (source == FROM_DISK)
+		posix_fadvise(f->fd, (off_t)*off, (off_t)len, POSIX_FADV_DONTNEED);
 	n = pread(f->fd, chunk, len, (off_t)*off);
 	*found = wrep_pages_look(f, chunk, n < 0 ? 0 : (size_t)n, len, *off);
 	pthread_mutex_lock(&db->lock);
@@ -90,10 +93,25 @@ bool wrep_scrub_beginning(struct wrep_db *db)
 	uint64_t off = 0;
 
 	if (chunk)
-		scrub_chunk(db, &off, chunk, &found);
+		scrub_chunk(db, FROM_DISK, &off, chunk, &found);
 	free(chunk);
 	wrep_found_repair(db, &found);
 	return found.damaged || found.missing;
+}
+
+int wrep_scrub_cached(struct wrep_db *db)
+{
+	uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
+	struct wrep_found found;
+	uint64_t off = 0;
+
+	if (!chunk)
+		return -ENOMEM;
+	while (scrub_chunk(db, FROM_CACHE, &off, chunk, &found) && !found.damaged)
+		continue;
+	free(chunk);
+	wrep_found_repair(db, &found);
+	return found.damaged || found.missing ? -EBADMSG : 0;
 }
 
 static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
@@ -107,7 +125,7 @@ static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
 		size_t done = 1;
 
 		while (go && done && wrep_is_ready(s->w)) {
-			done = scrub_chunk(db, &off, chunk, &found);
+			done = scrub_chunk(db, FROM_DISK, &off, chunk, &found);
 			wrep_found_repair(db, &found);
 			go = rest(s, (done ? done : FILE_BYTES) * RLOG_NS_PER_S / rate);
 		}
@@ -199,7 +217,7 @@ static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct w
 	while (!end && !found.damaged && rlog_clock_ms() < until_ms) {
 		const uint64_t from = off;
 
-		end = !scrub_chunk(db, &off, chunk, &found);
+		end = !scrub_chunk(db, FROM_DISK, &off, chunk, &found);
 		if (!found.in_motion || found.damaged)
 			continue;
 		off = from;

@@ -10,6 +10,9 @@ struct wrep_wire;
 /* SQLite does not take the file of `db` for a database: is its beginning damaged, or the file gone? Then it is repaired.
  * No lock held. [any thread] */
 bool wrep_scrub_beginning(struct wrep_db *db);
+/* Checks all pages of `db` as a read would get them. 0; -EBADMSG: the file is damaged or gone, and its repair begins; -ENOMEM.
+ * No lock held. [any thread] */
+int wrep_scrub_cached(struct wrep_db *db);
 
 int wrep_scrub_start(struct wrep *w);
 void wrep_scrub_stop(struct wrep *w);

@@ -23,6 +23,7 @@ from harness import (
     sql_file,
     until,
 )
+from test_pairs import ROWS, files, make_pair, put
 
 # The scrub would find what a test hurts before the test looks at it.
 OPTIONS = ["--log-size", "16M", "--election-timeout", "3000", "--scrub-rate", "0"]
@@ -124,6 +125,18 @@ def test_flipped_byte_that_is_read_is_an_error_and_repaired(hurt, where):
     leader = hurt.wait_leader(30)
     sql(leader, LARGE, "UPDATE t SET x = x || 'more' WHERE i = 5;", busy_ms=20000)
     finish(hurt)
+
+
+@pytest.mark.parametrize(("mode", "offset"), [("wal", 17), ("wal", 9000), ("delete", 14001)])
+def test_damaged_copy_of_a_side_file_is_repaired_before_it_is_applied(hurt, victim, workspace, mode, offset):
+    pair, folder = make_pair(workspace, mode), workspace.base.name
+    victim.path(folder).mkdir()
+    put(victim.path(folder), pair)
+    assert all(files(node.path(folder)) == pair for node in hurt.nodes)
+    flip(victim.data / folder / ("x.db-wal" if mode == "wal" else "x.db-journal"), offset)
+    for node in (victim, *hurt.nodes):
+        read_until_right(node, f"{folder}/x.db", f"{ROWS} WHERE y = zeroblob(30000)", "1,2")
+    hurt.check_sound(f"{folder}/x.db", 60)
 
 
 def test_leader_goes_on_with_a_damaged_page_that_no_other_node_can_give(workspace):
