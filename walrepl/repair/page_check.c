@@ -26,6 +26,7 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "repair/inside.h"
+#include "txn/side_files.h"
 
 #define READS 3 /* of a page, before it counts as damaged */
 
@@ -205,11 +206,13 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 }
 
 /* Does the database file itself hold the newest committed pages? db->lock held. */
-static bool file_is_newest(const struct wrep_db *db) REQUIRES(db->lock)
+static bool file_is_newest(struct wrep_db *db) REQUIRES(db->lock)
 {
+	const bool is_copied = db->txn.kind == WREP_TXN_COPY || db->txn.kind == WREP_TXN_PLAIN;
+
 	return db->life == WREP_LIVE && !db->state.unverified && !db->local.half_applied &&
-	       wrep_db_is_current(db) && !db->state.wal_mode && db->files[WREP_DB] &&
-	       db->state.sum.page_count;
+	       wrep_db_is_current(db) && db->files[WREP_DB] && db->state.sum.page_count &&
+	       (!db->state.wal_mode || (is_copied && !wrep_wal_has_frames(db)));
 }
 
 static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)

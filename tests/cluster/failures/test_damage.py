@@ -139,6 +139,31 @@ def test_damaged_copy_of_a_side_file_is_repaired_before_it_is_applied(hurt, vict
     hurt.check_sound(f"{folder}/x.db", 60)
 
 
+@pytest.mark.parametrize("change", ["side file", "write"])
+def test_copier_does_not_spread_the_damage_of_a_database_in_wal_mode(hurt, victim, workspace, change):
+    """Both changes commit bytes that the daemon reads from the backing file."""
+    pair, folder = make_pair(workspace, page_bytes=8192), workspace.base.name
+    place, image = victim.path(folder), pair["x.db"]
+    place.mkdir()
+    put(place, {"x.db": image})
+    assert all(files(node.path(folder)) == {"x.db": image} for node in hurt.nodes)
+    flip(victim.data / folder / "x.db", 20000)
+
+    def attempt():
+        try:
+            if change == "side file":
+                put(place, {"x.db-wal": pair["x.db-wal"]})
+            else:
+                with open(os.open(place / "x.db", os.O_WRONLY), "wb") as file:
+                    os.pwrite(file.fileno(), image[20001:20002], 20001)
+        except OSError:
+            return False
+        return True
+
+    until("the change succeeds", attempt, 60, 0.1)
+    assert all(node.path(f"{folder}/x.db").read_bytes() == image for node in hurt.nodes)
+
+
 def test_leader_goes_on_with_a_damaged_page_that_no_other_node_can_give(workspace):
     """The only other one that is there is about to get it from here."""
     cluster = Cluster(workspace, options=["--log-size", "16M", "--scrub-rate", "0"]).start()
