@@ -39,6 +39,7 @@ struct fsd_handle {
 	bool is_open;
 	/* size.c's alone: its open(2) sets the kernel's size, and may not have returned */
 	_Atomic bool sets_size;
+	_Atomic bool empties; /* the same for an OPEN with O_TRUNC, from before the truncation on */
 	_Atomic uint64_t open_inode; /* handle.c's alone: `inode->id` while an application has it */
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;

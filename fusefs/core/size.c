@@ -106,6 +106,23 @@ void fsd_size_learn(struct fsd_inode *inode, int fd)
 	size->state = KNOWN;
 }
 
+void fsd_size_emptying(struct fsd_handle *handle)
+{
+	if (!atomic_exchange(&handle->empties, true))
+		handle->inode->cache.size.emptyings++;
+}
+
+void fsd_size_changed(struct fsd_inode *inode)
+{
+	if (inode->cache.size.emptyings)
+		inode->cache.size.has_raced = true;
+}
+
+bool fsd_size_may_have_raced(const struct fsd_inode *inode)
+{
+	return inode->cache.size.emptyings || inode->cache.size.has_raced;
+}
+
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes)
 {
 	const bool is_alone = !fsd_inode_may_be_open(fs, handle->inode);
@@ -134,6 +151,8 @@ bool fsd_size_is_opening(struct fsd_inode *inode)
 
 void fsd_size_heard_handle(struct fsd_handle *handle)
 {
+	if (handle->empties && atomic_exchange(&handle->empties, false))
+		handle->inode->cache.size.emptyings--;
 	if (!handle->sets_size || !atomic_exchange(&handle->sets_size, false))
 		return;
 	LOCK_SCOPE(lock);

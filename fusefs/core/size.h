@@ -42,6 +42,8 @@ struct fsd_size {
 	unsigned openings;	      /* handles with `sets_size` */
 	pid_t raiser;		      /* the thread of `raising` */
 	_Atomic pid_t mover;	      /* the thread whose call has set the size last, or 0 */
+	_Atomic unsigned emptyings;   /* handles with `empties` */
+	_Atomic bool has_raced;	      /* a change has ended while there was one */
 	_Atomic uint8_t state;
 };
 
@@ -54,6 +56,12 @@ enum fsd_size_reply {
 
 /* ---- requests ----------------------------------------------------------------------------------- */
 
+/* An OPEN with O_TRUNC is about to empty the file. The kernel sets its size to 0 later, and forgets any change in between. */
+void fsd_size_emptying(struct fsd_handle *handle);
+/* A write, truncation or allocation has ended. Call it before the reply. */
+void fsd_size_changed(struct fsd_inode *inode);
+/* May such an open have made the kernel's offset of an append wrong? */
+bool fsd_size_may_have_raced(const struct fsd_inode *inode);
 /* The creation or truncating open by thread `tid` is about to succeed, and gives the kernel a size of `bytes`. */
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes);
 /* Call it after that. True: the request is answered later, its handle is taken, and the caller must start a refresh. `created`: the

@@ -325,6 +325,8 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
 
+	if (pend->setattr.cuts)
+		fsd_size_changed(pend->inode);
 	fsd_size_changing(pend->inode);
 	if (pend->inode->dir)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);

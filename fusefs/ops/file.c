@@ -219,6 +219,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 
 	assert(pend->write.cached || !pend->write.holds_pages);
 	end_write_back(pend);
+	fsd_size_changed(inode);
 	if (!pend->write.from_mapping)
 		note_size(pend, inode, result);
 	if (result)
@@ -308,7 +309,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
 	op->appends = (delegates || !pend->write.cached) && !pend->write.from_mapping && (pend->flags & O_APPEND);
-	op->was_emptied = inode->was_emptied;
+	op->was_emptied = fsd_size_may_have_raced(inode);
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->write.cached && fsd_cache_has_pages(inode);
 }
@@ -495,6 +496,7 @@ static void reply_fallocate(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
 
+	fsd_size_changed(inode);
 	pend->off = pend->cut_to;
 	if (!result && !(pend->flags & FALLOC_FL_KEEP_SIZE) && fsd_cache_has_pages(inode))
 		pend->off = fsd_cache_written(inode, pend->cut_to, pend->cut_to);

@@ -139,7 +139,9 @@ static int make_handle(struct fsd_pend *pend)
 static int open_file(struct fsd_pend *pend)
 {
 	if (pend->flags & O_TRUNC)
-		pend->handle->inode->was_emptied = true;
+		fsd_size_emptying(pend->handle);
+	if (pend->op.notes.has_written) /* an earlier attempt has emptied it, with another handle */
+		fsd_size_changed(pend->handle->inode);
 	return wrep_file_open(pend->handle->inode->file, pend->flags,
 			      pend->handle->opener != FSD_BY_APPLICATION, &pend->op);
 }
