@@ -324,6 +324,12 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 	return 0;
 }
 
+static int refuse_damaged(const struct wrep_db *db)
+{
+	return refuse(db, "that file is damaged on this node; try again after its repair, or copy "
+			  "both files again");
+}
+
 /* Playback would commit a damaged page, or stop at it. Then the join would remove the sound copies on the other nodes. */
 static int sides_verify(const struct sides *all)
 {
@@ -331,8 +337,7 @@ static int sides_verify(const struct sides *all)
 		const int rc = s->db ? wrep_scrub_cached(s->db) : 0;
 
 		if (rc == -EBADMSG || (s->db && is_damaged(s->db)))
-			return refuse(s->db, "that file is damaged on this node; try again after "
-					     "its repair, or copy both files again");
+			return refuse_damaged(s->db);
 		if (rc)
 			return rc;
 	}
@@ -771,6 +776,12 @@ static void replace_journal(struct wrep_db *db)
 		wrep_attr_own(fd, st.st_mode, st.st_uid, st.st_gid);
 }
 
+/* The file does not begin like a database. If damage is the cause, SQLite may have read a sound header from the page cache. */
+static int admit_without_header(struct wrep_db *db)
+{
+	return wrep_scrub_beginning(db) || is_damaged(db) ? refuse_damaged(db) : 0;
+}
+
 /* SQLite must never get the replicated file `side`, or it would commit into it. */
 static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
 				struct wrep_op *op)
@@ -781,7 +792,8 @@ static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum w
 	if (rc)
 		return for_sqlite(rc);
 	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
-		return joins ? for_sqlite(refuse(db, "it is no database; copy it again")) : 0;
+		return for_sqlite(joins ? refuse(db, "it is no database; copy it again")
+					: admit_without_header(db));
 	if (wrep_unqueried_report(db, op))
 		return WREP_AGAIN;
 	if (kind == WREP_JOURNAL)

@@ -139,6 +139,18 @@ def test_damaged_copy_of_a_side_file_is_repaired_before_it_is_applied(hurt, vict
     hurt.check_sound(f"{folder}/x.db", 60)
 
 
+def test_damaged_header_does_not_let_sqlite_use_a_copied_wal_directly(hurt, victim, workspace):
+    """That connection would miss all later commits."""
+    pair, folder = make_pair(workspace), workspace.base.name
+    victim.path(folder).mkdir()
+    put(victim.path(folder), pair)
+    assert all(files(node.path(folder)) == pair for node in hurt.nodes)  # fills the page caches
+    flip(victim.data / folder / "x.db", 3)
+    with pytest.raises(SqlError, match="I/O|open"):
+        sql(victim, f"{folder}/x.db", ROWS)
+    read_until_right(victim, f"{folder}/x.db", ROWS, "1,2")
+
+
 @pytest.mark.parametrize("change", ["side file", "write"])
 def test_copier_does_not_spread_the_damage_of_a_database_in_wal_mode(hurt, victim, workspace, change):
     """Both changes commit bytes that the daemon reads from the backing file."""
