@@ -294,7 +294,12 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	bool is_ordinary, waits;
 
 	pend->request.waits_ms = 0;
-	if (pend->write.cached && (!delegates || wrep_file_kind(inode->file) == WREP_WAL))
+	if (pend->write.cached && wrep_file_kind(inode->file) == WREP_WAL)
+		return;
+	op->was_emptied = fsd_size_may_have_raced(inode);
+	op->appends = (delegates || !pend->write.cached || op->was_emptied) &&
+		      !pend->write.from_mapping && (pend->flags & O_APPEND);
+	if (pend->write.cached && !delegates)
 		return;
 	is_ordinary = writes_bytes(pend, inode->file);
 	if (pend->write.cached && is_ordinary && !pend->write.holds_pages) {
@@ -308,8 +313,6 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	waits = is_ordinary || (delegates && !pend->write.cached);
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
-	op->appends = (delegates || !pend->write.cached) && !pend->write.from_mapping && (pend->flags & O_APPEND);
-	op->was_emptied = fsd_size_may_have_raced(inode);
 	op->is_piece = op->appends && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->write.cached && fsd_cache_has_pages(inode);
 }

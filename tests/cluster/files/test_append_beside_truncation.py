@@ -17,14 +17,16 @@ APPENDERS = {
 }
 
 
-@pytest.fixture(scope="module")
-def held(tmp_path_factory):
+@pytest.fixture(scope="module", params=["on", "off"])
+def held(request, tmp_path_factory):
     """A node, and the directory whose files hold back its requests."""
     holds = tmp_path_factory.mktemp("holds")
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={holds}"]
     with Workspace() as workspace:
-        cluster = Cluster(workspace, 1, ["--fuse-uring=off", "--local=*.local"], prefixes=[prefix]).start()
-        wait_delegating(cluster)
+        options = ["--fuse-uring=off", "--local=*.local", f"--follow-writer={request.param}"]
+        cluster = Cluster(workspace, 1, options, prefixes=[prefix]).start()
+        if request.param == "on":
+            wait_delegating(cluster)
         yield cluster.nodes[0], holds
 
 
