@@ -89,9 +89,10 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 			reason = WREP_REPORT_KEEPS;
 		else if (db)
 			reason = reason_of(db, is_blocked, has_advanced);
-		/* The writer may be waiting for the node: in a lookup, or to create its journal in a locked directory. */
+		/* The writer may be waiting for the node: in a lookup, or to create its journal in a locked directory.
+		 * On a full disk that wait has no end, and the leader sees no lag while the Raft log has room. */
 		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w)))
-			reason = WREP_REPORT_COMMITS;
+			reason = wrep_has_no_space(w) ? 0 : WREP_REPORT_COMMITS;
 		if (reason)
 			wrep_delegation_renew(w, id, reason);
 		wrep_db_unref(db);

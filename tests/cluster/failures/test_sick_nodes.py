@@ -314,3 +314,31 @@ def test_full_node_gives_a_flock_back_and_gets_it_when_it_has_caught_up(cluster)
     assert waiter("os.pread(fd, 9, 0)") == "b'new'"
     for agent in (other, trier, waiter):
         agent.end()
+
+
+def test_full_node_loses_the_delegation_while_a_call_waits_for_space(workspace, db):
+    """Its new Raft log still has room, so the leader sees no lag."""
+    cluster = Cluster(workspace)
+    healthy, _, full = cluster.nodes
+    disk = Disk(full)
+    cluster.start().wait_voters()
+    cluster.have_lead(healthy)
+    until("all nodes delegate", lambda: all(node.status()["delegations"]["on"] for node in cluster.nodes))
+    changer = Agent(full, "filler")
+    assert changer("os.fchmod(fd, 0o600)") == DONE
+    with last_writer(full, db, "DELETE") as stuck, Connection(healthy, db, busy_ms=15000) as other:
+        assert other.value(VALUE) == 1
+        stuck.execute("BEGIN IMMEDIATE")
+        disk.keep_full()
+        try:
+            upload(healthy, "filler", 128 << 10)
+            changer.send("os.fchmod(fd, 0o600)")
+            other.execute(INCREMENT)
+        finally:
+            disk.give_back()
+        changer.receive()
+        with pytest.raises(SqlError):
+            stuck.execute("UPDATE counter SET value = value + 10")
+            stuck.execute("COMMIT")
+        assert other.value(VALUE) == 2
+    changer.end()
