@@ -430,7 +430,8 @@ static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->lock
 }
 
 /* Strict reads have admitted the call on a fresh node, which may have been fresh only because it barred readers here. The
- * applier declares the node stale before it gives such a bar up, so this check follows the lock. 0 or -EAGAIN. */
+ * applier declares the node stale before it gives such a bar up, so this check follows the lock. The process that the applier
+ * waits for is refused too: its call may come from another connection, and begin a new transaction. 0 or -EAGAIN. */
 static int confirm_strict_read(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -447,8 +448,6 @@ static int confirm_strict_read(const struct attempt *a)
 	if (is_current || !wrep_stale_now(a->w))
 		return 0;
 	LOCK_SCOPE(a->w->locks->lock);
-	if (blocks_applier_anywhere(a)) /* its transaction began earlier, and has to end first */
-		return 0;
 	wrep_lock_table_set(&a->w->locks->table, r->number, &r->owner, &unlock, wrep_now_ms());
 	wrep_locks_wake(a->w, r->number, false);
 	return -EAGAIN;

@@ -3,8 +3,9 @@
 import errno
 import json
 import os
+import sqlite3
 import subprocess
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 from freshness import fresh_nodes, reads
@@ -217,17 +218,37 @@ def test_options_that_cannot_keep_the_promise_are_refused(workspace, options, wh
 
 @pytest.mark.soak
 def test_waiting_reader_gets_nothing_old_when_the_applier_makes_way_for_another(cluster):
-    """The applier waits for a reader of one database, and lets it into the other one to prevent a deadlock."""
+    """The applier waits for a reader of one database, and gives up its bar on the other one."""
     leader, _, there = cluster.nodes
     for name in "one.db", "two.db":
         sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
-    with Connection(there, "two.db", busy_ms=20000) as reader, Connection(there, "one.db", busy_ms=20000) as later:
+    with Connection(there, "two.db", busy_ms=0) as reader, Connection(there, "one.db", busy_ms=20000) as later:
         reader.execute("ATTACH ? AS one", str(there.path("one.db")))
         reader.execute("BEGIN")
         assert reader.value(VALUE) == later.value(VALUE) == 0
         both = "BEGIN; UPDATE t SET n = 1; UPDATE two.t SET n = 1; COMMIT"
         sql(leader, "one.db", f"ATTACH '{leader.path('two.db')}' AS two; {both}", busy_ms=20000)
         later.send(VALUE)
-        assert reader.value("SELECT n FROM one.t") == 0
+        with pytest.raises(SqlError, match="SQLITE_BUSY"):
+            reader.value("SELECT n FROM one.t")
         reader.execute("COMMIT")
         assert later.receive()[0][0] == 1
+
+
+def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection(cluster):
+    leader, _, there = cluster.nodes
+    for name in "held.db", "other.db":
+        sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
+    with (
+        closing(sqlite3.connect(there.path("held.db"))) as held,
+        closing(sqlite3.connect(there.path("other.db"), timeout=0)) as other,
+    ):
+        held.execute("BEGIN")
+        assert held.execute(VALUE).fetchall() == other.execute(VALUE).fetchall() == [(0,)]
+        both = "BEGIN; UPDATE t SET n = 1; UPDATE held.t SET n = 1; COMMIT"
+        sql(leader, "other.db", f"ATTACH '{leader.path('held.db')}' AS held; {both}", busy_ms=20000)
+        with pytest.raises(sqlite3.OperationalError, match="locked"):
+            other.execute(VALUE)
+        held.execute("COMMIT")
+        fresh_nodes(cluster)
+        assert other.execute(VALUE).fetchall() == [(1,)]
