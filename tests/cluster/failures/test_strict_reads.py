@@ -183,15 +183,6 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
         assert process.communicate("\n", 60)[1].endswith(f"Connection timed out: '{there.path('own')}'\n")
 
 
-def test_member_is_stale_before_its_removal_returns_and_can_be_unmounted(cluster):
-    """This is the last test of the cluster, which loses a node."""
-    leader, _, there = cluster.nodes
-    with cut_off(cluster, there):
-        result = run([PROGRAM, "member", "remove", leader.mnt, there.address])
-        assert result.code == 0 and not reads(there)["fresh"], result
-        there.stop()
-
-
 def test_cluster_without_read_leases_refuses_reads(workspace):
     cluster = Cluster(workspace, 2, options=["--locks=cluster", "--commit-timeout=2"])
     cluster.nodes[1].options += ["--reads=strict"]
@@ -252,3 +243,12 @@ def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection
         held.execute("COMMIT")
         fresh_nodes(cluster)
         assert other.execute(VALUE).fetchall() == [(1,)]
+
+
+def test_member_is_stale_before_its_removal_returns_and_can_be_unmounted(cluster):
+    """This is the last test of the cluster, which loses a node."""
+    leader, _, there = cluster.nodes
+    with cut_off(cluster, there):
+        result = run([PROGRAM, "member", "remove", leader.mnt, there.address])
+        assert result.code == 0 and not reads(there)["fresh"], result
+        there.stop()
