@@ -120,7 +120,7 @@ bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *resul
 
 /* Each attempt calls these before it changes what it has found by a path. 0; -ESTALE: this node was stale, and the path has
  * changed since the first call. With `waits` a stale node first catches up: WREP_AGAIN; -EROFS or -ENOSPC if it cannot.
- * A fresh node does the same for a database that is being renamed or removed. [any thread] */
+ * A fresh node does the same for a database that may be losing its name. [any thread] */
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op);
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op);
 
