@@ -520,7 +520,7 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 }
 
 /* A new log has the first format level, at which calls such as `link` fail. Its leader raises that at once. */
-static void await_format_level(const struct fsd *fs)
+static void await_format_level(const struct fsd *fs, const struct fsd_options *options)
 {
 	struct rlog_status status;
 
@@ -531,6 +531,9 @@ static void await_format_level(const struct fsd *fs)
 			return;
 		usleep(2000);
 	}
+	fsd_notice(options, 'W',
+		   "the format level is not stored yet, so hard links and long names may fail at "
+		   "first: check the disk under the data directory");
 }
 
 static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
@@ -570,7 +573,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	if (rv)
 		return rv;
 	if (st.made_cluster)
-		await_format_level(fs);
+		await_format_level(fs, options);
 	beneath_fd = fsd_beneath_open(fs->mountpoint);
 	rv = start_serving(fs, errmsg);
 	if (!rv) {
