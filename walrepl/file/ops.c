@@ -3,13 +3,17 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 #include "apply/opening.h"
+#include "base/report.h"
 #include "db/files.h"
 #include "db/previous.h"
 #include "db/table.h"
 #include "local/local.h"
 #include "requests.h"
+#include "sqlite/formats.h"
+#include "sqlite/names.h"
 #include "txn/unjournaled.h"
 
 const struct wrep_file_ops *wrep_file_ops_of(const struct wrep_file *f)
@@ -39,6 +43,42 @@ int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	return wrep_file_ops_of(f)->open(f, flags, internal, op);
 }
 
+/* SQLite writes the header of a journal or of a WAL frame alone. Returns the side file that begins so, or WREP_DB. */
+static enum wrep_kind side_begun_by(const struct wrep_write *w)
+{
+	struct wrep_journal_header h;
+
+	if (!w->op->handle || (w->op->handle->flags & O_ACCMODE) != O_RDWR)
+		return WREP_DB;
+	if (!w->off && wrep_journal_header_parse(w->bytes, w->len, &h) && w->len <= h.sector)
+		return WREP_JOURNAL;
+	return w->off == WREP_WAL_HEADER_BYTES && w->len == WREP_FRAME_HEADER_BYTES ? WREP_WAL
+										    : WREP_DB;
+}
+
+/* A VFS that opens its side files as a copier does gets a file that is no database's own. If its database is a previous one
+ * (db/previous.h), its commit and its rollback fail, and that file would be played into the next copy. 0, or -EIO with a log line. */
+static int admit_copied_side(const struct wrep_write *w)
+{
+	char local[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1];
+	struct wrep_file *f = w->file;
+	const bool is_local = f->kind == WREP_LOCAL;
+	const enum wrep_kind begun = is_local || f->kind == WREP_DB ? side_begun_by(w) : WREP_DB;
+	struct wrep *replica = is_local ? f->w : f->db->w;
+	enum wrep_kind kind;
+
+	if (begun == WREP_DB || (is_local && !wrep_local_name(f, local)) ||
+	    !wrep_names_split(is_local ? local : f->name, &kind, base) || kind != begun ||
+	    !wrep_previous_is_open(replica, base))
+		return 0;
+	wrep_logf(
+		replica, 'W',
+		"refused a side file to a program whose database was replaced: it must reopen the "
+		"database database=%s",
+		base);
+	return -EIO;
+}
+
 int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		    struct wrep_op *op)
 {
@@ -56,6 +96,8 @@ int wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uint64_t o
 		return 0;
 	wrep_previous_spoil(w.file->db);
 	rc = wrep_stale_admit_change(w.file, op);
+	if (!rc)
+		rc = admit_copied_side(&w);
 	if (rc)
 		return rc == WREP_AGAIN || rc == -EROFS ? rc
 							: wrep_file_refuse_bytes(f, len, rc, op);

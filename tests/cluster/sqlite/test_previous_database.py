@@ -3,8 +3,10 @@
 import os
 import shutil
 import signal
+import sqlite3
 import subprocess
 import textwrap
+from contextlib import closing
 
 import pytest
 from harness import PATIENCE, PYTHON, Cluster, sql, until
@@ -144,6 +146,66 @@ def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(w
 
     assert finish(process) == ["refused"]
     assert not node.path("a.db-journal").exists()
+
+
+@pytest.mark.parametrize("files", [(), ("--files=local",)], ids=["replicated", "local"])
+@pytest.mark.parametrize("change", ["removed", "replaced"])
+def test_truncating_vfs_without_locks_leaves_no_journal_for_the_next_copy(workspace, files, change):
+    """The script replaces SQLite's open(2), and pauses in that of the journal."""
+    node = Cluster(workspace, 1, options=files).start().wait_follows()
+    sql(node, "a.db", TWO_TABLES)
+    sql(node, "b.db", TWO_TABLES.replace("1", "2"))
+    script = """
+        import _sqlite3
+        from ctypes import CDLL, CFUNCTYPE, POINTER, Structure, c_char_p, c_int, c_void_p
+
+        class Vfs(Structure):
+            setter = CFUNCTYPE(c_int, c_void_p, c_char_p, c_void_p)
+            _fields_ = [("numbers", c_int * 3), ("pointers", c_void_p * 16), ("xSetSystemCall", setter)]
+
+        @CFUNCTYPE(c_int, c_char_p, c_int, c_int)
+        def open_truncating(path, flags, mode):
+            if path.endswith(b"-journal") and flags & os.O_CREAT:
+                pause()
+                flags |= os.O_TRUNC
+            return library.open(path, flags, mode)
+
+        library = CDLL(getattr(_sqlite3, "__file__", None))
+        library.sqlite3_vfs_find.restype = POINTER(Vfs)
+        library.sqlite3_vfs_find(None).contents.xSetSystemCall(None, b"open", open_truncating)
+        old = sqlite3.connect("file:" + sys.argv[1] + "?nolock=1", uri=True, isolation_level=None)
+        attempt(old, "UPDATE t SET v = 0")
+        """
+    process = start_until_pause(node, script)
+    if change == "removed":
+        node.path("a.db").unlink()
+        outcomes = finish(process)
+        shutil.copyfile(node.path("b.db"), node.path("a.db"))
+    else:
+        node.path("b.db").rename(node.path("a.db"))
+        outcomes = finish(process)
+
+    assert sql(node, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|2"
+    assert outcomes == [IO_ERROR]
+
+
+def test_wal_beside_a_previous_database_can_be_copied_but_not_written_as_by_sqlite(workspace, tmp_path):
+    node = Cluster(workspace, 1).start().wait_follows()
+    sql(node, "a.db", TWO_TABLES)
+    with closing(sqlite3.connect(tmp_path / "a.db")) as source:
+        source.executescript("PRAGMA journal_mode = WAL;" + TWO_TABLES.replace("1", "2"))
+        image, wal = (tmp_path / "a.db").read_bytes(), (tmp_path / "a.db-wal").read_bytes()
+    process = start_until_pause(node, "pause()")
+    node.path("a.db").unlink()
+
+    with pytest.raises(OSError, match="Input/output error"), node.path("a.db-wal").open("w+b", buffering=0) as file:
+        file.writelines([wal[:32], wal[32:56]])
+    with node.path("a.db-wal").open("w+b") as file:
+        file.write(wal)
+    node.path("a.db").write_bytes(image)
+
+    assert sql(node, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|2"
+    finish(process)
 
 
 def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
