@@ -31,6 +31,7 @@
 #include "local/local.h"
 #include "locals.h"
 #include "names/names.h"
+#include "pages/pagesum.h"
 #include "pages/playback.h"
 #include "reads.h"
 #include "repair/scrubber.h"
@@ -330,16 +331,40 @@ static int refuse_damaged(const struct wrep_db *db)
 			  "both files again");
 }
 
-/* Playback would commit a damaged page, or stop at it. Then the join would remove the sound copies on the other nodes. */
-static int sides_verify(const struct sides *all)
+static int check_again(struct wrep_db *db, struct wrep_op *op)
 {
-	for (const struct side *s = all->of; s <= &all->of[WAL]; s++) {
-		const int rc = s->db ? wrep_scrub_cached(s->db) : 0;
+	if (op->request &&
+	    rlog_clock_ms() - op->request->arrived_ms > wrep_commit_timeout_ms(db->w))
+		return refuse(db,
+			      "that file keeps changing, or this node cannot read it; try again");
+	return wrep_wait_change(op, NULL, 0, 5);
+}
+
+/* As wrep_scrub_cached(). That replaces a damaged page of the page cache, which may have hidden a transaction from inspect(). */
+static int side_verify(const struct side *s, enum wrep_kind kind)
+{
+	struct side again = {.db = s->db, .fd = -1};
+	int rc = wrep_scrub_cached(s->db);
+
+	if (rc || s->fd >= 0)
+		return rc;
+	rc = inspect(&again, kind);
+	if (again.fd >= 0)
+		close(again.fd);
+	return again.fd >= 0 || again.lags || rc == -EPERM ? -EAGAIN : rc;
+}
+
+/* Playback would commit a damaged page, or stop at it. Then the join would remove the sound copies on the other nodes. */
+static int sides_verify(const struct sides *all, struct wrep_op *op)
+{
+	for (int i = JOURNAL; i <= WAL; i++) {
+		const struct side *s = &all->of[i];
+		const int rc = s->db ? side_verify(s, side_kinds[i]) : 0;
 
 		if (rc == -EBADMSG || (s->db && is_damaged(s->db)))
 			return refuse_damaged(s->db);
-		if (rc)
-			return rc;
+		if (rc && !all->is_barred) /* barred files are neither played nor removed */
+			return rc == -EAGAIN ? check_again(s->db, op) : rc;
 	}
 	return 0;
 }
@@ -508,14 +533,19 @@ int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, s
 
 /* ---- joining ----------------------------------------------------------------------------------- */
 
-/* Is it a regular file that begins like a database? */
+static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->state.plain && db->life == WREP_LIVE && db->files[WREP_DB] &&
+	       rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES;
+}
+
+/* Is it a regular file that begins like a database? False after a bad read too; see check_header(). */
 static bool may_join(struct wrep_db *db)
 {
 	bool may;
 	LOCK_SCOPE(db->lock);
 
-	if (!db->state.plain || db->life != WREP_LIVE || !db->files[WREP_DB] ||
-	    rlog_format_needed(db->w->log) < RLOG_FORMAT_NAMES || wrep_db_pin(db, true))
+	if (!is_candidate(db) || wrep_db_pin(db, true))
 		return false;
 	may = wrep_overlay_has_magic(db);
 	wrep_db_unpin(db);
@@ -672,7 +702,7 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	if (!rc && !all.is_barred)
 		rc = sides_await(&all, op);
 	if (!rc) /* damage may be what bars them */
-		rc = sides_verify(&all);
+		rc = sides_verify(&all, op);
 	if (!rc && !all.is_barred)
 		rc = admit_links(db, &all, op);
 	if (!rc && !all.is_barred) {
@@ -776,24 +806,72 @@ static void replace_journal(struct wrep_db *db)
 		wrep_attr_own(fd, st.st_mode, st.st_uid, st.st_gid);
 }
 
-/* The file does not begin like a database. If damage is the cause, SQLite may have read a sound header from the page cache. */
-static int admit_without_header(struct wrep_db *db)
+enum header { HEADER_OTHER, HEADER_DATABASE, HEADER_UNCHECKED };
+
+/* The file is pinned. An overlay checks what it reads from the backing file. */
+static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
 {
-	return wrep_scrub_beginning(db) || is_damaged(db) ? refuse_damaged(db) : 0;
+	const uint64_t hash = db->state.sum.page_count ? db->state.sum.hash[0] : 0;
+	const uint32_t size = hash ? db->state.sum.page_size : WREP_MAGIC_BYTES;
+	const int fd = db->files[WREP_DB]->fd;
+	AUTO_FREE uint8_t *page = calloc(1, size);
+	ssize_t got;
+
+	if (!page)
+		return HEADER_UNCHECKED;
+	got = db->overlay ? wrep_overlay_read(db->overlay, fd, page, size, 0)
+			  : rlog_read_some(fd, page, size, 0);
+	if (got < 0 || (hash && !db->overlay && hash != wrep_page_hash(1, page, size)))
+		return HEADER_UNCHECKED;
+	if (got < WREP_MAGIC_BYTES ||
+	    wrep_first_bytes(page, WREP_MAGIC_BYTES, 0) != WREP_CONTENT_DATABASE)
+		return HEADER_OTHER;
+	return HEADER_DATABASE;
+}
+
+/* As may_join(), where a wrong "no" would give SQLite a replicated side file. SQLite may have read a sound header from the page
+ * cache, whatever the backing file shows. */
+static enum header check_header(struct wrep_db *db)
+{
+	enum header header;
+	LOCK_SCOPE(db->lock);
+
+	if (!is_candidate(db))
+		return HEADER_OTHER;
+	if (db->local.damaged || wrep_db_pin(db, true))
+		return HEADER_UNCHECKED;
+	header = read_header(db);
+	wrep_db_unpin(db);
+	return header;
+}
+
+/* After HEADER_UNCHECKED. WREP_AGAIN or -errno. */
+static int await_header(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = wrep_wait_ready(db->w, op);
+
+	if (rc)
+		return rc;
+	if (wrep_scrub_beginning(db) || is_damaged(db))
+		return refuse_damaged(db);
+	return lags(db) ? catch_up(db, op) : check_again(db, op);
 }
 
 /* SQLite must never get the replicated file `side`, or it would commit into it. */
 static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
 				struct wrep_op *op)
 {
-	const bool joins = may_join(db);
-	const int rc = joins ? join(db, op) : is_empty(db) ? clear_sides(db, op) : 0;
+	const enum header header = check_header(db);
+	const bool joins = header == HEADER_DATABASE;
+	int rc;
 
+	if (header == HEADER_UNCHECKED)
+		return for_sqlite(await_header(db, op));
+	rc = joins ? join(db, op) : is_empty(db) ? clear_sides(db, op) : 0;
 	if (rc)
 		return for_sqlite(rc);
 	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
-		return for_sqlite(joins ? refuse(db, "it is no database; copy it again")
-					: admit_without_header(db));
+		return joins ? for_sqlite(refuse(db, "it is no database; copy it again")) : 0;
 	if (wrep_unqueried_report(db, op))
 		return WREP_AGAIN;
 	if (kind == WREP_JOURNAL)
@@ -839,7 +917,7 @@ static int admit_unseen_reader(struct wrep_db *db, const char *base, struct wrep
 		    wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) == WREP_HOLD_UNKNOWN;
 	pthread_mutex_unlock(&db->lock);
 	wrep_names_file(base, WREP_WAL, name);
-	wal = is_unseen && may_join(db) ? wrep_db_by_name(db->w, name) : NULL;
+	wal = is_unseen && check_header(db) != HEADER_OTHER ? wrep_db_by_name(db->w, name) : NULL;
 	if (wal && is_open(wal))
 		rc = wait_briefly(db, "its reader may not write it; open it with sqlite3 once", op);
 	wrep_db_unref(wal);
@@ -941,9 +1019,11 @@ int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct 
 {
 	enum wrep_kind kind;
 	struct wrep_db *db = updates(flags) ? base_of(w, name, &kind) : NULL;
-	const int rc =
-		db && may_join(db) && is_by_sqlite(db, kind, flags, op->tid) ? join(db, op) : 0;
+	const enum header header = db ? check_header(db) : HEADER_OTHER;
+	int rc = 0;
 
+	if (header != HEADER_OTHER && is_by_sqlite(db, kind, flags, op->tid))
+		rc = header == HEADER_DATABASE ? join(db, op) : await_header(db, op);
 	wrep_db_unref(db);
 	return flags & O_TRUNC ? wrep_pair_admit_side(w, name, flags, op->tid) : for_sqlite(rc);
 }

@@ -9,6 +9,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 #include "base/phase.h"
+#include "base/report.h"
 #include "base/wrep.h"
 #include "bytes.h"
 #include "db/db.h"
@@ -51,9 +52,9 @@ static bool rest(struct wrep_scrub *s, uint64_t ns)
 enum source { FROM_DISK, FROM_CACHE };
 
 /* Look at some pages from byte `*off` on, read into `chunk`. Returns the bytes read, and
- * moves on; 0: that was the end, or the file is missing. Nothing is done about what is `found`. */
-static size_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off, uint8_t *chunk,
-			  struct wrep_found *found)
+ * moves on; 0: that was the end, or the file is missing; -errno: it cannot be opened. Nothing is done about what is `found`. */
+static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off, uint8_t *chunk,
+			   struct wrep_found *found)
 {
 	struct wrep_file *f;
 	uint64_t end;
@@ -70,7 +71,8 @@ static size_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off,
 	if (!f || rc) {
 		wrep_file_unref(f);
 		found->missing = rc == -ENOENT;
-		return 0;
+		found->in_motion = !rc && *off < end;
+		return found->missing ? 0 : rc;
 	}
 	if (len > end - *off)
 		len = (size_t)(end - *off);
@@ -83,7 +85,7 @@ static size_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off,
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
 	*off += len;
-	return len;
+	return (ssize_t)len;
 }
 
 bool wrep_scrub_beginning(struct wrep_db *db)
@@ -104,14 +106,18 @@ int wrep_scrub_cached(struct wrep_db *db)
 	uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
 	struct wrep_found found;
 	uint64_t off = 0;
+	ssize_t done;
 
 	if (!chunk)
 		return -ENOMEM;
-	while (scrub_chunk(db, FROM_CACHE, &off, chunk, &found) && !found.damaged)
-		continue;
+	do
+		done = scrub_chunk(db, FROM_CACHE, &off, chunk, &found);
+	while (done > 0 && !found.damaged && !found.in_motion);
 	free(chunk);
 	wrep_found_repair(db, &found);
-	return found.damaged || found.missing ? -EBADMSG : 0;
+	if (found.damaged || found.missing)
+		return -EBADMSG;
+	return found.in_motion ? -EAGAIN : (int)done;
 }
 
 static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
@@ -122,12 +128,13 @@ static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
 	WREP_EACH_DB(db, s->w) {
 		struct wrep_found found;
 		uint64_t off = 0;
-		size_t done = 1;
+		ssize_t done = 1;
 
-		while (go && done && wrep_is_ready(s->w)) {
+		while (go && done > 0 && wrep_is_ready(s->w)) {
 			done = scrub_chunk(db, FROM_DISK, &off, chunk, &found);
 			wrep_found_repair(db, &found);
-			go = rest(s, (done ? done : FILE_BYTES) * RLOG_NS_PER_S / rate);
+			go = rest(s,
+				  (done > 0 ? (uint64_t)done : FILE_BYTES) * RLOG_NS_PER_S / rate);
 		}
 	}
 	return go;
@@ -202,10 +209,11 @@ void wrep_scrub_stop(struct wrep *w)
 #define AGAIN_US 1000 /* between looks at pages that are being written */
 #define DIAL_MS 3000
 
-static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct wrep_verified *v)
+/* 0, or -errno: the file cannot be opened. */
+static int read_pages(struct wrep_db *db, uint8_t *chunk, struct wrep_verified *v,
+		      struct wrep_found *found)
 {
 	const uint64_t until_ms = rlog_clock_ms() + MOMENT_MS;
-	struct wrep_found found = {0};
 	uint32_t page_size;
 	uint64_t off;
 	bool end = false;
@@ -214,17 +222,20 @@ static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct w
 	page_size = db->state.sum.page_size;
 	pthread_mutex_unlock(&db->lock);
 	off = (uint64_t)(v->page - 1) * page_size;
-	while (!end && !found.damaged && rlog_clock_ms() < until_ms) {
+	while (!end && !found->damaged && rlog_clock_ms() < until_ms) {
 		const uint64_t from = off;
+		const ssize_t done = scrub_chunk(db, FROM_DISK, &off, chunk, found);
 
-		end = !scrub_chunk(db, FROM_DISK, &off, chunk, &found);
-		if (!found.in_motion || found.damaged)
+		if (done < 0)
+			return (int)done;
+		end = !done;
+		if (end || !found->in_motion || found->damaged)
 			continue;
 		off = from;
 		usleep(AGAIN_US);
 	}
 	pthread_mutex_lock(&db->lock);
-	v->damaged = found.damaged || found.missing || db->local.damaged;
+	v->damaged = found->damaged || found->missing || db->local.damaged;
 	v->page = end || v->damaged || !page_size || db->state.sum.page_size != page_size
 			  ? 0
 			  : (uint32_t)(off / page_size + 1);
@@ -232,23 +243,26 @@ static struct wrep_found read_pages(struct wrep_db *db, uint8_t *chunk, struct w
 	v->version = db->state.version;
 	v->checksum = db->state.sum.sum;
 	pthread_mutex_unlock(&db->lock);
-	return found;
+	return 0;
 }
 
-/* 0, -ENOENT: there is no such database, or -ENOMEM. Then wrep_found_repair() is due for `*db`, a reference. */
+/* 0, -ENOENT: there is no such database, or -errno. Then wrep_found_repair() is due for `*db`, a reference. */
 static int verify_here(struct wrep *w, uint64_t id, struct wrep_verified *v, struct wrep_db **db,
 		       struct wrep_found *found)
 {
 	uint8_t *chunk;
+	int rc;
 
 	*db = wrep_db_by_id(w, id);
 	if (!*db)
 		return -ENOENT;
 	chunk = malloc(WREP_SCRUB_CHUNK);
-	if (chunk)
-		*found = read_pages(*db, chunk, v);
+	rc = chunk ? read_pages(*db, chunk, v, found) : -ENOMEM;
 	free(chunk);
-	return chunk ? 0 : -ENOMEM;
+	if (rc)
+		wrep_logf(w, 'W', "cannot verify a file name=%s error=%s", (*db)->name,
+			  strerror(-rc));
+	return rc;
 }
 
 int wrep_verify_answer(struct wrep *w, struct wrep_wire *asked)

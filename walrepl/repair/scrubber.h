@@ -8,10 +8,10 @@ struct wrep_db;
 struct wrep_wire;
 
 /* SQLite does not take the file of `db` for a database: is its beginning damaged, or the file gone? Then it is repaired.
- * No lock held. [any thread] */
+ * False does not prove it sound. No lock held. [any thread] */
 bool wrep_scrub_beginning(struct wrep_db *db);
-/* Checks all pages of `db` as a read would get them. 0; -EBADMSG: the file is damaged or gone, and its repair begins; -ENOMEM.
- * No lock held. [any thread] */
+/* Checks all pages of `db` as a read would get them. 0; -EBADMSG: the file is damaged or gone, and its repair begins;
+ * -EAGAIN: it is changing, so some pages are unchecked; -errno. No lock held. [any thread] */
 int wrep_scrub_cached(struct wrep_db *db);
 
 int wrep_scrub_start(struct wrep *w);

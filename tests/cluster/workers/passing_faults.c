@@ -1,0 +1,80 @@
+/* A preloaded library for faults that leave the disk sound. Each lasts while a file exists in the directory $FAULTS:
+ *
+ *   NAME.cache    byte 12 of the file NAME is damaged in the page cache; posix_fadvise() ends that
+ *   NAME.open     openat() of NAME fails with ENFILE
+ *   NAME.reopen   the same, but only if the process has that file open already
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { DAMAGED_BYTE = 12, DESCRIPTORS = 1024 };
+
+static bool has_fault(int fd, const char *fault, char marker[PATH_MAX])
+{
+	char link[32], path[PATH_MAX] = "";
+	const char *name;
+
+	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+	name = readlink(link, path, sizeof path - 1) > 0 ? strrchr(path, '/') : NULL;
+	return name && snprintf(marker, PATH_MAX, "%s%s.%s", getenv("FAULTS"), name, fault) > 0 &&
+	       !access(marker, F_OK);
+}
+
+ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
+{
+	const ssize_t got = syscall(SYS_pread64, fd, buf, nbytes, offset);
+	char marker[PATH_MAX];
+
+	if (!offset && got > DAMAGED_BYTE && has_fault(fd, "cache", marker))
+		((char *)buf)[DAMAGED_BYTE] ^= 1;
+	return got;
+}
+
+int posix_fadvise64(int fd, off64_t offset, off64_t len, int advise)
+{
+	char marker[PATH_MAX];
+
+	if (advise == POSIX_FADV_DONTNEED && has_fault(fd, "cache", marker))
+		unlink(marker);
+	return syscall(SYS_fadvise64, fd, offset, len, advise) ? errno : 0;
+}
+
+static bool open_fails(int fd)
+{
+	char marker[PATH_MAX];
+
+	if (has_fault(fd, "reopen", marker))
+		for (int other = 0; other < DESCRIPTORS; other++)
+			if (other != fd && has_fault(other, "reopen", marker))
+				return true;
+	return has_fault(fd, "open", marker);
+}
+
+int openat64(int fd, const char *file, int oflag, ...)
+{
+	unsigned mode = 0;
+	int opened;
+
+	if ((oflag & O_CREAT) || (oflag & O_TMPFILE) == O_TMPFILE) {
+		va_list arguments;
+
+		va_start(arguments, oflag);
+		mode = va_arg(arguments, unsigned);
+		va_end(arguments);
+	}
+	opened = (int)syscall(SYS_openat, fd, file, oflag, mode);
+	if (opened < 0 || !open_fails(opened))
+		return opened;
+	close(opened);
+	errno = ENFILE;
+	return -1;
+}
