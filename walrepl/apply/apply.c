@@ -565,10 +565,12 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
+	if (rc == -EINPROGRESS)
+		return rc;
+	/* Also after a failure: a reader may have cached a mixture of old and new pages. */
+	wrep_db_invalidate(db, WREP_DB, 0, 0);
 	if (rc && is_moving(g)) /* its front is missing, so the growth stays hidden */
 		return rc;
-	wrep_db_invalidate(db, WREP_DB, 0,
-			   0); /* what the kernel kept from the last time it was open */
 	if (plain) {
 		wrep_growth_show(db);
 		wrep_db_invalidate(db, WREP_DB, 0, 0);

@@ -79,8 +79,9 @@ def test_node_with_a_full_disk_truncates_no_renamed_file(behind):
 
 @pytest.mark.parametrize("size", [MIB // 16, 6 * MIB])
 def test_file_with_a_part_of_a_commit_is_unreadable_until_there_is_room(workspace, tmp_path_factory, size):
-    flag = workspace.base / "fills"
+    flag, hold = workspace.base / "fills", workspace.base / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fills_amid_a_file')}", f"FILLS_WHILE={flag}"]
+    prefix.append(f"HOLD={hold}")
     cluster = Cluster(workspace, prefixes=[(), (), prefix]).start()
     leader, _, full = cluster.nodes
     cluster.have_lead(leader)
@@ -89,12 +90,15 @@ def test_file_with_a_part_of_a_commit_is_unreadable_until_there_is_room(workspac
     reader = Program(full)
     reader.do("fd = open('victim', O_RDONLY)")
     flag.touch()
+    hold.touch()
     with leader.path("victim").open("r+b") as file:
         file.write(b"n" * size)
-    until("the applier waits", lambda: "free some space database=victim" in full.log_text())
-    assert set((full.data / "victim").read_bytes()) == set(b"on")
+    until("a part is written", lambda: set((full.data / "victim").read_bytes()) == set(b"on"))
     read = f"bytes(set(pread({{}}, {size}, 0))).decode()".format
-    assert reader.value(read("fd")) == "ESTALE"
+    assert set(reader.value(read("fd"))) == set("on")  # the kernel now has the mixture
+    hold.unlink()
+    until("the applier waits", lambda: "free some space database=victim" in full.log_text())
+    until("the kernel has dropped the mixture", lambda: reader.value(read("fd")) == "ESTALE")
     assert reader.value(read("open('victim', O_RDONLY)")) == "ESTALE"
     flag.unlink()
     until("the same descriptor reads all of it", lambda: reader.value(read("fd")) == "n")

@@ -1,4 +1,5 @@
-/* For LD_PRELOAD: while the file FILLS_WHILE exists, the disk fills up as soon as the daemon has written to a file "victim" once. */
+/* For LD_PRELOAD: while the file FILLS_WHILE exists, the disk fills up as soon as the daemon has written to a file "victim" once.
+ * A write that will fail first waits while the file HOLD exists. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -29,6 +30,10 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 	(void)snprintf(name, sizeof name, "/proc/self/fd/%d", fd);
 	if (fills() && readlink(name, path, sizeof path - 1) > 0 && strstr(path, "/victim")) {
 		if (is_full) {
+			const char *hold = getenv("HOLD");
+
+			while (hold && access(hold, F_OK) == 0)
+				usleep(1000);
 			errno = ENOSPC;
 			return -1;
 		}
