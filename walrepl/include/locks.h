@@ -137,7 +137,8 @@ struct wrep_lock_request {
  *   -EINTR    the caller has got a signal, as the request's `has_signal` says
  *   -ENOLCK   out of memory, or the replica stops during F_SETLKW; or as of wrep_flock(), like -EROFS
  *   -EIO      the owner's lease is lost, or its writes could not be committed; an unlock has taken effect nevertheless
- *   -EINVAL   the bytes are no range */
+ *   -EINVAL   the bytes are no range
+ * With strict reads, the first lock of a transaction can also fail as wrep_wait_fresh() does. */
 int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 /* The request is about to be answered, with whatever result. */
 void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);

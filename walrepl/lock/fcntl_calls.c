@@ -24,6 +24,7 @@
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
+#include "strict_reads.h"
 #include "txn/waits.h"
 
 #define ASK_MS 5	/* between the attempts of a call that waits for the daemon */
@@ -47,7 +48,8 @@ struct attempt {
 	struct wrep_op *op;
 	struct wrep_db *db; /* NULL: the file is local */
 	bool is_shm;
-	uint64_t seen; /* r->wait.changes, before it looked at anything */
+	bool skips_pending; /* see strict_read_skips_pending() */
+	uint64_t seen;	    /* r->wait.changes, before it looked at anything */
 };
 
 /* ---- the table ----------------------------------------------------------------------------------- */
@@ -429,6 +431,22 @@ static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->lock
 	return false;
 }
 
+/* With strict reads: does a transaction begin with the SHARED lock? Some ports of SQLite only test the PENDING byte, so the host
+ * has not made them wait for the node to be fresh. */
+static bool strict_read_skips_pending(struct wrep *w, const struct wrep_lock_request *r)
+{
+	const struct wrep_bytes of_readers = {WREP_PENDING_BYTE, WREP_SHARED_FIRST};
+	const struct wrep_lock_holder *own;
+
+	if (!w->config.strict_reads || r->owner.is_daemon || r->lease ||
+	    r->command != WREP_LOCK_TRY || r->lock.type != F_RDLCK ||
+	    r->lock.bytes.first != WREP_SHARED_FIRST)
+		return false;
+	LOCK_SCOPE(w->locks->lock);
+	own = wrep_lock_table_holder(wrep_lock_table_file(&w->locks->table, r->number), &r->owner);
+	return !wrep_lock_table_meets(own, F_WRLCK, of_readers);
+}
+
 /* Strict reads have admitted the call on a fresh node, which may have been fresh only because it barred readers here. The
  * applier declares the node stale before it gives such a bar up, so this check follows the lock. The process that the applier
  * waits for is refused too: its call may come from another connection, and begin a new transaction. 0 or -EAGAIN. */
@@ -436,16 +454,20 @@ static int confirm_strict_read(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
 	const struct wrep_lock unlock = {F_UNLCK, r->lock.bytes, 0};
-	bool is_current;
+	const bool is_pending =
+		r->lock.bytes.first == WREP_PENDING_BYTE && r->lock.bytes.last == WREP_PENDING_BYTE;
+	bool is_current, may_pass_bar;
 
 	if (!a->w->config.strict_reads || !a->db || r->owner.is_daemon || r->is_dry ||
 	    r->command != WREP_LOCK_TRY || r->lock.type != F_RDLCK ||
-	    r->lock.bytes.first != WREP_PENDING_BYTE || r->lock.bytes.last != WREP_PENDING_BYTE)
+	    !(is_pending || a->skips_pending))
 		return 0;
 	pthread_mutex_lock(&a->db->lock);
 	is_current = wrep_db_is_current(a->db);
+	may_pass_bar = a->skips_pending && a->db->life == WREP_LIVE &&
+		       (!a->db->local.wal_mode || wrep_db_is_barred(a->db));
 	pthread_mutex_unlock(&a->db->lock);
-	if (is_current || !wrep_stale_now(a->w))
+	if (is_current || !(may_pass_bar || wrep_stale_now(a->w)))
 		return 0;
 	LOCK_SCOPE(a->w->locks->lock);
 	wrep_lock_table_set(&a->w->locks->table, r->number, &r->owner, &unlock, wrep_now_ms());
@@ -571,11 +593,16 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				  .op = op,
 				  .db = f->kind == WREP_DB || f->kind == WREP_SHM ? f->db : NULL,
 				  .is_shm = f->kind == WREP_SHM,
+				  .skips_pending =
+					  f->kind == WREP_DB && strict_read_skips_pending(w, r),
 				  .seen = r->wait.changes};
-	const int rc = awaits_commits(&a) ? wait_for_change(&a, 1)
-		       : awaits_turn(&a)  ? wait_for_change(&a, ASK_MS)
-					  : decide(&a);
+	int rc = a.skips_pending ? wrep_wait_fresh(w, op) : 0;
 
+	if (rc)
+		return rc;
+	rc = awaits_commits(&a) ? wait_for_change(&a, 1)
+	     : awaits_turn(&a)	? wait_for_change(&a, ASK_MS)
+				: decide(&a);
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry)
 		wrep_locks_tell_exclusive(w, r->number, &r->lock);
 	if (rc != WREP_AGAIN && r->wait.has_wished && a.db)

@@ -1,6 +1,7 @@
 """With --reads=strict, a node that cannot prove that it is current makes reads wait and then fail."""
 
 import errno
+import fcntl
 import json
 import os
 import sqlite3
@@ -8,6 +9,7 @@ import subprocess
 from contextlib import closing, contextmanager
 
 import pytest
+from conftest import preloaded
 from freshness import fresh_nodes, reads
 from harness import (
     PROGRAM,
@@ -243,6 +245,36 @@ def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection
         held.execute("COMMIT")
         fresh_nodes(cluster)
         assert other.execute(VALUE).fetchall() == [(1,)]
+
+
+def test_reader_that_only_tests_the_pending_byte_gets_nothing_old(cluster, db, tmp_path_factory):
+    leader, _, there = cluster.nodes
+    env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "lock_style")), "LOCK_STYLE": "ofd-test"}
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, db, busy_ms=20000, env=env) as reader:
+        reader.execute("UPDATE t SET n = 1")
+        assert reader.value(VALUE) == 1
+        reader.execute("PRAGMA busy_timeout = 0")
+        with cut_off(cluster, there):
+            sql(leader, db, "UPDATE t SET n = 2", busy_ms=20000)
+            with pytest.raises(SqlError, match="SQLITE_BUSY"):
+                reader.value(VALUE)
+        fresh_nodes(cluster)
+        reader.execute("PRAGMA busy_timeout = 20000")
+        assert reader.value(VALUE) == 2
+
+
+def test_shared_lock_alone_does_not_pass_a_bar(cluster, db):
+    """Its caller may have tested the PENDING byte while the node was stale, before the applier barred readers."""
+    leader, _, there = cluster.nodes
+    shared_size, shared_first = 510, 0x40000002
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, db, busy_ms=20000) as old, there.path(db).open("rb") as file:
+        old.execute("BEGIN")
+        assert old.value(VALUE) == 0
+        sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
+        with pytest.raises((BlockingIOError, TimeoutError)):
+            fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB, shared_size, shared_first)
 
 
 def test_member_is_stale_before_its_removal_returns_and_can_be_unmounted(cluster):

@@ -1,14 +1,18 @@
 /* Preloaded into a stock SQLite, this changes the kind of its locks. LOCK_STYLE=ofd takes open file description locks, as
- * ncruces/go-sqlite3 does. LOCK_STYLE=flock takes one exclusive flock for every level, as the VFS unix-flock does. */
+ * ncruces/go-sqlite3 does. LOCK_STYLE=flock takes one exclusive flock for every level, as the VFS unix-flock does.
+ * LOCK_STYLE=ofd-test also follows ncruces/go-sqlite3 in that a reader only tests the PENDING byte. */
 #ifndef _GNU_SOURCE
 #define _GNU_SOURCE
 #endif
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+
+#define PENDING_BYTE 0x40000000
 
 static int by_flock(int fd, int command, struct flock *lock)
 {
@@ -37,5 +41,14 @@ int fcntl64(int fd, int command, ...)
 	if (strcmp(style, "flock") == 0)
 		return by_flock(fd, command, lock);
 	lock->l_pid = 0;
+	if (strcmp(style, "ofd-test") == 0 && lock->l_type == F_RDLCK &&
+	    lock->l_start == PENDING_BYTE) {
+		struct flock found = *lock;
+
+		if (real(fd, F_OFD_GETLK, &found) || found.l_type == F_UNLCK)
+			return 0;
+		errno = EAGAIN;
+		return -1;
+	}
 	return real(fd, command == F_SETLK ? F_OFD_SETLK : F_OFD_GETLK, lock);
 }
