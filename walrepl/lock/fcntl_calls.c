@@ -237,6 +237,34 @@ static bool holds_up_applier(const struct attempt *a)
 	return false;
 }
 
+static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->locks->lock)
+{
+	const struct wrep_lock_request *r = a->r;
+
+	for (const struct wrep_locked_file *f = a->w->locks->table.files; f; f = f->hh.next)
+		WREP_EACH_HOLDER(h, f)
+			if (h->blocks_applier && f->number != r->number &&
+			    (h->owner.id == r->owner.id ||
+			     (h->process && h->process == r->lock.process)))
+				return true;
+	return false;
+}
+
+/* A commit over several databases may bar this one until the caller's process has left another. Strict reads never let that
+ * process pass. SQLite's busy handler counts only its own sleeps, so a wait here would multiply the time of the deadlock. */
+static bool may_deadlock_at_bar(const struct attempt *a)
+{
+	bool is_barred;
+
+	if (!a->w->config.strict_reads || !a->db)
+		return false;
+	pthread_mutex_lock(&a->db->lock);
+	is_barred = wrep_db_is_barred(a->db);
+	pthread_mutex_unlock(&a->db->lock);
+	LOCK_SCOPE(a->w->locks->lock);
+	return is_barred && blocks_applier_anywhere(a);
+}
+
 /* Does the call have to wait even if the fence is open? So a writer that never pauses cannot outrun a recall. */
 static bool lacks_right(const struct attempt *a, enum intent intent)
 {
@@ -320,7 +348,7 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 
 	if (holds_up_applier(a) && (!blocks || intent == WRITE))
 		return blocks ? -EDEADLK : -EAGAIN;
-	if (!blocks && (!may_come || a->r->wait.is_refused ||
+	if (!blocks && (!may_come || a->r->wait.is_refused || may_deadlock_at_bar(a) ||
 			gives_up(a, limit_ms ? limit_ms : RLOG_COMMIT_TIMEOUT_MS)))
 		return -EAGAIN;
 	if (!blocks && intent == WRITE && a->db)
@@ -416,19 +444,6 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 				  a->op->request ? a->op->request->wait.attempt_ms : wrep_now_ms());
 	wrep_locks_wake(a->w, r->number, r->owner.is_daemon);
 	return DECIDED;
-}
-
-static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->locks->lock)
-{
-	const struct wrep_lock_request *r = a->r;
-
-	for (const struct wrep_locked_file *f = a->w->locks->table.files; f; f = f->hh.next)
-		WREP_EACH_HOLDER(h, f)
-			if (h->blocks_applier && f->number != r->number &&
-			    (h->owner.id == r->owner.id ||
-			     (h->process && h->process == r->lock.process)))
-				return true;
-	return false;
 }
 
 /* With strict reads: does a transaction begin with the SHARED lock? Some ports of SQLite only test the PENDING byte, so the host

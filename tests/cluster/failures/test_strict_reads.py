@@ -247,6 +247,23 @@ def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection
         assert other.execute(VALUE).fetchall() == [(1,)]
 
 
+def test_reader_that_delays_a_commit_fails_within_its_busy_timeout(cluster):
+    """SQLite repeats the call about 30 times. If each waited at the bar, both databases would be locked for minutes."""
+    leader, _, there = cluster.nodes
+    for name in "first.db", "second.db":
+        sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
+    with Connection(there, "first.db", busy_ms=2500) as reader:
+        reader.execute("ATTACH ? AS second", str(there.path("second.db")))
+        reader.execute("BEGIN")
+        assert reader.value(VALUE) == 0
+        both = "BEGIN; UPDATE t SET n = 1; UPDATE second.t SET n = 1; COMMIT"
+        sql(leader, "first.db", f"ATTACH '{leader.path('second.db')}' AS second; {both}", busy_ms=20000)
+        with pytest.raises(SqlError, match="SQLITE_BUSY"):
+            reader.value("SELECT n FROM second.t")
+        reader.execute("COMMIT")
+        assert reader.value("SELECT n FROM second.t") == 1
+
+
 def test_reader_that_only_tests_the_pending_byte_gets_nothing_old(cluster, db, tmp_path_factory):
     leader, _, there = cluster.nodes
     env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "lock_style")), "LOCK_STYLE": "ofd-test"}
