@@ -10,6 +10,7 @@ import subprocess
 
 import former
 import pytest
+from conftest import preloaded
 from harness import LEVEL, PROGRAM, TOP, Cluster, Node, run, sql, until
 from peer import HELLO, NOTE, Peer, frame, identity, text
 
@@ -252,3 +253,18 @@ def test_stopped_node_is_held_in_its_data_directory(workspace, old_program):
     assert f"already needs format level {LEVEL}" in fails("upgrade", "hold", "--data", node.data, "--level", "1")
     (node.data / ".dqlitefs" / "policy").write_text("hold_serial=1 hold_le")
     assert node.launch().wait_ended() == 1 and "policy is damaged: remove it" in node.log_text()
+
+
+def test_new_cluster_warns_only_if_it_mounts_before_its_format_level_is_stored(workspace, tmp_path_factory):
+    warning = "the format level is not stored yet"
+    hold = workspace.base / "hold"
+    hold.touch()
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_log')}", f"HOLD={hold}"]
+    slow = Node(workspace, "slow", options=["--io-uring=off", "--commit-timeout=1"], prefix=prefix)
+    try:
+        assert warning in slow.start().log_text()
+    finally:
+        hold.unlink()
+    assert slow.wait_settled().status()["format"]["needed"] == LEVEL
+    for node in Node(workspace, "usual"), Node(workspace, "held").hold_level(5):
+        assert warning not in node.start().log_text()
