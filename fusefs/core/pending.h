@@ -27,6 +27,7 @@ struct fsd_write {
 	bool holds_pages;    /* cache.h counts it */
 	bool is_withdrawn;   /* its bytes have left the cache, so that it may wait: after_write.h */
 	bool is_unlocked;    /* it is withdrawn, and keeps no page of the cache locked */
+	int appends;	     /* by the flags of its system call: 1, 0 or WREP_APPEND_UNKNOWN */
 	unsigned padding;    /* bytes at its end that are left out: size.h */
 	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
 };

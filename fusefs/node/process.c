@@ -8,7 +8,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <unistd.h>
+
+#ifndef RWF_NOAPPEND
+#define RWF_NOAPPEND 0x20 /* Linux 6.9 */
+#endif
 
 /* The number behind `label` in /proc/TID/status, or `otherwise`. */
 static pid_t status_pid(pid_t tid, const char *label, pid_t otherwise)
@@ -324,4 +329,15 @@ bool fsd_process_seeks_end(pid_t tid)
 
 	return read_call(tid, 1, text) == SYS_lseek &&
 	       sscanf(text, "%*s %*s %*s %19s", whence) == 1 && strtol(whence, NULL, 16) == SEEK_END;
+}
+
+bool fsd_process_appends(pid_t tid, int open_flags)
+{
+	char text[CALL_SIZE], sixth[20];
+	unsigned long flags = 0;
+
+	if (read_call(tid, 500, text) == SYS_pwritev2 &&
+	    sscanf(text, "%*s %*s %*s %*s %*s %*s %19s", sixth) == 1)
+		flags = strtoul(sixth, NULL, 16);
+	return open_flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
 }

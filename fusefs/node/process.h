@@ -33,6 +33,9 @@ bool fsd_process_is_dying(pid_t pid);
 bool fsd_process_may_be_renaming(pid_t tid);
 /* Does the thread sleep in lseek(2) with SEEK_END? In doubt it does not. */
 bool fsd_process_seeks_end(pid_t tid);
+/* The thread waits for a write through a descriptor with `open_flags`. Does it append? O_APPEND decides, unless /proc shows
+ * pwritev2(2) with RWF_APPEND or RWF_NOAPPEND. Waits up to 100 ms for the thread to go to sleep. */
+bool fsd_process_appends(pid_t tid, int open_flags);
 
 /* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
 struct fsd_rights {

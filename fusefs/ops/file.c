@@ -285,6 +285,13 @@ static bool writes_bytes(const struct fsd_pend *pend, struct wrep_file *file)
 		wrep_handle_may_upload(file, pend->op.handle));
 }
 
+static int check_append(struct wrep_op *op)
+{
+	const struct fsd_pend *pend = fsd_pend_of(op);
+
+	return fsd_size_may_have_raced(pend->handle->inode) ? pend->write.appends : 0;
+}
+
 /* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
  * file, because the applier then does not wait for its pages (cache.c). */
 static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
@@ -296,9 +303,8 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	pend->request.waits_ms = 0;
 	if (pend->write.cached && wrep_file_kind(inode->file) == WREP_WAL)
 		return;
-	op->was_emptied = fsd_size_may_have_raced(inode);
-	op->appends = (delegates || !pend->write.cached || op->was_emptied) &&
-		      !pend->write.from_mapping && (pend->flags & O_APPEND);
+	op->check_append = check_append;
+	op->appends = (delegates || !pend->write.cached) && !pend->write.from_mapping && (pend->flags & O_APPEND);
 	if (pend->write.cached && !delegates)
 		return;
 	is_ordinary = writes_bytes(pend, inode->file);
@@ -359,13 +365,17 @@ static int withdraw(struct fsd_pend *pend, struct fsd_inode *inode)
 static int write_bytes(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = pend->handle->inode;
+	const size_t len = pend->size - pend->write.padding;
 	int rv;
 
 	pend->op.done = write_done;
 	if (pend->write.is_withdrawn)
 		fsd_cache_set_lacks_write(inode, true);
-	rv = wrep_file_write(inode->file, pend->bytes, pend->size - pend->write.padding, pend->off,
-			     &pend->op);
+	rv = wrep_file_write(inode->file, pend->bytes, len, pend->off, &pend->op);
+	if (rv == WREP_APPEND_UNKNOWN) { /* the request has only the descriptor's flags */
+		pend->write.appends = fsd_process_appends(pend->tid, pend->flags);
+		rv = wrep_file_write(inode->file, pend->bytes, len, pend->off, &pend->op);
+	}
 	if (rv == WREP_PENDING)
 		return rv;
 	if (pend->write.is_withdrawn && rv && !pend->op.notes.has_written)
@@ -434,7 +444,8 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 				      .flags = fi->flags,
 				      .write.cached = handle->io != FSD_IO_UNCACHED || fi->writepage,
 				      .write.from_mapping = fi->writepage,
-.write.padding = (unsigned)padding,
+				      .write.appends = fi->writepage ? 0 : WREP_APPEND_UNKNOWN,
+				      .write.padding = (unsigned)padding,
 				      .killpriv = fsd_killpriv_of_file(fi)};
 	struct fsd_pend *pend;
 

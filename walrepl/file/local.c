@@ -14,24 +14,9 @@
 #include "sqlite/names.h"
 #include "txn/super_journal.h"
 
-/* Where the write belongs, or -errno. */
-static off_t offset_of(const struct wrep_write *w)
-{
-	struct stat st;
-
-	if (!w->op->appends || !w->op->was_emptied)
-		return (off_t)w->off;
-	if (fstat(w->file->fd, &st) < 0)
-		return -errno;
-	w->op->offset = (uint64_t)st.st_size;
-	return st.st_size;
-}
-
 static int local_write(const struct wrep_write *w)
 {
-	const off_t off = offset_of(w);
-
-	return off < 0 ? (int)off : wrep_local_write(w->file, w->bytes, w->len, (uint64_t)off);
+	return wrep_local_write(w->file, w->bytes, w->len, w->off, w->op);
 }
 
 static int local_refuse_bytes(const struct wrep_write *w, int error)
@@ -69,7 +54,6 @@ static int deciding_write(const struct wrep_write *w)
 {
 	const bool is_first = wrep_local_is_undecided(w->file);
 	const enum wrep_content_kind kind = is_first ? wrep_undecided_judge(w) : WREP_IS_LOCAL;
-	off_t off;
 	int rc;
 
 	w->op->notes.is_plain = kind == WREP_IS_REGULAR; /* to look for locks once is enough */
@@ -79,8 +63,7 @@ static int deciding_write(const struct wrep_write *w)
 		return -EPERM;
 	if (kind != WREP_IS_LOCAL)
 		return wrep_become(w->file, kind == WREP_IS_COPY ? O_WRONLY : O_RDWR, w->op);
-	off = offset_of(w);
-	rc = off < 0 ? (int)off : wrep_local_write_first(w->file, w->bytes, w->len, (uint64_t)off);
+	rc = wrep_local_write_first(w->file, w->bytes, w->len, w->off, w->op);
 	if (rc != -EAGAIN && wrep_local_is_reserved(w->file))
 		wrep_reserved_settle_later(w->file->w);
 	return rc;
@@ -245,7 +228,7 @@ static int orphan_write(const struct wrep_write *w)
 {
 	const off_t off = w->op->appends ? lseek(w->file->fd, 0, SEEK_END) : (off_t)w->off;
 
-	return off < 0 ? -errno : wrep_local_write(w->file, w->bytes, w->len, (uint64_t)off);
+	return off < 0 ? -errno : wrep_local_write(w->file, w->bytes, w->len, (uint64_t)off, w->op);
 }
 
 static const struct wrep_file_ops orphan_ops = {

@@ -172,6 +172,8 @@ struct wrep_precondition {
 /* The result of a call that has to be made again when a condition holds (requests.h). `done` may get it too, but not for a
  * call that is given bytes to write. */
 #define WREP_AGAIN (-EINPROGRESS)
+/* The result of a write that has changed nothing, because `check_append` returned this. The host finds out, and repeats it. */
+#define WREP_APPEND_UNKNOWN (-EL3HLT)
 
 /* A name that has to keep its meaning until the request takes effect. */
 struct wrep_pinned_name {
@@ -247,12 +249,12 @@ struct wrep_op {
 	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
 	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
 	bool appends, is_piece;
-	/* in, of an append: an open has truncated the file. The kernel sets its size to 0 only afterwards, so its offset may lack
-	 * the writes in between. */
-	bool was_emptied;
 	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size
 	 * stays as it was until wrep_file_show_growth(). */
 	bool bypasses_cache, hides_growth;
+	/* in, of a write, or NULL. 1: it is an append whose offset an open with O_TRUNC may have made wrong; 0: it is not; or
+	 * WREP_APPEND_UNKNOWN. Called under the lock that excludes truncations, so it must not wait. */
+	int (*check_append)(struct wrep_op *op);
 	uint64_t offset; /* out, only if an append has not used the caller's offset */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;

@@ -38,6 +38,7 @@ static int cut(struct wrep_locals *l, struct wrep_local *one, uint64_t size) REQ
 
 	if (rc)
 		return rc;
+	LOCK_SCOPE(one->size_lock);
 	if (ftruncate(one->file->fd, (off_t)size) < 0)
 		return -errno;
 	/* What a failed write has left out no longer matters. */
@@ -341,13 +342,31 @@ void wrep_local_write_failed(struct wrep_file *f)
 	wrep_local_set_state(l, one, WREP_ORPHAN_BROKEN);
 }
 
-int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
+int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+			     struct wrep_op *op)
+{
+	struct stat st;
+	LOCK_SCOPE(f->local->size_lock);
+	const int appends = op->check_append ? op->check_append(op) : 0;
+
+	if (appends && fstat(f->fd, &st) < 0)
+		return -errno;
+	if (appends && off != (uint64_t)st.st_size) {
+		if (appends == WREP_APPEND_UNKNOWN)
+			return appends;
+		off = op->offset = (uint64_t)st.st_size;
+	}
+	return rlog_write_all(f->fd, buf, len, off);
+}
+
+int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+		     struct wrep_op *op)
 {
 	int rc = begin_write(f, off);
 
 	if (!rc)
-		rc = end_write(f, rlog_write_all(f->fd, buf, len, off));
-	if (rc)
+		rc = end_write(f, wrep_local_write_backing(f, buf, len, off, op));
+	if (rc && rc != WREP_APPEND_UNKNOWN)
 		wrep_local_write_failed(f);
 	return wrep_space_asked(f->w, rc);
 }

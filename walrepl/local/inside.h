@@ -55,6 +55,8 @@ struct wrep_local {
 	unsigned pins;	    /* opens by the daemon */
 	unsigned writes;    /* that are under way */
 	uint64_t closed_ms; /* when `opens` last became 0 */
+	/* Keeps O_TRUNC from falling between the choice of an offset and the write. Taken alone, or after the table's lock. */
+	pthread_mutex_t size_lock;
 	/* While it is undecided. */
 	bool is_logged;		 /* see wrep_local_tell_once() */
 	bool is_refused;	 /* see wrep_local_refused() */
@@ -188,6 +190,10 @@ const char *wrep_local_parse_number(const char *text, const char *prefix, uint64
 
 /* ---- file.c ---------------------------------------------------------------------------------- */
 
+/* Writes to the open backing file at byte `off`, or at its end if `op->check_append` says so. 0, -errno or
+ * WREP_APPEND_UNKNOWN. */
+int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+			     struct wrep_op *op);
 /* As wrep_local_open(). */
 int wrep_local_open_locked(struct wrep_locals *l, struct wrep_local *one, int flags, bool internal)
 	REQUIRES(l->lock);

@@ -91,7 +91,8 @@ int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1]);
 int wrep_local_setattr(struct wrep_file *f, const struct wrep_attr *attr);
 int wrep_local_truncate(struct wrep_file *f, uint64_t size);
 int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size);
-int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
+int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+		     struct wrep_op *op);
 /* A write has failed before it reached wrep_local_write(). */
 void wrep_local_write_failed(struct wrep_file *f);
 

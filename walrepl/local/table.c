@@ -151,6 +151,7 @@ static void forget(struct wrep_file *f)
 	}
 	wrep_file_unref(atomic_load(&f->became));
 	free(one->path);
+	pthread_mutex_destroy(&one->size_lock);
 	free(one);
 }
 
@@ -225,6 +226,7 @@ struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum 
 	f->name = memcpy(f->own_name, path, size);
 	one->file = TAKE_POINTER(f);
 	one->tag = tag;
+	pthread_mutex_init(&one->size_lock, NULL);
 	one->path = TAKE_POINTER(copy);
 	one->reserved_fd = -1;
 	enter(l, one);

@@ -55,14 +55,15 @@ struct wrep_file *wrep_local_open_and_empty(struct wrep *w, const char *name)
 	return one && one->opens && is_undecided(l, one) ? wrep_local_ref(one) : NULL;
 }
 
-int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off)
+int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+			   struct wrep_op *op)
 {
 	LOCK_SCOPE(f->w->locals->lock);
 
 	assert(may_be_undecided(f->local));
 	if (f->local->is_revoked)
 		return -ESTALE;
-	return atomic_load(&f->became) ? -EAGAIN : rlog_write_all(f->fd, buf, len, off);
+	return atomic_load(&f->became) ? -EAGAIN : wrep_local_write_backing(f, buf, len, off, op);
 }
 
 bool wrep_local_tell_once(struct wrep_file *f)

@@ -28,7 +28,8 @@ void wrep_local_end_creation(struct wrep_file *f);
 /* The undecided file of that name, with a reference, if an application has it open; or NULL. */
 struct wrep_file *wrep_local_open_and_empty(struct wrep *w, const char *name);
 /* The write that keeps the file local. 0 or -errno; -EAGAIN: it has become a database; -ESTALE: another file has its name. */
-int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off);
+int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
+			   struct wrep_op *op);
 /* Is a log line about the file due? Once for each file, and not too often for all of them. */
 bool wrep_local_tell_once(struct wrep_file *f);
 /* The file was to be replicated, but its creation was refused or has an unknown outcome. If it is still empty when the last

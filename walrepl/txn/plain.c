@@ -240,14 +240,26 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 	return now < t->delayed_ms + PIECES_MS;
 }
 
+static int check_append(const struct wrep_write *w)
+{
+	return w->bytes && w->op->check_append ? w->op->check_append(w->op) : 0;
+}
+
+static bool is_at_overlay_end(const struct wrep_db *db, const struct wrep_write *w)
+	REQUIRES(db->lock)
+{
+	return db->files[WREP_DB] == w->file && db->txn.kind == WREP_TXN_PLAIN && db->overlay &&
+	       w->off == wrep_overlay_size(db->overlay);
+}
+
 /* The kernel appends at the size that it learned last. That is wrong after a commit of another node, after writes were
  * taken back, or after O_TRUNC met a write. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
 	REQUIRES(db->lock)
 {
-	const bool may_lag = db->local.foreign_version || w->op->was_emptied;
+	const bool is_outdated = w->op->appends && (db->local.foreign_version || w->off > size);
 
-	if (!w->op->appends || w->off == size || (!may_lag && w->off < size))
+	if (w->off == size || !(is_outdated || check_append(w) > 0))
 		return w->off;
 	w->op->offset = size;
 	return size;
@@ -387,6 +399,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 		return -ESTALE;
 	if (wrep_joined_bars(db, w->op->handle))
 		return wrep_joined_refuse(db);
+	if (check_append(w) == WREP_APPEND_UNKNOWN && !is_at_overlay_end(db, w))
+		return WREP_APPEND_UNKNOWN;
 	if (is_removed(f))
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)

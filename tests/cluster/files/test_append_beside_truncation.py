@@ -1,5 +1,8 @@
 """An open with O_TRUNC reaches the daemon before a write, but resets the kernel's size after it."""
 
+from contextlib import suppress
+from pathlib import Path
+
 import pytest
 from conftest import preloaded
 from harness import Cluster, Workspace, until
@@ -8,12 +11,15 @@ from test_files_on_any_node import Program, wait_delegating
 RWF_NOAPPEND = 0x20
 CHANGES = {  # the FUSE opcode, the call, and the content after it
     "write": (16, "write(first, b'first line,')", b"first line,"),
+    "rwf_append": (16, "pwritev(plain, [b'first line,'], 0, RWF_APPEND)", b"first line,"),
     "truncation": (4, "ftruncate(first, 9)", bytes(9)),
     "allocation": (43, "posix_fallocate(first, 0, 9)", bytes(9)),
 }
-APPENDERS = {
-    "uncached": "fd = open(name, O_WRONLY | O_CREAT | O_APPEND)",
-    "cached": "fd = open(name, O_RDWR | O_CREAT); fcntl.fcntl(fd, fcntl.F_SETFL, O_APPEND)",
+APPENDERS = {  # the open, and the flags of pwritev2
+    "uncached": ("fd = open(name, O_WRONLY | O_CREAT | O_APPEND)", "0"),
+    "cached": ("fd = open(name, O_RDWR | O_CREAT); fcntl.fcntl(fd, fcntl.F_SETFL, O_APPEND)", "0"),
+    "uncached_rwf": ("fd = open(name, O_WRONLY | O_CREAT)", "RWF_APPEND"),
+    "cached_rwf": ("fd = open(name, O_RDWR | O_CREAT)", "RWF_APPEND"),
 }
 
 
@@ -30,16 +36,14 @@ def held(request, tmp_path_factory):
         yield cluster.nodes[0], holds
 
 
-@pytest.mark.parametrize("kind", ["replicated", "local"])
-@pytest.mark.parametrize("appender", APPENDERS)
-@pytest.mark.parametrize("change", CHANGES)
-def test_append_after_an_overtaking_truncation_overwrites_nothing(held, appender, kind, change):
+def overtake(held, name, opening, change):
+    """Lets O_TRUNC overtake the change. Returns the program that has made it."""
     node, holds = held
-    opcode, call, content = CHANGES[change]
-    name, hold = f"{change}-{appender}.{kind}", holds / str(opcode)
+    opcode, call, _ = CHANGES[change]
+    hold = holds / str(opcode)
     writer, cutter = Program(node), Program(node)
-    writer.do(f"name = '{name}'; {APPENDERS[appender]}; write(fd, b'old'); fsync(fd)")
-    writer.do("first = open(name, O_WRONLY | O_APPEND); stat(fd)")
+    writer.do(f"name = '{name}'; {opening}; write(fd, b'old'); fsync(fd)")
+    writer.do("first = open(name, O_WRONLY | O_APPEND); plain = open(name, O_WRONLY); stat(fd)")
     hold.touch()
     try:
         writer.send(call)
@@ -50,8 +54,57 @@ def test_append_after_an_overtaking_truncation_overwrites_nothing(held, appender
         hold.unlink()
     assert writer.receive() is None and cutter.receive() is None
     cutter.do("close(fd)")
-    writer.do("write(fd, b'second'); close(fd)")
-    assert node.path(name).read_bytes() == content + b"second"
+    return writer
+
+
+@pytest.mark.parametrize("kind", ["replicated", "local"])
+@pytest.mark.parametrize("appender", APPENDERS)
+@pytest.mark.parametrize("change", CHANGES)
+def test_append_after_an_overtaking_truncation_overwrites_nothing(held, appender, kind, change):
+    name = f"{change}-{appender}.{kind}"
+    opening, flags = APPENDERS[appender]
+    writer = overtake(held, name, opening, change)
+    writer.do(f"for data in b'second', b'in pieces' * 20000: pwritev(fd, [data], 0, {flags})")
+    writer.do("close(fd)")
+    assert held[0].path(name).read_bytes() == CHANGES[change][2] + b"second" + b"in pieces" * 20000
+
+
+@pytest.mark.parametrize("kind", ["replicated", "local"])
+@pytest.mark.parametrize("fd, flags", [("plain", 0), ("plain", "RWF_DSYNC"), ("first", RWF_NOAPPEND)])
+def test_other_writes_keep_their_offset_after_an_overtaking_truncation(held, kind, fd, flags):
+    name = f"in-place-{flags}.{kind}"
+    writer = overtake(held, name, APPENDERS["uncached"][0], "write")
+    if writer.value(f"pwritev({fd}, [b'F'], 0, {flags})") == "ENOTSUP":
+        pytest.skip("RWF_NOAPPEND needs Linux 6.9")
+    assert held[0].path(name).read_bytes() == b"First line,"
+
+
+def waits_for_mutex(node):
+    for call in Path(f"/proc/{node.process.pid}/task").glob("*/syscall"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if call.read_text().split()[2:4] == ["0x80", "0x2"]:  # FUTEX_WAIT_PRIVATE, contended
+                return True
+    return False
+
+
+@pytest.mark.parametrize("appender", APPENDERS)
+def test_truncation_during_a_local_append_leaves_no_zeros(held, appender):
+    node, holds = held
+    name, hold = f"zeros-{appender}.local", holds / "local"
+    opening, flags = APPENDERS[appender]
+    writer, cutter = Program(node), Program(node)
+    writer.do(f"name = '{name}'; {opening}; write(fd, b'old'); stat(fd)")
+    (backing,) = node.data.rglob(name)
+    hold.touch()
+    try:
+        writer.send(f"pwritev(fd, [b'new'], 0, {flags})")
+        until("the append has its offset", hold.read_text)
+        cutter.send(f"close(open('{name}', O_WRONLY | O_TRUNC))")
+        until("the truncation is done or waits", lambda: not backing.stat().st_size or waits_for_mutex(node))
+    finally:
+        hold.unlink()
+    assert writer.receive() is None and cutter.receive() is None
+    assert node.path(name).read_bytes() == b""
 
 
 @pytest.mark.parametrize("kind", ["replicated", "local"])

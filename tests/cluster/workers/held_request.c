@@ -2,7 +2,8 @@
  *
  * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
  * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
- * With "wal", it waits before it writes to a -wal. With "symlink", the first answer that finds a symbolic link waits.
+ * With "wal", it waits before it writes to a -wal; with "local", to a *.local.
+ * With "symlink", the first answer that finds a symbolic link waits.
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -83,6 +84,8 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
 	if (readlink(link, path, sizeof(path) - 1) > 0 && !fnmatch("*-wal", path, 0))
 		hold("wal");
+	if (!fnmatch("*.local", path, 0))
+		hold("local");
 	return syscall(SYS_pwrite64, fd, buf, n, offset);
 }
 
