@@ -34,6 +34,7 @@
 #include "pages/pagesum.h"
 #include "pages/playback.h"
 #include "reads.h"
+#include "repair/page_check.h"
 #include "repair/scrubber.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -413,7 +414,7 @@ static bool has_own_transactions(struct wrep_db *db) REQUIRES(db->lock)
 	bool has = true;
 
 	if (!wrep_db_pin(db, true)) {
-		has = wrep_journal_is_hot(db) || wrep_wal_has_frames(db);
+		has = wrep_journal_check_hot(db) != 0 || wrep_wal_has_frames(db);
 		wrep_db_unpin(db);
 	}
 	return has;
@@ -539,7 +540,30 @@ static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)
 	       rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES;
 }
 
-/* Is it a regular file that begins like a database? False after a bad read too; see check_header(). */
+enum header { HEADER_OTHER, HEADER_DATABASE, HEADER_UNCHECKED };
+
+/* The file is pinned. An overlay checks what it reads from the backing file. */
+static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const uint64_t hash = db->state.sum.page_count ? db->state.sum.hash[0] : 0;
+	const uint32_t size = hash ? db->state.sum.page_size : WREP_MAGIC_BYTES;
+	const int fd = db->files[WREP_DB]->fd;
+	AUTO_FREE uint8_t *page = calloc(1, size);
+	ssize_t got;
+
+	if (!page)
+		return HEADER_UNCHECKED;
+	got = db->overlay ? wrep_overlay_read(db->overlay, fd, page, size, 0)
+			  : rlog_read_some(fd, page, size, 0);
+	if (got < 0 || (hash && !db->overlay && hash != wrep_page_hash(1, page, size)))
+		return HEADER_UNCHECKED;
+	if (got < WREP_MAGIC_BYTES ||
+	    wrep_first_bytes(page, WREP_MAGIC_BYTES, 0) != WREP_CONTENT_DATABASE)
+		return HEADER_OTHER;
+	return HEADER_DATABASE;
+}
+
+/* Is it a regular file that begins like a database? False after two bad reads too; see check_header(). */
 static bool may_join(struct wrep_db *db)
 {
 	bool may;
@@ -547,6 +571,8 @@ static bool may_join(struct wrep_db *db)
 
 	if (!is_candidate(db) || wrep_db_pin(db, true))
 		return false;
+	if (wrep_db_is_current(db) && read_header(db) == HEADER_UNCHECKED)
+		wrep_page_uncache(db->files[WREP_DB]->fd, 0, WREP_MAGIC_BYTES);
 	may = wrep_overlay_has_magic(db);
 	wrep_db_unpin(db);
 	return may;
@@ -581,6 +607,8 @@ static int admit_other_name(struct wrep_db *db, const struct sides *all, const c
 			rc = refuse(db, "its hard links have different side files; open a copy of "
 					"the database and its side file");
 	}
+	if (!rc)
+		rc = sides_verify(&other, op);
 	sides_close(&other);
 	return rc;
 }
@@ -752,6 +780,8 @@ static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 	if (!rc && !all.is_barred && !has_transaction(&all)) {
 		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
 		if (!rc)
+			rc = sides_verify(&all, op);
+		if (!rc)
 			rc = sides_remove_next(&all, false, op);
 	} else if (!rc && !all.is_barred && op->handle && op->handle->closes_unseen) {
 		/* No close would report that the commit fails. */
@@ -770,13 +800,20 @@ static bool is_empty(struct wrep_db *db)
 	return !db->state.sum.page_count && !wrep_db_is_plain(db) && db->life == WREP_LIVE;
 }
 
+static bool locks_byte(struct wrep_db *db, uint32_t off, pid_t tid) REQUIRES(db->lock)
+{
+	const struct wrep_bytes byte = {off, off};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	struct wrep_file *f = db->files[WREP_DB];
+
+	return f && host->has_lock(ctx, tid, host->number_of(ctx, f), &byte, true);
+}
+
 /* Does SQLite open this side file of `db`? Its open of the database does not tell if it is read-only, as that of `cp -a` is, or
  * lacks O_NOFOLLOW, as before version 3.31. */
 static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid_t tid)
 {
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
 	LOCK_SCOPE(db->lock);
 	struct wrep_file *f = db->files[WREP_DB];
 
@@ -786,7 +823,7 @@ static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid
 	    (wrep_opens_as_sqlite(flags) || (!db->users.has_uploader && db->state.sum.page_count)))
 		return wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE;
 	return (updates(flags) || (kind == WREP_WAL && only_reads(flags))) &&
-	       host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
+	       locks_byte(db, WREP_SHARED_FIRST, tid);
 }
 
 /* SQLite opens a journal that it has found hot without O_CREAT. It gets an empty one. */
@@ -804,29 +841,6 @@ static void replace_journal(struct wrep_db *db)
 
 	if (fd >= 0)
 		wrep_attr_own(fd, st.st_mode, st.st_uid, st.st_gid);
-}
-
-enum header { HEADER_OTHER, HEADER_DATABASE, HEADER_UNCHECKED };
-
-/* The file is pinned. An overlay checks what it reads from the backing file. */
-static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
-{
-	const uint64_t hash = db->state.sum.page_count ? db->state.sum.hash[0] : 0;
-	const uint32_t size = hash ? db->state.sum.page_size : WREP_MAGIC_BYTES;
-	const int fd = db->files[WREP_DB]->fd;
-	AUTO_FREE uint8_t *page = calloc(1, size);
-	ssize_t got;
-
-	if (!page)
-		return HEADER_UNCHECKED;
-	got = db->overlay ? wrep_overlay_read(db->overlay, fd, page, size, 0)
-			  : rlog_read_some(fd, page, size, 0);
-	if (got < 0 || (hash && !db->overlay && hash != wrep_page_hash(1, page, size)))
-		return HEADER_UNCHECKED;
-	if (got < WREP_MAGIC_BYTES ||
-	    wrep_first_bytes(page, WREP_MAGIC_BYTES, 0) != WREP_CONTENT_DATABASE)
-		return HEADER_OTHER;
-	return HEADER_DATABASE;
 }
 
 /* As may_join(), where a wrong "no" would give SQLite a replicated side file. SQLite may have read a sound header from the page
@@ -857,6 +871,18 @@ static int await_header(struct wrep_db *db, struct wrep_op *op)
 	return lags(db) ? catch_up(db, op) : check_again(db, op);
 }
 
+/* SQLite opens no -wal of an empty database, unless a copier has just truncated that. Other programs lock from byte 0. */
+static int admit_truncated(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
+{
+	LOCK_SCOPE(db->lock);
+
+	if (kind != WREP_WAL ||
+	    (db->overlay ? wrep_overlay_size(db->overlay) : db->state.sum.page_count) ||
+	    !locks_byte(db, WREP_SHARED_FIRST, tid) || locks_byte(db, 0, tid))
+		return 0;
+	return refuse(db, "wait until its copy has ended");
+}
+
 /* SQLite must never get the replicated file `side`, or it would commit into it. */
 static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
 				struct wrep_op *op)
@@ -871,7 +897,8 @@ static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum w
 	if (rc)
 		return for_sqlite(rc);
 	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
-		return joins ? for_sqlite(refuse(db, "it is no database; copy it again")) : 0;
+		return for_sqlite(joins ? refuse(db, "it is no database; copy it again")
+					: admit_truncated(db, kind, op->tid));
 	if (wrep_unqueried_report(db, op))
 		return WREP_AGAIN;
 	if (kind == WREP_JOURNAL)
@@ -977,24 +1004,38 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
+/* A damaged or unreadable file may. */
+static bool may_hold_transaction(struct wrep_db *db, enum wrep_kind kind)
+{
+	struct side side = {.db = db, .fd = -1};
+	int rc = wrep_scrub_cached(db);
+
+	if (!rc || rc == -EAGAIN) /* its writer may have begun */
+		rc = inspect(&side, kind);
+	if (side.fd >= 0)
+		close(side.fd);
+	return side.fd >= 0 || (rc && rc != -EPERM);
+}
+
 /* A copier with SQLite's flags would next open the old database, and so play the new side file into that. */
 static int admit_overwrite(const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;
-	struct side side = {.db = w->file->db, .fd = -1};
-	struct wrep_db *base;
+	struct wrep_db *side = w->file->db, *base;
 	enum wrep_kind kind;
-	int rc = await_queries(side.db, w->op); /* for wrep_joined_admit() */
+	int rc = await_queries(side, w->op); /* for wrep_joined_admit() */
 
 	if (rc || w->off || !handle || !wrep_opens_as_sqlite(handle->flags))
 		return rc;
-	base = base_of(side.db->w, w->file->name, &kind);
-	if (base && may_join(base) && !inspect(&side, kind) && side.fd >= 0) {
-		close(side.fd);
+	base = base_of(side->w, w->file->name, &kind);
+	const enum header header = base && kind != WREP_SHM ? check_header(base) : HEADER_OTHER;
+
+	if (header == HEADER_UNCHECKED && may_hold_transaction(side, kind))
+		rc = await_header(base, w->op);
+	else if (header == HEADER_DATABASE && may_hold_transaction(side, kind))
 		rc = refuse(
 			base,
 			"a program with SQLite's open flags overwrites that file; copy both with cp");
-	}
 	wrep_db_unref(base);
 	return rc;
 }
@@ -1047,14 +1088,17 @@ int wrep_pair_before_write(const struct wrep_write *w)
 	const struct wrep_handle *handle = w->op->handle;
 	struct wrep_db *db = w->file->db;
 	const int rc = admit_overwrite(w);
+	enum header header = HEADER_OTHER;
 
 	if (rc)
 		return rc;
 	/* Without a journal and O_NOFOLLOW, this is the first sign of SQLite. */
 	if (handle && updates(handle->flags) && !wrep_opens_as_sqlite(handle->flags) &&
-	    is_unproven(w) && may_join(db) &&
+	    is_unproven(w))
+		header = check_header(db);
+	if (header != HEADER_OTHER &&
 	    wrep_hold_is_exclusive(wrep_hold_of(db->w, w->op->tid, w->file)))
-		return join(db, w->op);
+		return header == HEADER_DATABASE ? join(db, w->op) : await_header(db, w->op);
 	if (w->off || !wrep_any_side_is_taken(db->w, db->name))
 		return 0;
 	return is_empty(db) && begins_database(w) ? clear_sides(db, w->op) : 0;

@@ -273,7 +273,7 @@ static void take_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind 
 		wrep_local_take_out(l, one);
 }
 
-/* Does an ordinary local file with a transaction have that side name? Returns its descriptor, or -1. */
+/* Does an ordinary local file that may hold a transaction have that side name? Returns its descriptor, or -1. */
 static int open_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
 {
 	char name[WREP_FILE_NAME_SIZE];
@@ -282,8 +282,9 @@ static int open_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind k
 		return -1;
 	wrep_names_file(db, kind, name);
 	const int fd = openat(l->fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	struct stat st;
 
-	if (fd < 0 || holds(fd, kind) > 0)
+	if (fd < 0 || fstat(fd, &st) < 0 || (S_ISREG(st.st_mode) && holds(fd, kind) != 0))
 		return fd;
 	close(fd);
 	return -1;

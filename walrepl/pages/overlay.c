@@ -49,6 +49,7 @@ struct wrep_overlay {
 	size_t word_count;
 	uint64_t unit_count; /* of those that are written */
 	bool is_shared;		   /* the temporary file must not change any more */
+	bool has_failed_read;
 	wrep_overlay_check *check; /* or NULL */
 	void *check_ctx;
 	/* The hashes of one run of pages, which begins at the offset `first * HASHED_BYTES`. 0: not known. */
@@ -438,7 +439,14 @@ ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t
 	if (len > SSIZE_MAX)
 		len = SSIZE_MAX;
 	rc = read_range(o, base_fd, buf, len, off);
+	if (rc != 0)
+		o->has_failed_read = true;
 	return rc != 0 ? rc : (ssize_t)len;
+}
+
+bool wrep_overlay_has_failed_read(const struct wrep_overlay *o)
+{
+	return o->has_failed_read;
 }
 
 uint32_t wrep_overlay_next(const struct wrep_overlay *o, uint32_t page_size, uint32_t pgno)

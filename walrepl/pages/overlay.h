@@ -39,6 +39,8 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 		       uint64_t off);
 int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size); /* shorter or longer */
 ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t len, uint64_t off);
+/* Has such a read ever failed? */
+bool wrep_overlay_has_failed_read(const struct wrep_overlay *o);
 
 /* The lowest page >= `pgno` below the current size with a written unit, or with bytes that a shrink
  * cut off and a growth brought back as zeros; 0 when there is none. */

@@ -220,25 +220,28 @@ static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 	return db->state.sum.hash[pgno - 1] == wrep_page_hash(pgno, page, db->state.sum.page_size);
 }
 
-/* `page`: what was read of it, or NULL if that is only a part. A bad read fails, and the damage is noted if further reads
+/* `bytes` were read from `off` within the page. A bad read fails, and the damage is noted if further reads
  * confirm it. db->lock held. */
-static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
-	REQUIRES(db->lock)
+static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *bytes, size_t len,
+			       size_t off) REQUIRES(db->lock)
 {
+	const bool whole = len == db->state.sum.page_size;
 	enum verdict verdict;
 	uint8_t *own;
+	bool is_sound;
 
-	if (!db->state.sum.hash[pgno - 1] || (page && has_its_hash(db, pgno, page)))
+	if (!db->state.sum.hash[pgno - 1] || (whole && has_its_hash(db, pgno, bytes)))
 		return true;
 	own = malloc(db->state.sum.page_size);
-	verdict = own ? read_page(db, pgno, own, has_its_hash) : SOUND;
+	verdict = own ? read_page(db, pgno, own, has_its_hash) : UNREADABLE;
+	is_sound = verdict == SOUND && memcmp(own + off, bytes, len) == 0;
 	free(own);
 	if (verdict == DIFFERS) {
 		atomic_store(&db->w->repair->noted_page, pgno);
 		atomic_store(&db->w->repair->noted_id, db->id);
 		db->w->up->housekeeping_due(db->w);
 	}
-	return !page && verdict == SOUND;
+	return is_sound;
 }
 
 bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len,
@@ -251,9 +254,10 @@ bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len,
 		return true;
 	for (uint64_t at = off / size * size; at < off + len && at < end; at += size) {
 		const uint32_t pgno = (uint32_t)(at / size + 1);
-		const bool whole = at >= off && at + size <= off + len;
+		const uint64_t from = at > off ? at : off;
+		const uint64_t to = at + size < off + len ? at + size : off + len;
 
-		if (!base_page_is_sound(db, pgno, whole ? bytes + (at - off) : NULL))
+		if (!base_page_is_sound(db, pgno, bytes + (from - off), to - from, from - at))
 			return false;
 	}
 	return true;

@@ -37,13 +37,19 @@ static bool is_image(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_overlay_is_image(db) && !wrep_overlay_keeps_lock_page(db);
 }
 
+/* A verdict on the content counts only if all reads have succeeded. */
+static int if_read(struct wrep_db *db, int verdict) REQUIRES(db->lock)
+{
+	return wrep_overlay_has_failed_read(db->overlay) ? -EIO : verdict;
+}
+
 int wrep_recast_is_image(struct wrep_db *db)
 {
 	int rc = begin(db);
 
 	if (rc)
 		return rc;
-	rc = is_image(db);
+	rc = if_read(db, is_image(db));
 	wrep_txn_drop(db, WREP_TXN_IDLE);
 	return rc;
 }
@@ -82,7 +88,8 @@ static bool covers_from(struct wrep_db *db, uint64_t end) REQUIRES(db->lock)
 	uint32_t page_size, page_count;
 	bool is_whole;
 
-	wrep_overlay_shape(db, &page_size, &page_count, &is_whole);
+	if (!wrep_overlay_shape(db, &page_size, &page_count, &is_whole))
+		return false;
 	for (uint64_t page = end / page_size; page < page_count; page++)
 		if (!wrep_overlay_holds(db->overlay, page * page_size))
 			return false;
@@ -116,7 +123,7 @@ int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep
 
 	if (rc)
 		return rc;
-	rc = play(db, journal_fd, wal_fd);
+	rc = if_read(db, play(db, journal_fd, wal_fd));
 	if (rc || !op || (db->state.is_unqueried && wrep_overlay_restores(db))) {
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		return rc;

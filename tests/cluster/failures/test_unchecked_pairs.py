@@ -1,5 +1,6 @@
 """A file that the daemon has not checked does not count as sound when SQLite opens a copied database."""
 
+import contextlib
 import fcntl
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -72,6 +73,73 @@ def test_side_file_that_cannot_be_checked_is_not_played(node, workspace):
     with pytest.raises(SqlError, match="unable to open"):
         sql(node, "x.db", ROWS)
     fault.unlink()
+    assert sql(node, "x.db", ROWS) == "1,2"
+
+
+def test_write_beside_a_byte_that_is_damaged_in_memory_does_not_commit_it(node, workspace):
+    node.path("text").write_bytes(b"a" * 9000)
+    (workspace.base / "text.cache").touch()
+    with contextlib.suppress(OSError), open(os.open(node.path("text"), os.O_WRONLY), "wb") as file:
+        file.write(b"b")
+    assert not (workspace.base / "text.cache").exists()
+    close_backing_files(node)
+    assert node.path("text").read_bytes()[1:] == b"a" * 8999
+
+
+@pytest.mark.parametrize("name", ["x.db", "x.db-wal"])
+def test_bad_read_does_not_admit_an_overwrite_with_the_flags_of_sqlite(node, workspace, name):
+    with open(os.open(node.path("x.db-wal"), os.O_RDWR | os.O_NOFOLLOW), "r+b") as wal:
+        (workspace.base / f"{name}.cache").touch()
+        with pytest.raises(OSError, match="busy"):
+            wal.truncate(0)
+    assert sql(node, "x.db", ROWS) == "1,2"
+
+
+@pytest.mark.parametrize("sign", ["open", "side", "write"])
+def test_each_sign_of_sqlite_joins_after_a_bad_read(node, workspace, sign):
+    node.path("x.db-wal").unlink()
+    (workspace.base / "x.db.cache").touch()
+    flags = os.O_RDWR | (os.O_NOFOLLOW if sign == "open" else 0)
+    with contextlib.suppress(OSError), open(os.open(node.path("x.db"), flags), "r+b") as database:
+        fcntl.lockf(database, fcntl.LOCK_EX, 512, 0x40000000)
+        if sign == "side":
+            node.path("x.db-shm").open("r+b").close()
+        elif sign == "write":
+            os.pwrite(database.fileno(), bytes(4096), 8192)
+    assert "x.db-shm" not in os.listdir(node.path(""))
+
+
+def test_unreadable_database_gets_no_replicated_wal(node, workspace):
+    node.path("x.db-wal").unlink()
+    with node.path("x.db").open("r+b") as database:
+        fcntl.lockf(database, fcntl.LOCK_SH, 510, 0x40000002)
+        (workspace.base / "x.db.header").touch()
+        with pytest.raises(IsADirectoryError):
+            os.close(os.open(node.path("x.db-wal"), os.O_RDWR | os.O_CREAT))
+    (workspace.base / "x.db.header").unlink()
+    assert sql(node, "x.db", ROWS) == "1"
+
+
+def test_bad_read_does_not_remove_the_wal_of_a_database_that_is_yet_to_come(node, workspace):
+    pair = files(node.path(""))
+    node.path("x.db").unlink()
+    with node.path("x.db").open("wb") as database:
+        (workspace.base / "x.db-wal.cache").touch()
+        os.close(os.open(node.path("x.db-shm"), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW))
+        database.write(pair["x.db"])
+    assert sql(node, "x.db", ROWS) == "1,2"
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_reader_of_a_database_that_a_copier_has_just_truncated_gets_no_wal(node, is_committed):
+    image = node.path("x.db").read_bytes()
+    with node.path("x.db").open("rb") as reader, node.path("x.db").open("wb") as copier:
+        if is_committed:
+            os.fsync(copier)
+        fcntl.lockf(reader, fcntl.LOCK_SH, 510, 0x40000002)
+        with pytest.raises(IsADirectoryError):
+            os.close(os.open(node.path("x.db-wal"), os.O_RDWR | os.O_NOFOLLOW))
+    node.path("x.db").write_bytes(image)
     assert sql(node, "x.db", ROWS) == "1,2"
 
 

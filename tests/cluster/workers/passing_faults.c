@@ -1,6 +1,7 @@
 /* A preloaded library for faults that leave the disk sound. Each lasts while a file exists in the directory $FAULTS:
  *
  *   NAME.cache    byte 12 of the file NAME is damaged in the page cache; posix_fadvise() ends that
+ *   NAME.header   a read of the first 100 bytes alone fails with EIO
  *   NAME.open     openat() of NAME fails with ENFILE
  *   NAME.reopen   the same, but only if the process has that file open already
  */
@@ -16,7 +17,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { DAMAGED_BYTE = 12, DESCRIPTORS = 1024 };
+enum { DAMAGED_BYTE = 12, HEADER_BYTES = 100, DESCRIPTORS = 1024 };
 
 static bool has_fault(int fd, const char *fault, char marker[PATH_MAX])
 {
@@ -34,6 +35,10 @@ ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
 	const ssize_t got = syscall(SYS_pread64, fd, buf, nbytes, offset);
 	char marker[PATH_MAX];
 
+	if (!offset && nbytes == HEADER_BYTES && has_fault(fd, "header", marker)) {
+		errno = EIO;
+		return -1;
+	}
 	if (!offset && got > DAMAGED_BYTE && has_fault(fd, "cache", marker))
 		((char *)buf)[DAMAGED_BYTE] ^= 1;
 	return got;
