@@ -264,6 +264,7 @@ def test_reader_that_delays_a_commit_fails_within_its_busy_timeout(cluster):
         assert reader.value("SELECT n FROM second.t") == 1
 
 
+@pytest.mark.soak
 def test_reader_that_only_tests_the_pending_byte_gets_nothing_old(cluster, db, tmp_path_factory):
     leader, _, there = cluster.nodes
     env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "lock_style")), "LOCK_STYLE": "ofd-test"}
