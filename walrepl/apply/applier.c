@@ -50,6 +50,7 @@ void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *
 	assert(wrep_is_shortage(rc));
 	assert(wrep_is_applier(w));
 	if (wrep_out_of_descriptors(w, rc, name)) {
+		w->applier->lacks_descriptors_until_ms = wrep_now_ms() + 2ULL * WREP_FULL_RETRY_MS;
 		wrep_fences_trim(w, 0);
 	} else {
 		wrep_space_missed(w);

@@ -15,7 +15,8 @@ struct wrep_applier {
 	struct wrep_witness *witness;
 	struct wrep_quiesce *quiesce;
 	TAILQ_HEAD(, wrep_waiter)
-	opens;			   /* w->lock; those that wait for the leader or the applier */
+	opens; /* w->lock; those that wait for the leader or the applier */
+	_Atomic uint64_t lacks_descriptors_until_ms; /* a work has been put off for that */
 	_Atomic bool verify_waits; /* this node has caught up, except for w->restart.verify_from */
 
 	/* Only the applier's thread uses the rest. */

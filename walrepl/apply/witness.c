@@ -75,6 +75,11 @@ static uint8_t reason_of(struct wrep_db *db, bool is_blocked, bool has_advanced)
 	return reason;
 }
 
+static bool has_shortage(const struct wrep *w)
+{
+	return wrep_has_no_space(w) || rlog_clock_ms() < w->applier->lacks_descriptors_until_ms;
+}
+
 static void renew_delegations(struct wrep *w, bool has_advanced)
 {
 	bool is_blocked;
@@ -90,9 +95,9 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 		else if (db)
 			reason = reason_of(db, is_blocked, has_advanced);
 		/* The writer may be waiting for the node: in a lookup, or to create its journal in a locked directory.
-		 * On a full disk that wait has no end, and the leader sees no lag while the Raft log has room. */
+		 * Without space or descriptors that wait has no end, and the leader sees no lag while the Raft log has room. */
 		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w)))
-			reason = wrep_has_no_space(w) ? 0 : WREP_REPORT_COMMITS;
+			reason = has_shortage(w) ? 0 : WREP_REPORT_COMMITS;
 		if (reason)
 			wrep_delegation_renew(w, id, reason);
 		wrep_db_unref(db);

@@ -342,3 +342,34 @@ def test_full_node_loses_the_delegation_while_a_call_waits_for_space(workspace, 
             stuck.execute("COMMIT")
         assert other.value(VALUE) == 2
     changer.end()
+
+
+@pytest.mark.soak
+def test_node_loses_the_delegation_while_a_call_waits_for_descriptors(workspace, db, tmp_path_factory):
+    """Only the applier lacks one, so the leader sees no lag."""
+    flag = workspace.base / "short"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'no_descriptor')}", f"SHORT_WHILE={flag}"]
+    cluster = Cluster(workspace, prefixes=[(), (), prefix]).start()
+    healthy, _, short = cluster.nodes
+    cluster.wait_voters()
+    cluster.have_lead(healthy)
+    until("all nodes delegate", lambda: all(node.status()["delegations"]["on"] for node in cluster.nodes))
+    changer = Agent(short, "changed")
+    assert changer("os.fchmod(fd, 0o600)") == DONE
+    with last_writer(short, db, "DELETE") as stuck, Connection(healthy, db, busy_ms=15000) as other:
+        assert other.value(VALUE) == 1
+        stuck.execute("BEGIN IMMEDIATE")
+        flag.touch()
+        try:
+            upload(healthy, "victim", 1)
+            until("the applier waits", lambda: "out of file descriptors" in short.log_text())
+            changer.send(f"os.chmod('{short.path('victim')}', 0o600)")
+            other.execute(INCREMENT)
+        finally:
+            flag.unlink()
+        changer.receive()
+        with pytest.raises(SqlError):
+            stuck.execute("UPDATE counter SET value = value + 10")
+            stuck.execute("COMMIT")
+        assert other.value(VALUE) == 2
+    changer.end()
