@@ -47,10 +47,14 @@
 void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *name, int rc,
 			    uint64_t *logged)
 {
+	const uint64_t until_ms = wrep_now_ms() + 2ULL * WREP_FULL_RETRY_MS;
+
 	assert(wrep_is_shortage(rc));
 	assert(wrep_is_applier(w));
+	if (work->is_awaited || wrep_queue_holds_up_request(w->queue, work))
+		w->applier->stalls_call_until_ms = until_ms;
 	if (wrep_out_of_descriptors(w, rc, name)) {
-		w->applier->lacks_descriptors_until_ms = wrep_now_ms() + 2ULL * WREP_FULL_RETRY_MS;
+		w->applier->lacks_descriptors_until_ms = until_ms;
 		wrep_fences_trim(w, 0);
 	} else {
 		wrep_space_missed(w);

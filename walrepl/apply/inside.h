@@ -17,6 +17,8 @@ struct wrep_applier {
 	TAILQ_HEAD(, wrep_waiter)
 	opens; /* w->lock; those that wait for the leader or the applier */
 	_Atomic uint64_t lacks_descriptors_until_ms; /* a work has been put off for that */
+	/* A work that lacks space or descriptors holds up an application's call. */
+	_Atomic uint64_t stalls_call_until_ms;
 	_Atomic bool verify_waits; /* this node has caught up, except for w->restart.verify_from */
 
 	/* Only the applier's thread uses the rest. */

@@ -98,7 +98,7 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 		 * Without space or descriptors that wait has no end, and the leader sees no lag while the Raft log has room. */
 		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w)))
 			reason = has_shortage(w) ? 0 : WREP_REPORT_COMMITS;
-		if (reason)
+		if (reason && rlog_clock_ms() >= w->applier->stalls_call_until_ms)
 			wrep_delegation_renew(w, id, reason);
 		wrep_db_unref(db);
 	}

@@ -332,6 +332,7 @@ def test_full_node_loses_the_delegation_while_a_call_waits_for_space(workspace, 
         disk.keep_full()
         try:
             upload(healthy, "filler", 128 << 10)
+            until("the applier waits", lambda: "free some space database=filler" in full.log_text())
             changer.send("os.fchmod(fd, 0o600)")
             other.execute(INCREMENT)
         finally:
