@@ -35,15 +35,30 @@
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 
+/* Discards what lies behind the committed end, as the other nodes do. For SQLite the file keeps its size, with zeros. SQLite
+ * truncates after its commit, and only that shortens its mapping (PRAGMA mmap_size). If it found the file short already, it
+ * would later read the mapping beyond the end of the file, and get SIGBUS. */
+static int clear_behind_end(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
+{
+	const uint64_t end = wrep_commit_file_bytes(c);
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	const int fd = db->files[WREP_DB]->fd;
+
+	if (ftruncate(fd, (off_t)end) < 0)
+		return -errno;
+	if (c->mode != WREP_COMMIT_ROLLBACK || !end || size <= end)
+		return 0;
+	return ftruncate(fd, (off_t)size) < 0 ? -errno : 0;
+}
+
 /* May be tried again when it failed. db->lock held. */
 static int install_overlay(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
 {
 	int rc = db->files[WREP_DB] ? wrep_overlay_move(db->overlay, db->files[WREP_DB]->fd)
 				    : -ENOENT;
 
-	/* SQLite cuts a database that shrank only after its commit. */
-	if (rc == 0 && ftruncate(db->files[WREP_DB]->fd, (off_t)wrep_commit_file_bytes(c)) < 0)
-		rc = -errno;
+	if (rc == 0)
+		rc = clear_behind_end(db, c);
 	if (rc == 0 && c->mode == WREP_COMMIT_PLAIN)
 		return wrep_attr_set_mtime(db->files[WREP_DB]->fd, c->mtime_ns);
 	return rc ? rc : wrep_commit_pull_trigger(db, c);

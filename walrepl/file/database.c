@@ -19,6 +19,7 @@
 #include "fresh/reader.h"
 #include "pages/overlay.h"
 #include "reads.h"
+#include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/fate.h"
@@ -245,6 +246,29 @@ static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db
 	return wrep_db_may_begin(db) ? 0 : wrep_delegation_ask(db);
 }
 
+/* Does SQLite cut off only what its commit has left behind the last page (apply/install.c)? That must succeed without the right
+ * to write, because the transaction has committed. If newer commits wait, only the header tells where this one ended. */
+static bool cuts_padding(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	uint32_t page_size = db->state.sum.page_size;
+	uint32_t page_count = db->state.sum.page_count;
+	uint8_t head[WREP_DB_HEADER_BYTES];
+
+	if (!w->op->handle || !w->op->handle->is_sqlite || db->local.wal_mode)
+		return false;
+	if (!wrep_db_is_current(db) && (rlog_read_exact(w->file->fd, head, sizeof head, 0) ||
+					!wrep_db_header_parse(head, &page_size, &page_count)))
+		return false;
+	return page_count && w->off >= (uint64_t)page_count * page_size;
+}
+
+/* Changes the size on this node only. */
+static int resize_locally(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	db->sync.unsynced = true;
+	return ftruncate(w->file->fd, (off_t)w->off) < 0 ? -errno : 0;
+}
+
 static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool written = db->overlay || wrep_journal_is_hot(db), opened = w->op->handle;
@@ -265,10 +289,11 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 	if (!written && !wrep_upload_may_continue(db, w) &&
 	    (size > (uint64_t)st.st_size
 		     ? opened && db->state.sum.page_count /* as only_grows() */
-		     : db->local.wal_mode && wrep_wal_is_checkpoint_size(db, size))) {
-		db->sync.unsynced = true;
-		return ftruncate(f->fd, (off_t)size) < 0 ? -errno : 0;
-	}
+		     : db->local.wal_mode && wrep_wal_is_checkpoint_size(db, size)))
+		return resize_locally(db, w);
+	/* The applier sets the size of a file that lags. */
+	if (!written && size < (uint64_t)st.st_size && cuts_padding(db, w))
+		return wrep_db_is_current(db) ? resize_locally(db, w) : 0;
 	if (!written && db->local.wal_mode && wrep_wal_has_frames(db))
 		return refuse_write(db, "a truncation outside of a transaction");
 	if (opened && is_rollback(db) && (uint64_t)st.st_size == size)

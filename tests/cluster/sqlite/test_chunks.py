@@ -71,6 +71,21 @@ def test_rollback_modes(shared_cluster, db, journal):
     assert size(leader, db) >= pages_bytes(leader, db)
 
 
+@pytest.mark.parametrize("journal", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY"])
+def test_mapping_shrinks_with_the_database(shared_cluster, db, journal):
+    """SQLite reads free pages that it has never written. Through too long a mapping, that is SIGBUS."""
+    leader = shared_cluster.leader()
+    sql(leader, db, "PRAGMA auto_vacuum=FULL; CREATE TABLE t(b);")
+    pragmas = [f"journal_mode={journal}", "secure_delete=OFF", "mmap_size=9999999", "cache_size=10"]
+    churn = "INSERT INTO t VALUES(zeroblob({})); DELETE FROM t;".format
+    shrink = f"BEGIN; {churn(1_000_000)} COMMIT"
+    reuse = f"BEGIN; {churn(300_000)} {churn(330_000)} COMMIT"
+    statements = [churn(1_000_000), reuse, shrink, reuse]
+    chunked(leader, db, [*(f"PRAGMA {pragma}" for pragma in pragmas), *statements], chunk=0)
+    assert size(leader, db) == pages_bytes(leader, db) == 3 * 4096
+    shared_cluster.check_sound(db)
+
+
 @pytest.mark.parametrize("journal", ["WAL", "DELETE"])
 @pytest.mark.parametrize("mmap", [0, 1 << 26])
 @pytest.mark.parametrize("chunk", [0, CHUNK])
