@@ -4,6 +4,7 @@ The root is an empty directory. Its /usr is the machine's, read-only, overlaid w
 container has its own network, and its own control group below the one of this process.
 """
 
+import errno
 import os
 import shutil
 import signal
@@ -30,6 +31,16 @@ def own_control_group():
     assert mount, "systemd-nspawn needs a cgroup2 file system"
     (path,) = [line[3:] for line in Path("/proc/self/cgroup").read_text().splitlines() if line.startswith("0::")]
     return Path(mount + path)
+
+
+def members(group):
+    """Yields (control group, process ID) for `group` and all below it. Groups may vanish meanwhile."""
+    for directory, _, _ in os.walk(group):
+        try:
+            yield from ((Path(directory), int(pid)) for pid in Path(directory, "cgroup.procs").read_text().split())
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENODEV):
+                raise
 
 
 def install(usr):
@@ -110,8 +121,7 @@ class Systemd:
     def find_init(self):
         if self.nspawn.poll() is not None:
             raise Hang(f"systemd-nspawn has ended: {(self.directory / 'console').read_text()}")
-        pids = [pid for path in self.group.rglob("init.scope/cgroup.procs") for pid in path.read_text().split()]
-        return pids and int(pids[0])
+        return next((pid for group, pid in members(self.group) if group.name == "init.scope"), None)
 
     def power_off(self):
         os.kill(self.init, signal.SIGRTMIN + 4)

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import debian
 import pytest
-from booted import own_control_group
+from booted import members, own_control_group
 from debian import output
 from harness import run, until
 
@@ -176,10 +176,10 @@ class Kubernetes:
     def processes(self, pod):
         """The command line of each process in a pod, by its ID on this machine."""
         seen, namespaces = [], set()
-        for pid in (pid for file in self.group.rglob("cgroup.procs") for pid in file.read_text().split()):
+        for _, pid in members(self.group):
             with suppress(FileNotFoundError, ProcessLookupError):
                 namespace = os.readlink(f"/proc/{pid}/ns/pid")
-                seen.append((int(pid), namespace, Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")))
+                seen.append((pid, namespace, Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")))
                 if f"HOSTNAME={pod}".encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
                     namespaces.add(namespace)
         return {pid: line for pid, namespace, line in seen if namespace in namespaces}
