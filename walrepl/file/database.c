@@ -96,6 +96,7 @@ static bool restores(struct wrep_file *f, const uint8_t *buf, size_t len, uint64
 static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) REQUIRES(f->db->lock)
 {
 	const struct wrep_db *db = f->db;
+	const uint64_t end = (uint64_t)db->state.sum.page_count * db->state.sum.page_size;
 	struct rlog_status log;
 	uint64_t bytes;
 
@@ -106,6 +107,9 @@ static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) RE
 	/* The Raft log may not know yet that there is space again. */
 	if (log.log_room < bytes && bytes > wrep_overlay_bytes_with(db->overlay, 0, 0) &&
 	    wrep_ask_room(f->fd, bytes + WREP_LOG_NEEDS))
+		return -ENOSPC;
+	/* Padding behind the last page is a hole. */
+	if (off + len > end && wrep_ask_room(f->fd, off + len - end + WREP_LOG_NEEDS))
 		return -ENOSPC;
 	return wrep_ask_to_grow(f->fd, off + len, WREP_LOG_NEEDS);
 }

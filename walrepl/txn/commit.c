@@ -326,11 +326,15 @@ static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	uint64_t size = (uint64_t)c->page_count * c->page_size;
 	int fd = c->db->files[WREP_DB]->fd;
+	/* Padding behind the last page is a hole. */
+	uint64_t end = (uint64_t)c->db->state.sum.page_count * c->db->state.sum.page_size;
 	struct stat st;
 
-	if (fstat(fd, &st) < 0 || (uint64_t)st.st_size >= size)
+	if (fstat(fd, &st) == 0 && (uint64_t)st.st_size < end)
+		end = (uint64_t)st.st_size;
+	if (end >= size)
 		return 0;
-	c->reserved = fallocate(fd, FALLOC_FL_KEEP_SIZE, st.st_size, (off_t)size - st.st_size) == 0;
+	c->reserved = fallocate(fd, FALLOC_FL_KEEP_SIZE, (off_t)end, (off_t)(size - end)) == 0;
 	if (c->reserved || (errno != ENOSPC && errno != EDQUOT))
 		return 0;
 	return wrep_space_asked(c->db->w, -ENOSPC);

@@ -221,6 +221,23 @@ def test_application_that_fills_the_disk_is_told_that(workspace, disks, db, mode
         until("the check says so", is_told)  # (for some seconds after each)
 
 
+def test_padding_is_no_room(small, db):
+    """Zeros behind the last page take no space. A commit that counted on them would wait for space with its lock held."""
+    node, disk = small
+    with Connection(node, db, busy_ms=5000) as connection:
+        connection.execute("PRAGMA journal_mode=MEMORY")
+        connection.execute("CREATE TABLE t(x)")
+        with open(node.path(db), "r+b") as file:
+            file.truncate(MIB)  # as SQLITE_FCNTL_SIZE_HINT
+        disk.keep_full()
+        with pytest.raises(SqlError):
+            for _ in range(20):
+                connection.execute("INSERT INTO t VALUES(randomblob(40000))")
+        assert connection.value("PRAGMA integrity_check") == "ok"
+        disk.give_back()
+        until("it commits again", lambda: accepts(connection, "INSERT INTO t VALUES(randomblob(40000))"))
+
+
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 @pytest.mark.parametrize("leave", [0, NO_LOG], ids=["nothing", "no log"])
 def test_node_alone_that_has_no_room_refuses_at_once_and_says_so(small, db, leave, mode):
