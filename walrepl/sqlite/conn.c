@@ -413,6 +413,17 @@ static int fetch_checked(const struct wrep_conn_txn *txn, struct batch *b)
 	return r;
 }
 
+/* Does the header tell SQLite to ignore everything behind `size` bytes? */
+static bool ends_within(int fd, uint64_t size)
+{
+	uint8_t head[WREP_DB_HEADER_BYTES];
+	uint32_t page_size, page_count;
+
+	return !rlog_read_exact(fd, head, sizeof head, 0) &&
+	       wrep_db_header_parse(head, &page_size, &page_count) && page_count &&
+	       (uint64_t)page_count * page_size <= size;
+}
+
 /* Pages and size of the database file, in the kernel's cache too. */
 static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 {
@@ -420,6 +431,7 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 	struct batch b = {0};
 	int fd = wrep_vfs_database_fd(c->vfs), r;
 	uint64_t run_start = 0, run_end = 0, lo, hi;
+	bool has_header = false;
 	struct stat st;
 
 	r = conn_errno(c, wrep_vfs_grow_database(c->vfs, size));
@@ -432,6 +444,7 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 		r = fetch_checked(txn, &b);
 		if (r)
 			return r;
+		has_header |= b.pgnos[0] == 1;
 		for (uint32_t i = 0; i < b.count; i++) {
 			uint64_t off = (b.pgnos[i] - 1) * page_size;
 
@@ -456,6 +469,10 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 			return -errno;
 		lo = size < (uint64_t)st.st_size ? size : (uint64_t)st.st_size;
 		hi = size < (uint64_t)st.st_size ? (uint64_t)st.st_size : size;
+		/* Only a new header makes connections drop their mappings (PRAGMA mmap_size), and a writer without a journal
+		 * truncates in a commit of its own. The file then keeps its size, with zeros, or they could get SIGBUS. */
+		if (!has_header && ends_within(fd, size) && ftruncate(fd, (off_t)hi))
+			return -errno;
 		c->host.invalidate(c->host.ctx, WREP_DB, lo, hi - lo);
 	}
 	return 0;

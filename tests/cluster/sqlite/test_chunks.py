@@ -2,6 +2,8 @@
 and others use them), and mmap_size. What is behind the last page is nobody's."""
 
 import os
+import signal
+from pathlib import Path
 
 import pytest
 from fetching import Fetches
@@ -84,6 +86,35 @@ def test_mapping_shrinks_with_the_database(shared_cluster, db, journal):
     chunked(leader, db, [*(f"PRAGMA {pragma}" for pragma in pragmas), *statements], chunk=0)
     assert size(leader, db) == pages_bytes(leader, db) == 3 * 4096
     shared_cluster.check_sound(db)
+
+
+@pytest.mark.parametrize(("journal", "killed"), [("MEMORY", False), ("OFF", False), ("DELETE", True)])
+def test_mapping_made_between_a_commit_and_its_truncation(shared_cluster, db, kill_at, journal, killed):
+    leader = shared_cluster.leader()
+    other = next(node for node in shared_cluster.nodes if node is not leader)
+    sql(leader, db, "CREATE TABLE t AS SELECT randomblob(1000000) AS b; DELETE FROM t")
+    stop = {"KILL_CALL": "ftruncate", "KILL_SUFFIX": db, "KILL_WHEN": "before", "KILL_N": "1", "KILL_STOPS": "1"}
+    with Connection(other, db, busy_ms=30000) as mapper:
+        with Connection(leader, db, busy_ms=30000, env={"LD_PRELOAD": str(kill_at), **stop}) as writer:
+            writer.execute(f"PRAGMA journal_mode={journal}")
+            writer.send("VACUUM")
+            until("it stands still", lambda: "(stopped)" in Path(f"/proc/{writer.process.pid}/status").read_text())
+            for pragma in ("secure_delete=OFF", "mmap_size=9999999", "cache_size=10"):
+                mapper.execute(f"PRAGMA {pragma}")
+            assert mapper.execute("SELECT * FROM t") == []
+            if killed:
+                writer.kill9()
+            else:
+                writer.process.send_signal(signal.SIGCONT)
+                writer.receive()
+        mapper.execute("BEGIN")
+        for length in (300_000, 330_000):
+            mapper.execute("INSERT INTO t VALUES(zeroblob(?))", length)
+            mapper.execute("DELETE FROM t")
+        mapper.execute("COMMIT")
+    shared_cluster.check_sound(db)
+    end = pages_bytes(leader, db)
+    assert (other.data / db).read_bytes()[:end] == (leader.data / db).read_bytes()
 
 
 @pytest.mark.parametrize("journal", ["WAL", "DELETE"])
