@@ -1,7 +1,7 @@
 """The daemon commits a database at its fsync, and SQLite undoes that when another database of the transaction fails."""
 
 import pytest
-from harness import Cluster, Connection, SqlError, sql
+from harness import Cluster, Connection, SqlError, sql, until
 
 CONTENT = "SELECT hex(sha3(x)) FROM t; PRAGMA integrity_check"
 
@@ -31,8 +31,11 @@ def test_undone_commit_that_shrank_a_database_leaves_it_whole(workspace, mode):
         with pytest.raises(SqlError, match="full"):
             delete_beside(2_000_000)
         assert cluster.wait_same("a.db", CONTENT) == content
+        # A follower that has it open keeps the size, and the kernel reports a close late.
+        until("only the writer has it open", lambda: leader.database("a.db")["delegation"]["open_nodes"] == 1)
         delete_beside(10)
         assert leader.path("a.db").stat().st_size < size / 10
         assert not leader.database("a.db")["uncommitted"]
+    cluster.wait_shown("a.db")
     cluster.check_sound("a.db")
     assert {node.path("a.db").stat().st_size for node in cluster.nodes} == {leader.path("a.db").stat().st_size}
