@@ -1074,6 +1074,19 @@ static int ask_to_overwrite(int fd, const struct wrep_conn_txn *txn)
 	return rc && is_copy_on_write(fd) ? rc : 0;
 }
 
+/* For the pages that replace padding, which is a hole. Nothing is reserved: wrep_release_room() could not give it back. */
+static int ask_in_padding(int fd, const struct wrep_gathered *g)
+{
+	const int rc = wrep_ask_room(fd, (uint64_t)g->txn.image_count * g->txn.page_size);
+	struct stat st;
+	off_t last;
+
+	if (!rc || fstat(fd, &st) < 0)
+		return rc;
+	last = ((off_t)g->file_bytes < st.st_size ? (off_t)g->file_bytes : st.st_size) - 1;
+	return last >= 0 && lseek(fd, last, SEEK_HOLE) == last ? rc : 0;
+}
+
 /* SQLite writes over the frames that have been copied. Those that it writes in vain harm nobody, so nothing is taken. */
 static int ask_in_wal(struct wrep_db *db, const struct wrep_file *wal,
 		      const struct wrep_conn_txn *txn)
@@ -1094,6 +1107,8 @@ static int take(struct wrep_db *db, const struct wrep_gathered *g, int way)
 	pthread_mutex_unlock(&db->lock);
 	if (f)
 		rc = ask_to_overwrite(f->fd, &g->txn);
+	if (f && !rc && !in_wal)
+		rc = ask_in_padding(f->fd, g);
 	if (f && !rc)
 		rc = in_wal ? ask_in_wal(db, f, &g->txn) : wrep_make_room(f->fd, g->file_bytes);
 	wrep_file_unref(f);

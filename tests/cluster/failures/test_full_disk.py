@@ -531,6 +531,29 @@ def test_follower_uses_the_reserve_and_takes_no_room_for_holes(workspace, disks,
     assert "disk full" not in victim.log_text()
 
 
+def test_padding_is_no_room_on_a_follower(workspace, disks, db):
+    """A transaction that stopped halfway through the padding would keep readers out."""
+    cluster = Cluster(workspace)
+    victim = cluster.nodes[2]
+    disk = disks(victim)
+    cluster.start()
+    leader = have_first_lead(cluster)
+    sql(leader, db, f"{LARGE_PAGES} CREATE TABLE t(x)", busy_ms=5000)
+    cluster.wait_shown(db)
+    with Connection(victim, db, busy_ms=5000) as reader:
+        os.truncate(victim.data / db, 4 * MIB)  # as after a VACUUM without a journal
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM t")
+        sql(leader, db, "INSERT INTO t VALUES(randomblob(2000000))", busy_ms=5000)
+        until("the transaction waits for the reader", lambda: victim.database(db).get("held_by"))
+        disk.keep_full()
+        reader.execute("COMMIT")
+        until("it says so", lambda: "disk full, replication waits" in victim.log_text())
+        assert reader.value("PRAGMA integrity_check") == "ok"
+        disk.give_back()
+        cluster.check_sound(db, 60)
+
+
 def test_readers_of_a_full_follower_are_let_in_again(workspace, disks, db):
     """Somebody read when the transaction came, and was waited for; then there was no room for it."""
     cluster = Cluster(workspace)
