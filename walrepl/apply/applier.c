@@ -65,7 +65,7 @@ void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *
 				  name);
 		}
 	}
-	wrep_work_put_off(work, WREP_FULL_RETRY_MS);
+	wrep_work_starve(work, WREP_FULL_RETRY_MS);
 }
 
 /* ---- what waits for long ----------------------------------------------------------------------------- */

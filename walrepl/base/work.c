@@ -126,6 +126,12 @@ void wrep_work_is_sweep(struct wrep_work *work)
 	work->scope = WREP_WORK_SWEEP;
 }
 
+void wrep_work_starve(struct wrep_work *work, unsigned ms)
+{
+	wrep_work_put_off(work, ms);
+	work->is_starved = true;
+}
+
 void wrep_work_drop(struct wrep_work *work)
 {
 	if (!work)
@@ -394,6 +400,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 		work->amid = work->state == WREP_WORK_HELD && work->scope != WREP_WORK_SWEEP;
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
+	work->is_starved = false;
 	work->yields = false;
 	q->may_nap = work->can_wait;
 	TAILQ_INSERT_TAIL(&q->running, work, state_link);
@@ -691,6 +698,18 @@ struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_w
 		next = NULL;
 	pthread_mutex_unlock(&q->lock);
 	return next;
+}
+
+bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *work)
+{
+	const struct wrep_work *other;
+	bool found = false;
+
+	pthread_mutex_lock(&q->lock);
+	TAILQ_FOREACH(other, &q->put_off, state_link)
+		found |= other->is_starved && other->sequence < work->sequence;
+	pthread_mutex_unlock(&q->lock);
+	return found;
 }
 
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane)

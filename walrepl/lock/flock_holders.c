@@ -248,7 +248,8 @@ static void list_row(void *arg, const struct wrep_flock_row *row)
 
 static void list_own(struct listing *list, const struct wrep_flock *l, bool lost)
 {
-	struct item *item = l->claim.state == WREP_FLOCK_NONE ? NULL : add_item(list);
+	const bool catches_up = l->is_behind && !TAILQ_EMPTY(&l->calls);
+	struct item *item = l->claim.state != WREP_FLOCK_NONE || catches_up ? add_item(list) : NULL;
 	const char *state = l->is_reported ? "held" : "waiting";
 
 	if (item)

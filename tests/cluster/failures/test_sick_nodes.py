@@ -316,6 +316,33 @@ def test_full_node_gives_a_flock_back_and_gets_it_when_it_has_caught_up(cluster)
         agent.end()
 
 
+def test_full_node_gets_no_flock_before_the_other_files_that_were_written_under_it(workspace):
+    """Its new Raft log still has room, and the locked file is up to date."""
+    cluster = Cluster(workspace)
+    healthy, _, full = cluster.nodes
+    disk = Disk(full)
+    cluster.start().wait_voters()
+    cluster.have_lead(healthy)
+    upload(healthy, "guarded", 3)
+    holder, trier, waiter = (Agent(node, "guard.job") for node in (healthy, full, full))
+    assert holder("flock(fd, EX)") == DONE
+    waiter.wait_for("SH")
+    disk.keep_full()
+    try:
+        assert holder(f"os.write(os.open('{healthy.path('guarded')}', os.O_RDWR), b'n' * 200000)") == "200000"
+        assert holder("flock(fd, UN)") == DONE
+        until("the full node has it", lambda: waiter.state(healthy) == "held")
+        assert trier("flock(fd, SH | NB)") == "ENOLCK"
+        assert holder("flock(fd, EX)") == holder("flock(fd, UN)") == DONE
+        assert waiter.state() == "waiting"
+    finally:
+        disk.give_back()
+    assert waiter.receive() == DONE
+    assert waiter(f"open('{full.path('guarded')}', 'rb').read().count(b'n')") == "200000"
+    for agent in (holder, trier, waiter):
+        agent.end()
+
+
 def test_full_node_loses_the_delegation_while_a_call_waits_for_space(workspace, db):
     """Its new Raft log still has room, so the leader sees no lag."""
     cluster = Cluster(workspace)
