@@ -223,7 +223,7 @@ static void pass_barrier(struct wrep *w, struct wrep_work *work)
 	struct wrep_flock *l = ((struct barrier *)work)->lock;
 
 	/* Files that have stayed open through a snapshot transfer show their previous content until its end.
-	 * A commit that waits for space or descriptors may hold what the previous holder wrote to another file. */
+	 * A starved work may hold back what the previous holder wrote to another file. */
 	if (atomic_load(&w->transfer.keeping) != WREP_KEEPING_NONE ||
 	    wrep_queue_starves_before(w->queue, work))
 		end_and_advance(l, -EAGAIN);
