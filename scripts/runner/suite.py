@@ -79,7 +79,7 @@ class Suite:
         if self.late:
             os.killpg(self.process.pid, signal.SIGKILL)
         else:
-            self.process.send_signal(signal.SIGINT)
+            os.kill(self.process.pid, signal.SIGINT)  # send_signal() would reap it before end()
         self.late = True
 
     def took(self) -> float:

@@ -150,3 +150,17 @@ def test_unit_test_that_was_not_built_is_a_failure(tree):
     status, lines = run(tree, "--unit")
     assert (status, lines[-1]) == (1, "0 passed, 1 failed")
     assert "build/sanitized/tests/unit/test_a was not built" in lines[-2]
+
+
+def test_interrupt_of_a_suite_that_has_just_ended_is_reported(tree):
+    program = """
+import pathlib, select
+from runner.results import count_status
+from runner.suite import Suite
+suite = Suite("short", ["true"], count_status)
+suite.start(pathlib.Path("scratch").resolve())
+select.select([suite.fd], [], [])
+suite.interrupt()
+print(suite.end()[1])
+"""
+    assert subprocess.check_output([*PYTHON, "-c", program], cwd=tree / "scripts", text=True) == "interrupted\n"
