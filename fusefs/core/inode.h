@@ -40,6 +40,9 @@ struct fsd_inode {
 	_Atomic uid_t owner;	    /* in the answer to its last lookup */
 	/* The process whose read, write or stat has failed last, or FSD_SOME_HOLDER. daemon/revoked.c resets it to 0. */
 	_Atomic pid_t failed_for;
+	/* lookup.c's alone: the hash of the name that the kernel was to keep for a database, or 0; how often that was noted */
+	_Atomic uint64_t kept_as;
+	_Atomic unsigned times_kept;
 	struct fsd_cache cache;
 	struct fsd_kept kept;
 	/* shm.c's alone; -shm only */

@@ -64,11 +64,18 @@ struct last_lookup {
 	_Atomic unsigned aliases;
 	_Atomic uint64_t name_hash, found;
 	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
+	_Atomic uint64_t renamed;			 /* see may_alias_renamed() */
+	_Atomic unsigned renamed_aliases;
 };
 
 static struct last_lookup slots[SLOTS];
 /* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
 static struct last_lookup unseen[SLOTS];
+
+static uint64_t hash_of(uint64_t parent, const char *name)
+{
+	return XXH3_64bits_withSeed(name, strlen(name), parent);
+}
 
 static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
@@ -77,7 +84,7 @@ static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
 {
-	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	const uint64_t name_hash = hash_of(parent, name);
 	struct last_lookup *last = slot_of(tid, name_hash);
 
 	if (last->tid != tid || last->name_hash != name_hash) {
@@ -96,7 +103,7 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
 {
-	const uint64_t name_hash = XXH3_64bits_withSeed(name, strlen(name), parent);
+	const uint64_t name_hash = hash_of(parent, name);
 	const struct last_lookup *last = slot_of(tid, name_hash);
 
 	if (last->tid != tid)
@@ -119,6 +126,40 @@ static void alias_forget(uint64_t id)
 		forget(&last->found, id);
 		forget(&last->found_before, id);
 	}
+}
+
+void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name)
+{
+	if (!inode->file || !strcmp(name, ".") || wrep_file_kind(inode->file) != WREP_DB)
+		return;
+	inode->times_kept++;
+	inode->kept_as = hash_of(parent, name);
+}
+
+/* May the kernel still find the inode by another name, which it has kept for a database? One that is emptied or overwritten
+ * keeps its inode in a rename. The expiry of its name waits for a rename that has used that name. */
+static bool has_former_name(struct fsd_inode *inode, uint64_t parent, const char *name)
+{
+	const uint64_t kept_as = inode->kept_as;
+
+	if (!kept_as || !strcmp(name, ".") || kept_as == hash_of(parent, name))
+		return false;
+	if (fsd_moved_is_busy())
+		return true;
+	forget(&inode->kept_as, kept_as);
+	return false;
+}
+
+/* Counts an alias for such an inode. The limit lets the retry of another call succeed if /proc does not show that call. */
+static bool may_alias_renamed(pid_t tid, const struct fsd_inode *inode)
+{
+	const uint64_t parts[] = {(uint64_t)tid, inode->id, inode->times_kept};
+	const uint64_t key = XXH3_64bits(parts, sizeof(parts));
+	struct last_lookup *last = slot_of(tid, 0);
+
+	if (atomic_exchange(&last->renamed, key) != key)
+		last->renamed_aliases = 0;
+	return last->renamed_aliases++ < ALIASES_MAX;
 }
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
@@ -232,12 +273,14 @@ static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 }
 
 /* A rename may also have found its source among the names that the kernel keeps. */
-static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name,
-			const struct fsd_inode *inode)
+static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name, struct fsd_inode *inode)
 {
 	const bool is_due = fsd_alias_is_due(tid, parent, name, inode ? inode->id : 0) ||
 			    (tid && inode && fsd_name_cache_has_other_name(inode, parent, name));
 
+	if (tid && inode && has_former_name(inode, parent, name))
+		return fsd_process_may_be_renaming(tid) &&
+		       (may_alias_renamed(tid, inode) || is_due);
 	return is_due && fsd_process_may_be_renaming(tid);
 }
 
@@ -354,8 +397,11 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	if (waited || (look && look->is_watched))
 		fsd_fresh_looked_up(fuse_req_ctx(req)->pid, inode->id);
 	fsd_name_cache_leads_to(fs, parent, name, inode);
-	is_kept = (look && fsd_name_cache_found(fs, req, look, name, inode)) ||
-		  name_timeout(fs, inode) > 0;
+	is_kept = look && fsd_name_cache_found(fs, req, look, name, inode);
+	if (!is_kept && name_timeout(fs, inode) > 0 && !has_former_name(inode, parent, name)) {
+		fsd_alias_keeps(inode, parent, name);
+		is_kept = true;
+	}
 	if (is_kept)
 		fsd_retyped_keeps(parent, name, inode);
 	reply_inode(fs, req, inode, NULL, is_kept ? FSD_KEPT_S : 0);
@@ -374,6 +420,8 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 	if (look_up(fs, parent, name, &inode))
 		return;
 	alias_forget(inode->id);
+	if (inode->kept_as) /* the kernel moves its entry */
+		fsd_alias_keeps(inode, parent, name);
 	fsd_inode_unref(fs, inode);
 }
 

@@ -32,6 +32,9 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
  * any unseen thread has last found under that name. [any thread] */
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name);
 
+/* The kernel may keep this name of a database, so a rename may find its source without a lookup. [any thread, once inside] */
+void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name);
+
 /* ---- lookups ------------------------------------------------------------------------------------ */
 
 /* Seconds for which the kernel may keep the attributes of a directory that is not watched. */

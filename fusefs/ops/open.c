@@ -279,6 +279,8 @@ static void reply_create(struct fsd_pend *pend, int result)
 	if (pend->flags & O_EXCL)
 		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
 	fsd_name_cache_leads_to(fs, pend->parent, pend->name, handle->inode);
+	if (wrep_file_is_database(handle->inode->file))
+		fsd_alias_keeps(handle->inode, pend->parent, pend->name);
 	handle->wrep.closes_unseen = closes_as_sqlite(fs, handle);
 	fsd_handle_describe(handle, &fi);
 	pend->owns_handle = fsd_entry_reply(fs, pend->req, handle->inode, &fi) != 0;

@@ -100,6 +100,33 @@ def test_rename_loses_to_the_same_rename_between_its_lookups(workspace, tmp_path
     assert finish(late) == "ENOENT"
 
 
+@pytest.mark.parametrize("replaces", [False, True])
+@pytest.mark.parametrize("change", ["pass", "open('job', 'w').close()"], ids=["database", "emptied"])
+def test_rename_of_a_cached_name_loses_to_the_same_rename(workspace, tmp_path_factory, change, replaces):
+    """The kernel keeps a database's name, and asks only about the target. The winner overtakes that request."""
+    hold = tmp_path_factory.mktemp("lookup") / "1"  # FUSE_LOOKUP
+    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold.parent}"]
+    cluster = Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start()
+    winner, loser = cluster.nodes
+    if "this kernel does not expire" in loser.log_text():
+        pytest.skip("this kernel expires a name without waiting for the rename")
+    sql(winner, "job", "CREATE TABLE t(a)", busy_ms=10000)
+    if replaces:
+        winner.path("claimed").write_text("replaced")
+    cluster.wait_equal()
+    loser.path("job").stat()
+    hold.touch()
+    with ThreadPoolExecutor() as pool:
+        late = pool.submit(loser.path("job").rename, loser.path("claimed"))
+        try:
+            until("the target's lookup is held back", hold.read_text)
+            assert python(winner, change + RENAME) == "ok"
+        finally:
+            hold.unlink()
+    assert isinstance(late.exception(), FileNotFoundError)
+    assert loser.path("claimed").read_bytes() == winner.path("claimed").read_bytes()
+
+
 def test_rename_to_itself_survives_a_directory_between_its_lookups(workspace, tmp_path_factory):
     """The kernel finds a file and then a directory, and would return EISDIR without asking."""
     hold = tmp_path_factory.mktemp("lookup") / "hold"
