@@ -58,6 +58,7 @@ struct wrep_queue {
 	bool was_full GUARDED_BY(lock), closed GUARDED_BY(lock);
 	bool may_nap GUARDED_BY(lock); /* the last work that began could wait */
 	bool naps GUARDED_BY(lock);
+	bool retries_starved GUARDED_BY(lock); /* the running work was starved in its last run */
 	uint64_t done_count GUARDED_BY(lock);
 };
 
@@ -400,6 +401,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 		work->amid = work->state == WREP_WORK_HELD && work->scope != WREP_WORK_SWEEP;
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
+	q->retries_starved = work->is_starved;
 	work->is_starved = false;
 	work->yields = false;
 	q->may_nap = work->can_wait;
@@ -488,6 +490,7 @@ void wrep_queue_done(struct wrep_queue *q, struct wrep_work *work)
 	pthread_mutex_lock(&q->lock);
 	assert(work->state == WREP_WORK_RUNNING);
 	TAILQ_REMOVE(&q->running, work, state_link);
+	q->retries_starved = false;
 	if (work->yields) {
 		work->state = WREP_WORK_YIELDED;
 		work->yields_to = q->last_sequence;
@@ -700,14 +703,16 @@ struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_w
 	return next;
 }
 
+/* With a NULL `work`, any thread may ask about the whole queue. */
 bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *work)
 {
 	const struct wrep_work *other;
-	bool found = false;
+	bool found;
 
 	pthread_mutex_lock(&q->lock);
+	found = !work && q->retries_starved;
 	TAILQ_FOREACH(other, &q->put_off, state_link)
-		found |= other->is_starved && other->sequence < work->sequence;
+		found |= other->is_starved && (!work || other->sequence < work->sequence);
 	pthread_mutex_unlock(&q->lock);
 	return found;
 }

@@ -179,6 +179,8 @@ static void create(struct wrep *w, struct wrep_work *work)
 	}
 	if (rc == 0)
 		rc = set_first_attributes(db, fd, &e);
+	if (rc == 0 && (c->open_flags & O_EXCL))
+		open_rc = wrep_proposal_confirm_exclusive(w, work, db->name);
 	wrep_orphans_meet(w, db->name, c->work.index, copies);
 	pthread_mutex_lock(&db->lock);
 	if (rc == 0)
@@ -187,7 +189,7 @@ static void create(struct wrep *w, struct wrep_work *work)
 		f = db->files[WREP_DB];
 		adopted = take_over(f, copies);
 		/* (An application that only makes it begins nothing.) */
-		if (c->work.op)
+		if (c->work.op && !open_rc)
 			open_rc = wrep_descriptor_is_spare(w, f->fd)
 					  ? -EMFILE
 					  : wrep_file_opened(f, copies ? O_WRONLY : 0, false,
@@ -268,7 +270,7 @@ static void create_hard_link(struct wrep *w, struct wrep_work *work)
 		wrep_dir_touch(w, db->name);
 		wrep_hard_link_changed(db);
 	}
-	wrep_work_end(work, rc ? -EIO : 0);
+	wrep_work_end(work, rc ? -EIO : wrep_proposal_confirm_exclusive(w, work, db->name));
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot create a hard link name=%s error=%s; repair the disk and mount "

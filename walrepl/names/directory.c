@@ -40,7 +40,7 @@ int wrep_mkdir(struct wrep *w, const char *path, const struct wrep_new_file *as,
 		return -EROFS;
 	strcpy(e.name, path);
 	rc = wrep_assume_target(w, &e);
-	return rc ? rc : wrep_propose(w, NULL, &e, 0, op);
+	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);
 }
 
 int wrep_rmdir(struct wrep *w, const char *path, struct wrep_op *op)
@@ -129,7 +129,7 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		wrep_put_off_for_space(w, work, d->path, rc, &change->logged);
 		return;
 	}
-	wrep_work_end(&change->work, rc);
+	wrep_work_end(&change->work, rc ? rc : wrep_proposal_confirm_exclusive(w, work, d->path));
 	if (rc)
 		wrep_fatalf(w,
 			    "cannot make a directory name=%s error=%s; repair the disk and mount "

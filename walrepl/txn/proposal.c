@@ -4,6 +4,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -214,6 +215,10 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 		return -EROFS;
 	if ((e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) && admit_name(w, e->name))
 		return -ENOSPC;
+	/* Unlike wrep_proposal_confirm_exclusive(), this refusal leaves no name behind. */
+	if ((open_flags & O_EXCL) && wrep_has_no_space(w) &&
+	    wrep_queue_starves_before(w->queue, NULL))
+		return -ENOSPC;
 	m = calloc(1, sizeof *m);
 	if (!m)
 		return -ENOMEM;
@@ -300,6 +305,17 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 	if (m && open_flags)
 		*open_flags = m->open_flags;
 	proposal_free(m);
+}
+
+int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name)
+{
+	if (!work->op || !wrep_queue_starves_before(w->queue, work))
+		return 0;
+	wrep_logf(w, 'W',
+		  "created a name while earlier commits wait for space or file descriptors: the "
+		  "application got EIO; remove the name if it is a lock name=%s",
+		  name);
+	return -EIO;
 }
 
 void wrep_setattr_entry(uint64_t id, const struct wrep_attr *attr, struct wrep_entry *e)

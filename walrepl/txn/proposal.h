@@ -60,5 +60,8 @@ struct wrep_proposal {
 void wrep_proposal_finish(struct rlog_request *req, int result);
 /* `work` gets the op of `req`, and is awaited from now on. Takes `req`; NULL: the entry was another node's. */
 void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int *open_flags);
+/* The running `work` creates `name` exclusively, so the name may be a lock. Returns 0, or -EIO after a log line if a starved
+ * work may hold back what the previous holder wrote. Waiting instead would block the removal that frees space. */
+int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name);
 
 #endif

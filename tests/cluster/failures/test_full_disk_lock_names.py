@@ -1,0 +1,76 @@
+"""A name that is created exclusively may be a lock. A node gets none while it lacks what the previous holder wrote."""
+
+import os
+
+import pytest
+from conftest import preloaded
+from harness import Cluster, until
+from test_flock import DONE, Agent
+from test_full_disk import Disk
+
+LOCKS = {
+    "open": "os.close(os.open('{0}/lock', os.O_WRONLY | os.O_CREAT | os.O_EXCL))",
+    "mkdir": "os.mkdir('{0}/lock')",
+    "link": "os.link('{0}/own', '{0}/lock')",
+    "symlink": "os.symlink('own', '{0}/lock')",
+}
+DATA = b"new" * 100000
+ROOM_FOR_NAMES = 64 << 10
+
+
+@pytest.fixture
+def scene(workspace, tmp_path_factory):
+    """A healthy node, a full one, its disk, a program on it for each lock, and a flag that holds up "victim" there."""
+    flag = workspace.base / "short"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'no_descriptor')}", f"SHORT_WHILE={flag}"]
+    cluster = Cluster(workspace, options=["--locks=cluster"], prefixes=[(), (), prefix])
+    healthy, _, full = cluster.nodes
+    disk = Disk(full)
+    cluster.start().wait_voters()
+    cluster.have_lead(healthy)
+    for call in LOCKS:
+        full.path(call).mkdir()
+        full.path(f"{call}/own").write_text("owner")
+    agents = {call: Agent(full, "unused") for call in LOCKS}
+    for agent in agents.values():
+        assert agent("os.close(fd)") == DONE
+    disk.keep_full(ROOM_FOR_NAMES)
+    yield healthy, full, disk, agents, flag
+    flag.unlink(missing_ok=True)
+    disk.give_back()
+    for agent in agents.values():
+        agent.end()
+
+
+def taken(node):
+    return [call for call in LOCKS if os.path.lexists(node.path(f"{call}/lock"))]
+
+
+def test_lock_is_refused_while_a_commit_waits_for_space(scene):
+    healthy, full, disk, agents, _ = scene
+
+    def lock_all():
+        return {call: agent(LOCKS[call].format(full.path(call))) for call, agent in agents.items()}
+
+    healthy.path("victim").write_bytes(DATA)
+    until("the commit waits", lambda: "free some space database=victim" in full.log_text())
+    full.path("unused").unlink()  # a removal still works
+    assert lock_all() == dict.fromkeys(LOCKS, "ENOSPC")
+    assert not taken(healthy)
+    disk.give_back()
+    until("it has caught up", lambda: full.path("victim").stat().st_size == len(DATA))
+    full.path("victim").chmod(0o600)  # waits for the end of the commit
+    assert lock_all() == dict.fromkeys(LOCKS, DONE)
+
+
+def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene):
+    healthy, full, _, agents, flag = scene
+    flag.touch()
+    healthy.path("victim").write_bytes(DATA)
+    until("the applier waits", lambda: "out of file descriptors" in full.log_text())
+    for call, agent in agents.items():
+        agent.send(LOCKS[call].format(full.path(call)))
+    until("the names are committed", lambda: taken(healthy) == list(LOCKS))
+    flag.unlink()
+    assert {call: agent.receive() for call, agent in agents.items()} == dict.fromkeys(LOCKS, "EIO")
+    until("the log names them", lambda: full.log_text().count("remove the name if it is a lock") == len(LOCKS))
