@@ -743,20 +743,54 @@ static bool is_in_reached_lane(const struct wrep_work *work, uint64_t search)
 	return false;
 }
 
+static bool is_request(const struct wrep_work *work)
+{
+	return work->is_awaited;
+}
+
+static bool is_about_names(const struct wrep_work *work)
+{
+	for (unsigned i = 0; i < work->place_count; i++)
+		if (work->places[i].id == WREP_LANE_NAMES)
+			return true;
+	return false;
+}
+
 /* A work waits for older ones only, so one pass in their order finds all that are held back. */
-bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work)
+static bool holds_up(struct wrep_queue *q, const struct wrep_work *work,
+		     bool (*matches)(const struct wrep_work *work)) REQUIRES(q->lock)
 {
 	bool holds_all = false, found = false;
 
-	pthread_mutex_lock(&q->lock);
 	reach_lanes(work, ++q->last_search);
-	while (q->awaited_count && !found && (work = TAILQ_NEXT(work, link))) {
+	while (!found && (work = TAILQ_NEXT(work, link))) {
 		holds_all |= work->scope == WREP_WORK_ALL;
 		if (holds_all || is_in_reached_lane(work, q->last_search)) {
 			reach_lanes(work, q->last_search);
-			found = work->is_awaited;
+			found = matches(work);
 		}
 	}
+	return found;
+}
+
+bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work)
+{
+	bool found;
+
+	pthread_mutex_lock(&q->lock);
+	found = q->awaited_count && holds_up(q, work, is_request);
+	pthread_mutex_unlock(&q->lock);
+	return found;
+}
+
+bool wrep_queue_holds_up_names(struct wrep_queue *q, uint64_t id)
+{
+	struct wrep_lane *lane;
+	bool found;
+
+	pthread_mutex_lock(&q->lock);
+	HASH_FIND(hh, q->lanes, &id, sizeof id, lane);
+	found = lane && holds_up(q, TAILQ_FIRST(&lane->places)->work, is_about_names);
 	pthread_mutex_unlock(&q->lock);
 	return found;
 }

@@ -107,7 +107,7 @@ struct wrep_work {
 		WREP_WORK_YIELDED
 	} state;
 	bool amid; /* it runs before its turn */
-	bool is_starved; /* its last run called wrep_work_starve() */
+	bool is_starved; /* its last run lacked space or descriptors */
 	unsigned again_ms;
 	uint64_t again_at_ns;
 	bool yields;
@@ -134,7 +134,7 @@ void wrep_work_is_sweep(struct wrep_work *work);
 void wrep_work_drop(struct wrep_work *work);
 /* From its `run`: it could not be finished, and is to be run again in `ms` (not 0). */
 void wrep_work_put_off(struct wrep_work *work, unsigned ms);
-/* The same, and later locks across nodes wait for it: it lacks space or descriptors, or holds back all names. */
+/* The same, for lack of space or descriptors. */
 void wrep_work_starve(struct wrep_work *work, unsigned ms);
 /* From its `run`: it has done a slice, and is to be run again after those that wait now. */
 void wrep_work_yield(struct wrep_work *work);
@@ -186,12 +186,14 @@ bool wrep_queue_is_heavy(struct wrep_queue *q);
 void wrep_queue_record(struct wrep_queue *q, struct wrep *w);
 /* The work right behind `work`, if both are about the same single lane and no barrier or sweep comes before it; or NULL. */
 struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_work *work);
-/* Is a work before this one put off by wrep_work_starve()? */
+/* Is a work before this one put off for lack of space or descriptors? */
 bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *work);
 /* Has everything before it in that lane been done? It is about it. */
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
 /* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */
 bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work);
+/* Does a work about names stand behind the first work of lane `id`, directly or through other lanes? */
+bool wrep_queue_holds_up_names(struct wrep_queue *q, uint64_t id);
 /* It needs neither its entry in memory, which this releases, nor the log. */
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work);
 

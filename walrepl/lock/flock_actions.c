@@ -209,26 +209,34 @@ static void fence(struct wrep_flock *l, uint64_t index)
 	note_end(l, rc);
 }
 
-/* The applier catches up in two works: a sweep for all files that it can write now, and then one that waits for the
- * locked file in any case. */
+/* The applier catches up in three works, one after the other. A single work in both lanes would make all names wait for
+ * the locked file. */
+enum stage {
+	AWAIT_NAMES, /* first, because writes to a file may wait behind a change of its name */
+	SWEEP,	     /* all files that the applier can write now */
+	AWAIT_LOCKED_FILE
+};
+
 struct barrier {
 	struct wrep_work work; /* first */
 	struct wrep_flock *lock;
+	enum stage stage;
 };
 
-static void push_barrier(struct wrep_flock *l, bool is_sweep);
+static void push_barrier(struct wrep_flock *l, enum stage stage);
 
 static void pass_barrier(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_flock *l = ((struct barrier *)work)->lock;
+	const struct barrier *b = (struct barrier *)work;
+	struct wrep_flock *l = b->lock;
 
 	/* Files that have stayed open through a snapshot transfer show their previous content until its end.
-	 * A starved work may hold back what the previous holder wrote to another file. */
+	 * A commit that waits for space or descriptors may hold what the previous holder wrote to another file. */
 	if (atomic_load(&w->transfer.keeping) != WREP_KEEPING_NONE ||
 	    wrep_queue_starves_before(w->queue, work))
 		end_and_advance(l, -EAGAIN);
-	else if (work->scope == WREP_WORK_SWEEP)
-		push_barrier(l, false);
+	else if (b->stage != AWAIT_LOCKED_FILE)
+		push_barrier(l, b->stage + 1);
 	else
 		end_and_advance(l, 0);
 }
@@ -238,7 +246,7 @@ static void cancel_barrier(struct wrep *w, struct wrep_work *work)
 	end_and_advance(((struct barrier *)work)->lock, -EIO);
 }
 
-static void push_barrier(struct wrep_flock *l, bool is_sweep)
+static void push_barrier(struct wrep_flock *l, enum stage stage)
 {
 	static const struct wrep_work_ops ops = {.name = "flock",
 						 .run = pass_barrier,
@@ -248,7 +256,10 @@ static void push_barrier(struct wrep_flock *l, bool is_sweep)
 	struct barrier *b = wrep_work_make(sizeof *b, &ops);
 
 	b->lock = l;
-	if (is_sweep)
+	b->stage = stage;
+	if (stage == AWAIT_NAMES)
+		wrep_work_is_about(&b->work, WREP_LANE_NAMES);
+	else if (stage == SWEEP)
 		wrep_work_is_sweep(&b->work);
 	else
 		wrep_work_is_about(&b->work, WREP_FLOCK_ID(l->claim.file));
@@ -262,7 +273,7 @@ static void synced(struct rlog_sync *sync, int result)
 	if (result)
 		note_end(l, result); /* it rests until a tick anyway */
 	else
-		push_barrier(l, true);
+		push_barrier(l, AWAIT_NAMES);
 }
 
 /* The read index of the grant saves a second round trip. */
@@ -270,7 +281,7 @@ static void catch_up(struct wrep_flock *l, uint64_t read_index)
 {
 	l->sync = (struct rlog_sync){.done = synced};
 	if ((read_index && l->w->delivery.last >= read_index) || rlog_sync(l->w->log, &l->sync))
-		push_barrier(l, true);
+		push_barrier(l, AWAIT_NAMES);
 }
 
 /* The kernel forgets the pages of a file whose lock is lost, so that the next read through the handle waits or fails. The lock

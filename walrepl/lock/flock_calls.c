@@ -1,5 +1,6 @@
 /* Queues the calls for an flock or a range lease, and withdraws them after a signal or in a deadlock. */
 #include "base/report.h"
+#include "base/work.h"
 #include "db/files.h"
 #include "lock/flock.h"
 #include "sqlite/formats.h"
@@ -194,7 +195,8 @@ static bool holds_up(struct wrep_db *db, pid_t process, pid_t holder)
 void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder)
 {
 	struct wrep *w = db->w;
-	const bool stops_all = atomic_load(&w->transfer.keeping) == WREP_KEEPING_APPLYING;
+	const bool stops_all = atomic_load(&w->transfer.keeping) == WREP_KEEPING_APPLYING ||
+			       wrep_queue_holds_up_names(w->queue, db->id);
 	struct wrep_op *op = NULL;
 	pid_t caller = -1;
 

@@ -301,7 +301,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	int rc = 0;
 
 	if (wrep_hard_link_is_busy(db)) {
-		wrep_work_starve(work, SETTLE_MS);
+		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}
 	wrep_hard_link_begin_move(db);

@@ -615,7 +615,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	}
 	if (rc ==
 	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
-		wrep_work_starve(work, SETTLE_MS);
+		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}
 	if (wrep_is_shortage(rc)) {

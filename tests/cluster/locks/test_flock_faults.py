@@ -114,3 +114,27 @@ def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(worksp
     write(there, "a.db", "INSERT INTO t VALUES (1)")
     assert reader("flock(fd, EX)") == "EDEADLOCK"
     assert reader(f"db.commit(), flock(fd, EX), {COUNT}") == "(None, None, 1)"
+
+
+def test_reader_that_holds_up_names_is_refused_a_lock_and_others_wait(workspace, agents):  # noqa: F811
+    """The reader delays a commit to two databases. The removal of the second waits for that, as do later names."""
+    cluster = start_cluster(workspace)
+    leader, node = cluster.wait_leader(), cluster.followers()[0]
+    for name in "a.db", "b.db":
+        write(leader, name, "CREATE TABLE t(x)")
+    leader.path("data").write_text("old")
+    holder, reader, other = agents(leader, node, node, name="job")
+    assert other("os.read(data := os.open('data', os.O_RDONLY), 3)") == "b'old'"
+    assert holder("flock(fd, EX)") == DONE
+    begin_reading(reader)
+    both = "BEGIN; INSERT INTO main.t VALUES (1); INSERT INTO b.t VALUES (1); COMMIT"
+    sql(leader, "a.db", f"ATTACH '{leader.path('b.db')}' AS b; {both}", busy_ms=10000)
+    leader.path("b.db").unlink()
+    leader.path("data").rename(leader.path("moved"))
+    leader.path("moved").write_text("new")
+    assert holder("flock(fd, UN)") == DONE
+    other.send("flock(fd, SH), os.pread(data, 3, 0)")
+    assert reader("flock(fd, SH)") == "EDEADLOCK"
+    assert reader(f"{COUNT}, db.commit()") == "(0, None)"
+    assert other.receive() == "(None, b'new')"
+    assert reader("flock(fd, SH), open('moved').read()") == "(None, 'new')"
