@@ -48,6 +48,7 @@
 #include "node/process.h"
 #include "ops/ops.h"
 #include "reads.h"
+#include "scope.h"
 #include "unnamed.h"
 
 /* ---- aliases ------------------------------------------------------------------------------------ */
@@ -55,13 +56,14 @@
 /* A table holds what each thread has found under the last two names that it looked up. */
 
 #define SLOTS 4096
+#define WAYS 32 /* slots in a set */
 /* The kernel may ask twice for one name: to check the entry that it has, and to replace it. */
 #define ALIASES_MAX 2
 
-/* Only threads whose IDs share a slot write it at the same time. One of them then finds no earlier lookup. */
 struct last_lookup {
 	_Atomic pid_t tid;
 	_Atomic unsigned aliases;
+	_Atomic uint64_t used_at;
 	_Atomic uint64_t name_hash, found;
 	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
 	_Atomic uint64_t renamed;			 /* see may_alias_renamed() */
@@ -77,9 +79,41 @@ static uint64_t hash_of(uint64_t parent, const char *name)
 	return XXH3_64bits_withSeed(name, strlen(name), parent);
 }
 
+/* Takes the least recently used slot of the set. */
+static struct last_lookup *claim_slot(struct last_lookup *set, pid_t tid, uint64_t now)
+{
+	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+	struct last_lookup *oldest = set;
+	LOCK_SCOPE(lock);
+
+	for (struct last_lookup *slot = set; slot < set + WAYS; slot++)
+		if (slot->used_at < oldest->used_at)
+			oldest = slot;
+	oldest->used_at = now;
+	oldest->tid = tid;
+	oldest->name_hash = oldest->found = oldest->found_before = 0;
+	return oldest;
+}
+
+/* A thread loses its slot, and so its alias, only if WAYS other threads use its set between two of its lookups. */
+static struct last_lookup *slot_of_thread(pid_t tid)
+{
+	static _Atomic uint64_t uses;
+	struct last_lookup *set = &slots[(size_t)tid * WAYS % SLOTS];
+	const uint64_t now = ++uses;
+
+	for (struct last_lookup *slot = set; slot < set + WAYS; slot++) {
+		if (slot->tid == tid) {
+			slot->used_at = now;
+			return slot;
+		}
+	}
+	return claim_slot(set, tid, now);
+}
+
 static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
-	return tid ? &slots[tid % SLOTS] : &unseen[name_hash % SLOTS];
+	return tid ? slot_of_thread(tid) : &unseen[name_hash % SLOTS];
 }
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)

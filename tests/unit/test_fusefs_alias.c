@@ -38,6 +38,15 @@ static void name_in_between_ends_the_pair(void **state)
 	assert_false(fsd_alias_is_due(300, DIRECTORY, "target", FILE_ID));
 }
 
+static void threads_with_colliding_ids_keep_their_own_lookups(void **state)
+{
+	for (pid_t tid = 500; tid < 500 + 100 * 4096; tid += 2 * 4096) {
+		assert_false(fsd_alias_is_due(tid, DIRECTORY, "source", FILE_ID));
+		assert_false(fsd_alias_is_due(tid + 4096, DIRECTORY, "target", FILE_ID));
+		assert_true(fsd_alias_is_due(tid, DIRECTORY, "target", FILE_ID));
+	}
+}
+
 static void unseen_threads_keep_what_they_found_beside_other_lookups(void **state)
 {
 	assert_false(fsd_alias_is_due(0, DIRECTORY, "source", FILE_ID));
@@ -54,6 +63,7 @@ int main(void)
 		cmocka_unit_test(second_name_of_a_file_gets_an_alias_twice),
 		cmocka_unit_test(target_that_changes_between_two_lookups_gets_an_alias),
 		cmocka_unit_test(name_in_between_ends_the_pair),
+		cmocka_unit_test(threads_with_colliding_ids_keep_their_own_lookups),
 		cmocka_unit_test(unseen_threads_keep_what_they_found_beside_other_lookups),
 	};
 
