@@ -205,7 +205,10 @@ def test_local_files_of_an_unknown_directory_are_kept(trio, crash):
     (there / "old-removed").rmdir()
     (there / "new-moves").rename(there / "elsewhere")
     (there / "old-moves").rename(there / "new-moves")
-    outgrow(leader, "pushed.db")
+    # In the same term, the node could learn that its log is committed, and replay the names before the transfer.
+    (successor,) = set(trio.nodes) - {leader, node}
+    trio.have_lead(successor)
+    outgrow(successor, "pushed.db")
     seen = Fetches(node)
     node.start()
     wait_serving(node, seen)
