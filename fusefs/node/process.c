@@ -290,9 +290,10 @@ static bool is_rename(long number)
 }
 
 #define CALL_SIZE 256
+#define STILL_RUNNING (-2)
 
 /* /proc/TID/syscall has "running", or the call's number first and the program counter last. That is 0 for a thread of the
- * kernel, such as a worker of io_uring, whose number means nothing. Returns the number, or -1. */
+ * kernel, such as a worker of io_uring, whose number means nothing. Returns the number, STILL_RUNNING or -1. */
 static long read_call(pid_t tid, int tries, char text[CALL_SIZE])
 {
 	char path[64], *last;
@@ -311,6 +312,8 @@ static long read_call(pid_t tid, int tries, char text[CALL_SIZE])
 	}
 	close(fd);
 	text[len > 0 ? len : 0] = '\0';
+	if (text[0] == 'r')
+		return STILL_RUNNING;
 	last = strrchr(text, ' ');
 	return last && strtoull(last, NULL, 16) ? strtol(text, NULL, 10) : -1;
 }
@@ -331,13 +334,15 @@ bool fsd_process_seeks_end(pid_t tid)
 	       sscanf(text, "%*s %*s %*s %19s", whence) == 1 && strtol(whence, NULL, 16) == SEEK_END;
 }
 
-bool fsd_process_appends(pid_t tid, int open_flags)
+int fsd_process_appends(pid_t tid, int open_flags)
 {
 	char text[CALL_SIZE], sixth[20];
+	const long number = read_call(tid, 50000, text);
 	unsigned long flags = 0;
 
-	if (read_call(tid, 500, text) == SYS_pwritev2 &&
-	    sscanf(text, "%*s %*s %*s %*s %*s %*s %19s", sixth) == 1)
+	if (number == STILL_RUNNING)
+		return -ETIMEDOUT;
+	if (number == SYS_pwritev2 && sscanf(text, "%*s %*s %*s %*s %*s %*s %19s", sixth) == 1)
 		flags = strtoul(sixth, NULL, 16);
 	return open_flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
 }

@@ -362,6 +362,28 @@ static int withdraw(struct fsd_pend *pend, struct fsd_inode *inode)
 	return WREP_PENDING;
 }
 
+/* Only /proc can place a write after O_TRUNC has met another one:
+ *  - After the reply to OPEN, the kernel takes its lock of the file and sets the size to 0, without a request.
+ *  - A WRITE holds that lock, so it cannot wait for this. It may also have come after the open, so it cannot be discarded.
+ *  - The next call takes its offset from that size before it sends any request, so a correction comes too late.
+ *  - Its WRITE has only the descriptor's flags. RWF_APPEND then looks like the first write of `echo >file`, which must succeed.
+ * Returns as walrepl does. */
+static int write_with_call_flags(struct fsd_pend *pend, struct wrep_file *file, size_t len)
+{
+	static struct fsd_log_limit limit;
+	const int appends = fsd_process_appends(pend->tid, pend->flags);
+
+	if (appends < 0) {
+		fsd_log_limited(&limit, 'W',
+				"write refused: its thread has not gone to sleep, so its flags are "
+				"unknown; give the program more CPU time file=%s tid=%d",
+				wrep_file_name(file), pend->tid);
+		return wrep_file_refuse_bytes(file, len, -EIO, &pend->op);
+	}
+	pend->write.appends = appends;
+	return wrep_file_write(file, pend->bytes, len, pend->off, &pend->op);
+}
+
 static int write_bytes(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = pend->handle->inode;
@@ -372,10 +394,8 @@ static int write_bytes(struct fsd_pend *pend)
 	if (pend->write.is_withdrawn)
 		fsd_cache_set_lacks_write(inode, true);
 	rv = wrep_file_write(inode->file, pend->bytes, len, pend->off, &pend->op);
-	if (rv == WREP_APPEND_UNKNOWN) { /* the request has only the descriptor's flags */
-		pend->write.appends = fsd_process_appends(pend->tid, pend->flags);
-		rv = wrep_file_write(inode->file, pend->bytes, len, pend->off, &pend->op);
-	}
+	if (rv == WREP_APPEND_UNKNOWN)
+		rv = write_with_call_flags(pend, inode->file, len);
 	if (rv == WREP_PENDING)
 		return rv;
 	if (pend->write.is_withdrawn && rv && !pend->op.notes.has_written)

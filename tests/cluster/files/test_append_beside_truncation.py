@@ -27,7 +27,8 @@ APPENDERS = {  # the open, and the flags of pwritev2
 def held(request, tmp_path_factory):
     """A node, and the directory whose files hold back its requests."""
     holds = tmp_path_factory.mktemp("holds")
-    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={holds}"]
+    libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in ("held_request", "running_thread"))
+    prefix = ["env", f"LD_PRELOAD={libraries}", f"HOLD={holds}"]
     with Workspace() as workspace:
         options = ["--fuse-uring=off", "--local=*.local", f"--follow-writer={request.param}"]
         cluster = Cluster(workspace, 1, options, prefixes=[prefix]).start()
@@ -77,6 +78,21 @@ def test_other_writes_keep_their_offset_after_an_overtaking_truncation(held, kin
     if writer.value(f"pwritev({fd}, [b'F'], 0, {flags})") == "ENOTSUP":
         pytest.skip("RWF_NOAPPEND needs Linux 6.9")
     assert held[0].path(name).read_bytes() == b"First line,"
+
+
+@pytest.mark.parametrize("kind, appender", [("replicated", "cached_rwf"), ("local", "uncached_rwf")])
+@pytest.mark.parametrize("reads, result, added", [(2000, 6, b"second"), (100000, "EIO", b"")], ids=["late", "never"])
+def test_append_of_a_thread_that_is_not_asleep_overwrites_nothing(held, kind, appender, reads, result, added):
+    node, holds = held
+    name, running = f"running-{reads}.{kind}", holds / "running"
+    writer = overtake(held, name, APPENDERS[appender][0], "write")
+    running.write_bytes(bytes(reads))
+    try:
+        assert writer.value("pwritev(fd, [b'second'], 0, RWF_APPEND)") == result
+    finally:
+        running.unlink()
+    writer.do("write(first, b'third'); fsync(first)")
+    assert node.path(name).read_bytes() == b"first line," + added + b"third"
 
 
 def waits_for_mutex(node):
