@@ -176,6 +176,7 @@ walrepl_sources = files(
   'names/namesake.c',
   'names/rename.c',
   'pages/capture.c',
+  'pages/input.c',
   'pages/overlay.c',
   'pages/pagesum.c',
   'pages/playback.c',

@@ -249,9 +249,77 @@ static void side_file_that_cannot_be_read_is_not_taken_for_an_empty_one(void **s
 	close(fd);
 }
 
+static void journal_that_names_a_super_journal_is_refused(void **state)
+{
+	static const char name[] = "x\0\0\0\1\0\0\0x\xd9\xd5\x05\xf9\x20\xa1\x63\xd7";
+	struct files *f = *state;
+
+	write_header(f, 0, 0, 4);
+	for (off_t at = PAGE; at < 100 * (off_t)PAGE; at *= 10) {
+		assert_int_equal(pwrite(f->side_fd, name, sizeof name - 1, at), sizeof name - 1);
+		assert_int_equal(wrep_playback_journal(f->side_fd, f->overlay, f->base_fd), -EXDEV);
+	}
+}
+
+static void flip(int fd, off_t at)
+{
+	uint8_t byte;
+
+	assert_int_equal(pread(fd, &byte, 1, at), 1);
+	byte ^= 1;
+	assert_int_equal(pwrite(fd, &byte, 1, at), 1);
+}
+
+static void check_each_byte(struct files *f, bool is_wal)
+{
+	const off_t size = lseek(f->side_fd, 0, SEEK_END);
+	struct wrep_input side = {.fd = dup(f->side_fd)}, none = {.fd = -1};
+	const struct wrep_input *journal = is_wal ? &none : &side, *wal = is_wal ? &side : &none;
+	uint64_t hash[16];
+	struct wrep_pagesum sum = {.page_size = PAGE, .hash = hash};
+
+	for (off_t at = 0; at < size; at += PAGE) {
+		uint8_t page[PAGE] = {0};
+
+		assert_true(pread(f->side_fd, page, PAGE, at) > 0);
+		hash[at / PAGE] = wrep_page_hash(++sum.page_count, page, PAGE);
+	}
+	assert_int_equal(wrep_input_expect(&side, &sum, (uint32_t)(size % PAGE)), 0);
+	for (off_t at = 0; at < size; at++) {
+		flip(f->side_fd, at);
+		assert_int_equal(wrep_playback_sides(journal, wal, f->overlay, f->base_fd), -EILSEQ);
+		flip(f->side_fd, at);
+	}
+	assert_int_equal(wrep_playback_sides(journal, wal, f->overlay, f->base_fd), 0);
+	assert_int_equal(shown(f, 2), 20);
+	wrep_input_close(&side);
+}
+
+static void wal_that_differs_from_its_hashes_is_refused(void **state)
+{
+	static const struct frame frames[] = {{2, 4, 19}, {2, 4, 20}};
+
+	write_wal(*state, PAGE, frames, 2);
+	check_each_byte(*state, true);
+}
+
+static void journal_that_differs_from_its_hashes_is_refused(void **state)
+{
+	write_header(*state, 0, 12, 4);
+	for (off_t i = 0; i < 12; i++)
+		write_record(*state, PAGE + i * (PAGE + 8), 2, 20, 0);
+	check_each_byte(*state, false);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(journal_that_names_a_super_journal_is_refused, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(wal_that_differs_from_its_hashes_is_refused, setup,
+						teardown),
+		cmocka_unit_test_setup_teardown(journal_that_differs_from_its_hashes_is_refused, setup,
+						teardown),
 		cmocka_unit_test_setup_teardown(
 			side_file_that_cannot_be_read_is_not_taken_for_an_empty_one, setup,
 			teardown),

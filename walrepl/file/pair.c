@@ -34,7 +34,6 @@
 #include "pages/pagesum.h"
 #include "pages/playback.h"
 #include "reads.h"
-#include "repair/page_check.h"
 #include "repair/scrubber.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -206,7 +205,7 @@ static const enum wrep_kind side_kinds[SIDES] = {WREP_JOURNAL, WREP_WAL, WREP_SH
 struct side {
 	struct wrep_db *db; /* a reference, or NULL */
 	uint64_t version;
-	int fd; /* -1 unless it holds a transaction */
+	struct wrep_input content; /* absent unless it holds a transaction */
 	bool is_written, lags;
 };
 
@@ -218,10 +217,25 @@ struct sides {
 
 static bool has_transaction(const struct sides *all)
 {
-	return all->of[JOURNAL].fd >= 0 || all->of[WAL].fd >= 0;
+	return all->of[JOURNAL].content.fd >= 0 || all->of[WAL].content.fd >= 0;
 }
 
-/* A new descriptor of the committed content; -EPERM: it is a symbolic link; -errno. */
+static int refuse_damaged(const struct wrep_db *db)
+{
+	return refuse(db, "that file is damaged on this node; try again after its repair, or copy "
+			  "both files again");
+}
+
+static int check_again(struct wrep_db *db, struct wrep_op *op)
+{
+	if (op->request &&
+	    rlog_clock_ms() - op->request->arrived_ms > wrep_commit_timeout_ms(db->w))
+		return refuse(db,
+			      "that file keeps changing, or this node cannot read it; try again");
+	return wrep_wait_change(op, NULL, 0, 5);
+}
+
+/* Opens the committed content. 0; -EPERM: it is a symbolic link; -errno. */
 static int open_content(struct side *s)
 {
 	struct wrep_db *db = s->db;
@@ -234,44 +248,60 @@ static int open_content(struct side *s)
 		return rc;
 	s->version = db->local.version;
 	s->is_written = wrep_users_are_copying(db);
-	rc = db->local.damaged ? -EBADMSG : fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
-	rc = rc == -1 ? -errno : rc;
+	s->content.fd = fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
+	rc = db->local.damaged ? -EBADMSG : s->content.fd < 0 ? -errno : 0;
+	if (!rc && db->state.plain)
+		rc = wrep_input_expect(&s->content, &db->state.sum, db->state.tail);
 	wrep_db_unpin(db);
 	return rc;
 }
 
-/* 0; -EPERM: no side file has such content; -errno. */
-static int inspect(struct side *s, enum wrep_kind kind)
+/* 1, 0 or -errno. */
+static int holds_transaction(const struct wrep_input *side, enum wrep_kind kind)
 {
 	uint8_t head[WREP_MAGIC_BYTES] = {0};
-	AUTO_CLOSE int fd = open_content(s);
-	int rc = fd < 0 ? fd : (int)rlog_read_some(fd, head, sizeof head, 0);
+	const int rc = (int)wrep_input_read(side, head, sizeof head, 0);
 	const enum wrep_content content = wrep_first_bytes(head, sizeof head, 0);
 
-	if (s->lags || rc < 0)
-		return s->lags ? 0 : rc;
+	if (rc < 0)
+		return rc;
 	if (content != WREP_CONTENT_SIDE_FILE && content != WREP_CONTENT_ZEROS)
 		return -EPERM;
-	if (kind == WREP_SHM)
-		return 0;
-	rc = kind == WREP_WAL ? wrep_playback_wal_holds(fd) : wrep_playback_journal_holds(fd);
-	if (rc > 0)
-		s->fd = TAKE_FD(fd);
-	return rc < 0 ? rc : 0;
+	return kind == WREP_SHM ? 0 : wrep_playback_holds(side, kind == WREP_WAL);
 }
 
-/* 0 or -errno. Close `all` in both cases. */
-static int sides_open(struct sides *all, struct wrep *w, const char *base)
+/* 0; -EPERM: no side file has such content; WREP_AGAIN after a bad read; -errno. */
+static int inspect(struct side *s, enum wrep_kind kind, struct wrep_op *op)
+{
+	int rc = open_content(s);
+
+	if (s->lags)
+		rc = 0;
+	else if (!rc)
+		rc = holds_transaction(&s->content, kind);
+	if (rc > 0)
+		return 0;
+	wrep_input_close(&s->content);
+	if (rc != -EILSEQ)
+		return rc;
+	rc = wrep_scrub_cached(s->db); /* replaces a damaged page of the page cache */
+	return rc == -EBADMSG ? refuse_damaged(s->db) : check_again(s->db, op);
+}
+
+/* 0, WREP_AGAIN or -errno. Close `all` in each case. */
+static int sides_open(struct sides *all, struct wrep *w, const char *base, struct wrep_op *op)
 {
 	char name[WREP_FILE_NAME_SIZE];
 	int rc = 0;
 
-	*all = (struct sides){.base = base, .of = {{.fd = -1}, {.fd = -1}, {.fd = -1}}};
+	*all = (struct sides){.base = base};
+	for (int i = 0; i < SIDES; i++)
+		all->of[i].content.fd = -1;
 	for (int i = 0; i < SIDES && !rc; i++) {
 		wrep_names_file(base, side_kinds[i], name);
 		all->of[i].db = wrep_db_by_name(w, name);
 		if (all->of[i].db)
-			rc = inspect(&all->of[i], side_kinds[i]);
+			rc = inspect(&all->of[i], side_kinds[i], op);
 		else if (wrep_is_namesake(w, name))
 			rc = -EPERM;
 	}
@@ -287,8 +317,7 @@ static int sides_open(struct sides *all, struct wrep *w, const char *base)
 static void sides_close(struct sides *all)
 {
 	for (int i = 0; i < SIDES; i++) {
-		if (all->of[i].fd >= 0)
-			close(all->of[i].fd);
+		wrep_input_close(&all->of[i].content);
 		wrep_db_unref(all->of[i].db);
 	}
 }
@@ -326,41 +355,12 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 	return 0;
 }
 
-static int refuse_damaged(const struct wrep_db *db)
-{
-	return refuse(db, "that file is damaged on this node; try again after its repair, or copy "
-			  "both files again");
-}
-
-static int check_again(struct wrep_db *db, struct wrep_op *op)
-{
-	if (op->request &&
-	    rlog_clock_ms() - op->request->arrived_ms > wrep_commit_timeout_ms(db->w))
-		return refuse(db,
-			      "that file keeps changing, or this node cannot read it; try again");
-	return wrep_wait_change(op, NULL, 0, 5);
-}
-
-/* As wrep_scrub_cached(). That replaces a damaged page of the page cache, which may have hidden a transaction from inspect(). */
-static int side_verify(const struct side *s, enum wrep_kind kind)
-{
-	struct side again = {.db = s->db, .fd = -1};
-	int rc = wrep_scrub_cached(s->db);
-
-	if (rc || s->fd >= 0)
-		return rc;
-	rc = inspect(&again, kind);
-	if (again.fd >= 0)
-		close(again.fd);
-	return again.fd >= 0 || again.lags || rc == -EPERM ? -EAGAIN : rc;
-}
-
-/* Playback would commit a damaged page, or stop at it. Then the join would remove the sound copies on the other nodes. */
+/* A join removes the copies on all nodes, so it waits until this node's are sound and at rest. */
 static int sides_verify(const struct sides *all, struct wrep_op *op)
 {
 	for (int i = JOURNAL; i <= WAL; i++) {
 		const struct side *s = &all->of[i];
-		const int rc = s->db ? side_verify(s, side_kinds[i]) : 0;
+		const int rc = s->db ? wrep_scrub_cached(s->db) : 0;
 
 		if (rc == -EBADMSG || (s->db && is_damaged(s->db)))
 			return refuse_damaged(s->db);
@@ -491,7 +491,7 @@ static bool is_written_by_sqlite(struct wrep_db *db)
 static int bring_database(struct wrep_db *db, const char *to, struct wrep_op *op)
 {
 	struct sides all;
-	int rc = sides_open(&all, db->w, to);
+	int rc = sides_open(&all, db->w, to, op);
 
 	if (!rc && all.is_barred)
 		rc = -EPERM;
@@ -507,7 +507,7 @@ static int bring_side_file(struct wrep_file *f, struct wrep_db *base, struct wre
 	int rc = 0;
 
 	if (f->kind == WREP_DB)
-		rc = inspect(&(struct side){.db = f->db}, WREP_SHM);
+		rc = inspect(&(struct side){.db = f->db, .content.fd = -1}, WREP_SHM, op);
 	else if (!wrep_local_is(f, WREP_LOCAL_ORDINARY) || !S_ISREG(wrep_file_type(f)))
 		return 0;
 	return rc ? rc : wrep_pair_before_copy(base, op);
@@ -563,19 +563,28 @@ static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
 	return HEADER_DATABASE;
 }
 
-/* Is it a regular file that begins like a database? False after two bad reads too; see check_header(). */
-static bool may_join(struct wrep_db *db)
+/* Is it a regular file that begins like a database? A file without usable hashes is read unchecked, so that no open of a busy file
+ * waits. 1, 0, -EILSEQ after a bad read, or -errno for a shortage. */
+static int may_join(struct wrep_db *db)
 {
-	bool may;
+	int rc;
 	LOCK_SCOPE(db->lock);
 
-	if (!is_candidate(db) || wrep_db_pin(db, true))
-		return false;
-	if (wrep_db_is_current(db) && read_header(db) == HEADER_UNCHECKED)
-		wrep_page_uncache(db->files[WREP_DB]->fd, 0, WREP_MAGIC_BYTES);
-	may = wrep_overlay_has_magic(db);
+	if (!is_candidate(db))
+		return 0;
+	rc = wrep_db_pin(db, true);
+	if (rc)
+		return wrep_is_shortage(rc) ? rc : 0;
+	const enum header header = read_header(db);
+
+	if (header != HEADER_UNCHECKED)
+		rc = header == HEADER_DATABASE;
+	else if (!wrep_db_is_current(db) || db->state.unverified || db->local.damaged)
+		rc = wrep_overlay_has_magic(db);
+	else
+		rc = -EILSEQ;
 	wrep_db_unpin(db);
-	return may;
+	return rc;
 }
 
 /* A name of `db` that has side files, if any has. Returns the record of that name, with a reference. */
@@ -596,14 +605,14 @@ static int admit_other_name(struct wrep_db *db, const struct sides *all, const c
 			    struct wrep_op *op)
 {
 	struct sides other;
-	int rc = sides_open(&other, db->w, name);
+	int rc = sides_open(&other, db->w, name, op);
 
 	for (int i = JOURNAL; i <= WAL && !rc; i++) {
 		const struct side *s = &other.of[i];
 
 		if (s->lags)
 			rc = catch_up(s->db, op);
-		else if ((s->fd >= 0 || s->is_written) && s->db != all->of[i].db)
+		else if ((s->content.fd >= 0 || s->is_written) && s->db != all->of[i].db)
 			rc = refuse(db, "its hard links have different side files; open a copy of "
 					"the database and its side file");
 	}
@@ -626,12 +635,15 @@ static int admit_links(struct wrep_db *db, const struct sides *all, struct wrep_
 	return rc;
 }
 
-static int play(struct wrep_db *db, const struct sides *all, struct wrep_op *op) REQUIRES(db->lock)
+static int play(struct wrep_db *db, const struct sides *all, bool commits, struct wrep_op *op)
+	REQUIRES(db->lock)
 {
-	struct wrep_op *step = op ? step_new(db->w, "", op) : NULL;
-	const int rc =
-		step_result(step, wrep_recast_play(db, all->of[JOURNAL].fd, all->of[WAL].fd, step));
+	struct wrep_op *step = commits ? step_new(db->w, "", op) : NULL;
+	const int rc = step_result(step, wrep_recast_play(db, &all->of[JOURNAL].content,
+							  &all->of[WAL].content, step));
 
+	if (rc == -EILSEQ) /* sides_verify() will tell damage from a bad read */
+		return check_again(db, op);
 	if (rc != -EBADMSG && rc != -EXDEV)
 		return rc;
 	return refuse(db, "the side file does not belong to the database, or not to it alone, or "
@@ -691,12 +703,13 @@ static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel 
 		return rc;
 	if (relies_on_leader(db->w)) {
 		*sequel = ASK_LEADER;
-		return has_transaction(all) && !op->notes.has_asked_leader ? play(db, all, NULL)
-									   : 0;
+		return has_transaction(all) && !op->notes.has_asked_leader
+			       ? play(db, all, false, op)
+			       : 0;
 	}
 	rc = admit_commit(db, op);
 	if (!rc && has_transaction(all))
-		rc = play(db, all, op);
+		rc = play(db, all, true, op);
 	*sequel = has_sides ? REMOVE_SIDE : NOTHING;
 	if (rc || has_sides)
 		return rc;
@@ -724,12 +737,12 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	if (rc)
 		return rc;
 	named = name_with_sides(db);
-	rc = sides_open(&all, db->w, named->name);
+	rc = sides_open(&all, db->w, named->name, op);
 	if (!rc && (!op->notes.has_caught_up || lags(db)))
 		rc = catch_up(db, op);
 	if (!rc && !all.is_barred)
 		rc = sides_await(&all, op);
-	if (!rc) /* damage may be what bars them */
+	if (!rc && !all.is_barred)
 		rc = sides_verify(&all, op);
 	if (!rc && !all.is_barred)
 		rc = admit_links(db, &all, op);
@@ -745,10 +758,31 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	return rc;
 }
 
+/* After HEADER_UNCHECKED. WREP_AGAIN or -errno. */
+static int await_header(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = wrep_wait_ready(db->w, op);
+
+	if (rc)
+		return rc;
+	if (wrep_scrub_beginning(db) || is_damaged(db))
+		return refuse_damaged(db);
+	return lags(db) ? catch_up(db, op) : check_again(db, op);
+}
+
+/* For an open with SQLite's flags. Without a journal, no other sign of SQLite follows. */
+static int join_at_open(struct wrep_db *db, struct wrep_op *op)
+{
+	const int rc = may_join(db);
+
+	if (rc == -EILSEQ)
+		return for_sqlite(await_header(db, op));
+	return rc > 0 ? for_sqlite(join(db, op)) : wrep_file_cannot_open(db, rc);
+}
+
 static void run_step(struct wrep *w, struct wrep_work *work)
 {
-	if (may_join(work->db))
-		join(work->db, &(struct wrep_op){.notes.has_caught_up = true});
+	join_at_open(work->db, &(struct wrep_op){.notes.has_caught_up = true});
 }
 
 bool wrep_pair_told(struct wrep *w, const struct rlog_note *note)
@@ -775,7 +809,7 @@ bool wrep_pair_told(struct wrep *w, const struct rlog_note *note)
 static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 {
 	struct sides all;
-	int rc = sides_open(&all, db->w, db->name);
+	int rc = sides_open(&all, db->w, db->name, op);
 
 	if (!rc && !all.is_barred && !has_transaction(&all)) {
 		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
@@ -857,18 +891,6 @@ static enum header check_header(struct wrep_db *db)
 	header = read_header(db);
 	wrep_db_unpin(db);
 	return header;
-}
-
-/* After HEADER_UNCHECKED. WREP_AGAIN or -errno. */
-static int await_header(struct wrep_db *db, struct wrep_op *op)
-{
-	const int rc = wrep_wait_ready(db->w, op);
-
-	if (rc)
-		return rc;
-	if (wrep_scrub_beginning(db) || is_damaged(db))
-		return refuse_damaged(db);
-	return lags(db) ? catch_up(db, op) : check_again(db, op);
 }
 
 /* SQLite opens no -wal of an empty database, unless a copier has just truncated that. Other programs lock from byte 0. */
@@ -1004,17 +1026,15 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
-/* A damaged or unreadable file may. */
-static bool may_hold_transaction(struct wrep_db *db, enum wrep_kind kind)
+/* 1, 0 or WREP_AGAIN. A damaged or unreadable file may. */
+static int may_hold_transaction(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
 {
-	struct side side = {.db = db, .fd = -1};
-	int rc = wrep_scrub_cached(db);
+	struct side side = {.db = db, .content.fd = -1};
+	const int rc = inspect(&side, kind, op);
+	const bool may = side.content.fd >= 0 || (rc && rc != -EPERM);
 
-	if (!rc || rc == -EAGAIN) /* its writer may have begun */
-		rc = inspect(&side, kind);
-	if (side.fd >= 0)
-		close(side.fd);
-	return side.fd >= 0 || (rc && rc != -EPERM);
+	wrep_input_close(&side.content);
+	return rc == WREP_AGAIN ? rc : may;
 }
 
 /* A copier with SQLite's flags would next open the old database, and so play the new side file into that. */
@@ -1030,9 +1050,10 @@ static int admit_overwrite(const struct wrep_write *w)
 	base = base_of(side->w, w->file->name, &kind);
 	const enum header header = base && kind != WREP_SHM ? check_header(base) : HEADER_OTHER;
 
-	if (header == HEADER_UNCHECKED && may_hold_transaction(side, kind))
+	rc = header == HEADER_OTHER ? 0 : may_hold_transaction(side, kind, w->op);
+	if (rc > 0 && header == HEADER_UNCHECKED)
 		rc = await_header(base, w->op);
-	else if (header == HEADER_DATABASE && may_hold_transaction(side, kind))
+	else if (rc > 0)
 		rc = refuse(
 			base,
 			"a program with SQLite's open flags overwrites that file; copy both with cp");
@@ -1051,9 +1072,9 @@ int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 
 	if (!rc && (flags & O_TRUNC))
 		return admit_replacement(f->db, op);
-	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags) || !may_join(f->db))
+	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags))
 		return rc;
-	return for_sqlite(join(f->db, op));
+	return join_at_open(f->db, op);
 }
 
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op)

@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include "bytes.h"
 #include "pages/overlay.h"
 #include "scope.h"
@@ -26,21 +25,12 @@ static uint32_t page_size_of(struct wrep_overlay *o, int base_fd)
 /* ---- a -wal ------------------------------------------------------------------------------------- */
 
 struct wal {
-	int fd;
+	struct wrep_input input;
+	bool needs_one_commit; /* the rest is not read */
 	struct wrep_wal_header header;
 	uint32_t count;	     /* of the frames that count: up to the last one that commits, */
 	uint32_t page_count; /* which says this */
 };
-
-/* 1; 0: it begins with no valid header; -errno. */
-static int open_wal(struct wal *w, int fd)
-{
-	uint8_t bytes[WREP_WAL_HEADER_BYTES];
-	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, 0);
-
-	*w = (struct wal){.fd = fd};
-	return got < 0 ? (int)got : got == sizeof bytes && wrep_wal_header_parse(bytes, &w->header);
-}
 
 /* Go through the valid frames, at most `max` of them: count them, and write them into `o`, unless it is NULL. */
 static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int base_fd)
@@ -52,10 +42,10 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 	int rc = bytes ? 0 : -ENOMEM;
 
 	w->count = w->page_count = 0;
-	for (uint32_t i = 0; i < max && !rc; i++) {
+	for (uint32_t i = 0; i < max && !rc && !(w->count && w->needs_one_commit); i++) {
 		const uint8_t *page = bytes + WREP_FRAME_HEADER_BYTES;
-		const ssize_t got = rlog_read_some(w->fd, bytes, frame_bytes,
-						   wrep_wal_frame_offset(h->page_size, i));
+		const ssize_t got = wrep_input_read(&w->input, bytes, frame_bytes,
+						     wrep_wal_frame_offset(h->page_size, i));
 		struct wrep_wal_frame f;
 
 		if (got != (ssize_t)frame_bytes || !wrep_wal_frame_parse(h, sum, bytes, page, &f)) {
@@ -75,19 +65,26 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 	return rc;
 }
 
+/* Reads the header and counts the frames. 1; 0: it holds no commit; -errno. */
+static int open_wal(struct wal *w)
+{
+	uint8_t bytes[WREP_WAL_HEADER_BYTES];
+	int rc = (int)wrep_input_read(&w->input, bytes, sizeof bytes, 0);
+
+	if (rc != sizeof bytes || !wrep_wal_header_parse(bytes, &w->header))
+		return rc < 0 ? rc : 0;
+	rc = go_through(w, UINT32_MAX, NULL, -1);
+	return rc ? rc : w->count > 0;
+}
+
 int wrep_playback_wal_holds(int wal_fd)
 {
-	struct wal w;
-	int rc = open_wal(&w, wal_fd);
-
-	if (rc > 0)
-		rc = go_through(&w, UINT32_MAX, NULL, -1);
-	return rc ? rc : w.count > 0;
+	return wrep_playback_holds(&(struct wrep_input){.fd = wal_fd}, true);
 }
 
 /* A transaction that changes the size writes page 1. So a first one without page 1 gives the size at which the -wal began. A
- * database that is longer has got its last page, `last`, from a checkpoint of this -wal. */
-static bool explains_size(const struct wal *w, uint32_t page_count, const uint8_t *last)
+ * database that is longer has got its last page, `last`, from a checkpoint of this -wal. 1, 0 or -errno. */
+static int explains_size(const struct wal *w, uint32_t page_count, const uint8_t *last)
 {
 	const uint32_t page_size = w->header.page_size;
 	const size_t frame_bytes = wrep_wal_frame_bytes(page_size);
@@ -95,9 +92,12 @@ static bool explains_size(const struct wal *w, uint32_t page_count, const uint8_
 	uint32_t first_count = 0;
 
 	for (uint32_t i = 0; i < w->count; i++) {
-		if (!frame ||
-		    rlog_read_exact(w->fd, frame, frame_bytes, wrep_wal_frame_offset(page_size, i)))
-			return true;
+		const uint64_t off = wrep_wal_frame_offset(page_size, i);
+		const int rc =
+			frame ? wrep_input_read_exact(&w->input, frame, frame_bytes, off) : -ENOMEM;
+
+		if (rc)
+			return rc;
 		const uint32_t pgno = rlog_get_be32(frame);
 
 		if (!first_count) {
@@ -117,68 +117,88 @@ static bool read_database(struct wrep_overlay *o, int fd, void *buf, size_t len,
 		 : !rlog_read_exact(fd, buf, len, off);
 }
 
-static bool is_foreign(int wal_fd, struct wrep_overlay *o, int db_fd, bool page_size_counts)
+/* 1, 0 or -errno. */
+static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd, bool page_size_counts)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
 	uint32_t page_size, page_count;
-	struct wal w;
+	int rc;
 
-	if (open_wal(&w, wal_fd) <= 0 || go_through(&w, UINT32_MAX, NULL, -1) || !w.count ||
-	    !read_database(o, db_fd, head, sizeof head, 0) ||
+	if (!read_database(o, db_fd, head, sizeof head, 0) ||
 	    !wrep_db_header_parse(head, &page_size, &page_count))
 		return false;
-	if (page_size != w.header.page_size)
+	if (page_size != w->header.page_size)
 		return page_size_counts;
 	if (!wrep_page1_is_wal(head))
 		return true;
 	AUTO_FREE uint8_t *last = malloc(page_size);
 
-	return last && page_count &&
-	       read_database(o, db_fd, last, page_size, (uint64_t)(page_count - 1) * page_size) &&
-	       !explains_size(&w, page_count, last);
+	if (!last)
+		return -ENOMEM;
+	if (!page_count ||
+	    !read_database(o, db_fd, last, page_size, (uint64_t)(page_count - 1) * page_size))
+		return false;
+	rc = explains_size(w, page_count, last);
+	return rc < 0 ? rc : !rc;
 }
 
 bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd)
 {
-	return is_foreign(wal_fd, NULL, db_fd, false);
+	struct wal w = {.input.fd = wal_fd};
+
+	return open_wal(&w) > 0 && is_foreign(&w, NULL, db_fd, false) > 0;
 }
 
 bool wrep_playback_wal_is_unfit(int wal_fd, struct wrep_overlay *o, int base_fd)
 {
-	return is_foreign(wal_fd, o, base_fd, true);
+	struct wal w = {.input.fd = wal_fd};
+
+	return open_wal(&w) > 0 && is_foreign(&w, o, base_fd, true) > 0;
+}
+
+static int play_wal(struct wal *w, struct wrep_overlay *o, int base_fd)
+{
+	const uint32_t count = w->count, page_size = page_size_of(o, base_fd);
+	int rc;
+
+	if (w->header.page_size != page_size)
+		return -EBADMSG;
+	rc = go_through(w, count, o, base_fd);
+	if (!rc && w->count != count)
+		rc = -EIO; /* somebody writes to it */
+	return rc ? rc : wrep_overlay_truncate(o, (uint64_t)w->page_count * page_size);
 }
 
 int wrep_playback_wal(int wal_fd, struct wrep_overlay *o, int base_fd)
 {
-	uint32_t count, page_size = page_size_of(o, base_fd);
-	struct wal w;
-	int rc = open_wal(&w, wal_fd);
+	struct wal w = {.input.fd = wal_fd};
+	const int rc = open_wal(&w);
 
-	if (rc <= 0)
-		return rc;
-	rc = go_through(&w, UINT32_MAX, NULL, -1);
-	count = w.count;
-	if (rc || !count)
-		return rc;
-	if (w.header.page_size != page_size)
-		return -EBADMSG;
-	rc = go_through(&w, count, o, base_fd);
-	if (!rc && w.count != count)
-		rc = -EIO; /* somebody writes to it */
-	return rc ? rc : wrep_overlay_truncate(o, (uint64_t)w.page_count * page_size);
+	return rc <= 0 ? rc : play_wal(&w, o, base_fd);
 }
 
 /* ---- a -journal ---------------------------------------------------------------------------------- */
 
+/* As wrep_journal_read_header(). */
+static int read_header(const struct wrep_input *s, uint64_t off, struct wrep_journal_header *h)
+{
+	uint8_t bytes[WREP_JOURNAL_HEADER_BYTES];
+	const int got = (int)wrep_input_read(s, bytes, sizeof bytes, off);
+
+	if (got < 0)
+		return got;
+	return wrep_journal_begins(bytes, (size_t)got) &&
+	       wrep_journal_header_parse(bytes, (size_t)got, h);
+}
+
 int wrep_playback_journal_holds(int journal_fd)
 {
-	struct wrep_journal_header h;
-
-	return wrep_journal_read_header(journal_fd, 0, &h);
+	return wrep_playback_holds(&(struct wrep_input){.fd = journal_fd}, false);
 }
 
 struct journal {
-	int fd, base_fd;
+	struct wrep_input input;
+	int base_fd;
 	uint64_t size;
 	struct wrep_journal_header first;
 	struct wrep_overlay *overlay;
@@ -211,11 +231,13 @@ static int play_record(struct journal *j, uint64_t off, uint32_t nonce)
 	const uint32_t page_size = j->first.page_size;
 	const uint8_t *page = j->record + 4;
 	uint32_t pgno;
+	int rc;
 
 	if (off + page_size + 8 > j->size)
 		return 0;
-	if (rlog_read_exact(j->fd, j->record, page_size + 8, off))
-		return -EIO;
+	rc = wrep_input_read_exact(&j->input, j->record, page_size + 8, off);
+	if (rc)
+		return rc == -EILSEQ ? rc : -EIO;
 	pgno = rlog_get_be32(j->record);
 	if (!pgno || pgno == wrep_lock_page(page_size) ||
 	    wrep_journal_checksum(page, page_size, nonce) != rlog_get_be32(page + page_size))
@@ -244,20 +266,35 @@ static int play_segments(struct journal *j)
 		if (more < 1)
 			return more;
 		off = (end + h.sector - 1) / h.sector * h.sector;
-		more = off + h.sector > j->size ? 0 : wrep_journal_read_header(j->fd, off, &h);
+		more = off + h.sector > j->size ? 0 : read_header(&j->input, off, &h);
 		if (more < 1 || h.page_size != j->first.page_size)
 			return more < 0 ? more : 0;
 	}
 }
 
+/* 1; 0: it is not hot; -errno. */
+static int open_journal(struct journal *j)
+{
+	const int64_t size = wrep_input_size(&j->input);
+
+	j->size = (uint64_t)size;
+	return size < 0 ? (int)size : read_header(&j->input, 0, &j->first);
+}
+
+/* 1, 0 or -errno. */
+static int names_super(const struct journal *j)
+{
+	uint8_t last[WREP_SUPER_PATH_MAX + WREP_SUPER_TAIL_BYTES];
+	const size_t len = j->size < sizeof last ? (size_t)j->size : sizeof last;
+	const int rc = wrep_input_read_exact(&j->input, last, len, j->size - len);
+
+	return rc ? rc : wrep_journal_ends_with_super(last, len);
+}
+
 static int play(struct journal *j)
 {
-	struct stat st;
 	int rc;
 
-	if (fstat(j->fd, &st) < 0)
-		return -errno;
-	j->size = (uint64_t)st.st_size;
 	j->record = malloc(j->first.page_size + 8);
 	j->done = calloc(1, j->first.page_count / 8 + 1);
 	rc = j->record && j->done ? play_segments(j) : -ENOMEM;
@@ -266,16 +303,15 @@ static int play(struct journal *j)
 	return rc;
 }
 
-int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
+static int play_journal(const struct wrep_input *s, struct wrep_overlay *o, int base_fd)
 {
-	struct journal j = {.fd = journal_fd, .base_fd = base_fd, .overlay = o, .take = write_page};
-	char super[WREP_SUPER_PATH_MAX];
+	struct journal j = {.input = *s, .base_fd = base_fd, .overlay = o, .take = write_page};
 	uint32_t size;
-	int rc = wrep_journal_read_header(journal_fd, 0, &j.first);
+	int rc = open_journal(&j);
 
 	if (rc <= 0)
 		return rc;
-	rc = wrep_journal_read_super(journal_fd, super);
+	rc = names_super(&j);
 	if (rc)
 		return rc < 0 ? rc : -EXDEV;
 	size = page_size_of(o, base_fd);
@@ -285,12 +321,44 @@ int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
 	return rc ? rc : play(&j);
 }
 
+int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd)
+{
+	return play_journal(&(struct wrep_input){.fd = journal_fd}, o, base_fd);
+}
+
 bool wrep_playback_journal_is_done(int journal_fd, struct wrep_overlay *o, int base_fd)
 {
-	struct journal j = {.fd = journal_fd, .base_fd = base_fd, .overlay = o};
+	struct journal j = {.input.fd = journal_fd, .base_fd = base_fd, .overlay = o};
 
-	if (wrep_journal_read_header(journal_fd, 0, &j.first) <= 0)
+	if (open_journal(&j) <= 0)
 		return false;
 	j.take = compare_page;
 	return j.first.page_count ? play(&j) == 0 : !wrep_overlay_size(o);
+}
+
+/* ---- both ---------------------------------------------------------------------------------------- */
+
+int wrep_playback_holds(const struct wrep_input *side, bool is_wal)
+{
+	struct wal w = {.input = *side, .needs_one_commit = true};
+	struct wrep_journal_header h;
+
+	return is_wal ? open_wal(&w) : read_header(side, 0, &h);
+}
+
+int wrep_playback_sides(const struct wrep_input *journal, const struct wrep_input *wal,
+			struct wrep_overlay *o, int base_fd)
+{
+	struct wal w = {.input = *wal};
+	int rc = journal->fd < 0 ? 0 : play_journal(journal, o, base_fd);
+
+	if (rc || wal->fd < 0 || !wrep_overlay_size(o))
+		return rc;
+	rc = open_wal(&w);
+	if (rc <= 0)
+		return rc;
+	rc = journal->fd < 0 ? is_foreign(&w, o, base_fd, true) : 0;
+	if (rc)
+		return rc < 0 ? rc : -EBADMSG;
+	return play_wal(&w, o, base_fd);
 }

@@ -5,6 +5,7 @@
 #define WALREPL_PAGES_PLAYBACK_H
 
 #include "pages/overlay.h"
+#include "pages/input.h"
 
 /* Is there anything in it that SQLite would play? 1, 0 (it would ignore, or start over, the file) or -errno. */
 int wrep_playback_wal_holds(int wal_fd);
@@ -24,5 +25,12 @@ int wrep_playback_journal(int journal_fd, struct wrep_overlay *o, int base_fd);
 
 /* Does the overlay show every page as the hot journal records it? False after an error too. */
 bool wrep_playback_journal_is_done(int journal_fd, struct wrep_overlay *o, int base_fd);
+
+/* ---- replicated side files: as above, with the errors of wrep_input_read() ---- */
+
+int wrep_playback_holds(const struct wrep_input *side, bool is_wal);
+/* Plays the journal and then the -wal. Either may be absent. -EBADMSG for a foreign -wal too. */
+int wrep_playback_sides(const struct wrep_input *journal, const struct wrep_input *wal,
+			struct wrep_overlay *o, int base_fd);
 
 #endif

@@ -194,8 +194,6 @@ void wrep_wal_frame_header(const struct wrep_wal_header *h, uint32_t pgno, uint3
 
 /* ---- the rollback journal ----------------------------------------------------------------------- */
 
-#define JOURNAL_HEADER_BYTES 28
-
 static const uint8_t journal_magic[WREP_JOURNAL_MAGIC_BYTES] = {0xd9, 0xd5, 0x05, 0xf9,
 								0x20, 0xa1, 0x63, 0xd7};
 
@@ -219,7 +217,7 @@ bool wrep_journal_fd_is_hot(int fd)
 
 bool wrep_journal_header_parse(const uint8_t *bytes, size_t len, struct wrep_journal_header *h)
 {
-	if (len < JOURNAL_HEADER_BYTES)
+	if (len < WREP_JOURNAL_HEADER_BYTES)
 		return false;
 	*h = (struct wrep_journal_header){
 		.records = rlog_get_be32(bytes + 8),
@@ -234,7 +232,7 @@ bool wrep_journal_header_parse(const uint8_t *bytes, size_t len, struct wrep_jou
 
 int wrep_journal_read_header(int fd, uint64_t off, struct wrep_journal_header *h)
 {
-	uint8_t bytes[JOURNAL_HEADER_BYTES];
+	uint8_t bytes[WREP_JOURNAL_HEADER_BYTES];
 	const ssize_t got = rlog_read_some(fd, bytes, sizeof bytes, off);
 
 	if (got < 0)
@@ -250,25 +248,51 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 	return nonce;
 }
 
+/* The length of the path before `tail`, or 0. `room`: the bytes before `tail`. */
+static uint32_t super_length(const uint8_t *tail, uint64_t room)
+{
+	const uint32_t len = rlog_get_be32(tail);
+
+	if (memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0)
+		return 0;
+	return len < WREP_SUPER_PATH_MAX && len <= room ? len : 0;
+}
+
+static bool super_is_valid(const uint8_t *tail, const char *path, uint32_t len)
+{
+	uint32_t sum = 0;
+
+	for (uint32_t i = 0; i < len; i++)
+		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
+	return sum == rlog_get_be32(tail + 4) && path[0] != '\0';
+}
+
+bool wrep_journal_ends_with_super(const uint8_t *bytes, size_t len)
+{
+	if (len < WREP_SUPER_TAIL_BYTES)
+		return false;
+	const uint8_t *tail = bytes + len - WREP_SUPER_TAIL_BYTES;
+	const uint32_t path_len = super_length(tail, len - WREP_SUPER_TAIL_BYTES);
+
+	return path_len && super_is_valid(tail, (const char *)tail - path_len, path_len);
+}
+
 static int read_super_before(int fd, uint64_t end, char path[WREP_SUPER_PATH_MAX])
 {
-	uint8_t tail[16];
-	uint32_t len, sum = 0;
+	uint8_t tail[WREP_SUPER_TAIL_BYTES];
+	uint32_t len;
 
 	if (end < sizeof tail)
 		return 0;
 	if (rlog_read_exact(fd, tail, sizeof tail, end - sizeof tail))
 		return -EIO;
-	len = rlog_get_be32(tail);
-	if (memcmp(tail + 8, journal_magic, sizeof journal_magic) != 0 || len == 0 ||
-	    len >= WREP_SUPER_PATH_MAX || len > end - sizeof tail)
+	len = super_length(tail, end - sizeof tail);
+	if (!len)
 		return 0;
 	if (rlog_read_exact(fd, path, len, end - sizeof tail - len))
 		return -EIO;
-	for (uint32_t i = 0; i < len; i++)
-		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
 	path[len] = '\0';
-	return sum == rlog_get_be32(tail + 4) && path[0] != '\0';
+	return super_is_valid(tail, path, len);
 }
 
 int wrep_journal_read_super(int fd, char path[WREP_SUPER_PATH_MAX])

@@ -148,6 +148,7 @@ static inline uint64_t wrep_wal_frame_offset(uint32_t page_size, uint64_t index)
  */
 
 #define WREP_JOURNAL_MAGIC_BYTES 8u
+#define WREP_JOURNAL_HEADER_BYTES 28u
 
 /* Are these the first bytes of a journal that holds something to roll back? SQLite ends a transaction by a
  * journal without them: removed, truncated, or zeroed at its start. */
@@ -169,6 +170,9 @@ bool wrep_journal_header_parse(const uint8_t *bytes, size_t len, struct wrep_jou
 uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t nonce);
 
 #define WREP_SUPER_PATH_MAX 4096
+#define WREP_SUPER_TAIL_BYTES 16u /* follow the path */
+/* Do these last bytes of a -journal name a super-journal? */
+bool wrep_journal_ends_with_super(const uint8_t *bytes, size_t len);
 /* The super-journal that a -journal names, as a path in the eyes of its writer; false: none. */
 bool wrep_journal_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
 /* The same as 1 or 0, and -EIO if the journal cannot be read. */

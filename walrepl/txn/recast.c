@@ -97,33 +97,26 @@ static bool covers_from(struct wrep_db *db, uint64_t end) REQUIRES(db->lock)
 }
 
 /* A database that was copied during a checkpoint can be shorter than its header says. So can half a copy. */
-static int play(struct wrep_db *db, int journal_fd, int wal_fd) REQUIRES(db->lock)
+static int play(struct wrep_db *db, const struct wrep_input *journal, const struct wrep_input *wal)
+	REQUIRES(db->lock)
 {
 	const uint64_t size = wrep_overlay_size(db->overlay);
 	const bool was_image = is_image(db);
-	const int fd = db->files[WREP_DB]->fd;
-	int rc = 0;
+	const int rc = wrep_playback_sides(journal, wal, db->overlay, db->files[WREP_DB]->fd);
 
-	if (journal_fd >= 0)
-		rc = wrep_playback_journal(journal_fd, db->overlay, fd);
-	else if (wrep_playback_wal_is_foreign(wal_fd, fd))
-		rc = -EBADMSG;
 	if (rc || !wrep_overlay_size(db->overlay))
-		return rc;
-	if (wal_fd >= 0)
-		rc = wrep_playback_wal(wal_fd, db->overlay, fd);
-	if (rc)
 		return rc;
 	return is_image(db) && (was_image || covers_from(db, size)) ? 0 : -EBADMSG;
 }
 
-int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep_op *op)
+int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
+		     const struct wrep_input *wal, struct wrep_op *op)
 {
 	int rc = begin(db);
 
 	if (rc)
 		return rc;
-	rc = if_read(db, play(db, journal_fd, wal_fd));
+	rc = if_read(db, play(db, journal, wal));
 	if (rc || !op || (db->state.is_unqueried && wrep_overlay_restores(db))) {
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		return rc;

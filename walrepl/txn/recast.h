@@ -7,6 +7,7 @@
 #define WALREPL_TXN_RECAST_H
 
 #include "db/db.h"
+#include "pages/input.h"
 
 /* Is the regular file a complete database? It has no transaction, and this node need not be its writer. 1, 0 or -errno. */
 int wrep_recast_is_image(struct wrep_db *db) REQUIRES(db->lock);
@@ -16,12 +17,12 @@ int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 /* The reverse, for a regular file that is a complete database and has no transaction. */
 int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* Rolls the journal back and applies the -wal, as SQLite would. Either descriptor may be -1. The file stays a regular one.
+/* Rolls the journal back and applies the -wal, as SQLite would. Either may be absent. The file stays a regular one.
  * The commit marks it as unqueried, also if no byte changes, unless it empties the file.
  * Without `op`, it only checks that this would succeed.
- * -EBADMSG: the files do not make a complete database; -EXDEV: the journal names a super-journal. */
-int wrep_recast_play(struct wrep_db *db, int journal_fd, int wal_fd, struct wrep_op *op)
-	REQUIRES(db->lock);
+ * -EBADMSG: the files do not make a complete database; -EXDEV: the journal names a super-journal; -EILSEQ: see pages/input.h. */
+int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
+		     const struct wrep_input *wal, struct wrep_op *op) REQUIRES(db->lock);
 
 /* The Raft log has refused the copy `c`, because a file has just taken the name of one of its side files. Commits it as a regular
  * file instead, and takes `c`. False: `c` is no application's copy. No lock held. */

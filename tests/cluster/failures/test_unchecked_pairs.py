@@ -2,7 +2,9 @@
 
 import contextlib
 import fcntl
+import itertools
 import os
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -107,6 +109,49 @@ def test_each_sign_of_sqlite_joins_after_a_bad_read(node, workspace, sign):
         elif sign == "write":
             os.pwrite(database.fileno(), bytes(4096), 8192)
     assert "x.db-shm" not in os.listdir(node.path(""))
+
+
+def spoil_reads(workspace, name, offset, sound, bad):
+    """Returns a file that exists until the last bad read."""
+    draft = workspace.base / "draft"
+    draft.write_text(f"{offset} {sound} {bad}\n")
+    return draft.rename(workspace.base / f"{name}.reads")
+
+
+def open_as_sqlite(path):
+    os.close(os.open(path, os.O_RDWR | os.O_NOFOLLOW))
+
+
+@pytest.mark.parametrize("name", ["x.db", "x.db-wal", "x.db-shm"])
+def test_open_joins_after_bad_reads_of_a_magic_number(node, workspace, name):
+    fault = spoil_reads(workspace, name, 1, 0, 2)
+    open_as_sqlite(node.path("x.db"))
+    assert not fault.exists()
+    assert "x.db-shm" not in os.listdir(node.path(""))
+    assert sql(node, "x.db", ROWS) == "1,2"
+
+
+@pytest.mark.parametrize(
+    ("mode", "side", "offset"), [("wal", "x.db-wal", 9001), ("delete", "x.db-journal", 1)]
+)
+def test_no_bad_read_of_a_side_file_changes_what_is_played(node, workspace, mode, side, offset):
+    shutil.rmtree(workspace.base / "source")
+    pair = make_pair(workspace, mode)
+    images = []
+    for sound in itertools.count():
+        place = node.path(str(sound))
+        place.mkdir()
+        put(place, pair)
+        fault = spoil_reads(workspace, side, offset, sound, 2)
+        open_as_sqlite(place / "x.db")
+        is_last = fault.exists() and int(fault.read_text().split()[1]) >= 0
+        fault.unlink(missing_ok=True)
+        images.append((place / "x.db").read_bytes())
+        if is_last:
+            break
+    assert sound > 1
+    assert [turn for turn, image in enumerate(images) if image != images[-1]] == []
+    assert sql(node, f"{sound}/x.db", ROWS) == "1,2"
 
 
 def test_unreadable_database_gets_no_replicated_wal(node, workspace):

@@ -2,6 +2,7 @@
  *
  *   NAME.cache    byte 12 of the file NAME is damaged in the page cache; posix_fadvise() ends that
  *   NAME.header   a read of the first 100 bytes alone fails with EIO
+ *   NAME.reads    holds OFFSET SOUND BAD: of the reads of that byte, SOUND succeed, the next BAD return it damaged, and then it ends
  *   NAME.open     openat() of NAME fails with ENFILE
  *   NAME.reopen   the same, but only if the process has that file open already
  */
@@ -9,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -19,6 +21,8 @@
 
 enum { DAMAGED_BYTE = 12, HEADER_BYTES = 100, DESCRIPTORS = 1024 };
 
+static pthread_mutex_t counting = PTHREAD_MUTEX_INITIALIZER;
+
 static bool has_fault(int fd, const char *fault, char marker[PATH_MAX])
 {
 	char link[32], path[PATH_MAX] = "";
@@ -28,6 +32,29 @@ static bool has_fault(int fd, const char *fault, char marker[PATH_MAX])
 	name = readlink(link, path, sizeof path - 1) > 0 ? strrchr(path, '/') : NULL;
 	return name && snprintf(marker, PATH_MAX, "%s%s.%s", getenv("FAULTS"), name, fault) > 0 &&
 	       !access(marker, F_OK);
+}
+
+static void count_read(const char *marker, char *bytes, ssize_t len, off64_t offset)
+{
+	FILE *file = fopen(marker, "r+e");
+	char line[64], *rest = line;
+
+	if (!file) /* the test has just removed it */
+		return;
+	if (!fgets(line, sizeof line, file))
+		abort();
+	const long at = strtol(rest, &rest, 10), sound = strtol(rest, &rest, 10);
+	const long bad = strtol(rest, &rest, 10);
+
+	if (at >= offset && at < offset + len) {
+		if (sound <= 0)
+			bytes[at - offset] ^= 1;
+		if (sound + bad == 1)
+			unlink(marker);
+		rewind(file);
+		fprintf(file, "%ld %ld %ld\n", at, sound - 1, bad);
+	}
+	fclose(file);
 }
 
 ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
@@ -41,6 +68,10 @@ ssize_t pread64(int fd, void *buf, size_t nbytes, off64_t offset)
 	}
 	if (!offset && got > DAMAGED_BYTE && has_fault(fd, "cache", marker))
 		((char *)buf)[DAMAGED_BYTE] ^= 1;
+	pthread_mutex_lock(&counting);
+	if (got > 0 && has_fault(fd, "reads", marker))
+		count_read(marker, buf, got, offset);
+	pthread_mutex_unlock(&counting);
 	return got;
 }
 
