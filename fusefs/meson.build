@@ -69,6 +69,7 @@ fusefs_sources = files(
   'core/admission.c',
   'core/after_write.c',
   'core/cache.c',
+  'core/caller.c',
   'core/catch_up.c',
   'core/handle.c',
   'core/hints.c',

@@ -23,6 +23,7 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "core/caller.h"
 #include "core/inode.h"
 #include "core/reparent.h"
 #include "core/retyped.h"
@@ -374,28 +375,22 @@ int fsd_moved_admit(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 
 /* fchmod looks like chmod, and the kernel would not repeat it. So a change to an open file is refused only if the thread's last
  * lookups have led to that file, and began before the rename. */
-#define WALK_SLOTS 32768
-
-static struct walk {
-	_Atomic uint64_t found;
-	_Atomic uint32_t moves; /* at its first lookup */
-} walks[WALK_SLOTS];
 
 void fsd_moved_walk(pid_t tid, uint64_t parent, uint64_t id, uint32_t moves)
 {
-	struct walk *walk = &walks[tid % WALK_SLOTS];
+	struct fsd_caller *caller = fsd_caller_of(tid);
 
-	if (atomic_exchange(&walk->found, id) != parent)
-		walk->moves = moves;
+	if (caller && atomic_exchange(&caller->walk.found, id) != parent)
+		caller->walk.moves = moves;
 }
 
 int fsd_moved_admit_attributes(struct fsd *fs, const struct fsd_inode *inode, pid_t tid)
 {
-	const struct walk *walk = &walks[tid % WALK_SLOTS];
+	const struct fsd_caller *caller = fsd_caller_of(tid);
 	const uint32_t move = atomic_load(&inode->move);
 	const bool may_be_misled = fsd_moved_admit_thread(tid, inode->id) ||
 				   (move && atomic_load(&moves_known[tid % MAX_THREADS]) < move);
-	const bool is_overtaken = walk->found == inode->id && walk->moves < move;
+	const bool is_overtaken = caller && caller->walk.found == inode->id && caller->walk.moves < move;
 
 	if (!tid)
 		return inode->misleads_unseen ? -ESTALE : 0;

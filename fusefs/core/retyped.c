@@ -3,18 +3,13 @@
 
 #include <string.h>
 #include <xxhash.h>
+#include "core/caller.h"
 #include "node/process.h"
 
 #define SLOTS 1024
 #define FOUND_BITS 2
 
 enum found { FOUND_NOTHING, FOUND_FILE, FOUND_DIRECTORY };
-
-/* A thread's last two lookups, if they were of one name. Threads that share a slot displace each other. */
-static struct slot {
-	_Atomic uint64_t key;
-	_Atomic enum found last, before;
-} slots[SLOTS];
 
 /* The names that the kernel may use without asking: each one's hash, with its enum found in the lowest bits. */
 static _Atomic uint64_t kept[SLOTS];
@@ -56,15 +51,20 @@ void fsd_retyped_expired(uint64_t parent, const char *name)
 bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 			  const struct fsd_inode *inode)
 {
-	const uint64_t hash = hash_of(parent, name), key = hash + (uint64_t)tid;
+	const uint64_t hash = hash_of(parent, name);
 	const enum found now = type_of(inode), cached = take_kept(hash, now);
-	struct slot *s = &slots[tid % SLOTS];
-	const enum found last = s->key == key ? s->last : FOUND_NOTHING;
-	const enum found source = s->key == key ? s->before : FOUND_NOTHING;
-	const bool restarts = tid && now && source && now != source && last != source &&
-			      fsd_process_may_be_renaming(tid);
+	struct fsd_caller *caller = fsd_caller_of(tid);
+	struct fsd_last_types *s;
+	enum found last, source;
+	bool restarts;
 
-	s->key = restarts ? 0 : key;
+	if (!tid || !caller)
+		return false;
+	s = &caller->types;
+	last = s->name_hash == hash ? s->last : FOUND_NOTHING;
+	source = s->name_hash == hash ? s->before : FOUND_NOTHING;
+	restarts = now && source && now != source && last != source && fsd_process_may_be_renaming(tid);
+	s->name_hash = restarts ? 0 : hash;
 	s->before = cached ? cached : last;
 	s->last = now;
 	return restarts;

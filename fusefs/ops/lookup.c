@@ -30,6 +30,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 #include "core/admission.h"
+#include "core/caller.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -48,83 +49,43 @@
 #include "node/process.h"
 #include "ops/ops.h"
 #include "reads.h"
-#include "scope.h"
 #include "unnamed.h"
 
 /* ---- aliases ------------------------------------------------------------------------------------ */
 
-/* A table holds what each thread has found under the last two names that it looked up. */
-
-#define SLOTS 4096
-#define WAYS 32 /* slots in a set */
+#define UNSEEN_SLOTS 4096
 /* The kernel may ask twice for one name: to check the entry that it has, and to replace it. */
 #define ALIASES_MAX 2
 
-struct last_lookup {
-	_Atomic pid_t tid;
-	_Atomic unsigned aliases;
-	_Atomic uint64_t used_at;
-	_Atomic uint64_t name_hash, found;
-	_Atomic uint64_t name_hash_before, found_before; /* of the previous name */
-	_Atomic uint64_t renamed;			 /* see may_alias_renamed() */
-	_Atomic unsigned renamed_aliases;
-};
-
-static struct last_lookup slots[SLOTS];
 /* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
-static struct last_lookup unseen[SLOTS];
+static struct fsd_last_lookup unseen[UNSEEN_SLOTS];
 
 static uint64_t hash_of(uint64_t parent, const char *name)
 {
 	return XXH3_64bits_withSeed(name, strlen(name), parent);
 }
 
-/* Takes the least recently used slot of the set. */
-static struct last_lookup *claim_slot(struct last_lookup *set, pid_t tid, uint64_t now)
+/* NULL: out of memory. Then the thread has found nothing, because fsd_op_lookup() has refused it. */
+static struct fsd_last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
-	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-	struct last_lookup *oldest = set;
-	LOCK_SCOPE(lock);
+	struct fsd_caller *caller;
 
-	for (struct last_lookup *slot = set; slot < set + WAYS; slot++)
-		if (slot->used_at < oldest->used_at)
-			oldest = slot;
-	oldest->used_at = now;
-	oldest->tid = tid;
-	oldest->name_hash = oldest->found = oldest->found_before = 0;
-	return oldest;
-}
-
-/* A thread loses its slot, and so its alias, only if WAYS other threads use its set between two of its lookups. */
-static struct last_lookup *slot_of_thread(pid_t tid)
-{
-	static _Atomic uint64_t uses;
-	struct last_lookup *set = &slots[(size_t)tid * WAYS % SLOTS];
-	const uint64_t now = ++uses;
-
-	for (struct last_lookup *slot = set; slot < set + WAYS; slot++) {
-		if (slot->tid == tid) {
-			slot->used_at = now;
-			return slot;
-		}
-	}
-	return claim_slot(set, tid, now);
-}
-
-static struct last_lookup *slot_of(pid_t tid, uint64_t name_hash)
-{
-	return tid ? slot_of_thread(tid) : &unseen[name_hash % SLOTS];
+	if (!tid)
+		return &unseen[name_hash % UNSEEN_SLOTS];
+	caller = fsd_caller_of(tid);
+	return caller ? &caller->lookup : NULL;
 }
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
 {
 	const uint64_t name_hash = hash_of(parent, name);
-	struct last_lookup *last = slot_of(tid, name_hash);
+	struct fsd_last_lookup *last = slot_of(tid, name_hash);
 
-	if (last->tid != tid || last->name_hash != name_hash) {
-		last->found_before = last->tid == tid ? last->found : 0;
+	if (!last)
+		return false;
+	if (last->name_hash != name_hash) {
+		last->found_before = last->found;
 		last->name_hash_before = last->name_hash;
-		last->tid = tid;
 		last->name_hash = name_hash;
 		last->aliases = 0;
 	}
@@ -138,9 +99,9 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
 {
 	const uint64_t name_hash = hash_of(parent, name);
-	const struct last_lookup *last = slot_of(tid, name_hash);
+	const struct fsd_last_lookup *last = slot_of(tid, name_hash);
 
-	if (last->tid != tid)
+	if (!last)
 		return 0;
 	if (last->name_hash == name_hash)
 		return last->found;
@@ -154,12 +115,10 @@ static void forget(_Atomic uint64_t *found, uint64_t id)
 }
 
 /* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */
-static void alias_forget(uint64_t id)
+static void alias_forget(struct fsd_caller *caller, uint64_t id)
 {
-	for (struct last_lookup *last = slots; last < slots + SLOTS; last++) {
-		forget(&last->found, id);
-		forget(&last->found_before, id);
-	}
+	forget(&caller->lookup.found, id);
+	forget(&caller->lookup.found_before, id);
 }
 
 void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name)
@@ -189,8 +148,10 @@ static bool may_alias_renamed(pid_t tid, const struct fsd_inode *inode)
 {
 	const uint64_t parts[] = {(uint64_t)tid, inode->id, inode->times_kept};
 	const uint64_t key = XXH3_64bits(parts, sizeof(parts));
-	struct last_lookup *last = slot_of(tid, 0);
+	struct fsd_last_lookup *last = slot_of(tid, 0);
 
+	if (!last)
+		return false;
 	if (atomic_exchange(&last->renamed, key) != key)
 		last->renamed_aliases = 0;
 	return last->renamed_aliases++ < ALIASES_MAX;
@@ -453,7 +414,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 
 	if (look_up(fs, parent, name, &inode))
 		return;
-	alias_forget(inode->id);
+	fsd_callers_visit(alias_forget, inode->id);
 	if (inode->kept_as) /* the kernel moves its entry */
 		fsd_alias_keeps(inode, parent, name);
 	fsd_inode_unref(fs, inode);
@@ -680,6 +641,10 @@ void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 		return;
 	if (fsd_is_hidden(parent, name)) {
 		fuse_reply_err(req, ENOENT);
+		return;
+	}
+	if (!fsd_caller_of(fuse_req_ctx(req)->pid)) {
+		fuse_reply_err(req, ENOMEM);
 		return;
 	}
 	if (!fsd_enter(fs, req))

@@ -3,7 +3,7 @@
  * HOLD names a directory. While a file in it is called after a FUSE opcode, such requests wait. While it has a file "applier",
  * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
  * With "wal", it waits before it writes to a -wal; with "local", to a *.local.
- * With "symlink", the first answer that finds a symbolic link waits.
+ * With "symlink", the first answer that finds a symbolic link waits; with "found", the first that finds anything.
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -69,6 +69,9 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 	if (count == 2 && parts[1].iov_len == sizeof(struct fuse_entry_out) &&
 	    S_ISLNK(((const struct fuse_entry_out *)parts[1].iov_base)->attr.mode))
 		hold_first("symlink");
+	if (count == 2 && parts[1].iov_len == sizeof(struct fuse_entry_out) &&
+	    ((const struct fuse_entry_out *)parts[1].iov_base)->nodeid)
+		hold_first("found");
 	return syscall(SYS_writev, fd, parts, count);
 }
 
