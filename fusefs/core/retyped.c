@@ -63,7 +63,8 @@ bool fsd_retyped_restarts(pid_t tid, uint64_t parent, const char *name,
 	s = &caller->types;
 	last = s->name_hash == hash ? s->last : FOUND_NOTHING;
 	source = s->name_hash == hash ? s->before : FOUND_NOTHING;
-	restarts = now && source && now != source && last != source && fsd_process_may_be_renaming(tid);
+	restarts = now && source && now != source && last != source &&
+		   fsd_process_may_be_renaming(tid);
 	s->name_hash = restarts ? 0 : hash;
 	s->before = cached ? cached : last;
 	s->last = now;

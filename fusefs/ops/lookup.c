@@ -131,13 +131,14 @@ void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name)
 
 /* May the kernel still find the inode by another name, which it has kept for a database? One that is emptied or overwritten
  * keeps its inode in a rename. The expiry of its name waits for a rename that has used that name. */
-static bool has_former_name(struct fsd_inode *inode, uint64_t parent, const char *name)
+static bool has_former_name(struct fsd *fs, struct fsd_inode *inode, uint64_t parent,
+			    const char *name)
 {
 	const uint64_t kept_as = inode->kept_as;
 
 	if (!kept_as || !strcmp(name, ".") || kept_as == hash_of(parent, name))
 		return false;
-	if (fsd_moved_is_busy())
+	if (wrep_rename_is_unannounced(fs->wrep) || fsd_moved_is_busy()) /* in this order */
 		return true;
 	forget(&inode->kept_as, kept_as);
 	return false;
@@ -268,12 +269,13 @@ static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 }
 
 /* A rename may also have found its source among the names that the kernel keeps. */
-static bool needs_alias(pid_t tid, fuse_ino_t parent, const char *name, struct fsd_inode *inode)
+static bool needs_alias(struct fsd *fs, pid_t tid, fuse_ino_t parent, const char *name,
+			struct fsd_inode *inode)
 {
 	const bool is_due = fsd_alias_is_due(tid, parent, name, inode ? inode->id : 0) ||
 			    (tid && inode && fsd_name_cache_has_other_name(inode, parent, name));
 
-	if (tid && inode && has_former_name(inode, parent, name))
+	if (tid && inode && has_former_name(fs, inode, parent, name))
 		return fsd_process_may_be_renaming(tid) &&
 		       (may_alias_renamed(tid, inode) || is_due);
 	return is_due && fsd_process_may_be_renaming(tid);
@@ -375,7 +377,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_name_cache_change_ends(parent, name, fuse_req_ctx(req)->pid, rv);
 	}
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
-	    needs_alias(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
+	    needs_alias(fs, fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
 		reply_alias(fs, req, inode);
 		fsd_inode_unref(fs, inode);
 		return;
@@ -393,7 +395,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_fresh_looked_up(fuse_req_ctx(req)->pid, inode->id);
 	fsd_name_cache_leads_to(fs, parent, name, inode);
 	is_kept = look && fsd_name_cache_found(fs, req, look, name, inode);
-	if (!is_kept && name_timeout(fs, inode) > 0 && !has_former_name(inode, parent, name)) {
+	if (!is_kept && name_timeout(fs, inode) > 0 && !has_former_name(fs, inode, parent, name)) {
 		fsd_alias_keeps(inode, parent, name);
 		is_kept = true;
 	}

@@ -6,6 +6,8 @@
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/inside.h"
+#include "reads.h"
+#include "scope.h"
 
 typedef void tell_fn(void *ctx, struct wrep_dir *parent, const char *name);
 
@@ -27,6 +29,18 @@ static void tell_path(struct wrep *w, tell_fn *tell, const char *path)
 		return; /* its MKDIR was never applied, so the kernel knows nothing in it */
 	tell(w->config.host_ctx, parent, slash + 1);
 	wrep_dir_unref(parent);
+}
+
+void wrep_announce_set_due(struct wrep *w, bool is_due)
+{
+	LOCK_SCOPE(w->lock);
+	w->tables->owes_announcement = is_due;
+}
+
+bool wrep_rename_is_unannounced(struct wrep *w)
+{
+	LOCK_SCOPE(w->lock);
+	return w->tables->owes_announcement;
 }
 
 void wrep_announce_name(struct wrep *w, const char *path)

@@ -9,6 +9,8 @@
 #include "base/path.h"
 #include "db/db.h"
 
+/* Call it with true before a rename becomes visible, and with false once it is announced. See wrep_rename_is_unannounced(). */
+void wrep_announce_set_due(struct wrep *w, bool is_due);
 /* `path` leads to something else now, or to nothing. The directory that it is in still exists. */
 void wrep_announce_name(struct wrep *w, const char *path);
 /* The directory has a new path. Its previous path is announced separately. */

@@ -19,6 +19,7 @@ struct wrep_tables {
 	struct wrep_namesakes *namesakes;		  /* has its own lock */
 	struct wrep_saved_copiers *saved_copiers;	  /* by file ID (users.h) */
 	struct wrep_dir_times top_times;
+	bool owes_announcement; /* announce.h */
 };
 
 #endif

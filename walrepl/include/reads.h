@@ -54,4 +54,7 @@ struct wrep_reads_status {
 
 void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out);
 
+/* May a lookup have found the result of another node's rename that the host has yet to be told of? [any thread] */
+bool wrep_rename_is_unannounced(struct wrep *w);
+
 #endif

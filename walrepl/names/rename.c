@@ -560,10 +560,12 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}
+	wrep_announce_set_due(w, !r->work.op);
 	if (!rc)
 		rc = swap(r, to, old->files[WREP_DB], fd);
 	if (!rc && (!r->work.op || wrep_links_follow(r->replaced) == db))
 		announce(r, from);
+	wrep_announce_set_due(w, false);
 	if (rc && fd >= 0)
 		close(fd);
 	return rc;

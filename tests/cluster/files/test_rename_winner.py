@@ -1,20 +1,31 @@
 """Another node changes a name between the two lookups of a rename. The kernel must not decide that rename by itself."""
 
 import os
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
 from conftest import preloaded
-from harness import Cluster, until
+from harness import Cluster, sql, until
+
+FUSE_RENAME = "12"
 
 
-def start_pair(workspace, tmp_path_factory, reads="eventual", prefix=()):
-    """Returns the cluster, and the directory that holds back its second daemon."""
+def start_pair(workspace, tmp_path_factory, prefix=()):
+    """Returns the cluster, and the directory that holds back its second daemon. No name cache adds lookups."""
     holds = tmp_path_factory.mktemp("holds")
     holding = [*prefix, "env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={holds}"]
-    return Cluster(workspace, 2, ["--fuse-uring=off", f"--reads={reads}"], prefixes=[(), holding]).start(), holds
+    return Cluster(workspace, 2, ["--fuse-uring=off", "--reads=eventual"], prefixes=[(), holding]).start(), holds
+
+
+def wait_names(cluster):
+    """Until the second node shows all changes of names, which it applies in order. Makes no request there."""
+    first, second = cluster.nodes
+    cluster.wait_equal()
+    marker = os.path.basename(tempfile.mkdtemp(dir=first.mnt))
+    until("a later name is applied", (second.data / marker).exists)
 
 
 @contextmanager
@@ -47,7 +58,7 @@ def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_fa
     winner, loser = cluster.nodes
     winner.path("job").write_text("work")
     winner.path("other").mkdir()
-    cluster.wait_equal()
+    wait_names(cluster)
     other = os.open(loser.path("other"), os.O_PATH)
     with ThreadPoolExecutor(1) as pool, held(holds / "found") as is_held:
         tid = pool.submit(threading.get_native_id).result()
@@ -58,8 +69,28 @@ def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_fa
         winner.path("job").rename(winner.path("claimed"))
         if target == "job":
             winner.path("job").mkdir()
-        cluster.wait_equal()
+        wait_names(cluster)
     if target == "job":
         assert late.result().is_dir()
     else:
         assert isinstance(late.exception(), FileNotFoundError)
+
+
+def test_rename_of_a_cached_name_loses_before_its_expiry_is_queued(workspace, tmp_path_factory):
+    """A database keeps its inode in a rename while its copier has it open."""
+    cluster, holds = start_pair(workspace, tmp_path_factory)
+    winner, loser = cluster.nodes
+    sql(winner, "original", "CREATE TABLE t(a)", busy_ms=10000)
+    wait_names(cluster)
+    with loser.path("job").open("wb", buffering=0) as copy:
+        copy.write(winner.path("original").read_bytes())
+        os.fsync(copy)
+        wait_names(cluster)
+        loser.path("job").stat()
+        with ThreadPoolExecutor() as pool, held(holds / "announcement") as shows, held(holds / FUSE_RENAME) as asks:
+            first = pool.submit(winner.path("job").rename, winner.path("claimed"))
+            until("the applier has changed the name", shows)
+            late = pool.submit(loser.path("job").rename, loser.path("claimed"))
+            until("the kernel has both names", lambda: late.done() or asks())
+    assert first.result().exists()
+    assert isinstance(late.exception(), FileNotFoundError)

@@ -4,6 +4,7 @@
  * the daemon waits before it sets the owner of a new file; with "expiry", before it expires a name; with "exit", before it exits.
  * With "wal", it waits before it writes to a -wal; with "local", to a *.local.
  * With "symlink", the first answer that finds a symbolic link waits; with "found", the first that finds anything.
+ * With "announcement", the applier waits before it queues the expiry of a name in the top directory, as "./NAME".
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -11,8 +12,10 @@
 #include <fnmatch.h>
 #include <limits.h>
 #include <linux/fuse.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -90,6 +93,43 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 	if (!fnmatch("*.local", path, 0))
 		hold("local");
 	return syscall(SYS_pwrite64, fd, buf, n, offset);
+}
+
+static int print(char *out, size_t size, const char *format, va_list args)
+{
+	const int len = vsnprintf(out, size, format, args);
+
+	if (size && !strncmp(out, "./", 2))
+		hold("announcement");
+	return len;
+}
+
+int print_plain(char *out, size_t size, const char *format, ...) __asm__("snprintf");
+int print_plain(char *out, size_t size, const char *format, ...)
+{
+	va_list args;
+	int len;
+
+	va_start(args, format);
+	len = print(out, size, format, args);
+	va_end(args);
+	return len;
+}
+
+int print_fortified(char *out, size_t size, int flag, size_t room, const char *format,
+		    ...) __asm__("__snprintf_chk");
+int print_fortified(char *out, size_t size, int flag, size_t room, const char *format, ...)
+{
+	va_list args;
+	int len;
+
+	(void)flag;
+	if (size > room)
+		abort();
+	va_start(args, format);
+	len = print(out, size, format, args);
+	va_end(args);
+	return len;
 }
 
 int fchown(int fd, uid_t owner, gid_t group)
