@@ -43,6 +43,9 @@ struct fsd_inode {
 	/* lookup.c's alone: the hash of the name that the kernel was to keep for a database, or 0; how often that was noted */
 	_Atomic uint64_t kept_as;
 	_Atomic unsigned times_kept;
+	/* lookup.c's alone: the aliases for unseen threads since the kernel last got it; the hash of its name then, or 0 */
+	_Atomic unsigned unseen_aliases;
+	_Atomic uint64_t known_as;
 	struct fsd_cache cache;
 	struct fsd_kept kept;
 	/* shm.c's alone; -shm only */

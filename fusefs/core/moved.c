@@ -23,6 +23,7 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <xxhash.h>
 #include "core/caller.h"
 #include "core/inode.h"
 #include "core/reparent.h"
@@ -33,6 +34,7 @@
 #include "mount/session.h"
 #include "node/log.h"
 #include "reads.h"
+#include "scope.h"
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
@@ -41,6 +43,7 @@
 
 struct change {
 	STAILQ_ENTRY(change) link;
+	uint64_t name_hash;
 	bool is_new_dir;  /* `path` is to be looked up, too */
 	unsigned retries; /* of that lookup */
 	const char *name; /* the end of `path` */
@@ -51,6 +54,7 @@ struct change {
 struct lane {
 	LIST_ENTRY(lane) link;
 	uint64_t parent;
+	uint64_t current; /* the hash of the name that its thread works on */
 	int device_fd, top_fd;
 	STAILQ_HEAD(, change) changes;
 };
@@ -95,6 +99,7 @@ static struct change *lane_pop(struct lane *lane)
 
 	pthread_mutex_lock(&lock);
 	c = STAILQ_FIRST(&lane->changes);
+	lane->current = c ? c->name_hash : 0;
 	if (c)
 		STAILQ_REMOVE_HEAD(&lane->changes, link);
 	else
@@ -176,6 +181,7 @@ static int push(struct fsd *fs, uint64_t parent, struct change *c)
 	struct lane *lane;
 	int rv;
 
+	c->name_hash = fsd_moved_name_hash(parent, c->name);
 	pthread_mutex_lock(&lock);
 	for (lane = LIST_FIRST(&lanes); lane && lane->parent != parent;)
 		lane = LIST_NEXT(lane, link);
@@ -245,6 +251,25 @@ bool fsd_moved_is_busy(void)
 	is_busy = !LIST_EMPTY(&lanes);
 	pthread_mutex_unlock(&lock);
 	return is_busy;
+}
+
+bool fsd_moved_expires(uint64_t name_hash)
+{
+	LOCK_SCOPE(lock);
+
+	for (struct lane *lane = LIST_FIRST(&lanes); lane; lane = LIST_NEXT(lane, link)) {
+		if (lane->current == name_hash)
+			return true;
+		for (struct change *c = STAILQ_FIRST(&lane->changes); c; c = STAILQ_NEXT(c, link))
+			if (c->name_hash == name_hash)
+				return true;
+	}
+	return false;
+}
+
+uint64_t fsd_moved_name_hash(uint64_t parent, const char *name)
+{
+	return XXH3_64bits_withSeed(name, strlen(name), parent);
 }
 
 /* ---- files that keep their inode ----------------------------------------------------------------- */

@@ -14,6 +14,9 @@ void fsd_moved_file(struct fsd *fs, struct wrep_file *file);
 
 /* Is a name that was reported here still to be expired? [any thread] */
 bool fsd_moved_is_busy(void);
+/* The same for one name, given by its fsd_moved_name_hash(). [any thread] */
+bool fsd_moved_expires(uint64_t name_hash);
+uint64_t fsd_moved_name_hash(uint64_t parent, const char *name);
 
 /* How many files and directories other nodes have renamed so far while this one was stale. [any thread] */
 uint32_t fsd_moved_count(void);

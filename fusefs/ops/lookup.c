@@ -60,11 +60,6 @@
 /* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
 static struct fsd_last_lookup unseen[UNSEEN_SLOTS];
 
-static uint64_t hash_of(uint64_t parent, const char *name)
-{
-	return XXH3_64bits_withSeed(name, strlen(name), parent);
-}
-
 /* NULL: out of memory. Then the thread has found nothing, because fsd_op_lookup() has refused it. */
 static struct fsd_last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
@@ -78,7 +73,7 @@ static struct fsd_last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 
 bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t found)
 {
-	const uint64_t name_hash = hash_of(parent, name);
+	const uint64_t name_hash = fsd_moved_name_hash(parent, name);
 	struct fsd_last_lookup *last = slot_of(tid, name_hash);
 
 	if (!last)
@@ -98,7 +93,7 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
 
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name)
 {
-	const uint64_t name_hash = hash_of(parent, name);
+	const uint64_t name_hash = fsd_moved_name_hash(parent, name);
 	const struct fsd_last_lookup *last = slot_of(tid, name_hash);
 
 	if (!last)
@@ -126,7 +121,7 @@ void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name)
 	if (!inode->file || !strcmp(name, ".") || wrep_file_kind(inode->file) != WREP_DB)
 		return;
 	inode->times_kept++;
-	inode->kept_as = hash_of(parent, name);
+	inode->known_as = inode->kept_as = fsd_moved_name_hash(parent, name);
 }
 
 /* May the kernel still find the inode by another name, which it has kept for a database? One that is emptied or overwritten
@@ -136,7 +131,7 @@ static bool has_former_name(struct fsd *fs, struct fsd_inode *inode, uint64_t pa
 {
 	const uint64_t kept_as = inode->kept_as;
 
-	if (!kept_as || !strcmp(name, ".") || kept_as == hash_of(parent, name))
+	if (!kept_as || !strcmp(name, ".") || kept_as == fsd_moved_name_hash(parent, name))
 		return false;
 	if (wrep_rename_is_unannounced(fs->wrep) || fsd_moved_is_busy()) /* in this order */
 		return true;
@@ -156,6 +151,29 @@ static bool may_alias_renamed(pid_t tid, const struct fsd_inode *inode)
 	if (atomic_exchange(&last->renamed, key) != key)
 		last->renamed_aliases = 0;
 	return last->renamed_aliases++ < ALIASES_MAX;
+}
+
+/* The kernel gets the inode under this name. `reaches_unseen`: an unseen thread may use this answer. */
+static void note_name(struct fsd_inode *inode, uint64_t parent, const char *name,
+		      bool reaches_unseen)
+{
+	if (!strcmp(name, ".") || (!reaches_unseen && !inode->known_as))
+		return;
+	inode->known_as = fsd_moved_name_hash(parent, name);
+	inode->unseen_aliases = 0;
+}
+
+/* Counts an alias for a thread of an unseen PID namespace. A rename that has found the inode under its previous name holds up
+ * the expiry of that name, or of a directory's new one. */
+static bool may_alias_unseen(struct fsd *fs, struct fsd_inode *inode, uint64_t parent,
+			     const char *name)
+{
+	const uint64_t previous = inode->known_as, now = fsd_moved_name_hash(parent, name);
+
+	return previous && previous != now &&
+	       (wrep_rename_is_unannounced(fs->wrep) ||
+		fsd_moved_expires(inode->dir ? now : previous)) &&
+	       inode->unseen_aliases++ < ALIASES_MAX;
 }
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
@@ -275,7 +293,9 @@ static bool needs_alias(struct fsd *fs, pid_t tid, fuse_ino_t parent, const char
 	const bool is_due = fsd_alias_is_due(tid, parent, name, inode ? inode->id : 0) ||
 			    (tid && inode && fsd_name_cache_has_other_name(inode, parent, name));
 
-	if (tid && inode && has_former_name(fs, inode, parent, name))
+	if (!tid)
+		return inode && may_alias_unseen(fs, inode, parent, name);
+	if (inode && has_former_name(fs, inode, parent, name))
 		return fsd_process_may_be_renaming(tid) &&
 		       (may_alias_renamed(tid, inode) || is_due);
 	return is_due && fsd_process_may_be_renaming(tid);
@@ -377,7 +397,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_name_cache_change_ends(parent, name, fuse_req_ctx(req)->pid, rv);
 	}
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
-	    needs_alias(fs, fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode)) {
+	    needs_alias(fs, fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode) &&
+	    (waited || look)) {
 		reply_alias(fs, req, inode);
 		fsd_inode_unref(fs, inode);
 		return;
@@ -401,6 +422,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	}
 	if (is_kept)
 		fsd_retyped_keeps(parent, name, inode);
+	note_name(inode, parent, name, is_kept || !fuse_req_ctx(req)->pid);
 	reply_inode(fs, req, inode, NULL, is_kept ? FSD_KEPT_S : 0);
 	fsd_inode_unref(fs, inode);
 }
@@ -417,6 +439,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 	if (look_up(fs, parent, name, &inode))
 		return;
 	fsd_callers_visit(alias_forget, inode->id);
+	note_name(inode, parent, name, false);
 	if (inode->kept_as) /* the kernel moves its entry */
 		fsd_alias_keeps(inode, parent, name);
 	fsd_inode_unref(fs, inode);

@@ -22,6 +22,9 @@
  * An alias has a price. The kernel drops its entry for the name, with all mounts beneath it, and neither connect(2) nor the
  * holder of an O_PATH descriptor tries again. So a rename on this node causes none: it cannot fall between the two lookups,
  * during which the kernel has both directories locked. And lookup.c gives none to a thread that /proc shows in another call.
+ *
+ * The threads of an unseen PID namespace cannot be told apart. There the first two lookups of the new name get an alias, but
+ * only until the kernel has been told of the rename.
  */
 
 /* Notes that thread `tid` has looked up `name` in `parent` and found the inode `found`, or nothing (0). True: answer with an

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 from conftest import preloaded
 from harness import Cluster, sql, until
+from test_own_name_change import UNSEEN
 
 FUSE_RENAME = "12"
 
@@ -94,3 +95,41 @@ def test_rename_of_a_cached_name_loses_before_its_expiry_is_queued(workspace, tm
             until("the kernel has both names", lambda: late.done() or asks())
     assert first.result().exists()
     assert isinstance(late.exception(), FileNotFoundError)
+
+
+@pytest.mark.parametrize("kind", ["file", "replacement", "directory"])
+def test_rename_in_an_unseen_namespace_loses_to_the_same_rename(workspace, tmp_path_factory, kind):
+    cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
+    winner, loser = cluster.nodes
+    if kind == "directory":
+        winner.path("job").mkdir()
+    else:
+        winner.path("job").write_text("work")
+    if kind == "replacement":
+        winner.path("claimed").write_text("replaced")
+    wait_names(cluster)
+    assert loser.path("claimed").exists() == (kind == "replacement")
+    with ThreadPoolExecutor() as pool, held(holds / "found") as is_held:
+        late = pool.submit(loser.path("job").rename, loser.path("claimed"))
+        until("the source's lookup is held back", is_held)
+        winner.path("job").rename(winner.path("claimed"))
+        wait_names(cluster)
+    assert isinstance(late.exception(), FileNotFoundError)
+    assert loser.path("claimed").exists()
+
+
+def test_other_calls_in_an_unseen_namespace_find_a_name_that_has_just_changed(workspace, tmp_path_factory):
+    """The daemon cannot tell them from a rename."""
+    cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
+    mover, reader = cluster.nodes
+    mover.path("d").mkdir()
+    for name in "a", "b", "replaced", "d/f":
+        mover.path(name).write_text(name)
+        wait_names(cluster)
+        reader.path(name).stat()
+    with held(holds / "expiry") as is_held:
+        for source, target in ("a", "new"), ("b", "replaced"), ("d", "e"):
+            mover.path(source).rename(mover.path(target))
+        wait_names(cluster)
+        until("the expiry is held back", is_held)
+        assert [reader.path(name).read_text() for name in ("new", "replaced", "e/f")] == ["a", "b", "d/f"]
