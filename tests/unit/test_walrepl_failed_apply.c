@@ -1,4 +1,4 @@
-/* The disk fails while the applier writes a committed transaction. */
+/* The applier cannot write a committed transaction: the disk fails, or the file is busy. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -151,6 +151,79 @@ static void regular_file_is_unreadable_after_a_failed_write(void **state)
 	close_database(file);
 }
 
+static void answer(struct wrep *replica, struct wrep_work *work)
+{
+	wrep_work_end(work, 0);
+}
+
+/* Commits a mkdir, and returns when the applier has tried all that it has. */
+static void take_lock(struct op *lock)
+{
+	static const struct wrep_work_ops ops = {.name = "answer", .run = answer};
+	const struct wrep_new_file as = {.mode = 0755};
+	struct wrep_work *sweep = wrep_work_make(sizeof *sweep, &ops);
+	struct op swept = {.op = {.done = op_done}, .result = 1};
+
+	*lock = swept;
+	assert_int_equal(wrep_mkdir(w, "lock", &as, &lock->op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_MKDIR);
+	sweep->op = &swept.op;
+	wrep_work_is_sweep(sweep);
+	wrep_queue_push(w->queue, sweep);
+	assert_int_equal(wait_op(&swept), 0);
+}
+
+static void lock_waits_for_a_commit_behind_an_undecided_one(void **state)
+{
+	struct op sync = {.op = {.done = op_done}, .result = 1}, lock;
+	struct rlog_request *undecided;
+	struct rlog_buf *commit;
+	struct wrep_file *file;
+	int early_result;
+	char text[2];
+
+	w->config.replicates_files = true;
+	lead();
+	file = make_database("text.db");
+	commit = late_commit(file);
+	close_database(file);
+	file = open_database("text.db");
+	assert_int_equal(write_file(file, "this node's own text", 20, 0, &sync.op), 0);
+	assert_int_equal(sync_file(file, &sync.op), WREP_PENDING);
+	undecided = take();
+	deliver_buf(commit, NULL);
+	rlog_buf_unref(commit);
+	take_lock(&lock);
+	early_result = lock.result;
+	end(undecided, RLOG_UNKNOWN);
+	assert_int_equal(wait_op(&sync), -EIO);
+	assert_int_equal(wait_op(&lock), 0);
+	assert_int_equal(early_result, 1);
+	assert_int_equal(wrep_file_read(file, text, sizeof text, 0), sizeof text);
+	assert_memory_equal(text, "no", sizeof text);
+	close_database(file);
+}
+
+static void lock_passes_a_commit_that_a_reader_delays(void **state)
+{
+	const uint64_t id = foreign_database("a.db");
+	struct wrep_file *file = open_database("a.db");
+	struct op lock;
+	int reader;
+
+	deliver_foreign(&(struct foreign){.db_id = id, .pages = 2, .content = 1}, 1);
+	wait_local_version("a.db", 1);
+	reader = lock_out("a.db");
+	deliver_foreign(&(struct foreign){.db_id = id, .base_version = 1, .pages = 2, .content = 2},
+			1);
+	lead();
+	take_lock(&lock);
+	assert_int_equal(lock.result, 0);
+	close(reader);
+	wait_local_version("a.db", 2);
+	close_database(file);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -161,6 +234,10 @@ int main(void)
 			teardown),
 		cmocka_unit_test_setup_teardown(regular_file_is_unreadable_after_a_failed_write,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(lock_waits_for_a_commit_behind_an_undecided_one,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(lock_passes_a_commit_that_a_reader_delays, setup,
+						teardown),
 	};
 
 	return replica_run("walrepl_failed_apply", tests, sizeof tests / sizeof *tests);

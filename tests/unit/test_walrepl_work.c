@@ -329,6 +329,56 @@ static void work_that_yields_lets_other_lanes_pass_and_counts_as_running(void **
 	end(q);
 }
 
+static void try_lock(struct wrep_queue *q, unsigned number, bool is_delayed)
+{
+	struct wrep_work *work = take(q, number);
+
+	work->grants_lock = true;
+	assert_int_equal(wrep_queue_delay_lock(q, work), is_delayed);
+	wrep_queue_done(q, work);
+}
+
+static void lock_passes_only_polls_and_what_waits_for_sqlite(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	struct wrep_work *work;
+
+	push(q, 1, 0, 0);
+	push(q, 2, 7, 0);
+	push(q, 3, 7, 0);
+	push(q, 4, SWEEP, 0);
+	push(q, 5, 8, 0);
+	push(q, 6, SWEEP, 0);
+	put_off(q, take(q, 1), HOUR_MS);
+	work = take(q, 2);
+	work->waits_for_sqlite = true;
+	put_off(q, work, HOUR_MS);
+	try_lock(q, 4, false);
+	put_off(q, take(q, 5), HOUR_MS);
+	try_lock(q, 6, true);
+	wrep_queue_close(q);
+	drain(q);
+	end(q);
+}
+
+static void lock_waits_for_all_slices_and_what_is_behind_them(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	struct wrep_work *work;
+
+	push(q, 1, 7, 0);
+	push(q, 2, 7, 0);
+	push(q, 3, 8, 0);
+	work = take(q, 1);
+	wrep_work_yield(work);
+	wrep_queue_done(q, work);
+	try_lock(q, 3, true);
+	wrep_queue_done(q, take(q, 1));
+	wrep_queue_done(q, take(q, 2));
+	try_lock(q, 3, false);
+	end(q);
+}
+
 static void sweep_does_not_pass_a_work_about_everything(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -762,6 +812,8 @@ int main(void)
 		cmocka_unit_test(lanes_go_in_the_order_of_the_pushes),
 		cmocka_unit_test(work_put_off_holds_back_its_lanes_alone),
 		cmocka_unit_test(sweep_passes_what_is_put_off_and_what_that_holds_back),
+		cmocka_unit_test(lock_passes_only_polls_and_what_waits_for_sqlite),
+		cmocka_unit_test(lock_waits_for_all_slices_and_what_is_behind_them),
 		cmocka_unit_test(sweep_does_not_pass_a_work_about_everything),
 		cmocka_unit_test(oldest_entry_is_the_first_not_carried_out),
 		cmocka_unit_test(overtaking_goes_past_what_is_put_off),

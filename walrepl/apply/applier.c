@@ -119,7 +119,7 @@ static void deal_with(struct wrep *w, struct wrep_work *work)
 {
 	if (is_passed_over(w, work->ops))
 		wrep_work_cancel(w, work);
-	else
+	else if (!wrep_queue_delay_lock(w->queue, work))
 		work->ops->run(w, work);
 	wrep_queue_done(w->queue, work);
 }

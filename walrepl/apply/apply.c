@@ -223,10 +223,12 @@ static void report_holder(struct wrep_db *db, uint64_t waited_ms)
 	db->w->up->held_up(db, holder > 0 ? holder : 0);
 }
 
-void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, struct wrep_retrying *t)
+void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, bool needs_locks,
+			struct wrep_retrying *t)
 {
 	char process[WREP_PROCESS_SIZE];
 	uint64_t waited, pause;
+	bool waits_for_size;
 
 	assert(wrep_apply_waits(rc));
 	if (rc == -EAGAIN) {
@@ -242,6 +244,8 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 			wrep_readers_unbar_all(db->w);
 		return;
 	}
+	waits_for_size = db->conn && wrep_conn_waits_for_size(db->conn);
+	work->waits_for_sqlite = needs_locks && !waits_for_size;
 	wrep_reader_note_lock(db);
 	waited = wrep_busy_for_ms(t, wrep_now_ms());
 	if (waited >= 2 * t->looked_ms + LOOK_MS || waited >= t->looked_ms + LOOK_MAX_MS) {
@@ -253,7 +257,7 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, stru
 		t->logged = true;
 		log_busy(db);
 	}
-	if (is_overdue(work, db, waited) && !(db->conn && wrep_conn_waits_for_size(db->conn))) {
+	if (is_overdue(work, db, waited) && !waits_for_size) {
 		take_away(db, waited);
 		t->since = t->looked_ms = 0;
 	}
@@ -816,6 +820,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	bool open, undecided, noticed;
 	int rc;
 
+	g->needs_locks = false;
 	if (collector_of(db)) /* no application sees that */
 		return WREP_APPLY_TO_FILE;
 	pthread_mutex_lock(&db->lock);
@@ -839,6 +844,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 			log_unnoticed(db);
 		open = false;
 	}
+	g->needs_locks = true;
 	rc = open ? -EBUSY : wrep_fence_last_checkpoint(db);
 	/* Without a fence, opens of a database that lags come through this thread (file/database.c): nobody gets in. */
 	pthread_mutex_lock(&db->lock);
@@ -957,7 +963,7 @@ static void run_part(struct wrep *w, struct wrep_work *work)
 	if (!rc)
 		wrep_reader_progress(p->work.db);
 	else if (wrep_apply_waits(rc))
-		wrep_apply_put_off(work, p->work.db, rc, &p->waiting);
+		wrep_apply_put_off(work, p->work.db, rc, false, &p->waiting);
 }
 
 static void release_part(struct wrep_work *work)
@@ -1370,7 +1376,7 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	if (!rc)
 		applied(t);
 	else if (wrep_apply_waits(rc))
-		wrep_apply_put_off(work, t->work.db, rc, &t->waiting);
+		wrep_apply_put_off(work, t->work.db, rc, t->gathered.needs_locks, &t->waiting);
 	else if (rc != -ECANCELED)
 		wrep_cannot_apply(t->work.db, rc);
 	if (rc == -EBUSY || wrep_is_shortage(rc))

@@ -28,8 +28,8 @@ void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE]);
 
 /* Is it worth another attempt: did this one end because somebody is busy, or for want of space or descriptors? */
 bool wrep_apply_waits(int rc);
-/* Then `work`, which runs, is put off; who has kept `db` busy for too long loses it. */
-void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc,
+/* Then `work`, which runs, is put off; who has kept `db` busy for too long loses it. `needs_locks`: as in wrep_gathered. */
+void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, bool needs_locks,
 			struct wrep_retrying *t);
 
 /* ---- queueing [raftlog's thread] ---------------------------------------------------------------- */
@@ -57,6 +57,7 @@ struct wrep_gathered {
 	bool changes_nothing; /* but the version */
 	bool was_written;     /* completely, by an attempt that failed in another database */
 	bool only_free_pages; /* wrep_apply_make_ready() has found that it writes no other page */
+	bool needs_locks;     /* the last attempt came as far as SQLite's locks on a database */
 	uint64_t file_bytes;  /* how long the database's file is then */
 	int64_t mtime_ns;     /* PLAIN: and when it was written */
 };

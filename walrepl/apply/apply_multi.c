@@ -105,6 +105,7 @@ static int make_all_ready(struct wrep_multi *multi, struct wrep_multi_attempt *a
 		a->at = i;
 		a->of[i].way = PASSED_OVER;
 		if (!wrep_apply_takes(db, multi->members[i].entry.base_version)) {
+			a->of[i].gathered.needs_locks = true;
 			rc = drain_removed(db);
 			continue;
 		}
@@ -238,7 +239,8 @@ static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int 
 {
 	const unsigned hold_ms = wrep_catches_up(multi->members[0].db->w) ? FRESH_HOLD_MS : HOLD_MS;
 
-	wrep_apply_put_off(&multi->work, multi->members[a->at].db, rc, &a->waiting);
+	wrep_apply_put_off(&multi->work, multi->members[a->at].db, rc,
+			   a->of[a->at].gathered.needs_locks, &a->waiting);
 	if (a->has_begun || a->kept < multi->count)
 		return;
 	if (wrep_is_shortage(rc)) {

@@ -29,6 +29,8 @@
 #include "hash.h"
 #include "walrepl.h"
 
+#define LOCK_RETRY_MS 2
+
 struct wrep_lane {
 	uint64_t id;
 	TAILQ_HEAD(, wrep_place) places;
@@ -402,7 +404,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
 	q->retries_starved = work->is_starved;
-	work->is_starved = false;
+	work->is_starved = work->waits_for_sqlite = false;
 	work->yields = false;
 	q->may_nap = work->can_wait;
 	TAILQ_INSERT_TAIL(&q->running, work, state_link);
@@ -717,6 +719,31 @@ bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *wor
 	return found;
 }
 
+/* Of a work that is put off. One that only polls has no lane and carries out no entry. */
+static bool holds_back_locks(const struct wrep_work *work)
+{
+	return !work->waits_for_sqlite && (work->place_count || work->index);
+}
+
+/* Held works need no check: each waits for an earlier one that is ready, has yielded or is put off. */
+bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work)
+{
+	const struct wrep_work *other;
+
+	if (!work->grants_lock || wrep_queue_starves_before(q, work))
+		return false;
+	pthread_mutex_lock(&q->lock);
+	TAILQ_FOREACH(other, &q->put_off, state_link)
+		if (other->sequence < work->sequence && holds_back_locks(other))
+			break;
+	if (other)
+		wrep_work_put_off(work, LOCK_RETRY_MS);
+	else if (!may_sweep(q, work))
+		wrep_work_yield(work);
+	pthread_mutex_unlock(&q->lock);
+	return work->again_ms || work->yields;
+}
+
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane)
 {
 	bool is_first = false;
@@ -760,12 +787,14 @@ static bool is_about_names(const struct wrep_work *work)
 static bool holds_up(struct wrep_queue *q, const struct wrep_work *work,
 		     bool (*matches)(const struct wrep_work *work)) REQUIRES(q->lock)
 {
+	const bool holds_locks = holds_back_locks(work);
 	bool holds_all = false, found = false;
 
 	reach_lanes(work, ++q->last_search);
 	while (!found && (work = TAILQ_NEXT(work, link))) {
 		holds_all |= work->scope == WREP_WORK_ALL;
-		if (holds_all || is_in_reached_lane(work, q->last_search)) {
+		if (holds_all || (holds_locks && work->grants_lock) ||
+		    is_in_reached_lane(work, q->last_search)) {
 			reach_lanes(work, q->last_search);
 			found = matches(work);
 		}

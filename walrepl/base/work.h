@@ -24,6 +24,10 @@
  * A *sweep* is about all databases as they are when everything has been tried: it waits for what is before it, but not
  * for what is put off, nor for what stands behind that. It holds nothing back.
  *
+ * A work that *grants a lock* runs only after all earlier works, because any of them may hold what the previous holder wrote.
+ * It passes only a database commit that waits for an application's SQLite lock, and what is behind that in its lanes: that
+ * application may be the one that asks for the lock.
+ *
  * After a work that *can wait*, the applier naps for WREP_NAP_MS. Further such works do not wake it, so a burst of them is
  * done in one go. Any other work ends the nap, and the order stays the same.
  */
@@ -94,6 +98,7 @@ struct wrep_work {
 		*buf;	 /* the entry, a reference; NULL: there is none, or it is not in memory */
 	uint64_t index;	 /* of the entry that it carries out; 0: none */
 	bool is_awaited; /* by a request for which the kernel keeps a directory or a file locked */
+	bool grants_lock; /* or makes a name that may serve as one */
 	bool can_wait;	 /* nobody waits for it */
 	bool needs_log;	 /* it has an `index`, and is not recorded */
 	size_t bytes;	 /* of `buf` */
@@ -108,6 +113,7 @@ struct wrep_work {
 	} state;
 	bool amid; /* it runs before its turn */
 	bool is_starved; /* its last run lacked space or descriptors */
+	bool waits_for_sqlite; /* its last run met an application's lock on a database; set by `run` */
 	unsigned again_ms;
 	uint64_t again_at_ns;
 	bool yields;
@@ -188,6 +194,9 @@ void wrep_queue_record(struct wrep_queue *q, struct wrep *w);
 struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_work *work);
 /* Is a work before this one put off for lack of space or descriptors? */
 bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *work);
+/* Instead of `run`: if `work` grants a lock and an earlier work holds it back, this puts it off or lets it yield, and returns
+ * true. It does not wait once an earlier work starves, so `run` must check wrep_queue_starves_before() and refuse the lock. */
+bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work);
 /* Has everything before it in that lane been done? It is about it. */
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
 /* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */

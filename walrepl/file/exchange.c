@@ -132,7 +132,7 @@ static int exchange_replicated(struct wrep *w, const struct side sides[2], struc
 	e.condition = (struct wrep_rename_condition){true, id_of(&sides[1]),
 						     seen[1].is_set ? seen[1].version : INT64_MAX};
 	e.precondition.replaced_dir = sides[1].dir ? sides[1].dir->id : 0;
-	return wrep_propose(w, sides[0].db, &e, 0, op);
+	return wrep_propose(w, sides[0].db, &e, O_EXCL, op);
 }
 
 static bool stays_local(const struct side *s, const char *to)

@@ -213,7 +213,7 @@ static void fence(struct wrep_flock *l, uint64_t index)
  * the locked file. */
 enum stage {
 	AWAIT_NAMES, /* first, because writes to a file may wait behind a change of its name */
-	SWEEP,	     /* all files that the applier can write now */
+	SWEEP,	     /* all files but the databases that applications keep locked */
 	AWAIT_LOCKED_FILE
 };
 
@@ -257,6 +257,7 @@ static void push_barrier(struct wrep_flock *l, enum stage stage)
 
 	b->lock = l;
 	b->stage = stage;
+	b->work.grants_lock = stage == SWEEP;
 	if (stage == AWAIT_NAMES)
 		wrep_work_is_about(&b->work, WREP_LANE_NAMES);
 	else if (stage == SWEEP)

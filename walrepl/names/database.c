@@ -179,7 +179,7 @@ static void create(struct wrep *w, struct wrep_work *work)
 	}
 	if (rc == 0)
 		rc = set_first_attributes(db, fd, &e);
-	if (rc == 0 && (c->open_flags & O_EXCL))
+	if (rc == 0)
 		open_rc = wrep_proposal_confirm_exclusive(w, work, db->name);
 	wrep_orphans_meet(w, db->name, c->work.index, copies);
 	pthread_mutex_lock(&db->lock);

@@ -106,7 +106,7 @@ static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct w
 			  wrep_dir_path(dir));
 		return -EXDEV;
 	}
-	return wrep_propose(w, NULL, &e, 0, op);
+	return wrep_propose(w, NULL, &e, O_EXCL, op);
 }
 
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)
@@ -489,6 +489,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
+	if (!rc && wrep_proposal_confirm_exclusive(w, work, e.name))
+		wrep_work_end(work, -EIO); /* it goes on like another node's rename */
 	if (!rc)
 		rc = is_retired(r) ? -ECANCELED : attempt(r, &e);
 	if (rc ==

@@ -301,7 +301,7 @@ static int submit_alone(struct wrep_db *db, const struct wrep_entry *asked, stru
 	if (lock_file && wrep_lock_file_admit(db->w, lock_file, to, &e.condition))
 		return -ESTALE;
 	e.db_id = db->id;
-	return wrep_propose(db->w, db, &e, 0, op);
+	return wrep_propose(db->w, db, &e, O_EXCL, op);
 }
 
 /* What waited at the new name is to be in the database before it gets that. */
@@ -610,6 +610,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
+	if (!rc && wrep_proposal_confirm_exclusive(w, work, e.name))
+		wrep_work_end(work, -EIO); /* it goes on like another node's rename */
 	if (!rc) {
 		wrep_namesake_arrives(w, e.name, work->index);
 		rc = attempt(w, r, e.name);

@@ -302,6 +302,7 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 
 	work->op = m ? m->op : NULL;
 	work->is_awaited = work->op;
+	work->grants_lock = work->op && (m->open_flags & O_EXCL);
 	if (m && open_flags)
 		*open_flags = m->open_flags;
 	proposal_free(m);
@@ -309,7 +310,7 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 
 int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name)
 {
-	if (!work->op || !wrep_queue_starves_before(w->queue, work))
+	if (!work->op || !work->grants_lock || !wrep_queue_starves_before(w->queue, work))
 		return 0;
 	wrep_logf(w, 'W',
 		  "created a name while earlier commits wait for space or file descriptors: the "

@@ -39,7 +39,7 @@ void wrep_setattr_entry(uint64_t id, const struct wrep_attr *attr, struct wrep_e
 /* Submit a SETATTR entry: as wrep_propose(). */
 int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct wrep_op *op);
 /* Submit an entry of CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; `op` is finished by the applier. `db`: which it is
- * about, or NULL: none that there is. */
+ * about, or NULL: none that there is. O_EXCL in `open_flags` says that the call may serve as a lock, as any rename(2) may. */
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
 		 struct wrep_op *op);
 /* Does such an entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
@@ -60,7 +60,7 @@ struct wrep_proposal {
 void wrep_proposal_finish(struct rlog_request *req, int result);
 /* `work` gets the op of `req`, and is awaited from now on. Takes `req`; NULL: the entry was another node's. */
 void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int *open_flags);
-/* The running `work` creates `name` exclusively, so the name may be a lock. Returns 0, or -EIO after a log line if a starved
+/* The running `work` makes `name`. Returns 0, or -EIO after a log line if that may grant a lock and a starved
  * work may hold back what the previous holder wrote. Waiting instead would block the removal that frees space. */
 int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name);
 

@@ -1,4 +1,4 @@
-"""A name that is created exclusively may be a lock. A node gets none while it lacks what the previous holder wrote."""
+"""An exclusive creation or a rename may be a lock. A node gets none while it lacks what the previous holder wrote."""
 
 import os
 
@@ -13,6 +13,8 @@ LOCKS = {
     "mkdir": "os.mkdir('{0}/lock')",
     "link": "os.link('{0}/own', '{0}/lock')",
     "symlink": "os.symlink('own', '{0}/lock')",
+    "rename": "os.rename('{0}/own', '{0}/lock')",
+    "rename_directory": "os.rename('{0}/free', '{0}/lock')",
 }
 DATA = b"new" * 100000
 ROOM_FOR_NAMES = 64 << 10
@@ -22,14 +24,15 @@ ROOM_FOR_NAMES = 64 << 10
 def scene(workspace, tmp_path_factory):
     """A healthy node, a full one, its disk, a program on it for each lock, and a flag that holds up "victim" there."""
     flag = workspace.base / "short"
-    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'no_descriptor')}", f"SHORT_WHILE={flag}"]
+    libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in ("no_descriptor", "fills_amid_a_file"))
+    prefix = ["env", f"LD_PRELOAD={libraries}", f"SHORT_WHILE={flag}", f"FILLS_WHILE={flag.with_name('fills')}"]
     cluster = Cluster(workspace, options=["--locks=cluster"], prefixes=[(), (), prefix])
     healthy, _, full = cluster.nodes
     disk = Disk(full)
     cluster.start().wait_voters()
     cluster.have_lead(healthy)
     for call in LOCKS:
-        full.path(call).mkdir()
+        full.path(f"{call}/free").mkdir(parents=True)
         full.path(f"{call}/own").write_text("owner")
     agents = {call: Agent(full, "unused") for call in LOCKS}
     for agent in agents.values():
@@ -37,6 +40,7 @@ def scene(workspace, tmp_path_factory):
     disk.keep_full(ROOM_FOR_NAMES)
     yield healthy, full, disk, agents, flag
     flag.unlink(missing_ok=True)
+    flag.with_name("fills").unlink(missing_ok=True)
     disk.give_back()
     for agent in agents.values():
         agent.end()
@@ -63,10 +67,14 @@ def test_lock_is_refused_while_a_commit_waits_for_space(scene):
     assert lock_all() == dict.fromkeys(LOCKS, DONE)
 
 
-def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene):
-    healthy, full, _, agents, flag = scene
+@pytest.mark.parametrize("is_sliced", [False, True], ids=["at_once", "after_a_slice"])
+def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene, is_sliced):
+    healthy, full, disk, agents, flag = scene
+    if is_sliced:
+        disk.give_back()
+        flag.with_name("fills").touch()
     flag.touch()
-    healthy.path("victim").write_bytes(DATA)
+    healthy.path("victim").write_bytes(b"n" * (6 << 20) if is_sliced else DATA)
     until("the applier waits", lambda: "out of file descriptors" in full.log_text())
     for call, agent in agents.items():
         agent.send(LOCKS[call].format(full.path(call)))
@@ -74,3 +82,5 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     flag.unlink()
     assert {call: agent.receive() for call, agent in agents.items()} == dict.fromkeys(LOCKS, "EIO")
     until("the log names them", lambda: full.log_text().count("remove the name if it is a lock") == len(LOCKS))
+    until("the names are there all the same", lambda: taken(full) == list(LOCKS))
+    until("the old ones go", lambda: not any(full.path(n).exists() for n in ("rename/own", "rename_directory/free")))
