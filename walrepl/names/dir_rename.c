@@ -420,10 +420,12 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = remove_side_files(r, r->dbs[i].db, m);
+	wrep_announce_set_due(w, !r->work.op);
 	if (!rc)
 		rc = move(r, m);
 	if (!rc && !r->work.op)
 		announce(r, m);
+	wrep_announce_set_due(w, false);
 	if (!rc)
 		rc = wrep_dir_move_end(w, m);
 	/* The next start goes on from the note. A manifest that came before would have other names. */

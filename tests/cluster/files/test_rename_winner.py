@@ -133,3 +133,19 @@ def test_other_calls_in_an_unseen_namespace_find_a_name_that_has_just_changed(wo
         wait_names(cluster)
         until("the expiry is held back", is_held)
         assert [reader.path(name).read_text() for name in ("new", "replaced", "e/f")] == ["a", "b", "d/f"]
+
+
+def test_unseen_rename_of_a_directory_loses_before_its_expiry_is_queued(workspace, tmp_path_factory):
+    cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
+    winner, loser = cluster.nodes
+    winner.path("job").mkdir()
+    wait_names(cluster)
+    with ThreadPoolExecutor() as pool, held(holds / "announcement") as shows, held(holds / FUSE_RENAME) as asks:
+        with held(holds / "found") as is_held:
+            late = pool.submit(loser.path("job").rename, loser.path("claimed"))
+            until("the source's lookup is held back", is_held)
+            first = pool.submit(winner.path("job").rename, winner.path("claimed"))
+            until("the applier has changed the name", shows)
+        until("the kernel has both names", lambda: late.done() or asks())
+    assert first.result().exists()
+    assert isinstance(late.exception(), FileNotFoundError)
