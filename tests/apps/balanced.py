@@ -7,6 +7,7 @@ a request which the killed server had accepted. In the end every node must show 
 
 import contextlib
 import itertools
+import random
 import threading
 import time
 from typing import NamedTuple
@@ -16,7 +17,8 @@ from harness import PROGRAM, Cluster, run, until
 from sites import Instance, serve
 
 VICTIMS = ("leader", "follower", "leader")
-READS = 2  # of each write
+# Of each write. With a fixed number, round robin can send a lone user's writes to the same two servers forever.
+READS = (2, 3)
 
 
 class Failure(NamedTuple):
@@ -56,7 +58,7 @@ class Visitor(threading.Thread):
             key, check = written
             self.user.checks[key] = check
             self.writes += 1
-            for _ in range(READS):
+            for _ in range(random.choice(READS)):
                 self.attempt("read", check)
 
     def run(self):
