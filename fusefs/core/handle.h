@@ -46,6 +46,7 @@ struct fsd_handle {
 	_Atomic pid_t flock_process;
 	_Atomic pid_t stale_for; /* the process whose last write got ESTALE, FSD_SOME_HOLDER, or 0 */
 	_Atomic bool stays_busy; /* ops/file.c's alone: a write has waited in vain for others to close */
+	_Atomic bool has_appended; /* ops/file.c's alone: the last call that /proc showed was an append */
 	/* signals.c's alone: no handled signal ends a lock call that is younger */
 	_Atomic unsigned lock_patience_ms;
 	struct fsd_listing *listing; /* of a directory; dir.c's alone */

@@ -285,11 +285,11 @@ static bool writes_bytes(const struct fsd_pend *pend, struct wrep_file *file)
 		wrep_handle_may_upload(file, pend->op.handle));
 }
 
-static int check_append(struct wrep_op *op)
+static int check_append(struct wrep_op *op, bool may_be_outdated)
 {
 	const struct fsd_pend *pend = fsd_pend_of(op);
 
-	return fsd_size_may_have_raced(pend->handle->inode) ? pend->write.appends : 0;
+	return may_be_outdated || fsd_size_may_have_raced(pend->handle->inode) ? pend->write.appends : 0;
 }
 
 /* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
@@ -319,7 +319,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 	waits = is_ordinary || (delegates && !pend->write.cached);
 	if (waits && fsd_pend_keep_bytes(pend))
 		pend->request.waits_ms = WREP_WAITS_LONG;
-	op->is_piece = op->appends && may_be_piece(pend);
+	op->is_piece = (op->appends || (pend->handle->has_appended && !pend->write.from_mapping)) && may_be_piece(pend);
 	op->bypasses_cache = is_ordinary && !pend->write.cached && fsd_cache_has_pages(inode);
 }
 
@@ -362,7 +362,7 @@ static int withdraw(struct fsd_pend *pend, struct fsd_inode *inode)
 	return WREP_PENDING;
 }
 
-/* Only /proc can place a write after O_TRUNC has met another one:
+/* Only /proc can place a write if the kernel's size may be outdated. That includes the time after O_TRUNC has met a write:
  *  - After the reply to OPEN, the kernel takes its lock of the file and sets the size to 0, without a request.
  *  - A WRITE holds that lock, so it cannot wait for this. It may also have come after the open, so it cannot be discarded.
  *  - The next call takes its offset from that size before it sends any request, so a correction comes too late.
@@ -381,6 +381,8 @@ static int write_with_call_flags(struct fsd_pend *pend, struct wrep_file *file, 
 		return wrep_file_refuse_bytes(file, len, -EIO, &pend->op);
 	}
 	pend->write.appends = appends;
+	pend->handle->has_appended = appends;
+	pend->op.is_piece = appends && may_be_piece(pend);
 	return wrep_file_write(file, pend->bytes, len, pend->off, &pend->op);
 }
 

@@ -26,6 +26,8 @@ void wrep_db_invalidate(struct wrep_db *db, enum wrep_kind kind, uint64_t off, u
 	pthread_mutex_lock(&db->lock);
 	f = wrep_db_file(db, kind);
 	pthread_mutex_unlock(&db->lock);
+	if (f && atomic_load(&f->host_data))
+		f->was_invalidated = true;
 	if (f)
 		db->w->config.host.invalidate(db->w->config.host_ctx, f, off, len);
 	wrep_file_unref(f);

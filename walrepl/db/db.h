@@ -58,6 +58,7 @@ struct wrep_file {
 	 * hidden while it had content. */
 	bool is_used : 1, was_shown : 1, hid_frames : 1;
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
+	_Atomic bool was_invalidated; /* the applier may have changed it since the host learned of it */
 	bool passing;			    /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
@@ -131,6 +132,7 @@ struct wrep_writing {
 	struct timespec mtime; /* PLAIN: of the last write */
 	/* PLAIN: when the owner appended a piece whose rest may follow, and since when that delays the commit; or 0 */
 	uint64_t piece_ms, delayed_ms;
+	uint64_t known_end; /* PLAIN: its writes have raised the kernel's size to at least this */
 	struct wrep_kept_attr kept;
 	/* UNJOURNALED: where the last write has ended if it was part of a commit, else 0; see txn/fate.h */
 	uint64_t commit_end;

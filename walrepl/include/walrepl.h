@@ -252,9 +252,9 @@ struct wrep_op {
 	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size
 	 * stays as it was until wrep_file_show_growth(). */
 	bool bypasses_cache, hides_growth;
-	/* in, of a write, or NULL. 1: it is an append whose offset an open with O_TRUNC may have made wrong; 0: it is not; or
-	 * WREP_APPEND_UNKNOWN. Called under the lock that excludes truncations, so it must not wait. */
-	int (*check_append)(struct wrep_op *op);
+	/* in, of a write, or NULL. 1: it is an append whose offset `may_be_outdated`, or may be wrong after O_TRUNC; 0: it is
+	 * not; or WREP_APPEND_UNKNOWN. Called under the lock that excludes truncations, so it must not wait. */
+	int (*check_append)(struct wrep_op *op, bool may_be_outdated);
 	uint64_t offset; /* out, only if an append has not used the caller's offset */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;

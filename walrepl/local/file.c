@@ -347,7 +347,7 @@ int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, u
 {
 	struct stat st;
 	LOCK_SCOPE(f->local->size_lock);
-	const int appends = op->check_append ? op->check_append(op) : 0;
+	const int appends = op->check_append ? op->check_append(op, false) : 0;
 
 	if (appends && fstat(f->fd, &st) < 0)
 		return -errno;

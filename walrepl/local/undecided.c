@@ -160,6 +160,7 @@ static struct users turn_into(struct wrep_locals *l, struct wrep_local *one,
 	/* The kernel continues with the same inode, so the number is the same. */
 	l->w->config.host.number_of(l->w->config.host_ctx, f);
 	atomic_store(&successor->host_data, atomic_load(&f->host_data));
+	successor->was_invalidated = true;
 	one->is_revoked = false;
 	atomic_store(&f->became, wrep_file_ref(successor));
 	return (struct users){one->opens, one->pins, one->by_sqlite};

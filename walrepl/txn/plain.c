@@ -240,26 +240,34 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 	return now < t->delayed_ms + PIECES_MS;
 }
 
-static int check_append(const struct wrep_write *w)
+/* The kernel appends at the size that it learned last. That may be wrong after a commit of another node, a transfer, or a loss
+ * of writes. None of these happens during a transaction, so no such offset lies before the end of one of its writes.
+ * Returns as `op->check_append`. */
+static int check_append(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	return w->bytes && w->op->check_append ? w->op->check_append(w->op) : 0;
+	const bool may_be_outdated =
+		((db->local.foreign_version && w->file->was_invalidated) || db->extra->lost_ns) &&
+		(db->txn.kind != WREP_TXN_PLAIN || w->off >= db->writing->known_end);
+
+	if (w->op->appends && db->local.foreign_version)
+		return 1;
+	return w->bytes && w->op->check_append ? w->op->check_append(w->op, may_be_outdated) : 0;
 }
 
-static bool is_at_overlay_end(const struct wrep_db *db, const struct wrep_write *w)
-	REQUIRES(db->lock)
+static bool is_at_end(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	return db->files[WREP_DB] == w->file && db->txn.kind == WREP_TXN_PLAIN && db->overlay &&
-	       w->off == wrep_overlay_size(db->overlay);
+	struct stat st;
+
+	if (db->files[WREP_DB] == w->file && db->overlay)
+		return w->off == wrep_overlay_size(db->overlay);
+	return !fstat(w->file->fd, &st) && w->off == (uint64_t)st.st_size;
 }
 
-/* The kernel appends at the size that it learned last. That is wrong after a commit of another node, after writes were
- * taken back, or after O_TRUNC met a write. In any other case its offset stands: it may be that of a write with RWF_NOAPPEND. */
+/* An offset that cannot be outdated stands even with O_APPEND: it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
 	REQUIRES(db->lock)
 {
-	const bool is_outdated = w->op->appends && (db->local.foreign_version || w->off > size);
-
-	if (w->off == size || !(is_outdated || check_append(w) > 0))
+	if (w->off == size || !((w->op->appends && w->off > size) || check_append(db, w) > 0))
 		return w->off;
 	w->op->offset = size;
 	return size;
@@ -383,6 +391,9 @@ static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 		rc = wrep_overlay_write(db->overlay, w->file->fd, w->bytes, w->len, off);
 	if (!rc)
 		stream(db, w, off, is_again);
+	/* A mapping has no thread. Its write can overtake an append that has its offset. */
+	if (!rc && w->op->tid && off == w->off && off + w->len > db->writing->known_end)
+		db->writing->known_end = off + w->len;
 	if (!rc && w->op->bypasses_cache && off + w->len > size) {
 		wrep_growth_hide(db, size);
 		w->op->hides_growth = true;
@@ -392,6 +403,7 @@ static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 {
+	const int appends = check_append(db, w);
 	struct wrep_file *f = w->file;
 	int rc;
 
@@ -399,14 +411,14 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 		return -ESTALE;
 	if (wrep_joined_bars(db, w->op->handle))
 		return wrep_joined_refuse(db);
-	if (check_append(w) == WREP_APPEND_UNKNOWN && !is_at_overlay_end(db, w))
+	if (appends == WREP_APPEND_UNKNOWN && !is_at_end(db, w))
 		return WREP_APPEND_UNKNOWN;
 	if (is_removed(f))
 		return write_removed(db, w);
 	if (db->files[WREP_DB] != f)
 		return -ESTALE;
 	wrep_upload_note_attempt(db, w);
-	rc = w->op->appends && db->local.foreign_version ? 0 : admit_size(db, w, w->off + w->len);
+	rc = appends > 0 ? 0 : admit_size(db, w, w->off + w->len);
 	if (!rc)
 		rc = admit(db, w);
 	if (rc)

@@ -133,3 +133,39 @@ def test_rwf_noappend_keeps_its_offset_after_an_undisturbed_truncation(held, kin
     if writer.value(f"pwritev(fd, [b'x'], 1, {RWF_NOAPPEND})") == "ENOTSUP":
         pytest.skip("RWF_NOAPPEND needs Linux 6.9")
     assert path.read_bytes() == b"0x23"
+
+
+def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_path, tmp_path_factory):
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'running_thread')}", f"HOLD={tmp_path}"]
+    cluster = Cluster(workspace, prefixes=[prefix] * 3).start()
+    wait_delegating(cluster)
+    node, running = cluster.followers()[0], tmp_path / "running"
+    node.path("own").write_bytes(b"replayed")
+    node.kill9()
+    cluster.restart_dead()
+    writer, other = Program(node), Program(cluster.leader())
+    writer.do("own = open('own', O_RDWR); fd = open('shared', O_RDWR | O_CREAT); fsync(fd)")
+    writer.do("log = open('shared', O_WRONLY | O_APPEND)")
+    other.do("write(open('shared', O_WRONLY), b'other')")
+    running.write_bytes(bytes(1000000))  # a write that reads /proc now fails
+    writer.do("pwrite(own, b'R', 0); write(log, b'!'); fsync(log)")
+    writer.do("pwrite(fd, b'end', 6); pwrite(fd, b'O', 0); fsync(fd)")
+    assert writer.value("pwrite(fd, b'?', 0)") == "EIO"
+    assert node.path("shared").read_bytes() == b"Other!end"
+
+
+@pytest.mark.soak
+def test_appends_go_to_the_end_after_changes_were_taken_back(workspace):
+    cluster = Cluster(workspace, options=["--follow-writer=off"]).start()
+    node = cluster.wait_follows()
+    writer = Program(node)
+    writer.do("grown = open('grown', O_WRONLY | O_CREAT); cut = open('cut', O_WRONLY | O_CREAT | O_APPEND)")
+    writer.do("for fd in grown, cut: write(fd, b'kept,'); fsync(fd)")
+    writer.do("write(grown, b'lost'); ftruncate(cut, 1)")
+    for follower in cluster.followers():
+        follower.kill9()
+    until("the changes are taken back", lambda: node.log_text().count("are rolled back name=") == 2)
+    cluster.restart_dead()
+    cluster.have_lead(node)
+    writer.do("pwritev(grown, [b'new'], 0, RWF_APPEND); write(cut, b'new')")
+    assert [node.path(name).read_bytes() for name in ("grown", "cut")] == [b"kept,new"] * 2

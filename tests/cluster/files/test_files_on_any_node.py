@@ -184,6 +184,26 @@ def test_appends_in_turns_go_to_the_end_and_are_read_there(cluster, programs, ho
     wait_content(cluster, name, text.decode())
 
 
+@pytest.mark.parametrize("mode", ["O_WRONLY", "O_RDWR"])
+def test_rwf_append_in_turns_goes_to_the_end_and_other_writes_stay(cluster, programs, mode):
+    """Nothing is synced, so the previous node commits while the write waits with its offset."""
+    name, text = f"rwf-{mode}.log", bytearray()
+    for program in programs:
+        program.do(f"fd = open('{name}', {mode} | O_CREAT)")
+    for turn, size in enumerate([9, 9, 9, 9, 5000, 9, 300_000, 9, 9, 9, 9, 9]):
+        program, letter = programs[turn % 3], bytes([65 + turn])
+        if turn % 4 == 3:
+            program.do(f"pwrite(fd, b'.', {turn})")
+            text[turn] = ord(".")
+        program.do(f"for _ in range(2): pwritev(fd, [{letter} * {size}], 0, RWF_APPEND)")
+        text += letter * size * 2
+    programs[2].do("fsync(fd)")
+    assert programs[2].value(f"open_file('{name}', 'rb').read()") == text
+    programs[0].do("ftruncate(fd, 2)")
+    programs[2].do("pwritev(fd, [b'new'], 0, RWF_APPEND); close(fd)")
+    wait_content(cluster, name, "AAnew")
+
+
 def test_append_follows_a_truncation_on_another_node(cluster, programs):
     first, second, _ = programs
     first.do("fd = open('rotated.log', O_WRONLY | O_CREAT | O_APPEND); write(fd, b'old lines'); fsync(fd)")
