@@ -170,6 +170,8 @@ static bool may_alias_unseen(struct fsd *fs, struct fsd_inode *inode, uint64_t p
 {
 	const uint64_t previous = inode->known_as, now = fsd_moved_name_hash(parent, name);
 
+	if (inode->file && wrep_file_has_replaced(inode->file))
+		return false;
 	return previous && previous != now &&
 	       (wrep_rename_is_unannounced(fs->wrep) ||
 		fsd_moved_expires(inode->dir ? now : previous)) &&

@@ -24,7 +24,8 @@
  * during which the kernel has both directories locked. And lookup.c gives none to a thread that /proc shows in another call.
  *
  * The threads of an unseen PID namespace cannot be told apart. There the first two lookups of the new name get an alias, but
- * only until the kernel has been told of the rename.
+ * only until the kernel has been told of the rename. A file that has replaced another gets none: its readers expect no error,
+ * and their only retry could meet the alias of the next replacement.
  */
 
 /* Notes that thread `tid` has looked up `name` in `parent` and found the inode `found`, or nothing (0). True: answer with an

@@ -43,6 +43,12 @@ bool wrep_rename_is_unannounced(struct wrep *w)
 	return w->tables->owes_announcement;
 }
 
+bool wrep_file_has_replaced(struct wrep_file *f)
+{
+	f = wrep_file_now(f);
+	return f->kind == WREP_DB && f->db->has_replaced;
+}
+
 void wrep_announce_name(struct wrep *w, const char *path)
 {
 	tell_path(w, w->config.host.name_changed, path);

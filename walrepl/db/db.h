@@ -292,6 +292,9 @@ struct wrep_db {
 	struct wrep_db_names names GUARDED_BY(lock);
 	struct wrep_db_sync sync GUARDED_BY(lock);
 
+	/* ---- changed by names/ ---- */
+	_Atomic bool has_replaced; /* see wrep_file_has_replaced() */
+
 	/* ---- changed by apply/ db/ ---- */
 	struct wrep_db_apply apply GUARDED_BY(lock);
 

@@ -56,5 +56,7 @@ void wrep_reads_status(struct wrep *w, struct wrep_reads_status *out);
 
 /* May a lookup have found the result of another node's rename that the host has yet to be told of? [any thread] */
 bool wrep_rename_is_unannounced(struct wrep *w);
+/* Did the file's last rename replace another file? An exchange does not. [any thread] */
+bool wrep_file_has_replaced(struct wrep_file *f);
 
 #endif

@@ -40,6 +40,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/announce.h"
+#include "db/links.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/directory.h"
@@ -286,6 +287,7 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 	wrep_path_moved(name, db->name, m);
 	pthread_mutex_lock(&db->lock);
 	wrep_db_hide_locked(db);
+	wrep_links_follow(db)->has_replaced = false;
 	rc = wrep_db_set_name(db, name);
 	wrep_db_show_locked(db);
 	if (!rc)

@@ -97,7 +97,7 @@ def test_rename_of_a_cached_name_loses_before_its_expiry_is_queued(workspace, tm
     assert isinstance(late.exception(), FileNotFoundError)
 
 
-@pytest.mark.parametrize("kind", ["file", "replacement", "directory"])
+@pytest.mark.parametrize("kind", ["file", "reused name", "directory"])
 def test_rename_in_an_unseen_namespace_loses_to_the_same_rename(workspace, tmp_path_factory, kind):
     cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
     winner, loser = cluster.nodes
@@ -105,10 +105,11 @@ def test_rename_in_an_unseen_namespace_loses_to_the_same_rename(workspace, tmp_p
         winner.path("job").mkdir()
     else:
         winner.path("job").write_text("work")
-    if kind == "replacement":
-        winner.path("claimed").write_text("replaced")
+    if kind == "reused name":
+        winner.path("claimed").write_text("earlier work")
     wait_names(cluster)
-    assert loser.path("claimed").exists() == (kind == "replacement")
+    assert loser.path("claimed").exists() == (kind == "reused name")
+    winner.path("claimed").unlink(missing_ok=True)
     with ThreadPoolExecutor() as pool, held(holds / "found") as is_held:
         late = pool.submit(loser.path("job").rename, loser.path("claimed"))
         until("the source's lookup is held back", is_held)
@@ -133,6 +134,25 @@ def test_other_calls_in_an_unseen_namespace_find_a_name_that_has_just_changed(wo
         wait_names(cluster)
         until("the expiry is held back", is_held)
         assert [reader.path(name).read_text() for name in ("new", "replaced", "e/f")] == ["a", "b", "d/f"]
+
+
+def test_unseen_reader_finds_a_replaced_file_without_a_retry(workspace, tmp_path_factory):
+    """O_PATH shows what the first attempt finds. A retry could meet the next replacement, and fail."""
+    cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
+    writer, reader = cluster.nodes
+    for name in "config", "config.new":
+        writer.path(name).write_text(name)
+        wait_names(cluster)
+        reader.path(name).stat()
+    with held(holds / "expiry") as is_held:
+        writer.path("config.new").rename(writer.path("config"))
+        wait_names(cluster)
+        until("the expiry is held back", is_held)
+        found = os.open(reader.path("config"), os.O_PATH)
+    try:
+        assert os.fstat(found).st_size == len("config.new")
+    finally:
+        os.close(found)
 
 
 def test_unseen_rename_of_a_directory_loses_before_its_expiry_is_queued(workspace, tmp_path_factory):
