@@ -334,15 +334,40 @@ bool fsd_process_seeks_end(pid_t tid)
 	       sscanf(text, "%*s %*s %*s %19s", whence) == 1 && strtol(whence, NULL, 16) == SEEK_END;
 }
 
-int fsd_process_appends(pid_t tid, int open_flags)
+/* Is the thread's descriptor one of that inode, with O_DIRECT? In doubt it is. "ino:" needs Linux 5.14. */
+static bool is_direct_descriptor(pid_t tid, unsigned fd, ino_t ino)
 {
-	char text[CALL_SIZE], sixth[20];
+	char path[64], line[256];
+	bool matches = true;
+	FILE *file;
+
+	snprintf(path, sizeof(path), "/proc/%d/fdinfo/%u", tid, fd);
+	file = fopen(path, "re");
+	if (!file)
+		return true;
+	while (matches && fgets(line, sizeof(line), file)) {
+		if (!strncmp(line, "flags:", 6))
+			matches = strtoul(line + 6, NULL, 8) & O_DIRECT;
+		else if (!strncmp(line, "ino:", 4))
+			matches = strtoull(line + 4, NULL, 10) == ino;
+	}
+	fclose(file);
+	return matches;
+}
+
+int fsd_process_appends(pid_t tid, ino_t ino, int open_flags)
+{
+	char text[CALL_SIZE], first[20], sixth[20];
 	const long number = read_call(tid, 50000, text);
 	unsigned long flags = 0;
 
 	if (number == STILL_RUNNING)
 		return -ETIMEDOUT;
-	if (number == SYS_pwritev2 && sscanf(text, "%*s %*s %*s %*s %*s %*s %19s", sixth) == 1)
+	if (number == SYS_pwritev2 && sscanf(text, "%*s %19s %*s %*s %*s %*s %19s", first, sixth) == 2)
 		flags = strtoul(sixth, NULL, 16);
+	/* A thread may make an O_DIRECT write for its io_uring on the way out of any system call. */
+	if (flags && (open_flags & O_DIRECT) &&
+	    !is_direct_descriptor(tid, (unsigned)strtoul(first, NULL, 16), ino))
+		flags = 0;
 	return open_flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
 }

@@ -33,9 +33,9 @@ bool fsd_process_is_dying(pid_t pid);
 bool fsd_process_may_be_renaming(pid_t tid);
 /* Does the thread sleep in lseek(2) with SEEK_END? In doubt it does not. */
 bool fsd_process_seeks_end(pid_t tid);
-/* The thread waits for a write through a descriptor with `open_flags`. Does it append? O_APPEND decides, unless /proc shows
+/* The thread waits for a write to inode `ino`, opened with `open_flags`. Does it append? O_APPEND decides, unless /proc shows
  * pwritev2(2) with RWF_APPEND or RWF_NOAPPEND. 1 or 0; -ETIMEDOUT: the thread has not gone to sleep in 10 s. */
-int fsd_process_appends(pid_t tid, int open_flags);
+int fsd_process_appends(pid_t tid, ino_t ino, int open_flags);
 
 /* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
 struct fsd_rights {

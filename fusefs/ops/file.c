@@ -371,7 +371,7 @@ static int withdraw(struct fsd_pend *pend, struct fsd_inode *inode)
 static int write_with_call_flags(struct fsd_pend *pend, struct wrep_file *file, size_t len)
 {
 	static struct fsd_log_limit limit;
-	const int appends = fsd_process_appends(pend->tid, pend->flags);
+	const int appends = fsd_process_appends(pend->tid, pend->handle->inode->id, pend->flags);
 
 	if (appends < 0) {
 		fsd_log_limited(&limit, 'W',

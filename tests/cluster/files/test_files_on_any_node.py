@@ -1,12 +1,13 @@
 """Programs on all nodes write regular files at once, and get what they would get on one machine."""
 
 import ast
+import os
 import select
 import subprocess
 import textwrap
 
 import pytest
-from harness import PROGRAM, PYTHON, Cluster, Hang, Workspace, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Hang, Workspace, run, sql, sql_file, until
 
 # Runs each line of its input, and prints the value, or the name of the error.
 INTERPRETER = """
@@ -184,7 +185,7 @@ def test_appends_in_turns_go_to_the_end_and_are_read_there(cluster, programs, ho
     wait_content(cluster, name, text.decode())
 
 
-@pytest.mark.parametrize("mode", ["O_WRONLY", "O_RDWR"])
+@pytest.mark.parametrize("mode", ["O_WRONLY", "O_RDWR", "O_RDWR|O_DIRECT"])
 def test_rwf_append_in_turns_goes_to_the_end_and_other_writes_stay(cluster, programs, mode):
     """Nothing is synced, so the previous node commits while the write waits with its offset."""
     name, text = f"rwf-{mode}.log", bytearray()
@@ -202,6 +203,18 @@ def test_rwf_append_in_turns_goes_to_the_end_and_other_writes_stay(cluster, prog
     programs[0].do("ftruncate(fd, 2)")
     programs[2].do("pwritev(fd, [b'new'], 0, RWF_APPEND); close(fd)")
     wait_content(cluster, name, "AAnew")
+
+
+@pytest.mark.parametrize("pipe_flags", [0, os.O_DIRECT], ids=["plain", "direct"])
+def test_io_uring_write_stays_in_place_during_an_append_elsewhere(cluster, programs, tmp_path, pipe_flags):
+    path, worker = cluster.leader().path(f"linked-{pipe_flags}"), tmp_path / "linked_write"
+    subprocess.run(["cc", "-o", worker, WORKERS / "linked_write.c", "-luring"], check=True)
+    for program in programs * 2:
+        program.do(f"fd = open('{path.name}', O_WRONLY | O_CREAT); write(fd, b'shared'); fsync(fd)")
+    code = run([worker, path, str(pipe_flags)]).code
+    if code == 77:
+        pytest.skip("this kernel has no io_uring")
+    assert (code, path.read_bytes()) == (0, b"!hared")
 
 
 def test_append_follows_a_truncation_on_another_node(cluster, programs):
