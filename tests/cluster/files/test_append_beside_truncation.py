@@ -135,7 +135,9 @@ def test_rwf_noappend_keeps_its_offset_after_an_undisturbed_truncation(held, kin
     assert path.read_bytes() == b"0x23"
 
 
-def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_path, tmp_path_factory):
+@pytest.mark.parametrize("overwrites", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_path, tmp_path_factory, overwrites):
+    """The overwrite needs the transaction of the write before it, which ends after 5 s."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'running_thread')}", f"HOLD={tmp_path}"]
     cluster = Cluster(workspace, prefixes=[prefix] * 3).start()
     wait_delegating(cluster)
@@ -149,9 +151,10 @@ def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_
     other.do("write(open('shared', O_WRONLY), b'other')")
     running.write_bytes(bytes(1000000))  # a write that reads /proc now fails
     writer.do("pwrite(own, b'R', 0); write(log, b'!'); fsync(log)")
-    writer.do("pwrite(fd, b'end', 6); pwrite(fd, b'O', 0); fsync(fd)")
+    writer.do("pwrite(fd, b'End', 6); pwrite(fd, b'e', 6)" if overwrites else "pwrite(fd, b'end', 6)")
+    writer.do("fsync(fd)")
     assert writer.value("pwrite(fd, b'?', 0)") == "EIO"
-    assert node.path("shared").read_bytes() == b"Other!end"
+    assert node.path("shared").read_bytes() == b"other!end"
 
 
 @pytest.mark.soak
