@@ -379,6 +379,35 @@ static void lock_waits_for_all_slices_and_what_is_behind_them(void **state)
 	end(q);
 }
 
+static void yield_visibly(struct wrep_queue *q, unsigned number)
+{
+	struct wrep_work *work = take(q, number);
+
+	work->is_visible = true;
+	wrep_work_yield(work);
+	wrep_queue_done(q, work);
+}
+
+static void lock_passes_visible_slices_unless_an_entry_is_behind_them(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	struct toy *commit = new_toy(3, &plain);
+
+	push(q, 1, 7, 0);
+	push(q, 2, 8, 0);
+	yield_visibly(q, 1);
+	try_lock(q, 2, false);
+	wrep_work_carries_out(&commit->work, 1, NULL);
+	wrep_work_is_about(&commit->work, 7);
+	wrep_queue_push(q, &commit->work);
+	push(q, 4, 8, 0);
+	yield_visibly(q, 1);
+	try_lock(q, 4, true);
+	wrep_queue_close(q);
+	drain(q);
+	end(q);
+}
+
 static void sweep_does_not_pass_a_work_about_everything(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -814,6 +843,7 @@ int main(void)
 		cmocka_unit_test(sweep_passes_what_is_put_off_and_what_that_holds_back),
 		cmocka_unit_test(lock_passes_only_polls_and_what_waits_for_sqlite),
 		cmocka_unit_test(lock_waits_for_all_slices_and_what_is_behind_them),
+		cmocka_unit_test(lock_passes_visible_slices_unless_an_entry_is_behind_them),
 		cmocka_unit_test(sweep_does_not_pass_a_work_about_everything),
 		cmocka_unit_test(oldest_entry_is_the_first_not_carried_out),
 		cmocka_unit_test(overtaking_goes_past_what_is_put_off),

@@ -221,6 +221,7 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	bool there = installed != RETIRED;
 
 	if (installed == UNFINISHED) {
+		work->is_visible = true; /* through the overlay */
 		wrep_work_yield(work);
 		return;
 	}

@@ -404,7 +404,7 @@ static void begin(struct wrep_queue *q, struct wrep_work *work) REQUIRES(q->lock
 	work->state = WREP_WORK_RUNNING;
 	work->again_ms = 0;
 	q->retries_starved = work->is_starved;
-	work->is_starved = work->waits_for_sqlite = false;
+	work->is_starved = work->waits_for_sqlite = work->is_visible = false;
 	work->yields = false;
 	q->may_nap = work->can_wait;
 	TAILQ_INSERT_TAIL(&q->running, work, state_link);
@@ -719,29 +719,10 @@ bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *wor
 	return found;
 }
 
-/* Of a work that is put off. One that only polls has no lane and carries out no entry. */
+/* A work that only polls has no lane and carries out no entry. */
 static bool holds_back_locks(const struct wrep_work *work)
 {
-	return !work->waits_for_sqlite && (work->place_count || work->index);
-}
-
-/* Held works need no check: each waits for an earlier one that is ready, has yielded or is put off. */
-bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work)
-{
-	const struct wrep_work *other;
-
-	if (!work->grants_lock || wrep_queue_starves_before(q, work))
-		return false;
-	pthread_mutex_lock(&q->lock);
-	TAILQ_FOREACH(other, &q->put_off, state_link)
-		if (other->sequence < work->sequence && holds_back_locks(other))
-			break;
-	if (other)
-		wrep_work_put_off(work, LOCK_RETRY_MS);
-	else if (!may_sweep(q, work))
-		wrep_work_yield(work);
-	pthread_mutex_unlock(&q->lock);
-	return work->again_ms || work->yields;
+	return !work->waits_for_sqlite && !work->is_visible && (work->place_count || work->index);
 }
 
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane)
@@ -800,6 +781,44 @@ static bool holds_up(struct wrep_queue *q, const struct wrep_work *work,
 		}
 	}
 	return found;
+}
+
+static bool carries_entry(const struct wrep_work *work)
+{
+	return work->index;
+}
+
+/* Can an earlier work run now, which the holder of `lock` may need? */
+static bool must_yield(struct wrep_queue *q, const struct wrep_work *lock) REQUIRES(q->lock)
+{
+	const struct wrep_work *other = TAILQ_FIRST(&q->ready);
+
+	if (other && other->sequence < lock->sequence)
+		return true;
+	TAILQ_FOREACH(other, &q->yielded, state_link)
+		if (other->sequence < lock->sequence &&
+		    (!other->is_visible || holds_up(q, other, carries_entry)))
+			return true;
+	return false;
+}
+
+/* Held works need no check: each waits for an earlier one that is ready, has yielded or is put off. */
+bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work)
+{
+	const struct wrep_work *other;
+
+	if (!work->grants_lock || wrep_queue_starves_before(q, work))
+		return false;
+	pthread_mutex_lock(&q->lock);
+	TAILQ_FOREACH(other, &q->put_off, state_link)
+		if (other->sequence < work->sequence && holds_back_locks(other))
+			break;
+	if (other)
+		wrep_work_put_off(work, LOCK_RETRY_MS);
+	else if (must_yield(q, work))
+		wrep_work_yield(work);
+	pthread_mutex_unlock(&q->lock);
+	return work->again_ms || work->yields;
 }
 
 bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work)

@@ -25,8 +25,8 @@
  * for what is put off, nor for what stands behind that. It holds nothing back.
  *
  * A work that *grants a lock* runs only after all earlier works, because any of them may hold what the previous holder wrote.
- * It passes only a database commit that waits for an application's SQLite lock, and what is behind that in its lanes: that
- * application may be the one that asks for the lock.
+ * It passes a database commit that waits for an application's SQLite lock, and what is behind that in its lanes: that
+ * application may be the one that asks for the lock. It also passes a work that `is_visible`, unless an entry waits behind that.
  *
  * After a work that *can wait*, the applier naps for WREP_NAP_MS. Further such works do not wake it, so a burst of them is
  * done in one go. Any other work ends the nap, and the order stays the same.
@@ -114,6 +114,7 @@ struct wrep_work {
 	bool amid; /* it runs before its turn */
 	bool is_starved; /* its last run lacked space or descriptors */
 	bool waits_for_sqlite; /* its last run met an application's lock on a database; set by `run` */
+	bool is_visible; /* it yields, and programs on this node read its data already; set by `run` */
 	unsigned again_ms;
 	uint64_t again_at_ns;
 	bool yields;

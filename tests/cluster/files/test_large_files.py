@@ -73,6 +73,20 @@ def test_other_commits_pass_and_readers_get_all_of_it(slow):
         assert early.read() == content
 
 
+def test_new_names_on_the_writers_node_do_not_wait_for_it(slow):
+    cluster, flag = slow
+    writer, content = cluster.leader(), os.urandom(MIB) * 48
+    writer.path("large").touch()
+    with open(writer.path("large"), "rb") as early:
+        copier = begin_copy(cluster, writer, content)
+        writer.path("free").mkdir()
+        writer.path("free").rename(writer.path("taken"))
+        assert is_moving(writer, content)
+        assert early.read(64) == content[:64]
+        flag.unlink()
+    assert copier.wait(60) == 0
+
+
 def test_nodes_that_are_killed_meanwhile_finish_it_from_the_log(slow):
     cluster, flag = slow
     content = os.urandom(MIB) * 24 + b"the end"
