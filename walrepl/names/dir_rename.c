@@ -351,7 +351,7 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	r->has_moved = true;
 	if (wrep_is_shortage(rc) && m->exchanges)
 		rc = finish_with_space(r, m, rc);
-	if (!r->work.op && wrep_stale_now(w)) { /* before any request can find the new paths */
+	if (!wrep_proposal_succeeds(w, &r->work) && wrep_stale_now(w)) { /* before any request can find the new paths */
 		wrep_announce_outdated_dirs(w, m);
 		for (size_t i = 0; i < r->count; i++)
 			if (r->dbs[i].goes_on)
@@ -369,7 +369,7 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	return rc;
 }
 
-/* Another node has renamed it. */
+/* The kernel learns of the rename from no reply. */
 static void announce(struct dir_rename *r, const struct wrep_move *m)
 {
 	const struct wrep_config *config = &r->w->config;
@@ -425,7 +425,7 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 	wrep_announce_set_due(w, !r->work.op);
 	if (!rc)
 		rc = move(r, m);
-	if (!rc && !r->work.op)
+	if (!rc && !wrep_proposal_succeeds(w, &r->work))
 		announce(r, m);
 	wrep_announce_set_due(w, false);
 	if (!rc)
@@ -493,8 +493,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
-	if (!rc && wrep_proposal_confirm_exclusive(w, work, e.name))
-		wrep_work_end(work, -EIO); /* it goes on like another node's rename */
 	if (!rc)
 		rc = is_retired(r) ? -ECANCELED : attempt(r, &e);
 	if (rc ==
@@ -506,7 +504,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		wrep_put_off_for_space(w, work, from, rc, &r->logged);
 		return;
 	}
-	wrep_work_end(&r->work, rc ? -EIO : 0);
+	wrep_work_end(&r->work, rc ? -EIO : wrep_proposal_confirm_exclusive(w, work, e.name));
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot %s name=%s to=%s error=%s; %s and mount again",

@@ -519,7 +519,7 @@ static int begin(struct rename_work *r)
 	return 0;
 }
 
-/* Another node has renamed it, or it has taken the place of its hard link. */
+/* The kernel learns of the rename from no reply, or the file has taken the place of its hard link. */
 static void announce(struct rename_work *r, const char *from)
 {
 	struct wrep_db *db = r->work.db;
@@ -537,6 +537,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 	struct wrep_former *old = &r->former;
 	struct wrep_db *db = r->work.db;
 	const char *from = db->name; /* lasts as long as the database */
+	const bool announces = !wrep_proposal_succeeds(w, &r->work);
 	int fd = -1, rc = 0;
 
 	assert(r->given_up && old->db == db);
@@ -561,10 +562,10 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}
-	wrep_announce_set_due(w, !r->work.op);
+	wrep_announce_set_due(w, announces);
 	if (!rc)
 		rc = swap(r, to, old->files[WREP_DB], fd);
-	if (!rc && (!r->work.op || wrep_links_follow(r->replaced) == db))
+	if (!rc && (announces || wrep_links_follow(r->replaced) == db))
 		announce(r, from);
 	wrep_announce_set_due(w, false);
 	if (rc && fd >= 0)
@@ -593,7 +594,8 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 	if (rc)
 		return rc;
 	if (r->kept)
-		wrep_db_linger(r->replaced, !r->work.op && wrep_stale_now(w));
+		wrep_db_linger(r->replaced,
+			       !wrep_proposal_succeeds(w, &r->work) && wrep_stale_now(w));
 	if (r->replaced)
 		let_go(r->replaced);
 	wrep_hard_link_changed(r->work.db);
@@ -611,8 +613,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
-	if (!rc && wrep_proposal_confirm_exclusive(w, work, e.name))
-		wrep_work_end(work, -EIO); /* it goes on like another node's rename */
 	if (!rc) {
 		wrep_namesake_arrives(w, e.name, work->index);
 		rc = attempt(w, r, e.name);
@@ -629,7 +629,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	}
 	if (!rc)
 		wrep_local_yield(w, e.name, r->work.op);
-	wrep_work_end(&r->work, rc ? -EIO : 0);
+	wrep_work_end(&r->work, rc ? -EIO : wrep_proposal_confirm_exclusive(w, work, e.name));
 	if (rc && rc != -ECANCELED)
 		wrep_fatalf(w,
 			    "cannot rename a database file name=%s to=%s error=%s; repair the disk "

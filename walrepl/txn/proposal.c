@@ -308,9 +308,14 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 	proposal_free(m);
 }
 
+bool wrep_proposal_succeeds(struct wrep *w, const struct wrep_work *work)
+{
+	return work->op && !(work->grants_lock && wrep_queue_starves_before(w->queue, work));
+}
+
 int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name)
 {
-	if (!work->op || !work->grants_lock || !wrep_queue_starves_before(w->queue, work))
+	if (!work->op || wrep_proposal_succeeds(w, work))
 		return 0;
 	wrep_logf(w, 'W',
 		  "created a name while earlier commits wait for space or file descriptors: the "

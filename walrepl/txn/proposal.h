@@ -63,5 +63,7 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 /* The running `work` makes `name`. Returns 0, or -EIO after a log line if that may grant a lock and a starved
  * work may hold back what the previous holder wrote. Waiting instead would block the removal that frees space. */
 int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name);
+/* Has the running `work` a caller on this node, for whom that returns 0? The answer holds throughout one run. */
+bool wrep_proposal_succeeds(struct wrep *w, const struct wrep_work *work);
 
 #endif

@@ -24,8 +24,10 @@ ROOM_FOR_NAMES = 64 << 10
 def scene(workspace, tmp_path_factory):
     """A healthy node, a full one, its disk, a program on it for each lock, and a flag that holds up "victim" there."""
     flag = workspace.base / "short"
-    libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in ("no_descriptor", "fills_amid_a_file"))
+    faults = "no_descriptor", "fills_amid_a_file", "full_for_names"
+    libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in faults)
     prefix = ["env", f"LD_PRELOAD={libraries}", f"SHORT_WHILE={flag}", f"FILLS_WHILE={flag.with_name('fills')}"]
+    prefix.append(f"FULL={flag.with_name('no_names')}")
     cluster = Cluster(workspace, options=["--locks=cluster"], prefixes=[(), (), prefix])
     healthy, _, full = cluster.nodes
     disk = Disk(full)
@@ -39,8 +41,8 @@ def scene(workspace, tmp_path_factory):
         assert agent("os.close(fd)") == DONE
     disk.keep_full(ROOM_FOR_NAMES)
     yield healthy, full, disk, agents, flag
-    flag.unlink(missing_ok=True)
-    flag.with_name("fills").unlink(missing_ok=True)
+    for name in flag.name, "fills", "no_names":
+        flag.with_name(name).unlink(missing_ok=True)
     disk.give_back()
     for agent in agents.values():
         agent.end()
@@ -84,3 +86,24 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     until("the log names them", lambda: full.log_text().count("remove the name if it is a lock") == len(LOCKS))
     until("the names are there all the same", lambda: taken(full) == list(LOCKS))
     until("the old ones go", lambda: not any(full.path(n).exists() for n in ("rename/own", "rename_directory/free")))
+
+
+@pytest.mark.parametrize("suffix", ["", "/inner"], ids=["file", "directory"])
+def test_failed_rename_is_answered_only_when_its_old_name_is_gone(scene, suffix):
+    """Otherwise a program that starts its temporary file again would empty the target."""
+    healthy, full, disk, agents, flag = scene
+    agent, source = agents["rename"], full.path(f"top/new{suffix}")
+    disk.give_back()
+    healthy.path("victim").touch()  # so that only its commit waits, and no name
+    source.parent.mkdir(parents=True)
+    source.write_text("content")
+    flag.touch()
+    healthy.path("victim").write_bytes(DATA)
+    until("the applier waits", lambda: "out of file descriptors" in full.log_text())
+    flag.with_name("no_names").touch()
+    agent.send(f"os.rename('{full.path('top/new')}', '{full.path('top/target')}')")
+    agent.send(f"os.listdir('{full.path('top')}'), os.path.exists('{source}')")
+    until("the rename is tried again", lambda: full.log_text().count("no space for a name") >= 3)
+    flag.with_name("no_names").unlink()
+    assert (agent.receive(), agent.receive()) == ("EIO", "(['target'], False)")
+    assert full.path(f"top/target{suffix}").read_text() == "content"
