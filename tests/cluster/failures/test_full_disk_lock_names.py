@@ -7,6 +7,7 @@ from conftest import preloaded
 from harness import Cluster, until
 from test_flock import DONE, Agent
 from test_full_disk import Disk
+from test_lock_files import start
 
 LOCKS = {
     "open": "os.close(os.open('{0}/lock', os.O_WRONLY | os.O_CREAT | os.O_EXCL))",
@@ -75,9 +76,13 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     if is_sliced:
         disk.give_back()
         flag.with_name("fills").touch()
+    full.path("held").mkdir()
     flag.touch()
-    healthy.path("victim").write_bytes(b"n" * (6 << 20) if is_sliced else DATA)
+    # Behind another node's creation, lookups would give up. A stale node then proposes no rename.
+    creator = start(full, "open('held/victim', 'a').close()")
     until("the applier waits", lambda: "out of file descriptors" in full.log_text())
+    with open(healthy.path("held/victim"), "r+b") as victim:
+        victim.write(b"n" * (6 << 20) if is_sliced else DATA)
     for call, agent in agents.items():
         agent.send(LOCKS[call].format(full.path(call)))
     until("the names are committed", lambda: taken(healthy) == list(LOCKS))
@@ -86,6 +91,7 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     until("the log names them", lambda: full.log_text().count("remove the name if it is a lock") == len(LOCKS))
     until("the names are there all the same", lambda: taken(full) == list(LOCKS))
     until("the old ones go", lambda: not any(full.path(n).exists() for n in ("rename/own", "rename_directory/free")))
+    assert creator.wait(60) == 0
 
 
 @pytest.mark.parametrize("suffix", ["", "/inner"], ids=["file", "directory"])
