@@ -40,11 +40,11 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/announce.h"
-#include "db/links.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
@@ -351,7 +351,8 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	r->has_moved = true;
 	if (wrep_is_shortage(rc) && m->exchanges)
 		rc = finish_with_space(r, m, rc);
-	if (!wrep_proposal_succeeds(w, &r->work) && wrep_stale_now(w)) { /* before any request can find the new paths */
+	/* Before any request can find the new paths. */
+	if (!wrep_proposal_succeeds(w, &r->work) && wrep_stale_now(w)) {
 		wrep_announce_outdated_dirs(w, m);
 		for (size_t i = 0; i < r->count; i++)
 			if (r->dbs[i].goes_on)
@@ -401,6 +402,7 @@ static int remove_side_files(struct dir_rename *r, struct wrep_db *db, const str
 static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 {
 	struct wrep *w = r->w;
+	const bool announces = !wrep_proposal_succeeds(w, &r->work);
 	int rc;
 
 	assert(r->ready == r->count && !r->given_up);
@@ -422,10 +424,10 @@ static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
 	for (size_t i = 0; i < r->count && !rc; i++)
 		rc = remove_side_files(r, r->dbs[i].db, m);
-	wrep_announce_set_due(w, !r->work.op);
+	wrep_announce_set_due(w, announces);
 	if (!rc)
 		rc = move(r, m);
-	if (!rc && !wrep_proposal_succeeds(w, &r->work))
+	if (!rc && announces)
 		announce(r, m);
 	wrep_announce_set_due(w, false);
 	if (!rc)
