@@ -287,7 +287,8 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 	wrep_path_moved(name, db->name, m);
 	pthread_mutex_lock(&db->lock);
 	wrep_db_hide_locked(db);
-	wrep_links_follow(db)->has_replaced = false;
+	if (is_exchanged(db, m))
+		wrep_links_follow(db)->has_replaced = false;
 	rc = wrep_db_set_name(db, name);
 	wrep_db_show_locked(db);
 	if (!rc)

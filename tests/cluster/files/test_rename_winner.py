@@ -169,3 +169,26 @@ def test_unseen_rename_of_a_directory_loses_before_its_expiry_is_queued(workspac
         until("the kernel has both names", lambda: late.done() or asks())
     assert first.result().exists()
     assert isinstance(late.exception(), FileNotFoundError)
+
+
+def test_unseen_reader_finds_a_replaced_file_whose_directory_has_moved(workspace, tmp_path_factory):
+    cluster, holds = start_pair(workspace, tmp_path_factory, prefix=UNSEEN)
+    writer, reader = cluster.nodes
+    writer.path("d").mkdir()
+    for name in "d/config", "d/config.new", "other":
+        writer.path(name).write_text(name)
+    wait_names(cluster)
+    directory = os.open(reader.path("d"), os.O_PATH)
+    with reader.path("d/config.new").open():  # so that the kernel keeps its inode
+        writer.path("d/config.new").rename(writer.path("d/config"))
+        writer.path("d").rename(writer.path("e"))
+        wait_names(cluster)
+        with ThreadPoolExecutor() as pool, held(holds / "announcement") as shows:
+            pool.submit(writer.path("other").rename, writer.path("another"))
+            until("the applier has changed an unrelated name", shows)
+            found = os.open("config", os.O_PATH, dir_fd=directory)
+    try:
+        assert os.fstat(found).st_size == len("d/config.new")
+    finally:
+        os.close(found)
+        os.close(directory)
