@@ -190,7 +190,7 @@ static int start(struct node *n)
 	return rv;
 }
 
-static int is_name(void *wanted, const char *name)
+static int is_name(void *wanted, const char *name, mode_t type)
 {
 	return !strcmp(wanted, name);
 }

@@ -19,14 +19,20 @@
 #include "core/moved.h"
 #include "core/request.h"
 #include "locals.h"
+#include "mount/numbers.h"
 #include "mount/session.h"
 #include "watched.h"
 
 #define FIRST_HASH 3 /* the offsets below are those of "." and ".." */
 
+struct name {
+	char *text;
+	mode_t type; /* see wrep_list_fn */
+};
+
 /* The names that one reader of the directory sees, as of its first read. */
 struct fsd_listing {
-	char **names;
+	struct name *names;
 	size_t count, room;
 	uint32_t generation; /* 0: the kernel's cache is not used */
 };
@@ -34,27 +40,27 @@ struct fsd_listing {
 static void listing_clear(struct fsd_listing *listing)
 {
 	for (size_t i = 0; i < listing->count; i++)
-		free(listing->names[i]);
+		free(listing->names[i].text);
 	free(listing->names);
 	listing->names = NULL;
 	listing->count = listing->room = 0;
 }
 
-static int listing_add(void *arg, const char *name)
+static int listing_add(void *arg, const char *name, mode_t type)
 {
 	struct fsd_listing *listing = arg;
 
 	if (listing->count == listing->room) {
 		size_t room = listing->room ? listing->room * 2 : 16;
-		char **names = reallocarray(listing->names, room, sizeof(*names));
+		struct name *names = reallocarray(listing->names, room, sizeof(*names));
 
 		if (!names)
 			return -ENOMEM;
 		listing->names = names;
 		listing->room = room;
 	}
-	listing->names[listing->count] = strdup(name);
-	if (!listing->names[listing->count])
+	listing->names[listing->count] = (struct name){strdup(name), type};
+	if (!listing->names[listing->count].text)
 		return -ENOMEM;
 	listing->count++;
 	return 0;
@@ -69,7 +75,8 @@ static uint64_t hash_of(const char *name)
 
 static int compare_hashes(const void *a, const void *b)
 {
-	const uint64_t first = hash_of(*(char *const *)a), second = hash_of(*(char *const *)b);
+	const uint64_t first = hash_of(((const struct name *)a)->text);
+	const uint64_t second = hash_of(((const struct name *)b)->text);
 
 	return (first > second) - (first < second);
 }
@@ -77,7 +84,7 @@ static int compare_hashes(const void *a, const void *b)
 /* The offset at which a reader continues behind name `i`. */
 static uint64_t offset_after(const struct fsd_listing *listing, size_t i)
 {
-	return listing->generation ? hash_of(listing->names[i]) : i + 1;
+	return listing->generation ? hash_of(listing->names[i].text) : i + 1;
 }
 
 static size_t position_of(const struct fsd_listing *listing, uint64_t off)
@@ -256,9 +263,9 @@ static int listing_fill(struct fsd *fs, const struct fsd_handle *handle)
 	listing_clear(listing);
 	if (handle->inode && wrep_dir_is_gone(handle->inode->dir))
 		return 0; /* nothing is in it any more */
-	rv = listing_add(listing, ".");
+	rv = listing_add(listing, ".", S_IFDIR);
 	if (!rv)
-		rv = listing_add(listing, "..");
+		rv = listing_add(listing, "..", S_IFDIR);
 	if (!rv)
 		rv = wrep_list(fs->wrep, path_of(handle), listing_add, listing);
 	if (!rv && listing->generation)
@@ -321,11 +328,17 @@ static void read_names(fuse_req_t req, struct fsd_handle *handle, size_t size, o
 	else if (fills)
 		rv = listing_fill(fs, handle);
 	for (i = position_of(listing, (uint64_t)off); !rv && i < listing->count; i++) {
-		const char *name = listing->names[i];
+		const char *name = listing->names[i].text;
 		size_t need;
 
-		if (!look_at(fs, path_of(handle), name, &st, &suits))
-			continue; /* removed meanwhile */
+		if (!look_at(fs, path_of(handle), name, &st, &suits)) {
+			if (!fills || !listing->names[i].type)
+				continue; /* removed meanwhile */
+			/* Another node may just have renamed it, and the listing lacks the new name. */
+			st.st_mode = listing->names[i].type;
+			st.st_ino = fsd_numbers_next(fs->numbers, false);
+			suits = false;
+		}
 		need = fuse_add_direntry(req, buf + used, size - used, name, &st,
 					 (off_t)offset_after(listing, i));
 		if (need > size - used)

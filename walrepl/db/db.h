@@ -294,6 +294,7 @@ struct wrep_db {
 
 	/* ---- changed by names/ ---- */
 	_Atomic bool has_replaced; /* see wrep_file_has_replaced() */
+	_Atomic bool is_leaving; /* its removal has taken its file, and is about to hide its name */
 
 	/* ---- changed by apply/ db/ ---- */
 	struct wrep_db_apply apply GUARDED_BY(lock);

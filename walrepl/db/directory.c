@@ -21,6 +21,7 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/wrep.h"
+#include "db/db.h"
 #include "db/inside.h"
 #include "db/namesakes.h"
 #include "guarded.h"
@@ -146,20 +147,35 @@ unsigned wrep_dir_count(struct wrep *w, const char *path)
 	return (unsigned)count;
 }
 
-/* The directories in `path`: references in a malloc'd array that ends with NULL; NULL: out of memory. */
-struct wrep_dir **wrep_dirs_in(struct wrep *w, const char *path)
+struct wrep_shown *wrep_shown_in(struct wrep *w, const char *path)
 {
-	struct wrep_child *child;
-	struct wrep_dir **all;
-	size_t count;
+	LOCK_SCOPE(w->lock);
+	size_t dir_count, file_count, n = 0;
+	struct wrep_child *dirs = wrep_children_of(w->tables->dirs_by_dir, path, &dir_count);
+	struct wrep_child *files = wrep_children_of(w->tables->files_by_dir, path, &file_count);
+	struct wrep_shown *all = calloc(dir_count + file_count + 1, sizeof *all);
 
-	pthread_mutex_lock(&w->lock);
-	child = wrep_children_of(w->tables->dirs_by_dir, path, &count);
-	all = calloc(count + 1, sizeof *all);
-	for (size_t n = 0; all && child; child = child->next)
-		all[n++] = wrep_dir_ref(WREP_CHILD_OWNER(child, struct wrep_dir, in_dir));
-	pthread_mutex_unlock(&w->lock);
+	for (; all && dirs; dirs = dirs->next) {
+		struct wrep_dir *dir = WREP_CHILD_OWNER(dirs, struct wrep_dir, in_dir);
+
+		all[n++] = (struct wrep_shown){.path = dir->path, .dir = wrep_dir_ref(dir)};
+	}
+	for (; all && files; files = files->next) {
+		struct wrep_db *db = WREP_CHILD_OWNER(files, struct wrep_db, listing.in_dir);
+
+		if (!db->is_leaving)
+			all[n++] = (struct wrep_shown){.path = db->name, .db = wrep_db_ref(db)};
+	}
 	return all;
+}
+
+void wrep_shown_free(struct wrep_shown *all)
+{
+	for (const struct wrep_shown *one = all; one && one->path; one++) {
+		wrep_dir_unref(one->dir);
+		wrep_db_unref(one->db);
+	}
+	free(all);
 }
 
 void wrep_dir_leaves(struct wrep_dir *d)

@@ -32,8 +32,17 @@ struct wrep_dir {
 	const char *_Atomic path; /* changed by the applier, w->lock held */
 	struct wrep_name *names;  /* w->lock; this and former ones */
 };
-/* The directories in `path`: references in a malloc'd array that ends with NULL; NULL: out of memory. */
-struct wrep_dir **wrep_dirs_in(struct wrep *w, const char *path);
+
+struct wrep_shown {
+	const char *path;     /* lasts as long as the reference */
+	struct wrep_dir *dir; /* one of these two is a reference */
+	struct wrep_db *db;
+};
+
+/* What the directory `path` ("": the top) holds at one moment. The array ends with a NULL path. NULL: out of memory. */
+struct wrep_shown *wrep_shown_in(struct wrep *w, const char *path);
+void wrep_shown_free(struct wrep_shown *all);
+
 struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id); /* NULL: no memory */
 /* Let it be found, or not, as of entry `index`. [applier] */
 void wrep_dir_show(struct wrep_dir *d, uint64_t index);

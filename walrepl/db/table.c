@@ -314,19 +314,6 @@ int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count)
 	return 0;
 }
 
-int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size_t *count)
-{
-	struct wrep_child *child;
-
-	pthread_mutex_lock(&w->lock);
-	child = wrep_children_of(w->tables->files_by_dir, path, count);
-	*out = malloc((*count + 1) * sizeof **out);
-	for (size_t n = 0; *out && child; child = child->next)
-		(*out)[n++] = wrep_db_ref(WREP_CHILD_OWNER(child, struct wrep_db, listing.in_dir));
-	pthread_mutex_unlock(&w->lock);
-	return *out ? 0 : -ENOMEM;
-}
-
 int wrep_db_set_name(struct wrep_db *db, const char *name)
 {
 	struct wrep_name *names = later_names(db);

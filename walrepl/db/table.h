@@ -69,8 +69,6 @@ struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position) REQ
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
 int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count);
-/* The same for those whose names are shown in the directory `path` ("": the top). */
-int wrep_db_all_in(struct wrep *w, const char *path, struct wrep_db ***out, size_t *count);
 /* Runs the body with `db` set to each of wrep_db_all(), or to none when memory is short. It must not leave the loop early.
  * There may be hundreds of thousands: what runs often takes WREP_EACH_USED_DB() of db/files.h. */
 #define WREP_EACH_DB(db, w) WREP_EACH_DB_OF(db, w, wrep_db_all)

@@ -1,48 +1,55 @@
 /* An application lists a directory. */
 #include <errno.h>
-#include <stdlib.h>
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/links.h"
 #include "db/sides.h"
-#include "db/table.h"
 #include "file/file.h"
 #include "local/local.h"
 #include "local/orphan.h"
 
-int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name), void *arg)
+/* The file may have been renamed, replaced or removed since `one` was taken. It is listed as it was then. */
+static int list_file(const struct wrep_shown *one, const char *path, wrep_list_fn *each, void *arg)
 {
-	struct wrep_dir **dirs = wrep_dirs_in(w, path);
-	struct wrep_db **all;
-	const char *name;
-	size_t count;
-	int rc = dirs ? wrep_db_all_in(w, path, &all, &count) : -ENOMEM, stop = 0;
+	struct wrep_db *db = one->db;
+	int rc = 0;
 
-	for (size_t i = 0; dirs && dirs[i]; i++) {
-		if (!rc && !stop)
-			stop = each(arg, wrep_dir_name_in(dirs[i]->path, path));
-		wrep_dir_unref(dirs[i]);
-	}
-	free(dirs);
-	if (rc < 0)
-		return rc;
-	for (size_t i = 0; i < count; i++) {
-		for (int k = 0; !stop && k < 4 && wrep_dir_name_in(all[i]->name, path); k++) {
-			struct wrep_file *f;
+	for (enum wrep_kind kind = WREP_DB; !rc && kind <= WREP_JOURNAL; kind++) {
+		const char *listed = NULL;
+		struct wrep_file *f;
+		mode_t type = 0;
 
-			pthread_mutex_lock(&all[i]->lock);
-			f = wrep_db_seen(all[i], k);
-			name = f && wrep_side_list(f) ? wrep_dir_name_in(f->name, path) : NULL;
-			if (name && k == WREP_WAL && wrep_orphan_exists(all[i], k))
-				name = NULL; /* it is listed below */
-			pthread_mutex_unlock(&all[i]->lock);
-			if (name && !wrep_promotion_is_staging(f->name))
-				stop = each(arg, name);
-			wrep_file_unref(f);
+		pthread_mutex_lock(&db->lock);
+		f = wrep_db_seen(db, kind);
+		if (kind == WREP_DB && (f || db->names.removal_applied)) {
+			listed = one->path;
+			type = wrep_links_follow(db)->link ? S_IFLNK : S_IFREG;
+		} else if (f && db->name == one->path && wrep_side_list(f)) {
+			listed = f->name;
 		}
-		wrep_db_unref(all[i]);
+		if (listed && kind == WREP_WAL && wrep_orphan_exists(db, kind))
+			listed = NULL; /* it is among the local files */
+		pthread_mutex_unlock(&db->lock);
+		if (listed && wrep_dir_name_in(listed, path))
+			rc = each(arg, wrep_dir_name_in(listed, path), type);
+		wrep_file_unref(f);
 	}
-	free(all);
-	return stop ? stop : wrep_locals_list(w, path, each, arg);
+	return rc;
+}
+
+int wrep_list(struct wrep *w, const char *path, wrep_list_fn *each, void *arg)
+{
+	struct wrep_shown *all = wrep_shown_in(w, path);
+	int rc = all ? 0 : -ENOMEM;
+
+	for (const struct wrep_shown *one = all; !rc && one->path; one++) {
+		if (one->dir)
+			rc = each(arg, wrep_dir_name_in(one->path, path), S_IFDIR);
+		else if (!wrep_promotion_is_staging(one->path))
+			rc = list_file(one, path, each, arg);
+	}
+	wrep_shown_free(all);
+	return rc ? rc : wrep_locals_list(w, path, each, arg);
 }

@@ -324,10 +324,12 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 bool wrep_side_may_be_asked_for(struct wrep *w, const char *name);
 int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op);
 
+/* `type`: S_IFREG, S_IFLNK or S_IFDIR; 0 for a local file or a side file. */
+typedef int wrep_list_fn(void *arg, const char *name, mode_t type);
+
 /* Calls `each` for every name in the directory `path` ("": the top), without what is in front of it.
- * Returns 0, or what `each` returned when not 0. */
-int wrep_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
-	      void *arg);
+ * The names with a type are those of one moment. Returns 0, -ENOMEM, or what `each` returned when not 0. */
+int wrep_list(struct wrep *w, const char *path, wrep_list_fn *each, void *arg);
 
 /* Attributes as the applications shall see them (size with uncommitted pages of a rollback-journal
  * transaction). st_ino is not filled in. 0 or -errno; -ESTALE when

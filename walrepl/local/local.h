@@ -53,8 +53,7 @@ int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind,
 		      struct wrep_file **out);
 /* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
  * Placeholders are left out. `each` must not call walrepl. */
-int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
-		     void *arg);
+int wrep_locals_list(struct wrep *w, const char *path, wrep_list_fn *each, void *arg);
 /* Copies the current name of `f`. False: it has none. */
 bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1]);
 

@@ -144,8 +144,7 @@ int wrep_locals_sync(struct wrep *w, const char *path)
 	return rc;
 }
 
-static int list_ordinary(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
-			 void *arg)
+static int list_ordinary(struct wrep *w, const char *path, wrep_list_fn *each, void *arg)
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(w->locals->fd, *path ? path : ".");
 	char full[WREP_PATH_MAX + 1];
@@ -160,12 +159,11 @@ static int list_ordinary(struct wrep *w, const char *path, int (*each)(void *arg
 		    snprintf(full, sizeof full, "%s%s%s", path, *path ? "/" : "", entry->d_name) <
 			    (int)sizeof full &&
 		    wrep_local_is_visible(w, full, &st))
-			rc = each(arg, entry->d_name);
+			rc = each(arg, entry->d_name, 0);
 	return rc;
 }
 
-int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, const char *name),
-		     void *arg)
+int wrep_locals_list(struct wrep *w, const char *path, wrep_list_fn *each, void *arg)
 {
 	struct wrep_locals *l = w->locals;
 	int rc = 0;
@@ -175,13 +173,13 @@ int wrep_locals_list(struct wrep *w, const char *path, int (*each)(void *arg, co
 	     one = LIST_NEXT(one, link)) {
 		const char *name = wrep_dir_name_in(one->path, path);
 
-		rc = name ? each(arg, name) : 0;
+		rc = name ? each(arg, name, 0) : 0;
 	}
 	pthread_mutex_unlock(&l->lock);
 	return rc ? rc : list_ordinary(w, path, each, arg);
 }
 
-static int found(void *arg, const char *name)
+static int found(void *arg, const char *name, mode_t type)
 {
 	(void)arg;
 	(void)name;

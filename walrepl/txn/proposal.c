@@ -151,20 +151,13 @@ static int admit_name(struct wrep *w, const char *name)
 /* Adds the number of names in the directory `path`, at any depth, to `*count`. 0 or -ENOMEM. */
 static int count_below(struct wrep *w, const char *path, size_t *count)
 {
-	struct wrep_dir **dirs = wrep_dirs_in(w, path);
-	struct wrep_db **files = NULL;
-	size_t file_count = 0;
-	int rc = dirs ? wrep_db_all_in(w, path, &files, &file_count) : -ENOMEM;
+	struct wrep_shown *all = wrep_shown_in(w, path);
+	int rc = all ? 0 : -ENOMEM;
 
-	for (size_t i = 0; !rc && i < file_count; i++, (*count)++)
-		wrep_db_unref(files[i]);
-	free(files);
-	for (size_t i = 0; dirs && dirs[i]; i++, (*count)++) {
-		if (!rc)
-			rc = count_below(w, wrep_dir_path(dirs[i]), count);
-		wrep_dir_unref(dirs[i]);
-	}
-	free(dirs);
+	for (size_t i = 0; !rc && all[i].path; i++, (*count)++)
+		if (all[i].dir)
+			rc = count_below(w, all[i].path, count);
+	wrep_shown_free(all);
 	return rc;
 }
 

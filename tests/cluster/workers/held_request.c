@@ -5,6 +5,7 @@
  * With "wal", it waits before it writes to a -wal; with "local", to a *.local.
  * With "symlink", the first answer that finds a symbolic link waits; with "found", the first that finds anything.
  * With "announcement", the applier waits before it queues the expiry of a name in the top directory, as "./NAME".
+ * With "listing", a listing waits when it collects the name "pause-here".
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -130,6 +131,16 @@ int print_fortified(char *out, size_t size, int flag, size_t room, const char *f
 	len = print(out, size, format, args);
 	va_end(args);
 	return len;
+}
+
+char *strdup(const char *s)
+{
+	const size_t size = strlen(s) + 1;
+	char *copy = malloc(size);
+
+	if (!strcmp(s, "pause-here"))
+		hold("listing");
+	return copy ? memcpy(copy, s, size) : NULL;
 }
 
 int fchown(int fd, uid_t owner, gid_t group)

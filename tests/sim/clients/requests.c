@@ -856,7 +856,7 @@ int request_readlink(struct inode *inode, char target[WREP_LINK_MAX + 1])
 	return inode->file ? wrep_file_readlink(inode->file, target) : -EINVAL;
 }
 
-static int list_name(void *arg, const char *name)
+static int list_name(void *arg, const char *name, mode_t type)
 {
 	struct listing *out = arg;
 

@@ -75,7 +75,7 @@ static bool describe(struct wrep *w, struct sim_item *item)
 	return found;
 }
 
-static int add_name(void *names, const char *name)
+static int add_name(void *names, const char *name, mode_t type)
 {
 	sim_inventory_add(names, &(struct sim_item){.name = (char *)name});
 	return 0;
