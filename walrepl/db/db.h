@@ -136,6 +136,9 @@ struct wrep_writing {
 	struct wrep_kept_attr kept;
 	/* UNJOURNALED: where the last write has ended if it was part of a commit, else 0; see txn/fate.h */
 	uint64_t commit_end;
+	/* UNJOURNALED: where the first write has ended, or 0; whether another one has ended there. See txn/outdated.h. */
+	uint64_t first_end;
+	bool rewrites_first;
 };
 
 /* It goes one way: LIVE ─→ REMOVED ─→ RETIRED, or at once to the last. */

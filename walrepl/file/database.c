@@ -162,6 +162,8 @@ static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQ
 		wrep_fate_note_write(db, w->bytes, w->len, w->off);
 		rc = write_overlay(db, w->file, w->bytes, w->len, w->off);
 	}
+	if (!rc)
+		wrep_outdated_note_write(db, w->off + w->len);
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 

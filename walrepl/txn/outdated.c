@@ -56,6 +56,23 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 	       refuse(db);
 }
 
+void wrep_outdated_note_write(struct wrep_db *db, uint64_t end)
+{
+	if (!db->writing->first_end)
+		db->writing->first_end = end;
+	else if (db->writing->first_end == end)
+		db->writing->rewrites_first = true;
+}
+
+/* Two writers that add one to the same number write the same bytes, and so does the rollback of a spill that changed nothing.
+ * A failed fsync suits both. Without one, a refusal comes too late for the commit and revokes every handle, so it spares the
+ * writes of a rollback: that restores each spilled page, while a commit repeats one only if it was dirtied again. */
+static bool may_repeat_last_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock)
+{
+	return wrep_overlay_holds(db->overlay, 0) && !db->txn.differs &&
+	       may_have_missed_a_commit(db) && (is_synced || !db->writing->rewrites_first);
+}
+
 void wrep_outdated_note_journal(struct wrep_db *db)
 {
 	struct wrep_base_header after;
@@ -66,7 +83,7 @@ void wrep_outdated_note_journal(struct wrep_db *db)
 }
 
 /* This also refuses the pages that a dead writer has spilled, or that a ROLLBACK with journal_mode=OFF leaves behind. */
-bool wrep_outdated_refuses_commit(struct wrep_db *db)
+bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
 {
 	struct wrep_base_header after;
 
@@ -76,9 +93,6 @@ bool wrep_outdated_refuses_commit(struct wrep_db *db)
 		wrep_txn_owner(db)->counter = after.counter;
 		return false;
 	}
-	/* Two writers that add one to the same number write the same bytes. A rollback has something to undo. */
-	return ((wrep_overlay_holds(db->overlay, 0) && !db->txn.differs &&
-		 may_have_missed_a_commit(db)) ||
-		wrep_base_is_restored(db) <= 0) &&
+	return (may_repeat_last_commit(db, is_synced) || wrep_base_is_restored(db) <= 0) &&
 	       refuse(db);
 }

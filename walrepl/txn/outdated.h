@@ -11,8 +11,10 @@
 /* Must the owner's write of `len` bytes at `off` fail? This tells a writer that will not wait for its commit. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* Must the transaction be aborted instead of committed? */
-bool wrep_outdated_refuses_commit(struct wrep_db *db) REQUIRES(db->lock);
+/* The overlay has taken a write that ends at byte `end`. */
+void wrep_outdated_note_write(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
+/* Must the transaction be aborted instead of committed? `is_synced`: an fsync asks for the commit. */
+bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock);
 /* A journal is about to take the transaction over, and will commit the owner's earlier writes too. */
 void wrep_outdated_note_journal(struct wrep_db *db) REQUIRES(db->lock);
 

@@ -119,7 +119,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	int rc;
 
 	assert(wrep_txn_lacks_journal(db));
-	if (wrep_outdated_refuses_commit(db))
+	if (wrep_outdated_refuses_commit(db, trigger == WREP_TRIGGER_SYNC))
 		return refuse_outdated(db, trigger, op);
 	c = calloc(1, sizeof *c);
 	if (!c)

@@ -137,15 +137,17 @@ def test_same_update_with_a_spill_after_a_lost_lock_is_refused(blind, db, mode):
 
 
 @pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
-def test_rollback_of_spilled_pages_that_changed_nothing_revokes_nobody(seeing, db, locking):
+@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
+def test_rollback_of_spilled_pages_that_changed_nothing_revokes_nobody(seeing, db, locking, synchronous):
     """Its writes are those of an outdated commit that repeats the last one."""
     sql(seeing, db, TABLE)
     there_and_back = "".join(f"UPDATE t SET v = {v} WHERE rowid = {row};" for row in range(200) for v in (0, 1))
     with Connection(seeing, db) as other:
         with connect(seeing, db, "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=10") as writer:
             other.execute("UPDATE t SET v = 1")
-            writer.execute(f"PRAGMA locking_mode={locking}")
+            writer.executescript(f"PRAGMA locking_mode={locking}; PRAGMA synchronous={synchronous}")
             writer.executescript(f"BEGIN; PRAGMA user_version=3; {there_and_back} ROLLBACK")
+            os.stat(seeing.path(db))  # waits for the daemon's verdict, unless the lock is kept
             writer.executescript("UPDATE t SET v = v + 1; BEGIN; UPDATE t SET v = 9; ROLLBACK")
         assert int(other.value("SELECT sum(v) FROM t")) == 400
     assert sql(seeing, db, f"PRAGMA user_version; {SUM}") == "0\n400\nok"
