@@ -35,6 +35,7 @@ class Visitor(threading.Thread):
         super().__init__(daemon=True)
         self.user = user
         self.think_s = think_s
+        self.chance = random.Random(user.name)
         self.operations = itertools.count(1)
         self.writes = 0  # that were acknowledged
         self.failures = []
@@ -58,7 +59,7 @@ class Visitor(threading.Thread):
             key, check = written
             self.user.checks[key] = check
             self.writes += 1
-            for _ in range(random.choice(READS)):
+            for _ in range(self.chance.choice(READS)):
                 self.attempt("read", check)
 
     def run(self):
