@@ -46,7 +46,7 @@ bool wrep_rename_is_unannounced(struct wrep *w)
 bool wrep_file_has_replaced(struct wrep_file *f)
 {
 	f = wrep_file_now(f);
-	return f->kind == WREP_DB && f->db->has_replaced;
+	return f->kind == WREP_DB && (f->db->name_flags & WREP_HAS_REPLACED);
 }
 
 void wrep_announce_name(struct wrep *w, const char *path)

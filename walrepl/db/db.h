@@ -239,6 +239,11 @@ struct wrep_db_names {
 	bool was_database;	  /* so some kernel may still keep its name */
 };
 
+enum wrep_name_flag {
+	WREP_HAS_REPLACED = 1, /* see wrep_file_has_replaced() */
+	WREP_IS_LEAVING = 2,   /* its removal has taken its file, and is about to hide its name */
+};
+
 /* Its place in the lists of the replica. Other locks than db->lock guard it. */
 struct wrep_db_listing {
 	/* w->lock: */
@@ -295,12 +300,11 @@ struct wrep_db {
 	struct wrep_db_names names GUARDED_BY(lock);
 	struct wrep_db_sync sync GUARDED_BY(lock);
 
-	/* ---- changed by names/ ---- */
-	_Atomic bool has_replaced; /* see wrep_file_has_replaced() */
-	_Atomic bool is_leaving; /* its removal has taken its file, and is about to hide its name */
-
 	/* ---- changed by apply/ db/ ---- */
 	struct wrep_db_apply apply GUARDED_BY(lock);
+
+	/* ---- changed by names/ ---- */
+	_Atomic uint8_t name_flags; /* enum wrep_name_flag */
 
 	/* ---- changed by db/ ---- */
 	enum wrep_life life GUARDED_BY(lock);

@@ -163,7 +163,7 @@ struct wrep_shown *wrep_shown_in(struct wrep *w, const char *path)
 	for (; all && files; files = files->next) {
 		struct wrep_db *db = WREP_CHILD_OWNER(files, struct wrep_db, listing.in_dir);
 
-		if (!db->is_leaving)
+		if (!(db->name_flags & WREP_IS_LEAVING))
 			all[n++] = (struct wrep_shown){.path = db->name, .db = wrep_db_ref(db)};
 	}
 	return all;

@@ -334,7 +334,8 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		/* A transaction may still be undecided over the -wal: it keeps the capture. */
 		if (!db->pending)
 			wrep_db_forget_file(db, k);
-		db->is_leaving = !db->files[WREP_DB];
+		if (!db->files[WREP_DB])
+			db->name_flags |= WREP_IS_LEAVING;
 		wrep_txn_unlock(db);
 	}
 	wrep_dir_touch(w, db->name);

@@ -288,7 +288,7 @@ static int give_name(struct moved *one, const struct wrep_move *m) REQUIRES(one-
 	pthread_mutex_lock(&db->lock);
 	wrep_db_hide_locked(db);
 	if (is_exchanged(db, m))
-		wrep_links_follow(db)->has_replaced = false;
+		wrep_links_follow(db)->name_flags &= ~WREP_HAS_REPLACED;
 	rc = wrep_db_set_name(db, name);
 	wrep_db_show_locked(db);
 	if (!rc)

@@ -445,7 +445,10 @@ static int swap(struct rename_work *r, const char *to, const struct wrep_file *f
 	if (r->replaced)
 		wrep_db_hide_locked(r->replaced);
 	wrep_db_hide_locked(db);
-	wrep_links_follow(db)->has_replaced = r->replaced != NULL;
+	if (r->replaced)
+		wrep_links_follow(db)->name_flags |= WREP_HAS_REPLACED;
+	else
+		wrep_links_follow(db)->name_flags &= ~WREP_HAS_REPLACED;
 	rc = wrep_db_set_name(db, to);
 	wrep_db_show_locked(db);
 	wrep_seen_end(db);
