@@ -205,6 +205,7 @@ struct wrep_handle {
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
+	uint32_t doubted_counter; /* its cache may be outdated while the file has this one; or 0 */
 	uint32_t joins;	  /* of the file, at the open (txn/joined.h) */
 	uint32_t commit_record; /* from the host's record_commit(), or 0 (txn/lost.h) */
 	uint64_t opened_version; /* of the database, at the open */

@@ -1,9 +1,11 @@
 /* See outdated.h. */
 #include "txn/outdated.h"
 
+#include <errno.h>
 #include "base/report.h"
 #include "closes.h"
 #include "sqlite/formats.h"
+#include "txn/abort.h"
 #include "txn/base_pages.h"
 #include "txn/txn.h"
 
@@ -40,11 +42,26 @@ static bool refuse(const struct wrep_db *db)
 	return true;
 }
 
+/* Another connection's commit ends the doubt, because SQLite discards its cache when it finds a new counter. */
+static bool has_doubted_cache(struct wrep_db *db, const struct wrep_handle *owner)
+	REQUIRES(db->lock)
+{
+	struct wrep_base_header before;
+
+	return owner->doubted_counter && (wrep_base_header(db, false, &before) < 0 ||
+					  before.counter == owner->doubted_counter);
+}
+
 /* A commit writes page 1 first. A rollback follows other writes or a refusal, unless only freed pages were spilled. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	struct wrep_handle *owner = wrep_txn_owner(db);
 
+	if (owner && has_doubted_cache(db, owner)) {
+		if (db->txn.kind == WREP_TXN_UNJOURNALED)
+			wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, -EIO);
+		return refuse(db);
+	}
 	if (off || len < WREP_DB_HEADER_BYTES || !owner)
 		return false;
 	if (!may_lose_its_lock(db)) {
@@ -62,15 +79,6 @@ void wrep_outdated_note_write(struct wrep_db *db, uint64_t end)
 		db->writing->first_end = end;
 	else if (db->writing->first_end == end)
 		db->writing->rewrites_first = true;
-}
-
-/* Two writers that add one to the same number write the same bytes, and so does the rollback of a spill that changed nothing.
- * A failed fsync suits both. Without one, a refusal comes too late for the commit and revokes every handle, so it spares the
- * writes of a rollback: that restores each spilled page, while a commit repeats one only if it was dirtied again. */
-static bool may_repeat_last_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock)
-{
-	return wrep_overlay_holds(db->overlay, 0) && !db->txn.differs &&
-	       may_have_missed_a_commit(db) && (is_synced || !db->writing->rewrites_first);
 }
 
 void wrep_outdated_note_journal(struct wrep_db *db)
@@ -93,6 +101,15 @@ bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
 		wrep_txn_owner(db)->counter = after.counter;
 		return false;
 	}
-	return (may_repeat_last_commit(db, is_synced) || wrep_base_is_restored(db) <= 0) &&
-	       refuse(db);
+	if (wrep_base_is_restored(db) <= 0)
+		return refuse(db);
+	if (!wrep_overlay_holds(db->overlay, 0) || db->txn.differs || !may_have_missed_a_commit(db))
+		return false;
+	/* Two writers that add one to the same number write the same bytes, and so does the rollback of a spill that changed
+	 * nothing. A failed fsync suits both. Without one, a refusal revokes every handle. It is therefore put off for a likely
+	 * rollback, which writes its spilled pages again. */
+	if (is_synced || !db->writing->rewrites_first || !after.counter)
+		return refuse(db);
+	wrep_txn_owner(db)->doubted_counter = after.counter;
+	return false;
 }

@@ -8,7 +8,8 @@
 
 #include "db/db.h"
 
-/* Must the owner's write of `len` bytes at `off` fail? This tells a writer that will not wait for its commit. */
+/* Must the owner's write of `len` bytes at `off` fail? This tells a writer that will not wait for its commit.
+ * It may also abort the transaction. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
 /* The overlay has taken a write that ends at byte `end`. */

@@ -137,20 +137,50 @@ def test_same_update_with_a_spill_after_a_lost_lock_is_refused(blind, db, mode):
 
 
 @pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
-@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
-def test_rollback_of_spilled_pages_that_changed_nothing_revokes_nobody(seeing, db, locking, synchronous):
+def test_rollback_of_spilled_pages_that_changed_nothing_revokes_nobody(seeing, db, locking):
     """Its writes are those of an outdated commit that repeats the last one."""
     sql(seeing, db, TABLE)
     there_and_back = "".join(f"UPDATE t SET v = {v} WHERE rowid = {row};" for row in range(200) for v in (0, 1))
     with Connection(seeing, db) as other:
         with connect(seeing, db, "PRAGMA journal_mode=MEMORY; PRAGMA cache_size=10") as writer:
             other.execute("UPDATE t SET v = 1")
-            writer.executescript(f"PRAGMA locking_mode={locking}; PRAGMA synchronous={synchronous}")
+            writer.execute(f"PRAGMA locking_mode={locking}")
             writer.executescript(f"BEGIN; PRAGMA user_version=3; {there_and_back} ROLLBACK")
-            os.stat(seeing.path(db))  # waits for the daemon's verdict, unless the lock is kept
             writer.executescript("UPDATE t SET v = v + 1; BEGIN; UPDATE t SET v = 9; ROLLBACK")
         assert int(other.value("SELECT sum(v) FROM t")) == 400
     assert sql(seeing, db, f"PRAGMA user_version; {SUM}") == "0\n400\nok"
+
+
+def test_unsynced_rollback_of_unchanged_pages_revokes_nobody_if_another_writer_follows(seeing, db):
+    sql(seeing, db, TABLE)
+    there_and_back = "".join(f"UPDATE t SET v = {v} WHERE rowid = {row};" for row in range(200) for v in (0, 1))
+    with Connection(seeing, db) as other, connect(seeing, db, f"{UNSYNCED}; PRAGMA cache_size=10") as writer:
+        other.execute("UPDATE t SET v = 1")
+        writer.executescript(f"BEGIN; PRAGMA user_version=3; {there_and_back} ROLLBACK")
+        os.stat(seeing.path(db))  # waits for the daemon's verdict
+        other.execute("UPDATE t SET v = v + 1")
+        writer.execute("UPDATE t SET v = v + 1")
+    assert sql(seeing, db, f"PRAGMA user_version; {SUM}", busy_ms=10000) == "0\n600\nok"
+
+
+@pytest.mark.parametrize("mode", ["MEMORY", "DELETE"])
+def test_outdated_commit_that_resembles_a_rollback_overwrites_nothing_later(seeing, db, mode):
+    sql(seeing, db, f"{TABLE} CREATE TABLE unread AS SELECT * FROM t; CREATE TABLE u AS VALUES (1), (2), (3)")
+    with connect(seeing, db, f"{UNSYNCED}; BEGIN IMMEDIATE; UPDATE t SET v = v + 1") as late:
+        cursor = late.execute("SELECT * FROM u")  # keeps that page in the cache
+        lose_locks(seeing, db)
+        sql(seeing, db, "BEGIN IMMEDIATE; UPDATE t SET v = v + 1; INSERT INTO u VALUES (4); COMMIT", busy_ms=10000)
+        late.execute("PRAGMA cache_size=5")
+        late.execute("SELECT sum(v) FROM unread").fetchall()
+        late.execute("PRAGMA cache_size=2000")
+        for value in (0, 1):
+            late.execute("UPDATE t SET v = ? WHERE rowid < 30", [value])
+        cursor.close()
+        late.commit()
+        os.stat(seeing.path(db))
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+            late.executescript(f"PRAGMA journal_mode={mode}; INSERT INTO u VALUES (5)")
+    assert sql(seeing, db, f"SELECT group_concat(column1) FROM u; {SUM}", busy_ms=10000) == "1,2,3,4\n200\nok"
 
 
 def test_same_update_as_another_nodes_after_a_lost_lock_is_refused(shared_cluster, db):
