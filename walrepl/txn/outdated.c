@@ -60,6 +60,8 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 	if (owner && has_doubted_cache(db, owner)) {
 		if (db->txn.kind == WREP_TXN_UNJOURNALED)
 			wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, -EIO);
+		else if (db->txn.kind == WREP_TXN_JOURNALED)
+			wrep_txn_abort_journaled(db, NULL);
 		return refuse(db);
 	}
 	if (off || len < WREP_DB_HEADER_BYTES || !owner)
@@ -110,6 +112,10 @@ bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
 	 * rollback, which writes its spilled pages again. */
 	if (is_synced || !db->writing->rewrites_first || !after.counter)
 		return refuse(db);
+	wrep_logf(db->w, 'W',
+		  "a transaction changed nothing: it was rolled back, or had lost its lock and "
+		  "repeated another's commit; reopen its connection database=%s",
+		  db->name);
 	wrep_txn_owner(db)->doubted_counter = after.counter;
 	return false;
 }

@@ -163,8 +163,8 @@ def test_unsynced_rollback_of_unchanged_pages_revokes_nobody_if_another_writer_f
     assert sql(seeing, db, f"PRAGMA user_version; {SUM}", busy_ms=10000) == "0\n600\nok"
 
 
-@pytest.mark.parametrize("mode", ["MEMORY", "DELETE"])
-def test_outdated_commit_that_resembles_a_rollback_overwrites_nothing_later(seeing, db, mode):
+@pytest.mark.parametrize("mode, change", [("MEMORY", "INSERT INTO u VALUES (5)"), ("DELETE", "UPDATE t SET v = 5")])
+def test_outdated_commit_that_resembles_a_rollback_overwrites_nothing_later(seeing, db, mode, change):
     sql(seeing, db, f"{TABLE} CREATE TABLE unread AS SELECT * FROM t; CREATE TABLE u AS VALUES (1), (2), (3)")
     with connect(seeing, db, f"{UNSYNCED}; BEGIN IMMEDIATE; UPDATE t SET v = v + 1") as late:
         cursor = late.execute("SELECT * FROM u")  # keeps that page in the cache
@@ -179,7 +179,8 @@ def test_outdated_commit_that_resembles_a_rollback_overwrites_nothing_later(seei
         late.commit()
         os.stat(seeing.path(db))
         with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
-            late.executescript(f"PRAGMA journal_mode={mode}; INSERT INTO u VALUES (5)")
+            late.executescript(f"PRAGMA journal_mode={mode}; {change}")
+        until("the journal is gone", lambda: not seeing.path(f"{db}-journal").exists())
     assert sql(seeing, db, f"SELECT group_concat(column1) FROM u; {SUM}", busy_ms=10000) == "1,2,3,4\n200\nok"
 
 
