@@ -118,6 +118,11 @@ class Subversion(Application):
         self.run(node, "svnadmin", "create", self.server)
         self.run(node, "svn", "checkout", f"file://{self.server}", "work")
 
+    def take_over(self, node):
+        """An interrupted command leaves the working copy locked, or behind its own commit, as on a local disk."""
+        self.run(node, "svn", "cleanup", directory="work")
+        self.run(node, "svn", "update", "--accept=working", directory="work")
+
     def write(self, node, entry):
         self.run(node, "sh", "-c", 'echo "$1" >"$1"', "sh", entry, directory="work")
         self.run(node, "svn", "add", entry, directory="work")
