@@ -112,7 +112,7 @@ def main():
         KNOWN[name].options = [*others, f"--locks={args.locks}"]
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
-    rows, good = zip(*map(drive, names))
+    rows, good = zip(*[drive(name) for name in names])
     print()
     table(rows)
     return 0 if all(good) else 1

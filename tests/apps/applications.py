@@ -575,7 +575,7 @@ class Chromium(Application):
     """A browser whose profile is on the mount. Entries are pages that it has visited."""
 
     name = "chromium"
-    debian = ["chromium"]
+    debian = ["chromium", "chromium-common", "libpulse0"]  # unpacked even if the machine has them
     databases = ["profile/Default/History", "profile/Default/Cookies"]
 
     def environment(self):
