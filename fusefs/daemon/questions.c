@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "daemon/daemon.h"
+#include "daemon/handover.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "strict_reads.h"
@@ -35,6 +36,7 @@ enum what {
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
 	ASKS_ORIGIN, /* reply: see put_origin() */
 	ASKS_SETUP, /* reply: see put_setup() */
+	ASKS_TRANSFER, /* about the next leader; reply: a place in `results` */
 };
 
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
@@ -296,11 +298,14 @@ bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
 	return atomic_exchange(&q->by_cluster_locks, false);
 }
 
-static int change_here(const struct fsd *fs, const struct fsd_member_change *change,
+static int change_here(struct fsd *fs, const struct fsd_member_change *change,
 		       struct rlog_quorum *left)
 {
 	struct rlog *log = wrep_log(fs->wrep);
 
+	if (change->next_leader)
+		return fsd_transfer(fs, change->next_leader, FSD_CHANGE_MS,
+				    "handed over by a command on another node");
 	return change->remove ? wrep_remove_member(fs->wrep, change->remove, FSD_CHANGE_MS, left)
 			      : rlog_want_voters(log, change->voters, FSD_CHANGE_MS);
 }
@@ -309,10 +314,11 @@ static int change_here(const struct fsd *fs, const struct fsd_member_change *cha
 static int ask_leader(struct fsd_questions *q, uint64_t leader,
 		      const struct fsd_member_change *change, struct rlog_quorum *left)
 {
+	const uint64_t node = change->remove ? change->remove : change->next_leader;
 	const struct fsd_note question = {
 		.kind = FSD_NOTE_QUESTION,
-		.b = change->remove ? ASKS_REMOVAL : ASKS_VOTERS,
-		.c = change->remove ? (uint32_t)change->remove : change->voters,
+		.b = change->remove ? ASKS_REMOVAL : node ? ASKS_TRANSFER : ASKS_VOTERS,
+		.c = node ? (uint32_t)node : change->voters,
 	};
 	struct asking a = {.count = 1, .asked = {{.node = leader}}};
 	const struct asked *reply = &a.asked[0];
@@ -336,11 +342,15 @@ int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
 
 	for (;;) {
 		rlog_status(log, status);
+		if (change->next_leader && status->view.leader_id == change->next_leader)
+			return 0;
 		if (status->view.leader_id == fs->daemon->identity.node)
 			rv = change_here(fs, change, left);
 		else if (status->view.leader_id)
 			rv = ask_leader(fs->daemon->questions, status->view.leader_id, change,
 					left);
+		if (!rv && change->next_leader) /* it is done when this node knows the new leader */
+			rv = -EALREADY;
 		if (rv != -EALREADY ||
 		    rlog_clock_ms() - begin_ms >=
 			    (status->view.leader_id ? FSD_CHANGE_MS : NO_LEADER_MS))
@@ -392,7 +402,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }
 
-static void change_members(const struct fsd *fs, const struct fsd_member_change *change,
+static void change_members(struct fsd *fs, const struct fsd_member_change *change,
 			   struct fsd_note *reply)
 {
 	struct rlog_quorum left = {0};
@@ -418,6 +428,9 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 		strcpy(reply.text, q->fs->daemon->zone);
 	} else if (w->question.b == ASKS_REMOVAL && w->question.c) {
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);
+	} else if (w->question.b == ASKS_TRANSFER && w->question.c) {
+		change_members(q->fs, &(struct fsd_member_change){.next_leader = w->question.c},
+			       &reply);
 	} else if (w->question.b == ASKS_VOTERS) {
 		change_members(q->fs, &(struct fsd_member_change){.voters = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_SETUP) {

@@ -1,4 +1,4 @@
-/* What one daemon asks others, for whoever sits at it: how they are, or, of the leader, to change who belongs to the cluster.
+/* What one daemon asks others, for whoever sits at it: how they are, or, of the leader, to change the members or the leader.
  *
  * Question and reply are notes (notes.h), which may be lost, and earlier versions know no questions: who asks does without a
  * reply after a while.
@@ -65,15 +65,16 @@ struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members);
 /* Has a node with --locks=cluster asked for this one's state since the last call? [any thread] */
 bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q);
 
-/* What the leader is to do: rlog_remove() of node `remove`, or where that is 0 rlog_want_voters(). */
+/* What the leader is to do: rlog_remove() of node `remove`, rlog_transfer() to node `next_leader`, or where both are 0
+ * rlog_want_voters(). */
 struct fsd_member_change {
-	uint64_t remove;
+	uint64_t remove, next_leader;
 	unsigned voters;
 };
 
 #define FSD_CHANGE_MS 5000
 
-/* Have the leader do it, whoever that is; while the lead moves there is none for a moment. As these two, and -ENOMSG: the
+/* Have the leader do it, whoever that is; while the lead moves there is none for a moment. As these three, and -ENOMSG: the
  * leader does not say, and may have done it. Waits for about FSD_CHANGE_MS at most. `status`: as it is afterwards. [any
  * thread that may wait] */
 int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
