@@ -60,7 +60,7 @@ struct fsd_source_place {
 	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
 };
 
-/* An index, or a time as fsd_timestamp_parse() takes it. False after a line. */
+/* An index, or a time as node/parse.h takes it. A line shows what a relative time means. False after a line. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
 /* The same for the name of a line of history. */
 bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);

@@ -33,18 +33,22 @@
 
 bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 {
+	char when[FSD_TIME_SIZE], *end;
 	const char *why;
-	char *end;
+	int rv;
 
 	out->kind = FSD_MOMENT_INDEX;
 	out->index = strtoull(text, &end, 10);
 	if (isdigit((unsigned char)*text) && !*end)
 		return true;
 	out->kind = FSD_MOMENT_TIME;
-	if (!fsd_timestamp_parse(text, &out->ms, &why))
+	rv = fsd_relative_time_parse(text, fsd_time_now_ms(), &out->ms, &why);
+	if (!rv)
+		fsd_complain("--to %s means %s", text, fsd_time_text(out->ms, when));
+	if (!rv || (rv == -ENOENT && !fsd_timestamp_parse(text, &out->ms, &why)))
 		return true;
 	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; append Z for "
-		     "UTC), or the index of a Raft log entry: %s",
+		     "UTC) or \"2 hours ago\", or the index of a Raft log entry: %s",
 		     text, why);
 	return false;
 }

@@ -662,3 +662,99 @@ int fsd_timestamp_parse(const char *text, int64_t *ms, const char **why)
 	*ms = (int64_t)seconds * 1000 + w.fraction_ms;
 	return 0;
 }
+
+/* If `text` starts with `word`, in any case, returns what follows the word and its blanks. Otherwise NULL. */
+static const char *after_word(const char *text, const char *word)
+{
+	const size_t len = strlen(word);
+
+	return strncasecmp(text, word, len) || isalnum((unsigned char)text[len])
+		       ? NULL
+		       : fsd_text_skip_blanks(text + len);
+}
+
+/* `text` is a duration with units, or "an hour". */
+static int parse_age(const char *text, int64_t now_ms, int64_t *ms, const char **why)
+{
+	const char *unit = after_word(text, "a") ? after_word(text, "a") : after_word(text, "an");
+	char duration[TEXT_SIZE + 1];
+	double age_ms;
+
+	snprintf(duration, sizeof(duration), "%s%s", unit ? "1" : "", unit ? unit : text);
+	if (strcasestr(duration, "month") || strcasestr(duration, "year"))
+		return refuse(why, "months and years differ in length: write days, or a date");
+	if (sum_terms(duration, 1, &age_ms, why))
+		return -EINVAL;
+	if (age_ms > (double)now_ms)
+		return refuse(why, "it is before 1970");
+	*ms = now_ms - (int64_t)age_ms;
+	return 0;
+}
+
+/* `text` is a time of day, `days` before the day that its own zone has now. */
+static int parse_time_of_day(const char *text, int days, int64_t now_ms, int64_t *ms,
+			     const char **why)
+{
+	time_t seconds = now_ms / 1000;
+	char dated[2 * TEXT_SIZE];
+	struct written w = {0};
+	struct tm day;
+
+	snprintf(dated, sizeof(dated), "2000-01-01 %s", text);
+	if (!strchr(text, ':') || !isdigit((unsigned char)*text) || read_written(dated, &w, why))
+		return refuse(why, "write the time of day as HH:MM or HH:MM:SS, of 24 hours");
+	tzset();
+	localtime_r(&seconds, &day);
+	seconds += (w.has_offset ? w.offset_s : day.tm_gmtoff) - (time_t)days * DAY_S;
+	gmtime_r(&seconds, &day);
+	snprintf(dated, sizeof(dated), "%d-%d-%d %s", day.tm_year + 1900, day.tm_mon + 1,
+		 day.tm_mday, text);
+	if (fsd_timestamp_parse(dated, ms, why))
+		return -EINVAL;
+	return *ms > now_ms ? refuse(why, "today that time is still to come: write 'yesterday' "
+					  "before it, or a date")
+			    : 0;
+}
+
+/* `rest` follows "today" or "yesterday". */
+static int parse_day(const char *rest, int days, int64_t now_ms, int64_t *ms, const char **why)
+{
+	if (*rest)
+		return parse_time_of_day(after_word(rest, "at") ? after_word(rest, "at") : rest,
+					 days, now_ms, ms, why);
+	if (!days)
+		return refuse(why, "'today' can mean midnight or now: add a time of day");
+	return parse_age("1d", now_ms, ms, why);
+}
+
+int fsd_relative_time_parse(const char *text, int64_t now_ms, int64_t *ms, const char **why)
+{
+	char copy[TEXT_SIZE], *words;
+	const char *rest, *unused;
+	double age_ms;
+	size_t len;
+
+	if (snprintf(copy, sizeof(copy), "%s", text) >= (int)sizeof(copy))
+		return -ENOENT;
+	words = fsd_text_trim(copy);
+	len = strlen(words);
+	if (!strcasecmp(words, "now"))
+		return parse_age("0s", now_ms, ms, why);
+	if ((rest = after_word(words, "yesterday")))
+		return parse_day(rest, 1, now_ms, ms, why);
+	if ((rest = after_word(words, "today")))
+		return parse_day(rest, 0, now_ms, ms, why);
+	if (isdigit((unsigned char)*words) && words[strspn(words, DIGITS)] == ':')
+		return parse_time_of_day(words, 0, now_ms, ms, why);
+	if (len > 4 && !strcasecmp(words + len - 4, " ago")) {
+		words[len - 4] = '\0';
+		return parse_age(words, now_ms, ms, why);
+	}
+	if (*words == '-')
+		return parse_age(words + 1, now_ms, ms, why);
+	if (after_word(words, "last"))
+		return refuse(why, "'last' names no exact time: write a date, or '7 days ago'");
+	if (!sum_terms(words, 1, &age_ms, &unused))
+		return refuse(why, "it is a duration: add 'ago'");
+	return -ENOENT;
+}

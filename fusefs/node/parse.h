@@ -85,4 +85,14 @@ const char *fsd_duration_text(uint64_t ms, char out[FSD_QUANTITY_SIZE]);
  * Returns 0, or -EINVAL with `*why` set to a constant phrase that names the cause. */
 int fsd_timestamp_parse(const char *text, int64_t *ms, const char **why);
 
+/* The same for a time that is relative to `now_ms`. The forms are:
+ *
+ *   now
+ *   90 minutes ago, 1h30m ago, an hour ago, -2h    a duration before now; a day has 24 hours
+ *   yesterday                                      24 hours ago
+ *   yesterday 14:00, today 09:30:15 UTC, 09:30     a time of day, which must not lie in the future
+ *
+ * Returns 0, -EINVAL with `*why`, or -ENOENT if `text` does not look like any of them. */
+int fsd_relative_time_parse(const char *text, int64_t now_ms, int64_t *ms, const char **why);
+
 #endif

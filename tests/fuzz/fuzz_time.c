@@ -78,6 +78,8 @@ void fuzz_seeds(void)
 		"Wed Dec 23 21:04:05 CET 2026",
 		"Wed, 23 Dec 2026 21:04:05 +0000",
 		"Wed 2026-12-23 21:04:05 UTC",
+		"yesterday at 02:30 CET",
+		"an hour ago",
 		"4096",
 		"1.5 GiB",
 		"64M/s",

@@ -101,11 +101,78 @@ static void bad_time_is_refused_with_its_cause(void **state)
 	}
 }
 
+static void relative_time_is_read(void **state)
+{
+	static const struct {
+		const char *text;
+		uint64_t age_ms;
+	} cases[] = {
+		{"now", 0},
+		{"1 hour ago", FSD_HOUR_MS},
+		{" An Hour Ago\n", FSD_HOUR_MS},
+		{"a day ago", FSD_DAY_MS},
+		{"1h30m ago", 90 * FSD_MINUTE_MS},
+		{"2 days 3 hours ago", 51 * FSD_HOUR_MS},
+		{"-5m", 5 * FSD_MINUTE_MS},
+		{"yesterday", FSD_DAY_MS},
+		{"yesterday 23:04:05", 23 * FSD_HOUR_MS},
+		{"Yesterday at 21:04:05 UTC", FSD_DAY_MS},
+		{"today 22:04", 5 * FSD_SECOND_MS},
+		{"9:04:05", 13 * FSD_HOUR_MS},
+		{"today 05:04:05 +09:00", FSD_HOUR_MS}, /* that zone has the next day already */
+	};
+
+	(void)state;
+	setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
+	for (size_t i = 0; i < COUNT(cases); i++) {
+		const char *why = "it is not relative";
+		int64_t ms = -1;
+
+		if (fsd_relative_time_parse(cases[i].text, EVENING_MS, &ms, &why))
+			fail_msg("%s: %s", cases[i].text, why);
+		assert_int_equal(EVENING_MS - ms, cases[i].age_ms);
+	}
+}
+
+static void unclear_relative_time_is_refused_with_its_cause(void **state)
+{
+	static const struct {
+		const char *text, *cause;
+	} cases[] = {
+		{"today", "midnight or now"},
+		{"23:30", "yesterday"},
+		{"yesterday 2:30", "repeats"},
+		{"yesterday 2pm", "HH:MM"},
+		{"yesterday 2:00 PM", "24 hours"},
+		{"yesterday evening", "HH:MM"},
+		{"1 hour", "add 'ago'"},
+		{"5 ago", "unit"},
+		{"5M ago", "months"},
+		{"1 month ago", "differ in length"},
+		{"last week", "no exact time"},
+		{"9999 weeks ago", "1970"},
+	};
+	const int64_t now_ms = INT64_C(1793008800000); /* the day after a clock change, at 11:00 */
+	const char *why = "accepted";
+	int64_t ms;
+
+	(void)state;
+	setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1);
+	for (size_t i = 0; i < COUNT(cases); i++)
+		if (fsd_relative_time_parse(cases[i].text, now_ms, &ms, &why) != -EINVAL ||
+		    !strstr(why, cases[i].cause))
+			fail_msg("%s: %s", cases[i].text, why);
+	assert_int_equal(fsd_relative_time_parse("2026-12-23 21:04", now_ms, &ms, &why), -ENOENT);
+	assert_int_equal(fsd_relative_time_parse("20261223T210405Z", now_ms, &ms, &why), -ENOENT);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(time_in_any_spelling_is_read),
 		cmocka_unit_test(bad_time_is_refused_with_its_cause),
+		cmocka_unit_test(relative_time_is_read),
+		cmocka_unit_test(unclear_relative_time_is_refused_with_its_cause),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

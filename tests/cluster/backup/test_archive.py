@@ -187,7 +187,7 @@ def test_what_is_damaged_or_missing_is_named(node, workspace):
     shutil.rmtree(out)
     typo = restore(workspace.base / "typo", out)
     assert typo.code == 1 and f"cannot read {workspace.base / 'typo'}" in typo.err, typo
-    for to in ("yesterday", "2026-02-30", "-5"):
+    for to in ("today", "2026-02-30", "-5"):
         refused = restore(archive, out, "--to", to)
         assert refused.code == 2 and "give a time" in refused.err and not out.exists(), refused
     for to, why in (("1", "begins later"), ("99999", "ends at"), ("2999-01-01", "ends at")):
