@@ -1,6 +1,7 @@
 # The mount. main.c is not among the sources: the program links this library, and so do tests.
 
 fusefs_sources = files(
+  'backup/access.c',
   'backup/archive.c',
   'backup/archiver.c',
   'backup/backup.c',

@@ -7,6 +7,7 @@
 #include <sys/sysmacros.h>
 #include "client/cli.h"
 #include "node/identity.h"
+#include "node/paths.h"
 #include "scope.h"
 
 #define DIRECTORY (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
@@ -124,22 +125,56 @@ int fsd_parent_open(const char *path, char name[NAME_MAX + 1])
 	return fd < 0 ? -errno : fd;
 }
 
+int fsd_nearest_directory_open(const char *path, char missing[PATH_MAX])
+{
+	char resolved[PATH_MAX], above[PATH_MAX], *slash;
+	int fd = fsd_path_resolve(path, resolved);
+
+	if (fd)
+		return fd;
+	memcpy(above, resolved, sizeof(above));
+	while ((fd = open(*above ? above : "/", DIRECTORY)) < 0 && errno == ENOENT &&
+	       (slash = strrchr(above, '/')))
+		*slash = '\0';
+	if (fd < 0)
+		return -errno;
+	snprintf(missing, PATH_MAX, "%s", resolved + strlen(above));
+	return fd;
+}
+
+/* Makes the directories on the path `missing` beneath `dir_fd`, the last one with `mode`. Returns a descriptor of that, or -errno. */
+static int make_directories(int dir_fd, char *missing, mode_t mode)
+{
+	int fd = openat(dir_fd, ".", DIRECTORY);
+	char *rest;
+
+	fd = fd < 0 ? -errno : fd;
+	for (const char *name = strtok_r(missing, "/", &rest); name && fd >= 0;
+	     name = strtok_r(NULL, "/", &rest)) {
+		AUTO_CLOSE const int parent = fd;
+
+		if ((mkdirat(parent, name, *rest ? 0755 : mode) && errno != EEXIST) ||
+		    (fsync(parent) && errno != EINVAL))
+			return -errno;
+		fd = openat(parent, name, DIRECTORY | O_NOFOLLOW);
+		fd = fd < 0 ? -errno : fd;
+	}
+	return fd;
+}
+
 /* A descriptor, or -errno after a line. */
 static int create_directory(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
-	char name[NAME_MAX + 1];
-	AUTO_CLOSE const int parent = fsd_parent_open(path, name);
-	int fd = -1;
+	char missing[PATH_MAX];
+	AUTO_CLOSE const int parent = fsd_nearest_directory_open(path, missing);
+	int fd;
 
 	if (parent >= 0 && fsd_destination_check(parent, path, source))
 		return -EINVAL;
-	if (parent >= 0 && (!mkdirat(parent, name, mode) || errno == EEXIST) &&
-	    (!fsync(parent) || errno == EINVAL))
-		fd = openat(parent, name, DIRECTORY | O_NOFOLLOW);
-	if (fd < 0) {
-		fd = parent < 0 ? parent : -errno;
-		fsd_complain("cannot make the directory %s: %s", path, strerror(-fd));
-	}
+	fd = parent < 0 ? parent : make_directories(parent, missing, mode);
+	if (fd < 0)
+		fsd_complain("cannot make the directory %s: %s: give another path", path,
+			     strerror(-fd));
 	return fd;
 }
 
@@ -151,7 +186,8 @@ int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountin
 		fd = create_directory(path, mode, source);
 	} else if (fd < 0) {
 		fd = -errno;
-		fsd_complain("cannot use the directory %s: %s", path, strerror(-fd));
+		fsd_complain("cannot use the directory %s: %s: give another path", path,
+			     strerror(-fd));
 	}
 	return fd >= 0 && fsd_destination_check(fd, path, source) ? -EINVAL : TAKE_FD(fd);
 }

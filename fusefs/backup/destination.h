@@ -7,6 +7,7 @@
 #ifndef FUSEFS_DESTINATION_H
 #define FUSEFS_DESTINATION_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <sys/types.h>
 #include "mount/mountinfo.h"
@@ -24,12 +25,15 @@ bool fsd_directory_is_in_a_mount(int dir_fd);
  * command reads, or NULL. 0, or -EINVAL after a line on stderr. */
 int fsd_destination_check(int dir_fd, const char *shown, const struct fsd_mountinfo *source);
 
-/* Open the directory `path` and check it. A missing one is created with `mode`, after its parent has passed the check.
- * A descriptor, or -errno after a line on stderr. */
+/* Open the directory `path` and check it. A missing one is created with `mode`, along with its missing parents, after the nearest
+ * directory above has passed the check. A descriptor, or -errno after a line on stderr. */
 int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountinfo *source);
 
 /* Open the directory that holds `path`, which need not exist. `name` gets the last part. A descriptor, or -errno. */
 int fsd_parent_open(const char *path, char name[NAME_MAX + 1]);
+
+/* Open the directory `path`, or else the nearest one above it. `missing` gets the rest of the path. A descriptor, or -errno. */
+int fsd_nearest_directory_open(const char *path, char missing[PATH_MAX]);
 
 /* Open the root directory of `mount`, and make sure that the path still leads to that mount. A descriptor, or -errno after
  * a line on stderr. */

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include "backup/access.h"
 #include "backup/backup.h"
 #include "backup/batch.h"
 #include "backup/destination.h"
@@ -326,22 +327,28 @@ static void ignore(void *ctx, const char *path, int error)
 {
 }
 
-/* Returns the command's exit code: 0 if nothing was left out. */
-static int copy_all(struct copy *c, int from_fd, int to_fd)
+/* Notes the devices of both roots. 0, or -errno after a line. */
+static int check_roots(struct copy *c, int from_fd, int to_fd)
 {
 	struct stat from, to;
 
 	if (fstat(from_fd, &from) || fstat(to_fd, &to)) {
 		fsd_complain("cannot read %s or %s: %s", c->from, c->to, strerror(errno));
-		return FSD_EXIT_FAILED;
+		return -EIO;
 	}
 	if (from.st_dev == to.st_dev) {
 		fsd_complain("%s and %s are both in the mount: give a directory outside of it",
 			     c->from, c->to);
-		return FSD_EXIT_FAILED;
+		return -EINVAL;
 	}
 	c->device = from.st_dev;
 	c->to_device = to.st_dev;
+	return 0;
+}
+
+/* After check_roots(). Returns the command's exit code: 0 if nothing was left out. */
+static int copy_all(struct copy *c, int from_fd, int to_fd)
+{
 	c->from_fd = from_fd;
 	c->to_fds[0] = to_fd;
 	fsd_progress_init(&c->progress, false);
@@ -578,7 +585,8 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 	fsd_client_node(c.data, c.node);
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
-		return copy_all(&c, from_fd, to_fd);
+		return check_roots(&c, from_fd, to_fd) ? FSD_EXIT_FAILED
+						       : copy_all(&c, from_fd, to_fd);
 	fsd_complain("another command writes to %s: wait until it has ended, or give another "
 		     "directory",
 		     dir);
@@ -777,8 +785,25 @@ static int open_source(const char *dir, const char *mountpoint)
 		fd = fd < 0 ? -errno : fd;
 	}
 	if (fd < 0 && fd != -ENOTUNIQ)
-		fsd_complain("cannot read the directory %s: %s", dir, strerror(-fd));
+		fsd_complain(
+			"cannot read the directory %s: %s: %s", dir, strerror(-fd),
+			fd == -ENOTDIR
+				? "give the directory that holds the files; 'dqlitefs restore' reads a backup"
+				: "give the directory that holds the application's files");
 	return fd;
+}
+
+/* Returns the command's exit code. */
+static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
+{
+	struct fsd_access access = {.mount = mount};
+	int code;
+
+	if (check_roots(c, from_fd, to_fd) || fsd_access_begin(&access))
+		return FSD_EXIT_FAILED;
+	code = copy_all(c, from_fd, to_fd);
+	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED
+										   : code;
 }
 
 int fsd_import(const char *dir, const struct fsd_mountinfo *mount)
@@ -806,6 +831,6 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount)
 			"written over itself: import it into a node with another data directory",
 			dir);
 	else if (from_fd >= 0 && to_fd >= 0)
-		return copy_all(&c, from_fd, to_fd);
+		return import_all(&c, mount, from_fd, to_fd);
 	return FSD_EXIT_FAILED;
 }

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/statvfs.h>
+#include "backup/access.h"
 #include "backup/archive.h"
 #include "backup/batch.h"
 #include "backup/destination.h"
@@ -23,6 +24,7 @@
 #include "client/client.h"
 #include "copies.h"
 #include "durable.h"
+#include "mount/beneath.h"
 #include "node/identity.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -38,6 +40,9 @@
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
 #define QUESTION_BYTES 30000 /* the daemon takes no request above 32 KiB */
+#define NO_MOUNT_ADVICE                                                                         \
+	"a backup goes into a mount, so run 'dqlitefs mount' first; to look at its files, run " \
+	"'mkdir -p DIR' and 'tar -xf FILE -C DIR'"
 
 /* What the first pass keeps of an entry. */
 struct member {
@@ -61,6 +66,7 @@ struct restore {
 	char node[FSD_SHOWN_SIZE];
 	int mount_fd;
 	bool force;
+	bool is_early; /* the application has not been stopped yet, so an open database is no obstacle */
 	const char *only; /* or NULL */
 	int marker_fd;	  /* with --if-empty; else -1 */
 	bool defers;	  /* with that option: the node may not write, and has not got the marker */
@@ -348,8 +354,10 @@ static const char *refusal(struct restore *r, const struct member *m)
 
 	if (is_admitted_with_others(r, (size_t)(m - r->members)))
 		return NULL;
-	while ((rv = ask_daemon(r, m)) == -EBUSY && r->busy_looks++ < BUSY_LOOKS)
+	while ((rv = ask_daemon(r, m)) == -EBUSY && !r->is_early && r->busy_looks++ < BUSY_LOOKS)
 		usleep(BUSY_US);
+	if (rv == -EBUSY && r->is_early)
+		return NULL;
 	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
 }
 
@@ -525,6 +533,8 @@ static void find_obstacles(struct restore *r, bool has_mount)
 
 static int judge(struct restore *r)
 {
+	r->asked_end = r->admitted_end = 0;
+	r->new_bytes = r->replaced_bytes = 0;
 	fsd_client_node(r->mount.source, r->node);
 	find_obstacles(r, true);
 	check_room(r);
@@ -756,7 +766,7 @@ static int claim(struct restore *r)
 		if (r->defers)
 			rv = -EAGAIN;
 		else
-			rv = fsd_client_wants_lead(&r->mount, "restore") ? -EIO : lock_marker(r);
+			rv = fsd_client_wants_leader(&r->mount, "restore") ? -EIO : lock_marker(r);
 		if (rv != -EAGAIN)
 			return rv || r->resumes ? rv : has_data(r, true);
 		if (!is_told)
@@ -1132,18 +1142,10 @@ static int check_source(struct restore *r)
 	return print_summary("checked", r->databases, r->files, r->taken);
 }
 
-static int restore_source(struct restore *r)
+static int store_source(struct restore *r)
 {
-	const bool is_marked = r->marker_fd >= 0 || r->defers;
-	int rv;
+	const bool is_marked = r->marker_fd >= 0;
 
-	if (is_marked && !r->resumes && !source_has_data(r))
-		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
-	rv = r->defers ? claim(r) : 0;
-	if (rv > 0)
-		return print_skipped("the cluster is not empty");
-	if (rv || judge(r) || (is_marked && begin_marked(r)))
-		return FSD_EXIT_FAILED;
 	fsd_each_name(r->mount_fd, remove_draft, r);
 	query_replaced(r);
 	if (store_members(r) || set_times(r) || record_origin(r)) {
@@ -1161,6 +1163,38 @@ static int restore_source(struct restore *r)
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
 	       r->unsound;
+}
+
+static int restore_marked(struct restore *r)
+{
+	int rv;
+
+	if (!r->resumes && !source_has_data(r))
+		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
+	rv = r->defers ? claim(r) : 0;
+	if (rv > 0)
+		return print_skipped("the cluster is not empty");
+	return rv || judge(r) || begin_marked(r) ? FSD_EXIT_FAILED : store_source(r);
+}
+
+/* The mount is judged twice: a refusal should not stop the application, but the application changes the mount until it stops. */
+static int restore_source(struct restore *r)
+{
+	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
+	enum fsd_access_outcome outcome = FSD_ACCESS_UNCHANGED;
+
+	if (r->marker_fd >= 0 || r->defers)
+		return restore_marked(r);
+	r->is_early = true;
+	if (judge(r))
+		return FSD_EXIT_FAILED;
+	r->is_early = false;
+	fsd_progress_clear(r->progress);
+	if (fsd_access_begin(&access))
+		return FSD_EXIT_FAILED;
+	if (!judge(r))
+		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
+	return fsd_access_end(&access, outcome) || outcome != FSD_ACCESS_DONE ? FSD_EXIT_FAILED : 0;
 }
 
 /* Makes the first pass, and leaves the rest to `use`. */
@@ -1245,14 +1279,32 @@ static int restore_archive(struct restore *r, const struct fsd_restore_request *
 	return code;
 }
 
-static int restore_into_directory(const struct fsd_restore_request *request, const char *dir)
+/* Has a node been mounted on this directory? Its next mount would hide the restored files. */
+static bool remembers_node(const char *dir)
+{
+	AUTO_CLOSE const int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char note[XATTR_SIZE_MAX] = "";
+
+	return fd >= 0 && !fsd_beneath_read_note(fd, note, sizeof(note)) && note[0];
+}
+
+static int restore_into_directory(const struct fsd_restore_options *a)
 {
 	struct fsd_restored restored;
 	char taken[FSD_SHOWN_SIZE];
 
-	if (fsd_restore_moment(request, dir, &restored))
+	if (remembers_node(a->target)) {
+		fsd_complain("%s is the mount point of a node that is not mounted: mount it with "
+			     "'dqlitefs mount' first, or give another directory",
+			     a->target);
 		return FSD_EXIT_FAILED;
-	fsd_progress_clear(request->progress);
+	}
+	if (fsd_restore_moment(&a->request, a->target, &restored))
+		return FSD_EXIT_FAILED;
+	fsd_progress_clear(a->request.progress);
+	if (a->mode == FSD_RESTORE_FORCE)
+		fsd_complain("%s is not a dqlitefs mount, so no cluster has got these files",
+			     a->target);
 	return print_summary("restored", restored.databases, restored.files,
 			     moment_text(&restored, taken));
 }
@@ -1323,13 +1375,8 @@ static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, 
 	AUTO_CLOSE int mount_fd = -1;
 	char path[PATH_MAX];
 
-	if (fsd_client_find_or(
-		    a->target,
-		    if_empty
-			    ? NULL
-			    : "a backup goes into a mount; elsewhere 'tar -xf FILE -C DIR' unpacks it",
-		    path, &r->mount) ||
-	    (!if_empty && fsd_client_wants_lead(&r->mount, "restore")))
+	if (fsd_client_find_or(a->target, if_empty ? NULL : NO_MOUNT_ADVICE, path, &r->mount) ||
+	    (!if_empty && fsd_access_check(&r->mount, "restore")))
 		return FSD_EXIT_FAILED;
 	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
 	if (mount_fd < 0)
@@ -1365,6 +1412,6 @@ int fsd_restore(struct fsd_restore_options a)
 	if (a.mode == FSD_RESTORE_CHECK)
 		return check_backup(&r, file);
 	if (is_archive && !is_mount(a.target))
-		return restore_into_directory(&a.request, a.target);
+		return restore_into_directory(&a);
 	return restore_into_mount(&r, &a, is_archive);
 }

@@ -179,12 +179,11 @@ static int refuse_mount(int fd, const char *dir, const char *remedy)
 
 int fsd_staging_begin(struct fsd_staging *s, const char *dir)
 {
-	char name[NAME_MAX + 1];
-	int rv, fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char missing[PATH_MAX];
+	const int fd = fsd_nearest_directory_open(dir, missing);
+	int rv;
 
 	*s = (struct fsd_staging){.fd = -1, .name = UNFINISHED, .is_for_parent = true};
-	if (fd < 0)
-		fd = fsd_parent_open(dir, name);
 	rv = fd < 0 ? 0 : refuse_mount(fd, dir, "give its mount point, or a directory outside");
 	if (fd >= 0)
 		close(fd);

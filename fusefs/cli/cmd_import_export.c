@@ -1,4 +1,5 @@
 /* dqlitefs import DIR MOUNTPOINT, and dqlitefs export MOUNTPOINT DIR */
+#include "backup/access.h"
 #include "backup/backup.h"
 #include "cli/command.h"
 #include "client/cli.h"
@@ -30,7 +31,7 @@ int fsd_cmd_import(int argc, char **argv)
 	if (fsd_next_option(argc, argv) != -1 ||
 	    !fsd_two_arguments(argc, argv, "DIR and a MOUNTPOINT", arguments))
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(arguments[1], path, &mount) || fsd_client_wants_lead(&mount, "import"))
+	if (fsd_client_find(arguments[1], path, &mount) || fsd_access_check(&mount, "import"))
 		return FSD_EXIT_FAILED;
 	return fsd_import(arguments[0], &mount);
 }

@@ -112,7 +112,8 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
 		return refuse_stopped(out);
 	if (access(path, F_OK) && errno == ENOENT)
-		fsd_complain("no such directory: %s", mountpoint);
+		fsd_complain("no such directory: %s: %s", mountpoint,
+			     advice ? advice : "'findmnt -t " FSD_FSTYPE "' lists the mounts");
 	else
 		complain_of_none(path, advice);
 	return -ENOENT;
@@ -359,14 +360,6 @@ int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state
 	return -EACCES;
 }
 
-/* May applications write on that node while another one leads? */
-static bool forwards(const struct fsd_mountinfo *mount)
-{
-	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
-
-	return fsd_client_flag(role, "forwards");
-}
-
 bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
 {
 	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
@@ -375,31 +368,21 @@ bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
 	       !fsd_client_flag(role, "forwards");
 }
 
-int fsd_client_wants_lead(const struct fsd_mountinfo *mount, const char *what)
+int fsd_client_wants_leader(const struct fsd_mountinfo *mount, const char *what)
 {
 	json_auto_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
-	char leader[FSD_SHOWN_SIZE], own[FSD_SHOWN_SIZE];
-	int rv = 0;
 
 	if (!status)
 		return -EIO;
-	if (!json_is_object(json_object_get(status, "leader")) &&
-	    json_array_size(fsd_client_refused_by(status))) {
+	if (json_is_object(json_object_get(status, "leader")))
+		return 0;
+	if (json_array_size(fsd_client_refused_by(status)))
 		fsd_complain("cannot %s without a leader, and " FSD_REFUSED_ADVICE, what);
-		rv = -EAGAIN;
-	} else if (!json_is_object(json_object_get(status, "leader"))) {
+	else
 		fsd_complain(
 			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
 			what);
-		rv = -EAGAIN;
-	} else if (!fsd_client_says(status, "role", "leader") && !forwards(mount)) {
-		fsd_complain(
-			"this node is not the leader: %s on the leader (%s), or run 'dqlitefs transfer MOUNTPOINT --to %s' there",
-			what, fsd_client_text(json_object_get(status, "leader"), "address", leader),
-			fsd_client_text(status, "address", own));
-		rv = -EROFS;
-	}
-	return rv;
+	return -EAGAIN;
 }
 
 const char *fsd_client_why_outdated(const char *data)

@@ -1,0 +1,41 @@
+/* Prepares the cluster for a command that writes many files into a mount, from any node: `restore` or `import`.
+ *
+ * Where only the leader may write, the command brings leadership to its own node, keeps it there, and gives it back at the end.
+ * One thread of a process may use these functions. "After a line" means a message on stderr.
+ */
+#ifndef FUSEFS_BACKUP_ACCESS_H
+#define FUSEFS_BACKUP_ACCESS_H
+
+#include <pthread.h>
+#include <semaphore.h>
+#include "client/cli.h"
+#include "mount/mountinfo.h"
+
+struct fsd_access {
+	const struct fsd_mountinfo *mount;
+	bool is_whole_restore;
+
+	/* private; zeros at first */
+	char node[FSD_SHOWN_SIZE];	      /* this node's ID */
+	char previous_leader[FSD_SHOWN_SIZE]; /* empty: leadership was not moved */
+	bool has_keeper;
+	pthread_t keeper; /* renews the pin of leadership until `ended` is posted */
+	sem_t ended;
+};
+
+enum fsd_access_outcome {
+	FSD_ACCESS_UNCHANGED, /* the command has written nothing */
+	FSD_ACCESS_FAILED,
+	FSD_ACCESS_DONE,
+};
+
+/* Could this node write, if necessary as the leader? Changes nothing. `what` is the command's name. 0, or -errno after a line. */
+int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
+
+/* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
+int fsd_access_begin(struct fsd_access *a);
+
+/* 0, or -errno after a line. */
+int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome);
+
+#endif
