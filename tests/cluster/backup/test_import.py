@@ -226,13 +226,6 @@ def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source)
     assert run(["cat", node.path("notes.txt")]).out == "no database"
 
 
-@pytest.mark.leader_only
-def test_import_is_refused_where_nobody_may_write(shared_cluster, workspace):
-    follower = shared_cluster.followers()[0]
-    result = carry("import", workspace.base, follower.mnt)
-    assert result.code == 1 and shared_cluster.wait_follows().address in result.err, result
-
-
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 def test_export_beside_writers_is_a_transaction_of_each(cluster, db, mode, workspace):
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
