@@ -1,13 +1,20 @@
 /* dqlitefs umount MOUNTPOINT: unmount, and wait until the daemon has handed leadership over, has
  * made the data directory clean, and is gone.
+ *
+ * The kernel refuses to unmount only while that mount or a propagated copy is busy. A file that is open through another bind
+ * mount, as in a container, would keep the daemon running without its mount. So the command first asks the daemon for its open
+ * files, and changes nothing while there are any. If `dqlitefs run` has started all users of the mount, the command lets `run`
+ * stop them (daemon/leaving.h).
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include "cli/command.h"
@@ -17,17 +24,32 @@
 #include "client/programs.h"
 #include "mount/beneath.h"
 #include "mount/guard.h"
+#include "mount/users.h"
 #include "node/identity.h"
 #include "node/paths.h"
+#include "raftlog.h"
 #include "scope.h"
 
 #define END_TIMEOUT_MS 60000
+#define END_LOOK_MS 3000      /* between questions why the daemon has not ended */
+#define RUN_TIMEOUT_MS 60000  /* for `run` to stop the application */
+#define CLOSE_TIMEOUT_MS 1000 /* the kernel tells the daemon of a closed file a moment later */
+#define USERS_LOOK_MS 100
 #define LOOK_MS 20
+
+/* The answer of daemon/leaving.h. NULL if there is none, as from a daemon up to release 0.4. */
+static json_t *ask_to_leave(const char *data, bool leaves)
+{
+	json_auto_t *answer =
+		fsd_client_ask(data, json_pack("{s:s, s:b}", "command", "leave", "on", leaves));
+
+	return json_object_get(answer, "open_files") ? json_incref(answer) : NULL;
+}
 
 /* Waits for the daemon's lock of the data directory. */
 static bool gets_unlocked(int lock_fd)
 {
-	for (int waited_ms = 0; waited_ms < END_TIMEOUT_MS; waited_ms += LOOK_MS) {
+	for (int waited_ms = 0; waited_ms < END_LOOK_MS; waited_ms += LOOK_MS) {
 		if (!flock(lock_fd, LOCK_SH | LOCK_NB))
 			return true;
 		usleep(LOOK_MS * 1000);
@@ -46,12 +68,37 @@ static int watch_daemon(pid_t pid, const char *data)
 	return open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 }
 
+/* After the unmount. True after a line: the daemon is not about to end, as when a file was opened at the last moment. */
+static bool stays(pid_t pid, const char *data)
+{
+	json_auto_t *answer = ask_to_leave(data, false);
+	AUTO_FREE char *own = fsd_bytes_of(json_object_get(answer, "mountpoint"));
+	char text[FSD_USERS_SIZE];
+
+	if (own && fsd_client_flag(answer, "mounted")) {
+		fsd_complain("unmounted here, but the node still runs: run 'dqlitefs umount %s' in "
+			     "the daemon's mount namespace",
+			     own);
+		return true;
+	}
+	if (!fsd_client_number(answer, "open_files"))
+		return false;
+	fsd_users_explain_daemon(pid, text, sizeof(text));
+	fsd_complain("unmounted, but %s", text);
+	return true;
+}
+
 static int wait_for_end(pid_t pid, int fd, const char *data)
 {
+	const uint64_t until_ms = rlog_clock_ms() + END_TIMEOUT_MS;
 	struct pollfd pfd = {.fd = fd, .events = POLLIN};
 
-	if (pid ? poll(&pfd, 1, END_TIMEOUT_MS) == 1 : gets_unlocked(fd))
-		return 0;
+	while (rlog_clock_ms() < until_ms) {
+		if (pid ? poll(&pfd, 1, END_LOOK_MS) == 1 : gets_unlocked(fd))
+			return 0;
+		if (stays(pid, data))
+			return FSD_EXIT_FAILED;
+	}
 	fsd_complain("unmounted, but the daemon has not ended after %d s: see %s/.dqlitefs/log",
 		     END_TIMEOUT_MS / 1000, data);
 	return FSD_EXIT_FAILED;
@@ -88,13 +135,21 @@ static bool may_go(const char *data, bool forced)
 	return !(stops && asks);
 }
 
-static void complain_of_users(const char *path)
+static void complain_of_users(const char *path, const struct fsd_users *users, bool has_open_files)
 {
-	struct fsd_mountinfo mount;
-	char users[1024];
-
-	if (!fsd_mountinfo_at(path, &mount) && fsd_programs_in(mount.id, users, sizeof(users)))
-		fsd_complain("%s is in use: stop %s, then try again", path, users);
+	if (users->others.count)
+		fsd_complain("%s is in use: stop %s, then try again%s", path, users->others.names,
+			     users->may_be_supervised
+				     ? "; if 'dqlitefs run' starts that container, stop 'run' instead"
+				     : "");
+	else if (users->supervised.count)
+		fsd_complain("%s is in use by %s: stop the 'dqlitefs run' that started it, then try "
+			     "again",
+			     path, users->supervised.names);
+	else if (has_open_files)
+		fsd_complain("%s is in use by a process that is not visible from here, such as one "
+			     "in another container: stop the applications, then try again",
+			     path);
 	else
 		fsd_complain(
 			"%s is in use, but no program has files open there: first unmount the file "
@@ -102,24 +157,94 @@ static void complain_of_users(const char *path)
 			path, path);
 }
 
-/* 0, or -errno after a line. */
-static int take_away(const char *path)
+/* Unmounts as soon as nobody uses the file system. False after a line: the node runs as before. */
+static bool take_away(const char *path, const struct fsd_mountinfo *mount)
 {
-	int rv = umount2(path, UMOUNT_NOFOLLOW) ? -errno : 0;
+	const uint64_t began_ms = rlog_clock_ms();
+	uint64_t until_ms = began_ms + CLOSE_TIMEOUT_MS;
+	struct fsd_users users;
+	bool leaves = false;
 
-	if (rv == -EBUSY)
-		complain_of_users(path);
-	else if (rv)
-		fsd_complain("cannot unmount %s: %s", path, strerror(-rv));
-	return rv;
+	for (;; usleep(USERS_LOOK_MS * 1000)) {
+		json_auto_t *answer = ask_to_leave(mount->source, leaves);
+		const uint64_t now_ms = rlog_clock_ms();
+		bool has_open_files = fsd_client_number(answer, "open_files");
+
+		if (!answer) {
+			fsd_users_find(mount->device, &users);
+			has_open_files = users.with_files.count;
+		}
+		if (!has_open_files && !umount2(path, UMOUNT_NOFOLLOW))
+			return true;
+		if (!has_open_files && errno != EBUSY) {
+			fsd_complain("cannot unmount %s: %s", path, strerror(errno));
+			return false;
+		}
+		if (answer)
+			fsd_users_find(mount->device, &users);
+		if (answer && users.supervised.count && !users.others.count &&
+		    now_ms < began_ms + RUN_TIMEOUT_MS) {
+			if (!leaves)
+				fsd_complain("waiting for 'dqlitefs run' to stop %s",
+					     users.supervised.names);
+			leaves = true;
+			until_ms = rlog_clock_ms() + CLOSE_TIMEOUT_MS;
+		} else if (now_ms >= until_ms) {
+			complain_of_users(path, &users, has_open_files);
+			return false;
+		}
+	}
+}
+
+static bool stat_parent(const char *path, struct stat *out)
+{
+	char copy[PATH_MAX];
+
+	snprintf(copy, sizeof(copy), "%s", path);
+	return !stat(dirname(copy), out);
+}
+
+/* True after a line: `path` is only a bind mount of the node's mount, so unmounting it would not stop the node. A bound parent
+ * directory is different: there the unmount can propagate. */
+static bool is_bind_mount(const char *path, const struct fsd_mountinfo *mount)
+{
+	json_auto_t *answer = ask_to_leave(mount->source, false);
+	AUTO_FREE char *own = fsd_bytes_of(json_object_get(answer, "mountpoint"));
+	struct stat parent, own_parent;
+	struct fsd_mountinfo there;
+
+	if (!own || !strcmp(own, path) || fsd_mountinfo_at(own, &there) ||
+	    there.device != mount->device)
+		return false;
+	if (!strcmp(strrchr(own, '/'), strrchr(path, '/')) && stat_parent(path, &parent) &&
+	    stat_parent(own, &own_parent) && parent.st_dev == own_parent.st_dev &&
+	    parent.st_ino == own_parent.st_ino)
+		return false;
+	fsd_complain("%s is a bind mount of the node at %s: stop the node with 'dqlitefs umount %s', "
+		     "or remove only this mount with umount(8)",
+		     path, own, own);
+	return true;
+}
+
+/* True after a line: nothing is mounted at `path`, but open files keep its daemon running. */
+static bool lingers(const char *path)
+{
+	const pid_t pid = fsd_programs_serving(path);
+	char why[FSD_USERS_SIZE];
+
+	if (!pid || !fsd_users_explain_daemon(pid, why, sizeof(why)))
+		return false;
+	fsd_complain("%s is unmounted, but %s", path, why);
+	return true;
 }
 
 /* The daemon notices by itself, and ends; nobody says which process it is. */
-static int unmount_cut_off(const char *path, const char *data)
+static int unmount_cut_off(const char *path, const struct fsd_mountinfo *mount)
 {
+	const char *data = mount->source;
 	const bool removed = fsd_programs_hold(data);
 
-	if (take_away(path))
+	if (!take_away(path, mount))
 		return FSD_EXIT_FAILED;
 	if (removed)
 		fprintf(stderr,
@@ -150,8 +275,8 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 		return FSD_EXIT_FAILED;
 	}
 	if (fsd_client_is_cut_off(mount->source))
-		return unmount_cut_off(path, mount->source);
-	if (!may_go(mount->source, forced))
+		return unmount_cut_off(path, mount);
+	if (is_bind_mount(path, mount) || !may_go(mount->source, forced))
 		return FSD_EXIT_FAILED;
 	answer = fsd_client_call(mount->source, json_pack("{s:s}", "command", "pid"));
 	if (!answer)
@@ -163,7 +288,7 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
 		return FSD_EXIT_FAILED;
 	}
-	return take_away(path) ? FSD_EXIT_FAILED : wait_for_end(pid, fd, mount->source);
+	return take_away(path, mount) ? wait_for_end(pid, fd, mount->source) : FSD_EXIT_FAILED;
 }
 
 int fsd_cmd_umount(int argc, char **argv)
@@ -171,7 +296,7 @@ int fsd_cmd_umount(int argc, char **argv)
 	char path[PATH_MAX];
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
-	bool unprotects = false, forced = false, is_mounted;
+	bool unprotects = false, forced = false, is_resolved, is_mounted;
 	int c, rv = 0;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -188,8 +313,11 @@ int fsd_cmd_umount(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	}
 	/* Without a mount there may still be a protection to undo. */
-	is_mounted = !fsd_path_resolve(mountpoint, path) && !fsd_mountinfo_at(path, &mount) &&
+	is_resolved = !fsd_path_resolve(mountpoint, path);
+	is_mounted = is_resolved && !fsd_mountinfo_at(path, &mount) &&
 		     !strcmp(mount.fstype, FSD_FSTYPE);
+	if (is_resolved && !is_mounted && !unprotects && lingers(path))
+		return FSD_EXIT_FAILED;
 	if (is_mounted || !unprotects) {
 		if (fsd_client_find_or(mountpoint, "nothing was unmounted", path, &mount))
 			return FSD_EXIT_FAILED;

@@ -3,15 +3,12 @@
 #include <ctype.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "node/paths.h"
 #include "node/process.h"
 #include "scope.h"
-
-#define NAMED_MAX 5
 
 /* The next one of /proc; 0: that was the last. */
 static pid_t next_process(DIR *proc)
@@ -24,65 +21,7 @@ static pid_t next_process(DIR *proc)
 	return 0;
 }
 
-/* ---- who uses a mount ---------------------------------------------------------------------------- */
-
-/* Does the link lead into the mount? */
-static bool leads_in(int dir_fd, const char *name, int mount_id)
-{
-	struct statx about;
-
-	return !statx(dir_fd, name, AT_STATX_DONT_SYNC, STATX_MNT_ID, &about) &&
-	       about.stx_mnt_id == (uint64_t)mount_id;
-}
-
-/* Does any of those in that directory of the process? */
-static bool any_leads_in(int process_fd, const char *name, int mount_id)
-{
-	const int fd = openat(process_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	AUTO_CLOSEDIR DIR *dir = fd < 0 ? NULL : fdopendir(fd);
-	struct dirent *entry;
-	bool any = false;
-
-	while (dir && !any && (entry = readdir(dir)))
-		any = entry->d_name[0] != '.' && leads_in(fd, entry->d_name, mount_id);
-	return any;
-}
-
-static bool uses(pid_t pid, int mount_id)
-{
-	char path[32];
-	AUTO_CLOSE int fd = -1;
-
-	snprintf(path, sizeof(path), "/proc/%d", pid);
-	fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return false;
-	return leads_in(fd, "cwd", mount_id) || leads_in(fd, "root", mount_id) ||
-	       any_leads_in(fd, "fd", mount_id) || any_leads_in(fd, "map_files", mount_id);
-}
-
-bool fsd_programs_in(int mount_id, char *out, size_t size)
-{
-	FILE *to = fmemopen(out, size, "w");
-	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
-	unsigned count = 0;
-	char name[64];
-	pid_t pid;
-
-	while (to && proc && (pid = next_process(proc))) {
-		if (!uses(pid, mount_id) || ++count > NAMED_MAX)
-			continue;
-		fsd_process_name(pid, name, sizeof(name));
-		fprintf(to, "%s%s (pid %d)", count > 1 ? ", " : "", name, pid);
-	}
-	if (count > NAMED_MAX)
-		fprintf(to, " and %u more", count - NAMED_MAX);
-	if (to)
-		fclose(to);
-	return count;
-}
-
-/* ---- who makes one ------------------------------------------------------------------------------- */
+/* ---- who makes a mount --------------------------------------------------------------------------- */
 
 /* Is that word of its command line the directory? */
 static bool is_path(pid_t pid, const char *word, const char *mountpoint)
@@ -164,6 +103,18 @@ static bool shares_mounts(pid_t pid)
 	snprintf(path, sizeof(path), "/proc/%d/ns/mnt", pid);
 	return !stat("/proc/self/ns/mnt", &own) && !stat(path, &other) &&
 	       own.st_dev == other.st_dev && own.st_ino == other.st_ino;
+}
+
+pid_t fsd_programs_serving(const char *mountpoint)
+{
+	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
+	pid_t pid = 0;
+
+	while (proc && (pid = next_process(proc)))
+		if (is_mount_of(pid, mountpoint) && shares_mounts(pid) &&
+		    has_open(pid, "/dev/fuse", false))
+			break;
+	return pid;
 }
 
 bool fsd_programs_hold(const char *path)

@@ -3,15 +3,13 @@
 #define FUSEFS_PROGRAMS_H
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <sys/types.h>
-
-/* Name those that keep a mount from being taken away: "bash (pid 12), sqlite3 (pid 34) and 5 more". `mount_id`: as mountinfo
- * has it. False: none was found; something may be mounted in it. */
-bool fsd_programs_in(int mount_id, char *out, size_t size);
 
 /* The `dqlitefs mount` that is on its way to `mountpoint` (absolute, resolved); 0: there is none. */
 pid_t fsd_programs_mounting(const char *mountpoint);
+
+/* The daemon that has mounted `mountpoint` in this mount namespace, even if it was unmounted since; 0: none is found. */
+pid_t fsd_programs_serving(const char *mountpoint);
 
 /* Does a process of this mount namespace have a file open in the directory `path` (absolute), or had it one there that was
  * removed since? */

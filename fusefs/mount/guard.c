@@ -211,7 +211,7 @@ static void look_different(void)
 	ssize_t got;
 
 	setsid();
-	prctl(PR_SET_NAME, "fsd-guard");
+	prctl(PR_SET_NAME, FSD_GUARD_NAME);
 	if (fd < 0)
 		return;
 	while ((got = read(fd, piece, sizeof(piece))) > 0)

@@ -18,6 +18,8 @@
 #include <stdint.h>
 #include "node/log.h"
 
+#define FSD_GUARD_NAME "fsd-guard" /* of the process */
+
 struct fsd_guard;
 struct fsd_numbers;
 

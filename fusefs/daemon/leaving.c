@@ -1,0 +1,25 @@
+/* Keeps the time until which the node is leaving; see leaving.h. */
+#include "daemon/leaving.h"
+
+#include "core/handle.h"
+#include "daemon/daemon.h"
+#include "mount/place.h"
+#include "node/values.h"
+
+#define LEASE_MS 3000
+
+static _Atomic uint64_t until_ms;
+
+json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
+{
+	if (json_is_true(json_object_get(request, "on")))
+		until_ms = rlog_clock_ms() + LEASE_MS;
+	return json_pack("{s:I, s:o, s:b}", "open_files", (json_int_t)fsd_app_opens(fs),
+			 "mountpoint", fsd_bytes_json(fs->mountpoint), "mounted",
+			 !fsd_place_is_detached(fs));
+}
+
+bool fsd_is_leaving(const struct fsd *fs)
+{
+	return fs->daemon->unmounted || rlog_clock_ms() < until_ms;
+}

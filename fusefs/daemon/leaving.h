@@ -1,0 +1,25 @@
+/* The daemon's side of `dqlitefs umount`, before the mount goes.
+ *
+ * While a node is leaving, it tells `dqlitefs run` that it serves nothing, so `run` stops the application. The node still
+ * serves and leads meanwhile, so the application can commit its last requests. The state expires unless `umount` renews it:
+ * after an interrupted `umount`, the application starts again. [any thread]
+ */
+#ifndef FUSEFS_DAEMON_LEAVING_H
+#define FUSEFS_DAEMON_LEAVING_H
+
+#include <jansson.h>
+#include <stdbool.h>
+
+struct fsd;
+
+/* Answers {"command": "leave", "on": true}. With "on" false or absent, nothing changes. A new object, or NULL when out of memory:
+ *
+ *   {"open_files": 2, "mountpoint": "/var/lib/app", "mounted": true}
+ *
+ * "open_files" counts the applications' handles, through any bind mount. An unmounted daemon ends when none is left. */
+json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request);
+
+/* Is the node leaving, or unmounted already? */
+bool fsd_is_leaving(const struct fsd *fs);
+
+#endif

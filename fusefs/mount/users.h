@@ -1,0 +1,37 @@
+/* Finds the processes that keep a node from stopping, and words that for an operator.
+ *
+ * A process is matched by the device of its files. So it is found through any bind mount, in any mount namespace, and also
+ * after a lazy unmount. The daemon and its guard do not count. No file system is asked. [any thread, holding no lock]
+ */
+#ifndef FUSEFS_MOUNT_USERS_H
+#define FUSEFS_MOUNT_USERS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <sys/types.h>
+
+#define FSD_USERS_SIZE 1024
+
+struct fsd_user_list {
+	unsigned count;
+	char names[FSD_USERS_SIZE / 2]; /* "bash (pid 12), sqlite3 (pid 34) and 5 more" */
+};
+
+struct fsd_users {
+	/* Processes with a descriptor, a mapping, or their working or root directory there: */
+	struct fsd_user_list supervised; /* the descendants of a `dqlitefs run` */
+	struct fsd_user_list others;
+	/* Those of both lists with an open regular file, which the daemon serves after an unmount. */
+	struct fsd_user_list with_files;
+	/* A `dqlitefs run` exists, and a container is among `others`. Its engine hides who started it. */
+	bool may_be_supervised;
+};
+
+/* `device` is the minor number of the file system. A process that /proc does not show is missing. */
+void fsd_users_find(unsigned device, struct fsd_users *out);
+
+/* Writes why the daemon of an unmounted node still runs, and a safe remedy, into `out` (FSD_USERS_SIZE bytes suffice).
+ * Returns whether it has found a process with open files. */
+bool fsd_users_explain_daemon(pid_t daemon, char *out, size_t size);
+
+#endif
