@@ -214,8 +214,9 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 
 int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_ERRMSG_SIZE])
 {
-	const unsigned flags =
-		MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD | MHD_USE_POLL;
+	/* Without MHD_USE_ITC, closed connections count against the limits until the next one has been refused. */
+	const unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD |
+			       MHD_USE_POLL | MHD_USE_ITC;
 	char actual[FSD_ADDRESS_SIZE];
 	const int listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
 	struct fsd_http *http;
