@@ -433,6 +433,7 @@ static void detach(void)
 {
 	const int null_fd = open("/dev/null", O_RDWR | O_CLOEXEC);
 
+	setsid(); /* not earlier: autofs lets only the caller's process group reach the mount point */
 	prctl(PR_SET_PDEATHSIG, 0);
 	prctl(PR_SET_NAME, "fsd-supervisor");
 	signal(SIGHUP, SIG_IGN); /* meant for the daemon, which has the same command line */
@@ -450,7 +451,6 @@ static int supervisor_main(struct supervisor *s, int ready_fd)
 	pid_t child;
 	int code;
 
-	setsid();
 	prctl(PR_SET_CHILD_SUBREAPER, 1);
 	if (!getcwd(s->directory, sizeof(s->directory)))
 		snprintf(s->directory, sizeof(s->directory), "/");
