@@ -12,6 +12,7 @@
 #include "core/name_cache.h"
 #include "mount/clone.h"
 #include "mount/place.h"
+#include "node/file_time.h"
 #include "node/log.h"
 #include "node/stop.h"
 #include "node/values.h"
@@ -73,6 +74,8 @@ static bool decode(struct batch *b, size_t size)
 		if (!nul || nul - path > WREP_PATH_MAX || h.content_bytes >= (size_t)(end - nul) ||
 		    (uint64_t)h.mtime_ns >= RLOG_NS_PER_S)
 			return false;
+		const struct timespec mtime = {h.mtime_s, h.mtime_ns};
+
 		b->files[b->count++] = (struct file){.batch = b,
 						     .path = path,
 						     .content = nul + 1,
@@ -80,7 +83,7 @@ static bool decode(struct batch *b, size_t size)
 							    .st_uid = h.uid,
 							    .st_gid = h.gid,
 							    .st_size = h.content_bytes,
-							    .st_mtim = {h.mtime_s, h.mtime_ns}}};
+							    .st_mtim = fsd_file_time_clamp(mtime)}};
 		at = nul + 1 + h.content_bytes;
 	}
 	return b->count && at == end;
