@@ -403,6 +403,12 @@ struct rlog_member {
 	bool refuses;	       /* it accepts connections and ends each handshake; in rlog_status() only */
 	unsigned format_reads; /* the level that it reads, as far as this node has heard */
 	struct rlog_profile profile; /* in rlog_status() only */
+	/* The rest is in rlog_status() only, too. */
+	bool is_self;
+	bool is_heard; /* its connection to this node is up; true for this node */
+	bool rejects;  /* it answers, but as a node of another cluster or of a version too far apart */
+	/* If `connected` and `is_heard` differ: from when, by rlog_clock_ms(), that is no passing state. */
+	uint64_t one_way_ms;
 };
 
 #define RLOG_MEMBERS_MAX 32
@@ -440,6 +446,9 @@ struct rlog_status {
 	/* Messages of members, and connections of others, that were refused, since this node was started. */
 	uint64_t refused_messages, refused_connections;
 	bool is_refused; /* `refuses` is true of some member */
+	bool has_certificates;
+	/* While it is refused: why this node's certificates are not valid now; otherwise empty. */
+	char invalid_certificate[96];
 	enum rlog_backend backend; /* the one in use; never RLOG_BACKEND_AUTO */
 	unsigned voters_wanted; /* see rlog_want_voters() */
 	unsigned member_count;

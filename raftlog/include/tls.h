@@ -55,6 +55,7 @@ struct rlog_tls_expiry {
 	int64_t expires; /* the first of them does */
 	/* One of them enters the last quarter of its life, or its last 30 days if that is later. */
 	int64_t warn_from;
+	bool is_invalid;  /* one of them has expired, or is not valid yet */
 	char warning[96]; /* what needs attention now, as a sentence without a remedy; empty: nothing */
 };
 

@@ -339,6 +339,7 @@ static void describe(const struct chain_life *life, int64_t now, struct rlog_tls
 	char date[32];
 
 	*out = (struct rlog_tls_expiry){.expires = life->expires, .warn_from = life->due.from};
+	out->is_invalid = now < life->begins || now >= life->expires;
 	if (now >= life->expires)
 		snprintf(out->warning, sizeof out->warning, "%s has expired",
 			 subject(life->authority_expires_first));
