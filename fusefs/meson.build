@@ -54,6 +54,7 @@ fusefs_sources = files(
   'cli/command.c',
   'cli/config.c',
   'cli/mount_helper.c',
+  'cli/old_copy.c',
   'cli/run.c',
   'cli/run_backoff.c',
   'cli/run_handles.c',

@@ -66,9 +66,10 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 	if (fd >= 0 && fsd_beneath_names(fd, names, sizeof(names)) > 0)
 		fsd_notice(
 			options, 'W',
-			"the mount hides files that were in %s: %s ('dqlitefs import %s %s' "
-			"imports them)",
-			fs->mountpoint, names, fs->mountpoint, fs->mountpoint);
+			"the mount hides files (%s), which an application would use while nothing "
+			"is mounted: move them into the cluster with 'dqlitefs import %s %s', whose "
+			"first path means the hidden directory",
+			names, fs->mountpoint, fs->mountpoint);
 }
 
 void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, int fd)

@@ -14,9 +14,12 @@
  * beneath. A descriptor, or -errno: -ENOTUNIQ, there are several mounts on top of each other. */
 int fsd_beneath_open(const char *mountpoint);
 
-/* Protect it. 0: now it is; -EALREADY: it was; -ENOTEMPTY: it has files, and nothing was changed; else -errno, the file
- * system or the container does not allow it. */
+/* Protect it. 0: now it is; -EALREADY: it was; -ENOTEMPTY: it has files, and only the wish was noted; else -errno, the
+ * file system or the container does not allow it. */
 int fsd_beneath_protect(int fd);
+
+/* The same if that wish was noted, for a directory that has been emptied since. Otherwise 0. */
+int fsd_beneath_protect_if_wanted(int fd);
 
 /* Undo that. 0: done; -ENODATA: we have not protected it; -errno. */
 int fsd_beneath_unprotect(int fd);
