@@ -20,6 +20,7 @@
 #include <unistd.h>
 #include "cli/command.h"
 #include "cli/config.h"
+#include "cli/repeat.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "daemon/daemon.h"
@@ -500,6 +501,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 struct parsed {
 	struct fsd_options *options;
 	const char *config;
+	bool only_checks;
+	bool is_bare; /* the command line leaves the node as it was */
 	bool on_command_line[FSD_OPT_END], in_file[FSD_OPT_END]; /* by slot_of() */
 };
 
@@ -525,6 +528,7 @@ static bool take_of_file(void *arg, int option, char *value)
 	if (option == '?' || option == FSD_OPT_CONFIG || option == FSD_OPT_CHECK)
 		return false;
 	if (p->on_command_line[slot_of(option)] ||
+	    (p->options->is_repeated && fsd_repeat_omits(option)) ||
 	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
 		return true;
 	if (p->in_file[slot_of(option)] && !repeatable) {
@@ -561,45 +565,84 @@ static bool apply_mode(const struct parsed *p)
 	return true;
 }
 
-static bool parse_options(int argc, char **argv, struct fsd_options *o, bool *only_checks)
+static bool take_command_line(int argc, char **argv, struct parsed *p)
 {
-	struct parsed p = {.options = o};
-	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, &p, &o->config};
-	/* A service's default, which its configuration file can override. */
-	const char *revoked = getenv("DQLITEFS_REVOKED");
 	int c;
 
-	o->revoked_grace_ms = REVOKED_GRACE_MS;
-	o->name_cache_ms = FSD_SECOND_MS;
-	if (revoked && revoked[0] && !parse_revoked(revoked, &o->terminates_revoked)) {
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?')
+			return false;
+		fsd_repeat_record(p->options, c, optarg);
+		if (c == FSD_OPT_CONFIG)
+			p->config = optarg;
+		else if (c == FSD_OPT_CHECK)
+			p->only_checks = true;
+		else if (!take(c, optarg, p->options))
+			return false;
+		p->on_command_line[slot_of(c)] = true;
+		p->is_bare &= c == FSD_OPT_CHECK || c == FSD_OPT_FOREGROUND ||
+			      c == FSD_OPT_START_EMPTY;
+	}
+	return true;
+}
+
+/* Adds the options of the last mount, if there was one. Returns an exit code. */
+static int take_last_mount(struct parsed *p)
+{
+	static char **words; /* the options point into them */
+	const int count = fsd_repeat_recall(p->options, &words);
+
+	optind = 0;
+	if (count < 0 || (count && !take_command_line(count, words, p)))
+		return FSD_EXIT_FAILED;
+	return 0;
+}
+
+/* What the command line leaves open. False after a complaint. */
+static bool take_file_and_defaults(struct parsed *p)
+{
+	struct fsd_options *o = p->options;
+	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, p, &o->config};
+	/* A service's default, which its configuration file can override. */
+	const char *revoked = getenv("DQLITEFS_REVOKED");
+	bool terminates = false;
+
+	if (revoked && revoked[0] && !parse_revoked(revoked, &terminates)) {
 		fsd_complain("that value is from the environment variable DQLITEFS_REVOKED");
 		return false;
 	}
-	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == FSD_OPT_CONFIG)
-			p.config = optarg;
-		else if (c == FSD_OPT_CHECK)
-			*only_checks = true;
-		else if (!take(c, optarg, o))
-			return false;
-		p.on_command_line[slot_of(c)] = true;
-	}
-	if (p.config && !fsd_config_read(&config, p.config))
+	if (!p->on_command_line[FSD_OPT_REVOKED])
+		o->terminates_revoked = terminates;
+	if (p->config && !fsd_config_read(&config, p->config))
 		return false;
-	if (p.config && !o->config)
-		o->missing_config = p.config + 1;
+	if (p->config && !o->config)
+		o->missing_config = p->config + 1;
+	if (p->config)
+		fsd_repeat_record_config(o, o->config ? o->config : p->config);
 	if (!o->encryption.secret)
 		o->encryption.secret = fsd_secret_credential();
 	warn_of_globs("match", o->replica.match);
 	warn_of_globs("local", o->replica.local);
-	return apply_mode(&p) && fit_together(o);
+	return apply_mode(p) && fit_together(o);
 }
 
 static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
-	if (parse_options(argc, argv, o, only_checks))
+	struct parsed p = {.options = o, .is_bare = true};
+	int rv;
+
+	o->revoked_grace_ms = REVOKED_GRACE_MS;
+	o->name_cache_ms = FSD_SECOND_MS;
+	o->lasting = json_array();
+	if (take_command_line(argc, argv, &p))
 		o->mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
-	return o->mountpoint ? 0 : FSD_EXIT_USAGE;
+	if (!o->mountpoint)
+		return FSD_EXIT_USAGE;
+	rv = p.is_bare ? take_last_mount(&p) : 0;
+	if (rv)
+		return rv;
+	*only_checks = p.only_checks;
+	return take_file_and_defaults(&p) ? 0 : FSD_EXIT_USAGE;
 }
 
 static void prepare_process(void)
@@ -658,6 +701,8 @@ static int run(const struct fsd_options *options, int ready_fd)
 		return FSD_EXIT_FAILED;
 	}
 	if (ready_fd >= 0) {
+		/* Not earlier: autofs lets only the caller's process group reach the mount point. */
+		setsid();
 		prctl(PR_SET_PDEATHSIG, 0);
 		become_quiet();
 		if (write(ready_fd, "", 1) != 1)
@@ -724,7 +769,6 @@ int fsd_cmd_mount(int argc, char **argv)
 	}
 	if (!child) {
 		close(pipe_fds[0]);
-		setsid();
 		prctl(PR_SET_PDEATHSIG,
 		      SIGTERM); /* until it is ready: who gives up waits no more */
 		exit(run(&options, pipe_fds[1]));

@@ -95,19 +95,32 @@ static int check_parent(struct fsd_start *st)
 	return 0;
 }
 
+/* Options without --data meant the default directory before the mount point had another. */
+static int check_one_candidate(struct fsd_start *st, const char *fallback)
+{
+	char resolved[PATH_MAX];
+
+	if (st->options->is_repeated || !fsd_data_disk_has_node(fallback) ||
+	    fsd_path_resolve(fallback, resolved) || !strcmp(resolved, st->note.data))
+		return 0;
+	return fsd_fail(st->errmsg, -EINVAL,
+			"%s was last mounted with the data directory %s, and the default one, %s, "
+			"holds a node too: name the right one with --data DIR",
+			st->mountpoint, st->note.data, fallback);
+}
+
 static int check_paths(struct fsd_start *st)
 {
-	char fallback[PATH_MAX + 32], link[PATH_MAX];
+	char fallback[PATH_MAX], link[PATH_MAX];
 	const char *data = st->options->data;
 	int rv;
 
-	if (!data) {
-		snprintf(fallback, sizeof(fallback), "/var/lib/dqlitefs/%s",
-			 st->mountpoint[1] ? st->mountpoint + 1 : "root");
-		for (char *c = fallback + strlen("/var/lib/dqlitefs/"); *c; c++)
-			*c = *c == '/' ? '-' : *c;
-		data = fallback;
-	}
+	fsd_data_disk_recall(st->mountpoint, &st->note);
+	fsd_data_disk_default(st->mountpoint, fallback);
+	if (!data && st->note.data[0] && (rv = check_one_candidate(st, fallback)))
+		return rv;
+	if (!data)
+		data = st->note.data[0] ? st->note.data : fallback;
 	if (fsd_path_strange_link(data, link))
 		return fsd_fail(
 			st->errmsg, -ELOOP,
@@ -162,7 +175,7 @@ static int check_lock(struct fsd_start *st)
 			return fsd_fail(
 				st->errmsg, -EBUSY,
 				"the data directory %s is in use by the daemon of %s, pid %d: "
-				"'dqlitefs umount' it, or give another with --data DIR",
+				"'dqlitefs umount' it first; a second node needs its own --data DIR",
 				st->data, mount.mountpoint, owner);
 		if (waited_ms >= LOCK_PATIENCE_MS)
 			return fsd_fail(

@@ -3,6 +3,7 @@
 #define FUSEFS_CHECKS_H
 
 #include <limits.h>
+#include "daemon/data_disk.h"
 #include "daemon/start.h"
 
 #define FSD_JOIN_TIMEOUT_MS 15000
@@ -13,6 +14,7 @@ struct fsd_start {
 	const struct fsd_options *options;
 	char *errmsg;
 	char mountpoint[PATH_MAX], data[PATH_MAX], raft[PATH_MAX + 32];
+	struct fsd_data_note note; /* of the mount point, from before this start */
 	bool has_identity, has_raft;
 	bool made_data, made_state, made_cluster; /* by this start */
 	int listen_fd;

@@ -1,6 +1,8 @@
-/* The note consists of three strings:
+/* The note consists of five strings, each followed by a 0:
  *
- *   the data directory | 0 | where its file system was mounted | 0 | that file system's ID in hex | 0
+ *   the data directory | where its file system was mounted | that file system's ID in hex | options | peers
+ *
+ * Earlier releases write the first three, and ignore the others. The last two are only shown, never parsed.
  *
  * Device numbers change between boots, and with some file systems the ID does too. So the ID only keeps a node from founding
  * a cluster: a node that joins may have a new disk in the place of a lost one.
@@ -14,11 +16,19 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include "daemon/daemon.h"
+#include "daemon/last_mount.h"
+#include "daemon/notice.h"
 #include "mount/beneath.h"
+#include "mount/mountinfo.h"
+#include "mount/place.h"
 #include "node/log.h"
+#include "scope.h"
 
 #define ID_SIZE 24
-#define NOTE_SIZE (2 * PATH_MAX + ID_SIZE)
+#define STRINGS 5
+#define DEFAULT_PARENT "/var/lib/dqlitefs/"
+#define USUAL "USUAL_OPTIONS" /* in a command, where the note lacks them */
 
 struct disk {
 	char mountpoint[PATH_MAX];
@@ -48,49 +58,190 @@ static void find_disk(const char *path, struct disk *out)
 	snprintf(out->id, sizeof(out->id), "%lx", fs.f_fsid);
 }
 
+/* ---- reading ------------------------------------------------------------------------------------ */
+
+void fsd_data_disk_recall(const char *place, struct fsd_data_note *out)
+{
+	const char **strings[STRINGS] = {&out->data, &out->disk, &out->disk_id, &out->options,
+					 &out->peers};
+	AUTO_CLOSE const int fd = fsd_beneath_open(place);
+	const char *at = out->bytes;
+	struct fsd_mountinfo mount;
+
+	memset(out, 0, sizeof(*out));
+	if (fd >= 0) /* a note that is cut still ends in all its strings */
+		fsd_beneath_read_note(fd, out->bytes, sizeof(out->bytes) - STRINGS);
+	if (!fsd_mountinfo_at(place, &mount) && !strcmp(mount.fstype, FSD_FSTYPE) &&
+	    strcmp(mount.source, out->bytes) != 0)
+		memset(out->bytes, 0, sizeof(out->bytes));
+	else
+		mount.source[0] = '\0';
+	for (unsigned i = 0; i < STRINGS; i++, at += strlen(at) + 1)
+		*strings[i] = at;
+	out->is_of_earlier_release = out->data[0] && !out->options[0];
+	if (mount.source[0])
+		out->data = memcpy(out->mounted, mount.source, sizeof(out->mounted));
+}
+
+bool fsd_data_disk_has_node(const char *data)
+{
+	char path[PATH_MAX + 32];
+
+	snprintf(path, sizeof(path), "%s/%s/%s", data, FSD_STATE_DIR, FSD_NODE_FILE);
+	return !access(path, F_OK);
+}
+
+void fsd_data_disk_default(const char *place, char out[PATH_MAX])
+{
+	snprintf(out, PATH_MAX, DEFAULT_PARENT "%s", place[1] ? place + 1 : "root");
+	for (char *c = out + strlen(DEFAULT_PARENT); *c; c++)
+		*c = *c == '/' ? '-' : *c;
+}
+
+/* The command that gives the node of the note its data again, from the other members. The caller frees it. */
+static char *rejoin_command(const char *place, const struct fsd_data_note *note)
+{
+	AUTO_FREE char *mount = fsd_mount_command(place, note->data);
+	char *command;
+
+	if (asprintf(&command, "%s%s%s", mount, note->options[0] ? note->options : " " USUAL,
+		     note->peers[0] ? note->peers : " --join=MEMBER:PORT") < 0)
+		abort();
+	return command;
+}
+
 int fsd_data_disk_check(const struct fsd_options *options, const char *place, const char *data,
 			char errmsg[FSD_ERRMSG_SIZE])
 {
-	char note[NOTE_SIZE + 3] = ""; /* a note that is cut still ends in three strings */
-	const int fd = fsd_beneath_open(place);
-	const char *mountpoint, *id;
+	struct fsd_data_note note;
+	AUTO_FREE char *rejoin = NULL;
 	struct disk now;
+	bool is_same_disk;
 
-	if (fd < 0)
+	fsd_data_disk_recall(place, &note);
+	if (options->starts_empty || strcmp(note.data, data) != 0)
 		return 0;
-	fsd_beneath_read_note(fd, note, NOTE_SIZE);
-	close(fd);
-	if (options->starts_empty || strcmp(note, data) != 0)
-		return 0;
-	mountpoint = note + strlen(note) + 1;
-	id = mountpoint + strlen(mountpoint) + 1;
 	find_disk(data, &now);
+	rejoin = rejoin_command(place, &note);
 	/* A disk that is mounted in a new place on the way to it is a new disk, not a missing one. */
-	if (strlen(now.mountpoint) < strlen(mountpoint))
+	if (strlen(now.mountpoint) < strlen(note.disk))
 		return fsd_fail(
 			errmsg, -ENODEV,
 			"the data directory %s holds no node, and the file system that held "
 			"it last time is not mounted at %s: mount it, or give --start-empty "
-			"to start a new, empty node",
-			data, mountpoint);
-	if (options->member.join[0] || (!strcmp(now.mountpoint, mountpoint) && !strcmp(now.id, id)))
+			"to start a new, empty node; if the disk is lost, mount a new one there, "
+			"and join the node's cluster again: %s",
+			data, note.disk, rejoin);
+	is_same_disk = !note.disk[0] ||
+		       (!strcmp(now.mountpoint, note.disk) && !strcmp(now.id, note.disk_id));
+	if (options->member.join[0] || (is_same_disk && options->data))
 		return 0;
 	return fsd_fail(errmsg, -ENODEV,
-			"the data directory %s holds no node, and was on another file system last "
-			"time: check what is mounted at %s, or give --start-empty to start a new, "
-			"empty cluster",
-			data, now.mountpoint);
+			"the data directory %s holds no node, %s: check what is mounted at %s; "
+			"--start-empty would start a separate, empty cluster; if the data is lost "
+			"and other members still run, join them again: %s",
+			data,
+			is_same_disk ? "but held the node of this mount point last time"
+				     : "and was on another file system last time",
+			now.mountpoint, rejoin);
 }
 
-void fsd_data_disk_note(const char *data, int beneath_fd)
+void fsd_data_disk_warn_of_previous(const struct fsd *fs, const struct fsd_options *options,
+				    const struct fsd_data_note *before)
 {
-	char note[NOTE_SIZE];
-	struct disk disk;
-	int len;
+	AUTO_FREE char *command = NULL;
 
-	if (beneath_fd < 0)
+	if (before->data[0] && strcmp(before->data, fs->data_path) != 0 &&
+	    fsd_data_disk_has_node(before->data)) {
+		command = fsd_mount_command(fs->mountpoint, before->data);
+		fsd_notice(options, 'W',
+			   "this mount point had another node before; if you meant that one, "
+			   "unmount, and run: %s%s",
+			   command, before->options[0] ? before->options : " " USUAL);
+	} else if (before->peers[0] && !options->starts_empty && !options->member.join[0]) {
+		command = rejoin_command(fs->mountpoint, before);
+		fsd_notice(options, 'W',
+			   "the previous node of this mount point had other members; if you meant to "
+			   "join them, unmount, move %s aside, and run: %s",
+			   fs->data_path, command);
+	}
+}
+
+/* ---- writing ------------------------------------------------------------------------------------ */
+
+/* What the note has, or would have. */
+static struct {
+	struct disk disk;
+	char *options, *peers;
+} noted;
+
+static int write_strings(int fd, const char *data, const char *options, const char *peers)
+{
+	char note[FSD_DATA_NOTE_SIZE - STRINGS];
+	const int len = snprintf(note, sizeof(note), "%s%c%s%c%s%c%s%c%s", data, 0,
+				 noted.disk.mountpoint, 0, noted.disk.id, 0, options, 0, peers);
+
+	return len >= (int)sizeof(note) ? -E2BIG : fsd_beneath_write_note(fd, note, (size_t)len + 1);
+}
+
+/* ext4 has one block for the attributes of a directory. */
+static void write_note(int fd, const char *data)
+{
+	if (fd >= 0 && write_strings(fd, data, noted.options, noted.peers))
+		write_strings(fd, data, " " USUAL, "");
+}
+
+/* `peers` ends with NULL. The caller frees the word. */
+static char *join_word(const char *const *peers)
+{
+	char list[FSD_PEERS_MAX * FSD_ADDRESS_SIZE] = "", *word;
+	json_t *words = json_array();
+
+	for (size_t len = 0; *peers && len < sizeof(list); peers++)
+		len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len ? "," : "",
+					*peers);
+	if (list[0])
+		fsd_words_add(words, "--join=", list);
+	word = fsd_words_quoted(words);
+	json_decref(words);
+	return word;
+}
+
+static char *join_word_of_members(const struct fsd *fs, const struct rlog_status *status)
+{
+	const char *peers[RLOG_MEMBERS_MAX + 1] = {NULL};
+
+	for (unsigned i = 0, count = 0; i < status->member_count; i++)
+		if (status->members[i].id != fs->daemon->identity.node)
+			peers[count++] = status->members[i].address;
+	return join_word(peers);
+}
+
+void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,
+			const char *const *peers, int beneath_fd)
+{
+	json_t *words = json_copy(options->lasting);
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	find_disk(fs->data_path, &noted.disk);
+	fsd_words_add_address(words, &fs->daemon->identity);
+	noted.options = fsd_words_quoted(words);
+	noted.peers = status.member_count ? join_word_of_members(fs, &status) : join_word(peers);
+	json_decref(words);
+	write_note(beneath_fd, fs->data_path);
+}
+
+void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *status)
+{
+	AUTO_FREE char *peers = join_word_of_members(fs, status);
+	AUTO_CLOSE int fd = -1;
+
+	/* After a lazy unmount, the mount point may be another node's. */
+	if (!status->member_count || !strcmp(peers, noted.peers) || fsd_place_is_detached(fs))
 		return;
-	find_disk(data, &disk);
-	len = snprintf(note, sizeof(note), "%s%c%s%c%s", data, 0, disk.mountpoint, 0, disk.id);
-	fsd_beneath_write_note(beneath_fd, note, (size_t)len + 1);
+	free(noted.peers);
+	noted.peers = TAKE_POINTER(peers);
+	fd = fsd_beneath_open(fs->mountpoint);
+	write_note(fd, fs->data_path);
 }

@@ -46,12 +46,6 @@ static int read_secrets(void *ctx, struct rlog_secret_list *out, char errmsg[RLO
 	return rv;
 }
 
-static bool names_a_descriptor(const char *path)
-{
-	return !strcmp(path, "/dev/stdin") || !strncmp(path, "/dev/fd/", strlen("/dev/fd/")) ||
-	       !strncmp(path, "/proc/self/fd/", strlen("/proc/self/fd/"));
-}
-
 static int follow_file(const struct fsd *fs, const char *path, char errmsg[FSD_ERRMSG_SIZE])
 {
 	char cwd[PATH_MAX] = "", resolved[PATH_MAX];
@@ -84,7 +78,7 @@ static int open_source(const struct fsd *fs, const char *path, char errmsg[FSD_E
 	if (is_file && (st.st_mode & S_IROTH))
 		fsd_log('W', "every user can read the secret file: run 'chmod 600' on it file=%s",
 			path);
-	return is_file && !names_a_descriptor(path) ? follow_file(fs, path, errmsg) : 0;
+	return is_file && !fsd_path_names_descriptor(path) ? follow_file(fs, path, errmsg) : 0;
 }
 
 int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,

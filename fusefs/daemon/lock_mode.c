@@ -8,6 +8,9 @@
 #include "core/hints.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
+#include "daemon/data_disk.h"
+#include "daemon/last_mount.h"
+#include "daemon/notice.h"
 #include "daemon/questions.h"
 #include "locks.h"
 #include "mount/locks.h"
@@ -149,6 +152,70 @@ static void compare_members(struct fsd *fs, const struct rlog_status *status)
 	other_count = count;
 }
 
+#define CONTACT_MS 1000
+#define CONTACT_PAUSE_MS 20
+
+/* Is there a member to ask, or will there be none? */
+static bool is_contact_settled(const struct fsd *fs, const struct rlog_status *status)
+{
+	bool is_listed = false, is_pending = false;
+
+	for (const struct rlog_member *m = status->members; m < status->members + status->member_count; m++) {
+		if (m->id == fs->daemon->identity.node)
+			is_listed = true;
+		else if (m->connected)
+			return true;
+		else
+			is_pending |= !m->is_gone && !m->refuses;
+	}
+	return is_listed && !is_pending;
+}
+
+/* Does a member that has replied in `states` differ in --follow-writer? */
+static bool differs_in_lead(struct fsd *fs, const struct rlog_status *status,
+			    const struct fsd_member_state *states)
+{
+	json_t *differences = fsd_ask_differences(fs->daemon->questions, status, states);
+	bool differs = false;
+
+	for (size_t i = 0; i < json_array_size(differences); i++)
+		differs |= strstr(json_string_value(json_array_get(differences, i)), "--mode") != NULL;
+	json_decref(differences);
+	return differs;
+}
+
+void fsd_lock_mode_tell(struct fsd *fs, const struct fsd_options *options)
+{
+	const char *own = fsd_mode_name(fs->follow_writer, fs->cluster_locks);
+	struct fsd_member_state states[RLOG_MEMBERS_MAX];
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (int waited_ms = 0; !is_contact_settled(fs, &status) && waited_ms < CONTACT_MS;
+	     waited_ms += CONTACT_PAUSE_MS) {
+		usleep(CONTACT_PAUSE_MS * 1000);
+		rlog_status(wrep_log(fs->wrep), &status);
+	}
+	fsd_ask_states(fs->daemon->questions, status.members, status.member_count, states);
+	for (unsigned i = 0; i < status.member_count; i++) {
+		struct fsd_member_state only[RLOG_MEMBERS_MAX] = {0};
+		const char *theirs;
+
+		if (!states[i].replied)
+			continue;
+		only[i] = states[i];
+		theirs = fsd_mode_name(fs->follow_writer != differs_in_lead(fs, &status, only),
+				       states[i].bits & FSD_HAS_CLUSTER_LOCKS);
+		if (!strcmp(theirs, own))
+			continue;
+		fsd_notice(options, 'W',
+			   "this node has %s, but the member %s has %s: mount all nodes with the "
+			   "same mode",
+			   own, status.members[i].address, theirs);
+		return;
+	}
+}
+
 /* ---- all together -------------------------------------------------------------------------------- */
 
 static int look(void *arg)
@@ -158,6 +225,7 @@ static int look(void *arg)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	compare_members(fs, &status);
+	fsd_data_disk_note_members(fs, &status);
 	if (status.member_count > 1)
 		scan_locks(fs);
 	return LOOK_MS;

@@ -27,6 +27,8 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/host.h"
+#include "daemon/last_mount.h"
+#include "daemon/lock_mode.h"
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
 #include "daemon/revoked.h"
@@ -546,6 +548,15 @@ static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 			"the kernel did not start the file system: see its log (dmesg)");
 }
 
+/* The record comes first: the note tells the next start that it is current. */
+static void remember(const struct fsd_start *st, int beneath_fd)
+{
+	if (st->made_cluster)
+		fsd_data_disk_warn_of_previous(st->fs, st->options, &st->note);
+	fsd_last_mount_save(st->fs, st->options);
+	fsd_data_disk_note(st->fs, st->options, st->peers, beneath_fd);
+}
+
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -580,8 +591,10 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		fsd_revoked_start(fs->daemon->revoked, options);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
-		fsd_data_disk_note(st.data, beneath_fd);
+		remember(&st, beneath_fd);
 		fsd_bare_settle(fs, options, beneath_fd);
+		if (!options->foreground && !st.made_cluster)
+			fsd_lock_mode_tell(fs, options);
 	} else {
 		if (beneath_fd >= 0)
 			close(beneath_fd);

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_DAEMON_START_H
 #define FUSEFS_DAEMON_START_H
 
+#include <jansson.h>
 #include "mount/kernel.h"
 #include "mount/mount.h"
 #include "token.h"
@@ -79,6 +80,10 @@ struct fsd_options {
 	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
 	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
 	const char *config, *missing_config;
+	/* The words of the command line that a bare mount repeats, without the address (last_mount.h). */
+	json_t *lasting;
+	bool is_listen_typed; /* the command line has --listen */
+	bool is_repeated;     /* the options are those of the mount point's last mount */
 	/* Tells the user who typed the command; NULL: the daemon log does. */
 	void (*tell)(const char *format, ...);
 

@@ -154,5 +154,7 @@ int fsd_beneath_write_note(int fd, const char *note, size_t len)
 		rv = -errno;
 	if (is_protected && set_immutable(fd, flags, true))
 		rv = -errno;
+	if (!rv)
+		fsync(fd); /* a file system that cannot has the note all the same */
 	return rv;
 }

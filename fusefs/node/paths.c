@@ -146,3 +146,9 @@ bool fsd_path_is_empty(const char *path)
 		closedir(dir);
 	return dir && !entry;
 }
+
+bool fsd_path_names_descriptor(const char *path)
+{
+	return !strcmp(path, "/dev/stdin") || !strncmp(path, "/dev/fd/", strlen("/dev/fd/")) ||
+	       !strncmp(path, "/proc/self/fd/", strlen("/proc/self/fd/"));
+}

@@ -26,4 +26,7 @@ int fsd_path_within(const char *path, const char *dir);
 /* Is `path` a directory that can be read, with nothing in it? */
 bool fsd_path_is_empty(const char *path);
 
+/* Does it name a descriptor of this process, such as /dev/stdin, which a later process does not have? */
+bool fsd_path_names_descriptor(const char *path);
+
 #endif

@@ -1,0 +1,178 @@
+"""Mounting again brings the same node back, however little of the first command the operator repeats."""
+
+import os
+import shlex
+import shutil
+import signal
+
+import pytest
+from copies import succeeds
+from harness import PROGRAM, Node, Workspace, free_port, until
+from machines import Machine
+
+FOUNDED = "started a new, empty cluster"
+NOTE = "trusted.dqlitefs.data"
+
+
+@pytest.fixture
+def workspace():
+    """On a disk, because a tmpfs may lack extended attributes."""
+    with Workspace("/var/tmp") as workspace:
+        yield workspace
+
+
+@pytest.fixture
+def machine(workspace):
+    return Machine(workspace, "db1")
+
+
+def setup_of(machine):
+    status = machine.status()
+    return status["node"], status["address"], status["follow_writer"]["on"], status["network"]["encryption"]
+
+
+def advised(told):
+    """The command at the end of the last message."""
+    return [PROGRAM, *shlex.split(told.splitlines()[-1].rpartition(": dqlitefs ")[2])]
+
+
+@pytest.mark.parametrize("how", ["umount", "kill"])
+def test_bare_mount_repeats_the_last_one(machine, how):
+    succeeds("secret", machine.dir / "the key")
+    options = ["--data=data", "--mode=single", "--secret", "the key", "--local=*.a,*.b", "-onoexec"]
+    machine.mount(*options, "--listen=127.0.0.1:0", cwd=machine.dir)
+    before = setup_of(machine)
+    for _ in range(2):
+        if how == "kill":
+            os.kill(machine.status()["pid"], signal.SIGKILL)
+            until("the mount is dead", lambda: machine.run("ls", machine.mnt).code)
+        else:
+            machine.umount()
+        assert f"would start from {machine.data}" in machine.dqlitefs("mount", "--check").out
+        told = machine.mount()
+        assert "repeating the last mount" in told and "'--local=*.a,*.b'" in told and "changed" not in told
+        assert setup_of(machine) == before and before[2:] == (False, "secret")
+        assert "noexec" in machine.run("findmnt", machine.mnt).out
+    secret = (machine.dir / "the key").read_text().split()[-1]
+    assert secret not in (machine.data / ".dqlitefs/last-mount").read_text() and not os.listdir(machine.lib)
+
+
+def test_bare_mount_reads_the_file_again_without_its_one_time_options(machine):
+    succeeds("secret", machine.dir / "key")
+    config = machine.dir / "node.conf"
+    config.write_text("data = data\nsecret = key\n")
+    machine.mount("--config", f"-{config}", cwd=machine.dir, env={"NOTIFY_SOCKET": str(machine.dir / "none")})
+    node = machine.status()["node"]
+    machine.umount()
+    config.write_text("data = data\nsecret = key\nmode = single\nforeground\n")
+    assert "systemd ran this node last time" in machine.mount()
+    assert setup_of(machine)[::2] == (node, False)
+    machine.umount()
+    config.unlink()
+    assert str(config) in machine.mount(code=2)
+
+
+def test_secret_from_a_pipe_is_asked_for(machine):
+    machine.mount("--data", machine.data, "--secret=/dev/stdin", stdin="0123456789abcdefghijklmnopqrstuvwxyz\n")
+    machine.umount()
+    assert "read an option from a pipe" in machine.mount(code=1)
+
+
+def test_options_without_data_bring_the_node_back_and_name_the_changed_mode(machine):
+    machine.mount("--data", machine.data, "--mode=single")
+    before = setup_of(machine)
+    machine.umount()
+    told = machine.mount("--xattrs")
+    assert "this mount has no --mode, and the previous one had --mode=single" in told
+    assert setup_of(machine)[::2] == (before[0], True) and not os.listdir(machine.lib)
+    machine.umount()
+    assert machine.run(*advised(told)).code == 0 and setup_of(machine) == before
+    machine.umount()
+    machine.mount("--config", f"-{machine.dir}/missing.conf")  # as the unit does
+    assert machine.status()["node"] == before[0]
+
+
+def test_two_candidates_are_not_guessed_between(machine):
+    assert FOUNDED in machine.mount()
+    first = machine.status()["node"]
+    machine.umount()
+    told = machine.mount("--data", machine.data)
+    assert FOUNDED in told and "had another node before" in told
+    second = machine.status()["node"]
+    machine.umount()
+    assert "holds a node too" in machine.mount("--mode=single", code=1)
+    machine.mount()
+    assert machine.status()["node"] == second
+    machine.umount()
+    assert machine.run(*advised(told)).code == 0 and machine.status()["node"] == first
+
+
+@pytest.mark.parametrize("is_default", [False, True], ids=["named", "default"])
+def test_options_of_an_earlier_release_are_not_guessed(machine, is_default):
+    machine.mount(*([] if is_default else ["--data", machine.data]), "--mode=single")
+    node = machine.status()["node"]
+    machine.umount()
+    # An earlier release writes three strings, and leaves an outdated record in the data directory.
+    os.setxattr(machine.mnt, NOTE, b"\0".join([*os.getxattr(machine.mnt, NOTE).split(b"\0")[:3], b""]))
+    told = machine.mount(code=0 if is_default else 1)
+    assert "repeating" not in told
+    if not is_default:
+        assert "are not recorded" in told and machine.run(*advised(told), "--mode=single").code == 0
+    assert machine.status()["node"] == node
+
+
+def test_record_of_another_user_is_not_repeated(machine):
+    machine.mount("--data", machine.data)
+    machine.umount()
+    os.chown(machine.data / ".dqlitefs/last-mount", 1000, 1000)
+    assert "are not recorded" in machine.mount(code=1)
+
+
+def test_lost_data_directory_names_the_command_that_joins_again(workspace, machine):
+    """The first node, which was never given the addresses of the others."""
+    address = f"127.0.0.1:{free_port()}"
+    machine.mount("--data", machine.data, "--mode=single", "--listen", address)
+    peers = [Node(workspace, name, options=["--mode=single"]).start(join=address) for name in ("n2", "n3")]
+    until("all vote", lambda: [m["role"] for m in machine.status()["members"]] == ["voter"] * 3)
+    until("the peers are noted", lambda: all(p.address.encode() in os.getxattr(machine.mnt, NOTE) for p in peers))
+    machine.dqlitefs("wait")
+    assert machine.run("mkdir", machine.mnt / "kept").code == 0
+    machine.umount()
+    shutil.rmtree(machine.data)
+    for options in (["--xattrs"], ["--check"], []):
+        told = machine.mount(*options, code=1)
+        assert "holds no node" in told and not machine.data.exists() and not os.listdir(machine.lib)
+    result = machine.run(*advised(told))
+    assert result.code == 0 and not result.err, result
+    until("it has the files again", lambda: machine.run("test", "-d", machine.mnt / "kept").code == 0)
+    assert setup_of(machine)[1:3] == (address, False)
+
+
+def test_empty_node_starts_when_it_is_told_to(machine):
+    machine.mount("--data", machine.data)
+    for options in (["--start-empty"], ["--data", machine.data]):
+        machine.umount()
+        shutil.rmtree(machine.data)
+        assert FOUNDED in machine.mount(*options) and machine.data.exists()
+    machine.dqlitefs("umount", "--unprotect")
+    assert FOUNDED in machine.mount() and os.listdir(machine.lib)
+
+
+def test_mode_that_differs_from_a_member_is_named(workspace, machine):
+    peer = Node(workspace, "n2", options=["--mode=single", "--locks=node"]).start()
+    told = machine.mount("--data", machine.data, "--join", peer.address)
+    assert f"this node has no --mode, but the member {peer.address} has --mode=single" in told
+    for mode, differs in (("all", True), ("single", False)):
+        machine.umount()
+        assert ("but the member" in machine.mount(f"--mode={mode}")) == differs
+
+
+def test_bare_mount_keeps_the_address_from_recover(workspace, machine):
+    peer = Node(workspace, "n2").start()
+    machine.mount("--data", machine.data, "--join", peer.address, f"--listen=127.0.0.1:{free_port()}")
+    until("both vote", lambda: [m["role"] for m in machine.status()["members"]] == ["voter"] * 2)
+    machine.umount()
+    address = f"127.0.0.1:{free_port()}"
+    assert machine.run(PROGRAM, "recover", "--data", machine.data, "--listen", address, "--yes").code == 0
+    machine.mount()
+    assert [member["address"] for member in machine.status()["members"]] == [address]
