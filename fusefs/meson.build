@@ -149,6 +149,7 @@ fusefs_sources = files(
   'mount/status_socket.c',
   'mount/users.c',
   'node/addr.c',
+  'node/contact.c',
   'node/escape.c',
   'node/fate.c',
   'node/identity.c',

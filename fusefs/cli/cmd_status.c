@@ -11,6 +11,7 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "node/contact.h"
 #include "node/values.h"
 #include "node/version.h"
 
@@ -148,9 +149,10 @@ static void print_tls(json_t *tls)
 		return;
 	strftime(until, sizeof(until), "%Y-%m-%d", gmtime(&expires));
 	printf("tls      on, this node's certificate is valid until %s%s\n", until,
-	       expires <= time(NULL) ? ": EXPIRED"
-	       : warning	     ? ": SOON"
-				     : "");
+	       expires <= time(NULL)			      ? ": EXPIRED"
+	       : json_is_false(json_object_get(tls, "valid")) ? ": NOT VALID YET"
+	       : warning				      ? ": SOON"
+							      : "");
 	if (warning)
 		printf("         %s\n", warning);
 }
@@ -366,20 +368,45 @@ static void print_paths(json_t *paths)
 		       fsd_client_flag(paths, "lock_tracepoint") ? "" : "no ");
 }
 
-static void print_trouble(json_t *status)
+static const char *handshake_remedy(json_t *tls)
 {
-	json_t *failure = json_object_get(status, "cannot_open");
-	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
+	if (json_is_false(json_object_get(tls, "valid")))
+		return "check this machine's clock, or install a certificate that is valid now";
+	return json_is_object(tls) ? FSD_CERTIFICATE_ADVICE
+				   : "give both nodes the same --secret or --tls";
+}
+
+static void print_contact(json_t *status)
+{
+	json_t *closed = json_object_get(json_object_get(status, "network"), "closed_ports");
+	char name[FSD_SHOWN_SIZE];
 	json_t *address;
 	size_t i;
 
 	json_array_foreach(fsd_client_refused_by(status), i, address)
 	{
 		if (json_is_string(address))
-			printf("REFUSED  %s answers but refuses the handshake: give both nodes the "
-			       "same --secret or --tls\n",
-			       fsd_shown(json_string_value(address), name));
+			printf("REFUSED  %s answers but refuses the handshake: %s\n",
+			       fsd_shown(json_string_value(address), name),
+			       handshake_remedy(json_object_get(status, "tls")));
 	}
+	json_array_foreach(closed, i, address)
+	{
+		if (json_is_string(address))
+			printf("CLOSED   %s %s: " FSD_PORT_ADVICE "\n",
+			       fsd_shown(json_string_value(address), name),
+			       json_equal(address, json_object_get(status, "address"))
+				       ? "is this node, and other nodes cannot connect to it"
+				       : "runs, but this node cannot connect to it");
+	}
+}
+
+static void print_trouble(json_t *status)
+{
+	json_t *failure = json_object_get(status, "cannot_open");
+	char name[FSD_SHOWN_SIZE], error[FSD_SHOWN_SIZE];
+
+	print_contact(status);
 	if (fsd_client_number(status, "disk_hung_seconds"))
 		printf("STUCK    the disk of the data directory has not answered for %" PRIu64
 		       " s\n",
@@ -409,8 +436,10 @@ static void print_node(json_t *status)
 	if (json_is_object(leader))
 		printf("leader   %s at %s\n", fsd_client_text(leader, "node", a),
 		       fsd_client_text(leader, "address", b));
-	else
+	else if (fsd_client_flag(status, "removed"))
 		printf("leader   none known\n");
+	else
+		printf("leader   none known: %s\n", fsd_status_why_no_leader(status, a));
 	printf("log      committed %" PRIu64 ", applied %" PRIu64 ", kept from %" PRIu64
 	       ", size %" PRIu64 " MiB\n",
 	       fsd_client_number(status, "commit_index"),

@@ -119,6 +119,17 @@ static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZ
 	return FSD_CANNOT_OPEN;
 }
 
+const char *fsd_status_why_no_leader(json_t *status, char text[FSD_SHOWN_SIZE])
+{
+	if (json_is_string(json_object_get(status, "why_no_leader")))
+		return fsd_client_text(status, "why_no_leader", text);
+	/* A daemon of release 0.3.0 or earlier does not know whether the others run. */
+	return json_array_size(fsd_client_refused_by(status))
+		       ? FSD_REFUSED_ADVICE
+		       : "an election needs a majority of the voters: start the others, and check "
+			 "the network";
+}
+
 enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 {
 	json_t *leader = json_object_get(status, "leader");
@@ -140,10 +151,8 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 		return FSD_REMOVED;
 	}
 	if (!json_is_object(leader) || is_cut_off_from(status, leader)) {
-		snprintf(line, FSD_SHOWN_SIZE, "no leader: %s",
-			 json_array_size(fsd_client_refused_by(status))
-				 ? FSD_REFUSED_ADVICE
-				 : "check that a majority of the voters is running and reachable");
+		snprintf(line, FSD_SHOWN_SIZE, "no leader: %.7900s",
+			 fsd_status_why_no_leader(status, text));
 		return FSD_NO_LEADER;
 	}
 	if (strcmp(fsd_client_text(status, "state", text), "serving")) {

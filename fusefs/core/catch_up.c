@@ -14,7 +14,6 @@
 #include "core/request.h"
 #include "guarded.h"
 #include "node/log.h"
-#include "node/secret.h"
 #include "reads.h"
 
 /* ---- after the start ---------------------------------------------------------------------------- */
@@ -48,22 +47,26 @@ int fsd_catch_up_wait(struct fsd_pend *pend, bool is_known)
 	return wrep_wait_ready(pend->fs->wrep, &pend->op);
 }
 
-const char *fsd_opens_reason(struct fsd *fs)
+const char *fsd_opens_reason(struct fsd *fs, char out[FSD_OPENS_REASON_SIZE])
 {
+	char advice[FSD_ADVICE_SIZE];
 	struct rlog_status status;
 	struct wrep_health health;
 
 	wrep_health(fs->wrep, &health);
+	out[0] = '\0';
 	if (health.state == WREP_SERVING)
 		return NULL;
-	if (health.leader_id)
-		return "it is receiving the missing data from the leader; if that stalls, see the "
-		       "daemon logs of both nodes";
 	rlog_status(wrep_log(fs->wrep), &status);
-	if (status.is_refused)
-		return "it knows of no leader, and " FSD_REFUSED_ADVICE;
-	return "it knows of no leader, and an election needs a majority of the voters: start the "
-	       "others, or, if they are lost for good, see 'dqlitefs recover'";
+	if (fsd_contact_has_leader(&status))
+		snprintf(
+			out, FSD_OPENS_REASON_SIZE,
+			"it is receiving the missing data from the leader; if that stalls, see the "
+			"daemon logs of both nodes");
+	else
+		snprintf(out, FSD_OPENS_REASON_SIZE, "it knows of no leader, and %s",
+			 fsd_contact_advice(&status, advice));
+	return out;
 }
 
 bool fsd_opens_is_node_fault(int error)
@@ -107,7 +110,8 @@ bool fsd_opens_take_failure(struct fsd *fs, char name[WREP_PATH_MAX + 1])
 void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int result)
 {
 	static struct fsd_log_limit limit;
-	const char *reason = result == -ETIMEDOUT ? fsd_opens_reason(pend->fs) : NULL;
+	char text[FSD_OPENS_REASON_SIZE];
+	const char *reason = result == -ETIMEDOUT ? fsd_opens_reason(pend->fs, text) : NULL;
 
 	if (pend->handle && pend->handle->opener == FSD_BY_APPLICATION &&
 	    fsd_opens_is_node_fault(-result))

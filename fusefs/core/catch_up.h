@@ -4,6 +4,7 @@
 
 #include "core/request.h"
 #include "mount/mount.h"
+#include "node/contact.h"
 
 /* ---- after the start ---------------------------------------------------------------------------- */
 
@@ -20,8 +21,11 @@ int fsd_catch_up_wait(struct fsd_pend *pend, bool is_known);
  * NULL. */
 void fsd_catch_up_report(const struct fsd_pend *pend, const char *path, int result);
 
-/* Why this node cannot answer what it does not know, and what to do; NULL: it has caught up. */
-const char *fsd_opens_reason(struct fsd *fs);
+#define FSD_OPENS_REASON_SIZE (FSD_ADVICE_SIZE + 32)
+
+/* Why this node cannot answer what it does not know, and what to do. Returns `out`; or NULL, with `out` empty, if the node has
+ * caught up. */
+const char *fsd_opens_reason(struct fsd *fs, char out[FSD_OPENS_REASON_SIZE]);
 
 /* Does an open that fails with this positive errno point to a fault of the node, rather than of one file or caller? */
 bool fsd_opens_is_node_fault(int error);

@@ -26,7 +26,7 @@ static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 	if (r->tls.has_certificates)
 		rlog_tls_expiry(m->tls, &r->expiry);
 	if (r->is_for_status) {
-		r->opens_wait_for = fsd_opens_reason(fs);
+		fsd_opens_reason(fs, r->opens_wait_for);
 		r->leads = wrep_leads(w);
 		r->can_write =
 			!fs->read_only && !fs->removed && wrep_is_ready(w) && wrep_may_write(w);

@@ -7,6 +7,7 @@
 #define FUSEFS_MONITOR_READINGS_H
 
 #include <jansson.h>
+#include "core/catch_up.h"
 #include "mount/mount.h"
 #include "reads.h"
 #include "tls.h"
@@ -63,10 +64,10 @@ struct fsd_readings {
 	struct wrep_db_status *databases;
 	size_t database_count;
 	struct wrep_files_status files;
-	struct fsd_trouble trouble; /* found by vitals.c */
-	json_t *archives;	    /* reported by the archivers: archives.c */
-	bool leads, can_write;	    /* only for the status */
-	const char *opens_wait_for; /* the same; or NULL */
+	struct fsd_trouble trouble;		    /* found by vitals.c */
+	json_t *archives;			    /* reported by the archivers: archives.c */
+	bool leads, can_write;			    /* only for the status */
+	char opens_wait_for[FSD_OPENS_REASON_SIZE]; /* the same; or empty */
 
 	/* The daemon's part. */
 	struct fsd_wish_state wish;

@@ -62,6 +62,7 @@ static const char *const public_keys[] = {
 	"tls",
 	"voters_wanted",
 	"waits",
+	"why_no_leader",
 };
 
 /* ---- permissions ---------------------------------------------------------------------------------- */

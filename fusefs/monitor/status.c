@@ -4,6 +4,7 @@
 #include <unistd.h>
 #include "locks.h"
 #include "monitor/internal.h"
+#include "node/contact.h"
 #include "node/process.h"
 #include "node/values.h"
 #include "node/version.h"
@@ -245,7 +246,7 @@ static json_t *tls_json(const struct fsd_readings *r)
 {
 	if (!r->tls.has_certificates)
 		return json_null();
-	return json_pack("{s:o, s:o, s:s?}", "expires",
+	return json_pack("{s:b, s:o, s:o, s:s?}", "valid", (int)!r->expiry.is_invalid, "expires",
 			 fsd_number_json((uint64_t)r->expiry.expires), "warn_from",
 			 fsd_number_json((uint64_t)r->expiry.warn_from), "warning",
 			 r->expiry.warning[0] ? r->expiry.warning : NULL);
@@ -267,6 +268,25 @@ static json_t *refused_by_json(const struct rlog_status *status)
 			json_array_append_new(addresses,
 					      fsd_bytes_json(status->members[i].address));
 	return addresses;
+}
+
+static json_t *closed_ports_json(const struct rlog_status *status)
+{
+	json_t *addresses = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++)
+		if (fsd_contact_is_closed(status, &status->members[i]))
+			json_array_append_new(addresses,
+					      fsd_bytes_json(status->members[i].address));
+	return addresses;
+}
+
+static json_t *why_no_leader_json(const struct rlog_status *status)
+{
+	char advice[FSD_ADVICE_SIZE];
+
+	return fsd_contact_has_leader(status) ? json_null()
+					      : fsd_bytes_json(fsd_contact_advice(status, advice));
 }
 
 static json_t *fingerprints_json(const struct rlog_tls_state *tls)
@@ -293,13 +313,13 @@ static json_t *network_json(const struct fsd_monitor *m, const struct fsd_readin
 		joining = "root";
 	else
 		joining = r->raft.open_until > (uint64_t)time(NULL) ? "anybody" : "token";
-	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o}", "insecure",
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o, s:o}", "insecure",
 			 takes_plain && !alone, "joining", joining, "encryption", encryption,
 			 "also_plain", (int)r->tls.also_plain, "secrets",
 			 fsd_number_json(r->tls.secret_count), "secret_fingerprints",
 			 fingerprints_json(&r->tls), "secret_warning",
 			 text_or_null_json(r->tls.secret_warning), "refused_by",
-			 refused_by_json(&r->raft));
+			 refused_by_json(&r->raft), "closed_ports", closed_ports_json(&r->raft));
 }
 
 static json_t *program_json(void)
@@ -396,6 +416,7 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 	if (r.omission == FSD_OMITS_MOST)
 		return least_json(m, &r);
 	status = node_json(m, &r);
+	json_object_set_new(status, "why_no_leader", why_no_leader_json(&r.raft));
 	json_object_set_new(status, "partial", json_boolean(r.omission));
 	json_object_update_new(status, trouble_json(&r.trouble));
 	json_object_update(status, r.revoked);

@@ -13,6 +13,7 @@
 #include "guarded.h"
 #include "monitor/internal.h"
 #include "monitor/vitals.h"
+#include "node/contact.h"
 #include "node/log.h"
 #include "node/task.h"
 #include "node/values.h"
@@ -157,6 +158,7 @@ struct lead {
 struct member {
 	struct rlog_member now;
 	unsigned gone, lags; /* for so many looks; TOLD: and that was told */
+	bool is_closed;	     /* its port, as last told */
 };
 
 struct fsd_watch {
@@ -287,7 +289,7 @@ static void tell_other(struct fsd_watch *w, const struct lead *lead, const char 
 static void tell_lead(struct fsd_watch *w)
 {
 	const uint64_t now = rlog_clock_ms();
-	char others[64] = "";
+	char others[64] = "", advice[FSD_ADVICE_SIZE];
 	struct lead lead;
 
 	pthread_mutex_lock(&w->lock);
@@ -305,9 +307,9 @@ static void tell_lead(struct fsd_watch *w)
 	else if (lead.leader)
 		tell_other(w, &lead, others);
 	else
-		fsd_events_add(
-			w->m->events, &(struct fsd_event){.kind = "lead-none"},
-			"there is no leader, so no application can write: check that a majority of the voters is running and reachable");
+		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "lead-none"},
+			       "this node has no leader, so no application can write on it: %s",
+			       fsd_contact_advice(&w->status, advice));
 	w->leader = lead.leader;
 	w->term = lead.term;
 	pthread_mutex_lock(&w->lock);
@@ -341,9 +343,25 @@ static void compare_member(struct fsd_watch *w, struct member *known, const stru
 	if (m->connected) {
 		known->gone = 0;
 	} else if (known->gone != TOLD && ++known->gone == GONE_LOOKS) {
-		tell_member(w, "member-gone", m, "is not connected: check that it is running");
+		tell_member(w, "member-gone", m,
+			    "is not connected: check that it runs and is reachable");
 		known->gone = TOLD;
 	}
+}
+
+static void look_at_port(struct fsd_watch *w, struct member *known)
+{
+	const struct rlog_member *m = &known->now;
+	const bool was_closed = known->is_closed;
+	const char *what = m->is_self ? "is this node, and other nodes cannot connect to it"
+				      : "runs, but this node cannot connect to it";
+
+	known->is_closed = fsd_contact_is_closed(&w->status, m);
+	if (!known->is_closed || was_closed)
+		return;
+	fsd_events_add(w->m->events, &(struct fsd_event){.kind = "port-closed", .node = m->id},
+		       "%08" PRIx64 " at %s %s: " FSD_PORT_ADVICE, m->id, m->address, what);
+	fsd_log('W', "%s %s: " FSD_PORT_ADVICE " node=%08" PRIx64, m->address, what, m->id);
 }
 
 /* Does it keep up? The leader knows. */
@@ -386,6 +404,7 @@ static void look_at_members(struct fsd_watch *w)
 		if (!known && w->has_looked)
 			tell_member(w, "member-added", m, "joined the cluster");
 		compare_member(w, &next[i], m);
+		look_at_port(w, &next[i]);
 		look_at_lag(w, &next[i]);
 	}
 	for (unsigned i = 0; i < w->member_count; i++)
@@ -481,7 +500,7 @@ static void look_at_certificate(struct fsd_watch *w)
 	if (now > w->expires)
 		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "certificate-expires"},
 			       "%s%s: see 'dqlitefs help tls'", expiry.warning,
-			       now == EXPIRED ? ", so new connections fail" : "");
+			       expiry.is_invalid ? ", so new connections fail" : "");
 	else if (!now && w->expires)
 		tell(w, "certificate-renewed", "the certificates are valid again");
 	w->expires = now;

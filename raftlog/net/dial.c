@@ -200,7 +200,7 @@ int rlog_tls_try(struct rlog_tls *tls, const char *address, unsigned timeout_ms,
 
 	if (rv != -ECONNRESET && rv != -EPIPE)
 		return rv == -EACCES ? -EHOSTUNREACH : rv; /* a route forbids the connection */
-	rlog_dial_hung_up(address, errmsg);
+	rlog_dial_hung_up(address, tls, errmsg);
 	return -EACCES;
 }
 
@@ -275,16 +275,27 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 	}
 }
 
-void rlog_dial_hung_up(const char *peer, char errmsg[RLOG_ERRMSG_SIZE])
+void rlog_dial_hung_up(const char *peer, struct rlog_tls *tls, char errmsg[RLOG_ERRMSG_SIZE])
 {
-	snprintf(errmsg, RLOG_ERRMSG_SIZE,
-		 "%.100s hangs up: only one of the two nodes uses TLS, or they have different "
-		 "secrets or certificate authorities; see --tls and --secret",
-		 peer);
+	struct rlog_tls_expiry expiry = {0};
+
+	if (tls != NULL)
+		rlog_tls_expiry(tls, &expiry);
+	if (expiry.is_invalid)
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "%.70s hangs up, because %s: check this machine's clock, or install a "
+			 "valid certificate",
+			 peer, expiry.warning);
+	else
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "%.90s hangs up: only one of the two nodes uses TLS, or they have different "
+			 "secrets or certificate authorities%s; see --tls and --secret",
+			 peer, expiry.expires != 0 ? ", or a clock is wrong" : "");
 }
 
 /* No member has added it in time; `error` is of the last attempt that did not just run out of time, or 0: it was answered. */
-static int gave_up(const char *peer, bool reached, int error, char errmsg[RLOG_ERRMSG_SIZE])
+static int gave_up(const char *peer, struct rlog_tls *tls, bool reached, int error,
+		   char errmsg[RLOG_ERRMSG_SIZE])
 {
 	if (reached)
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
@@ -292,7 +303,7 @@ static int gave_up(const char *peer, bool reached, int error, char errmsg[RLOG_E
 			 "voters is running, then try again",
 			 peer);
 	else if (error == -ECONNRESET)
-		rlog_dial_hung_up(peer, errmsg);
+		rlog_dial_hung_up(peer, tls, errmsg);
 	else
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
 			 "no node answers at %.128s (%s): check the address, and that the node runs",
@@ -347,7 +358,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 				error = rv;
 		}
 		if (rlog_clock_ms() + RETRY_MS >= until_ms)
-			return gave_up(peer, reached, error, errmsg);
+			return gave_up(peer, self->tls, reached, error, errmsg);
 		sleep_ms(rv == 0 && reply.joined.answer == RLOG_ANSWER_LEADER ? 1 : RETRY_MS);
 	}
 }

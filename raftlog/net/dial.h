@@ -17,7 +17,7 @@ int rlog_dial_gathering(const char *address, const struct rlog_self *self, uint6
 			struct rlog_self *found, bool *same);
 
 /* Explains -ECONNRESET of a question to `peer`. */
-void rlog_dial_hung_up(const char *peer, char errmsg[RLOG_ERRMSG_SIZE]);
+void rlog_dial_hung_up(const char *peer, struct rlog_tls *tls, char errmsg[RLOG_ERRMSG_SIZE]);
 
 /* rlog_join() and rlog_who_listens() are here, too. */
 

@@ -179,7 +179,7 @@ static int ask_until_known(const struct rlog_gathering *g, uint64_t list, const 
 		poll(NULL, 0, PAUSE_MS);
 	} while (rlog_clock_ms() < until_ms);
 	if (r.hangs_up != NULL) {
-		rlog_dial_hung_up(r.hangs_up, errmsg);
+		rlog_dial_hung_up(r.hangs_up, g->tls, errmsg);
 		return -ECONNRESET;
 	}
 	snprintf(

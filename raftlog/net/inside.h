@@ -30,11 +30,13 @@ struct rlog_link {
 	bool lost;			/* it was up, and is not again */
 	bool refused;			/* and its port has refused connections since */
 	bool unknown_there;		/* it said that this node is no member */
+	bool rejects;			/* its last answer: another cluster, node or version */
 	bool starved;			/* the owner was told that there is no room */
 	bool resolving;
 	bool dropped; /* to be freed */
 	uint64_t dial_ms;
 	uint64_t at_once_ms; /* when it was last dialled as soon as it broke */
+	uint64_t one_way_ms; /* as in struct rlog_member */
 	unsigned backoff_ms;
 	unsigned hang_ups;	     /* greetings in a row that it closed without an answer */
 	struct rlog_allowance lines; /* about failures to reach it */
@@ -71,6 +73,7 @@ struct rlog_net {
 		uint64_t count; /* of connections */
 		struct rlog_allowance lines;
 	} refusals;
+	struct rlog_tls_expiry expiry;	   /* at the last greeting without an answer */
 	struct rlog_allowance older_lines; /* refusals of nodes of older versions, or of this one */
 
 	/* hosts that `peers` name */

@@ -16,6 +16,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -30,10 +31,22 @@
 #define BACKOFF_MAX_MS 1000
 /* After the dial at once: the port of a process that ends may close a moment after its connections. */
 #define BACKOFF_AT_ONCE_MS 5
+#define DIALS_BACK_MS 3000 /* a node that runs has answered a connection with its own by then */
 
 static const char *place_of(const struct rlog_link *link)
 {
 	return link->listens[0] != 0 ? link->listens : link->address;
+}
+
+/* A connection to or from the link's node has opened or closed. The opposite one follows soon, unless a port is closed. After a
+ * loss of power, each connection times out by itself. */
+static void turned(struct rlog_link *link, bool has_opened)
+{
+	struct rlog_net *net = link->net;
+
+	link->one_way_ms = net->now + DIALS_BACK_MS +
+			   (has_opened ? 0 : net->config.election_timeout_ms * SILENCE_ELECTIONS);
+	net->config.owner.changed(net->config.owner.ctx);
 }
 
 static void link_down(struct rlog_link *link)
@@ -41,6 +54,8 @@ static void link_down(struct rlog_link *link)
 	struct rlog_net *net = link->net;
 	const bool at_once = link->up && net->now - link->at_once_ms >= BACKOFF_MAX_MS;
 
+	if (link->up)
+		turned(link, false);
 	link->conn = NULL;
 	link->lost = link->lost || link->up;
 	link->up = false;
@@ -88,6 +103,7 @@ static void link_connected(struct rlog_conn *c, int result)
 	c->link->refused = result == -ECONNREFUSED;
 	if (result != 0) {
 		c->link->hang_ups = 0;
+		c->link->rejects = false;
 		look_whether_gone(c->link);
 		if (c->link->id != 0 && rlog_net_may_log(c->net, &c->link->lines))
 			rlog_net_line(c->net, 'W', "cannot reach node=%08llx address=%s: %s",
@@ -171,6 +187,7 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 		found(c, m);
 		return;
 	}
+	link->rejects = m->welcome.answer != RLOG_ANSWER_NO_MEMBER;
 	if (one_is_older(c, m) || is_removed(c, m))
 		return;
 	if (m->welcome.answer != RLOG_ANSWER_OK || m->welcome.from != link->id) {
@@ -191,6 +208,7 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 		rlog_conn_close(c);
 		return;
 	}
+	link->rejects = false;
 	rlog_profiles_send(c);
 	if (c->closing)
 		return;
@@ -201,7 +219,7 @@ static void welcomed(struct rlog_conn *c, const struct rlog_message *m)
 	link->lines = (struct rlog_allowance){0};
 	link->answer_lines = (struct rlog_allowance){0};
 	net->config.owner.reads(net->config.owner.ctx, link->id, link->address, m->reads);
-	net->config.owner.changed(net->config.owner.ctx);
+	turned(link, true);
 	net->config.owner.room(net->config.owner.ctx, link->id);
 }
 
@@ -235,13 +253,19 @@ static void count_hang_up(struct rlog_conn *c)
 	struct rlog_link *link = c->link;
 
 	if (c->state != CONN_GREETING || c->reads != 0 || link->id == 0 ||
-	    net->now >= c->greet_until_ms || ++link->hang_ups < HANG_UPS_TO_LOG)
+	    net->now >= c->greet_until_ms)
 		return;
-	if (rlog_net_may_log(net, &link->answer_lines))
-		rlog_net_line(net, 'W',
-			      "a member hangs up without an answer: mount both nodes with the same "
-			      "--secret or --tls node=%08llx address=%s",
-			      (unsigned long long)link->id, place_of(link));
+	if (net->config.self.tls != NULL)
+		rlog_tls_expiry(net->config.self.tls, &net->expiry);
+	if (++link->hang_ups < HANG_UPS_TO_LOG || !rlog_net_may_log(net, &link->answer_lines))
+		return;
+	rlog_net_line(net, 'W', "a member hangs up without an answer: %s node=%08llx address=%s",
+		      net->expiry.is_invalid ? net->expiry.warning
+		      : net->expiry.expires != 0
+			      ? "mount both nodes with the same --secret or --tls, and compare "
+				"their clocks and the dates of their certificates"
+			      : "mount both nodes with the same --secret or --tls",
+		      (unsigned long long)link->id, place_of(link));
 }
 
 static void link_closed(struct rlog_conn *c, int error)
@@ -407,6 +431,7 @@ static struct rlog_link *link_new(struct rlog_net *net, uint64_t id, const char 
 	link->id = id;
 	strcpy(link->address, address);
 	link->backoff_ms = BACKOFF_MIN_MS;
+	link->one_way_ms = net->now + DIALS_BACK_MS;
 	SLIST_INSERT_HEAD(&net->links, link, entry);
 	return link;
 }
@@ -549,13 +574,20 @@ void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *
 {
 	status->is_refused = false;
 	for (unsigned i = 0; i < status->member_count; i++) {
-		const struct rlog_link *link = link_find(net, status->members[i].id);
+		struct rlog_member *m = &status->members[i];
+		const struct rlog_link *link = link_find(net, m->id);
 
-		status->members[i].is_gone =
-			link != NULL && !link->up && link->refused && !is_heard(link);
-		status->members[i].refuses = link != NULL && link->hang_ups >= HANG_UPS_TO_SHOW;
-		status->is_refused = status->is_refused || status->members[i].refuses;
+		m->is_self = m->id == net->config.self.id;
+		m->is_heard = m->is_self || (link != NULL && is_heard(link));
+		m->is_gone = link != NULL && !link->up && link->refused && !m->is_heard;
+		m->refuses = link != NULL && link->hang_ups >= HANG_UPS_TO_SHOW;
+		m->rejects = link != NULL && link->rejects;
+		m->one_way_ms = link != NULL ? link->one_way_ms : UINT64_MAX;
+		status->is_refused = status->is_refused || m->refuses;
 	}
+	status->has_certificates = net->expiry.expires != 0;
+	snprintf(status->invalid_certificate, sizeof status->invalid_certificate, "%s",
+		 status->is_refused && net->expiry.is_invalid ? net->expiry.warning : "");
 }
 
 /* A leader keeps connections of members only. */
@@ -580,6 +612,7 @@ void rlog_links_revive(struct rlog_net *net, uint64_t id)
 
 	if (link == NULL)
 		return;
+	turned(link, true);
 	if (link->conn == NULL || link->conn->state == CONN_DIALING ||
 	    rlog_conn_backs_off(link->conn))
 		dial_again(link);
@@ -599,8 +632,10 @@ void rlog_links_silent(struct rlog_net *net, uint64_t id)
 {
 	struct rlog_link *link = link_find(net, id);
 
-	if (link != NULL)
-		look_whether_gone(link);
+	if (link == NULL)
+		return;
+	turned(link, false);
+	look_whether_gone(link);
 }
 
 static void drop(struct rlog_link *link)

@@ -111,7 +111,7 @@ int64_t rlog_net_room(struct rlog_net *net, uint64_t id, const char *address);
 void rlog_net_send(struct rlog_net *net, uint64_t id, const char *address,
 		   const struct rlog_message *m);
 bool rlog_net_connected(const struct rlog_net *net, uint64_t id);
-/* Sets `is_gone` and `refuses` of each member in `status`, and `is_refused`. */
+/* Sets what the connections reveal of each member in `status`, such as `is_gone` and `is_heard`, and of refused handshakes. */
 void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *status);
 /* Has a leader said that this node is no member, and has the node followed no leader since? */
 bool rlog_net_removed(const struct rlog_net *net);

@@ -162,8 +162,7 @@ const char *fsd_answer_words(enum fsd_answer answer)
 		[FSD_ANSWER_UNMOUNTED] = "this node is unmounted",
 		[FSD_ANSWER_NO_VOTE] =
 			"this node is a standby, and cannot become the leader (--role=standby)",
-		[FSD_ANSWER_NO_LEADER] =
-			"there is no leader, and an election needs a majority of the voters: start the others",
+		[FSD_ANSWER_NO_LEADER] = "there is no leader: 'dqlitefs status' shows why",
 		[FSD_ANSWER_OFF] = "the leader was mounted without --follow-writer=on, or with off",
 	};
 
