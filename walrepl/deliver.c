@@ -710,11 +710,16 @@ static int deliver_xattr(struct wrep_delivery *d, struct wrep_db *db)
 	struct wrep_dir *dir;
 	int rc;
 
-	wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
-	dir = effect.is_dir ? effect.data : NULL;
-	rc = db || dir ? wrep_xattr_apply(d->w, db ? wrep_db_xattrs(db) : &dir->xattrs, &d->e,
-					  d->at.index)
-		       : effect.error;
+	if (wrep_entry_is_setting(&d->e)) {
+		rc = wrep_xattr_apply(d->w, &d->w->settings, &d->e, d->at.index);
+		wrep_settings_announce(d->w);
+	} else {
+		wrep_state_change_names(d->w->state, d->at.index, &d->e, &effect);
+		dir = effect.is_dir ? effect.data : NULL;
+		rc = db || dir ? wrep_xattr_apply(d->w, db ? wrep_db_xattrs(db) : &dir->xattrs,
+						  &d->e, d->at.index)
+			       : effect.error;
+	}
 	wrep_proposal_finish(d->req, rc);
 	if (rc == -ENOMEM)
 		wrep_fatalf(d->w, "out of memory while setting an extended attribute");
@@ -850,7 +855,7 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 	wrep_watcher_delivering(w, d->buf, &d->e, d->req);
 	h = &handlers[d->e.type];
 	db = d->e.db_id ? wrep_db_by_id(w, d->e.db_id) : NULL;
-	if (is_proposal(d->e.type))
+	if (is_proposal(d->e.type) && !wrep_entry_is_setting(&d->e))
 		wrep_gate_names(w, &d->e, d->at.index, db,
 				d->req ? &((struct wrep_proposal *)d->req)->op : NULL);
 	wrep_lock_files_before(w, &d->e, &watch);

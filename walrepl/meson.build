@@ -111,6 +111,7 @@ walrepl_sources = files(
   'file/regular.c',
   'file/rename.c',
   'file/replicated.c',
+  'file/settings.c',
   'file/shared_name.c',
   'file/shm.c',
   'file/side.c',

@@ -241,6 +241,14 @@ static bool on_understands(void *ctx, const struct rlog_buf *buf)
 	return wrep_entry_decode(buf, &e) == 0;
 }
 
+static bool on_is_always_welcome(void *ctx, const struct rlog_buf *buf)
+{
+	struct wrep_entry e;
+
+	(void)ctx;
+	return wrep_entry_decode(buf, &e) == 0 && wrep_entry_is_setting(&e);
+}
+
 static void on_fatal(void *ctx, const char *msg)
 {
 	wrep_fatalf(ctx, "%s", msg);
@@ -268,6 +276,7 @@ static void release(struct wrep *w)
 	wrep_snapshotter_free(w);
 	wrep_restore_free(w);
 	wrep_state_free(w->state);
+	wrep_xattr_free(&w->settings);
 	pthread_mutex_destroy(&w->delivery.lock);
 	wrep_phase_destroy(&w->phase);
 	wrep_queue_free(w->queue);
@@ -407,6 +416,7 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 		.tick = on_tick,
 		.understands = on_understands,
 		.admit = on_admit,
+		.is_always_welcome = on_is_always_welcome,
 	};
 	log.ctx = w;
 	log.refuses_forwarded = !w->config.follow_writer;

@@ -175,6 +175,8 @@ static void print_description(const struct wrep_description *d)
 
 	if (d->name[0])
 		print_text(" %s", fsd_shown(d->name, name));
+	else if (d->kind == WREP_DESCRIBES_XATTR && !d->db_id)
+		print_text(" setting of the cluster");
 	else
 		print_text(" %s %" PRIu64, d->is_dir ? "directory" : "database", d->db_id);
 	if (d->kind == WREP_DESCRIBES_RENAME)

@@ -37,6 +37,8 @@
  *   7      entries about names and extended attributes carry their preconditions: entries 6 and manifest 7 of walrepl;
  *          read leases; renewals of recalled delegations; frames between nodes in slices (net/bulk.h)
  *   8      hard links, exchanged names, long names, and side-file suffixes on other files: entries 7 and manifest 8 of walrepl
+ *   9      the cluster's settings: entries and manifests of walrepl with extended attributes of ID 0, which every
+ *          leader accepts from every member
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
@@ -44,12 +46,13 @@
 #include <stddef.h>
 
 /* The newest that this build reads, and may write. */
-#define RLOG_FORMAT_LEVEL 8u
+#define RLOG_FORMAT_LEVEL 9u
 #define RLOG_FORMAT_NOTES 3u /* from this one on */
 #define RLOG_FORMAT_DELEGATIONS 6u
 #define RLOG_FORMAT_COMPRESSION 6u
 #define RLOG_FORMAT_PRECONDITIONS 7u
 #define RLOG_FORMAT_NAMES 8u
+#define RLOG_FORMAT_SETTINGS 9u
 
 /* What 0 stands for: a node that says nothing, or a field that nobody set. */
 static inline unsigned rlog_format_or_first(unsigned level)

@@ -67,6 +67,8 @@ struct rlog_request {
 	bool urgent;
 	/* The entry is useless in a later term: it ends as REFUSED instead of being submitted again (rlog_forward()). */
 	bool single_term;
+	/* The entry is forwarded even while rlog_forward() is off. See rlog_callbacks.is_always_welcome. */
+	bool always_forwards;
 	uint64_t submitted_ns; /* when, by rlog_clock_ns() */
 	/* private to raftlog; after UNKNOWN, `done` may read `term`, in which the entry was last sent */
 	struct rlog_request *next; /* in the inbox */
@@ -141,6 +143,8 @@ struct rlog_callbacks {
 	 * -EROFS: it is refused with that error. -EAGAIN: it and the member's later entries wait, and the question is repeated
 	 * about every heartbeat. May be NULL. */
 	int (*admit)(void *ctx, uint64_t from, const struct rlog_buf *buf, uint64_t index);
+	/* On the leader: is this forwarded entry exempt from rlog_config.refuses_forwarded? May be NULL. */
+	bool (*is_always_welcome)(void *ctx, const struct rlog_buf *buf);
 	/* On the leader: would member `id` be a good successor? A transfer without a target prefers such a member, and a slow
 	 * leader yields to no other. NULL: every member would. */
 	bool (*suits_as_leader)(void *ctx, uint64_t id);

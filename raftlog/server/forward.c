@@ -95,9 +95,10 @@ static void send_waiting(struct rlog_server *s, const struct peer *leader)
 {
 	struct rlog_request *req;
 
-	if (!rlog_server_forwards(s) || rlog_server_awaits_old_term(s))
+	if (rlog_server_awaits_old_term(s))
 		return;
-	while ((req = TAILQ_FIRST(&s->requests.waiting)) != NULL && has_room(s, leader)) {
+	while ((req = TAILQ_FIRST(&s->requests.waiting)) != NULL && rlog_server_forwards(s, req) &&
+	       has_room(s, leader)) {
 		TAILQ_REMOVE(&s->requests.waiting, req, entry);
 		req->index = UNPLACED;
 		req->term = s->raft.current_term;
@@ -357,7 +358,8 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 {
 	int rv;
 
-	if (s->guests.are_refused) {
+	if (s->guests.are_refused &&
+	    (s->cb.is_always_welcome == NULL || !s->cb.is_always_welcome(s->ctx, g->forward.buf))) {
 		stream->refusal = RLOG_FORWARD_UNWANTED;
 	} else if (!rlog_server_format_allowed(s, level_of(g))) {
 		stream->refusal = RLOG_FORWARD_UNREADABLE;

@@ -425,7 +425,7 @@ void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlo
 /* Appends `req`, whose term is set, to the requests in flight. */
 void rlog_server_launch(struct rlog_server *s, struct rlog_request *req);
 /* Is forwarding switched on, and does the log's level allow it? */
-bool rlog_server_forwards(const struct rlog_server *s);
+bool rlog_server_forwards(const struct rlog_server *s, const struct rlog_request *req);
 /* Must new requests wait, because an earlier one of a past term may have to be submitted again? */
 bool rlog_server_awaits_old_term(const struct rlog_server *s);
 /* Can this leader append records of so many bytes now? Returns 0, -EAGAIN (perhaps later) or -ENOSPC. */

@@ -69,9 +69,10 @@ void rlog_server_launch(struct rlog_server *s, struct rlog_request *req)
 	TAILQ_INSERT_TAIL(&s->requests.in_flight, req, entry);
 }
 
-bool rlog_server_forwards(const struct rlog_server *s)
+bool rlog_server_forwards(const struct rlog_server *s, const struct rlog_request *req)
 {
-	return s->forward.is_on && rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
+	return (s->forward.is_on || req->always_forwards) &&
+	       rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
 }
 
 bool rlog_server_awaits_old_term(const struct rlog_server *s)
@@ -214,7 +215,7 @@ static bool submit_some(struct rlog_server *s)
 		TAILQ_REMOVE(&s->requests.waiting, req, entry);
 		req->index = first_index++;
 		req->term = s->scratch.records[0].term;
-		if (!rlog_server_forwards(s)) {
+		if (!rlog_server_forwards(s, req)) {
 			rlog_buf_unref(req->buf); /* the log has its own */
 			req->buf = NULL;
 		}
@@ -235,6 +236,7 @@ static void raise_format(struct rlog_server *s)
 
 void rlog_server_submit_waiting(struct rlog_server *s)
 {
+	struct rlog_request *req, *next;
 	const char *address;
 
 	if (can_submit(s) && !s->disk.refusing && rlog_server_format_is_due(s))
@@ -251,12 +253,15 @@ void rlog_server_submit_waiting(struct rlog_server *s)
 	while (!TAILQ_EMPTY(&s->requests.waiting) && rlog_server_leads(s) && s->disk.is_full &&
 	       !rlog_server_failed(s))
 		refuse_first(s, -ENOSPC);
-	if (rlog_server_failed(s) || rlog_server_leads(s) || rlog_server_leader(s, &address) == 0 ||
-	    (rlog_server_forwards(s) && rlog_server_followed(s) != NULL))
+	if (rlog_server_failed(s) || rlog_server_leads(s) || rlog_server_leader(s, &address) == 0)
 		return;
-	while (!TAILQ_EMPTY(&s->requests.waiting))
-		rlog_server_end_request(&s->requests.waiting, TAILQ_FIRST(&s->requests.waiting),
-					RLOG_REFUSED);
+	for (req = TAILQ_FIRST(&s->requests.waiting); req != NULL; req = next) {
+		next = TAILQ_NEXT(req, entry);
+		if (!rlog_server_forwards(s, req) || rlog_server_followed(s) == NULL)
+			rlog_server_end_request(&s->requests.waiting, req, RLOG_REFUSED);
+		else if (s->forward.is_on)
+			break; /* all others are forwarded too */
+	}
 }
 
 /* Deadlines never fall along either queue: all requests have the same timeout. */
@@ -330,7 +335,7 @@ static void lose(struct rlog_server *s, struct rlog_request *req)
 {
 	struct rlog_request *later;
 
-	if (req->buf == NULL || req->single_term || !rlog_server_forwards(s)) {
+	if (req->buf == NULL || req->single_term || !rlog_server_forwards(s, req)) {
 		rlog_server_end_request(&s->requests.in_flight, req, RLOG_REFUSED);
 		return;
 	}

@@ -2,7 +2,7 @@
 once, into build/former/COMMIT/dqlitefs. The dependencies are those of build/third-party, and SQLite gets
 the patches of that commit.
 
-`python3 tests/cluster/former.py` builds COMMIT, LEVEL_6 and PREVIOUS; scripts/test does so ahead of the tests that need them.
+`python3 tests/cluster/former.py` builds COMMIT, LEVEL_6, LEVEL_7 and PREVIOUS; scripts/test does so ahead of the tests that need them.
 
 COMMIT reads format level 1. A landing that adds a format level moves PREVIOUS on to the release before it.
 """
@@ -18,8 +18,9 @@ TOP = Path(__file__).resolve().parents[2]
 COMMIT = "d570f84216f7368a765705b9b3d62cc35027134c"
 RELEASE = "781d45647cc4979897603f3988f4324bcf705c60"  # the last one without delegations
 LEVEL_6 = "5d3525b16f54bc79dd7dff4305b87310600842b6"  # the last one without preconditions and range locks
-PREVIOUS = "84ed6f490ec54c98734466156dbd18fbe57a3413"  # the newest release, which reads format level 7
-WITH_ARCHIVES = (RELEASE, LEVEL_6, PREVIOUS)  # the releases that have `dqlitefs archive`
+LEVEL_7 = "84ed6f490ec54c98734466156dbd18fbe57a3413"  # the last one without hard links and long names
+PREVIOUS = "908bd8b874b936b511b8ff41502e54dea4cf93ea"  # the newest release, which reads format level 8
+WITH_ARCHIVES = (RELEASE, LEVEL_6, LEVEL_7, PREVIOUS)  # the releases that have `dqlitefs archive`
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -111,6 +112,6 @@ def program(commit=COMMIT):
 
 if __name__ == "__main__":
     try:
-        print(program(), program(LEVEL_6), program(PREVIOUS), sep="\n")
+        print(program(), program(LEVEL_6), program(LEVEL_7), program(PREVIOUS), sep="\n")
     except Unavailable as error:
         print(f"# SKIP {error}")

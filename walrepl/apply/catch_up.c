@@ -19,6 +19,7 @@
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/table.h"
+#include "db/xattr.h"
 #include "delegation/delegation.h"
 #include "local/tree.h"
 #include "scope.h"
@@ -201,6 +202,7 @@ static void serve(struct wrep *w)
 	bool serves, was_welcome;
 
 	w->standing.begins_to_serve = !wrep_is_ready(w);
+	wrep_settings_announce(w);
 	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;
 	serves = wrep_phase_serve(w);
 	if (serves && w->standing.begins_to_serve)

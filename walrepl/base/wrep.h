@@ -115,6 +115,7 @@ struct wrep {
 	struct wrep_delivered delivery;
 	pthread_mutex_t lock;
 	struct wrep_leadership leadership GUARDED_BY(lock);
+	struct wrep_xattr *settings; /* include/cluster_settings.h; `lock` guards it like any list of db/xattr.h */
 	struct wrep_phase phase;
 	struct wrep_standing standing;
 	struct wrep_transfer transfer;

@@ -88,7 +88,7 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 		rc = judge(*list, e);
 	if (rc > 0)
 		rc = change(list, e, index);
-	if (!rc && e->xattr.value)
+	if (!rc && e->xattr.value && list != &w->settings)
 		wrep_report_xattrs(w);
 	pthread_mutex_unlock(&w->lock);
 	return rc;
@@ -132,14 +132,40 @@ static int restore(struct wrep *w, const struct wrep_manifest_xattr *m)
 	return x ? 0 : -ENOMEM;
 }
 
+/* w->lock held throughout, so that the host never sees them empty. */
+static int restore_settings(struct wrep *w, const struct wrep_manifest *m)
+{
+	wrep_xattr_free(&w->settings);
+	for (size_t i = 0; i < m->xattr_count; i++) {
+		const struct wrep_xattr *from = m->xattrs[i].xattr;
+		struct wrep_xattr *x;
+
+		if (m->xattrs[i].id != WREP_SETTINGS_ID)
+			continue;
+		x = wrep_xattr_new(from->name, from->value, from->size);
+		if (!x)
+			return -ENOMEM;
+		wrep_xattr_put(&w->settings, x);
+	}
+	return 0;
+}
+
+void wrep_settings_announce(struct wrep *w)
+{
+	if (w->config.host.settings_changed && (w->standing.begins_to_serve || wrep_is_ready(w)))
+		w->config.host.settings_changed(w->config.host_ctx, w);
+}
+
 int wrep_xattrs_restore(struct wrep *w, const struct wrep_manifest *m)
 {
-	int rc = 0;
+	int rc;
 
 	pthread_mutex_lock(&w->lock);
 	wrep_tree_each(w->state->names, forget, NULL);
+	rc = restore_settings(w, m);
 	pthread_mutex_unlock(&w->lock);
 	for (size_t i = 0; i < m->xattr_count && !rc; i++)
-		rc = restore(w, &m->xattrs[i]);
+		if (m->xattrs[i].id != WREP_SETTINGS_ID)
+			rc = restore(w, &m->xattrs[i]);
 	return rc;
 }

@@ -18,5 +18,7 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 		     uint64_t index);
 /* Those of the manifest are what there is. The databases and directories are known. 0 or -ENOMEM. */
 int wrep_xattrs_restore(struct wrep *w, const struct wrep_manifest *m);
+/* Tells the host that the settings may have changed, unless this node still replays older ones. No lock held. */
+void wrep_settings_announce(struct wrep *w);
 
 #endif

@@ -309,6 +309,7 @@ static void add_all(const struct scope *s, const struct rlog_buf *buf, const str
 static bool may_concern_watches(const struct wrep_entry *e)
 {
 	return e->type != WREP_ENTRY_PAGES && e->type != WREP_ENTRY_DISCARD &&
+	       !wrep_entry_is_setting(e) &&
 	       (e->type != WREP_ENTRY_COMMIT || e->commit_mode != WREP_COMMIT_WAL);
 }
 

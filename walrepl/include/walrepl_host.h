@@ -8,6 +8,7 @@
 #include <sys/types.h>
 #include "raftlog.h"
 
+struct wrep;
 struct wrep_file;
 struct wrep_dir;
 
@@ -152,6 +153,9 @@ struct wrep_host {
 	void (*view)(void *ctx, const struct rlog_view *view);
 	/* Another member's host has called rlog_tell(). May be NULL. [raftlog's thread] */
 	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
+	/* The cluster's settings (cluster_settings.h) may have changed. Called when the node has caught up, which may be before
+	 * wrep_open() has returned, and from then on before a change is answered. May be NULL. [applier, raftlog's thread] */
+	void (*settings_changed)(void *ctx, struct wrep *w);
 	/* As in struct rlog_callbacks. May be NULL. [raftlog's thread] */
 	bool (*suits_as_leader)(void *ctx, uint64_t id);
 	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has

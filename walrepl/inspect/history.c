@@ -313,6 +313,8 @@ int wrep_history_add(struct wrep_history *h, uint64_t index, uint64_t term,
 	if (d->kind == WREP_DESCRIBES_GROUP)
 		return add_multi_commit(h, at, d);
 	entry_of(d, &e);
+	if (wrep_entry_is_setting(&e))
+		return index <= h->start_index ? WREP_HISTORY_IN_SNAPSHOT : WREP_HISTORY_TAKES_EFFECT;
 	if (d->kind != WREP_DESCRIBES_CREATE && d->kind != WREP_DESCRIBES_MKDIR)
 		strcpy(d->name, name_of(h, d->db_id));
 	if (d->kind != WREP_DESCRIBES_PAGES && d->kind != WREP_DESCRIBES_COMMIT &&

@@ -51,6 +51,7 @@
  *               with a condition: 16: u64 target_id, 0: none | 24: u64 target_version | 32: name
  *   XATTR        2: u16 name_len | 4: u32 flags (1: it is removed)
  *               16: u32 value_bytes | 20: u32 0 | 24: name, without a NUL, and the value, to the end
+ *               from level 9, db_id may be 0: a setting of the cluster
  *
  *   A CREATE, UNLINK, MKDIR, RMDIR, RENAME or XATTR with a precondition is an envelope of the same type, in version 6:
  *                2: u16 source_len | 4: u16 xattr_flags (1: it is absent, 2: it is present)
@@ -685,7 +686,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&
-	    out->type != WREP_ENTRY_GROUP && out->db_id == 0)
+	    out->type != WREP_ENTRY_GROUP && out->type != WREP_ENTRY_XATTR && out->db_id == 0)
 		return -EBADMSG;
 	switch (out->type) {
 	case WREP_ENTRY_CREATE:

@@ -131,9 +131,19 @@ struct wrep_entry {
 /* The part of an entry that is in use while its name is empty. */
 #define WREP_ENTRY_NAMELESS_BYTES (offsetof(struct wrep_entry, name) + 1)
 
+/* The cluster's settings (include/cluster_settings.h) are stored as the extended attributes of this ID, which no file has. */
+#define WREP_SETTINGS_ID 0u
+
+static inline bool wrep_entry_is_setting(const struct wrep_entry *e)
+{
+	return e->type == WREP_ENTRY_XATTR && e->db_id == WREP_SETTINGS_ID;
+}
+
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
+	if (wrep_entry_is_setting(e))
+		return RLOG_FORMAT_SETTINGS;
 	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories ||
 	    e->joins || e->is_query)
 		return RLOG_FORMAT_NAMES;

@@ -22,7 +22,7 @@
  *    0: u64 id | 8: u16 target_len | 10: u16 0, u32 0 | 16: target, without a NUL
  *   then
  *    0: u32 xattr_count | 4: u32 0
- *   and for each extended attribute of a database or directory
+ *   and for each extended attribute of a database or directory, and from level 9 each setting of the cluster, with id 0
  *    0: u64 id | 8: u16 name_len | 10: u16 0 | 12: u32 value_bytes | 16: name, without a NUL, and the value
  *   Databases and directories stand in the order of their ids. (Versions from before level 3 make the directories in
  *   that order, and find none before the one that it is in, as long as none was renamed.)

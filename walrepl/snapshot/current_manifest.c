@@ -458,6 +458,8 @@ static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **li
 	}
 	if (!rc)
 		rc = wrep_dirs_note(w, m);
+	if (!rc)
+		rc = wrep_manifest_add_xattrs(m, WREP_SETTINGS_ID, w->settings);
 	pthread_mutex_unlock(&w->lock);
 	if (!is_sorted)
 		qsort(*list, n, sizeof **list, compare_named);

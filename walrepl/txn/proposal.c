@@ -223,6 +223,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	m->request.format = wrep_entry_level(e);
 	if (e->type == WREP_ENTRY_RENAME && !db && m->request.format < WREP_DIR_RENAME_LEVEL)
 		m->request.format = WREP_DIR_RENAME_LEVEL;
+	m->request.always_forwards = m->request.urgent = wrep_entry_is_setting(e);
 	m->request.done = meta_done;
 	m->w = w;
 	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
@@ -230,7 +231,8 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	m->open_flags = open_flags;
 	m->op = op;
 	w->txns->proposal_count++;
-	atomic_store(&w->txns->wrote_ms, wrep_now_ms());
+	if (!wrep_entry_is_setting(e))
+		atomic_store(&w->txns->wrote_ms, wrep_now_ms());
 	wrep_watcher_submit(w, &m->request);
 	return WREP_PENDING;
 }

@@ -37,7 +37,7 @@ CASES = {
 def mixed(request):
     """The second node runs the release."""
     try:
-        release = former.program(former.PREVIOUS)
+        release = former.program(former.LEVEL_7)
     except former.Unavailable as error:
         pytest.skip(str(error))
     options = ["--fuse-uring=off", "--election-timeout=5000", f"--name-cache={request.param}"]

@@ -310,7 +310,7 @@ def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace):
     cluster = Cluster(workspace, options=OPTIONS)
     old, _, new = cluster.nodes
     try:
-        old.program = former.program(former.PREVIOUS)
+        old.program = former.program(former.LEVEL_7)
     except former.Unavailable as error:
         pytest.skip(str(error))
     cluster.start().have_lead(old)

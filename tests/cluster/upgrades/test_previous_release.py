@@ -10,7 +10,7 @@ from harness import LEVEL, PROGRAM, Cluster, run, sql, until
 from test_former_landing import change, no_complaints, write_all_kinds
 from test_run_successors import pids, supervise, wait_states
 
-RELEASES = {6: former.LEVEL_6, 7: former.PREVIOUS}  # by format level
+RELEASES = {6: former.LEVEL_6, 7: former.LEVEL_7, 8: former.PREVIOUS}  # by format level
 
 # The first test may have to build the release.
 pytestmark = pytest.mark.limit(600)
@@ -56,7 +56,7 @@ def check_all(cluster, folders, contents):
         assert cluster.wait_same(name, ".sha3sum --schema\nPRAGMA integrity_check") == content
 
 
-@pytest.mark.parametrize("level", [pytest.param(6, marks=pytest.mark.soak), 7])
+@pytest.mark.parametrize("level", [pytest.param(6, marks=pytest.mark.soak), 7, 8])
 def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level):
     cluster = Cluster(workspace)
     old, new, _ = cluster.nodes

@@ -10,7 +10,7 @@ from harness import LEVEL, PROGRAM, Cluster, run, until
 from test_change_over import Load
 from test_former_landing import no_complaints
 
-RELEASE_LEVEL = 7
+RELEASE_LEVEL = 8
 
 
 class FileWriter:

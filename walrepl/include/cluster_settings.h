@@ -1,0 +1,26 @@
+/* The cluster's settings: a few named texts that the Raft log orders with the files, and that only the host gives a meaning.
+ *
+ * A node that shows a change of a file also has every setting that was committed before it. Every member can change a setting,
+ * even if only the leader may write files. All settings share WREP_XATTR_ROOM, and the name of a removed one keeps its room.
+ *
+ * Any thread may call these functions, with no lock of walrepl held.
+ */
+#ifndef WALREPL_CLUSTER_SETTINGS_H
+#define WALREPL_CLUSTER_SETTINGS_H
+
+#include "walrepl.h"
+
+#define WREP_SETTING_SIZE 1001 /* of a value, with its NUL */
+
+/* Has the cluster reached the format level of settings? Once true, it stays true. */
+bool wrep_has_settings(struct wrep *w);
+
+/* Copies the value that this node knows. Returns false, with an empty `out`, if the setting has none. Waits for nothing. */
+bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SIZE]);
+
+/* Proposes a value; NULL or "" removes it. Returns WREP_PENDING, -EOPNOTSUPP below the format level, -E2BIG or -ENOMEM.
+ * `op` ends within the commit timeout: with 0 when this node shows the value; -EROFS without a leader; -ENOSPC if the settings
+ * or the leader's disk have no room; or -EIO if the outcome is unknown. */
+int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct wrep_op *op);
+
+#endif
