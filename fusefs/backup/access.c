@@ -16,7 +16,7 @@
 
 static json_t *ask_role(const struct fsd_mountinfo *mount)
 {
-	return fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
+	return fsd_client_ask(mount->source, fsd_client_role());
 }
 
 static json_t *transfer_request(const char *node, int pin_ms)

@@ -4,6 +4,8 @@
  * daemon ten times a second; one that does not answer serves nothing. The other nodes replace a silent leader after one or
  * two election timeouts, so `run` does not wait much longer for a leader's answer.
  *
+ * It waits for a node that is not mounted yet, and outlasts any number of mounts. Maintenance is like a node that is down.
+ *
  * With --health or --failover-after the command is a service: `run` restarts it after every failure, and reports its state.
  */
 #include "cli/run.h"
@@ -15,6 +17,9 @@
 #include "cli/run_handles.h"
 #include "cli/run_report.h"
 #include "client/health.h"
+#include "client/maintenance.h"
+#include "node/identity.h"
+#include "node/log.h"
 #include "node/paths.h"
 #include "scope.h"
 
@@ -24,6 +29,9 @@
 #define RESUME_MS 1000	 /* for a daemon that was silent, to learn that it leads no longer */
 #define HANDOVER_MS 5000 /* the longest that a restart waits for a handover */
 
+/* One line with the time. It shares its stream with the command, so it names the program. */
+#define SAY(level, ...) fsd_log(level, "dqlitefs: " __VA_ARGS__)
+
 enum place { PLACE_DOWN, PLACE_FOLLOWER, PLACE_LEADER };
 
 /* Times are by rlog_clock_ms(). */
@@ -31,12 +39,15 @@ struct run {
 	const struct fsd_run_options *options;
 	const char *name;
 	enum place from; /* the command runs there, and above */
-	bool is_service, was_started;
+	bool is_service;
+	bool is_ending;
 
 	struct fsd_query query;
 	enum place seen, acted;
 	uint64_t seen_since_ms, believe_from_ms;
-	bool is_explained;
+	const char *why_down;  /* at the last look; a constant */
+	const char *explained; /* the `why_down` of the last line about the wait, or NULL */
+	bool is_in_maintenance;
 
 	struct fsd_run_processes processes;
 	struct fsd_run_handles handles;
@@ -59,15 +70,45 @@ static unsigned patience_ms(const struct run *r, enum place place, const json_t 
 	return ms > SILENT_MIN_MS ? (unsigned)ms : SILENT_MIN_MS;
 }
 
+static const char not_serving[] = "this node serves no databases";
+
+/* The request also tells whether maintenance has to wait for this `run`: daemon/maintenance.h. */
+static json_t *ask_role(struct run *r)
+{
+	const bool is_active =
+		r->processes.command.group || (r->options->on_change && r->acted != PLACE_DOWN);
+
+	return fsd_query_ask(&r->query,
+			     json_pack("{s:s, s:o, s:b, s:b, s:o, s:b}", "command", "role", "run",
+				       fsd_number_json(r->reporter.id), "on_leader",
+				       (int)(r->from == PLACE_LEADER), "active", (int)is_active,
+				       "busy_ms", fsd_number_json(r->options->grace_ms), "ends",
+				       (int)r->is_ending));
+}
+
 static enum place look(struct run *r)
 {
-	json_auto_t *answer = fsd_query_ask(&r->query, json_pack("{s:s}", "command", "role"));
-	enum place place = json_is_true(json_object_get(answer, "leads"))    ? PLACE_LEADER
-			   : json_is_true(json_object_get(answer, "serves")) ? PLACE_FOLLOWER
-									     : PLACE_DOWN;
+	json_auto_t *answer = NULL;
+	enum place place;
 
+	if (!r->query.is_unmounted || fsd_query_is_mounted(&r->query))
+		answer = ask_role(r);
+	place = fsd_client_flag(answer, "leads")    ? PLACE_LEADER
+		: fsd_client_flag(answer, "serves") ? PLACE_FOLLOWER
+						    : PLACE_DOWN;
+	r->is_in_maintenance = json_is_string(json_object_get(answer, "maintenance"));
 	if (answer)
 		fsd_query_set_patience(&r->query, patience_ms(r, place, answer));
+	else if (!r->query.is_unmounted)
+		fsd_query_is_mounted(&r->query);
+	if (!answer)
+		r->why_down = fsd_query_why_silent(&r->query);
+	else if (fsd_client_says(answer, "maintenance", "restore"))
+		r->why_down = "a restore is running or did not finish; see 'dqlitefs status'";
+	else if (r->is_in_maintenance)
+		r->why_down = "the cluster is in maintenance, which 'dqlitefs app start' ends";
+	else if (rlog_clock_ms() >= r->believe_from_ms)
+		r->why_down = not_serving;
 	if (fsd_query_is_overdue(&r->query))
 		r->believe_from_ms = rlog_clock_ms() + RESUME_MS;
 	return rlog_clock_ms() < r->believe_from_ms ? PLACE_DOWN : place;
@@ -76,19 +117,26 @@ static enum place look(struct run *r)
 /* Prints why the command does not run while the node is at `place`. */
 static void explain_wait(struct run *r, enum place place)
 {
-	char why[FSD_SHOWN_SIZE] = "the daemon does not answer";
-	json_t *status;
+	char why[FSD_SHOWN_SIZE];
+	json_auto_t *status = NULL;
 
 	if (place == PLACE_FOLLOWER) {
-		fsd_complain("%s starts when this node becomes the leader", r->name);
+		SAY('I', "%s starts when this node becomes the leader", r->name);
 		return;
 	}
-	status = fsd_query_ask(&r->query,
-			       json_pack("{s:s, s:b}", "command", "status", "partial", 1));
-	if (status && fsd_health_of(status, why) == FSD_HEALTHY)
+	if (r->is_in_maintenance) {
+		SAY('I', "%s stays stopped: %s", r->name, r->why_down);
+		return;
+	}
+	if (r->why_down == not_serving)
+		status = fsd_query_ask(&r->query,
+				       json_pack("{s:s, s:b}", "command", "status", "partial", 1));
+	if (!status)
+		snprintf(why, sizeof(why), "%s", r->why_down);
+	else if (fsd_health_of(status, why) == FSD_HEALTHY)
 		snprintf(why, sizeof(why), "the node is almost ready");
-	json_decref(status);
-	fsd_complain("%s starts when this node serves databases: %s", r->name, why);
+	SAY('I', "%s starts when %s serves databases: %s", r->name,
+	    r->query.is_unmounted ? r->query.mount.mountpoint : "this node", why);
 }
 
 /* A busy command often fails from a fault of its node before `run` has noticed that. Returns the fault; NULL: there is none. */
@@ -97,7 +145,8 @@ static const char *fault_of_node(struct run *r)
 	const enum place place = look(r);
 
 	if (place == PLACE_DOWN)
-		return "it failed while this node served no databases";
+		return r->is_in_maintenance ? "it failed as maintenance began"
+					    : "it failed while this node served no databases";
 	if (place < r->from)
 		return "it failed after this node lost leadership";
 	return fsd_run_handles_are_of_previous_mount(&r->handles)
@@ -157,9 +206,22 @@ static int stop(struct run *r)
 	return fsd_run_stop(&r->processes);
 }
 
+static int stop_because(struct run *r, const char *why)
+{
+	const bool was_running = r->processes.command.pid;
+	int code;
+
+	if (was_running)
+		SAY('I', "stopping %s: %s", r->name, why);
+	code = stop(r);
+	if (was_running)
+		SAY('I', "%s has stopped with code %d", r->name, code);
+	return code;
+}
+
 static void restart(struct run *r, const char *why)
 {
-	fsd_complain("restarting %s: %s", r->name, why);
+	SAY('W', "restarting %s: %s", r->name, why);
 	stop(r);
 	r->acted = PLACE_DOWN;
 }
@@ -172,12 +234,11 @@ static void fail(struct run *r, const char *cause)
 	snprintf(r->report.cause, sizeof(r->report.cause), "%s", cause);
 	report(r, FSD_APP_FAILED);
 	if (r->reporter.reply == FSD_RUN_HANDS_OVER)
-		fsd_complain("moving %s to another node: %s", r->name, cause);
+		SAY('W', "moving %s to another node: %s", r->name, cause);
 	else if (r->report.failover == FSD_FAILOVER_YIELDS)
-		fsd_complain("restarting %s: %s, and no other node can take over now", r->name,
-			     cause);
+		SAY('W', "restarting %s: %s, and no other node can take over now", r->name, cause);
 	else
-		fsd_complain("restarting %s: %s", r->name, cause);
+		SAY('W', "restarting %s: %s", r->name, cause);
 	fsd_run_stop(&r->processes);
 	r->acted = PLACE_DOWN;
 }
@@ -192,9 +253,13 @@ static bool start(struct run *r)
 	if (rlog_clock_ms() < r->backoff.restart_ms + handover_ms ||
 	    rlog_clock_ms() < r->seen_since_ms + handover_ms)
 		return false;
+	/* After `umount -l` the daemon still answers, but the command would write beneath the mount. */
+	if (!fsd_query_is_mounted(&r->query))
+		return false;
 	fsd_run_handles_begin(&r->handles);
 	r->health = fsd_run_health_begin(&r->options->health);
-	r->was_started = true;
+	SAY('I', "starting %s: this node %s", r->name,
+	    r->from == PLACE_LEADER ? "is the leader" : "serves databases");
 	if (fsd_run_spawn(&r->processes, &r->processes.command, r->options->command))
 		return true;
 	if (r->is_service)
@@ -214,9 +279,8 @@ static bool act(struct run *r)
 	}
 	if (r->seen >= r->from)
 		return command->pid || start(r);
-	if (command->pid && fsd_query_is_overdue(&r->query))
-		fsd_complain("stopping %s: the daemon does not answer", r->name);
-	stop(r);
+	stop_because(r,
+		     r->seen == PLACE_FOLLOWER ? "this node is no longer the leader" : r->why_down);
 	return true;
 }
 
@@ -227,18 +291,19 @@ static void follow_node(struct run *r)
 	if (now != r->seen) {
 		r->seen = now;
 		r->seen_since_ms = rlog_clock_ms();
-		r->is_explained = false;
+		r->explained = NULL;
 		r->reporter.next_ms = 0;
 	}
 	if (now != PLACE_LEADER)
 		fsd_backoff_stand_by(&r->backoff);
-	if (now != r->acted && rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms &&
+	if (now != r->acted &&
+	    (r->is_in_maintenance || rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms) &&
 	    act(r))
 		r->acted = now;
-	if (!r->is_explained && !r->processes.command.pid &&
+	if (r->explained != r->why_down && !r->processes.command.pid &&
 	    now < (r->options->on_change ? PLACE_FOLLOWER : r->from)) {
 		explain_wait(r, now);
-		r->is_explained = true;
+		r->explained = r->why_down;
 	}
 }
 
@@ -291,25 +356,30 @@ static void watch_command(struct run *r)
 static int supervise(struct run *r)
 {
 	const struct fsd_run_child *command = &r->processes.command;
+	bool may_be_refused;
 
 	if (r->is_service) { /* else the first report says "standby", but declines to take over */
 		r->seen = look(r);
 		r->seen_since_ms = rlog_clock_ms();
 	}
+	/* Only a mistake in the command line ends `run`. A node that has not caught up may not know its owner yet. */
+	may_be_refused = r->options->failover_after && r->seen != PLACE_DOWN;
 	while (!r->processes.stop_signal) {
 		report(r, state_of(r));
-		if (r->options->failover_after && !r->was_started &&
-		    r->reporter.reply == FSD_RUN_DENIED)
+		if (may_be_refused && r->reporter.reply == FSD_RUN_DENIED)
 			return FSD_EXIT_FAILED;
+		may_be_refused = false;
 		follow_node(r);
 		fsd_run_wait(&r->processes);
-		if (command->group && !command->pid && !survives_exit(r))
+		if (command->group && !command->pid && !survives_exit(r)) {
+			SAY('I', "%s has ended with code %d", r->name, command->code);
 			return command->code;
+		}
 		if (command->pid && !r->options->on_change && r->seen != PLACE_DOWN &&
 		    !r->processes.stop_signal)
 			watch_command(r);
 	}
-	return stop(r);
+	return stop_because(r, "'dqlitefs run' got a signal to stop");
 }
 
 /* The working directory, to be freed, if it lies in `mountpoint`; else NULL. */
@@ -328,21 +398,29 @@ int fsd_run(const struct fsd_run_options *options)
 			.is_service = options->health.argv || options->failover_after,
 			.handles.query = &r.query,
 			.backoff.limit = options->failover_after,
-			.reporter.query = &r.query};
+			.why_down = not_serving,
+			.reporter = {.query = &r.query, .id = fsd_identity_random32()}};
 	AUTO_FREE char *directory = NULL;
 	int code;
 
-	if (fsd_query_open(&r.query, options->mountpoint))
+	if (fsd_query_open_or_wait(&r.query, options->mountpoint))
 		return FSD_EXIT_FAILED;
+	setenv(FSD_UNDER_RUN, "1", 1);
 	fsd_run_prepare(&r.processes);
 	if (!options->on_change)
 		directory = directory_within(r.query.mount.mountpoint);
+	/* Only the command may keep the mount busy. */
+	if (directory && chdir("/"))
+		return FSD_EXIT_FAILED;
 	r.processes.directory = directory;
 	r.processes.has_keepers = r.is_service;
 	r.processes.grace_ms = options->grace_ms;
 	code = supervise(&r);
 	fsd_run_kill_check(&r.processes);
 	report(&r, FSD_APP_STOPPED);
+	r.is_ending = true;
+	fsd_query_set_patience(&r.query, SILENT_MIN_MS);
+	json_decref(ask_role(&r));
 	json_decref(r.handles.searched);
 	fsd_query_close(&r.query);
 	return code;

@@ -1,7 +1,5 @@
 #include "cli/run_report.h"
 
-#include "node/identity.h"
-
 static bool is_due(const struct fsd_run_reporter *r, const struct fsd_application_report *report)
 {
 	return rlog_clock_ms() >= r->next_ms || r->reply == FSD_RUN_NO_REPLY ||
@@ -27,8 +25,6 @@ void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_rep
 
 	if (!busy_ms && !is_due(r, report))
 		return;
-	if (!r->id)
-		r->id = fsd_identity_random32();
 	answer = fsd_query_ask(r->query,
 			       json_pack("{s:s, s:o, s:i, s:i, s:o, s:o, s:s, s:o}", "command",
 					 "application", "id", fsd_number_json(r->id), "state",

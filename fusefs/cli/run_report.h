@@ -13,7 +13,7 @@ enum fsd_run_reply {
 	FSD_RUN_NOT_UNDERSTOOD,
 };
 
-/* Begins as all zeros, except for the query. */
+/* Begins as all zeros, except for the query and the ID. */
 struct fsd_run_reporter {
 	struct fsd_query *query;
 	uint32_t id;

@@ -212,6 +212,11 @@ json_t *fsd_client_brief_status(void)
 	return json_pack("{s:s, s:b}", "command", "status", "brief", 1);
 }
 
+json_t *fsd_client_role(void)
+{
+	return json_pack("{s:s, s:b}", "command", "role", "of_node", 1);
+}
+
 const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE])
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
@@ -362,7 +367,7 @@ int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state
 
 bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
 {
-	json_auto_t *role = fsd_client_ask(mount->source, json_pack("{s:s}", "command", "role"));
+	json_auto_t *role = fsd_client_ask(mount->source, fsd_client_role());
 
 	return fsd_client_flag(role, "has_leader") && !fsd_client_flag(role, "leads") &&
 	       !fsd_client_flag(role, "forwards");
@@ -565,6 +570,63 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 		return 0;
 	complain(q);
 	return q->error;
+}
+
+/* A subdirectory of a mount will never be one. */
+static bool lies_in_mount(const char *path)
+{
+	struct fsd_mountinfo mount;
+	char above[PATH_MAX];
+
+	snprintf(above, sizeof(above), "%s", path);
+	for (char *slash; (slash = strrchr(above, '/')) && slash != above;) {
+		*slash = '\0';
+		if (!fsd_mountinfo_at(above, &mount))
+			return !strcmp(mount.fstype, FSD_FSTYPE);
+	}
+	return false;
+}
+
+int fsd_query_open_or_wait(struct fsd_query *q, const char *mountpoint)
+{
+	struct stat st;
+
+	*q = (struct fsd_query){.fd = -1, .overdue_fd = -1, .patience_ms = ANSWER_MS};
+	if (fsd_path_resolve(mountpoint, q->mount.mountpoint))
+		return fsd_query_open(q, mountpoint);
+	if (fsd_query_is_mounted(q)) {
+		const pid_t pid = fsd_client_pid(q->mount.source);
+
+		return pid > 0 && fsd_process_state(pid) == 'T' ? 0 : fsd_query_open(q, mountpoint);
+	}
+	if (lies_in_mount(q->mount.mountpoint) || stat(q->mount.mountpoint, &st) ||
+	    !S_ISDIR(st.st_mode))
+		return fsd_query_open(q, mountpoint);
+	return 0;
+}
+
+bool fsd_query_is_mounted(struct fsd_query *q)
+{
+	struct fsd_mountinfo now;
+
+	q->is_unmounted =
+		fsd_mountinfo_at(q->mount.mountpoint, &now) || strcmp(now.fstype, FSD_FSTYPE) != 0;
+	if (!q->is_unmounted && (now.device != q->mount.device || now.id != q->mount.id ||
+				 strcmp(now.source, q->mount.source) != 0)) {
+		fsd_query_close(q);
+		q->mount = now;
+		q->uses_control = may_use_control(now.source);
+	}
+	return !q->is_unmounted;
+}
+
+const char *fsd_query_why_silent(const struct fsd_query *q)
+{
+	if (q->is_unmounted)
+		return "the node is not mounted";
+	if (q->error == -EACCES || q->error == -EPERM)
+		return "this user may not read the mount point";
+	return "the daemon does not answer";
 }
 
 void fsd_query_close(struct fsd_query *q)

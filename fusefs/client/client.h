@@ -25,6 +25,8 @@ json_t *fsd_client_ask(const char *data, json_t *request);
 
 /* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
 json_t *fsd_client_brief_status(void);
+/* The request for whether the node serves and leads, also in maintenance. */
+json_t *fsd_client_role(void);
 
 /* This node's ID, for fsd_client_is_unreplicated(). "-" if the daemon does not answer. Returns `out`. */
 const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE]);
@@ -97,7 +99,7 @@ int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state
 /* All fields are private to client.c. */
 struct fsd_query {
 	struct fsd_mountinfo mount;
-	bool uses_control;
+	bool uses_control, is_unmounted;
 	int fd;		   /* the connection to the status socket, or -1 */
 	int error;	   /* -errno of the last failure */
 	uint64_t retry_ms; /* by rlog_clock_ms(): no new connection before */
@@ -108,7 +110,15 @@ struct fsd_query {
 /* Finds the mount and a socket that the caller may use. Returns 0, also if the daemon does not answer at the moment.
  * Otherwise prints a line on stderr and returns -errno. */
 int fsd_query_open(struct fsd_query *q, const char *mountpoint);
+/* The same for a caller that outlasts the node: an existing directory will do, whatever its daemon does and even if nothing is
+ * mounted there yet. */
+int fsd_query_open_or_wait(struct fsd_query *q, const char *mountpoint);
 void fsd_query_close(struct fsd_query *q);
+
+/* Looks at the mount table. Later requests go to the node that is mounted now, which may have another data directory. */
+bool fsd_query_is_mounted(struct fsd_query *q);
+/* Why the last request got no answer, as a constant text. */
+const char *fsd_query_why_silent(const struct fsd_query *q);
 
 /* Sends the request and consumes it. Returns the answer, or NULL after a line on stderr, also for an answer that is an error. */
 json_t *fsd_query_call(struct fsd_query *q, json_t *request);

@@ -325,7 +325,7 @@ void fsd_warn_without_majority(const char *data)
 
 bool fsd_is_in_touch(const char *data)
 {
-	json_auto_t *role = fsd_client_ask(data, json_pack("{s:s}", "command", "role"));
+	json_auto_t *role = fsd_client_ask(data, fsd_client_role());
 
 	/* A daemon of release 0.1.0 does not report "has_leader". */
 	return fsd_client_flag(role, "serves") &&

@@ -4,21 +4,26 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "daemon/daemon.h"
 #include "daemon/handover.h"
+#include "daemon/maintenance.h"
+#include "daemon/settings.h"
 #include "guarded.h"
 #include "node/application.h"
 #include "node/parse.h"
 #include "node/task.h"
 #include "node/values.h"
+#include "scope.h"
 
 #define SOURCES_MAX RLOG_MEMBERS_MAX
 #define TRANSFER_MS 2000
-#define RETRY_MS 10000 /* for a node that did not take over */
-#define ABSENT_MS 5000 /* for `run` to start or restart on a leader */
+#define RETRY_MS 10000	       /* for a node that did not take over */
+#define EXPECTED "application" /* the setting */
+#define ABSENT_MS 5000	       /* for `run` to start or restart on a leader */
 
 static_assert(FSD_APP_CAUSE_SIZE == FSD_NOTE_TEXT, "a note has room for the cause");
 
@@ -30,6 +35,8 @@ struct source {
 
 static struct fsd_task task;
 static _Atomic uint64_t pinned_until_ms;
+static _Atomic bool is_expecting;			 /* the setting is on its way */
+static _Atomic bool is_in_maintenance;			 /* as of the task's last run */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
 static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
@@ -63,10 +70,11 @@ static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock
 	return found;
 }
 
-/* Merges the reports of this node's supervisors. Returns whether it has ever had one. */
-static bool own_report(struct fsd_application_report *own)
+/* Merges the reports of this node's supervisors. Returns whether it has one, or should have one. */
+static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 {
-	bool is_known;
+	const bool remembers = wrep_has_settings(fs->wrep);
+	bool is_known = fsd_application_is_expected(fs);
 
 	*own = (struct fsd_application_report){.yielded_ago_s = UINT32_MAX};
 	pthread_mutex_lock(&lock);
@@ -85,9 +93,20 @@ static bool own_report(struct fsd_application_report *own)
 			own->yielded_ago_s = r->yielded_ago_s;
 		own->failures += r->failures;
 	}
-	is_known = was_supervised;
+	is_known |= remembers ? own->state != FSD_APP_STOPPED : was_supervised;
 	pthread_mutex_unlock(&lock);
 	return is_known;
+}
+
+bool fsd_application_runs_here(void)
+{
+	LOCK_SCOPE(lock);
+
+	for (const struct source *s = supervisors; s < supervisors + SOURCES_MAX; s++)
+		if (is_valid(s) && s->report.state != FSD_APP_STANDBY &&
+		    s->report.state != FSD_APP_FAILED)
+			return true;
+	return false;
 }
 
 /* A copy; all zeros if that node reports nothing. */
@@ -139,6 +158,63 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note)
 	fsd_task_schedule(&task, FSD_APP_REPORT_MS);
 }
 
+/* ---- the expectation ---------------------------------------------------------------------------- */
+
+bool fsd_application_is_expected(const struct fsd *fs)
+{
+	char value[FSD_SETTING_SIZE];
+
+	return fsd_setting_get(fs, EXPECTED, value);
+}
+
+static void expected(struct wrep_op *op, int result)
+{
+	(void)op;
+	(void)result; /* the task tries again */
+	is_expecting = false;
+}
+
+/* Does not wait, so that a missing leader delays no report. */
+static void expect(struct fsd *fs)
+{
+	static struct wrep_op op;
+
+	if (!wrep_is_ready(fs->wrep) || fsd_application_is_expected(fs) ||
+	    atomic_exchange(&is_expecting, true))
+		return;
+	op = (struct wrep_op){.done = expected};
+	if (wrep_setting_set(fs->wrep, EXPECTED, "1", &op) != WREP_PENDING)
+		is_expecting = false;
+}
+
+json_t *fsd_application_forget(struct fsd *fs)
+{
+	struct rlog_status status;
+	int rv;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++) {
+		const struct rlog_member *m = &status.members[i];
+		struct source s = peer_of(m->id);
+
+		if (m->id == fs->daemon->identity.node)
+			own_report(fs, &s.report);
+		if (s.report.state != FSD_APP_STOPPED)
+			return json_pack(
+				"{s:o}", "error",
+				json_sprintf("'dqlitefs run' still supervises the "
+					     "application on %s: stop it on every node first",
+					     m->address));
+	}
+	rv = fsd_setting_set(fs, EXPECTED, NULL);
+	return rv ? json_pack("{s:s}", "error", fsd_setting_strerror(rv)) : json_object();
+}
+
+void fsd_application_review(void)
+{
+	fsd_task_schedule(&task, 0);
+}
+
 /* ---- failover ----------------------------------------------------------------------------------- */
 
 void fsd_application_pin(uint64_t until_ms)
@@ -156,7 +232,7 @@ bool fsd_application_may_move_to(uint64_t node)
 		fails_over |= (supervisors[i].report.failover && is_valid(&supervisors[i])) ||
 			      (peers[i].report.failover && is_valid(&peers[i]));
 	pthread_mutex_unlock(&lock);
-	return !fails_over ||
+	return !fails_over || is_in_maintenance ||
 	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX);
 }
 
@@ -165,7 +241,8 @@ static uint64_t successor(const struct rlog_status *status)
 {
 	struct source best = {0};
 
-	if (status->view.role != RLOG_LEADER || rlog_clock_ms() < pinned_until_ms)
+	if (status->view.role != RLOG_LEADER || rlog_clock_ms() < pinned_until_ms ||
+	    is_in_maintenance)
 		return 0;
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
@@ -206,10 +283,13 @@ static int tell_and_decide(void *arg)
 	static uint64_t absent_since_ms; /* this node leads without `run --failover-after`; or 0 */
 	struct fsd *fs = arg;
 	struct fsd_application_report own;
-	const bool is_known = own_report(&own);
+	const bool is_known = own_report(fs, &own);
 	struct rlog_status status;
 
 	rlog_status(wrep_log(fs->wrep), &status);
+	is_in_maintenance = fsd_maintenance_reason(fs);
+	if (own.state != FSD_APP_STOPPED)
+		expect(fs);
 	if (own.failover == FSD_FAILOVER_ACCEPTS && fs->daemon->drained)
 		own.failover = FSD_FAILOVER_DECLINES;
 	if (is_known)
@@ -228,7 +308,7 @@ static int tell_and_decide(void *arg)
 
 void fsd_application_start(struct fsd *fs)
 {
-	fsd_task_start(&task, FSD_ON_WORKER, tell_and_decide, fs, FSD_TASK_IDLE);
+	fsd_task_start(&task, FSD_ON_WORKER, tell_and_decide, fs, 0);
 }
 
 void fsd_application_stop(void)
@@ -286,18 +366,23 @@ static json_t *denial(const char *why)
 	return json_pack("{s:s, s:b}", "error", why, "denied", 1);
 }
 
-json_t *fsd_application_answer(struct fsd *fs, const json_t *request, uid_t uid)
+json_t *fsd_application_denial(const struct fsd *fs, uid_t uid)
+{
+	struct statx top;
+
+	if (!uid || (!statx(fs->top_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_UID, &top) &&
+		     top.stx_uid == uid))
+		return NULL;
+	return denial("only root and the owner of the mount point may control the application: "
+		      "'chown' the mount point to the application's user");
+}
+
+json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct source source;
-	struct statx top;
 	bool hands_over;
 
-	if (uid && (statx(fs->top_fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_UID, &top) ||
-		    top.stx_uid != uid))
-		return denial("only root and the owner of the mount point may report on the "
-			      "application: 'chown' the mount point to the application's user on "
-			      "every node");
 	if (!parse_request(request, &source))
 		return json_pack("{s:s}", "error", "not a request");
 	if (!store(fs, &source))
@@ -328,7 +413,7 @@ json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *sta
 		const struct rlog_member *m = &status->members[i];
 		struct source s = peer_of(m->id);
 
-		if (m->id == fs->daemon->identity.node ? own_report(&s.report)
+		if (m->id == fs->daemon->identity.node ? own_report(fs, &s.report)
 						       : s.id && m->connected)
 			json_array_append_new(list, member_json(m, &s.report));
 	}

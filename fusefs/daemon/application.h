@@ -1,7 +1,7 @@
 /* The application's state on every node, and the failover that its failures cause.
  *
- * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Nothing is stored,
- * and reports expire. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
+ * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
+ * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
  * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: cli/run_backoff.h.
  *
  * No function waits for a peer or a disk. Any thread may call, unless a comment names one.
@@ -17,11 +17,26 @@
 void fsd_application_start(struct fsd *fs);
 void fsd_application_stop(void);
 
-/* Answers the request "application" of user `uid`. It has the fields of struct fsd_application_report, the "id" of that `run`,
- * and "busy_ms", by which the next report may be late. Returns {"hands_over": B}, or {"error": "...", "denied": B}.
- *
- * Only root and the owner of the mount's top directory may report. That owner can take the application's files away anyway. */
-json_t *fsd_application_answer(struct fsd *fs, const json_t *request, uid_t uid);
+/* NULL if user `uid` may report on the application, stop it and forget it; else the answer {"error": "...", "denied": true}.
+ * Only root and the owner of the mount's top directory may. That owner can take the application's files away anyway. */
+json_t *fsd_application_denial(const struct fsd *fs, uid_t uid);
+
+/* Answers the request "application". It has the fields of struct fsd_application_report, the "id" of that `run`, and "busy_ms",
+ * by which the next report may be late. Returns {"hands_over": B}, or {"error": "...", "denied": B}. */
+json_t *fsd_application_answer(struct fsd *fs, const json_t *request);
+
+/* Has any node had a `run` that reports, since the last fsd_application_forget()? Always false below format level 9. */
+bool fsd_application_is_expected(const struct fsd *fs);
+
+/* Answers the request "forget_application" with {} or {"error": "..."}. It refuses while a `run` reports, and waits for the
+ * commit. [any thread that may wait] */
+json_t *fsd_application_forget(struct fsd *fs);
+
+/* The cluster's settings may have changed. [under any lock] */
+void fsd_application_review(void);
+
+/* Does a `run` of this node report a command that has not ended? */
+bool fsd_application_runs_here(void);
 
 /* Takes the FSD_NOTE_APPLICATION of node `from`. */
 void fsd_application_told(uint64_t from, const struct fsd_note *note);

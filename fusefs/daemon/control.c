@@ -5,10 +5,12 @@
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true,
- *                                           "election_timeout_ms": 500}
+ *                                           "election_timeout_ms": 500, "maintenance": null}: see answer_role()
+ *   {"command": "maintenance", ...}        see fsd_maintenance_answer()
+ *   {"command": "forget_application"}      see fsd_application_forget()
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
  *   {"command": "application", ...}        see fsd_application_answer()
- *   {"command": "quorum", "index": 17}     see quorum_answer(); "index" may be absent
+ *   {"command": "quorum", "index": 17}     see fsd_control_quorum(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
@@ -50,6 +52,7 @@
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
+#include "daemon/maintenance.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -194,7 +197,7 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
  * busy cluster a voter is always a little behind, so a caller asks again with the "index" of the first answer.
  * Waits as long as fsd_ask_states(). [any thread that may wait for a peer] */
-static json_t *quorum_answer(struct fsd *fs, uint64_t index)
+json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 {
 	struct fsd_member_state states[RLOG_MEMBERS_MAX];
 	const char *why[RLOG_MEMBERS_MAX] = {NULL};
@@ -278,19 +281,32 @@ static json_t *answer_resume(struct fsd *fs, uint64_t ticket)
 	return json_object();
 }
 
-/* What `dqlitefs run` asks again and again: it costs no look at the databases. */
-static json_t *answer_role(struct fsd *fs)
+/* What `dqlitefs run` asks again and again: it costs no look at the databases.
+ *
+ * In maintenance the node neither "serves" nor "leads", so that the `run` of an earlier release stops its command too. A request
+ * with "of_node" gets the node's own state. For the keys that `run` adds beside "on_leader", see fsd_maintenance_admit(). */
+static json_t *answer_role(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct wrep_health health;
+	const char *maintenance;
+	bool serves, leads;
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	return json_pack("{s:b, s:b, s:b, s:b, s:i}", "serves",
-			 (int)(health.state == WREP_SERVING && !status.removed), "leads",
-			 (int)wrep_leads(fs->wrep), "has_leader", status.view.leader_id != 0,
-			 "forwards", (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
-			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms);
+	serves = health.state == WREP_SERVING && !status.removed;
+	leads = wrep_leads(fs->wrep);
+	maintenance = fsd_maintenance_admit(fs, request,
+					    leads || (serves &&
+						      !json_is_true(json_object_get(request,
+										    "on_leader"))));
+	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
+		serves = leads = false;
+	return json_pack("{s:b, s:b, s:b, s:b, s:i, s:s?}", "serves", (int)serves, "leads",
+			 (int)leads, "has_leader", status.view.leader_id != 0, "forwards",
+			 (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
+			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms, "maintenance",
+			 maintenance);
 }
 
 /* A member named by its node id or its address, or NULL. */
@@ -326,8 +342,22 @@ static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 {
 	struct fsd_member_state state;
 
+	if (member->id == fs->daemon->identity.node)
+		return fs->daemon->drained;
 	fsd_ask_states(fs->daemon->questions, member, 1, &state);
 	return state.bits & FSD_IS_DRAINED;
+}
+
+/* A follower passes the request on to the leader, but only with the next leader's `id`. A script may run a bare `transfer` on
+ * any node, to make sure that this node does not lead. */
+static int transfer_to(struct fsd *fs, uint64_t id, const char *why, struct rlog_status *status)
+{
+	const struct fsd_member_change change = {.next_leader = id};
+	struct rlog_quorum unused;
+
+	if (id && status->view.leader_id && status->view.role != RLOG_LEADER)
+		return fsd_change_members(fs, &change, &unused, status);
+	return fsd_transfer(fs, id, TRANSFER_TIMEOUT_MS, why);
 }
 
 static json_t *transfer(struct fsd *fs, const char *to, const char *why)
@@ -345,16 +375,22 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 		id = member->id;
 		if (id == status.view.leader_id)
 			return json_pack("{s:o}", "leader", fsd_status_leader(&status));
-		if (status.view.role == RLOG_LEADER && is_drained(fs, member))
+		if (is_drained(fs, member))
 			return error_answer(
 				"%s is drained: run 'dqlitefs drain --undo MOUNTPOINT' there first",
 				to);
 	}
-	switch (fsd_transfer(fs, id, TRANSFER_TIMEOUT_MS, why)) {
+	switch (transfer_to(fs, id, why, &status)) {
 	case 0:
 		rlog_status(log, &status);
 		return json_pack("{s:o}", "leader", fsd_status_leader(&status));
 	case -EALREADY:
+		if (!to && status.leader_address[0])
+			return error_answer(
+				"this node is not the leader, %s is: name the next leader with --to; this node is %s",
+				status.leader_address, fs->daemon->identity.address);
+		return not_the_leader(&status);
+	case -ENOMSG: /* a leader of an earlier release does not reply */
 		return not_the_leader(&status);
 	case -ENOENT:
 		return error_answer(
@@ -698,14 +734,39 @@ static json_t *answer_query(struct fsd *fs, const json_t *request)
 	if (!strcmp(command, "status"))
 		return fsd_status_answer(&fs->daemon->monitor, request);
 	if (!strcmp(command, "role"))
-		return answer_role(fs);
+		return answer_role(fs, request);
 	if (!strcmp(command, "revoked"))
 		return fsd_revoked_files_json(fs->daemon->revoked);
 	if (!strcmp(command, "quorum"))
-		return quorum_answer(fs, fsd_number_of(json_object_get(request, "index")));
+		return fsd_control_quorum(fs, fsd_number_of(json_object_get(request, "index")));
 	if (!strcmp(command, "events"))
 		return answer_events(fs, json_object_get(request, "after"));
 	return NULL;
+}
+
+static bool is_command(const json_t *request, const char *command)
+{
+	const char *given = json_string_value(json_object_get(request, "command"));
+
+	return given && !strcmp(given, command);
+}
+
+static bool is_about_application(const json_t *request)
+{
+	return is_command(request, "application") || is_command(request, "maintenance") ||
+	       is_command(request, "forget_application");
+}
+
+static json_t *answer_application(struct fsd *fs, const json_t *request, uid_t uid)
+{
+	json_t *denial = fsd_application_denial(fs, uid);
+
+	if (denial)
+		return denial;
+	if (is_command(request, "maintenance"))
+		return fsd_maintenance_answer(fs, request);
+	return is_command(request, "application") ? fsd_application_answer(fs, request)
+						  : fsd_application_forget(fs);
 }
 
 static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
@@ -725,8 +786,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 				  (json_int_t)sysconf(_SC_OPEN_MAX));
 	else if (!strcmp(command, "transfer"))
 		reply = answer_transfer(fs, to, keep_ms);
-	else if (!strcmp(command, "application"))
-		reply = fsd_application_answer(fs, request, 0);
+	else if (is_about_application(request))
+		reply = answer_application(fs, request, 0);
 	else if (!strcmp(command, "drain"))
 		reply = answer_drain(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "stand_by"))
@@ -782,20 +843,14 @@ const struct fsd_service fsd_control_service = {
 
 /* ---- the status socket -------------------------------------------------------------------------- */
 
-static bool is_command(const json_t *request, const char *command)
-{
-	const char *given = json_string_value(json_object_get(request, "command"));
-
-	return given && !strcmp(given, command);
-}
-
 /* `dqlitefs run` and the report of a stuck request must not wait for a peer, or for the lock of a database. */
 static bool is_quick(const json_t *request)
 {
 	if (is_command(request, "status"))
 		return json_is_true(json_object_get(request, "brief")) &&
 		       !json_is_true(json_object_get(request, "ask"));
-	return !is_command(request, "quorum");
+	return !is_command(request, "quorum") && !is_command(request, "maintenance") &&
+	       !is_command(request, "forget_application");
 }
 
 static json_t *answer_user(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
@@ -803,8 +858,8 @@ static json_t *answer_user(struct fsd *fs, json_t *request, const struct fsd_cal
 	json_t *answer = answer_query(fs, request);
 	char *named;
 
-	if (is_command(request, "application"))
-		return fsd_application_answer(fs, request, caller->user.uid);
+	if (is_about_application(request))
+		return answer_application(fs, request, caller->user.uid);
 	if (!answer)
 		return error_answer(
 			"the status socket only answers queries: run this command as root "

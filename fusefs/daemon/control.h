@@ -13,7 +13,10 @@ int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE]);
 extern const struct fsd_service fsd_control_service;
 
 /* For the status socket (mount/status_socket.h), whose users are not trusted: only "status", "role", "quorum" and
- * "events", without what monitor/redact.c removes. The owner of the mount may also send "application". */
+ * "events", without what monitor/redact.c removes. The owner of the mount may also send those about the application. */
 extern const struct fsd_service fsd_status_service;
+
+/* The answer to the request "quorum"; see control.c. [any thread that may wait for a peer] */
+json_t *fsd_control_quorum(struct fsd *fs, uint64_t index);
 
 #endif

@@ -17,6 +17,7 @@
 #include "core/reparent.h"
 #include "core/settle.h"
 #include "core/shm.h"
+#include "core/top.h"
 #include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
@@ -448,6 +449,12 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }
 
+static void settings_changed(void *ctx, struct wrep *w)
+{
+	fsd_top_follow(ctx, w);
+	fsd_application_review();
+}
+
 static bool suits_as_leader(void *ctx, uint64_t id)
 {
 	return fsd_application_may_move_to(id);
@@ -506,6 +513,7 @@ const struct wrep_host fsd_host_calls = {
 	.log = log_line,
 	.view = view,
 	.told = told,
+	.settings_changed = settings_changed,
 	.suits_as_leader = suits_as_leader,
 	.latecomer = latecomer,
 	.ask_for_leadership = ask_for_leadership,

@@ -25,6 +25,7 @@ enum fsd_note_kind {
 	FSD_NOTE_QUESTION, /* questions.c; a: its number; b: what; c: about whom */
 	FSD_NOTE_REPLY,	   /* a: the question's number; b, c: what it says */
 	FSD_NOTE_APPLICATION, /* application.c; a: state | failover << 8; b: failures; c: yielded_ago_s */
+	FSD_NOTE_ARCHIVER, /* monitor/archivers.c; a: the hash of its directory; b: its state */
 };
 
 #define FSD_NOTE_TEXT 33 /* with the terminating zero */

@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "daemon/daemon.h"
+#include "daemon/maintenance.h"
 #include "daemon/handover.h"
 #include "guarded.h"
 #include "node/log.h"
@@ -397,7 +398,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(health.disk_full ? FSD_IS_FULL : 0) |
 		(trouble.stuck_seconds || trouble.disk_hung_seconds ? FSD_IS_STUCK : 0) |
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
-		(has_leader ? 0 : FSD_HAS_NO_LEADER) |
+		(has_leader ? 0 : FSD_HAS_NO_LEADER) | fsd_maintenance_state_bits() |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }

@@ -33,6 +33,8 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
 #define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
 #define FSD_HAS_CLUSTER_LOCKS 128u
+#define FSD_HAS_RUN 0x2000u /* a `dqlitefs run` is there */
+#define FSD_RUNS_COMMAND 0x4000u /* its command runs, or may start: maintenance.h */
 #define FSD_TELLS_SETUP 0x8000u /* it answers fsd_ask_differences() */
 /* The upper half: during a rotation, a part of the newest secret's fingerprint that is not 0; otherwise 0. */
 #define FSD_NEW_SECRET 0xffff0000u

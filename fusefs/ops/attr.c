@@ -5,7 +5,7 @@
  * invalidated together with the content. An empty -journal is the only side file whose attributes it keeps. Those of directories and
  * regular files it keeps while this node watches them (core/name_cache.h).
  *
- * The directory at the top has its owner and mode from daemon/start.h, the rest from this node's data directory.
+ * The directory at the top has its owner and mode from core/top.h, the rest from this node's data directory.
  */
 #include "ops/ops.h"
 #include "reads.h"
@@ -26,6 +26,7 @@
 #include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
+#include "core/top.h"
 #include "locals.h"
 #include "mount/clone.h"
 #include "mount/session.h"
@@ -425,26 +426,37 @@ static void wanted_times(const struct stat *st, int valid, struct wrep_attr *att
 		attr->mtime = now;
 }
 
-static void setattr_root(fuse_req_t req, const struct wrep_attr *attr)
+static void top_changed(struct wrep_op *op, int result)
 {
-	struct fsd *fs = fsd_of(req);
-	struct timespec times[2] = {attr->atime, attr->mtime};
-	struct stat st;
-	int error = 0;
+	struct fsd_pend *pend = fsd_pend_of(op);
 
-	if (((attr->valid & WREP_ATTR_MODE) && fchmod(fs->top_fd, attr->mode)) ||
-	    ((attr->valid & (WREP_ATTR_UID | WREP_ATTR_GID)) &&
-	     fchown(fs->top_fd, attr->valid & WREP_ATTR_UID ? attr->uid : (uid_t)-1,
-		    attr->valid & WREP_ATTR_GID ? attr->gid : (gid_t)-1)) ||
-	    ((attr->valid & WREP_ATTR_TIMES) && futimens(fs->data_fd, times)))
-		error = errno;
-	note_directory_mode(fs, req, attr);
-	if (error)
-		fuse_reply_err(req, error);
-	else if (root_attr(fs, false, &st))
-		fuse_reply_err(req, EIO);
+	if (!result)
+		result = fsd_top_change(pend->fs, &pend->setattr.rest, op);
+	if (result != WREP_PENDING)
+		fsd_request_done(op, result);
+}
+
+static int start_setattr_root(struct fsd_pend *pend)
+{
+	const struct timespec times[2] = {pend->asked.atime, pend->asked.mtime};
+
+	if ((pend->asked.valid & WREP_ATTR_TIMES) && futimens(pend->fs->data_fd, times))
+		return -errno;
+	pend->setattr.rest = pend->asked;
+	pend->op.done = top_changed;
+	return fsd_top_change(pend->fs, &pend->setattr.rest, &pend->op);
+}
+
+static void reply_setattr_root(struct fsd_pend *pend, int result)
+{
+	struct stat st;
+
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else if (root_attr(pend->fs, false, &st))
+		fuse_reply_err(pend->req, EIO);
 	else
-		fuse_reply_attr(req, &st, 0);
+		fuse_reply_attr(pend->req, &st, 0);
 }
 
 void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
@@ -453,6 +465,8 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 	static const struct fsd_request_kind kind = {.needs_inode = true,
 						     .start = start_setattr,
 						     .reply = reply_setattr};
+	static const struct fsd_request_kind of_root = {.start = start_setattr_root,
+							.reply = reply_setattr_root};
 	struct wrep_attr attr = {.mode = st->st_mode & 07777, .uid = st->st_uid, .gid = st->st_gid};
 
 	attr.valid = (valid & FUSE_SET_ATTR_MODE ? WREP_ATTR_MODE : 0) |
@@ -460,7 +474,7 @@ void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
 		     (valid & FUSE_SET_ATTR_GID ? WREP_ATTR_GID : 0);
 	wanted_times(st, valid, &attr);
 	if (ino == FUSE_ROOT_ID) {
-		setattr_root(req, &attr);
+		fsd_request_begin(req, &of_root, &(struct fsd_pend){.ino = ino, .asked = attr});
 		return;
 	}
 	fsd_request_begin(req, &kind,

@@ -1,0 +1,81 @@
+/* dqlitefs app stop|start|forget MOUNTPOINT: the application of the whole cluster, from any node. */
+#include <stdio.h>
+#include <string.h>
+#include "cli/command.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/maintenance.h"
+
+static int stop(const char *mountpoint)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	if (fsd_maintenance_begin(mountpoint, FSD_MAINTENANCE_OPERATOR, NULL))
+		return FSD_EXIT_FAILED;
+	printf("maintenance is on, and 'dqlitefs run' starts nothing until: dqlitefs app start %s\n",
+	       fsd_shown(mountpoint, shown));
+	return 0;
+}
+
+static int refuse_unfinished_restore(const char *mountpoint)
+{
+	fsd_complain("a restore is running or did not finish, so the files may be half restored: "
+		     "let it finish or repeat it, or abandon it with 'dqlitefs app start %s "
+		     "--force'",
+		     mountpoint);
+	return FSD_EXIT_FAILED;
+}
+
+static int start(const char *mountpoint, bool is_forced)
+{
+	unsigned before, left;
+
+	if (fsd_maintenance_get(mountpoint, FSD_MAINTENANCE_OPERATOR, &before))
+		return FSD_EXIT_FAILED;
+	if ((before & FSD_MAINTENANCE_RESTORE) && !is_forced)
+		return refuse_unfinished_restore(mountpoint);
+	if (fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left))
+		return FSD_EXIT_FAILED;
+	if ((left & FSD_MAINTENANCE_RESTORE) && !is_forced)
+		return refuse_unfinished_restore(mountpoint);
+	if (left && fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, NULL))
+		return FSD_EXIT_FAILED;
+	puts(before || left ? "maintenance is off, and 'dqlitefs run' starts the application"
+			    : "maintenance was not on: if the application is down, start its "
+			      "'dqlitefs run' on every node");
+	return 0;
+}
+
+static int forget(const char *mountpoint)
+{
+	json_auto_t *answer = NULL;
+	struct fsd_query q;
+
+	if (!fsd_query_open(&q, mountpoint))
+		answer = fsd_query_call(&q, json_pack("{s:s}", "command", "forget_application"));
+	fsd_query_close(&q);
+	if (answer)
+		puts("the cluster no longer expects an application");
+	return answer ? 0 : FSD_EXIT_FAILED;
+}
+
+int fsd_cmd_app(int argc, char **argv)
+{
+	bool is_forced = false;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?')
+			return FSD_EXIT_USAGE;
+		is_forced = true;
+	}
+	argc -= optind;
+	argv += optind;
+	if (argc == 2 && !strcmp(argv[0], "start"))
+		return start(argv[1], is_forced);
+	if (argc == 2 && !is_forced && !strcmp(argv[0], "stop"))
+		return stop(argv[1]);
+	if (argc == 2 && !is_forced && !strcmp(argv[0], "forget"))
+		return forget(argv[1]);
+	return fsd_subcommand_misused("app", argv[0]);
+}

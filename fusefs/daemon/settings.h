@@ -1,0 +1,24 @@
+/* What the cluster remembers: walrepl's settings, for threads that may wait.
+ *
+ *   top.owner, top.mode    the mount point's "UID:GID" and octal permissions: core/top.h
+ *   application            an application is expected: daemon/application.h
+ *   maintenance, restore   the reasons for which `run` stops its command: daemon/maintenance.h
+ */
+#ifndef FUSEFS_DAEMON_SETTINGS_H
+#define FUSEFS_DAEMON_SETTINGS_H
+
+#include "cluster_settings.h"
+#include "mount/mount.h"
+
+#define FSD_SETTING_SIZE WREP_SETTING_SIZE
+
+/* As wrep_setting_get(). [any thread, no lock of walrepl held] */
+bool fsd_setting_get(const struct fsd *fs, const char *name, char out[FSD_SETTING_SIZE]);
+
+/* As wrep_setting_set(), but waits for the outcome, at most the commit timeout. Returns 0 or -errno. [any thread that may wait] */
+int fsd_setting_set(struct fsd *fs, const char *name, const char *value);
+
+/* The cause and the remedy for an error of fsd_setting_set(), as a constant text. */
+const char *fsd_setting_strerror(int rv);
+
+#endif
