@@ -15,6 +15,7 @@
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
  *   {"command": "drain", "on": true}       {"leader": {...}}: this node leads no more, nor asks for the lead
+ *   {"command": "leave", "on": true}       see leaving.h
  *   {"command": "stand_by", "on": true}    {}: what --role says, until the next mount
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
  *   {"command": "voters", "wanted": 3}     {}: so many are to vote in this cluster; 0: all
@@ -52,6 +53,7 @@
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
+#include "daemon/leaving.h"
 #include "daemon/maintenance.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
@@ -289,13 +291,14 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct wrep_health health;
+	const bool is_leaving = fsd_is_leaving(fs);
 	const char *maintenance;
 	bool serves, leads;
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	serves = health.state == WREP_SERVING && !status.removed;
-	leads = wrep_leads(fs->wrep);
+	serves = health.state == WREP_SERVING && !status.removed && !is_leaving;
+	leads = wrep_leads(fs->wrep) && !is_leaving;
 	maintenance = fsd_maintenance_admit(fs, request,
 					    leads || (serves &&
 						      !json_is_true(json_object_get(request,

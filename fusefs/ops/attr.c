@@ -31,6 +31,7 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
+#include "node/file_time.h"
 #include "node/process.h"
 #include "ops/lookup.h"
 #include "watched.h"
@@ -417,9 +418,9 @@ static void wanted_times(const struct stat *st, int valid, struct wrep_attr *att
 	attr->atime.tv_nsec = UTIME_OMIT;
 	attr->mtime.tv_nsec = UTIME_OMIT;
 	if (valid & FUSE_SET_ATTR_ATIME)
-		attr->atime = st->st_atim;
+		attr->atime = fsd_file_time_clamp(st->st_atim);
 	if (valid & FUSE_SET_ATTR_MTIME)
-		attr->mtime = st->st_mtim;
+		attr->mtime = fsd_file_time_clamp(st->st_mtim);
 	if (valid & FUSE_SET_ATTR_ATIME_NOW)
 		attr->atime = now;
 	if (valid & FUSE_SET_ATTR_MTIME_NOW)
