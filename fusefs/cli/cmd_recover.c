@@ -354,6 +354,12 @@ static int recover(struct recovery *r, const char *listen, bool yes)
 
 static bool is_address(const char *text)
 {
+	char why[FSD_LOOPBACK_WHY_SIZE];
+
+	if (fsd_addr_is_loopback_here(text, why))
+		fsd_complain("warning: no other machine could join this node at %s, because %s: give "
+			     "this machine's IP address with --listen",
+			     text, why);
 	if (fsd_addr_is_dialable(text))
 		return true;
 	fsd_complain("--listen %s is not an address that other nodes can dial: see 'dqlitefs help "

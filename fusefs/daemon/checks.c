@@ -13,6 +13,7 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
+#include "daemon/notice.h"
 #include "daemon/probe.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
@@ -372,6 +373,7 @@ static int listen_at(struct fsd_start *st)
 				 address);
 		return st->listen_fd;
 	}
+	identity->listens_on_loopback = fsd_addr_listens_on_loopback(st->listen_fd);
 	strcpy(identity->listen, apart ? actual : "");
 	if (!apart)
 		strcpy(identity->address, actual);
@@ -380,20 +382,58 @@ static int listen_at(struct fsd_start *st)
 	return 0;
 }
 
+/* Is the node on the loopback interface only because of how this machine resolves the name `*given`? */
+static bool listens_at_misleading_name(const struct fsd_identity *identity, const char **given,
+				       char why[FSD_LOOPBACK_WHY_SIZE])
+{
+	*given = identity->listen[0] ? identity->listen : identity->address;
+	return identity->listens_on_loopback && fsd_addr_is_loopback_here(*given, why);
+}
+
 /* The others dial a member: it would be one that nobody reaches. */
 static int check_reachable(struct fsd_start *st)
 {
-	const char *address = st->fs->daemon->identity.address;
-	char host[FSD_ADDRESS_SIZE];
+	const struct fsd_identity *identity = &st->fs->daemon->identity;
+	char host[FSD_ADDRESS_SIZE], why[FSD_LOOPBACK_WHY_SIZE];
+	const char *given;
+	const bool is_misled = listens_at_misleading_name(identity, &given, why);
 
-	if (!st->peer || st->has_raft || !fsd_addr_is_loopback(address) ||
-	    !fsd_addr_seen_from(st->peer, host))
+	if (st->has_raft || (!is_misled && !fsd_addr_is_loopback(identity->address)))
 		return 0;
-	return fsd_fail(st->errmsg, -EADDRNOTAVAIL,
-			"the nodes at --join %s cannot dial this one at %s: give its address with "
-			"--listen %s%s%s:PORT",
-			st->peer, address, strchr(host, ':') ? "[" : "", host,
-			strchr(host, ':') ? "]" : "");
+	for (const char *const *peer = st->peers; *peer; peer++) {
+		bool is_six;
+
+		if (!fsd_addr_seen_from(*peer, host))
+			continue;
+		is_six = strchr(host, ':');
+		return fsd_fail(st->errmsg, -EADDRNOTAVAIL,
+				"the nodes at --join %s cannot dial this one at %s%s%s: give its "
+				"address with --listen %s%s%s:%s",
+				*peer, identity->address, is_misled ? ", because " : "",
+				is_misled ? why : "", is_six ? "[" : "", host, is_six ? "]" : "",
+				is_misled ? strrchr(given, ':') + 1 : "PORT");
+	}
+	return 0;
+}
+
+/* All nodes may be on this machine, and other machines may resolve an advertised name correctly. So this refuses nothing. */
+void fsd_start_warn_of_loopback(const struct fsd_start *st)
+{
+	const struct fsd_identity *identity = &st->fs->daemon->identity;
+	char why[FSD_LOOPBACK_WHY_SIZE];
+	const char *given;
+
+	if (listens_at_misleading_name(identity, &given, why))
+		fsd_notice(st->options, 'W',
+			   "no other machine can reach this node at %s, because %s: unmount, and give "
+			   "this machine's IP address with --listen",
+			   given, why);
+	else if (identity->listen[0] && !st->has_raft &&
+		 fsd_addr_is_loopback_here(identity->address, why))
+		fsd_notice(st->options, 'I',
+			   "--advertise %s: %s, so the other machines must resolve that name to its "
+			   "real address",
+			   identity->address, why);
 }
 
 /* The first of --join that answers, but this node itself. */
@@ -415,7 +455,7 @@ static int find_peer(struct fsd_start *st)
 	/* A member finds its cluster by itself; those that --join names may be down then. */
 	if (rv == -EINVAL || (count && !st->peer && !st->has_raft))
 		return fsd_fail(st->errmsg, rv, "%s", probe_error);
-	return check_reachable(st);
+	return 0;
 }
 
 /* Signals are blocked until the node serves. */
@@ -476,10 +516,12 @@ static int find_cluster(struct fsd_start *st)
 		.stop = is_stopped,
 		.timeout_ms = GATHER_TIMEOUT_MS,
 	};
+	const char *own = st->fs->daemon->identity.address;
 	unsigned count = 0;
+	int rv;
 
 	for (const char *const *join = gathering.all; *join; join++) {
-		if (fsd_addr_same(*join, st->fs->daemon->identity.address))
+		if (fsd_addr_same(*join, own) || fsd_addr_is_own_name(*join, own))
 			gathering.address = *join;
 		else
 			st->peers[count++] = *join;
@@ -489,6 +531,9 @@ static int find_cluster(struct fsd_start *st)
 			st->errmsg, -EINVAL,
 			"--join %s is this node's own address: give that of a running member",
 			gathering.address);
+	rv = check_reachable(st);
+	if (rv)
+		return rv;
 	if (!gathering.address || st->has_raft)
 		return find_peer(st);
 	return gather(st, &gathering);

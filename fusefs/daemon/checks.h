@@ -27,6 +27,9 @@ struct fsd_start {
 /* All checks. 0, or -errno with one line; nothing on disk was changed. */
 int fsd_start_check(struct fsd_start *st);
 
+/* After a start: warns if the node's address is a name that this machine resolves to its loopback interface. */
+void fsd_start_warn_of_loopback(const struct fsd_start *st);
+
 /* Those that a running node does not disturb. The same results; `has_identity` is set. */
 int fsd_start_check_beside(struct fsd_start *st);
 

@@ -589,6 +589,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rv = start_serving(fs, errmsg);
 	if (!rv) {
 		fsd_revoked_start(fs->daemon->revoked, options);
+		fsd_start_warn_of_loopback(&st);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
 		remember(&st, beneath_fd);

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <jansson.h>
+#include <limits.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <poll.h>
@@ -42,18 +43,6 @@ int fsd_addr_split(const char *address, char host[FSD_ADDRESS_SIZE], char port[F
 	return 0;
 }
 
-static bool is_loopback(const char *host)
-{
-	return !strncmp(host, "127.", 4) || !strcmp(host, "::1") || !strcmp(host, "localhost");
-}
-
-bool fsd_addr_is_loopback(const char *address)
-{
-	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
-
-	return !fsd_addr_split(address, host, port) && is_loopback(host);
-}
-
 static int resolve(const char *address, struct addrinfo **list, char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
@@ -71,6 +60,81 @@ static int resolve(const char *address, struct addrinfo **list, char errmsg[FSD_
 		return fsd_fail(errmsg, -EHOSTUNREACH, "cannot find the host %s: %s", host,
 				rv == EAI_SYSTEM ? strerror(errno) : gai_strerror(rv));
 	return 0;
+}
+
+static bool is_loopback(const struct sockaddr *sa)
+{
+	const struct in6_addr *six = &((const struct sockaddr_in6 *)sa)->sin6_addr;
+
+	if (sa->sa_family == AF_INET)
+		return ntohl(((const struct sockaddr_in *)sa)->sin_addr.s_addr) >> IN_CLASSA_NSHIFT ==
+		       IN_LOOPBACKNET;
+	return sa->sa_family == AF_INET6 &&
+	       (IN6_IS_ADDR_LOOPBACK(six) ||
+		(IN6_IS_ADDR_V4MAPPED(six) && six->s6_addr[12] == IN_LOOPBACKNET));
+}
+
+/* By the first address of the host, at which a node would listen. `number` gets that address. */
+static bool resolves_to_loopback(const char *address, char number[FSD_ADDRESS_SIZE])
+{
+	char errmsg[FSD_ERRMSG_SIZE];
+	struct addrinfo *list;
+	bool does;
+
+	if (resolve(address, &list, errmsg))
+		return false;
+	does = is_loopback(list->ai_addr) &&
+	       !getnameinfo(list->ai_addr, list->ai_addrlen, number, FSD_ADDRESS_SIZE, NULL, 0,
+			    NI_NUMERICHOST);
+	freeaddrinfo(list);
+	return does;
+}
+
+/* A number, or a name such as localhost or ip6-loopback. Other machines may resolve any other name differently. */
+static bool means_the_same_everywhere(const char *host)
+{
+	return strchr(host, ':') || !host[strspn(host, "0123456789.")] ||
+	       strcasestr(host, "localhost") || strcasestr(host, "loopback");
+}
+
+bool fsd_addr_is_loopback(const char *address)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], number[FSD_ADDRESS_SIZE];
+
+	return !fsd_addr_split(address, host, port) && means_the_same_everywhere(host) &&
+	       resolves_to_loopback(address, number);
+}
+
+bool fsd_addr_is_loopback_here(const char *address, char why[FSD_LOOPBACK_WHY_SIZE])
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], number[FSD_ADDRESS_SIZE];
+
+	if (fsd_addr_split(address, host, port) || means_the_same_everywhere(host) ||
+	    !resolves_to_loopback(address, number))
+		return false;
+	snprintf(why, FSD_LOOPBACK_WHY_SIZE,
+		 "on this machine, %s is the loopback address %s (see /etc/hosts)", host, number);
+	return true;
+}
+
+bool fsd_addr_listens_on_loopback(int fd)
+{
+	struct sockaddr_storage own = {0};
+	socklen_t len = sizeof(own);
+
+	return !getsockname(fd, (struct sockaddr *)&own, &len) && is_loopback((struct sockaddr *)&own);
+}
+
+bool fsd_addr_is_own_name(const char *address, const char *own)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], name[HOST_NAME_MAX + 1] = "";
+	char why[FSD_LOOPBACK_WHY_SIZE];
+
+	if (fsd_addr_split(address, host, port) || strcmp(port, strrchr(own, ':') + 1) != 0 ||
+	    gethostname(name, sizeof(name) - 1))
+		return false;
+	host[strcspn(host, ".")] = name[strcspn(name, ".")] = '\0';
+	return !strcasecmp(host, name) && fsd_addr_is_loopback_here(address, why);
 }
 
 static int is_wildcard(const struct sockaddr *sa)
@@ -175,6 +239,7 @@ out:
 
 int fsd_addr_probe(const char *address, unsigned timeout_ms, char errmsg[FSD_ERRMSG_SIZE])
 {
+	char why[FSD_LOOPBACK_WHY_SIZE];
 	struct addrinfo *list;
 	int rv = resolve(address, &list, errmsg);
 
@@ -203,6 +268,11 @@ int fsd_addr_probe(const char *address, unsigned timeout_ms, char errmsg[FSD_ERR
 			break;
 	}
 	freeaddrinfo(list);
+	if (rv && fsd_addr_is_loopback_here(address, why))
+		return fsd_fail(errmsg, rv,
+				"no node answers at --join %s (%s): %s; give the IP address of a "
+				"running member",
+				address, strerror(-rv), why);
 	if (rv)
 		return fsd_fail(
 			errmsg, rv,
@@ -233,7 +303,7 @@ bool fsd_addr_same(const char *a, const char *b)
 bool fsd_addr_seen_from(const char *peer, char host[FSD_ADDRESS_SIZE])
 {
 	char errmsg[FSD_ERRMSG_SIZE], there[FSD_ADDRESS_SIZE];
-	struct sockaddr_storage own;
+	struct sockaddr_storage own = {0};
 	socklen_t len = sizeof(own);
 	struct addrinfo *list;
 	bool is_told;
@@ -249,7 +319,7 @@ bool fsd_addr_seen_from(const char *peer, char host[FSD_ADDRESS_SIZE])
 			       NI_NUMERICHOST) &&
 		  !getnameinfo(list->ai_addr, list->ai_addrlen, there, sizeof(there), NULL, 0,
 			       NI_NUMERICHOST) &&
-		  strcmp(host, there) != 0 && !is_loopback(host);
+		  strcmp(host, there) != 0 && !is_loopback((struct sockaddr *)&own);
 	if (fd >= 0)
 		close(fd);
 	freeaddrinfo(list);

@@ -11,8 +11,19 @@
 /* Split `address`. The brackets of an IPv6 address go. A port is a number up to 65535. 0 or -EINVAL. */
 int fsd_addr_split(const char *address, char host[FSD_ADDRESS_SIZE], char port[FSD_ADDRESS_SIZE]);
 
-/* Does it lead to this machine alone, by its form? */
+/* Does it lead every machine to itself, as 127.0.0.1 and localhost do? Asks no name server about other names. */
 bool fsd_addr_is_loopback(const char *address);
+
+/* Is it another name that resolves to a loopback address here? Debian gives the machine's own name 127.0.1.1, while other
+ * machines resolve that name to its real address. `why` then gets a clause that says so. May wait for a name server. */
+#define FSD_LOOPBACK_WHY_SIZE (2 * FSD_ADDRESS_SIZE + 80)
+bool fsd_addr_is_loopback_here(const char *address, char why[FSD_LOOPBACK_WHY_SIZE]);
+
+/* Is it such a name, and this machine's host name, with the port of the address `own`? */
+bool fsd_addr_is_own_name(const char *address, const char *own);
+
+/* Is the socket `fd` bound to a loopback address? */
+bool fsd_addr_listens_on_loopback(int fd);
 
 /* Can others dial it, by its form? None can dial all interfaces, or port 0. */
 bool fsd_addr_is_dialable(const char *address);

@@ -58,8 +58,8 @@ uint32_t fsd_identity_random32(void)
 
 bool fsd_identity_is_local(const struct fsd_identity *identity)
 {
-	return fsd_addr_is_loopback(identity->address) &&
-	       (!identity->listen[0] || fsd_addr_is_loopback(identity->listen));
+	return identity->listens_on_loopback &&
+	       (!identity->listen[0] || fsd_addr_is_loopback(identity->address));
 }
 
 static int parse_hex(const char *text, size_t digits, uint64_t *out)

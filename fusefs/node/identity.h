@@ -34,9 +34,10 @@ struct fsd_identity {
 	bool had_secret; /* it was mounted with --secret, and not with --insecure since */
 	char address[FSD_ADDRESS_SIZE]; /* at which the others dial it */
 	char listen[FSD_ADDRESS_SIZE];	/* where it listens; empty: there */
+	bool listens_on_loopback;	/* by the running node's socket; not in the file */
 };
 
-/* Is all of it within this machine? */
+/* Can only this machine reach the running node? */
 bool fsd_identity_is_local(const struct fsd_identity *identity);
 
 /* Read it from the state directory. 0, -ENOENT, or -errno with one line. */
