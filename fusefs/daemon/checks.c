@@ -19,6 +19,7 @@
 #include "mount/mountinfo.h"
 #include "mount/place.h"
 #include "mount/session.h"
+#include "mount/users.h"
 #include "node/addr.h"
 #include "node/log.h"
 #include "node/paths.h"
@@ -178,12 +179,13 @@ static int check_lock(struct fsd_start *st)
 				"the data directory %s is in use by the daemon of %s, pid %d: "
 				"'dqlitefs umount' it first; a second node needs its own --data DIR",
 				st->data, mount.mountpoint, owner);
-		if (waited_ms >= LOCK_PATIENCE_MS)
-			return fsd_fail(
-				st->errmsg, -EBUSY,
-				"the data directory %s is in use by a daemon, pid %d: stop that "
-				"daemon, or give another with --data DIR",
-				st->data, owner);
+		if (waited_ms >= LOCK_PATIENCE_MS) {
+			char why[FSD_USERS_SIZE];
+
+			fsd_users_explain_daemon(owner, why, sizeof(why));
+			return fsd_fail(st->errmsg, -EBUSY, "the data directory %s is in use: %s",
+					st->data, why);
+		}
 		usleep(100000);
 	}
 }
