@@ -70,7 +70,7 @@ static int move_aside(int beneath_fd, const char *mountpoint, char aside[ASIDE_S
 
 void fsd_old_copy_retire(const char *dir, const char *mountpoint, bool is_complete)
 {
-	char path[PATH_MAX], aside[ASIDE_SIZE], names[256];
+	char path[PATH_MAX], aside[ASIDE_SIZE] = "", names[256];
 	const bool is_in_place = !fsd_path_resolve(dir, path) && !strcmp(path, mountpoint);
 	AUTO_CLOSE const int fd = is_in_place ? fsd_beneath_open(mountpoint) : -1;
 	int rv;

@@ -115,8 +115,9 @@ static int make_command_line(const struct fsd_last_mount *last, const char *comm
 static int restore_surroundings(const struct fsd_last_mount *last)
 {
 	if (last->was_service && !getenv("NOTIFY_SOCKET"))
-		fsd_complain("systemd ran this node last time, and does not supervise this mount: to "
-			     "return to it, unmount, and start the unit with systemctl");
+		fsd_complain(
+			"systemd ran this node last time, and does not supervise this mount: to "
+			"return to it, unmount, and start the unit with systemctl");
 	/* A directory that is gone matters only to a relative path, whose error names it. */
 	if ((chdir(last->directory) && chdir("/")) ||
 	    (last->revoked[0] && setenv("DQLITEFS_REVOKED", last->revoked, 0))) {
@@ -144,9 +145,10 @@ int fsd_repeat_recall(struct fsd_options *options, char ***argv)
 	if (note.is_of_earlier_release || !fsd_last_mount_read(note.data, &last)) {
 		if (is_default_data(place, note.data)) /* the bare command has always started it */
 			return 0;
-		fsd_complain("the options of the last mount are not recorded, as after an upgrade: "
-			     "add the node's usual options, such as --mode and --secret, once to: %s",
-			     command);
+		fsd_complain(
+			"the options of the last mount are not recorded, as after an upgrade: "
+			"add the node's usual options, such as --mode and --secret, once to: %s",
+			command);
 		return -1;
 	}
 	options->mountpoint = place;

@@ -160,10 +160,11 @@ void fsd_data_disk_warn_of_previous(const struct fsd *fs, const struct fsd_optio
 			   command, before->options[0] ? before->options : " " USUAL);
 	} else if (before->peers[0] && !options->starts_empty && !options->member.join[0]) {
 		command = rejoin_command(fs->mountpoint, before);
-		fsd_notice(options, 'W',
-			   "the previous node of this mount point had other members; if you meant to "
-			   "join them, unmount, move %s aside, and run: %s",
-			   fs->data_path, command);
+		fsd_notice(
+			options, 'W',
+			"the previous node of this mount point had other members; if you meant to "
+			"join them, unmount, move %s aside, and run: %s",
+			fs->data_path, command);
 	}
 }
 
@@ -181,7 +182,8 @@ static int write_strings(int fd, const char *data, const char *options, const ch
 	const int len = snprintf(note, sizeof(note), "%s%c%s%c%s%c%s%c%s", data, 0,
 				 noted.disk.mountpoint, 0, noted.disk.id, 0, options, 0, peers);
 
-	return len >= (int)sizeof(note) ? -E2BIG : fsd_beneath_write_note(fd, note, (size_t)len + 1);
+	return len >= (int)sizeof(note) ? -E2BIG
+					: fsd_beneath_write_note(fd, note, (size_t)len + 1);
 }
 
 /* ext4 has one block for the attributes of a directory. */

@@ -14,9 +14,10 @@
 /* Each string is empty if it is not known. They point into `bytes`, or into `mounted`. */
 struct fsd_data_note {
 	const char *data;
-	const char *disk, *disk_id; /* where its file system was mounted, and that file system's ID */
-	const char *options;	    /* of the last mount, as fsd_words_quoted() */
-	const char *peers;	    /* the other members, as a word " --join=A,B" */
+	const char *disk,
+		*disk_id;    /* where its file system was mounted, and that file system's ID */
+	const char *options; /* of the last mount, as fsd_words_quoted() */
+	const char *peers;   /* the other members, as a word " --join=A,B" */
 	bool is_of_earlier_release; /* which has recorded no options in the data directory */
 	char bytes[FSD_DATA_NOTE_SIZE], mounted[PATH_MAX];
 };

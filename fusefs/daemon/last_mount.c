@@ -20,8 +20,7 @@
 #include "scope.h"
 
 #define RECORD "last-mount"
-#define NEEDS_NO_QUOTES \
-	"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+/.,:@%"
+#define NEEDS_NO_QUOTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+/.,:@%"
 
 /* ---- words -------------------------------------------------------------------------------------- */
 
@@ -37,7 +36,8 @@ void fsd_words_add(json_t *words, const char *prefix, const char *value)
 
 void fsd_words_add_address(json_t *words, const struct fsd_identity *identity)
 {
-	fsd_words_add(words, "--listen=", identity->listen[0] ? identity->listen : identity->address);
+	fsd_words_add(words,
+		      "--listen=", identity->listen[0] ? identity->listen : identity->address);
 	if (identity->listen[0])
 		fsd_words_add(words, "--advertise=", identity->address);
 }
@@ -108,7 +108,8 @@ static json_t *load(int state_fd)
 		openat(state_fd, RECORD, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 	struct stat st;
 
-	if (fd < 0 || fstat(fd, &st) || st.st_uid != geteuid() || (st.st_mode & (S_IWGRP | S_IWOTH)))
+	if (fd < 0 || fstat(fd, &st) || st.st_uid != geteuid() ||
+	    (st.st_mode & (S_IWGRP | S_IWOTH)))
 		return NULL;
 	return json_loadfd(fd, 0, NULL);
 }
@@ -179,10 +180,11 @@ static void warn_of_other_mode(const struct fsd *fs, const struct fsd_options *o
 	AUTO_FREE char *words = fsd_words_quoted(last->words);
 
 	if (strcmp(last->mode, mode) != 0)
-		fsd_notice(options, 'W',
-			   "the mode has changed: this mount has %s, and the previous one had %s; if "
-			   "you did not mean that, unmount, and give the previous options: %s%s",
-			   mode, last->mode, command, words);
+		fsd_notice(
+			options, 'W',
+			"the mode has changed: this mount has %s, and the previous one had %s; if "
+			"you did not mean that, unmount, and give the previous options: %s%s",
+			mode, last->mode, command, words);
 }
 
 static int store(int state_fd, const json_t *record)

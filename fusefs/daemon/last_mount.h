@@ -11,10 +11,10 @@
 
 /* The caller of fsd_last_mount_read() owns the words and the strings. */
 struct fsd_last_mount {
-	json_t *words;	 /* with the node's present address, if the command line gave one */
-	char *directory; /* where relative paths in the configuration file start */
-	char *revoked;	 /* the value of DQLITEFS_REVOKED, or "" */
-	char *mode;	 /* as fsd_mode_name() */
+	json_t *words;	  /* with the node's present address, if the command line gave one */
+	char *directory;  /* where relative paths in the configuration file start */
+	char *revoked;	  /* the value of DQLITEFS_REVOKED, or "" */
+	char *mode;	  /* as fsd_mode_name() */
 	bool was_service; /* systemd started it */
 };
 

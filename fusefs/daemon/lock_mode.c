@@ -160,7 +160,8 @@ static bool is_contact_settled(const struct fsd *fs, const struct rlog_status *s
 {
 	bool is_listed = false, is_pending = false;
 
-	for (const struct rlog_member *m = status->members; m < status->members + status->member_count; m++) {
+	for (const struct rlog_member *m = status->members;
+	     m < status->members + status->member_count; m++) {
 		if (m->id == fs->daemon->identity.node)
 			is_listed = true;
 		else if (m->connected)
@@ -179,7 +180,8 @@ static bool differs_in_lead(struct fsd *fs, const struct rlog_status *status,
 	bool differs = false;
 
 	for (size_t i = 0; i < json_array_size(differences); i++)
-		differs |= strstr(json_string_value(json_array_get(differences, i)), "--mode") != NULL;
+		differs |=
+			strstr(json_string_value(json_array_get(differences, i)), "--mode") != NULL;
 	json_decref(differences);
 	return differs;
 }

@@ -1,4 +1,4 @@
-"""A mount namespace that stands for a machine, so that a test may use the default data directory and its own /etc/hosts."""
+"""A mount namespace that stands for a machine, with its own default data directory and its own /etc/hosts."""
 
 import json
 import subprocess
