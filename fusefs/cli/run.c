@@ -48,6 +48,7 @@ struct run {
 	const char *why_down;  /* at the last look; a constant */
 	const char *explained; /* the `why_down` of the last line about the wait, or NULL */
 	bool is_in_maintenance;
+	bool is_ordered_down; /* by a command that waits for the stop, so --settle does not apply */
 
 	struct fsd_run_processes processes;
 	struct fsd_run_handles handles;
@@ -97,6 +98,7 @@ static enum place look(struct run *r)
 		: fsd_client_flag(answer, "serves") ? PLACE_FOLLOWER
 						    : PLACE_DOWN;
 	r->is_in_maintenance = json_is_string(json_object_get(answer, "maintenance"));
+	r->is_ordered_down = r->is_in_maintenance || fsd_client_flag(answer, "leaving");
 	if (answer)
 		fsd_query_set_patience(&r->query, patience_ms(r, place, answer));
 	else if (!r->query.is_unmounted)
@@ -107,6 +109,8 @@ static enum place look(struct run *r)
 		r->why_down = "a restore is running or did not finish; see 'dqlitefs status'";
 	else if (r->is_in_maintenance)
 		r->why_down = "the cluster is in maintenance, which 'dqlitefs app start' ends";
+	else if (fsd_client_flag(answer, "leaving"))
+		r->why_down = "the node is being unmounted";
 	else if (rlog_clock_ms() >= r->believe_from_ms)
 		r->why_down = not_serving;
 	if (fsd_query_is_overdue(&r->query))
@@ -297,7 +301,7 @@ static void follow_node(struct run *r)
 	if (now != PLACE_LEADER)
 		fsd_backoff_stand_by(&r->backoff);
 	if (now != r->acted &&
-	    (r->is_in_maintenance || rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms) &&
+	    (r->is_ordered_down || rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms) &&
 	    act(r))
 		r->acted = now;
 	if (r->explained != r->why_down && !r->processes.command.pid &&

@@ -305,11 +305,11 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 										    "on_leader"))));
 	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
 		serves = leads = false;
-	return json_pack("{s:b, s:b, s:b, s:b, s:i, s:s?}", "serves", (int)serves, "leads",
+	return json_pack("{s:b, s:b, s:b, s:b, s:i, s:b, s:s?}", "serves", (int)serves, "leads",
 			 (int)leads, "has_leader", status.view.leader_id != 0, "forwards",
 			 (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
-			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms, "maintenance",
-			 maintenance);
+			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms, "leaving",
+			 (int)is_leaving, "maintenance", maintenance);
 }
 
 /* A member named by its node id or its address, or NULL. */
@@ -793,6 +793,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_application(fs, request, 0);
 	else if (!strcmp(command, "drain"))
 		reply = answer_drain(fs, json_is_true(json_object_get(request, "on")));
+	else if (!strcmp(command, "leave"))
+		reply = fsd_leaving_answer(fs, request);
 	else if (!strcmp(command, "stand_by"))
 		reply = answer_stand_by(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "quiesce"))
