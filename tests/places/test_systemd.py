@@ -323,3 +323,25 @@ def test_single_instance_and_its_address_move_after_a_crash_a_pause_and_a_partit
             fault(first, False)
         last = machines[wait("one machine has the application and the address", is_whole)]
         assert set(stored) <= set(sql(last, "/var/lib/app/app.db", "SELECT x FROM t").split())
+
+
+def test_reload_reopens_the_log_without_procps(systemd):
+    systemd.write("/etc/dqlitefs/srv-reloaded.conf", "log = /srv/reloaded.log\n")
+    systemd.sh("mkdir /srv/reloaded; systemctl start dqlitefs@srv-reloaded; rm /srv/reloaded.log")
+    systemd.sh("[ ! -e /bin/kill ] || mount --bind /bin/false /bin/kill")
+    try:
+        systemd.sh("systemctl reload dqlitefs@srv-reloaded")
+    finally:
+        systemd.run("umount /bin/kill")
+    wait("the log is there again", (systemd.root / "srv/reloaded.log").exists)
+    systemd.sh("systemctl stop dqlitefs@srv-reloaded; rm /etc/dqlitefs/srv-reloaded.conf")
+
+
+def test_line_of_fstab_mounts_the_disk_of_its_data_first(systemd):
+    disk = "disk /srv/disk tmpfs noauto 0 0\n"
+    systemd.write("/etc/fstab", disk + "/srv/disk/data /srv/on-disk dqlitefs _netdev,nofail 0 0\n")
+    unit = r"srv-on\x2ddisk.mount"
+    systemd.sh(f"mkdir /srv/disk /srv/on-disk; systemctl daemon-reload; systemctl start '{unit}'")
+    assert systemd.sh("findmnt -n -o SOURCE -T /srv/disk/data/.dqlitefs") == "disk"
+    assert "dqlitefs-archive@srv-on" in show(systemd, unit, "Before")
+    systemd.sh(f"systemctl stop '{unit}'; : >/etc/fstab; systemctl daemon-reload")
