@@ -291,6 +291,7 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct wrep_health health;
+	const bool needs_leader = json_is_true(json_object_get(request, "on_leader"));
 	const bool is_leaving = fsd_is_leaving(fs);
 	const char *maintenance;
 	bool serves, leads;
@@ -299,10 +300,7 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 	wrep_health(fs->wrep, &health);
 	serves = health.state == WREP_SERVING && !status.removed && !is_leaving;
 	leads = wrep_leads(fs->wrep) && !is_leaving;
-	maintenance = fsd_maintenance_admit(fs, request,
-					    leads || (serves &&
-						      !json_is_true(json_object_get(request,
-										    "on_leader"))));
+	maintenance = fsd_maintenance_admit(fs, request, leads || (serves && !needs_leader));
 	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
 		serves = leads = false;
 	return json_pack("{s:b, s:b, s:b, s:b, s:i, s:b, s:s?}", "serves", (int)serves, "leads",

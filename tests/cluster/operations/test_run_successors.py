@@ -37,13 +37,13 @@ def single(workspace):
 def test_drain_picks_the_node_with_the_application_and_a_killed_run_leaves_no_instance(single):
     leader = single.wait_leader()
     order = [member["address"] for member in leader.status()["members"]]
-    last = max(single.followers(), key=lambda node: order.index(node.address))
+    without, last = sorted(single.followers(), key=lambda node: order.index(node.address))
     supervise(leader)
     supervisor = supervise(last)
-    wait_states(leader, {last: "standby"})
+    wait_states(leader, {last: "standby", without: "stopped"})
     assert run([PROGRAM, "drain", leader.mnt]).code == 0
     assert single.wait_leader() is last
-    wait_states(last, {leader: "standby"})
+    wait_states(last, {leader: "standby", without: "stopped"})
     supervisor.kill()
     until("the worker is gone", lambda: has_ended(str(pids(last, "worker")[0])))
 

@@ -6,8 +6,11 @@ import signal
 
 import former
 import pytest
-from harness import LEVEL, PROGRAM, Cluster, run, sql, until
+from harness import LEVEL, PROGRAM, Cluster, Node, run, sql, until
 from test_former_landing import change, no_complaints, write_all_kinds
+from test_maintenance import SERVICE, app, starts
+from test_maintenance import supervise as supervise_with
+from test_run import has_ended
 from test_run_successors import pids, supervise, wait_states
 
 RELEASES = {6: former.LEVEL_6, 7: former.LEVEL_7, 8: former.PREVIOUS}  # by format level
@@ -91,6 +94,22 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     cluster.wait_equal()
     check_all(cluster, folders, contents)
     no_complaints(cluster.nodes)
+
+
+@pytest.mark.parametrize("level", [8])
+def test_run_of_the_release_obeys_maintenance_after_the_upgrade(workspace, release):
+    node = Node(workspace, "n1", options=["--mode=single"])
+    node.program = release
+    supervise_with(node.start(), *SERVICE)
+    until("it runs", lambda: starts(node))
+    node.kill9()
+    node.program = PROGRAM
+    node.start().wait_settled()
+    until("it runs again", lambda: len(starts(node)) == 2 and node.status()["application"][0]["state"] == "running")
+    assert app("stop", node).code == 0
+    assert all(map(has_ended, starts(node)))
+    assert app("start", node).code == 0
+    until("it runs once more", lambda: len(starts(node)) == 3)
 
 
 @pytest.mark.parametrize("level", [7])
