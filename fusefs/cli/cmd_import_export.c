@@ -2,6 +2,7 @@
 #include "backup/access.h"
 #include "backup/backup.h"
 #include "cli/command.h"
+#include "cli/old_copy.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
@@ -33,5 +34,9 @@ int fsd_cmd_import(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find(arguments[1], path, &mount) || fsd_access_check(&mount, "import"))
 		return FSD_EXIT_FAILED;
-	return fsd_import(arguments[0], &mount);
+
+	const int code = fsd_import(arguments[0], &mount);
+
+	fsd_old_copy_retire(arguments[0], mount.mountpoint, code == 0);
+	return code;
 }

@@ -1,0 +1,49 @@
+"""After `import MOUNTPOINT MOUNTPOINT`, an application that starts before the mount finds no old copy."""
+
+import os
+
+import pytest
+from copies import dqlitefs
+from harness import Node, SqlError, Workspace, run, sql, sql_file
+
+
+@pytest.fixture
+def node():
+    """Has an application's database beneath its mount. /var/tmp has immutable directories, which a tmpfs may lack."""
+    with Workspace("/var/tmp") as workspace:
+        node = Node(workspace, "n1")
+        sql(node, "app.db", "CREATE TABLE t AS SELECT 'old' AS x")
+        try:
+            yield node
+        finally:
+            dqlitefs("umount", node.mnt, "--force", "--unprotect")
+
+
+@pytest.mark.parametrize("protect", ["--protect", "--no-protect"])
+def test_old_files_move_aside_whole(node, protect):
+    taken, aside = node.dir / "mnt.before-import", node.dir / "mnt.before-import.2"
+    taken.mkdir()
+    node.path("uploads").mkdir()
+    node.path("uploads/a.txt").write_text("text")
+    node.options.append(protect)
+    node.start().wait_settled()
+    result = dqlitefs("import", node.mnt, node.mnt)
+    assert result.code == 0 and f"aside to {aside}:" in result.err, result
+    assert sql(node, "app.db", "SELECT x FROM t") == "old"
+    assert dqlitefs("import", node.mnt, node.mnt).code == 0
+    node.stop()
+    assert sorted(node.dir.glob("mnt.*")) == [taken, aside] and not os.listdir(taken)
+    assert os.listdir(node.mnt) == [] and aside.stat().st_mode & 0o777 == 0o700
+    assert sql_file(aside / "app.db", "SELECT x FROM t") == "old"
+    assert (aside / "uploads/a.txt").read_text() == "text"
+    with pytest.raises(SqlError, match="unable to open" if protect == "--protect" else "no such table"):
+        sql(node, "app.db", "SELECT x FROM t")
+
+
+def test_incomplete_import_moves_nothing_and_says_so(node):
+    assert run(["mkfifo", node.path("pipe")]).code == 0
+    node.start().wait_settled()
+    result = dqlitefs("import", node.mnt, node.mnt)
+    assert result.code == 1 and "nothing was moved from beneath the mount" in result.err, result
+    node.stop()
+    assert sorted(os.listdir(node.mnt)) == ["app.db", "pipe"]
