@@ -27,6 +27,7 @@ fusefs_sources = files(
   'backup/stamp.c',
   'backup/tar.c',
   'backup/times.c',
+  'backup/top.c',
   'backup/twins.c',
   'backup/upkeep.c',
   'backup/walk.c',

@@ -27,6 +27,7 @@
 #include "backup/remote.h"
 #include "backup/report.h"
 #include "backup/tar.h"
+#include "backup/top.h"
 #include "backup/upkeep.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -546,8 +547,10 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 	tar = fsd_tar_write(fd, "");
 	rv = tar ? write_files(a, feed, tar) : -EIO;
 	if (!rv)
-		rv = fsd_tar_finish(tar, json_pack("{s:I, s:I}", "index", (json_int_t)base.index,
-						   "term", (json_int_t)base.term));
+		rv = fsd_tar_finish(tar,
+				    json_pack("{s:I, s:I, s:o*}", "index", (json_int_t)base.index,
+					      "term", (json_int_t)base.term, FSD_TOP_KEY,
+					      fsd_saved_top_json(a->data)));
 	fsd_tar_free(tar);
 	if (!rv)
 		rv = complete(a, &file, base.until);

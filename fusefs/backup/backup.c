@@ -29,6 +29,7 @@
 #include "backup/output.h"
 #include "backup/point_in_time.h"
 #include "backup/tar.h"
+#include "backup/top.h"
 #include "backup/walk.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -734,11 +735,13 @@ static int begin_tar(struct backup *b, uint64_t bytes)
 
 static int finish_tar(struct backup *b, time_t taken)
 {
+	json_t *top = *b->wanted ? NULL : fsd_saved_top_json(b->data);
 	char when[32];
 
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&taken));
-	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o, s:O*}", "taken", when, "index",
-						fsd_number_json(b->index), "regular", b->regular));
+	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o, s:O*, s:o*}", "taken", when, "index",
+						fsd_number_json(b->index), "regular", b->regular,
+						FSD_TOP_KEY, top));
 }
 
 /* ---- the first way: through the mount ------------------------------------------------------------- */

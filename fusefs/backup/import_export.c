@@ -19,6 +19,7 @@
 #include "backup/sink.h"
 #include "backup/staging.h"
 #include "backup/tar.h"
+#include "backup/top.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "copies.h"
@@ -793,6 +794,25 @@ static int open_source(const char *dir, const char *mountpoint)
 	return fd;
 }
 
+static int is_any_name(void *unused, const char *name)
+{
+	return 1;
+}
+
+/* An application's directory that moves into a new mount keeps its owner and mode. A directory of root may be a temporary one,
+ * whose mode would lock the application out. 0, or -errno after a line. */
+static int import_top(const struct fsd_mountinfo *mount, int from_fd, int to_fd)
+{
+	struct stat st;
+
+	if (fstat(from_fd, &st) || (!st.st_uid && !st.st_gid) ||
+	    fsd_each_name(to_fd, is_any_name, NULL))
+		return 0;
+	return fsd_saved_top_apply(&(struct fsd_saved_top){true, st.st_uid, st.st_gid,
+							   st.st_mode & ALLPERMS},
+				   mount, to_fd, false);
+}
+
 /* Returns the command's exit code. */
 static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
@@ -801,7 +821,7 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 
 	if (check_roots(c, from_fd, to_fd) || fsd_access_begin(&access))
 		return FSD_EXIT_FAILED;
-	code = copy_all(c, from_fd, to_fd);
+	code = import_top(mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
 	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED
 										   : code;
 }

@@ -228,6 +228,7 @@ struct target {
 	int fd;
 	char log[PATH_MAX];
 	uint64_t index, term; /* of the base */
+	struct fsd_saved_top top;
 };
 
 static int write_member(void *target, struct fsd_entry *e)
@@ -266,6 +267,7 @@ static int write_base(struct plan *p, struct target *t)
 		t->index =
 			(uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "index"));
 		t->term = (uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "term"));
+		t->top = fsd_saved_top_of_list(fsd_tar_list(tar));
 	}
 	fsd_tar_free(tar);
 	return rv;
@@ -405,6 +407,7 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 		rv = fsd_twins_check_base(&p->source, p->choice.base, t.term);
 	if (!rv)
 		rv = write_log(p, &t);
+	replay.top = t.top;
 	if (!rv)
 		rv = fsd_replay(&replay);
 	if (!rv)
@@ -419,7 +422,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 				     replay.files,
 				     {p->choice.line->id, p->choice.index, p->choice.line->serial,
 				      0},
-				     replay.has_torn_database};
+				     replay.has_torn_database,
+				     replay.top};
 	return rv;
 }
 

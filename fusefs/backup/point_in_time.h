@@ -4,6 +4,7 @@
 
 #include "backup/backup.h"
 #include "backup/staging.h"
+#include "backup/top.h"
 #include "node/origin.h"
 
 struct fsd_restored {
@@ -12,6 +13,7 @@ struct fsd_restored {
 	size_t databases, files;
 	struct fsd_origin origin; /* for a cluster that gets these files */
 	bool has_torn_database;	  /* else each file that lacks pages was a regular file */
+	struct fsd_saved_top top;
 };
 
 /* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */

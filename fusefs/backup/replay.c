@@ -372,6 +372,8 @@ int fsd_replay(struct fsd_replay *r)
 	if (!rv)
 		rv = check(&n);
 	if (!rv)
+		fsd_saved_top_update(&r->top, n.wrep);
+	if (!rv)
 		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
 	if (n.wrep)
 		wrep_close(n.wrep);

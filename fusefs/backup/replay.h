@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "backup/top.h"
 #include "client/progress.h"
 
 struct fsd_replay {
@@ -13,6 +14,7 @@ struct fsd_replay {
 	uint64_t cluster_id;	       /* as there */
 	uint64_t first, last;	       /* the log has the entries after `first`, up to `last` */
 	struct fsd_progress *progress; /* or NULL */
+	struct fsd_saved_top top;      /* in: that of the base; out: as of `last` */
 	size_t databases, files;       /* out; an empty file is no database */
 	bool has_torn_database;	       /* out: its size does not fit its header */
 };

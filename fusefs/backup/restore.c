@@ -1132,6 +1132,15 @@ static int record_origin(const struct restore *r)
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
 }
 
+/* Returns 0, or -errno after a line. */
+static int set_top(const struct restore *r)
+{
+	const struct fsd_saved_top top =
+		r->tar ? fsd_saved_top_of_list(fsd_tar_list(r->tar)) : r->restored->top;
+
+	return r->only ? 0 : fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force);
+}
+
 /* These functions return the exit code. */
 static int check_source(struct restore *r)
 {
@@ -1148,7 +1157,7 @@ static int store_source(struct restore *r)
 
 	fsd_each_name(r->mount_fd, remove_draft, r);
 	query_replaced(r);
-	if (store_members(r) || set_times(r) || record_origin(r)) {
+	if (set_top(r) || store_members(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked ? "" : " with --force");

@@ -1,0 +1,81 @@
+"""Imports, backups and archives carry the owner and mode of the mount point."""
+
+import os
+import stat
+
+from copies import dqlitefs, empty, succeeds
+from harness import Node, sql, until
+from test_archive import Archiver
+
+ROOTS, APPS, OTHERS = (0, 0, 0o755), (60001, 60002, 0o2750), (60003, 60003, 0o700)
+
+
+def top_of(path):
+    st = os.stat(path)
+    return st.st_uid, st.st_gid, stat.S_IMODE(st.st_mode)
+
+
+def give(path, top):
+    os.chown(path, *top[:2])
+    os.chmod(path, top[2])
+
+
+def directory_with_file(workspace, name, top):
+    path = workspace.base / name
+    path.mkdir()
+    (path / name).write_text(name)
+    give(path, top)
+    return path
+
+
+def test_import_gives_only_a_new_mount_the_owner_of_its_source(workspace, cluster):
+    node, source = cluster.followers()[0], directory_with_file(workspace, "app", APPS)
+    give(node.mnt, ROOTS)
+    for path in directory_with_file(workspace, "temporary", (0, 0, 0o700)), source:
+        succeeds("import", path, node.mnt)
+        assert top_of(node.mnt) == ROOTS
+    empty(node.mnt)
+    succeeds("import", source, node.mnt)
+    until("all nodes have the owner", lambda: [top_of(n.mnt) for n in cluster.nodes] == [APPS] * 3)
+    empty(node.mnt)
+    succeeds("import", directory_with_file(workspace, "other", OTHERS), node.mnt)
+    assert top_of(node.mnt) == APPS
+
+
+def test_restore_gives_the_mount_point_its_owner(workspace, node):
+    of_root, whole, part = (workspace.base / f"{name}.tar" for name in ("root", "whole", "part"))
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    first = top_of(node.mnt)
+    succeeds("backup", node.mnt, of_root)
+    archiver = Archiver(workspace, node, workspace.base / "archive")
+    archiver.wait_base()
+    sql(node, "a.db", "INSERT INTO t VALUES(1)")
+    index = str(node.status()["commit_index"])
+    give(node.mnt, APPS)
+    assert archiver.end() == 0
+    succeeds("backup", node.mnt, whole)
+    succeeds("backup", node.mnt, part, "a.db")
+    for before, source, options, after in (
+        (ROOTS, whole, [], APPS),
+        (ROOTS, whole, ["--if-empty"], APPS),
+        (ROOTS, archiver.folder, [], APPS),
+        ((0, 0, 0o711), archiver.folder, ["--to", index], first),
+        (OTHERS, whole, ["--force"], APPS),
+        (OTHERS, whole, [], OTHERS),
+        (OTHERS, of_root, ["--force"], OTHERS),
+        (ROOTS, whole, ["--only", "a.db"], ROOTS),
+        (ROOTS, part, [], ROOTS),
+    ):
+        empty(node.mnt)
+        give(node.mnt, before)
+        succeeds("restore", source, node.mnt, *options)
+        assert top_of(node.mnt) == after, (source, options)
+
+
+def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
+    node = Node(workspace, "held")
+    node.hold_level(8)
+    before = top_of(node.start().wait_settled().mnt)
+    result = dqlitefs("import", directory_with_file(workspace, "app", APPS), node.mnt)
+    assert result.code == 0 and "60001:60002 and the mode 2750" in result.err, result
+    assert top_of(node.mnt) == before
