@@ -1,23 +1,24 @@
 /* Leadership is pinned for a few seconds at a time, by the request of `transfer --keep`. A thread renews the pin, so the pin ends
- * soon after a killed command.
+ * soon after a killed command. Maintenance is in the Raft log, so it outlasts the command and its node.
  */
 #include "backup/access.h"
 
 #include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "client/health.h"
+#include "client/maintenance.h"
+#include "format.h"
 
 #define PIN_MS 3000
 #define RENEW_S 1
 #define LEADS_LOOKS 1500 /* a new leader first applies what the previous one has committed */
 #define LEADS_US 20000
-
-static json_t *ask_role(const struct fsd_mountinfo *mount)
-{
-	return fsd_client_ask(mount->source, fsd_client_role());
-}
 
 static json_t *transfer_request(const char *node, int pin_ms)
 {
@@ -35,9 +36,23 @@ static bool is_voter(const json_t *status)
 	return false;
 }
 
+int fsd_access_check_leader(const struct fsd_mountinfo *mount, const char *what)
+{
+	json_auto_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
+	char why[FSD_SHOWN_SIZE];
+
+	if (!status)
+		return -EIO;
+	if (json_is_object(json_object_get(status, "leader")))
+		return 0;
+	fsd_complain("cannot %s without a leader, and %s", what,
+		     fsd_status_why_no_leader(status, why));
+	return -EAGAIN;
+}
+
 int fsd_access_check(const struct fsd_mountinfo *mount, const char *what)
 {
-	const int rv = fsd_client_wants_leader(mount, what);
+	const int rv = fsd_access_check_leader(mount, what);
 	json_auto_t *status = NULL;
 	char leader[FSD_SHOWN_SIZE];
 
@@ -91,7 +106,7 @@ static void *keep_leadership(void *access)
 static int wait_until_leading(const struct fsd_access *a)
 {
 	for (int i = 0; i < LEADS_LOOKS; i++) {
-		json_auto_t *role = ask_role(a->mount);
+		json_auto_t *role = fsd_client_ask(a->mount->source, fsd_client_role());
 
 		if (fsd_client_flag(role, "leads"))
 			return 0;
@@ -148,12 +163,117 @@ static void return_leadership(struct fsd_access *a)
 			     a->previous_leader, a->mount->mountpoint);
 }
 
+/* ---- maintenance --------------------------------------------------------------------------------- */
+
+/* Is ready before maintenance begins, because a signal handler prints it. */
+static char unfinished_line[FSD_SHOWN_SIZE + 256];
+
+static void print_unfinished(void)
+{
+	(void)!write(STDERR_FILENO, unfinished_line, strlen(unfinished_line));
+}
+
+static void end_by_signal(int number)
+{
+	print_unfinished();
+	signal(number, SIG_DFL);
+	raise(number);
+}
+
+/* A signal that the caller ignores, as under nohup, stays ignored. */
+static void handle_signals(sighandler_t handler)
+{
+	static const int numbers[] = {SIGINT, SIGTERM, SIGHUP};
+
+	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+		if (signal(numbers[i], handler) == SIG_IGN)
+			signal(numbers[i], SIG_IGN);
+}
+
+static void prepare_unfinished_line(const struct fsd_access *a)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	snprintf(unfinished_line, sizeof(unfinished_line),
+		 "dqlitefs: the application stays stopped on all nodes, because %s did not finish: "
+		 "%s, or start the application on the files as they are with "
+		 "'dqlitefs app start %s --force'\n",
+		 a->is_whole_restore ? "a restore" : "a restore or an import",
+		 a->is_whole_restore ? "repeat the restore with --force and a sound source"
+				     : "repeat that command",
+		 fsd_shown(a->mount->mountpoint, shown));
+}
+
+/* 0, also if the cluster has no maintenance; or -errno after a line. resume_application() follows in any case. */
+static int stop_application(struct fsd_access *a)
+{
+	unsigned previous = 0;
+	int rv;
+
+	handle_signals(end_by_signal);
+	rv = fsd_maintenance_begin(a->mount->mountpoint, FSD_MAINTENANCE_RESTORE, &previous);
+	a->was_unfinished = previous & FSD_MAINTENANCE_RESTORE;
+	a->has_maintenance = rv != -EOPNOTSUPP && rv != -EACCES;
+	if (a->has_maintenance)
+		return rv;
+	handle_signals(SIG_DFL);
+	if (a->is_whole_restore && !getenv(FSD_UNDER_RUN))
+		fsd_complain(
+			"this restore cannot stop the application, which needs format level %u: "
+			"make sure that it runs on no node until the restore has ended",
+			RLOG_FORMAT_SETTINGS);
+	return 0;
+}
+
+static int resume_application(const struct fsd_access *a, enum fsd_access_outcome outcome)
+{
+	const char *mountpoint = a->mount->mountpoint;
+	const bool has_restored = a->is_whole_restore && outcome != FSD_ACCESS_UNCHANGED;
+	const bool stays = has_restored ? outcome != FSD_ACCESS_DONE : a->was_unfinished;
+	unsigned left = FSD_MAINTENANCE_RESTORE;
+	int rv = 0;
+
+	if (!stays)
+		rv = fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, &left);
+	handle_signals(SIG_DFL);
+	if (rv)
+		fsd_complain("the application may still be stopped: start it with 'dqlitefs app "
+			     "start %s --force'",
+			     mountpoint);
+	else if (stays)
+		print_unfinished();
+	else if (left & FSD_MAINTENANCE_OPERATOR)
+		fsd_complain("the application stays stopped, as it was: 'dqlitefs app start %s' "
+			     "starts it",
+			     mountpoint);
+	return rv;
+}
+
+/* For a command that has needed no maintenance. */
+static void tell_if_unfinished(const struct fsd_access *a)
+{
+	unsigned reasons = 0;
+
+	fsd_maintenance_get(a->mount->mountpoint, FSD_MAINTENANCE_RESTORE, &reasons);
+	if (reasons & FSD_MAINTENANCE_RESTORE)
+		fsd_complain(
+			"the application stays stopped, because an earlier restore or import did "
+			"not finish: if the files are complete now, start it with 'dqlitefs app "
+			"start %s --force'",
+			a->mount->mountpoint);
+}
+
 /* ---- both ---------------------------------------------------------------------------------------- */
 
 int fsd_access_begin(struct fsd_access *a)
 {
-	const int rv = take_leadership(a);
+	int rv = 0;
 
+	prepare_unfinished_line(a);
+	if (a->is_whole_restore || fsd_client_follows_without_writing(a->mount))
+		rv = stop_application(a);
+	if (!rv)
+		rv = take_leadership(a);
 	if (rv)
 		fsd_access_end(a, FSD_ACCESS_UNCHANGED);
 	return rv;
@@ -162,5 +282,8 @@ int fsd_access_begin(struct fsd_access *a)
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome)
 {
 	return_leadership(a);
+	if (a->has_maintenance)
+		return resume_application(a, outcome);
+	tell_if_unfinished(a);
 	return 0;
 }

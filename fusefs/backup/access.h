@@ -1,6 +1,8 @@
 /* Prepares the cluster for a command that writes many files into a mount, from any node: `restore` or `import`.
  *
  * Where only the leader may write, the command brings leadership to its own node, keeps it there, and gives it back at the end.
+ * Maintenance (client/maintenance.h) stops the application during a whole restore, and while leadership is borrowed. Only a whole
+ * restore that is done ends the maintenance of one that has failed or was killed.
  * One thread of a process may use these functions. "After a line" means a message on stderr.
  */
 #ifndef FUSEFS_BACKUP_ACCESS_H
@@ -18,6 +20,8 @@ struct fsd_access {
 	/* private; zeros at first */
 	char node[FSD_SHOWN_SIZE];	      /* this node's ID */
 	char previous_leader[FSD_SHOWN_SIZE]; /* empty: leadership was not moved */
+	bool has_maintenance;
+	bool was_unfinished; /* an earlier command has left its maintenance on */
 	bool has_keeper;
 	pthread_t keeper; /* renews the pin of leadership until `ended` is posted */
 	sem_t ended;
@@ -29,13 +33,16 @@ enum fsd_access_outcome {
 	FSD_ACCESS_DONE,
 };
 
-/* Could this node write, if necessary as the leader? Changes nothing. `what` is the command's name. 0, or -errno after a line. */
+/* Does this node know of a leader? `what` is the command's name. 0, or -errno after a line. */
+int fsd_access_check_leader(const struct fsd_mountinfo *mount, const char *what);
+
+/* Could this node write, if necessary as the leader? Changes nothing. Arguments and results as above. */
 int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
 
 /* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
 int fsd_access_begin(struct fsd_access *a);
 
-/* 0, or -errno after a line. */
+/* Prints a line if the application stays stopped. 0, or -errno after a line. */
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome);
 
 #endif

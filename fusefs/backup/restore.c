@@ -766,7 +766,7 @@ static int claim(struct restore *r)
 		if (r->defers)
 			rv = -EAGAIN;
 		else
-			rv = fsd_client_wants_leader(&r->mount, "restore") ? -EIO : lock_marker(r);
+			rv = fsd_access_check_leader(&r->mount, "restore") ? -EIO : lock_marker(r);
 		if (rv != -EAGAIN)
 			return rv || r->resumes ? rv : has_data(r, true);
 		if (!is_told)
@@ -836,7 +836,7 @@ static int release(struct restore *r, int code)
 
 /* ---- the second pass ----------------------------------------------------------------------------- */
 
-/* A source holds replicated files, but a new file with a name such as Gemfile.lock is local. A rename to another name replicates
+/* A source holds replicated files, but a new file with a name such as deploy.lock is local. A rename to another name replicates
  * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {

@@ -373,23 +373,6 @@ bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
 	       !fsd_client_flag(role, "forwards");
 }
 
-int fsd_client_wants_leader(const struct fsd_mountinfo *mount, const char *what)
-{
-	json_auto_t *status = fsd_client_call(mount->source, fsd_client_brief_status());
-
-	if (!status)
-		return -EIO;
-	if (json_is_object(json_object_get(status, "leader")))
-		return 0;
-	if (json_array_size(fsd_client_refused_by(status)))
-		fsd_complain("cannot %s without a leader, and " FSD_REFUSED_ADVICE, what);
-	else
-		fsd_complain(
-			"cannot %s without a leader, which needs a majority of the voters: start the others, or, if they are lost for good, see 'dqlitefs help recover'",
-			what);
-	return -EAGAIN;
-}
-
 const char *fsd_client_why_outdated(const char *data)
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());

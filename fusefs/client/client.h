@@ -54,9 +54,6 @@ pid_t fsd_client_pid(const char *data);
 /* Is the control socket missing? The data directory was removed beneath its daemon, or this is another container. */
 bool fsd_client_is_cut_off(const char *data);
 
-/* Does that node know of a leader? 0; else a line on stderr that says why `what` cannot be done, and -errno. */
-int fsd_client_wants_leader(const struct fsd_mountinfo *mount, const char *what);
-
 /* Does that node know of a leader, and leave all writes to it? Prints nothing. */
 bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount);
 

@@ -1,0 +1,112 @@
+"""A restore stops the application that `run` supervises, and no instance starts on half a restore."""
+
+import signal
+import subprocess
+
+import pytest
+from copies import dqlitefs, fails, succeeds
+from harness import PROGRAM, Cluster, Node, sql, until
+from test_restore_on_any_node import backup_of_two_databases, halfway
+
+# It keeps both databases open, and notes what it has found in them.
+APPLICATION = """
+import signal, sqlite3, sys
+databases = [sqlite3.connect(f"{sys.argv[1]}/{name}", timeout=60) for name in ("a.db", "z.db")]
+values = [database.execute("SELECT x FROM t").fetchone()[0] for database in databases]
+print(sys.argv[2], *values, flush=True)
+signal.pause()
+"""
+
+
+class Supervised:
+    def __init__(self, workspace):
+        self.cluster = Cluster(workspace, options=["--mode=single"]).start()
+        self.leader, self.follower = self.cluster.wait_leader(), self.cluster.followers()[0]
+        self.backup = backup_of_two_databases(workspace, self.leader)
+        self.output = workspace.base / "starts"
+        for node in self.cluster.nodes:
+            command = [PROGRAM, "run", node.mnt, "--on-leader", "--settle=0", "--failover-after=3", "--"]
+            command += ["/usr/bin/python3", "-c", APPLICATION, node.mnt, node.name]
+            with open(self.output, "a") as output:
+                workspace.children.append(subprocess.Popen(command, stdout=output, cwd="/"))
+        self.expected = []
+        self.wait_start(self.leader, "new new")
+
+    def wait_start(self, node, values):
+        """The application has started once more, and at no other time."""
+        self.expected.append(f"{node.name} {values}")
+        until("it starts", lambda: self.output.read_text().count("\n") >= len(self.expected))
+        assert self.output.read_text().splitlines() == self.expected
+
+    def wait_standbys(self):
+        def states():
+            return [entry["state"] for entry in self.leader.status()["application"]]
+
+        until("no instance runs", lambda: states() == ["standby"] * 3)
+
+
+@pytest.fixture
+def site(workspace):
+    return Supervised(workspace)
+
+
+def test_only_an_accepted_restore_restarts_the_application(workspace, site):
+    mnt, cut = site.follower.mnt, workspace.base / "cut.tar"
+    cut.write_bytes(site.backup.read_bytes()[:5000])
+    fails("backup", "restore", cut, mnt, "--force")
+    fails("use --force", "restore", site.backup, mnt)
+    fails("has it open", "restore", site.backup, site.leader.mnt, "--force", "--only", "a.db")
+    (workspace.base / "empty").mkdir()
+    succeeds("import", workspace.base / "empty", site.leader.mnt)
+    succeeds("restore", site.backup, mnt, "--force", "--only", "a.db")
+    site.wait_start(site.leader, "old new")
+    succeeds("restore", site.backup, site.leader.mnt, "--force")
+    site.wait_start(site.leader, "old old")
+
+
+@pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGINT], ids=["kill", "interrupt"])
+def test_unfinished_restore_keeps_the_application_stopped_until_it_is_repeated(workspace, site, kill_at, end):
+    words = ["restore", site.backup, site.follower.mnt, "--force"]
+    with halfway(workspace, kill_at, *words) as restore:
+        restore.send_signal(end)
+        err = restore.communicate()[1]
+    assert restore.returncode == -end
+    assert end == signal.SIGKILL or f"dqlitefs app start {site.follower.mnt} --force" in err
+    site.wait_standbys()
+    assert [sql(site.follower, name, "SELECT x FROM t") for name in ("a.db", "z.db")] == ["old", "new"]
+
+    (workspace.base / "empty").mkdir()
+    for node in site.follower, site.leader:
+        result = dqlitefs("import", workspace.base / "empty", node.mnt)
+        assert result.code == 0 and "stays stopped" in result.err, result
+    succeeds(*words)
+    site.wait_start(site.follower, "old old")
+
+
+def test_restore_keeps_the_maintenance_of_an_operator(site):
+    succeeds("app", "stop", site.leader.mnt)
+    result = dqlitefs("restore", site.backup, site.follower.mnt, "--force")
+    assert result.code == 0 and "stays stopped, as it was" in result.err, result
+    site.wait_standbys()
+    succeeds("app", "start", site.follower.mnt)
+    site.wait_start(site.leader, "old old")
+
+
+def test_failed_restore_says_how_to_finish_or_abandon_it(workspace, node, kill_at):
+    backup = backup_of_two_databases(workspace, node)
+    with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
+        node.path("z.db").unlink()
+        node.path("z.db").mkdir()
+    last = restore.communicate()[1].splitlines()[-1]
+    assert restore.returncode == 1 and "repeat the restore" in last and f"app start {node.mnt} --force" in last
+    fails("--force", "app", "start", node.mnt)
+    assert dqlitefs("app", "start", node.mnt, "--force").code == 0
+
+
+def test_restore_at_an_earlier_format_level_only_warns(workspace):
+    node = Node(workspace, "held")
+    node.hold_level(8)
+    backup = backup_of_two_databases(workspace, node.start().wait_settled())
+    result = dqlitefs("restore", backup, node.mnt, "--force")
+    assert result.code == 0 and "cannot stop the application" in result.err, result
+    assert sql(node, "z.db", "SELECT x FROM t") == "old"
