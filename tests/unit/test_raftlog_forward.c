@@ -152,6 +152,22 @@ static void refusal_holds_when_its_cause_has_gone(void **state)
 	assert_answer(r, 4, RLOG_FORWARD_UNWANTED);
 }
 
+static bool welcomes_all(void *ctx, const struct rlog_buf *buf)
+{
+	return true;
+}
+
+static void leader_that_refuses_entries_appends_a_welcome_one(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = true;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 1, .first = 1}), 0);
+	assert_answer(r, 1, RLOG_FORWARD_UNWANTED);
+	r->server->cb.is_always_welcome = welcomes_all;
+	assert_int_equal(forward(r, (struct rlog_forward){.sequence = 2, .first = 2}), 1);
+}
+
 static void damaged_entry_stays_out_of_the_log(void **state)
 {
 	struct rig *r = *state;
@@ -307,6 +323,25 @@ static void same_bytes_of_another_node_or_process_are_not_ours(void **state)
 	receive_tagged(r, SELF, r->server->stream + 1);
 	assert_int_equal(r->applied_count, 2);
 	assert_int_equal(r->committed, 0);
+	receive_tagged(r, SELF, r->server->stream);
+	assert_int_equal(r->committed, 1);
+}
+
+static void marked_request_is_forwarded_between_refused_ones(void **state)
+{
+	struct rig *r = *state;
+	struct rlog_request requests[3];
+
+	rlog_server_forward(r->server, false);
+	for (unsigned i = 0; i < 3; i++) {
+		requests[i] = (struct rlog_request){.buf = entry(),
+						    .done = on_done,
+						    .always_forwards = i == 1};
+		rlog_server_submit(r->server, &requests[i]);
+	}
+	turns(r);
+	assert_int_equal(r->refused, 2);
+	assert_int_equal(sent(r, RLOG_MSG_FORWARD)->forward.sequence, 1);
 	receive_tagged(r, SELF, r->server->stream);
 	assert_int_equal(r->committed, 1);
 }
@@ -502,6 +537,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		AS_LEADER(leader_appends_once_in_order_and_in_the_named_term),
 		AS_LEADER(refusal_holds_when_its_cause_has_gone),
+		AS_LEADER(leader_that_refuses_entries_appends_a_welcome_one),
 		AS_LEADER(damaged_entry_stays_out_of_the_log),
 		AS_LEADER(only_those_that_wait_are_told_and_the_leader_then_waits_too),
 		AS_LEADER(leader_gives_no_read_index_right_after_a_failed_transfer),
@@ -509,6 +545,7 @@ int main(void)
 		AS_LEADER(read_index_waits_for_a_queued_entry_of_an_earlier_process),
 		AS_LEADER(owner_defers_admits_and_refuses_entries),
 		AS_FOLLOWER(same_bytes_of_another_node_or_process_are_not_ours),
+		AS_FOLLOWER(marked_request_is_forwarded_between_refused_ones),
 		AS_FOLLOWER(only_the_leader_refuses),
 		AS_FOLLOWER(follower_commits_only_what_it_has_stored_of_its_leader),
 		AS_FOLLOWER(restarted_follower_catches_up_with_all_that_it_has_stored),
