@@ -114,6 +114,7 @@ fusefs_sources = files(
   'daemon/leaving.c',
   'daemon/lock_mode.c',
   'daemon/maintenance.c',
+  'daemon/maintenance_request.c',
   'daemon/notes.c',
   'daemon/notice.c',
   'daemon/policy_request.c',

@@ -35,7 +35,8 @@ json_t *fsd_application_forget(struct fsd *fs);
 /* The cluster's settings may have changed. [under any lock] */
 void fsd_application_review(void);
 
-/* Does a `run` of this node report a command that has not ended? */
+/* Does a `run` of this node report a command that has not ended? Maintenance knows nothing else of the `run` of an
+ * earlier release. */
 bool fsd_application_runs_here(void);
 
 /* Takes the FSD_NOTE_APPLICATION of node `from`. */

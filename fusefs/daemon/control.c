@@ -55,6 +55,7 @@
 #include "daemon/handover.h"
 #include "daemon/leaving.h"
 #include "daemon/maintenance.h"
+#include "daemon/maintenance_request.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"

@@ -12,6 +12,15 @@
 #include <jansson.h>
 #include "mount/mount.h"
 
+enum fsd_reason { FSD_REASON_RESTORE, FSD_REASON_OPERATOR, FSD_REASONS };
+
+/* "restore" or "operator". */
+const char *fsd_maintenance_name(enum fsd_reason reason);
+bool fsd_maintenance_is_set(const struct fsd *fs, enum fsd_reason reason);
+
+/* Commits even what this node already shows, because it may be behind. Waits and returns as fsd_setting_set(). */
+int fsd_maintenance_set(struct fsd *fs, enum fsd_reason reason, bool is_on);
+
 /* "restore", else "operator", else NULL. */
 const char *fsd_maintenance_reason(const struct fsd *fs);
 
@@ -25,14 +34,5 @@ const char *fsd_maintenance_admit(const struct fsd *fs, const json_t *request, b
 
 /* This node's FSD_HAS_RUN and FSD_RUNS_COMMAND (questions.h). */
 uint32_t fsd_maintenance_state_bits(void);
-
-/* Answers the request "maintenance". It first sets or clears a reason if the request has "operator" or "restore" as a boolean.
- * Returns {"error": "...", "unsupported": B}, or
- *
- *   {"operator": B, "restore": B, "has_run": B, "running": [ADDRESS, ...], "silent": [ADDRESS, ...], "absent": [ADDRESS, ...]}
- *
- * "has_run": any member has a `run`. The lists have the members where a command may still run, those that are connected but have
- * not answered, and those that are not connected. Waits for the commit and for the members. [any thread that may wait] */
-json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request);
 
 #endif

@@ -15,6 +15,7 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/maintenance.h"
 #include "daemon/handover.h"
@@ -399,6 +400,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(trouble.stuck_seconds || trouble.disk_hung_seconds ? FSD_IS_STUCK : 0) |
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) | fsd_maintenance_state_bits() |
+		(fsd_application_runs_here() ? FSD_HAS_RUN | FSD_RUNS_COMMAND : 0) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
 }

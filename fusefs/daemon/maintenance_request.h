@@ -1,0 +1,17 @@
+/* The control request "maintenance", which changes maintenance.h's reasons and tells where commands still run. */
+#ifndef FUSEFS_DAEMON_MAINTENANCE_REQUEST_H
+#define FUSEFS_DAEMON_MAINTENANCE_REQUEST_H
+
+#include <jansson.h>
+#include "mount/mount.h"
+
+/* First sets or clears a reason if the request has "operator" or "restore" as a boolean.
+ * Returns {"error": "...", "unsupported": B}, or
+ *
+ *   {"operator": B, "restore": B, "has_run": B, "running": [ADDRESS, ...], "silent": [ADDRESS, ...], "absent": [ADDRESS, ...]}
+ *
+ * "has_run": any member has a `run`. The lists have the members where a command may still run, those that are connected but have
+ * not answered, and those that are not connected. Waits for the commit and for the members. [any thread that may wait] */
+json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request);
+
+#endif
