@@ -47,13 +47,22 @@ groups:
           summary: Member {{ $labels.node }} at {{ $labels.address }} is not connected to another member
           description: Check that it runs and is reachable. 'dqlitefs status --check=cluster' reports whether the next failure would stop writes.
 
+      # The maximum, because a node that was away may list the members of an earlier time.
+      - alert: DqlitefsTooFewVoters
+        expr: max by (job) (count by (job, instance) (dqlitefs_member_connected{role="voter"})) < 3
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has only {{ $value }} of the three voters that it needs to survive a failure"
+          description: Mount another node with --join. 'dqlitefs member list' shows the roles.
+
       - alert: DqlitefsNotReady
-        expr: dqlitefs_ready == 0
+        expr: dqlitefs_ready == 0 or dqlitefs_leader_known == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Databases cannot be opened on {{ $labels.instance }}
-          description: The node is starting, catching up or failing. 'dqlitefs status' prints the cause and the progress.
+          summary: Applications cannot use {{ $labels.instance }}
+          description: The node is starting, catching up, failing or without a leader. 'dqlitefs status' prints the cause and the progress.
 
       - alert: DqlitefsRemoved
         expr: dqlitefs_removed == 1
@@ -70,6 +79,14 @@ groups:
           summary: Member {{ $labels.node }} at {{ $labels.address }} lacks {{ $value }} entries of the log
           description: Check its load, its disk and its network.
 
+      - alert: DqlitefsDiskLow
+        expr: dqlitefs_disk_free_bytes < dqlitefs_disk_size_bytes / 10 and dqlitefs_disk_free_bytes < 2 * 2^30
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left
+          description: Free some space, or enlarge the disk. The other nodes hold the same data, so check their disks too.
+
       - alert: DqlitefsDiskFull
         expr: dqlitefs_disk_full == 1
         labels: {severity: critical}
@@ -84,8 +101,9 @@ groups:
           summary: "{{ $labels.database }} is damaged on {{ $labels.instance }}, and no other node has a copy"
           description: Check the disk and mount the node again. If the damage stays, copy the data directory before you restore a backup.
 
+      # The second half covers damage that a node finds at its start, before its first sample.
       - alert: DqlitefsDamageFound
-        expr: increase(dqlitefs_damages_total[1h]) > 0
+        expr: increase(dqlitefs_damages_total[1h]) > 0 or (dqlitefs_damages_total > 0 unless dqlitefs_damages_total offset 1h)
         labels: {severity: warning}
         annotations:
           summary: Damaged pages were found on {{ $labels.instance }}

@@ -327,8 +327,28 @@ static void print_setup(json_t *status)
 	if (json_is_string(json_object_get(config, "missing")))
 		printf("config   NO FILE WAS READ: %s does not exist\n",
 		       fsd_client_text(config, "missing", shown));
-	if (json_array_size(json_object_get(status, "members")) == 1)
+}
+
+/* Judges by the connections alone; --check=cluster also asks the voters. Without a leader, the line "leader" has the advice. */
+static void print_copies(json_t *status)
+{
+	json_t *members = json_object_get(status, "members"), *member;
+	unsigned voters = 0, connected = 0;
+	size_t i;
+
+	json_array_foreach(members, i, member)
+	{
+		const bool votes = fsd_client_says(member, "role", "voter");
+
+		voters += votes;
+		connected += votes && fsd_client_flag(member, "connected");
+	}
+	if (json_array_size(members) == 1)
 		printf("copies   NOT REPLICATED: this node is the only member\n");
+	else if (json_is_object(json_object_get(status, "leader")) && connected == voters / 2 + 1)
+		printf("copies   AT RISK: the next failure stops writes: %u of %u voters connected%s\n",
+		       connected, voters,
+		       voters < 3 ? "; a cluster needs three voters to survive a failure" : "");
 }
 
 /* Only during a rotation, because it asks the other members. */
@@ -419,6 +439,18 @@ static void print_trouble(json_t *status)
 		       fsd_client_text(failure, "error", error));
 }
 
+static void print_disk(json_t *status)
+{
+	json_t *disk = json_object_get(status, "disk");
+
+	if (fsd_client_flag(status, "disk_full"))
+		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
+	else if (fsd_client_flag(disk, "low"))
+		printf("disk     LOW: %" PRIu64 " of %" PRIu64 " MiB are free; free some space\n",
+		       fsd_client_number(disk, "free_bytes") >> 20,
+		       fsd_client_number(disk, "size_bytes") >> 20);
+}
+
 static void print_node(json_t *status)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
@@ -431,6 +463,7 @@ static void print_node(json_t *status)
 	print_tls(json_object_get(status, "tls"));
 	print_network(json_object_get(status, "network"));
 	print_setup(status);
+	print_copies(status);
 	printf("role     %s in term %" PRIu64 "\n", fsd_client_text(status, "role", a),
 	       fsd_client_number(status, "term"));
 	if (json_is_object(leader))
@@ -460,8 +493,7 @@ static void print_node(json_t *status)
 	print_paths(json_object_get(status, "paths"));
 	for (size_t i = 0; i < json_array_size(archives); i++)
 		print_archive(json_array_get(archives, i));
-	if (fsd_client_flag(status, "disk_full"))
-		printf("disk     FULL: this node falls behind or refuses commits; free some space\n");
+	print_disk(status);
 	if (fsd_client_flag(status, "removed"))
 		printf("member   removed; mount it again with --join to add it\n");
 	print_trouble(status);

@@ -12,6 +12,7 @@
 #include "core/request.h"
 #include "core/settle.h"
 #include "daemon/application.h"
+#include "daemon/control.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
 #include "daemon/host.h"
@@ -88,6 +89,7 @@ struct fsd *fsd_new(void)
 					  .identity = &d->identity,
 					  .unmounted = &d->unmounted,
 					  .read_daemon = read_daemon,
+					  .quorum = fsd_control_quorum,
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&

@@ -1,9 +1,10 @@
 /* Does the disk of the data directory answer? A worker probes it once a second, and the timer counts how long a probe or a
  * write of the Raft log is overdue. The timer counts its own ticks, so a pause of the process adds nothing. It logs nothing,
- * because the daemon log may be on that disk.
+ * because the daemon log may be on that disk. The probe also reads the free space, so that no status waits for it.
  */
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include "monitor/internal.h"
 #include "node/identity.h"
@@ -12,14 +13,30 @@
 #define TICK_MS 1000
 #define HUNG_SECONDS 5
 #define BLOCK_BYTES 4096
+/* Space is low below both. packaging/prometheus-alerts.yml has the same rule. */
+#define LOW_FRACTION 10
+#define LOW_BYTES (2ULL << 30)
 
 struct fsd_disk {
 	struct rlog *log;
 	int fd; /* of the node file; -1: only the Raft log is watched */
+	int state_fd;
+	_Atomic uint64_t free_bytes, size_bytes;
 	struct fsd_task probe, watch;
 	_Atomic unsigned probe_s, log_s; /* since each last made progress */
 	uint64_t durable_index;		 /* at the last tick */
 };
+
+static void measure(struct fsd_disk *d)
+{
+	const uint64_t free_bytes = rlog_free_bytes(d->state_fd);
+	struct statvfs about;
+
+	if (free_bytes == UINT64_MAX || fstatvfs(d->state_fd, &about))
+		return;
+	d->free_bytes = free_bytes;
+	d->size_bytes = (uint64_t)about.f_blocks * about.f_frsize;
+}
 
 /* Changes nothing. The empty write waits for a frozen file system, and the read for the device. An error is an answer too. */
 static int probe(void *arg)
@@ -29,6 +46,7 @@ static int probe(void *arg)
 
 	(void)!pwrite(d->fd, block, 0, 0);
 	(void)!pread(d->fd, block, sizeof(block), 0);
+	measure(d);
 	d->probe_s = 0;
 	return FSD_TASK_IDLE;
 }
@@ -56,6 +74,8 @@ struct fsd_disk *fsd_disk_new(void)
 void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd)
 {
 	d->log = log;
+	d->state_fd = state_fd;
+	measure(d);
 	d->fd = openat(state_fd, FSD_NODE_FILE, O_RDWR | O_CLOEXEC);
 	if (d->fd >= 0) /* without direct I/O, the cache answers the read */
 		fcntl(d->fd, F_SETFL, O_DIRECT | O_NOATIME);
@@ -78,4 +98,13 @@ unsigned fsd_disk_hung_seconds(const struct fsd_disk *d)
 	const unsigned seconds = probe_s > log_s ? probe_s : log_s;
 
 	return seconds >= HUNG_SECONDS ? seconds : 0;
+}
+
+struct fsd_space fsd_disk_space(const struct fsd_disk *d)
+{
+	struct fsd_space space = {.size_bytes = d->size_bytes, .free_bytes = d->free_bytes};
+
+	space.is_low =
+		space.free_bytes < space.size_bytes / LOW_FRACTION && space.free_bytes < LOW_BYTES;
+	return space;
 }

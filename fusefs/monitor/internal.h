@@ -17,6 +17,9 @@ void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd);
 void fsd_disk_stop(struct fsd_disk *d);
 /* For how long it has not answered; 0 below five seconds. Never waits. */
 unsigned fsd_disk_hung_seconds(const struct fsd_disk *d);
+/* As of the last probe. Never waits. */
+struct fsd_space fsd_disk_space(const struct fsd_disk *d);
+struct fsd_space fsd_monitor_space(const struct fsd_monitor *m);
 
 /* The metrics as text, to be freed; NULL: out of memory. `m` is NULL for a node that is not mounted yet. */
 char *fsd_metrics(const struct fsd_monitor *m);

@@ -98,6 +98,12 @@ static void write_node(FILE *out, const struct fsd_readings *r)
 	const struct rlog_status *s = &r->raft;
 
 	number(out, "disk_full", r->health.disk_full, "Whether the disk has no room for commits.");
+	if (r->space.size_bytes) {
+		number(out, "disk_free_bytes", r->space.free_bytes,
+		       "The free space for the data directory.");
+		number(out, "disk_size_bytes", r->space.size_bytes,
+		       "The size of the data directory's file system.");
+	}
 	write_reads(out, r);
 	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");
 	number(out, "term", s->view.term, "The Raft term.");

@@ -18,6 +18,7 @@ struct fsd_monitor {
 	const _Atomic bool *unmounted;
 	void (*read_daemon)(struct fsd *fs, struct fsd_readings *r); /* fills the daemon's part */
 	bool (*is_revoked_in_use)(struct fsd *fs); /* for /readyz: must not wait */
+	json_t *(*quorum)(struct fsd *fs, uint64_t index); /* for /quorum: waits for the peers */
 
 	/* private */
 	struct rlog_tls *tls;

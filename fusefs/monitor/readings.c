@@ -33,6 +33,7 @@ static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 	}
 	m->read_daemon(fs, r);
 	r->is_troubled = fsd_monitor_trouble(m, &r->trouble);
+	r->space = fsd_monitor_space(m);
 	wrep_delegations_count(w, &r->delegations);
 	r->is_delegating = wrep_delegating(w);
 	wrep_reads_status(w, &r->reads);

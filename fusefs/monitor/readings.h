@@ -22,6 +22,13 @@ struct fsd_trouble {
 	char name[WREP_PATH_MAX + 1];
 };
 
+/* Of the file system that holds the data directory. */
+struct fsd_space {
+	uint64_t size_bytes; /* 0: unknown */
+	uint64_t free_bytes;
+	bool is_low;
+};
+
 /* This node's requests for leadership, as daemon/wish.c counts them. */
 struct fsd_wish_state {
 	bool is_deaf; /* the kernel does not report file locks */
@@ -65,6 +72,7 @@ struct fsd_readings {
 	size_t database_count;
 	struct wrep_files_status files;
 	struct fsd_trouble trouble;		    /* found by vitals.c */
+	struct fsd_space space;
 	json_t *archives;			    /* reported by the archivers: archives.c */
 	bool leads, can_write;			    /* only for the status */
 	char opens_wait_for[FSD_OPENS_REASON_SIZE]; /* the same; or empty */

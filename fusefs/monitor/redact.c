@@ -28,6 +28,7 @@ static const char *const public_keys[] = {
 	"damage",
 	"databases",
 	"delegations",
+	"disk",
 	"disk_full",
 	"disk_hung_seconds",
 	"fetch",

@@ -339,6 +339,15 @@ static json_t *config_json(const struct fsd_readings *r)
 			 text_or_null_json(r->missing_config));
 }
 
+static json_t *disk_json(const struct fsd_space *space)
+{
+	if (!space->size_bytes)
+		return json_null();
+	return json_pack("{s:o, s:o, s:b}", "free_bytes", fsd_number_json(space->free_bytes),
+			 "size_bytes", fsd_number_json(space->size_bytes), "low",
+			 (int)space->is_low);
+}
+
 static json_t *trouble_json(const struct fsd_trouble *t)
 {
 	return json_pack("{s:o, s:o, s:o}", "stuck_seconds", fsd_number_json(t->stuck_seconds),
@@ -423,6 +432,7 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 	json_object_set_new(status, "delegations", delegations_json(&r));
 	json_object_update_new(status, program_json());
 	json_object_set_new(status, "can_write", json_boolean(r.can_write));
+	json_object_set_new(status, "disk", disk_json(&r.space));
 	json_object_set_new(status, "config", config_json(&r));
 	json_object_set_new(status, "paths", json_incref(r.paths));
 	json_object_set_new(status, "reads", reads_json(m->fs, &r));

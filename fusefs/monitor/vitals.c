@@ -89,6 +89,11 @@ bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out)
 	return out->stuck_seconds || out->disk_hung_seconds || out->open_error;
 }
 
+struct fsd_space fsd_monitor_space(const struct fsd_monitor *m)
+{
+	return fsd_disk_space(m->vitals->disk);
+}
+
 /* ---- databases that cannot be opened ------------------------------------------------------------- */
 
 /* Opens the file as an application would, while holding as many descriptors as its side files would need. Returns 0 or a positive errno. */
