@@ -150,13 +150,35 @@ groups:
           summary: One commit in a hundred on {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more
           description: A majority must write each commit to disk. Compare the disks of the nodes in the dashboard, and look at the network.
 
+      # Only the leader's word on maintenance counts here and below. A node that is cut off may remember one that has ended.
       - alert: DqlitefsApplicationDown
-        expr: max by (job) (dqlitefs_application_up) == 0
+        expr: >-
+          max by (job) (dqlitefs_application_up) == 0
+          unless max by (job) (dqlitefs_maintenance{reason="operator"} and on (job, instance) dqlitefs_leader == 1) == 1
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: The application of {{ $labels.job }} runs on no node
-          description: "'dqlitefs status' shows its state on each node. The output of 'dqlitefs run' there gives the cause."
+          description: >-
+            'dqlitefs status' shows its state on each node. Start 'dqlitefs run' there, or read its output. If the application
+            is gone for good, run 'dqlitefs app forget MOUNTPOINT'.
+
+      - alert: DqlitefsMaintenanceLasts
+        expr: >-
+          time() - max by (job) (dqlitefs_maintenance_since_seconds > 0 and on (job, instance) dqlitefs_leader == 1) > 2 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: The application of {{ $labels.job }} has been stopped for maintenance for {{ $value | humanizeDuration }}
+          description: "'dqlitefs app start MOUNTPOINT' resumes it."
+
+      - alert: DqlitefsRestoreUnfinished
+        expr: max by (job) (dqlitefs_maintenance{reason="restore"} and on (job, instance) dqlitefs_leader == 1) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A restore into {{ $labels.job }} has not finished, so the application stays stopped
+          description: >-
+            If it was interrupted, repeat 'dqlitefs restore --force'. 'dqlitefs app start MOUNTPOINT --force' abandons it.
 
       - alert: DqlitefsApplicationFails
         expr: increase(dqlitefs_application_failures_total[15m]) > 0
@@ -188,6 +210,15 @@ groups:
         annotations:
           summary: The archive {{ $labels.directory }} of {{ $labels.job }} lacks the last {{ $value | humanizeDuration }} or more
           description: The archiver has stopped, or cannot write or upload. 'dqlitefs status' on its node gives the reason.
+
+      # Unlike the alert above, this one needs no sample from the archiver's own node.
+      - alert: DqlitefsArchiverDown
+        expr: max by (job, directory) (dqlitefs_archiver_up and on (job, instance) dqlitefs_leader == 1) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The archiver of {{ $labels.directory }} runs on no node of {{ $labels.job }}
+          description: Start it on any node. If it is gone for good, run 'dqlitefs archive MOUNTPOINT DIR --forget' on any node.
 
       - alert: DqlitefsArchiveShared
         expr: dqlitefs_archive_other_lines * dqlitefs_archive_running > 0

@@ -11,7 +11,9 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "node/archive.h"
 #include "node/contact.h"
+#include "node/parse.h"
 #include "node/values.h"
 #include "node/version.h"
 
@@ -73,7 +75,23 @@ static void print_holder(json_t *db)
 
 /* ---- archives ----------------------------------------------------------------------------------- */
 
-#define BEHIND_SECONDS 60 /* beyond the interval */
+#define ARCHIVER_REMEDY \
+	"start the archiver, or end this warning with 'dqlitefs archive MOUNTPOINT DIR --forget'"
+
+/* The entry of "archives" or "archivers" with the directory of `other`, or NULL. */
+static json_t *same_directory(json_t *list, json_t *other)
+{
+	json_t *entry;
+	size_t i;
+
+	json_array_foreach(list, i, entry)
+	{
+		if (json_equal(json_object_get(entry, "directory"),
+			       json_object_get(other, "directory")))
+			return entry;
+	}
+	return NULL;
+}
 
 static void print_archive(json_t *archive)
 {
@@ -84,7 +102,7 @@ static void print_archive(json_t *archive)
 	printf("archive  %s: ", fsd_client_text(archive, "directory", text));
 	if (!fsd_client_flag(archive, "running"))
 		printf("STOPPED, ");
-	else if (lag > fsd_client_number(archive, "interval_seconds") + BEHIND_SECONDS)
+	else if (lag > fsd_client_number(archive, "interval_seconds") + FSD_ARCHIVE_BEHIND_SECONDS)
 		printf("BEHIND, ");
 	if (fsd_client_number(archive, "until"))
 		printf("complete until %" PRIu64 " s ago, log index %" PRIu64, lag,
@@ -96,13 +114,61 @@ static void print_archive(json_t *archive)
 	putchar('\n');
 	if (json_is_string(json_object_get(archive, "problem")))
 		printf("         %s\n", fsd_client_text(archive, "problem", text));
+	if (!fsd_client_flag(archive, "running"))
+		puts("         " ARCHIVER_REMEDY);
+}
+
+static void print_archiver(json_t *archiver)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	printf("archive  %s: ", fsd_client_text(archiver, "directory", text));
+	if (fsd_client_says(archiver, "state", "running"))
+		printf("its archiver runs on %s\n", fsd_client_text(archiver, "address", text));
+	else if (fsd_client_says(archiver, "state", "failing"))
+		printf("FAILING or behind: run 'dqlitefs status' on %s\n",
+		       fsd_client_text(archiver, "address", text));
+	else if (fsd_client_says(archiver, "state", "stopped"))
+		puts("STOPPED, its archiver runs on no connected node\n         " ARCHIVER_REMEDY);
+	else
+		puts("this node has not heard of its archiver yet");
+}
+
+/* One entry for each directory. This node's own record has the details, unless the archiver may run elsewhere. */
+static void print_archives(json_t *status)
+{
+	json_t *own = json_object_get(status, "archives"), *entry;
+	json_t *expected = json_object_get(status, "archivers");
+	size_t i;
+
+	json_array_foreach(own, i, entry)
+	{
+		json_t *archiver = same_directory(expected, entry);
+
+		if (!fsd_client_flag(entry, "running") && archiver &&
+		    !fsd_client_says(archiver, "state", "stopped"))
+			print_archiver(archiver);
+		else
+			print_archive(entry);
+	}
+	json_array_foreach(expected, i, entry)
+	{
+		json_t *archive = same_directory(own, entry);
+
+		/* For an ordinary user, all directories look the same. */
+		if (!archive || (fsd_client_flag(archive, "running") &&
+				 fsd_client_says(entry, "state", "stopped")))
+			print_archiver(entry);
+	}
 }
 
 /* ---- the node ----------------------------------------------------------------------------------- */
 
-#define VERDICT_SIZE (2 * FSD_SHOWN_SIZE + 2) /* of the node and of the cluster */
-#define QUORUM_PATIENCE_MS 3000		      /* for a connected voter to answer and to catch up */
+#define VERDICT_SIZE (3 * FSD_SHOWN_SIZE + 32) /* of the node, the cluster and the application */
+#define QUORUM_PATIENCE_MS 3000		       /* for a connected voter to answer and to catch up */
 #define QUORUM_PAUSE_US 50000
+#define APPLICATION_PATIENCE_S 15u /* for an ordinary failover or start */
+#define APPLICATION_PAUSE_US 200000
 
 /* A daemon from before the levels says nothing of them. */
 static void print_format(json_t *format)
@@ -455,7 +521,6 @@ static void print_node(json_t *status)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
 	json_t *damage = json_object_get(status, "damage");
-	json_t *archives = json_object_get(status, "archives");
 	char a[FSD_SHOWN_SIZE], b[FSD_SHOWN_SIZE];
 
 	printf("node     %s at %s\n", fsd_client_text(status, "node", a),
@@ -491,8 +556,7 @@ static void print_node(json_t *status)
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
-	for (size_t i = 0; i < json_array_size(archives); i++)
-		print_archive(json_array_get(archives, i));
+	print_archives(status);
 	print_disk(status);
 	if (fsd_client_flag(status, "removed"))
 		printf("member   removed; mount it again with --join to add it\n");
@@ -595,25 +659,21 @@ static void print_databases(json_t *status)
 	}
 }
 
-/* False also if no node reports on an application. */
-static bool is_application_down(json_t *status)
-{
-	const json_t *nodes = json_object_get(status, "application");
-
-	for (size_t i = 0; i < json_array_size(nodes); i++)
-		if (fsd_client_says(json_array_get(nodes, i), "state", "running"))
-			return false;
-	return json_array_size(nodes);
-}
-
 static void print_application(json_t *status)
 {
 	const json_t *nodes = json_object_get(status, "application");
 	char state[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
 
-	if (is_application_down(status))
-		printf("app      DOWN: no connected node reports it running; see the output of "
-		       "'dqlitefs run'\n");
+	if (fsd_status_is_in_maintenance(status, text))
+		printf("app      MAINTENANCE: %s\n", text);
+	else if (fsd_status_application_is_down(status))
+		printf("app      DOWN: no connected node reports it running; %s\n",
+		       fsd_status_application_remedy(status));
+	else if (fsd_client_says(status, "application_state", "unknown"))
+		printf("app      UNKNOWN: no node reports it running, but this node is not in touch "
+		       "with the cluster yet\n");
+	else if (json_is_null(json_object_get(status, "application_state")))
+		return; /* forgotten */
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
 		const uint64_t failures = fsd_client_number(node, "failures");
@@ -688,6 +748,11 @@ static int check_quorum(struct fsd_query *q, char line[FSD_SHOWN_SIZE])
 	}
 }
 
+static bool is_warning_at_most(int code)
+{
+	return code == FSD_HEALTHY || code == FSD_BEHIND || code == FSD_EXPIRES;
+}
+
 /* A failure of this node comes before the cluster's risk, and a warning after it. `line` holds the node's verdict, and
  * gets that of both. */
 static int check_cluster(struct fsd_query *q, int node_code, char line[VERDICT_SIZE])
@@ -696,7 +761,7 @@ static int check_cluster(struct fsd_query *q, int node_code, char line[VERDICT_S
 	const size_t len = strlen(line);
 	int code;
 
-	if (node_code != FSD_HEALTHY && node_code != FSD_BEHIND && node_code != FSD_EXPIRES)
+	if (!is_warning_at_most(node_code))
 		return node_code;
 	code = check_quorum(q, quorum);
 	if (code == FSD_AT_RISK)
@@ -733,14 +798,65 @@ static int check_node(struct fsd_query *q, json_t **status, char line[FSD_SHOWN_
 	return FSD_EXIT_FAILED;
 }
 
+static json_t *ask_briefly(struct fsd_query *q)
+{
+	return fsd_query_call(q, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1,
+					   "partial", 1));
+}
+
+static bool lacks_application(json_t *status)
+{
+	return fsd_client_flag(status, "application_expected") &&
+	       (fsd_client_says(status, "application_state", "down") ||
+		fsd_client_says(status, "application_state", "unknown"));
+}
+
+/* Waits until the expected application runs, or has been down for longer than a failover takes. It does not wait on a node that
+ * fails its own check. `*status` is replaced; NULL after a line on stderr. */
+static void await_application(struct fsd_query *q, json_t **status)
+{
+	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_PATIENCE_S * FSD_SECOND_MS;
+	char line[FSD_SHOWN_SIZE];
+
+	while (lacks_application(*status) && is_warning_at_most(fsd_health_of(*status, line)) &&
+	       fsd_client_number(*status, "application_down_seconds") < APPLICATION_PATIENCE_S &&
+	       rlog_clock_ms() < until_ms) {
+		usleep(APPLICATION_PAUSE_US);
+		json_decref(*status);
+		*status = ask_briefly(q);
+	}
+}
+
+/* The node's own check only warns, because an application that waits for it could otherwise never start. `line` holds the
+ * verdict so far. */
+static int check_application(json_t *status, bool of_cluster, int code, char line[VERDICT_SIZE])
+{
+	const size_t len = strlen(line);
+	char text[FSD_SHOWN_SIZE];
+
+	if (!is_warning_at_most(code) && code != FSD_AT_RISK)
+		return code;
+	if (of_cluster && code != FSD_AT_RISK && lacks_application(status)) {
+		snprintf(line, VERDICT_SIZE, "the application runs on no node: %s",
+			 fsd_status_application_remedy(status));
+		return FSD_APPLICATION_DOWN;
+	}
+	if (fsd_status_is_in_maintenance(status, text))
+		snprintf(line + len, VERDICT_SIZE - len, "; WARNING: %s", text);
+	else if (fsd_status_application_is_down(status))
+		snprintf(line + len, VERDICT_SIZE - len, "; WARNING: the application is down");
+	return code;
+}
+
 /* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
 static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 {
-	json_auto_t *status = fsd_query_call(q, json_pack("{s:s, s:b, s:b}", "command", "status",
-							  "brief", 1, "partial", 1));
-	char line[VERDICT_SIZE];
+	json_auto_t *status = ask_briefly(q);
+	char line[VERDICT_SIZE] = "";
 	int code;
 
+	if (of_cluster)
+		await_application(q, &status);
 	if (status && !fsd_client_number(status, "stuck_seconds")) {
 		json_decref(status);
 		status = ask(q);
@@ -748,10 +864,7 @@ static int check(struct fsd_query *q, bool of_cluster, bool as_json)
 	code = check_node(q, &status, line);
 	if (of_cluster)
 		code = check_cluster(q, code, line);
-	/* Only a warning: an application that waits for this check could otherwise never start. */
-	if (code == FSD_HEALTHY && is_application_down(status))
-		snprintf(line + strlen(line), sizeof(line) - strlen(line),
-			 "; WARNING: the application is down");
+	code = check_application(status, of_cluster, code, line);
 	if (code != FSD_EXIT_FAILED && as_json) {
 		json_object_set_new(status, "check",
 				    json_pack("{s:i, s:o}", "code", code, "message",

@@ -292,6 +292,62 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 	return healthy > needed ? FSD_HEALTHY : FSD_AT_RISK;
 }
 
+/* ---- the application ---------------------------------------------------------------------------- */
+
+static size_t count_applications(json_t *status, const char *state)
+{
+	const json_t *nodes = json_object_get(status, "application");
+	size_t count = 0;
+
+	for (size_t i = 0; i < json_array_size(nodes); i++)
+		count += fsd_client_says(json_array_get(nodes, i), "state", state);
+	return count;
+}
+
+bool fsd_status_application_is_down(json_t *status)
+{
+	if (json_object_get(status, "application_state"))
+		return fsd_client_says(status, "application_state", "down");
+	/* A daemon of release 0.3.0 only lists the reports. */
+	return json_array_size(json_object_get(status, "application")) &&
+	       !count_applications(status, "running");
+}
+
+const char *fsd_status_application_remedy(json_t *status)
+{
+	if (!fsd_client_flag(status, "application_expected") ||
+	    count_applications(status, "stopped") <
+		    json_array_size(json_object_get(status, "application")))
+		return "see the output of 'dqlitefs run'";
+	return "start 'dqlitefs run' on the nodes, and enable its service; if the application is "
+	       "gone for good, run 'dqlitefs app forget MOUNTPOINT'";
+}
+
+bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE])
+{
+	json_t *maintenance = json_object_get(status, "maintenance");
+	const time_t since = (time_t)fsd_client_number(maintenance, "since");
+	const bool is_restore = fsd_client_says(maintenance, "reason", "restore");
+	const bool may_be_outdated = json_is_string(json_object_get(status, "why_no_leader")) ||
+				     !fsd_client_says(status, "state", "serving");
+	char node[FSD_SHOWN_SIZE], when[32];
+	struct tm tm = {0};
+
+	if (!json_is_object(maintenance))
+		return false;
+	gmtime_r(&since, &tm);
+	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
+	snprintf(line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s",
+		 may_be_outdated ? "as far as this node knows, " : "",
+		 is_restore ? "a restore began" : "an operator stopped the application", when,
+		 fsd_client_text(maintenance, "node", node),
+		 is_restore ? ", and the application stays stopped until it finishes; if it was "
+			      "interrupted, repeat 'dqlitefs restore --force', or abandon it with "
+			      "'dqlitefs app start MOUNTPOINT --force'"
+			    : "; 'dqlitefs app start MOUNTPOINT' resumes it");
+	return true;
+}
+
 /* ---- before a copy ------------------------------------------------------------------------------ */
 
 /* A leader that has lost its majority keeps its role for an election timeout. */

@@ -19,6 +19,7 @@ enum fsd_health {
 	FSD_STUCK = 10,
 	FSD_AT_RISK = 11,
 	FSD_REVOKED = 12,
+	FSD_APPLICATION_DOWN = 13,
 };
 
 /* The worst of what the daemon's answer to "status" says, and one line of it for people. */
@@ -32,6 +33,12 @@ bool fsd_status_is_stale(json_t *status, char line[FSD_SHOWN_SIZE]);
 enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE]);
 /* From the same answer: would the end of a rotation split the cluster? Then `line` gets the cause and the remedy. */
 bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE]);
+/* Does no node report a healthy application, although there is one and no maintenance? */
+bool fsd_status_application_is_down(json_t *status);
+/* Is the cluster in maintenance? Then `line` gets the reason, and the command that ends it. */
+bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE]);
+/* The remedy for an application that is down, as a constant. */
+const char *fsd_status_application_remedy(json_t *status);
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 

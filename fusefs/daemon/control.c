@@ -50,6 +50,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "daemon/application.h"
+#include "daemon/archivers.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
@@ -60,7 +61,7 @@
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
 #include "daemon/store.h"
-#include "node/secret.h"
+#include "node/contact.h"
 #include "node/stop.h"
 #include "node/values.h"
 #include "tls.h"
@@ -112,7 +113,8 @@ static const char *why_unhealthy(const struct rlog_member *member,
 				 const struct fsd_member_state *state, uint64_t index)
 {
 	if (!member->connected)
-		return "is not connected";
+		return member->is_heard ? "runs, but its port cannot be reached"
+					: "is not connected";
 	if (!state->replied)
 		return "does not answer";
 	if (state->bits & FSD_IS_FULL)
@@ -331,11 +333,11 @@ static json_t *no_member(const char *name)
 
 static json_t *not_the_leader(const struct rlog_status *status)
 {
-	if (!status->leader_address[0] && status->is_refused)
-		return error_answer("there is no leader now, and " FSD_REFUSED_ADVICE);
+	char advice[FSD_ADVICE_SIZE];
+
 	if (!status->leader_address[0])
-		return error_answer(
-			"there is no leader now: check that a majority of the voters is running; if most are lost for good, see 'dqlitefs help recover'");
+		return error_answer("there is no leader now, and %s",
+				    fsd_contact_advice(status, advice));
 	return error_answer("this node is not the leader: run the command on the leader (%s)",
 			    status->leader_address);
 }
@@ -812,7 +814,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "catch_up"))
 		reply = answer_catch_up(fs);
 	else if (!strcmp(command, "archive"))
-		reply = fsd_archives_answer(fs->daemon->state_fd, request);
+		reply = fsd_archivers_answer(fs, request);
 	else if (!strcmp(command, "origin"))
 		reply = answer_origin(fs, json_is_true(json_object_get(request, "members")));
 	else if (!strcmp(command, "voters"))

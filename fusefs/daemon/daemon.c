@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include "cluster_settings.h"
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/catch_up.h"
@@ -12,11 +13,13 @@
 #include "core/request.h"
 #include "core/settle.h"
 #include "daemon/application.h"
+#include "daemon/archivers.h"
 #include "daemon/control.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
 #include "daemon/host.h"
 #include "daemon/lock_mode.h"
+#include "daemon/maintenance.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -40,7 +43,6 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 		memcpy(r->replies[i].zone, states[i].zone, FSD_ZONE_SIZE);
 	}
 	fsd_follow_state(d->follow, &r->follow);
-	r->application = fsd_application_json(fs, &r->raft);
 	fsd_wish_state(d->wish, &r->wish);
 	r->revoked = fsd_revoked_json(d->revoked);
 	if (!r->is_for_status)
@@ -51,6 +53,15 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->hasty_count = fsd_hasty_writers(d->hasty, r->hasty);
 	r->paths = fsd_paths_in_use(fs);
 	r->locks = fsd_lock_mode_json(fs);
+}
+
+static void read_expected(struct fsd *fs, const struct rlog_status *status, struct fsd_expected *e)
+{
+	e->application = fsd_application_json(fs, status);
+	e->maintenance = fsd_maintenance_json(fs);
+	e->archivers = fsd_archivers_json(fs, status, e->is_informed);
+	e->is_application_expected = fsd_application_is_expected(fs);
+	e->can_remember = wrep_has_settings(fs->wrep);
 }
 
 struct fsd *fsd_new(void)
@@ -89,6 +100,7 @@ struct fsd *fsd_new(void)
 					  .identity = &d->identity,
 					  .unmounted = &d->unmounted,
 					  .read_daemon = read_daemon,
+					  .read_expected = read_expected,
 					  .quorum = fsd_control_quorum,
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&

@@ -19,6 +19,7 @@
 #include "core/shm.h"
 #include "core/top.h"
 #include "daemon/application.h"
+#include "daemon/archivers.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/questions.h"
@@ -445,6 +446,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_questions_told(fs->daemon->questions, from, &note);
 	else if (note.kind == FSD_NOTE_APPLICATION)
 		fsd_application_told(from, &note);
+	else if (note.kind == FSD_NOTE_ARCHIVER)
+		fsd_archivers_told(from, &note);
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }

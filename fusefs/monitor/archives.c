@@ -1,10 +1,10 @@
 /* The archives that `dqlitefs archive` writes from this node, as their archivers report them (backup/report.h).
  *
- * The daemon remembers each one in DATA/.dqlitefs/archives until it is told to forget it. An archiver that stops, or that does
+ * The daemon remembers each one in DATA/.dqlitefs/archives until any node is told to forget it. An archiver that stops, or that does
  * not return after a reboot, therefore shows as a growing lag. `state_fd` is that directory, and the same in all calls of
  * a process.
  *
- * The file holds a JSON array of the objects that the status shows, with "since" added. It is replaced when an archive appears
+ * The file holds a JSON array of the objects that the status shows, with "since" and "expected" added. It is replaced when an archive appears
  * or goes, when its archiver ends, and otherwise once a minute: a report of a running archiver soon corrects an old one.
  */
 #include <errno.h>
@@ -16,13 +16,13 @@
 #include "durable.h"
 #include "guarded.h"
 #include "monitor/internal.h"
+#include "node/archive.h"
 #include "node/log.h"
 #include "node/values.h"
 
 #define FILE_NAME "archives"
 #define NEW_FILE_NAME "archives.new"
 #define ARCHIVES_MAX 16
-#define SILENT_MS 30000 /* an archiver reports every second, and every ten while its disk fails */
 #define SAVE_MS 60000
 
 struct archive {
@@ -33,6 +33,7 @@ struct archive {
 	char line[9];
 	uint64_t complete_ms; /* `until`, or else `since`, on the monotonic clock; it may wrap */
 	uint64_t heard_ms;    /* of the last report of a running archiver, or 0 */
+	bool was_expected;    /* by the cluster (daemon/archivers.h) */
 };
 
 struct registry {
@@ -132,18 +133,25 @@ static void load(struct registry *r, int state_fd) REQUIRES(r->lock)
 					    ? add(r, directory, number_of(object, "since"))
 					    : NULL;
 
-		if (a)
-			take(a, object);
+		if (!a)
+			continue;
+		take(a, object);
+		a->was_expected = json_is_true(json_object_get(object, "expected"));
 	}
 	json_decref(saved);
+}
+
+static bool is_running(const struct archive *a)
+{
+	return a->heard_ms && rlog_clock_ms() - a->heard_ms < FSD_ARCHIVER_SILENT_MS;
 }
 
 static json_t *archive_json(const struct archive *a, bool is_for_file)
 {
 	const uint64_t lag_ms = rlog_clock_ms() - a->complete_ms;
-	const bool runs = a->heard_ms && rlog_clock_ms() - a->heard_ms < SILENT_MS;
+	const bool runs = is_running(a);
 
-	return json_pack("{s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*}",
+	return json_pack("{s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*, s:o*}",
 			 "directory", json_deep_copy(a->directory), "running", (int)runs,
 			 "lag_seconds", fsd_number_json(lag_ms / 1000), "until",
 			 time_json(a->until), "index", fsd_number_json(a->index), "base_at",
@@ -152,7 +160,8 @@ static json_t *archive_json(const struct archive *a, bool is_for_file)
 			 fsd_number_json(a->unsent_files), "problem", json_deep_copy(a->problem),
 			 "line", a->line[0] ? json_string(a->line) : NULL, "other_lines",
 			 fsd_number_json(a->other_lines), "since",
-			 is_for_file ? fsd_number_json(a->since) : NULL);
+			 is_for_file ? fsd_number_json(a->since) : NULL, "expected",
+			 is_for_file ? json_boolean(a->was_expected) : NULL);
 }
 
 static json_t *all_json(struct registry *r, int state_fd, bool is_for_file)
@@ -199,8 +208,8 @@ static int save(int state_fd)
 }
 
 /* Returns why the request is refused, or NULL. */
-static const char *change(struct registry *r, const json_t *request, bool *must_save)
-	REQUIRES(r->lock)
+static const char *change(struct registry *r, const json_t *request, bool is_expected,
+			  bool *must_save) REQUIRES(r->lock)
 {
 	const json_t *directory = json_object_get(request, "directory");
 	const bool runs = json_is_true(json_object_get(request, "running"));
@@ -208,28 +217,27 @@ static const char *change(struct registry *r, const json_t *request, bool *must_
 
 	if (!json_is_string(directory))
 		return "not a request";
-	if (json_is_true(json_object_get(request, "forget"))) {
-		if (!a)
-			return "this node watches no archive in that directory: 'dqlitefs status' "
-			       "lists those that it does";
-		json_decref(a->directory);
-		json_decref(a->problem);
-		*a = r->all[--r->count];
-		*must_save = true;
-		return NULL;
-	}
-	*must_save = !a || !runs || rlog_clock_ms() >= r->save_ms;
+	*must_save =
+		!a || !runs || (is_expected && !a->was_expected) || rlog_clock_ms() >= r->save_ms;
 	a = a ? a : add(r, directory, (uint64_t)time(NULL));
 	if (!a)
 		return "this node watches too many archives: see 'dqlitefs archive --forget'";
 	take(a, request);
+	a->was_expected |= is_expected;
 	a->heard_ms = runs ? rlog_clock_ms() : 0;
 	if (*must_save)
 		r->save_ms = rlog_clock_ms() + SAVE_MS;
 	return NULL;
 }
 
-json_t *fsd_archives_answer(int state_fd, const json_t *request)
+static json_t *answer(int state_fd, const char *refusal, bool must_save)
+{
+	if (!refusal && must_save && save(state_fd))
+		refusal = "the change lasts only until the next mount: see the daemon log";
+	return refusal ? json_pack("{s:s}", "error", refusal) : json_object();
+}
+
+json_t *fsd_archives_report(int state_fd, const json_t *request, bool is_expected)
 {
 	struct registry *r = &registry;
 	bool must_save = false;
@@ -237,9 +245,64 @@ json_t *fsd_archives_answer(int state_fd, const json_t *request)
 
 	pthread_mutex_lock(&r->lock);
 	load(r, state_fd);
-	refusal = change(r, request, &must_save);
+	refusal = change(r, request, is_expected, &must_save);
 	pthread_mutex_unlock(&r->lock);
-	if (!refusal && must_save && save(state_fd))
-		refusal = "the change lasts only until the next mount: see the daemon log";
-	return refusal ? json_pack("{s:s}", "error", refusal) : json_object();
+	return answer(state_fd, refusal, must_save);
+}
+
+static void drop(struct registry *r, struct archive *a) REQUIRES(r->lock)
+{
+	json_decref(a->directory);
+	json_decref(a->problem);
+	*a = r->all[--r->count];
+}
+
+json_t *fsd_archives_forget(int state_fd, const json_t *directory, bool may_be_unknown)
+{
+	struct registry *r = &registry;
+	struct archive *a;
+
+	pthread_mutex_lock(&r->lock);
+	load(r, state_fd);
+	a = find(r, directory);
+	if (a)
+		drop(r, a);
+	pthread_mutex_unlock(&r->lock);
+	return answer(state_fd,
+		      a || may_be_unknown ? NULL
+					  : "this node watches no archive in that directory: "
+					    "'dqlitefs status' lists those that it does",
+		      a);
+}
+
+static bool is_listed(const json_t *archivers, const json_t *directory)
+{
+	for (size_t i = 0; i < json_array_size(archivers); i++)
+		if (json_equal(json_object_get(json_array_get(archivers, i), "directory"),
+			       directory))
+			return true;
+	return false;
+}
+
+void fsd_archives_follow(int state_fd, const json_t *archivers)
+{
+	struct registry *r = &registry;
+	bool must_save = false;
+
+	pthread_mutex_lock(&r->lock);
+	load(r, state_fd);
+	for (size_t i = r->count; i-- > 0;) {
+		struct archive *a = &r->all[i];
+		const bool is_expected = is_listed(archivers, a->directory);
+
+		if (is_expected == a->was_expected || (!is_expected && is_running(a)))
+			continue;
+		must_save = true;
+		a->was_expected = is_expected;
+		if (!is_expected)
+			drop(r, a);
+	}
+	pthread_mutex_unlock(&r->lock);
+	if (must_save)
+		save(state_fd);
 }

@@ -29,6 +29,20 @@ const char *fsd_freshness_reason(enum wrep_staleness staleness);
 
 /* A new array for the status field "archives". */
 json_t *fsd_archives_json(int state_fd);
+/* Stops watching the stopped archives that the cluster has expected, and expects no longer. `archivers` is that field of an
+ * up-to-date status. */
+void fsd_archives_follow(int state_fd, const json_t *archivers);
+
+/* The watch over the application and the archivers that the cluster expects. */
+struct fsd_expectations *fsd_expectations_new(
+	const struct fsd_monitor *m); /* NULL: out of memory */
+/* Call it once a second. [watch.c's task] */
+void fsd_expectations_look(struct fsd_expectations *x, const struct rlog_status *status,
+			   const struct wrep_health *health);
+/* Fills `e`. Clear it afterwards. */
+void fsd_expected_read(const struct fsd_monitor *m, const struct rlog_status *status,
+		       const struct wrep_health *health, struct fsd_expected *e);
+void fsd_expected_clear(struct fsd_expected *e);
 
 /* The file that is now at the path from which this daemon was started. */
 struct fsd_installed {

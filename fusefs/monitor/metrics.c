@@ -343,9 +343,46 @@ static uint64_t open_descriptors(void)
 	return n > 3 ? n - 3 : 0; /* ".", ".." and that of this directory */
 }
 
-/* Without a report of `run`, the application is neither up nor down. */
-static void write_application(FILE *out, uint64_t node, const json_t *nodes)
+static bool says(const json_t *object, const char *key, const char *word)
 {
+	const char *text = json_string_value(json_object_get(object, key));
+
+	return text && !strcmp(text, word);
+}
+
+static void write_archivers(FILE *out, const json_t *archivers)
+{
+	describe(out, "archiver_up", "gauge",
+		 "Whether an archiver that the cluster expects runs on any connected node.");
+	for (size_t i = 0; i < json_array_size(archivers); i++) {
+		const json_t *archiver = json_array_get(archivers, i);
+		char *directory = fsd_bytes_of(json_object_get(archiver, "directory"));
+
+		fputs("dqlitefs_archiver_up{", out);
+		label(out, "directory", directory ? directory : "");
+		fprintf(out, "} %d\n", json_is_string(json_object_get(archiver, "address")));
+		free(directory);
+	}
+}
+
+static void write_maintenance(FILE *out, const json_t *maintenance)
+{
+	static const char *const reasons[] = {"operator", "restore"};
+
+	describe(out, "maintenance", "gauge",
+		 "Whether the application is stopped on all nodes for that reason.");
+	for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++)
+		fprintf(out, "dqlitefs_maintenance{reason=\"%s\"} %d\n", reasons[i],
+			says(maintenance, "reason", reasons[i]));
+	number(out, "maintenance_since_seconds",
+	       fsd_number_of(json_object_get(maintenance, "since")),
+	       "The Unix time at which the maintenance began; 0 without one.");
+}
+
+/* An application that the cluster neither expects nor hears of is neither up nor down. */
+static void write_application(FILE *out, uint64_t node, const struct fsd_expected *e)
+{
+	const json_t *nodes = e->application;
 	json_auto_t *id = fsd_hex_json(8, node);
 	const json_t *own = NULL;
 
@@ -354,9 +391,8 @@ static void write_application(FILE *out, uint64_t node, const json_t *nodes)
 			own = json_array_get(nodes, i);
 	describe(out, "application_up", "gauge",
 		 "Whether the application runs on this node, and is healthy.");
-	if (own)
-		fprintf(out, "dqlitefs_application_up %d\n",
-			!strcmp(json_string_value(json_object_get(own, "state")), "running"));
+	if (e->is_application_expected || (own && e->application_state))
+		fprintf(out, "dqlitefs_application_up %d\n", says(own, "state", "running"));
 	count(out, "application_failures_total", fsd_number_of(json_object_get(own, "failures")),
 	      "How often the application has exited or become unhealthy on this node.");
 }
@@ -413,7 +449,9 @@ static void write_mounted(FILE *out, const struct fsd_monitor *m)
 	write_databases(out, &r);
 	write_archives(out, r.archives);
 	write_revoked(out, &r);
-	write_application(out, m->identity->node, r.application);
+	write_archivers(out, r.expected.archivers);
+	write_maintenance(out, r.expected.maintenance);
+	write_application(out, m->identity->node, &r.expected);
 	fsd_readings_clear(&r);
 }
 

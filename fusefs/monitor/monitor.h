@@ -17,7 +17,10 @@ struct fsd_monitor {
 	const struct fsd_identity *identity;
 	const _Atomic bool *unmounted;
 	void (*read_daemon)(struct fsd *fs, struct fsd_readings *r); /* fills the daemon's part */
-	bool (*is_revoked_in_use)(struct fsd *fs); /* for /readyz: must not wait */
+	/* Fills the daemon's part; `is_informed` is set. Must not wait. */
+	void (*read_expected)(struct fsd *fs, const struct rlog_status *status,
+			      struct fsd_expected *e);
+	bool (*is_revoked_in_use)(struct fsd *fs);	   /* for /readyz: must not wait */
 	json_t *(*quorum)(struct fsd *fs, uint64_t index); /* for /quorum: waits for the peers */
 
 	/* private */
@@ -25,6 +28,7 @@ struct fsd_monitor {
 	int state_fd;
 	struct fsd_watch *watch;
 	struct fsd_vitals *vitals;
+	struct fsd_expectations *expectations;
 	struct fsd_history *history;
 	struct fsd_http *http;
 };
@@ -55,8 +59,10 @@ json_t *fsd_status_leader(const struct rlog_status *status);
 json_t *fsd_status_member(const struct rlog_member *m);
 json_t *fsd_status_databases(struct fsd *fs);
 
-/* Answers the request "archive": a report, or with "forget": true the end of watching. Returns {} or {"error": ...}. */
-json_t *fsd_archives_answer(int state_fd, const json_t *request);
+/* Answers an archiver's report with {} or {"error": ...}. `is_expected`: the cluster lists its directory. */
+json_t *fsd_archives_report(int state_fd, const json_t *request, bool is_expected);
+/* Stops watching that archive, and answers in the same way. An unknown one is an error, unless `may_be_unknown`. */
+json_t *fsd_archives_forget(int state_fd, const json_t *directory, bool may_be_unknown);
 
 struct fsd_user {
 	uid_t uid;

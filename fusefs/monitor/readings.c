@@ -32,6 +32,7 @@ static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 			!fs->read_only && !fs->removed && wrep_is_ready(w) && wrep_may_write(w);
 	}
 	m->read_daemon(fs, r);
+	fsd_expected_read(m, &r->raft, &r->health, &r->expected);
 	r->is_troubled = fsd_monitor_trouble(m, &r->trouble);
 	r->space = fsd_monitor_space(m);
 	wrep_delegations_count(w, &r->delegations);
@@ -167,7 +168,7 @@ void fsd_readings_clear(struct fsd_readings *r)
 	free(r->databases);
 	json_decref(r->archives);
 	json_decref(r->revoked);
-	json_decref(r->application);
+	fsd_expected_clear(&r->expected);
 	json_decref(r->paths);
 	json_decref(r->locks);
 }

@@ -50,6 +50,19 @@ struct fsd_follow_state {
 	} askers[RLOG_MEMBERS_MAX];
 };
 
+/* What the cluster expects to run, and what does. expected.c judges it. */
+struct fsd_expected {
+	bool is_informed; /* this node would have heard of whatever runs */
+	/* From the daemon, as the status has them. */
+	json_t *application, *maintenance, *archivers;
+	bool is_application_expected;
+	bool can_remember; /* the cluster has the format level for settings */
+	/* The verdict. */
+	const char *application_state; /* NULL: there is no application */
+	bool is_down;
+	unsigned down_seconds;
+};
+
 struct fsd_readings {
 	/* What to read. Listing needs the lock of each database, which a stuck request may hold. Asking waits for peers. */
 	bool is_for_status, lists_databases, asks_members;
@@ -71,8 +84,9 @@ struct fsd_readings {
 	struct wrep_db_status *databases;
 	size_t database_count;
 	struct wrep_files_status files;
-	struct fsd_trouble trouble;		    /* found by vitals.c */
+	struct fsd_trouble trouble; /* found by vitals.c */
 	struct fsd_space space;
+	struct fsd_expected expected;
 	json_t *archives;			    /* reported by the archivers: archives.c */
 	bool leads, can_write;			    /* only for the status */
 	char opens_wait_for[FSD_OPENS_REASON_SIZE]; /* the same; or empty */
@@ -81,7 +95,6 @@ struct fsd_readings {
 	struct fsd_wish_state wish;
 	struct fsd_follow_state follow;
 	json_t *revoked; /* the last search of daemon/revoked.c for holders of revoked handles */
-	json_t *application; /* its state on each node: daemon/application.c */
 	/* The rest is only for the status. */
 	bool is_drained;
 	const char *config, *missing_config; /* or NULL */

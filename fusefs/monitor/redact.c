@@ -19,7 +19,11 @@
 static const char *const public_keys[] = {
 	"address",
 	"application",
+	"application_down_seconds",
+	"application_expected",
+	"application_state",
 	"applied_index",
+	"archivers",
 	"archives",
 	"can_write",
 	"cannot_open",
@@ -43,6 +47,7 @@ static const char *const public_keys[] = {
 	"leads",
 	"locks",
 	"log",
+	"maintenance",
 	"members",
 	"mode",
 	"network",
@@ -234,6 +239,7 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	if (has_flocks) /* they name files and processes */
 		json_object_set_new(status, "flocks", json_null());
 	redact_archives(json_object_get(status, "archives"));
+	redact_archives(json_object_get(status, "archivers"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
 	redact_hints(json_object_get(json_object_get(status, "locks"), "hints"));
@@ -265,7 +271,8 @@ void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t
 			json_array_remove(events, i);
 		else if (!strcmp(kind, "damage-found"))
 			json_object_set_new(event, "text", json_string("this node found damage"));
-		else if (!strcmp(kind, "revoked-held") || !strcmp(kind, "revoked-signaled"))
-			json_object_set_new(event, "text", json_string(HIDDEN)); /* processes */
+		else if (!strcmp(kind, "revoked-held") || !strcmp(kind, "revoked-signaled") ||
+			 !strcmp(kind, "archiver-gone") || !strcmp(kind, "archiver-back"))
+			json_object_set_new(event, "text", json_string(HIDDEN)); /* names */
 	}
 }

@@ -348,6 +348,15 @@ static json_t *disk_json(const struct fsd_space *space)
 			 (int)space->is_low);
 }
 
+static json_t *expected_json(const struct fsd_expected *e)
+{
+	return json_pack("{s:O, s:b, s:s?, s:o, s:O, s:O}", "application", e->application,
+			 "application_expected", (int)e->is_application_expected,
+			 "application_state", e->application_state, "application_down_seconds",
+			 fsd_number_json(e->down_seconds), "maintenance", e->maintenance,
+			 "archivers", e->archivers);
+}
+
 static json_t *trouble_json(const struct fsd_trouble *t)
 {
 	return json_pack("{s:o, s:o, s:o}", "stuck_seconds", fsd_number_json(t->stuck_seconds),
@@ -443,7 +452,7 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 						   : json_null());
 	if (r.lists_databases)
 		json_object_set_new(status, "flocks", flocks_json(m->fs));
-	json_object_set_new(status, "application", json_incref(r.application));
+	json_object_update_new(status, expected_json(&r.expected));
 	json_object_set_new(status, "archives", json_incref(r.archives));
 	if (r.lists_databases)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",

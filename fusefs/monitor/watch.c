@@ -194,7 +194,8 @@ bool fsd_monitor_init(struct fsd_monitor *m)
 	pthread_mutex_init(&m->watch->lock, NULL);
 	m->vitals = fsd_vitals_new(m);
 	m->history = fsd_history_new(m->fs);
-	return m->vitals && m->history;
+	m->expectations = fsd_expectations_new(m);
+	return m->vitals && m->history && m->expectations;
 }
 
 /* ---- who leads ----------------------------------------------------------------------------------- */
@@ -538,6 +539,7 @@ static void look(struct fsd_watch *w)
 	look_at_databases(w);
 	look_at_reads(w);
 	fsd_vitals_look(w->m->vitals, &w->status, &w->health);
+	fsd_expectations_look(w->m->expectations, &w->status, &w->health);
 	if (w->health.disk_full != was_full)
 		tell(w, was_full ? "disk-free" : "disk-full",
 		     was_full

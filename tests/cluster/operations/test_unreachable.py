@@ -31,7 +31,7 @@ def test_closed_port_is_named_on_both_sides_and_recover_is_not_advised(workspace
 
     assert f"CLOSED   {address} runs, but this node cannot connect to it" in leader.text_status()
     assert f"CLOSED   {address} is this node" in node.text_status() and "recover" not in node.text_status()
-    for words in (["status", "--check"], ["wait", "--timeout=0.1"]):
+    for words in (["status", "--check"], ["wait", "--timeout=0.1"], ["transfer"]):
         code, text = dqlitefs(*words, node.mnt)
         assert code and f"cannot connect to this node at {address}" in text and "recover" not in text, (words, text)
     until("its log names the port", lambda: f"{address} is this node, and other nodes cannot" in node.log_text())
