@@ -8,7 +8,9 @@
 #include "daemon/bare.h"
 
 #include <errno.h>
+#include <linux/magic.h>
 #include <string.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "daemon/notice.h"
 #include "mount/beneath.h"
@@ -37,6 +39,14 @@ static const char *why_not(int rv)
 	default:
 		return strerror(-rv);
 	}
+}
+
+/* A program that starts there makes autofs mount the node. */
+static bool is_automount(int fd)
+{
+	struct statfs st;
+
+	return fd >= 0 && !fstatfs(fd, &st) && st.f_type == AUTOFS_SUPER_MAGIC;
 }
 
 static void protect(const struct fsd *fs, const struct fsd_options *options, int fd)
@@ -80,7 +90,7 @@ void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, in
 				     options->member.advertise ? options->member.advertise : options->member.listen));
 
 	tell_of_files(fs, options, fd);
-	if (wanted)
+	if (wanted && !is_automount(fd))
 		protect(fs, options, fd);
 	if (fd >= 0)
 		close(fd);
