@@ -7,6 +7,7 @@
  *              stale, else 503
  *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints
+ *   /quorum    which voters are healthy, as for `status --check=cluster`; ?after=N: they must have stored entry N
  *   /events    what has happened: events.h; ?after=N: since then
  *   /history   how much was committed: history.c; the same
  *
@@ -148,6 +149,18 @@ static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 	return a;
 }
 
+/* Asks the other members, so such requests take turns. */
+static struct answer answer_quorum(const struct fsd_monitor *m, uint64_t index)
+{
+	static pthread_mutex_t asking = PTHREAD_MUTEX_INITIALIZER;
+	json_t *quorum;
+
+	pthread_mutex_lock(&asking);
+	quorum = m->quorum(m->fs, index);
+	pthread_mutex_unlock(&asking);
+	return dumped(quorum);
+}
+
 static struct answer starting(void)
 {
 	return (struct answer){MHD_HTTP_SERVICE_UNAVAILABLE, "application/json",
@@ -173,12 +186,14 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 		return serves ? answer_listing(http, true) : metrics(fsd_metrics(NULL));
 	if (!strcmp(url, "/status"))
 		return serves ? answer_listing(http, false) : starting();
+	if (!strcmp(url, "/quorum"))
+		return serves ? answer_quorum(m, number) : starting();
 	if (!strcmp(url, "/events"))
 		return serves ? dumped(fsd_events_json(m->events, number)) : starting();
 	if (!strcmp(url, "/history"))
 		return serves ? json(fsd_history_json(m->history, number)) : starting();
 	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "
-					 "/status, /events or /history\n");
+					 "/status, /quorum, /events or /history\n");
 }
 
 /* As MHD_AccessHandlerCallback. */
