@@ -37,7 +37,7 @@
 #define USERS_LOOK_MS 100
 #define LOOK_MS 20
 
-/* The answer of daemon/leaving.h. NULL if there is none, as from a daemon up to release 0.4. */
+/* The answer of daemon/leaving.h. NULL if there is none, as from the daemon of an earlier release. */
 static json_t *ask_to_leave(const char *data, bool leaves)
 {
 	json_auto_t *answer =
@@ -135,18 +135,27 @@ static bool may_go(const char *data, bool forced)
 	return !(stops && asks);
 }
 
-static void complain_of_users(const char *path, const struct fsd_users *users, bool has_open_files)
+/* What keeps the mount in use. */
+struct usage {
+	struct fsd_users users;
+	bool can_leave; /* the daemon knows that request */
+	bool has_open_files;
+	bool runs_command; /* perhaps one that opens its files for each request */
+};
+
+static void complain_of_usage(const char *path, const struct usage *u)
 {
-	if (users->others.count)
-		fsd_complain("%s is in use: stop %s, then try again%s", path, users->others.names,
-			     users->may_be_supervised
+	if (u->users.others.count)
+		fsd_complain("%s is in use: stop %s, then try again%s", path, u->users.others.names,
+			     u->runs_command && u->users.has_container
 				     ? "; if 'dqlitefs run' starts that container, stop 'run' instead"
 				     : "");
-	else if (users->supervised.count)
+	else if (u->users.supervised.count || u->runs_command)
 		fsd_complain("%s is in use by %s: stop the 'dqlitefs run' that started it, then try "
 			     "again",
-			     path, users->supervised.names);
-	else if (has_open_files)
+			     path,
+			     u->users.supervised.count ? u->users.supervised.names : "an application");
+	else if (u->has_open_files)
 		fsd_complain("%s is in use by a process that is not visible from here, such as one "
 			     "in another container: stop the applications, then try again",
 			     path);
@@ -157,43 +166,58 @@ static void complain_of_users(const char *path, const struct fsd_users *users, b
 			path, path);
 }
 
+/* One attempt. 0; -EBUSY, with the reasons in `u`; -errno. */
+static int unmount_if_unused(const char *path, const struct fsd_mountinfo *mount, bool leaves,
+			     struct usage *u)
+{
+	json_auto_t *answer = ask_to_leave(mount->source, leaves);
+	int rv = -EBUSY;
+
+	u->can_leave = answer;
+	u->runs_command = fsd_client_flag(answer, "runs_command");
+	if (!answer)
+		fsd_users_find(mount->device, &u->users);
+	u->has_open_files =
+		answer ? fsd_client_number(answer, "open_files") : u->users.with_files.count;
+	if (!u->has_open_files && !u->runs_command)
+		rv = umount2(path, UMOUNT_NOFOLLOW) ? -errno : 0;
+	if (answer && rv == -EBUSY)
+		fsd_users_find(mount->device, &u->users);
+	return rv;
+}
+
+static bool run_can_free_it(const struct usage *u)
+{
+	return u->can_leave && !u->users.others.count &&
+	       (u->users.supervised.count || u->runs_command);
+}
+
 /* Unmounts as soon as nobody uses the file system. False after a line: the node runs as before. */
 static bool take_away(const char *path, const struct fsd_mountinfo *mount)
 {
 	const uint64_t began_ms = rlog_clock_ms();
 	uint64_t until_ms = began_ms + CLOSE_TIMEOUT_MS;
-	struct fsd_users users;
+	struct usage usage;
 	bool leaves = false;
+	int rv;
 
-	for (;; usleep(USERS_LOOK_MS * 1000)) {
-		json_auto_t *answer = ask_to_leave(mount->source, leaves);
+	while ((rv = unmount_if_unused(path, mount, leaves, &usage)) == -EBUSY) {
 		const uint64_t now_ms = rlog_clock_ms();
-		bool has_open_files = fsd_client_number(answer, "open_files");
 
-		if (!answer) {
-			fsd_users_find(mount->device, &users);
-			has_open_files = users.with_files.count;
-		}
-		if (!has_open_files && !umount2(path, UMOUNT_NOFOLLOW))
-			return true;
-		if (!has_open_files && errno != EBUSY) {
-			fsd_complain("cannot unmount %s: %s", path, strerror(errno));
-			return false;
-		}
-		if (answer)
-			fsd_users_find(mount->device, &users);
-		if (answer && users.supervised.count && !users.others.count &&
-		    now_ms < began_ms + RUN_TIMEOUT_MS) {
+		if (run_can_free_it(&usage) && now_ms < began_ms + RUN_TIMEOUT_MS) {
 			if (!leaves)
-				fsd_complain("waiting for 'dqlitefs run' to stop %s",
-					     users.supervised.names);
+				fsd_complain("waiting for 'dqlitefs run' to stop the application");
 			leaves = true;
-			until_ms = rlog_clock_ms() + CLOSE_TIMEOUT_MS;
+			until_ms = now_ms + CLOSE_TIMEOUT_MS;
 		} else if (now_ms >= until_ms) {
-			complain_of_users(path, &users, has_open_files);
+			complain_of_usage(path, &usage);
 			return false;
 		}
+		usleep(USERS_LOOK_MS * 1000);
 	}
+	if (rv)
+		fsd_complain("cannot unmount %s: %s", path, strerror(-rv));
+	return !rv;
 }
 
 static bool stat_parent(const char *path, struct stat *out)

@@ -3,8 +3,9 @@
  *
  *   /srv/dqlitefs  /var/lib/app  dqlitefs  listen=10.0.0.1:7000,join=10.0.0.2:7000,_netdev,nofail  0 0
  *
- * The source is the data directory ("none": the default one). This file translates the options, and supervises the
- * daemon. The flags are those of "EXTERNAL HELPERS" in mount(8); -n and -t need no action.
+ * The source is the data directory ("none": the one that the mount point remembers, or the default one). This file
+ * translates the options, and supervises the daemon. The flags are those of "EXTERNAL HELPERS" in mount(8); -n and -t
+ * need no action.
  */
 #include "cli/mount_helper.h"
 

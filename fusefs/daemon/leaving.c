@@ -3,6 +3,8 @@
 
 #include "core/handle.h"
 #include "daemon/daemon.h"
+#include "daemon/maintenance.h"
+#include "daemon/questions.h"
 #include "mount/place.h"
 #include "node/values.h"
 
@@ -14,7 +16,8 @@ json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 {
 	if (json_is_true(json_object_get(request, "on")))
 		until_ms = rlog_clock_ms() + LEASE_MS;
-	return json_pack("{s:I, s:o, s:b}", "open_files", (json_int_t)fsd_app_opens(fs),
+	return json_pack("{s:I, s:b, s:o, s:b}", "open_files", (json_int_t)fsd_app_opens(fs),
+			 "runs_command", !!(fsd_maintenance_state_bits() & FSD_RUNS_COMMAND),
 			 "mountpoint", fsd_bytes_json(fs->mountpoint), "mounted",
 			 !fsd_place_is_detached(fs));
 }

@@ -14,9 +14,10 @@ struct fsd;
 
 /* Answers {"command": "leave", "on": true}. With "on" false or absent, nothing changes. A new object, or NULL when out of memory:
  *
- *   {"open_files": 2, "mountpoint": "/var/lib/app", "mounted": true}
+ *   {"open_files": 2, "runs_command": true, "mountpoint": "/var/lib/app", "mounted": true}
  *
- * "open_files" counts the applications' handles, through any bind mount. An unmounted daemon ends when none is left. */
+ * "open_files" counts the applications' handles, through any bind mount. An unmounted daemon ends when none is left.
+ * "runs_command": a `run` of this node may have a command running. */
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request);
 
 /* Is the node leaving, or unmounted already? */

@@ -17,7 +17,6 @@
 struct search {
 	unsigned device;
 	struct fsd_users *users;
-	bool has_run, has_container;
 };
 
 /* What one process has of the file system. */
@@ -102,7 +101,6 @@ static int sort_process(const struct fsd_process *process, void *arg)
 	bool is_contained = false;
 	struct statx root;
 
-	s->has_run |= !strcmp(process->name, "dqlitefs") && is_run(process->pid);
 	fsd_process_descriptors(process, note_file, &use);
 	if (use.is_daemon || !strcmp(process->name, FSD_GUARD_NAME))
 		return 0;
@@ -120,7 +118,7 @@ static int sort_process(const struct fsd_process *process, void *arg)
 		add(&s->users->supervised, process, is_contained);
 	} else {
 		add(&s->users->others, process, is_contained);
-		s->has_container |= is_contained;
+		s->users->has_container |= is_contained;
 	}
 	return 0;
 }
@@ -134,7 +132,6 @@ void fsd_users_find(unsigned device, struct fsd_users *out)
 	finish(&out->supervised);
 	finish(&out->others);
 	finish(&out->with_files);
-	out->may_be_supervised = s.has_run && s.has_container;
 }
 
 /* No mount table may list the file system any more, but its daemon keeps a directory of the clone open. 0: unknown. */

@@ -23,8 +23,7 @@ struct fsd_users {
 	struct fsd_user_list others;
 	/* Those of both lists with an open regular file, which the daemon serves after an unmount. */
 	struct fsd_user_list with_files;
-	/* A `dqlitefs run` exists, and a container is among `others`. Its engine hides who started it. */
-	bool may_be_supervised;
+	bool has_container; /* among `others`; its engine hides who has started it */
 };
 
 /* `device` is the minor number of the file system. A process that /proc does not show is missing. */
