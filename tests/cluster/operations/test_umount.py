@@ -18,7 +18,7 @@ for line in sys.stdin:
     print("stored", flush=True)
 """
 
-# Commits at its start, and when it is told to stop. It keeps the database open meanwhile, unless it has a second argument.
+# Commits at its start, and when it is told to stop. With a second argument, it closes the database in between.
 SERVICE = """
 import signal, sqlite3, sys
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
