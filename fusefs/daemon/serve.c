@@ -31,6 +31,7 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "daemon/application.h"
+#include "daemon/archivers.h"
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
@@ -149,6 +150,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_questions_start(fs->daemon->questions);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
 	fsd_application_start(fs);
+	fsd_archivers_start(fs);
 	start_servers(fs, s);
 	fsd_http_note_serving(&fs->daemon->monitor);
 }
@@ -160,6 +162,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	/* This node neither gets the lead any more, nor gives it but for this: */
 	fsd_wish_stop(fs->daemon->wish);
 	fsd_application_stop();
+	fsd_archivers_stop();
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
