@@ -186,11 +186,15 @@ static const char *has_no_orphans(void *database)
 	return is_start_of_source(d) ? NULL : database_is_current(database);
 }
 
+/* Only a node that may write can remove a replicated orphan, so those come first. Any node may have a local one. */
 static void imports_finish(void)
 {
-	for (unsigned i = 0; i < import_count; i++)
+	for (unsigned i = 0; i < import_count; i++) {
+		if (!is_complete[i])
+			eventually_on_each_writer(has_no_orphans, &imports[i]);
 		eventually_on_each_node(is_complete[i] ? database_is_current : has_no_orphans,
 					&imports[i]);
+	}
 }
 
 static void imports_begin(void)
