@@ -526,6 +526,19 @@ def mmap_size(s, variant):
     sound(s)
 
 
+@case("MEMORY", "DELETE", quick=["MEMORY", "DELETE"])
+def rollback_after_growth(s, journal):
+    """With a mapping, SQLite extends the file before it spills a new page."""
+    c = s.open()
+    c(f"PRAGMA journal_mode={journal}", "PRAGMA mmap_size=10000000", "PRAGMA cache_size=2", TABLE)
+    c("BEGIN")
+    fill(c, "t", 100, 3000)
+    c("ROLLBACK")
+    s.sizes()
+    c.close()
+    sound(s)
+
+
 @case(
     *[(a, b) for a in JOURNALS for b in JOURNALS if a != b],
     quick=[(a, b) for a in JOURNALS for b in JOURNALS if a < b],  # it switches there and back

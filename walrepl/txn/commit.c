@@ -798,6 +798,19 @@ static void keep_all_bytes(const struct wrep_db *db, struct wrep_commit *c) REQU
 	c->page_count += c->tail != 0;
 }
 
+/* SQLite may have grown the file before its first write, which changed the size at once (SQLITE_FCNTL_SIZE_HINT). Its rollback
+ * cuts off those zeros in the overlay alone. They do no harm if the cut fails. */
+static void cut_padding(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const uint64_t end = (uint64_t)db->state.sum.page_count * db->state.sum.page_size;
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	const int fd = db->files[WREP_DB]->fd;
+	struct stat st;
+
+	if (size >= end && wrep_db_is_current(db) && !fstat(fd, &st) && size < (uint64_t)st.st_size)
+		db->sync.unsynced |= ftruncate(fd, (off_t)size) == 0;
+}
+
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 {
 	bool whole, commit;
@@ -837,6 +850,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	commit = is_commit(db, c) && (c->page_count || c->mode == WREP_COMMIT_PLAIN);
 	if (!commit && (changes_nothing(db, c) || is_older(db))) {
 		/* The database file holds it already. */
+		if (c->mode == WREP_COMMIT_ROLLBACK)
+			cut_padding(db);
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		wrep_commit_free(c);
 		return 0;
