@@ -25,6 +25,16 @@ static const char *const builtin[] = {"*.lock", "*.lck", "*.pid", ".~*", "etilqs
 #define BUILTIN (sizeof(builtin) / sizeof(builtin[0]) - 1)
 #define LOCK_GLOBS 3 /* the first ones */
 
+/* These are content, although they match "*.lock": the versions that a package manager has chosen, and the mark of a web
+ * application that its installer has run. */
+static const char *const content_locks[] = {
+	"*.gemfile.lock", "Berksfile.lock", "Brewfile.lock", "Cargo.lock", "Chart.lock", "Forc.lock", "Gemfile*.lock", "Gopkg.lock",
+	"MODULE.bazel.lock", "Manifest.lock", "Move.lock", "Pipfile.lock", "Podfile.lock", "Puppetfile.lock", "Scarb.lock",
+	"buf.lock", "bun.lock", "composer.lock", "conan.lock", "deno.lock", "devbox.lock", "devenv.lock", "dvc.lock", "flake.lock",
+	"glide.lock", "helmfile.lock", "install.lock", "installed.lock", "mise.lock", "mix.lock", "nimble.lock", "packrat.lock",
+	"paket.lock", "pdm.lock", "pixi.lock", "poetry.lock", "pubspec.lock", "rebar.lock", "renv.lock", "requirements*.lock",
+	"shard.lock", "spack.lock", "spago.lock", "stack*.yaml.lock", "symfony.lock", "uv.lock", "yarn.lock", NULL};
+
 /* Lock files are regular files where locks hold across the cluster. */
 static size_t first_builtin(const struct wrep *w)
 {
@@ -267,13 +277,25 @@ bool wrep_name_may_be_local(struct wrep *w, const char *name)
 	       wrep_name_resolve(w, name, NULL) == WREP_LOCAL;
 }
 
+bool wrep_name_is_content_lock(const char *name)
+{
+	/* git locks a branch "yarn" by the file "yarn.lock". */
+	static const char *const refs[] = {"*refs/heads/*", "*refs/remotes/*", "*refs/tags/*", NULL};
+	const char *slash = strrchr(name, '/'), *dot = strrchr(name, '.');
+
+	return dot && strcmp(dot, ".lock") == 0 && matches(content_locks, slash ? slash + 1 : name) &&
+	       !matches(refs, name);
+}
+
 bool wrep_name_is_for_local(const struct wrep *w, const char *name)
 {
 	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name;
+	const bool is_content = w->config.replicates_files && wrep_name_is_content_lock(name);
 	enum wrep_kind kind;
 
 	return !wrep_names_kind(w->config.match, name, &kind, NULL) &&
-	       (matches(builtin + first_builtin(w), last) || matches(w->config.local_names, last));
+	       (matches(builtin + (is_content ? LOCK_GLOBS : first_builtin(w)), last) ||
+		matches(w->config.local_names, last));
 }
 
 bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name)

@@ -34,7 +34,7 @@ enum wrep_local_tag {
 /* Makes the table, with the orphaned side files that are on disk. 0 or -errno. */
 int wrep_locals_open(struct wrep *w);
 void wrep_locals_close(struct wrep *w);
-/* Logs each file that an earlier format level has kept local for its suffix. Reads the whole tree. No lock held. */
+/* Logs each file that an earlier format level or version has kept local for its suffix. Reads the whole tree. No lock held. */
 void wrep_locals_report_suffixes(struct wrep *w);
 
 /* Is `f` a local file with this tag? A file keeps its tag. */

@@ -167,7 +167,8 @@ static void remove_unnamed(const struct wrep_locals *l)
 			unlinkat(l->fd, entry->d_name, 0);
 }
 
-/* Below RLOG_FORMAT_NAMES, a file with the suffix of a side file stayed local. `path` holds a directory and its slash, `len` bytes. */
+/* Below RLOG_FORMAT_NAMES, a file with the suffix of a side file stayed local, and up to version 0.4.0 one such as Cargo.lock.
+ * `path` holds a directory and its slash, `len` bytes. */
 static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1], size_t len)
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->fd, len ? path : ".");
@@ -185,7 +186,8 @@ static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1],
 		if (S_ISDIR(st.st_mode)) {
 			memcpy(path + end, "/", 2);
 			report_suffixes(l, path, end + 1);
-		} else if (S_ISREG(st.st_mode) && wrep_names_is_side(path) &&
+		} else if (S_ISREG(st.st_mode) &&
+			   (wrep_names_is_side(path) || wrep_name_is_content_lock(path)) &&
 			   !wrep_name_is_for_local(l->w, path)) {
 			wrep_logf(l->w, 'W',
 				  "a file is on this node only: to replicate it, upgrade all "

@@ -211,21 +211,21 @@ def test_replicated_files_with_local_names(cluster, workspace):
     here, there = leader.path("named"), follower.path("named")
     here.mkdir()
     (here / "app.pid").write_text("local")
-    for name, text in (("Gemfile.lock", "gems"), ("empty.lck", "")):
+    for name, text in (("deploy.lock", "gems"), ("empty.lck", "")):
         (here / "new").write_text(text)
         (here / "new").chmod(0o640)
         os.utime(here / "new", (1000, 1000))
         (here / "new").rename(here / name)
-    (here / "new").symlink_to("Gemfile.lock")
+    (here / "new").symlink_to("deploy.lock")
     (here / "new").rename(here / "link.pid")
-    names = ["Gemfile.lock", "empty.lck", "link.pid"]
+    names = ["deploy.lock", "empty.lck", "link.pid"]
     for i, options in enumerate(([], ["--via-copy"])):
         assert (result := backup(leader, workspace.base / f"{i}.tar", *options)).code == 0, result
         folder = unpack(workspace.base / f"{i}.tar", workspace.base / str(i))
         assert sorted(os.listdir(folder / "named")) == names
     ok(PROGRAM, "export", leader.mnt, workspace.base / "exported")
-    assert (workspace.base / "exported/named/Gemfile.lock").read_text() == "gems"
-    assert "named/Gemfile.lock" in run([PROGRAM, "verify", leader.mnt, "--json"], 60).out
+    assert (workspace.base / "exported/named/deploy.lock").read_text() == "gems"
+    assert "named/deploy.lock" in run([PROGRAM, "verify", leader.mnt, "--json"], 60).out
 
     shutil.rmtree(here)
     until("the other node has removed them", lambda: not there.exists())
