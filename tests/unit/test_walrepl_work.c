@@ -408,6 +408,42 @@ static void lock_passes_visible_slices_unless_an_entry_is_behind_them(void **sta
 	end(q);
 }
 
+static bool keeps_out_all_but_one(const struct wrep_work *work, pid_t tid)
+{
+	return tid != 1;
+}
+
+/* A large file is in its slices, and work 2 waits behind it, in a second lane too unless that is 0. */
+static void try_lock_beside_slices(pid_t holder, uint64_t second_lane, bool is_delayed)
+{
+	static const struct wrep_work_ops large = {.name = "large",
+						   .keeps_out = keeps_out_all_but_one};
+	struct wrep_queue *q = new_queue();
+	struct wrep_work *work = &new_toy(1, &large)->work;
+
+	wrep_work_is_about(work, 7);
+	wrep_queue_push(q, work);
+	push(q, 2, 7, second_lane);
+	push(q, 3, 8, 0)->work.holder = holder;
+	assert_false(wrep_queue_has_sliced(q, HOUR_MS));
+	wrep_work_yield(take(q, 1));
+	wrep_queue_done(q, work);
+	assert_true(wrep_queue_has_sliced(q, HOUR_MS));
+	assert_int_equal(wrep_queue_done_count(q), 1);
+	try_lock(q, 3, is_delayed);
+	assert_int_equal(wrep_queue_done_count(q), is_delayed ? 1 : 2);
+	wrep_queue_close(q);
+	drain(q);
+	end(q);
+}
+
+static void lock_passes_slices_that_keep_its_holder_out_of_one_file(void **state)
+{
+	try_lock_beside_slices(2, 0, false);
+	try_lock_beside_slices(1, 0, true);
+	try_lock_beside_slices(2, 9, true);
+}
+
 static void sweep_does_not_pass_a_work_about_everything(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -844,6 +880,7 @@ int main(void)
 		cmocka_unit_test(lock_passes_only_polls_and_what_waits_for_sqlite),
 		cmocka_unit_test(lock_waits_for_all_slices_and_what_is_behind_them),
 		cmocka_unit_test(lock_passes_visible_slices_unless_an_entry_is_behind_them),
+		cmocka_unit_test(lock_passes_slices_that_keep_its_holder_out_of_one_file),
 		cmocka_unit_test(sweep_does_not_pass_a_work_about_everything),
 		cmocka_unit_test(oldest_entry_is_the_first_not_carried_out),
 		cmocka_unit_test(overtaking_goes_past_what_is_put_off),

@@ -1242,6 +1242,7 @@ struct transaction_work {
 	struct batch *batch; /* that it is the first of; owned, or NULL */
 	bool is_batched;     /* a batch points into `buf` */
 	bool is_applied;     /* by a batch */
+	bool may_starve;     /* the disk was nearly full after its last slice */
 };
 
 /* Once a part of it is in the file, it is kept until all is: no single transaction would leave a consistent file. */
@@ -1369,6 +1370,7 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	if (!rc && !t->changes_nothing)
 		rc = apply_once(w, t);
 	if (rc == -EINPROGRESS) {
+		t->may_starve = wrep_ask_room(w->config.data_fd, PLENTY) != 0;
 		wrep_reader_progress(t->work.db);
 		wrep_work_yield(work);
 		return;
@@ -1398,6 +1400,19 @@ static void record_transaction(struct wrep *w, struct wrep_work *work)
 	wrep_queue_lighten(w->queue, work);
 }
 
+/* An open of the regular file waits for its last slice (file/regular.c), but a read through an earlier descriptor cannot: it keeps
+ * pages locked that the applier has to drop. And requests stop waiting when the disk is full. */
+static bool transaction_keeps_out(const struct wrep_work *work, pid_t tid)
+{
+	struct wrep_db *db = work->db;
+	LOCK_SCOPE(db->lock);
+
+	if (((const struct transaction_work *)work)->may_starve)
+		return false;
+	return !db->opens || (db->files[WREP_DB] &&
+			      wrep_hold_of(db->w, tid, db->files[WREP_DB]) == WREP_HOLD_NONE);
+}
+
 static void release_transaction(struct wrep_work *work)
 {
 	struct transaction_work *t = (struct transaction_work *)work;
@@ -1410,6 +1425,7 @@ static void release_transaction(struct wrep_work *work)
 static const struct wrep_work_ops transaction_ops = {
 	.name = "transaction",
 	.run = run_transaction,
+	.keeps_out = transaction_keeps_out,
 	.record = record_transaction,
 	.release = release_transaction,
 	.follows_log = true,

@@ -62,6 +62,11 @@ bool wrep_name_is_kept(struct wrep *w, const char *path)
 	return is_open;
 }
 
+bool wrep_stores_large_file(struct wrep *w, unsigned ms)
+{
+	return wrep_queue_has_sliced(w->queue, ms);
+}
+
 uint64_t wrep_progress(struct wrep *w)
 {
 	uint64_t steps;

@@ -28,6 +28,7 @@
 #include "db/permission.h"
 #include "db/previous.h"
 #include "db/sides.h"
+#include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -409,7 +410,8 @@ static bool open_overtakes(const struct wrep_work *work)
 
 	pthread_mutex_lock(&db->lock);
 	/* Else its CREATE comes first, it is being renamed, or what is being applied is half in its file. */
-	can = db->life != WREP_LIVE || (db->files[WREP_DB] && !db->local.half_applied);
+	can = db->life != WREP_LIVE || (db->files[WREP_DB] && !db->local.half_applied &&
+					!(db->local.unapplied && db->local.unapplied->is_moving));
 	pthread_mutex_unlock(&db->lock);
 	return can;
 }

@@ -62,6 +62,7 @@ struct wrep_queue {
 	bool naps GUARDED_BY(lock);
 	bool retries_starved GUARDED_BY(lock); /* the running work was starved in its last run */
 	uint64_t done_count GUARDED_BY(lock);
+	uint64_t sliced_ns GUARDED_BY(lock); /* when the last slice ended; 0: there was none */
 };
 
 /* A few dozen bytes: without these the machine is beyond help. */
@@ -497,6 +498,10 @@ void wrep_queue_done(struct wrep_queue *q, struct wrep_work *work)
 		work->state = WREP_WORK_YIELDED;
 		work->yields_to = q->last_sequence;
 		TAILQ_INSERT_TAIL(&q->yielded, work, state_link);
+		if (!work->grants_lock) { /* which only waits */
+			q->done_count++;
+			q->sliced_ns = rlog_clock_ns();
+		}
 	} else if (again) {
 		wait_on(q, work);
 	} else {
@@ -579,6 +584,16 @@ uint64_t wrep_queue_done_count(struct wrep_queue *q)
 	count = q->done_count;
 	pthread_mutex_unlock(&q->lock);
 	return count;
+}
+
+bool wrep_queue_has_sliced(struct wrep_queue *q, unsigned ms)
+{
+	bool has;
+
+	pthread_mutex_lock(&q->lock);
+	has = q->sliced_ns && rlog_clock_ns() - q->sliced_ns < ms * RLOG_NS_PER_MS;
+	pthread_mutex_unlock(&q->lock);
+	return has;
 }
 
 bool wrep_queue_has_put_off(struct wrep_queue *q)
@@ -788,6 +803,27 @@ static bool carries_entry(const struct wrep_work *work)
 	return work->index;
 }
 
+/* Is all that waits in the lanes of `work`, before `lock`, about the same file alone? A work of the same kind is, although its
+ * parts have a lane of their own. */
+static bool holds_up_one_file(const struct wrep_work *work, const struct wrep_work *lock)
+{
+	for (unsigned i = 0; i < work->place_count; i++)
+		for (const struct wrep_place *p = TAILQ_NEXT(&work->places[i], link);
+		     p && p->work->sequence < lock->sequence; p = TAILQ_NEXT(p, link))
+			if (p->work->place_count > 1 && p->work->ops != work->ops)
+				return false;
+	return true;
+}
+
+static bool may_pass(struct wrep_queue *q, const struct wrep_work *yielded,
+		     const struct wrep_work *lock) REQUIRES(q->lock)
+{
+	if (yielded->is_visible)
+		return !holds_up(q, yielded, carries_entry);
+	return yielded->ops->keeps_out && holds_up_one_file(yielded, lock) &&
+	       yielded->ops->keeps_out(yielded, lock->holder);
+}
+
 /* Can an earlier work run now, which the holder of `lock` may need? */
 static bool must_yield(struct wrep_queue *q, const struct wrep_work *lock) REQUIRES(q->lock)
 {
@@ -796,8 +832,7 @@ static bool must_yield(struct wrep_queue *q, const struct wrep_work *lock) REQUI
 	if (other && other->sequence < lock->sequence)
 		return true;
 	TAILQ_FOREACH(other, &q->yielded, state_link)
-		if (other->sequence < lock->sequence &&
-		    (!other->is_visible || holds_up(q, other, carries_entry)))
+		if (other->sequence < lock->sequence && !may_pass(q, other, lock))
 			return true;
 	return false;
 }

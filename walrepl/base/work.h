@@ -26,7 +26,8 @@
  *
  * A work that *grants a lock* runs only after all earlier works, because any of them may hold what the previous holder wrote.
  * It passes a database commit that waits for an application's SQLite lock, and what is behind that in its lanes: that
- * application may be the one that asks for the lock. It also passes a work that `is_visible`, unless an entry waits behind that.
+ * application may be the one that asks for the lock. It also passes the slices of a large file, if its holder cannot miss their
+ * data: the work `is_visible` and no entry waits behind it, or it `keeps_out` the holder and only changes to that file do.
  *
  * After a work that *can wait*, the applier naps for WREP_NAP_MS. Further such works do not wake it, so a burst of them is
  * done in one go. Any other work ends the nap, and the order stays the same.
@@ -38,6 +39,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>
+#include <sys/types.h>
 
 struct rlog_buf;
 struct wrep;
@@ -62,6 +64,9 @@ struct wrep_work_ops {
 	void (*release)(struct wrep_work *work);
 	/* May it be done now, while it waits for one that is put off? NULL: never. The queue's lock held. */
 	bool (*overtakes)(const struct wrep_work *work);
+	/* It has yielded. Would the process of thread `tid` (0: any) have to wait for it before it could use the file? NULL: no.
+	 * The queue's lock held. */
+	bool (*keeps_out)(const struct wrep_work *work, pid_t tid);
 	/* It has waited for long: put what it needs of its entry where it outlives the process, and call
 	 * wrep_queue_lighten(); or leave it as it is. NULL: it needs little. */
 	void (*record)(struct wrep *w, struct wrep_work *work);
@@ -99,6 +104,7 @@ struct wrep_work {
 	uint64_t index;	 /* of the entry that it carries out; 0: none */
 	bool is_awaited; /* by a request for which the kernel keeps a directory or a file locked */
 	bool grants_lock; /* or makes a name that may serve as one */
+	pid_t holder;	  /* the thread that gets that lock; 0: not known */
 	bool can_wait;	 /* nobody waits for it */
 	bool needs_log;	 /* it has an `index`, and is not recorded */
 	size_t bytes;	 /* of `buf` */
@@ -171,7 +177,9 @@ void wrep_queue_close(struct wrep_queue *q);
 bool wrep_queue_is_closed(struct wrep_queue *q);
 bool wrep_queue_holds(struct wrep_queue *q,
 		      const char *name);	      /* one of that kind that does not run? */
-uint64_t wrep_queue_done_count(struct wrep_queue *q); /* so far */
+uint64_t wrep_queue_done_count(struct wrep_queue *q); /* works and slices, so far */
+/* Has a slice been done in the last `ms` milliseconds? */
+bool wrep_queue_has_sliced(struct wrep_queue *q, unsigned ms);
 /* Is a work put off that does more than poll? One that polls is in no lane, and `is_no_progress`. */
 bool wrep_queue_has_put_off(struct wrep_queue *q);
 /* Is any work put off? False while a work that yields is under way: whoever waits may be waiting for that one. */

@@ -17,10 +17,14 @@
 #include "txn/plain.h"
 #include "txn/unjournaled.h"
 
-/* A reader on a node that may not write gets what is there, unless a part of that is still in a -wal. */
+/* A reader on a node that may not write gets what is there, unless a part of that is still in a -wal. Nobody gets past a large
+ * commit, because locks have not waited for it (base/work.h). */
 static int regular_open(struct wrep_db *db) REQUIRES(db->lock)
 {
-	return (wrep_db_may_begin(db) || db->local.wal_mode) && wrep_db_lags(db) ? WREP_PENDING : 0;
+	const bool must_be_current =
+		wrep_db_may_begin(db) || db->local.wal_mode || db->local.unapplied;
+
+	return must_be_current && wrep_db_lags(db) ? WREP_PENDING : 0;
 }
 
 /* No close follows truncate(2), so it commits. */

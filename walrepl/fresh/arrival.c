@@ -13,7 +13,7 @@
 #include "fresh/stale.h"
 #include "reads.h"
 
-#define BUSY_LIMIT_MS 30000U /* for an applier that is at work, perhaps on a very large file */
+#define BUSY_LIMIT_MS 30000U /* for an applier that is at work, but shows no progress */
 
 struct wrep_arrival {
 	struct rlog_sync sync; /* first */
@@ -153,6 +153,8 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 		limit_ms = 0;
 	else if (wrep_queue_is_stuck(f->w->queue))
 		limit_ms = f->election_ms;
+	else if (wrep_queue_has_sliced(f->w->queue, BUSY_LIMIT_MS) && !wrep_is_held_up(f->w))
+		return; /* a large file takes as long as the disk needs */
 	while ((op = take_overdue(f, limit_ms, &is_request))) {
 		note_result(f->w, is_request, -ETIMEDOUT);
 		op->done(op, -ETIMEDOUT);

@@ -133,7 +133,7 @@ unsigned wrep_name_max(struct wrep *w);
 /* Is it the name of a database's side file or super-journal, or of rsync's copy of one? [any thread] */
 bool wrep_name_is_side_file(struct wrep *w, const char *name);
 
-/* The globs of names, without directories, whose files are this node's alone; NULL behind the last. [any thread] */
+/* The globs of names, without directories, whose files may be this node's alone; NULL behind the last. [any thread] */
 const char *wrep_local_glob(const struct wrep *w, size_t i);
 
 /* Would this node accept a copy of `bytes` bytes to the path `name` now? Changes nothing. 0; -EPERM or -ENAMETOOLONG: the
@@ -311,6 +311,9 @@ bool wrep_name_is_kept(struct wrep *w, const char *path);
 /* A number that changes while this node gets nearer to having caught up: it hears of a leader, entries come and
  * are applied, databases are compared and fetched. */
 uint64_t wrep_progress(struct wrep *w);
+/* Has a slice of a large file reached its place in the last `ms` milliseconds? Requests for that file wait for as long as the disk
+ * needs. [any thread] */
+bool wrep_stores_large_file(struct wrep *w, unsigned ms);
 
 /* The file now called `name`, with a reference; -ENOENT; -EAGAIN: this node has not caught up, and knows of no
  * database to which it would belong. */

@@ -213,7 +213,7 @@ static void fence(struct wrep_flock *l, uint64_t index)
  * the locked file. */
 enum stage {
 	AWAIT_NAMES, /* first, because writes to a file may wait behind a change of its name */
-	SWEEP,	     /* all files but the databases that applications keep locked */
+	AWAIT_FILES, /* all that a lock may not pass (base/work.h) */
 	AWAIT_LOCKED_FILE
 };
 
@@ -257,12 +257,11 @@ static void push_barrier(struct wrep_flock *l, enum stage stage)
 
 	b->lock = l;
 	b->stage = stage;
-	b->work.grants_lock = stage == SWEEP;
+	b->work.grants_lock = stage == AWAIT_FILES;
+	b->work.holder = (pid_t)l->claim.process;
 	if (stage == AWAIT_NAMES)
 		wrep_work_is_about(&b->work, WREP_LANE_NAMES);
-	else if (stage == SWEEP)
-		wrep_work_is_sweep(&b->work);
-	else
+	else if (stage == AWAIT_LOCKED_FILE)
 		wrep_work_is_about(&b->work, WREP_FLOCK_ID(l->claim.file));
 	wrep_queue_push(l->w->queue, &b->work);
 }

@@ -298,6 +298,7 @@ void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int
 	work->op = m ? m->op : NULL;
 	work->is_awaited = work->op;
 	work->grants_lock = work->op && (m->open_flags & O_EXCL);
+	work->holder = work->op ? work->op->tid : 0;
 	if (m && open_flags)
 		*open_flags = m->open_flags;
 	proposal_free(m);

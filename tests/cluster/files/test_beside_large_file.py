@@ -1,0 +1,93 @@
+"""While a node stores a large file, only the programs that use that file wait."""
+
+import hashlib
+import os
+import subprocess
+
+import pytest
+import test_large_files
+from conftest import preloaded
+from harness import PYTHON, Cluster, run, until
+from test_large_files import MIB, begin_copy, digest, has_front, is_moving
+from test_vitals import readyz, with_http
+
+slow = test_large_files.slow
+
+TAKE_LOCKS = """
+import fcntl, os, sys
+os.chdir(sys.argv[1])
+os.mkdir("directory")
+fd = os.open("exclusive", os.O_CREAT | os.O_EXCL | os.O_WRONLY)
+os.write(fd, b"held")
+os.fsync(fd)
+os.link("exclusive", "hard")
+os.symlink("exclusive", "symbolic")
+os.rename("hard", "renamed")
+fcntl.flock(fd, fcntl.LOCK_EX)
+"""
+
+
+@pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open-in-another-process"])
+def test_locks_on_another_node_do_not_wait_and_their_holder_reads_all(slow, is_open):
+    cluster, flag = slow
+    writer, (other, _) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 64
+    writer.path("large").touch()
+    with open(other.path("large") if is_open else os.devnull, "rb"):
+        copier = begin_copy(cluster, writer, content)
+        assert (result := run([PYTHON, "-c", TAKE_LOCKS, other.mnt], 60)).code == 0, result
+        assert is_moving(other, content)
+        flag.unlink()
+        assert digest(other) == hashlib.md5(content).hexdigest()
+    assert copier.wait(60) == 0
+
+
+def test_holder_with_an_earlier_descriptor_reads_all(slow):
+    cluster, _ = slow
+    writer, (other, _) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 16
+    writer.path("large").touch()
+    with open(other.path("large"), "rb") as early:
+        copier = begin_copy(cluster, writer, content)
+        other.path("lock").mkdir()
+        assert early.read() == content
+    assert copier.wait(60) == 0
+
+
+def start_slow(workspace, tmp_path_factory, *options):
+    """The nodes write "large" slowly for good, and serve HTTP."""
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={workspace.base}"]
+    cluster = Cluster(workspace, options=options, prefixes=[prefix] * 3)
+    for node in cluster.nodes:
+        with_http(node)
+    return cluster.start()
+
+
+def test_holder_on_a_node_with_eventual_reads_opens_all(workspace, tmp_path_factory):
+    cluster = start_slow(workspace, tmp_path_factory, "--reads=eventual", "--follow-writer=on")
+    writer, (other, _) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 24
+    copier = begin_copy(cluster, writer, content)
+    other.path("lock").mkdir()
+    assert is_moving(other, content)
+    assert digest(other) == hashlib.md5(content).hexdigest()
+    assert copier.wait(60) == 0
+
+
+def test_nodes_stay_ready_while_requests_wait_for_it(workspace, tmp_path_factory):
+    cluster = start_slow(workspace, tmp_path_factory)
+    writer, (other, _) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 96  # 15 s; a request counts as stuck after 10 s without progress
+    copier = begin_copy(cluster, writer, content)
+    reader = subprocess.Popen(["md5sum", other.path("large")], stdout=subprocess.PIPE, text=True)
+    workspace.children.append(reader)
+    answers = set()
+
+    def is_stored():
+        answers.update(readyz(node) for node in cluster.nodes)
+        return all(has_front(node, content) for node in cluster.nodes)
+
+    until("all nodes have the file", is_stored, 100, pause=0.3)
+    assert answers == {200}
+    assert reader.communicate(timeout=60)[0].split()[0] == hashlib.md5(content).hexdigest()
+    assert copier.wait(60) == 0
