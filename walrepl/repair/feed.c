@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/attr.h"
 #include "bytes.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
@@ -188,8 +189,7 @@ static void tell_directory(const struct wrep_manifest_dir *d, struct wrep_feed_i
 	out->st = (struct stat){.st_mode = S_IFDIR | d->mode,
 				.st_uid = d->uid,
 				.st_gid = d->gid,
-				.st_mtim = {.tv_sec = (time_t)(d->mtime_ns / 1000000000),
-					    .tv_nsec = (long)(d->mtime_ns % 1000000000)}};
+				.st_mtim = wrep_attr_time(d->mtime_ns, false)};
 }
 
 /* Hashes of the pages from f->next on. */
@@ -256,8 +256,7 @@ static int begin_file(struct wrep_feed *f, struct wrep_feed_item *out)
 				.st_uid = rlog_get32(b + 12),
 				.st_gid = rlog_get32(b + 16),
 				.st_size = (off_t)f->left,
-				.st_mtim = {.tv_sec = (time_t)(mtime_ns / 1000000000),
-					    .tv_nsec = (long)(mtime_ns % 1000000000)}};
+				.st_mtim = wrep_attr_time(mtime_ns, false)};
 	return 1;
 }
 
