@@ -631,6 +631,11 @@ static void print_databases(json_t *status)
 		       fsd_client_number(files, "count"),
 		       fsd_client_number(files, "count") == 1 ? "" : "s",
 		       (fsd_client_number(files, "bytes") + 1023) >> 10);
+	if (!fsd_client_says(status, "state", "serving")) {
+		puts("\nthe list of databases is incomplete until this node has caught up");
+		if (!json_array_size(list))
+			return;
+	}
 	if (!json_array_size(list)) {
 		printf(json_object_get(status, "withheld") ? "\nno databases that you may read\n"
 							   : "\nno databases yet\n");

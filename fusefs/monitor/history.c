@@ -67,7 +67,7 @@ void fsd_history_look(struct fsd_history *h, uint64_t committed)
 		total += counts[i];
 		h->counts[i] = count;
 	}
-	if (committed > h->committed && !is_first)
+	if (committed > h->committed && h->committed)
 		now.rate = (float)((double)(committed - h->committed) * 1e9 /
 				   (double)(at_ns - h->at_ns));
 	if (total) {

@@ -61,7 +61,8 @@ void fsd_installed_get(struct fsd_installed *out);
 #define FSD_HISTORY_SAMPLES 1800
 
 struct fsd_history *fsd_history_new(struct fsd *fs); /* NULL: out of memory */
-/* Takes a sample. `committed` is the commit index. [one thread] */
+/* Takes a sample. `committed` is the commit index, or 0 if the node has been out of touch: what it learns late is no
+ * rate. [one thread] */
 void fsd_history_look(struct fsd_history *h, uint64_t committed);
 /* The samples after number `after` as the text of /history, to be freed; NULL: out of memory. */
 char *fsd_history_json(struct fsd_history *h, uint64_t after);

@@ -176,6 +176,7 @@ struct fsd_watch {
 	uint64_t committed[LAG_LOOKS]; /* the latest first */
 	struct wrep_health health;
 	bool has_looked, was_damaged, is_stale;
+	bool was_out_of_touch; /* since the last sample of the history */
 	uint64_t stale_periods;
 	struct rlog_allowance stale_events;
 	unsigned looks;
@@ -243,7 +244,11 @@ static const char *address_of(const struct rlog_status *status, uint64_t id)
 {
 	const struct rlog_member *member = find(status, id);
 
-	return member ? member->address : "an address not known yet";
+	if (member)
+		return member->address;
+	return id == status->view.leader_id && status->leader_address[0]
+		       ? status->leader_address
+		       : "an address not known yet";
 }
 
 static void tell_won(struct fsd_watch *w, const struct lead *lead, const char *others)
@@ -402,7 +407,7 @@ static void look_at_members(struct fsd_watch *w)
 		struct member *known = known_member(w, m->id);
 
 		next[i] = known ? *known : (struct member){.now = *m};
-		if (!known && w->has_looked)
+		if (!known && w->member_count)
 			tell_member(w, "member-added", m, "joined the cluster");
 		compare_member(w, &next[i], m);
 		look_at_port(w, &next[i]);
@@ -546,8 +551,11 @@ static void look(struct fsd_watch *w)
 			     ? "the disk has free space again"
 			     : "the disk is full, and this node falls behind or refuses commits: free some space");
 	look_at_certificate(w);
-	if (++w->looks % FSD_HISTORY_SECONDS == 0)
-		fsd_history_look(w->m->history, w->status.commit_index);
+	w->was_out_of_touch |= w->health.state != WREP_SERVING || !w->status.view.leader_id;
+	if (++w->looks % FSD_HISTORY_SECONDS == 0) {
+		fsd_history_look(w->m->history, w->was_out_of_touch ? 0 : w->status.commit_index);
+		w->was_out_of_touch = false;
+	}
 	w->has_looked = true;
 }
 
