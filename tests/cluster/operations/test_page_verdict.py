@@ -1,0 +1,103 @@
+"""The page is green only while the cluster would survive a failure, and `status` agrees."""
+
+import html
+import json
+import re
+
+import pytest
+from harness import PROGRAM, Cluster, Node, free_port, run, sql, until
+from test_events import BROWSER, browse
+from test_http import get
+
+needs_browser = pytest.mark.skipif(not BROWSER, reason="needs a browser (apt-get install chromium)")
+
+
+def serve_http(nodes):
+    for node in nodes:
+        node.http = free_port()
+        node.options += ["--http", f"127.0.0.1:{node.http}"]
+
+
+def wait_page(node, color, *phrases):
+    """Returns the whole page, once its verdict has that color and those phrases."""
+
+    def look():
+        page = html.unescape(browse(node.workspace, node.http))
+        verdict = re.search(r'<div id="health".*?</div>\n', page, re.S)[0]
+        assert f'class="{color}"' in verdict and all(phrase in verdict for phrase in phrases), verdict
+        return page
+
+    return until(f"the page of {node} is {color}", look)
+
+
+@needs_browser
+def test_page_is_green_only_with_three_voters_that_answer(workspace):
+    cluster = Cluster(workspace, 2, ["--mode=single"])
+    serve_http(cluster.nodes)
+    leader, follower = cluster.start().nodes
+    page = wait_page(follower, "warn", "a cluster needs three voters")
+    assert ">Mode single: only the leader writes<" in page and re.search(r">Disk: [\d,.]+ \w+ free of ", page)
+    assert "copies   AT RISK: the next failure stops writes: 2 of 2 voters" in leader.text_status()
+
+    third = Node(workspace, "n3", options=["--mode=single"]).start(join=leader.address)
+    until("three voters are healthy", lambda: run([PROGRAM, "status", follower.mnt, "--check=cluster"]).code == 0)
+    wait_page(follower, "good", "Healthy")
+    assert "AT RISK" not in leader.text_status()
+
+    third.pause()  # it keeps its connections
+    wait_page(follower, "warn", f"{third.address} does not answer", "The next failure")
+    third.resume()
+
+
+def test_little_free_space_is_reported_before_the_disk_is_full(workspace):
+    node = Node(workspace, "n1")
+    serve_http([node])
+    assert run(["mount", "-t", "tmpfs", "-o", "size=400M", "small", node.data]).code == 0
+    node.start().wait_settled()
+    disk = node.status()["disk"]
+    assert disk["size_bytes"] == 400 << 20 and not disk["low"] and "disk     " not in node.text_status()
+
+    assert run(["fallocate", "-l", disk["free_bytes"] - (30 << 20), node.data / ".dqlitefs" / "filler"]).code == 0
+    until("the space is low", lambda: node.status()["disk"]["low"])
+    assert re.search(r"^disk     LOW: \d+ of 400 MiB are free", node.text_status(), re.M)
+    assert int(re.search(r"^dqlitefs_disk_free_bytes (\d+)", get(node.http, "/metrics")[1], re.M)[1]) < 40 << 20
+
+
+def test_quorum_route_names_the_voter_that_lacks_an_entry(workspace):
+    cluster = Cluster(workspace, 2)
+    serve_http(cluster.nodes)
+    leader, _ = cluster.start().nodes
+    sql(leader, "a.db", "CREATE TABLE t(x)")
+    index = leader.status()["commit_index"]
+
+    def causes(after):
+        return [each["why"] for each in json.loads(get(leader.http, f"/quorum?after={after}")[1])["unhealthy"]]
+
+    until("both have the entry", lambda: causes(index) == [])
+    assert causes(index + 1000) == ["lacks committed entries"] * 2
+
+
+def test_node_that_returns_alone_or_late_shows_no_false_emptiness_and_no_false_burst(workspace):
+    cluster = Cluster(workspace)
+    serve_http(cluster.nodes)
+    leader, late = cluster.start().wait_follows(), cluster.followers()[0]
+    sql(leader, "a.db", "CREATE TABLE t(x)")
+    cluster.wait_equal()
+    late.kill9()
+    sql(leader, "a.db", "INSERT INTO t VALUES(1);" * 200)
+    for node in cluster.running:
+        node.kill9()
+
+    def history():
+        return json.loads(get(late.http, "/history")[1])
+
+    late.start()
+    text = late.text_status()
+    assert "incomplete until this node has caught up" in text and "no databases yet" not in text, text
+    until("it has taken a sample", lambda: history()["last"])
+    cluster.restart_dead()
+    cluster.wait_equal()
+    caught_up = history()["last"]
+    until("it takes another", lambda: history()["last"] > caught_up)
+    answer = history()
+    assert sum(rate for rate, _, _ in answer["samples"]) * answer["seconds"] < 100, answer
