@@ -165,7 +165,9 @@ void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 	const bool waits = !serves || !status->view.leader_id || health->disk_full ||
 			   status->last_index > status->commit_index;
 
-	atomic_store(&v->serves, serves);
+	/* A request for a large file waits for as long as the disk needs to store it. */
+	atomic_store(&v->serves,
+		     serves && !wrep_stores_large_file(v->m->fs->wrep, FSD_STUCK_SECONDS * 1000));
 	atomic_store(&v->idle_s,
 		     waits || progress != v->progress ? 0 : atomic_load(&v->idle_s) + 1);
 	v->progress = progress;

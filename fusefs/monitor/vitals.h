@@ -21,7 +21,8 @@ struct fsd_stall {
 	 * neither receives nor applies anything. */
 	unsigned idle_s;
 	unsigned commit_timeout_s;
-	bool serves; /* false: it catches up, which opens may wait for without a limit */
+	/* False: it catches up or stores a large file, which requests may wait for without a limit. */
+	bool serves;
 };
 
 /* For how many seconds a request has been stuck; 0: none is. */
