@@ -90,11 +90,14 @@ static void make_method(void)
 
 static bool write_records(struct rlog_cipher *c, const uint8_t *bytes, size_t len)
 {
-	size_t done;
+	while (len > 0) {
+		const int done = rlog_session_write(c->session, bytes, (int)len);
 
-	for (; len > 0; bytes += done, len -= done)
-		if (SSL_write_ex(c->session->ssl, bytes, len, &done) != 1)
+		if (done <= 0)
 			return false;
+		bytes += done;
+		len -= (size_t)done;
+	}
 	return true;
 }
 

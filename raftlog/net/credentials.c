@@ -124,6 +124,7 @@ static int chain_verify(SSL_CTX *ctx, int64_t now, struct chain_life *life)
 }
 
 #define RETRY_MS 1000
+#define TRIAL_STEPS 64 /* of a handshake; each carries up to 17 KiB */
 #define NAME_BYTES 16 /* for a slash and the name of a file */
 
 enum { CA, CERT, KEY, FILE_COUNT };
@@ -296,6 +297,67 @@ static bool check_chain(SSL_CTX *ctx, const struct files *f, struct chain_life *
 	}
 }
 
+bool rlog_credentials_set_protocol(SSL *ssl)
+{
+	SSL_set_verify(ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+	/* cipher.c needs the records in memory, and of a known size. */
+	SSL_clear_options(ssl, SSL_OP_ENABLE_KTLS | SSL_OP_NO_TLSv1_3);
+	/* Without tickets, a resumed session can only be a shared secret. */
+	return SSL_set_block_padding(ssl, 0) == 1 && SSL_set_num_tickets(ssl, 0) == 1 &&
+	       SSL_set_min_proto_version(ssl, TLS1_3_VERSION) == 1 &&
+	       SSL_set_max_proto_version(ssl, 0) == 1;
+}
+
+/* One end of a trial handshake. It takes over `bio`, also on failure. Returns NULL when out of memory. */
+static SSL *trial_end(SSL_CTX *ctx, BIO *bio, void (*set_side)(SSL *ssl))
+{
+	SSL *ssl = SSL_new(ctx);
+
+	if (ssl == NULL || bio == NULL || !rlog_credentials_set_protocol(ssl)) {
+		SSL_free(ssl);
+		BIO_free(bio);
+		return NULL;
+	}
+	X509_VERIFY_PARAM_set_flags(SSL_get0_param(ssl), X509_V_FLAG_NO_CHECK_TIME);
+	SSL_set_bio(ssl, bio, bio);
+	set_side(ssl);
+	return ssl;
+}
+
+/* The server is the last to finish. */
+static bool shake_hands(SSL *client, SSL *server)
+{
+	for (int i = 0; i < TRIAL_STEPS && !SSL_is_init_finished(server); i++) {
+		SSL *ssl = i % 2 == 0 ? client : server;
+
+		ERR_clear_error();
+		if (SSL_get_error(ssl, SSL_do_handshake(ssl)) == SSL_ERROR_SSL)
+			return false;
+	}
+	return SSL_is_init_finished(server);
+}
+
+/* A valid certificate can have a key with which TLS 1.3 cannot sign. So the node shakes hands with itself, in memory. */
+static bool check_handshake(SSL_CTX *ctx, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	BIO *one = NULL, *other = NULL;
+	SSL *client, *server;
+	const char *reason;
+	bool good;
+
+	BIO_new_bio_pair(&one, 0, &other, 0);
+	client = trial_end(ctx, one, SSL_set_connect_state);
+	server = trial_end(ctx, other, SSL_set_accept_state);
+	good = client != NULL && server != NULL && shake_hands(client, server);
+	reason = ERR_reason_error_string(ERR_peek_error());
+	SSL_free(client);
+	SSL_free(server);
+	return good || refuse(errmsg,
+			      "TLS 1.3 does not work with %.100s: %.50s; issue a certificate for a "
+			      "key of type P-256, P-384, Ed25519 or RSA",
+			      f->paths[CERT], reason != NULL ? reason : "no reason is given");
+}
+
 /* Returns NULL with a line in `errmsg` if peers would reject the files at any time. */
 static SSL_CTX *load(const struct files *f, struct chain_life *life, char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -309,7 +371,8 @@ static SSL_CTX *load(const struct files *f, struct chain_life *life, char errmsg
 	/* Every certificate in ca.crt is trusted, an intermediate one without its root too. */
 	X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	if (!check_access(f, errmsg) || !load_certificates(ctx, f, errmsg) ||
-	    !load_key(ctx, f, errmsg) || !check_chain(ctx, f, life, errmsg)) {
+	    !load_key(ctx, f, errmsg) || !check_chain(ctx, f, life, errmsg) ||
+	    !check_handshake(ctx, f, errmsg)) {
 		SSL_CTX_free(ctx);
 		ctx = NULL;
 	}

@@ -16,6 +16,9 @@ int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_c
 /* NULL is allowed. */
 void rlog_credentials_free(struct rlog_credentials *c);
 
+/* Sets what every connection between nodes needs, with or without certificates, whatever openssl.cnf says. */
+bool rlog_credentials_set_protocol(SSL *ssl);
+
 /* Both functions first read the files again if they have changed. */
 /* The context for a new connection. The caller releases it with SSL_CTX_free(). */
 SSL_CTX *rlog_credentials_context(struct rlog_credentials *c);

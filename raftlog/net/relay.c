@@ -70,7 +70,7 @@ static ssize_t transmit(struct relay *r, const void *bytes, size_t len)
 		return n < 0 ? -errno : n;
 	}
 	ERR_clear_error();
-	n = SSL_write(r->session->ssl, bytes, (int)len);
+	n = rlog_session_write(r->session, bytes, (int)len);
 	if (n > 0)
 		return n;
 	return only_waits(r, (int)n) ? -EAGAIN : -EPIPE;

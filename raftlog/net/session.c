@@ -193,11 +193,8 @@ static bool prepare(struct rlog_session *s)
 	SSL_CTX_free(ctx);
 	if (s->ssl == NULL)
 		return false;
-	SSL_set_verify(s->ssl, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 	SSL_set_mode(s->ssl, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-	/* Without tickets, a resumed session can only be a shared secret. */
-	return SSL_set_min_proto_version(s->ssl, TLS1_3_VERSION) == 1 &&
-	       SSL_set_num_tickets(s->ssl, 0) == 1 && SSL_set_fd(s->ssl, s->fd) == 1 &&
+	return rlog_credentials_set_protocol(s->ssl) && SSL_set_fd(s->ssl, s->fd) == 1 &&
 	       (tls->secrets == NULL || rlog_secrets_use(s->ssl, &s->keyring, s->accepted));
 }
 
@@ -331,6 +328,22 @@ bool rlog_session_establish(struct rlog_session *s)
 bool rlog_session_is_revoked(struct rlog_session *s)
 {
 	return s->by_secret && !rlog_secrets_still_have(s->tls->secrets, &s->keyring);
+}
+
+/* ---- sending ------------------------------------------------------------------------------ */
+
+/* OpenSSL refuses a key update while a write waits to be repeated, and a shutdown while an update waits to be sent. So an
+ * update comes right before the write that follows a successful one. */
+int rlog_session_write(struct rlog_session *s, const void *bytes, int len)
+{
+	int rv;
+
+	if (s->records >= RLOG_RECORDS_PER_KEY &&
+	    SSL_key_update(s->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1)
+		s->records = 0;
+	rv = SSL_write(s->ssl, bytes, len);
+	s->records += rv > 0;
+	return rv;
 }
 
 /* ---- life --------------------------------------------------------------------------------- */

@@ -13,6 +13,9 @@
 /* How often the user of an idle session calls rlog_session_is_revoked(). */
 #define RLOG_REVOCATION_MS 500
 
+/* A sender updates its key after so many records, which hold at most 1 GiB. RFC 8446, section 5.5, allows 2^24.5. */
+#define RLOG_RECORDS_PER_KEY 65536U
+
 struct rlog_session {
 	struct rlog_tls *tls;
 	/* The session closes these two unless they are -1. */
@@ -24,6 +27,7 @@ struct rlog_session {
 	SSL *ssl; /* NULL after the handshake: the peer uses plain TCP, which `also_plain` allows */
 	struct rlog_keyring keyring;
 	bool by_secret; /* the chosen key of `keyring` has authenticated the peer */
+	unsigned records; /* sent with the current key */
 };
 
 /* Takes over the connected socket `fd`. Returns NULL, with `fd` closed, when out of memory. */
@@ -38,6 +42,9 @@ int rlog_session_spawn(struct rlog_session *s, void *(*run)(void *arg), void *ar
 /* Performs the handshake. Blocks for up to three seconds, or until `owner_fd` hangs up. Returns false if the connection
  * must not be used; a rejection is logged. */
 bool rlog_session_establish(struct rlog_session *s);
+
+/* SSL_write() of at most one record, with a key update if that is due. */
+int rlog_session_write(struct rlog_session *s, const void *bytes, int len);
 
 /* Has the secret that authenticated the peer been retired? Never blocks. */
 bool rlog_session_is_revoked(struct rlog_session *s);

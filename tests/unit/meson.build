@@ -36,6 +36,7 @@ unit_tests = {
   'test_raftlog_bulk': [raftlog_inside],
   'test_raftlog_campaign': [raftlog_inside],
   'test_raftlog_change': [raftlog_inside],
+  'test_raftlog_cipher': [raftlog_inside, openssl, threads],
   'test_raftlog_clock': [raftlog_inside, threads],
   'test_raftlog_cluster': [raftlog],
   'test_raftlog_compact': [raftlog_inside],

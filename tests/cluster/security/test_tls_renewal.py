@@ -10,6 +10,7 @@ from pki import DAY, Pki, openssl
 from test_events import Events
 
 STAYS = "the previous certificates stay in use"
+NOT_IN_TLS = ("ec", "-pkeyopt", "ec_paramgen_curve:secp256k1")
 
 
 @pytest.fixture
@@ -57,6 +58,7 @@ def test_renewal_that_peers_would_reject_leaves_the_certificate_in_use(workspace
     node = start(workspace, folder)
     for bad, reason in (
         (pki.leaf(authority, usage="serverAuth"), "serverAuth and clientAuth"),
+        (pki.leaf(authority, algorithm=NOT_IN_TLS), "TLS 1.3 does not work with"),
         (pki.leaf(authority, (DAY, 400 * DAY)), "are not valid before"),
         (pki.leaf(authority, (-2 * DAY, -DAY)), "this node's certificate has expired"),
         (pki.leaf(pki.authority(life=(-2 * DAY, -DAY))), "the authority's certificate has expired"),
@@ -176,6 +178,7 @@ def test_unusable_certificates_are_refused_at_the_start_with_the_cause(workspace
         "if an intermediate authority": pki.leaf(pki.authority(root)).install(workspace.base / "b", trusted=[root]),
         "is not the key of": good.install(workspace.base / "c"),
         "needs a passphrase": good.install(workspace.base / "d"),
+        "a key of type P-256": pki.leaf(root, algorithm=NOT_IN_TLS).install(workspace.base / "e"),
     }
     shutil.copy(pki.leaf(root, algorithm=["ed25519"]).key, workspace.base / "c" / "node.key")
     openssl("pkey", "-in", good.key, "-aes128", "-passout", "pass:secret", "-out", workspace.base / "d" / "node.key")
