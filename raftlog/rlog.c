@@ -173,6 +173,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	struct rlog_log_options options = {.cluster_id = config->cluster_id,
 					   .node_id = config->id,
 					   .segment_bytes = config->segment_bytes,
+					   .owner_removes = true,
 					   .log = log_line};
 	struct rlog *l;
 	unsigned seed;
@@ -430,6 +431,8 @@ int rlog_want_voters(struct rlog *l, unsigned voters, unsigned timeout_ms)
 
 struct snapshot_call {
 	struct rlog_call call;
+	struct rlog_log_removal removal;
+	bool removes;
 	uint64_t index, keep_bytes;
 	const struct rlog_buf *payload;
 	struct rlog_buf *image;
@@ -451,10 +454,21 @@ static int begin_snapshot(struct rlog *l, struct rlog_call *call)
 static int end_snapshot(struct rlog *l, struct rlog_call *call)
 {
 	struct snapshot_call *c = (struct snapshot_call *)call;
+	const int rv = c->stored ? rlog_server_snapshot(l->server, c->image, c->keep_bytes) : 0;
 
-	l->storing = false;
+	l->storing = c->removes = rv == 0 && rlog_log_removal_begin(l->log, &c->removal);
 	l->published.status_due = true;
-	return c->stored ? rlog_server_snapshot(l->server, c->image, c->keep_bytes) : 0;
+	return rv;
+}
+
+static int next_removal(struct rlog *l, struct rlog_call *call)
+{
+	struct snapshot_call *c = (struct snapshot_call *)call;
+
+	rlog_log_removal_end(l->log, &c->removal);
+	l->storing = c->removes = rlog_log_removal_begin(l->log, &c->removal);
+	l->published.status_due = true;
+	return 0;
 }
 
 int rlog_snapshot(struct rlog *l, uint64_t index, struct rlog_buf *payload, uint64_t keep_bytes)
@@ -473,6 +487,11 @@ int rlog_snapshot(struct rlog *l, uint64_t index, struct rlog_buf *payload, uint
 	c.call.turn = end_snapshot;
 	rv = call(l, &c.call);
 	rlog_buf_unref(c.image);
+	c.call.turn = next_removal;
+	while (rv == 0 && c.removes) {
+		rlog_log_removal_make(l->disk, &c.removal);
+		rv = call(l, &c.call);
+	}
 	return stored != 0 ? stored : rv;
 }
 

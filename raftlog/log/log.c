@@ -56,6 +56,7 @@ struct rlog_log {
 		uint64_t seq, bytes;
 	} * segments;
 	size_t segment_count, segment_room;
+	uint64_t kept_seq; /* the segments before it are to be removed */
 
 	struct rlog_index index;
 	uint64_t durable, placed, delivered;
@@ -368,41 +369,6 @@ static void give_used_back(struct rlog_log *l)
 	surplus_remove(l);
 }
 
-static bool set_aside(struct rlog_log *l, const char *segment)
-{
-	char name[32];
-
-	surplus_name(name, l->spares.surplus_end);
-	if (!l->spares.has_maker || l->d->rename(l->d, segment, name) < 0)
-		return false;
-	l->spares.surplus_end++;
-	return true;
-}
-
-/* Rather than remove the first segment, which is not needed any more, keep its file for the next, or leave its removal to
- * rlog_log_spare_make(). False: it is to be removed now. */
-static bool segment_keep(struct rlog_log *l)
-{
-	const struct rlog_log_segment *first = &l->segments[0];
-	struct rlog_log_spare *s = &l->spares.used[l->spares.used_count];
-	char name[RLOG_SEGMENT_NAME_SIZE];
-
-	assert(l->segment_count > 1 && l->spares.used_count <= RLOG_USED_MAX);
-	if (!has_space(l->d, RLOG_USED_MAX * first->bytes)) {
-		give_used_back(l);
-		return false;
-	}
-	rlog_segment_name(name, first->seq);
-	if (l->spares.used_count == RLOG_USED_MAX || first->bytes != l->opt.segment_bytes)
-		return set_aside(l, name);
-	*s = (struct rlog_log_spare){.bytes = first->bytes, .used = true};
-	spare_name(l, s->name);
-	if (l->d->rename(l->d, name, s->name) < 0)
-		return false;
-	l->spares.used_count++;
-	return true;
-}
-
 /* Has space been freed since the last attempt? Then a submission must not be refused. An attempt that failed despite
  * free space, as with a quota, is repeated later: see rlog_log_spare_again(). */
 static bool has_space_again(const struct rlog_log *l)
@@ -548,28 +514,50 @@ static int segment_install(struct rlog_disk *d, const char *from,
 	return handle;
 }
 
+/* Makes room for one more in l->segments. 0 or -ENOMEM. */
+static int segments_reserve(struct rlog_log *l)
+{
+	const size_t room = l->segment_room ? 2 * l->segment_room : 16;
+	struct rlog_log_segment *more;
+
+	if (l->segment_count < l->segment_room)
+		return 0;
+	more = reallocarray(l->segments, room, sizeof(*more));
+	if (!more)
+		return -ENOMEM;
+	l->segments = more;
+	l->segment_room = room;
+	return 0;
+}
+
 /* Note a file at the end of l->segments. 0 or -ENOMEM. */
 static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes)
 {
-	if (l->segment_count == l->segment_room) {
-		size_t room = l->segment_room ? 2 * l->segment_room : 16;
-		struct rlog_log_segment *more = reallocarray(l->segments, room, sizeof(*more));
-
-		if (!more)
-			return -ENOMEM;
-		l->segments = more;
-		l->segment_room = room;
-	}
+	if (segments_reserve(l) < 0)
+		return -ENOMEM;
 	l->segments[l->segment_count++] = (struct rlog_log_segment){seq, bytes};
 	return 0;
 }
 
-/* Continues in a new segment with room for a record of `record_bytes`. All earlier records must be durable. Returns 0,
- * -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
-static int next_segment(struct rlog_log *l, size_t record_bytes)
+/* Plans a segment with room for a record of `record_bytes`. All earlier records must be durable. Returns 0 or -ENOMEM. */
+static int segment_plan(struct rlog_log *l, size_t record_bytes, struct rlog_log_next *next)
 {
 	uint64_t bytes = (2 * RLOG_BLOCK + record_bytes - 1) / RLOG_BLOCK * RLOG_BLOCK, usual;
-	struct rlog_segment_header h = {
+
+	assert(l->write.bytes == 0 && l->tail.durable_offset == l->tail.offset);
+	if (segments_reserve(l) < 0)
+		return -ENOMEM;
+	l->is_bulk = record_bytes >= RLOG_BULK_BYTES || 2 * l->bulk_bytes > l->tail.bytes;
+	usual = l->spares.state == SPARE_READY ? l->spares.next.bytes : next_bytes(l);
+	if (bytes < usual)
+		bytes = usual;
+	*next = (struct rlog_log_next){.is_spare = l->spares.state == SPARE_READY &&
+						   l->spares.next.bytes == bytes};
+	if (next->is_spare)
+		next->file = l->spares.next;
+	else
+		spare_fill(l, &next->file, bytes);
+	next->header = (struct rlog_segment_header){
 		.cluster_id = l->opt.cluster_id,
 		.node_id = l->opt.node_id,
 		.epoch = l->meta.epoch,
@@ -578,50 +566,57 @@ static int next_segment(struct rlog_log *l, size_t record_bytes)
 		.batch = l->batch,
 		.chain = l->chain,
 		.replaced = l->replacing,
+		.bytes = bytes,
+		.reused = next->file.used,
 	};
-	struct rlog_log_spare spare;
-	bool renamed = false;
-	int handle, err = 0;
+	return 0;
+}
 
-	assert(l->write.bytes == 0 && l->tail.durable_offset == l->tail.offset);
-	l->is_bulk = record_bytes >= RLOG_BULK_BYTES || 2 * l->bulk_bytes > l->tail.bytes;
-	usual = l->spares.state == SPARE_READY ? l->spares.next.bytes : next_bytes(l);
-	if (bytes < usual)
-		bytes = usual;
-	if (note_segment(l, h.seq, bytes) < 0)
+void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next)
+{
+	next->handle = next->is_spare ? 0 : rlog_log_spare_make(d, &next->file);
+	if (next->handle < 0)
+		return;
+	next->handle = segment_install(d, next->file.name, &next->header, &next->is_renamed);
+	if (next->handle < 0 && !next->is_renamed)
+		d->unlink(d, next->file.name);
+}
+
+int rlog_log_segment_end(struct rlog_log *l, const struct rlog_log_next *next)
+{
+	const struct rlog_segment_header *h = &next->header;
+
+	assert(l->write.bytes == 0 && h->seq == l->tail.seq + 1 && h->chain == l->chain);
+	if (next->is_spare || l->spares.state == SPARE_FAILED)
+		l->spares.state = SPARE_NONE;
+	if (!next->is_renamed && is_no_space(next->handle))
+		return -ENOSPC;
+	if (!next->is_renamed && next->handle == -ENOMEM)
 		return -ENOMEM;
-	if (l->spares.state == SPARE_READY && l->spares.next.bytes == bytes) {
-		spare = l->spares.next;
-		l->spares.state = SPARE_NONE;
-	} else {
-		spare_fill(l, &spare, bytes);
-		err = rlog_log_spare_make(l->d, &spare);
-	}
-	if (l->spares.state == SPARE_FAILED)
-		l->spares.state = SPARE_NONE;
-	h.bytes = bytes;
-	h.reused = spare.used;
-	handle = err < 0 ? err : segment_install(l->d, spare.name, &h, &renamed);
-	if (handle < 0) {
-		l->segment_count--;
-		if (err == 0 && !renamed)
-			l->d->unlink(l->d, spare.name);
-		if (!renamed && is_no_space(handle))
-			return -ENOSPC;
-		if (!renamed && handle == -ENOMEM)
-			return -ENOMEM;
+	if (next->handle < 0) {
 		l->failed = true;
 		log_line(l, 'E', "cannot make a raft log segment segment=%" PRIu64 " error=\"%s\"",
-			 h.seq, strerror(-handle));
+			 h->seq, strerror(-next->handle));
 		return -EIO;
 	}
 	l->d->close(l->d, l->tail.handle);
 	l->bulk_bytes = 0;
-	l->tail.seq = h.seq;
-	l->tail.bytes = bytes;
+	l->tail.seq = h->seq;
+	l->tail.bytes = h->bytes;
 	l->tail.offset = l->tail.durable_offset = RLOG_BLOCK;
-	l->tail.handle = handle;
-	return 0;
+	l->tail.handle = next->handle;
+	return note_segment(l, h->seq, h->bytes); /* the plan has made room */
+}
+
+/* Continues in a new segment, and waits for it. Returns as rlog_log_segment_end(). */
+static int next_segment(struct rlog_log *l, size_t record_bytes)
+{
+	struct rlog_log_next next;
+
+	if (segment_plan(l, record_bytes, &next) < 0)
+		return -ENOMEM;
+	rlog_log_segment_make(l->d, &next);
+	return rlog_log_segment_end(l, &next);
 }
 
 #define WRITE_BYTES (4u << 20) /* records in one write, unless one alone is larger */
@@ -832,6 +827,21 @@ static int store_owed_restart(struct rlog_log *l)
 	return 0;
 }
 
+/* The size of the first staged record if the tail has no room for it; else 0. */
+static size_t overflowing_bytes(struct rlog_log *l)
+{
+	const size_t bytes = l->truncate_from ? RLOG_RECORD_HEADER : staged_bytes(l, l->placed + 1);
+
+	return bytes > l->tail.bytes - l->tail.offset ? bytes : 0;
+}
+
+bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next)
+{
+	if (l->failed || rlog_log_is_stalled(l) || nothing_staged(l))
+		return false;
+	return overflowing_bytes(l) > 0 && segment_plan(l, overflowing_bytes(l), next) == 0;
+}
+
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 {
 	size_t bytes, total;
@@ -849,8 +859,8 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 		return hand_out(l, w);
 	if (nothing_staged(l))
 		return 0;
-	bytes = l->truncate_from ? RLOG_RECORD_HEADER : staged_bytes(l, l->placed + 1);
-	if (bytes > l->tail.bytes - l->tail.offset) {
+	bytes = overflowing_bytes(l);
+	if (bytes > 0) {
 		err = next_segment(l, bytes);
 		if (err < 0)
 			return err;
@@ -1286,37 +1296,69 @@ int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image)
 	return 0;
 }
 
-static int remove_first(struct rlog_log *l)
+/* Where space is plentiful, the file is kept for a later segment, or its removal is left to rlog_log_spare_make(). */
+bool rlog_log_removal_begin(struct rlog_log *l, struct rlog_log_removal *r)
 {
-	const uint64_t seq = l->segments[0].seq;
-	char name[RLOG_SEGMENT_NAME_SIZE];
-	int err;
+	const struct rlog_log_segment *first = &l->segments[0];
 
-	rlog_segment_name(name, seq);
-	if (l->window.handle >= 0 && l->window.seq == seq) {
+	if (l->segment_count < 2 || first->seq >= l->kept_seq)
+		return false;
+	if (l->window.handle >= 0 && l->window.seq == first->seq) {
 		l->d->close(l->d, l->window.handle);
 		l->window.handle = -1;
 		l->window.len = 0;
 	}
-	err = segment_keep(l) ? 0 : l->d->unlink(l->d, name);
-	if (err < 0 && err != -ENOENT) {
+	*r = (struct rlog_log_removal){.kept.bytes = first->bytes};
+	rlog_segment_name(r->name, first->seq);
+	if (!has_space(l->d, RLOG_USED_MAX * first->bytes)) {
+		give_used_back(l);
+	} else if (l->spares.used_count < RLOG_USED_MAX && first->bytes == l->opt.segment_bytes) {
+		r->kept.used = true;
+		spare_name(l, r->kept.name);
+	} else if (l->spares.has_maker) {
+		r->kept.is_surplus = true;
+		surplus_name(r->kept.name, l->spares.surplus_end);
+	}
+	return true;
+}
+
+void rlog_log_removal_make(struct rlog_disk *d, struct rlog_log_removal *r)
+{
+	if ((r->kept.used || r->kept.is_surplus) && d->rename(d, r->name, r->kept.name) == 0)
+		return;
+	r->kept.used = r->kept.is_surplus = false;
+	r->error = d->unlink(d, r->name);
+}
+
+void rlog_log_removal_end(struct rlog_log *l, const struct rlog_log_removal *r)
+{
+	rlog_log_spare_again(l); /* there may be room for one now */
+	if (r->error < 0 && r->error != -ENOENT) {
 		log_line(l, 'W',
 			 "cannot remove a raft log segment, trying again later file=%s "
 			 "error=\"%s\"",
-			 name, strerror(-err));
-		return err;
+			 r->name, strerror(-r->error));
+		l->kept_seq = 0; /* a gap would be damage */
+		return;
 	}
+	assert(l->spares.used_count + r->kept.used <= RLOG_USED_MAX);
+	if (r->kept.used)
+		l->spares.used[l->spares.used_count++] = r->kept;
+	l->spares.surplus_end += r->kept.is_surplus;
 	l->segment_count--;
 	memmove(l->segments, l->segments + 1, l->segment_count * sizeof(*l->segments));
-	return 0;
 }
 
 /* Removes the segments before `seq`, oldest first, and stops at one that cannot be removed. */
 static void remove_before(struct rlog_log *l, uint64_t seq)
 {
-	while (l->segment_count > 1 && l->segments[0].seq < seq)
-		if (remove_first(l) < 0)
-			return; /* a gap would be damage */
+	struct rlog_log_removal removal;
+
+	l->kept_seq = seq;
+	while (rlog_log_removal_begin(l, &removal)) {
+		rlog_log_removal_make(l->d, &removal);
+		rlog_log_removal_end(l, &removal);
+	}
 }
 
 uint64_t rlog_log_cluster(const struct rlog_log *l)
@@ -1392,8 +1434,9 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 		l->cache.first = first;
 	rlog_index_drop(&l->index, first);
 	assert_order(l);
-	remove_before(l, seq);
-	rlog_log_spare_again(l); /* there may be room for one now */
+	l->kept_seq = seq;
+	if (!l->opt.owner_removes)
+		remove_before(l, seq);
 }
 
 int rlog_log_replace(struct rlog_log *l)

@@ -12,6 +12,7 @@
 #include "base/record.h"
 #include "log/disk.h"
 #include "log/segment.h"
+#include "log/segment.h"
 #include "log/snapshot.h"
 
 struct rlog_log;
@@ -22,6 +23,7 @@ struct rlog_log_options {
 	uint64_t cluster_id, node_id; /* stand in every segment's header and must match on open */
 	size_t segment_bytes;	      /* 0: the default, 8 MiB */
 	size_t cache_bytes;	      /* payloads kept in memory, 0: the default, 32 MiB */
+	bool owner_removes;	      /* see rlog_log_removal_begin() */
 	unsigned format_reads;	      /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
 	unsigned format_needed;	      /* the level that a new log needs; 0: 1 */
 	void (*log)(void *ctx, char level, const char *line);
@@ -130,6 +132,21 @@ int rlog_log_spare_now(struct rlog_log *l);
 /* Lets rlog_log_spare_begin() try again after a failure. */
 void rlog_log_spare_again(struct rlog_log *l);
 
+/* Optional: starts the next segment on another thread, so that the log's thread does not wait for the disk. Call
+ * rlog_log_segment_begin() before rlog_log_write_begin(). It returns true and fills `next` if that write needs a new
+ * segment. Any thread then calls rlog_log_segment_make(). Until rlog_log_segment_end(), this counts as the write in flight. */
+struct rlog_log_next {
+	struct rlog_segment_header header;
+	struct rlog_log_spare file;
+	bool is_spare;	 /* the file is the one that was made ahead */
+	bool is_renamed; /* it may have the segment's name */
+	int handle;	 /* or -errno */
+};
+bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next);
+void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next);
+/* Returns 0, -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
+int rlog_log_segment_end(struct rlog_log *l, const struct rlog_log_next *next);
+
 /* What may still be staged so that rlog_log_write_begin() will not fail for lack of space. */
 struct rlog_log_room {
 	uint64_t bytes; /* of records, a reserve for what raft appends by itself left out */
@@ -189,6 +206,16 @@ int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image);
 /* Removes segments from the front whose entries the snapshot covers, as long as `keep_bytes` of segments remain. A file
  * that cannot be removed stays, with the later ones, until the next call. */
 void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes);
+/* With `owner_removes`, rlog_log_compact() leaves the files to the owner, which repeats these three calls until the first
+ * returns false. Any thread may make the second. The log must not be compacted or restarted between the first and third. */
+struct rlog_log_removal {
+	char name[RLOG_SEGMENT_NAME_SIZE];
+	struct rlog_log_spare kept; /* if it is `used` or `is_surplus`, the file gets this name */
+	int error;
+};
+bool rlog_log_removal_begin(struct rlog_log *l, struct rlog_log_removal *r);
+void rlog_log_removal_make(struct rlog_disk *d, struct rlog_log_removal *r);
+void rlog_log_removal_end(struct rlog_log *l, const struct rlog_log_removal *r);
 /* Restarts the log after the snapshot: all entries, staged or durable, are gone. No write may be in flight. Returns 0,
  * or an error of rlog_log_write_begin(); the entries are gone then, too. After -ENOSPC the log owes the new segment to the
  * disk: rlog_log_write_begin() or the next opening makes it. */

@@ -64,6 +64,32 @@ void rlog_loop_written(void *ctx, int64_t result)
 	rlog_server_written(((struct rlog *)ctx)->server, result);
 }
 
+static struct rlog *of_extension_job(struct rlog_job *job)
+{
+	return (struct rlog *)((char *)job - offsetof(struct rlog, extension.job));
+}
+
+static void extension_run(struct rlog_job *job)
+{
+	struct rlog *l = of_extension_job(job);
+
+	rlog_log_segment_make(l->disk, l->extension.next);
+}
+
+static void extension_done(struct rlog_job *job)
+{
+	rlog_server_extended(of_extension_job(job)->server);
+}
+
+static void start_extension(void *ctx, struct rlog_log_next *next)
+{
+	struct rlog *l = ctx;
+
+	l->extension.next = next;
+	l->extension.job = (struct rlog_job){.run = extension_run, .done = extension_done};
+	rlog_writer_ask(l->writer, &l->extension.job);
+}
+
 /* ---- is the disk there? -------------------------------------------------------------------- */
 
 static void probe_done(struct rlog_op *op, int result)
@@ -563,6 +589,7 @@ static int make_server(struct rlog *l)
 		.members = server_members,
 		.connected = server_connected,
 		.probe = l->probe.handle >= 0 ? start_probe : NULL,
+		.extend = start_extension,
 	};
 	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start.errmsg);
 }

@@ -66,6 +66,10 @@ struct rlog {
 		void *page; /* mapped, so that a late read overwrites no other memory */
 	} probe;
 	struct {
+		struct rlog_job job;
+		struct rlog_log_next *next; /* the server's */
+	} extension;
+	struct {
 		uint64_t status_key,
 			progress_key; /* rlog_server_moved() and rlog_server_advanced() */
 		uint64_t status_ms;   /* until then, new indexes alone cause no whole status */

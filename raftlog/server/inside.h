@@ -177,6 +177,7 @@ struct rlog_server {
 		bool is_full;
 		bool refusing; /* submissions, because the log has no room for them */
 		uint64_t retry_ms;
+		struct rlog_log_next next; /* the segment that `writing` may stand for */
 	} disk;
 
 	/* requests.c */

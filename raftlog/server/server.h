@@ -39,6 +39,8 @@ struct rlog_server_io {
 	bool (*connected)(void *ctx, uint64_t id);
 	/* Read something from the disk, then call rlog_server_probed(), not from within. May be NULL. */
 	void (*probe)(void *ctx);
+	/* Run rlog_log_segment_make(), then call rlog_server_extended(), not from within. NULL: the server runs it, and waits. */
+	void (*extend)(void *ctx, struct rlog_log_next *next);
 };
 
 struct rlog_server_config {
@@ -91,6 +93,7 @@ void rlog_server_gone(struct rlog_server *s, uint64_t id);
 void rlog_server_written(struct rlog_server *s, int64_t result);
 /* What io.probe wanted has been read, or could not be. */
 void rlog_server_probed(struct rlog_server *s);
+void rlog_server_extended(struct rlog_server *s);
 /* A greeting of node `id`, at `address`, said up to which level it reads. */
 void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, unsigned level);
 /* As the leader, this node writes no entry above `level`, unless its log already needs that. */

@@ -1,4 +1,8 @@
-/* Starts the log write in each turn, and handles its result. */
+/* Starts the log write in each turn, and handles its result.
+ *
+ * A write that needs a new segment takes two requests to the owner. The server waits for neither, because a node that is
+ * silent while its disk pauses causes an election.
+ */
 #include "server/inside.h"
 
 #include <assert.h>
@@ -33,6 +37,29 @@ static void note_space(struct rlog_server *s)
 	rlog_server_log(s, 'I', "the log can grow again");
 }
 
+/* Handles the log's answer to a request for room. */
+static bool has_grown(struct rlog_server *s, int rv)
+{
+	if (rv == -ENOSPC)
+		wait_for_space(s);
+	else if (rv < 0)
+		rlog_server_fail(
+			s,
+			"cannot extend the log: %s; check the disk under the data directory, "
+			"then start this node again",
+			strerror(-rv));
+	else
+		note_space(s);
+	return rv >= 0;
+}
+
+static void await_disk(struct rlog_server *s, size_t bytes)
+{
+	s->disk.writing = true;
+	s->disk.write_ms = s->now;
+	s->disk.write_bytes = bytes;
+}
+
 void rlog_server_start_write(struct rlog_server *s)
 {
 	struct rlog_log_write w;
@@ -40,27 +67,27 @@ void rlog_server_start_write(struct rlog_server *s)
 
 	if (s->disk.writing || (s->disk.is_full && s->now < s->disk.retry_ms))
 		return;
+	if (s->io.extend != NULL && rlog_log_segment_begin(s->log, &s->disk.next)) {
+		await_disk(s, s->disk.next.is_spare ? 0 : s->disk.next.file.bytes);
+		s->io.extend(s->io.ctx, &s->disk.next);
+		return;
+	}
 	rv = rlog_log_write_begin(s->log, &w);
-	if (rv == -ENOSPC) {
-		wait_for_space(s);
-		return;
-	}
-	if (rv < 0) {
-		rlog_server_fail(
-			s,
-			"cannot extend the log: %s; check the disk under the data directory, "
-			"then start this node again",
-			strerror(-rv));
-		return;
-	}
-	note_space(s);
-	if (rv == 0)
+	if (!has_grown(s, rv) || rv == 0)
 		return;
 	assert(w.bytes > 0);
-	s->disk.writing = true;
-	s->disk.write_ms = s->now;
-	s->disk.write_bytes = w.bytes;
+	await_disk(s, w.bytes);
 	s->io.write(s->io.ctx, &w);
+}
+
+void rlog_server_extended(struct rlog_server *s)
+{
+	const int rv = rlog_log_segment_end(s->log, &s->disk.next);
+
+	assert(s->disk.writing);
+	s->disk.writing = s->disk.is_outrun = false;
+	if (!rlog_server_failed(s))
+		has_grown(s, rv);
 }
 
 static void fail_write(struct rlog_server *s, int error)
