@@ -34,6 +34,7 @@ raftlog_sources = files(
   'net/envelope.c',
   'net/gather.c',
   'net/links.c',
+  'net/machine.c',
   'net/net.c',
   'net/origin.c',
   'net/profiles.c',

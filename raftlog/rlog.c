@@ -13,6 +13,7 @@
 #include "log/snapshot.h"
 #include "loop/loop.h"
 #include "net/dial.h"
+#include "silence.h"
 
 static int fail(char errmsg[RLOG_ERRMSG_SIZE], int error, const char *what, const char *path)
 {
@@ -564,6 +565,17 @@ void rlog_status(struct rlog *l, struct rlog_status *out)
 	pthread_mutex_lock(&l->lock);
 	*out = l->status;
 	pthread_mutex_unlock(&l->lock);
+}
+
+bool rlog_is_silent(struct rlog *l)
+{
+	const unsigned configured_ms = l->server_config.election_timeout_ms;
+	const uint64_t election_ms = configured_ms != 0 ? configured_ms : RLOG_ELECTION_TIMEOUT_MS;
+	const uint64_t turn_ms = atomic_load(&l->sync.turn_ms);
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	return rlog_clock_ms() - turn_ms > 2 * election_ms + RLOG_HELD_UP_MS &&
+	       rlog_contacts(l, members) > 1;
 }
 
 unsigned rlog_contacts(struct rlog *l, struct rlog_contact out[RLOG_MEMBERS_MAX])

@@ -24,6 +24,7 @@
 #include "base/address.h"
 #include "log/log.h"
 #include "log/meta.h"
+#include "net/machine.h"
 
 #define LOOP_NICE (-10)
 #define STATUS_MS 10 /* between two whole statuses, while only indexes move */
@@ -402,6 +403,7 @@ static void publish_synced(struct rlog *l)
 	atomic_store(&l->sync.until_ms, rlog_server_synced_until(l->server));
 	atomic_store(&l->sync.may_have_successor, rlog_server_may_have_successor(l->server));
 	atomic_store(&l->sync.members_index, rlog_server_members_index(l->server));
+	atomic_store(&l->sync.turn_ms, l->now);
 }
 
 static void turn(struct rlog *l)
@@ -444,6 +446,11 @@ static void server_send(void *ctx, uint64_t id, const char *address, const struc
 static bool server_connected(void *ctx, uint64_t id)
 {
 	return rlog_net_connected(((struct rlog *)ctx)->net, id);
+}
+
+static bool server_machine_answers(void *ctx, uint64_t id, unsigned within_ms)
+{
+	return rlog_machine_answers(((struct rlog *)ctx)->net, id, within_ms);
 }
 
 static void server_members(void *ctx)
@@ -590,6 +597,7 @@ static int make_server(struct rlog *l)
 		.connected = server_connected,
 		.probe = l->probe.handle >= 0 ? start_probe : NULL,
 		.extend = start_extension,
+		.machine_answers = server_machine_answers,
 	};
 	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start.errmsg);
 }

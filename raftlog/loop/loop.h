@@ -97,6 +97,7 @@ struct rlog {
 		_Atomic uint64_t until_ms; /* rlog_server_synced_until(), as last published */
 		_Atomic bool may_have_successor;
 		_Atomic uint64_t members_index;
+		_Atomic uint64_t turn_ms; /* the time of the loop's last turn */
 	} sync;
 
 	pthread_mutex_t lock;

@@ -18,12 +18,16 @@
  * then. After a while it yields. It does so sooner if a majority of the others has stored the entries, because that
  * rules out a cause that all disks share.
  *
+ * Where only the leader writes, a handover restarts the application, which costs more than any pause of a disk. Such a
+ * leader waits much longer, and yields only if the others have stored what it could not.
+ *
  * Storing the term and vote blocks the whole loop. So a node whose disk hangs ignores later terms until the disk
  * answers.
  */
 
 #define PATIENCE_MS 3000
 #define PATIENCE_ELECTIONS 4 /* and not less than so many election timeouts */
+#define SOLE_WRITER_PATIENCE_MS 15000
 #define PROBE_MS 1000
 #define OUTRUN_LEVEL 7u
 #define SLOW_BYTES_PER_MS 4000 /* a large write gets more time */
@@ -42,6 +46,20 @@ bool rlog_server_disk_hangs(const struct rlog_server *s)
 
 	return s->disk.is_outrun || (s->disk.writing && s->now - s->disk.write_ms >= patience) ||
 	       (s->disk.probing && s->now - s->disk.probe_ms >= patience);
+}
+
+/* Is it time to yield to a node with a better disk? */
+static bool must_leave_disk(const struct rlog_server *s)
+{
+	if (!rlog_server_disk_hangs(s))
+		return false;
+	if (!s->guests.are_refused)
+		return true;
+	if (!s->disk.writing)
+		return s->now - s->disk.probe_ms >= SOLE_WRITER_PATIENCE_MS;
+	return s->now - s->disk.write_ms >=
+		       SOLE_WRITER_PATIENCE_MS + s->disk.write_bytes / SLOW_BYTES_PER_MS &&
+	       rlog_server_others_have(s, s->raft.last_stored + 1);
 }
 
 /* Checks the write in progress. Without one, a leader of several voters probes the disk. */
@@ -457,16 +475,17 @@ static uint64_t furthest_voter(const struct rlog_server *s, uint64_t index, bool
 	return best;
 }
 
-/* Have this leader's files been up to date in its term? They may lag later by what is written here. The owner may also
- * report at any time that it can serve nothing, as with a full disk. */
+/* Have this leader's files been up to date in its term, perhaps before it resumed that? They may lag later by what is
+ * written here. The owner may also report at any time that it can serve nothing, as with a full disk. */
 static bool serves(struct rlog_server *s)
 {
 	const uint64_t missing = rlog_server_missing(s);
 
 	if (missing == 1)
 		return false;
-	s->lead.serves = s->lead.serves || missing == 0 || missing > s->lead.barrier_index;
-	return s->lead.serves;
+	if (missing == 0 || missing > s->lead.barrier_index)
+		s->lead.served_term = s->lead.term;
+	return s->lead.served_term == s->lead.term;
 }
 
 static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
@@ -489,7 +508,7 @@ void rlog_server_yield_tick(struct rlog_server *s)
 	if (!rlog_server_leads(s) || s->transfer.is_on || s->now < s->lead.yield_ms)
 		return;
 	probe_tick(s);
-	if (rlog_server_disk_hangs(s))
+	if (must_leave_disk(s))
 		hand_over(s, furthest_voter(s, s->raft.last_stored, false),
 			  "its disk does not answer");
 	else if (rlog_server_ready(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))

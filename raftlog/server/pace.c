@@ -11,7 +11,8 @@
  * election timeouts, because writers would otherwise wait longer than beside a hung disk.
  *
  * Round trips are surveyed only after a slow commit, and while no entry is under way, because the load would follow
- * leadership. A cause that all nodes share slows both times, and so moves nothing.
+ * leadership. A cause that all nodes share slows both times, and so moves nothing. Where only the leader writes, large
+ * writes are not timed: a VACUUM or an import loads the leader's disk most, and would do so on any node.
  *
  * A leader that yields tells the others, which then avoid it for ten minutes, and twice as long each further time. So
  * leadership does not circle even if leading is what makes a node slow.
@@ -35,6 +36,7 @@
 #define PERIOD_SAMPLES 4
 #define PERIODS 2	  /* slow ones in a row end the leadership */
 #define PERIODS_SINGLE 10 /* where only the leader writes, a handover interrupts applications */
+#define LARGE_BYTES (256U << 10)
 #define AVOID_MS 600000ull
 #define AVOID_DOUBLINGS 7
 
@@ -284,7 +286,7 @@ static void judge_write(struct rlog_server *s, uint64_t others_ms)
 void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms)
 {
 	s->disk.longest_ms = MAX(s->disk.longest_ms, write_ms);
-	if (!is_timed(s))
+	if (!is_timed(s) || (s->guests.are_refused && s->disk.write_bytes >= LARGE_BYTES))
 		return;
 	if (s->pace.write_ms != 0)
 		judge_write(s, reported_write_ms(s));

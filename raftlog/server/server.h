@@ -41,6 +41,8 @@ struct rlog_server_io {
 	void (*probe)(void *ctx);
 	/* Run rlog_log_segment_make(), then call rlog_server_extended(), not from within. NULL: the server runs it, and waits. */
 	void (*extend)(void *ctx, struct rlog_log_next *next);
+	/* Has the machine of node `id` acknowledged bytes within that time, whether or not the node has read them? May be NULL. */
+	bool (*machine_answers)(void *ctx, uint64_t id, unsigned within_ms);
 };
 
 struct rlog_server_config {

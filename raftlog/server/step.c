@@ -17,6 +17,8 @@
  *  - It looks at `candidate_state` when a vote result comes, whatever the state is.
  *  - It refuses a pre-vote of a former term without its own. So the candidate never learned that there is a later
  *    one, and where it alone has the newest entries nobody could be elected any more.
+ *  - A candidate that has passed the pre-vote, or was told to take over, raises the term in every further round. In the
+ *    second case it also keeps asking the voters to ignore their leader. So each further round begins with a pre-vote.
  *  - A standby never votes. Then a leader of one that dies between storing the promotion of its first
  *    standby and sending it could not be elected again, by anyone, ever: it needs that vote. Raft
  *    lets everybody vote (section 4.2.2 of the dissertation: whose vote counts is the candidate's
@@ -43,6 +45,7 @@
 #include <errno.h>
 #include <string.h>
 #include "log/log.h"
+#include "silence.h"
 
 /* Makes libraft's term and vote durable. */
 static void save_meta(struct rlog_server *s)
@@ -210,7 +213,6 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 		s->lead.term = r->current_term;
 		s->lead.since_ms = s->now;
 		rlog_server_note_leader(s, s->id);
-		s->lead.serves = false;
 		s->lead.barrier_index = own_barrier ? update.entries.index : 0;
 		s->members.review_ms = s->now;
 		for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++)
@@ -264,6 +266,47 @@ int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *fi
 	return 0;
 }
 
+/* A paused disk can hold up a node's loop, because the owner writes to files under locks that a delivery needs. The node
+ * is then silent, but its machine still acknowledges what it is sent. Where only the leader writes, an election restarts
+ * the application, so the others wait RLOG_HELD_UP_MS longer for such a node. No lease is extended. */
+
+static bool machine_answers(const struct rlog_server *s, uint64_t id)
+{
+	return s->io.machine_answers != NULL &&
+	       s->io.machine_answers(s->io.ctx, id, s->timing.election_timeout_ms / 2);
+}
+
+/* A former leader that asks for votes is not silent. */
+static bool is_leader_held_up(const struct rlog_server *s)
+{
+	const struct peer *leader = rlog_server_followed(s);
+
+	return s->guests.are_refused && leader != NULL &&
+	       s->now < raft_timeout(&s->raft) + RLOG_HELD_UP_MS &&
+	       s->now - leader->heard_ms >= s->timing.election_timeout_ms / 2 &&
+	       machine_answers(s, leader->id);
+}
+
+/* If this leader itself was held up, it has sent nothing to acknowledge, but it finds the others' messages. */
+static bool is_majority_held_up(const struct rlog_server *s)
+{
+	const struct raft *r = &s->raft;
+	unsigned voters = 0, alive = 0;
+
+	if (!s->guests.are_refused ||
+	    s->now >= r->election_timer_start + r->election_timeout + RLOG_HELD_UP_MS)
+		return false;
+	for (unsigned i = 0; i < r->configuration.n; i++) {
+		const uint64_t id = r->configuration.servers[i].id;
+
+		if (r->configuration.servers[i].role != RAFT_VOTER)
+			continue;
+		voters++;
+		alive += id == s->id || rlog_server_heard(s, id) || machine_answers(s, id);
+	}
+	return alive > voters / 2;
+}
+
 /* A leader's election timer restarts whenever a majority has answered since its start, and the leader steps down when it
  * runs out. libraft also counts a follower's silence from that start. So a running timer is set back for this step. */
 static int step_timeout(struct rlog_server *s)
@@ -273,8 +316,10 @@ static int step_timeout(struct rlog_server *s)
 	const uint64_t start_ms = r->election_timer_start;
 	int rv;
 
+	if (r->state == RAFT_FOLLOWER && is_leader_held_up(s))
+		return 0;
 	if (r->state != RAFT_LEADER || s->now < r->election_timeout ||
-	    s->now - start_ms >= r->election_timeout)
+	    (s->now - start_ms >= r->election_timeout && !is_majority_held_up(s)))
 		return rlog_server_step(s, &event, NULL, NULL, NULL);
 	r->election_timer_start = s->now - r->election_timeout + 1;
 	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
@@ -293,6 +338,10 @@ void rlog_server_timeout(struct rlog_server *s)
 		r->current_term++;
 		r->voted_for = r->id;
 		save_meta(s);
+	}
+	if (r->state == RAFT_CANDIDATE && s->now >= raft_timeout(r)) {
+		r->candidate_state.in_pre_vote = true;
+		r->candidate_state.disrupt_leader = false;
 	}
 	if (rlog_server_failed(s))
 		return;

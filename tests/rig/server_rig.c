@@ -38,6 +38,11 @@ static void io_probe(void *ctx)
 	((struct rig *)ctx)->probing = true;
 }
 
+static bool io_machine_answers(void *ctx, uint64_t id, unsigned within_ms)
+{
+	return ((struct rig *)ctx)->machines_answer;
+}
+
 static void io_members(void *ctx)
 {
 	(void)ctx;
@@ -136,6 +141,7 @@ void start(struct rig *r)
 	char errmsg[RLOG_ERRMSG_SIZE] = "";
 
 	config.cb.missing = on_missing;
+	config.io.machine_answers = io_machine_answers;
 	if (rlog_log_open(&r->log, memdisk_disk(r->disk), &log_options, errmsg) != 0 ||
 	    rlog_server_new(&r->server, &config, r->log, r->now, errmsg) != 0)
 		fail_msg("%s", errmsg);

@@ -38,6 +38,7 @@ struct rig {
 	/* of the others: which answer, as followers, and how often they were told to take over */
 	bool lives[THIRD + 1];
 	unsigned asked[THIRD + 1];
+	bool machines_answer; /* even for a node that does not */
 	/* of all: the first entry that the files lack; 0: none */
 	uint64_t missing[THIRD + 1];
 	uint16_t zone[THIRD + 1]; /* as the others say */

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
+#include "silence.h"
 
 enum { ELECTION_MS = 500, HEARTBEAT_MS = 50, AT_ONCE_MS = HEARTBEAT_MS / 2 + 1, TERM = 3 };
 
@@ -245,6 +246,51 @@ static void follower_that_is_asked_by_a_shorter_log_asks_in_its_place(void **sta
 	assert_int_equal(asked(r, THIRD, true), 1);
 }
 
+/* Otherwise it would depose every leader that the other voters elect. */
+static void successor_that_cannot_win_goes_back_to_pre_votes(void **state)
+{
+	struct rlog_message m = {.type = RLOG_MSG_TIMEOUT_NOW,
+				 .timeout_now = {.term = TERM,
+						 .last_log_index = 4,
+						 .last_log_term = TERM}};
+	struct rig *r = *state;
+
+	rlog_server_receive(r->server, OTHER, "node2:1", &m);
+	assert_int_equal(asked(r, THIRD, false), 1);
+	r->sent_count = 0;
+	pass(r, 10 * ELECTION_MS);
+	assert_int_equal(r->server->raft.current_term, TERM + 1);
+	assert_true(asked(r, THIRD, true) > 1);
+	for (unsigned i = 0; i < r->sent_count; i++)
+		assert_false(r->sent[i].m.type == RLOG_MSG_VOTE &&
+			     r->sent[i].m.vote.disrupt_leader);
+	lead(r);
+}
+
+static void sole_writer_that_is_held_up_gets_more_time(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = r->machines_answer = true;
+	pass(r, RLOG_HELD_UP_MS);
+	assert_int_equal(asked(r, THIRD, true), 0);
+	pass(r, 2 * ELECTION_MS + HEARTBEAT_MS);
+	assert_true(asked(r, THIRD, true) > 0);
+}
+
+static void no_other_silent_leader_gets_more_time(void **state)
+{
+	struct rig *r = *state;
+
+	for (int is_sole_writer = 0; is_sole_writer < 2; is_sole_writer++) {
+		r->server->guests.are_refused = is_sole_writer;
+		r->machines_answer = !is_sole_writer;
+		send_entries(r, TERM, 4, TERM, TERM, 0, 4);
+		pass(r, 2 * ELECTION_MS);
+		assert_true(asked(r, THIRD, true) > 0);
+	}
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -256,6 +302,9 @@ int main(void)
 		TEST(refused_follower_asks_again_and_no_term_passes),
 		TEST(follower_that_is_asked_by_a_shorter_log_asks_in_its_place),
 		TEST(vote_itself_is_not_hurried),
+		TEST(sole_writer_that_is_held_up_gets_more_time),
+		TEST(no_other_silent_leader_gets_more_time),
+		TEST(successor_that_cannot_win_goes_back_to_pre_votes),
 		TEST(follower_votes_for_another_as_soon_as_its_leader_has_gone),
 		TEST(leader_that_speaks_again_is_followed_again),
 		TEST(follower_that_still_writes_asks_when_that_has_ended),

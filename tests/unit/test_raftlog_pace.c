@@ -11,6 +11,8 @@ struct speeds {
 	unsigned own_trip, other_trips;
 };
 
+static size_t entry_bytes;
+
 static void receive(struct rig *r, uint64_t from, struct rlog_message m)
 {
 	m.reads = RLOG_FORMAT_LEVEL;
@@ -60,7 +62,7 @@ static void commit(struct rig *r, struct speeds of)
 	const uint32_t began_ms = (uint32_t)r->now;
 	static struct rlog_request req;
 
-	req = (struct rlog_request){.buf = rlog_buf_new(8), .done = on_done};
+	req = (struct rlog_request){.buf = rlog_buf_new(entry_bytes), .done = on_done};
 	memset(req.buf->data, 0, req.buf->len);
 	for (uint64_t id = OTHER; id <= THIRD; id++)
 		if (sent(r, id, ASK_DISK))
@@ -92,6 +94,7 @@ static int set_up(void **state)
 {
 	struct rig *r = *state = rig_new();
 
+	entry_bytes = 8;
 	send_entries(r, 2, 1, 1, 2, 3, 4);
 	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_NAMES));
 	lead(r);
@@ -198,6 +201,15 @@ static void sole_writer_is_more_patient(void **state)
 	assert_true(work(r, 5000, slow_disk));
 }
 
+static void large_writes_of_a_sole_writer_move_nothing(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = true;
+	entry_bytes = 256U << 10;
+	assert_false(work(r, 30000, (struct speeds){600, 5, 1, 1}));
+}
+
 static void former_slow_leaders_are_avoided_for_ever_longer(void **state)
 {
 	struct rig *r = *state;
@@ -258,6 +270,7 @@ int main(void)
 		TEST(queue_of_writes_is_no_slow_disk),
 		TEST(short_or_slight_slowness_moves_nothing),
 		TEST(sole_writer_is_more_patient),
+		TEST(large_writes_of_a_sole_writer_move_nothing),
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
 		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
 		TEST(surveyed_voter_reports_its_trip_to_a_majority),

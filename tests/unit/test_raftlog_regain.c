@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "../rig/server_rig.h"
+#include "silence.h"
 
 enum { ELECTION_MS = 500, HEARTBEAT_MS = 50 };
 
@@ -153,6 +154,26 @@ static void leader_that_started_again_does_not_go_on(void **state)
 	assert_true(is_asked_for_its_vote(r));
 }
 
+static void sole_writer_waits_for_voters_that_are_held_up(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = r->machines_answer = true;
+	r->lives[OTHER] = r->lives[THIRD] = false;
+	pass(r, RLOG_HELD_UP_MS);
+	assert_true(rlog_server_leads(r->server));
+	pass(r, ELECTION_MS + HEARTBEAT_MS);
+	assert_false(rlog_server_leads(r->server));
+}
+
+static void sole_writer_that_is_cut_off_steps_down_like_any_leader(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = true;
+	lose_majority(r);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
@@ -162,6 +183,8 @@ int main(void)
 		TEST(leader_that_is_not_answered_votes_the_next_time),
 		TEST(leader_of_a_term_that_has_passed_does_not_go_on),
 		TEST(leader_that_started_again_does_not_go_on),
+		TEST(sole_writer_waits_for_voters_that_are_held_up),
+		TEST(sole_writer_that_is_cut_off_steps_down_like_any_leader),
 	};
 
 	return cmocka_run_group_tests_name("raftlog_regain", tests, NULL, NULL);

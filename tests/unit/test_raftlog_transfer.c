@@ -238,6 +238,22 @@ static void leader_that_could_serve_once_does_not_hand_over(void **state)
 	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
 }
 
+static void leader_that_resumes_its_term_has_served_in_it(void **state)
+{
+	struct rig *r = ((struct cluster *)*state)->rig;
+
+	r->missing[SELF] = r->server->delivery.index;
+	r->lives[OTHER] = r->lives[THIRD] = false;
+	pass(r, 2 * ELECTION_MS);
+	assert_false(rlog_server_leads(r->server));
+	r->lives[OTHER] = r->lives[THIRD] = true;
+	rlog_server_receive(r->server, OTHER, "node2:1",
+			    &(struct rlog_message){.type = RLOG_MSG_NOTE});
+	pass(r, 2 * YIELD_MS);
+	assert_true(rlog_server_ready(r->server));
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
+}
+
 /* ---- a disk that does not answer ------------------------------------------------------------- */
 
 static void leader_whose_write_does_not_end_hands_over(void **state)
@@ -264,6 +280,49 @@ static void leader_that_writes_nothing_sees_that_its_disk_hangs(void **state)
 	pass(r, YIELD_MS - HEARTBEAT_MS);
 	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
 	pass(r, 1000 + 4 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 1);
+}
+
+enum { SOLE_WRITER_MS = 15000 };
+
+static void sole_writer_outlasts_a_pause_but_not_a_disk_that_hangs(void **state)
+{
+	struct cluster *c = *state;
+	struct rig *r = c->rig;
+
+	r->server->guests.are_refused = true;
+	r->hangs = true;
+	assert_false(write_within(c, SOLE_WRITER_MS - 2 * HEARTBEAT_MS));
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
+	pass(r, 4 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 1);
+}
+
+static void idle_sole_writer_is_as_patient(void **state)
+{
+	struct rig *r = ((struct cluster *)*state)->rig;
+
+	r->server->guests.are_refused = true;
+	r->hangs = true;
+	pass(r, SOLE_WRITER_MS - HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
+	pass(r, 1000 + 4 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 1);
+}
+
+/* One voter alone could not be elected without this node's disk. */
+static void sole_writer_stays_until_the_others_have_stored_more(void **state)
+{
+	struct cluster *c = *state;
+	struct rig *r = c->rig;
+
+	r->server->guests.are_refused = true;
+	r->hangs = true;
+	r->lives[THIRD] = false;
+	assert_false(write_within(c, 2 * SOLE_WRITER_MS));
+	assert_int_equal(r->asked[OTHER], 0);
+	r->lives[THIRD] = true;
+	pass(r, ELECTION_MS);
 	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 1);
 }
 
@@ -316,7 +375,11 @@ int main(void)
 		TEST(leader_that_cannot_serve_hands_over_to_a_node_that_can),
 		TEST(leader_that_cannot_serve_stays_where_nobody_can),
 		TEST(leader_that_could_serve_once_does_not_hand_over),
+		TEST(leader_that_resumes_its_term_has_served_in_it),
 		TEST(leader_whose_write_does_not_end_hands_over),
+		TEST(sole_writer_outlasts_a_pause_but_not_a_disk_that_hangs),
+		TEST(idle_sole_writer_is_as_patient),
+		TEST(sole_writer_stays_until_the_others_have_stored_more),
 		TEST(leader_that_writes_nothing_sees_that_its_disk_hangs),
 		TEST(node_whose_disk_hangs_takes_part_in_no_later_term),
 	};

@@ -1,0 +1,76 @@
+"""With --mode=single, a disk that pauses restarts no application, and one that hangs does."""
+
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
+
+import pytest
+from harness import Cluster, Workspace, run, sql, until
+from supervised import Site
+from test_full_disk import Disk
+
+PAUSE_SECONDS = 1.5
+
+
+@contextmanager
+def frozen(disks):
+    with ExitStack() as stack:
+        for disk in disks:
+            assert run(["fsfreeze", "--freeze", disk.point]).code == 0
+            stack.callback(run, ["fsfreeze", "--unfreeze", disk.point])
+        yield
+
+
+@pytest.fixture(scope="module")
+def site():
+    """Each node's disk is an image on another file system. Freezing that one stops the device, but not the page cache."""
+    with Workspace() as workspace:
+        cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500"])
+        cluster.devices = {node: Disk(node, 400) for node in cluster.nodes}
+        cluster.file_systems = {n: Disk(SimpleNamespace(dir=d.point), 350) for n, d in cluster.devices.items()}
+        for node, file_system in cluster.file_systems.items():
+            node.data = file_system.node.data
+        with Site(cluster.start()) as running:
+            yield running
+            running.check_entries()
+
+
+def instance(site):
+    node = site.wait_settled()
+    return node, node.status()["term"], site.request(node, "GET", "health")
+
+
+def test_pause_of_the_leaders_disk_moves_nothing(site):
+    before = instance(site)
+    with frozen([site.cluster.devices[before[0]]]):
+        site.post([before[0]])
+        time.sleep(PAUSE_SECONDS)
+    assert instance(site) == before
+
+
+@pytest.mark.parametrize("disks", ["devices", "file_systems"])
+def test_vacuum_on_equally_slow_disks_moves_nothing(site, db, disks):
+    """It takes several segments of the Raft log."""
+    before = instance(site)
+    script = "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT randomblob(10000) FROM generate_series(1, 3000)"
+    leader = before[0]
+    sql(leader, db, script, busy_ms=10000, timeout=60)
+    index = leader.status()["commit_index"]
+    with ThreadPoolExecutor() as pool:
+        vacuum = pool.submit(sql, leader, db, "VACUUM", busy_ms=10000, timeout=120)
+        until("the VACUUM writes", lambda: vacuum.done() or leader.status()["commit_index"] > index, pause=0.01)
+        for _ in range(5):
+            with frozen(getattr(site.cluster, disks).values()):
+                time.sleep(PAUSE_SECONDS)
+            wait([vacuum], 0.03)
+        vacuum.result()
+    assert instance(site) == before
+
+
+def test_disk_that_hangs_moves_the_application(site):
+    leader = site.wait_settled()
+    with frozen([site.cluster.devices[leader]]):
+        site.post([leader])
+        site.wait_answer([node for node in site.cluster.nodes if node is not leader])
+    until("the former leader follows", lambda: leader.status()["role"] == "follower")
