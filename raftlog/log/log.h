@@ -12,7 +12,6 @@
 #include "base/record.h"
 #include "log/disk.h"
 #include "log/segment.h"
-#include "log/segment.h"
 #include "log/snapshot.h"
 
 struct rlog_log;

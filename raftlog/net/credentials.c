@@ -125,7 +125,7 @@ static int chain_verify(SSL_CTX *ctx, int64_t now, struct chain_life *life)
 
 #define RETRY_MS 1000
 #define TRIAL_STEPS 64 /* of a handshake; each carries up to 17 KiB */
-#define NAME_BYTES 16 /* for a slash and the name of a file */
+#define NAME_BYTES 16  /* for a slash and the name of a file */
 
 enum { CA, CERT, KEY, FILE_COUNT };
 

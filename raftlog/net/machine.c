@@ -13,7 +13,8 @@ bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned with
 
 	SLIST_FOREACH(link, &net->links, entry)
 		if (link->id == id && link->up && link->conn != NULL)
-			return getsockopt(link->conn->fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+			return getsockopt(link->conn->fd, IPPROTO_TCP, TCP_INFO, &info, &len) ==
+				       0 &&
 			       info.tcpi_last_ack_recv < within_ms;
 	return false;
 }

@@ -26,7 +26,7 @@ struct rlog_session {
 	bool accepted; /* the other side dialled */
 	SSL *ssl; /* NULL after the handshake: the peer uses plain TCP, which `also_plain` allows */
 	struct rlog_keyring keyring;
-	bool by_secret; /* the chosen key of `keyring` has authenticated the peer */
+	bool by_secret;	  /* the chosen key of `keyring` has authenticated the peer */
 	unsigned records; /* sent with the current key */
 };
 

@@ -122,7 +122,7 @@ struct rlog_server {
 		uint64_t term;		/* that this server leads, or 0 */
 		uint64_t barrier_index; /* the first entry of that term */
 		uint64_t since_ms;
-		uint64_t served_term; /* the last one in which it led with files that were up to date */
+		uint64_t served_term; /* the last in which its files were up to date */
 		uint64_t yield_ms;    /* it makes no other attempt to yield before this */
 		uint64_t known_term,
 			known_id; /* the last term whose leader is known, and that leader */

@@ -78,7 +78,8 @@ static void expect(struct link *link, uint32_t number)
 {
 	uint32_t received;
 
-	assert_int_equal(SSL_read(link->receiver->ssl, &received, sizeof received), sizeof received);
+	assert_int_equal(SSL_read(link->receiver->ssl, &received, sizeof received),
+			 sizeof received);
 	assert_int_equal(received, number);
 }
 
@@ -96,7 +97,8 @@ static void cipher_updates_its_key(void **state)
 	for (uint32_t i = 0; i < RECORDS; i++) {
 		struct iovec out;
 
-		assert_int_equal(rlog_cipher_seal(cipher, &(struct iovec){&i, sizeof i}, 1), sizeof i);
+		assert_int_equal(rlog_cipher_seal(cipher, &(struct iovec){&i, sizeof i}, 1),
+				 sizeof i);
 		out = rlog_cipher_output(cipher);
 		assert_int_equal(write(link->sender_fd, out.iov_base, out.iov_len), out.iov_len);
 		assert_true(rlog_cipher_sent(cipher, out.iov_len));

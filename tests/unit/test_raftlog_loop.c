@@ -54,7 +54,8 @@ static void on_refused(struct rlog_request *req, enum rlog_outcome outcome)
 
 static struct rlog *open_alone(const char *dir)
 {
-	const struct sockaddr_in any = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
+	const struct sockaddr_in any = {.sin_family = AF_INET,
+					.sin_addr = {htonl(INADDR_LOOPBACK)}};
 	const struct rlog_founder self = {.id = 1, .cluster_id = CLUSTER, .address = "127.0.0.1:1"};
 	const struct rlog_config config = {.dir = dir,
 					   .id = self.id,
@@ -101,8 +102,9 @@ static void segments_are_started_and_removed_by_other_threads(void **state)
 	installed = 0;
 	for (int i = 0; i < ENTRIES; i++) {
 		/* The first fills the segment that the log was made with. */
-		requests[i] = (struct rlog_request){.buf = zeros(i == 0 ? 8 << 20 : SEGMENT_BYTES / 2),
-						    .done = on_refused};
+		requests[i] =
+			(struct rlog_request){.buf = zeros(i == 0 ? 8 << 20 : SEGMENT_BYTES / 2),
+					      .done = on_refused};
 		rlog_submit(log, &requests[i]);
 		assert_int_equal(sem_wait(&delivered), 0);
 	}

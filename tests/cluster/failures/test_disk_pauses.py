@@ -24,7 +24,7 @@ def frozen(disks):
 
 @pytest.fixture(scope="module")
 def site():
-    """Each node's disk is an image on another file system. Freezing that one stops the device, but not the page cache."""
+    """Each node's disk is an image on another file system. Freezing that one stops only the device."""
     with Workspace() as workspace:
         cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500"])
         cluster.devices = {node: Disk(node, 400) for node in cluster.nodes}
