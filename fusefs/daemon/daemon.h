@@ -17,6 +17,7 @@ struct fsd_daemon {
 	_Atomic bool stands_by; /* it can lead only while it votes in the place of another one */
 	_Atomic bool drained;	/* it neither leads nor asks for the lead, if another one can */
 	_Atomic bool unmounted; /* nor when nobody sees its mount any more (umount -l) */
+	_Atomic uint64_t leaves_until_ms; /* by rlog_clock_ms(): leaving.h */
 
 	struct fsd_revoked *revoked;
 	struct fsd_host *host;

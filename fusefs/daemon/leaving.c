@@ -10,12 +10,10 @@
 
 #define LEASE_MS 3000
 
-static _Atomic uint64_t until_ms;
-
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 {
 	if (json_is_true(json_object_get(request, "on")))
-		until_ms = rlog_clock_ms() + LEASE_MS;
+		fs->daemon->leaves_until_ms = rlog_clock_ms() + LEASE_MS;
 	return json_pack("{s:I, s:b, s:o, s:b}", "open_files", (json_int_t)fsd_app_opens(fs),
 			 "runs_command", !!(fsd_maintenance_state_bits() & FSD_RUNS_COMMAND),
 			 "mountpoint", fsd_bytes_json(fs->mountpoint), "mounted",
@@ -24,5 +22,5 @@ json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 
 bool fsd_is_leaving(const struct fsd *fs)
 {
-	return fs->daemon->unmounted || rlog_clock_ms() < until_ms;
+	return rlog_clock_ms() < fs->daemon->leaves_until_ms;
 }

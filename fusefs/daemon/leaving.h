@@ -20,7 +20,7 @@ struct fsd;
  * "runs_command": a `run` of this node may have a command running. */
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request);
 
-/* Is the node leaving, or unmounted already? */
+/* Has `umount` asked the node to leave within the last few seconds? */
 bool fsd_is_leaving(const struct fsd *fs);
 
 #endif
