@@ -95,6 +95,7 @@ static int drop_empty_line(struct plan *p, const char *data)
 			return 0;
 	fsd_catalog_drop(&p->source.catalog, own->id);
 	free(p->lines.all);
+	p->lines = (struct fsd_lines){0};
 	return fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines);
 }
 

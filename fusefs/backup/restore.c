@@ -1366,7 +1366,7 @@ static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
 		return rv < 0 ? FSD_EXIT_FAILED : print_skipped("the cluster is not empty");
 	a->request.empty_data = r->mount.source;
 	a->request.may_be_empty = a->if_exists && !r->resumes;
-	if (a->request.may_be_empty && !a->request.from.fetch && strcmp(file, "-") != 0 &&
+	if (a->request.may_be_empty && file && !a->request.from.fetch && strcmp(file, "-") != 0 &&
 	    access(file, F_OK) && errno == ENOENT)
 		return print_skipped("the source does not exist");
 	code = refuse_source(a);
