@@ -799,14 +799,28 @@ static int is_any_name(void *unused, const char *name)
 	return 1;
 }
 
-/* An application's directory that moves into a new mount keeps its owner and mode. A directory of root may be a temporary one,
- * whose mode would lock the application out. 0, or -errno after a line. */
+static int is_of_another_user(void *dir_fd, const char *name)
+{
+	struct stat st;
+
+	return !fstatat(*(const int *)dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) && st.st_uid;
+}
+
+/* False for a directory that only root may write to and that holds another user's files, as after `tar -x` into a temporary
+ * directory. Its mode could lock the application out. */
+static bool is_applications_directory(int fd, const struct stat *st)
+{
+	return st->st_uid || st->st_gid || (st->st_mode & S_IWOTH) ||
+	       !fsd_each_name(fd, is_of_another_user, &fd);
+}
+
+/* An application's directory that moves into a new mount keeps its owner and mode. 0, or -errno after a line. */
 static int import_top(const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
 	struct stat st;
 
-	if (fstat(from_fd, &st) || (!st.st_uid && !st.st_gid) ||
-	    fsd_each_name(to_fd, is_any_name, NULL))
+	if (fstat(from_fd, &st) || fsd_each_name(to_fd, is_any_name, NULL) ||
+	    !is_applications_directory(from_fd, &st))
 		return 0;
 	return fsd_saved_top_apply(&(struct fsd_saved_top){true, st.st_uid, st.st_gid,
 							   st.st_mode & ALLPERMS},

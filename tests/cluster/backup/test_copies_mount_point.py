@@ -24,6 +24,7 @@ def directory_with_file(workspace, name, top):
     path = workspace.base / name
     path.mkdir()
     (path / name).write_text(name)
+    os.chown(path / name, *APPS[:2])
     give(path, top)
     return path
 
@@ -40,6 +41,13 @@ def test_import_gives_only_a_new_mount_the_owner_of_its_source(workspace, cluste
     empty(node.mnt)
     succeeds("import", directory_with_file(workspace, "other", OTHERS), node.mnt)
     assert top_of(node.mnt) == APPS
+
+
+def test_import_keeps_the_directory_of_an_application_of_root_private(workspace, node):
+    source = directory_with_file(workspace, "private", (0, 0, 0o700))
+    os.chown(source / "private", 0, 0)
+    succeeds("import", source, node.mnt)
+    assert top_of(node.mnt) == (0, 0, 0o700)
 
 
 def test_restore_gives_the_mount_point_its_owner(workspace, node):
