@@ -135,7 +135,8 @@ def test_warning_comes_in_the_last_quarter_of_a_life_and_names_the_certificate(w
         return [event["text"] for event in events.all() if event["kind"].startswith("certificate")][-1:]
 
     until("the node is well", lambda: check()[0] == 0)
-    assert node.status()["tls"] == {"expires": week.expires, "warn_from": week.expires - 42 * 3600, "warning": None}
+    healthy = {"expires": week.expires, "warn_from": week.expires - 42 * 3600, "warning": None, "valid": True}
+    assert node.status()["tls"] == healthy
     assert "SOON" not in node.text_status() and "expires soon" not in node.log_text()
     for certificate, warning in (
         (pki.leaf(authority, (-6 * DAY, DAY)), "this node's certificate expires soon"),
