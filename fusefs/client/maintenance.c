@@ -8,7 +8,7 @@
 #define LOOK_US 50000
 #define EXPLAIN_MS 2000 /* after so long, the wait is worth a line */
 #define SILENT_MS 5000	/* for a connected member to answer */
-#define STOP_MS 300000	/* `run` sends SIGKILL after its --grace, so this ends only a hang */
+#define STOP_MS 300000	/* `run` sends SIGKILL after its --grace, usually much sooner */
 
 /* `wish` is a boolean, or NULL to change nothing. Sets `*answer` only on success. */
 static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, json_t **answer)
@@ -87,6 +87,7 @@ static void warn_of_unreached(const json_t *addresses)
 static int await_commands(struct fsd_query *q, enum fsd_maintenance reason)
 {
 	const uint64_t begin_ms = rlog_clock_ms();
+	uint64_t seen_running_ms = 0; /* since `begin_ms` */
 
 	for (bool is_explained = false;; usleep(LOOK_US)) {
 		const uint64_t waited_ms = rlog_clock_ms() - begin_ms;
@@ -110,7 +111,10 @@ static int await_commands(struct fsd_query *q, enum fsd_maintenance reason)
 			fsd_complain("waiting for the application to stop on %s", running);
 			is_explained = true;
 		}
-		if (running || (first_of(answer, "silent") && waited_ms < SILENT_MS))
+		if (running)
+			seen_running_ms = waited_ms;
+		if (running ||
+		    (first_of(answer, "silent") && waited_ms - seen_running_ms < SILENT_MS))
 			continue;
 		warn_of_unreached(json_object_get(answer, "silent"));
 		warn_of_unreached(json_object_get(answer, "absent"));

@@ -1,6 +1,9 @@
 """`dqlitefs app`: the cluster stops its application for maintenance, and remembers that it expects one."""
 
+import os
+import signal
 import subprocess
+import time
 
 import pytest
 from fetching import outgrow
@@ -96,6 +99,24 @@ def test_stop_ends_plain_commands_and_hooks_on_every_node(cluster):
     assert all(map(has_ended, starts(first, second))) and (third.dir / "told").read_text() == "down\n"
     assert app("start", third).code == 0
     until("both run again", lambda: len(starts(first, second)) == 4)
+
+
+def test_stop_outlasts_a_pause_of_the_node_whose_application_is_slow_to_end(single):
+    leader, slow = single.wait_leader(), single.followers()[0]
+    supervise(slow, "--grace=600")
+    (pid,) = until("it runs", lambda: starts(slow))
+    stop = subprocess.Popen([PROGRAM, "app", "stop", leader.mnt], stderr=subprocess.PIPE, text=True)
+    single.workspace.children.append(stop)
+    try:
+        assert "waiting for the application to stop" in stop.stderr.readline()
+        time.sleep(3.5)  # the command is now older than its patience with a silent node
+        slow.pause()
+        time.sleep(1.2)  # two questions go unanswered
+        slow.resume()
+        assert stop.poll() is None, stop.stderr.read()
+    finally:
+        os.kill(int(pid), signal.SIGKILL)
+    assert stop.wait(30) == 0 and not stop.stderr.read()
 
 
 def test_application_is_expected_after_a_power_cut_until_it_is_forgotten(single):
