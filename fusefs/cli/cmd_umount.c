@@ -141,11 +141,26 @@ struct usage {
 	bool can_leave; /* the daemon knows that request */
 	bool has_open_files;
 	bool runs_command; /* perhaps one that opens its files for each request */
+	bool has_inner_mount;
 };
+
+static bool is_working_in(const char *path)
+{
+	AUTO_FREE char *directory = getcwd(NULL, 0);
+
+	return directory && fsd_path_within(directory, path);
+}
 
 static void complain_of_usage(const char *path, const struct usage *u)
 {
-	if (u->users.others.count)
+	if (is_working_in(path))
+		fsd_complain("%s is in use as your working directory: run 'cd /', then try again",
+			     path);
+	else if (u->has_inner_mount)
+		fsd_complain("%s is in use: first unmount the file systems inside it; see "
+			     "'findmnt -R %s'",
+			     path, path);
+	else if (u->users.others.count)
 		fsd_complain("%s is in use: stop %s, then try again%s", path, u->users.others.names,
 			     u->runs_command && u->users.has_container
 				     ? "; if 'dqlitefs run' starts that container, stop 'run' instead"
@@ -155,15 +170,10 @@ static void complain_of_usage(const char *path, const struct usage *u)
 			     "again",
 			     path,
 			     u->users.supervised.count ? u->users.supervised.names : "an application");
-	else if (u->has_open_files)
+	else
 		fsd_complain("%s is in use by a process that is not visible from here, such as one "
 			     "in another container: stop the applications, then try again",
 			     path);
-	else
-		fsd_complain(
-			"%s is in use, but no program has files open there: first unmount the file "
-			"systems inside it; see 'findmnt -R %s'",
-			path, path);
 }
 
 /* One attempt. 0; -EBUSY, with the reasons in `u`; -errno. */
@@ -174,6 +184,7 @@ static int unmount_if_unused(const char *path, const struct fsd_mountinfo *mount
 	int rv = -EBUSY;
 
 	u->can_leave = answer;
+	u->has_inner_mount = fsd_mountinfo_has_child(mount->id);
 	u->runs_command = fsd_client_flag(answer, "runs_command");
 	if (!answer)
 		fsd_users_find(mount->device, &u->users);
@@ -188,7 +199,7 @@ static int unmount_if_unused(const char *path, const struct fsd_mountinfo *mount
 
 static bool run_can_free_it(const struct usage *u)
 {
-	return u->can_leave && !u->users.others.count &&
+	return u->can_leave && !u->has_inner_mount && !u->users.others.count &&
 	       (u->users.supervised.count || u->runs_command);
 }
 

@@ -55,7 +55,8 @@ bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 	if (!field)
 		return false;
 	out->id = atoi(field);
-	strtok_r(NULL, " ", &save); /* parent */
+	field = strtok_r(NULL, " ", &save);
+	out->parent = field ? atoi(field) : 0;
 	field = strtok_r(NULL, " ", &save);
 	if (!field || sscanf(field, "%u:%u", &major, &out->device) != 2)
 		return false;
@@ -92,7 +93,7 @@ struct query {
 	const char *data; /* one of ours with this data directory ... */
 	bool aside;	  /* ... that is aside, or is not */
 	const char *through; /* a relative path that is part of the mount point */
-	const int *id;
+	const int *id, *parent;
 	const unsigned *device;
 };
 
@@ -113,6 +114,7 @@ static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 		return false;
 	return (!q->mountpoint || !strcmp(m->mountpoint, q->mountpoint)) &&
 	       (!q->through || leads_through(m->mountpoint, q->through)) &&
+	       (!q->parent || m->parent == *q->parent) &&
 	       (!q->id || m->id == *q->id) && (!q->device || m->device == *q->device);
 }
 
@@ -153,6 +155,13 @@ static int find(int fd, const struct query *q, struct fsd_mountinfo *out)
 int fsd_mountinfo_at(const char *mountpoint, struct fsd_mountinfo *out)
 {
 	return find(-1, &(struct query){.mountpoint = mountpoint}, out);
+}
+
+bool fsd_mountinfo_has_child(int id)
+{
+	struct fsd_mountinfo m;
+
+	return !find(-1, &(struct query){.parent = &id}, &m);
 }
 
 bool fsd_mountinfo_has_device(unsigned minor)

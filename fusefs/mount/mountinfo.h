@@ -8,7 +8,7 @@
 #define FSD_FSTYPE "fuse.dqlitefs"
 
 struct fsd_mountinfo {
-	int id;
+	int id, parent;
 	unsigned device; /* the minor number of one without a disk, whose major is 0; else 0 */
 	bool read_only; /* this mount, whatever its file system is */
 	bool is_idmapped;
@@ -22,6 +22,9 @@ int fsd_mountinfo_at(const char *mountpoint, struct fsd_mountinfo *out);
 
 /* How many mounts lie at exactly `mountpoint`, on top of each other; 0 where that cannot be told. */
 unsigned fsd_mountinfo_count(const char *mountpoint);
+
+/* Is another file system mounted inside the mount `id`? The kernel refuses to unmount it then. */
+bool fsd_mountinfo_has_child(int id);
 
 /* Is a file system without a disk mounted anywhere whose device has that minor number? */
 bool fsd_mountinfo_has_device(unsigned minor);

@@ -113,6 +113,22 @@ def test_working_directory_is_named(site):
     assert result.code == 1 and f"stop sleep (pid {shell.pid}), then try again" in result.err, result
 
 
+def test_operator_inside_the_mount_is_told_to_leave_it(site):
+    result = run([os.path.abspath(PROGRAM), "umount", site.mnt], cwd=site.path("site"))
+    assert result.code == 1 and "run 'cd /'" in result.err and "stop dqlitefs" not in result.err, result
+
+
+def test_application_continues_if_an_inner_mount_prevents_the_unmount(site):
+    supervise(site)
+    until("the application runs", lambda: history(site) == ["start"])
+    site.path("cache").mkdir()
+    assert run(["mount", "-t", "tmpfs", "cache", site.path("cache")]).code == 0
+    result = umount(site)
+    assert run(["umount", site.path("cache")]).code == 0
+    assert result.code == 1 and "first unmount the file systems inside it" in result.err, result
+    assert history(site) == ["start"]
+
+
 def test_bind_mount_is_refused_with_the_name_of_the_mount_point(site):
     bound = site.workspace.base / "bound"
     bound.mkdir()
