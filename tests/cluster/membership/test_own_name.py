@@ -24,7 +24,8 @@ def machines(workspace):
 
 
 def mount(machine, *options, **more):
-    return machine.mount("--data", machine.data, "--secret", machine.dir.parent / "key", *options, **more)
+    key = machine.dir.parent / "key"
+    return machine.mount("--data", machine.data, "--secret", key, "--no-protect", *options, **more)
 
 
 def wait_voters(machine, count):
@@ -61,7 +62,7 @@ def test_own_name_in_the_common_list_is_recognized(machines):
 
 def test_first_node_on_loopback_is_warned_and_serves_its_own_machine(machines):
     db1 = machines[0]
-    told = db1.mount("--data", db1.data, "--listen=db1:7000")
+    told = db1.mount("--data", db1.data, "--listen=db1:7000", "--no-protect")
     assert "no other machine can reach" in told and NAMED in told
     assert db1.status()["network"]["joining"] == "root"
     second = db1.dir / "second"
@@ -76,5 +77,5 @@ def test_first_node_on_loopback_is_warned_and_serves_its_own_machine(machines):
 def test_name_that_only_looks_like_loopback_is_not_taken_for_it(workspace):
     network = Network(workspace, 1)
     machine = Machine(workspace, "db1", f"{network.hosts[0]} 127.example\n", network.prefixes()[0])
-    machine.mount("--data", machine.data, "--listen=127.example:7000")
+    machine.mount("--data", machine.data, "--listen=127.example:7000", "--no-protect")
     assert machine.status()["network"]["insecure"]
