@@ -47,6 +47,13 @@ liburing = dependency('liburing', version: '>= 2.3')
 liblz4 = dependency('liblz4')
 libxxhash = dependency('libxxhash')
 libraft = dependency('raft', version: '>= 0.22')
+if meson.can_run_host_binaries()
+  libraft_check = cc.run(files('scripts/third_party/libraft_check.c')[0], dependencies: libraft,
+    name: 'libraft hands back the entries of an event')
+  if not libraft_check.compiled() or libraft_check.returncode() != 0
+    error('this libraft copies the entries of an update, as its main branch does: install release 0.22.1')
+  endif
+endif
 jansson = dependency('jansson')
 libarchive = dependency('libarchive', version: '>= 3.6')
 microhttpd = dependency('libmicrohttpd', version: '>= 0.9.71')

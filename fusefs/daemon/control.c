@@ -64,6 +64,7 @@
 #include "node/contact.h"
 #include "node/stop.h"
 #include "node/values.h"
+#include "silence.h"
 #include "tls.h"
 #include "token.h"
 
@@ -302,7 +303,7 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
 	serves = health.state == WREP_SERVING && !status.removed && !is_leaving;
-	leads = wrep_leads(fs->wrep) && !is_leaving;
+	leads = wrep_leads(fs->wrep) && !is_leaving && !rlog_is_silent(wrep_log(fs->wrep));
 	maintenance = fsd_maintenance_admit(fs, request, leads || (serves && !needs_leader));
 	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
 		serves = leads = false;
