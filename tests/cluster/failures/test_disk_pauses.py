@@ -1,12 +1,13 @@
 """With --mode=single, a disk that pauses restarts no application, and one that hangs does."""
 
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 
 import pytest
-from harness import Cluster, Workspace, run, sql, until
+from harness import PROGRAM, Cluster, Workspace, command_lines, run, sql, until
 from supervised import Site
 from test_full_disk import Disk
 
@@ -31,6 +32,7 @@ def site():
         cluster.file_systems = {n: Disk(SimpleNamespace(dir=d.point), 350) for n, d in cluster.devices.items()}
         for node, file_system in cluster.file_systems.items():
             node.data = file_system.node.data
+            node.options += ["--log", str(file_system.point / "log")]
         with Site(cluster.start()) as running:
             yield running
             running.check_entries()
@@ -74,3 +76,13 @@ def test_disk_that_hangs_moves_the_application(site):
         site.post([leader])
         site.wait_answer([node for node in site.cluster.nodes if node is not leader])
     until("the former leader follows", lambda: leader.status()["role"] == "follower")
+
+
+def test_leader_whose_loop_waits_for_its_disk_ends_its_application(site):
+    """The loop logs the handover before it sends anything, and the daemon log is on that disk."""
+    leader, _, pid = instance(site)
+    with frozen([site.cluster.file_systems[leader]]):
+        site.cluster.workspace.children.append(subprocess.Popen([PROGRAM, "transfer", leader.mnt]))
+        site.wait_answer([node for node in site.cluster.nodes if node is not leader])
+        until("the previous instance exits", lambda: not command_lines([pid]).get(pid))
+    site.wait_settled()
