@@ -18,11 +18,11 @@
 #include "txn/unjournaled.h"
 
 /* A reader on a node that may not write gets what is there, unless a part of that is still in a -wal. Nobody gets past a large
- * commit, because locks have not waited for it (base/work.h). */
+ * commit, because locks have not waited for it (base/work.h). If that has failed half-way, the reads fail instead. */
 static int regular_open(struct wrep_db *db) REQUIRES(db->lock)
 {
-	const bool must_be_current =
-		wrep_db_may_begin(db) || db->local.wal_mode || db->local.unapplied;
+	const bool must_be_current = wrep_db_may_begin(db) || db->local.wal_mode ||
+				     (db->local.unapplied && !db->local.half_applied);
 
 	return must_be_current && wrep_db_lags(db) ? WREP_PENDING : 0;
 }
