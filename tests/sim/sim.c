@@ -102,17 +102,51 @@ static bool io_connected(void *ctx, uint64_t id)
 	return simnet_room(n->sim->net, n->number, (unsigned)id - 1) >= 0;
 }
 
-static void io_write(void *ctx, const struct rlog_log_write *w)
+static void await_disk(struct node *n)
 {
-	struct node *n = ctx;
 	struct sim_random *r = &n->sim->random;
 
 	assert(!n->writing);
-	memdisk_write_start(n->disk, w);
 	n->writing = true;
 	n->write_round = n->sim->round + 1 + sim_below(r, 6);
 	if (sim_chance(r, 1) && !n->sim->steady)
 		n->write_round += sim_below(r, 3000);
+}
+
+static void io_write(void *ctx, const struct rlog_log_write *w)
+{
+	struct node *n = ctx;
+
+	await_disk(n);
+	memdisk_write_start(n->disk, w);
+}
+
+static void io_extend(void *ctx, struct rlog_log_next *next)
+{
+	struct node *n = ctx;
+
+	await_disk(n);
+	n->next = next;
+	n->extending = true;
+}
+
+/* A new segment reaches the disk some rounds before the server learns of it. */
+static void disk_round(struct node *n)
+{
+	const bool ends = n->writing && n->write_round <= n->sim->round;
+
+	if (n->next != NULL && (ends || sim_chance(&n->sim->random, 30))) {
+		rlog_log_segment_make(memdisk_disk(n->disk), n->next);
+		n->next = NULL;
+	}
+	if (!ends)
+		return;
+	n->writing = false;
+	if (n->extending)
+		rlog_server_extended(n->server);
+	else
+		rlog_server_written(n->server, memdisk_write_finish(n->disk));
+	n->extending = false;
 }
 
 static bool votes(const struct raft_configuration *conf, uint64_t id)
@@ -321,7 +355,8 @@ static void node_down(struct node *n, uint64_t rounds)
 	rlog_log_close(n->log);
 	n->server = NULL;
 	n->log = NULL;
-	n->writing = false;
+	n->writing = n->extending = false;
+	n->next = NULL;
 	n->power_fails = false;
 	memdisk_crash(n->disk);
 	simnet_node_down(sim->net, n->number, true);
@@ -381,7 +416,7 @@ static void node_open(struct node *n)
 		.refuses_forwarded = n->refuses_forwarded,
 		.replace_after_ms = sim->replace_after_ms,
 		.zone = n->zone,
-		.io = {n, io_room, io_send, io_write, io_members, io_connected},
+		.io = {n, io_room, io_send, io_write, io_members, io_connected, NULL, io_extend},
 		.cb = {on_apply, on_view, on_caught_up, NULL, on_log, NULL, owner_needs_state},
 		.ctx = n,
 	};
@@ -475,10 +510,7 @@ static void node_round(struct node *n)
 	rlog_server_now(n->server, sim->now);
 	for (uint64_t i = 1 + sim_below(r, 4); i > 0; i--)
 		node_receive(n);
-	if (n->writing && n->write_round <= sim->round) {
-		n->writing = false;
-		rlog_server_written(n->server, memdisk_write_finish(n->disk));
-	}
+	disk_round(n);
 	for (unsigned i = 0; i < sim->count; i++)
 		rlog_server_room(n->server, i + 1);
 	hear_of_gone(n);

@@ -56,6 +56,8 @@ struct node {
 	uint64_t up_round; /* when it starts again */
 	uint64_t write_round;
 	bool writing;
+	struct rlog_log_next *next; /* the segment that `writing` stands for, until it is made */
+	bool extending;
 	uint64_t last; /* index last applied since its start or install */
 	bool caught_up;
 	unsigned full_percent;

@@ -97,7 +97,7 @@ bool simformat_joins(struct node *n, const struct node *leader)
 	n->former = false; /* an upgraded node says what it reads */
 	if (n->sim->quiet_time)
 		n->reads = SIM_LEVELS;
-	else
+	else if (n->server == NULL) /* a node that runs cannot become older */
 		n->reads = any_level(n->sim);
 	return false;
 }
