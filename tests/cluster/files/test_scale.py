@@ -118,7 +118,7 @@ def test_restored_file_gets_its_attributes_with_its_content(node: Node, tmp_path
     ok(PROGRAM, "backup", node.mnt, tmp_path / "backup")
     path.unlink()
     before = node.status()["commit_index"]
-    ok(PROGRAM, "restore", tmp_path / "backup", node.mnt)
+    ok(PROGRAM, "restore", tmp_path / "backup", node.mnt, "--only", "file")  # a whole restore also commits settings
     assert node.status()["commit_index"] - before <= 4  # hidden name, attributes, content, rename
     found = path.stat()
     assert (found.st_uid, found.st_gid, found.st_mode & 0o777, found.st_mtime) == (3, 4, 0o666, 6)
