@@ -842,8 +842,11 @@ static int check_application(json_t *status, bool of_cluster, int code, char lin
 	if (!is_warning_at_most(code) && code != FSD_AT_RISK)
 		return code;
 	if (of_cluster && code != FSD_AT_RISK && lacks_application(status)) {
-		snprintf(line, VERDICT_SIZE, "the application runs on no node: %s",
-			 fsd_status_application_remedy(status));
+		/* The verdict on the voters stays, with its warnings. */
+		snprintf(text, sizeof(text), "%.7900s",
+			 line + (code == FSD_HEALTHY ? strlen("ok: ") : 0));
+		snprintf(line, VERDICT_SIZE, "the application runs on no node: %s; otherwise: %s",
+			 fsd_status_application_remedy(status), text);
 		return FSD_APPLICATION_DOWN;
 	}
 	if (fsd_status_is_in_maintenance(status, text))

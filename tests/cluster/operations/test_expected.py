@@ -67,7 +67,7 @@ def test_application_that_does_not_return_after_a_power_cut_is_down_until_it_is_
     assert re.search(r"^app      DOWN: .*'dqlitefs app forget MOUNTPOINT'", node.text_status(), re.M)
     wait_page(node, "bad", "The application is down", "dqlitefs app forget")
     code, line = check(node, "cluster")
-    assert code == 13 and "dqlitefs app forget" in line, line
+    assert code == 13 and "dqlitefs app forget" in line and "3 of 3 voters healthy" in line, line
     Events(node, "--recent").wait("application-down")
     assert check(node, "node")[0] == 0 and get(node.http, "/readyz")[0] == 200
     assert get(cluster.wait_leader().http, "/leader")[0] == 200
