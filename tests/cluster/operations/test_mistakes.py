@@ -164,7 +164,7 @@ def test_check_asks_the_nodes_of_join_about_the_secret(workspace):
 
 
 def test_cluster_check_warns_of_another_owner_and_another_mode(workspace):
-    cluster = Cluster(workspace).start()
+    cluster = Cluster(workspace).start(hold=8)  # from level 9 on, chown applies to all nodes
     first, _, last = cluster.nodes
 
     def verdict():
