@@ -1,4 +1,4 @@
-/* dqlitefs status MOUNTPOINT [--json|--check[=node|cluster]|--watch]: what the daemon says of itself, for people or for programs. */
+/* dqlitefs status MOUNTPOINT [--json|--check[=SCOPE]|--watch]: what the daemon says of itself, for people or for programs. */
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdbool.h>
@@ -803,6 +803,9 @@ static int check_node(struct fsd_query *q, json_t **status, char line[FSD_SHOWN_
 	return FSD_EXIT_FAILED;
 }
 
+/* Each scope includes those before it. */
+enum scope { OF_NODE, OF_CLUSTER, OF_APPLICATION, SCOPES };
+
 static json_t *ask_briefly(struct fsd_query *q)
 {
 	return fsd_query_call(q, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1,
@@ -832,16 +835,16 @@ static void await_application(struct fsd_query *q, json_t **status)
 	}
 }
 
-/* The node's own check only warns, because an application that waits for it could otherwise never start. `line` holds the
+/* The narrower checks only warn, because an application that waits for one could otherwise never start. `line` holds the
  * verdict so far. */
-static int check_application(json_t *status, bool of_cluster, int code, char line[VERDICT_SIZE])
+static int check_application(json_t *status, enum scope scope, int code, char line[VERDICT_SIZE])
 {
 	const size_t len = strlen(line);
 	char text[FSD_SHOWN_SIZE];
 
 	if (!is_warning_at_most(code) && code != FSD_AT_RISK)
 		return code;
-	if (of_cluster && code != FSD_AT_RISK && lacks_application(status)) {
+	if (scope == OF_APPLICATION && code != FSD_AT_RISK && lacks_application(status)) {
 		/* The verdict on the voters stays, with its warnings. */
 		snprintf(text, sizeof(text), "%.7900s",
 			 line + (code == FSD_HEALTHY ? strlen("ok: ") : 0));
@@ -857,22 +860,22 @@ static int check_application(json_t *status, bool of_cluster, int code, char lin
 }
 
 /* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
-static int check(struct fsd_query *q, bool of_cluster, bool as_json)
+static int check(struct fsd_query *q, enum scope scope, bool as_json)
 {
 	json_auto_t *status = ask_briefly(q);
 	char line[VERDICT_SIZE] = "";
 	int code;
 
-	if (of_cluster)
+	if (scope == OF_APPLICATION)
 		await_application(q, &status);
 	if (status && !fsd_client_number(status, "stuck_seconds")) {
 		json_decref(status);
 		status = ask(q);
 	}
 	code = check_node(q, &status, line);
-	if (of_cluster)
+	if (scope >= OF_CLUSTER)
 		code = check_cluster(q, code, line);
-	code = check_application(status, of_cluster, code, line);
+	code = check_application(status, scope, code, line);
 	if (code != FSD_EXIT_FAILED && as_json) {
 		json_object_set_new(status, "check",
 				    json_pack("{s:i, s:o}", "code", code, "message",
@@ -924,14 +927,24 @@ static int print_once(struct fsd_query *q, bool as_json)
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
-/* `text` is NULL for a bare --check. */
-static bool parse_scope(const char *text, bool *of_cluster)
+/* SCOPES if `text` names none. */
+static enum scope scope_of(const char *text)
 {
-	*of_cluster = text && !strcasecmp(text, "cluster");
-	if (!text || *of_cluster || !strcasecmp(text, "node"))
-		return true;
-	fsd_complain("--check=%s: give node or cluster", text);
-	return false;
+	static const char *const names[SCOPES] = {"node", "cluster", "application"};
+	enum scope scope = OF_NODE;
+
+	while (scope < SCOPES && strcasecmp(text, names[scope]) != 0)
+		scope++;
+	return scope;
+}
+
+/* `text` is NULL for a bare --check. */
+static bool parse_scope(const char *text, enum scope *scope)
+{
+	*scope = text ? scope_of(text) : OF_NODE;
+	if (*scope == SCOPES)
+		fsd_complain("--check=%s: give node, cluster or application", text);
+	return *scope != SCOPES;
 }
 
 /* `--check cluster` leaves the scope as a second argument. A single argument is always the mount point. */
@@ -940,7 +953,7 @@ static bool complain_of_loose_scope(int argc, char **argv)
 	if (argc - optind != 2)
 		return false;
 	for (int i = argc - 1; i >= optind; i--) {
-		if (!strcmp(argv[i], "cluster") || !strcmp(argv[i], "node")) {
+		if (scope_of(argv[i]) != SCOPES) {
 			fsd_complain("status takes one MOUNTPOINT: did you mean --check=%s?",
 				     argv[i]);
 			return true;
@@ -953,11 +966,12 @@ int fsd_cmd_status(int argc, char **argv)
 {
 	struct fsd_query query;
 	const char *mountpoint;
-	bool of_cluster = false, as_json = false;
+	enum scope scope = OF_NODE;
+	bool as_json = false;
 	int c, code, how = 0;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?' || (c == FSD_OPT_CHECK && !parse_scope(optarg, &of_cluster)))
+		if (c == '?' || (c == FSD_OPT_CHECK && !parse_scope(optarg, &scope)))
 			return FSD_EXIT_USAGE;
 		if (c == FSD_OPT_JSON)
 			as_json = true;
@@ -974,7 +988,7 @@ int fsd_cmd_status(int argc, char **argv)
 	if (how == FSD_OPT_WATCH)
 		code = watch(&query, as_json);
 	else if (how == FSD_OPT_CHECK)
-		code = check(&query, of_cluster, as_json);
+		code = check(&query, scope, as_json);
 	else
 		code = print_once(&query, as_json);
 	fsd_query_close(&query);

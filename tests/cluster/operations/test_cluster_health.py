@@ -91,7 +91,7 @@ def test_leader_sees_that_its_followers_cannot_reach_each_other(workspace):
 def test_single_node_is_at_risk_and_a_wrong_scope_is_refused(shared_node):
     wait_at_risk([shared_node], "a cluster needs three voters")
     result = run([PROGRAM, "status", shared_node.mnt, "--check=all"])
-    assert result.code == 2 and "node or cluster" in result.err, result
+    assert result.code == 2 and "node, cluster or application" in result.err, result
 
 
 def test_http_answers_while_a_node_waits_for_its_peers_and_after_it_has_lost_them(workspace):

@@ -66,8 +66,10 @@ def test_application_that_does_not_return_after_a_power_cut_is_down_until_it_is_
     assert [metric(each, "application_up") for each in cluster.nodes] == [["0"]] * 3
     assert re.search(r"^app      DOWN: .*'dqlitefs app forget MOUNTPOINT'", node.text_status(), re.M)
     wait_page(node, "bad", "The application is down", "dqlitefs app forget")
-    code, line = check(node, "cluster")
+    code, line = check(node, "application")
     assert code == 13 and "dqlitefs app forget" in line and "3 of 3 voters healthy" in line, line
+    code, line = check(node, "cluster")  # a script may wait for this before it starts the application
+    assert code == 0 and "WARNING: the application is down" in line, line
     Events(node, "--recent").wait("application-down")
     assert check(node, "node")[0] == 0 and get(node.http, "/readyz")[0] == 200
     assert get(cluster.wait_leader().http, "/leader")[0] == 200
@@ -75,7 +77,7 @@ def test_application_that_does_not_return_after_a_power_cut_is_down_until_it_is_
     dqlitefs("app", "forget", node.mnt)
     wait_state(cluster.nodes, None)
     assert metric(node, "application_up") == [] and "app  " not in node.text_status()
-    assert check(node, "cluster") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")
+    assert check(node, "application") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")
 
 
 @needs_browser
@@ -89,13 +91,13 @@ def test_maintenance_is_shown_with_its_end_and_fails_no_check(cluster):
     assert re.search(r"^app      MAINTENANCE: .*'dqlitefs app start MOUNTPOINT'", text, re.M) and "DOWN" not in text
     assert metric(node, "maintenance") == ["1", "0"] and metric(node, "maintenance_since_seconds") != ["0"]
     wait_page(node, "warn", "an operator stopped the application", "dqlitefs app start")
-    code, line = check(node, "cluster")
+    code, line = check(node, "application")
     assert code == 0 and "WARNING: an operator stopped the application" in line, line
     events = Events(node, "--recent")
     events.wait("maintenance-on")
 
     dqlitefs("app", "start", node.mnt)
-    assert check(node, "cluster") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")  # it waits for the start
+    assert check(node, "application") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")  # it waits for the start
     assert node.status()["application_state"] == "running" and metric(node, "maintenance") == ["0", "0"]
     events.wait("maintenance-off")
 
