@@ -56,6 +56,7 @@ struct sim_socket {
 	size_t lowat;  /* TCP_NOTSENT_LOWAT; 0: none */
 	struct sim_timer arrival, keepalive;
 	uint64_t retry_ns, give_up_ns;
+	uint64_t acknowledged_at; /* when the peer's machine last got a packet */
 	STAILQ_HEAD(, sim_socket) backlog;
 	STAILQ_ENTRY(sim_socket) in_backlog;
 	struct sim_socket *older; /* the list of all */
@@ -243,6 +244,7 @@ static void arrive(struct sim_timer *timer)
 		return;
 	}
 	s->retry_ns = RETRY_NS;
+	s->acknowledged_at = sim_now();
 	STAILQ_REMOVE_HEAD(&s->out, link);
 	if (s->lowat)
 		sim_wake(s->machine);
@@ -637,9 +639,12 @@ int __wrap_getsockopt(int fd, int level, int option, void *value, socklen_t *len
 	struct sim_file *f = get(fd);
 
 	if (f && level == IPPROTO_TCP && option == TCP_INFO) {
+		const uint64_t silence_ms = (sim_now() - f->socket->acknowledged_at) / SIM_MS;
+
 		*(struct tcp_info *)value =
 			(struct tcp_info){.tcpi_snd_cwnd = segments_of(f->socket),
 					  .tcpi_retransmits = f->socket->retry_ns > 2 * RETRY_NS,
+					  .tcpi_last_ack_recv = (uint32_t)silence_ms,
 					  .tcpi_snd_mss = SEGMENT_BYTES};
 		return (int)sim_file_put(f, 0);
 	}
