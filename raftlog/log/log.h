@@ -2,8 +2,8 @@
  *
  * Private to raftlog. One thread (the loop, or the simulator) owns a `struct rlog_log`, and nothing here locks. Nothing
  * waits for a write of entries either: the owner takes a prepared write with rlog_log_write_begin(), performs it, and
- * reports the result. Opening, creating segments, and storing the term and vote are synchronous. They go through a
- * `struct rlog_disk`, so that tests can make every call fail or lose what was not synced.
+ * reports the result. It may start and remove segments in the same way. Opening, restarting the log, and storing the term and
+ * vote are synchronous. All go through a `struct rlog_disk`, so that tests can make every call fail or lose what was not synced.
  */
 #ifndef RAFTLOG_LOG_LOG_H
 #define RAFTLOG_LOG_LOG_H
