@@ -42,7 +42,8 @@ int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
 /* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
 int fsd_access_begin(struct fsd_access *a);
 
-/* Prints a line if the application stays stopped. 0, or -errno after a line. */
+/* May also be called alone, by a command that has nothing to write. Prints a line if the application stays stopped.
+ * 0, or -errno after a line. */
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome);
 
 #endif

@@ -1000,7 +1000,7 @@ static int write_all(struct backup *b)
 		b->database_bytes +=
 			fsd_client_number(item, "pages") * fsd_client_number(item, "page_size");
 	}
-	fsd_warn_without_majority(b->data);
+	fsd_warn_of_doubtful_copy(b->data);
 	rv = b->is_via_copy
 		     ? read_via_copy(b)
 		     : read_through_mount(b, listed, fsd_client_number(status, "applied_index"));

@@ -833,7 +833,9 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	struct fsd_access access = {.mount = mount};
 	int code;
 
-	if (check_roots(c, from_fd, to_fd) || fsd_access_begin(&access))
+	/* An empty source, as beneath the mount of the wrong node, is no reason to stop the application. */
+	if (check_roots(c, from_fd, to_fd) ||
+	    (fsd_each_name(from_fd, is_any_name, NULL) && fsd_access_begin(&access)))
 		return FSD_EXIT_FAILED;
 	code = import_top(mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
 	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED

@@ -424,7 +424,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 				     {p->choice.line->id, p->choice.index, p->choice.line->serial,
 				      0},
 				     replay.has_torn_database,
-				     replay.top};
+				     replay.top,
+				     replay.restore_began_s};
 	return rv;
 }
 

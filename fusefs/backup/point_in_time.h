@@ -14,6 +14,7 @@ struct fsd_restored {
 	struct fsd_origin origin; /* for a cluster that gets these files */
 	bool has_torn_database;	  /* else each file that lacks pages was a regular file */
 	struct fsd_saved_top top;
+	uint64_t restore_began_s; /* the moment lies within a restore that began then; or 0 */
 };
 
 /* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */

@@ -9,6 +9,7 @@
 #include <sys/xattr.h>
 #include "backup/sink.h"
 #include "client/cli.h"
+#include "daemon/maintenance.h"
 #include "node/identity.h"
 #include "requests.h"
 #include "scope.h"
@@ -371,8 +372,10 @@ int fsd_replay(struct fsd_replay *r)
 		rv = start(&n);
 	if (!rv)
 		rv = check(&n);
-	if (!rv)
+	if (!rv) {
 		fsd_saved_top_update(&r->top, n.wrep);
+		r->restore_began_s = fsd_maintenance_restore_began(n.wrep);
+	}
 	if (!rv)
 		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
 	if (n.wrep)

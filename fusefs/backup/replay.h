@@ -16,6 +16,7 @@ struct fsd_replay {
 	struct fsd_progress *progress; /* or NULL */
 	struct fsd_saved_top top;      /* in: that of the base; out: as of `last` */
 	size_t databases, files;       /* out; an empty file is no database */
+	uint64_t restore_began_s;      /* out: as fsd_maintenance_restore_began() */
 	bool has_torn_database;	       /* out: its size does not fit its header */
 };
 

@@ -1271,6 +1271,19 @@ static int check_backup(struct restore *r, const char *file)
 	return code;
 }
 
+/* The archive also records a restore into its cluster, file by file. Prints a line if the moment lies within one. */
+static bool is_half_restored(const struct fsd_restored *restored)
+{
+	char when[FSD_TIME_SIZE];
+
+	if (restored->restore_began_s)
+		fsd_complain("at that moment a restore or an import had not finished, so the files "
+			     "may be half old and half new: with --to, choose a time before %s, "
+			     "or after its end",
+			     fsd_time_text((int64_t)restored->restore_began_s * 1000, when));
+	return restored->restore_began_s;
+}
+
 static int restore_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
@@ -1282,8 +1295,10 @@ static int restore_archive(struct restore *r, const struct fsd_restore_request *
 	rv = fsd_restore_moment_in(request, &staging, &restored);
 	if (rv == -ENODATA && request->may_be_empty)
 		code = print_skipped("the archive is empty");
+	else if (rv || (is_half_restored(&restored) && !r->only))
+		code = FSD_EXIT_FAILED;
 	else
-		code = rv ? FSD_EXIT_FAILED : use_tree(r, staging.fd, &restored, restore_source);
+		code = use_tree(r, staging.fd, &restored, restore_source);
 	fsd_staging_end(&staging, false);
 	return code;
 }
@@ -1311,6 +1326,7 @@ static int restore_into_directory(const struct fsd_restore_options *a)
 	if (fsd_restore_moment(&a->request, a->target, &restored))
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(a->request.progress);
+	is_half_restored(&restored); /* no application starts on a directory by itself */
 	if (a->mode == FSD_RESTORE_FORCE)
 		fsd_complain("%s is not a dqlitefs mount, so no cluster has got these files",
 			     a->target);
@@ -1411,6 +1427,13 @@ int fsd_restore(struct fsd_restore_options a)
 	r.source = !file ? "the archive" : strcmp(file, "-") ? file : "standard input";
 	if (a.mode == FSD_RESTORE_IF_EMPTY)
 		return restore_into_mount(&r, &a, is_archive);
+	if (file && a.target && is_mount(file) && !is_mount(a.target) && !access(a.target, F_OK) &&
+	    !is_directory(a.target)) {
+		fsd_complain(
+			"the backup comes first, and then the mount point: dqlitefs restore %s %s",
+			a.target, file);
+		return FSD_EXIT_FAILED;
+	}
 	code = refuse_source(&a);
 	if (code)
 		return code;

@@ -78,6 +78,12 @@ static bool parse(int argc, char **argv, struct fsd_restore_options *a)
 		a->target = fsd_only_argument(argc, argv, "DIR or MOUNTPOINT");
 		return a->target;
 	}
+	if (argc - optind > 2 && a->request.moment.kind != FSD_MOMENT_LAST) {
+		fsd_complain(
+			"restore has too many arguments: put the time of --to in quotes, as in "
+			"--to '2 minutes ago'");
+		return false;
+	}
 	if (!fsd_two_arguments(argc, argv, "FILE and a MOUNTPOINT", two))
 		return false;
 	from->dir = two[0];

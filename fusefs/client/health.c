@@ -319,7 +319,8 @@ const char *fsd_status_application_remedy(json_t *status)
 	    count_applications(status, "stopped") <
 		    json_array_size(json_object_get(status, "application")))
 		return "see the output of 'dqlitefs run'";
-	return "start 'dqlitefs run' on the nodes, and enable its service; if the application is "
+	return "on every node, start its 'dqlitefs run', which reports only with --failover-after "
+	       "or --health, and enable that service; if the application is "
 	       "gone for good, run 'dqlitefs app forget MOUNTPOINT'";
 }
 
@@ -342,7 +343,7 @@ bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE])
 		 is_restore ? "a restore began" : "an operator stopped the application", when,
 		 fsd_client_text(maintenance, "node", node),
 		 is_restore ? ", and the application stays stopped until it finishes; if it was "
-			      "interrupted, repeat 'dqlitefs restore --force', or abandon it with "
+			      "interrupted, repeat that command with --force, or abandon it with "
 			      "'dqlitefs app start MOUNTPOINT --force'"
 			    : "; 'dqlitefs app start MOUNTPOINT' resumes it");
 	return true;
@@ -369,7 +370,7 @@ static bool reaches_majority(const json_t *status)
 	return 2 * connected > voters;
 }
 
-void fsd_warn_without_majority(const char *data)
+void fsd_warn_of_doubtful_copy(const char *data)
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
 
@@ -377,6 +378,9 @@ void fsd_warn_without_majority(const char *data)
 		fsd_complain(
 			"this node does not reach a majority of the voters: the copy holds what "
 			"this node has, and other nodes may have committed more");
+	if (fsd_client_says(json_object_get(status, "maintenance"), "reason", "restore"))
+		fsd_complain("a restore is running or did not finish, so the copy may be half old "
+			     "and half new: see 'dqlitefs status'");
 }
 
 bool fsd_is_in_touch(const char *data)

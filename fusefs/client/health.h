@@ -46,8 +46,8 @@ json_t *fsd_status_database(json_t *status, const char *name);
 const char *fsd_status_tls_warning(json_t *tls);
 
 /* Prints a line on stderr if the node with the data directory `data` is cut off from a majority of the voters, so that a copy
- * may lack the newest commits. */
-void fsd_warn_without_majority(const char *data);
+ * may lack the newest commits; and one if a restore has not finished. */
+void fsd_warn_of_doubtful_copy(const char *data);
 
 /* Prints a line on stderr if copies lack extended attributes, because the node was mounted without --xattrs. */
 void fsd_warn_of_hidden_xattrs(const char *data);

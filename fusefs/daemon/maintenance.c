@@ -47,6 +47,14 @@ bool fsd_maintenance_is_set(const struct fsd *fs, enum fsd_reason reason)
 	return fsd_setting_get(fs, reasons[reason].setting, value);
 }
 
+uint64_t fsd_maintenance_restore_began(struct wrep *w)
+{
+	char value[FSD_SETTING_SIZE];
+
+	wrep_setting_get(w, reasons[FSD_REASON_RESTORE].setting, value);
+	return strtoull(value, NULL, 10);
+}
+
 static const char *find_reason(const struct fsd *fs, char value[FSD_SETTING_SIZE])
 {
 	for (enum fsd_reason r = 0; r < FSD_REASONS; r++)

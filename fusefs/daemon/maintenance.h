@@ -18,6 +18,9 @@ enum fsd_reason { FSD_REASON_RESTORE, FSD_REASON_OPERATOR, FSD_REASONS };
 const char *fsd_maintenance_name(enum fsd_reason reason);
 bool fsd_maintenance_is_set(const struct fsd *fs, enum fsd_reason reason);
 
+/* When the restore began that is unfinished in this replica, in Unix seconds; 0: there is none. */
+uint64_t fsd_maintenance_restore_began(struct wrep *w);
+
 /* Commits even what this node already shows, because it may be behind. Waits and returns as fsd_setting_set(). */
 int fsd_maintenance_set(struct fsd *fs, enum fsd_reason reason, bool is_on);
 

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 from copies import dqlitefs, fails, succeeds
 from harness import PROGRAM, Cluster, Node, sql, until
+from test_archive import Archiver
 from test_restore_on_any_node import backup_of_two_databases, halfway
 
 # It keeps both databases open, and notes what it has found in them.
@@ -57,7 +58,9 @@ def test_only_an_accepted_restore_restarts_the_application(workspace, site):
     fails("use --force", "restore", site.backup, mnt)
     fails("has it open", "restore", site.backup, site.leader.mnt, "--force", "--only", "a.db")
     (workspace.base / "empty").mkdir()
-    succeeds("import", workspace.base / "empty", site.leader.mnt)
+    for node in site.leader, site.follower:
+        succeeds("import", workspace.base / "empty", node.mnt)
+    assert "maintenance is on" not in site.follower.log_text()
     succeeds("restore", site.backup, mnt, "--force", "--only", "a.db")
     site.wait_start(site.leader, "old new")
     succeeds("restore", site.backup, site.leader.mnt, "--force")
@@ -90,6 +93,34 @@ def test_restore_keeps_the_maintenance_of_an_operator(site):
     site.wait_standbys()
     succeeds("app", "start", site.follower.mnt)
     site.wait_start(site.leader, "old old")
+
+
+def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at):
+    backup, archive = backup_of_two_databases(workspace, node), workspace.base / "archive"
+    archiver = Archiver(workspace, node, archive)
+    archiver.wait_base()
+    before = node.status()["commit_index"]
+    with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
+        restore.kill()
+    assert "MAINTENANCE: a restore began" in node.text_status()
+    archiver.wait_has(node.status()["commit_index"])
+    archiver.end()
+    for words in ("backup", node.mnt, workspace.base / "b.tar"), ("restore", archive, workspace.base / "directory"):
+        result = dqlitefs(*words)
+        assert result.code == 0 and "half old and half new" in result.err, result
+    fails("choose a time before", "restore", archive, node.mnt, "--force")
+    fails("did not finish", "app", "start", node.mnt)
+    succeeds("restore", archive, node.mnt, "--force", "--to", str(before))
+    assert [sql(node, name, "SELECT x FROM t") for name in ("a.db", "z.db")] == ["new", "new"]
+    assert node.status()["maintenance"] is None
+
+
+def test_careless_restore_gets_the_right_command(workspace, shared_node):
+    backup = workspace.base / "backup.tar"
+    succeeds("backup", shared_node.mnt, backup)
+    fails(f"dqlitefs restore {backup} {shared_node.mnt}", "restore", shared_node.mnt, backup, "--force")
+    result = dqlitefs("restore", workspace.base, shared_node.mnt, "--to", "2", "minutes", "ago")
+    assert result.code == 2 and "in quotes" in result.err, result
 
 
 def test_failed_restore_says_how_to_finish_or_abandon_it(workspace, node, kill_at):
