@@ -675,8 +675,8 @@ static void print_application(json_t *status)
 		printf("app      DOWN: no connected node reports it running; %s\n",
 		       fsd_status_application_remedy(status));
 	else if (fsd_client_says(status, "application_state", "unknown"))
-		printf("app      UNKNOWN: no node reports it running, but this node is not in touch "
-		       "with the cluster yet\n");
+		printf("app      UNKNOWN: no node reports it running, but this node may not have "
+		       "heard from all yet\n");
 	else if (json_is_null(json_object_get(status, "application_state")))
 		return; /* forgotten */
 	for (size_t i = 0; i < json_array_size(nodes); i++) {

@@ -48,6 +48,7 @@ struct run {
 	const char *why_down;  /* at the last look; a constant */
 	const char *explained; /* the `why_down` of the last line about the wait, or NULL */
 	bool is_in_maintenance;
+	bool is_single;	      /* only the leader may write */
 	bool is_ordered_down; /* by a command that waits for the stop, so --settle does not apply */
 
 	struct fsd_run_processes processes;
@@ -98,6 +99,7 @@ static enum place look(struct run *r)
 		: fsd_client_flag(answer, "serves") ? PLACE_FOLLOWER
 						    : PLACE_DOWN;
 	r->is_in_maintenance = json_is_string(json_object_get(answer, "maintenance"));
+	r->is_single = fsd_client_flag(answer, "single");
 	r->is_ordered_down = r->is_in_maintenance || fsd_client_flag(answer, "leaving");
 	if (answer)
 		fsd_query_set_patience(&r->query, patience_ms(r, place, answer));
@@ -264,6 +266,10 @@ static bool start(struct run *r)
 	r->health = fsd_run_health_begin(&r->options->health);
 	SAY('I', "starting %s: this node %s", r->name,
 	    r->from == PLACE_LEADER ? "is the leader" : "serves databases");
+	if (r->is_single && r->from != PLACE_LEADER)
+		SAY('W',
+		    "with --mode=single only the leader can write, but %s runs on any node: add --on-leader, unless it only reads",
+		    r->name);
 	if (fsd_run_spawn(&r->processes, &r->processes.command, r->options->command))
 		return true;
 	if (r->is_service)

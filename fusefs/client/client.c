@@ -38,10 +38,9 @@ static void complain_of_none(const char *path, const char *advice)
 	else if (advice)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, advice);
 	else if (fsd_path_is_empty(path))
-		fsd_complain("%s is not a dqlitefs mount: to start its node again, repeat the "
-			     "original 'dqlitefs mount' command; another data directory (--data) "
-			     "would start a new, empty node",
-			     path);
+		fsd_complain("%s is not a dqlitefs mount: to start its node again, run "
+			     "'dqlitefs mount %s', or start its service",
+			     path, path);
 	else
 		fsd_complain("%s is not a dqlitefs mount: 'findmnt -t " FSD_FSTYPE
 			     "' lists the mounts",
@@ -284,7 +283,7 @@ json_t *fsd_client_call(const char *data, json_t *request)
 				data);
 		else if (error == -ECONNREFUSED)
 			fsd_complain("the daemon of %s has ended, and its mount is dead: 'dqlitefs "
-				     "mount' with the same options replaces it",
+				     "mount MOUNTPOINT' replaces it",
 				     data);
 		else if (error)
 			fsd_complain("the daemon of %s does not answer (%s): see %s/%s/%s", data,

@@ -5,7 +5,7 @@
  *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
  *                                          the others? With "brief": true, "databases" and "files" are left out
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true,
- *                                           "election_timeout_ms": 500, "maintenance": null}: see answer_role()
+ *                                           "election_timeout_ms": 500, "maintenance": null, ...}: see answer_role()
  *   {"command": "maintenance", ...}        see fsd_maintenance_answer()
  *   {"command": "forget_application"}      see fsd_application_forget()
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
@@ -307,8 +307,9 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 	maintenance = fsd_maintenance_admit(fs, request, leads || (serves && !needs_leader));
 	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
 		serves = leads = false;
-	return json_pack("{s:b, s:b, s:b, s:b, s:i, s:b, s:s?}", "serves", (int)serves, "leads",
-			 (int)leads, "has_leader", status.view.leader_id != 0, "forwards",
+	return json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:s?}", "single",
+			 (int)!fs->follow_writer, "serves", (int)serves, "leads", (int)leads,
+			 "has_leader", status.view.leader_id != 0, "forwards",
 			 (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
 			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms, "leaving",
 			 (int)is_leaving, "maintenance", maintenance);

@@ -177,7 +177,7 @@ def test_command_says_whether_a_directory_is_missing_or_no_mount(place, command)
     line = refused(place, command, place / "missing", mentions=["no such directory"])
     assert "dqlitefs mount" not in line
     (place / "plain").mkdir()
-    remedy = "nothing was unmounted" if command == "umount" else "repeat the original 'dqlitefs mount' command"
+    remedy = "nothing was unmounted" if command == "umount" else "to start its node again, run 'dqlitefs mount "
     refused(place, command, place / "plain", mentions=["is not a dqlitefs mount", remedy])
     (place / "plain" / "letter.txt").write_text("mine")
     remedy = "nothing was unmounted" if command == "umount" else "findmnt -t fuse.dqlitefs"

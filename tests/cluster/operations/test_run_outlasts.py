@@ -71,3 +71,10 @@ def test_run_refuses_a_path_that_will_never_be_a_mount(shared_node, tmp_path):
     for path, cause in (tmp_path / "typo", "no such directory"), (shared_node.path("below"), "not a dqlitefs mount"):
         result = run([PROGRAM, "run", path, "--", "true"])
         assert result.code == 1 and cause in result.err, result
+
+
+def test_run_without_on_leader_warns_where_only_the_leader_writes(workspace, shared_node):
+    single = Node(workspace, "n1", options=["--mode=single"]).start()
+    for node, options, warns in (single, [], True), (single, ["--on-leader"], False), (shared_node, [], False):
+        result = run([PROGRAM, "run", node.mnt, "--settle=0", *options, "--", "true"])
+        assert result.code == 0 and ("add --on-leader" in result.err) == warns, result
