@@ -93,17 +93,30 @@ static void tell_if_local(struct copy *c, const char *path)
 			     path);
 }
 
-static bool is_side_file_of_database(const struct fsd_entry *e)
+/* Is `name` that of a side file of a database in `dir_fd`? */
+static bool is_side_file_in(int dir_fd, const char *name)
 {
 	char database[NAME_MAX + 1];
 	struct stat st;
 	size_t length;
 
-	if (!wrep_is_side_file(e->name, &length))
+	if (!wrep_is_side_file(name, &length))
 		return false;
-	snprintf(database, sizeof(database), "%.*s", (int)length, e->name);
-	return !fstatat(e->dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
-	       wrep_is_database_at(e->dir_fd, database);
+	snprintf(database, sizeof(database), "%.*s", (int)length, name);
+	return !fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
+	       wrep_is_database_at(dir_fd, database);
+}
+
+static bool is_side_file_of_database(const struct fsd_entry *e)
+{
+	return is_side_file_in(e->dir_fd, e->name);
+}
+
+/* A side file that has lost its database, as when a move is interrupted. SQLite would play it into the one at the destination. */
+static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
+{
+	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name) &&
+	       !is_side_file_of_database(e);
 }
 
 static bool is_own_data(const struct copy *c, const struct stat *st)
@@ -268,6 +281,13 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 
 	if (is_skipped(c, e->path))
 		return FSD_WALK_SKIP;
+	if (is_stray_side_file(c, e)) {
+		leave_out(c, e->path,
+			  "its database is missing beside it, and it would damage the one in %s: "
+			  "move it away",
+			  c->to);
+		return 0;
+	}
 	if (add_to_batch(c, e))
 		return 0;
 	if (!S_ISDIR(e->st.st_mode)) /* a side file depends on the files before it */

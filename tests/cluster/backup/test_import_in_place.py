@@ -1,6 +1,8 @@
 """After `import MOUNTPOINT MOUNTPOINT`, an application that starts before the mount finds no old copy."""
 
 import os
+import sqlite3
+from contextlib import closing
 
 import pytest
 from copies import dqlitefs
@@ -47,3 +49,18 @@ def test_incomplete_import_moves_nothing_and_says_so(node):
     assert result.code == 1 and "nothing was moved from beneath the mount" in result.err, result
     node.stop()
     assert sorted(os.listdir(node.mnt)) == ["app.db", "pipe"]
+
+
+def test_wal_of_an_interrupted_move_is_not_played_into_the_database(node):
+    with closing(sqlite3.connect(node.path("app.db"), isolation_level=None)) as database:
+        database.executescript("PRAGMA journal_mode=wal; UPDATE t SET x = 'in the wal'")
+        wal = node.path("app.db-wal").read_bytes()
+    node.start().wait_settled()
+    assert dqlitefs("import", node.mnt, node.mnt).code == 0
+    sql(node, "app.db", "UPDATE t SET x = 'new'")
+    node.stop()
+    node.path("app.db-wal").write_bytes(wal)
+    node.start().wait_settled()
+    result = dqlitefs("import", node.mnt, node.mnt)
+    assert sql(node, "app.db", "SELECT x FROM t") == "new"
+    assert result.code == 1 and "left out app.db-wal: its database is missing" in result.err, result
