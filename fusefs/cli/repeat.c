@@ -46,7 +46,7 @@ void fsd_repeat_record(struct fsd_options *options, int option, const char *valu
 	const char *name = fsd_command_option_name(fsd_command_find("mount"), option);
 	char prefix[64];
 
-	options->is_listen_typed |= option == FSD_OPT_LISTEN;
+	options->is_address_typed |= option == FSD_OPT_LISTEN || option == FSD_OPT_ADVERTISE;
 	if (fsd_repeat_omits(option) || option == FSD_OPT_LISTEN || option == FSD_OPT_ADVERTISE ||
 	    option == FSD_OPT_CONFIG)
 		return;

@@ -3,8 +3,8 @@
  *   {"options": ["--mode=single", "--secret=/etc/dqlitefs/secret"], "listen": true, "directory": "/root",
  *    "revoked": "", "mode": "--mode=single", "service": false}
  *
- * "listen" tells only that the option was given. The address is the identity's, which `recover` may have changed since, and
- * which has the port that the kernel chose. Earlier releases ignore the file.
+ * "listen" tells only that --listen or --advertise was given. The address is the identity's, which `recover` may have changed
+ * since, and which has the port that the kernel chose. Earlier releases ignore the file.
  */
 #include "daemon/last_mount.h"
 
@@ -168,7 +168,7 @@ static json_t *record_of(const struct fsd_options *options, const char *mode)
 	if (!options->config || !getcwd(directory, sizeof(directory)))
 		snprintf(directory, sizeof(directory), "/");
 	return json_pack("{s:O, s:b, s:o, s:o, s:s, s:b}", "options", options->lasting, "listen",
-			 (int)options->is_listen_typed, "directory", fsd_bytes_json(directory),
+			 (int)options->is_address_typed, "directory", fsd_bytes_json(directory),
 			 "revoked", fsd_bytes_json(revoked ? revoked : ""), "mode", mode, "service",
 			 getenv("NOTIFY_SOCKET") != NULL);
 }

@@ -82,8 +82,8 @@ struct fsd_options {
 	const char *config, *missing_config;
 	/* The words of the command line that a bare mount repeats, without the address (last_mount.h). */
 	json_t *lasting;
-	bool is_listen_typed; /* the command line has --listen */
-	bool is_repeated;     /* the options are those of the mount point's last mount */
+	bool is_address_typed; /* the command line has --listen or --advertise */
+	bool is_repeated;      /* the options are those of the mount point's last mount */
 	/* Tells the user who typed the command; NULL: the daemon log does. */
 	void (*tell)(const char *format, ...);
 

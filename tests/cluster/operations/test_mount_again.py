@@ -72,6 +72,15 @@ def test_bare_mount_reads_the_file_again_without_its_one_time_options(machine):
     assert str(config) in machine.mount(code=2)
 
 
+def test_bare_mount_keeps_the_address_that_was_advertised_beside_a_file(machine):
+    port, config = free_port(), machine.dir / "node.conf"
+    config.write_text(f"listen = 127.0.0.1:{port}\n")
+    machine.mount("--data", machine.data, "--config", config, f"--advertise=localhost:{port}")
+    machine.umount()
+    machine.mount()
+    assert machine.status()["address"] == f"localhost:{port}"
+
+
 def test_secret_from_a_pipe_is_asked_for(machine):
     machine.mount("--data", machine.data, "--secret=/dev/stdin", stdin="0123456789abcdefghijklmnopqrstuvwxyz\n")
     machine.umount()
