@@ -839,11 +839,19 @@ static int run(struct archive *a)
 	return end(a) && !a->seam.is_parted ? 0 : FSD_EXIT_FAILED;
 }
 
-/* Returns the locked directory, or -errno after a line. */
+/* Returns the locked directory, or -errno after a line. A missing parent is not made: it may be on a disk that is not mounted. */
 static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
 {
-	const int fd = fsd_destination_open(dir, 0700, mount);
+	char name[NAME_MAX + 1];
+	AUTO_CLOSE const int parent_fd = fsd_parent_open(dir, name);
+	int fd;
 
+	if (parent_fd == -ENOENT) {
+		fsd_complain("the directory above %s does not exist: mount its disk, or make it",
+			     dir);
+		return parent_fd;
+	}
+	fd = fsd_destination_open(dir, 0700, mount);
 	for (int i = 0; fd >= 0 && flock(fd, LOCK_EX | LOCK_NB); i++) {
 		if (i == LOCK_LOOKS) {
 			fsd_complain("another 'dqlitefs archive' writes to %s", dir);

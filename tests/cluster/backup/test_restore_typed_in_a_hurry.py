@@ -30,6 +30,13 @@ def test_missing_directory_is_created_or_the_remedy_is_named(workspace, node):
     assert not any(os.path.exists(top / "new") for top in (base, node.mnt, node.data))
 
 
+def test_archiver_does_not_begin_anew_where_its_disk_is_not_mounted(workspace, node):
+    disk = workspace.base / "disk"
+    disk.mkdir()
+    fails("mount its disk", "archive", node.mnt, disk / "archives/app")
+    assert not os.listdir(disk)
+
+
 def test_restore_that_misses_the_mount_says_so(workspace, node):
     sql(node, "a.db", "CREATE TABLE t(x)")
     archive = archive_of(workspace, node)
