@@ -19,6 +19,7 @@
 #define RENEW_S 1
 #define LEADS_LOOKS 1500 /* a new leader first applies what the previous one has committed */
 #define LEADS_US 20000
+#define OTHERS_US 500000
 
 static json_t *transfer_request(const char *node, int pin_ms)
 {
@@ -261,6 +262,24 @@ static void tell_if_unfinished(const struct fsd_access *a)
 			"not finish: if the files are complete now, start it with 'dqlitefs app "
 			"start %s --force'",
 			a->mount->mountpoint);
+}
+
+int fsd_access_await_others(const struct fsd_mountinfo *mount)
+{
+	for (bool is_told = false;; is_told = true) {
+		unsigned reasons = 0;
+		const int rv =
+			fsd_maintenance_get(mount->mountpoint, FSD_MAINTENANCE_RESTORE, &reasons);
+
+		if (!(reasons & FSD_MAINTENANCE_RESTORE))
+			return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
+		if (!is_told)
+			fsd_complain("waiting for another restore or import to finish: if it was "
+				     "interrupted, repeat it, or accept the files as they are with "
+				     "'dqlitefs app start %s --force'",
+				     mount->mountpoint);
+		usleep(OTHERS_US);
+	}
 }
 
 /* ---- both ---------------------------------------------------------------------------------------- */

@@ -1174,6 +1174,13 @@ static int store_source(struct restore *r)
 	       r->unsound;
 }
 
+/* The application starts after this command, so the data must not be half of another restore. */
+static int skip_filled_cluster(const struct restore *r)
+{
+	return fsd_access_await_others(&r->mount) ? FSD_EXIT_FAILED
+						  : print_skipped("the cluster is not empty");
+}
+
 static int restore_marked(struct restore *r)
 {
 	int rv;
@@ -1182,7 +1189,7 @@ static int restore_marked(struct restore *r)
 		return record_origin(r) ? FSD_EXIT_FAILED : print_skipped("the source has no data");
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
-		return print_skipped("the cluster is not empty");
+		return skip_filled_cluster(r);
 	return rv || judge(r) || begin_marked(r) ? FSD_EXIT_FAILED : store_source(r);
 }
 
@@ -1379,7 +1386,7 @@ static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
 	int code;
 
 	if (rv)
-		return rv < 0 ? FSD_EXIT_FAILED : print_skipped("the cluster is not empty");
+		return rv < 0 ? FSD_EXIT_FAILED : skip_filled_cluster(r);
 	a->request.empty_data = r->mount.source;
 	a->request.may_be_empty = a->if_exists && !r->resumes;
 	if (a->request.may_be_empty && file && !a->request.from.fetch && strcmp(file, "-") != 0 &&

@@ -141,3 +141,16 @@ def test_restore_at_an_earlier_format_level_only_warns(workspace):
     result = dqlitefs("restore", backup, node.mnt, "--force")
     assert result.code == 0 and "cannot stop the application" in result.err, result
     assert sql(node, "z.db", "SELECT x FROM t") == "old"
+
+
+def test_if_empty_lets_no_application_start_on_half_a_restore(workspace, node, kill_at):
+    backup = backup_of_two_databases(workspace, node)
+    with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
+        restore.kill()
+        restore.wait()
+    command = [PROGRAM, "restore", backup, node.mnt, "--if-empty"]
+    at_boot = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    workspace.children.append(at_boot)
+    assert f"app start {node.mnt} --force" in at_boot.stdout.readline() and at_boot.poll() is None
+    succeeds("restore", backup, node.mnt, "--force")
+    assert "the cluster is not empty" in at_boot.communicate()[0] and at_boot.returncode == 0
