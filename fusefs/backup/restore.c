@@ -22,6 +22,7 @@
 #include "backup/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/maintenance.h"
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
@@ -71,6 +72,7 @@ struct restore {
 	int marker_fd;	  /* with --if-empty; else -1 */
 	bool defers;	  /* with that option: the node may not write, and has not got the marker */
 	bool resumes;	  /* an interrupted restore with that option */
+	bool has_stopped; /* the application, with that option */
 	struct fsd_progress *progress;
 
 	const char *source;		     /* in messages */
@@ -819,6 +821,15 @@ static int begin_marked(struct restore *r)
 	return rv;
 }
 
+/* `run` does not know the marker. 0, also if the cluster has no maintenance; or -errno after a line. */
+static int stop_application(struct restore *r)
+{
+	const int rv = fsd_maintenance_begin(r->mount.mountpoint, FSD_MAINTENANCE_RESTORE, NULL);
+
+	r->has_stopped = !rv;
+	return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
+}
+
 /* Returns the command's exit code. */
 static int release(struct restore *r, int code)
 {
@@ -1169,6 +1180,10 @@ static int store_source(struct restore *r)
 	if (is_marked && r->unsound)
 		fsd_complain("the restore is finished, so the next --if-empty will exit with 0: "
 			     "repair or replace the databases named above before you use them");
+	/* Before the marker goes, so that the next --if-empty ends what a killed one has left. */
+	if (r->has_stopped &&
+	    fsd_maintenance_end(r->mount.mountpoint, FSD_MAINTENANCE_RESTORE, NULL))
+		return FSD_EXIT_FAILED;
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
 	       r->unsound;
@@ -1190,7 +1205,9 @@ static int restore_marked(struct restore *r)
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
 		return skip_filled_cluster(r);
-	return rv || judge(r) || begin_marked(r) ? FSD_EXIT_FAILED : store_source(r);
+	if (rv || judge(r) || begin_marked(r) || stop_application(r))
+		return FSD_EXIT_FAILED;
+	return store_source(r);
 }
 
 /* The mount is judged twice: a refusal should not stop the application, but the application changes the mount until it stops. */

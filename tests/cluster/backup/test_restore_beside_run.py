@@ -154,3 +154,19 @@ def test_if_empty_lets_no_application_start_on_half_a_restore(workspace, node, k
     assert f"app start {node.mnt} --force" in at_boot.stdout.readline() and at_boot.poll() is None
     succeeds("restore", backup, node.mnt, "--force")
     assert "the cluster is not empty" in at_boot.communicate()[0] and at_boot.returncode == 0
+
+
+def test_killed_if_empty_keeps_the_application_stopped_until_it_is_repeated(workspace, node, kill_at):
+    backup = backup_of_two_databases(workspace, node)
+    new = Node(workspace, "new").start().wait_settled()
+    words = ["restore", backup, new.mnt, "--if-empty"]
+    with halfway(workspace, kill_at, *words) as restore:
+        restore.kill()
+        restore.wait()
+    assert new.status()["maintenance"]["reason"] == "restore"
+    command = [PROGRAM, "run", new.mnt, "--", "ls", new.mnt]
+    run = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    workspace.children.append(run)
+    assert "ls stays stopped" in run.stderr.readline()
+    succeeds(*words)
+    assert "z.db" in run.communicate()[0].split()
