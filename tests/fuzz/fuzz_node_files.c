@@ -178,7 +178,7 @@ void fuzz_seeds(void)
 	seed(IDENTITY);
 	MUST(rlog_policy_write(policy_path, (struct rlog_policy){1767225600, 1, true}) == 0);
 	seed(POLICY);
-	json_decref(fsd_archives_answer(directory_fd, report));
+	json_decref(fsd_archives_report(directory_fd, report, true));
 	json_decref(report);
 	seed(ARCHIVES);
 	read_mounts();
