@@ -338,10 +338,10 @@ def test_reload_reopens_the_log_without_procps(systemd):
 
 
 def test_line_of_fstab_mounts_the_disk_of_its_data_first(systemd):
-    disk = "disk /srv/disk tmpfs noauto 0 0\n"
-    systemd.write("/etc/fstab", disk + "/srv/disk/data /srv/on-disk dqlitefs _netdev,nofail 0 0\n")
+    disk = "disk /srv/fstab-disk tmpfs noauto 0 0\n"
+    systemd.write("/etc/fstab", disk + "/srv/fstab-disk/data /srv/on-disk dqlitefs _netdev,nofail 0 0\n")
     unit = r"srv-on\x2ddisk.mount"
-    systemd.sh(f"mkdir /srv/disk /srv/on-disk; systemctl daemon-reload; systemctl start '{unit}'")
-    assert systemd.sh("findmnt -n -o SOURCE -T /srv/disk/data/.dqlitefs") == "disk"
+    systemd.sh(f"mkdir /srv/fstab-disk /srv/on-disk; systemctl daemon-reload; systemctl start '{unit}'")
+    assert systemd.sh("findmnt -n -o SOURCE -T /srv/fstab-disk/data/.dqlitefs") == "disk"
     assert "dqlitefs-archive@srv-on" in show(systemd, unit, "Before")
     systemd.sh(f"systemctl stop '{unit}'; : >/etc/fstab; systemctl daemon-reload")
