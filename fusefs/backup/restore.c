@@ -1455,7 +1455,7 @@ int fsd_restore(struct fsd_restore_options a)
 	    !is_directory(a.target)) {
 		fsd_complain(
 			"the backup comes first, and then the mount point: dqlitefs restore %s %s",
-			a.target, file);
+			FSD_SHELL_WORD(a.target), FSD_SHELL_WORD(file));
 		return FSD_EXIT_FAILED;
 	}
 	code = refuse_source(&a);

@@ -13,7 +13,7 @@ static int stop(const char *mountpoint)
 	if (fsd_maintenance_begin(mountpoint, FSD_MAINTENANCE_OPERATOR, NULL))
 		return FSD_EXIT_FAILED;
 	printf("maintenance is on, and 'dqlitefs run' starts nothing until: dqlitefs app start %s\n",
-	       fsd_shown(mountpoint, shown));
+	       fsd_shown(FSD_SHELL_WORD(mountpoint), shown));
 	return 0;
 }
 
@@ -22,7 +22,7 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	fsd_complain("a restore is running or did not finish, so the files may be half restored: "
 		     "let it finish or repeat it, or abandon it with 'dqlitefs app start %s "
 		     "--force'",
-		     mountpoint);
+		     FSD_SHELL_WORD(mountpoint));
 	return FSD_EXIT_FAILED;
 }
 

@@ -72,7 +72,8 @@ int fsd_cmd_drain(int argc, char **argv)
 		printf("this node may become the leader again\n");
 	else
 		printf("%s is the leader, and this node can be unmounted: dqlitefs umount %s\n",
-		       fsd_client_text(leader, "address", address), fsd_shown(path, shown));
+		       fsd_client_text(leader, "address", address),
+		       fsd_shown(FSD_SHELL_WORD(path), shown));
 	json_decref(answer);
 	return 0;
 }

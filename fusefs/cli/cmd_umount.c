@@ -78,7 +78,7 @@ static bool stays(pid_t pid, const char *data)
 	if (own && fsd_client_flag(answer, "mounted")) {
 		fsd_complain("unmounted here, but the node still runs: run 'dqlitefs umount %s' in "
 			     "the daemon's mount namespace",
-			     own);
+			     FSD_SHELL_WORD(own));
 		return true;
 	}
 	if (!fsd_client_number(answer, "open_files"))
@@ -257,7 +257,7 @@ static bool is_bind_mount(const char *path, const struct fsd_mountinfo *mount)
 		return false;
 	fsd_complain("%s is a bind mount of the node at %s: stop the node with 'dqlitefs umount %s', "
 		     "or remove only this mount with umount(8)",
-		     path, own, own);
+		     path, own, FSD_SHELL_WORD(own));
 	return true;
 }
 

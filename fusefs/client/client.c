@@ -40,7 +40,7 @@ static void complain_of_none(const char *path, const char *advice)
 	else if (fsd_path_is_empty(path))
 		fsd_complain("%s is not a dqlitefs mount: to start its node again, run "
 			     "'dqlitefs mount %s', or start its service",
-			     path, path);
+			     path, FSD_SHELL_WORD(path));
 	else
 		fsd_complain("%s is not a dqlitefs mount: 'findmnt -t " FSD_FSTYPE
 			     "' lists the mounts",

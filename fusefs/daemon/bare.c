@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include "daemon/notice.h"
 #include "mount/beneath.h"
+#include "node/escape.h"
 #include "node/addr.h"
 #include "node/paths.h"
 
@@ -79,7 +80,7 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 			"the mount hides files (%s), which an application would use while nothing "
 			"is mounted: move them into the cluster with 'dqlitefs import %s %s', whose "
 			"first path means the hidden directory",
-			names, fs->mountpoint, fs->mountpoint);
+			names, FSD_SHELL_WORD(fs->mountpoint), FSD_SHELL_WORD(fs->mountpoint));
 }
 
 void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, int fd)

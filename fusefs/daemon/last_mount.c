@@ -15,12 +15,12 @@
 #include "daemon/daemon.h"
 #include "daemon/notice.h"
 #include "durable.h"
+#include "node/escape.h"
 #include "node/paths.h"
 #include "node/values.h"
 #include "scope.h"
 
 #define RECORD "last-mount"
-#define NEEDS_NO_QUOTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+/.,:@%"
 
 /* ---- words -------------------------------------------------------------------------------------- */
 
@@ -42,22 +42,6 @@ void fsd_words_add_address(json_t *words, const struct fsd_identity *identity)
 		fsd_words_add(words, "--advertise=", identity->address);
 }
 
-static void put_quoted(FILE *stream, const char *word)
-{
-	if (!word[strspn(word, NEEDS_NO_QUOTES)]) {
-		fputs(word, stream);
-		return;
-	}
-	fputc('\'', stream);
-	for (; *word; word++) {
-		if (*word == '\'')
-			fputs("'\"'\"'", stream);
-		else
-			fputc(*word, stream);
-	}
-	fputc('\'', stream);
-}
-
 char *fsd_words_quoted(const json_t *words)
 {
 	char *text = NULL;
@@ -70,7 +54,7 @@ char *fsd_words_quoted(const json_t *words)
 		AUTO_FREE char *word = fsd_bytes_of(json_array_get(words, i));
 
 		fputc(' ', stream);
-		put_quoted(stream, word ? word : "");
+		fputs(FSD_SHELL_WORD(word ? word : ""), stream);
 	}
 	if (fclose(stream))
 		abort();

@@ -7,6 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define NEEDS_NO_QUOTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+/.,:@%"
+#define QUOTED_QUOTE "'\"'\"'"
+
 /* The length of the UTF-8 character at `s`, which ends with a 0, and its code; 0: there is none. */
 static size_t character(const unsigned char *s, uint32_t *code)
 {
@@ -132,4 +135,19 @@ int fsd_unescape(char *text)
 	}
 	*to = '\0';
 	return 0;
+}
+
+const char *fsd_shell_word(const char *word, char out[FSD_SHELL_WORD_SIZE])
+{
+	const char *quote = word[strspn(word, NEEDS_NO_QUOTES)] ? "'" : "";
+	char *at = stpcpy(out, quote);
+
+	for (; *word && at < out + FSD_SHELL_WORD_SIZE - 2 * sizeof QUOTED_QUOTE; word++) {
+		if (*word == '\'')
+			at = stpcpy(at, QUOTED_QUOTE);
+		else
+			*at++ = *word;
+	}
+	stpcpy(at, quote);
+	return out;
 }

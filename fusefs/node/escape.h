@@ -33,6 +33,12 @@ size_t fsd_escape(enum fsd_escape_for whom, const char *bytes, char *out, size_t
 /* The same, to be freed; NULL: out of memory. */
 char *fsd_escaped(enum fsd_escape_for whom, const char *bytes);
 
+/* `word` as a shell reads it back, for a command in a message. It is in single quotes if it needs them, and cut off if it does
+ * not fit. Returns `out`. The macro's result lasts until the end of the block. */
+#define FSD_SHELL_WORD_SIZE 8192
+#define FSD_SHELL_WORD(word) fsd_shell_word(word, (char[FSD_SHELL_WORD_SIZE]){0})
+const char *fsd_shell_word(const char *word, char out[FSD_SHELL_WORD_SIZE]);
+
 /* Undo either, in place. 0, or -EINVAL: that is nothing that fsd_escape() makes. */
 int fsd_unescape(char *text);
 

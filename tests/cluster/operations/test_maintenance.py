@@ -2,6 +2,7 @@
 
 import os
 import signal
+import shlex
 import subprocess
 import time
 
@@ -150,6 +151,12 @@ def test_only_root_and_the_owner_stop_the_application(workspace):
     assert app("stop", node, "--force").code == app("halt", node).code == 2
     node.stop()
     assert "setting of the cluster, maintenance" in run([PROGRAM, "log", "--data", node.data]).out
+
+
+def test_advised_command_runs_as_printed(workspace):
+    node = Node(workspace, "it's a $node").start().wait_settled()
+    words = shlex.split(app("stop", node).out.split("until: dqlitefs ")[1])
+    assert words == ["app", "start", str(node.mnt)] and "maintenance is off" in run([PROGRAM, *words]).out
 
 
 def test_stop_is_refused_below_its_format_level_and_without_a_majority(workspace):
