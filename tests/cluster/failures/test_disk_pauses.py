@@ -3,7 +3,7 @@
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
@@ -16,11 +16,17 @@ PAUSE_SECONDS = 1.5
 
 @contextmanager
 def frozen(disks):
-    with ExitStack() as stack:
-        for disk in disks:
-            assert run(["fsfreeze", "--freeze", disk.point]).code == 0
-            stack.callback(run, ["fsfreeze", "--unfreeze", disk.point])
+    """All at once, because each freeze first syncs, which would lengthen the others' pause."""
+
+    def for_all(option):
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(lambda disk: run(["fsfreeze", option, disk.point]).code, disks))
+
+    try:
+        assert not any(for_all("--freeze"))
         yield
+    finally:
+        for_all("--unfreeze")
 
 
 @pytest.fixture(scope="module")
