@@ -94,4 +94,10 @@ int fsd_restore(struct fsd_restore_options a);
 int fsd_import(const char *dir, const struct fsd_mountinfo *mount);
 int fsd_export(const struct fsd_mountinfo *mount, const char *dir);
 
+/* While this file in the mount has content, `restore --if-empty` continues an unfinished restore. */
+#define FSD_RESTORE_MARKER "dqlitefs-restore.unfinished"
+
+/* Removes that file, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after a line. */
+int fsd_restore_abandon_marked(int mount_fd);
+
 #endif

@@ -34,7 +34,7 @@
 #define SHOWN 10      /* lines of each kind */
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
-#define MARKER "dqlitefs-restore.unfinished" /* of --if-empty; all drafts have this prefix */
+#define MARKER FSD_RESTORE_MARKER /* all drafts have this prefix */
 #define DRAFT_PREFIX_SIZE (sizeof(MARKER) + 9)
 #define SIDE_SIZE (PATH_MAX + 16)
 #define MARKER_LINE "\nline "
@@ -830,6 +830,20 @@ static int stop_application(struct restore *r)
 	return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
 }
 
+int fsd_restore_abandon_marked(int mount_fd)
+{
+	int rv;
+
+	if (faccessat(mount_fd, MARKER, F_OK, AT_SYMLINK_NOFOLLOW) && errno == ENOENT)
+		return 0;
+	rv = unlinkat(mount_fd, MARKER, 0) && errno != ENOENT ? -errno : 0;
+	if (rv)
+		fsd_complain("cannot remove " MARKER " from the mount: %s: repeat the command on "
+			     "the leader",
+			     strerror(-rv));
+	return rv;
+}
+
 /* Returns the command's exit code. */
 static int release(struct restore *r, int code)
 {
@@ -1227,6 +1241,8 @@ static int restore_source(struct restore *r)
 		return FSD_EXIT_FAILED;
 	if (!judge(r))
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
+	if (outcome == FSD_ACCESS_DONE && !r->only && fsd_restore_abandon_marked(r->mount_fd))
+		outcome = FSD_ACCESS_FAILED;
 	return fsd_access_end(&access, outcome) || outcome != FSD_ACCESS_DONE ? FSD_EXIT_FAILED : 0;
 }
 

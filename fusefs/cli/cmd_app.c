@@ -1,10 +1,13 @@
 /* dqlitefs app stop|start|forget MOUNTPOINT: the application of the whole cluster, from any node. */
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include "backup/backup.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/maintenance.h"
+#include "scope.h"
 
 static int stop(const char *mountpoint)
 {
@@ -26,6 +29,15 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	return FSD_EXIT_FAILED;
 }
 
+/* Returns 0, or -errno after a line. */
+static int abandon_restore(const char *mountpoint)
+{
+	AUTO_CLOSE const int fd = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	const int rv = fsd_restore_abandon_marked(fd);
+
+	return rv ? rv : fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, NULL);
+}
+
 static int start(const char *mountpoint, bool is_forced)
 {
 	unsigned before, left;
@@ -38,7 +50,7 @@ static int start(const char *mountpoint, bool is_forced)
 		return FSD_EXIT_FAILED;
 	if ((left & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
-	if (left && fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, NULL))
+	if (left && abandon_restore(mountpoint))
 		return FSD_EXIT_FAILED;
 	puts(before || left ? "maintenance is off, and 'dqlitefs run' starts the application"
 			    : "maintenance was not on: if the application is down, start its "

@@ -338,14 +338,16 @@ bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE])
 		return false;
 	gmtime_r(&since, &tm);
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
-	snprintf(line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s",
-		 may_be_outdated ? "as far as this node knows, " : "",
-		 is_restore ? "a restore began" : "an operator stopped the application", when,
-		 fsd_client_text(maintenance, "node", node),
-		 is_restore ? ", and the application stays stopped until it finishes; if it was "
-			      "interrupted, repeat that command with --force, or abandon it with "
-			      "'dqlitefs app start MOUNTPOINT --force'"
-			    : "; 'dqlitefs app start MOUNTPOINT' resumes it");
+	snprintf(
+		line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s",
+		may_be_outdated ? "as far as this node knows, " : "",
+		is_restore ? "a restore began" : "an operator stopped the application", when,
+		fsd_client_text(maintenance, "node", node),
+		is_restore
+			? ", and the application stays stopped until it finishes; if it was "
+			  "interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it with "
+			  "'dqlitefs app start MOUNTPOINT --force'"
+			: "; 'dqlitefs app start MOUNTPOINT' resumes it");
 	return true;
 }
 

@@ -109,6 +109,10 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
         result = dqlitefs(*words)
         assert result.code == 0 and "half old and half new" in result.err, result
     fails("choose a time before", "restore", archive, node.mnt, "--force")
+    late = Archiver(workspace, node, workspace.base / "late")  # its base lies within the restore
+    late.wait_base()
+    late.end()
+    fails("choose a time before", "restore", late.folder, node.mnt, "--force")
     fails("did not finish", "app", "start", node.mnt)
     succeeds("restore", archive, node.mnt, "--force", "--to", str(before))
     assert [sql(node, name, "SELECT x FROM t") for name in ("a.db", "z.db")] == ["new", "new"]
@@ -170,3 +174,18 @@ def test_killed_if_empty_keeps_the_application_stopped_until_it_is_repeated(work
     assert "ls stays stopped" in run.stderr.readline()
     succeeds(*words)
     assert "z.db" in run.communicate()[0].split()
+
+
+@pytest.mark.parametrize("end", ["restored", "abandoned"])
+def test_killed_if_empty_does_not_resume_after_an_operator_has_ended_it(workspace, node, kill_at, end):
+    backup = backup_of_two_databases(workspace, node)
+    new = Node(workspace, "new").start().wait_settled()
+    words = ["restore", backup, new.mnt, "--if-empty"]
+    with halfway(workspace, kill_at, *words) as restore:
+        restore.kill()
+        restore.wait()
+    succeeds(*(["restore", backup, new.mnt] if end == "restored" else ["app", "start", new.mnt]), "--force")
+    new.path("z.db").unlink(missing_ok=True)
+    result = dqlitefs(*words)
+    assert result.code == 0 and "the cluster is not empty" in result.out + result.err, result
+    assert not new.path("z.db").exists()
