@@ -84,6 +84,7 @@ def test_restore_tells_a_partial_upload_from_damage(node, image, tmp_path, optio
     damaged = pack(tmp_path / "b.tar", {"cut": image[:-1]})
     fails("does not fit its header", "restore", damaged, "--check")
     fails("no complete database", "restore", damaged, node.mnt)
+    assert "maintenance is off" in succeeds("app", "start", node.mnt, "--force").out  # the node is shared
 
 
 def traced(tmp_path, calls, fault, *words):

@@ -97,7 +97,8 @@ def test_maintenance_is_shown_with_its_end_and_fails_no_check(cluster):
     events.wait("maintenance-on")
 
     dqlitefs("app", "start", node.mnt)
-    assert check(node, "application") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")  # it waits for the start
+    # It waits for the start.
+    assert check(node, "application") == (0, "ok: follower; 3 of 3 voters healthy, 2 needed\n")
     assert node.status()["application_state"] == "running" and metric(node, "maintenance") == ["0", "0"]
     events.wait("maintenance-off")
 

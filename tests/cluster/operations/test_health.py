@@ -27,7 +27,7 @@ def test_check_tells_what_is_wrong_by_its_exit_code(cluster, db):
     one.kill9()
     until("the majority is missed", lambda: check(leader)[0] == 3)
     result = run([PROGRAM, "status", str(one.mnt), "--check"])
-    assert result.code == 1 and "has ended, and its mount is dead: 'dqlitefs mount'" in result.err
+    assert result.code == 1 and "has ended, and its mount is dead: 'dqlitefs mount MOUNTPOINT'" in result.err
 
 
 def test_wait_ends_when_a_write_can_be_read_on_another_node(cluster, db):
