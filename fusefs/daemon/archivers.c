@@ -20,7 +20,7 @@
 #define SLOT_NAME_SIZE 24
 #define HEARD_MAX 64u
 
-/* On the wire. Of several archivers with one directory, the highest number counts. */
+/* On the wire. If several archivers share a directory, the highest number counts. */
 enum state { STOPPED, FAILING, RUNNING, STATES };
 
 /* The last report of one node about one directory. The place is free from `until_ms` on. */

@@ -22,7 +22,7 @@ struct fsd_trouble {
 	char name[WREP_PATH_MAX + 1];
 };
 
-/* Of the file system that holds the data directory. */
+/* The size and the free space of the data directory's file system. */
 struct fsd_space {
 	uint64_t size_bytes; /* 0: unknown */
 	uint64_t free_bytes;
