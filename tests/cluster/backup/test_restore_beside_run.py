@@ -160,13 +160,19 @@ def test_if_empty_lets_no_application_start_on_half_a_restore(workspace, node, k
     assert "the cluster is not empty" in at_boot.communicate()[0] and at_boot.returncode == 0
 
 
-def test_killed_if_empty_keeps_the_application_stopped_until_it_is_repeated(workspace, node, kill_at):
+def kill_if_empty(workspace, node, kill_at):
+    """Returns a new node with half a restore, the backup, and the words of the command."""
     backup = backup_of_two_databases(workspace, node)
     new = Node(workspace, "new").start().wait_settled()
     words = ["restore", backup, new.mnt, "--if-empty"]
     with halfway(workspace, kill_at, *words) as restore:
         restore.kill()
         restore.wait()
+    return new, backup, words
+
+
+def test_killed_if_empty_keeps_the_application_stopped_until_it_is_repeated(workspace, node, kill_at):
+    new, _, words = kill_if_empty(workspace, node, kill_at)
     assert new.status()["maintenance"]["reason"] == "restore"
     command = [PROGRAM, "run", new.mnt, "--", "ls", new.mnt]
     run = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -178,12 +184,7 @@ def test_killed_if_empty_keeps_the_application_stopped_until_it_is_repeated(work
 
 @pytest.mark.parametrize("end", ["restored", "abandoned"])
 def test_killed_if_empty_does_not_resume_after_an_operator_has_ended_it(workspace, node, kill_at, end):
-    backup = backup_of_two_databases(workspace, node)
-    new = Node(workspace, "new").start().wait_settled()
-    words = ["restore", backup, new.mnt, "--if-empty"]
-    with halfway(workspace, kill_at, *words) as restore:
-        restore.kill()
-        restore.wait()
+    new, backup, words = kill_if_empty(workspace, node, kill_at)
     succeeds(*(["restore", backup, new.mnt] if end == "restored" else ["app", "start", new.mnt]), "--force")
     new.path("z.db").unlink(missing_ok=True)
     result = dqlitefs(*words)
