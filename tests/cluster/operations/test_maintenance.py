@@ -84,8 +84,9 @@ def test_node_that_was_away_learns_the_settings_from_a_snapshot(single):
     supervise(away)
     away.start()
     wait_held_back(away)
+    single.wait_voters()  # the owner changes when the node begins to serve, and the kernel may still have the old one
+    until("it shows the owner", lambda: run(["stat", "-c", "%u:%g", away.mnt]).out == "60001:60002\n")
     assert not starts(away) and "snapshot transfer" in away.log_text()
-    assert (away.mnt.stat().st_uid, away.mnt.stat().st_gid) == (60001, 60002)
     assert not away.status()["hidden_xattrs"]
 
 
