@@ -88,6 +88,8 @@ class Containers:
         for node in scenario.NODES:
             for path in (f"srv/n{node}/mnt", f"data/n{node}", f"root/srv/n{node}", f"root{scenario.data(node)}"):
                 (directory / path).mkdir(parents=True)
+            (directory / f"tmp/n{node}").mkdir(parents=True)
+            os.chown(directory / f"tmp/n{node}", APPLICATION_USER, APPLICATION_USER)
         prepare = "ip link set lo up; mount --bind srv srv; mount --make-shared srv; echo ready; exec cat"
         self.host = subprocess.Popen(
             ["unshare", "--mount", "--net", "sh", "-ec", prepare],
@@ -148,12 +150,19 @@ class Containers:
     def volume(self, node, propagation):
         return mount(f"/srv/n{node}", "bind", self.directory / f"srv/n{node}", "rbind", propagation)
 
+    def start_app(self, node):
+        idle = ["sh", "-c", "while sleep 1000; do :; done"]
+        volumes = [self.volume(node, "rslave"), mount("/tmp", "bind", self.directory / f"tmp/n{node}", "rbind")]
+        self.launch(f"app{node}", specification(self.root, idle, APPLICATION_USER, [], volumes))
+        scenario.wait("the application's container runs", lambda: self.as_app(node, ":").code == 0)
+
+    def restart_app(self, node):
+        self.kill_container(f"app{node}")
+        self.start_app(node)
+
     def start(self, node, command):
         if f"app{node}" not in self.running:
-            idle = ["sh", "-c", "while sleep 1000; do :; done"]
-            volumes = [self.volume(node, "rslave")]
-            self.launch(f"app{node}", specification(self.root, idle, APPLICATION_USER, [], volumes))
-            scenario.wait("the application's container runs", lambda: self.as_app(node, ":").code == 0)
+            self.start_app(node)
         data = mount(scenario.data(node), "bind", self.directory / f"data/n{node}", "rbind")
         config = specification(self.root, command, 0, NODE_CAPABILITIES, [self.volume(node, "rshared"), data])
         config["linux"]["rootfsPropagation"] = "shared"
@@ -162,9 +171,11 @@ class Containers:
         self.launch(f"node{node}", config)
 
     def kill(self, node):
-        name = f"node{node}"
+        self.kill_container(f"node{node}")
+
+    def kill_container(self, name):
         scenario.succeeded(run([*self.runc, "kill", "--all", self.identifier(name), "KILL"], scenario.PATIENCE))
-        assert not self.hangs(name, 60), f"the killed container of node {node} does not end"
+        assert not self.hangs(name, 60), f"the killed container {name} does not end"
 
     def log(self, node):
         path = self.directory / f"node{node}" / "log"

@@ -8,6 +8,10 @@ A place has these methods. `node` is 1, 2 or 3, and a script is for busybox's sh
     log(node)                all that the node's daemons have printed
     as_node(node, script)    runs beside the daemon, as root; returns a harness.Result
     as_app(node, script)     runs where the application does; returns a harness.Result
+
+A place whose applications are outside the daemon's PID namespace also has:
+
+    restart_app(node)        kills all processes of the application; its /tmp stays
 """
 
 import json
@@ -42,6 +46,7 @@ def succeeded(result):
 class Scenario:
     def __init__(self, place):
         self.place = place
+        self.writers = 0  # how many were started
 
     def app(self, node, script):
         return succeeded(self.place.as_app(node, f"mkdir -p /tmp/n{node} && cd /tmp/n{node} || exit\n{script}"))
@@ -95,17 +100,34 @@ class Scenario:
         newest = list(dict.fromkeys(reversed(warnings)))[:4]
         return " | ".join([self.app(node, "tail -n 1 errors"), *(line[:220] for line in newest)])
 
-    def wait_commits(self, *nodes):
-        """Until the writer on each node has committed in both modes after this call."""
+    def start_writer(self, node):
+        self.writers += 1
+        self.app(node, f"touch acknowledged; writer {mountpoint(node)} {self.writers}000000 >>acknowledged 2>errors &")
+
+    def start_again(self, *nodes):
+        """After a kill. An application that its daemon cannot see may be refused a rollback journal while it holds the
+        dead mount (docs/reference/mounting.md), so it is restarted as an operator would. WAL mode needs no restart."""
+        self.start(*nodes)
+        if hasattr(self.place, "restart_app"):
+            self.wait_commits(*nodes, modes=["wal"])
+            for node in nodes:
+                self.place.restart_app(node)
+                self.open_reader(node)
+                self.wait_reader_sees(node, 1)
+                self.start_writer(node)
+        self.wait_commits(*nodes)
+
+    def wait_commits(self, *nodes, modes=MODES):
+        """Until the writer on each node has committed in these modes after this call."""
         before = {node: self.acknowledged(node) for node in nodes}
         for node in nodes:
 
             def check():
                 now = self.acknowledged(node)
-                assert all(now[mode] > before[node][mode] for mode in MODES), self.complaints(node)
+                assert all(now[mode] > before[node][mode] for mode in modes), self.complaints(node)
                 return True
 
-            wait(f"the writer on node {node} commits in both modes", check)
+            wait(f"the writer on node {node} commits in {' and '.join(modes)} mode", check)
 
     def create(self):
         for node in NODES:  # the mode of the top directory is not replicated
@@ -149,7 +171,7 @@ class Scenario:
         self.create()
         self.grow_wal(2)
         for node in NODES:
-            self.app(node, f": >acknowledged; writer {mountpoint(node)} {node}000000 >>acknowledged 2>errors &")
+            self.start_writer(node)
         self.wait_commits(*NODES)
 
         leader = self.leader()
@@ -158,13 +180,11 @@ class Scenario:
         self.wait_commits(*survivors)
         for node in survivors:
             self.wait_reader_sees(node, max(self.acknowledged(survivors[0])["wal"]))
-        self.start(leader)
-        self.wait_commits(leader)
+        self.start_again(leader)
 
         for node in NODES:
             self.place.kill(node)
-        self.start(*NODES)
-        self.wait_commits(*NODES)
+        self.start_again(*NODES)
 
         for node in NODES:
             self.app(node, ": >stop")
