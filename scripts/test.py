@@ -14,9 +14,9 @@ from runner.run import Run
 from runner.scratch import Scratch
 from runner.suite import OUT, TOP, processor_seconds
 
-SOAK_ONLY = ("address", "threads")
-MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", *SOAK_ONLY)
-KINDS = ("unit", "source", "sim", "fuzz", *MOUNTING)
+SOAK_ONLY = ("lint", "address", "threads")  # unless they are named
+MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "address", "threads")
+KINDS = ("unit", "source", "lint", "sim", "fuzz", *MOUNTING)
 COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "tools", "compat")  # by --coverage
 
 

@@ -167,11 +167,14 @@ class Catalog:
 
     def source(self) -> Iterator[Suite]:
         yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20)
-        lint = ["scripts/lint", *([] if self.soak else ["--quick"])]
-        yield Suite("lint", lint, count_summary, 1800, 300, env=FAST_MALLOC)
         for suite in self.pytest_folder("scripts", 30):
             suite.env |= FAST_MALLOC
             yield suite
+
+    def lint(self) -> Iterator[Suite]:
+        command = ["scripts/lint", *([] if self.soak else ["--quick"])]
+        yield Suite("lint", command, count_summary, 1800, 300, env=FAST_MALLOC)
+        yield from self.pytest_folder("linters", 30)
 
     def sim(self) -> Iterator[Suite]:
         """The instrumented build runs other seeds than the release build. With --coverage it runs those instead."""

@@ -49,4 +49,4 @@ def test_each_linter_reports_new_files_only(tree):
 def test_missing_linter_is_a_failure(tree):
     status, lines = lint(tree, "tests/old.py", env={"PATH": str(tree)})
     assert status == 1
-    assert "flake8 is not installed: run scripts/setup --for-tests" in lines
+    assert "flake8 is not installed: run scripts/setup --for-lint" in lines
