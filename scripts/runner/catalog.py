@@ -120,6 +120,11 @@ SANITIZERS = {"ASAN_OPTIONS": "quarantine_size_mb=32", "UBSAN_OPTIONS": "print_s
 FAST_MALLOC = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000"}
 
 
+def guess_of(sources: list[Path]) -> float:
+    """The seconds that these files of cluster tests take beside other suites."""
+    return sum(SECONDS.get(source.stem, min(SHARE, source.stat().st_size / 300)) for source in sources)
+
+
 class Catalog:
     """Has one method for each kind of suite."""
 
@@ -147,14 +152,14 @@ class Catalog:
         programs = self.step("programs", [*PYTHON, "tests/compat/programs.py"], 200, PYTHONPATH="tests/cluster")
         return [programs, self.build(builds.COVERAGE)] if self.options.coverage else [programs]
 
-    def pytest(self, name: str, source: Path, *words: str) -> Suite:
-        command = [*PYTEST, f"--junitxml={OUT / name}.xml", source.relative_to(TOP), *words]
+    def pytest(self, name: str, sources: list[Path], *words: str) -> Suite:
+        command = [*PYTEST, f"--junitxml={OUT / name}.xml", *(source.relative_to(TOP) for source in sources), *words]
         command += ["-k", self.options.k] if self.options.k else []
         return Suite(name, command, count_pytest, self.limit, env=self.env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
 
     def pytest_folder(self, folder: str, guess: int) -> Iterator[Suite]:
         for source in sorted(TOP.glob(f"tests/{folder}/test_*.py")):
-            suite = self.pytest(f"{folder}/{source.stem}", source)
+            suite = self.pytest(f"{folder}/{source.stem}", [source])
             suite.guess = guess
             yield suite
 
@@ -192,7 +197,7 @@ class Catalog:
                 guess, env = 60 + count * (10 if needs else 1), SANITIZERS | FAST_MALLOC
                 yield Suite(f"simulator/{title}", command, count_summary, 2 * self.limit, guess, needs, env)
         if not self.options.coverage:
-            plants = self.pytest("simulator/plants", TOP / "tests" / "test_plants.py")
+            plants = self.pytest("simulator/plants", [TOP / "tests" / "test_plants.py"])
             plants.guess = 200 if self.soak else 60
             plants.env |= FAST_MALLOC
             yield plants
@@ -213,51 +218,66 @@ class Catalog:
             needs = [self.build(builds.SANITIZED)]
             yield Suite(f"fuzz/{name}", [*command, *words], count_fuzzer, self.limit, 10, needs, SANITIZERS)
 
-    def cluster_file(self, folder: str, source: Path, env: dict[str, str]) -> Iterator[Suite]:
-        if self.options.subjects and source.parent.name not in self.options.subjects:
-            return
-        needs = self.mounting_needs()
-        if source.stem in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
-            needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 100))
-        guess = SECONDS.get(source.stem, min(SHARE, source.stat().st_size / 300))
-        shares = 1 if self.options.k else math.ceil(guess / SHARE)
-        for share in range(1, shares + 1):
-            if shares == 1:
-                suite = self.pytest(f"{folder}/{source.stem}", source)
-            else:
-                suite = self.pytest(f"{folder}/{source.stem}-{share}", source, "--share", f"{share}/{shares}")
-            suite.guess, suite.needs = guess / shares, needs
-            suite.env |= env
-            yield suite
+    def groups(self, sources: list[Path]) -> Iterator[tuple[str, list[Path]]]:
+        """The name and the files of each suite. Short files of one subject share a process, since pytest takes a
+        quarter of a second to start. They do not with --soak, or if their subject is named."""
+        short: dict[str, list[list[Path]]] = {}
+        for source in sources:
+            subject = source.parent.name
+            if self.options.subjects and subject not in self.options.subjects:
+                continue
+            is_apart = self.soak or self.options.subjects or subject not in SUBJECTS or source.stem in NEED_FORMER
+            if is_apart or guess_of([source]) > SHARE / 2:
+                yield source.stem, [source]
+                continue
+            groups = short.setdefault(subject, [[]])
+            if guess_of([*groups[-1], source]) > SHARE:
+                groups.append([])
+            groups[-1].append(source)
+        for subject, groups in short.items():
+            yield from ((f"{subject}-{number}", group) for number, group in enumerate(groups, 1))
+
+    def cluster_suites(self, folder: str, sources: list[Path], env: dict[str, str]) -> Iterator[Suite]:
+        for name, files in self.groups(sources):
+            needs = self.mounting_needs()
+            if name in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
+                needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 100))
+            guess = guess_of(files)
+            shares = 1 if self.options.k else math.ceil(guess / SHARE)
+            for share in range(1, shares + 1):
+                if shares == 1:
+                    suite = self.pytest(f"{folder}/{name}", files)
+                else:
+                    suite = self.pytest(f"{folder}/{name}-{share}", files, "--share", f"{share}/{shares}")
+                suite.guess, suite.needs = guess / shares, needs
+                suite.env |= env
+                yield suite
 
     def cluster(self) -> Iterator[Suite]:
         """--soak runs them once more at their ordinary length, without passthrough and without io_uring."""
-        fallbacks = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
-        for source in CLUSTER_FILES:
-            yield from self.cluster_file("cluster", source, {})
-            if self.soak and not self.options.passthrough and not self.options.io_uring:
-                yield from self.cluster_file("fallbacks", source, fallbacks)
+        yield from self.cluster_suites("cluster", CLUSTER_FILES, {})
+        if self.soak and not self.options.passthrough and not self.options.io_uring:
+            fallbacks = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
+            yield from self.cluster_suites("fallbacks", CLUSTER_FILES, fallbacks)
 
     def address(self) -> Iterator[Suite]:
         """Without the leak check: it needs ptrace, and a command leaves its memory to the exit."""
         env = {"DQLITEFS": str(builds.ADDRESS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0", "DQLITEFS_SANITIZED": "1"}
-        for source in CLUSTER_FILES:
-            for suite in self.cluster_file("address", source, env):
-                suite.needs = [*suite.needs, self.build(builds.ADDRESS)]
-                options = f"detect_leaks=0:log_path='{suite.log.with_suffix('.report')}'"
-                suite.env |= {variable: f"{usual}:{options}" for variable, usual in SANITIZERS.items()}
-                yield suite
+        for suite in self.cluster_suites("address", CLUSTER_FILES, env):
+            suite.needs = [*suite.needs, self.build(builds.ADDRESS)]
+            options = f"detect_leaks=0:log_path='{suite.log.with_suffix('.report')}'"
+            suite.env |= {variable: f"{usual}:{options}" for variable, usual in SANITIZERS.items()}
+            yield suite
 
     def threads(self) -> Iterator[Suite]:
         """Over /dev/fuse: ThreadSanitizer does not see how the kernel orders the requests in a ring."""
         env = {"DQLITEFS": str(builds.THREADS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0"}
         env[SWITCHES["fuse_uring"]] = "off"
         sources = {source.stem: source for source in CLUSTER_FILES}
-        for name in THREAD_TESTS:
-            for suite in self.cluster_file("threads", sources[f"test_{name}"], env):
-                suite.needs = [*suite.needs, self.build(builds.THREADS)]
-                suite.env["TSAN_OPTIONS"] = f"log_path='{suite.log.with_suffix('.report')}'"
-                yield suite
+        for suite in self.cluster_suites("threads", [sources[f"test_{name}"] for name in THREAD_TESTS], env):
+            suite.needs = [*suite.needs, self.build(builds.THREADS)]
+            suite.env["TSAN_OPTIONS"] = f"log_path='{suite.log.with_suffix('.report')}'"
+            yield suite
 
     def torture(self) -> Iterator[Suite]:
         runs = {"torture": ["--seconds", "30", "--seed", "1"]}
@@ -295,7 +315,8 @@ class Catalog:
 
     def compat(self) -> Iterator[Suite]:
         """A default run repeats only the cases about locks with --locks=cluster. --soak repeats all, on three nodes."""
-        whole, env = ["scripts/compat", "--long" if self.soak else "--quick"], {"DQLITEFS_BUILT": "1"}
+        whole = ["scripts/compat", *(["--long"] if self.soak else ["--quick", "--seed=1"])]
+        env = {"DQLITEFS_BUILT": "1"}
         runs = [("compat", whole, 240), ("compat-sqlite", [*whole, "--mptest"], 30)]
         locks = [*whole, "--locks=cluster"]
         if self.soak:

@@ -156,7 +156,7 @@ def workspace():
 
 
 class Reused:
-    """Something to share between tests for as long as it is in good health."""
+    """Something to share between the tests of one file for as long as it is in good health."""
 
     def __init__(self, make):
         self.make = make
@@ -187,21 +187,21 @@ class Reused:
             workspace.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def reused_node():
     reused = Reused(lambda workspace: harness.Node(workspace, "shared").start())
     yield reused
     reused.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def reused_cluster():
     reused = Reused(lambda workspace: harness.Cluster(workspace, prefix="shared").start())
     yield reused
     reused.close()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def reused_leader_only_cluster():
     reused = Reused(lambda workspace: harness.Cluster(workspace, 3, [harness.LEADER_ONLY], prefix="shared").start())
     yield reused

@@ -104,6 +104,19 @@ def test_subjects_choose_their_folders(subjects, words, count):
     assert (status, lines[-1]) == (0, f"{count} passed, 0 failed")
 
 
+@needs_root
+def test_short_files_share_a_process_unless_their_subject_is_named(subjects):
+    (subjects / "tests/cluster/files/test_more.py").write_text("def test_fails(): assert 0\n")
+    (subjects / "tests/cluster/files/test_long.py").write_text(PASSES + "#" * 20000)
+
+    def suites(word):
+        lines = run(subjects, word)[1]
+        return {line.split()[1].removeprefix("cluster/") for line in lines if " passed, " in line[9:]}, lines[-1]
+
+    assert suites("--cluster") == ({"backup-1", "files-1", "test_long", "locks-1"}, "8 passed, 1 failed")
+    assert suites("files") == ({"test_files", "test_long", "test_more"}, "3 passed, 1 failed")
+
+
 def test_unknown_subject_is_refused_with_the_known_ones(subjects, capfd):
     assert run(subjects, "locks", "workers") == (2, [])
     assert "there is no subject 'workers': choose from backup, files, locks" in capfd.readouterr().err
