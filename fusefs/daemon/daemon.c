@@ -50,7 +50,7 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->is_drained = d->drained;
 	r->config = d->config;
 	r->missing_config = d->missing_config;
-	r->hasty_count = fsd_hasty_writers(d->hasty, r->hasty);
+	r->hasty_count = fsd_hasty_processes(r->hasty, rlog_clock_ns());
 	r->paths = fsd_paths_in_use(fs);
 	r->locks = fsd_lock_mode_json(fs);
 }
@@ -90,7 +90,6 @@ struct fsd *fsd_new(void)
 	fs->caught_up = fsd_errands_new(fsd_fresh_resume);
 	fs->settling = fsd_settling_new();
 	d->host = fsd_host_new();
-	d->hasty = fsd_hasty_new(fs);
 	d->wish = fsd_wish_new(fs);
 	d->follow = fsd_follow_new(fs);
 	d->questions = fsd_questions_new(fs);
@@ -105,7 +104,7 @@ struct fsd *fsd_new(void)
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->caught_up && fs->settling && d->host && d->hasty && d->wish && d->follow &&
+	    fs->caught_up && fs->settling && d->host && d->wish && d->follow &&
 	    d->questions && d->events && fsd_monitor_init(&d->monitor))
 		return fs;
 	return NULL; /* and with it the process ends */

@@ -21,7 +21,6 @@ struct fsd_daemon {
 
 	struct fsd_revoked *revoked;
 	struct fsd_host *host;
-	struct fsd_hasty *hasty;
 	struct fsd_wish *wish;
 	struct fsd_follow *follow;
 	struct fsd_questions *questions;

@@ -1,24 +1,23 @@
-/* Programs that try to write again and again, without a pause, on a node that may not write.
+/* Hasty processes: those that retry a refused write without pausing, on a node that may not write.
  *
- * SQLite tells them "database is locked", which the kernel's locks decide: no request tells of it. Such a program keeps a
- * CPU busy for nothing, and mostly wants a busy timeout, or to run where the leader is. So now and then, and for a
- * moment only, lock calls are listened to (mount/locktrace.h).
+ * Such a process wastes a CPU, and mostly needs a busy timeout. It is logged once, and `status` names it. wish.c takes a short
+ * sample of the refused lock calls every FSD_HASTY_EVERY_MS. [wish.c's task, unless a comment says otherwise]
  */
-#ifndef FUSEFS_HASTY_H
-#define FUSEFS_HASTY_H
+#ifndef FUSEFS_DAEMON_HASTY_H
+#define FUSEFS_DAEMON_HASTY_H
 
 #include "monitor/monitor.h"
 
-struct fsd_hasty;
+#define FSD_HASTY_EVERY_MS 10000
 
-/* NULL: out of memory. */
-struct fsd_hasty *fsd_hasty_new(struct fsd *fs);
+/* A sample begins. Times are by rlog_clock_ns(). */
+void fsd_hasty_begin(uint64_t now_ns);
+/* As `each` of fsd_locktrace_on_attempts(). */
+void fsd_hasty_hear(const struct wrep_lock_call *call);
+/* All calls up to `now_ns` have been heard. Returns the milliseconds until the sample's next step; FSD_TASK_IDLE: none is on. */
+int fsd_hasty_step(uint64_t now_ns);
 
-/* Begin to listen; it ends with fsd_hasty_stop(). [main thread] */
-void fsd_hasty_start(struct fsd_hasty *h);
-void fsd_hasty_stop(struct fsd_hasty *h);
-
-/* Those heard of a short time ago, into `pids`. Returns how many. [any thread] */
-size_t fsd_hasty_writers(struct fsd_hasty *h, pid_t pids[FSD_HASTY_MAX]);
+/* Stores the processes that a recent sample has found and that still exist. Returns their number. [any thread] */
+size_t fsd_hasty_processes(pid_t pids[FSD_HASTY_MAX], uint64_t now_ns);
 
 #endif

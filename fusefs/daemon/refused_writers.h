@@ -1,15 +1,19 @@
-/* Finds a writer that meets the write fence and does not retry, for a hint (core/hints.h). It samples, and ends with the hint. */
+/* Finds a writer that meets the write fence and does not retry, for the hint "refused-writer" (core/hints.h). It takes samples
+ * of wish.c's trace, and ends with the hint. [wish.c's task] */
 #ifndef FUSEFS_DAEMON_REFUSED_WRITERS_H
 #define FUSEFS_DAEMON_REFUSED_WRITERS_H
 
+#include "mount/locktrace.h"
 #include "mount/mount.h"
 
-/* Before the first call of the next function, and after the last. [main thread] */
-void fsd_refused_writers_start(struct fsd *fs);
-void fsd_refused_writers_stop(void);
-
-/* The thread was refused the writers' lock of the file with that number. Call it before asking for the delegation, so that no
- * retry can succeed unseen. [wish.c's task] */
-void fsd_refused_writer(pid_t tid, uint64_t number);
+/* The thread was refused the writers' lock of the file with that number. Begins a sample if one is due. Call it before asking
+ * for the delegation, so that no retry can succeed unseen. */
+void fsd_refused_writer_begin(struct fsd *fs, struct fsd_locktrace *trace, pid_t tid,
+			      uint64_t number);
+/* As `each` of fsd_locktrace_on_attempts(). */
+void fsd_refused_writer_hear(const struct wrep_lock_call *call);
+/* All calls up to `now_ns` have been heard. Returns the milliseconds until the sample's next step, for which the trace has to
+ * stay on; FSD_TASK_IDLE: no sample is on. */
+int fsd_refused_writer_step(struct fsd *fs, struct fsd_locktrace *trace, uint64_t now_ns);
 
 #endif

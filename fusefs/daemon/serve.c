@@ -36,7 +36,6 @@
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
-#include "daemon/hasty.h"
 #include "daemon/lock_mode.h"
 #include "daemon/questions.h"
 #include "daemon/wish.h"
@@ -143,7 +142,6 @@ static void start_servers(struct fsd *fs, struct serving *s)
 static void start_threads(struct fsd *fs, struct serving *s)
 {
 	fsd_handover_start(fs);
-	fsd_hasty_start(fs->daemon->hasty);
 	fsd_lock_mode_start(fs);
 	fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
@@ -167,7 +165,6 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
 	fsd_monitor_stop(&fs->daemon->monitor);
-	fsd_hasty_stop(fs->daemon->hasty);
 	fsd_questions_stop(fs->daemon->questions);
 	fsd_lock_mode_stop();
 	/* Their threads use walrepl. */

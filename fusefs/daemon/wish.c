@@ -9,11 +9,13 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 #include "core/handle.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
+#include "daemon/hasty.h"
 #include "daemon/refused_writers.h"
 #include "guarded.h"
 #include "mount/locktrace.h"
@@ -43,6 +45,7 @@ struct fsd_wish {
 	bool is_on, logged;
 	bool is_flooded; /* the last read brought many attempts */
 	uint64_t unread_since_ms; /* it does not listen since then; 0: it does */
+	uint64_t hasty_due_ms;	  /* the next sample of hasty.h */
 
 	pthread_mutex_t lock; /* nothing is called while it is held */
 	bool stop GUARDED_BY(lock);
@@ -77,6 +80,8 @@ struct fsd_wish *fsd_wish_new(struct fsd *fs)
 
 static void wake(struct fsd_wish *w) REQUIRES(w->lock)
 {
+	if (!w->fs->follow_writer)
+		return;
 	fsd_task_schedule(&w->task, 0);
 	fsd_locktrace_wake(w->trace);
 }
@@ -238,6 +243,8 @@ static void ask(struct fsd_wish *w)
 static void hear(void *ctx, const struct wrep_lock_call *call)
 {
 	fsd_attempts_call(&((struct fsd_wish *)ctx)->attempts, call);
+	fsd_hasty_hear(call);
+	fsd_refused_writer_hear(call);
 }
 
 /* What it was told while nobody listened. */
@@ -255,6 +262,15 @@ static bool switch_on(struct fsd_wish *w)
 			  : fsd_locktrace_on_attempts(w->trace, fsd_place_device(w->fs->place),
 						      hear, w);
 
+	w->is_on = !rv;
+	if (!w->fs->follow_writer) {
+		if (rv)
+			fsd_log('I',
+				"the kernel does not report file locks error=\"%s\": programs that "
+				"try to write here without a pause are not noticed",
+				strerror(-rv));
+		return !rv;
+	}
 	if (rv && !w->logged)
 		fsd_log('W',
 			"the kernel does not report file locks error=\"%s\": unless this node is "
@@ -264,7 +280,6 @@ static bool switch_on(struct fsd_wish *w)
 			"filelock:posix_lock_inode (CAP_SYS_ADMIN, and tracefs)",
 			strerror(-rv));
 	w->logged |= rv != 0;
-	w->is_on = !rv;
 	wrep_is_blind(w->fs->wrep, rv);
 	pthread_mutex_lock(&w->lock);
 	w->state.is_deaf = rv;
@@ -294,26 +309,32 @@ static void ask_for_delegations(struct fsd_wish *w, unsigned count, bool waits)
 	}
 }
 
-/* Until somebody tries to write, or something changes. */
-static void listen_once(struct fsd_wish *w)
+/* Until somebody tries to write, or something changes, but at most for `timeout_ms`. */
+static void listen_once(struct fsd_wish *w, int timeout_ms)
 {
 	unsigned count;
-	bool is_hasty, waits;
+	bool is_flooded, waits;
 
-	fsd_locktrace_wait(w->trace, -1);
+	fsd_locktrace_wait(w->trace, w->attempts.refused_count ? 0 : timeout_ms);
 	if (!may_be_refused(w->fs->wrep)) {
 		forget(w);
 		return;
 	}
+	if (!w->attempts.refused_count) {
+		w->is_flooded = false;
+		return;
+	}
 	pthread_mutex_lock(&w->lock);
-	is_hasty = wrep_delegating(w->fs->wrep) ? w->is_flooded : w->since_ms && w->sent_tried >= 2;
+	is_flooded =
+		wrep_delegating(w->fs->wrep) ? w->is_flooded : w->since_ms && w->sent_tried >= 2;
 	pthread_mutex_unlock(&w->lock);
-	sleep_ns(is_hasty ? SETTLE_LONG_NS : SETTLE_NS);
+	sleep_ns(is_flooded ? SETTLE_LONG_NS : SETTLE_NS);
 	fsd_locktrace_read(w->trace);
 	count = fsd_attempts_take(&w->attempts, &waits);
 	w->is_flooded = count >= FLOOD_ATTEMPTS;
 	for (unsigned i = 0; i < count && !waits; i++)
-		fsd_refused_writer(w->attempts.refused[i], w->attempts.files[i]);
+		fsd_refused_writer_begin(w->fs, w->trace, w->attempts.refused[i],
+					 w->attempts.files[i]);
 	ask_for_delegations(w, count, waits);
 	pthread_mutex_lock(&w->lock);
 	if (count && !wrep_may_write(w->fs->wrep))
@@ -327,46 +348,71 @@ static void switch_off(struct fsd_wish *w)
 	w->is_on = false;
 }
 
-/* Nobody is listened to. Returns the delay until tracing is to be switched off. */
-static int linger(struct fsd_wish *w)
+/* Steps the samples of hasty.h and refused_writers.h. Returns the delay until the next step; FSD_TASK_IDLE: no sample is on. */
+static int step_samples(struct fsd_wish *w, uint64_t now_ns)
 {
-	const uint64_t now = rlog_clock_ms();
+	const uint64_t now_ms = now_ns / RLOG_NS_PER_MS;
+	int hasty_ms, writer_ms;
 
-	if (!w->unread_since_ms)
-		w->unread_since_ms = now;
-	if (w->is_on && now < w->unread_since_ms + LINGER_MS)
-		return (int)(w->unread_since_ms + LINGER_MS - now);
-	if (w->is_on)
-		switch_off(w);
-	return FSD_TASK_IDLE;
+	fsd_locktrace_read(w->trace);
+	if (now_ms >= w->hasty_due_ms) {
+		w->hasty_due_ms = now_ms + FSD_HASTY_EVERY_MS;
+		if (!wrep_may_write(w->fs->wrep) && fsd_app_opens(w->fs))
+			fsd_hasty_begin(now_ns);
+	}
+	hasty_ms = fsd_hasty_step(now_ns);
+	writer_ms = fsd_refused_writer_step(w->fs, w->trace, now_ns);
+	return hasty_ms != FSD_TASK_IDLE ? hasty_ms : writer_ms;
 }
 
 static int run(void *arg)
 {
 	struct fsd_wish *w = arg;
-	bool listens;
+	struct fsd *fs = w->fs;
+	uint64_t now_ns, now_ms, off_ms;
+	bool traces, is_sampling, listens;
+	int delay_ms;
 
 	pthread_mutex_lock(&w->lock);
 	/* With --locks=cluster, every lock call is a request. */
-	listens = !w->stop && !w->fs->cluster_locks;
+	traces = !w->stop && !fs->cluster_locks;
 	pthread_mutex_unlock(&w->lock);
-	ask(w);
-	if (!listens || !may_be_refused(w->fs->wrep) || !fsd_app_opens_watch(w->fs))
-		return linger(w);
-	if (!switch_on(w))
-		return DEAF_MS;
-	if (w->unread_since_ms)
-		forget(w);
-	w->unread_since_ms = 0;
-	listen_once(w);
-	return 0;
+	if (fs->follow_writer)
+		ask(w);
+	if (!traces)
+		return FSD_TASK_IDLE;
+
+	now_ns = rlog_clock_ns();
+	now_ms = now_ns / RLOG_NS_PER_MS;
+	delay_ms = step_samples(w, now_ns);
+	is_sampling = delay_ms != FSD_TASK_IDLE;
+	if (!is_sampling)
+		delay_ms = (int)(w->hasty_due_ms - now_ms);
+	listens = fs->follow_writer && may_be_refused(fs->wrep) && fsd_app_opens_watch(fs);
+	if ((listens || is_sampling) && !switch_on(w))
+		return fs->follow_writer ? DEAF_MS : FSD_TASK_IDLE;
+	if (listens) {
+		if (w->unread_since_ms)
+			forget(w);
+		w->unread_since_ms = 0;
+		listen_once(w, delay_ms);
+		return 0;
+	}
+
+	if (!w->unread_since_ms)
+		w->unread_since_ms = now_ms;
+	off_ms = w->unread_since_ms + (fs->follow_writer ? LINGER_MS : 0);
+	if (!w->is_on || is_sampling)
+		return delay_ms;
+	if (now_ms < off_ms)
+		return MIN(delay_ms, (int)(off_ms - now_ms));
+	switch_off(w);
+	return delay_ms;
 }
 
 void fsd_wish_start(struct fsd_wish *w)
 {
-	if (!w->fs->follow_writer)
-		return;
-	fsd_refused_writers_start(w->fs);
+	w->hasty_due_ms = rlog_clock_ms() + FSD_HASTY_EVERY_MS;
 	fsd_task_start(&w->task, FSD_ON_WORKER, run, w, 0);
 }
 
@@ -377,7 +423,6 @@ void fsd_wish_stop(struct fsd_wish *w)
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
 	fsd_task_stop(&w->task);
-	fsd_refused_writers_stop();
 	switch_off(w);
 }
 

@@ -1,7 +1,8 @@
 /* Programs here want to write while another node leads: this node hears of it, and asks for the lead.
  *
  * The locks by which SQLite keeps them out are the kernel's, and no request tells of them. So as long as applications have
- * files open on a node that may not write, refused attempts are listened to (mount/locktrace.h).
+ * files open on a node that may not write, refused attempts are listened to (mount/locktrace.h). That is the daemon's only
+ * trace of refused locks: it also feeds hasty.h and refused_writers.h. With --follow-writer=off it is on for hasty.h alone.
  */
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H

@@ -1,4 +1,5 @@
-/* One perf event for each CPU, with a ring of its own.
+/* One perf event for each CPU, with a ring of its own. The filter of an event cannot be changed, so
+ * fsd_locktrace_add_granted() opens a second one that writes to the same ring.
  *
  *   page 0                          pages 1 .. RING_PAGES
  *   perf_event_mmap_page            records: header | u32 pid, tid | u64 time | u32 size, the tracepoint's own bytes
@@ -19,6 +20,7 @@
  */
 #include "mount/locktrace.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/perf_event.h>
@@ -39,6 +41,7 @@
 #include "clock.h"
 #include "guarded.h"
 #include "mount/kernel.h"
+#include "scope.h"
 
 #define RING_PAGES \
 	8u /* some 250 calls, on each CPU, before the thread that waits must have read them */
@@ -60,10 +63,12 @@ struct layout {
 };
 
 struct ring {
-	int fd;
+	int fd, granted_fd;		   /* -1: none */
 	struct perf_event_mmap_page *head; /* NULL: none */
 	uint64_t enabled_ns;		   /* the event's time at the last look */
 };
+
+#define NO_RING ((struct ring){.fd = -1, .granted_fd = -1})
 
 struct fsd_lockrings {
 	struct layout layout;
@@ -81,6 +86,7 @@ struct fsd_locktrace {
 	int64_t suspended_ns GUARDED_BY(lock); /* how long the machine has been, in all */
 	int waiter; /* an epoll of all rings, and of `waker`; whoever calls on, off and wait */
 	int waker;
+	unsigned device;
 	void (*each)(void *ctx, const struct wrep_lock_call *call);
 	void *ctx;
 };
@@ -292,29 +298,43 @@ struct fsd_locktrace *fsd_locktrace_new(void)
 	return t;
 }
 
-/* Not on before it is enabled. 0; -ENODEV: there is no such CPU now; -errno. */
-static int open_ring(const struct fsd_lockrings *r, int cpu, int waiter, struct ring *ring)
+/* Not on before it is enabled. `wakes`: each record ends a wait. A descriptor; -ENODEV: there is no such CPU now; -errno. */
+static int open_event(const struct layout *layout, int cpu, const char *filter, bool wakes)
 {
 	struct perf_event_attr attr = {
 		.type = PERF_TYPE_TRACEPOINT,
 		.size = sizeof(attr),
-		.config = r->layout.id,
+		.config = layout->id,
 		.sample_period = 1,
 		.sample_type = PERF_SAMPLE_TID | PERF_SAMPLE_TIME | PERF_SAMPLE_RAW,
 		.read_format = PERF_FORMAT_TOTAL_TIME_ENABLED,
 		.use_clockid = 1,
 		.clockid = CLOCK_MONOTONIC,
 		.disabled = 1,
-		.wakeup_events = 1,
+		.wakeup_events = wakes,
 	};
+	const int fd = (int)syscall(SYS_perf_event_open, &attr, -1, cpu, -1, PERF_FLAG_FD_CLOEXEC);
+	int rv;
+
+	if (fd < 0)
+		return -errno;
+	if (ioctl(fd, PERF_EVENT_IOC_SET_FILTER, filter) == 0)
+		return fd;
+	rv = -errno;
+	close(fd);
+	return rv;
+}
+
+/* 0, or as open_event(). */
+static int open_ring(const struct fsd_lockrings *r, int cpu, int waiter, struct ring *ring)
+{
+	const int fd = open_event(&r->layout, cpu, r->filter, true);
 	struct epoll_event event = {.events = EPOLLIN};
 	void *map;
 
-	ring->fd = (int)syscall(SYS_perf_event_open, &attr, -1, cpu, -1, PERF_FLAG_FD_CLOEXEC);
-	if (ring->fd < 0)
-		return -errno;
-	if (ioctl(ring->fd, PERF_EVENT_IOC_SET_FILTER, r->filter) < 0)
-		return -errno;
+	if (fd < 0)
+		return fd;
+	ring->fd = fd;
 	map = mmap(NULL, (1 + RING_PAGES) * r->page_bytes, PROT_READ | PROT_WRITE, MAP_SHARED,
 		   ring->fd, 0);
 	if (map == MAP_FAILED)
@@ -329,7 +349,9 @@ static void close_ring(const struct fsd_lockrings *r, struct ring *ring)
 		munmap(ring->head, (1 + RING_PAGES) * r->page_bytes);
 	if (ring->fd >= 0)
 		close(ring->fd);
-	*ring = (struct ring){.fd = -1};
+	if (ring->granted_fd >= 0)
+		close(ring->granted_fd);
+	*ring = NO_RING;
 }
 
 static void close_rings(struct fsd_lockrings *r)
@@ -355,7 +377,7 @@ static int open_rings(const char *filter, int waiter, struct fsd_lockrings **out
 	for (long cpu = 0; cpu < cpus && !rv; cpu++) {
 		struct ring *ring = &r->rings[r->count++];
 
-		ring->fd = -1;
+		*ring = NO_RING;
 		rv = open_ring(r, (int)cpu, waiter, ring);
 		if (!rv)
 			opened++;
@@ -383,7 +405,7 @@ static int open_waiter(struct fsd_locktrace *t)
 	return 0;
 }
 
-static int switch_on(struct fsd_locktrace *t, const char *filter,
+static int switch_on(struct fsd_locktrace *t, unsigned device, const char *filter,
 		     void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx)
 {
 	struct fsd_lockrings *rings;
@@ -396,6 +418,7 @@ static int switch_on(struct fsd_locktrace *t, const char *filter,
 		return rv;
 	/* Read from now on, recorded afterwards: no record is older than what is read here. */
 	pthread_mutex_lock(&t->lock);
+	t->device = device;
 	t->each = each;
 	t->ctx = ctx;
 	t->rings = rings;
@@ -416,7 +439,7 @@ int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
 
 	snprintf(filter, sizeof(filter), "s_dev == %u && fl_start <= %llu && fl_end >= %llu",
 		 device, (unsigned long long)byte, (unsigned long long)byte);
-	return switch_on(t, filter, each, ctx);
+	return switch_on(t, device, filter, each, ctx);
 }
 
 int fsd_locktrace_on_attempts(struct fsd_locktrace *t, unsigned device,
@@ -429,7 +452,49 @@ int fsd_locktrace_on_attempts(struct fsd_locktrace *t, unsigned device,
 		 "fl_start == %u || fl_start == %u)",
 		 device, WREP_WAL_WRITER_BYTE, WREP_WRITER_BYTE, WREP_WAL_CHECKPOINT_BYTE,
 		 WREP_WAL_RECOVER_BYTE);
-	return switch_on(t, filter, each, ctx);
+	return switch_on(t, device, filter, each, ctx);
+}
+
+void fsd_locktrace_drop_granted(struct fsd_locktrace *t)
+{
+	LOCK_SCOPE(t->lock);
+	for (unsigned cpu = 0; t->rings && cpu < t->rings->count; cpu++) {
+		struct ring *ring = &t->rings->rings[cpu];
+
+		if (ring->granted_fd >= 0)
+			close(ring->granted_fd);
+		ring->granted_fd = -1;
+	}
+}
+
+int fsd_locktrace_add_granted(struct fsd_locktrace *t, uint64_t number, uint64_t byte)
+{
+	char filter[FILTER_BYTES];
+	int rv = 0;
+
+	snprintf(filter, sizeof(filter),
+		 "s_dev == %u && i_ino == %llu && ret == 0 && fl_start <= %llu && fl_end >= %llu",
+		 t->device, (unsigned long long)number, (unsigned long long)byte,
+		 (unsigned long long)byte);
+	pthread_mutex_lock(&t->lock);
+	assert(t->rings);
+	for (unsigned cpu = 0; cpu < t->rings->count && !rv; cpu++) {
+		struct ring *ring = &t->rings->rings[cpu];
+		const int fd = ring->head ? open_event(&t->rings->layout, (int)cpu, filter, false)
+					  : -ENODEV;
+
+		assert(ring->granted_fd < 0);
+		ring->granted_fd = fd < 0 ? -1 : fd;
+		if (fd < 0)
+			rv = fd == -ENODEV ? 0 : fd;
+		else if (ioctl(fd, PERF_EVENT_IOC_SET_OUTPUT, ring->fd) < 0 ||
+			 ioctl(fd, PERF_EVENT_IOC_ENABLE, 0) < 0)
+			rv = -errno;
+	}
+	pthread_mutex_unlock(&t->lock);
+	if (rv)
+		fsd_locktrace_drop_granted(t);
+	return rv;
 }
 
 void fsd_locktrace_off(struct fsd_locktrace *t)
@@ -449,7 +514,7 @@ int fsd_locktrace_check(void)
 	struct fsd_lockrings r = {.filter = "s_dev == 0",
 				  .page_bytes = (size_t)sysconf(_SC_PAGESIZE)};
 	const int waiter = epoll_create1(EPOLL_CLOEXEC);
-	struct ring ring = {.fd = -1};
+	struct ring ring = NO_RING;
 	int rv = waiter < 0 ? -errno : read_layout(&r.layout);
 
 	if (!rv)
@@ -509,7 +574,7 @@ static bool is_running(struct ring *ring)
 /* Gives the CPU a new ring, or none while it is offline. */
 static void replace_ring(struct fsd_locktrace *t, struct fsd_lockrings *r, unsigned cpu)
 {
-	struct ring old = r->rings[cpu], fresh = {.fd = -1};
+	struct ring old = r->rings[cpu], fresh = NO_RING;
 
 	if (open_ring(r, (int)cpu, t->waiter, &fresh) ||
 	    ioctl(fresh.fd, PERF_EVENT_IOC_ENABLE, 0) < 0)

@@ -34,6 +34,10 @@ int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
 int fsd_locktrace_on_attempts(struct fsd_locktrace *t, unsigned device,
 			      void (*each)(void *ctx, const struct wrep_lock_call *call),
 			      void *ctx);
+/* While it is on: also tell of the granted calls that touch that byte of the file with that number, of one file at a time.
+ * They end no wait, unless a ring fills. 0 or -errno. [the thread that calls on, off and wait] */
+int fsd_locktrace_add_granted(struct fsd_locktrace *t, uint64_t number, uint64_t byte);
+void fsd_locktrace_drop_granted(struct fsd_locktrace *t);
 void fsd_locktrace_off(struct fsd_locktrace *t);
 
 /* All calls that had returned when this was called have been told when it returns, while it is on. Does not

@@ -239,6 +239,29 @@ static void attempts_to_write_are_told(void **state)
 	assert_int_equal(fcntl(fd, F_SETLK, &l), 0);
 }
 
+static void granted_calls_of_one_file_are_told_while_they_are_added(void **state)
+{
+	const int rv = fsd_locktrace_on_attempts(trace, minor(about.st_dev), each, trace);
+
+	if (rv == -EPERM || rv == -EACCES || rv == -ENOENT || rv == -ENOSYS)
+		skip();
+	assert_int_equal(rv, 0);
+	assert_int_equal(fsd_locktrace_add_granted(trace, about.st_ino + 1, BYTE), 0);
+	assert_int_equal(lock(F_WRLCK, BYTE), 0); /* another file is meant */
+	fsd_locktrace_drop_granted(trace);
+	assert_int_equal(fsd_locktrace_add_granted(trace, about.st_ino, BYTE), 0);
+	assert_int_equal(lock(F_RDLCK, BYTE + 10), 0); /* another byte */
+	assert_int_equal(lock(F_RDLCK, BYTE), 0);
+	fsd_locktrace_drop_granted(trace);
+	assert_int_equal(lock(F_UNLCK, BYTE), 0);
+	assert_int_equal(lock(F_UNLCK, BYTE + 10), 0);
+	fsd_locktrace_read(trace);
+	assert_int_equal(call_count, 1);
+	assert_int_equal(calls[0].type, F_RDLCK);
+	assert_int_equal(calls[0].first, BYTE);
+	assert_int_equal(calls[0].result, 0);
+}
+
 static void what_is_off_tells_nothing(void **state)
 {
 	switch_on();
@@ -299,6 +322,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(end_of_a_process_is_told, begin, end),
 		cmocka_unit_test_setup_teardown(calls_without_room_are_told_as_lost, begin, end),
 		cmocka_unit_test_setup_teardown(attempts_to_write_are_told, begin, end),
+		cmocka_unit_test_setup_teardown(
+			granted_calls_of_one_file_are_told_while_they_are_added, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_off_tells_nothing, begin, end),
 		cmocka_unit_test_setup_teardown(calls_are_told_again_after_a_processor_was_offline,
 						begin, end),
