@@ -12,8 +12,11 @@ refuse writes.
 
 import faulthandler
 import gc
+import hashlib
 import os
+import random
 import re
+import shutil
 import signal
 import sys
 from pathlib import Path
@@ -114,6 +117,8 @@ class limited:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_setup(item):
+    if not soaking(item.config):
+        random.seed(item.name)
     with limited(90 * CROWDED, f"setup of {item.name}"):
         yield
 
@@ -247,12 +252,17 @@ def db(request):
 
 
 def preloaded(tmp_path_factory, name):
-    """The library made of workers/NAME.c, for LD_PRELOAD."""
+    """The library made of workers/NAME.c, for LD_PRELOAD. It is compiled once, into build/tests/preload."""
     library = tmp_path_factory.mktemp("preload") / f"{name}.so"
     source = harness.WORKERS / f"{name}.c"
-    options = ["-shared", "-fPIC", "-O1", "-Wall"]
-    result = harness.run(["cc", *options, "-o", library, source, "-ldl"], timeout=60)
-    assert result.code == 0, result.err
+    kept = harness.TOP / "build/tests/preload" / f"{name}-{hashlib.sha256(source.read_bytes()).hexdigest()[:16]}.so"
+    if not kept.exists():
+        kept.parent.mkdir(parents=True, exist_ok=True)
+        new = kept.with_suffix(f".{os.getpid()}")  # other suites run beside this one
+        result = harness.run(["cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", new, source, "-ldl"], timeout=60)
+        assert result.code == 0, result.err
+        new.rename(kept)
+    shutil.copy(kept, library)
     return library
 
 

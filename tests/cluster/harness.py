@@ -244,7 +244,7 @@ def free_port(host="127.0.0.1"):
     except OSError:
         limit = 32768
     while True:
-        port = random.randrange(10000, max(limit, 11000))
+        port = random.SystemRandom().randrange(10000, max(limit, 11000))
         if not reserve_port(port):
             continue
         with socket.socket() as probe:
