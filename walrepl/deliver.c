@@ -36,7 +36,7 @@
 #include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "guarded.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "local/lock_file.h"
 #include "lock/lock.h"
 #include "names/names.h"
@@ -593,7 +593,7 @@ static bool opens_like_sqlite(const struct wrep_delivery *d)
 {
 	const int flags = d->req ? ((struct wrep_proposal *)d->req)->open_flags : 0;
 
-	return (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags);
+	return wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 }
 
 static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)

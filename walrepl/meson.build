@@ -141,6 +141,7 @@ walrepl_sources = files(
   'inspect/describe.c',
   'inspect/history.c',
   'kind/kind.c',
+  'kind/role.c',
   'local/file.c',
   'local/inodes.c',
   'local/label.c',

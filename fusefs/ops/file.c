@@ -277,12 +277,9 @@ static bool may_be_piece(const struct fsd_pend *pend)
 /* The next chunk of an upload may come on another node, and find a database. SQLite's own pages do not pay for the question. */
 static bool writes_bytes(const struct fsd_pend *pend, struct wrep_file *file)
 {
-	const bool is_page = wrep_opens_as_sqlite(pend->op.handle->flags) && pend->size <= 65536 &&
-			     pend->size % 512 == 0;
-
 	return wrep_file_is_ordinary(file) ||
-	       (pend->write.cached && !is_page && pend->handle->opener == FSD_BY_APPLICATION &&
-		wrep_handle_may_upload(file, pend->op.handle));
+	       (pend->write.cached && pend->handle->opener == FSD_BY_APPLICATION &&
+		wrep_handle_may_upload(file, pend->op.handle, pend->size));
 }
 
 static int check_append(struct wrep_op *op, bool may_be_outdated)

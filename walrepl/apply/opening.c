@@ -20,7 +20,6 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
-#include "closes.h"
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -35,7 +34,7 @@
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "guarded.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "local/orphan.h"
 #include "scope.h"
 #include "txn/lost.h"
@@ -69,7 +68,7 @@ static bool may_write(int flags)
 /* SQLite would take a removed empty file for its database, and the side files of the name for those of that. */
 static bool may_be_sqlite(const struct wrep_db *db, int flags) REQUIRES(db->lock)
 {
-	return !wrep_db_is_plain(db) && (flags & O_NOFOLLOW) && !wrep_opens_as_copier(flags);
+	return !wrep_db_is_plain(db) && (flags & O_NOFOLLOW) && !wrep_opens_as(flags, WREP_COPIER);
 }
 
 /* The file has lost its name since the lookup. */
@@ -150,7 +149,7 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	if (!may_write(flags) && wrep_db_holds_database(f->db))
 		wrep_users_note_reader(f->db, op->handle, op->tid);
-	wrep_users_set_connection(f->db, op->handle, wrep_opens_as_sqlite(flags));
+	wrep_users_set_connection(f->db, op->handle, wrep_opens_as(flags, WREP_SQLITE));
 	wrep_users_set_byte_writer(f->db, op->handle, (flags & O_ACCMODE) == O_WRONLY);
 	if (f->db->life == WREP_REMOVED)
 		wrep_previous_add(f->db, f);

@@ -18,6 +18,7 @@
 #include "file/leftover.h"
 #include "file/ops.h"
 #include "file/pair.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "record/entry.h"
@@ -70,7 +71,8 @@ static int is_copied(struct wrep_db *db, const char *name, int flags, struct wre
 	struct wrep *w = db->w;
 
 	if (wrep_side_opener_may_be_sqlite(w, name, flags) ||
-	    (!wrep_opens_as_copier(flags) && db->opens && !wrep_users_is_stranger(db, op->tid)))
+	    (!wrep_opens_as(flags, WREP_COPIER) && db->opens &&
+	     !wrep_users_is_stranger(db, op->tid)))
 		return 0;
 	if (!db->opens || !db->files[WREP_DB] || db->txn.kind == WREP_TXN_COPY)
 		return 1;
@@ -182,7 +184,7 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
 			 struct wrep_op *op)
 {
 	const bool may = is_entitled(w);
-	const bool passes = !wrep_opens_as_copier(as->flags) || wrep_quiesce_is_waiting(w);
+	const bool passes = !wrep_opens_as(as->flags, WREP_COPIER) || wrep_quiesce_is_waiting(w);
 
 	if (may && op->request)
 		op->request->waits_ms = WREP_WAITS_LONG; /* no placeholder is due */
@@ -194,11 +196,11 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
 static bool is_created_by_log(struct wrep *w, int flags)
 {
 	if (!wrep_has_preconditions(w))
-		return wrep_delegating(w) && wrep_opens_as_copier(flags);
+		return wrep_delegating(w) && wrep_opens_as(flags, WREP_COPIER);
 	/* With --follow-writer=off no open waits for an election. The copier's write or close does. */
-	if (!w->config.follow_writer && wrep_opens_as_copier(flags))
+	if (!w->config.follow_writer && wrep_opens_as(flags, WREP_COPIER))
 		return is_entitled(w);
-	return (flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) != O_RDWR || is_entitled(w);
+	return !wrep_opens_as(flags, WREP_ANY_UPDATER) || is_entitled(w);
 }
 
 /* A file of no database. */
@@ -209,14 +211,15 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	bool arrives;
 	int rc;
 
-	if (!wrep_opens_as_copier(as->flags) && wrep_undecided_refuse_side_file(w, name, op->tid))
+	if (!wrep_opens_as(as->flags, WREP_COPIER) &&
+	    wrep_undecided_refuse_side_file(w, name, op->tid))
 		return -EIO;
 	rc = wrep_undecided_admit_wal(w, name, as->flags);
 	if (!rc)
 		rc = wrep_pair_admit_side(w, name, as->flags, op->tid);
 	if (rc)
 		return rc;
-	if (is_shared && wrep_opens_as_copier(as->flags) && !wrep_writers_may_go_on(w) &&
+	if (is_shared && wrep_opens_as(as->flags, WREP_COPIER) && !wrep_writers_may_go_on(w) &&
 	    !is_local(w, name))
 		return -EROFS;
 	if (is_shared && !is_local(w, name)) {
@@ -252,7 +255,7 @@ static bool lacks_database(struct wrep *w, const char *name, int flags)
 /* Beside an empty file, SQLite begins with a -journal, which some programs' own VFS truncates. */
 static bool is_namesake(struct wrep *w, const char *name, enum wrep_kind kind, int flags)
 {
-	return kind != WREP_DB && wrep_opens_as_copier(flags) &&
+	return kind != WREP_DB && wrep_opens_as(flags, WREP_COPIER) &&
 	       (kind != WREP_JOURNAL || (flags & O_ACCMODE) == O_WRONLY) &&
 	       !wrep_name_is_reserved(w, name);
 }
@@ -271,13 +274,13 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 		return -ENAMETOOLONG;
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
-	if (!internal && wrep_opens_as_copier(as->flags) && wrep_leftover_remove(w, name, op))
+	if (!internal && wrep_opens_as(as->flags, WREP_COPIER) && wrep_leftover_remove(w, name, op))
 		return WREP_AGAIN;
 	rc = internal ? 0 : wrep_pair_before_create(w, name, as->flags, op);
 	if (rc)
 		return rc;
 	kind = wrep_name_resolve(w, name, &db);
-	if (!db && !wrep_opens_as_copier(as->flags))
+	if (!db && !wrep_opens_as(as->flags, WREP_COPIER))
 		undecided = wrep_undecided_beside(w, name, op->tid);
 	if (undecided) /* SQLite makes its side file, so it becomes a database first */
 		rc = wrep_become(undecided, O_RDWR, op);
@@ -302,7 +305,7 @@ bool wrep_placeholder_suits(struct wrep *w, const char *name, int flags)
 {
 	enum wrep_kind kind;
 
-	return (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags) &&
+	return wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER) &&
 	       wrep_names_kind(w->config.match, name, &kind, NULL) && kind == WREP_DB;
 }
 

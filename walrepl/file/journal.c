@@ -7,7 +7,7 @@
 #include "db/links.h"
 #include "db/users.h"
 #include "file/ops.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/journal_guard.h"
@@ -24,12 +24,13 @@ static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIR
 	struct wrep_db *db = f->db;
 	int rc = 0;
 
-	if (!wrep_side_only_reads(flags) && !(flags & O_TRUNC) &&
+	if (!wrep_opens_as(flags, WREP_ANY_READER) && !(flags & O_TRUNC) &&
 	    (db->overlay || wrep_journal_is_hot(db)) && wrep_users_may_mistake(db, op->tid))
 		rc = wrep_side_refuse_stranger(f, flags, "the -journal", op);
 	if (rc || (flags & O_ACCMODE) == O_RDONLY)
 		return rc;
-	return wrep_journal_admit_open(db, wrep_opens_as_copier(flags) ? -EBUSY : -EISDIR, op);
+	return wrep_journal_admit_open(db, wrep_opens_as(flags, WREP_COPIER) ? -EBUSY : -EISDIR,
+				       op);
 }
 
 static int admit_emptying(struct wrep_file *f) REQUIRES(f->db->lock)

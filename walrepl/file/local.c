@@ -8,6 +8,7 @@
 #include "base/report.h"
 #include "db/table.h"
 #include "file/ops.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "pages/playback.h"
@@ -194,7 +195,7 @@ static const struct wrep_file_ops ordinary_ops = {
 
 static int placeholder_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
-	if (wrep_opens_as_copier(flags) && !wrep_writers_may_begin(f->w))
+	if (wrep_opens_as(flags, WREP_COPIER) && !wrep_writers_may_begin(f->w))
 		return -EROFS; /* as without the placeholder; a shell would miss the error of close */
 	return wrep_local_open(f, flags, internal);
 }
@@ -203,7 +204,7 @@ static int placeholder_open(struct wrep_file *f, int flags, bool internal, struc
 static int placeholder_flush(struct wrep_file *f, struct wrep_op *op)
 {
 	if (wrep_handle_may_write(op->handle) &&
-	    (wrep_opens_as_copier(op->handle->flags) || wrep_writers_may_begin(f->w)))
+	    (wrep_opens_as(op->handle->flags, WREP_COPIER) || wrep_writers_may_begin(f->w)))
 		return replicate_empty(f, op);
 	return 0;
 }

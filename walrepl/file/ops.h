@@ -64,8 +64,6 @@ int wrep_side_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 		   const struct wrep_side_checks *checks);
 int wrep_side_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct wrep_op *op);
 void wrep_side_release(struct wrep_file *f, struct wrep_handle *handle, bool internal);
-/* Do these flags of open(2) leave the file as it is? */
-bool wrep_side_only_reads(int flags);
 /* Refuses an open for writing by a program that does not have the database open. `what` names the file in the log line.
  * -EBUSY or -EISDIR; WREP_AGAIN: an application has the database open, perhaps not for long. */
 int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, struct wrep_op *op)

@@ -4,7 +4,6 @@
 #include <unistd.h>
 #include "base/report.h"
 #include "base/wrep.h"
-#include "closes.h"
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -16,7 +15,7 @@
 #include "db/users.h"
 #include "file/file.h"
 #include "file/pair.h"
-#include "kind/kind.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "local/orphan.h"
 #include "scope.h"
@@ -46,7 +45,7 @@ static bool is_user(struct wrep *w, const char *name, pid_t tid)
 int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
 	/* An SQLite whose database was replaced is no user of the new one. It would commit into this file. */
-	const bool is_like_sqlite = (flags & O_ACCMODE) == O_RDWR && !wrep_opens_as_copier(flags);
+	const bool is_like_sqlite = wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 	char name[WREP_PATH_MAX + 1];
 
 	if (!internal && wrep_pair_replaces(f, flags)) {
@@ -119,10 +118,11 @@ void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 
 int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle, bool empties)
 {
-	if (!handle || !wrep_kind_suspects_sqlite(handle->flags) || !db->state.is_copy ||
+	if (!handle || !wrep_opens_as(handle->flags, WREP_LOCKER) || !db->state.is_copy ||
 	    !wrep_db_holds_database(db) || !wrep_orphans_are_late(db))
 		return 0;
-	if (!wrep_opens_as_sqlite(handle->flags) && (empties || db->txn.kind == WREP_TXN_COPY))
+	if (!wrep_opens_as(handle->flags, WREP_SQLITE) &&
+	    (empties || db->txn.kind == WREP_TXN_COPY))
 		return 0; /* a whole copy, which meets the file at its close */
 	return wrep_copy_refuse(
 		db,

@@ -11,7 +11,6 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "bytes.h"
-#include "closes.h"
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/files.h"
@@ -27,7 +26,7 @@
 #include "file/file.h"
 #include "file/unqueried.h"
 #include "fresh/in_use.h"
-#include "kind/kind.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "locals.h"
 #include "names/names.h"
@@ -50,11 +49,6 @@
 static bool only_reads(int flags)
 {
 	return (flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY;
-}
-
-static bool updates(int flags)
-{
-	return (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND) && !wrep_opens_as_copier(flags);
 }
 
 /* After any other error SQLite tries to open the file for reading. */
@@ -460,8 +454,8 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 	struct wrep *w = f->db ? f->db->w : f->w;
 	struct stat st;
 
-	if (only_reads(flags) || wrep_opens_as_sqlite(flags) || !wrep_has_namesakes(w) ||
-	    (f->db && updates(flags) && is_open(f->db)))
+	if (only_reads(flags) || wrep_opens_as(flags, WREP_SQLITE) || !wrep_has_namesakes(w) ||
+	    (f->db && wrep_opens_as(flags, WREP_ANY_UPDATER) && is_open(f->db)))
 		return false;
 	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW)
 		  : wrep_local_stat(f, &st))
@@ -733,7 +727,7 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	int rc = wrep_wait_ready(db->w, op);
 
 	if (op->request && op->handle)
-		op->request->joins_for_sqlite = wrep_opens_as_sqlite(op->handle->flags);
+		op->request->joins_for_sqlite = wrep_opens_as(op->handle->flags, WREP_SQLITE);
 	if (rc)
 		return rc;
 	named = name_with_sides(db);
@@ -853,10 +847,12 @@ static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid
 
 	if (!db->opens || !f)
 		return false;
-	if (updates(flags) &&
-	    (wrep_opens_as_sqlite(flags) || (!db->users.has_uploader && db->state.sum.page_count)))
+	if (wrep_opens_as(flags, WREP_ANY_UPDATER) &&
+	    (wrep_opens_as(flags, WREP_SQLITE) ||
+	     (!db->users.has_uploader && db->state.sum.page_count)))
 		return wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE;
-	return (updates(flags) || (kind == WREP_WAL && only_reads(flags))) &&
+	return (wrep_opens_as(flags, WREP_ANY_UPDATER) ||
+		(kind == WREP_WAL && only_reads(flags))) &&
 	       locks_byte(db, WREP_SHARED_FIRST, tid);
 }
 
@@ -942,8 +938,8 @@ int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 
-	if (!updates(flags & ~O_TRUNC) || !wrep_names_split(name, &kind, base) ||
-	    (kind != WREP_WAL && kind != WREP_JOURNAL))
+	if (!wrep_opens_as(flags & ~O_TRUNC, WREP_ANY_UPDATER) ||
+	    !wrep_names_split(name, &kind, base) || (kind != WREP_WAL && kind != WREP_JOURNAL))
 		return 0;
 	/* SQLite need not hold a lock. But only a lock tells a VFS that truncates from a copier. */
 	if (flags & O_TRUNC ? tid && wrep_previous_may_have_writer(w, base, tid)
@@ -989,7 +985,7 @@ static int open_side(struct wrep_file *f, const char *name, int flags, struct wr
 		op->notes.joins_id = db->id;
 		op->notes.joins_kind = kind;
 		rc = open_side_for_sqlite(db, f->db, kind, op);
-	} else if (db && kind == WREP_SHM && wrep_opens_as_sqlite(flags)) {
+	} else if (db && kind == WREP_SHM && wrep_opens_as(flags, WREP_SQLITE)) {
 		rc = admit_unseen_reader(db, base, op);
 	}
 	wrep_db_unref(db);
@@ -1045,7 +1041,7 @@ static int admit_overwrite(const struct wrep_write *w)
 	enum wrep_kind kind;
 	int rc = await_queries(side, w->op); /* for wrep_joined_admit() */
 
-	if (rc || w->off || !handle || !wrep_opens_as_sqlite(handle->flags))
+	if (rc || w->off || !handle || !wrep_opens_as(handle->flags, WREP_SQLITE))
 		return rc;
 	base = base_of(side->w, w->file->name, &kind);
 	const enum header header = base && kind != WREP_SHM ? check_header(base) : HEADER_OTHER;
@@ -1072,7 +1068,7 @@ int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 
 	if (!rc && (flags & O_TRUNC))
 		return admit_replacement(f->db, op);
-	if (rc || !updates(flags) || !wrep_opens_as_sqlite(flags))
+	if (rc || !wrep_opens_as(flags, WREP_SQLITE_WRITER))
 		return rc;
 	return join_at_open(f->db, op);
 }
@@ -1080,7 +1076,8 @@ int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op)
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op)
 {
 	enum wrep_kind kind;
-	struct wrep_db *db = updates(flags) ? base_of(w, name, &kind) : NULL;
+	struct wrep_db *db =
+		wrep_opens_as(flags, WREP_ANY_UPDATER) ? base_of(w, name, &kind) : NULL;
 	const enum header header = db ? check_header(db) : HEADER_OTHER;
 	int rc = 0;
 
@@ -1114,8 +1111,7 @@ int wrep_pair_before_write(const struct wrep_write *w)
 	if (rc)
 		return rc;
 	/* Without a journal and O_NOFOLLOW, this is the first sign of SQLite. */
-	if (handle && updates(handle->flags) && !wrep_opens_as_sqlite(handle->flags) &&
-	    is_unproven(w))
+	if (handle && wrep_opens_as(handle->flags, WREP_UPDATER) && is_unproven(w))
 		header = check_header(db);
 	if (header != HEADER_OTHER &&
 	    wrep_hold_is_exclusive(wrep_hold_of(db->w, w->op->tid, w->file)))

@@ -10,7 +10,6 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
-#include "closes.h"
 #include "db/files.h"
 #include "db/links.h"
 #include "db/naming.h"
@@ -21,6 +20,7 @@
 #include "file/pair.h"
 #include "file/unseen_close.h"
 #include "fresh/stale.h"
+#include "kind/role.h"
 #include "record/entry.h"
 #include "requests.h"
 #include "sqlite/names.h"
@@ -77,7 +77,8 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 		wrep_dir_unref(dir);
 		return as->flags & O_EXCL ? -EEXIST : -EISDIR;
 	}
-	if ((!wrep_has_namesakes(w) || wrep_opens_as_sqlite(as->flags)) && side_is_taken(w, name))
+	if ((!wrep_has_namesakes(w) || wrep_opens_as(as->flags, WREP_SQLITE)) &&
+	    side_is_taken(w, name))
 		return -EPERM;
 	if (begun ? !wrep_writers_may_go_on(w) : !wrep_writers_may_begin(w))
 		return -EROFS;

@@ -7,6 +7,7 @@
 #include "db/sides.h"
 #include "db/users.h"
 #include "file/ops.h"
+#include "kind/role.h"
 #include "pages/capture.h"
 #include "sqlite/wal_index.h"
 #include "txn/sender.h"
@@ -16,7 +17,7 @@ static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIR
 	int rc;
 
 	/* SQLite retries a refused -shm for reading, and would follow another database's wal-index. */
-	if (wrep_side_only_reads(flags))
+	if (wrep_opens_as(flags, WREP_ANY_READER))
 		return wrep_users_retries(f->db, op->tid) ? -EISDIR : 0;
 	if (!wrep_users_is_stranger(f->db, op->tid))
 		return 0;

@@ -12,13 +12,8 @@
 #include "file/leftover.h"
 #include "file/ops.h"
 #include "file/pair.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "txn/waits.h"
-
-bool wrep_side_only_reads(int flags)
-{
-	return (flags & O_ACCMODE) == O_RDONLY && !wrep_opens_as_copier(flags);
-}
 
 /* What a stranger copies there would count as the applications' transactions. If it is an SQLite, it takes the file for that of
  * another database: it would play the journal back, and remove it. */
@@ -26,7 +21,7 @@ int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, 
 {
 	struct wrep_db *db = f->db;
 
-	if (!wrep_opens_as_copier(flags)) {
+	if (!wrep_opens_as(flags, WREP_COPIER)) {
 		wrep_users_log_stranger(db, op->tid, what);
 		return -EISDIR; /* after any other error SQLite tries to open it for reading */
 	}

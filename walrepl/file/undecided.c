@@ -17,7 +17,6 @@
 #include "apply/fence.h"
 #include "base/phase.h"
 #include "base/report.h"
-#include "closes.h"
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/permission.h"
@@ -27,6 +26,7 @@
 #include "file/ops.h"
 #include "file/unqueried.h"
 #include "kind/kind.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "locals.h"
@@ -85,7 +85,7 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	struct becoming *b = malloc(sizeof *b);
-	const bool copies = wrep_opens_as_copier(flags);
+	const bool copies = wrep_opens_as(flags, WREP_COPIER);
 	char name[WREP_PATH_MAX + 1];
 	struct wrep_new_file as;
 	struct stat st;
@@ -159,9 +159,9 @@ bool wrep_side_opener_may_be_sqlite(struct wrep *w, const char *name, int flags)
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
 
-	if (wrep_opens_as_copier(flags))
+	if (wrep_opens_as(flags, WREP_COPIER))
 		return false;
-	return wrep_opens_as_sqlite(flags) || !wrep_has_namesakes(w) ||
+	return wrep_opens_as(flags, WREP_SQLITE) || !wrep_has_namesakes(w) ||
 	       (wrep_names_split(name, &kind, base) && wrep_previous_is_open(w, base));
 }
 
@@ -428,8 +428,7 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags)
 {
 	char name[WREP_PATH_MAX + 1];
 
-	if ((flags & O_ACCMODE) != O_RDWR || wrep_opens_as_copier(flags) ||
-	    !wrep_local_name(f, name))
+	if (!wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER) || !wrep_local_name(f, name))
 		return 0;
 	if (wrep_names_is_side(name) || !may_be_database(f->w, name))
 		return wrep_undecided_admit_wal(f->w, name, flags);

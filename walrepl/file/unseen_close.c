@@ -5,6 +5,7 @@
 #include "db/permission.h"
 #include "db/users.h"
 #include "file/file.h"
+#include "kind/role.h"
 #include "local/local.h"
 #include "local/orphan.h"
 #include "scope.h"
@@ -23,7 +24,7 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
 {
 	f = wrep_file_now(f);
 	return f->kind == WREP_DB && !f->db->w->config.cluster_locks &&
-	       wrep_opens_as_sqlite(flags) && !wrep_file_is_regular(f);
+	       wrep_opens_as(flags, WREP_SQLITE) && !wrep_file_is_regular(f);
 }
 
 /* ---- regular files and copies -------------------------------------------------------------------- */
@@ -32,7 +33,7 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 {
 	f = wrep_file_now(f);
 	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
-		return !wrep_opens_as_sqlite(handle->flags) && wrep_orphan_awaits_close(f);
+		return !wrep_opens_as(handle->flags, WREP_SQLITE) && wrep_orphan_awaits_close(f);
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);
@@ -41,10 +42,11 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 		(f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
 }
 
-bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle)
+bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle, size_t len)
 {
 	f = wrep_file_now(f);
-	if (f->kind != WREP_DB)
+	if (f->kind != WREP_DB ||
+	    (wrep_opens_as(handle->flags, WREP_SQLITE) && len <= 65536 && len % 512 == 0))
 		return false;
 	LOCK_SCOPE(f->db->lock);
 	return f->db->state.is_copy && f->db->files[WREP_DB] == f && !f->db->files[WREP_JOURNAL] &&

@@ -11,6 +11,7 @@
 #include "db/shm.h"
 #include "db/users.h"
 #include "file/ops.h"
+#include "kind/role.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "scope.h"
@@ -104,7 +105,7 @@ static bool may_go(struct wrep_db *db) REQUIRES(db->lock)
 
 static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIRES(f->db->lock)
 {
-	if (wrep_side_only_reads(flags) || !wrep_users_is_stranger(f->db, op->tid))
+	if (wrep_opens_as(flags, WREP_ANY_READER) || !wrep_users_is_stranger(f->db, op->tid))
 		return 0;
 	return wrep_side_refuse_stranger(f, flags, "the -wal", op);
 }

@@ -16,16 +16,7 @@
 #ifndef WALREPL_CLOSES_H
 #define WALREPL_CLOSES_H
 
-#include <fcntl.h>
 #include "walrepl.h"
-
-/* Are these the flags of open(2) with which SQLite 3.31 and newer opens a database? */
-static inline bool wrep_opens_as_sqlite(int flags)
-{
-	const int others = O_WRONLY | O_TRUNC | O_EXCL | O_APPEND | O_NONBLOCK | O_SYNC | O_DIRECT;
-
-	return (flags & O_NOFOLLOW) && !(flags & others);
-}
 
 /* Should a new handle with these flags get no FLUSH? If the kernel can do that, the host sets its `closes_unseen`. */
 bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
@@ -34,8 +25,9 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags);
  * its mappings go on. */
 bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle);
 
-/* Is it a copied database that no other handle may use as SQLite, so that `handle` may continue its upload? */
-bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle);
+/* Is it a copied database that no other handle may use as SQLite, so that `handle` may continue its upload with `len`
+ * bytes? False for what may be a page of SQLite's. */
+bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle, size_t len);
 
 /* Is it open, and only by writers that cannot be SQLite? Their writes may wait for the applier, as those to a regular file. */
 bool wrep_file_is_uploading(struct wrep_file *f);

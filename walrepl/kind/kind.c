@@ -2,7 +2,7 @@
 #include "kind/kind.h"
 
 #include <assert.h>
-#include <fcntl.h>
+#include "kind/role.h"
 #include "sqlite/names.h"
 
 #define TO(kind) (1u << WREP_IS_##kind)
@@ -23,14 +23,9 @@ bool wrep_kind_may_change(enum wrep_content_kind from, enum wrep_content_kind to
 	return from == to || (allowed[from] & 1u << to);
 }
 
-bool wrep_kind_suspects_sqlite(int flags)
-{
-	return (flags & O_ACCMODE) != O_WRONLY && !(flags & (O_APPEND | O_TRUNC));
-}
-
 static bool may_hold_lock(const struct wrep_kind_facts *f)
 {
-	return !f->lacks_lock && wrep_kind_suspects_sqlite(f->flags);
+	return !f->lacks_lock && wrep_opens_as(f->flags, WREP_LOCKER);
 }
 
 static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)

@@ -68,7 +68,5 @@ struct wrep_kind_facts {
 enum wrep_content_kind wrep_kind_decide(const struct wrep_kind_facts *facts);
 /* May one event, or the begin of a transaction, change the kind like that? Both assert it. */
 bool wrep_kind_may_change(enum wrep_content_kind from, enum wrep_content_kind to);
-/* May a writer with these flags of open(2) be SQLite? Looking for its lock costs a system call for each of its descriptors. */
-bool wrep_kind_suspects_sqlite(int flags);
 
 #endif

@@ -16,11 +16,6 @@
 #include "unnamed.h"
 #include "whole.h"
 
-bool wrep_opens_as_copier(int flags)
-{
-	return (flags & O_ACCMODE) == O_WRONLY || (flags & (O_TRUNC | O_EXCL));
-}
-
 /* ---- opens ---------------------------------------------------------------------------------------- */
 
 static void close_unused(struct wrep_local *one)

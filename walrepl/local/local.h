@@ -40,9 +40,6 @@ void wrep_locals_report_suffixes(struct wrep *w);
 /* Is `f` a local file with this tag? A file keeps its tag. */
 bool wrep_local_is(const struct wrep_file *f, enum wrep_local_tag tag);
 
-/* Does a program that opens a file with these flags copy it? SQLite opens for reading and writing, and truncates nothing. */
-bool wrep_opens_as_copier(int flags);
-
 /* ---- names ---------------------------------------------------------------------------------------- */
 
 /* The local file `name`, with a reference. 0, -ENOENT or -errno; `*out` is NULL after an error. */

@@ -18,6 +18,7 @@
 #include "db/sides.h"
 #include "db/table.h"
 #include "durable.h"
+#include "kind/role.h"
 #include "local/inside.h"
 #include "pages/playback.h"
 #include "scope.h"
@@ -426,7 +427,7 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 {
 	struct wrep_locals *l = db->w->locals;
 
-	if (!l->held_count || wrep_opens_as_copier(flags))
+	if (!l->held_count || wrep_opens_as(flags, WREP_COPIER))
 		return 0;
 	LOCK_SCOPE(l->lock);
 

@@ -1,7 +1,7 @@
 /* See fcntl_state.h. fcntl_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
 #include "lock/fcntl_state.h"
 
-#include "closes.h"
+#include "kind/role.h"
 #include "scope.h"
 #include "txn/waits.h"
 
@@ -80,7 +80,7 @@ static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock
  * the descriptor through which they came. */
 static bool outlasts_close(const struct wrep_lock_holder *h, const struct wrep_handle *closed)
 {
-	return h->owner.handle != closed && wrep_opens_as_sqlite(closed->flags) &&
+	return h->owner.handle != closed && wrep_opens_as(closed->flags, WREP_SQLITE) &&
 	       h->ranges[0].bytes.first >= WREP_PENDING_BYTE &&
 	       h->ranges[h->count - 1].bytes.last < WREP_SHARED_FIRST + WREP_SHARED_BYTES;
 }

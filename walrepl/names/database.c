@@ -29,7 +29,7 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "fresh/stale.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/hard_link.h"
@@ -162,7 +162,7 @@ static void create(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	struct wrep_file *f = NULL;
 	int fd = -1, open_rc = 0, rc = wrep_entry_decode(c->work.buf, &e);
-	bool copies = c->work.op && !db->link && wrep_opens_as_copier(c->open_flags);
+	bool copies = c->work.op && !db->link && wrep_opens_as(c->open_flags, WREP_COPIER);
 	bool adopted = false;
 
 	/* A database that a later entry removes is created all the same. A manifest that is written in between must have its

@@ -3,11 +3,10 @@
 
 #include <errno.h>
 #include "base/report.h"
-#include "closes.h"
 #include "db/attach.h"
 #include "db/links.h"
 #include "db/table.h"
-#include "kind/kind.h"
+#include "kind/role.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "txn/base_pages.h"
@@ -108,7 +107,7 @@ static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) 
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	if (!handle || !wrep_kind_suspects_sqlite(handle->flags) || db->state.plain)
+	if (!handle || !wrep_opens_as(handle->flags, WREP_LOCKER) || db->state.plain)
 		return false;
 	if (handle->is_sqlite || !db->state.sum.page_count)
 		return true;
@@ -125,10 +124,10 @@ int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 		return wrep_joined_refuse_unqueried(db);
 	if (!db->extra->joined.count || !handle || handle->is_sqlite || !wrep_db_holds_database(db))
 		return 0;
-	if (!wrep_kind_suspects_sqlite(handle->flags) || handle->uploads)
+	if (!wrep_opens_as(handle->flags, WREP_LOCKER) || handle->uploads)
 		return wrep_joined_bars(db, handle) ? wrep_joined_refuse(db) : 0;
 	if (db->state.version > db->extra->joined.version + 1 ||
-	    !(wrep_opens_as_sqlite(handle->flags) || wrep_joined_bars(db, handle)))
+	    !(wrep_opens_as(handle->flags, WREP_SQLITE) || wrep_joined_bars(db, handle)))
 		return 0;
 	return is_by_sqlite(db, w) ? 0 : wrep_joined_refuse(db);
 }

@@ -3,7 +3,7 @@
 
 #include <errno.h>
 #include "base/report.h"
-#include "closes.h"
+#include "kind/role.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
@@ -14,7 +14,7 @@ static bool may_lose_its_lock(const struct wrep_db *db) REQUIRES(db->lock)
 	const struct wrep_handle *owner = wrep_txn_owner(db);
 
 	return db->txn.kind == WREP_TXN_UNJOURNALED && owner &&
-	       (db->txn.lock == WREP_HOLD_POSIX || wrep_opens_as_sqlite(owner->flags));
+	       (db->txn.lock == WREP_HOLD_POSIX || wrep_opens_as(owner->flags, WREP_SQLITE));
 }
 
 /* May the owner commit a page 1 with that counter? */

@@ -18,6 +18,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/stale.h"
+#include "kind/role.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
@@ -162,7 +163,7 @@ static bool is_sqlite(struct wrep *w, const struct wrep_write *change)
 	const struct wrep_op *op = change->op;
 
 	return !op->notes.is_plain &&
-	       (!op->handle || wrep_kind_suspects_sqlite(op->handle->flags)) &&
+	       (!op->handle || wrep_opens_as(op->handle->flags, WREP_LOCKER)) &&
 	       wrep_hold_is_exclusive(wrep_hold_of(w, op->tid, change->file));
 }
 
@@ -483,13 +484,16 @@ int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 	return cut(db, w);
 }
 
+/* The openers that may be SQLite, which has to find a complete upload as a database. */
+#define NEEDS_DATABASE (WREP_SQLITE | WREP_UPDATER | WREP_CREATOR)
+
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	const int rc = wrep_upload_admit_open(db, flags, op);
 
 	if (rc)
 		return rc;
-	if (db->txn.is_promoted && (db->txn.strays || wrep_upload_may_meet_sqlite(flags)))
+	if (db->txn.is_promoted && (db->txn.strays || wrep_opens_as(flags, NEEDS_DATABASE)))
 		return wrep_wait_decided(op, db);
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))
 		return 0;
@@ -541,7 +545,7 @@ void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	bool is_due;
 
-	if (!wrep_upload_may_meet_sqlite(flags) || op->notes.committed_id == db->id)
+	if (!wrep_opens_as(flags, NEEDS_DATABASE) || op->notes.committed_id == db->id)
 		return;
 	pthread_mutex_lock(&db->lock);
 	is_due = db->txn.kind == WREP_TXN_PLAIN && db->txn.state == WREP_TXN_WRITING &&

@@ -31,13 +31,13 @@
 #include <time.h>
 #include "base/io.h"
 #include "base/report.h"
-#include "closes.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/users.h"
 #include "kind/kind.h"
+#include "kind/role.h"
 #include "local/orphan.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
@@ -485,7 +485,7 @@ int wrep_unjournaled_flush(struct wrep_db *db, struct wrep_op *op)
 		return flush_copy(db, wrep_users_process_of(db, op->tid), op);
 	case WREP_TXN_UNJOURNALED:
 		recognize_ofd_lock(db);
-		if (db->w->config.cluster_locks && wrep_opens_as_sqlite(op->handle->flags) &&
+		if (db->w->config.cluster_locks && wrep_opens_as(op->handle->flags, WREP_SQLITE) &&
 		    !op->handle->writes && !db->pending)
 			break; /* the writer keeps its lock: see wrep_locks_close() */
 		/* Closing any descriptor ends a process's POSIX locks. A child's close ends none. */
@@ -534,7 +534,7 @@ int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
 
 void wrep_copy_note_open(struct wrep_db *db, int flags)
 {
-	if (db->extra->copied.index && wrep_opens_as_sqlite(flags) && (flags & O_ACCMODE) == O_RDWR)
+	if (db->extra->copied.index && wrep_opens_as(flags, WREP_SQLITE_WRITER))
 		wrep_db_extra(db)->copied.index = 0;
 }
 

@@ -4,11 +4,10 @@
 #include <errno.h>
 #include <string.h>
 #include <time.h>
-#include "closes.h"
 #include "db/attach.h"
 #include "db/namesakes.h"
 #include "db/users.h"
-#include "kind/kind.h"
+#include "kind/role.h"
 #include "local/orphan.h"
 #include "sqlite/formats.h"
 #include "txn/shape.h"
@@ -33,7 +32,7 @@ static bool may_be_spill(const struct wrep_write *w, uint32_t page_size)
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	return handle && wrep_opens_as_sqlite(handle->flags) && !handle->uploads &&
+	return handle && wrep_opens_as(handle->flags, WREP_SQLITE) && !handle->uploads &&
 	       has_sqlites_shape(w, page_size);
 }
 
@@ -149,20 +148,13 @@ void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w)
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 }
 
-/* SQLite before 3.31 opens without O_NOFOLLOW. */
-bool wrep_upload_may_meet_sqlite(int flags)
-{
-	return wrep_opens_as_sqlite(flags) ||
-	       ((flags & O_ACCMODE) == O_RDWR && wrep_kind_suspects_sqlite(flags));
-}
-
 /* A program that uploads with SQLite's flags may open the file again for its next chunk. */
 static bool is_under_way(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const struct wrep_handle *writer = wrep_txn_owner(db);
 
 	return db->txn.kind == WREP_TXN_PLAIN && db->txn.has_header && writer &&
-	       !wrep_opens_as_sqlite(writer->flags);
+	       !wrep_opens_as(writer->flags, WREP_SQLITE);
 }
 
 /* After a refusal SQLite tries again read-only. Any other read-only open may be that of `cp -a`, which gets the bytes. */
@@ -170,7 +162,7 @@ int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	const bool only_reads = (flags & O_ACCMODE) == O_RDONLY;
 
-	if (!wrep_opens_as_sqlite(flags))
+	if (!wrep_opens_as(flags, WREP_SQLITE))
 		return 0;
 	if (only_reads && wrep_users_retries(db, op->tid) && is_under_way(db))
 		return -EBUSY;

@@ -31,8 +31,6 @@ bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, b
 	REQUIRES(db->lock);
 /* That copy is about to be committed as it is, and its handle continues it as an upload. */
 void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* May an open with these flags be SQLite's, which has to find a complete upload as a database? */
-bool wrep_upload_may_meet_sqlite(int flags);
 /* An open with SQLite's flags waits for the uncommitted beginning of an upload, which SQLite would report as a damaged database.
  * 0, WREP_AGAIN, or -EBUSY if the upload takes too long. */
 int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);

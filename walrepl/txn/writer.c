@@ -25,12 +25,11 @@
 #include <stdio.h>
 #include <sys/stat.h>
 #include "base/io.h"
-#include "closes.h"
 #include "db/attach.h"
 #include "db/links.h"
 #include "db/permission.h"
 #include "db/users.h"
-#include "local/local.h"
+#include "kind/role.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
@@ -82,7 +81,7 @@ static bool may_lock_otherwise(const struct wrep_db *db, enum wrep_hold lock)
 static bool may_be_outdated(const struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock)
 {
-	return wrep_opens_as_sqlite(handle->flags) && !handle->uploads &&
+	return wrep_opens_as(handle->flags, WREP_SQLITE) && !handle->uploads &&
 	       wrep_db_holds_database(db) && !db->state.is_copy &&
 	       handle->opened_version != db->local.version;
 }
@@ -132,12 +131,12 @@ static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, en
 {
 	if (wrep_hold_is_exclusive(lock))
 		return true;
-	if (wrep_opens_as_copier(w->op->handle->flags) || (w->off | w->len) % MIN_PAGE_BYTES ||
-	    is_by_unseen_copier(db, w))
+	if (wrep_opens_as(w->op->handle->flags, WREP_COPIER) ||
+	    (w->off | w->len) % MIN_PAGE_BYTES || is_by_unseen_copier(db, w))
 		return false;
 	if (begins_commit(db, w))
 		return true;
-	if ((wrep_opens_as_sqlite(w->op->handle->flags) || lock == WREP_HOLD_MUTEX) &&
+	if ((wrep_opens_as(w->op->handle->flags, WREP_SQLITE) || lock == WREP_HOLD_MUTEX) &&
 	    !wrep_journal_is_hot(db) && begins_copy(w))
 		return false;
 	return may_lock_otherwise(db, lock);
@@ -285,7 +284,7 @@ static void recognize_spills(struct wrep_db *db, const struct wrep_write *w) REQ
 	struct wrep_txn *t = &db->txn;
 
 	if (t->kind != WREP_TXN_COPY || t->state != WREP_TXN_WRITING || t->failed || !handle ||
-	    !handle->writes || !wrep_opens_as_sqlite(handle->flags) || handle->uploads ||
+	    !handle->writes || !wrep_opens_as(handle->flags, WREP_SQLITE) || handle->uploads ||
 	    !wrep_db_holds_database(db) || !begins_commit(db, w) || !wrep_overlay_has_magic(db))
 		return;
 	handle->is_sqlite = true;
