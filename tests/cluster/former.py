@@ -1,26 +1,34 @@
-"""The program of the former landing, for tests that run it beside this tree's: built from its commit,
-once, into build/former/COMMIT/dqlitefs. The dependencies are those of build/third-party, and SQLite gets
-the patches of that commit.
+"""The programs of earlier releases, for tests that run them beside this tree's. Each is built from its commit,
+once, into build/former/COMMIT/dqlitefs, with the dependencies in build/third-party.
 
-`python3 tests/cluster/former.py` builds COMMIT, LEVEL_6, LEVEL_7 and PREVIOUS; scripts/test does so ahead of the tests that need them.
+The default run builds only the newest release, and holds it at a lower format level where a test needs one. The
+other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
 
-COMMIT reads format level 1. A landing that adds a format level moves PREVIOUS on to the release before it.
+`python3 tests/cluster/former.py [--all]` builds the newest release, or all; scripts/test does so ahead of the tests.
+
+A change that adds a format level adds the release before it to RELEASES. See also tests/fixtures/README.md.
 """
 
 import fcntl
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
+import pytest
+
 TOP = Path(__file__).resolve().parents[2]
-COMMIT = "d570f84216f7368a765705b9b3d62cc35027134c"
-RELEASE = "781d45647cc4979897603f3988f4324bcf705c60"  # the last one without delegations
-LEVEL_6 = "5d3525b16f54bc79dd7dff4305b87310600842b6"  # the last one without preconditions and range locks
-LEVEL_7 = "84ed6f490ec54c98734466156dbd18fbe57a3413"  # the last one without hard links and long names
-PREVIOUS = "908bd8b874b936b511b8ff41502e54dea4cf93ea"  # the newest release, which reads format level 8
-WITH_ARCHIVES = (RELEASE, LEVEL_6, LEVEL_7, PREVIOUS)  # the releases that have `dqlitefs archive`
+# By the format level that each reads.
+RELEASES = {
+    1: "d570f84216f7368a765705b9b3d62cc35027134c",  # the early build of 0.1.0
+    5: "781d45647cc4979897603f3988f4324bcf705c60",  # the last one without delegations
+    6: "5d3525b16f54bc79dd7dff4305b87310600842b6",  # the last one without preconditions and range locks
+    7: "84ed6f490ec54c98734466156dbd18fbe57a3413",  # the last one without hard links and long names
+    8: "908bd8b874b936b511b8ff41502e54dea4cf93ea",  # the last one without the cluster's settings
+}
+NEWEST = max(RELEASES)
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -50,7 +58,7 @@ def step(log, *words):
 
 
 def unpack(source, commit):
-    """The tree of the commit, with what scripts/setup would put into it."""
+    """The tree of the commit."""
     archive = source.with_suffix(".tar")
     with open(archive, "wb") as out:
         result = git("archive", commit, stdout=out, stderr=subprocess.PIPE)
@@ -59,22 +67,35 @@ def unpack(source, commit):
     with tarfile.open(archive) as tar:
         tar.extractall(source)
     archive.unlink()
+
+
+def patches(top):
+    return sorted((top / "walrepl" / "sqlite").glob("*.patch"))
+
+
+def provide_sqlite(log, source):
+    """Does what scripts/setup would, without a download. Returns options for meson."""
     sqlite = source / "build" / "third-party" / "sqlite"
-    sqlite.mkdir(parents=True)
-    for name in ("sqlite3.c", "sqlite3.h"):
-        shutil.copy2(THIRD / "sqlite" / "upstream" / name, sqlite)
-    return sqlite
+    if not (source / "scripts/third_party/prepare_sqlite.py").exists():
+        shutil.copytree(THIRD / "sqlite" / "upstream", sqlite)
+        for patch in patches(source):
+            step(log, "patch", "-d", sqlite, "-p1", "--batch", "--forward", "-i", patch)
+        return []
+    shutil.copytree(THIRD / "sqlite", sqlite)  # meson patches it anew if it has to
+    compiled = TOP / "build" / "walrepl" / "libsqlite3.a"
+    is_same = list(map(Path.read_bytes, patches(source))) == list(map(Path.read_bytes, patches(TOP)))
+    can_link = "sqlite_library_dir" in (source / "meson_options.txt").read_text()
+    return [f"-Dsqlite_library_dir={compiled.parent}"] if is_same and can_link and compiled.exists() else []
 
 
 def compile_tree(folder, commit):
     source = folder / "source"
     source.mkdir(parents=True)
     with open(folder / "build.log", "w+") as log:
-        sqlite = unpack(source, commit)
-        for patch in sorted((source / "walrepl" / "sqlite").glob("*.patch")):
-            step(log, "patch", "-d", sqlite, "-p1", "--batch", "--forward", "-i", patch)
+        unpack(source, commit)
+        options = provide_sqlite(log, source)
         # Nobody measures it, and any optimization doubles the time to compile. The last -O counts.
-        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-O0", "-Dtests=disabled"]
+        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-O0", "-Dtests=disabled", *options]
         setup.append(f"-Dpkg_config_path={THIRD / 'prefix' / 'lib' / 'pkgconfig'}")
         step(log, *setup, source / "build", source)
         step(log, "ninja", "-C", source / "build", "dqlitefs")
@@ -82,19 +103,18 @@ def compile_tree(folder, commit):
     shutil.rmtree(source)
 
 
-def program(commit=COMMIT):
-    """Its path. Builds it where it is not there yet."""
+def built(level):
+    """The path of the release that reads this level. Builds it where it is not there yet."""
+    commit = RELEASES[level]
     found = BUILT / commit / "dqlitefs"
     if found.exists():
         return str(found)
     if not shutil.which("git"):
         raise Unavailable("needs git (apt-get install git)")
     if not (THIRD / "prefix").exists():
-        raise Unavailable("the former landing needs the patched libfuse (scripts/setup --libfuse=patched)")
+        raise Unavailable("an earlier release needs the patched libfuse (scripts/setup --libfuse=patched)")
     if git("cat-file", "-e", commit + "^{commit}", stderr=subprocess.DEVNULL).returncode != 0:
-        raise Unavailable(
-            f"the former landing, {commit[:12]}, is not in this clone (git fetch --unshallow)"
-        )
+        raise Unavailable(f"the release {commit[:12]} is not in this clone (git fetch --unshallow)")
     BUILT.mkdir(parents=True, exist_ok=True)
     with open(BUILT / ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -103,15 +123,28 @@ def program(commit=COMMIT):
             making = BUILT / "making"
             shutil.rmtree(making, ignore_errors=True)
             compile_tree(making, commit)
-            for entry in BUILT.iterdir():  # of landings before that one
-                if entry.is_dir() and entry != making and entry.name not in (COMMIT, PREVIOUS, *WITH_ARCHIVES):
+            for entry in BUILT.iterdir():
+                if entry.is_dir() and entry != making and entry.name not in RELEASES.values():
                     shutil.rmtree(entry)
             os.rename(making, found.parent)
     return str(found)
 
 
+def program(level=NEWEST):
+    """As built(), in a test."""
+    try:
+        return built(level)
+    except Unavailable as error:
+        return pytest.skip(str(error))
+
+
+def levels(*wanted):
+    """Parameters for the releases that read these levels."""
+    return [pytest.param(level, marks=() if level == NEWEST else pytest.mark.soak) for level in wanted]
+
+
 if __name__ == "__main__":
     try:
-        print(program(), program(LEVEL_6), program(LEVEL_7), program(PREVIOUS), sep="\n")
+        print(*map(built, RELEASES if sys.argv[1:] == ["--all"] else [NEWEST]), sep="\n")
     except Unavailable as error:
         print(f"# SKIP {error}")

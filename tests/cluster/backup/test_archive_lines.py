@@ -270,13 +270,10 @@ def test_age_of_a_base_outlasts_a_restart_of_the_archiver(node, store):
 
 @pytest.mark.soak
 @pytest.mark.limit(1800)
-@pytest.mark.parametrize("release", former.WITH_ARCHIVES, ids=lambda commit: commit[:7])
-def test_archive_of_a_release_restores_and_continues(workspace, clock, store, release):
+@pytest.mark.parametrize("level", [5, 6, 7, 8])
+def test_archive_of_a_release_restores_and_continues(workspace, clock, store, level):
     """It holds a lost cluster and its successor, without a record of that."""
-    try:
-        program = former.program(release)
-    except former.Unavailable as why:
-        pytest.skip(str(why))
+    program = former.program(level)
     for name in ("lost", "rebuilt"):
         node = Node(workspace, name, options=["--no-protect"])
         node.program = program

@@ -2,7 +2,7 @@
 
 import former
 import pytest
-from harness import Cluster, Network, Workspace
+from harness import PROGRAM, Cluster, Network, Workspace
 from test_announced_moves import FILES, INSERT, check, late_log
 from test_preconditions import at_level_7
 
@@ -33,18 +33,19 @@ CASES = {
 }
 
 
+@pytest.fixture(scope="module", params=["held", pytest.param("release", marks=pytest.mark.soak)])
+def mover(request):
+    """The program of the second node. This tree's announces its moves, but below level 8 nobody relies on that."""
+    return former.program(7) if request.param == "release" else PROGRAM
+
+
 @pytest.fixture(scope="module", params=["off", "0"], ids=["uncached", "cached"])
-def mixed(request):
-    """The second node runs the release."""
-    try:
-        release = former.program(former.LEVEL_7)
-    except former.Unavailable as error:
-        pytest.skip(str(error))
+def mixed(request, mover):
     options = ["--fuse-uring=off", "--election-timeout=5000", f"--name-cache={request.param}"]
     with Workspace() as workspace:
         network = Network(workspace, 3)
         cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes())
-        cluster.nodes[1].program = release
+        cluster.nodes[1].program = mover
         cluster.network, cluster.caches = network, request.param != "off"
         yield at_level_7(cluster.start(hold=7))
 

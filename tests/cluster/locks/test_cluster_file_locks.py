@@ -199,17 +199,15 @@ def test_lock_file_that_the_other_mode_has_left_is_replicated_or_refused(node, a
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
+@pytest.mark.parametrize("level", former.levels(6, 8))
+def test_leader_of_the_previous_release_serves_the_locks(workspace, agents, level):
     cluster = Cluster(workspace)
     old, *new = cluster.nodes
-    try:
-        old.program = former.program(former.LEVEL_6)
-    except former.Unavailable as error:
-        pytest.skip(str(error))
+    old.program = former.program(level)
     for node in new:
         node.options.append(CLUSTER)
     cluster.start()
-    until("level 6", lambda: all(node.status()["format"]["needed"] == 6 for node in cluster.nodes))
+    until(f"level {level}", lambda: all(node.status()["format"]["needed"] == level for node in cluster.nodes))
     cluster.have_lead(old)
     a, b = agents(*new, name="LOCK")
     assert [a("lock('w')"), b("lock('r')"), b("test('r')"), b("flock(fd, EX | NB)")] == [DONE, BUSY, "w", DONE]

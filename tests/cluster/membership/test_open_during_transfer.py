@@ -306,13 +306,11 @@ def test_full_disk_delays_the_transfer_and_leaves_the_previous_state(workspace, 
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace):
+@pytest.mark.parametrize("level", former.levels(7, 8))
+def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace, level):
     cluster = Cluster(workspace, options=OPTIONS)
     old, _, new = cluster.nodes
-    try:
-        old.program = former.program(former.LEVEL_7)
-    except former.Unavailable as error:
-        pytest.skip(str(error))
+    old.program = former.program(level)
     cluster.start().have_lead(old)
     write(old, "app.db", f"PRAGMA journal_mode=WAL; {ROWS}")
     with contextlib.ExitStack() as stack:

@@ -76,10 +76,7 @@ def test_writers_on_all_nodes_go_on_when_a_hold_ends(workspace):
 @pytest.mark.soak
 @pytest.mark.limit(1200)  # it may have to build the release
 def test_writers_on_all_nodes_go_on_while_the_release_is_upgraded_node_by_node(workspace):
-    try:
-        release = former.program(former.RELEASE)
-    except former.Unavailable as error:
-        pytest.skip(str(error))
+    release = former.program(5)
     cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.program = release

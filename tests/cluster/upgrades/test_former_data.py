@@ -1,35 +1,42 @@
 """Data directories that former builds left (tests/fixtures) are opened by this one: nothing is missing, nothing
-is new, and they are written on. One that a later build has written to is not touched."""
+is new, their level rises, and they are written on.
+One that a later build has written to is not touched."""
 
 import ctypes
+import hashlib
 import json
 import os
 import struct
 import tarfile
 
 import pytest
-from harness import PROGRAM, TOP, Cluster, Network, Node, run, sql, tree, until
+from harness import LEVEL, PROGRAM, TOP, Cluster, Network, Node, run, sql, sql_file, tree, until
 
-ARCHIVES = sorted((TOP / "tests" / "fixtures").glob("data-*.tar.xz"))
+FIXTURES = TOP / "tests" / "fixtures"
+EARLIEST = FIXTURES / "data-a78520a.tar.xz"  # of level 1, which has only databases and directories
 
 
-@pytest.fixture(params=ARCHIVES, ids=lambda path: path.name.split(".")[0])
+@pytest.fixture(params=sorted(FIXTURES.glob("data-*.tar.xz")), ids=lambda path: path.name.split(".")[0])
 def former(request, workspace):
     """A cluster whose first node has the data of a former build, and what is expected of it."""
     network = Network(workspace, 2)
-    cluster = Cluster(workspace, 2, hosts=network.hosts, prefixes=network.prefixes())
+    cluster = Cluster(workspace, 2, ["--xattrs"], network.hosts, network.prefixes())
     node = cluster.nodes[0]
     with tarfile.open(request.param) as archive:
         archive.extractall(node.dir, numeric_owner=True)
     expected = json.loads((node.dir / "expected.json").read_text())
     assert node.address == expected["address"], "the log knows the node by it"
+    if request.param == EARLIEST:
+        return cluster, expected | {"level": 1, "files": {}}
+    assert (node.data / ".dqlitefs/raft/snapshot").exists()
+    assert [(node.data / name).exists() for name in expected["unapplied"]] == [False, False]
     return cluster, expected
 
 
 def start(node):
     node.start(timeout=30)
     until("the node leads", lambda: node.status()["role"] == "leader")
-    return node
+    return node.wait_settled()
 
 
 def entries(node):
@@ -43,27 +50,61 @@ def entries(node):
     return found
 
 
+def other_files(node):
+    """What regular files and symbolic links hold, and the extended attributes of all names."""
+    found = {}
+    for name in entries(node):
+        path = node.path(name)
+        if path.is_symlink():
+            found[name] = {"target": os.readlink(path)}
+            continue
+        about = {key: os.getxattr(path, key).hex() for key in os.listxattr(path) if "dqlitefs" not in key}
+        if path.is_file() and not name.endswith(".db"):
+            seconds = path.stat().st_mtime_ns // 10**9  # the archive keeps no more
+            about |= {"sha256": hashlib.sha256(path.read_bytes()).hexdigest(), "mtime": seconds}
+        if about:
+            found[name] = about
+    return found
+
+
+def in_each(node, names, statements):
+    """The lines that the statements print in all those databases."""
+    script = "".join(f'.open "{node.path(name)}"\n.timeout 20000\n{statements}\n' for name in names)
+    return sql_file(":memory:", script).splitlines()
+
+
 def check(node, expected):
     assert entries(node) == expected["entries"]
+    assert other_files(node) == expected["files"]
     status = {entry["name"]: entry for entry in node.status()["databases"]}
     assert set(status) == set(expected["databases"])
+    printed = []
     for name, wanted in expected["databases"].items():
         assert status[name]["version"] == wanted["version"], name
         assert status[name]["checksum"] == wanted["checksum"], name
-        assert sql(node, name, ".dump", busy_ms=5000) == wanted["dump"], name
-        found = sql(node, name, "PRAGMA journal_mode; PRAGMA integrity_check;", busy_ms=5000)
-        assert found == f"{wanted['journal']}\nok", name
+        printed += [wanted["dump"], wanted["journal"], "ok"]
+    found = in_each(node, expected["databases"], ".dump\nPRAGMA journal_mode; PRAGMA integrity_check;")
+    assert found == "\n".join(printed).splitlines()
 
 
-def test_former_data_is_all_there(former):
+def level_of(node):
+    return node.status()["format"]["needed"]
+
+
+def test_former_data_is_all_there_at_its_level_and_at_the_newest(former):
     cluster, expected = former
-    node = start(cluster.nodes[0])
+    node = start(cluster.nodes[0].hold_level(expected["level"]))
     check(node, expected)
+    assert level_of(node) == expected["level"]
+    result = run([PROGRAM, "upgrade", "finalize", node.mnt])
+    assert result.code == 0, result
+    until("the level has risen", lambda: level_of(node) == LEVEL)
     # what was read changed nothing, so another start finds the same
     node.stop()
     check(start(node), expected)
 
 
+@pytest.mark.parametrize("former", [EARLIEST], ids=["data-a78520a"], indirect=True)
 def test_former_data_lets_the_lead_stay_until_somebody_switches_it_on(former):
     node = former[0].nodes[0]
     usual = node.options
@@ -77,28 +118,33 @@ def test_former_data_lets_the_lead_stay_until_somebody_switches_it_on(former):
 def test_former_data_is_written_on_and_goes_to_others(former):
     cluster, expected = former
     node, other = cluster.nodes
-    start(node)
-    names = sorted(expected["databases"])
-    for name in names:
-        more = "INSERT INTO log(what) VALUES('of this build'); UPDATE t SET r = -1 WHERE i = 1;"
-        sql(node, name, more, busy_ms=5000)
+    assert level_of(start(node)) == LEVEL
+    names, files = sorted(expected["databases"]), expected["files"]
+    in_each(node, names, "INSERT INTO log(what) VALUES('of this build'); UPDATE t SET r = -1 WHERE i = 1;")
     os.mkdir(node.path("new"))
     os.rename(node.path(names[0]), node.path("new/renamed.db"))
     names[0] = "new/renamed.db"
     sql(node, "new/new.db", "CREATE TABLE t(i); INSERT INTO t VALUES(7);")
+    if files:  # forms of later levels, on the files of this one
+        os.link(node.path("in the snapshot/long"), node.path("new/linked"))
+        os.setxattr(node.path("new/linked"), "user.kept", b"\4", os.XATTR_REPLACE)
+        files["in the snapshot/long"]["user.kept"] = "04"
+        files["new/linked"] = files["in the snapshot/long"]
     node.kill9()
     start(node)
-    token = run([PROGRAM, "member", "token", node.mnt]).out.strip()
-    other.options = ["--token", token]
+    other.options += ["--token", run([PROGRAM, "member", "token", node.mnt]).out.strip()]
     other.start(join=node.address)
     cluster.wait_voters()
     for name in [*names, "new/new.db"]:
-        cluster.check_sound(name)
+        cluster.wait_shown(name)
+    cluster.wait_equal()
+    assert entries(other) == entries(node)
+    assert in_each(other, names, ".sha3sum --schema") == in_each(node, names, ".sha3sum --schema")
     for one in cluster.nodes:
-        for name in names:
-            query = "SELECT what FROM log ORDER BY n DESC LIMIT 1; SELECT r FROM t WHERE i = 1;"
-            assert sql(one, name, query, busy_ms=5000) == "of this build\n-1.0", name
+        query = "SELECT what FROM log ORDER BY n DESC LIMIT 1; SELECT r FROM t WHERE i = 1; PRAGMA integrity_check;"
+        assert in_each(one, names, query) == ["of this build", "-1.0", "ok"] * len(names)
         assert sql(one, "new/new.db", "SELECT i FROM t", busy_ms=5000) == "7"
+        assert other_files(one) == files
 
 
 def need_level(meta, level):

@@ -1,8 +1,8 @@
-"""Nodes of the former landing and of this tree in one cluster: each reads what the other writes, in its log,
+"""Nodes of an earlier release and of this tree in one cluster: each reads what the other writes, in its log,
 on the wire and on the disk, in all roles; so a cluster is upgraded node by node, and back.
 
-Where this tree can write newer forms it does not before all members read them, so the former landing never
-meets one here. A node of this tree that starts alone is held for that.
+This tree writes no newer form before all members read it, so the release never meets one here. A node that starts
+alone is held for that. The default run holds the newest release at level 1, and --soak runs the release of that level.
 """
 
 import json
@@ -15,23 +15,24 @@ from harness import PROGRAM, PYTHON, Cluster, Connection, Node, Writer, run, sql
 # The first test may have to build the program.
 pytestmark = pytest.mark.limit(400)
 
+STREAMED_ROWS = 5000  # beyond START_BYTES of walrepl/txn/streaming.c
 KINDS = {
     *("create", "unlink", "setattr", "pages", "commit", "discard", "group"),
     *("mkdir", "rmdir", "rename", "members", "barrier"),
 }
 
 
+# The release, and the version that begins. In the default run that is this tree, which is the one that can change.
+PAIRS = [
+    pytest.param(level, first, marks=() if (level, first) == (former.NEWEST, "present") else pytest.mark.soak)
+    for level in (1, former.NEWEST)
+    for first in ("former", "present")
+]
+
+
 @pytest.fixture
-def programs():
-    """{"former": ..., "present": ...}"""
-
-    def build():
-        try:
-            return {"former": former.program(), "present": PROGRAM}
-        except former.Unavailable as error:
-            return pytest.skip(str(error))
-
-    return build
+def programs(level):
+    return {"former": former.program(level), "present": PROGRAM}
 
 
 def mixed(workspace, programs, *versions, options=()):
@@ -66,14 +67,16 @@ def shell(*words):
     assert result.code == 0, f"{' '.join(map(str, words))}: {result}"
 
 
-def write_all_kinds(node, db):
-    """Everything that leads to an entry of a kind of its own. Returns the databases that are there then."""
+def write_all_kinds(node, db, streams=True):
+    """Everything that leads to an entry of a kind of its own. Returns the databases that are there then.
+
+    `streams`: also a transaction so large that its parts are sent before it is rolled back."""
     wal, journal, moved = f"wal_{db}", f"journal_{db}", f"moved_{db}"
     sql(node, wal, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1);")
     sql(node, journal, "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
     sql(node, journal, "INSERT INTO t VALUES(2);")
     # several parts, and those of one that was sent in part when it was taken back
-    for rows, end in ((1000, "COMMIT"), (6000, "ROLLBACK")):
+    for rows, end in [(300, "COMMIT"), (STREAMED_ROWS, "ROLLBACK")][: 1 + streams]:
         script = f"""PRAGMA cache_size=20; BEGIN;
             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<{rows})
             INSERT INTO t SELECT randomblob(3900) FROM n; {end};"""
@@ -139,13 +142,12 @@ def databases(node):
     return sorted(tuple(entry[key] for key in told) for entry in node.status()["databases"])
 
 
-@pytest.mark.parametrize("writer", ["former", "present"])
-def test_data_directory_is_read_by_the_other_version_and_back(workspace, programs, db, writer):
-    programs = programs()
+@pytest.mark.parametrize("level, writer", PAIRS)
+def test_data_directory_is_read_by_the_other_version_and_back(workspace, programs, db, level, writer):
     reader = programs[other(writer)]
     node = Node(workspace, "n1")
     node.program = programs[writer]
-    node.hold_level(1).start()
+    node.hold_level(level).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     names = write_all_kinds(node, db)
     contents = {name: sql(node, name, ".sha3sum --schema", busy_ms=5000) for name in names}
@@ -178,15 +180,14 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     no_complaints([node])
 
 
-@pytest.mark.parametrize("first", ["former", "present"])
-def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, first):
-    programs = programs()
+@pytest.mark.parametrize("level, first", PAIRS)
+def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, first, soak):
     cluster = mixed(workspace, programs, first, other(first), other(first))
     leader, second, third = cluster.nodes
     if first == "present":
         leader.options.append("--xattrs")
-    cluster.start(hold=1 if first == "present" else None)
-    names = write_all_kinds(leader, db)
+    cluster.start(hold=1)
+    names = write_all_kinds(leader, db, streams=soak)
     if first == "present":  # what the others cannot read is refused, and never sent
         assert run(["ln", "-s", names[0], leader.path("link")]).code == 1
         script = "import os, sys; os.setxattr(sys.argv[1], 'user.a', b'')"
@@ -209,7 +210,7 @@ def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, 
     # and it follows, and takes over again
     transfer(cluster, leader)
     writer.wait_acks(10, 30)
-    more = write_all_kinds(leader, f"again_{db}")
+    more = write_all_kinds(leader, f"again_{db}") if soak else []
     writer.stop()
     cluster.check_rows(f"rows_{db}", [writer])
     for name in names + more:
@@ -222,25 +223,23 @@ def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, 
     no_complaints(cluster.nodes)
 
 
-@pytest.mark.parametrize("first", ["former", "present"])
-def test_each_gets_its_databases_from_the_other(workspace, programs, db, first):
+@pytest.mark.parametrize("level, first", PAIRS)
+def test_each_gets_its_databases_from_the_other(workspace, programs, db, first, soak):
     """The log no longer holds what a new node lacks: pages and manifest go from one version to the other."""
-    programs = programs()
-    cluster = mixed(workspace, programs, first, other(first), options=["--log-size", "16M"])
+    log_size, pages = ("16M", 2000) if soak else ("4M", 300)  # an answer holds 256 pages
+    cluster = mixed(workspace, programs, first, other(first), options=["--log-size", log_size])
     old, new = cluster.nodes
-    if first == "present":
-        old.hold_level(1)
-    old.start()
+    old.hold_level(1).start()
     until("the node leads", lambda: old.status()["role"] == "leader")
     beginning = segments(old)
-    names = write_all_kinds(old, db)
-    fill(old, f"large_{db}", 2000)
+    names = write_all_kinds(old, db, streams=soak)
+    fill(old, f"large_{db}", pages)
     push_log(old, "pushed.db", beginning)
     seen = Fetches(new)
     new.start(join=old.address, timeout=60)
     cluster.wait_voters(2, 60)
     compared, fetched = seen.wait()
-    assert len(seen.done()) == 1 and fetched == compared > 2000, seen.text()
+    assert len(seen.done()) == 1 and fetched == compared > pages, seen.text()
     for name in [*names, f"large_{db}", "pushed.db"]:
         cluster.check_sound(name)
     transfer(cluster, new)
@@ -266,8 +265,8 @@ def levels_are_those_of_the_first(cluster):
     until("the leader has heard of all members", check)
 
 
+@pytest.mark.parametrize("level", former.levels(1))
 def test_cluster_is_upgraded_node_by_node_under_a_writer_and_back(workspace, programs, db):
-    programs = programs()
     cluster = mixed(workspace, programs, "former", "former", "former").start()
     result = run([PROGRAM, "upgrade", "hold", cluster.nodes[0].mnt, "--level", "5"])
     assert result.code == 0, result

@@ -13,8 +13,6 @@ from test_maintenance import supervise as supervise_with
 from test_run import has_ended
 from test_run_successors import pids, supervise, wait_states
 
-RELEASES = {6: former.LEVEL_6, 7: former.LEVEL_7, 8: former.PREVIOUS}  # by format level
-
 # The first test may have to build the release.
 pytestmark = pytest.mark.limit(600)
 
@@ -35,10 +33,7 @@ LIST = """
 
 @pytest.fixture
 def release(level):
-    try:
-        return former.program(RELEASES[level])
-    except former.Unavailable as error:
-        return pytest.skip(str(error))
+    return former.program(level)
 
 
 def shell(script, path):
@@ -59,8 +54,8 @@ def check_all(cluster, folders, contents):
         assert cluster.wait_same(name, ".sha3sum --schema\nPRAGMA integrity_check") == content
 
 
-@pytest.mark.parametrize("level", [pytest.param(6, marks=pytest.mark.soak), 7, 8])
-def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level):
+@pytest.mark.parametrize("level", former.levels(6, 7, 8))
+def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level, soak):
     cluster = Cluster(workspace)
     old, new, _ = cluster.nodes
     old.program = release
@@ -71,7 +66,7 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     def write(node, name):
         shell(CHANGES, node.path(name))
         folders.append(name)
-        for db in write_all_kinds(node, f"{name}.db"):
+        for db in write_all_kinds(node, f"{name}.db", streams=soak or node is old):
             contents[db] = sql(node, db, ".sha3sum --schema", busy_ms=5000) + "\nok"
 
     for leader, follower in ((old, new), (new, old)):
@@ -112,17 +107,20 @@ def test_run_of_the_release_obeys_maintenance_after_the_upgrade(workspace, relea
     until("it runs once more", lambda: len(starts(node)) == 3)
 
 
-@pytest.mark.parametrize("level", [7])
-def test_files_that_the_release_left_local_are_reported(workspace, release, level):
+@pytest.mark.parametrize("level", former.levels(7, 8))
+def test_files_that_the_release_left_local_are_reported(workspace, release):
+    """Level 7 replicates no file of these names."""
     cluster = Cluster(workspace)
     old, new, other = cluster.nodes
     old.program = release
-    cluster.start()
-    until("the log has the release's level", lambda: levels(cluster) == {level})
+    cluster.start(hold=7)
+    until("the log has level 7", lambda: levels(cluster) == {7})
     cluster.wait_follows()
     for node in old, new:
         shell('mkdir "$1"; cd "$1"; echo text >a.lock; mv a.lock fix-wal; echo text >posix-shm', node.path(str(node)))
     change(old, PROGRAM)
+    cluster.wait_voters()
+    until("the hold ends", lambda: run([PROGRAM, "upgrade", "finalize", old.mnt]).code == 0)
     until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
     cluster.wait_follows()
     for node in old, new:

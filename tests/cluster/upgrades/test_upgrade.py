@@ -1,6 +1,6 @@
 """Versions are visible, and a held format level keeps the way back open (docs/upgrading.md).
 
-The former program reads format level 1, where a regular file needs level 3.
+A regular file needs level 3.
 """
 
 import json
@@ -11,21 +11,13 @@ import subprocess
 import former
 import pytest
 from conftest import preloaded
-from harness import LEVEL, PROGRAM, TOP, Cluster, Node, run, sql, until
+from harness import LEVEL, PROGRAM, TOP, Cluster, Node, Writer, run, sql, until
 from peer import HELLO, NOTE, Peer, frame, identity, text
 
 VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/node/version.h").read_text())[1]
 
-# The first test may have to build the former program.
+# The first test may have to build the release.
 pytestmark = pytest.mark.limit(400)
-
-
-@pytest.fixture
-def old_program():
-    try:
-        return former.program()
-    except former.Unavailable as error:
-        return pytest.skip(str(error))
 
 
 def succeeds(*words):
@@ -94,7 +86,64 @@ def test_commit_is_known_in_a_clone_and_in_its_tarball_and_never_borrowed(tmp_pa
         assert "no work to do" in sh("ninja -n")
 
 
-def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, old_program, db):
+def restart_beside_a_writer(cluster, nodes, program, db):
+    """Returns the writers, each of which has run on another node than the one that was restarted."""
+    writers = []
+    for node in nodes:
+        writers.append(Writer([cluster.nodes[cluster.nodes.index(node) - 1]], db, "--busy-ms", 20000, "--pause-ms", 50))
+        writers[-1].wait_acks(1)
+        change(node, program)
+        cluster.wait_voters()
+        writers[-1].wait_acks(1)
+        writers[-1].stop()
+    return writers
+
+
+def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, db):
+    release, level = former.program(), former.NEWEST
+    cluster = Cluster(workspace)
+    for node in cluster.nodes:
+        node.program = release
+    first, second, third = cluster.start().nodes
+
+    def formats(key):
+        return {node.status()["format"][key] for node in cluster.nodes}
+
+    until("the log has the release's level", lambda: formats("needed") == {level})
+    wait_all_heard(first)
+    assert f"held at {level}" in succeeds("upgrade", "hold", first.mnt)
+    writers = restart_beside_a_writer(cluster, [third], PROGRAM, db)
+    expected = {first.address: level, second.address: level, third.address: LEVEL}
+    until("the levels are known", lambda: {at: reads for at, (_, reads) in versions(third).items()} == expected)
+    assert re.search(rf"{third.address} +voter +yes +\S+ +{VERSION} +{LEVEL}\n", succeeds("member", "list", third.mnt))
+    writers += restart_beside_a_writer(cluster, [second, first], PROGRAM, db)
+
+    # The hold survives the loss of the node that was told, and the restart of all.
+    for node in cluster.nodes:
+        node.kill9()
+    (first.data / ".dqlitefs" / "policy").unlink()
+    cluster.restart_dead()
+    cluster.wait_voters()
+    wait_all_heard(cluster.have_lead(first))
+    sql(first, "later.db", "CREATE TABLE t(a)", busy_ms=20000)
+    assert first.status()["format"] == {"reads": LEVEL, "needed": level, "all_read": level, "held": level}
+
+    for program in release, PROGRAM:
+        writers += restart_beside_a_writer(cluster, [first], program, db)
+        assert formats("needed") == {level}
+    until("all are upgraded", lambda: all(set(versions(n).values()) == {(VERSION, LEVEL)} for n in cluster.nodes))
+    assert "no longer held" in succeeds("upgrade", "finalize", cluster.followers()[0].mnt)
+    wait_raised(cluster)
+    cluster.check_rows(db, writers)
+    assert f"already needs format level {LEVEL}" in fails("upgrade", "hold", first.mnt, "--level", level)
+    first.stop()
+    first.program = release
+    assert first.launch().wait_ended() == 1 and "later version" in first.log_text()
+
+
+@pytest.mark.soak
+def test_held_upgrade_from_a_release_without_holds_is_rolled_back(workspace, db):
+    old_program = former.program(1)
     cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.program = old_program
@@ -206,6 +255,7 @@ def test_leader_waits_for_the_profile_of_a_member_that_may_hold(workspace):
         peer.socket.sendall(frame(HELLO, greeting, reads=5))
         assert peer.receive()
         shows("0.1.0", 1)  # a guess, because it is silent
+        assert "finish the upgrade first" in fails("upgrade", "finalize", leader.mnt)
         peer.socket.sendall(profile(b"9.0.1", 4, 100))
         shows("9.0.1", 4)
         peer.socket.sendall(profile(b"9.0.2", 0, 99))  # an older decision
@@ -232,15 +282,13 @@ def test_new_node_is_held_in_its_empty_data_directory(workspace, db):
         node.stop()
 
 
-def test_stopped_node_is_held_in_its_data_directory(workspace, old_program):
-    node = Node(workspace, "n1")
-    node.program = old_program
-    node.start()
+def test_stopped_node_is_held_in_its_data_directory(workspace):
+    node = Node(workspace, "n1").hold_level(1).start()
     assert "in use" in fails("upgrade", "hold", "--data", node.data)
     for words in (["hold", "--level", str(LEVEL + 1)], ["hold", "--force"], ["finalize", "--level", "1"], ["end"]):
         fails("upgrade", *words, node.mnt, code=2)
     node.stop()
-    node.program = PROGRAM
+    (node.data / ".dqlitefs" / "policy").unlink()  # as a release of level 1 leaves it
     out = succeeds("upgrade", "hold", "--data", node.data)
     assert "held at 1" in out and "rules out regular files" in out and "rules out extended attributes" in out
     node.start()

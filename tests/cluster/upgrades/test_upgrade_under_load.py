@@ -10,7 +10,7 @@ from harness import LEVEL, PROGRAM, Cluster, run, until
 from test_change_over import Load
 from test_former_landing import no_complaints
 
-RELEASE_LEVEL = 8
+RELEASE_LEVEL = former.NEWEST
 
 
 class FileWriter:
@@ -100,10 +100,7 @@ def restart_all(program, counters, files):
 @pytest.mark.limit(1200)  # it may have to build the release
 @pytest.mark.parametrize("options", [[], ["--locks=cluster", "--log-size=4M"]], ids=["defaults", "cluster_locks"])
 def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, options):
-    try:
-        release = former.program(former.PREVIOUS)
-    except former.Unavailable as error:
-        pytest.skip(str(error))
+    release = former.program()
     cluster = Cluster(workspace, options=options)
     for node in cluster.nodes:
         node.program = release
