@@ -15,10 +15,11 @@ from harness import PROGRAM, PYTHON, Connection, run, sql, sql_file, tree, until
 PAIRS = """
     import sqlite3, sys
     one, two = (sqlite3.connect(name, timeout=30, isolation_level=None) for name in ("one.db", "two.db"))
-    print("begins", flush=True)
     for i in range(1000000):
         one.execute("INSERT INTO t VALUES(?, randomblob(300))", [i])
         two.execute("INSERT INTO t VALUES(?, randomblob(300))", [i])
+        if not i:
+            print("begins", flush=True)
     """
 
 
@@ -42,7 +43,7 @@ def unpack(file, folder):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_databases_are_as_of_one_moment(shared_cluster, workspace, mode):
+def test_databases_are_as_of_one_moment(shared_cluster, workspace, mode, soak):
     leader, follower = shared_cluster.wait_follows(), shared_cluster.followers()[0]
     for db in ("one.db", "two.db"):
         sql(leader, db, f"PRAGMA journal_mode={mode}; DROP TABLE IF EXISTS t; CREATE TABLE t(i, x)", busy_ms=5000)
@@ -53,22 +54,20 @@ def test_databases_are_as_of_one_moment(shared_cluster, workspace, mode):
     ) as writer:
         workspace.children.append(writer)
         assert writer.stdout.readline() == "begins\n"
-        last = 0
-        for i, node in enumerate((leader, follower) * 4):
-            file = workspace.base / f"{i}.tar"
-            result = backup(node, file)
+        nodes = (leader, follower) * (4 if soak else 1)
+        for i, node in enumerate(nodes):
+            result = backup(node, workspace.base / f"{i}.tar")
             assert result.code == 0 and not result.err, result
-            folder = unpack(file, workspace.base / str(i))
-            seen = [int(sql_file(folder / db, "SELECT count(*) FROM t")) for db in ("one.db", "two.db")]
-            assert seen[0] - seen[1] in (0, 1), seen
-            assert all(sql_file(folder / db, "PRAGMA integrity_check") == "ok" for db in ("one.db", "two.db"))
-            last = max(last, seen[0])
         assert writer.poll() is None, "it went on all the time"
         writer.kill()
-    assert last
+    for i in range(len(nodes)):
+        folder = unpack(workspace.base / f"{i}.tar", workspace.base / str(i))
+        seen = [int(sql_file(folder / db, "SELECT count(*) FROM t")) for db in ("one.db", "two.db")]
+        assert seen[0] and seen[0] - seen[1] in (0, 1), seen
+        assert all(sql_file(folder / db, "PRAGMA integrity_check") == "ok" for db in ("one.db", "two.db"))
 
 
-def test_databases_that_come_meanwhile_do_not_stop_it(node, workspace):
+def test_databases_that_come_meanwhile_do_not_stop_it(node, workspace, soak):
     """None can be opened while all stand still: those that are new then are opened afterwards, and it begins again."""
     script = """
         import itertools, os, sqlite3, time
@@ -85,7 +84,7 @@ def test_databases_that_come_meanwhile_do_not_stop_it(node, workspace):
     maker = subprocess.Popen([PYTHON, "-c", textwrap.dedent(script)], cwd=node.mnt, stdout=subprocess.PIPE)
     workspace.children.append(maker)
     assert maker.stdout.readline()
-    for i in range(20):
+    for i in range(20 if soak else 4):
         result = backup(node, workspace.base / f"{i}.tar")
         assert result.code == 0 and not result.err, result
     assert maker.poll() is None
@@ -103,7 +102,7 @@ def test_what_was_backed_up_is_restored(shared_cluster, workspace):
     os.symlink("sub/text", place / "link")
     odd = os.fsencode(place) + b"/\xfe\n\xc3\xbc"
     with open(odd, "wb") as file:
-        file.write(os.urandom(3_000_000))
+        file.write(os.urandom(1_200_000))
     (place / "app.pid").write_text("4711")
     file = workspace.base / "backup.tar.zst"
     assert backup(leader, file).code == 0

@@ -191,25 +191,19 @@ def test_import_of_a_database_without_its_end_says_that(node, workspace):
 def test_import_that_was_killed_is_finished_by_the_next(node, workspace):
     source = workspace.base / "source"
     source.mkdir()
-    for i in range(6):
-        sql_file(
-            source / f"{i}.db",
-            "PRAGMA journal_mode=OFF; CREATE TABLE t(a, b);"
-            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20000)"
-            " INSERT INTO t SELECT i, randomblob(900) FROM n;",
-        )
-    process = subprocess.Popen([PROGRAM, "import", source, node.mnt])
-    workspace.children.append(process)
-    until("one is there", lambda: (node.database("1.db") or {}).get("pages"), 60)
-    process.kill()
-    assert process.wait(20) in (-signal.SIGKILL, 0)  # it may have come to its end meanwhile
-    for i in range(6):  # wholly there, or not at all
-        if (node.database(f"{i}.db") or {}).get("pages"):
-            assert sql_file(node.path(f"{i}.db"), "SELECT count(*) FROM t") == "20000"
+    names = ["0.db", "1.db", "2.db"]
+    for name in names:  # each takes two writes
+        rows = "INSERT INTO t SELECT value, randomblob(900) FROM generate_series(1, 1500)"
+        sql_file(source / name, f"PRAGMA journal_mode=OFF; CREATE TABLE t(a, b); {rows}")
+    kill = ["strace", "-o", workspace.base / "trace", "-P", node.path("1.db"), "-e", "inject=write:signal=KILL:when=2"]
+    assert run([*kill, PROGRAM, "import", source, node.mnt]).code == -signal.SIGKILL
+    for name in names:  # wholly there, or not at all
+        if (node.database(name) or {}).get("pages"):
+            assert sql_file(node.path(name), "SELECT count(*) FROM t") == "1500"
     result = carry("import", source, node.mnt)
     assert result.code == 0, result
-    for i in range(6):
-        assert sql_file(node.path(f"{i}.db"), CONTENT) == sql_file(source / f"{i}.db", CONTENT)
+    for name in names:
+        assert sql_file(node.path(name), CONTENT) == sql_file(source / name, CONTENT)
 
 
 def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source):
@@ -227,15 +221,15 @@ def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source)
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_export_beside_writers_is_a_transaction_of_each(cluster, db, mode, workspace):
+def test_export_beside_writers_is_a_transaction_of_each(cluster, db, mode, workspace, soak):
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     sql_file(leader.path(db), f"PRAGMA journal_mode={mode}; CREATE TABLE a(x); CREATE TABLE b(x);")
     run(["mkdir", leader.path("sub")])
     sql_file(leader.path("sub/other.db"), "CREATE TABLE t(a, b); INSERT INTO t VALUES(1, 2);")
     cluster.check_sound(db)
     cluster.check_sound("sub/other.db")
-    writer = Writer([leader], db, "--busy-ms", 10000)
-    writer.wait_acks(20)
+    writer = Writer([leader], db, "--busy-ms", 10000, "--pause-ms", 0 if soak else 10)
+    writer.wait_acks(5)
     begun = leader.database(db)["version"]
 
     def has_rows():
@@ -310,7 +304,7 @@ def swapping(one, other):
         thread.join()
 
 
-def test_no_link_leads_an_export_elsewhere(node, workspace):
+def test_no_link_leads_an_export_elsewhere(node, workspace, soak):
     """Who may write to the target puts a link in a directory's place, while root copies into that."""
     node.path("sub").mkdir()
     for i in range(20):
@@ -320,6 +314,6 @@ def test_no_link_leads_an_export_elsewhere(node, workspace):
     elsewhere.mkdir()
     (target / "link").symlink_to(elsewhere)
     with swapping(target / "sub", target / "link"):
-        for _ in range(20):
+        for _ in range(20 if soak else 6):
             carry("export", node.mnt, target)
     assert not os.listdir(elsewhere)
