@@ -37,7 +37,7 @@ SECONDS = {
     "test_failover": 80,
     "test_flock_faults": 50,
     "test_footguns": 50,
-    "test_former_landing": 70,
+    "test_former_landing": 25,
     "test_former_mount": 60,
     "test_forwarding": 40,
     "test_full_disk": 110,
@@ -70,10 +70,10 @@ SECONDS = {
 }
 SHARE = 90
 
-# The files of cluster tests that run an earlier commit's program.
+# The files of cluster tests that run an earlier release in the default run.
 NEED_FORMER = (
+    "test_cluster_file_locks",
     "test_former_landing",
-    "test_missed_moves",
     "test_open_during_transfer",
     "test_previous_release",
     "test_upgrade",
@@ -241,7 +241,8 @@ class Catalog:
         for name, files in self.groups(sources):
             needs = self.mounting_needs()
             if name in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
-                needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py"], 100))
+                which = ["--all"] if self.soak else []
+                needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py", *which], 100))
             guess = guess_of(files)
             shares = 1 if self.options.k else math.ceil(guess / SHARE)
             for share in range(1, shares + 1):
