@@ -13,6 +13,7 @@ unit_tests = {
   'test_fusefs_drift': [fusefs],
   'test_fusefs_escape': [fusefs],
   'test_fusefs_events': [fusefs],
+  'test_fusefs_hasty': [fusefs],
   'test_fusefs_identity': [fusefs],
   'test_fusefs_list': [fusefs],
   'test_fusefs_locks': [fusefs],
