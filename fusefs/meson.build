@@ -90,7 +90,6 @@ fusefs_sources = files(
   'core/recheck.c',
   'core/reparent.c',
   'core/request.c',
-  'core/retyped.c',
   'core/settle.c',
   'core/shm.c',
   'core/signals.c',

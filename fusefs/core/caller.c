@@ -45,7 +45,7 @@ static bool take_over(struct entry *entry, pid_t tid)
 		return false;
 	}
 	caller->lookup.name_hash = caller->lookup.found = caller->lookup.found_before = 0;
-	caller->types.name_hash = caller->walk.found = 0;
+	caller->walk.found = 0;
 	entry->tid = tid;
 	return true;
 }

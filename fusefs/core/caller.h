@@ -18,12 +18,6 @@ struct fsd_last_lookup {
 	_Atomic unsigned aliases, renamed_aliases;
 };
 
-/* retyped.c's alone: the types that its last two lookups have found, if they were of one name. */
-struct fsd_last_types {
-	_Atomic uint64_t name_hash;
-	_Atomic unsigned last, before;
-};
-
 /* moved.c's alone: where its lookups along a path have led. */
 struct fsd_last_walk {
 	_Atomic uint64_t found;
@@ -32,7 +26,6 @@ struct fsd_last_walk {
 
 struct fsd_caller {
 	struct fsd_last_lookup lookup;
-	struct fsd_last_types types;
 	struct fsd_last_walk walk;
 };
 

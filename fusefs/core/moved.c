@@ -27,7 +27,6 @@
 #include "core/caller.h"
 #include "core/inode.h"
 #include "core/reparent.h"
-#include "core/retyped.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -76,7 +75,6 @@ static void expire(const struct lane *lane, const struct change *c)
 {
 	const int rv = fsd_expire_name(lane->device_fd, lane->parent, c->name);
 
-	fsd_retyped_expired(lane->parent, c->name);
 	/* ENOENT: the kernel does not know the name. The others: the mount has gone. */
 	if (rv && rv != -ENOENT && rv != -ENODEV && rv != -ENOTCONN)
 		complain(c->path, -rv);

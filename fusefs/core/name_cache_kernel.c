@@ -8,7 +8,6 @@
 #include "core/inode.h"
 #include "core/name_cache_state.h"
 #include "core/request.h"
-#include "core/retyped.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -35,7 +34,6 @@ static void expire_first(struct dir *dir) REQUIRES(fsd_names.lock)
 	pthread_mutex_unlock(&fsd_names.lock);
 	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow TAILQ_REMOVE
 	fsd_expire_name(device_fd, dir->number, name->text);
-	fsd_retyped_expired(dir->number, name->text);
 	pthread_mutex_lock(&fsd_names.lock);
 	fsd_names_free(name);
 }

@@ -39,7 +39,6 @@
 #include "core/recheck.h"
 #include "core/reparent.h"
 #include "core/request.h"
-#include "core/retyped.h"
 #include "links.h"
 #include "locals.h"
 #include "mount/clone.h"
@@ -391,16 +390,9 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	fsd_moved_walk(fuse_req_ctx(req)->pid, parent, rv ? 0 : inode->id, moves);
 	if (strcmp(name, ".") != 0)
 		note_path(req, parent, rv ? NULL : inode, waited, moves);
-	if (!fsd_is_internal(fs, req) &&
-	    fsd_retyped_restarts(fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode) &&
-	    (waited || look)) { /* else it answers a call that has made the name */
-		fsd_inode_unref(fs, inode);
-		rv = -ESTALE;
-		fsd_name_cache_change_ends(parent, name, fuse_req_ctx(req)->pid, rv);
-	}
 	if (!fsd_is_internal(fs, req) && strcmp(name, ".") != 0 &&
 	    needs_alias(fs, fuse_req_ctx(req)->pid, parent, name, rv ? NULL : inode) &&
-	    (waited || look)) {
+	    (waited || look)) { /* else it answers a call that has made the name */
 		reply_alias(fs, req, inode);
 		fsd_inode_unref(fs, inode);
 		return;
@@ -422,8 +414,6 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_alias_keeps(inode, parent, name);
 		is_kept = true;
 	}
-	if (is_kept)
-		fsd_retyped_keeps(parent, name, inode);
 	note_name(inode, parent, name, is_kept || !fuse_req_ctx(req)->pid);
 	reply_inode(fs, req, inode, NULL, is_kept ? FSD_KEPT_S : 0);
 	fsd_inode_unref(fs, inode);

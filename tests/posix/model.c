@@ -1405,6 +1405,32 @@ static bool link_name(struct step *s)
 	return returns(s, 0);
 }
 
+/* A rename of a name to itself looks the name up twice. The kernel fails it if another node puts a directory in the place of a
+ * file between the two, or the reverse. `found` is what the name means now. */
+static bool finds_two_types(struct step *s, unsigned found)
+{
+	const struct posix_history *h = s->history;
+	const uint32_t name = POSIX_NAME_BIT(last_name(s->call->path)[0]);
+	bool had_other_type = false, is_given = false;
+
+	if (!found || !got(s, is_directory(s, found) ? EISDIR : ENOTDIR))
+		return false;
+	for (unsigned i = TOP + 1; i < MODEL_INODES; i++)
+		had_other_type |= (inode_at(s, i)->names & name) &&
+				  is_directory(s, i) != is_directory(s, found);
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		const bool makes_path = c->verb == CALL_MKDIR || c->verb == CALL_SYMLINK ||
+					(c->verb == CALL_OPEN && (c->flags & O_CREAT)) ||
+					exchanges(c);
+
+		is_given |= c->node != s->call->node && overlaps(s, c) &&
+			    (!c->error || posix_call_met_fault(c)) &&
+			    (ends_with_one_of(c->target, name) ||
+			     (makes_path && ends_with_one_of(c->path, name)));
+	}
+	return had_other_type && is_given && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
+}
+
 static bool rename_name(struct step *s)
 {
 	const uint8_t *at = s->progress->at;
@@ -1416,6 +1442,8 @@ static bool rename_name(struct step *s)
 	const bool swaps = s->call->flags & RENAME_EXCHANGE;
 	const int error = rename_error(s, moved, victim);
 
+	if (is_same && !s->call->flags && finds_two_types(s, moved))
+		return returns(s, s->call->error);
 	if (is_busy(s, moved) || (swaps && is_busy(s, victim)))
 		return returns(s, EBUSY);
 	if (error || file_of(s, moved) == file_of(s, victim))

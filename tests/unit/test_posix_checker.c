@@ -681,6 +681,24 @@ static void open_may_fail_beside_a_rename_of_a_database_only(void **state)
 	assert_calmly_needs(OVERTAKEN_OPEN);
 }
 
+static void rename_to_itself_may_fail_only_while_another_node_changes_the_type(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_UNLINK, .path = "a");
+	ON(0, CALL_MKDIR, .path = "a");
+	ON(1, CALL_RENAME, .path = "a", .target = "a", .error = EISDIR);
+	assert_calmly_wrong();
+	beside(ON(0, CALL_RENAME, .path = "a", .target = "a", .error = EISDIR));
+	assert_calmly_wrong();
+	beside(ON(1, CALL_RENAME, .path = "a", .target = "a", .error = ENOTDIR));
+	assert_calmly_wrong();
+	beside(ON(1, CALL_RENAME, .path = "a", .target = "a", .error = EISDIR));
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	ON(0, CALL_MKDIR, .path = "b");
+	beside(ON(1, CALL_RENAME, .path = "b", .target = "b", .error = EISDIR));
+	assert_calmly_wrong(); /* it has never been a file */
+}
+
 static void moved_directory_may_fail_calls_until_the_node_has_found_it(void **state)
 {
 	ON(0, CALL_MKDIR, .path = "a");
@@ -959,6 +977,7 @@ int main(void)
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_of_a_database_only),
+		TEST(rename_to_itself_may_fail_only_while_another_node_changes_the_type),
 		TEST(moved_directory_may_fail_calls_until_the_node_has_found_it),
 		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
 		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),

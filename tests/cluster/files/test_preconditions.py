@@ -127,48 +127,7 @@ def test_rename_of_a_cached_name_loses_to_the_same_rename(workspace, tmp_path_fa
     assert loser.path("claimed").read_bytes() == winner.path("claimed").read_bytes()
 
 
-def test_rename_to_itself_survives_a_directory_between_its_lookups(workspace, tmp_path_factory):
-    """The kernel finds a file and then a directory, and would return EISDIR without asking."""
-    hold = tmp_path_factory.mktemp("lookup") / "hold"
-    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_lookup')}", f"HOLD={hold}"]
-    cluster = at_level_7(Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start())
-    changer, renamer = cluster.nodes
-    python(changer, "open('job', 'w').write('work')")
-    cluster.wait_equal()
-    hold.touch()
-    late = start(renamer, RENAME.replace("claimed", "job"))
-    try:
-        until("the source's lookup is held back", hold.read_text)
-        python(changer, "import os; os.unlink('job'); os.mkdir('job')")
-    finally:
-        hold.unlink()
-    assert finish(late) == "ok"
-
-
-def test_rename_to_itself_survives_a_directory_in_place_of_a_cached_name(workspace, tmp_path_factory):
-    """The kernel keeps a database's name, and asks only about the target. The changes overtake that request."""
-    hold = tmp_path_factory.mktemp("lookup") / "1"  # FUSE_LOOKUP
-    holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold.parent}"]
-    cluster = Cluster(workspace, 2, ["--fuse-uring=off"], prefixes=[(), holding]).start()
-    changer, renamer = cluster.nodes
-    if "this kernel does not expire" in renamer.log_text():
-        pytest.skip("this kernel expires a name without waiting for the rename")
-    sql(changer, "job", "CREATE TABLE t(a)", busy_ms=10000)
-    cluster.wait_equal()
-    renamer.path("job").stat()
-    hold.touch()
-    with ThreadPoolExecutor() as pool:
-        late = pool.submit(renamer.path("job").rename, renamer.path("job"))
-        try:
-            until("the target's lookup is held back", hold.read_text)
-            python(changer, "import os; os.unlink('job'); os.mkdir('job')")
-        finally:
-            hold.unlink()
-    assert late.result().is_dir()
-
-
 def test_rename_succeeds_after_both_cached_names_became_directories(three):
-    """The kernel would repeat it for only one of them."""
     changer, renamer = three.nodes[:2]
     names = "retyped-source", "retyped-target"
     for name in names:
