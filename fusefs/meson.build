@@ -85,6 +85,7 @@ fusefs_sources = files(
   'core/moved.c',
   'core/name_cache.c',
   'core/name_cache_kernel.c',
+  'core/name_cache_state.c',
   'core/own_change.c',
   'core/pending.c',
   'core/recheck.c',

@@ -1,5 +1,5 @@
-/* The rules of the name cache. name_cache_kernel.c has the task and the workers, which call the kernel.
- * Each name that the kernel may keep has a record here. When a watch ends, the kernel forgets in two steps:
+/* The rules of the name cache. They change the records in name_cache_state.h, and name_cache_kernel.c tells the kernel.
+ * Each name that the kernel may keep has a record. When a watch ends, the kernel forgets in two steps:
  *
  *  1. A task drops the attributes of the directory and its files, and its listing. That needs no lock of the kernel's.
  *  2. A worker expires the names one by one, the recalled one first. That takes the directory's lock.
@@ -22,6 +22,7 @@
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
  * Nothing tells the retry of an unseen thread from another thread's call, so its change waits for a recheck (recheck.h).
+ * Other callers get none, because it takes more requests: `rm -r` of a cached tree would take a fifth longer.
  *
  * Pauses. A refused lookup makes the kernel detach the mounts below a directory, and getcwd fails in there (d_invalidate()). So the
  * rename of a kept directory *pauses* its parent. Paths wait as at a bar, and the expiry gets the lock only when the kernel has moved
@@ -33,11 +34,9 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
-#include "core/admission.h"
 #include "core/inode.h"
 #include "core/name_cache_state.h"
 #include "core/own_change.h"
-#include "core/request.h"
 #include "mount/clone.h"
 #include "scope.h"
 
@@ -48,263 +47,30 @@
 #define SUSPEND_MS 1000
 #define SUSPEND_LOOK_US 200
 
-struct fsd_names fsd_names = {
-	.lock = PTHREAD_MUTEX_INITIALIZER,
-	.outdated_names = TAILQ_HEAD_INITIALIZER(fsd_names.outdated_names),
-	.ready = TAILQ_HEAD_INITIALIZER(fsd_names.ready),
-	.outdated = TAILQ_HEAD_INITIALIZER(fsd_names.outdated),
-	.holding = TAILQ_HEAD_INITIALIZER(fsd_names.holding),
-};
-
-static void wake_task(void)
+/* NULL: the kernel does not keep the name. */
+static struct fsd_kept_name *record_of(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
 {
-	fsd_task_schedule(&fsd_names.task, 0);
-}
-
-/* ---- directories -------------------------------------------------------------------------------- */
-
-static bool has_number(const void *dir, const void *number)
-{
-	return ((const struct dir *)dir)->number == *(const fuse_ino_t *)number;
-}
-
-static struct dir *find_dir(fuse_ino_t number) REQUIRES(fsd_names.lock)
-{
-	return wrep_map_find(&fsd_names.dirs, &number, sizeof number, has_number);
-}
-
-/* NULL: out of memory. */
-static struct dir *dir_of(const struct fsd_look *look) REQUIRES(fsd_names.lock)
-{
-	struct dir *dir = find_dir(look->number);
-
-	if (dir) {
-		dir->is_forgotten = false;
-		return dir;
-	}
-	dir = malloc(sizeof *dir);
-	if (!dir || wrep_map_add(&fsd_names.dirs, &look->number, sizeof look->number, dir)) {
-		free(dir);
-		return NULL;
-	}
-	*dir = (struct dir){.number = look->number, .id = look->dir_id, .generation = 1};
-	TAILQ_INIT(&dir->kept);
-	TAILQ_INIT(&dir->wanted);
-	TAILQ_INIT(&dir->due);
-	STAILQ_INIT(&dir->held);
-	LIST_INSERT_HEAD(&slot_of(dir->id)->dirs, dir, in_slot);
-	return dir;
-}
-
-/* The same if the look's watch allows caching and still lasts; else NULL. */
-static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock)
-{
-	struct slot *slot = slot_of(look->dir_id);
-
-	if (!look->is_cached || look->recalls != slot->recalls)
-		return NULL;
-	slot->is_used = true;
-	return dir_of(look);
-}
-
-/* The same if nothing has happened to a side file since the look. */
-static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_names.lock)
-{
-	return look->side_changes == fsd_names.side_changes ? dir_of(look) : NULL;
-}
-
-void fsd_names_free_if_unused(struct dir *dir)
-{
-	if (!dir->is_forgotten || dir->names || dir->worker || dir->is_ready || dir->is_outdated ||
-	    !STAILQ_EMPTY(&dir->held))
-		return;
-	wrep_map_remove(&fsd_names.dirs, &dir->number, sizeof dir->number, dir);
-	LIST_REMOVE(dir, in_slot);
-	free(dir);
-}
-
-static bool is_barred(const struct dir *dir)
-{
-	return dir->bars;
-}
-
-/* The task is to drop its attributes and its listing. */
-static void outdate_dir(struct dir *dir) REQUIRES(fsd_names.lock)
-{
-	dir->listing = LISTING_UNKNOWN;
-	dir->generation += dir->generation == UINT32_MAX ? 2 : 1;
-	dir->old_handles += dir->handles;
-	dir->handles = 0;
-	if (dir->is_outdated)
-		return;
-	dir->is_outdated = true;
-	slot_of(dir->id)->outdated++;
-	TAILQ_INSERT_TAIL(&fsd_names.outdated, dir, outdated);
-	wake_task();
+	return fsd_names_find(fsd_names_find_dir(parent), text);
 }
 
 static void outdate_listing(struct dir *dir) REQUIRES(fsd_names.lock)
 {
 	if (dir && dir->listing != LISTING_UNKNOWN)
-		outdate_dir(dir);
+		fsd_names_outdate_dir(dir);
 }
 
-/* ---- records of names --------------------------------------------------------------------------- */
+/* ---- recalls ------------------------------------------------------------------------------------ */
 
-static bool has_hash(const void *name, const void *hash)
-{
-	return ((const struct fsd_kept_name *)name)->hash == *(const uint64_t *)hash;
-}
-
-static struct fsd_kept_name *find_hash(uint64_t hash) REQUIRES(fsd_names.lock)
-{
-	return wrep_map_find(&fsd_names.names, &hash, sizeof hash, has_hash);
-}
-
-static struct fsd_kept_name *find_name(const struct dir *dir, const char *text)
-	REQUIRES(fsd_names.lock)
-{
-	struct fsd_kept_name *name = dir ? find_hash(wrep_watch_name(dir->id, text)) : NULL;
-
-	return name && name->dir == dir && !strcmp(name->text, text) ? name : NULL;
-}
-
-static struct names *list_of(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
-{
-	struct names *const lists[] = {[KEPT] = &name->dir->kept,
-				       [WANTED] = &name->dir->wanted,
-				       [OUTDATED] = &fsd_names.outdated_names,
-				       [DUE] = &name->dir->due};
-
-	return lists[name->state];
-}
-
-static void unlist(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
-{
-	struct names *list = list_of(name);
-
-	TAILQ_REMOVE(list, name, link);
-	slot_of(name->dir->id)->outdated -= name->state == OUTDATED;
-	free(name->path);
-	name->path = NULL;
-}
-
-static void enlist(struct fsd_kept_name *name, enum name_state state, bool is_first)
-	REQUIRES(fsd_names.lock)
-{
-	struct dir *dir = name->dir;
-	struct names *list;
-
-	name->state = state;
-	list = list_of(name);
-	if (is_first)
-		TAILQ_INSERT_HEAD(list, name, link);
-	else
-		TAILQ_INSERT_TAIL(list, name, link);
-	slot_of(dir->id)->outdated += state == OUTDATED;
-	if (state == KEPT || state == OUTDATED || dir->worker || (dir->is_ready && !is_first))
-		return;
-	if (dir->is_ready)
-		TAILQ_REMOVE(&fsd_names.ready, dir, ready);
-	dir->is_ready = true;
-	if (is_first)
-		TAILQ_INSERT_HEAD(&fsd_names.ready, dir, ready);
-	else
-		TAILQ_INSERT_TAIL(&fsd_names.ready, dir, ready);
-	wake_task();
-}
-
-void fsd_names_move(struct fsd_kept_name *name, enum name_state state, bool is_first)
-{
-	unlist(name);
-	enlist(name, state, is_first);
-}
-
-/* Finds or adds it. NULL: out of memory, or another name has its hash. */
-static struct fsd_kept_name *name_of(struct dir *dir, const char *text) REQUIRES(fsd_names.lock)
-{
-	const uint64_t hash = wrep_watch_name(dir->id, text);
-	const size_t size = strlen(text) + 1;
-	struct fsd_kept_name *name;
-
-	if (find_hash(hash))
-		return find_name(dir, text);
-	name = malloc(sizeof *name + size);
-	if (!name || wrep_map_add(&fsd_names.names, &hash, sizeof hash, name)) {
-		free(name);
-		return NULL;
-	}
-	*name = (struct fsd_kept_name){.hash = hash, .dir = dir};
-	memcpy(name->text, text, size);
-	dir->names++;
-	enlist(name, KEPT, false);
-	return name;
-}
-
-/* Returns the number of the inode that the name has led to before, if that was another one; else 0. */
-static fuse_ino_t point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
-	REQUIRES(fsd_names.lock)
-{
-	struct fsd_inode *before = name->inode;
-
-	fsd_names.absent -= name->is_absent;
-	name->is_absent = name->may_hide = false;
-	if (before)
-		before->kept.name = NULL;
-	name->inode = inode;
-	name->may_lead_on |= inode != NULL;
-	if (inode)
-		inode->kept = (struct fsd_kept){.name = name, .doubt = DOUBT};
-	return before && before != inode ? before->id : 0;
-}
-
-static void pause_for(struct dir *dir, const struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
-{
-	fsd_names.bars += (name != NULL) - (dir->paused_for != NULL);
-	dir->paused_for = name;
-}
-
-void fsd_names_free(struct fsd_kept_name *name)
-{
-	struct dir *dir = name->dir;
-
-	unlist(name);
-	point_to(name, NULL);
-	wrep_map_remove(&fsd_names.names, &name->hash, sizeof name->hash, name);
-	dir->names--;
-	if (dir->paused_for == name)
-		pause_for(dir, NULL);
-	dir->bars -= name->is_barring;
-	fsd_names.bars -= name->is_barring;
-	dir->has_given_up &= is_barred(dir);
-	if (name->state >= OUTDATED &&
-	    (name->is_barring || name->is_awaited || TAILQ_EMPTY(&dir->due)))
-		wake_task();
-	free(name);
-}
-
-/* A name with an inode has its attributes dropped first. */
-static void expire_soon(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
-{
-	if (name->state == DUE || !name->inode) {
-		fsd_names_move(name, DUE, true);
-		return;
-	}
-	fsd_names_move(name, OUTDATED, true);
-	wake_task();
-}
-
-static void bar(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
+/* Paths through its directory wait until the name has expired. */
+static void bar_until_expired(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	if (name->is_barring)
 		return;
 	name->is_barring = true;
 	name->dir->bars++;
 	fsd_names.bars++;
-	fsd_names.drop_attributes(name->dir->number);
+	fsd_names_drop_attributes(name->dir->number);
 }
-
-/* ---- recalls ------------------------------------------------------------------------------------ */
 
 static void outdate_slot(struct slot *slot) REQUIRES(fsd_names.lock)
 {
@@ -313,7 +79,7 @@ static void outdate_slot(struct slot *slot) REQUIRES(fsd_names.lock)
 
 	slot->is_used = false;
 	LIST_FOREACH(dir, &slot->dirs, in_slot) {
-		outdate_dir(dir);
+		fsd_names_outdate_dir(dir);
 		while ((name = TAILQ_FIRST(&dir->kept)) || (name = TAILQ_FIRST(&dir->wanted)))
 			fsd_names_move(name, OUTDATED, false);
 	}
@@ -335,13 +101,13 @@ bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 				return false;
 		return !slot->outdated;
 	}
-	name = find_hash(hash);
+	name = fsd_names_find_hash(hash);
 	if (name && !name->is_awaited) {
 		name->is_awaited = true;
-		expire_soon(name);
+		fsd_names_expire_soon(name);
 	}
 	if (name && is_urgent)
-		bar(name);
+		bar_until_expired(name);
 	return !slot->outdated && (!name || name->is_barring);
 }
 
@@ -364,40 +130,10 @@ void fsd_name_cache_resume(uint64_t dir_id)
 	slot_of(dir_id)->suspensions--;
 }
 
-void fsd_names_forget_inode(struct fsd_inode *inode)
-{
-	struct fsd_kept_name *name, *next;
-	struct dir *dir;
-	LOCK_SCOPE(fsd_names.lock);
-
-	name = inode->kept.name;
-	if (name && name == name->dir->current) {
-		point_to(name, NULL);
-		expire_soon(name);
-	} else if (name) {
-		dir = name->dir;
-		fsd_names_free(name);
-		fsd_names_free_if_unused(dir);
-	}
-	dir = inode->dir ? find_dir(inode->id) : NULL;
-	if (!dir)
-		return;
-	for (name = TAILQ_FIRST(&dir->kept); name; name = next) {
-		next = TAILQ_NEXT(name, link);
-		if (name == dir->current)
-			expire_soon(name);
-		else
-			fsd_names_free(name);
-	}
-	dir->is_forgotten = true;
-	dir->listing = LISTING_UNKNOWN;
-	fsd_names_free_if_unused(dir);
-}
-
 /* ---- names -------------------------------------------------------------------------------------- */
 
 /* A look that tells only which directory it is. */
-static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
+static struct fsd_look identify_directory(struct fsd *fs, fuse_ino_t directory)
 {
 	struct fsd_look look = {
 		.number = fsd_names.fs && fsd_clone_expires_names(fs->clone) ? directory : 0};
@@ -417,7 +153,7 @@ static struct fsd_look identify(struct fsd *fs, fuse_ino_t directory)
 
 struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 {
-	struct fsd_look look = identify(fs, directory);
+	struct fsd_look look = identify_directory(fs, directory);
 	enum wrep_watch watch;
 
 	if (!look.number)
@@ -432,30 +168,38 @@ struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 	return look;
 }
 
-/* The record of a name that is to be kept, or NULL. */
-static struct fsd_kept_name *admit(struct dir *dir, const char *text) REQUIRES(fsd_names.lock)
+/* The record of the directory, if the look's watch allows caching and still lasts; else NULL. */
+static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
-	struct fsd_kept_name *name = dir ? name_of(dir, text) : NULL;
+	struct slot *slot = slot_of(look->dir_id);
 
-	return name && name->state < OUTDATED ? name : NULL;
+	if (!look->is_cached || look->recalls != slot->recalls)
+		return NULL;
+	slot->is_used = true;
+	return fsd_names_add_dir(look);
 }
 
-bool fsd_name_cache_is_own(fuse_req_t req)
+/* The same if nothing has happened to a side file since the look. */
+static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
-	const pid_t tid = fsd_names.worker_count ? fuse_req_ctx(req)->pid : 0;
+	return look->side_changes == fsd_names.side_changes ? fsd_names_add_dir(look) : NULL;
+}
 
-	for (unsigned i = 0; tid && i < WORKERS_MAX; i++)
-		if (fsd_names.workers[i] == tid)
-			return true;
-	return false;
+/* The record of a name that is to be kept, or NULL. */
+static struct fsd_kept_name *record_to_keep(struct dir *dir, const char *text)
+	REQUIRES(fsd_names.lock)
+{
+	struct fsd_kept_name *name = dir ? fsd_names_add(dir, text) : NULL;
+
+	return name && name->state < OUTDATED ? name : NULL;
 }
 
 static bool grant_to_worker(pid_t tid, const struct fsd_look *look, const char *text,
 			    const struct fsd_inode *inode)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct dir *dir = find_dir(look->number);
-	const struct fsd_kept_name *name = find_name(dir, text);
+	struct dir *dir = fsd_names_find_dir(look->number);
+	const struct fsd_kept_name *name = fsd_names_find(dir, text);
 
 	if (!name || dir->worker != tid || name != dir->current)
 		return false;
@@ -537,7 +281,8 @@ static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_n
 }
 
 /* With a `path`, which it takes, the worker is to look the name up. False: the name cannot be kept. */
-static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode *inode, char *path)
+static bool keep_name(const struct fsd_look *look, const char *text, struct fsd_inode *inode,
+		      char *path)
 {
 	const bool is_side_file = is_journal(inode);
 	const struct slot *slot = slot_of(look->dir_id);
@@ -546,10 +291,11 @@ static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode
 
 	pthread_mutex_lock(&fsd_names.lock);
 	if (!is_being_changed(look->number, text) && look->recalls == slot->recalls &&
-	    (!inode->kept.name || inode->kept.name == find_name(find_dir(look->number), text)))
-		name = admit(is_side_file ? dir_of_side_file(look) : watched_dir(look), text);
+	    (!inode->kept.name || inode->kept.name == record_of(look->number, text)))
+		name = record_to_keep(is_side_file ? dir_of_side_file(look) : watched_dir(look),
+				      text);
 	if (name)
-		before = point_to(name, inode);
+		before = fsd_names_point_to(name, inode);
 	if (name && path) {
 		fsd_names_move(name, WANTED, false);
 		name->path = path;
@@ -558,7 +304,7 @@ static bool keep(const struct fsd_look *look, const char *text, struct fsd_inode
 	}
 	pthread_mutex_unlock(&fsd_names.lock);
 	if (before)
-		fsd_names.drop_attributes(before);
+		fsd_names_drop_attributes(before);
 	return name;
 }
 
@@ -578,10 +324,10 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 	    (fsd_directory_mode(fs, look->number, NULL) & S_ISVTX))
 		return false;
 	if (is_first)
-		return keep(look, name, inode, NULL);
+		return keep_name(look, name, inode, NULL);
 	path = path_of(fs, look->number, name);
 	if (path)
-		keep(look, name, inode, path);
+		keep_name(look, name, inode, path);
 	return false;
 }
 
@@ -605,21 +351,21 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 	pthread_mutex_lock(&fsd_names.lock);
 	is_full = fsd_names.absent >= ABSENT_MAX;
 	if (absence == WREP_ABSENT_BESIDE_DATABASE)
-		name = admit(dir_of_side_file(look), text);
+		name = record_to_keep(dir_of_side_file(look), text);
 	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_cached && !is_full &&
 		 !is_being_changed(look->number, text) &&
 		 !has_hint(fsd_names.creations, wrep_watch_name(look->number, text)) &&
 		 is_missed_again(wrep_watch_name(look->dir_id, text)))
-		name = admit(watched_dir(look), text);
+		name = record_to_keep(watched_dir(look), text);
 	if (name) {
-		before = point_to(name, NULL);
+		before = fsd_names_point_to(name, NULL);
 		name->may_lead_on = false;
 		name->is_absent = name->may_hide = absence == WREP_ABSENT_WHILE_WATCHED;
 		fsd_names.absent += name->is_absent;
 	}
 	pthread_mutex_unlock(&fsd_names.lock);
 	if (before)
-		fsd_names.drop_attributes(before);
+		fsd_names_drop_attributes(before);
 	if (is_full)
 		wrep_watches_recall(fs->wrep);
 	return name;
@@ -657,14 +403,14 @@ void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
 	LOCK_SCOPE(fsd_names.lock);
 	const bool is_retry = has_hint(fsd_names.retriers, hash);
-	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+	struct fsd_kept_name *name = record_of(parent, text);
 
 	if (is_retry)
 		await_retry(parent, text, tid);
 	if (!name)
 		return;
 	if (is_retry)
-		expire_soon(name);
+		fsd_names_expire_soon(name);
 	name->may_hide = false;
 }
 
@@ -673,7 +419,7 @@ void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid, bool is_recheck)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+	struct fsd_kept_name *name = record_of(parent, text);
 
 	if (!name || name->state < OUTDATED || is_being_granted(name))
 		return;
@@ -695,7 +441,7 @@ bool fsd_name_cache_rechecked(fuse_ino_t parent, const char *text, pid_t tid)
 {
 	LOCK_SCOPE(fsd_names.lock);
 
-	return is_withdrawn(find_name(find_dir(parent), text), tid);
+	return is_withdrawn(record_of(parent, text), tid);
 }
 
 bool fsd_name_cache_awaits_retry(fuse_ino_t parent, const char *text)
@@ -708,7 +454,7 @@ bool fsd_name_cache_awaits_retry(fuse_ino_t parent, const char *text)
 bool fsd_name_cache_hides(fuse_ino_t parent, const char *text)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	const struct fsd_kept_name *name = find_name(find_dir(parent), text);
+	const struct fsd_kept_name *name = record_of(parent, text);
 
 	return name && name->may_hide;
 }
@@ -728,13 +474,13 @@ void fsd_name_cache_creation_ends(fuse_ino_t parent, const char *text, int resul
 int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text, pid_t tid)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+	struct fsd_kept_name *name = record_of(parent, text);
 
 	if (name && name->inode)
-		fsd_names.drop_attributes(point_to(name, NULL));
+		fsd_names_drop_attributes(fsd_names_point_to(name, NULL));
 	if (is_withdrawn(name, tid))
 		return 0;
-	expire_soon(name);
+	fsd_names_expire_soon(name);
 	name->was_asked |= is_being_granted(name);
 	return !tid || name->was_asked ? -EAGAIN : -ESTALE;
 }
@@ -742,23 +488,23 @@ int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text, pid_t tid)
 void fsd_name_cache_pause(fuse_ino_t parent, const char *text, uint64_t until_ms)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct fsd_kept_name *name = find_name(find_dir(parent), text);
+	struct fsd_kept_name *name = record_of(parent, text);
 
 	if (!name || name->state != DUE)
 		return;
-	pause_for(name->dir, name);
+	fsd_names_pause_for(name->dir, name);
 	name->dir->answered_ms = UINT64_MAX;
 	name->dir->paused_until_ms = until_ms;
-	fsd_names.drop_attributes(parent);
+	fsd_names_drop_attributes(parent);
 }
 
 void fsd_name_cache_unpause(fuse_ino_t parent)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct dir *dir = find_dir(parent);
+	struct dir *dir = fsd_names_find_dir(parent);
 
 	if (dir)
-		pause_for(dir, NULL);
+		fsd_names_pause_for(dir, NULL);
 }
 
 /* A request that arrives after the rename's answer may hold the lock that the expiry needs. */
@@ -766,7 +512,7 @@ bool fsd_name_cache_is_paused(fuse_ino_t directory, uint64_t arrived_ms)
 {
 	const uint64_t now_ms = rlog_clock_ms();
 	LOCK_SCOPE(fsd_names.lock);
-	const struct dir *dir = find_dir(directory);
+	const struct dir *dir = fsd_names_find_dir(directory);
 
 	return dir && dir->paused_for && now_ms < dir->paused_until_ms &&
 	       (arrived_ms < dir->answered_ms || now_ms < dir->answered_ms + PAUSE_TAIL_MS);
@@ -775,7 +521,7 @@ bool fsd_name_cache_is_paused(fuse_ino_t directory, uint64_t arrived_ms)
 /* A lookup that has found the previous name may be answered later still. */
 void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent)
 {
-	const struct fsd_look look = identify(fs, parent);
+	const struct fsd_look look = identify_directory(fs, parent);
 
 	if (look.number)
 		slot_of(look.dir_id)->recalls++;
@@ -789,7 +535,7 @@ void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 	struct dir *dir;
 
 	pthread_mutex_lock(&fsd_names.lock);
-	dir = find_dir(parent);
+	dir = fsd_names_find_dir(parent);
 	if (dir && dir->answered_ms == UINT64_MAX)
 		dir->answered_ms = rlog_clock_ms();
 	retry = retry_of(parent, text);
@@ -816,10 +562,10 @@ void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 	    result == -ENOTEMPTY)
 		return;
 	LOCK_SCOPE(fsd_names.lock);
-	dir = find_dir(parent);
-	name = find_name(dir, text);
+	dir = fsd_names_find_dir(parent);
+	name = fsd_names_find(dir, text);
 	if (name)
-		expire_soon(name);
+		fsd_names_expire_soon(name);
 	outdate_listing(dir);
 }
 
@@ -828,12 +574,12 @@ void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 static void expire_side_file(uint64_t dir_id, const char *text, bool is_urgent)
 	REQUIRES(fsd_names.lock)
 {
-	struct fsd_kept_name *name = find_hash(wrep_watch_name(dir_id, text));
+	struct fsd_kept_name *name = fsd_names_find_hash(wrep_watch_name(dir_id, text));
 
 	if (name)
-		expire_soon(name);
+		fsd_names_expire_soon(name);
 	if (name && is_urgent)
-		bar(name);
+		bar_until_expired(name);
 }
 
 static void expire_side_files(uint64_t dir_id, const char *database, bool is_urgent)
@@ -877,16 +623,16 @@ void fsd_name_cache_replaced(uint64_t dir_id, const char *name)
 
 void fsd_name_cache_removes(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
-	const struct fsd_look look = identify(fs, parent);
+	const struct fsd_look look = identify_directory(fs, parent);
 	struct fsd_kept_name *kept;
 
 	if (!look.number)
 		return;
 	expire_side_files(look.dir_id, name, false);
 	LOCK_SCOPE(fsd_names.lock);
-	kept = find_name(find_dir(parent), name);
+	kept = record_of(parent, name);
 	if (kept && kept->inode && is_journal(kept->inode))
-		point_to(kept, NULL); /* its handles go on */
+		fsd_names_point_to(kept, NULL); /* its handles go on */
 }
 
 void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name,
@@ -896,7 +642,7 @@ void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name
 
 	if (!fsd_names.fs || !inode->file || !wrep_file_is_ordinary(inode->file))
 		return;
-	look = identify(fs, parent);
+	look = identify_directory(fs, parent);
 	if (look.number)
 		expire_side_files(look.dir_id, name, true);
 }
@@ -930,71 +676,6 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode)
 		inode->kept.doubt = NO_DOUBT;
 }
 
-bool fsd_name_cache_is_barred(fuse_ino_t directory)
-{
-	const struct dir *dir;
-
-	if (!fsd_names.bars)
-		return false;
-	LOCK_SCOPE(fsd_names.lock);
-	dir = find_dir(directory);
-	return dir && (is_barred(dir) || dir->paused_for);
-}
-
-unsigned fsd_name_cache_hold_ms(const struct fsd *fs)
-{
-	return fs->names_timeout_ms / 8;
-}
-
-bool fsd_name_cache_holds(struct fsd_pend *pend)
-{
-	struct fsd *fs = pend->fs;
-	bool holds, breaks;
-	struct dir *dir;
-
-	pthread_mutex_lock(&fsd_names.lock);
-	dir = find_dir(pend->ino);
-	holds = dir && is_barred(dir) && !dir->has_given_up && !fsd_names.is_stopped;
-	breaks = dir && is_barred(dir) && !holds;
-	if (holds && STAILQ_EMPTY(&dir->held)) {
-		dir->held_since_ms = rlog_clock_ms();
-		TAILQ_INSERT_TAIL(&fsd_names.holding, dir, holding);
-		fsd_task_schedule(&fsd_names.task, RETRY_MS);
-	}
-	if (holds)
-		STAILQ_INSERT_TAIL(&dir->held, pend, queued);
-	pthread_mutex_unlock(&fsd_names.lock);
-	if (breaks && fsd_enter_as(fs, pend->req, false)) {
-		wrep_watch_break(fs->wrep);
-		fsd_leave(fs);
-	}
-	if (!holds)
-		fsd_pend_unref(pend);
-	return holds;
-}
-
-struct fsd_pend *fsd_names_take_released(void)
-{
-	const unsigned limit_ms = fsd_name_cache_hold_ms(fsd_names.fs);
-	struct fsd_pend *pend;
-	struct dir *dir;
-
-	TAILQ_FOREACH(dir, &fsd_names.holding, holding) {
-		dir->has_given_up |=
-			is_barred(dir) && rlog_clock_ms() - dir->held_since_ms >= limit_ms;
-		if (!is_barred(dir) || dir->has_given_up || fsd_names.is_stopped)
-			break;
-	}
-	if (!dir)
-		return NULL;
-	pend = STAILQ_FIRST(&dir->held);
-	STAILQ_REMOVE_HEAD(&dir->held, queued);
-	if (STAILQ_EMPTY(&dir->held))
-		TAILQ_REMOVE(&fsd_names.holding, dir, holding);
-	fsd_names_free_if_unused(dir);
-	return pend;
-}
-
 bool fsd_name_cache_attributes(const struct fsd_look *look)
 {
 	LOCK_SCOPE(fsd_names.lock);
@@ -1008,7 +689,7 @@ bool fsd_name_cache_attributes(const struct fsd_look *look)
 uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct dir *dir = find_dir(directory);
+	struct dir *dir = fsd_names_find_dir(directory);
 
 	if (!dir || dir->listing == LISTING_UNKNOWN || dir->old_handles)
 		return 0;
@@ -1021,7 +702,7 @@ uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_inf
 void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 {
 	LOCK_SCOPE(fsd_names.lock);
-	struct dir *dir = find_dir(directory);
+	struct dir *dir = fsd_names_find_dir(directory);
 
 	assert(dir); /* the handle has a reference to the inode */
 	if (generation == dir->generation)
@@ -1037,7 +718,7 @@ void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, boo
 	struct dir *dir = suits ? watched_dir(look) : NULL;
 
 	if (!dir)
-		outdate_listing(find_dir(look->number));
+		outdate_listing(fsd_names_find_dir(look->number));
 	else if (generation == dir->generation)
 		dir->listing = LISTING_KEPT;
 	else if (dir->listing == LISTING_UNKNOWN)
@@ -1048,5 +729,5 @@ bool fsd_name_cache_listing_may_end(fuse_ino_t directory, uint32_t generation)
 {
 	LOCK_SCOPE(fsd_names.lock);
 
-	return generation == find_dir(directory)->generation;
+	return generation == fsd_names_find_dir(directory)->generation;
 }

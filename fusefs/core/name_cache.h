@@ -15,7 +15,7 @@ struct fsd_inode;
 struct fsd_kept_name;
 struct fsd_pend;
 
-/* Part of each inode, all zero at first. The fields are private, and the lock in name_cache.c guards them. */
+/* Part of each inode, all zero at first. The fields are private, and the name cache's lock guards them. */
 struct fsd_kept {
 	struct fsd_kept_name *name; /* by which the kernel may find it */
 	uint8_t lookups;	    /* that the kernel has repeated */

@@ -1,4 +1,8 @@
-/* The calls by which the name cache makes the kernel forget or look up a name. name_cache.c decides which are due. */
+/* The name cache's calls to the kernel. name_cache.c decides which are due, and explains them.
+ *
+ * Workers make the calls that may wait for a directory's lock: they expire names, and look them up. The task drops attributes,
+ * starts the workers, and lets the paths go on that have waited at a bar.
+ */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
@@ -11,11 +15,14 @@
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
+#include "scope.h"
+
+#define TASK_PERIOD_MS 50 /* while paths wait, or a directory lacks a worker */
 
 /* These are open while there are workers, which may outlive the session. */
 static int worker_device_fd GUARDED_BY(fsd_names.lock), worker_top_fd GUARDED_BY(fsd_names.lock);
 
-static void drop_attributes(fuse_ino_t number)
+void fsd_names_drop_attributes(fuse_ino_t number)
 {
 	struct fsd *fs = fsd_names.fs;
 
@@ -117,6 +124,97 @@ static bool worker_start(struct fsd *fs) REQUIRES(fsd_names.lock)
 	return true;
 }
 
+bool fsd_name_cache_is_own(fuse_req_t req)
+{
+	const pid_t tid = fsd_names.worker_count ? fuse_req_ctx(req)->pid : 0;
+
+	for (unsigned i = 0; tid && i < WORKERS_MAX; i++)
+		if (fsd_names.workers[i] == tid)
+			return true;
+	return false;
+}
+
+/* ---- paths that wait at a bar -------------------------------------------------------------------- */
+
+bool fsd_name_cache_is_barred(fuse_ino_t directory)
+{
+	const struct dir *dir;
+
+	if (!fsd_names.bars)
+		return false;
+	LOCK_SCOPE(fsd_names.lock);
+	dir = fsd_names_find_dir(directory);
+	return dir && (dir->bars > 0 || dir->paused_for);
+}
+
+unsigned fsd_name_cache_hold_ms(const struct fsd *fs)
+{
+	return fs->names_timeout_ms / 8;
+}
+
+bool fsd_name_cache_holds(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	bool holds, breaks;
+	struct dir *dir;
+
+	pthread_mutex_lock(&fsd_names.lock);
+	dir = fsd_names_find_dir(pend->ino);
+	holds = dir && dir->bars > 0 && !dir->has_given_up && !fsd_names.is_stopped;
+	breaks = dir && dir->bars > 0 && !holds;
+	if (holds && STAILQ_EMPTY(&dir->held)) {
+		dir->held_since_ms = rlog_clock_ms();
+		TAILQ_INSERT_TAIL(&fsd_names.holding, dir, holding);
+		fsd_task_schedule(&fsd_names.task, TASK_PERIOD_MS);
+	}
+	if (holds)
+		STAILQ_INSERT_TAIL(&dir->held, pend, queued);
+	pthread_mutex_unlock(&fsd_names.lock);
+	if (breaks && fsd_enter_as(fs, pend->req, false)) {
+		wrep_watch_break(fs->wrep);
+		fsd_leave(fs);
+	}
+	if (!holds)
+		fsd_pend_unref(pend);
+	return holds;
+}
+
+/* A request that no longer has to wait, or NULL. */
+static struct fsd_pend *take_released(void) REQUIRES(fsd_names.lock)
+{
+	const unsigned limit_ms = fsd_name_cache_hold_ms(fsd_names.fs);
+	struct fsd_pend *pend;
+	struct dir *dir;
+
+	TAILQ_FOREACH(dir, &fsd_names.holding, holding) {
+		dir->has_given_up |=
+			dir->bars > 0 && rlog_clock_ms() - dir->held_since_ms >= limit_ms;
+		if (!dir->bars || dir->has_given_up || fsd_names.is_stopped)
+			break;
+	}
+	if (!dir)
+		return NULL;
+	pend = STAILQ_FIRST(&dir->held);
+	STAILQ_REMOVE_HEAD(&dir->held, queued);
+	if (STAILQ_EMPTY(&dir->held))
+		TAILQ_REMOVE(&fsd_names.holding, dir, holding);
+	fsd_names_free_if_unused(dir);
+	return pend;
+}
+
+static void resume_released(struct fsd *fs) REQUIRES(fsd_names.lock)
+{
+	struct fsd_pend *pend;
+
+	while ((pend = take_released())) {
+		pthread_mutex_unlock(&fsd_names.lock);
+		if (!fsd_errands_push(fs->caught_up, pend))
+			fsd_request_run(fsd_pend_ref(pend), pend->kind);
+		fsd_pend_unref(pend);
+		pthread_mutex_lock(&fsd_names.lock);
+	}
+}
+
 /* ---- the task ----------------------------------------------------------------------------------- */
 
 /* Each directory that is ready gets a worker, because any other one may be waiting for a lock. */
@@ -164,19 +262,6 @@ static void drop_outdated(struct fsd *fs) REQUIRES(fsd_names.lock)
 	}
 }
 
-static void resume_released(struct fsd *fs) REQUIRES(fsd_names.lock)
-{
-	struct fsd_pend *pend;
-
-	while ((pend = fsd_names_take_released())) {
-		pthread_mutex_unlock(&fsd_names.lock);
-		if (!fsd_errands_push(fs->caught_up, pend))
-			fsd_request_run(fsd_pend_ref(pend), pend->kind);
-		fsd_pend_unref(pend);
-		pthread_mutex_lock(&fsd_names.lock);
-	}
-}
-
 static int run_task(void *arg)
 {
 	struct fsd *fs = arg;
@@ -195,14 +280,13 @@ static int run_task(void *arg)
 		wrep_watches_review(fs->wrep);
 		fsd_leave(fs);
 	}
-	return is_idle ? FSD_TASK_IDLE : RETRY_MS;
+	return is_idle ? FSD_TASK_IDLE : TASK_PERIOD_MS;
 }
 
 void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn)
 {
 	if (!fs->keeps_names || fs->strict_reads || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
 		return;
-	fsd_names.drop_attributes = drop_attributes;
 	fsd_task_start(&fsd_names.task, FSD_ON_WORKER, run_task, fs, FSD_TASK_IDLE);
 	fsd_inodes_report(fs, fsd_names_forget_inode);
 	fsd_names.fs = fs;

@@ -1,4 +1,5 @@
-/* The records of the name cache. Private to name_cache.c, which explains them, and name_cache_kernel.c. */
+/* The records of the name cache: one for each name that the kernel may keep, and one for its directory.
+ * Private to the name cache, whose rules are in name_cache.c. */
 #ifndef FUSEFS_CORE_NAME_CACHE_STATE_H
 #define FUSEFS_CORE_NAME_CACHE_STATE_H
 
@@ -12,9 +13,13 @@
 #define WORKERS_MAX 64
 #define MISSES 4096U
 #define RETRIES 4096U
-#define RETRY_MS 50
 
-enum name_state { KEPT, WANTED, OUTDATED, DUE };
+enum name_state {
+	KEPT,	  /* the kernel may use it */
+	WANTED,	  /* a worker is to look it up, so that the kernel keeps it */
+	OUTDATED, /* the task is to drop the attributes of its file */
+	DUE,	  /* a worker is to expire it, which frees the record */
+};
 enum doubt { NO_DOUBT, DOUBT, DOUBT_MAY_END };
 
 TAILQ_HEAD(names, fsd_kept_name);
@@ -87,7 +92,6 @@ struct retry_hint {
 extern struct fsd_names {
 	struct fsd *_Atomic fs; /* NULL: nothing is kept */
 	struct fsd_task task;
-	void (*drop_attributes)(fuse_ino_t number); /* needs no lock of the kernel's */
 	_Atomic uint32_t side_changes;
 	_Atomic unsigned bars;
 
@@ -114,16 +118,37 @@ static inline struct slot *slot_of(uint64_t dir_id)
 	return &fsd_names.slots[wrep_watch_slot(dir_id)];
 }
 
+/* These return NULL if there is no such record. `dir` may be NULL, and `hash` is a wrep_watch_name(). */
+struct dir *fsd_names_find_dir(fuse_ino_t number) REQUIRES(fsd_names.lock);
+struct fsd_kept_name *fsd_names_find(const struct dir *dir, const char *text)
+	REQUIRES(fsd_names.lock);
+struct fsd_kept_name *fsd_names_find_hash(uint64_t hash) REQUIRES(fsd_names.lock);
+/* These add the record unless it is there. NULL: out of memory, or another name has its hash. */
+struct dir *fsd_names_add_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock);
+struct fsd_kept_name *fsd_names_add(struct dir *dir, const char *text) REQUIRES(fsd_names.lock);
+
+/* The task is to drop its attributes and its listing. */
+void fsd_names_outdate_dir(struct dir *dir) REQUIRES(fsd_names.lock);
+/* Pauses the directory for the rename of `name`. NULL ends the pause. */
+void fsd_names_pause_for(struct dir *dir, const struct fsd_kept_name *name)
+	REQUIRES(fsd_names.lock);
+/* Frees the directory if the kernel has forgotten it, and nothing is left to do for it. */
+void fsd_names_free_if_unused(struct dir *dir) REQUIRES(fsd_names.lock);
+
+/* Returns the number of the inode that the name has led to before, if that was another one; else 0. */
+fuse_ino_t fsd_names_point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
+	REQUIRES(fsd_names.lock);
 /* Puts the name into the list of `state`. A WANTED or DUE name makes its directory ready for a worker. */
 void fsd_names_move(struct fsd_kept_name *name, enum name_state state, bool is_first)
 	REQUIRES(fsd_names.lock);
+/* The name is to expire before the others. If it has an inode, its attributes are dropped first. */
+void fsd_names_expire_soon(struct fsd_kept_name *name) REQUIRES(fsd_names.lock);
 /* The kernel no longer keeps the name. */
 void fsd_names_free(struct fsd_kept_name *name) REQUIRES(fsd_names.lock);
-/* Frees the directory if the kernel has forgotten it, and nothing is left to do for it. */
-void fsd_names_free_if_unused(struct dir *dir) REQUIRES(fsd_names.lock);
 /* The kernel has forgotten the inode. Takes the lock. */
 void fsd_names_forget_inode(struct fsd_inode *inode);
-/* A request that no longer has to wait, or NULL. */
-struct fsd_pend *fsd_names_take_released(void) REQUIRES(fsd_names.lock);
+
+/* In name_cache_kernel.c. It needs no lock of the kernel's, so the caller may hold that of the name cache. */
+void fsd_names_drop_attributes(fuse_ino_t number);
 
 #endif
