@@ -4,7 +4,7 @@ once, into build/former/COMMIT/dqlitefs, with the dependencies in build/third-pa
 The default run builds only the newest release, and holds it at a lower format level where a test needs one. The
 other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
 
-`python3 tests/cluster/former.py [--all]` builds the newest release, or all; scripts/test does so ahead of the tests.
+`/usr/bin/python3 tests/cluster/former.py [--all]` builds the newest release, or all; scripts/test does so first.
 
 A change that adds a format level adds the release before it to RELEASES. See also tests/fixtures/README.md.
 """

@@ -10,15 +10,16 @@ DEFAULT = "chown dac_override fowner fsetid kill setgid setuid setpcap net_bind_
 CONFINED = ["setpriv", "--pdeathsig=KILL", "--bounding-set=-all," + ",".join(f"+{c}" for c in DEFAULT + ["sys_admin"])]
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_follower_reads_and_writes_without_dac_read_search(workspace, db, mode):
-    cluster = Cluster(workspace, prefixes=[CONFINED] * 3).start()
-    sql(cluster.leader(), db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
-    cluster.wait_shown(db)
-    follower = cluster.followers()[0]
-    assert sql(follower, db, "SELECT x FROM t", busy_ms=20000) == "1"
-    sql(follower, db, "INSERT INTO t VALUES(2)", timeout=40, busy_ms=30000)
-    assert cluster.wait_same(db, "SELECT sum(x) FROM t") == "3"
+def test_follower_reads_and_writes_without_dac_read_search(workspace):
+    cluster = Cluster(workspace, 2, prefixes=[CONFINED] * 2).start()
+    for mode in "WAL", "DELETE":
+        db = f"{mode}.db"
+        sql(cluster.leader(), db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+        cluster.wait_shown(db)
+        follower = cluster.followers()[0]
+        assert sql(follower, db, "SELECT x FROM t", busy_ms=20000) == "1"
+        sql(follower, db, "INSERT INTO t VALUES(2)", timeout=40, busy_ms=30000)
+        assert cluster.wait_same(db, "SELECT sum(x) FROM t") == "3"
     for node in cluster.nodes:
         until(f"{node} holds no removed file", lambda: not unnamed_files(node))
 

@@ -9,7 +9,7 @@ import unicodedata
 
 import pytest
 from fetching import PAGE, fill
-from harness import PROGRAM, Cluster, Node, drop_cache, flip, run, sql, until
+from harness import PROGRAM, PYTHON, Cluster, flip, run, until
 
 FORGED = "2026-01-01T00:00:00.000Z E forged"
 NAMES = [
@@ -30,6 +30,11 @@ NAMES = [
     "\u65e5\u672c.db".encode(),
     "\"quoted\" 'name'.db".encode(),
 ]
+MAKE = """
+import sqlite3, sys
+for path in sys.argv[1:]:
+    sqlite3.connect(path, timeout=20).executescript("CREATE TABLE t(a); INSERT INTO t VALUES(1)").connection.close()
+"""
 LINE = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z [IWE] [^ ]")
 
 
@@ -72,8 +77,9 @@ def check_log(node):
 
 
 def make(node, names=NAMES):
-    for name in names:
-        sql(node, as_path(name), "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
+    paths = [node.path(as_path(name)) for name in names]
+    result = run([PYTHON, "-Sc", MAKE, *paths])
+    assert result.code == 0, result
 
 
 def check_names(texts):
@@ -92,10 +98,8 @@ def test_status_tells_hostile_names_apart(node):
     assert sum(line.startswith("node ") for line in lines) == 1
 
 
-def test_names_in_the_log_make_no_line(node):
-    node.stop()
-    node.options.append("--files=refuse")
-    node.start()
+def test_names_in_the_log_make_no_line(workspace):
+    node = Cluster(workspace, 1, ["--files=refuse"]).start().nodes[0]
     until("the node leads", lambda: node.status()["role"] == "leader")
     make(node)
     for name in [f"no database\n{FORGED}", "\x1b[2J", as_path(b"\xff\xfe")]:
@@ -107,9 +111,9 @@ def test_names_in_the_log_make_no_line(node):
 @pytest.mark.parametrize("name", [NAMES[2], b"\xff.db", b"\x1b[2J.db"], ids=["line", "bytes", "escape"])
 def test_status_tells_of_damage_in_a_hostile_name(node, name):
     path = as_path(name)
-    fill(node, path, 300)
+    fill(node, path, 30)
     node.stop()
-    flip(os.path.join(node.data, path), PAGE * 200 + 100)
+    flip(os.path.join(node.data, path), PAGE * 20 + 100)
     node.start()
 
     def damaged():

@@ -1,6 +1,7 @@
 """Whoever reaches a node's port, and is no node of the cluster, or is one that has gone mad."""
 
 import os
+import random
 import socket
 import struct
 import subprocess
@@ -62,7 +63,7 @@ def test_stranger_learns_nothing_and_costs_little(calm, db):
             peer.send(APPEND, b"\0" * 2000, 1 << 30)
             assert peer.is_closed()
         with Peer(node) as peer:
-            peer.socket.sendall(os.urandom(5000))
+            peer.socket.sendall(random.Random(1).randbytes(5000))
             assert peer.is_closed()
     many = [Peer(node) for node in cluster.nodes for _ in range(SILENT)]
     assert all(descriptors(node) < SILENT for node in cluster.nodes)
@@ -131,10 +132,10 @@ def test_member_gone_mad_stops_nobody(calm, db):
                     return peer.is_closed()
 
             until("the node has heard it", greeted)
-        for _ in range(50):  # a fetch that makes no sense
+        for seed in range(50):  # a fetch that makes no sense
             with Peer(node) as peer:
                 assert peer.hello(secret, number, told, mad.address, STREAM)
-                peer.socket.sendall(os.urandom(200))
+                peer.socket.sendall(random.Random(seed).randbytes(200))
     assert 0 < leader.log_text().count("a snapshot transfer to a peer was interrupted") < 10
     sql(leader, db, "INSERT INTO t VALUES(2)", busy_ms=10000)
     mad.start()

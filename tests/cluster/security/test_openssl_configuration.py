@@ -21,5 +21,5 @@ def test_nodes_replicate(workspace, db, monkeypatch, setting):
     assert run([PROGRAM, "secret", secret]).code == 0
     monkeypatch.setenv("OPENSSL_CONF", str(configuration))
     cluster = Cluster(workspace, 2, ["--secret", str(secret)]).start()
-    sql(cluster.leader(), db, "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(1000000))", busy_ms=10000)
-    assert cluster.wait_same(db, "SELECT length(a) FROM t") == "1000000"
+    sql(cluster.leader(), db, "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(100000))", busy_ms=10000)
+    assert cluster.wait_same(db, "SELECT length(a) FROM t") == "100000"

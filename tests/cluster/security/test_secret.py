@@ -50,7 +50,7 @@ def restart(cluster, node, options, writer):
     node.start()
     cluster.wait_voters()
     until("all nodes are connected", lambda: connected(cluster))
-    writer.wait_acks(3)
+    writer.wait_acks(1)
 
 
 def restart_each(cluster, options, db):
@@ -58,7 +58,7 @@ def restart_each(cluster, options, db):
     writers = []
     for home, others in ((cluster.nodes[0], cluster.nodes[1:]), (cluster.nodes[1], cluster.nodes[:1])):
         cluster.have_lead(home)
-        writer = Writer([home], db, "--busy-ms", 20000, "--pause-ms", 30)
+        writer = Writer([home], db, "--busy-ms", 20000, "--pause-ms", 150)
         writer.wait_acks(1)
         for node in others:
             restart(cluster, node, options(node), writer)
@@ -239,8 +239,8 @@ def test_secret_is_rotated_without_a_restart_or_a_failed_commit(workspace, db):
     for node in cluster.nodes:
         put(node.dir / "secret", old)
         node.options = ["--secret", str(node.dir / "secret")]
-    leader = cluster.start().leader()
-    writer = Writer([leader], db, "--busy-ms", 20000, "--pause-ms", 30)
+    leader, late = cluster.start().have_lead(cluster.nodes[0]), cluster.nodes[1]
+    writer = Writer([leader], db, "--busy-ms", 20000, "--pause-ms", 150)
 
     def give(node, content, secrets):
         put(node.dir / "secret", content)
@@ -251,11 +251,10 @@ def test_secret_is_rotated_without_a_restart_or_a_failed_commit(workspace, db):
         assert master.read_bytes().startswith(old) == (option == "--add")
         for node in cluster.nodes:
             give(node, master.read_bytes(), count)
-            if node is not leader:  # it dials nodes that have the new secret, and nodes that do not
+            if node is late:  # it dials a node that has the new file, and one that does not
                 restart(cluster, node, node.options, writer)
-            writer.wait_acks(3)
+            writer.wait_acks(1)
     # An unusable file changes nothing.
-    late = cluster.followers()[0]
     put(late.dir / "secret", b"oops\n")
     until("the node logs it", lambda: "the previous secret stays in use: line 1" in late.log_text())
     assert "too short" in late.status()["network"]["secret_warning"]

@@ -2,8 +2,7 @@
 
 import shutil
 
-import pytest
-from fetching import Fetches
+from fetching import LARGE_PAGES, Fetches
 from harness import PROGRAM, Cluster, Node, run, sql, until
 
 
@@ -19,22 +18,21 @@ def issue(workspace, names, authority="authority"):
     return top
 
 
-@pytest.fixture
-def encrypted(workspace):
-    cluster = Cluster(workspace)
+def encrypted(workspace, count):
+    cluster = Cluster(workspace, count)
     certificates = issue(workspace, [node.name for node in cluster.nodes])
     for node in cluster.nodes:
         node.options += ["--tls", str(certificates / node.name)]
     return cluster.start()
 
 
-def test_encrypted_cluster_does_all_that_a_plain_one_does(encrypted):
-    cluster = encrypted
+def test_encrypted_cluster_does_all_that_a_plain_one_does(workspace, soak):
+    cluster = encrypted(workspace, 3)
     leader = cluster.leader()
-    sql(leader, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    sql(leader, "a.db", f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
     away = cluster.followers()[0]
     away.stop()
-    for _ in range(6):  # twice what the queue of a link holds
+    for _ in range(6 if soak else 3):  # more than the queue of a link holds
         sql(leader, "a.db", "INSERT INTO t VALUES(randomblob(3000000))", timeout=60)
     away.start()
     cluster.wait_equal(60)
@@ -45,8 +43,8 @@ def test_encrypted_cluster_does_all_that_a_plain_one_does(encrypted):
     assert "tls      on, this node's certificate is valid until 20" in leader.text_status()
 
 
-def test_damaged_page_is_fetched_encrypted(encrypted):
-    cluster = encrypted
+def test_damaged_page_is_fetched_encrypted(workspace):
+    cluster = encrypted(workspace, 2)
     leader, follower = cluster.leader(), cluster.followers()[0]
     sql(leader, "a.db", "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(200000))")
     cluster.wait_shown("a.db")
@@ -68,8 +66,8 @@ def refused(node, says):
     assert says in node.log_text(), node.log_text()
 
 
-def test_node_without_a_certificate_of_the_authority_is_refused(workspace, encrypted):
-    leader = encrypted.leader()
+def test_node_without_a_certificate_of_the_authority_is_refused(workspace):
+    leader = encrypted(workspace, 1).leader()
     members = [member["node"] for member in leader.status()["members"]]
     plain = Node(workspace, "plain").launch(join=leader.address)
     foreign = Node(workspace, "foreign")
@@ -82,7 +80,8 @@ def test_node_without_a_certificate_of_the_authority_is_refused(workspace, encry
     assert "refused a connection host=127.0.0.1" in leader.log_text()
 
 
-def test_running_cluster_goes_over_to_tls_without_a_failed_commit(cluster):
+def test_running_cluster_goes_over_to_tls_without_a_failed_commit(workspace, soak):
+    cluster = Cluster(workspace, 3 if soak else 2).start()
     certificates = issue(cluster.workspace, [node.name for node in cluster.nodes])
     sql(cluster.leader(), "b.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 
@@ -91,13 +90,14 @@ def test_running_cluster_goes_over_to_tls_without_a_failed_commit(cluster):
             node.stop()
             node.options = options(node)
             node.start()
-            cluster.wait_voters(3)
-            sql(cluster.wait_leader(), "b.db", "INSERT INTO t VALUES(1)", busy_ms=10000)
-            cluster.check_sound("b.db")
+            cluster.wait_voters()
+            sql(cluster.wait_follows(), "b.db", "INSERT INTO t VALUES(1)", busy_ms=10000)
+            cluster.wait_equal()
 
     restart_each(lambda node: ["--tls", str(certificates / node.name), "--tls-also-plain"])
     restart_each(lambda node: ["--tls", str(certificates / node.name)])
-    assert sql(cluster.wait_leader(), "b.db", "SELECT count(*) FROM t", busy_ms=5000) == "6"
+    cluster.check_sound("b.db")
+    assert sql(cluster.wait_leader(), "b.db", "SELECT count(*) FROM t", busy_ms=5000) == str(2 * len(cluster.nodes))
     assert all(node.status()["tls"] for node in cluster.nodes)
 
 

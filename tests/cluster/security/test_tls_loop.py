@@ -6,6 +6,7 @@ import struct
 from pathlib import Path
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import Cluster, Workspace, sql, until
 from peer import HELLO, WELCOME, frame, text
 from test_tls import issue
@@ -18,7 +19,8 @@ def mixed():
         cluster = Cluster(workspace, options=["--tls", str(issue(workspace, ["node"]) / "node")])
         for node in cluster.nodes[:2]:
             node.options += ["--io-uring=off"]
-        sql(cluster.start().leader(), "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+        leader = cluster.start().leader()
+        sql(leader, "a.db", f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
         yield cluster
 
 

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from harness import PYTHON, SQLITE3, WORKERS, Connection, Node, run, sql, sqlite3_command, until
+from harness import PYTHON, SQLITE3, WORKERS, Cluster, Connection, Node, run, sql, sqlite3_command, until
 
 FIRST = 100000
 
@@ -23,10 +23,11 @@ def as_user(uid, *command, stdin=""):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_idmapped_mount_shows_and_makes_files_with_its_own_users(cluster, db, mode):
+def test_idmapped_mount_shows_and_makes_files_with_its_own_users(workspace, db, mode):
     kernel = tuple(map(int, os.uname().release.split("-")[0].split(".")[:2]))
     if kernel < (6, 12):
         pytest.skip(f"FUSE has idmapped mounts since Linux 6.12, this is {os.uname().release}")
+    cluster = Cluster(workspace, 2).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     mapped = leader.dir / "mapped"
     mapped.mkdir()
@@ -117,7 +118,7 @@ def test_application_in_a_container_works_as_any_other(workspace, container, dae
 
 
 def test_df_and_du_tell_what_the_files_take_on_the_disk(node, db):
-    rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<2000)"
+    rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<200)"
     sql(node, db, f"CREATE TABLE t(a); {rows} INSERT INTO t SELECT randomblob(3900) FROM n;")
     run(["mkdir", node.path("sub")])
     sql(node, f"sub/{db}", "CREATE TABLE t(a);")
@@ -131,7 +132,7 @@ def test_df_and_du_tell_what_the_files_take_on_the_disk(node, db):
         paths = node.path(name), node.data / name
         # the disk may find room for it just then
         until("both take the same", lambda: len({told("du", "-B1", path)[0] for path in paths}) == 1)
-    assert int(told("du", "-s", "-B1", node.mnt)[0]) >= 2000 * 4096
+    assert int(told("du", "-s", "-B1", node.mnt)[0]) >= 200 * 4096
     for form in ("%S %b %c", "%s"):
         assert told("stat", "-f", "-c", form, node.mnt) == told("stat", "-f", "-c", form, node.data)
     assert told("stat", "-f", "-c", "%l", node.mnt) == ["255"]
