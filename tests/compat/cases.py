@@ -2,8 +2,8 @@
 
 Each takes a differ.Session and runs in both places. Whatever it asks is compared by itself; a case
 has no expectations of its own, except that it waits for what it started. `case(...)` gives a case
-its variants; `quick` ones are in the bounded subset of scripts/test: each value of each parameter, and
-those pairs of them that mean something to the mount.
+its variants; `quick` ones are in the bounded subset of scripts/test: the values of each parameter that
+mean something to the mount, and fewer of them where a case takes long.
 """
 
 import time
@@ -97,7 +97,10 @@ def journal_and_synchronous(s, variant):
     sound(s)
 
 
-@case(*[(j, n) for j in ("PERSIST", "TRUNCATE", "WAL") for n in (0, 10000, -1)])
+@case(
+    *[(j, n) for j in ("PERSIST", "TRUNCATE", "WAL") for n in (0, 10000, -1)],
+    quick=[("PERSIST", 10000), ("TRUNCATE", -1), ("WAL", 0), ("WAL", 10000)],
+)
 def journal_size_limit(s, variant):
     journal, limit = variant
     c = s.open()
@@ -149,10 +152,7 @@ def no_journal_from_the_start(s, journal):
 
 @case(
     *[(j, n) for j in ("DELETE", "WAL") for n in (512, 1024, 2048, 4096, 8192, 16384, 32768, 65536)],
-    quick=[
-        *[("DELETE", n) for n in (512, 2048, 8192, 65536)],
-        *[("WAL", n) for n in (512, 1024, 4096, 16384, 32768, 65536)],
-    ],
+    quick=[("DELETE", 512), ("DELETE", 65536), ("WAL", 512), ("WAL", 65536)],
 )
 def page_size(s, variant):
     journal, size = variant
@@ -173,10 +173,7 @@ def page_size(s, variant):
 
 @case(
     *[(j, v) for j in ("DELETE", "PERSIST", "WAL") for v in ("NONE", "FULL", "INCREMENTAL")],
-    quick=[
-        *[("DELETE", "FULL"), ("PERSIST", "NONE"), ("PERSIST", "INCREMENTAL")],
-        *[("WAL", "FULL"), ("WAL", "INCREMENTAL")],
-    ],
+    quick=[("DELETE", "FULL"), ("WAL", "INCREMENTAL")],
 )
 def auto_vacuum(s, variant):
     journal, vacuum = variant
@@ -260,10 +257,7 @@ def exclusive_without_shm(s, variant):
 
 @case(
     *[(j, n) for j in JOURNALS for n in (512, 4096)],
-    quick=[
-        *[("DELETE", 512), ("TRUNCATE", 4096), ("PERSIST", 512), ("MEMORY", 4096)],
-        *[("WAL", 512), ("WAL", 4096)],
-    ],
+    quick=[("TRUNCATE", 4096), ("MEMORY", 4096), ("WAL", 4096)],
 )
 def spill(s, variant):
     journal, size = variant
@@ -309,7 +303,7 @@ def savepoints(s, journal):
     sound(s)
 
 
-@case(*JOURNALS, quick=["DELETE", "MEMORY", "WAL"])
+@case(*JOURNALS, quick=["WAL"])
 def savepoints_with_spill(s, journal):
     c = s.open()
     c("PRAGMA page_size=512", f"PRAGMA journal_mode={journal}", TABLE, INDEX)
@@ -335,7 +329,7 @@ def savepoints_with_spill(s, journal):
     s.shell("PRAGMA integrity_check;\n.sha3sum --schema")
 
 
-@case(*JOURNALS, quick=["PERSIST", "MEMORY", "WAL"])
+@case(*JOURNALS, quick=["WAL"])
 def big_blobs(s, journal):
     c = s.open()
     c(f"PRAGMA journal_mode={journal}", TABLE, "INSERT INTO t VALUES(1, 1, zeroblob(3000000))")
@@ -356,7 +350,7 @@ def big_blobs(s, journal):
 # --- VACUUM -------------------------------------------------------------------------------------
 
 
-@case(*JOURNALS)
+@case(*JOURNALS, quick=["DELETE", "WAL"])
 def vacuum(s, journal):
     c, d = s.open(), s.open(process=2)
     c(f"PRAGMA journal_mode={journal}", TABLE, INDEX)
@@ -383,7 +377,7 @@ def vacuum(s, journal):
     sound(s)
 
 
-@case(*JOURNALS)
+@case(*JOURNALS, quick=["DELETE", "WAL"])
 def vacuum_into(s, journal):
     c = s.open()
     c(f"PRAGMA journal_mode={journal}", TABLE, INDEX)
@@ -761,7 +755,7 @@ def over_all(c, names, first):
 
 @case(
     *[(j, n) for j in JOURNALS for n in (2, 3)],
-    quick=[("DELETE", 3), ("TRUNCATE", 2), ("PERSIST", 3), ("MEMORY", 2), ("WAL", 3)],
+    quick=[("DELETE", 3), ("PERSIST", 2), ("WAL", 2)],
 )
 def attach_several(s, variant):
     journal, count = variant
@@ -819,11 +813,7 @@ def attach_of_several_modes(s, journals):
 @case(
     *[(j, where) for j in JOURNALS for where in ("main", "second", "third")],
     # only MEMORY and WAL have no super-journal
-    quick=[
-        *[(j, "main") for j in ("DELETE", "PERSIST", "WAL")],
-        *[("DELETE", "second"), ("TRUNCATE", "main"), ("TRUNCATE", "third"), ("PERSIST", "second")],
-        *[("MEMORY", "second"), ("WAL", "third")],
-    ],
+    quick=[("DELETE", "main"), ("TRUNCATE", "third"), ("PERSIST", "second"), ("WAL", "main")],
 )
 def attach_with_one_elsewhere(s, variant):
     """One database lies beside the mount: in it, or not, lies the super-journal."""
@@ -892,7 +882,7 @@ def removed_and_made_again(s, journal):
 # --- copies -------------------------------------------------------------------------------------
 
 
-@case(*JOURNALS)
+@case(*JOURNALS, quick=["DELETE", "WAL"])
 def backup(s, journal):
     c = s.open()
     c(f"PRAGMA journal_mode={journal}", TABLE, INDEX)
@@ -931,7 +921,7 @@ def backup(s, journal):
         sound(s, db)
 
 
-@case(*JOURNALS)
+@case(*JOURNALS, quick=["DELETE", "WAL"])
 def shell_copies(s, journal):
     c = s.open()
     c(f"PRAGMA journal_mode={journal}", TABLE, INDEX, "CREATE VIEW v AS SELECT a, count(*) n FROM t")
@@ -979,7 +969,7 @@ def open_modes(s, journal):
     sound(s)
 
 
-@case(*JOURNALS)
+@case(*JOURNALS, quick=["DELETE", "WAL"])
 def wide_features(s, journal):
     """Virtual tables, foreign keys, triggers, WITHOUT ROWID, generated columns, upserts."""
     c = s.open()

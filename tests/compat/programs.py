@@ -22,7 +22,7 @@ TOP = Path(__file__).resolve().parents[2]
 SOURCE = TOP / "build" / "third-party" / "sqlite" / "upstream"
 BUILT = TOP / "build" / "tests" / "sqlite"
 
-FLAGS = ["-Og", "-fPIC", "-w", f"-I{SOURCE}"]  # to compile it takes longer than to run it
+FLAGS = ["-O0", "-fPIC", "-w", f"-I{SOURCE}"]  # to compile it takes longer than to run it
 DEFINES = [
     "-DSQLITE_THREADSAFE=1",
     # what Debian's has too: Python and the cases use it

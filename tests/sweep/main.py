@@ -32,8 +32,9 @@ from modes import MODES
 BATCH_CASES = 160
 LOCKS, NAMESPACES, ROLES = ("node", "cluster"), ("inside", "outside"), ("follower", "leader")
 # The sample: the points where a lock begins, a journal's name is used or half of an ATTACH is written, and others.
+# Each event gets every other one of the former.
 SAMPLE_LABELS = re.compile(r"PRAGMA|open\(a.db-journal|unlink\(a.db-(journal|mj)|sync\(b.db-journal")
-SAMPLE_STRIDE = 67
+SAMPLE_STRIDE = 199
 
 
 def parse_arguments():
@@ -103,13 +104,14 @@ def points_of(options, name, program):
 
 
 def choose_points(options, name, points):
-    event = EVENTS[name]
-    for index, (point, (label, holds_mutex)) in enumerate(points.items(), list(EVENTS).index(name)):
+    event, first = EVENTS[name], list(EVENTS).index(name)
+    turns = itertools.count(first)
+    for index, (point, (label, holds_mutex)) in enumerate(points.items(), first):
         if event.is_in_process and holds_mutex:
             continue
         if event.needs_journal and not MODES[point.mode].has_rollback_journal:
             continue
-        if options.sample and index % SAMPLE_STRIDE and not SAMPLE_LABELS.match(label):
+        if options.sample and index % SAMPLE_STRIDE and not (SAMPLE_LABELS.match(label) and next(turns) % 2):
             continue
         if not options.at or point.number in options.at:
             yield point
