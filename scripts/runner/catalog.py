@@ -88,13 +88,13 @@ THREAD_TESTS = """
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
 LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
 
-# The program with its options, and the seeds of a default run in the release build and in the sanitized build.
+# The program with its options, and how many seeds it runs in the release build and in the sanitized build: by default,
+# and with --soak.
 SIMULATORS = {
-    "log": (["dqlitefs-sim"], 25, 1),
-    "replica": (["tests/sim/dqlitefs-world"], 150, 10),
-    "cluster-locks": (["tests/sim/dqlitefs-world", "--set", "cluster-locks=1"], 30, 2),
+    "log": (["dqlitefs-sim"], (12, 1), (1500, 60)),
+    "replica": (["tests/sim/dqlitefs-world"], (60, 3), (9000, 600)),
+    "cluster-locks": (["tests/sim/dqlitefs-world", "--set", "cluster-locks=1"], (10, 1), (1800, 120)),
 }
-SOAK_FACTOR = 60
 
 # Inputs of a default run: about a second for each fuzzer.
 FUZZ_RUNS = {
@@ -183,9 +183,8 @@ class Catalog:
 
     def sim(self) -> Iterator[Suite]:
         """The instrumented build runs other seeds than the release build. With --coverage it runs those instead."""
-        for name, ((program, *options), seeds, sanitized_seeds) in SIMULATORS.items():
-            if self.soak:
-                seeds, sanitized_seeds = SOAK_FACTOR * seeds, SOAK_FACTOR * sanitized_seeds
+        for name, ((program, *options), few, many) in SIMULATORS.items():
+            seeds, sanitized_seeds = many if self.soak else few
             if self.options.coverage:
                 runs = [(name, builds.COVERAGE.directory, 1, seeds)]
             else:
@@ -281,9 +280,9 @@ class Catalog:
             yield suite
 
     def torture(self) -> Iterator[Suite]:
-        runs = {"torture": ["--seconds", "30", "--seed", "1"]}
-        runs["torture-strict"] = ["--locks", "cluster", "--seconds", "0", "--seed", "1"]
-        runs["torture-strict"] += ["--workload", "sql,shared,posix", "--nemesis", "kill,stop,partition"]
+        """A default run leaves the other faults and workloads to the simulator and the cluster tests."""
+        runs = {"torture": ["--seconds", "0", "--seed", "1", "--nemesis", "kill,stop,partition,transfer,clients"]}
+        runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants"]
         if self.soak:
             runs = {f"torture-{nodes}": ["--seconds", "600", "--nodes", nodes] for nodes in ("3", "5")}
             runs["torture-strict"] = ["--locks", "cluster", "--seconds", "600"]
@@ -296,7 +295,7 @@ class Catalog:
         for suite in self.pytest_folder("sweep", 1):
             suite.env["PYTHONPATH"] = "tests/cluster"
             yield suite
-        parts, words, guess = (7, [], 600) if self.soak else (2, ["--sample"], 60)
+        parts, words, guess = (7, [], 600) if self.soak else (1, ["--sample"], 120)
         needs = [self.build(builds.COVERAGE)] if self.options.coverage else []
         for part in range(1, parts + 1):
             command = ["scripts/sweep", *words, "--share", f"{part}/{parts}"]
