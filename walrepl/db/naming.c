@@ -125,6 +125,8 @@ static enum need need_of(struct wrep_db *db, enum wrep_kind kind)
 		return NEEDS_IT;
 	if (is_plain || !db->opens)
 		return NEEDS_NOTHING;
+	if (kind == WREP_SUPER) /* the main database of a transaction over attached ones may be empty */
+		return NEEDS_IT;
 	if (db->users.connections && wrep_names_kind(db->w->config.match, db->name, &by_name, NULL) && by_name == WREP_DB)
 		return NEEDS_IT;
 	return MAY_NEED_IT;
