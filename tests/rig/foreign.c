@@ -103,15 +103,22 @@ int lock_out(const char *name)
 	return fd;
 }
 
-struct wrep_file *open_database(const char *name)
+struct wrep_file *open_file(const char *name, int flags)
 {
 	struct op o = {.op.done = op_done, .result = 1};
 	struct wrep_file *f;
+	int rc;
 
-	wait_local_version(name, 0);
 	while (wrep_lookup(w, name, &f)) /* until the applier has made it */
 		usleep(500);
-	if (wrep_file_open(f, O_RDWR, false, &o.op) == WREP_PENDING)
-		assert_int_equal(wait_op(&o), 0);
+	o.op.handle = handle_of(f);
+	o.op.handle->flags = flags;
+	rc = wrep_file_open(f, flags, false, &o.op);
+	assert_int_equal(rc == WREP_PENDING ? wait_op(&o) : rc, 0);
 	return f;
+}
+
+struct wrep_file *open_database(const char *name)
+{
+	return open_file(name, AS_SQLITE);
 }

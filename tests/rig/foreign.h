@@ -20,7 +20,9 @@ uint64_t version(const char *name);
 uint64_t database_id(const char *name);
 void wait_local_version(const char *name, uint64_t wanted);
 
-/* An application opens a database that another node has made. */
+/* An application opens a file, which another node may just have made. */
+struct wrep_file *open_file(const char *name, int flags);
+/* SQLite does. */
 struct wrep_file *open_database(const char *name);
 /* It has a SHARED lock, which keeps the applier out until that descriptor is closed. */
 int lock_out(const char *name);

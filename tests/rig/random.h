@@ -1,4 +1,4 @@
-/* Random numbers that a seed repeats: WREP_TEST_SEED, or else one that nobody has had. */
+/* Random numbers that a seed repeats: WREP_TEST_SEED, or else 1. With DQLITEFS_SOAK=1 it is one that nobody has had. */
 #ifndef TEST_RANDOM_H
 #define TEST_RANDOM_H
 
@@ -11,6 +11,8 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+
+#include "soak.h"
 
 static uint64_t seed, rng;
 static int round_now;
@@ -42,7 +44,9 @@ static inline void random_begin(void)
 {
 	const char *given = getenv("WREP_TEST_SEED");
 
-	seed = given ? strtoull(given, NULL, 0) : (uint64_t)time(NULL) << 16 ^ (uint64_t)getpid();
+	seed = soaks() ? (uint64_t)time(NULL) << 16 ^ (uint64_t)getpid() : 1;
+	if (given)
+		seed = strtoull(given, NULL, 0);
 	random_round(0);
 }
 

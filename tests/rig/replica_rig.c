@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "sqlite/formats.h"
 
 struct wrep *w;
 char replica_dir[] = "/tmp/wrep-replica-XXXXXX";
@@ -16,10 +18,16 @@ char failure[1024], last_error[1024];
 
 /* ---- in the place of raftlog ------------------------------------------------------------------- */
 
-struct rlog_callbacks cb;
-void *cb_ctx;
+#define SELF 1
 
+static struct rlog_callbacks cb;
+static void *cb_ctx;
+
+/* Who holds it is raftlog's thread. It comes before `door`. */
+static pthread_mutex_t loop = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
+/* Guards what was submitted, and the notes. */
 static pthread_mutex_t door = PTHREAD_MUTEX_INITIALIZER;
+_Atomic unsigned format_level = RLOG_FORMAT_LEVEL;
 struct rlog_request *submitted[ROOM];
 unsigned submitted_count, taken;
 void (*_Atomic overtakes_submitter)(void);
@@ -31,38 +39,144 @@ uint64_t other_leader;
 struct rlog_buf *snapshot;
 uint64_t snapshot_index;
 
-int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config, char *errmsg);
-void __wrap_rlog_stop(struct rlog *log);
-void __wrap_rlog_free(struct rlog *log);
-void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req);
-void __wrap_rlog_resume(struct rlog *log);
-void __wrap_rlog_status(struct rlog *log, struct rlog_status *out);
-int __wrap_rlog_snapshot(struct rlog *log, uint64_t index, struct rlog_buf *payload,
-			 uint64_t keep_bytes);
-unsigned __wrap_rlog_format_needed(struct rlog *log);
-unsigned __wrap_rlog_contacts(struct rlog *log, struct rlog_contact *out);
+struct posted {
+	struct rlog_note note;
+	STAILQ_ENTRY(posted) entry;
+};
 
-/* The rig's node has no delegations, and no other member to wait for. */
+static STAILQ_HEAD(, posted) notes = STAILQ_HEAD_INITIALIZER(notes);
+static pthread_cond_t notes_changed = PTHREAD_COND_INITIALIZER;
+static pthread_t courier;
+static bool is_running;
+
+#define WRAPPED(name) __typeof__(name) __wrap_##name
+WRAPPED(rlog_open);
+WRAPPED(rlog_stop);
+WRAPPED(rlog_free);
+WRAPPED(rlog_submit);
+WRAPPED(rlog_resume);
+WRAPPED(rlog_status);
+WRAPPED(rlog_snapshot);
+WRAPPED(rlog_format_needed);
+WRAPPED(rlog_format_level);
+WRAPPED(rlog_format_of);
+WRAPPED(rlog_contacts);
+WRAPPED(rlog_members_index);
+WRAPPED(rlog_may_have_successor);
+WRAPPED(rlog_forward);
+WRAPPED(rlog_sync);
+WRAPPED(rlog_is_synced);
+WRAPPED(rlog_post);
+
 unsigned __wrap_rlog_format_needed(struct rlog *log)
 {
-	(void)log;
-	return RLOG_FORMAT_DELEGATIONS - 1;
+	return format_level;
 }
 
+unsigned __wrap_rlog_format_level(struct rlog *log)
+{
+	return format_level;
+}
+
+unsigned __wrap_rlog_format_of(struct rlog *log, uint64_t id)
+{
+	return format_level;
+}
+
+/* The node has no other member to wait for. */
 unsigned __wrap_rlog_contacts(struct rlog *log, struct rlog_contact *out)
 {
-	(void)log;
-	out[0] = (struct rlog_contact){.id = 1, .role = RLOG_VOTER, .connected = true};
+	out[0] = (struct rlog_contact){.id = SELF, .role = RLOG_VOTER, .connected = true};
 	return 1;
+}
+
+uint64_t __wrap_rlog_members_index(struct rlog *log)
+{
+	return 0;
+}
+
+bool __wrap_rlog_may_have_successor(struct rlog *log)
+{
+	return false;
+}
+
+void __wrap_rlog_forward(struct rlog *log, bool on)
+{
+}
+
+/* An entry is committed only when the test delivers it. */
+bool __wrap_rlog_sync(struct rlog *log, struct rlog_sync *sync)
+{
+	return true;
+}
+
+bool __wrap_rlog_is_synced(struct rlog *log)
+{
+	return true;
+}
+
+/* Notes to other nodes are lost. */
+void __wrap_rlog_post(struct rlog *log, uint64_t id, const struct rlog_note *note)
+{
+	pthread_mutex_lock(&door);
+	if (is_running && id == SELF) {
+		struct posted *p = malloc(sizeof *p);
+
+		if (!p)
+			abort();
+		p->note = *note;
+		STAILQ_INSERT_TAIL(&notes, p, entry);
+		pthread_cond_signal(&notes_changed);
+	}
+	pthread_mutex_unlock(&door);
+}
+
+static struct posted *next_note(void)
+{
+	struct posted *p;
+
+	pthread_mutex_lock(&door);
+	p = STAILQ_FIRST(&notes);
+	if (p)
+		STAILQ_REMOVE_HEAD(&notes, entry);
+	pthread_mutex_unlock(&door);
+	return p;
+}
+
+/* Also those that are sent meanwhile. */
+static void hand_over_notes(void)
+{
+	pthread_mutex_lock(&loop);
+	for (struct posted *p; (p = next_note()); free(p))
+		cb.told(cb_ctx, SELF, &p->note);
+	pthread_mutex_unlock(&loop);
+}
+
+static void *carry_notes(void *unused)
+{
+	for (bool goes_on = true; goes_on; hand_over_notes()) {
+		pthread_mutex_lock(&door);
+		while (is_running && STAILQ_EMPTY(&notes))
+			pthread_cond_wait(&notes_changed, &door);
+		goes_on = is_running;
+		pthread_mutex_unlock(&door);
+	}
+	return NULL;
 }
 
 int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config, char *errmsg)
 {
-	(void)errmsg;
+	int rc = 0;
+
 	cb = config->cb;
 	cb_ctx = config->ctx;
 	*out = (struct rlog *)&cb; /* never looked into */
-	return restored ? cb.restore(cb_ctx, restored_index, restored, restored_last) : 0;
+	if (restored)
+		rc = cb.restore(cb_ctx, restored_index, restored, restored_last);
+	is_running = !rc;
+	if (is_running)
+		assert_int_equal(pthread_create(&courier, NULL, carry_notes, NULL), 0);
+	return rc;
 }
 
 void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
@@ -94,15 +208,18 @@ void __wrap_rlog_status(struct rlog *log, struct rlog_status *out)
 	if (overtakes)
 		overtakes();
 	/* No log to speak of: a durable point is taken when asked for. */
-	*out = (struct rlog_status){.log_room = UINT64_MAX};
+	*out = (struct rlog_status){.log_room = UINT64_MAX,
+				    .format_reads = RLOG_FORMAT_LEVEL,
+				    .format_needed = format_level,
+				    .format_level = format_level};
 	out->view.leader_id = other_leader;
 	if (other_leader)
 		strcpy(out->leader_address, "leader.invalid:1");
 	if (!only_voter)
 		return;
-	out->view.leader_id = 1;
+	out->view.leader_id = SELF;
 	out->member_count = 1;
-	out->members[0].id = 1;
+	out->members[0].id = SELF;
 	out->members[0].role = RLOG_VOTER;
 }
 
@@ -143,12 +260,19 @@ void end(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	rlog_buf_unref(req->buf);
 	req->buf = NULL;
+	req->term = term_now;
+	pthread_mutex_lock(&loop);
 	req->done(req, outcome);
+	pthread_mutex_unlock(&loop);
 }
 
 void __wrap_rlog_stop(struct rlog *log)
 {
-	(void)log;
+	pthread_mutex_lock(&door);
+	is_running = false;
+	pthread_cond_signal(&notes_changed);
+	pthread_mutex_unlock(&door);
+	pthread_join(courier, NULL);
 	while (waiting())
 		end(take(), RLOG_UNKNOWN);
 }
@@ -160,7 +284,13 @@ void __wrap_rlog_free(struct rlog *log)
 
 int deliver_once(struct rlog_buf *buf, struct rlog_request *req)
 {
-	return cb.deliver(cb_ctx, index_now + 1, term_now, buf, req);
+	int rc;
+
+	pthread_mutex_lock(&loop);
+	rc = cb.deliver(cb_ctx, index_now + 1, term_now, buf, req);
+	pthread_mutex_unlock(&loop);
+	hand_over_notes();
+	return rc;
 }
 
 void deliver_buf(struct rlog_buf *buf, struct rlog_request *req)
@@ -175,17 +305,49 @@ unsigned delivery_ms;
 enum wrep_entry_type deliver(bool known)
 {
 	struct rlog_request *req = take();
-	struct rlog_buf *buf = req->buf;
+	struct rlog_buf *buf = rlog_buf_ref(req->buf);
 	struct wrep_entry e;
+	int admitted;
 
 	assert_int_equal(wrep_entry_decode(buf, &e), 0);
-	req->buf = NULL;
+	assert_in_range(rlog_format_or_first(req->format), wrep_entry_level(&e), format_level);
+	pthread_mutex_lock(&loop);
+	admitted = cb.admit(cb_ctx, SELF, buf, index_now + 1);
+	pthread_mutex_unlock(&loop);
+	assert_int_equal(admitted, 0);
 	req->submitted_ns = rlog_clock_ns() - delivery_ms * RLOG_NS_PER_MS;
-	if (!known)
-		req->done(req, RLOG_UNKNOWN);
+	if (known) {
+		rlog_buf_unref(req->buf);
+		req->buf = NULL;
+	} else {
+		end(req, RLOG_UNKNOWN);
+	}
 	deliver_buf(buf, known ? req : NULL);
 	rlog_buf_unref(buf);
 	return e.type;
+}
+
+void show_view(const struct rlog_view *view)
+{
+	pthread_mutex_lock(&loop);
+	cb.view(cb_ctx, view);
+	pthread_mutex_unlock(&loop);
+	hand_over_notes();
+}
+
+void catch_up(void)
+{
+	pthread_mutex_lock(&loop);
+	cb.caught_up(cb_ctx);
+	pthread_mutex_unlock(&loop);
+}
+
+void tick(void)
+{
+	pthread_mutex_lock(&loop);
+	cb.tick(cb_ctx);
+	pthread_mutex_unlock(&loop);
+	hand_over_notes();
 }
 
 void lead(void)
@@ -193,10 +355,13 @@ void lead(void)
 	struct rlog_view view = {.role = RLOG_LEADER,
 				 .ready = true,
 				 .term = term_now,
-				 .leader_id = 1};
+				 .leader_id = SELF};
 
-	cb.view(cb_ctx, &view);
-	while (!wrep_writers_may_go_on(w))
+	while (!wrep_is_ready(w))
+		usleep(500);
+	show_view(&view);
+	tick();
+	while (!wrep_writers_may_begin(w))
 		usleep(500);
 }
 
@@ -362,24 +527,31 @@ void serve(struct op *o, int (*attempt)(struct wrep_op *op))
 	resume(&o->request, WREP_AGAIN);
 }
 
-static struct {
+static struct opening {
 	struct wrep_file *file;
 	struct wrep_handle handle;
 } opened[64];
 
-struct wrep_handle *handle_of(struct wrep_file *f)
+static struct opening *unused_opening(int flags)
 {
 	size_t at = 0;
 
-	while (at < sizeof opened / sizeof *opened && opened[at].file != f)
-		at++;
-	if (at < sizeof opened / sizeof *opened)
-		return &opened[at].handle;
-	for (at = 0; opened[at].file; at++)
-		assert_true(at + 1 < sizeof opened / sizeof *opened);
-	opened[at].file = f;
-	opened[at].handle = (struct wrep_handle){.flags = O_RDWR};
-	return &opened[at].handle;
+	while (opened[at].file)
+		assert_true(++at < sizeof opened / sizeof *opened);
+	opened[at].handle = (struct wrep_handle){.flags = flags};
+	return &opened[at];
+}
+
+struct wrep_handle *handle_of(struct wrep_file *f)
+{
+	struct opening *opening;
+
+	for (size_t at = 0; at < sizeof opened / sizeof *opened; at++)
+		if (opened[at].file == f)
+			return &opened[at].handle;
+	opening = unused_opening(O_RDWR);
+	opening->file = f;
+	return &opening->handle;
 }
 
 /* Only the database file has transactions that belong to a handle. */
@@ -411,17 +583,36 @@ int flush_file(struct wrep_file *f, struct wrep_op *op)
 	return wrep_file_flush(f, through(f, op));
 }
 
-struct wrep_file *make_database(const char *name)
+struct wrep_file *create_file(const char *name, int flags)
 {
-	struct op o = {.op.done = op_done, .result = 1};
+	const struct wrep_new_file as = {.mode = 0644, .flags = flags | O_CREAT};
+	struct opening *opening = unused_opening(as.flags);
+	struct op o = {.op = {.done = op_done, .handle = &opening->handle}, .result = 1};
 
-	assert_int_equal(wrep_create(w, name,
-				     &(struct wrep_new_file){.mode = 0644, .flags = O_CREAT}, false,
-				     &o.op),
-			 WREP_PENDING);
+	assert_int_equal(wrep_create(w, name, &as, false, &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_CREATE);
 	assert_int_equal(wait_op(&o), 0);
+	opening->file = o.op.file;
 	return o.op.file;
+}
+
+void look_for_journal(const char *database)
+{
+	struct op o = {.op = {.done = op_done, .tid = gettid()}, .result = 1};
+	char name[WREP_PATH_MAX + 1];
+	int rc;
+
+	snprintf(name, sizeof name, "%s-journal", database);
+	rc = wrep_side_asked_for(w, name, &o.op);
+	assert_int_equal(rc == WREP_PENDING ? wait_op(&o) : rc, 0);
+}
+
+struct wrep_file *make_database(const char *name)
+{
+	struct wrep_file *f = create_file(name, AS_SQLITE);
+
+	look_for_journal(name);
+	return f;
 }
 
 void close_database(struct wrep_file *f)
@@ -431,6 +622,16 @@ void close_database(struct wrep_file *f)
 		if (opened[at].file == f)
 			opened[at].file = NULL;
 	wrep_file_unref(f);
+}
+
+int lock_for_writing(const char *database)
+{
+	struct flock reserved = {.l_type = F_WRLCK, .l_start = WREP_RESERVED_BYTE, .l_len = 1};
+	const int fd = openat(dir_fd, database, O_RDWR | O_CLOEXEC);
+
+	assert_true(fd >= 0);
+	assert_int_equal(fcntl(fd, F_OFD_SETLK, &reserved), 0);
+	return fd;
 }
 
 void fill_page(uint8_t *page, uint32_t pgno, uint8_t content)
@@ -446,14 +647,17 @@ void fill_page(uint8_t *page, uint32_t pgno, uint8_t content)
 	page[27] = content;	 /* the change counter */
 }
 
+static struct wrep_file *kept_journal; /* between open_journal() and release_journal() */
+
 struct wrep_file *open_journal(uint8_t pages)
 {
 	const uint8_t header[512] = {[19] = pages, [22] = sizeof header >> 8, [26] = PAGE >> 8};
-	const struct wrep_new_file as = {.mode = 0644, .flags = O_CREAT | O_RDWR};
+	const struct wrep_new_file as = {.mode = 0644, .flags = AS_SQLITE | O_CREAT};
 	struct op o = {.op.done = op_done, .result = 1};
 
 	assert_int_equal(wrep_create(w, "a.db-journal", &as, false, &o.op), 0);
 	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
+	kept_journal = o.op.file;
 	return o.op.file;
 }
 
@@ -461,22 +665,24 @@ void release_journal(struct wrep_file *journal)
 {
 	wrep_file_release(journal, &of_side_file, false);
 	of_side_file = (struct wrep_handle){.flags = O_RDWR};
+	kept_journal = NULL;
 }
 
 int write_uncommitted(struct wrep_file *f, uint32_t pages, uint8_t content)
 {
 	static const uint8_t magic[8] = {0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7};
-	struct op create = {.op.done = op_done, .result = 1};
+	const struct wrep_new_file as = {.mode = 0644, .flags = AS_SQLITE | O_CREAT};
+	struct op create = {.op = {.done = op_done, .file = kept_journal}, .result = 1};
 	uint8_t page[PAGE];
 	int rc = 0;
 
-	assert_int_equal(wrep_create(w, "a.db-journal",
-				     &(struct wrep_new_file){.mode = 0644, .flags = O_CREAT}, false,
-				     &create.op),
-			 0);
+	if (!kept_journal)
+		assert_int_equal(wrep_create(w, "a.db-journal", &as, false, &create.op), 0);
 	assert_int_equal(write_file(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
-	wrep_file_release(create.op.file, NULL, false);
-	wrep_file_unref(create.op.file);
+	if (!kept_journal) {
+		wrep_file_release(create.op.file, NULL, false);
+		wrep_file_unref(create.op.file);
+	}
 	for (uint32_t pgno = 1; pgno <= pages && !rc; pgno++) {
 		fill_page(page, pgno, content);
 		rc = write_file(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &create.op);
@@ -509,13 +715,17 @@ void expect_content(const char *name, uint32_t pages, uint8_t content)
 
 /* ---- its life ------------------------------------------------------------------------------------- */
 
+bool is_single;
+
 void start(void)
 {
 	struct wrep_config config = {
 		.data_fd = dir_fd,
 		.state_fd = state_fd,
 		.shm_fd = shm_fd,
-		.log = {.id = 1, .dir = "unused"},
+		.replicates_files = true,
+		.follow_writer = !is_single,
+		.log = {.id = SELF, .dir = "unused"},
 		.host = {.mounted_open = host_open,
 			 .invalidate = host_invalidate,
 			 .settle = host_settle,
@@ -543,26 +753,6 @@ void start(void)
 		fail_msg("%s", errmsg);
 }
 
-int setup(void **state)
-{
-	(void)state;
-	alarm(300);
-	wipe_state();
-	index_now = 0;
-	term_now = 1;
-	start();
-	cb.caught_up(cb_ctx);
-	return 0;
-}
-
-int teardown(void **state)
-{
-	(void)state;
-	wrep_close(w);
-	memset(opened, 0, sizeof opened);
-	return failure[0] != 0;
-}
-
 static void wipe(int fd)
 {
 	DIR *names = fdopendir(dup(fd));
@@ -572,6 +762,43 @@ static void wipe(int fd)
 	while ((entry = readdir(names)))
 		unlinkat(fd, entry->d_name, 0);
 	closedir(names);
+}
+
+int setup(void **state)
+{
+	(void)state;
+	alarm(300);
+	wipe(dir_fd);
+	wipe(shm_fd);
+	wipe_state();
+	index_now = 0;
+	term_now = 1;
+	start();
+	catch_up();
+	return 0;
+}
+
+int setup_single(void **state)
+{
+	is_single = true;
+	return setup(state);
+}
+
+int setup_at_level(void **state)
+{
+	format_level = *(unsigned *)*state;
+	return setup(state);
+}
+
+int teardown(void **state)
+{
+	(void)state;
+	wrep_close(w);
+	memset(opened, 0, sizeof opened);
+	format_level = RLOG_FORMAT_LEVEL;
+	is_single = false;
+	kept_journal = NULL;
+	return failure[0] != 0;
 }
 
 /* What walrepl keeps of a database is named after its id, and every test has an id 1. */

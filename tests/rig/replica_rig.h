@@ -2,7 +2,10 @@
  *
  * The linker's --wrap brings the replica's calls of raftlog here (the list is in tests/unit/meson.build). What it
  * submits lies in a queue until the test delivers it, or lets it fail, or delivers instead what another node
- * might have submitted. The test's thread is raftlog's. */
+ * might have submitted. The test's thread is raftlog's. A second thread takes turns with it, and only hands over the notes
+ * that the node sends to itself. Time decides nothing there: raftlog ticks only in lead() and tick().
+ *
+ * The node has the daemon's default options and the newest format level, unless a test chooses others. */
 #ifndef REPLICA_RIG_H
 #define REPLICA_RIG_H
 
@@ -14,6 +17,7 @@
 
 #include <cmocka.h>
 
+#include <fcntl.h>
 #include <sys/types.h>
 #include "base/work.h"
 #include "base/wrep.h"
@@ -22,6 +26,7 @@
 
 #define PAGE 4096u
 #define ROOM 64u
+#define AS_SQLITE (O_RDWR | O_NOFOLLOW) /* the flags of its opens */
 
 extern struct wrep *w;
 extern char replica_dir[];	     /* the data directory's path */
@@ -31,8 +36,8 @@ extern char last_error[1024];	     /* the last line that it logged as an error *
 
 /* ---- in the place of raftlog ------------------------------------------------------------------- */
 
-extern struct rlog_callbacks cb;
-extern void *cb_ctx;
+/* The level that the log needs, and all members read. teardown() sets it back to RLOG_FORMAT_LEVEL. */
+extern _Atomic unsigned format_level;
 /* Submitted, in order; those before `taken` have been dealt with. */
 extern struct rlog_request *submitted[ROOM];
 extern unsigned submitted_count, taken;
@@ -61,6 +66,10 @@ void deliver_buf(struct rlog_buf *buf, struct rlog_request *req);
 enum wrep_entry_type deliver(bool known);
 /* The entries of deliver() seem to have taken so long. */
 extern unsigned delivery_ms;
+/* As the callbacks `view`, `caught_up` and `tick`. On return the node has got the notes that it has sent to itself. */
+void show_view(const struct rlog_view *view);
+void catch_up(void);
+void tick(void);
 /* It becomes the leader, and may write. */
 void lead(void);
 /* Another node makes a database: its id. */
@@ -95,9 +104,16 @@ int write_file(struct wrep_file *f, const void *buf, size_t len, uint64_t off, s
 int truncate_file(struct wrep_file *f, uint64_t size, struct wrep_op *op);
 int sync_file(struct wrep_file *f, struct wrep_op *op);
 int flush_file(struct wrep_file *f, struct wrep_op *op);
-/* The application of the node that leads makes a database. */
+/* The application of the node that leads makes a file, and has it open with these flags. */
+struct wrep_file *create_file(const char *name, int flags);
+/* As SQLite does before every transaction. So the node learns that an empty file is to become a database. */
+void look_for_journal(const char *database);
+/* SQLite makes a file, and looks for its journal. */
 struct wrep_file *make_database(const char *name);
 void close_database(struct wrep_file *f);
+/* Takes the lock that SQLite keeps until it has committed or rolled back. Without it, the node takes a journal whose commit has
+ * an unknown outcome for a dead writer's, and removes it. Returns a descriptor, whose close releases the lock. */
+int lock_for_writing(const char *database);
 /* A page as the tests write them: by its number and one byte, which SQLite's readers notice if it has become
  * greater. */
 void fill_page(uint8_t *page, uint32_t pgno, uint8_t content);
@@ -113,11 +129,21 @@ void expect_content(const char *name, uint32_t pages, uint8_t content);
 
 /* ---- its life ------------------------------------------------------------------------------------- */
 
+/* --mode=single, for the next start(). teardown() clears it. */
+extern bool is_single;
+
 /* On what is in the directories. */
 void start(void);
 /* A new one, caught up with an empty log. */
 int setup(void **state);
+/* The same with --mode=single. */
+int setup_single(void **state);
+/* The same at the level of TEST_AT_LEVEL(). */
+int setup_at_level(void **state);
 int teardown(void **state);
+#define TEST_SINGLE(test) {#test " (single)", test, setup_single, teardown, NULL}
+#define TEST_AT_LEVEL(test, level) \
+	{#test " (level " #level ")", test, setup_at_level, teardown, &(unsigned){level}}
 void wipe_state(void);
 /* Runs the tests between making the directories and removing them: main()'s result. */
 int replica_run(const char *name, const struct CMUnitTest *tests, size_t count);

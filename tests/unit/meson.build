@@ -104,6 +104,7 @@ unit_tests = {
   'test_walrepl_failed_apply': [walrepl_inside, threads],
   'test_walrepl_dir_rename': [walrepl_inside, threads],
   'test_walrepl_large_file': [walrepl_inside, threads],
+  'test_walrepl_levels': [walrepl_inside, threads],
   'test_walrepl_races': [walrepl_inside, threads],
   'test_walrepl_snapshot_request': [walrepl_inside, threads],
   'test_walrepl_refused_commit': [walrepl_inside, threads],
@@ -154,11 +155,12 @@ extra_sources = {
   'test_walrepl_overtaken': replica_rig,
   'test_walrepl_stray': replica_rig,
   'test_walrepl_wal_hold': replica_rig,
-  'test_walrepl_parts': replica_rig,
+  'test_walrepl_parts': replica_rig + files('../rig/clock_rig.c'),
   'test_walrepl_pause': replica_rig,
   'test_walrepl_failed_apply': replica_rig,
   'test_walrepl_dir_rename': replica_rig,
   'test_walrepl_large_file': replica_rig,
+  'test_walrepl_levels': replica_rig,
   'test_walrepl_races': replica_rig,
   'test_walrepl_snapshot_request': replica_rig,
   'test_walrepl_refused_commit': replica_rig,
@@ -169,7 +171,9 @@ extra_sources = {
 
 # Calls that the rig of a replica, or a test, takes from what is beneath, to stand in its place.
 raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap=rlog_submit,--wrap=rlog_resume',
-  '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot,--wrap=rlog_format_needed,--wrap=rlog_contacts']
+  '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot,--wrap=rlog_contacts,--wrap=rlog_members_index,--wrap=rlog_post',
+  '-Wl,--wrap=rlog_format_needed,--wrap=rlog_format_level,--wrap=rlog_format_of,--wrap=rlog_forward',
+  '-Wl,--wrap=rlog_sync,--wrap=rlog_is_synced,--wrap=rlog_may_have_successor']
 wrapped = {
   'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',
     '-Wl,--wrap=fsd_clone_open_file'],
@@ -193,11 +197,12 @@ wrapped = {
   'test_walrepl_overtaken': raftlog_is_rig + ['-Wl,--wrap=wrep_fence_last_checkpoint'],
   'test_walrepl_stray': raftlog_is_rig,
   'test_walrepl_wal_hold': raftlog_is_rig,
-  'test_walrepl_parts': raftlog_is_rig,
+  'test_walrepl_parts': raftlog_is_rig + ['-Wl,--wrap=usleep'],
   'test_walrepl_pause': raftlog_is_rig,
   'test_walrepl_failed_apply': raftlog_is_rig,
   'test_walrepl_dir_rename': raftlog_is_rig + ['-Wl,--wrap=mkdirat,--wrap=renameat,--wrap=fsync'],
   'test_walrepl_large_file': raftlog_is_rig,
+  'test_walrepl_levels': raftlog_is_rig,
   'test_walrepl_races': raftlog_is_rig + ['-Wl,--wrap=wrep_db_attach,--wrap=wrep_wire_clear,--wrap=shutdown'],
   'test_walrepl_refused_commit': raftlog_is_rig,
   'test_walrepl_refused_session': raftlog_is_rig,
@@ -226,7 +231,8 @@ foreach name, library : unit_tests
     extras += compiled[key].extract_objects(source)
   endforeach
   test(name,
-    executable(name, name + '.c', objects: extras, link_args: wrapped.get(name, []), kwargs: settings),
+    # Without relocations a sanitized program is a quarter smaller, and links and starts sooner.
+    executable(name, name + '.c', objects: extras, link_args: wrapped.get(name, []) + '-no-pie', kwargs: settings),
     suite: 'unit',
     protocol: 'tap',
     env: ['CMOCKA_MESSAGE_OUTPUT=TAP'],

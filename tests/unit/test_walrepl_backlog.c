@@ -144,7 +144,7 @@ static void restart_finds_what_was_kept_out(void **state)
 	expect_content("a.db", pages_of('r'), 'r');
 	assert_int_equal(version("a.db"), 4);
 	deliver_more(4, "s"); /* the log goes on behind the snapshot */
-	cb.caught_up(cb_ctx);
+	catch_up();
 	wait_local_version("a.db", 5);
 	expect_content("a.db", pages_of('s'), 's');
 	assert_int_equal(failure[0], 0);
@@ -172,7 +172,7 @@ static void restart_in_the_middle_of_catching_up_ends_right(void **state)
 	expect_content("a.db", pages_of('r'), 'r');
 	index_now -= 2; /* delivered again */
 	deliver_more(4, "st");
-	cb.caught_up(cb_ctx);
+	catch_up();
 	wait_local_version("a.db", 6);
 	expect_content("a.db", pages_of('t'), 't');
 }
@@ -210,7 +210,7 @@ static void damaged_backlog_is_no_database(void **state)
 	assert_int_equal(pwrite(fd, "x", 1, 50), 1); /* a page number */
 	close(fd);
 	crash(reader);
-	cb.caught_up(cb_ctx);
+	catch_up();
 	while (!strstr(last_error, "a.db")) /* it is to be fetched */
 		usleep(500);
 }

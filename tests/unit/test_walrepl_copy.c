@@ -3,7 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "../rig/replica_rig.h"
+#include "../rig/foreign.h"
 #include "db/db.h"
 
 #define PAGES 3u
@@ -17,24 +17,43 @@ static struct op call(void)
 }
 
 /* `cp -p`, up to the close: it writes all pages and sets the times. */
-static void copy(uint8_t content)
+static int write_copy(uint8_t content, struct op *o)
 {
 	struct wrep_attr times = {.valid = WREP_ATTR_TIMES, .atime.tv_sec = 1, .mtime.tv_sec = 2};
 	uint8_t page[PAGE];
+
+	for (uint32_t pgno = 1; pgno <= PAGES; pgno++) {
+		*o = call();
+		fill_page(page, pgno, content);
+		assert_int_equal(write_file(copied, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o->op),
+				 0);
+	}
+	*o = call();
+	return wrep_file_setattr(copied, &times, &o->op);
+}
+
+static void make_closed_database(void)
+{
+	struct wrep_file *f;
 	struct op o;
 
 	locker = 0;
 	lead();
-	copied = make_database("a.db");
-	handle_of(copied)->flags = O_WRONLY;
-	for (uint32_t pgno = 1; pgno <= PAGES; pgno++) {
-		o = call();
-		fill_page(page, pgno, content);
-		assert_int_equal(write_file(copied, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op),
-				 0);
-	}
-	o = call();
-	assert_int_equal(wrep_file_setattr(copied, &times, &o.op), WREP_PENDING);
+	f = make_database("a.db");
+	assert_int_equal(write_transaction(f, PAGES, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	close_database(f);
+}
+
+/* `cp -p` over a database, up to the close. */
+static void copy(uint8_t content)
+{
+	struct op o;
+
+	make_closed_database();
+	copied = open_file("a.db", O_WRONLY | O_TRUNC);
+	assert_int_equal(write_copy(content, &o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
 	assert_int_equal(wait_op(&o), 0);
 }
@@ -59,6 +78,24 @@ static void copy_is_one_transaction_and_keeps_its_times(void **state)
 		usleep(500);
 	assert_int_equal(o.result, 1);
 	assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
+	assert_int_equal(wait_op(&o), 0);
+	expect_content("a.db", PAGES, 5);
+	expect_times(2);
+	close_database(copied);
+}
+
+/* The attributes of a new file go just ahead of its content, and the commit carries the time. */
+static void copy_to_a_new_name_waits_only_for_its_close(void **state)
+{
+	struct op o;
+
+	lead();
+	copied = create_file("a.db", O_WRONLY | O_TRUNC);
+	assert_int_equal(write_copy(5, &o), 0);
+	assert_int_equal(waiting(), 0);
+	assert_int_equal(flush_file(copied, &o.op), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 	expect_content("a.db", PAGES, 5);
 	expect_times(2);
@@ -115,24 +152,28 @@ static int write_or_truncate(struct wrep_op *op)
 static void hidden_writer_is_told_from_a_copier_outside_the_lock(void **state)
 {
 	(void)state;
-	w->config.host.hold_of = hides_descriptors;
-	w->config.host.lock_holder = reads_all_locks;
-	lead();
 	for (int has_lock = 0; has_lock < 2; has_lock++) {
 		struct op o;
 
-		copied = make_database(has_lock ? "b.db" : "a.db");
+		make_closed_database();
+		w->config.host.hold_of = hides_descriptors;
+		w->config.host.lock_holder = reads_all_locks;
+		copied = open_file("a.db", O_RDWR);
 		locker = has_lock ? 7 : 0;
 		serve(&o, write_or_truncate);
 		assert_int_equal(wait_op(&o), 0);
 		assert_int_equal(handle_of(copied)->is_sqlite, has_lock);
 		close_database(copied);
+		teardown(state);
+		setup(state);
 	}
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(copy_to_a_new_name_waits_only_for_its_close, setup,
+						teardown),
 		cmocka_unit_test_setup_teardown(copy_is_one_transaction_and_keeps_its_times, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(

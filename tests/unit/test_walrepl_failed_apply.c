@@ -114,10 +114,9 @@ static void failed_write_to_a_file_that_is_being_replaced_stops_the_node(void **
 	struct rlog_buf *entries[2];
 	struct wrep_file *file;
 
-	w->config.replicates_files = true;
 	lead();
 	rename.db_id = foreign_database("new.db");
-	file = make_database("old.db");
+	file = create_file("old.db", O_RDWR);
 	entries[0] = late_commit(file);
 	entries[1] = wrep_entry_encode(&rename);
 	wrep_work_is_about(work, file->db->id);
@@ -139,9 +138,8 @@ static void regular_file_is_unreadable_after_a_failed_write(void **state)
 	struct wrep_file *file;
 	char byte;
 
-	w->config.replicates_files = true;
 	lead();
-	file = make_database("text.db");
+	file = create_file("text.db", O_RDWR);
 	commit = late_commit(file);
 	break_file(file);
 	deliver_buf(commit, NULL);
@@ -182,9 +180,8 @@ static void lock_waits_for_a_commit_behind_an_undecided_one(void **state)
 	int early_result;
 	char text[2];
 
-	w->config.replicates_files = true;
 	lead();
-	file = make_database("text.db");
+	file = create_file("text.db", O_RDWR);
 	commit = late_commit(file);
 	close_database(file);
 	file = open_database("text.db");

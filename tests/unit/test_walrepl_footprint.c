@@ -7,8 +7,7 @@
 #include "snapshot/snapshotter.h"
 #include "state/name_tree.h"
 
-#define NAME \
-	"small.db" /* the rig replicates only such names; the content makes it a regular file */
+#define NAME "notes"
 #define SNAPSHOT_MS 30000
 
 /* A field that a regular file seldom needs belongs into struct wrep_extra. */
@@ -45,10 +44,9 @@ static void file_that_is_written_here_keeps_nothing_on_demand(void **state)
 	struct op sync = {.op.done = op_done, .result = 1};
 	struct wrep_file *f;
 
-	w->config.replicates_files = true;
 	locker = 0;
 	lead();
-	f = make_database(NAME);
+	f = create_file(NAME, O_RDWR);
 	assert_int_equal(write_file(f, "text", 4, 0, &write.op), 0);
 	assert_int_equal(sync_file(f, &sync.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);

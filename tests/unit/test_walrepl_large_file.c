@@ -22,10 +22,9 @@ static struct wrep_file *send_parts(size_t offset, struct op *sync)
 
 	for (size_t i = 0; i < FILE_BYTES; i++)
 		content[i] = i < offset ? 0 : (uint8_t)(i % 251 + 1);
-	w->config.replicates_files = true;
 	locker = 0;
 	lead();
-	f = make_database("large.db");
+	f = create_file("large", O_RDWR);
 	assert_int_equal(write_file(f, content + offset, FILE_BYTES - offset, offset, &write.op),
 			 0);
 	*sync = (struct op){.op.done = op_done, .result = 1};

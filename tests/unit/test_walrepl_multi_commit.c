@@ -36,16 +36,13 @@
 
 /* ---- databases --------------------------------------------------------------------------------- */
 
-/* A file of this node, with that content. */
-static void make_file(const char *name, const void *bytes, size_t len)
+/* SQLite makes a side file with that content. */
+static void make_file(const char *name, int flags, const void *bytes, size_t len)
 {
+	const struct wrep_new_file as = {.mode = 0644, .flags = AS_SQLITE | O_CREAT | flags};
 	struct op o = {.op.done = op_done, .result = 1};
 
-	assert_int_equal(wrep_create(w, name,
-				     &(struct wrep_new_file){.mode = 0644,
-							     .flags = O_CREAT | O_EXCL},
-				     false, &o.op),
-			 0);
+	assert_int_equal(wrep_create(w, name, &as, false, &o.op), 0);
 	assert_int_equal(write_file(o.op.file, bytes, len, 0, &o.op), 0);
 	wrep_file_release(o.op.file, NULL, false);
 	wrep_file_unref(o.op.file);
@@ -91,7 +88,7 @@ static void write_pages(struct wrep_file *f, const char *super, uint32_t pages, 
 	struct op o = {.op.done = op_done, .result = 1};
 
 	snprintf(name, sizeof(name), "%s-journal", wrep_file_name(f));
-	make_file(name, journal, fill_journal(journal, super));
+	make_file(name, 0, journal, fill_journal(journal, super));
 	for (uint32_t pgno = 1; pgno <= pages; pgno++) {
 		fill_page(page, pgno, content);
 		assert_int_equal(write_file(f, page, PAGE, (uint64_t)(pgno - 1) * PAGE, &o.op), 0);
@@ -104,7 +101,7 @@ static void make_super(void)
 {
 	static const char content[] = "/x/y/a.db-journal\0/x/y/b.db-journal\0/z/c.db-journal";
 
-	make_file(SUPER, content, sizeof(content));
+	make_file(SUPER, O_EXCL, content, sizeof(content));
 }
 
 static int unlink_super(struct op *o)
@@ -192,6 +189,31 @@ static void removal_commits_all_that_name_it(void **state)
 	close_both();
 }
 
+/* The super-journal is named after the main database, in which a transaction need not write. */
+static void empty_main_database_has_a_super_journal_too(void **state)
+{
+	static const char *const names[][2] = {{"main.db", "main.db-mj1234AB9CD"},
+					       {"main", "main-mj1234AB9CD"}};
+	static const char content[] = "/x/a.db-journal\0/x/b.db-journal";
+
+	two_databases();
+	for (uint8_t i = 0; i < 2; i++) {
+		struct wrep_file *empty = create_file(names[i][0], AS_SQLITE);
+		struct op o = {.op.done = op_done, .result = 1};
+
+		make_file(names[i][1], O_EXCL, content, sizeof content);
+		write_pages(a, names[i][1], 2, 1 + i);
+		write_pages(b, names[i][1], 2, 1 + i);
+		assert_int_equal(wrep_unlink(w, names[i][1], &o.op), WREP_PENDING);
+		assert_int_equal(deliver(true), WREP_ENTRY_GROUP);
+		assert_int_equal(wait_op(&o), 0);
+		second_phase("a.db");
+		second_phase("b.db");
+		close_database(empty);
+	}
+	close_both();
+}
+
 static void removal_commits_nothing_when_a_journal_cannot_be_read(void **state)
 {
 	struct op o;
@@ -276,7 +298,6 @@ static void sync_that_would_commit_lost_pages_fails(void **state)
 static void refused_group_leaves_everything_as_it_is(void **state)
 {
 	struct foreign t = {.base_version = 1, .pages = 4, .content = 2};
-	struct flock reserved = {.l_type = F_WRLCK, .l_start = 0x40000001, .l_len = 1};
 	uint8_t page[PAGE], wanted[PAGE];
 	struct op o;
 	int fd;
@@ -288,9 +309,7 @@ static void refused_group_leaves_everything_as_it_is(void **state)
 	write_pages(b, SUPER, 2, 8);
 	/* The writer's lock, which SQLite keeps until it has rolled back: until then the daemon leaves the journal
 	 * of b.db alone, so that it is the last one. */
-	fd = openat(dir_fd, "b.db", O_RDWR | O_CLOEXEC);
-	assert_true(fd >= 0);
-	assert_int_equal(fcntl(fd, F_OFD_SETLK, &reserved), 0);
+	fd = lock_for_writing("b.db");
 	assert_int_equal(unlink_super(&o), WREP_PENDING);
 	/* meanwhile b.db moved */
 	t.db_id = database_id("b.db");
@@ -329,9 +348,8 @@ static void refused_group_leaves_everything_as_it_is(void **state)
 static int refuse_beside_a_newer_one(uint8_t content)
 {
 	struct foreign t = {.base_version = 1, .pages = 4, .content = NEWER};
-	struct flock reserved = {.l_type = F_WRLCK, .l_start = 0x40000001, .l_len = 1};
-	int fd = openat(dir_fd, "a.db", O_RDWR | O_CLOEXEC);
 	struct op o = {.op.done = op_done, .result = 1};
+	int fd;
 
 	two_databases();
 	write_pages(a, "/somewhere/a.db-mj1234AB9CE", 3, content);
@@ -339,9 +357,7 @@ static int refuse_beside_a_newer_one(uint8_t content)
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 
-	fd = openat(dir_fd, "a.db", O_RDWR | O_CLOEXEC);
-	assert_true(fd >= 0);
-	assert_int_equal(fcntl(fd, F_OFD_SETLK, &reserved), 0);
+	fd = lock_for_writing("a.db");
 	o.result = 1;
 	write_pages(a, "/somewhere/a.db-mj1234AB9CE", 5, content + 1);
 	assert_int_equal(wrep_unlink(w, "a.db-journal", &o.op), WREP_PENDING);
@@ -1017,6 +1033,9 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 		TEST(removal_commits_all_that_name_it),
+		TEST_SINGLE(removal_commits_all_that_name_it),
+		TEST_AT_LEVEL(removal_commits_all_that_name_it, 5),
+		TEST(empty_main_database_has_a_super_journal_too),
 		TEST(removal_commits_nothing_when_a_journal_cannot_be_read),
 		TEST(removal_with_one_or_none_to_commit_is_no_group),
 		TEST(removal_commits_nothing_when_a_member_has_lost_its_pages),

@@ -102,7 +102,7 @@ static void open_waits_for_an_applier_that_has_found_nobody(void **state)
 	int rc;
 
 	(void)state;
-	wrep_file_release(file, NULL, false);
+	wrep_file_release(file, handle_of(file), false);
 	applier_is_held = true;
 	deliver_foreign(&t, 1);
 	while (!applier_has_come)
@@ -148,10 +148,9 @@ static void refused_session_is_not_committed_before_it_is_taken_back(void **stat
 	unsigned again;
 
 	(void)state;
-	w->config.replicates_files = true;
 	w->config.max_file_bytes = PAGE;
 	lead();
-	file = make_database("a.db");
+	file = create_file("a.db", O_RDWR);
 	assert_int_equal(write_file(file, "text", 4, 0, &first.op), 0);
 	assert_int_equal(sync_file(file, &first.op), WREP_PENDING);
 	applier_is_held = true;

@@ -2,7 +2,7 @@
  * and when it goes, a full disk.
  *
  * A whole replica runs here (rig/replica_rig.h); this test holds what was submitted and delivers it, or
- * does not, as it likes. */
+ * does not, as it likes. The window and the guesses depend on times, so the clock is the test's too (rig/clock_rig.h). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,6 +21,7 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "../rig/clock_rig.h"
 #include "../rig/random.h"
 #include "../rig/replica_rig.h"
 #include "base/report.h"
@@ -423,10 +424,10 @@ static void last_image_of_a_page_counts_and_dropped_ones_do_not(void **state)
 {
 	(void)state;
 	random_begin();
-	print_message("repeat with WREP_TEST_SEED=%llu\n", (unsigned long long)seed);
+	print_message("# repeat with WREP_TEST_SEED=%llu\n", (unsigned long long)seed);
 	memset(&guess, 0, sizeof(guess));
 	guess.db_id = foreign_database("a.db");
-	for (unsigned round = 0; round < 60; round++) {
+	for (unsigned round = 0; round < ROUNDS(20, 60); round++) {
 		for (unsigned parts = random_below(6) + 1; parts > 0; parts--)
 			guessed_part();
 		guessed_commit(random_below(2) ? GUESS_PAGES : random_below(GUESS_PAGES) + 1,
@@ -484,7 +485,7 @@ static void new_leader_discards_what_the_last_one_left(void **state)
 	(void)state;
 	t.db_id = foreign_database("a.db");
 	foreign_parts(&t, 0, 2);
-	cb.view(cb_ctx, &view);
+	show_view(&view);
 	assert_int_equal(waiting(), 0); /* the COMMIT may still be before the barrier */
 	term_now = 2;
 	lead();
@@ -623,21 +624,46 @@ static void unknown_parts_that_come_later_are_discarded(void **state)
 	close_database(f);
 }
 
-static void part_of_another_term_ends_the_transaction(void **state)
+/* The first part is delivered in one term, and the three that were on their way by then in the next. */
+static struct wrep_file *change_term_between_parts(struct op *o)
 {
 	struct wrep_file *f;
-	struct op o;
 
-	(void)state;
 	lead();
 	f = make_database("a.db");
-	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
+	assert_int_equal(write_transaction(f, LARGE, 3, o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	term_now = 2;
 	for (unsigned i = 0; i < 3; i++) {
-		assert_int_equal(o.result, 1);
+		assert_int_equal(o->result, 1);
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	}
+	return f;
+}
+
+static void part_of_another_term_has_the_transaction_sent_again(void **state)
+{
+	struct op o;
+	struct wrep_file *f = change_term_between_parts(&o);
+	unsigned parts = 0, discards = 0;
+
+	for (enum wrep_entry_type type; (type = deliver(true)) != WREP_ENTRY_COMMIT;) {
+		parts += type == WREP_ENTRY_PAGES;
+		discards += type == WREP_ENTRY_DISCARD;
+	}
+	assert_int_equal(parts, PARTS);
+	assert_int_equal(discards, 1);
+	assert_int_equal(wait_op(&o), 0);
+	expect_content("a.db", LARGE, 3);
+	close_database(f);
+}
+
+/* Without a delegation the node cannot know that nobody else has written meanwhile. */
+static void part_of_another_term_ends_the_transaction(void **state)
+{
+	struct op o;
+	struct wrep_file *f = change_term_between_parts(&o);
+
 	assert_int_equal(wait_op(&o), -EIO);
 	assert_int_equal(deliver(true), WREP_ENTRY_DISCARD);
 	assert_int_equal(waiting(), 0);
@@ -674,6 +700,7 @@ static void database_removed_meanwhile_ends_the_transaction(void **state)
 	assert_int_equal(deliver(true), WREP_ENTRY_DISCARD);
 	assert_int_equal(waiting(), 0);
 	close_database(f);
+	pass_time(5000); /* it was never more than an empty file, and so it lingers */
 	wait_unnamed_files(0);
 }
 
@@ -683,21 +710,23 @@ static void unknown_commit_that_comes_later_is_applied_from_its_parts(void **sta
 {
 	struct wrep_file *f;
 	struct op o;
+	int lock;
 
 	(void)state;
 	lead();
 	f = make_database("a.db");
+	lock = lock_for_writing("a.db");
 	assert_int_equal(write_transaction(f, LARGE, 3, &o), WREP_PENDING);
 	for (unsigned done = 0; done < PARTS; done++)
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	{
 		struct rlog_request *req = take();
-		struct rlog_buf *buf = req->buf;
+		struct rlog_buf *buf = rlog_buf_ref(req->buf);
 
-		req->buf = NULL;
-		req->done(req, RLOG_UNKNOWN);
+		end(req, RLOG_UNKNOWN);
 		assert_int_equal(wait_op(&o), -EIO);
 		roll_back(f);
+		close(lock);
 		close_database(f);
 		assert_int_equal(status().version, 0);
 		deliver_buf(buf, NULL);
@@ -739,8 +768,9 @@ static void begin_journal(void)
 	struct op create = {.op.done = op_done, .result = 1};
 
 	assert_int_equal(wrep_create(w, "a.db-journal",
-				     &(struct wrep_new_file){.mode = 0644, .flags = O_CREAT}, false,
-				     &create.op),
+				     &(struct wrep_new_file){.mode = 0644,
+							     .flags = AS_SQLITE | O_CREAT},
+				     false, &create.op),
 			 0);
 	assert_int_equal(write_file(create.op.file, magic, sizeof(magic), 0, &create.op), 0);
 	wrep_file_release(create.op.file, NULL, false);
@@ -758,8 +788,8 @@ static void write_pages(struct wrep_file *f, uint32_t from, uint32_t to, uint8_t
 	}
 }
 
-/* Pages 1 .. HUGE are written; what goes out meanwhile is delivered as it comes. How many parts. */
-static unsigned write_huge(struct wrep_file *f, uint8_t content)
+/* Pages 1 .. HUGE are written; what goes out meanwhile is delivered as it comes. */
+static void write_huge(struct wrep_file *f, uint8_t content)
 {
 	unsigned parts = 0;
 
@@ -774,7 +804,6 @@ static unsigned write_huge(struct wrep_file *f, uint8_t content)
 	}
 	assert_true(parts >= HUGE_PARTS - 1);
 	assert_int_equal(status().version, 0);
-	return parts;
 }
 
 static int end_journal(struct op *o)
@@ -823,24 +852,25 @@ static void what_was_sent_ahead_and_is_otherwise_is_sent_again(void **state)
 	struct rlog_request *req;
 	struct wrep_file *f;
 	struct rlog_buf *buf;
-	unsigned parts;
+	int lock;
 
 	(void)state;
 	lead();
 	f = make_database("a.db");
-	parts = write_huge(f, 3);
+	lock = lock_for_writing("a.db");
+	write_huge(f, 3);
 	write_pages(f, 1000, 1999, 4);
 	assert_int_equal(truncate_file(f, 5000ull * PAGE, &cut.op), 0);
 	assert_int_equal(end_journal(&o), WREP_PENDING);
-	for (unsigned k = 0; k < 3; k++, parts++)
+	for (unsigned k = 0; k < 3; k++)
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	assert_int_equal(waiting(), 1);
 	req = take();
-	buf = req->buf;
-	req->buf = NULL;
-	req->done(req, RLOG_UNKNOWN);
+	buf = rlog_buf_ref(req->buf);
+	end(req, RLOG_UNKNOWN);
 	assert_int_equal(wait_op(&o), -EIO);
 	roll_back(f);
+	close(lock);
 	close_database(f);
 	deliver_buf(buf, NULL);
 	rlog_buf_unref(buf);
@@ -922,6 +952,7 @@ static void transaction_that_nobody_goes_on_with_is_discarded(void **state)
 	lead();
 	f = make_database("a.db");
 	write_huge(f, 3);
+	pass_time(5000);
 	while (!waiting())
 		usleep(10000);
 	assert_int_equal(deliver(true), WREP_ENTRY_DISCARD);
@@ -932,7 +963,7 @@ static void transaction_that_nobody_goes_on_with_is_discarded(void **state)
 	assert_int_equal(waiting(), 0);
 	write_pages(f, 2 * HUGE, 2 * HUGE, 4);
 	assert_int_equal(waiting(), 2);
-	for (unsigned k = 0; waiting(); k++)
+	while (waiting())
 		assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	assert_int_equal(end_journal(&o), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
@@ -974,7 +1005,8 @@ static void trouble_with_what_was_sent_ahead_is_not_the_applications(void **stat
 			assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 			term_now++;
 			lead();
-			assert_int_equal(waiting(), 3);
+			/* The new leader discards them at its view, and again when it has recovered its delegations. */
+			assert_int_equal(waiting(), 4);
 			for (unsigned k = 0; k < 2; k++)
 				assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 			/* this node's own, and the new leader's */
@@ -983,7 +1015,7 @@ static void trouble_with_what_was_sent_ahead_is_not_the_applications(void **stat
 		}
 		/* in the last round they are stuck, and better sent anew */
 		if (trouble == 3)
-			usleep(1200000);
+			pass_time(1200);
 		assert_int_equal(end_journal(&o), WREP_PENDING);
 		if (trouble == 3) {
 			for (unsigned k = 0; k < 2; k++)
@@ -1226,13 +1258,17 @@ int main(void)
 		TEST(commit_that_does_not_fit_its_parts_stops_the_node),
 		TEST(commit_with_a_gap_in_its_parts_is_refused),
 		TEST(new_leader_discards_what_the_last_one_left),
+		TEST_SINGLE(new_leader_discards_what_the_last_one_left),
+		TEST_AT_LEVEL(new_leader_discards_what_the_last_one_left, 5),
 		TEST(large_transaction_is_sent_a_window_at_a_time),
 		TEST(narrow_link_gets_few_parts_at_a_time),
 		TEST(distant_link_gets_the_whole_window),
 		TEST(refused_part_ends_the_transaction),
 		TEST(unknown_part_ends_the_transaction),
 		TEST(unknown_parts_that_come_later_are_discarded),
-		TEST(part_of_another_term_ends_the_transaction),
+		TEST(part_of_another_term_has_the_transaction_sent_again),
+		TEST_SINGLE(part_of_another_term_ends_the_transaction),
+		TEST_AT_LEVEL(part_of_another_term_ends_the_transaction, 5),
 		TEST(database_removed_meanwhile_ends_the_transaction),
 		TEST(unknown_commit_that_comes_later_is_applied_from_its_parts),
 		TEST(shutdown_in_the_middle_ends_everything),

@@ -2,6 +2,7 @@
  * that takes SQLite's lock, and raftlog. */
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "base/work.h"
@@ -101,6 +102,7 @@ static void database_that_comes_into_a_pause_cannot_be_written(void **state)
 	assert_int_equal(wrep_pause_writers(w, LONG_MS), 0);
 	assert_int_equal(deliver(true), WREP_ENTRY_CREATE);
 	assert_int_equal(wait_op(&o), 0);
+	look_for_journal("b.db");
 	assert_int_equal(begin_to_write("b.db"), -EAGAIN);
 	wrep_resume_writers(w);
 	wait_until_writable("b.db");
@@ -122,8 +124,10 @@ static void *write_all_the_time(void *arg)
 		int fd = begin_to_write("a.db");
 		bool fenced;
 
-		if (fd < 0)
+		if (fd < 0) {
+			sched_yield();
 			continue;
+		}
 		pthread_mutex_lock(&a->db->lock);
 		fenced = wrep_db_is_fenced(a->db);
 		pthread_mutex_unlock(&a->db->lock);
@@ -168,7 +172,7 @@ static void who_does_not_lead_has_no_writers_to_pause(void **state)
 	assert_int_equal(wrep_pause_writers(w, LONG_MS), -EROFS);
 	lead();
 	assert_int_equal(wrep_pause_writers(w, LONG_MS), 0);
-	cb.view(cb_ctx, &view); /* it has gone */
+	show_view(&view); /* it has gone */
 	wrep_resume_writers(w);
 	assert_int_equal(wrep_pause_writers(w, LONG_MS), -EROFS);
 	assert_false(wrep_may_write(w));
@@ -228,8 +232,11 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(who_gets_the_lock_behind_a_pause_may_write, setup,
 						teardown),
-		cmocka_unit_test_setup_teardown(who_does_not_lead_has_no_writers_to_pause, setup,
-						teardown),
+		TEST_SINGLE(writer_ends_his_transaction_and_nobody_begins_one),
+		TEST_SINGLE(writer_who_outlasts_a_pause_is_told_of_at_his_commit),
+		TEST_SINGLE(database_that_comes_into_a_pause_cannot_be_written),
+		TEST_SINGLE(who_does_not_lead_has_no_writers_to_pause),
+		TEST_AT_LEVEL(who_does_not_lead_has_no_writers_to_pause, 5),
 		cmocka_unit_test_setup_teardown(
 			databases_that_stood_still_can_be_made_to_again_at_once, setup, teardown),
 		cmocka_unit_test_setup_teardown(quiesce_waits_only_for_work_that_holds_changes_back,

@@ -280,11 +280,9 @@ static void page_refused_during_an_abort_takes_the_others_along(void **state)
 
 static void open_for_upload(void)
 {
-	w->config.replicates_files = true;
 	locker = 0;
 	lead();
-	file = make_database("a.db");
-	handle_of(file)->flags = O_WRONLY;
+	file = create_file("a.db", O_WRONLY);
 }
 
 static void expect_failed_upload(void)

@@ -74,6 +74,7 @@ static void files_on_disk_have_the_form_of_earlier_releases(void **state)
 	put_state("stray-7", "frames", 1);
 	put_state("stray-7.is", "left 3 a.db-wal", 1);
 	start();
+	catch_up();
 	lead();
 	assert_int_equal(wrep_rename(w, "a.db-wal", "b.db-wal", 0, &o.op), 0);
 	assert_state_file("stray-7", "frames");
@@ -113,11 +114,9 @@ static void note_without_content_goes_at_a_restart(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(
-			copy_with_a_failed_write_is_not_complete_until_it_is_begun_again, setup,
-			teardown),
-		cmocka_unit_test_setup_teardown(name_that_begins_with_a_space_outlasts_a_restart,
-						setup, teardown),
+		/* From level 8 on, a copy is a replicated file. */
+		TEST_AT_LEVEL(copy_with_a_failed_write_is_not_complete_until_it_is_begun_again, 7),
+		TEST_AT_LEVEL(name_that_begins_with_a_space_outlasts_a_restart, 7),
 		cmocka_unit_test_setup_teardown(files_on_disk_have_the_form_of_earlier_releases,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(rename_that_a_crash_interrupts_replaces_its_target,
