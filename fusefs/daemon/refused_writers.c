@@ -110,6 +110,8 @@ int fsd_refused_writer_step(struct fsd *fs, struct fsd_locktrace *trace, uint64_
 
 			if (state == 'R' || state == 'D' || state == 'T')
 				return HANDLER_MS;
+			/* It may have retried since the last read, and be asleep again. */
+			fsd_locktrace_read(trace);
 		}
 	}
 	fsd_locktrace_drop_granted(trace);
