@@ -22,7 +22,7 @@
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
  * Nothing tells the retry of an unseen thread from another thread's call, so its change waits for a recheck (recheck.h).
- * Other callers get none, because it takes more requests: `rm -r` of a cached tree would take a fifth longer.
+ * A recheck takes more requests than the retry: if every caller waited for one, `rm -r` of a cached tree would take a fifth longer.
  *
  * Pauses. A refused lookup makes the kernel detach the mounts below a directory, and getcwd fails in there (d_invalidate()). So the
  * rename of a kept directory *pauses* its parent. Paths wait as at a bar, and the expiry gets the lock only when the kernel has moved

@@ -1435,7 +1435,7 @@ static bool rename_name(struct step *s)
 {
 	const uint8_t *at = s->progress->at;
 	const char from = last_name(s->call->path)[0], to = last_name(s->call->target)[0];
-	/* The kernel answers a rename of a name to itself after one lookup. */
+	/* The kernel answers a rename of a name to itself from its lookups alone. */
 	const bool is_same = at[0] == at[1] && from == to;
 	const unsigned moved = is_same ? look_up(s, at[0], from) : find(s, at[0], from);
 	const unsigned victim = is_same ? moved : find(s, at[1], to);
