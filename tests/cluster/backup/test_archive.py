@@ -136,7 +136,7 @@ def test_each_moment_comes_back(cluster, workspace):
 
     write(leader)
     # a transaction in parts, a file that is replaced, names that go and come
-    sql(leader, "c.db", "INSERT INTO t VALUES(randomblob(3000000))")
+    sql(leader, "c.db", "INSERT INTO t VALUES(randomblob(1200000))")
     leader.path("new").write_text("two")
     leader.path("new").rename(leader.path("folder/text"))
     leader.path("folder").rename(leader.path("other"))

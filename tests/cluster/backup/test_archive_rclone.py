@@ -14,7 +14,7 @@ from harness import PROGRAM, TOP, free_port, run, sql, until
 from test_archive import files
 from test_archive_remote import commit, s3_programs, wait_uploaded
 
-OPTIONS = ["--interval", "0.3", "--base-every", "2s"]
+OPTIONS = ["--interval", "0.3", "--base-every", "1s"]
 
 
 class Store:
@@ -86,7 +86,8 @@ def long(*values):
     "kind, commands, path",
     [
         long("webdav", "manual", "bucket/app"),
-        ("sftp", "chart", ""),
+        ("webdav", "chart", ""),
+        long("sftp", "chart", ""),
         long("webdav", "chart", "bucket/app/"),
         long("sftp", "manual", "bucket/app"),
         long("s3", "manual", "bucket/app"),

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from harness import PROGRAM, run, sql, sql_file
+from sampling import soaked
 from test_archive import restore
 from test_archive_lines import Archiving, archive_row, clock, insert, offset_clock, refusal, rows, start  # noqa: F401
 from test_archive_watched import wait_archive
@@ -49,7 +50,7 @@ def test_archiver_marks_a_store_that_is_ahead_of_its_cluster(workspace, node):
     assert rows(store, "--to", str(abandoned)).endswith("abandoned")
 
 
-@pytest.mark.parametrize("has_log", [True, False])
+@pytest.mark.parametrize("has_log", [soaked(True), False])
 def test_times_and_terms_across_a_gap_refuse(workspace, node, has_log):
     store, spool = workspace.base / "store", workspace.base / "spool"
     snapshot, abandoned = abandon_rows(node, store, spool, has_log)

@@ -9,7 +9,7 @@ import tarfile
 import textwrap
 
 import pytest
-from harness import PROGRAM, PYTHON, Connection, run, sql, sql_file, tree, until
+from harness import PROGRAM, PYTHON, Cluster, Connection, run, sql, sql_file, tree, until
 
 # Each row is in the first database, and committed, before it is in the second.
 PAIRS = """
@@ -204,8 +204,9 @@ def test_pipes_and_what_is_damaged(shared_cluster, workspace):
     assert sql(leader, "piped.db", "SELECT length(x) FROM t") == "300000"
 
 
-def test_replicated_files_with_local_names(cluster, workspace):
+def test_replicated_files_with_local_names(workspace):
     """A backup has them and no local file, and a restore replicates them again."""
+    cluster = Cluster(workspace, 2).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     here, there = leader.path("named"), follower.path("named")
     here.mkdir()

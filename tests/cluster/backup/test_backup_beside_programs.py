@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from copies import describe, dqlitefs, fails, succeeds
-from harness import PROGRAM, PYTHON, WORKERS, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, run, sql, sql_file, until
 
 SLOTS = [f"{directory}slot{i}" for directory in ("", "a/b/") for i in range(2)]
 LARGE = "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(3000000))"
@@ -33,7 +33,7 @@ def check_slots(folder):
             assert sql_file(slot, "PRAGMA integrity_check; SELECT * FROM t") == "ok\n1", slot
 
 
-@pytest.mark.parametrize("rounds", [4, pytest.param(20, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("rounds", [2, pytest.param(20, marks=pytest.mark.soak)])
 def test_names_that_change_their_kind(cluster, workspace, rounds):
     node = cluster.nodes[0]
     node.path("a/b").mkdir(parents=True)
@@ -49,11 +49,14 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
         file = workspace.base / f"{i}.tar"
         result = dqlitefs("backup", node.mnt, file)
         assert result.code == 0 and "not in the backup" not in result.err, result
-        check_slots(unpack(file))
         succeeds("export", node.mnt, workspace.base / f"export{i}")
-        check_slots(workspace.base / f"export{i}")
         succeeds("verify", node.mnt)
     assert all(program.poll() is None for program in programs)
+    for program in programs:
+        program.kill()
+    for i in range(rounds):
+        check_slots(unpack(workspace.base / f"{i}.tar"))
+        check_slots(workspace.base / f"export{i}")
 
 
 @pytest.mark.parametrize("renamed", ["there/a.db", "there"])
@@ -71,6 +74,7 @@ def test_base_beside_a_database_that_is_renamed_all_the_time(node, workspace, re
     file = workspace.base / "backup.tar"
     succeeds("backup", node.mnt, file, "--via-copy")
     assert program.poll() is None
+    program.kill()
     (database,) = unpack(file).glob("there*/a.db*")
     assert sql_file(database, "PRAGMA integrity_check; SELECT * FROM t") == "ok\n1"
 
@@ -92,8 +96,9 @@ def finish(process):
     return (out or "") + err
 
 
-def test_database_that_is_renamed_while_it_is_streamed(cluster, workspace):
-    node, other = cluster.nodes[:2]
+def test_database_that_is_renamed_while_it_is_streamed(workspace):
+    cluster = Cluster(workspace, 2).start()
+    node, other = cluster.nodes
     sql(other, "a.db", f"PRAGMA journal_mode=WAL; {LARGE}", busy_ms=10000)
     cluster.wait_shown("a.db")
     file = workspace.base / "backup.tar"
@@ -161,13 +166,13 @@ def bytes_written(pid):
     return int(Path(f"/proc/{pid}/io").read_text(encoding="ascii").split()[3])
 
 
-def test_both_ways_give_the_same_backup(node, workspace):
-    """The large file exceeds what a stream holds back."""
+def test_both_ways_give_the_same_backup(node, workspace, soak):
+    """With --soak, the large file exceeds what a stream holds back, as in test_backup_rows_and_files.py."""
     succeeds("backup", node.mnt, workspace.base / "empty.tar", "--via-copy")
     node.path("a/b").mkdir(parents=True, mode=0o750)
     sql(node, "a/wal.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
     sql(node, "plain", "CREATE TABLE t(x)")
-    node.path("a/large").write_bytes(os.urandom(33 << 20))
+    node.path("a/large").write_bytes(os.urandom((33 if soak else 2) << 20))
     node.path("link").symlink_to("a/large")
     node.path("app.pid").write_text("local")
     found = []

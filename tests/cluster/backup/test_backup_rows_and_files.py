@@ -7,7 +7,8 @@ import tarfile
 
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, sql, sql_file, until
+from harness import PROGRAM, Cluster, sql, sql_file, until
+from sampling import sample
 
 
 def remove(path):
@@ -66,8 +67,10 @@ def stops(tmp_path_factory):
     return preloaded(tmp_path_factory, "stops_around_pause")
 
 
-@pytest.mark.parametrize("change", [remove, replace, overwrite, rewrite])
-@pytest.mark.parametrize("is_late", [False, True], ids=["old", "created_after_the_listing"])
+@sample(
+    change={change.__name__: change for change in (remove, replace, overwrite, rewrite)},
+    is_late={"old": False, "created_after_the_listing": True},
+)
 def test_file_that_changes_after_the_capture_starts_the_backup_over(workspace, node, stops, change, is_late):
     photo = node.path("photo")
     sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(content)")
@@ -100,7 +103,8 @@ def test_new_and_local_files_do_not_start_the_backup_over(workspace, node, stops
     assert len(printed.splitlines()) == 1 and (out / "late").read_text() == "late", printed
 
 
-def test_rewrite_on_another_node_starts_the_backup_over(workspace, cluster, stops):
+def test_rewrite_on_another_node_starts_the_backup_over(workspace, stops):
+    cluster = Cluster(workspace, 2).start()
     leader, reader = cluster.wait_follows(), cluster.followers()[0]
     leader.path("photo").write_text("old")
     until("the file has arrived", lambda: [path.read_text() for path in reader.mnt.glob("photo")] == ["old"])

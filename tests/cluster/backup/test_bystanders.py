@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 from copies import describe, dqlitefs, empty, make_database, succeeds
 from harness import LEVEL, PROGRAM, PYTHON, WORKERS, Node, run, until
+from sampling import soaked
 from test_small_files import files_of, fill
 from test_copies_checks import pack
 from test_copies_uploads import traced
@@ -106,7 +107,7 @@ def events_by_name(watch):
     return found
 
 
-@pytest.mark.parametrize(("folder", "has_reader"), [(".", False), ("a/b", False), ("a", True)])
+@pytest.mark.parametrize(("folder", "has_reader"), [soaked(".", False), ("a/b", False), ("a", True)])
 def test_inotify_reports_imported_files_to_an_unseen_watcher(node, tmp_path, folder, has_reader):
     """The reader opens files before they are announced, and must find them ever after. Those get no IN_CREATE."""
     libc, files = ctypes.CDLL(None), files_of(fill(tmp_path / "source" / folder, 70))

@@ -4,7 +4,7 @@ import os
 import stat
 
 from copies import dqlitefs, empty, succeeds
-from harness import Node, sql, until
+from harness import Cluster, Node, sql, until
 from test_archive import Archiver
 
 ROOTS, APPS, OTHERS = (0, 0, 0o755), (60001, 60002, 0o2750), (60003, 60003, 0o700)
@@ -29,7 +29,8 @@ def directory_with_file(workspace, name, top):
     return path
 
 
-def test_import_gives_only_a_new_mount_the_owner_of_its_source(workspace, cluster):
+def test_import_gives_only_a_new_mount_the_owner_of_its_source(workspace):
+    cluster = Cluster(workspace, 2).start()
     node, source = cluster.followers()[0], directory_with_file(workspace, "app", APPS)
     give(node.mnt, ROOTS)
     for path in directory_with_file(workspace, "temporary", (0, 0, 0o700)), source:
@@ -37,7 +38,7 @@ def test_import_gives_only_a_new_mount_the_owner_of_its_source(workspace, cluste
         assert top_of(node.mnt) == ROOTS
     empty(node.mnt)
     succeeds("import", source, node.mnt)
-    until("all nodes have the owner", lambda: [top_of(n.mnt) for n in cluster.nodes] == [APPS] * 3)
+    until("all nodes have the owner", lambda: [top_of(n.mnt) for n in cluster.nodes] == [APPS] * 2)
     empty(node.mnt)
     succeeds("import", directory_with_file(workspace, "other", OTHERS), node.mnt)
     assert top_of(node.mnt) == APPS

@@ -8,6 +8,7 @@ import tarfile
 import pytest
 from copies import describe, empty, fails, grow, succeeds
 from harness import TOP, Node, run, until
+from sampling import seed_for
 from test_archive import Archiver
 
 WRITTEN_BY_RELEASES = sorted((TOP / "tests" / "fixtures").glob("backups-*.tar.xz"))
@@ -20,13 +21,13 @@ def node(workspace):
     return node
 
 
-def round_trips(workspace, node, seed):
+def round_trips(workspace, node, seed, count):
     base, rng = workspace.base / f"seed{seed}", random.Random(seed)
     base.mkdir()
-    grow(node.mnt, rng, 40)
+    grow(node.mnt, rng, count)
     archiver = Archiver(workspace, node, base / "archive")
     archiver.wait_base()
-    grow(node.mnt, rng, 15)  # these are in the log
+    grow(node.mnt, rng, count // 3)  # these are in the log
     assert archiver.end() == 0
     wanted = describe(node.mnt)
     succeeds("backup", node.mnt, base / "backup.tar.zst")
@@ -44,10 +45,9 @@ def round_trips(workspace, node, seed):
 
 
 def test_random_trees_come_back_from_every_copy(workspace, node, soak):
-    first = int(os.environ.get("DQLITEFS_SEED", random.randrange(1 << 32)))
-    print(f"DQLITEFS_SEED={first}")
+    first = int(os.environ.get("DQLITEFS_SEED") or seed_for(soak))
     for seed in range(first, first + (20 if soak else 1)):
-        round_trips(workspace, node, seed)
+        round_trips(workspace, node, seed, 45 if soak else 24)
 
 
 @pytest.mark.parametrize("fixture", WRITTEN_BY_RELEASES, ids=lambda path: path.name.split(".")[0])

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 from copies import dqlitefs, fails, succeeds
-from harness import PROGRAM, Node, run, sql, sql_file, tree, until
+from harness import PROGRAM, Cluster, Node, run, sql, sql_file, tree, until
 from test_archive import Archiver
 
 
@@ -108,7 +108,7 @@ def test_backup_writes_into_devices_and_pipes_and_through_links(workspace, node,
 
 
 @pytest.mark.parametrize("place", ["disk", "another mount"])
-def test_backups_to_one_file_neither_mix_nor_leave_parts(workspace, node, out, place):
+def test_backups_to_one_file_neither_mix_nor_leave_parts(workspace, node, out, place, soak):
     """A mount with --files=local stands for the file systems that have no O_TMPFILE."""
     signals = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
     if place == "disk":
@@ -118,8 +118,8 @@ def test_backups_to_one_file_neither_mix_nor_leave_parts(workspace, node, out, p
         until("it leads", lambda: other.status()["role"] == "leader")
         out = other.mnt
     file = out / "app.tar"
-    sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(900000))")
-    for number in signals:
+    sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(300000))")
+    for number in signals if soak else signals[-2:]:
         slow = slow_backup(workspace, node, file)
         succeeds("backup", node.mnt, file)
         before = file.read_bytes()
@@ -147,7 +147,7 @@ def test_directories_that_come_and_go_fail_no_copy(node, out, soak):
         node.path("tenant/sub").rmdir()
         node.path("tenant").rmdir()
 
-    rounds = range(200 if soak else 12)
+    rounds = range(200 if soak else 4)
     with repeating(tenant):
         for i in rounds:
             succeeds("backup", node.mnt, out / f"{i}.tar")
@@ -156,7 +156,8 @@ def test_directories_that_come_and_go_fail_no_copy(node, out, soak):
         succeeds("restore", out / f"{i}.tar", node.mnt, "--force")
 
 
-def test_backup_without_a_majority_has_what_the_node_has_and_says_so(cluster, out):
+def test_backup_without_a_majority_has_what_the_node_has_and_says_so(workspace, out):
+    cluster = Cluster(workspace, 2).start()
     leader = cluster.wait_follows()
     for mode in ("wal", "delete"):
         sql(leader, f"{mode}.db", f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(7)")
@@ -229,7 +230,7 @@ def test_export_replaces_no_pipe_and_does_not_run_beside_another(node, out):
     succeeds("export", node.mnt, out)
 
 
-def test_verify_finds_nothing_while_a_file_is_replaced(shared_cluster):
+def test_verify_finds_nothing_while_a_file_is_replaced(shared_cluster, soak):
     leader = shared_cluster.wait_follows()
 
     def replace():
@@ -238,6 +239,6 @@ def test_verify_finds_nothing_while_a_file_is_replaced(shared_cluster):
 
     replace()
     with repeating(replace):
-        for _ in range(20):
+        for _ in range(20 if soak else 5):
             succeeds("verify", leader.mnt)
     leader.path("state.json").unlink()

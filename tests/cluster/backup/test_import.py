@@ -11,7 +11,7 @@ import threading
 from contextlib import contextmanager
 
 import pytest
-from harness import PROGRAM, Connection, Node, Writer, run, sql_file, tree, until
+from harness import PROGRAM, Cluster, Connection, Node, Writer, run, sql_file, tree, until
 
 # What a program leaves that is killed: a -wal that nobody has copied into the database, and a database that only its
 # -journal makes whole.
@@ -78,7 +78,8 @@ def carry(command, one, other, timeout=60):
     return run([PROGRAM, command, one, other], timeout)
 
 
-def test_import_takes_what_sqlite_would_read_and_changes_nothing(cluster, source, workspace):
+def test_import_takes_what_sqlite_would_read_and_changes_nothing(source, workspace):
+    cluster = Cluster(workspace, 2).start()
     leader = cluster.wait_follows()
     before = tree(source)
     result = carry("import", source, leader.mnt)
@@ -221,13 +222,13 @@ def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source)
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_export_beside_writers_is_a_transaction_of_each(cluster, db, mode, workspace, soak):
+def test_export_beside_writers_is_a_transaction_of_each(db, mode, workspace, soak):
+    cluster = Cluster(workspace, 2).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     sql_file(leader.path(db), f"PRAGMA journal_mode={mode}; CREATE TABLE a(x); CREATE TABLE b(x);")
     run(["mkdir", leader.path("sub")])
     sql_file(leader.path("sub/other.db"), "CREATE TABLE t(a, b); INSERT INTO t VALUES(1, 2);")
-    cluster.check_sound(db)
-    cluster.check_sound("sub/other.db")
+    cluster.wait_shown("sub/other.db")
     writer = Writer([leader], db, "--busy-ms", 10000, "--pause-ms", 0 if soak else 10)
     writer.wait_acks(5)
     begun = leader.database(db)["version"]

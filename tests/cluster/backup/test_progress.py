@@ -81,9 +81,10 @@ def test_wait_shows_the_snapshot_transfer_of_a_joining_node(workspace):
     leader, joiner = Cluster(workspace, 2, options, network.hosts, network.prefixes()).nodes
     leader.start()
     until("the node leads", lambda: leader.status()["leads"])
-    fill(leader, "a.db", 2500)
+    rows = "INSERT INTO t SELECT value + 1000, randomblob(1000000) FROM generate_series(1, 9)"  # shown in MiB from 8 on
+    sql(leader, "a.db", f"PRAGMA page_size=65536; CREATE TABLE t(i INTEGER PRIMARY KEY, x); {rows}")
     outgrow(leader, "a.db")
-    total = leader.database("a.db")["pages"] * 4096
+    total = leader.database("a.db")["pages"] * 65536
     qdisc = [*network.prefixes()[0], "tc", "qdisc"]
     slow = run([*qdisc, "add", "dev", "eth0", "root", "tbf", "rate", "500kbit", "burst", "16k", "latency", "200ms"])
     assert slow.code == 0, slow

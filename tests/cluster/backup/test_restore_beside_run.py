@@ -21,7 +21,7 @@ signal.pause()
 
 class Supervised:
     def __init__(self, workspace):
-        self.cluster = Cluster(workspace, options=["--mode=single"]).start()
+        self.cluster = Cluster(workspace, 2, ["--mode=single"]).start()
         self.leader, self.follower = self.cluster.wait_leader(), self.cluster.followers()[0]
         self.backup = backup_of_two_databases(workspace, self.leader)
         self.output = workspace.base / "starts"
@@ -43,7 +43,7 @@ class Supervised:
         def states():
             return [entry["state"] for entry in self.leader.status()["application"]]
 
-        until("no instance runs", lambda: states() == ["standby"] * 3)
+        until("no instance runs", lambda: states() == ["standby"] * 2)
 
 
 @pytest.fixture

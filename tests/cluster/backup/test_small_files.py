@@ -19,8 +19,8 @@ CONTENT = {f"f{i:03}": os.urandom(i * 20 + 1) for i in range(FILES)}
 PEAK_KIB = "import os, sys; print(os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)[2].ru_maxrss)"
 
 
-def started(workspace):
-    cluster = Cluster(workspace, 3).start()
+def started(workspace, count):
+    cluster = Cluster(workspace, count).start()
     cluster.wait_follows()
     until("the newest level", lambda: all(node.status()["format"]["needed"] == LEVEL for node in cluster.nodes))
     return cluster
@@ -29,7 +29,7 @@ def started(workspace):
 @pytest.fixture(scope="module")
 def cluster():
     with Workspace() as workspace:
-        yield started(workspace)
+        yield started(workspace, 2)
 
 
 @pytest.fixture
@@ -144,7 +144,7 @@ def test_killed_restore_is_continued_beside_its_last_batch(node, tmp_path):
 
 @pytest.mark.parametrize("victim", ["own", "leader"])
 def test_killed_daemon_leaves_only_complete_files(workspace, tmp_path, victim):
-    cluster = started(workspace)
+    cluster = started(workspace, 3)
     leader, (node, other) = cluster.leader(), cluster.followers()
     words = "restore", pack(tmp_path / "a.tar", CONTENT), node.mnt, "--force"
     process = subprocess.Popen([PROGRAM, *words])

@@ -50,9 +50,7 @@ def series(key, values):
     return {"series": f'dqlitefs_{name}{{job="j",instance="{node}",{labels}}}', "values": values}
 
 
-@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
-@pytest.mark.parametrize("case", CASES)
-def test_exactly_these_alerts_fire(tmp_path, case):
+def group(case):
     given, time, alerts = CASES[case]
     check = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
@@ -60,8 +58,13 @@ def test_exactly_these_alerts_fire(tmp_path, case):
         "exp_samples": [{"labels": f'{{alertname="Dqlitefs{alert}"}}', "value": 1} for alert in alerts],
     }
     inputs = [series(*item) for item in ({"a leader": ON, "b leader": OFF} | given).items()]
-    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}]
-    file = tmp_path / "test.yml"
-    file.write_text(json.dumps({"rule_files": [str(TOP / "packaging/prometheus-alerts.yml")], "tests": tests}))
+    return {"name": case, "interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+
+
+@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
+def test_exactly_these_alerts_fire(tmp_path):
+    """promtool names each case that fails."""
+    file, rules = tmp_path / "test.yml", str(TOP / "packaging/prometheus-alerts.yml")
+    file.write_text(json.dumps({"rule_files": [rules], "tests": list(map(group, CASES))}))
     result = run([PROMTOOL, "test", "rules", file])
     assert result.code == 0, result

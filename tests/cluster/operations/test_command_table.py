@@ -91,14 +91,16 @@ def test_every_option_and_choice_reaches_its_command(command):
 @each_command
 def test_abbreviations_of_each_release_keep_their_meaning(command):
     arguments = {option.flag[2:]: option.argument for option in command.options}
+    abbreviations = set()
     for names in command.releases:
         for name in names:
             prefixes = (name[:end] for end in range(1, len(name)))
             shortest = next((p for p in prefixes if sum(other.startswith(p) for other in names) == 1), name)
-            value = [""] * (arguments[name] == "required")
-            assert refusal(command.name, f"--{shortest}", *value, "--zzz") == refusal(
-                command.name, f"--{name}", *value, "--zzz"
-            )
+            abbreviations.add((name, shortest))
+    for name, shortest in sorted(abbreviations):
+        if shortest != name:
+            rest = [""] * (arguments[name] == "required") + ["--zzz"]
+            assert refusal(command.name, f"--{shortest}", *rest) == refusal(command.name, f"--{name}", *rest)
 
 
 @pytest.mark.parametrize(

@@ -81,8 +81,8 @@ def test_application_that_does_not_return_after_a_power_cut_is_down_until_it_is_
 
 
 @needs_browser
-def test_maintenance_is_shown_with_its_end_and_fails_no_check(cluster):
-    supervise(cluster)
+def test_maintenance_fails_no_check_and_the_page_warns_of_it_and_of_a_voter_without_run(cluster):
+    runs = dict(zip(cluster.nodes, supervise(cluster)))
     node, other = cluster.followers()
     dqlitefs("app", "stop", other.mnt)
     wait_state(cluster.nodes, "maintenance")
@@ -102,12 +102,9 @@ def test_maintenance_is_shown_with_its_end_and_fails_no_check(cluster):
     assert node.status()["application_state"] == "running" and metric(node, "maintenance") == ["0", "0"]
     events.wait("maintenance-off")
 
-
-@needs_browser
-def test_page_warns_of_a_voter_that_could_not_take_the_application_over(cluster):
-    runs = dict(zip(cluster.nodes, supervise(cluster)))
     node, other = cluster.followers()
     runs[other].terminate()
+    runs[other].wait(60)
     wait_page(node, "warn", f"The application cannot move to {other.address}")
 
 

@@ -30,10 +30,10 @@ def test_check_tells_what_is_wrong_by_its_exit_code(cluster, db):
     assert result.code == 1 and "has ended, and its mount is dead: 'dqlitefs mount MOUNTPOINT'" in result.err
 
 
-def test_wait_ends_when_a_write_can_be_read_on_another_node(cluster, db):
-    leader, follower = cluster.leader(), cluster.followers()[0]
+def test_wait_ends_when_a_write_can_be_read_on_another_node(shared_cluster, db, soak):
+    leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     sql(leader, db, "CREATE TABLE t(a)")
-    for number in range(20):
+    for number in range(20 if soak else 4):
         sql(leader, db, f"INSERT INTO t VALUES({number})", busy_ms=10000)
         version = leader.database(db)["version"]
         result = wait(follower, "--version", f"{db}={version}")
@@ -43,7 +43,8 @@ def test_wait_ends_when_a_write_can_be_read_on_another_node(cluster, db):
     assert result.code == 1 and "timed out after 0.2 s" in result.err, result
 
 
-def test_wait_for_the_lead_ends_with_a_transfer(cluster):
+def test_wait_for_the_lead_ends_with_a_transfer(shared_cluster):
+    cluster = shared_cluster
     follower = cluster.followers()[0]
     assert wait(follower).code == 0
     assert wait(follower, "--leader", "--timeout", "0").code == 1
@@ -55,8 +56,8 @@ def test_wait_for_the_lead_ends_with_a_transfer(cluster):
     sql(follower, "a.db", "CREATE TABLE t(a)", busy_ms=5000)
 
 
-def test_wrong_wishes_are_refused_in_one_line(cluster):
-    node = cluster.leader()
+def test_wrong_wishes_are_refused_in_one_line(shared_cluster):
+    node = shared_cluster.leader()
     for options in (["--version", "a.db"], ["--version", "=1"], ["--timeout", "soon"], ["--version", "a=b"]):
         result = wait(node, *options)
         assert result.code == 2 and result.err.count("\n") == 1, result

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 from freshness import fresh_nodes
-from harness import Cluster, free_port, sql, until
+from harness import Cluster, Workspace, free_port, sql, until
 
 LINE = re.compile(r'dqlitefs_[a-z_]+(\{[a-z]+="([^"\\\n]|\\.)*"(,[a-z]+="([^"\\\n]|\\.)*")*\})? [0-9.]+')
 
@@ -22,8 +22,7 @@ def get(port, path, method="GET"):
         return error.code, error.read().decode()
 
 
-@pytest.fixture
-def served(workspace):
+def start_served(workspace):
     cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.http = free_port()
@@ -32,7 +31,14 @@ def served(workspace):
     return cluster
 
 
-def test_load_balancer_finds_the_leader(served):
+@pytest.fixture(scope="module")
+def served():
+    with Workspace() as workspace:
+        yield start_served(workspace)
+
+
+def test_load_balancer_finds_the_leader(workspace):
+    served = start_served(workspace)
     leader = served.wait_follows()
     for node in served.nodes:
         assert get(node.http, "/readyz") == (200, "ready\n")

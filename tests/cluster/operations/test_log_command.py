@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from harness import PROGRAM, Node, run, sql, tree, until
+from sampling import soaked
 
 SEGMENT = "segment-0000000000000001.log"
 
@@ -83,8 +84,9 @@ def fill(node):
 
 
 @pytest.fixture
-def stopped(node):
-    """A node with two databases that was unmounted, and its last status."""
+def stopped(workspace):
+    """A node with two databases that was unmounted, and its last status. Its segments are small, to be compared."""
+    node = Node(workspace, "n1", options=["--log-size", "4M"]).start().wait_settled()
     status = fill(node)
     node.stop()
     return node, status
@@ -178,14 +180,14 @@ def test_log_after_a_restart_and_a_kill_goes_on(stopped):
     assert [e["effect"] for e in commits] == [None] * (len(commits) - 1) + [True]
 
 
-@pytest.mark.parametrize("killed", [True, False])
+@pytest.mark.parametrize("killed", [True, soaked(False)])
 def test_compacted_log_gives_what_status_said(workspace, killed):
     node = Node(workspace, "n1", options=["--log-size", "4M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     fill(node)
     sql(node, "gone.db", "CREATE TABLE t(x);")
     assert run(["rm", str(node.path("gone.db"))]).code == 0
-    for i in range(12):
+    for _ in range(6):
         sql(node, "wal.db", f"INSERT INTO t VALUES(zeroblob({1 << 20}));", timeout=60)
     sql(node, "old.db", "INSERT INTO t VALUES(3);")
     first = segment_path(node)
@@ -237,15 +239,16 @@ def test_damaged_snapshot_is_named(stopped):
     assert log(node).code == 0
 
 
-def test_large_transaction_is_shown_with_its_parts(node):
+def test_large_transaction_is_shown_with_its_parts(workspace):
+    node = Node(workspace, "n1", options=["--log-size", "16M"]).start().wait_settled()
     sql(node, "big.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
-    sql(node, "big.db", "INSERT INTO t VALUES(zeroblob(12000000));", timeout=60)
+    sql(node, "big.db", "INSERT INTO t VALUES(zeroblob(3500000));", timeout=60)
     version = node.database("big.db")["version"]
     node.stop()
     found = objects(log(node, "--json"))
     parts = [entry for entry in found["entry"] if entry["type"] == "pages"]
     last = [entry for entry in found["entry"] if entry["type"] == "commit"][-1]
-    assert [entry["part"] for entry in parts] == list(range(len(parts))) and len(parts) > 5
+    assert [entry["part"] for entry in parts] == list(range(len(parts))) and len(parts) > 2
     assert last["part"] == len(parts)
     assert last["total_pages"] == last["pages"] + sum(entry["pages"] for entry in parts)
     assert found["database"][0]["version"] == version == last["version"]

@@ -89,19 +89,19 @@ def test_lists_of_patterns_are_read_as_meant(workspace):
     assert node.status()["files"]["count"] == 1 and node.status()["config"]["file"] == str(config)
 
 
-@pytest.mark.parametrize("character", ["\u200b", "\u00a0", "\ufeff", " \u200e"], ids=ascii)
-def test_invisible_character_names_no_other_directory_unless_that_holds_the_node(workspace, character):
-    node = Node(workspace, "n1").start()
+def test_invisible_character_names_no_other_directory_unless_that_holds_the_node(workspace, node):
     node.stop()
-    config, odd = workspace.base / "node.conf", f"{node.data}{character}"
-    config.write_text(f"data = {odd}\n")
-    forms = (["--config", config], ["--data", odd])
-    for form in forms:
-        assert dqlitefs("mount", node.mnt, *form, "--check").out.endswith(f"would start from {node.data}\n")
-    node.data.rename(odd)
-    for form in forms:
-        result = dqlitefs("mount", node.mnt, *form, "--check")
-        assert "would start from" in result.out and "invisible character" in result.err, result
+    for character in "\u200b", "\u00a0", "\ufeff", " \u200e":
+        config, odd = workspace.base / "node.conf", f"{node.data}{character}"
+        config.write_text(f"data = {odd}\n")
+        forms = (["--config", config], ["--data", odd])
+        for form in forms:
+            assert dqlitefs("mount", node.mnt, *form, "--check").out.endswith(f"would start from {node.data}\n")
+        node.data.rename(odd)
+        for form in forms:
+            result = dqlitefs("mount", node.mnt, *form, "--check")
+            assert "would start from" in result.out and "invisible character" in result.err, result
+        os.rename(odd, node.data)
 
 
 def test_different_new_secrets_are_noticed_before_the_old_one_is_retired(workspace):

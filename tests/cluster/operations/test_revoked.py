@@ -45,7 +45,7 @@ class Program:
 
 
 def holding(path, how):
-    return [PYTHON, WORKERS / "holder.py", path, how]
+    return [PYTHON, "-S", WORKERS / "holder.py", path, how]
 
 
 def hold(node, db, how="open", prefix=()):

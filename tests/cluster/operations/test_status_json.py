@@ -5,7 +5,8 @@ import json
 from harness import PROGRAM, run
 
 
-def test_check_with_json_prints_the_status_and_the_verdict(node):
+def test_check_with_json_prints_the_status_and_the_verdict(shared_node):
+    node = shared_node
     for scope, code in (("node", 0), ("cluster", 11)):
         line = run([PROGRAM, "status", node.mnt, f"--check={scope}"]).out.rstrip("\n")
         for options in (["--json", f"--check={scope}"], [f"--check={scope}", "--json"]):
@@ -15,6 +16,7 @@ def test_check_with_json_prints_the_status_and_the_verdict(node):
             assert status["check"] == {"code": code, "message": line}
 
 
-def test_watch_with_json_prints_one_object_per_line(node):
+def test_watch_with_json_prints_one_object_per_line(shared_node):
+    node = shared_node
     result = run(["sh", "-c", '"$0" status "$1" --json --watch | head -n 2', PROGRAM, node.mnt])
     assert [json.loads(line)["role"] for line in result.out.splitlines()] == ["leader", "leader"]

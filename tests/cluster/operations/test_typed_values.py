@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from harness import PROGRAM, Node, run, until
+from harness import PROGRAM, Cluster, Node, run, until
 
 
 def mount_nowhere(tmp_path, *words):
@@ -97,8 +97,8 @@ def test_identity_file_saved_by_an_editor_is_read(node):
     assert node.start().status()["node"] == name
 
 
-def test_run_prints_what_it_waits_for(cluster, workspace):
-    follower = cluster.followers()[0]
+def test_run_prints_what_it_waits_for(workspace):
+    follower = Cluster(workspace, 2).start().followers()[0]
     errors = workspace.base / "run.err"
     with open(errors, "wb") as to:
         command = [PROGRAM, "run", str(follower.mnt), "--on-leader", "--settle", "200ms", "--", "true"]

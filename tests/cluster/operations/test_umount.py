@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from harness import PROGRAM, PYTHON, Cluster, Connection, Node, is_mounted, run, sql, until
+from sampling import soaked
 
 # Arguments: a directory to bind, the new root, and the database's path below that root. Stores each line of input.
 CONTAINED = """
@@ -62,7 +63,8 @@ class Container:
             "subdirectory": (node.path("site"), "/a.db", "private"),
             "parent": (node.dir, "/mnt/site/a.db", "slave"),
         }[bound]
-        command = ["unshare", "--mount", "--propagation", propagation, PYTHON, "-c", CONTAINED, volume, root, database]
+        command = ["unshare", "--mount", "--propagation", propagation]
+        command += [PYTHON, "-Sc", CONTAINED, volume, root, database]
         self.process = spawn(node.workspace, *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.name = f"(pid {self.process.pid}, in a container)"
         self.store()
@@ -85,7 +87,7 @@ def site(workspace):
 
 
 def supervise(node, *options, closes=False):
-    service = [PYTHON, "-c", SERVICE, node.path("site/a.db"), *(["closes"] if closes else [])]
+    service = [PYTHON, "-Sc", SERVICE, node.path("site/a.db"), *(["closes"] if closes else [])]
     return spawn(node.workspace, os.path.abspath(PROGRAM), "run", node.mnt, *options, "--", *service, cwd=node.mnt)
 
 
@@ -144,7 +146,7 @@ def test_unmount_in_another_mount_namespace_is_no_success(site):
     site.stop()
 
 
-@pytest.mark.parametrize("flags", [[], ["-l"]], ids=["plain", "lazy"])
+@pytest.mark.parametrize("flags", [[], soaked(["-l"])], ids=["plain", "lazy"])
 def test_container_that_outlasts_the_systems_umount_is_named(site, flags):
     container = Container(site)
     assert run(["umount", *flags, site.mnt]).code == 0

@@ -13,7 +13,7 @@ def verify(node, *options):
 def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     cluster = Cluster(workspace, options=["--scrub-rate", "0"]).start()  # it would be quicker
     leader, (victim, other) = cluster.leader(), cluster.followers()
-    sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(3000000))")
+    sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(1200000))")
     sql(leader, "empty.db", "PRAGMA user_version=1")
     (leader.mnt / "sub").mkdir()
     (leader.mnt / "sub" / "picture").write_bytes(b"p" * 100000)
@@ -22,7 +22,7 @@ def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     result = verify(other)
     assert result.code == 0 and result.out.count("  sound\n") == 6, result
     assert "and 3 copies of regular files, sound\n" in result.out, result
-    flip(victim.data / db, 700 * 4096 + 100)
+    flip(victim.data / db, 280 * 4096 + 100)
     result = verify(leader, "--json")
     found = {(one["name"], one["address"]): one["result"] for one in json.loads(result.out)}
     assert result.code == 6 and found.pop((db, victim.address)) == "DAMAGED", result

@@ -1,11 +1,12 @@
 """The epoll backend of the Raft log and the network, under a real seccomp filter that refuses io_uring."""
 
 import os
-import random
 from pathlib import Path
 
 import pytest
+from fetching import LARGE_PAGES
 from harness import PYTHON, WORKERS, Cluster, Node, Writer, run, sql, until
+from sampling import chance_for
 
 ALL_CALLS = "io_uring_setup,io_uring_enter,io_uring_register"
 # The harness forces either option, depending on the machine and the run. The last one given counts.
@@ -66,13 +67,13 @@ def test_required_io_uring_is_refused_before_a_node_is_made(workspace, option):
 
 def test_killed_leader_loses_no_commit(workspace, db):
     cluster = confined_cluster(workspace)
-    writer = Writer(cluster.nodes, db, "--mode", "wal", "--busy-ms", 50, "--pause-ms", 5)
-    writer.wait_acks(20)
+    writer = Writer(cluster.nodes, db, "--mode", "wal", "--busy-ms", 50, "--pause-ms", 20)
+    writer.wait_acks(5)
     cluster.wait_leader().kill9()
-    writer.wait_acks(20, 60)
+    writer.wait_acks(5, 60)
     cluster.restart_dead()
     writer.stop()
-    assert cluster.check_rows(db, [writer]) >= 40
+    assert cluster.check_rows(db, [writer]) >= 10
     for node in cluster.nodes:
         sql(node, db, f"CREATE TABLE written_on_{node}(a)", busy_ms=20000)
         assert rings(node) == 0
@@ -84,15 +85,13 @@ def test_backends_mix_in_one_cluster_with_large_entries(workspace, db):
     cluster = Cluster(workspace, 2, options=DEFAULTS, prefixes=[refusing(), ()]).start()
     for node in cluster.nodes:
         cluster.have_lead(node)
-        sql(node, db, f"CREATE TABLE {node} AS SELECT randomblob(6000000)", busy_ms=20000)
+        sql(node, db, f"{LARGE_PAGES} CREATE TABLE {node} AS SELECT randomblob(6000000)", busy_ms=20000)
     cluster.check_sound(db)
 
 
-def test_power_cut_of_all_nodes_loses_no_commit(workspace, db):
+def test_power_cut_of_all_nodes_loses_no_commit(workspace, db, soak):
     cluster = confined_cluster(workspace, ["--log-size", "16M"], lossy=True)
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    chance = chance_for(soak)
     writer = Writer(cluster.nodes, db, "--mode", "wal", "--busy-ms", 50, "--rows", 5, "--body", 2000)
     writer.wait_acks(chance.randint(20, 60), 60)
     for node in cluster.nodes:

@@ -6,6 +6,7 @@ import subprocess
 import pytest
 from conftest import preloaded
 from harness import Cluster, Workspace, until
+from sampling import soaked
 from test_lock_files import finish, start
 from test_ordinary_files import python
 from test_ordinary_users import ALICE, BOB
@@ -61,8 +62,16 @@ RACES = {
     "rename_own_target": ("rename('g', 'f')", RENAME, RENEWED, "ok"),
     "rmdir": ("rmdir('d')", RMDIR, "rmdir('d'); be(alice); mkdir('d')", "EPERM"),
 }
-# The removal of a directory does not return before all nodes show it.
-CASES = [(name, shown) for name in RACES for shown in ("shown", "logged") if (name, shown) != ("rmdir", "logged")]
+# The default run has each race once, and these in both ways. The removal of a directory is never only logged: it does
+# not return before all nodes show it.
+BOTH = ("create", "unlink", "rename_target")
+LOGGED = ("unlink_own", "rename_own_target")
+CASES = [
+    (name, shown) if name in BOTH or (name in LOGGED) == (shown == "logged") else soaked(name, shown)
+    for name in RACES
+    for shown in ("shown", "logged")
+    if (name, shown) != ("rmdir", "logged")
+]
 
 
 def holding_cluster(workspace, tmp_path_factory, level=None):

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 from harness import PROGRAM, Cluster, Network, Node, run, sql, until
+from sampling import soaked
 
 HOSTS = 3
 
@@ -84,7 +85,7 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace, d
     cluster.check_sound("a.db")
 
 
-@pytest.mark.parametrize("user", ["follows", "leads", "is stopped"])
+@pytest.mark.parametrize("user", [soaked("follows"), "leads", "is stopped"])
 def test_used_token_is_refused_as_used_on_one_machine_too(workspace, user):
     cluster = Cluster(workspace, 2).start()
     first = cluster.nodes[0]

@@ -6,7 +6,8 @@ import signal
 
 import former
 import pytest
-from harness import LEVEL, PROGRAM, Cluster, Node, run, sql, until
+from harness import LEVEL, PROGRAM, Cluster, Node, run, until
+from test_former_data import in_each
 from test_former_landing import change, no_complaints, write_all_kinds
 from test_maintenance import SERVICE, app, starts
 from test_maintenance import supervise as supervise_with
@@ -25,6 +26,7 @@ CHANGES = """
     ln -s target link && chmod 600 target && truncate -s 3 e/a.new
 """
 LEFT = ["e d 755", "e/a f 644 one more", "e/a.new f 644 two", "link l 777 new", "target f 600 new"]
+DIGEST = ".sha3sum --schema\nPRAGMA integrity_check;"
 LIST = """
     cd "$1" && find . -mindepth 1 -printf '%P %y %m\\n' | LC_ALL=C sort |
     while read -r name kind mode; do echo "$name" "$kind" "$mode" $([ "$kind" = d ] || cat "$name"); done
@@ -47,11 +49,12 @@ def levels(cluster):
 
 
 def check_all(cluster, folders, contents):
+    for name in contents:
+        cluster.wait_shown(name)
     for node in cluster.nodes:
         for folder in folders:
             assert shell(LIST, node.path(folder)) == LEFT, f"{folder} on {node}"
-    for name, content in contents.items():
-        assert cluster.wait_same(name, ".sha3sum --schema\nPRAGMA integrity_check") == content
+        assert in_each(node, contents, DIGEST) == [line for digest in contents.values() for line in (digest, "ok")]
 
 
 @pytest.mark.parametrize("level", former.levels(6, 7, 8))
@@ -66,8 +69,8 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     def write(node, name):
         shell(CHANGES, node.path(name))
         folders.append(name)
-        for db in write_all_kinds(node, f"{name}.db", streams=soak or node is old):
-            contents[db] = sql(node, db, ".sha3sum --schema", busy_ms=5000) + "\nok"
+        names = write_all_kinds(node, f"{name}.db", streams=soak)
+        contents.update(zip(names, in_each(node, names, ".sha3sum --schema"), strict=True))
 
     for leader, follower in ((old, new), (new, old)):
         cluster.have_lead(leader)
