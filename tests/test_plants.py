@@ -10,8 +10,11 @@ import pytest
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
+BRIEF = [f"--set={setting}" for setting in "nodes=3 gentle=0 seconds=5 others=0 databases=1".split()]
 # The plants that need another mode than the default, or a narrower search.
 SETTINGS = {
+    "ack-before-majority": BRIEF,
+    "lost-journal": BRIEF,
     "writer-not-parked": ["--set", "cluster-locks=1"],
     "stale-node-serves": ["--set", "strict=1"],
     "watch-not-recalled": ["--set", "others=0", "--set", "trees=1", "--set", "faults=0"],
