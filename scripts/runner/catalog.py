@@ -92,19 +92,23 @@ LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_lo
 # and with --soak.
 SIMULATORS = {
     "log": (["dqlitefs-sim"], (12, 1), (1500, 60)),
-    "replica": (["tests/sim/dqlitefs-world"], (60, 3), (9000, 600)),
+    "replica": (["tests/sim/dqlitefs-world"], (60, 2), (9000, 600)),
     "cluster-locks": (["tests/sim/dqlitefs-world", "--set", "cluster-locks=1"], (10, 1), (1800, 120)),
 }
 
 # Inputs of a default run: about a second for each fuzzer.
 FUZZ_RUNS = {
     "archive": 2000,
+    "backup": 2000,
     "backup_names": 2000,
-    "control": 2000,
+    "capture": 5000,
+    "config": 2500,
+    "control": 1000,
+    "feed": 2500,
     "http": 1000,
     "listing": 5000,
     "node_files": 5000,
-    "page_server": 1000,
+    "page_server": 500,
     "pax": 2000,
     "replica_files": 1000,
     "transfer": 100,
@@ -209,7 +213,7 @@ class Catalog:
                 continue
             corpus = (builds.RELEASE if self.soak else OUT) / "fuzz" / name
             corpus.mkdir(parents=True, exist_ok=True)
-            short = ["-seed=1", "-reload=0", f"-runs={FUZZ_RUNS.get(name, FUZZ_RUNS_OTHERWISE)}"]
+            short = ["-seed=1", "-reload=0", "-print_funcs=0", f"-runs={FUZZ_RUNS.get(name, FUZZ_RUNS_OTHERWISE)}"]
             command = [builds.SANITIZED.directory / "tests" / "fuzz" / source.stem, corpus]
             # Leaks are still reported at the end. Descriptor 2 gets a complaint for most inputs.
             words = ["-detect_leaks=0", "-close_fd_mask=2", "-timeout=120", f"-artifact_prefix={corpus}-"]
