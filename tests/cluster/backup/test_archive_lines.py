@@ -9,7 +9,7 @@ import time
 import former
 import pytest
 from conftest import preloaded
-from harness import PROGRAM, Node, free_port, run, sql, sql_file, until
+from harness import PROGRAM, Cluster, Node, free_port, run, sql, sql_file, until
 from test_archive import files, restore
 from test_archive_watched import metrics, wait_archive
 
@@ -162,13 +162,14 @@ def test_idle_production_and_its_trial_both_warn(workspace, store):
     assert offered(store) == {"order", "order,trial"} and rows(store, "--line", line) == "order,trial"
 
 
-def test_rebuilt_and_recovered_clusters_continue_one_whose_clock_was_ahead(workspace, cluster, clock, store):
+def test_rebuilt_and_recovered_clusters_continue_one_whose_clock_was_ahead(workspace, clock, store):
     """As in the Helm chart, the node that restores is not the node that archives."""
     clock.set(DAY)
     lost = start(workspace, "lost", clock.prefix)
     insert(lost, "lost")
     with Archiving(lost, store) as archiver:
         then = archiver.moment(clock)
+    cluster = Cluster(workspace, 2).start()
     leader, survivor = cluster.wait_follows(), cluster.followers()[0]
     assert restore(store, leader.mnt, "--if-empty", "--if-exists").code == 0
     archive_row(survivor, store, "rebuilt")

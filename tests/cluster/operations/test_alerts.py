@@ -65,6 +65,6 @@ def group(case):
 def test_exactly_these_alerts_fire(tmp_path):
     """promtool names each case that fails."""
     file, rules = tmp_path / "test.yml", str(TOP / "packaging/prometheus-alerts.yml")
-    file.write_text(json.dumps({"rule_files": [rules], "tests": list(map(group, CASES))}))
+    file.write_text(json.dumps({"rule_files": [rules], "evaluation_interval": "5m", "tests": list(map(group, CASES))}))
     result = run([PROMTOOL, "test", "rules", file])
     assert result.code == 0, result

@@ -20,6 +20,12 @@ def workspace():
         yield made
 
 
+@pytest.fixture(scope="module")
+def client():
+    with Workspace() as made:
+        yield Client(made)
+
+
 def test_ratio_of_two_runs_is_refused():
     runs = [Run("commits"), Run("commits")]
     for run in runs:
@@ -30,8 +36,7 @@ def test_ratio_of_two_runs_is_refused():
         ratio(runs[0].get("mount", "median"), runs[1].get("disk", "median"))
 
 
-def test_client_measures_every_place_and_fails_where_one_does(workspace):
-    client = Client(workspace)
+def test_client_measures_every_place_and_fails_where_one_does(workspace, client):
     folders = {name: workspace.base / name for name in ("a", "b", "c")}
     for folder in folders.values():
         folder.mkdir()
@@ -59,8 +64,7 @@ def test_plots_are_whole(tmp_path):
         assert xml.etree.ElementTree.fromstring(picture).tag.endswith("svg")
 
 
-def test_client_spreads_over_folders_and_counts_refusals(workspace):
-    client = Client(workspace)
+def test_client_spreads_over_folders_and_counts_refusals(workspace, client):
     folders = [workspace.base / name for name in ("a", "b")]
     for folder in folders:
         folder.mkdir()

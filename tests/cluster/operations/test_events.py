@@ -1,18 +1,14 @@
 """What tells of a cluster: `dqlitefs events`, the web page, and what Prometheus and Grafana make of the metrics."""
 
 import json
-import os
 import re
-import shutil
 import subprocess
 
 import pytest
+from browser import BROWSER, browse
 from harness import PROGRAM, TOP, Cluster, Workspace, free_port, run, sql, until
 from test_http import get
 from test_tls import issue
-
-BROWSERS = ("chromium", "chromium-browser", "google-chrome")
-BROWSER = os.environ.get("DQLITEFS_BROWSER") or next(filter(None, map(shutil.which, BROWSERS)), None)
 
 
 @pytest.fixture(scope="module")
@@ -108,18 +104,6 @@ def test_history_counts_commits_and_their_time(cluster):
     assert len(answer["samples"]) == answer["last"] - before
 
 
-def browse(workspace, port):
-    """The page as it is a moment after it was opened."""
-    command = [BROWSER, "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--dump-dom"]
-    command += ["--disable-background-networking", "--disable-component-update", "--disable-sync"]
-    command += [f"--user-data-dir={workspace.base / 'browser'}", "--virtual-time-budget=5000"]
-    if os.geteuid() == 0:
-        command.append("--no-sandbox")
-    result = run([*command, f"http://127.0.0.1:{port}/"], timeout=100)
-    assert result.code == 0, result
-    return result.out
-
-
 @pytest.mark.skipif(not BROWSER, reason="needs a browser (apt-get install chromium, or DQLITEFS_BROWSER=PATH)")
 def test_page_shows_the_cluster_whatever_its_databases_are_called(cluster):
     leader = cluster.wait_follows()
@@ -130,7 +114,7 @@ def test_page_shows_the_cluster_whatever_its_databases_are_called(cluster):
     events.wait("member-gone", node=next(m["node"] for m in leader.status()["members"] if m["address"] == gone.address))
 
     def look():
-        page = browse(leader.workspace, leader.http)
+        page = browse(leader.http)
         health = re.search(r'<div id="health".*?</div>', page)[0]
         assert f"Not connected: {gone.address}</div>" in health, health  # or it has no answer yet
         return page

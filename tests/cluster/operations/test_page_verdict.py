@@ -5,8 +5,8 @@ import json
 import re
 
 import pytest
+from browser import BROWSER, browse
 from harness import PROGRAM, Cluster, Node, free_port, run, sql, until
-from test_events import BROWSER, browse
 from test_http import get
 
 needs_browser = pytest.mark.skipif(not BROWSER, reason="needs a browser (apt-get install chromium)")
@@ -22,7 +22,7 @@ def wait_page(node, color, *phrases):
     """Returns the whole page, once its verdict has that color and those phrases."""
 
     def look():
-        page = html.unescape(browse(node.workspace, node.http))
+        page = html.unescape(browse(node.http))
         verdict = re.search(r'<div id="health".*?</div>\n', page, re.S)[0]
         assert f'class="{color}"' in verdict and all(phrase in verdict for phrase in phrases), verdict
         return page

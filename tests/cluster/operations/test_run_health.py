@@ -8,8 +8,8 @@ import termios
 from pathlib import Path
 
 import pytest
+from browser import BROWSER, browse
 from harness import PROGRAM, TOP, Node, Workspace, free_port, run, until
-from test_events import BROWSER, browse
 from test_http import get
 from test_ordinary_users import ALICE, BOB, ask, open_up, user
 from test_run import has_ended
@@ -86,7 +86,7 @@ def test_page_shows_an_application_that_keeps_failing(alone, start):
     start("--health=false", "--", "sh", "-c", "exit 3")
 
     def look():
-        page = browse(alone.workspace, alone.http)
+        page = browse(alone.http)
         assert f"The application has failed on {alone.address}: it exited with code 3</div>" in page
         return page
 
