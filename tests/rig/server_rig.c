@@ -181,20 +181,37 @@ void rig_free(struct rig *r)
 	free(r);
 }
 
+/* Changes with everything that the server has done to its surroundings. */
+static uint64_t effects(const struct rig *r)
+{
+	return rlog_log_last(r->log) + r->sent_count + r->applied_count + r->refused + r->unknown;
+}
+
+/* False: nothing has happened. */
+static bool turn(struct rig *r)
+{
+	const uint64_t before = effects(r);
+	bool has_ended_io = false;
+
+	rlog_server_turn(r->server);
+	rlog_server_deliver(r->server);
+	if (r->writing && !r->hangs) {
+		r->writing = false;
+		has_ended_io = true;
+		rlog_server_written(r->server, memdisk_write_finish(r->disk));
+	}
+	if (r->probing && !r->hangs) {
+		r->probing = false;
+		has_ended_io = true;
+		rlog_server_probed(r->server);
+	}
+	return has_ended_io || effects(r) != before;
+}
+
 void turns(struct rig *r)
 {
-	for (unsigned i = 0; i < 20; i++) {
-		rlog_server_turn(r->server);
-		rlog_server_deliver(r->server);
-		if (r->writing && !r->hangs) {
-			r->writing = false;
-			rlog_server_written(r->server, memdisk_write_finish(r->disk));
-		}
-		if (r->probing && !r->hangs) {
-			r->probing = false;
-			rlog_server_probed(r->server);
-		}
-	}
+	for (unsigned i = 0, idle = 0; i < 20 && idle < 2; i++)
+		idle = turn(r) ? 0 : idle + 1;
 	if (rlog_server_failure(r->server) != NULL)
 		fail_msg("the server stops: %s", rlog_server_failure(r->server));
 }

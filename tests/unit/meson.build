@@ -186,6 +186,7 @@ wrapped = {
   'test_fusefs_pending': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid,--wrap=wrep_flock_await',
     '-Wl,--wrap=fuse_req_userdata,--wrap=sysconf,--wrap=wrep_request_begin'],
   'test_raftlog_base': ['-Wl,--wrap=fsync,--wrap=close,--wrap=renameat,--wrap=pwrite64,--wrap=pread64'],
+  'test_raftlog_cipher': ['-Wl,--wrap=rlog_session_new'],
   'test_raftlog_loop': ['-Wl,--wrap=renameat2'],
   'test_walrepl_answered': raftlog_is_rig,
   'test_walrepl_backlog': raftlog_is_rig,

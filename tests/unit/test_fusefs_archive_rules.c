@@ -16,6 +16,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "../rig/soak.h"
 #include "backup/choice.h"
 #include "backup/expiry.h"
 #include "bytes.h"
@@ -73,7 +74,7 @@ static struct world {
 	struct fsd_choice choice;
 	struct fsd_moment moment;
 } w;
-static unsigned long first_seed = 1, seeds = 1000, restored, refused;
+static unsigned long first_seed = 1, seeds, restored, refused;
 
 /* Prints each second as LABEL=INDEX, with a question mark if no archiver ran. */
 static _Noreturn void fail_world(const char *condition)
@@ -623,6 +624,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(two_versions_of_an_entry_are_refused),
 	};
 
+	seeds = ROUNDS(150, 1000);
 	if (argc == 3) {
 		first_seed = strtoul(argv[1], NULL, 10);
 		seeds = strtoul(argv[2], NULL, 10);

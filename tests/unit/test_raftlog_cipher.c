@@ -3,6 +3,7 @@
 #include <openssl/ssl.h>
 #include <poll.h>
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -10,10 +11,25 @@
 
 #include <cmocka.h>
 
+#include "../rig/soak.h"
 #include "net/cipher.h"
 #include "tls.h"
 
-enum { UPDATES = 2, RECORDS = UPDATES * RLOG_RECORDS_PER_KEY + 1 };
+/* By default a session begins with its first key nearly used up. */
+#define FIRST_KEY_RECORDS ROUNDS(100, RLOG_RECORDS_PER_KEY)
+#define UPDATES ROUNDS(1, 2)
+#define RECORDS (FIRST_KEY_RECORDS + ROUNDS(1000, RLOG_RECORDS_PER_KEY + 1))
+
+__typeof__(rlog_session_new) __real_rlog_session_new, __wrap_rlog_session_new;
+
+struct rlog_session *__wrap_rlog_session_new(struct rlog_tls *tls, int fd, bool accepted)
+{
+	struct rlog_session *session = __real_rlog_session_new(tls, fd, accepted);
+
+	if (session)
+		session->records = RLOG_RECORDS_PER_KEY - FIRST_KEY_RECORDS;
+	return session;
+}
 
 struct link {
 	struct rlog_tls *tls;
@@ -116,7 +132,7 @@ static void relay_updates_its_key(void **state)
 
 	link->sender_fd = rlog_tls_wrap(link->tls, link->sender_fd, false);
 	accept_sender(link);
-	for (uint32_t i = 0; i < RLOG_RECORDS_PER_KEY + 1; i++) {
+	for (uint32_t i = 0; i < FIRST_KEY_RECORDS + 1; i++) {
 		assert_int_equal(write(link->sender_fd, &i, sizeof i), sizeof i);
 		expect(link, i);
 	}
@@ -147,5 +163,6 @@ int main(void)
 		TEST(relay_follows_the_update_of_its_peer),
 	};
 
+	signal(SIGPIPE, SIG_IGN); /* as the daemon does: a relay may write when its peer has gone */
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

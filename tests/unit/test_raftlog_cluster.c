@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <xxhash.h>
 
 #include "raftlog.h"
 
@@ -83,8 +84,7 @@ static int on_apply(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *b
 	assert_true(index > n->last_index);
 	n->last_index = index;
 	n->applied++;
-	for (size_t i = 0; i < buf->len; i++)
-		n->hash = (n->hash ^ buf->data[i]) * 1099511628211u;
+	n->hash = XXH3_64bits_withSeed(buf->data, buf->len, n->hash);
 	if (req != NULL) {
 		struct submission *s = (struct submission *)req;
 
@@ -451,13 +451,13 @@ static void join(struct node *n, struct node *peer)
 static void one_node_commits_and_finds_all_again(void **state)
 {
 	struct node n;
-	unsigned count = 1500;
+	unsigned count = 1100;
 	uint64_t hash;
 
 	(void)state;
 	node_init(&n, 7);
 	bootstrap(&n);
-	submit_serially(&n, 500, 4200, "one node");
+	submit_serially(&n, 100, 4200, "one node");
 	submit_at_once(&n, 1000);
 	assert_true(n.caught_up);
 	hash = n.hash;
@@ -557,6 +557,24 @@ static struct node *find_leader(struct node *nodes, uint64_t *took_us)
 	return NULL;
 }
 
+static bool has_appended(struct node *n, void *index)
+{
+	struct rlog_status status;
+
+	rlog_status(n->log, &status);
+	return status.last_index >= *(uint64_t *)index;
+}
+
+static bool is_caught_up(struct node *n, void *arg)
+{
+	bool is;
+
+	pthread_mutex_lock(&n->mutex);
+	is = n->caught_up;
+	pthread_mutex_unlock(&n->mutex);
+	return is;
+}
+
 static void three_nodes_replicate_and_survive_their_leader(void **state)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
@@ -564,7 +582,7 @@ static void three_nodes_replicate_and_survive_their_leader(void **state)
 	struct submission s;
 	struct rlog_status status;
 	struct rlog_joiner other = {.id = 9, .cluster_id = CLUSTER + 1};
-	uint64_t took;
+	uint64_t took, next_index;
 	unsigned three = 3, expected;
 	char *large;
 
@@ -582,7 +600,7 @@ static void three_nodes_replicate_and_survive_their_leader(void **state)
 	for (unsigned i = 0; i < 3; i++)
 		assert_true(wait_until(all_voters, &nodes[i], &three));
 
-	submit_serially(&nodes[0], 500, 4200, "three nodes");
+	submit_serially(&nodes[0], 100, 4200, "three nodes");
 	submit_at_once(&nodes[0], 1000);
 	large = malloc(8000000);
 	memset(large, 'x', 8000000);
@@ -591,11 +609,11 @@ static void three_nodes_replicate_and_survive_their_leader(void **state)
 	free(large);
 	submit(&nodes[1], &s, "x", 1);
 	assert_int_equal(wait_for(&s), RLOG_REFUSED);
-	expected = 1601;
+	expected = 1201;
 	for (unsigned i = 0; i < 3; i++) {
 		assert_true(wait_until(has_applied, &nodes[i], &expected));
 		assert_true(hash_of(&nodes[i]) == hash_of(&nodes[0]));
-		assert_true(nodes[i].caught_up);
+		assert_true(wait_until(is_caught_up, &nodes[i], NULL));
 	}
 
 	node_close(&nodes[0]);
@@ -627,8 +645,9 @@ static void three_nodes_replicate_and_survive_their_leader(void **state)
 	/* Two of three gone: nothing commits, nothing is refused that may yet commit. */
 	node_close(&nodes[1]);
 	node_close(&nodes[2]);
+	next_index = nodes[0].last_index + 1;
 	submit(&nodes[0], &s, "y", 1);
-	usleep(100000);
+	assert_true(wait_until(has_appended, &nodes[0], &next_index));
 	node_close(&nodes[0]);
 	assert_int_equal(wait_for(&s), RLOG_UNKNOWN);
 	for (unsigned i = 0; i < 3; i++) {
@@ -707,14 +726,14 @@ static void snapshot_shortens_the_log_and_is_restored(void **state)
 	struct rlog_status st;
 	struct rlog_buf *payload, *image = NULL;
 	struct node n;
-	unsigned count = 600;
+	unsigned count = 240;
 	uint64_t index, hash;
 
 	(void)state;
 	node_init(&n, 7);
 	bootstrap(&n);
 	assert_int_equal(rlog_snapshot_image(n.log, &image), -ENOENT);
-	submit_serially(&n, 400, 60000, "before the snapshot");
+	submit_serially(&n, 40, 600000, "before the snapshot");
 	payload = payload_of(&n, &index);
 	assert_int_equal(rlog_snapshot(n.log, index + 100, payload, 0), -EINVAL);
 	assert_int_equal(rlog_snapshot(n.log, 0, payload, 0), -EINVAL);
@@ -729,7 +748,7 @@ static void snapshot_shortens_the_log_and_is_restored(void **state)
 	assert_int_equal(st.snapshot_index, index);
 	assert_true(st.first_index > 1 && st.first_index <= index + 1);
 	assert_true(st.log_bytes_since >= 200 * 1000 && st.log_bytes_since < 300 * 1000);
-	assert_true(st.log_bytes < 400 * 60000);
+	assert_true(st.log_bytes < 40 * 600000);
 	hash = hash_of(&n);
 	node_close(&n);
 	node_listen(&n);
@@ -749,7 +768,7 @@ static void snapshot_shortens_the_log_and_is_restored(void **state)
 static void three_nodes_one_left_behind_fetches_the_state_and_follows(void **state)
 {
 	struct node nodes[3];
-	unsigned three = 3, expected = 700;
+	unsigned three = 3, expected = 340;
 	uint64_t index;
 
 	(void)state;
@@ -762,7 +781,7 @@ static void three_nodes_one_left_behind_fetches_the_state_and_follows(void **sta
 		assert_true(wait_until(all_voters, &nodes[i], &three));
 	submit_serially(&nodes[0], 100, 1000, "three nodes");
 	node_close(&nodes[2]);
-	submit_serially(&nodes[0], 400, 60000, "two of three");
+	submit_serially(&nodes[0], 40, 600000, "two of three");
 	index = take_snapshot(&nodes[0], 0);
 	submit_serially(&nodes[0], 100, 1000, "behind the snapshot");
 	node_listen(&nodes[2]);

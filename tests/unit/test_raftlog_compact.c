@@ -11,10 +11,12 @@
 #include <raft.h>
 
 #include "../rig/log_rig.h"
+#include "../rig/soak.h"
 #include "log/log.h"
 #include "log/segment.h"
 
-enum { LEN = 700, SEEDS = 40 };
+enum { LEN = 700 };
+#define SEEDS ROUNDS(12, 40)
 
 /* ---- helpers ------------------------------------------------------------------------------ */
 

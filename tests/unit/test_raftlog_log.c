@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "../rig/log_rig.h"
+#include "../rig/soak.h"
 #include "log/log.h"
 #include "log/meta.h"
 #include "log/segment.h"
@@ -751,8 +752,8 @@ static void torn_write_of_two_blocks_is_whole_or_gone(void **state)
 	struct memdisk *m = three_entries();
 
 	(void)state;
-	/* With this step, any nine adjacent sectors get all of their subsets. */
-	for (uint64_t mask = 0; mask < 65536; mask += 13)
+	/* With a step of 13, any nine adjacent sectors get all of their subsets. */
+	for (uint64_t mask = 0; mask < 65536; mask += ROUNDS(101, 13))
 		torn_write(m, mask, 2300);
 	/* All but one sector, and all. */
 	for (unsigned lost = 0; lost <= 16; lost++)
@@ -812,13 +813,22 @@ static void torn_write_of_equal_bytes_again_does_not_revive_the_rest(void **stat
 
 /* Flip one bit of each byte in turn. `last_from` is where the last write begins in the last
  * segment: from there on a crash could have done it. After an orderly close nothing is excused. */
+/* By default, of the bytes that are not near the beginning or end of a record only some are flipped. */
+static bool is_flipped(uint64_t at, const uint64_t *starts, uint64_t count)
+{
+	for (uint64_t i = 0; i < count; i++)
+		if (at + 16 >= starts[i] && at < starts[i] + RLOG_RECORD_HEADER + 16)
+			return true;
+	return at < 128 || at % ROUNDS(13, 1) == 0;
+}
+
 static void flip_everywhere(bool closed)
 {
 	struct memdisk *m = disk_with_log(1);
 	struct rlog_log *l = open_log(m);
 	const char *names[] = {SEGMENT_1, SEGMENT_2};
 	uint64_t used[2] = {0, 0}, last_from = 0, starts[32], seqs[32], count = 0;
-	unsigned excused = 0;
+	unsigned excused = 0, in_last_write = 0;
 
 	rlog_log_set_meta(l, 1, 0);
 	for (uint64_t i = 1; i <= 11; i++) {
@@ -851,8 +861,10 @@ static void flip_everywhere(bool closed)
 			uint64_t expect = 0;
 			int err;
 
-			if (at >= used[f] + 16 && at % 64)
+			if (at >= used[f] + 16 ? at % 64
+					       : at + 16 < used[f] && !is_flipped(at, starts, count))
 				continue;
+			in_last_write += f == 1 && at >= last_from && at < used[1];
 			c = memdisk_clone(m, at);
 			memdisk_file_flip(c, names[f], at, at % 8);
 			err = rlog_log_open(&l, memdisk_disk(c), &options, errmsg);
@@ -884,7 +896,8 @@ static void flip_everywhere(bool closed)
 			memdisk_free(c);
 		}
 	}
-	assert_int_equal(excused, closed ? 0 : used[1] - last_from);
+	assert_true(in_last_write > 0);
+	assert_int_equal(excused, closed ? 0 : in_last_write);
 	memdisk_free(m);
 }
 
@@ -1512,7 +1525,7 @@ static void random_steps_and_crashes_match_the_model(void **state)
 {
 	const char *seed = getenv("RLOG_TEST_SEED"), *runs = getenv("RLOG_TEST_RUNS");
 	uint64_t first = seed ? strtoull(seed, NULL, 0) : 1;
-	const uint64_t usual = getenv("DQLITEFS_SOAK") ? 150 : 50;
+	const uint64_t usual = ROUNDS(25, 150);
 	uint64_t count = runs ? strtoull(runs, NULL, 0) : seed ? 1 : usual;
 
 	(void)state;

@@ -785,14 +785,15 @@ static void random_history(uint32_t page_size, int steps)
 
 static void random_histories_give_sqlites_own_database(void **state)
 {
-	int rounds = getenv("WREP_TEST_ROUNDS") ? atoi(getenv("WREP_TEST_ROUNDS")) : 16;
+	int rounds = getenv("WREP_TEST_ROUNDS") ? atoi(getenv("WREP_TEST_ROUNDS"))
+						 : ROUNDS(8, 16);
 
 	(void)state;
 	for (int round = 0; round < rounds; round++) {
 		uint32_t page_size = 512u << (round % 8);
 
 		begin_round(100 + round);
-		random_history(page_size, page_size > 8192 ? 40 : 90);
+		random_history(page_size, page_size > 8192 ? ROUNDS(20, 40) : ROUNDS(60, 90));
 		end_round();
 	}
 }
@@ -1548,7 +1549,7 @@ static void appended_frames_are_told_from_those_of_another_transaction(void **st
 static void random_order_of_pieces_completes_exactly_once(void **state)
 {
 	(void)state;
-	for (int round = 0; round < (getenv("DQLITEFS_SOAK") ? 400 : 100); round++) {
+	for (int round = 0; round < ROUNDS(100, 400); round++) {
 		const struct wrep_wal_txn *txn = NULL;
 		uint64_t end;
 		int rc = 0;

@@ -11,9 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "../rig/soak.h"
 #include "fuzz_capture.h"
 
-#define INPUTS (getenv("DQLITEFS_SOAK") ? 50000u : 5000u)
+#define INPUTS ROUNDS(1200u, 50000u)
 #define INPUT_BYTES 240u
 
 /* The one that is being run, for who has to repeat it. */

@@ -28,6 +28,7 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
+#include "../rig/soak.h"
 #include "sqlite/conn.h"
 #include "sqlite/wal_index.h"
 
@@ -491,7 +492,7 @@ static void storm_fail(struct storm *s, const char *what, int rc, const char *te
 	_exit(1);
 }
 
-/* A reader that never rests: each snapshot whole, valid, not older than what was applied when it
+/* A reader that rests only while nothing is applied: each snapshot whole, valid, not older than what was applied when it
  * began, and the same until its end. Once it is in, it is never told to wait. (Coming in may meet
  * another application that is leaving, and tries whether it is the last: then SQLite says BUSY.) */
 static void storm_reader(struct storm *s, const char *path, bool reopens)
@@ -533,6 +534,8 @@ static void storm_reader(struct storm *s, const char *path, bool reopens)
 			stock.close(db);
 			db = NULL;
 		}
+		while (s->applied < last + 1 && !s->stop)
+			usleep(500);
 	}
 	stock.close(db);
 	_exit(0);
@@ -545,6 +548,7 @@ static void apply_beside_readers_keeps_every_snapshot(void **state)
 	struct storm *s;
 	pid_t readers[2];
 	char held[32] = "";
+	const unsigned count = ROUNDS(600, 2000);
 	(void)state;
 
 	start_wal(&f, 4096);
@@ -562,10 +566,12 @@ static void apply_beside_readers_keeps_every_snapshot(void **state)
 					 "PRAGMA busy_timeout=0"),
 			 SQLITE_OK);
 
-	for (unsigned i = 1; i <= 2000 && !s->failed; i++) {
+	for (unsigned i = 1; i <= count && !s->failed; i++) {
 		a_random(&f);
 		assert_int_equal(wrep_conn_apply_wal(f.b, next_txn(&f, true)), 0);
 		s->applied = f.version;
+		while (s->reads < i / 10 && !s->failed) /* they get a processor, too */
+			usleep(500);
 		if (i % 40 == 0) {
 			int r = wrep_conn_checkpoint(f.b, i % 200 == 0, NULL, NULL);
 
@@ -587,11 +593,11 @@ static void apply_beside_readers_keeps_every_snapshot(void **state)
 		waitpid(readers[i], NULL, 0);
 	if (s->failed)
 		fail_msg("%s", s->why);
-	assert_true(s->reads > 50);
+	assert_true(s->reads >= count / 10);
 	app_stop(&slow, 0);
 	assert_int_equal(wrep_conn_checkpoint(f.b, true, NULL, NULL), 0);
 	expect_equal(&f);
-	assert_true(f.invalidations > 4000);
+	assert_true(f.invalidations > 2 * count);
 	munmap(s, sizeof(*s));
 	stop(&f);
 }
@@ -608,7 +614,7 @@ static void apply_every_page_size_equals_the_source(void **state)
 
 		start_wal(&f, sizes[i]);
 		app_open(&app, &f);
-		apply_random(&f, 60);
+		apply_random(&f, ROUNDS(20, 60));
 		app_expect_version(&app, f.version);
 		assert_int_equal(wrep_conn_checkpoint(f.b, false, &frames, &copied), 0);
 		assert_int_equal(frames, copied);
@@ -659,7 +665,7 @@ static void wal_with_checkpoints_starts_over(void **state)
 
 	start_wal(&f, 4096);
 	app_open(&app, &f);
-	for (int i = 0; i < 500; i++) {
+	for (int i = 0; i < ROUNDS(200, 500); i++) {
 		a_commit(&f, "INSERT INTO t(x) VALUES (randomblob(100))");
 		assert_int_equal(wrep_conn_apply_wal(f.b, next_txn(&f, true)), 0);
 		if (i % 20 == 0) {

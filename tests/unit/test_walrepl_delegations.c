@@ -307,7 +307,7 @@ static void run_round(void)
 
 static void one_holder_at_a_time_and_no_reader_misses_a_commit(void **state)
 {
-	for (int round = 0; round < 100; round++) {
+	for (int round = 0; round < ROUNDS(20, 100); round++) {
 		random_round(round);
 		run_round();
 	}

@@ -197,7 +197,7 @@ static void every_page_size_comes_back(void **state)
 static void every_truncation_and_extension_is_refused(void **state)
 {
 	(void)state;
-	for (int round = 0; round < 200; round++) {
+	for (int round = 0; round < ROUNDS(50, 200); round++) {
 		struct wrep_entry in, out;
 		struct rlog_buf *buf = random_entry(&in);
 
@@ -266,7 +266,7 @@ static void random_damage_is_refused_or_harmless(void **state)
 	int refused = 0;
 
 	(void)state;
-	for (int round = 0; round < 200000; round++) {
+	for (int round = 0; round < ROUNDS(40000, 200000); round++) {
 		struct wrep_entry in, out;
 		struct rlog_buf *buf = random_entry(&in);
 

@@ -30,7 +30,7 @@ static struct wrep_txns txns;
 static struct wrep w;
 static struct wrep_db db;
 static struct wrep_file file;
-static _Atomic int watch_result, watched, looks, lines;
+static _Atomic int watch_result, watched, watches, looks, lines;
 static _Atomic bool goes_on;
 /* What the host has to tell when it is asked to the next time. */
 static pthread_mutex_t calls_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -43,6 +43,7 @@ static int host_watch(void *ctx, uint64_t byte, bool on)
 	if (on && watch_result)
 		return watch_result;
 	watched = on;
+	watches += on;
 	return 0;
 }
 
@@ -133,7 +134,7 @@ static int setup(void **state)
 	db.name = "x.db";
 	db.files[WREP_DB] = &file;
 	pthread_mutex_init(&db.lock, NULL);
-	watch_result = watched = looks = lines = 0;
+	watch_result = watched = watches = looks = lines = 0;
 	goes_on = true;
 	has_call = false;
 	alarm(300);
@@ -149,21 +150,22 @@ static int teardown(void **state)
 	return 0;
 }
 
-/* As the first write of a session does. */
+/* As the first write of a session does. It asks again, because the host may have stopped telling before its turn came. */
 static void wait_for_calls(void)
 {
-	pthread_mutex_lock(&db.lock);
-	assert_int_equal(wrep_exclusive_wait(&db, &(struct wrep_op){0}), WREP_AGAIN);
-	pthread_mutex_unlock(&db.lock);
-	while (wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}))
+	do {
+		pthread_mutex_lock(&db.lock);
+		assert_int_equal(wrep_exclusive_wait(&db, &(struct wrep_op){0}), WREP_AGAIN);
+		pthread_mutex_unlock(&db.lock);
 		usleep(1000);
+	} while (wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 }
 
 static void first_write_waits_until_the_host_tells(void **state)
 {
 	assert_true(wrep_exclusive_must_wait(&db, &(struct wrep_handle){0}));
 	wait_for_calls();
-	assert_true(watched);
+	assert_true(watches);
 	/* and for a moment longer than it is needed */
 	while (watched)
 		usleep(1000);

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "../rig/soak.h"
 #include "lock/flock.h"
 
 #define NODES 3
@@ -748,14 +749,14 @@ static unsigned run_seeds(unsigned count, bool is_harsh, bool has_ranges)
 
 static void no_lock_is_lost_to_elections_and_lost_messages(void **state)
 {
-	assert_int_equal(run_seeds(30, false, false), 0);
-	assert_int_equal(run_seeds(10, false, true), 0);
+	assert_int_equal(run_seeds(ROUNDS(8, 30), false, false), 0);
+	assert_int_equal(run_seeds(ROUNDS(4, 10), false, true), 0);
 }
 
 static void no_two_nodes_believe_in_conflicting_locks(void **state)
 {
-	assert_true(run_seeds(150, true, false) > 0);
-	assert_true(run_seeds(40, true, true) > 0);
+	assert_true(run_seeds(ROUNDS(30, 150), true, false) > 0);
+	assert_true(run_seeds(ROUNDS(10, 40), true, true) > 0);
 }
 
 static void reclaim_all(void)
@@ -768,9 +769,10 @@ static void reclaim_all(void)
 
 static void no_lock_is_regained_after_a_rival(void **state)
 {
+	const unsigned count = ROUNDS(20, 100);
 	unsigned returns = 0;
 
-	for (uint64_t seed = 1; seed <= 100; seed++) {
+	for (uint64_t seed = 1; seed <= count; seed++) {
 		tear_down(NULL);
 		begin_world(seed);
 		world.has_ranges = seed % 4 == 0;
@@ -786,14 +788,15 @@ static void no_lock_is_regained_after_a_rival(void **state)
 		returns += world.returns;
 		check_progress();
 	}
-	assert_true(returns > 50);
+	assert_true(returns > count / 2);
 }
 
 static void early_shared_locks_meet_no_exclusive_one(void **state)
 {
+	const unsigned count = ROUNDS(20, 100);
 	unsigned early = 0;
 
-	for (uint64_t seed = 1; seed <= 100; seed++) {
+	for (uint64_t seed = 1; seed <= count; seed++) {
 		tear_down(NULL);
 		begin_world(seed);
 		world.has_few_writers = true;
@@ -819,7 +822,7 @@ static void early_shared_locks_meet_no_exclusive_one(void **state)
 		}
 		check_progress();
 	}
-	assert_true(early > 100);
+	assert_true(early > count);
 }
 
 int main(void)

@@ -102,7 +102,8 @@ static void regular_file_and_its_attribute_need_their_levels(void **state)
 	close_database(f);
 	restart_from_a_snapshot();
 	f = open_database("notes.db");
-	assert_int_equal(wrep_file_read(f, found, sizeof found, 0), format_level >= FILES_LEVEL ? 4 : 0);
+	assert_int_equal(wrep_file_read(f, found, sizeof found, 0),
+			 format_level >= FILES_LEVEL ? 4 : 0);
 	assert_int_equal(wrep_xattr_get(f, NULL, wish.name, found),
 			 format_level >= XATTR_LEVEL ? 1 : -ENODATA);
 	close_database(f);
@@ -137,7 +138,8 @@ static void names_and_settings_need_their_levels(void **state)
 	assert_int_equal(wrep_lookup(w, "a.db", &f), 0);
 	expect_refusal_below(RLOG_FORMAT_NAMES, -EPERM, wrep_hard_link(f, "c.db", &o.op), &o);
 	wrep_file_unref(f);
-	expect_refusal_below(RLOG_FORMAT_SETTINGS, -EOPNOTSUPP, wrep_setting_set(w, "a", "b", &o.op), &o);
+	expect_refusal_below(RLOG_FORMAT_SETTINGS, -EOPNOTSUPP,
+			     wrep_setting_set(w, "a", "b", &o.op), &o);
 	restart_from_a_snapshot();
 	assert_int_equal(exists("c.db"), format_level >= RLOG_FORMAT_NAMES);
 	assert_int_equal(wrep_setting_get(w, "a", value), format_level >= RLOG_FORMAT_SETTINGS);
@@ -170,7 +172,10 @@ int main(void)
 		cmocka_unit_test(regular_file_and_its_attribute_need_their_levels),
 		cmocka_unit_test(names_and_settings_need_their_levels),
 	};
-	enum { EACH = sizeof at_each_level / sizeof *at_each_level, COUNT = EACH * RLOG_FORMAT_LEVEL };
+	enum {
+		EACH = sizeof at_each_level / sizeof *at_each_level,
+		COUNT = EACH * RLOG_FORMAT_LEVEL
+	};
 	struct CMUnitTest tests[COUNT + 1] = {
 		[COUNT] = TEST_AT_LEVEL(writer_goes_on_while_the_level_rises, 1)};
 	static char names[COUNT][96];

@@ -155,7 +155,8 @@ static void removal_after_unknown_rename_that_is_lost_succeeds(void **state)
 	make_closed("tmp.db");
 	rlog_buf_unref(rename_in_doubt());
 	serve(&o, remove_tmp);
-	if (format_level < RLOG_FORMAT_PRECONDITIONS) /* an entry without effect decides the rename */
+	if (format_level <
+	    RLOG_FORMAT_PRECONDITIONS) /* an entry without effect decides the rename */
 		assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
 	await_submission();
 	assert_int_equal(deliver(true), WREP_ENTRY_UNLINK);

@@ -190,7 +190,7 @@ static void random_operations(bool whole_units)
 static void random_operations_match_a_byte_array(void **state)
 {
 	(void)state;
-	for (int round = 0; round < 60; round++) {
+	for (int round = 0; round < ROUNDS(24, 60); round++) {
 		setup(NULL);
 		random_round(round);
 		random_operations(round % 2 == 0);

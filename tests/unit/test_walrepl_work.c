@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "../rig/soak.h"
 #include "base/work.h"
 #include "raftlog.h"
 
@@ -839,7 +840,8 @@ static void model_close(struct model *m, struct wrep_queue *q)
 static void random_works_begin_as_in_the_model(void **state)
 {
 	const char *given = getenv("SEED");
-	uint64_t seed = given ? strtoull(given, NULL, 0) : (uint64_t)time(NULL);
+	const uint64_t usual = soaks() ? (uint64_t)time(NULL) : 1;
+	const uint64_t seed = given ? strtoull(given, NULL, 0) : usual;
 
 	print_message("# SEED=%llu\n", (unsigned long long)seed);
 	for (int round = 0; round < 50; round++) {
