@@ -6,6 +6,7 @@ import tarfile
 import pytest
 from copies import empty, fails, make_database, succeeds
 from harness import LEVEL, PROGRAM, Node, Workspace, run, sql, until
+from sampling import sample
 from test_copies_checks import pack
 
 
@@ -72,7 +73,7 @@ def test_import_replaces_only_the_start_of_the_same_database(node, image, tmp_pa
     sql(node, "image", "INSERT INTO t VALUES(1)", busy_ms=10000)
 
 
-@pytest.mark.parametrize("options", [[], ["--via-copy"]], ids=["mount", "copy"])
+@sample(image={"wal": 1, "delete": 2}, options={"mount": [], "copy": ["--via-copy"]}, indirect=["image"])
 def test_restore_tells_a_partial_upload_from_damage(node, image, tmp_path, options):
     files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16], **{"empty.db": b""})
     counts = "1 database and 3 other files"

@@ -20,7 +20,7 @@ def test_check_tells_what_is_wrong_by_its_exit_code(cluster, db):
     one, two = cluster.followers()
     sql(leader, db, "CREATE TABLE t(a)")
     assert check(leader) == (0, "ok: leader\n")
-    assert check(one) == (0, "ok: follower\n")
+    until("the follower has its read lease", lambda: check(one) == (0, "ok: follower\n"))
     result = run([PROGRAM, "member", "remove", str(leader.mnt), two.address])
     assert result.code == 0, result
     until("it is told", lambda: check(two)[0] == 5)

@@ -13,22 +13,19 @@ PROMTOOL = shutil.which("promtool", path=f"{os.environ['PATH']}:{TOP}/build/thir
 # A minute for each value. Three nodes work for five minutes, and then each has its fate.
 WORKS, DOWN, DROPPED = "1x60", "1x5 0x55", "1x5 stale"
 LEADS, FOLLOWS, DEPOSED, GONE = "1x60", "0x60", "1x5 0x55", "0x5 stale"
+# The job, its nodes, and the critical alert.
+FATES = {
+    "healthy": ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (WORKS, FOLLOWS)], None),
+    "one_down": ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (DOWN, GONE)], None),
+    "no_majority": ("dqlitefs", [(WORKS, DEPOSED), (DOWN, GONE), (DOWN, GONE)], "DqlitefsNobodyLeads"),
+    "all_down": ("dqlitefs", [(DOWN, GONE)] * 3, "DqlitefsAllNodesDown"),
+    "never_up": ("dqlitefs", [("0x60", "_x60")] * 3, "DqlitefsAllNodesDown"),
+    "targets_dropped": ("app", [(DROPPED, GONE)] * 3, "DqlitefsAllNodesDown"),
+}
 
 
-@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
-@pytest.mark.parametrize(
-    "job, nodes, critical",
-    [
-        ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (WORKS, FOLLOWS)], None),
-        ("dqlitefs", [(WORKS, LEADS), (WORKS, FOLLOWS), (DOWN, GONE)], None),
-        ("dqlitefs", [(WORKS, DEPOSED), (DOWN, GONE), (DOWN, GONE)], "DqlitefsNobodyLeads"),
-        ("dqlitefs", [(DOWN, GONE)] * 3, "DqlitefsAllNodesDown"),
-        ("dqlitefs", [("0x60", "_x60")] * 3, "DqlitefsAllNodesDown"),
-        ("app", [(DROPPED, GONE)] * 3, "DqlitefsAllNodesDown"),
-    ],
-    ids=["healthy", "one_down", "no_majority", "all_down", "never_up", "targets_dropped"],
-)
-def test_critical_alert_fires_exactly_when_nobody_can_write(tmp_path, job, nodes, critical):
+def group(fate):
+    job, nodes, critical = FATES[fate]
     series = [
         {"series": f'{metric}{{job="{job}",instance="n{i}"}}', "values": values}
         for i, node in enumerate(nodes)
@@ -37,7 +34,12 @@ def test_critical_alert_fires_exactly_when_nobody_can_write(tmp_path, job, nodes
     expected = [{"labels": f'{{alertname="{critical}"}}', "value": 1}] if critical else []
     firing = 'count by (alertname) (ALERTS{alertstate="firing",severity="critical"})'
     checks = [{"expr": firing, "eval_time": time, "exp_samples": expected} for time in ("9m", "50m")]
-    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]
+    return {"name": fate, "interval": "1m", "input_series": series, "promql_expr_test": checks}
+
+
+@pytest.mark.skipif(not PROMTOOL, reason="needs promtool (scripts/test unpacks it)")
+def test_critical_alert_fires_exactly_when_nobody_can_write(tmp_path):
+    tests = list(map(group, FATES))
     file = tmp_path / "test.yml"
     file.write_text(json.dumps({"rule_files": [str(TOP / "packaging/prometheus-alerts.yml")], "tests": tests}))
     result = run([PROMTOOL, "test", "rules", file], timeout=60)

@@ -118,7 +118,8 @@ def test_former_data_lets_the_lead_stay_until_somebody_switches_it_on(former):
 def test_former_data_is_written_on_and_goes_to_others(former):
     cluster, expected = former
     node, other = cluster.nodes
-    assert level_of(start(node)) == LEVEL
+    start(node)
+    until("the level has risen", lambda: level_of(node) == LEVEL)
     names, files = sorted(expected["databases"]), expected["files"]
     in_each(node, names, "INSERT INTO log(what) VALUES('of this build'); UPDATE t SET r = -1 WHERE i = 1;")
     os.mkdir(node.path("new"))
@@ -138,7 +139,7 @@ def test_former_data_is_written_on_and_goes_to_others(former):
     for name in [*names, "new/new.db"]:
         cluster.wait_shown(name)
     cluster.wait_equal()
-    assert entries(other) == entries(node)
+    until("the new node shows all names", lambda: (entries(other), other_files(other)) == (entries(node), files))
     assert in_each(other, names, ".sha3sum --schema") == in_each(node, names, ".sha3sum --schema")
     for one in cluster.nodes:
         query = "SELECT what FROM log ORDER BY n DESC LIMIT 1; SELECT r FROM t WHERE i = 1; PRAGMA integrity_check;"
