@@ -345,7 +345,7 @@ static void write_done(struct wrep_op *op, int result)
  * after close(2) has returned. A program that retries does not wait again, because the wait blocks all writers of the file. */
 static bool would_wait(const struct fsd_pend *pend, int result)
 {
-	return result == -EBUSY && pend->op.hasty && pend->op.notes.late_ms &&
+	return result == -EBUSY && pend->op.never_waits && pend->op.notes.late_ms &&
 	       !pend->op.forget_file && !pend->write.from_mapping && !pend->handle->stays_busy;
 }
 
@@ -434,7 +434,7 @@ static int start_write(struct fsd_pend *pend)
 
 	pend->op.offset = pend->off;
 	/* Everybody reads a write that waits in the cache. */
-	pend->op.hasty = pend->write.cached && !pend->write.is_withdrawn;
+	pend->op.never_waits = pend->write.cached && !pend->write.is_withdrawn;
 	is_admitted = fsd_enter_to_write_as(fs, pend->req, false);
 	if (!is_admitted && !(file && fsd_enter_as(fs, pend->req, false))) /* others go on reading */
 		return -EIO;

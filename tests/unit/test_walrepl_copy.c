@@ -5,6 +5,7 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
+#include "kind/role.h"
 
 #define PAGES 3u
 
@@ -162,7 +163,7 @@ static void hidden_writer_is_told_from_a_copier_outside_the_lock(void **state)
 		locker = has_lock ? 7 : 0;
 		serve(&o, write_or_truncate);
 		assert_int_equal(wait_op(&o), 0);
-		assert_int_equal(handle_of(copied)->is_sqlite, has_lock);
+		assert_int_equal(wrep_has_role(handle_of(copied), WREP_ROLE_SQLITE), has_lock);
 		close_database(copied);
 		teardown(state);
 		setup(state);

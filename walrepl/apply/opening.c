@@ -149,8 +149,10 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	if (!may_write(flags) && wrep_db_holds_database(f->db))
 		wrep_users_note_reader(f->db, op->handle, op->tid);
-	wrep_users_set_connection(f->db, op->handle, wrep_opens_as(flags, WREP_SQLITE));
-	wrep_users_set_byte_writer(f->db, op->handle, (flags & O_ACCMODE) == O_WRONLY);
+	wrep_users_set_role(f->db, op->handle, WREP_ROLE_CONNECTION,
+			    wrep_opens_as(flags, WREP_SQLITE));
+	wrep_users_set_role(f->db, op->handle, WREP_ROLE_BYTE_WRITER,
+			    (flags & O_ACCMODE) == O_WRONLY);
 	if (f->db->life == WREP_REMOVED)
 		wrep_previous_add(f->db, f);
 	return 0;

@@ -176,8 +176,8 @@ struct wrep_db_users {
 	struct wrep_copier *copiers; /* have read it while other nodes may write */
 	uint64_t shown_bytes;	     /* its size while growth is hidden */
 	pid_t tid : 23;		     /* a thread of a process that has it open, or 0 */
-	unsigned byte_writers : 9; /* handles with `writes_bytes` */
-	unsigned connections : 29;   /* handles with `may_be_connection` */
+	unsigned byte_writers : 9; /* handles with WREP_ROLE_BYTE_WRITER */
+	unsigned connections : 29;   /* handles with WREP_ROLE_CONNECTION */
 	bool has_uploader : 1;	     /* one of them has written it as a regular file */
 	bool by_sqlite : 1;	     /* it is empty, and an SQLite has it open */
 	bool wrote_header : 1;	     /* one of them has tried to write page 1 */

@@ -76,13 +76,23 @@ void wrep_users_note_sqlite(struct wrep_db *db)
 	db->users.by_sqlite = db->opens > 0;
 }
 
-void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, bool may_be)
+void wrep_users_set_role(struct wrep_db *db, struct wrep_handle *handle, enum wrep_role role,
+			 bool has)
 {
-	if (!handle || handle->may_be_connection == may_be)
+	if (!handle ||
+	    (has && role == WREP_ROLE_BYTE_WRITER && db->users.byte_writers == BYTE_WRITERS_MAX))
 		return;
-	assert(may_be || db->users.connections);
-	may_be ? db->users.connections++ : db->users.connections--;
-	handle->may_be_connection = may_be;
+	const unsigned gained = has ? role & ~handle->roles : 0;
+	const unsigned ends = !has ? role : role == WREP_ROLE_UPLOADER ? WREP_ROLE_CONNECTION : 0;
+	const unsigned lost = ends & handle->roles;
+
+	assert(db->users.connections || !(lost & WREP_ROLE_CONNECTION));
+	assert(db->users.byte_writers || !(lost & WREP_ROLE_BYTE_WRITER));
+	db->users.connections += (gained == WREP_ROLE_CONNECTION) - (lost == WREP_ROLE_CONNECTION);
+	db->users.byte_writers +=
+		(gained == WREP_ROLE_BYTE_WRITER) - (lost == WREP_ROLE_BYTE_WRITER);
+	db->users.has_uploader |= has && role == WREP_ROLE_UPLOADER;
+	handle->roles ^= gained | lost;
 }
 
 void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
@@ -93,22 +103,6 @@ void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle
 	wrep_db_extra(db)->reader_tid = tid;
 }
 
-void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle)
-{
-	wrep_users_set_connection(db, handle, false);
-	handle->uploads = db->users.has_uploader = true;
-}
-
-void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is)
-{
-	if (!handle || handle->writes_bytes == is ||
-	    (is && db->users.byte_writers == BYTE_WRITERS_MAX))
-		return;
-	assert(is || db->users.byte_writers);
-	is ? db->users.byte_writers++ : db->users.byte_writers--;
-	handle->writes_bytes = is;
-}
-
 bool wrep_users_only_write_bytes(const struct wrep_db *db)
 {
 	return db->opens && db->opens == db->users.byte_writers;
@@ -116,7 +110,7 @@ bool wrep_users_only_write_bytes(const struct wrep_db *db)
 
 bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)
 {
-	return db->users.connections > (own && own->may_be_connection) ||
+	return db->users.connections > wrep_has_role(own, WREP_ROLE_CONNECTION) ||
 	       (db->users.by_sqlite && db->opens > 1);
 }
 

@@ -4,6 +4,7 @@
 
 #include "db/db.h"
 #include "guarded.h"
+#include "kind/role.h"
 
 /* Are there any who would lose it if it was renamed? Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
@@ -18,18 +19,13 @@ void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_users_note_header(struct wrep_db *db) REQUIRES(db->lock);
 /* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
 void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
-/* Counts the handle as a possible SQLite connection, or no longer. It is not revoked, and may be NULL. */
-void wrep_users_set_connection(struct wrep_db *db, struct wrep_handle *handle, bool may_be)
-	REQUIRES(db->lock);
+/* Gives the handle a role, or takes it away, and keeps the counts. The handle is not revoked, and may be NULL. */
+void wrep_users_set_role(struct wrep_db *db, struct wrep_handle *handle, enum wrep_role role,
+			 bool has) REQUIRES(db->lock);
 /* The thread has opened the database read-only as `handle`. NULL: the noted handle is gone. */
 void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
 	REQUIRES(db->lock);
-/* The handle has written a regular file, and is no SQLite connection. */
-void wrep_users_note_uploader(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
-/* The handle, which may be NULL, writes and cannot be SQLite; or it is being released. */
-void wrep_users_set_byte_writer(struct wrep_db *db, struct wrep_handle *handle, bool is)
-	REQUIRES(db->lock);
-/* Is it open, and only by such handles? They cache no pages, so they outlast another node's copy. */
+/* Is it open, and only by byte writers? They cache no pages, so they outlast another node's copy. */
 bool wrep_users_only_write_bytes(const struct wrep_db *db) REQUIRES(db->lock);
 /* May another handle than `own`, which may be NULL, be an SQLite connection? */
 bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)

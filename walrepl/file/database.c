@@ -17,6 +17,7 @@
 #include "file/ops.h"
 #include "file/unseen_close.h"
 #include "fresh/reader.h"
+#include "kind/role.h"
 #include "pages/overlay.h"
 #include "reads.h"
 #include "sqlite/formats.h"
@@ -245,7 +246,7 @@ static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db
 	const struct wrep_handle *handle = w->op->handle;
 	const bool may_be_regular = wrep_delegating(db->w) && !w->off && !db->capture;
 
-	if (handle && (handle->is_sqlite || !may_be_regular))
+	if (handle && (wrep_has_role(handle, WREP_ROLE_SQLITE) || !may_be_regular))
 		return 0;
 	if (may_be_regular && (wrep_db_lags(db) || wrep_plain_size_is_doubtful(db)))
 		return wrep_delegation_ask(db);
@@ -260,7 +261,7 @@ static bool cuts_padding(const struct wrep_db *db, const struct wrep_write *w) R
 	uint32_t page_count = db->state.sum.page_count;
 	uint8_t head[WREP_DB_HEADER_BYTES];
 
-	if (!w->op->handle || !w->op->handle->is_sqlite || db->local.wal_mode)
+	if (!wrep_has_role(w->op->handle, WREP_ROLE_SQLITE) || db->local.wal_mode)
 		return false;
 	if (!wrep_db_is_current(db) && (rlog_read_exact(w->file->fd, head, sizeof head, 0) ||
 					!wrep_db_header_parse(head, &page_size, &page_count)))

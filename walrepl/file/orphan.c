@@ -203,7 +203,7 @@ static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wr
 		return 0;
 	}
 	pthread_mutex_lock(&db->lock);
-	if (db->pending && db->txn.kind == WREP_TXN_COPY && !op->hasty) {
+	if (db->pending && db->txn.kind == WREP_TXN_COPY && !op->never_waits) {
 		wrep_wait_is_late(op); /* marks the close as repeated */
 		rc = wrep_wait_decided(op, db);
 		pthread_mutex_unlock(&db->lock);

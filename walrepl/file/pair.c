@@ -1091,7 +1091,7 @@ static bool is_unproven(const struct wrep_write *w)
 {
 	LOCK_SCOPE(w->file->db->lock);
 
-	return !w->op->handle->uploads && !w->op->handle->is_sqlite;
+	return !wrep_has_role(w->op->handle, WREP_ROLE_UPLOADER | WREP_ROLE_SQLITE);
 }
 
 static bool begins_database(const struct wrep_write *w)

@@ -263,7 +263,7 @@ bool wrep_file_refuse_request(struct wrep_file *f, struct wrep_handle *handle)
 	if (f->kind != WREP_DB)
 		return false;
 	pthread_mutex_lock(&f->db->lock);
-	forgets = wrep_file_is_unlinked(f) ? handle->is_sqlite
+	forgets = wrep_file_is_unlinked(f) ? wrep_has_role(handle, WREP_ROLE_SQLITE)
 					   : wrep_writer_request_failed(f->db, handle);
 	wrep_txn_unlock(f->db);
 	return forgets;
@@ -329,8 +329,8 @@ static void remove_user(struct wrep_file *f, struct wrep_handle *handle, bool in
 		return;
 	wrep_unseen_release(db, handle);
 	if (!f->revoked) {
-		wrep_users_set_connection(db, handle, false);
-		wrep_users_set_byte_writer(db, handle, false);
+		wrep_users_set_role(db, handle, WREP_ROLE_CONNECTION, false);
+		wrep_users_set_role(db, handle, WREP_ROLE_BYTE_WRITER, false);
 	}
 	if (handle == db->extra->reader)
 		wrep_users_note_reader(db, NULL, 0);

@@ -37,7 +37,7 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);
-	return handle->uploads &&
+	return wrep_has_role(handle, WREP_ROLE_UPLOADER) &&
 	       (wrep_txn_is_plain(f->db) || f->db->state.plain ||
 		(f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
 }
@@ -50,7 +50,8 @@ bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handl
 		return false;
 	LOCK_SCOPE(f->db->lock);
 	return f->db->state.is_copy && f->db->files[WREP_DB] == f && !f->db->files[WREP_JOURNAL] &&
-	       !handle->is_sqlite && !wrep_users_have_other_sqlite(f->db, handle);
+	       !wrep_has_role(handle, WREP_ROLE_SQLITE) &&
+	       !wrep_users_have_other_sqlite(f->db, handle);
 }
 
 bool wrep_file_is_uploading(struct wrep_file *f)
@@ -94,7 +95,9 @@ static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQ
 	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
 		return;
 	handle->counter = wrep_db_counter(w->bytes);
-	handle->is_sqlite |= handle->closes_unseen && !handle->uploads && handle->counter == 1;
+	if (handle->closes_unseen && !wrep_has_role(handle, WREP_ROLE_UPLOADER) &&
+	    handle->counter == 1)
+		wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 }
 
 /* Why no part of this copy may be committed; or NULL. */
@@ -123,7 +126,7 @@ static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_
 	    db->txn.state != WREP_TXN_WRITING)
 		return 0;
 	if (db->txn.kind != WREP_TXN_COPY)
-		return db->txn.kind == WREP_TXN_PLAIN && !handle->is_sqlite;
+		return db->txn.kind == WREP_TXN_PLAIN && !wrep_has_role(handle, WREP_ROLE_SQLITE);
 	if (!db->txn.failed && wrep_upload_may_be_sqlite(db, w, is_first))
 		return is_first && !w->bytes;
 	if (db->txn.failed || completes_copy(db, w) || (is_first && is_patch(db, w)))
@@ -171,8 +174,8 @@ void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
 		return;
 	if (handle->writes && wrep_fate_is_unseen(db) && db->txn.state == WREP_TXN_WRITING)
 		wrep_unjournaled_abandoned(db);
-	else if (handle->writes && handle->is_sqlite && db->txn.kind == WREP_TXN_PLAIN &&
-		 db->txn.state == WREP_TXN_WRITING)
+	else if (handle->writes && wrep_has_role(handle, WREP_ROLE_SQLITE) &&
+		 db->txn.kind == WREP_TXN_PLAIN && db->txn.state == WREP_TXN_WRITING)
 		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
 	wrep_fate_forget(db, handle);
 }

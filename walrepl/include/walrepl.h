@@ -190,14 +190,10 @@ struct wrep_handle {
 	/* Private, and guarded by the lock of the file's database. */
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
-	bool is_sqlite; /* it has behaved as an SQLite connection */
-	bool may_be_connection; /* it has SQLite's flags, and has not behaved otherwise */
-	bool uploads;		/* it has written the file as a regular one */
-	bool writes_bytes;	/* it is counted as a writer that cannot be SQLite */
+	unsigned roles; /* what it is taken for: a set of enum wrep_role (kind/role.h) */
 	bool began_journal; /* it has written the header of a -journal */
 	bool wrote_record; /* and then a page number alone, as SQLite does */
 	uint64_t journal_end; /* of its writes to a -journal, in bytes */
-	bool began_database; /* it has uploaded the header of a database */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
@@ -247,7 +243,7 @@ struct wrep_op {
 	struct wrep_handle *handle;
 	pid_t tid; /* in: the thread that asks; 0: not known */
 	bool in_vain; /* in: its thread has just waited in vain, and does not wait for a leader once more */
-	bool hasty; /* in, of a write: it is refused rather than wait until others close the file */
+	bool never_waits; /* in, of a write: it is refused rather than wait until others close the file */
 	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
 	bool appends, is_piece;
 	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size

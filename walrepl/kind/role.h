@@ -29,4 +29,20 @@ enum wrep_opener {
 /* Is an open with these flags one of the `openers`? */
 bool wrep_opens_as(int flags, unsigned openers);
 
+/* What a handle of a replicated file is taken for. It may gain several roles: SQLite's first pages can look like an upload, and
+ * an upload's last ones like SQLite's. Only wrep_users_set_role() changes them. */
+enum wrep_role {
+	WREP_ROLE_CONNECTION = 1 << 0,	  /* it has SQLite's flags, and has not uploaded */
+	WREP_ROLE_SQLITE = 1 << 1,	  /* it has written as SQLite does */
+	WREP_ROLE_UPLOADER = 1 << 2,	  /* it has written the file as a regular one */
+	WREP_ROLE_BYTE_WRITER = 1 << 3,	  /* SQLite would not write so; it caches no pages */
+	WREP_ROLE_HEADER_WRITER = 1 << 4, /* it has uploaded the header of a database */
+};
+
+/* Has the handle, which may be NULL, one of these roles? */
+static inline bool wrep_has_role(const struct wrep_handle *handle, unsigned roles)
+{
+	return handle && (handle->roles & roles);
+}
+
 #endif

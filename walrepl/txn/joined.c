@@ -109,7 +109,7 @@ static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) 
 
 	if (!handle || !wrep_opens_as(handle->flags, WREP_LOCKER) || db->state.plain)
 		return false;
-	if (handle->is_sqlite || !db->state.sum.page_count)
+	if (wrep_has_role(handle, WREP_ROLE_SQLITE) || !db->state.sum.page_count)
 		return true;
 	return (uses_side_file(db) || db->extra->query_report.version >= db->state.version) &&
 	       is_by_sqlite(db, w);
@@ -122,9 +122,10 @@ int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 
 	if (db->state.is_unqueried && !may_write_unqueried(db, w))
 		return wrep_joined_refuse_unqueried(db);
-	if (!db->extra->joined.count || !handle || handle->is_sqlite || !wrep_db_holds_database(db))
+	if (!db->extra->joined.count || !handle || wrep_has_role(handle, WREP_ROLE_SQLITE) ||
+	    !wrep_db_holds_database(db))
 		return 0;
-	if (!wrep_opens_as(handle->flags, WREP_LOCKER) || handle->uploads)
+	if (!wrep_opens_as(handle->flags, WREP_LOCKER) || wrep_has_role(handle, WREP_ROLE_UPLOADER))
 		return wrep_joined_bars(db, handle) ? wrep_joined_refuse(db) : 0;
 	if (db->state.version > db->extra->joined.version + 1 ||
 	    !(wrep_opens_as(handle->flags, WREP_SQLITE) || wrep_joined_bars(db, handle)))

@@ -306,7 +306,8 @@ static bool continues_lost_upload(const struct wrep_db *db, const struct wrep_wr
 	const struct wrep_handle *handle = w->op->handle;
 
 	return handle && (handle->lost || db->txn.state == WREP_TXN_ABORTING) &&
-	       (handle->began_database || writes_header(w)) && (w->len || w->off);
+	       (wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w)) &&
+	       (w->len || w->off);
 }
 
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
@@ -438,8 +439,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
 	wrep_upload_note(db, w);
-	if (w->op->handle && writes_header(w))
-		w->op->handle->began_database = true;
+	if (writes_header(w))
+		wrep_users_set_role(db, w->op->handle, WREP_ROLE_HEADER_WRITER, true);
 	return 0;
 }
 

@@ -32,14 +32,15 @@ static bool may_be_spill(const struct wrep_write *w, uint32_t page_size)
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	return handle && wrep_opens_as(handle->flags, WREP_SQLITE) && !handle->uploads &&
-	       has_sqlites_shape(w, page_size);
+	return handle && wrep_opens_as(handle->flags, WREP_SQLITE) &&
+	       !wrep_has_role(handle, WREP_ROLE_UPLOADER) && has_sqlites_shape(w, page_size);
 }
 
 static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w, uint32_t page_size)
 	REQUIRES(db->lock)
 {
-	if (!w->op->tid && w->op->handle && w->op->handle->uploads) /* a mapping has no thread */
+	if (!w->op->tid &&
+	    wrep_has_role(w->op->handle, WREP_ROLE_UPLOADER)) /* a mapping has no thread */
 		return false;
 	return w->len <= page_size && wrep_writer_may_be_sqlite(db, w);
 }
@@ -96,7 +97,7 @@ bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w)
 
 	if (!handle || wrep_users_have_other_sqlite(db, handle) || !wrep_upload_may_continue(db, w))
 		return false;
-	return handle->uploads || w->op->appends ||
+	return wrep_has_role(handle, WREP_ROLE_UPLOADER) || w->op->appends ||
 	       (w->bytes && w->off >= WREP_DB_HEADER_BYTES &&
 		(handle->closes_unseen || meets_only_zeros(w)));
 }
@@ -106,18 +107,19 @@ void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w)
 {
 	struct wrep_handle *handle = w->op->handle;
 
-	if (!handle || handle->writes_bytes || handle->is_sqlite || db->files[WREP_JOURNAL])
+	if (!handle || wrep_has_role(handle, WREP_ROLE_BYTE_WRITER | WREP_ROLE_SQLITE) ||
+	    db->files[WREP_JOURNAL])
 		return;
 	if (!has_sqlites_shape(w, MAX_PAGE_BYTES) ||
 	    (w->len > db->state.sum.page_size && w->op->tid &&
 	     (db->state.is_copy || !wrep_db_may_write(db)) && !wrep_writer_may_be_sqlite(db, w)))
-		wrep_users_set_byte_writer(db, handle, true);
+		wrep_users_set_role(db, handle, WREP_ROLE_BYTE_WRITER, true);
 }
 
 void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w)
 {
 	if (w->op->handle && !may_be_spill(w, MAX_PAGE_BYTES))
-		wrep_users_note_uploader(db, w->op->handle);
+		wrep_users_set_role(db, w->op->handle, WREP_ROLE_UPLOADER, true);
 }
 
 /* SQLite never spills page 1. Only a later commit of an exclusive connection begins there without a new change counter. */
@@ -128,7 +130,7 @@ bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, b
 
 	if (!db->state.sum.page_count)
 		return (!is_first || w->off) && may_be_spill(w, MAX_PAGE_BYTES);
-	if (w->op->handle->uploads)
+	if (wrep_has_role(w->op->handle, WREP_ROLE_UPLOADER))
 		return false;
 	if (!w->bytes)
 		return w->off && wrep_unjournaled_is_whole(db);
@@ -140,7 +142,7 @@ bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, b
 
 void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w)
 {
-	wrep_users_note_uploader(db, w->op->handle);
+	wrep_users_set_role(db, w->op->handle, WREP_ROLE_UPLOADER, true);
 	if (!db->w->config.replicates_files || !wrep_overlay_size(db->overlay) ||
 	    wrep_overlay_is_image(db))
 		return;

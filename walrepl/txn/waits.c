@@ -124,14 +124,14 @@ bool wrep_wait_is_late(struct wrep_op *op)
 {
 	if (!op->notes.late_ms)
 		op->notes.late_ms = wrep_now_ms() + CLOSE_MS;
-	return op->hasty || wrep_now_ms() >= op->notes.late_ms;
+	return op->never_waits || wrep_now_ms() >= op->notes.late_ms;
 }
 
 int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens)
 {
 	struct wrep_wait *wait = note(op, WREP_UNTIL_CLOSED, db);
 
-	assert(op->notes.late_ms && !op->hasty); /* the caller has asked wrep_wait_is_late() */
+	assert(op->notes.late_ms && !op->never_waits); /* see wrep_wait_is_late() */
 	if (wait) {
 		wait->own_opens = own_opens;
 		wait->until_ms = op->notes.late_ms;

@@ -81,9 +81,9 @@ static bool may_lock_otherwise(const struct wrep_db *db, enum wrep_hold lock)
 static bool may_be_outdated(const struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock)
 {
-	return wrep_opens_as(handle->flags, WREP_SQLITE) && !handle->uploads &&
-	       wrep_db_holds_database(db) && !db->state.is_copy &&
-	       handle->opened_version != db->local.version;
+	return wrep_opens_as(handle->flags, WREP_SQLITE) &&
+	       !wrep_has_role(handle, WREP_ROLE_UPLOADER) && wrep_db_holds_database(db) &&
+	       !db->state.is_copy && handle->opened_version != db->local.version;
 }
 
 /* VACUUM and the backup API write a new page size in pages of the previous one. */
@@ -122,7 +122,8 @@ static bool is_by_unseen_copier(struct wrep_db *db, const struct wrep_write *w) 
 	const bool exceeds_page =
 		!db->txn.kind && wrep_db_holds_database(db) && w->len > db->state.sum.page_size;
 
-	return handle->closes_unseen && (handle->uploads || exceeds_page) &&
+	return handle->closes_unseen &&
+	       (wrep_has_role(handle, WREP_ROLE_UPLOADER) || exceeds_page) &&
 	       !wrep_journal_is_hot(db);
 }
 
@@ -152,7 +153,8 @@ bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w)
 	const struct wrep_handle *handle = w->op->handle;
 
 	return handle && (handle->flags & O_ACCMODE) != O_WRONLY && !(handle->flags & O_APPEND) &&
-	       (handle->is_sqlite || looks_like_sqlite(db, w, lock_of(db, w)));
+	       (wrep_has_role(handle, WREP_ROLE_SQLITE) ||
+		looks_like_sqlite(db, w, lock_of(db, w)));
 }
 
 bool wrep_writer_may_hold_lock(struct wrep_db *db, const struct wrep_write *w)
@@ -171,19 +173,20 @@ static int is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot, e
 
 	if (!handle || (handle->flags & O_ACCMODE) == O_WRONLY)
 		return 0;
-	if (handle->is_sqlite && (hot || handle->writes))
+	if (wrep_has_role(handle, WREP_ROLE_SQLITE) && (hot || handle->writes))
 		return 1;
 	if (hot &&
 	    (tid == db->extra->journal.tid ||
 	     wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->extra->journal.tid))) {
-		handle->is_sqlite = true;
+		wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 	} else {
 		*lock = lock_of(db, w);
 		if (*lock == WREP_HOLD_UNKNOWN && tid)
 			return WREP_LOCK_UNKNOWN;
-		handle->is_sqlite = handle->is_sqlite || looks_like_sqlite(db, w, *lock);
+		if (!wrep_has_role(handle, WREP_ROLE_SQLITE) && looks_like_sqlite(db, w, *lock))
+			wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 	}
-	return handle->is_sqlite;
+	return wrep_has_role(handle, WREP_ROLE_SQLITE);
 }
 
 /* ---- admission ----------------------------------------------------------------------------------- */
@@ -207,7 +210,7 @@ static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQU
 
 	if (db->opens > own && !wrep_wait_is_late(op))
 		return wrep_wait_closed(op, db, own);
-	if (db->opens > own && op->hasty)
+	if (db->opens > own && op->never_waits)
 		return -EBUSY; /* no line yet: the host repeats it once it may wait */
 	if (db->opens > own || db->txn.kind)
 		return wrep_copy_refuse(db, "an application has the database open; copy into it "
@@ -284,10 +287,11 @@ static void recognize_spills(struct wrep_db *db, const struct wrep_write *w) REQ
 	struct wrep_txn *t = &db->txn;
 
 	if (t->kind != WREP_TXN_COPY || t->state != WREP_TXN_WRITING || t->failed || !handle ||
-	    !handle->writes || !wrep_opens_as(handle->flags, WREP_SQLITE) || handle->uploads ||
-	    !wrep_db_holds_database(db) || !begins_commit(db, w) || !wrep_overlay_has_magic(db))
+	    !handle->writes || !wrep_opens_as(handle->flags, WREP_SQLITE) ||
+	    wrep_has_role(handle, WREP_ROLE_UPLOADER) || !wrep_db_holds_database(db) ||
+	    !begins_commit(db, w) || !wrep_overlay_has_magic(db))
 		return;
-	handle->is_sqlite = true;
+	wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 	t->kind = WREP_TXN_UNJOURNALED;
 	t->lock = WREP_HOLD_OPEN;
 	wrep_exclusive_begin(db);

@@ -706,7 +706,7 @@ static bool prepare_write(const struct open_file *f, const struct write_request 
 	bool is_ordinary;
 
 	op->offset = w->off;
-	op->hasty = w->is_cached;
+	op->never_waits = w->is_cached;
 	if (w->is_cached && !delegates)
 		return false;
 	is_ordinary = wrep_file_is_ordinary(f->inode->file);
