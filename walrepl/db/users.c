@@ -15,6 +15,7 @@
 #include "delegation/delegation.h"
 #include "hash.h"
 #include "scope.h"
+#include "sqlite/formats.h"
 
 #define STRANGER_LOG_MS 10000
 #define BYTE_WRITERS_MAX 511 /* further ones count as possible connections */
@@ -127,6 +128,24 @@ pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid)
 enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file)
 {
 	return tid ? w->config.host.hold_of(w->config.host_ctx, tid, file) : WREP_HOLD_UNKNOWN;
+}
+
+bool wrep_users_lock_byte(struct wrep_db *db, pid_t tid, uint32_t off)
+{
+	const struct wrep_bytes byte = {off, off};
+	const struct wrep_host *host = &db->w->config.host;
+	void *ctx = db->w->config.host_ctx;
+	struct wrep_file *f = db->files[WREP_DB];
+
+	return f && host->has_lock(ctx, tid, host->number_of(ctx, f), &byte, true);
+}
+
+bool wrep_users_include(struct wrep_db *db, pid_t tid, bool needs_lock)
+{
+	if (!db->opens || !db->files[WREP_DB])
+		return false;
+	return needs_lock ? wrep_users_lock_byte(db, tid, WREP_SHARED_FIRST)
+			  : wrep_hold_of(db->w, tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
 }
 
 void wrep_users_know(struct wrep_db *db, pid_t tid)

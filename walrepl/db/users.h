@@ -42,6 +42,10 @@ static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
 {
 	return hold >= WREP_HOLD_KEPT;
 }
+/* Is that thread's process seen to hold a lock on this byte of the database? */
+bool wrep_users_lock_byte(struct wrep_db *db, pid_t tid, uint32_t off) REQUIRES(db->lock);
+/* May it have the database open? With `needs_lock`: is it seen to hold SQLite's SHARED lock too? */
+bool wrep_users_include(struct wrep_db *db, pid_t tid, bool needs_lock) REQUIRES(db->lock);
 /* That thread's process has it open. */
 void wrep_users_know(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its

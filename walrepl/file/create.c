@@ -65,7 +65,7 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 
 /* A program that makes a side file without having the database open copies that file: 1. 0: the file is the database's own.
  * WREP_AGAIN: an application has the database open, perhaps not for long; -EBUSY, with a log line: it keeps it open. */
-static int is_copied(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
+static int admit_side_creator(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
 	struct wrep *w = db->w;
@@ -117,7 +117,7 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 		db->link) /* it has come since the lookup; the kernel looks again, and follows it */
 		rc = -ESTALE;
 	else if (!rc && !f && c->kind != WREP_DB && !c->internal)
-		copied = is_copied(db, c->name, c->as->flags, op);
+		copied = admit_side_creator(db, c->name, c->as->flags, op);
 	if (copied < 0)
 		rc = copied;
 	else if (!rc && !copied && !f && c->kind != WREP_DB)

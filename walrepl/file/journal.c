@@ -65,20 +65,6 @@ static int end_journal(struct wrep_db *db, const struct wrep_commit *how, struct
 	return rc ? rc : wrep_commit_journaled(db, how, op);
 }
 
-/* SQLite writes the header alone. A copier that has the database open has got this file, which no other node would play. */
-static bool is_copied(struct wrep_db *db, const uint8_t *buf, size_t len, pid_t tid)
-	REQUIRES(db->lock)
-{
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
-	struct wrep_file *f = db->files[WREP_DB];
-	struct wrep_journal_header header;
-
-	return f && wrep_journal_header_parse(buf, len, &header) && len > header.sector &&
-	       !host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
-}
-
 /* Returns as end_journal(). With journal_mode=PERSIST, zeros at the start are the commit. */
 static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 		       struct wrep_op *op) REQUIRES(db->lock)
@@ -101,7 +87,10 @@ static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint6
 		wrep_users_log_stranger(db, op->tid, "a journal");
 		return -EIO;
 	}
-	if (has_magic && !off && is_copied(db, buf, len, op->tid)) {
+	/* SQLite writes the header alone. A copier that has the database open has got this file, which no other node would play. */
+	if (has_magic && !off && db->files[WREP_DB] &&
+	    wrep_journal_header_parse(buf, len, &header) && len > header.sector &&
+	    !wrep_users_lock_byte(db, op->tid, WREP_SHARED_FIRST)) {
 		wrep_logf(db->w, 'W',
 			  "write refused: a program copies the -journal while it has the database "
 			  "open; copy both with cp database=%s",

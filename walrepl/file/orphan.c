@@ -25,27 +25,27 @@
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
-/* May the thread have the database of that side file open? Then it is taken for SQLite. */
-static bool is_user(struct wrep *w, const char *name, pid_t tid)
+/* May SQLite be opening the orphaned side file `f`? One whose database was replaced is no user of the new one, but would commit
+ * into a played file. */
+static bool sqlite_opens_orphan(struct wrep_file *f, const char *name, int flags, pid_t tid)
 {
+	const bool may_commit = wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 	struct wrep_db *db;
-	bool is;
+	bool is_user = false;
 
-	wrep_name_resolve(w, name, &db);
-	if (!db)
-		return false;
-	pthread_mutex_lock(&db->lock);
-	is = db->opens && db->files[WREP_DB] &&
-	     wrep_hold_of(w, tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
-	pthread_mutex_unlock(&db->lock);
+	if (may_commit == wrep_orphan_is_played(f))
+		return may_commit;
+	wrep_name_resolve(f->w, name, &db);
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		is_user = wrep_users_include(db, tid, false);
+	}
 	wrep_db_unref(db);
-	return is;
+	return is_user;
 }
 
 int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
-	/* An SQLite whose database was replaced is no user of the new one. It would commit into this file. */
-	const bool is_like_sqlite = wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 	char name[WREP_PATH_MAX + 1];
 
 	if (!internal && wrep_pair_replaces(f, flags)) {
@@ -54,9 +54,7 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	}
 	if (!internal && wrep_orphan_expire(f))
 		return -ESTALE; /* in a copy of the directory, it would undo later commits */
-	if (!wrep_local_name(f, name) ||
-	    !(wrep_orphan_is_played(f) ? is_like_sqlite || is_user(f->w, name, op->tid)
-				       : is_like_sqlite && is_user(f->w, name, op->tid)))
+	if (!wrep_local_name(f, name) || !sqlite_opens_orphan(f, name, flags, op->tid))
 		return wrep_local_open(f, flags, internal);
 	if (flags & O_TRUNC)
 		wrep_local_unlink(f, NULL);
@@ -92,9 +90,6 @@ bool wrep_orphan_watches(struct wrep *w, const char *name)
 /* Each first query looks for the side files. Before version 3.31, its open flags do not identify SQLite. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 {
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &w->config.host;
-	void *ctx = w->config.host_ctx;
 	struct wrep_db *db = watched_base(w, name);
 
 	if (!db)
@@ -102,16 +97,13 @@ void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 	const enum wrep_kind kind = wrep_name_resolve(w, name, NULL);
 
 	pthread_mutex_lock(&db->lock);
-	if (db->files[WREP_DB]) {
-		struct wrep_file *f = db->files[WREP_DB];
-		const bool locks = host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
-		const bool holds = wrep_hold_of(w, tid, f) != WREP_HOLD_NONE;
+	const bool locks = wrep_users_include(db, tid, true);
+	const bool holds = wrep_users_include(db, tid, false);
 
-		if (locks || (holds && db->users.connections))
-			wrep_orphans_consume(db, locks);
-		else if (holds && !db->txn.kind && (kind == WREP_WAL || kind == WREP_JOURNAL))
-			wrep_orphans_note_search(db, kind);
-	}
+	if (locks || (holds && db->users.connections))
+		wrep_orphans_consume(db, locks);
+	else if (holds && !db->txn.kind && (kind == WREP_WAL || kind == WREP_JOURNAL))
+		wrep_orphans_note_search(db, kind);
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 }

@@ -46,11 +46,6 @@
 #include "txn/waits.h"
 #include "whole.h"
 
-static bool only_reads(int flags)
-{
-	return (flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY;
-}
-
 /* After any other error SQLite tries to open the file for reading. */
 static int for_sqlite(int rc)
 {
@@ -454,7 +449,7 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 	struct wrep *w = f->db ? f->db->w : f->w;
 	struct stat st;
 
-	if (only_reads(flags) || wrep_opens_as(flags, WREP_SQLITE) || !wrep_has_namesakes(w) ||
+	if (wrep_opens_as(flags, WREP_SQLITE | WREP_READER) || !wrep_has_namesakes(w) ||
 	    (f->db && wrep_opens_as(flags, WREP_ANY_UPDATER) && is_open(f->db)))
 		return false;
 	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW)
@@ -828,32 +823,17 @@ static bool is_empty(struct wrep_db *db)
 	return !db->state.sum.page_count && !wrep_db_is_plain(db) && db->life == WREP_LIVE;
 }
 
-static bool locks_byte(struct wrep_db *db, uint32_t off, pid_t tid) REQUIRES(db->lock)
-{
-	const struct wrep_bytes byte = {off, off};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
-	struct wrep_file *f = db->files[WREP_DB];
-
-	return f && host->has_lock(ctx, tid, host->number_of(ctx, f), &byte, true);
-}
-
 /* Does SQLite open this side file of `db`? Its open of the database does not tell if it is read-only, as that of `cp -a` is, or
  * lacks O_NOFOLLOW, as before version 3.31. */
-static bool is_by_sqlite(struct wrep_db *db, enum wrep_kind kind, int flags, pid_t tid)
+static bool sqlite_opens_side(struct wrep_db *db, enum wrep_kind kind, int flags, pid_t tid)
 {
 	LOCK_SCOPE(db->lock);
-	struct wrep_file *f = db->files[WREP_DB];
+	const bool is_upload = db->users.has_uploader || !db->state.sum.page_count;
 
-	if (!db->opens || !f)
-		return false;
-	if (wrep_opens_as(flags, WREP_ANY_UPDATER) &&
-	    (wrep_opens_as(flags, WREP_SQLITE) ||
-	     (!db->users.has_uploader && db->state.sum.page_count)))
-		return wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE;
-	return (wrep_opens_as(flags, WREP_ANY_UPDATER) ||
-		(kind == WREP_WAL && only_reads(flags))) &&
-	       locks_byte(db, WREP_SHARED_FIRST, tid);
+	if (!wrep_opens_as(flags, WREP_ANY_UPDATER))
+		return kind == WREP_WAL && wrep_opens_as(flags, WREP_ANY_READER) &&
+		       wrep_users_include(db, tid, true);
+	return wrep_users_include(db, tid, is_upload && wrep_opens_as(flags, WREP_UPDATER));
 }
 
 /* SQLite opens a journal that it has found hot without O_CREAT. It gets an empty one. */
@@ -896,7 +876,7 @@ static int admit_truncated(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 
 	if (kind != WREP_WAL ||
 	    (db->overlay ? wrep_overlay_size(db->overlay) : db->state.sum.page_count) ||
-	    !locks_byte(db, WREP_SHARED_FIRST, tid) || locks_byte(db, 0, tid))
+	    !wrep_users_lock_byte(db, tid, WREP_SHARED_FIRST) || wrep_users_lock_byte(db, tid, 0))
 		return 0;
 	return refuse(db, "wait until its copy has ended");
 }
@@ -981,7 +961,7 @@ static int open_side(struct wrep_file *f, const char *name, int flags, struct wr
 	if (!wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
 		return 0;
 	db = base_of(w, name, &kind);
-	if (db && is_by_sqlite(db, kind, flags, op->tid)) {
+	if (db && sqlite_opens_side(db, kind, flags, op->tid)) {
 		op->notes.joins_id = db->id;
 		op->notes.joins_kind = kind;
 		rc = open_side_for_sqlite(db, f->db, kind, op);
@@ -1081,7 +1061,7 @@ int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct 
 	const enum header header = db ? check_header(db) : HEADER_OTHER;
 	int rc = 0;
 
-	if (header != HEADER_OTHER && is_by_sqlite(db, kind, flags, op->tid))
+	if (header != HEADER_OTHER && sqlite_opens_side(db, kind, flags, op->tid))
 		rc = header == HEADER_DATABASE ? join(db, op) : await_header(db, op);
 	wrep_db_unref(db);
 	return flags & O_TRUNC ? wrep_pair_admit_side(w, name, flags, op->tid) : for_sqlite(rc);

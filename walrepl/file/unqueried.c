@@ -10,7 +10,6 @@
 #include "db/users.h"
 #include "requests.h"
 #include "scope.h"
-#include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
 
@@ -53,27 +52,19 @@ bool wrep_unqueried_watches(struct wrep *w, const char *name)
 }
 
 /* SQLite's lock may be missing or unseen. Only a query's first lookup counts then, because applications watch the size of the -wal. */
-static bool begins_query(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
-{
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
-	LOCK_SCOPE(db->lock);
-	struct wrep_file *f = db->files[WREP_DB];
-	const bool is_first = kind == WREP_JOURNAL || !wrep_names_has_room(db->name, WREP_JOURNAL);
-
-	if (!db->opens || !f)
-		return false;
-	return is_first && db->users.connections
-		       ? wrep_hold_of(db->w, tid, f) != WREP_HOLD_NONE
-		       : host->has_lock(ctx, tid, host->number_of(ctx, f), &shared, true);
-}
-
 int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	enum wrep_kind kind;
 	struct wrep_db *db = watched_base(w, name, &kind);
-	const int rc = db && begins_query(db, kind, op->tid) ? wrep_unqueried_report(db, op) : 0;
+
+	if (!db)
+		return 0;
+	pthread_mutex_lock(&db->lock);
+	const bool is_first = kind == WREP_JOURNAL || !wrep_names_has_room(db->name, WREP_JOURNAL);
+	const bool is_query = wrep_users_include(db, op->tid, !is_first || !db->users.connections);
+
+	pthread_mutex_unlock(&db->lock);
+	const int rc = is_query ? wrep_unqueried_report(db, op) : 0;
 
 	wrep_db_unref(db);
 	return rc;

@@ -211,13 +211,9 @@ static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
  * database. An unseen one may have a lock, so it waits only for the Raft log. */
 static int wait_as_closer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
-
 	if (!op->tid || !db->files[WREP_DB])
 		return db->pending->index ? 0 : wrep_wait_change(op, NULL, 0, 1);
-	if (host->has_lock(ctx, op->tid, host->number_of(ctx, db->files[WREP_DB]), &shared, true))
+	if (wrep_users_lock_byte(db, op->tid, WREP_SHARED_FIRST))
 		return 0;
 	return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
 }

@@ -226,14 +226,11 @@ static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQU
 /* Does the copier also read what it overwrites, as `rsync --inplace` does? Such a reader can commit nothing. */
 static bool reads_in_place(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	static const struct wrep_bytes shared = {WREP_SHARED_FIRST, WREP_SHARED_FIRST};
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
 	const struct wrep_op *op = w->op;
 
 	return op->handle && (op->handle->flags & O_ACCMODE) == O_WRONLY && op->tid &&
 	       db->extra->reader && db->extra->reader_tid == op->tid &&
-	       !host->has_lock(ctx, op->tid, host->number_of(ctx, w->file), &shared, true);
+	       !wrep_users_lock_byte(db, op->tid, WREP_SHARED_FIRST);
 }
 
 static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum wrep_hold lock)
