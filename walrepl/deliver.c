@@ -36,7 +36,6 @@
 #include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "guarded.h"
-#include "kind/role.h"
 #include "local/lock_file.h"
 #include "lock/lock.h"
 #include "names/names.h"

@@ -6,7 +6,6 @@
 
 #include <cmocka.h>
 
-#include <fcntl.h>
 #include "kind/kind.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -16,7 +15,7 @@
 								    __VA_ARGS__}),          \
 			 WREP_IS_##to)
 #define FILES .replicates_files = true
-#define COPIER .flags = O_WRONLY
+#define COPIER .lacks_lock = true
 #define HEADER .content = WREP_CONTENT_DATABASE
 
 static void first_write_decides_by_content(void **state)
@@ -34,12 +33,10 @@ static void first_write_decides_by_content(void **state)
 
 static void lock_counts_only_if_writer_may_be_sqlite(void **state)
 {
-	EXPECT(UNDECIDED, WRITE, UP_TO_LOCK, HEADER, .name = "a", .flags = O_RDWR);
-	EXPECT(UNDECIDED, WRITE, REGULAR, FILES, .name = "a", .flags = O_RDWR, .is_short = true);
-	EXPECT(EMPTY, WRITE, UP_TO_LOCK, FILES, .flags = O_RDWR);
-	EXPECT(EMPTY, WRITE, REGULAR, FILES, .flags = O_RDWR, .lacks_lock = true);
-	EXPECT(EMPTY, WRITE, REGULAR, FILES, .flags = O_RDWR | O_APPEND);
-	EXPECT(EMPTY, WRITE, REGULAR, FILES, .flags = O_RDWR | O_TRUNC);
+	EXPECT(UNDECIDED, WRITE, UP_TO_LOCK, HEADER, .name = "a");
+	EXPECT(UNDECIDED, WRITE, REGULAR, FILES, .name = "a", .is_short = true);
+	EXPECT(EMPTY, WRITE, UP_TO_LOCK, FILES);
+	EXPECT(EMPTY, WRITE, REGULAR, FILES, .lacks_lock = true);
 }
 
 static void some_names_keep_a_file_local(void **state)

@@ -34,7 +34,6 @@
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "guarded.h"
-#include "kind/role.h"
 #include "local/orphan.h"
 #include "scope.h"
 #include "txn/lost.h"

@@ -38,10 +38,6 @@ bool wrep_users_lack_sqlite(const struct wrep_db *db) REQUIRES(db->lock);
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);
 /* What the process of that thread has of the file. Needs no lock. */
 enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file);
-static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
-{
-	return hold >= WREP_HOLD_KEPT;
-}
 /* Is that thread's process seen to hold a lock on this byte of the database? */
 bool wrep_users_lock_byte(struct wrep_db *db, pid_t tid, uint32_t off) REQUIRES(db->lock);
 /* May it have the database open? With `needs_lock`: is it seen to hold SQLite's SHARED lock too? */

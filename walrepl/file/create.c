@@ -18,7 +18,6 @@
 #include "file/leftover.h"
 #include "file/ops.h"
 #include "file/pair.h"
-#include "kind/role.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "record/entry.h"

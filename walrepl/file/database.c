@@ -17,7 +17,6 @@
 #include "file/ops.h"
 #include "file/unseen_close.h"
 #include "fresh/reader.h"
-#include "kind/role.h"
 #include "pages/overlay.h"
 #include "reads.h"
 #include "sqlite/formats.h"

@@ -7,7 +7,6 @@
 #include "db/links.h"
 #include "db/users.h"
 #include "file/ops.h"
-#include "kind/role.h"
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/journal_guard.h"

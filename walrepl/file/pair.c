@@ -26,7 +26,6 @@
 #include "file/file.h"
 #include "file/unqueried.h"
 #include "fresh/in_use.h"
-#include "kind/role.h"
 #include "local/local.h"
 #include "locals.h"
 #include "names/names.h"
@@ -1078,7 +1077,7 @@ static bool begins_database(const struct wrep_write *w)
 {
 	LOCK_SCOPE(w->file->db->lock);
 
-	return !wrep_plain_takes(w) && wrep_writer_may_be_sqlite(w->file->db, w);
+	return !wrep_plain_takes(w) && wrep_writer_is_sqlite(w->file->db, w, WREP_FOR_FORECAST);
 }
 
 int wrep_pair_before_write(const struct wrep_write *w)

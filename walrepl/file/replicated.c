@@ -20,7 +20,6 @@
 #include "file/pair.h"
 #include "file/unseen_close.h"
 #include "fresh/stale.h"
-#include "kind/role.h"
 #include "record/entry.h"
 #include "requests.h"
 #include "sqlite/names.h"

@@ -7,7 +7,6 @@
 #include "db/sides.h"
 #include "db/users.h"
 #include "file/ops.h"
-#include "kind/role.h"
 #include "pages/capture.h"
 #include "sqlite/wal_index.h"
 #include "txn/sender.h"

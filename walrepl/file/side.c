@@ -12,7 +12,6 @@
 #include "file/leftover.h"
 #include "file/ops.h"
 #include "file/pair.h"
-#include "kind/role.h"
 #include "txn/waits.h"
 
 /* What a stranger copies there would count as the applications' transactions. If it is an SQLite, it takes the file for that of

@@ -26,7 +26,6 @@
 #include "file/ops.h"
 #include "file/unqueried.h"
 #include "kind/kind.h"
-#include "kind/role.h"
 #include "local/local.h"
 #include "local/undecided.h"
 #include "locals.h"

@@ -5,7 +5,6 @@
 #include "db/permission.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "kind/role.h"
 #include "local/local.h"
 #include "local/orphan.h"
 #include "scope.h"
@@ -86,7 +85,7 @@ static bool is_patch(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db
 
 /* A new database is a regular file at first if SQLite extends it or spills, with neither a journal nor a visible lock. Page 1 then
  * makes it look complete, but only begins the commit. */
-static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+static void note_first_page(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
 	uint32_t page_size, page_count;
@@ -95,8 +94,7 @@ static void recognize_sqlite(struct wrep_db *db, const struct wrep_write *w) REQ
 	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) || page_size != w->len)
 		return;
 	handle->counter = wrep_db_counter(w->bytes);
-	if (handle->closes_unseen && !wrep_has_role(handle, WREP_ROLE_UPLOADER) &&
-	    handle->counter == 1)
+	if (wrep_writer_is_sqlite(db, w, WREP_FOR_FIRST_COMMIT))
 		wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 }
 
@@ -127,7 +125,8 @@ static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_
 		return 0;
 	if (db->txn.kind != WREP_TXN_COPY)
 		return db->txn.kind == WREP_TXN_PLAIN && !wrep_has_role(handle, WREP_ROLE_SQLITE);
-	if (!db->txn.failed && wrep_upload_may_be_sqlite(db, w, is_first))
+	if (!db->txn.failed &&
+	    wrep_writer_is_sqlite(db, w, is_first ? WREP_FOR_NEW_COPY : WREP_FOR_COPY))
 		return is_first && !w->bytes;
 	if (db->txn.failed || completes_copy(db, w) || (is_first && is_patch(db, w)))
 		return 1;
@@ -157,7 +156,7 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	wrep_fate_watch(db);
 	if (rc)
 		return rc;
-	recognize_sqlite(db, w);
+	note_first_page(db, w);
 	rc = needs_commit(db, w, is_first);
 	if (rc != 1)
 		return rc;

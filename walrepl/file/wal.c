@@ -11,7 +11,6 @@
 #include "db/shm.h"
 #include "db/users.h"
 #include "file/ops.h"
-#include "kind/role.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "scope.h"

@@ -2,7 +2,6 @@
 #include "kind/kind.h"
 
 #include <assert.h>
-#include "kind/role.h"
 #include "sqlite/names.h"
 
 #define TO(kind) (1u << WREP_IS_##kind)
@@ -23,11 +22,6 @@ bool wrep_kind_may_change(enum wrep_content_kind from, enum wrep_content_kind to
 	return from == to || (allowed[from] & 1u << to);
 }
 
-static bool may_hold_lock(const struct wrep_kind_facts *f)
-{
-	return !f->lacks_lock && wrep_opens_as(f->flags, WREP_LOCKER);
-}
-
 static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -42,7 +36,7 @@ static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)
 		return may_be_database ? WREP_IS_DATABASE : WREP_IS_UNDECIDED;
 	if (f->event != WREP_ON_WRITE)
 		return may_be_regular && !is_side ? WREP_IS_EMPTY : WREP_IS_UNDECIDED;
-	if (may_be_database && !f->is_short && may_hold_lock(f))
+	if (may_be_database && !f->is_short && !f->lacks_lock)
 		return WREP_IS_UP_TO_LOCK;
 	if (may_be_database && f->content == WREP_CONTENT_DATABASE)
 		return WREP_IS_COPY;
@@ -64,7 +58,7 @@ static enum wrep_content_kind from_empty(const struct wrep_kind_facts *f)
 		return WREP_IS_COPY;
 	if (f->content == WREP_CONTENT_DATABASE)
 		return f->is_upload ? WREP_IS_REGULAR : WREP_IS_COPY;
-	return may_hold_lock(f) ? WREP_IS_UP_TO_LOCK : WREP_IS_REGULAR;
+	return f->lacks_lock ? WREP_IS_REGULAR : WREP_IS_UP_TO_LOCK;
 }
 
 static bool becomes_copy(const struct wrep_kind_facts *f)

@@ -54,7 +54,6 @@ struct wrep_kind_facts {
 	bool may_be_local;  /* the same, or --files=local */
 	bool is_short;	    /* the write is at offset 0, and shorter than any page */
 	/* UNDECIDED and EMPTY: */
-	int flags;	 /* of the writer's open(2) */
 	bool lacks_lock; /* the writer is known not to hold SQLite's EXCLUSIVE lock */
 	/* EMPTY and COPY: */
 	bool is_upload; /* the change begins or continues an upload (txn/upload.h) */

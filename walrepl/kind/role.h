@@ -1,11 +1,13 @@
 /* When a program is taken for SQLite. Pure rules, for any thread.
  *
  * SQLite keeps other connections out by its own locks, whatever their style, so it may write beside them. Any other writer of a
- * database must be alone. The daemon sees only system calls, so it has to guess.
+ * database must be alone. The daemon sees only system calls, so it guesses: from the flags of an open, from the roles that the
+ * handle has gained so far, and from the evidence of each change. txn/writer.c gathers that.
  */
 #ifndef WALREPL_KIND_ROLE_H
 #define WALREPL_KIND_ROLE_H
 
+#include "sqlite/formats.h"
 #include "walrepl.h"
 
 /* What the flags of open(2) say. An open that can read or write is exactly one of the first seven. */
@@ -22,7 +24,7 @@ enum wrep_opener {
 	WREP_SQLITE = WREP_SQLITE_WRITER | WREP_SQLITE_READER,
 	WREP_ANY_READER = WREP_SQLITE_READER | WREP_READER,
 	WREP_ANY_UPDATER = WREP_SQLITE_WRITER | WREP_UPDATER,
-	/* Only these are worth a look for SQLite's lock, which costs a system call for each descriptor of the process. */
+	/* Only these are worth a look for SQLite's lock. */
 	WREP_LOCKER = WREP_ANY_UPDATER | WREP_ANY_READER | WREP_CREATOR,
 };
 
@@ -44,5 +46,47 @@ static inline bool wrep_has_role(const struct wrep_handle *handle, unsigned role
 {
 	return handle && (handle->roles & roles);
 }
+
+static inline bool wrep_hold_is_exclusive(enum wrep_hold hold)
+{
+	return hold >= WREP_HOLD_KEPT;
+}
+
+/* Why a change is judged. A wrong guess does different harm in each place, so each needs its own amount of proof. */
+enum wrep_purpose {
+	WREP_FOR_SHAPE,	       /* Could SQLite make such a change at all? */
+	WREP_FOR_SPILL,	       /* May this change of a regular file be a page that SQLite spills? */
+	WREP_FOR_FIRST_COMMIT, /* Does it begin the commit that makes a database of such pages? */
+	/* Only the following need the `header`. */
+	WREP_FOR_COMMIT,   /* Does it begin the commit of spilled pages that looked like a copy? */
+	WREP_FOR_NEW_COPY, /* It has begun a copy. May it be SQLite's, without locks and a journal? */
+	WREP_FOR_COPY,	   /* The same for a later change of that copy. */
+	WREP_FOR_UPLOAD,   /* Is it SQLite's, and so no part of an upload (txn/upload.h)? */
+	WREP_FOR_JOINED,   /* Is it SQLite's, and so may follow a join (txn/joined.h)? */
+	WREP_FOR_ADMISSION, /* Does it belong to a transaction of SQLite's, or to a copy? */
+	WREP_FOR_FORECAST,  /* The same in advance. A handle that appends is ruled out. */
+};
+
+struct wrep_evidence {
+	const struct wrep_handle *handle;
+	const uint8_t *bytes; /* NULL with `len` 0: a truncation to `off` */
+	size_t len;
+	uint64_t off;
+	bool has_thread; /* false for a mapping, or a process that the daemon cannot see */
+	/* The file: */
+	uint32_t page_size; /* 0: it is empty */
+	bool is_database, is_wal_mode, has_transaction, has_hot_journal, uses_wal;
+	bool has_new_commit; /* of SQLite's, since the handle's open */
+	bool is_whole;	     /* after a truncation in a copy: it is a complete database */
+	uint8_t header[WREP_DB_HEADER_BYTES]; /* as written so far; only for a write over it */
+	/* Finding the writer's locks costs a system call for each of its descriptors. */
+	bool knows_locks, has_dot_lock;
+	enum wrep_hold hold;
+};
+
+enum wrep_role_verdict { WREP_NOT_SQLITE, WREP_BY_SQLITE, WREP_UP_TO_LOCKS };
+
+/* After WREP_UP_TO_LOCKS, ask again with `knows_locks`. */
+enum wrep_role_verdict wrep_role_judge(enum wrep_purpose purpose, const struct wrep_evidence *e);
 
 #endif

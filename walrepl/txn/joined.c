@@ -3,13 +3,10 @@
 
 #include <errno.h>
 #include "base/report.h"
-#include "db/attach.h"
 #include "db/links.h"
 #include "db/table.h"
 #include "kind/role.h"
 #include "scope.h"
-#include "sqlite/formats.h"
-#include "txn/base_pages.h"
 #include "txn/side_files.h"
 
 static void overtake(struct wrep_db *db)
@@ -71,48 +68,19 @@ int wrep_joined_refuse_unqueried(const struct wrep_db *db)
 	return -EBUSY;
 }
 
-/* SQLite never spills page 1, and its first commit advances the change counter. */
-static bool advances_counter(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
-{
-	struct wrep_base_header base;
-
-	return w->len >= WREP_DB_HEADER_BYTES && wrep_base_header(db, true, &base) > 0 &&
-	       wrep_db_counter(w->bytes) == base.counter + 1;
-}
-
-static bool uses_side_file(struct wrep_db *db) REQUIRES(db->lock)
-{
-	const struct wrep_file *wal = db->files[WREP_WAL];
-
-	return wrep_journal_is_hot(db) || (wal && wal->is_used);
-}
-
-/* The content of a page proves nothing: a copier may bring that of the next commit. */
-static bool is_by_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
-{
-	const bool leaves_wal_mode =
-		!w->off && w->len >= WREP_DB_HEADER_BYTES && !wrep_page1_is_wal(w->bytes);
-
-	if (w->len > db->state.sum.page_size || (!w->len && !w->off))
-		return false;
-	if (uses_side_file(db))
-		return true;
-	if (db->state.wal_mode)
-		return leaves_wal_mode && wrep_writer_may_be_sqlite(db, w);
-	return wrep_writer_may_hold_lock(db, w) && (w->off || advances_counter(db, w));
-}
-
 /* SQLite finds the mark only if the report of its query has failed. The Raft log judges the writer of an empty file. */
 static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
+	const struct wrep_file *wal = db->files[WREP_WAL];
 
 	if (!handle || !wrep_opens_as(handle->flags, WREP_LOCKER) || db->state.plain)
 		return false;
 	if (wrep_has_role(handle, WREP_ROLE_SQLITE) || !db->state.sum.page_count)
 		return true;
-	return (uses_side_file(db) || db->extra->query_report.version >= db->state.version) &&
-	       is_by_sqlite(db, w);
+	return (wrep_journal_is_hot(db) || (wal && wal->is_used) ||
+		db->extra->query_report.version >= db->state.version) &&
+	       wrep_writer_is_sqlite(db, w, WREP_FOR_JOINED);
 }
 
 /* Once SQLite has committed, it would have consumed the side file on a local disk too. */
@@ -130,5 +98,5 @@ int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 	if (db->state.version > db->extra->joined.version + 1 ||
 	    !(wrep_opens_as(handle->flags, WREP_SQLITE) || wrep_joined_bars(db, handle)))
 		return 0;
-	return is_by_sqlite(db, w) ? 0 : wrep_joined_refuse(db);
+	return wrep_writer_is_sqlite(db, w, WREP_FOR_JOINED) ? 0 : wrep_joined_refuse(db);
 }

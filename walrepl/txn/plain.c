@@ -18,7 +18,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/stale.h"
-#include "kind/role.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
@@ -158,7 +157,7 @@ static bool may_hide_commit(const struct wrep_db *db) REQUIRES(db->lock)
 }
 
 /* A lock of the whole file covers SQLite's bytes too, but does not count. */
-static bool is_sqlite(struct wrep *w, const struct wrep_write *change)
+static bool holds_sqlites_lock(struct wrep *w, const struct wrep_write *change)
 {
 	const struct wrep_op *op = change->op;
 
@@ -171,8 +170,7 @@ enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wre
 						struct wrep_kind_facts facts)
 {
 	facts.content = wrep_first_bytes(change->bytes, change->len, change->off);
-	facts.flags = change->op->handle ? change->op->handle->flags : 0;
-	if (wrep_kind_decide(&facts) == WREP_IS_UP_TO_LOCK && is_sqlite(w, change))
+	if (wrep_kind_decide(&facts) == WREP_IS_UP_TO_LOCK && holds_sqlites_lock(w, change))
 		return WREP_IS_DATABASE;
 	facts.lacks_lock = true;
 	return wrep_kind_decide(&facts);
@@ -325,7 +323,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
 	if ((!begun || db->txn.tid != w->op->tid) &&
-	    (db->state.sum.page_count || db->txn.has_header) && is_sqlite(db->w, w))
+	    (db->state.sum.page_count || db->txn.has_header) && holds_sqlites_lock(db->w, w))
 		return refuse_sqlite(db);
 	if (begun && begins_database(db, w))
 		return commit_first(db, w->op);
@@ -438,7 +436,8 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	db->writing->times.valid = 0; /* what was set before is outdated */
 	wrep_txn_join(db, w->op);
-	wrep_upload_note(db, w);
+	if (!wrep_writer_is_sqlite(db, w, WREP_FOR_SPILL))
+		wrep_users_set_role(db, w->op->handle, WREP_ROLE_UPLOADER, true);
 	if (writes_header(w))
 		wrep_users_set_role(db, w->op->handle, WREP_ROLE_HEADER_WRITER, true);
 	return 0;

@@ -54,7 +54,7 @@ void wrep_kept_attr_end(struct wrep_db *db);
 
 #define WREP_PLAIN_LATE_MS 5000
 
-/* wrep_kind_decide() for the first change of an empty file. Adds the content, the flags and the writer's lock to `facts`. */
+/* wrep_kind_decide() for the first change of an empty file. Adds the content and the writer's lock to `facts`. */
 enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wrep_write *change,
 						struct wrep_kind_facts facts);
 

@@ -37,7 +37,6 @@
 #include "db/naming.h"
 #include "db/users.h"
 #include "kind/kind.h"
-#include "kind/role.h"
 #include "local/orphan.h"
 #include "pages/overlay.h"
 #include "record/entry.h"

@@ -24,12 +24,7 @@ bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) RE
 bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* `w` is about to change a regular file, and may have to wait for the commits of other nodes. */
 void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* `w` has changed a regular file. */
-void wrep_upload_note(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* `w` is in the overlay of a copy, and has begun it if `is_first`. May it come from an SQLite without locks and a journal? */
-bool wrep_upload_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w, bool is_first)
-	REQUIRES(db->lock);
-/* That copy is about to be committed as it is, and its handle continues it as an upload. */
+/* The copy with the change `w` is about to be committed as it is, and its handle continues it as an upload. */
 void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* An open with SQLite's flags waits for the uncommitted beginning of an upload, which SQLite would report as a damaged database.
  * 0, WREP_AGAIN, or -EBUSY if the upload takes too long. */

@@ -1,14 +1,5 @@
 /* See writer.h.
  *
- * A handle is SQLite's or a copier's. SQLite keeps other connections out by its own locks, whatever their style, so it may
- * write beside them. A copier must be alone. A handle that is open for writing only is a copier's. Any other is SQLite's
- * from the first of these on:
- *
- *  - It writes under a hot journal that its process has opened.
- *  - Its process holds SQLite's EXCLUSIVE lock, as a POSIX or an OFD lock.
- *  - It writes whole pages, and holds a flock or a dot-file lock, or its locks cannot be seen.
- *  - It writes page 1 with the next change counter, as a commit begins.
- *
  * When a write without a journal fails, SQLite may be unable to undo the transaction: journal_mode=OFF has no journal, and
  * with MEMORY older versions (3.40) discard theirs when the cache cannot spill. It releases its lock all the same. So the
  * pages are dropped before the writer gets the error, and the transaction is UNDONE.
@@ -29,7 +20,6 @@
 #include "db/links.h"
 #include "db/permission.h"
 #include "db/users.h"
-#include "kind/role.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
@@ -44,8 +34,6 @@
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
-
-#define MIN_PAGE_BYTES 512u
 
 /* ---- is it SQLite? ------------------------------------------------------------------------------- */
 
@@ -62,131 +50,81 @@ void wrep_writer_find_lock(struct wrep_db *db, struct wrep_write *w)
 		w->listed_lock = WREP_HOLD_OPEN;
 }
 
-/* The VFS unix-dotfile locks by making the directory NAME.lock. */
-static bool has_dot_lock(const struct wrep_db *db)
-{
-	char name[WREP_FILE_NAME_SIZE];
-	struct stat st;
-
-	snprintf(name, sizeof name, "%s.lock", db->name);
-	return fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0;
-}
-
-static bool may_lock_otherwise(const struct wrep_db *db, enum wrep_hold lock)
-{
-	return lock == WREP_HOLD_UNKNOWN || lock == WREP_HOLD_MUTEX || has_dot_lock(db);
-}
-
-/* Has SQLite committed since this possible connection was opened? Its change counter may then be too low (outdated.h). */
-static bool may_be_outdated(const struct wrep_db *db, const struct wrep_handle *handle)
-	REQUIRES(db->lock)
-{
-	return wrep_opens_as(handle->flags, WREP_SQLITE) &&
-	       !wrep_has_role(handle, WREP_ROLE_UPLOADER) && wrep_db_holds_database(db) &&
-	       !db->state.is_copy && handle->opened_version != db->local.version;
-}
-
-/* VACUUM and the backup API write a new page size in pages of the previous one. */
-static bool begins_commit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
-{
-	uint8_t head[WREP_DB_HEADER_BYTES] = {0};
-	uint32_t page_size, page_count;
-
-	if (w->off || w->len < sizeof head ||
-	    !wrep_db_header_parse(w->bytes, &page_size, &page_count) ||
-	    (w->len != page_size &&
-	     (!wrep_db_holds_database(db) || w->len != db->state.sum.page_size)))
-		return false;
-	if (db->overlay)
-		wrep_overlay_read(db->overlay, w->file->fd, head, sizeof head, 0);
-	else
-		rlog_read_some(w->file->fd, head, sizeof head, 0);
-	return wrep_db_counter(w->bytes) == wrep_db_counter(head) + 1 ||
-	       may_be_outdated(db, w->op->handle);
-}
-
-/* SQLite writes one page at a time, and does not begin by emptying the file. */
-static bool begins_copy(const struct wrep_write *w)
-{
-	uint32_t page_size, page_count;
-
-	return !w->off &&
-	       (w->len < WREP_DB_HEADER_BYTES ||
-		!wrep_db_header_parse(w->bytes, &page_size, &page_count) || w->len > page_size);
-}
-
-/* No close would commit such a write if it were taken for SQLite's (closes.h). */
-static bool is_by_unseen_copier(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
-{
-	const struct wrep_handle *handle = w->op->handle;
-	const bool exceeds_page =
-		!db->txn.kind && wrep_db_holds_database(db) && w->len > db->state.sum.page_size;
-
-	return handle->closes_unseen &&
-	       (wrep_has_role(handle, WREP_ROLE_UPLOADER) || exceeds_page) &&
-	       !wrep_journal_is_hot(db);
-}
-
-static bool looks_like_sqlite(struct wrep_db *db, const struct wrep_write *w, enum wrep_hold lock)
-	REQUIRES(db->lock)
-{
-	if (wrep_hold_is_exclusive(lock))
-		return true;
-	if (wrep_opens_as(w->op->handle->flags, WREP_COPIER) ||
-	    (w->off | w->len) % MIN_PAGE_BYTES || is_by_unseen_copier(db, w))
-		return false;
-	if (begins_commit(db, w))
-		return true;
-	if ((wrep_opens_as(w->op->handle->flags, WREP_SQLITE) || lock == WREP_HOLD_MUTEX) &&
-	    !wrep_journal_is_hot(db) && begins_copy(w))
-		return false;
-	return may_lock_otherwise(db, lock);
-}
-
 static enum wrep_hold lock_of(const struct wrep_db *db, const struct wrep_write *w)
 {
 	return w->listed_lock ? w->listed_lock : wrep_hold_of(db->w, w->op->tid, w->file);
 }
 
-bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w)
+bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
+			   enum wrep_purpose purpose)
 {
-	const struct wrep_handle *handle = w->op->handle;
+	static const struct wrep_handle by_name = {.flags = O_WRONLY}; /* truncate(2) */
+	const struct wrep_handle *handle = w->op->handle ? w->op->handle : &by_name;
+	struct wrep_evidence e = {
+		.handle = handle,
+		.bytes = w->bytes,
+		.len = w->len,
+		.off = w->off,
+		.has_thread = w->op->tid,
+		.page_size = db->state.sum.page_count ? db->state.sum.page_size : 0,
+		.is_database = wrep_db_holds_database(db),
+		.is_wal_mode = db->state.wal_mode,
+		.has_transaction = db->txn.kind,
+		.has_hot_journal = purpose == WREP_FOR_JOINED && wrep_journal_is_hot(db),
+		.uses_wal = db->files[WREP_WAL] && db->files[WREP_WAL]->is_used,
+		.has_new_commit = wrep_db_holds_database(db) && !db->state.is_copy &&
+				  handle->opened_version != db->local.version,
+	};
+	const bool needs_header =
+		purpose >= WREP_FOR_COMMIT && !w->off && w->len >= sizeof e.header;
+	char dot_lock[WREP_FILE_NAME_SIZE]; /* the directory that the VFS unix-dotfile makes */
+	struct stat st;
 
-	return handle && (handle->flags & O_ACCMODE) != O_WRONLY && !(handle->flags & O_APPEND) &&
-	       (wrep_has_role(handle, WREP_ROLE_SQLITE) ||
-		looks_like_sqlite(db, w, lock_of(db, w)));
+	if (purpose == WREP_FOR_NEW_COPY || purpose == WREP_FOR_COPY)
+		e.is_whole = !w->bytes && w->off && wrep_unjournaled_is_whole(db);
+	if (needs_header && db->overlay)
+		wrep_overlay_read(db->overlay, w->file->fd, e.header, sizeof e.header, 0);
+	else if (needs_header)
+		rlog_read_some(w->file->fd, e.header, sizeof e.header, 0);
+	const enum wrep_role_verdict verdict = wrep_role_judge(purpose, &e);
+
+	if (verdict != WREP_UP_TO_LOCKS)
+		return verdict;
+	e.knows_locks = true;
+	e.hold = lock_of(db, w);
+	/* This costs a system call too, and only the rules after that of the lock need it. */
+	e.has_hot_journal = !wrep_hold_is_exclusive(e.hold) && wrep_journal_is_hot(db);
+	snprintf(dot_lock, sizeof dot_lock, "%s.lock", db->name);
+	e.has_dot_lock = (e.hold == WREP_HOLD_NONE || e.hold == WREP_HOLD_OPEN) &&
+			 !fstatat(db->w->config.data_fd, dot_lock, &st, AT_SYMLINK_NOFOLLOW);
+	return wrep_role_judge(purpose, &e);
 }
 
-bool wrep_writer_may_hold_lock(struct wrep_db *db, const struct wrep_write *w)
-{
-	const enum wrep_hold lock = lock_of(db, w);
-
-	return wrep_hold_is_exclusive(lock) || may_lock_otherwise(db, lock);
-}
-
-/* 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a transaction without a journal. */
-static int is_sqlite(struct wrep_db *db, const struct wrep_write *w, bool hot, enum wrep_hold *lock)
-	REQUIRES(db->lock)
+/* Gives the handle SQLite's role if it has earned that. 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a
+ * transaction without a journal. */
+static int decide_role(struct wrep_db *db, const struct wrep_write *w, bool hot,
+		       enum wrep_hold *lock) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
-	const pid_t tid = w->op->tid;
+	const pid_t tid = w->op->tid, author = db->extra->journal.tid;
 
 	if (!handle || (handle->flags & O_ACCMODE) == O_WRONLY)
 		return 0;
 	if (wrep_has_role(handle, WREP_ROLE_SQLITE) && (hot || handle->writes))
 		return 1;
-	if (hot &&
-	    (tid == db->extra->journal.tid ||
-	     wrep_users_process_of(db, tid) == wrep_users_process_of(db, db->extra->journal.tid))) {
-		wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
-	} else {
-		*lock = lock_of(db, w);
+	/* A hot journal that the same process has opened is proof enough. */
+	if (!hot || (tid != author &&
+		     wrep_users_process_of(db, tid) != wrep_users_process_of(db, author))) {
+		struct wrep_write locked = *w;
+
+		*lock = locked.listed_lock = lock_of(db, w);
 		if (*lock == WREP_HOLD_UNKNOWN && tid)
 			return WREP_LOCK_UNKNOWN;
-		if (!wrep_has_role(handle, WREP_ROLE_SQLITE) && looks_like_sqlite(db, w, *lock))
-			wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
+		if (!wrep_writer_is_sqlite(db, &locked, WREP_FOR_ADMISSION))
+			return 0;
 	}
-	return wrep_has_role(handle, WREP_ROLE_SQLITE);
+	wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
+	return 1;
 }
 
 /* ---- admission ----------------------------------------------------------------------------------- */
@@ -284,9 +222,8 @@ static void recognize_spills(struct wrep_db *db, const struct wrep_write *w) REQ
 	struct wrep_txn *t = &db->txn;
 
 	if (t->kind != WREP_TXN_COPY || t->state != WREP_TXN_WRITING || t->failed || !handle ||
-	    !handle->writes || !wrep_opens_as(handle->flags, WREP_SQLITE) ||
-	    wrep_has_role(handle, WREP_ROLE_UPLOADER) || !wrep_db_holds_database(db) ||
-	    !begins_commit(db, w) || !wrep_overlay_has_magic(db))
+	    !handle->writes || !wrep_writer_is_sqlite(db, w, WREP_FOR_COMMIT) ||
+	    !wrep_overlay_has_magic(db))
 		return;
 	wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 	t->kind = WREP_TXN_UNJOURNALED;
@@ -315,7 +252,7 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 		wrep_db_extra(db)->journal.announces = false;
 		return refuse_follower(db);
 	}
-	rc = is_sqlite(db, w, hot, &lock);
+	rc = decide_role(db, w, hot, &lock);
 	if (rc)
 		return rc < 0 ? rc : admit_sqlite(db, w->op, hot, lock);
 	rc = admit_copy(db, 1 + reads_in_place(db, w), w->op);

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include "db/db.h"
 #include "guarded.h"
+#include "kind/role.h"
 
 /* A write of `len` bytes at `off`; or, with `bytes` NULL and `len` 0, a truncation to `off`. */
 struct wrep_write {
@@ -14,7 +15,7 @@ struct wrep_write {
 	uint64_t off;
 	struct wrep_op *op;
 	bool only_grows; /* a truncation of a regular file that leaves a longer file as it is */
-	enum wrep_hold listed_lock; /* by wrep_writer_find_lock() */
+	enum wrep_hold listed_lock; /* if it is known, as by wrep_writer_find_lock() */
 };
 
 /* The request has changed nothing, and is repeated after wrep_writer_find_lock(). */
@@ -25,10 +26,9 @@ struct wrep_write {
  *   WREP_AGAIN    an earlier transaction commits first; or it is a copy, and others have the database open
  *   -EBUSY        they have not closed it; -EROFS: this node may not write; WREP_LOCK_UNKNOWN; -errno */
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* Does the writer hold a write lock in one of SQLite's styles, or can its locks not be seen? */
-bool wrep_writer_may_hold_lock(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* Might wrep_writer_admit() take the request for SQLite's, without a hot journal? */
-bool wrep_writer_may_be_sqlite(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
+/* Gathers the evidence of the change, and has kind/role.h judge it. Gives the handle no role. */
+bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
+			   enum wrep_purpose purpose) REQUIRES(db->lock);
 /* Looks the lock of a process that hides its descriptors up in the list of all locks. Reading that list can take seconds,
  * and the Raft loop needs the database's lock. */
 void wrep_writer_find_lock(struct wrep_db *db, struct wrep_write *w) EXCLUDES(db->lock);
