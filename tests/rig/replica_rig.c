@@ -342,7 +342,7 @@ void catch_up(void)
 	pthread_mutex_unlock(&loop);
 }
 
-void tick(void)
+static void tick(void)
 {
 	pthread_mutex_lock(&loop);
 	cb.tick(cb_ctx);

@@ -3,7 +3,7 @@
  * The linker's --wrap brings the replica's calls of raftlog here (the list is in tests/unit/meson.build). What it
  * submits lies in a queue until the test delivers it, or lets it fail, or delivers instead what another node
  * might have submitted. The test's thread is raftlog's. A second thread takes turns with it, and only hands over the notes
- * that the node sends to itself. Time decides nothing there: raftlog ticks only in lead() and tick().
+ * that the node sends to itself. Time decides nothing there: raftlog ticks only in lead().
  *
  * The node has the daemon's default options and the newest format level, unless a test chooses others. */
 #ifndef REPLICA_RIG_H
@@ -66,10 +66,9 @@ void deliver_buf(struct rlog_buf *buf, struct rlog_request *req);
 enum wrep_entry_type deliver(bool known);
 /* The entries of deliver() seem to have taken so long. */
 extern unsigned delivery_ms;
-/* As the callbacks `view`, `caught_up` and `tick`. On return the node has got the notes that it has sent to itself. */
+/* As the callbacks `view` and `caught_up`. After a view the node has got the notes that it has sent to itself. */
 void show_view(const struct rlog_view *view);
 void catch_up(void);
-void tick(void);
 /* It becomes the leader, and may write. */
 void lead(void);
 /* Another node makes a database: its id. */

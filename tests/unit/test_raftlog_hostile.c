@@ -6,7 +6,7 @@
 #include "../rig/server_rig.h"
 #include "wire/message.h"
 
-enum { ELECTION_MS = 500, STEPS = 400, INDEXES = 2048 };
+enum { ELECTION_MS = 500, ROUNDS = 60, STEPS = 400, INDEXES = 2048 };
 
 static const uint64_t terms[] = {UINT64_MAX, UINT64_MAX - 1, (uint64_t)1 << 63, (uint64_t)1 << 40};
 
@@ -392,7 +392,7 @@ static void whatever_comes_the_server_goes_on_and_keeps_what_is_committed(void *
 {
 	(void)state;
 	random_begin();
-	for (int round = 0; round < ROUNDS(30, 60); round++) {
+	for (int round = 0; round < ROUNDS; round++) {
 		random_round(round);
 		one_round();
 	}

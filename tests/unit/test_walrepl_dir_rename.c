@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "../rig/replica_rig.h"
+#include "../rig/foreign.h"
 #include "base/io.h"
 #include "local/local.h"
 #include "local/tree.h"
@@ -141,6 +141,11 @@ static void move_waits_for_space_in_each_tree(void **state)
 	const int trees[] = {dir_fd, shm_fd, wrep_locals_fd(w)};
 
 	deliver_name(WREP_ENTRY_CREATE, 0, "run/notes");
+	deliver_foreign(&(struct foreign){.db_id = foreign_database("run/a.db"),
+					  .pages = 2,
+					  .content = 1},
+			1);
+	wait_local_version("run/a.db", 1);
 	AWAIT(has_file("run/notes"));
 	refuses_rename_in = trees[0];
 	deliver_name(WREP_ENTRY_RENAME, id, "var/run");
@@ -161,6 +166,7 @@ static void move_waits_for_space_in_each_tree(void **state)
 	}
 	refuses_rename_in = -1;
 	AWAIT(has_file("var/run/a.pid") && has_file("var/run/notes"));
+	expect_content("var/run/a.db", 2, 1);
 	assert_string_equal(failure, "");
 }
 
