@@ -1,11 +1,14 @@
-"""Pauses of a node's writers, as a backup makes them, that last until the test ends them."""
+"""Pauses of a node's writers, as a backup makes them, that last until the test ends them; and stopped nodes."""
 
+import ctypes
 import json
 import os
 import socket
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from harness import PATIENCE, read_proc, until
+
+SYS_PIDFD_GETFD = 438
 
 
 def ask(node, **request):
@@ -43,3 +46,18 @@ def await_request(process):
         "the program waits",
         lambda: process.poll() is not None or b"request_wait" in read_proc(process.pid, "wchan"),
     )
+
+
+def shut_connections(node, port=None):
+    """Breaks the TCP connections of a paused daemon, or those to one port, as a network can. Returns their number."""
+    daemon, count = os.pidfd_open(node.process.pid), 0
+    for entry in os.scandir(f"/proc/{node.process.pid}/fd"):
+        if not os.readlink(entry).startswith("socket:"):
+            continue
+        copy = ctypes.CDLL(None).syscall(SYS_PIDFD_GETFD, daemon, int(entry.name), 0)
+        with socket.socket(fileno=copy) as connection, suppress(OSError):  # it listens, or has lost its peer
+            if connection.family == socket.AF_INET and port in (connection.getpeername()[1], None):
+                connection.shutdown(socket.SHUT_RDWR)
+                count += 1
+    os.close(daemon)
+    return count

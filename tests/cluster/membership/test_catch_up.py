@@ -1,12 +1,10 @@
 """A node whose databases are no use gets them from the leader: it is new, was away for longer than the
 log reaches back, or its files are damaged. Only the pages that differ move; nobody else is disturbed.
 
-Most tests need the fetch in the middle. A node is held there with SIGSTOP as soon as a part of a
-file has come; or its leader is, where the node itself must go on running. An application that
-commits all the time makes a fetch slow enough to meet it.
+Most tests need the fetch in the middle. workers/held_fetch.c holds a node there until it is stopped with SIGSTOP;
+or until its leader is, where the node itself must go on running.
 """
 
-import ctypes
 import os
 import re
 import signal
@@ -16,7 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
-from conftest import Reused
+from conftest import Reused, preloaded
 from fetching import PAGE, Fetches, fill, mark, outgrow, push_log, segments
 from harness import (
     SQLITE3,
@@ -33,11 +31,12 @@ from harness import (
     sql,
     until,
 )
+from pauses import shut_connections
 
 # The scrub would find what a test hurts before the test looks at it.
-OPTIONS = ["--log-size", "16M", "--election-timeout", "3000", "--scrub-rate", "0"]
+OPTIONS = ["--log-size", "8M", "--election-timeout", "3000", "--scrub-rate", "0"]
 BIG = ["big1.db", "big2.db", "big3.db"]
-BIG_PAGES = 4000  # of each of them, about
+BIG_PAGES = 800  # of each of them, about; a fetch gets 256 at a time
 
 
 def size_of(node, names):
@@ -58,43 +57,27 @@ def spoil(node, names):
         (node.data / name).unlink()
 
 
-def hold_in_the_middle(node, names, pages, held=None, join=None):
-    """Start the node and pause `held` (itself) when it has fetched about that many pages."""
+def holdable(cluster, library):
+    for node in cluster.nodes:
+        node.hold = node.dir / "hold"
+        node.prefix = ["env", f"LD_PRELOAD={library}", f"HOLD={node.hold}"]
+    return cluster
+
+
+def hold_in_the_middle(node, *paused):
+    """Start the node, and pause it (or those others) when it has fetched the first large database and a part of the
+    second."""
     seen = Fetches(node)
-    node.launch(join)
-
-    def there():
-        assert node.running, f"{node} ended with {node.process.returncode}"
-        # (it mounts while it fetches)
-        return mark(node).exists() and size_of(node, names) >= pages and is_mounted(node.mnt)
-
-    until("a part of the databases has come", there, 60, 0.001)
-    (held or node).pause()
-    time.sleep(0.1)
-    assert mark(node).exists() and not seen.done(), "it was over too soon to be met in the middle"
+    node.hold.touch()
+    try:
+        node.launch()
+        until("a part of the databases has come", lambda: node.hold.read_text() and is_mounted(node.mnt))
+        for each in paused or [node]:
+            each.pause()
+    finally:
+        node.hold.unlink()
+    assert mark(node).exists() and not seen.done() and BIG_PAGES < size_of(node, BIG) < 3 * BIG_PAGES
     return seen
-
-
-def shut_connections(node, peer_port):
-    """Break every connection that the daemon has to that port, as a network that resets them."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    handle = os.pidfd_open(node.process.pid)
-    inodes = set()
-    count = 0
-    for line in Path(f"/proc/{node.process.pid}/net/tcp").read_text().splitlines()[1:]:
-        fields = line.split()
-        if int(fields[2].split(":")[1], 16) == peer_port:
-            inodes.add(fields[9])
-    for entry in Path(f"/proc/{node.process.pid}/fd").iterdir():
-        target = os.readlink(entry)
-        if target.startswith("socket:[") and target[8:-1] in inodes:
-            fd = libc.syscall(438, handle, int(entry.name), 0)  # pidfd_getfd
-            if fd >= 0:
-                libc.shutdown(fd, 2)
-                os.close(fd)
-                count += 1
-    os.close(handle)
-    return count
 
 
 def load(cluster):
@@ -106,8 +89,13 @@ def load(cluster):
 
 
 @pytest.fixture(scope="module")
-def reused_loaded():
-    reused = Reused(lambda workspace: load(Cluster(workspace, options=OPTIONS, prefix="loaded")))
+def library(tmp_path_factory):
+    return preloaded(tmp_path_factory, "held_fetch")
+
+
+@pytest.fixture(scope="module")
+def reused_loaded(library):
+    reused = Reused(lambda workspace: load(holdable(Cluster(workspace, options=OPTIONS, prefix="loaded"), library)))
     yield reused
     reused.close()
 
@@ -126,8 +114,8 @@ def loaded(reused_loaded, db):
 @pytest.fixture
 def busy(loaded, db):
     """An application that commits on the leader all the time."""
-    writer = Writer([loaded.wait_leader()], db, "--pause-ms", 4, "--busy-ms", 20000)
-    writer.wait_acks(5)
+    writer = Writer([loaded.wait_leader()], db, "--pause-ms", 60, "--busy-ms", 20000)
+    writer.wait_acks(2)
     yield writer
     writer.kill9()
 
@@ -178,7 +166,7 @@ def test_new_node_of_a_compacted_log_fetches(workspace, db):
     first = Node(workspace, "n1", options=OPTIONS).start()
     until("the node leads", lambda: first.status()["role"] == "leader")
     beginning = segments(first)
-    fill(first, db, 3000)
+    fill(first, db, BIG_PAGES)
     push_log(first, "pushed.db", beginning)
     second = Node(workspace, "n2", options=OPTIONS)
     seen = Fetches(second)
@@ -229,7 +217,7 @@ def test_follower_away_for_longer_than_the_log_fetches_only_what_differs(loaded,
     assert compared >= sum(away.database(name)["pages"] for name in BIG)
     # of the small one a few pages may be there already
     assert changed - 20 <= fetched <= changed, f"fetched {fetched}, changed {changed}"
-    assert fetched < total / 5
+    assert fetched - away.database(db)["pages"] < total / 20
 
 
 def test_fetch_leaves_nothing_of_databases_that_are_gone(loaded, db):
@@ -242,7 +230,7 @@ def test_fetch_leaves_nothing_of_databases_that_are_gone(loaded, db):
     away.stop()
     (away.data / "notes").write_text("mine")
     assert run(["rm", leader.path("gone"), leader.path("gone.db")]).code == 0
-    outgrow(leader, db)
+    outgrow(leader, "pushed.db")
     seen = Fetches(away)
     away.start(timeout=60)
     seen.wait()
@@ -255,29 +243,30 @@ def test_fetch_leaves_nothing_of_databases_that_are_gone(loaded, db):
     finish(cluster)
 
 
-def test_two_nodes_fetch_at_once_beside_a_busy_database(workspace, db):
+def test_two_nodes_fetch_at_once_beside_a_busy_database(workspace, db, library):
     """Every commit makes the log longer, and each fetch asks for a durable point: neither may take
     from under the other what it needs. Each node needs exactly one round."""
-    cluster = Cluster(workspace, options=OPTIONS)
+    cluster = holdable(Cluster(workspace, options=OPTIONS), library)
     leader, *added = cluster.nodes
     leader.start()
     cluster.wait_leader()
     beginning = segments(leader)
     for name in BIG:
-        fill(leader, name, 3000)
+        fill(leader, name, BIG_PAGES)
     push_log(leader, "pushed.db", beginning)
-    writer = Writer([leader], db, "--body", 4000, "--rows", 20, "--pause-ms", 10)
+    writer = Writer([leader], db, "--body", 4000, "--rows", 20, "--pause-ms", 60)
     writer.wait_acks(5, 60)
     seen = [Fetches(node) for node in added]
     for node in added:
+        node.hold.touch()
         node.launch(join=leader.address)
-    for fetch in seen:
-        until("the fetch began", fetch.begun, 60)
-    acks = len(writer.acks())
+        until("its fetch is in the middle", node.hold.read_text)
+    writer.wait_acks(10, 60)
+    for node in added:
+        node.hold.unlink()
     for fetch in seen:
         fetch.wait(90)
-    assert len(writer.acks()) > acks, "no commit got through during the fetches"
-    writer.wait_acks(20, 60)
+    writer.wait_acks(5, 60)
     cluster.wait_voters(3, 60)
     writer.stop(60)
     assert not writer.fails()
@@ -287,7 +276,7 @@ def test_two_nodes_fetch_at_once_beside_a_busy_database(workspace, db):
         assert (fetch.begun(), len(fetch.done())) == (1, 1), f"{node}: {fetch.text()}"
 
 
-def test_fetch_soon_after_another_gets_what_its_log_goes_on_from(loaded, db):
+def test_fetch_soon_after_another_gets_what_its_log_goes_on_from(loaded):
     """The leader keeps the snapshot that it gave to one for the next one, for a while. But that one's
     own log may begin behind it by then."""
     leader = loaded.wait_leader()
@@ -296,7 +285,7 @@ def test_fetch_soon_after_another_gets_what_its_log_goes_on_from(loaded, db):
     seen = Fetches(first)
     first.start()
     seen.wait()
-    push_log(leader, db, segments(second))
+    push_log(leader, "pushed.db", segments(second))
     spoil(second, BIG[:1])
     seen = Fetches(second)
     second.start()
@@ -315,7 +304,7 @@ def test_fetching_node_killed_in_the_middle_resumes(loaded, busy):
     victim = loaded.followers()[0]
     total = total_pages(loaded.wait_leader())
     spoil(victim, BIG)
-    hold_in_the_middle(victim, BIG, 2500)
+    hold_in_the_middle(victim)
     there = size_of(victim, BIG)
     victim.kill9()
     assert mark(victim).exists()
@@ -334,7 +323,7 @@ def test_fetch_goes_on_from_the_next_leader(loaded, busy):
     victim = loaded.followers()[0]
     total = total_pages(leader)
     spoil(victim, BIG)
-    seen = hold_in_the_middle(victim, BIG, 2500)
+    seen = hold_in_the_middle(victim)
     leader.kill9()
     victim.resume()
     compared, fetched = seen.wait()
@@ -354,7 +343,7 @@ def test_fetch_whose_connection_breaks_goes_on(loaded, busy):
     victim = loaded.followers()[0]
     total = total_pages(leader)
     spoil(victim, BIG)
-    seen = hold_in_the_middle(victim, BIG, 2500)
+    seen = hold_in_the_middle(victim)
     assert shut_connections(victim, int(leader.address.split(":")[1])) >= 1
     victim.resume()
     compared, fetched = seen.wait()
@@ -367,11 +356,12 @@ def test_fetch_whose_connection_breaks_goes_on(loaded, busy):
 
 @pytest.mark.parametrize("how", ["sigterm", "umount"])
 def test_node_is_told_to_end_in_the_middle_and_does(loaded, busy, how):
-    """Its leader is silent meanwhile: there is nothing that it could wait for."""
+    """The others are silent meanwhile: there is nothing that it could wait for."""
     leader = loaded.wait_leader()
-    victim = loaded.followers()[0]
+    victim, third = loaded.followers()
     spoil(victim, BIG)
-    seen = hold_in_the_middle(victim, BIG, 2500)
+    seen = hold_in_the_middle(victim)
+    third.pause()
     leader.pause()
     try:
         if how == "sigterm":
@@ -383,6 +373,7 @@ def test_node_is_told_to_end_in_the_middle_and_does(loaded, busy, how):
             victim.stop(9)
     finally:
         leader.resume()
+        third.resume()
     assert mark(victim).exists() and not seen.done()
     victim.start(timeout=60)
     seen.wait()
@@ -397,8 +388,7 @@ def test_applications_wait_for_the_fetch_and_see_nothing_half_made(loaded, busy)
     victim, third = loaded.followers()
     rows = sql(leader, BIG[0], "SELECT count(*) FROM t")
     spoil(victim, BIG)
-    seen = hold_in_the_middle(victim, BIG, 2000, held=leader)
-    third.pause()  # else it may be elected, and end the fetch
+    seen = hold_in_the_middle(victim, third, leader)  # the third might be elected, and end the fetch
     try:
         assert re.search(r"^fetch    \d+ of \d+ files, \d+ MiB compared", victim.text_status(), re.M)
         for command in (
@@ -446,7 +436,7 @@ def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
         rows = reader.execute("SELECT count(*), sum(length(x)) FROM t")
         assert "|".join(map(str, rows[0])) == expected
     assert sql(victim, BIG[1], "SELECT count(*), sum(length(x)) FROM t") == expected
-    busy.wait_acks(20)
+    busy.wait_acks(3)
     finish(loaded, busy)
     assert len(seen.done()) == 1 and seen.begun() <= 2, seen.text()
 
@@ -458,16 +448,16 @@ def test_commits_and_changes_of_every_kind_go_on_beside_a_fetch(loaded, busy):
     victim = loaded.followers()[0]
     small = ["gone.db", "again.db", "shrinks.db", "grows.db", "pages.db"]
     for name in small:
-        fill(leader, name, 300)
+        fill(leader, name, 100)
     loaded.wait_caught_up(60)
     spoil(victim, BIG + small)
-    seen = hold_in_the_middle(victim, BIG + small, 2500)
-    busy.wait_acks(20)
+    seen = hold_in_the_middle(victim)
+    busy.wait_acks(3)
     assert run(["rm", str(leader.path("gone.db"))]).code == 0
     assert run(["rm", str(leader.path("again.db"))]).code == 0
     sql(leader, "again.db", "CREATE TABLE other(x); INSERT INTO other VALUES(1);", busy_ms=20000)
     sql(leader, "shrinks.db", "DELETE FROM t WHERE i > 10; VACUUM;", busy_ms=20000)
-    fill(leader, "grows.db", 500, 1000)
+    fill(leader, "grows.db", 200, 1000)
     sql(
         leader,
         "pages.db",
@@ -477,12 +467,12 @@ def test_commits_and_changes_of_every_kind_go_on_beside_a_fetch(loaded, busy):
     fill(leader, "new.db", 100)
     for name in BIG:
         sql(leader, name, "UPDATE t SET x = randomblob(50) WHERE i % 100 = 3;", busy_ms=20000)
-    busy.wait_acks(20)
+    busy.wait_acks(3)
     victim.resume()
     seen.wait()
     victim.wait_mounted(60)
     finish(loaded, busy)
-    assert sql(victim, "pages.db", "PRAGMA page_size; SELECT count(*) FROM t") == "8192\n300"
+    assert sql(victim, "pages.db", "PRAGMA page_size; SELECT count(*) FROM t") == "8192\n100"
     assert sql(victim, "again.db", "SELECT * FROM other") == "1"
     assert sql(victim, "shrinks.db", "SELECT count(*) FROM t") == "10"
     assert not (victim.data / "gone.db").exists()
@@ -550,11 +540,11 @@ def test_leader_that_finds_damage_while_it_serves_a_peer_loses_nothing(loaded, d
     fill(leader, db, 10)
     loaded.wait_equal(60)
     spoil(victim, BIG)
-    writer = Writer([leader], "slow.db", "--pause-ms", 4, "--busy-ms", 20000)
-    writer.wait_acks(5)
+    writer = Writer([leader], "slow.db", "--pause-ms", 60, "--busy-ms", 20000)
+    writer.wait_acks(2)
     drop_cache(leader, hurt)
     flip(leader.data / hurt, PAGE * 300 + 5)
-    seen = hold_in_the_middle(victim, BIG, 2500)
+    seen = hold_in_the_middle(victim)
     of_leader = Fetches(leader)
     with pytest.raises(SqlError):
         sql(leader, hurt, "SELECT sum(length(x)) FROM t")

@@ -9,6 +9,7 @@ import pytest
 from conftest import preloaded
 from fetching import PAGE, Fetches, mark, outgrow
 from harness import PYTHON, Cluster, drop_cache, flip, until
+from sampling import sample
 from test_open_during_transfer import away, wait_serving
 
 # It lists, or looks up the given files, without a pause until its input ends.
@@ -50,7 +51,7 @@ for name in sys.argv[1:]:
 
 @pytest.fixture
 def trio(workspace):
-    return Cluster(workspace, options=["--log-size", "8M"]).start()
+    return Cluster(workspace, options=["--log-size", "4M"]).start()
 
 
 def child(script, directory, *words):
@@ -97,7 +98,6 @@ def test_renamed_files_are_not_fetched_again_and_stay_open(trio):
         with open(top / "new/open", "r+b") as file:
             file.write(b"changed!")
         content["old/open"] = b"changed!" + content["old/open"][8:]
-        leader.path("flood.db").unlink()
     wait_serving(node, seen)
     holder.communicate(timeout=60)
     assert seen.done()[-1][1] < leader.path("pushed.db").stat().st_size // PAGE + pages // 2
@@ -219,7 +219,7 @@ def test_local_files_of_an_unknown_directory_are_kept(trio, crash):
     assert crash == "during" or (here / "new-moves/a.pid").read_text() == "old-moves"
 
 
-@pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open"])
+@sample("True", is_open=[False, True])
 def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
     leader, node = trio.wait_leader(), trio.followers()[0]
     node.stop()

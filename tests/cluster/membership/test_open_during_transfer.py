@@ -12,8 +12,9 @@ import subprocess
 
 import former
 import pytest
-from fetching import Fetches, fill, flood, mark, outgrow
+from fetching import Fetches, fill, mark, outgrow
 from harness import PYTHON, Cluster, Connection, SqlError, read_proc, sql, sql_file, until
+from pauses import shut_connections
 from test_full_disk import disks  # noqa: F401  (a fixture)
 
 OPTIONS = ["--log-size", "8M", "--xattrs"]
@@ -71,7 +72,7 @@ def away(node, leader):
     seen = Fetches(node)
     node.pause()
     try:
-        flood(leader, "flood.db")
+        shut_connections(node)  # or entries would wait in them
         yield seen
         outgrow(leader, "pushed.db")
     finally:
