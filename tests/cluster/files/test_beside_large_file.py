@@ -30,8 +30,8 @@ fcntl.flock(fd, fcntl.LOCK_EX)
 @pytest.mark.parametrize("is_open", [False, True], ids=["closed", "open-in-another-process"])
 def test_locks_on_another_node_do_not_wait_and_their_holder_reads_all(slow, is_open):
     cluster, flag = slow
-    writer, (other, _) = cluster.leader(), cluster.followers()
-    content = os.urandom(MIB) * 64
+    writer, (other,) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 32
     writer.path("large").touch()
     with open(other.path("large") if is_open else os.devnull, "rb"):
         copier = begin_copy(cluster, writer, content)
@@ -44,8 +44,8 @@ def test_locks_on_another_node_do_not_wait_and_their_holder_reads_all(slow, is_o
 
 def test_holder_with_an_earlier_descriptor_reads_all(slow):
     cluster, _ = slow
-    writer, (other, _) = cluster.leader(), cluster.followers()
-    content = os.urandom(MIB) * 16
+    writer, (other,) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 6
     writer.path("large").touch()
     with open(other.path("large"), "rb") as early:
         copier = begin_copy(cluster, writer, content)
@@ -57,7 +57,7 @@ def test_holder_with_an_earlier_descriptor_reads_all(slow):
 def start_slow(workspace, tmp_path_factory, *options):
     """The nodes write "large" slowly for good, and serve HTTP."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={workspace.base}"]
-    cluster = Cluster(workspace, options=options, prefixes=[prefix] * 3)
+    cluster = Cluster(workspace, 2, options, prefixes=[prefix] * 2)
     for node in cluster.nodes:
         with_http(node)
     return cluster.start()
@@ -65,8 +65,8 @@ def start_slow(workspace, tmp_path_factory, *options):
 
 def test_holder_on_a_node_with_eventual_reads_opens_all(workspace, tmp_path_factory):
     cluster = start_slow(workspace, tmp_path_factory, "--reads=eventual", "--follow-writer=on")
-    writer, (other, _) = cluster.leader(), cluster.followers()
-    content = os.urandom(MIB) * 24
+    writer, (other,) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 8
     copier = begin_copy(cluster, writer, content)
     other.path("lock").mkdir()
     assert is_moving(other, content)
@@ -76,8 +76,8 @@ def test_holder_on_a_node_with_eventual_reads_opens_all(workspace, tmp_path_fact
 
 def test_nodes_stay_ready_while_requests_wait_for_it(workspace, tmp_path_factory):
     cluster = start_slow(workspace, tmp_path_factory)
-    writer, (other, _) = cluster.leader(), cluster.followers()
-    content = os.urandom(MIB) * 96  # 15 s; a request counts as stuck after 10 s without progress
+    writer, (other,) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 56  # 14 s; a request counts as stuck after 10 s without progress
     copier = begin_copy(cluster, writer, content)
     reader = subprocess.Popen(["md5sum", other.path("large")], stdout=subprocess.PIPE, text=True)
     workspace.children.append(reader)

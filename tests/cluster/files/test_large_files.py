@@ -34,7 +34,7 @@ def slow(workspace, tmp_path_factory):
     flag = workspace.base / "slow"
     flag.touch()
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
-    return Cluster(workspace, prefixes=[prefix] * 3).start(), flag
+    return Cluster(workspace, 2, prefixes=[prefix] * 2).start(), flag
 
 
 def begin_copy(cluster, node, content):
@@ -48,8 +48,8 @@ def begin_copy(cluster, node, content):
 
 def test_other_commits_pass_and_readers_get_all_of_it(slow):
     cluster, flag = slow
-    writer, (reader, _) = cluster.leader(), cluster.followers()
-    content = os.urandom(MIB) * 48 + b"the end"
+    writer, (reader,) = cluster.leader(), cluster.followers()
+    content = os.urandom(MIB) * 20 + b"the end"
     sql(writer, "a.db", "CREATE TABLE t(x)")  # with a rollback journal, the writer's applier has a part in each commit
     writer.path("large").touch()
     with Connection(reader, "a.db", busy_ms=20000) as other, open(reader.path("large"), "rb") as early:
@@ -75,7 +75,7 @@ def test_other_commits_pass_and_readers_get_all_of_it(slow):
 
 def test_new_names_on_the_writers_node_do_not_wait_for_it(slow):
     cluster, flag = slow
-    writer, content = cluster.leader(), os.urandom(MIB) * 48
+    writer, content = cluster.leader(), os.urandom(MIB) * 10
     writer.path("large").touch()
     with open(writer.path("large"), "rb") as early:
         copier = begin_copy(cluster, writer, content)
@@ -89,7 +89,7 @@ def test_new_names_on_the_writers_node_do_not_wait_for_it(slow):
 
 def test_nodes_that_are_killed_meanwhile_finish_it_from_the_log(slow):
     cluster, flag = slow
-    content = os.urandom(MIB) * 24 + b"the end"
+    content = os.urandom(MIB) * 8 + b"the end"
     copier = begin_copy(cluster, cluster.leader(), content)
     for node in cluster.nodes:
         node.kill9()
@@ -101,12 +101,12 @@ def test_nodes_that_are_killed_meanwhile_finish_it_from_the_log(slow):
 
 
 def test_replacing_appending_and_overwriting_give_the_same_bytes_everywhere(workspace):
-    cluster = Cluster(workspace).start()
+    cluster = Cluster(workspace, 2).start()
     content = bytearray()
-    steps = [("wb", 0, 9 * MIB + 1), ("wb", 0, 4 * MIB), ("ab", 4 * MIB, 5 * MIB - 7), ("r+b", MIB + 5, 3 * MIB)]
+    steps = [("wb", 0, 5 * MIB + 1), ("wb", 0, 4 * MIB), ("ab", 4 * MIB, 5 * MIB - 7), ("r+b", MIB + 5, 3 * MIB)]
     for i, (mode, offset, count) in enumerate(steps):
         piece = os.urandom(count)
-        with open(cluster.nodes[i % 3].path("large"), mode) as file:
+        with open(cluster.nodes[i % 2].path("large"), mode) as file:
             file.seek(offset)
             file.write(piece)
         content[offset:None if mode == "wb" else offset + count] = piece

@@ -1,4 +1,8 @@
-/* A preloaded library that delays each pwrite() to the backing file "large" while the file $SLOW_WHILE exists. */
+/* A preloaded library that delays each pwrite() to the backing file "large" while the file $SLOW_WHILE exists.
+ *
+ * A slice of 2 MiB then takes 0.3 s. The four at the front move last, and take 1.6 s each: that is a reserve
+ * for a busy machine.
+ */
 #define _GNU_SOURCE
 #include <fnmatch.h>
 #include <stdio.h>
@@ -7,6 +11,8 @@
 #include <unistd.h>
 
 #define DELAY_US 10000
+#define FRONT_DELAY_US 50000
+#define FRONT_BYTES (8 << 20)
 
 ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 {
@@ -16,6 +22,6 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
 	if (flag && readlink(link, path, sizeof path - 1) > 0 &&
 	    !fnmatch("*/data/large", path, 0) && !access(flag, F_OK))
-		usleep(DELAY_US);
+		usleep(offset < FRONT_BYTES ? FRONT_DELAY_US : DELAY_US);
 	return syscall(SYS_pwrite64, fd, buf, n, offset);
 }
