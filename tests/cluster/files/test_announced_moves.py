@@ -120,6 +120,8 @@ def check(cluster, top, case, changing_node, delay, files=FILES):
         begin(caller)
         wait_blocked_or_ended(caller)
     assert [program.stdout.read().strip() for program in (changer, caller)] == ["ok", result]
+    cluster.wait_caught_up()
+    fresh_nodes(cluster)  # the muted link may have cost a node its read lease
     found = {str(path.relative_to(there)): read(path) for path in there.rglob("*") if path.is_file()}
     assert found == {name: text for name, text in (files | differences).items() if text is not None}
 
