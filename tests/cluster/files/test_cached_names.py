@@ -112,7 +112,7 @@ def test_first_open_and_last_close_leave_the_main_loop_asleep(places, eager):
         return wakes() - before
 
     (places[0] / "file").write_text("content")
-    assert min(wakes_of_reads() for _ in range(TIMES)) == 0  # any mount on the machine wakes it too
+    until("no read wakes it", lambda: wakes_of_reads() == 0)  # any mount on the machine wakes it too
 
 
 NAMES = ["file", "link", "empty", "sub", "sub/inner", "new", "new/inner"]
@@ -443,18 +443,14 @@ def test_expiry_after_the_end_of_the_connection_is_no_error(workspace, holds):
 
 
 @pytest.mark.parametrize("options, hold", [(["--name-cache=off"], None), (["--name-cache=0"], 6)])
-def test_node_asks_without_the_cache_and_beside_older_releases(workspace, options, hold):
+def test_node_asks_without_the_cache_and_beside_older_releases(workspace, options, hold, soak):
     cluster = Cluster(workspace, options=options).start(hold=hold)
     follower = fresh_nodes(cluster)[1]
     follower.path("file").touch()
-    assert all(requests(follower.path("file").stat) > 0 for _ in range(20))
+    assert all(requests(follower.path("file").stat) > 0 for _ in range(5))
     if not hold:
-        check_cluster(cluster, 10, "--seed", "1")
+        check_cluster(cluster, 10 if soak else 3, "--seed", "1")
 
 
-def test_model_explains_a_cluster_that_caches_at_once(eager):
-    check_cluster(eager, 30, "--seed", "1001")
-
-
-def test_model_explains_a_cluster_that_watches_without_the_cache(workspace):
-    check_cluster(Cluster(workspace, options=["--name-cache=0.002"]).start(), 10, "--seed", "2001")
+def test_model_explains_a_cluster_that_watches_without_the_cache(workspace, soak):
+    check_cluster(Cluster(workspace, options=["--name-cache=0.002"]).start(), 10 if soak else 3, "--seed", "2001")

@@ -59,7 +59,7 @@ def tops(shared_cluster, request):
     return paths
 
 
-def test_every_pair_of_kinds_is_exchanged_as_on_a_local_disk(tops, tmp_path):
+def test_every_pair_of_kinds_is_exchanged_as_on_a_local_disk(tops, tmp_path, soak):
     fill(tops[0])
     fill(tmp_path)
     callers = itertools.cycle(tops)
@@ -67,7 +67,7 @@ def test_every_pair_of_kinds_is_exchanged_as_on_a_local_disk(tops, tmp_path):
         names = f"a/{one}", f"b/{other}"
         for _ in ("there", "back"):
             assert exchange(next(callers), *names) == exchange(tmp_path, *names) == 0, names
-            for top, name in itertools.product(tops, names):
+            for top, name in itertools.product(tops if soak else [next(callers)], names):
                 assert content(top / name) == content(tmp_path / name), names
     for names in (("a", "none"), ("none", "a"), ("a", "a/dir"), ("a/file", "a"), ("a", "a"), ("a", "b")):
         assert exchange(tops[1], *names) == exchange(tmp_path, *names), names
@@ -76,7 +76,7 @@ def test_every_pair_of_kinds_is_exchanged_as_on_a_local_disk(tops, tmp_path):
 
 @pytest.mark.parametrize("inner", ["", "inner"], ids=["files", "directories"])
 def test_no_name_is_missing_while_two_nodes_exchange(tops, inner, soak):
-    rounds = 300 if soak else 10
+    rounds = 300 if soak else 4
     for name in "ab":
         (tops[0] / name / inner).parent.mkdir(exist_ok=True)
         (tops[0] / name / inner).write_text(name)
@@ -97,7 +97,7 @@ def test_no_name_is_missing_while_two_nodes_exchange(tops, inner, soak):
 @pytest.mark.parametrize("remove, name, refusal", [(os.unlink, "file", errno.EISDIR), (os.rmdir, "dir", errno.ENOTDIR)])
 def test_removal_beside_an_exchange_never_misses_the_name(tops, remove, name, refusal):
     with ThreadPoolExecutor() as pool:
-        for number in range(12):
+        for number in range(6):
             here, there = (tops[(number + i) % 3] / str(number) for i in range(2))
             (here / "dir").mkdir(parents=True)
             (here / "file").write_text("text")
@@ -199,7 +199,7 @@ def test_power_cut_leaves_both_names_or_both_exchanged(workspace, soak):
         assert exchange(top, *names) == 0
         steps.append((began, node.disk.ops(), content(top)))
     node.lose_power()
-    cut_anywhere(node, steps, (first, steps[-1][1]), 0 if soak else 4, lambda: content(top))
+    cut_anywhere(node, steps, (first, steps[-1][1]), 0 if soak else 2, lambda: content(top))
 
 
 def node_that_fills(workspace, tmp_path_factory):

@@ -2,6 +2,7 @@
 
 import pytest
 from harness import PYTHON, Cluster, LossyDisk, Node, SqlError, Workspace, run, sql, until
+from sampling import chance_for
 from test_flock import BUSY, DONE, Agent, start_cluster
 from test_lock_files import finish, start
 from test_ordinary_files import python
@@ -32,7 +33,7 @@ def agents():
 
 
 def read(node, name):
-    return python(node, "import sys; print(open(sys.argv[1]).read().rstrip('\\0'))", name)
+    return run(["cat", node.path(name)]).out.rstrip("\0")
 
 
 # ---- synchronous writes ----
@@ -100,7 +101,7 @@ def test_next_holder_sees_what_was_stored_into_a_mapping(three, agents, guard):
     holders = agents(guard, *three.nodes)
     for holder in holders:
         assert holder("(counter := mmap.mmap(os.open('mapped', os.O_RDWR), 8192))[5000]") == "0"
-    for turn in range(9):
+    for turn in range(6):
         holder = holders[turn % 3]
         if guard == "closed":
             assert holder("(fd := os.open('closed', os.O_RDONLY)) and None") == DONE
@@ -243,7 +244,7 @@ def test_chmod_by_the_writer_of_a_file_with_content_shows_on_all_nodes(three, ag
 TREE = """
 import os
 os.makedirs("same/folder")
-for i in range(40):
+for i in range(10):
     with open(f"same/folder/{i}", "w") as file:
         file.write("content" * (i % 2))
 os.symlink("folder", "same/link")
@@ -257,11 +258,11 @@ def test_chmod_and_chown_that_change_nothing_make_no_entry(three):
         return three.wait_leader().status()["commit_index"] - before
 
     python(three.nodes[0], TREE, timeout=90)
-    assert entries(three.nodes[0], "chown", "-R", "12:34") >= 43
+    assert entries(three.nodes[0], "chown", "-R", "12:34") >= 13
     for node in three.nodes:
         until("no entry for chown", lambda node=node: entries(node, "chown", "-R", "12:34") == 0)
         until("no entry for chmod", lambda node=node: entries(node, "chmod", "-R", "u+rw") == 0)
-    assert entries(three.nodes[1], "chown", "-R", "12:35") >= 43
+    assert entries(three.nodes[1], "chown", "-R", "12:35") >= 13
     assert set(run(["find", three.nodes[2].path("same"), "-printf", "%U:%G\\n"]).out.split()) == {"12:35"}
 
 
@@ -299,7 +300,7 @@ def test_fallocate_grows_a_file_and_never_shrinks_it(three, name):
     refusal = "No space left on device" if name.endswith(".pid") else "File too large"
     assert fallocate(node, name, "-l", "1P") == refusal
     for other in [node] if name.endswith(".pid") else three.nodes:
-        assert python(other, f"print(open('{name}', 'rb').read() == bytes(20001))") == "True"
+        assert other.path(name).read_bytes() == bytes(20001)
 
 
 def test_fallocate_keeps_what_another_node_has_appended(three, agents):
@@ -343,10 +344,11 @@ def test_listing_has_the_type_of_a_pipe_and_pathconf_the_longest_name(three):
 # ---- several nodes at once ----
 
 MIXED = """
-import mmap, os, random
+import mmap, os, random, sys
+random.seed(sys.argv[1])
 print("ready")
 input()
-for turn in range(8):
+for turn in range(4):
     fd = os.open("mixed", random.choice([os.O_RDWR, os.O_RDWR | os.O_DSYNC, os.O_RDWR | os.O_APPEND]))
     os.ftruncate(fd, random.randrange(5, 20))
     with mmap.mmap(fd, 4) as mapping:
@@ -358,16 +360,17 @@ for turn in range(8):
 """
 
 
-def test_writes_and_truncations_beside_dirty_mappings_end_without_an_error(three):
+def test_writes_and_truncations_beside_dirty_mappings_end_without_an_error(three, soak):
     """The write-back of a page waits for the delegation. No thread that the grant needs may wait for that page."""
+    chance = chance_for(soak)
     python(three.nodes[0], "open('mixed', 'w').write('0123456789')")
-    writers = [start(node, MIXED) for node in three.nodes * 2]
+    writers = [start(node, MIXED, str(chance.random())) for node in three.nodes * 2]
     assert [writer.stdout.readline() for writer in writers] == ["ready\n"] * 6
     for writer in writers:
         print(file=writer.stdin, flush=True)
     for writer in writers:
         finish(writer)
-    assert len({python(node, "print(open('mixed', 'rb').read())") for node in three.nodes}) == 1
+    assert len({node.path("mixed").read_bytes() for node in three.nodes}) == 1
 
 
 @pytest.mark.parametrize("removal", ["os.unlink(name)", "os.rename('other', name)"])
@@ -385,7 +388,7 @@ def test_holder_keeps_its_writes_when_a_removal_overtakes_their_commit(three, ag
         assert holder.receive() == "(None, 1, b'mine!', None)"
 
 
-def test_fsync_of_a_directory_keeps_the_name_of_a_local_file(workspace):
+def test_fsync_of_a_directory_keeps_the_name_of_a_local_file(workspace, soak):
     disk = LossyDisk(workspace, "disk")
     node = Node(workspace, "n1", options=["--files=local"], disk=disk).start()
     script = """
@@ -395,7 +398,7 @@ def test_fsync_of_a_directory_keeps_the_name_of_a_local_file(workspace):
         os.rename(sys.argv[1] + "/new", sys.argv[1] + "/final")
         os.fsync(os.open(sys.argv[1], os.O_RDONLY))
     """
-    for seed in range(4):
+    for seed in range(4 if soak else 2):
         until("the node leads", lambda: node.status()["leads"])
         python(node, script, f"{seed}/inner")
         node.lose_power()

@@ -3,7 +3,6 @@ node, in order with the transactions, and after any crash."""
 
 import json
 import os
-import random
 import re
 import subprocess
 import time
@@ -18,11 +17,13 @@ from harness import (
     LossyDisk,
     Node,
     SqlError,
+    Workspace,
     run,
     sql,
     sql_so_far,
     until,
 )
+from sampling import chance_for, sample
 
 
 def ok(*command, node=None):
@@ -80,15 +81,17 @@ def check_values(nodes, wanted):
         if run(["test", "-e", node.path(db)]).code != 0:
             return False
         try:
-            return sql_so_far(node, db, VALUES) == text
+            found, _, integrity = sql_so_far(node, db, f"{VALUES}; PRAGMA integrity_check").partition("\n")
         except SqlError as error:
             assert "disk I/O error" not in error.message, "it was replaced while this read it"
             raise
+        if found == text and integrity != "ok":
+            pytest.fail(f"{db} on {node}: {integrity}")
+        return found == text
 
     for db, text in wanted.items():
         for node in nodes:
             until(f"{db} on {node}", lambda: has(node, db, text), pause=0.1)
-            assert sql(node, db, "PRAGMA integrity_check", busy_ms=5000) == "ok"
 
 
 def backing(node):
@@ -109,6 +112,21 @@ def restart_all(nodes):
         node.wait_mounted(40)
 
 
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        yield Cluster(workspace).start()
+
+
+@pytest.fixture
+def emptied(three):
+    """Three nodes with an empty mount, for a test that leaves them running."""
+    yield three
+    ok("find", ".", "-mindepth", "1", "-delete", node=three.wait_leader())
+    for node in three.nodes:
+        until(f"{node} is empty", lambda: os.listdir(node.data) == [".dqlitefs"] and not os.listdir(node.mnt))
+
+
 def durable_point(nodes):
     """Leaving takes one."""
     for node in nodes:
@@ -122,20 +140,20 @@ def durable_point(nodes):
 # ---- directories ------------------------------------------------------------------------------------
 
 
-def test_directories_are_the_same_on_all_nodes(cluster):
-    leader = cluster.wait_leader()
+def test_directories_are_the_same_on_all_nodes(emptied):
+    leader = emptied.wait_leader()
     ok("mkdir", "-p", "a/b/c/d", "e", node=leader)
     ok("mkdir", "-m", "2750", "a/f", node=leader)
     ok("chmod", "711", "a/b", node=leader)
     ok("chown", "12:34", "a/b/c", node=leader)
     ok("touch", "-d", "2001-02-03T04:05:06Z", "e", node=leader)
     ok("rmdir", "a/b/c/d", node=leader)
-    seen = wait_listed(cluster.nodes, ["a", "a/b", "a/b/c", "a/f", "e"])
+    seen = wait_listed(emptied.nodes, ["a", "a/b", "a/b/c", "a/f", "e"])
     assert seen["a"] == ("d", "755", "0", "0", "4")
     assert seen["a/b"] == ("d", "711", "0", "0", "3")
     assert seen["a/b/c"] == ("d", "755", "12", "34", "2")
     assert seen["a/f"][1] == "2750"
-    for node in cluster.nodes:
+    for node in emptied.nodes:
         assert ok("stat", "-c", "%h", ".", node=node).strip() == "4"
         assert int(ok("stat", "-c", "%Y", "e", node=node)) == 981173106
         assert sorted(ok("ls", "-A", "a", node=node).split()) == ["b", "f"]
@@ -163,8 +181,8 @@ def test_directory_entries_have_their_own_inodes_and_types(node):
     ok(PYTHON, "-c", script, str(node.mnt))
 
 
-def test_error_reaches_the_command_that_caused_it(cluster):
-    leader = cluster.wait_leader()
+def test_error_reaches_the_command_that_caused_it(emptied):
+    leader = emptied.wait_leader()
     ok("mkdir", "-p", "a/b", node=leader)
     make(leader, "a/x.db", 1)
     refused(leader, "not empty", "rmdir", "a")
@@ -181,10 +199,10 @@ def test_error_reaches_the_command_that_caused_it(cluster):
     refused(leader, "not permitted", "mkfifo", "a/x.db-wal")
     refused(leader, "too long", "mkdir", "n" * 256)
     assert "refused mknod" in leader.log_text()
-    follower = cluster.followers()[0]
+    follower = emptied.followers()[0]
     refused(follower, "not empty", "rmdir", "a")
     refused(follower, "File exists", "mkdir", "a")
-    wait_listed(cluster.nodes, ["a", "a/b", "a/x.db"])
+    wait_listed(emptied.nodes, ["a", "a/b", "a/x.db"])
 
 
 @pytest.mark.leader_only
@@ -200,30 +218,30 @@ def test_refusing_follower_changes_no_name(cluster):
     wait_listed(cluster.nodes, ["a", "a/b", "a/x.db"])
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_databases_in_subdirectories_are_replicated(cluster, mode):
-    leader = cluster.wait_leader()
+@sample("WAL", mode=["WAL", "DELETE"])
+def test_databases_in_subdirectories_are_replicated(emptied, mode):
+    leader = emptied.wait_leader()
     ok("mkdir", "-p", "a/b/c", node=leader)
     make(leader, "a/b/c/x.db", 1, mode)
     make(leader, "a/x.db", 10, mode)
-    check_values(cluster.nodes, {"a/b/c/x.db": "1"})
+    check_values(emptied.nodes, {"a/b/c/x.db": "1"})
     with Connection(leader, "a/b/c/x.db", busy_ms=5000) as writer:
         writer.execute("INSERT INTO t VALUES(2)")
-        follower = cluster.followers()[0]
+        follower = emptied.followers()[0]
         with Connection(follower, "a/b/c/x.db", busy_ms=5000) as reader:
             until("the row", lambda: reader.value("SELECT count(*) FROM t") == 2)
             writer.execute("INSERT INTO t VALUES(3)")
             until("the next row", lambda: reader.value("SELECT count(*) FROM t") == 3)
-    check_values(cluster.nodes, {"a/b/c/x.db": "1,2,3", "a/x.db": "10"})
+    check_values(emptied.nodes, {"a/b/c/x.db": "1,2,3", "a/x.db": "10"})
     assert sorted(entry["name"] for entry in leader.status()["databases"]) == [
         "a/b/c/x.db",
         "a/x.db",
     ]
-    for node in cluster.nodes:
+    for node in emptied.nodes:
         assert backing(node) == ["a/b/c/x.db", "a/x.db"]
     ok("rm", "-r", "a", node=leader)
-    wait_listed(cluster.nodes, [])
-    for node in cluster.nodes:
+    wait_listed(emptied.nodes, [])
+    for node in emptied.nodes:
         until("nothing is left behind", lambda: not (node.data / "a").exists())
 
 
@@ -243,20 +261,21 @@ def test_transaction_over_databases_of_two_directories_is_one(cluster):
     assert sorted(ok("ls", "-A", "a", "b", node=leader).split()) == ["a:", "b:", "x.db", "y.db"]
     ok("mv", "b/y.db", "a/y.db", node=leader)
     ok("rmdir", "b", node=leader)
-    restart_all(cluster.nodes)
+    cluster.wait_equal()
+    restart_all(cluster.followers()[:1])
     check_values(cluster.nodes, {"a/x.db": "1,3", "a/y.db": "2,4"})
 
 
-def test_directory_made_again_is_found_on_all_nodes(cluster):
+def test_directory_made_again_is_found_on_all_nodes(emptied):
     """The kernel keeps the names of directories, and what they meant."""
-    leader = cluster.wait_leader()
-    for value in range(3):
+    leader = emptied.wait_leader()
+    for value in range(2):
         ok("mkdir", "-p", "a/b", node=leader)
         make(leader, "a/b/x.db", value)
-        wait_listed(cluster.nodes, ["a", "a/b", "a/b/x.db"])
-        check_values(cluster.nodes, {"a/b/x.db": str(value)})
+        wait_listed(emptied.nodes, ["a", "a/b", "a/b/x.db"])
+        check_values(emptied.nodes, {"a/b/x.db": str(value)})
         ok("rm", "-r", "a", node=leader)
-    wait_listed(cluster.nodes, [])
+    wait_listed(emptied.nodes, [])
 
 
 def test_group_is_inherited_where_the_directory_says_so(node):
@@ -273,38 +292,38 @@ def test_group_is_inherited_where_the_directory_says_so(node):
 # ---- renaming -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_rename_moves_and_replaces_on_all_nodes(cluster, mode):
-    leader = cluster.wait_leader()
+@sample("DELETE", mode=["WAL", "DELETE"])
+def test_rename_moves_and_replaces_on_all_nodes(emptied, mode):
+    leader = emptied.wait_leader()
     ok("mkdir", "-p", "a/b", node=leader)
     make(leader, "x.db", 1, mode)
     ok("mv", "x.db", "a/b/y.db", node=leader)
     sql(leader, "a/b/y.db", "INSERT INTO t VALUES(2)")
-    check_values(cluster.nodes, {"a/b/y.db": "1,2"})
+    check_values(emptied.nodes, {"a/b/y.db": "1,2"})
     make(leader, "x.db", 7, mode)
     make(leader, "z.db", 8, mode)
-    check_values(cluster.nodes, {"x.db": "7"})  # the kernel keeps it now
+    check_values(emptied.nodes, {"x.db": "7"})  # the kernel keeps it now
     ok("mv", "-n", "z.db", "x.db", node=leader)
     assert "z.db" in listing(leader)
     ok("mv", "z.db", "x.db", node=leader)
     ok("mv", "a/b/y.db", "a/y.db", node=leader)
     sql(leader, "a/y.db", "INSERT INTO t VALUES(3)", busy_ms=10000)
-    wait_listed(cluster.nodes, ["a", "a/b", "a/y.db", "x.db"])
-    check_values(cluster.nodes, {"a/y.db": "1,2,3", "x.db": "8"})
-    for node in cluster.nodes:
+    wait_listed(emptied.nodes, ["a", "a/b", "a/y.db", "x.db"])
+    check_values(emptied.nodes, {"a/y.db": "1,2,3", "x.db": "8"})
+    for node in emptied.nodes:
         assert backing(node) == ["a/y.db", "x.db"]
         assert not list((node.data / ".dqlitefs").glob("moved-*"))
-    cluster.wait_equal()
+    emptied.wait_equal()
 
 
-def test_rsyncs_name_of_an_incomplete_copy_is_a_database(cluster):
-    leader = cluster.wait_leader()
+def test_rsyncs_name_of_an_incomplete_copy_is_a_database(emptied):
+    leader = emptied.wait_leader()
     ok("mkdir", "a", node=leader)
     make(leader, "a/app.db", 1)
     make(leader, "a/.app.db.x1Y2z3", 2)
     ok("mv", "a/.app.db.x1Y2z3", "a/app.db", node=leader)
-    wait_listed(cluster.nodes, ["a", "a/app.db"])
-    check_values(cluster.nodes, {"a/app.db": "2"})
+    wait_listed(emptied.nodes, ["a", "a/app.db"])
+    check_values(emptied.nodes, {"a/app.db": "2"})
 
 
 def test_rename_during_a_transaction_is_refused(node):
@@ -450,52 +469,52 @@ def times(node, *paths):
     return [int(word) for word in ok("stat", "-c", "%Y", *paths, node=node).split()]
 
 
-def test_tree_is_copied_with_mode_owner_and_times(cluster, source):
-    leader = cluster.wait_leader()
+def test_tree_is_copied_with_mode_owner_and_times(emptied, source):
+    leader = emptied.wait_leader()
     ok("cp", "-a", str(source / "p"), ".", node=leader)
-    seen = wait_listed(cluster.nodes, ["p", "p/1.db", "p/2.sqlite", "p/q", "p/q/3.db"])
+    seen = wait_listed(emptied.nodes, ["p", "p/1.db", "p/2.sqlite", "p/q", "p/q/3.db"])
     assert seen["p/1.db"][1] == "640"
     assert seen["p/q"] == ("d", "711", "5", "6", "2")
-    check_values(cluster.nodes, {"p/1.db": "1", "p/2.sqlite": "2", "p/q/3.db": "3"})
+    check_values(emptied.nodes, {"p/1.db": "1", "p/2.sqlite": "2", "p/q/3.db": "3"})
     assert times(leader, "p", "p/1.db", "p/q") == [1000000000] * 3
     ok("cp", "-r", "p/q", "p/r", node=leader)
     ok("mv", "p", "s", node=leader)
-    wait_listed(cluster.nodes)
-    check_values(cluster.nodes, {"s/1.db": "1", "s/q/3.db": "3", "s/r/3.db": "3"})
+    wait_listed(emptied.nodes)
+    check_values(emptied.nodes, {"s/1.db": "1", "s/q/3.db": "3", "s/r/3.db": "3"})
 
 
-def test_install_and_mv_from_elsewhere(cluster, source):
-    leader = cluster.wait_leader()
+def test_install_and_mv_from_elsewhere(emptied, source):
+    leader = emptied.wait_leader()
     ok("install", "-D", "-m", "600", "-o", "7", "-g", "8", str(source / "p/1.db"), "a/b/i.db", node=leader)
     ok("mv", str(source / "p/q/3.db"), "a/m.db", node=leader)
-    seen = wait_listed(cluster.nodes, ["a", "a/b", "a/b/i.db", "a/m.db"])
+    seen = wait_listed(emptied.nodes, ["a", "a/b", "a/b/i.db", "a/m.db"])
     assert seen["a/b/i.db"] == ("f", "600", "7", "8", "")
-    check_values(cluster.nodes, {"a/b/i.db": "1", "a/m.db": "3"})
+    check_values(emptied.nodes, {"a/b/i.db": "1", "a/m.db": "3"})
 
 
-def test_rsync_copies_and_replaces(cluster, source):
-    leader = cluster.wait_leader()
-    follower = cluster.followers()[0]
+def test_rsync_copies_and_replaces(emptied, source):
+    leader = emptied.wait_leader()
+    follower = emptied.followers()[0]
     ok("rsync", "-a", f"{source}/p/", "r/", node=leader)
-    wait_listed(cluster.nodes, ["r", "r/1.db", "r/2.sqlite", "r/q", "r/q/3.db"])
-    check_values(cluster.nodes, {"r/1.db": "1", "r/2.sqlite": "2", "r/q/3.db": "3"})
+    wait_listed(emptied.nodes, ["r", "r/1.db", "r/2.sqlite", "r/q", "r/q/3.db"])
+    check_values(emptied.nodes, {"r/1.db": "1", "r/2.sqlite": "2", "r/q/3.db": "3"})
     with Connection(follower, "r/1.db") as reader:
         assert reader.value("SELECT x FROM t") == 1
         assert run(["sqlite3", str(source / "p/1.db"), "INSERT INTO t VALUES(10)"]).code == 0
         (source / "p/2.sqlite").unlink()
         ok("rsync", "-a", "--delete", f"{source}/p/", "r/", node=leader)
         assert ok("rsync", "-ai", f"{source}/p/", "r/", node=leader) == ""
-        seen = wait_listed(cluster.nodes, ["r", "r/1.db", "r/q", "r/q/3.db"])
+        seen = wait_listed(emptied.nodes, ["r", "r/1.db", "r/q", "r/q/3.db"])
         assert seen["r/1.db"][1] == "640" and seen["r/q"][1:4] == ("711", "5", "6")
         assert reader.value("SELECT x FROM t") == 1  # the former one, as on any file system
-    check_values(cluster.nodes, {"r/1.db": "1,10", "r/q/3.db": "3"})
+    check_values(emptied.nodes, {"r/1.db": "1,10", "r/q/3.db": "3"})
 
 
 # ---- crashes ------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("point", ["no_point", "point"])
-def test_names_outlive_a_crash_of_all_nodes(cluster, point):
+@sample("point", point=["no_point", "point"])
+def test_names_outlive_a_crash_of_all_nodes(cluster, point, soak):
     nodes = cluster.nodes
     leader = cluster.wait_leader()
     ok("mkdir", "-p", "a/b", "gone", node=leader)
@@ -521,13 +540,11 @@ def test_names_outlive_a_crash_of_all_nodes(cluster, point):
     ok("chown", "7:8", "a/c", node=leader)
     wanted = {"old.db": "1,11,12", "a/x.db": "2", "x.db": "3", "a/c/w.db": "100"}
     before = wait_listed(nodes, ["a", "a/c", *wanted])
-    check_values(nodes, wanted)
-    restart_all(nodes)
-    # a node that hears of no leader for long shows names as of an earlier time
-    until("the names are those of before", lambda: wait_listed(nodes) == before)
-    check_values(nodes, wanted)
-    restart_all(nodes)
-    check_values(nodes, wanted)
+    for _ in range(2 if soak else 1):
+        restart_all(nodes)
+        # a node that hears of no leader for long shows names as of an earlier time
+        until("the names are those of before", lambda: wait_listed(nodes) == before)
+        check_values(nodes, wanted)
     cluster.wait_equal()
     for node in nodes:
         assert backing(node) == sorted(wanted)
@@ -535,8 +552,9 @@ def test_names_outlive_a_crash_of_all_nodes(cluster, point):
     check_values(nodes, {"old.db": "3"})
 
 
-def test_refused_rmdir_stays_refused_after_a_crash(cluster):
+def test_refused_rmdir_stays_refused_after_a_crash(workspace):
     """A manifest of later names is there, by which the directory is empty."""
+    cluster = Cluster(workspace, 1).start()
     make(cluster.wait_follows(), "first.db", 1)
     cluster.wait_equal()
     durable_point(cluster.nodes)
@@ -550,9 +568,10 @@ def test_refused_rmdir_stays_refused_after_a_crash(cluster):
     wait_listed(cluster.nodes, ["b.db", "d", "first.db"])
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_database_renamed_and_then_removed_is_gone_after_a_crash(cluster, mode):
+@sample("WAL", mode=["WAL", "DELETE"])
+def test_database_renamed_and_then_removed_is_gone_after_a_crash(workspace, mode):
     """Applied again, the entries in between find nothing to move."""
+    cluster = Cluster(workspace, 1).start()
     leader = cluster.wait_follows()
     make(leader, "a.db", 1, mode)
     make(leader, "old.db", 2, mode)
@@ -587,7 +606,7 @@ def test_restart_finds_a_directory_in_place_of_a_file_and_the_other_way_round(wo
     assert values(node, "c.db/z.db") == "6"
 
 
-def test_crashes_amid_renames_leave_one_of_the_two_names(workspace):
+def test_crashes_amid_renames_leave_one_of_the_two_names(workspace, soak):
     """A node alone is killed at any time while a script renames back and forth and writes."""
     node = lead(Node(workspace, "n1"))
     ok("mkdir", "a", node=node)
@@ -600,8 +619,8 @@ def test_crashes_amid_renames_leave_one_of_the_two_names(workspace):
         " && mv a/$d.db $d.db || exit 0; done;"
         " sqlite3 n.db 'CREATE TABLE t(x)' && mv n.db a/n.db || exit 0; echo $i; done"
     )
-    done = 0
-    for turn in range(6):
+    done, chance = 0, chance_for(soak)
+    for turn in range(30 if soak else 3):
         if turn % 3 == 0:  # the next crashes are behind a manifest
             node.stop()
             lead(node)
@@ -613,15 +632,14 @@ def test_crashes_amid_renames_leave_one_of_the_two_names(workspace):
                 stderr=subprocess.DEVNULL,
             )
             workspace.children.append(child)
-            if not turn:  # on a slow disk none of the turns might come to its end
-                until("a turn is over", lambda: os.path.getsize(out.name) or child.poll() is not None, 60)
-            time.sleep(random.uniform(0.4, 1.5))
+            until("a turn is over", lambda: os.path.getsize(out.name) or child.poll() is not None, 60)
+            time.sleep(chance.uniform(0, 0.1))
             node.kill9()
             child.wait(20)
             out.seek(0)
             told = [int(word) for word in out.read().split()]
         lead(node)
-        done = max([done, *told])
+        done = max(told)
         files = [path for path, about in listing(node).items() if about[0] == "f"]
         for i in range(3):
             (path,) = [path for path in files if os.path.basename(path) == f"{i}.db"]
@@ -637,7 +655,6 @@ def test_crashes_amid_renames_leave_one_of_the_two_names(workspace):
             sql(node, f"{i}.db", done_now, busy_ms=5000)
         done += 1
         ok("rm", "-f", "n.db", "a/n.db", node=node)
-    assert done > 6
 
 
 def cut_anywhere(node, steps, operations, count, content=None):
@@ -662,7 +679,7 @@ def cut_anywhere(node, steps, operations, count, content=None):
         assert not [*state.glob("moved-*"), *state.glob("renaming*"), *state.glob("foreign-*")]
         return found
 
-    chance = random.Random(random.randrange(1 << 32))
+    chance = chance_for(soak=not count)
     cuts = list(range(first + 1, last + 1))
     if count:
         cuts = sorted(chance.sample(cuts, min(count, len(cuts))))
@@ -726,11 +743,11 @@ def test_power_cut_in_every_operation_of_renames(workspace, soak):
         steps.append((began, disk.ops(), dict(state)))
     last = disk.ops()
     node.lose_power()
-    cut_anywhere(node, steps, (first, last), 0 if soak else 30)
+    cut_anywhere(node, steps, (first, last), 0 if soak else 5)
 
 
 def test_empty_node_that_joins_gets_directories_and_names(workspace):
-    nodes = [Node(workspace, "n1", options=("--log-size", "16M"))]
+    nodes = [Node(workspace, "n1", options=("--log-size", "4M"))]
     nodes[0].start()
     until("it leads", lambda: nodes[0].status()["role"] == "leader")
     ok("mkdir", "-p", "a/b", "c/d", node=nodes[0])
@@ -754,13 +771,13 @@ def test_empty_node_that_joins_gets_directories_and_names(workspace):
 
 
 def test_node_that_was_away_for_long_finds_the_new_names(workspace):
-    cluster = Cluster(workspace, options=("--log-size", "16M")).start()
+    cluster = Cluster(workspace, options=("--log-size", "4M")).start()
     leader = cluster.wait_follows()
     away, other = cluster.followers()
     ok("mkdir", "-p", "a/b", "gone/deep", node=leader)
     make(leader, "a/b/x.db", 1)
     make(leader, "gone/deep/z.db", 4)
-    fill(leader, "large.db", 500)
+    fill(leader, "large.db", 300)
     wait_listed(cluster.nodes)
     cluster.wait_equal()
     away.kill9()

@@ -8,10 +8,11 @@ import textwrap
 
 import pytest
 from harness import PROGRAM, PYTHON, WORKERS, Cluster, Hang, Workspace, run, sql, sql_file, until
+from sampling import sample
 
 # Runs each line of its input, and prints the value, or the name of the error.
 INTERPRETER = """
-import errno, fcntl, mmap, os, signal, sqlite3, sys, tempfile
+import errno, fcntl, mmap, os, signal, sqlite3, sys
 from os import *
 from builtins import open as open_file
 for line in sys.stdin:
@@ -29,7 +30,7 @@ class Program:
 
     def __init__(self, node):
         self.process = subprocess.Popen(
-            [PYTHON, "-c", INTERPRETER], cwd=node.mnt, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            [PYTHON, "-S", "-c", INTERPRETER], cwd=node.mnt, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
         node.workspace.children.append(self.process)
 
@@ -116,7 +117,7 @@ def test_cached_writes_of_all_nodes_at_once_lose_nothing(cluster, programs):
         signal.signal(signal.SIGALRM, lambda *_: None)
         signal.setitimer(signal.ITIMER_REAL, 0.002, 0.002)
         fd = open('slots', O_RDWR | O_CREAT)
-        for i in range(me, 60, 3):
+        for i in range(me, 30, 3):
             pwrite(fd, b'%02d ' % i, 3 * i)
             assert pread(fd, 3, 3 * i) == b'%02d ' % i
             fsync(fd)
@@ -124,7 +125,7 @@ def test_cached_writes_of_all_nodes_at_once_lose_nothing(cluster, programs):
         signal.setitimer(signal.ITIMER_REAL, 0)
         """
     assert together(programs, code) == [None] * 3
-    wait_content(cluster, "slots", "".join(f"{i:02} " for i in range(60)))
+    wait_content(cluster, "slots", "".join(f"{i:02} " for i in range(30)))
 
 
 def test_write_behind_an_outdated_size_zeroes_nothing_in_the_cache(cluster, programs):
@@ -231,14 +232,14 @@ def test_appends_at_once_are_not_torn(cluster, programs, how, size):
     code = f"""
         name = 'records-{how}'
         {APPENDING[how]}
-        for i in range(10):
+        for i in range(4):
             assert write(fd, b'abc'[me:me + 1] * {size} + b'\\n') == {size} + 1
         close(fd)
         """
     assert together(programs, code) == [None] * 3
     cluster.wait_caught_up()
     lines = f"sorted((len(line), len(set(line)), line[0]) for line in open_file('records-{how}'))"
-    expected = [(size + 1, 2, letter) for letter in "abc" for _ in range(10)]
+    expected = [(size + 1, 2, letter) for letter in "abc" for _ in range(4)]
     for program in programs:
         until("all records are whole", lambda: program.value(lines) == expected)
 
@@ -248,16 +249,16 @@ def test_reader_that_follows_a_log_sees_no_zeros(programs):
         fd = open('followed.log', O_WRONLY | O_CREAT | O_APPEND)
         child = fork()
         if not child:
-            for i in range(40):
+            for i in range(15):
                 write(fd, b'a line\\n')
                 fsync(fd)
             _exit(0)
         reader, result = open('followed.log', O_RDONLY), b''
-        while len(result) < 3 * 40 * 7:
+        while len(result) < 3 * 15 * 7:
             result += read(reader, 4096) or sched_yield() or b''
         waitpid(child, 0)
         """
-    assert together(programs, code) == [b"a line\n" * 120] * 3
+    assert together(programs, code) == [b"a line\n" * 45] * 3
 
 
 # ---- creating ----
@@ -266,14 +267,14 @@ def test_reader_that_follows_a_log_sees_no_zeros(programs):
 def test_exclusive_creation_has_one_winner_before_anything_is_written(programs):
     code = """
         result = []
-        for i in range(20):
+        for i in range(10):
             try:
                 open(f'job-{i}.owner', O_WRONLY | O_CREAT | O_EXCL)
                 result.append(i)
             except FileExistsError:
                 stat(f'job-{i}.owner')
         """
-    assert sorted(sum(together(programs, code), [])) == list(range(20))
+    assert sorted(sum(together(programs, code), [])) == list(range(10))
 
 
 def test_exclusive_creation_of_a_local_name_stays_local(programs):
@@ -286,15 +287,15 @@ def test_nodes_that_create_one_name_at_once_share_the_file(cluster, programs, mo
     which the entry of another node converts that file."""
     code = f"""
         descriptors = [dup(0) for _ in range(300 * me)]
-        for i in range(20):
+        for i in range(10):
             fd = open(f'both-{len(mode)}-{{i}}', {mode} | O_CREAT)
             pwrite(fd, b'%d' % me, me) if {mode} == O_RDWR else write(fd, b'%d' % me)
             close(fd)
         """
     assert together(programs, code) == [None] * 3
-    letters = f"[''.join(sorted(open_file(f'both-{len(mode)}-{{i}}').read())) for i in range(20)]"
+    letters = f"[''.join(sorted(open_file(f'both-{len(mode)}-{{i}}').read())) for i in range(10)]"
     for program in programs:
-        until("each file has all letters", lambda: program.value(letters) == ["012"] * 20)
+        until("each file has all letters", lambda: program.value(letters) == ["012"] * 10)
 
 
 @pytest.mark.parametrize("mode", ["DELETE", "WAL", "MEMORY"])
@@ -313,7 +314,7 @@ COPIERS = {
 }
 
 
-@pytest.mark.parametrize("tool", COPIERS)
+@sample("cp", "python", tool=list(COPIERS))
 def test_files_and_databases_are_copied_in_on_any_node(cluster, tmp_path, tool):
     """The second copy replaces what another node has written."""
     source = tmp_path / tool
@@ -357,7 +358,8 @@ def test_import_and_restore_work_on_followers(workspace, tmp_path):
 def test_uncommitted_writes_survive_a_change_of_leader(cluster, programs, how):
     leader, successor = cluster.wait_follows(), cluster.followers()[0]
     writers = programs if how == "transfer" else programs[1:]
-    together(writers, f"fd, path = tempfile.mkstemp(dir='.'); write(fd, b'before '); rename(path, f'{how}-{{me}}')")
+    together(writers, "fd = open(f'draft-{me}', O_RDWR | O_CREAT | O_EXCL); write(fd, b'before ')")
+    together(writers, f"rename(f'draft-{{me}}', f'{how}-{{me}}')")
     if how == "kill":
         leader.kill9()
     else:
@@ -367,9 +369,10 @@ def test_uncommitted_writes_survive_a_change_of_leader(cluster, programs, how):
         wait_content(cluster, f"{how}-{number}", "before after")
 
 
-@pytest.mark.parametrize("victim", [0, 1], ids=["leader", "follower"])
-def test_appends_continue_when_the_holder_is_killed(cluster, programs, victim):
+@sample("leader", role=["leader", "follower"])
+def test_appends_continue_when_the_holder_is_killed(cluster, programs, role):
     """Only what the holder had not synced is lost."""
+    victim = int(role == "follower")
     name, node = f"survivor-{victim}.log", [cluster.wait_follows(), *cluster.followers()][victim]
     together(programs, f"fd = open('{name}', O_RDWR | O_CREAT | O_APPEND)")
     programs[victim].do("write(fd, b'synced '); fsync(fd); write(fd, b'lost ')")

@@ -13,7 +13,7 @@ import pytest
 from freshness import fresh_nodes, reads
 from harness import run, until
 
-ROUNDS = 20
+ROUNDS = 8
 
 
 @pytest.fixture

@@ -6,14 +6,14 @@ from harness import run, until
 from test_files_on_any_node import Program, wait_delegating
 
 APPEND = """
-    for _ in range(600):
+    for _ in range(rounds):
         write(fd, b'x')
         fsync(fd)
 """
 FOLLOW = """
     import fcntl
     result, size = [], 0
-    while size < 600:
+    while size < rounds:
         size = len(pread(there, 2000, 0)) - 1  # the last byte may not be committed
         fcntl.flock(fd, fcntl.LOCK_SH)
         if (found := len(pread(fd, 2000, 0))) < size:
@@ -23,11 +23,13 @@ FOLLOW = """
 """
 
 
-def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(cluster):
+def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(shared_cluster, soak):
+    cluster, rounds = shared_cluster, 600 if soak else 150
     wait_delegating(cluster)
     writer, reader = Program(cluster.nodes[1]), Program(cluster.nodes[0])
-    writer.do("fd = open('log', O_CREAT | O_WRONLY); write(fd, b'x'); fsync(fd)")
-    reader.do(f"fd, there = open('log', O_RDONLY), open('{cluster.nodes[1].path('log')}', O_RDONLY); nice(10)")
+    writer.do(f"rounds, fd = {rounds}, open('growing', O_CREAT | O_WRONLY); write(fd, b'x'); fsync(fd)")
+    reader.do(f"fd, there = open('growing', O_RDONLY), open('{cluster.nodes[1].path('growing')}', O_RDONLY); nice(10)")
+    reader.do(f"rounds = {rounds}")
     reader.send(FOLLOW)
     writer.do(APPEND)
     assert reader.receive() == []
@@ -38,9 +40,9 @@ def wait_cached_size(descriptor, size):
     until(f"{size} bytes", lambda: int(run(command).out) == size)
 
 
-def test_kernel_learns_each_size_without_asking(cluster):
-    wait_delegating(cluster)
-    there, here = (node.path("sized") for node in cluster.nodes[:2])
+def test_kernel_learns_each_size_without_asking(shared_cluster):
+    wait_delegating(shared_cluster)
+    there, here = (node.path("sized") for node in shared_cluster.nodes[:2])
     there.write_bytes(b"x")
     unopened = os.open(here, os.O_PATH)
     try:

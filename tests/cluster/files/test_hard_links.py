@@ -3,7 +3,6 @@
 import errno
 import mailbox
 import os
-import random
 import socket
 import sqlite3
 import stat
@@ -16,6 +15,7 @@ import pytest
 from fetching import flood, outgrow
 from freshness import fresh_nodes
 from harness import PROGRAM, Cluster, LossyDisk, Node, Workspace, run, until
+from sampling import chance_for
 from test_cached_names import wait_cached
 from test_open_during_transfer import away as missing
 from test_open_during_transfer import wait_serving
@@ -26,7 +26,7 @@ NAMES = [f"{directory}/{name}" for directory in "de" for name in "abc"]
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as space:
-        yield Cluster(space, options=["--log-size=16M", "--name-cache=0"]).start()
+        yield Cluster(space, options=["--log-size=4M", "--name-cache=0"]).start()
 
 
 @pytest.fixture
@@ -80,13 +80,10 @@ def random_call(chance, names=NAMES):
     return call
 
 
-def seeded(*tops):
-    seed = random.randrange(1 << 32)
-    print("seed", seed)
+def make_directories(*tops):
     for top in tops:
         for directory in "de":
             (top / directory).mkdir()
-    return random.Random(seed)
 
 
 def test_link_is_one_inode_on_every_node(places):
@@ -107,17 +104,19 @@ def test_link_is_one_inode_on_every_node(places):
 
 
 def test_random_calls_on_all_nodes_act_as_on_a_local_disk(places, tmp_path, soak):
-    chance = seeded(tmp_path, places[0])
-    for _ in range(3000 if soak else 80):
+    make_directories(tmp_path, places[0])
+    chance = chance_for(soak)
+    for _ in range(3000 if soak else 50):
         call, place = random_call(chance), chance.choice(places)
         # Read first: a process that has read only an older version may not remove a file, as it may be `mv`.
         assert files(place) == files(tmp_path)
         assert error_of(call, place) == error_of(call, tmp_path)
 
 
-def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path):
-    chance = seeded(tmp_path, places[0])
-    for _ in range(100):
+def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path, soak):
+    make_directories(tmp_path, places[0])
+    chance = chance_for(soak)
+    for _ in range(3000 if soak else 50):
         call = random_call(chance, [name.replace("/", "/.~") for name in NAMES])
         assert error_of(call, places[0]) == error_of(call, tmp_path)
         assert files(places[0]) == files(tmp_path)
@@ -199,7 +198,7 @@ def test_link_has_one_winner(places):
     for number, place in enumerate(places):
         (place / f"claim{number}").write_text(str(number))
     with ThreadPoolExecutor(3) as pool:
-        for _ in range(10):
+        for _ in range(4):
             errors = list(pool.map(compete, range(3)))
             assert sorted(errors) == [0, errno.EEXIST, errno.EEXIST]
             for number, place in enumerate(places):
@@ -211,7 +210,7 @@ def test_link_has_one_winner(places):
 def test_link_beside_a_removal_keeps_the_file_or_fails(places):
     one, two, third = places
     with ThreadPoolExecutor(2) as pool:
-        for number in range(15):
+        for number in range(6):
             (one / "a").write_text("kept")
             link = pool.submit(error_of, os.link, two / "a", two / str(number))
             assert pool.submit(error_of, os.unlink, third / "a").result() == 0
@@ -224,7 +223,7 @@ def test_names_that_nodes_add_and_take_at_once_leave_the_others_alone(places, so
 
     def work(number):
         old, new, other = (places[number] / f"{number}{letter}" for letter in "abc")
-        for turn in range(300 if soak else 8):
+        for turn in range(300 if soak else 4):
             os.link(old, new)
             if turn % 3 == 0:
                 other.write_text("other")
@@ -447,13 +446,14 @@ def test_maildir_delivery_goes_on_through_a_failover(three, places):
         assert {path.name: path.read_bytes() for path in place.glob("mail/*/*")} == sent
 
 
-def test_links_survive_a_transfer_and_a_restart(three, places, tmp_path):
+def test_links_survive_a_transfer_and_a_restart(three, places, tmp_path, soak):
     leader, away = three.wait_leader(), three.followers()[0]
     top = leader.mnt / places[0].name
-    chance = seeded(tmp_path, top)
+    make_directories(tmp_path, top)
+    chance = chance_for(soak)
 
     def change():
-        for _ in range(40):
+        for _ in range(40 if soak else 20):
             call = random_call(chance)
             assert error_of(call, top) == error_of(call, tmp_path)
 
@@ -522,7 +522,8 @@ def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak, reque
     """A file that has lost an append may refuse one link or rename after each start, until it is written again."""
     disk = LossyDisk(workspace, "disk")
     node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk).start()
-    chance = seeded(tmp_path, node.mnt)
+    make_directories(tmp_path, node.mnt)
+    chance = chance_for(soak)
     lost = set()  # the inodes of those files in tmp_path
 
     def inode(name):

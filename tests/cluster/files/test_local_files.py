@@ -5,12 +5,13 @@ import textwrap
 
 import pytest
 from harness import PYTHON, Cluster, Node, run, sql, until
+from sampling import sample
 
 
 def python(node, script, *words, timeout=30):
     """In a child, in the mount; what it printed."""
     result = run(
-        [PYTHON, "-B", "-c", textwrap.dedent(script), *words], timeout=timeout, cwd=node.mnt
+        [PYTHON, "-BS", "-c", textwrap.dedent(script), *words], timeout=timeout, cwd=node.mnt
     )
     assert result.code == 0, result
     return result.out.strip()
@@ -20,13 +21,18 @@ def names(node, path="."):
     return sorted(run(["ls", "-A", node.mnt / path]).out.split())
 
 
-@pytest.fixture(params=["--fuse-uring=off", "--fuse-uring=on"], ids=["dev_fuse", "io_uring"])
-def node(workspace, request):
-    node = Node(workspace, "n1", options=[request.param, "--local", "*.state"]).start()
+# A default run takes the named transport.
+DEV_FUSE, IO_URING = (sample(uring, uring=["off", "on"]) for uring in ("off", "on"))
+
+
+@pytest.fixture
+def node(workspace, uring):
+    node = Node(workspace, "n1", options=[f"--fuse-uring={uring}", "--local", "*.state"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
 
 
+@pytest.mark.parametrize("uring", ["off", "on"])
 def test_local_file_does_what_one_on_a_disk_does(node):
     python(
         node,
@@ -74,6 +80,7 @@ def test_local_file_does_what_one_on_a_disk_does(node):
     )
 
 
+@DEV_FUSE
 def test_socket_and_pipe_serve_processes_of_the_node(node):
     python(
         node,
@@ -100,12 +107,13 @@ def test_socket_and_pipe_serve_processes_of_the_node(node):
     )
 
 
+@IO_URING
 def test_sqlite_keeps_its_temporary_files_in_the_mount(node):
     sql(
         node,
         "a.db",
         "PRAGMA temp_store=FILE; PRAGMA cache_size=10; CREATE TABLE t(x);"
-        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20000)"
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<3000)"
         " INSERT INTO t SELECT hex(randomblob(100)) FROM n;"
         "CREATE INDEX i ON t(x); CREATE TEMP TABLE u AS SELECT * FROM t ORDER BY x;"
         "SELECT count(*) FROM u;",
@@ -116,6 +124,7 @@ def test_sqlite_keeps_its_temporary_files_in_the_mount(node):
     assert names(node) == ["a.db"]
 
 
+@DEV_FUSE
 def test_local_files_survive_a_restart_and_hide_from_no_one(node):
     python(node, "open('a.pid', 'w').write('1'); import os; os.mkdir('d'); open('d/b.lock', 'w').write('2')")
     assert run(["rmdir", node.path("d")]).code != 0
@@ -137,6 +146,7 @@ def test_local_files_survive_a_restart_and_hide_from_no_one(node):
     assert run(["cat", node.path("a.pid")]).out == "1"
 
 
+@IO_URING
 def test_other_files_are_refused_unless_they_are_to_be_local(node):
     node.stop()
     node.options.append("--files=refuse")
@@ -242,10 +252,10 @@ def test_local_file_gives_way_to_a_directory_any_number_of_times(workspace, name
     until("the directory has arrived", lambda: "run" in names(two))
     python(two, "open('run/a.pid', 'w').write('moved')")
     for content in "abc":
-        python(two, "import sys; open(sys.argv[1], 'w').write(sys.argv[2])", name, content)
-        python(one, "import os, sys; os.rename('run', sys.argv[1])", name)
+        two.path(name).write_text(content)
+        one.path("run").rename(one.path(name))
         until("the directory has its new name", lambda: "run" not in names(two))
-        python(one, "import os, sys; os.rename(sys.argv[1], 'run')", name)
+        one.path(name).rename(one.path("run"))
         until("the directory has its old name", lambda: "run" in names(two))
     aside = [two.mnt / each for each in names(two) if "~" in each]
     assert sorted(run(["cat", *aside]).out) == ["a", "b", "c"]

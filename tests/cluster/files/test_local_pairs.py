@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import LEADER_ONLY, Cluster, Workspace, run, sql, until
+from sampling import sample
 from test_pair_rivals import open_as_sqlite
 from test_pairs import make_pair, ok
 
@@ -44,12 +45,14 @@ CASES = {
 TOOLS = {"cp": ["cp"], "new": ["cp", "--remove-destination"], "rsync": ["rsync", "-I"]}
 
 
-def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace):
+def test_copy_beside_a_played_wal_has_all_rows_or_fails(workspace, soak):
     cluster = Cluster(workspace, 2).start(hold=7)
     here, there = cluster.leader(), cluster.followers()[0]
     files, source = versions(workspace.base / "source.db"), workspace.base / "file"
-    for tool, command in TOOLS.items():
+    for turn, (tool, command) in enumerate(TOOLS.items()):
         for number, (steps, expected) in enumerate(CASES.items()):
+            if not soak and number % len(TOOLS) != turn:  # each case with one tool
+                continue
             db = f"{tool}{number}.db"
             for step in steps.split():
                 if step == "rm":
@@ -173,8 +176,7 @@ def copy(request, held, workspace):
     return db, db + suffix, pair["x.db"], pair["x.db" + suffix]
 
 
-@pytest.mark.parametrize("before", ["nothing", "used", "copied elsewhere"])
-@pytest.mark.parametrize("tool", ["cp", "rsync"])
+@sample(before=["nothing", "used", "copied elsewhere"], tool=["cp", "rsync"])
 def test_side_file_may_come_first(held, copy, workspace, before, tool):
     (here, there), (db, side, content, side_content), source = held, copy, workspace.base / "file"
     if before == "used":

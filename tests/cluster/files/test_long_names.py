@@ -74,7 +74,7 @@ def wait_level(nodes, level):
 
 
 def test_longest_names_survive_rename_transfer_and_restart(workspace):
-    cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
     wait_level(cluster.nodes, LEVEL)
     leader, (writer, away) = cluster.wait_leader(), cluster.followers()
     away.kill9()

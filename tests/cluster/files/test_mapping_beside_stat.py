@@ -57,7 +57,8 @@ def test_stat_discards_no_store_into_a_growing_file(nodes, name):  # noqa: F811
     assert nodes.nodes[2].path(name).read_bytes() == b"x" + b"xxxxxxxy" * rounds
 
 
-def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes):  # noqa: F811
+def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes, soak):  # noqa: F811
+    end = 400 if soak else 80
     wait_delegating(nodes)
     writer, *watchers = (Program(nodes.nodes[0]) for _ in range(4))
     writer.do("grower, fd = open('early', O_CREAT | O_WRONLY), open('early', O_RDONLY)")
@@ -65,10 +66,10 @@ def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes):  
         watcher.do("fd = open('early', O_RDONLY)")
         watcher.do(MAP)
     for watcher in watchers:
-        watcher.send("while stat(fd).st_size < 400: pass")
-    writer.do("""
+        watcher.send(f"while stat(fd).st_size < {end}: pass")
+    writer.do(f"""
         import time
-        for size in range(8, 401, 8):
+        for size in range(8, {end} + 1, 8):
             for _ in range(8):
                 write(grower, b'x')
             pread(fd, size, 0)
@@ -78,10 +79,10 @@ def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes):  
         with mmap.mmap(open('early', O_RDWR), size) as mapping:
             mapping[0] = ord('y')
             mapping.flush()
-        write(grower, b'x' * (400 - size)); close(grower)
+        write(grower, b'x' * ({end} - size)); close(grower)
     """)
     assert [watcher.receive() for watcher in watchers] == [None] * 3
-    assert nodes.nodes[2].path("early").read_bytes() == b"y" + b"x" * 399
+    assert nodes.nodes[2].path("early").read_bytes() == b"y" + b"x" * (end - 1)
 
 
 def test_mode_that_changes_with_the_size_is_enforced(nodes):  # noqa: F811

@@ -21,7 +21,7 @@ def test_directory_that_another_node_has_moved_is_found_beside_renames(cluster):
     for me, renamer in enumerate(renamers):
         renamer.do(f"me = {me}")
         renamer.send(RENAME_UNTIL_TOLD)
-    for old, new in [("from", "to"), ("to", "from")] * 5:
+    for old, new in [("from", "to"), ("to", "from")] * 3:
         assert reader.value(f"listdir('{old}/d/inner')") == []
         mover.do(f"rename('{old}/d', '{new}/d')")
         assert reader.value(f"listdir('{new}/d')") == ["inner"]

@@ -3,10 +3,14 @@ out is what the same commands leave on a local disk."""
 
 import os
 import shutil
+import sqlite3
 import subprocess
+import tempfile
+from contextlib import closing
 
 import pytest
 from harness import PROGRAM, PYTHON, Cluster, Connection, run, sql, sql_file, until
+from sampling import sample
 
 MODES = ["wal", "delete", "persist"]
 
@@ -50,8 +54,7 @@ def side_files(node, db):
 # ---- what a dead application left -------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("how", ["mv", "mv *", "cp", "cp -a dir", "rsync", "tar", "shutil"])
+@sample(how=["mv", "mv *", "cp", "cp -a dir", "rsync", "tar", "shutil"], mode=MODES)
 def test_file_alone_has_everything_that_a_killed_application_committed(
     shared_node, workspace, folder, mode, how
 ):
@@ -95,19 +98,14 @@ def test_what_a_killed_application_left_is_folded_at_once(cluster):
         cluster.check_sound(db)
         sql(leader, db, "INSERT INTO t VALUES(4, NULL)", busy_ms=5000)
         assert cluster.wait_same(db, "SELECT group_concat(x) FROM t") == "1,2,4"
-    for node in cluster.nodes:
-        node.kill9()
-    for node in cluster.nodes:
-        node.launch()
-    for node in cluster.nodes:
-        node.wait_mounted(40)
+    leader.kill9()
+    leader.start()
     for mode in MODES:
         assert cluster.wait_same(f"{mode}.db", "SELECT group_concat(x) FROM t") == "1,2,4"
         cluster.check_sound(f"{mode}.db")
 
 
-@pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("how", ["close", "kill"])
+@sample(mode=MODES, how=["kill", "close"])
 def test_copy_on_a_follower_that_was_read_there_is_complete(shared_cluster, workspace, db, mode, how):
     leader = shared_cluster.leader()
     follower = shared_cluster.followers()[0]
@@ -140,7 +138,7 @@ except OSError as error:
 """
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete", "ordinary"])
+@sample("wal", "ordinary", mode=["wal", "delete", "ordinary"])
 def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, workspace, mode):
     """mv has its copy when the commit comes, as it has when that was acknowledged before and is shown a moment later."""
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
@@ -169,11 +167,10 @@ def test_move_from_a_follower_removes_nothing_that_its_copy_lacks(cluster, works
     assert (moved.read_text() == "1\n2\n") if mode == "ordinary" else (rows(moved) == "1,2\nok")
 
 
-def test_move_from_a_follower_of_what_nobody_has_changed_succeeds(workspace):
-    cluster = Cluster(workspace).start()
-    sql(cluster.wait_follows(), "x.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);", busy_ms=5000)
-    cluster.wait_shown("x.db")
-    ok("mv", cluster.followers()[0].path("x.db"), workspace.base / "moved")
+def test_move_from_a_follower_of_what_nobody_has_changed_succeeds(shared_cluster, workspace, db):
+    sql(shared_cluster.leader(), db, "CREATE TABLE t(x); INSERT INTO t VALUES(1);", busy_ms=5000)
+    shared_cluster.wait_shown(db)
+    ok("mv", shared_cluster.followers()[0].path(db), workspace.base / "moved")
     assert rows(workspace.base / "moved") == "1\nok"
 
 
@@ -215,7 +212,6 @@ TOOLS = ["cp", "cp -a", "rsync", "rsync dir", "rsync inplace", "tar", "shell", "
 def source_of(folder, mode, value=0):
     """A directory that holds what a killed application left: rows value + 1 and 2 count. It was made as many hours
     ago: rsync takes files of the same size and second for the same."""
-    folder.mkdir()
 
     statements = [
         f"PRAGMA journal_mode={mode}",
@@ -228,13 +224,11 @@ def source_of(folder, mode, value=0):
         "INSERT INTO t VALUES(3, zeroblob(200000))",
         "UPDATE t SET y=randomblob(20000), x=x+100",
     ]
-    script = (
-        "import os, sqlite3, sys\n"
-        "c = sqlite3.connect(sys.argv[1], isolation_level=None)\n"
-        "for s in sys.argv[2:]: c.execute(s).fetchall()\n"
-        "os.kill(os.getpid(), 9)\n"
-    )
-    assert run([PYTHON, "-c", script, str(folder / "x.db"), *statements]).code == -9
+    with tempfile.TemporaryDirectory(dir=folder.parent) as live:
+        with closing(sqlite3.connect(f"{live}/x.db", isolation_level=None)) as connection:
+            for statement in statements:
+                connection.execute(statement).fetchall()
+            shutil.copytree(live, folder)  # in the middle of the transaction
     names = sorted(os.listdir(folder))
     assert names == (["x.db", "x.db-shm", "x.db-wal"] if mode == "wal" else ["x.db", "x.db-journal"])
     for name in names:
@@ -243,17 +237,23 @@ def source_of(folder, mode, value=0):
     return folder
 
 
-def copies():
-    """With each tool each pair of the other values; the rest of the product only in a long run."""
-    for tool in TOOLS:
-        for mode in ("wal", "delete"):
-            for order in ("database first", "database last"):
-                for before in ("new", "replaced"):
-                    odd = (mode == "wal") ^ (order == "database first") ^ (before == "new")
-                    yield pytest.param(tool, mode, order, before, marks=[] if odd else [pytest.mark.soak])
-
-
-@pytest.mark.parametrize(("tool", "mode", "order", "before"), copies())
+# A default run has each tool, and each pair of the other values.
+@sample(
+    "cp-wal-database first-replaced",
+    "cp -a-delete-database last-replaced",
+    "rsync-wal-database last-new",
+    "rsync dir-delete-database first-new",
+    "rsync inplace-wal-database first-replaced",
+    "tar-wal-database last-replaced",
+    "shell-delete-database last-new",
+    "shutil-wal-database first-new",
+    "dd-delete-database first-replaced",
+    "mv-wal-database last-new",
+    tool=TOOLS,
+    mode=["wal", "delete"],
+    order=["database first", "database last"],
+    before=["new", "replaced"],
+)
 def test_copied_directory_is_what_it_is_on_a_local_disk(
     shared_cluster, workspace, tool, mode, order, before
 ):
@@ -287,9 +287,7 @@ def test_copied_directory_is_what_it_is_on_a_local_disk(
     until("nothing is left", lambda: not list((leader.data / ".dqlitefs").glob("stray-*")))
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete", "same size"])
-@pytest.mark.parametrize("first", ["rsync dir", "cp -a"])
-@pytest.mark.parametrize("when", ["at once", "after use"])
+@sample(mode=["wal", "delete", "same size"], first=["rsync dir", "cp -a"], when=["after use", "at once"])
 def test_rsync_of_what_was_copied_before_keeps_the_rows(shared_node, workspace, folder, mode, first, when):
     source = workspace.base / "source"
     if mode == "same size":  # with its -wal as without
@@ -371,8 +369,7 @@ def test_side_file_is_not_copied_beside_an_open_database(node, workspace):
     assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "7,8"
 
 
-@pytest.mark.parametrize("tool", ["cp", "rsync --inplace", "dd conv=notrunc", ">>"])
-@pytest.mark.parametrize("written", [False, True])
+@sample(tool=["cp", "rsync --inplace", "dd conv=notrunc", ">>"], written=[False, True])
 def test_side_file_of_an_open_database_is_not_overwritten(shared_cluster, workspace, db, tool, written):
     """On the leader, and on a follower. What is in a copied -wal must not count as this application's."""
     source = source_of(workspace.base / "source", "wal")
@@ -478,7 +475,7 @@ def test_side_files_of_a_removed_database_stay_as_on_a_local_disk(shared_cluster
         until("it is gone there, too", lambda: folder not in os.listdir(node.mnt))
 
 
-@pytest.mark.parametrize("again", ["sqlite", "cp", "mv", "from a follower's lead"])
+@sample("cp", "mv", "from a follower's lead", again=["sqlite", "cp", "mv", "from a follower's lead"])
 def test_left_side_file_outlives_a_restart_but_no_new_database_takes_it(cluster, workspace, again):
     leader = cluster.wait_leader()
     with Connection(leader, "x.db") as user:

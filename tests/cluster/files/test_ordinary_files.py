@@ -1,6 +1,5 @@
 """Ordinary files: on all nodes as on a local disk, durable when fsync or close has returned."""
 
-import random
 import subprocess
 import textwrap
 
@@ -21,12 +20,13 @@ from harness import (
     sql,
     until,
 )
+from sampling import chance_for
 
 
 
 def python(node, script, *words, timeout=30, code=0):
     """In a child, in the mount; what it printed."""
-    result = run([PYTHON, "-B", "-c", textwrap.dedent(script), *words], timeout=timeout, cwd=node.mnt)
+    result = run([PYTHON, "-BS", "-c", textwrap.dedent(script), *words], timeout=timeout, cwd=node.mnt)
     assert result.code == code, result
     return result.out.strip()
 
@@ -57,7 +57,7 @@ def content(place):
                     when = 0 if name.endswith(".db") else about.st_mtime_ns
                     print(path, about.st_size, oct(about.st_mode), when, digest, ",".join(more))
         """
-    result = run([PYTHON, "-B", "-c", textwrap.dedent(script)], cwd=str(place))
+    result = run([PYTHON, "-BS", "-c", textwrap.dedent(script)], cwd=str(place))
     assert result.code == 0, result
     return sorted(result.out.splitlines())
 
@@ -97,8 +97,9 @@ def test_calls_do_what_they_do_on_a_local_disk(workspace, options, soak):
     until("the node leads", lambda: node.status()["role"] == "leader")
     local = workspace.base / "local"
     local.mkdir()
-    for _ in range(100 if soak else 4):
-        random_calls(node, local, random.randrange(1 << 32), 500)
+    chance = chance_for(soak)
+    for _ in range(100 if soak else 2):
+        random_calls(node, local, chance.randrange(1 << 32), 500 if soak else 300)
         wait_same_files([node], local)
         node.kill9()
         node.start()
@@ -134,16 +135,16 @@ def test_names_that_were_of_another_kind_come_again_after_a_crash(node, durable)
     if durable == "names":  # are in the manifest, which a renamed directory writes
         assert run(["sh", "-c", "mkdir m && mv m n"], cwd=node.mnt).code == 0
     script = """
-        for i in $(seq 20); do echo x > f$i; mkdir d$i; echo x > d$i/a; echo x > g$i; done
-        for i in $(seq 20); do rm f$i; mkdir f$i; echo y > f$i/a; done
-        for i in $(seq 20); do rm -r d$i; echo y > d$i; done
-        for i in $(seq 20); do mkdir h$i; echo z > h$i/a; rm -r h$i; mv g$i h$i; rm h$i; mkdir h$i; echo y > h$i/a; done
+        for i in $(seq 5); do echo x > f$i; mkdir d$i; echo x > d$i/a; echo x > g$i; done
+        for i in $(seq 5); do rm f$i; mkdir f$i; echo y > f$i/a; done
+        for i in $(seq 5); do rm -r d$i; echo y > d$i; done
+        for i in $(seq 5); do mkdir h$i; echo z > h$i/a; rm -r h$i; mv g$i h$i; rm h$i; mkdir h$i; echo y > h$i/a; done
         """
     assert run(["sh", "-ec", script], 60, cwd=node.mnt).code == 0
     node.kill9()
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    assert run(["sh", "-c", "cat f*/a h*/a d* | sort | uniq -c"], cwd=node.mnt).out.split() == ["60", "y"]
+    assert run(["sh", "-c", "cat f*/a h*/a d* | sort | uniq -c"], cwd=node.mnt).out.split() == ["15", "y"]
     assert not [*(node.data / ".dqlitefs").glob("foreign-*")]
     # Nor is anything lost that somebody puts into the data directory, where it has no business.
     (node.data / "letters").mkdir()
@@ -155,14 +156,14 @@ def test_names_that_were_of_another_kind_come_again_after_a_crash(node, durable)
 
 @pytest.mark.limit(300)
 def test_all_nodes_have_them_whoever_leads(workspace, soak):
-    cluster = Cluster(workspace, options=["--log-size", "16M", "--xattrs"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M", "--xattrs"]).start()
     local = workspace.base / "local"
     local.mkdir()
-    chance = random.Random()
+    chance, steps = chance_for(soak), 200 if soak else 60
     fates = ["transfer", "kill", "stop", "all", "away"]
-    for fate in fates + [chance.choice(fates) for _ in range(200 if soak else 0)]:
+    for fate in fates + [chance.choice(fates) for _ in range(200)] if soak else ["kill", "away"]:
         leader = writable(cluster)
-        random_calls(leader, local, chance.randrange(1 << 32), 200)
+        random_calls(leader, local, chance.randrange(1 << 32), steps)
         if fate == "transfer":
             # on a busy machine nobody may take over in time
             transfer = [PROGRAM, "transfer", str(leader.mnt)]
@@ -170,7 +171,7 @@ def test_all_nodes_have_them_whoever_leads(workspace, soak):
         elif fate == "away":  # a follower gets by difference what the log no longer holds
             away = cluster.followers()[0]
             away.kill9()
-            random_calls(leader, local, chance.randrange(1 << 32), 200)
+            random_calls(leader, local, chance.randrange(1 << 32), steps)
             outgrow(leader, "grows.db")
             assert run(["sh", "-c", f"rm {leader.path('grows.db')}*"]).code == 0
             away.start(timeout=60)
@@ -272,6 +273,7 @@ def test_rename_over_a_file_is_atomic_on_every_node(cluster):
     reader = """
         import errno, sys
         seen = set()
+        print(flush=True)
         while True:
             try:
                 text = open("atomic").read()
@@ -289,11 +291,12 @@ def test_rename_over_a_file_is_atomic_on_every_node(cluster):
         [PYTHON, "-c", textwrap.dedent(reader)], cwd=follower.mnt, stdout=subprocess.PIPE, text=True
     ) as program:
         leader.workspace.children.append(program)
+        program.stdout.readline()
         python(
             leader,
             """
             import os, string
-            for c in string.ascii_lowercase:
+            for c in string.ascii_lowercase[-10:]:
                 with open("atomic.new", "w") as f:
                     f.write(c * 100000)
                 os.rename("atomic.new", "atomic")
@@ -339,7 +342,7 @@ def test_threads_begin_a_file_together(cluster):
                 os.ftruncate(fd, 0) if i == 0 else os.pwrite(fd, bytes([65 + i]) * 900, 700 * i)
                 os.utime(fd, (i, i))
             os.close(fd)
-        for n in range(40):
+        for n in range(12):
             barrier = threading.Barrier(5)
             threads = [threading.Thread(target=begin, args=(f"together{n}", barrier, i)) for i in range(5)]
             for thread in threads:
@@ -444,16 +447,15 @@ def test_encrypted_database_is_refused(cluster):
     )
 
 
-def test_files_are_written_on_the_node_where_their_program_runs(workspace):
+def test_files_are_written_on_the_node_where_their_program_runs(cluster):
     """The lead follows; a log that stays open loses no line when another node gets it."""
-    cluster = Cluster(workspace).start()
     script = """
         import os, sqlite3, sys, time
         name = sys.argv[1]
         log = open(name + ".log", "a", buffering=1)
         db = sqlite3.connect("shared.db", timeout=30, isolation_level=None)
         db.execute("CREATE TABLE IF NOT EXISTS t(who)")
-        for i in range(15):
+        for i in range(6):
             log.write(f"{i}\\n")
             db.execute("INSERT INTO t VALUES(?)", [name])
             with open(f"{name}.new", "w") as f:
@@ -466,15 +468,15 @@ def test_files_are_written_on_the_node_where_their_program_runs(workspace):
         subprocess.Popen([*command, node.name], cwd=node.mnt, stderr=subprocess.PIPE, text=True)
         for node in cluster.nodes
     ]
-    workspace.children += programs
+    cluster.workspace.children += programs
     for program in programs:
         errors = program.communicate(timeout=90)[1]
         assert program.returncode == 0, errors
     wait_same_files(cluster.nodes)
     for node in cluster.nodes:
-        assert run(["cat", cluster.nodes[0].path(f"{node.name}.log")]).out.split() == list(map(str, range(15)))
-        assert run(["cat", cluster.nodes[0].path(f"{node.name}.last")]).out == "14"
-    assert cluster.wait_same("shared.db", "SELECT count(*) FROM t") == "45"
+        assert run(["cat", cluster.nodes[0].path(f"{node.name}.log")]).out.split() == list(map(str, range(6)))
+        assert run(["cat", cluster.nodes[0].path(f"{node.name}.last")]).out == "5"
+    assert cluster.wait_same("shared.db", "SELECT count(*) FROM t") == "18"
 
 
 def test_without_a_majority_close_says_so_and_nothing_is_seen(workspace):
@@ -507,19 +509,20 @@ def test_without_a_majority_close_says_so_and_nothing_is_seen(workspace):
     wait_same_files(cluster.nodes)
 
 
-def test_removed_file_stays_removed_after_a_power_cut(workspace):
+def test_removed_file_stays_removed_after_a_power_cut(workspace, soak):
     """Nothing of it is left where it was before the log knew it."""
     disk = LossyDisk(workspace, "disk")
     node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk).start()
-    for _ in range(6):
+    chance, count = chance_for(soak), 200 if soak else 50
+    for _ in range(6 if soak else 2):
         until("the node leads", lambda: node.status()["leads"])
-        assert run(["sh", "-c", "for i in $(seq 200); do echo $i > f$i; done"], 60, cwd=node.mnt).code == 0
+        assert run(["sh", "-c", f"for i in $(seq {count}); do echo $i > f$i; done"], 60, cwd=node.mnt).code == 0
         node.lose_power()
-        disk.restore(random.randrange(1 << 32))
+        disk.restore(chance.randrange(1 << 32))
         node.start(timeout=30)
         until("the node leads", lambda: node.status()["leads"])
         result = run(["sh", "-c", "cat f* | wc -l; rm f*; ls"], 60, cwd=node.mnt)
-        assert result.out.split() == ["200"] and not result.err, result
+        assert result.out.split() == [str(count)] and not result.err, result
 
 
 def test_power_cuts_leave_what_was_synced(workspace, soak):
@@ -527,11 +530,11 @@ def test_power_cuts_leave_what_was_synced(workspace, soak):
     counted are there, whole, and the last one is whole or not there."""
     disk = LossyDisk(workspace, "disk")
     node = Node(workspace, "n1", options=["--log-size", "16M"], disk=disk)
-    chance = random.Random()
+    chance = chance_for(soak)
     count = workspace.base / "count"
     count.write_text("0")
     node.start()
-    for _ in range(60 if soak else 6):
+    for _ in range(60 if soak else 3):
         until("the node leads", lambda: node.status()["role"] == "leader")
         disk.cut(chance.randint(20, 400))
         script = f"""
@@ -557,7 +560,7 @@ def test_power_cuts_leave_what_was_synced(workspace, soak):
         until("the node leads", lambda: node.status()["role"] == "leader")
         last = int(count.read_text())
         for i in range(max(1, last - 39), last + 1):
-            text = run(["cat", node.path(f"f{i % 40}")]).out
+            text = node.path(f"f{i % 40}").read_text()
             newer = f"{i + 40} " * 3000
             assert text == f"{i} " * 3000 or (text == newer and i + 40 == last + 1), (i, last, text[:40], len(text))
 

@@ -155,13 +155,14 @@ def test_stale_node_changes_no_file_that_had_lost_its_name(workspace):
 
 WRITER = """
 import os
-for _ in range(60):
+for _ in range(15):
     with open(f"contested-{os.getpid()}", "w") as file:
         file.write("whole")
     os.rename(file.name, "contested")
 """
 READER = """
 import os, select
+print()
 while not select.select([0], [], [], 0)[0]:
     with open("contested") as file:
         assert (file.read(), os.stat("contested").st_size) == ("whole", 5)
@@ -172,6 +173,7 @@ def test_readers_beside_replacements_never_fail_and_leave_no_descriptor(shared_c
     nodes = shared_cluster.nodes
     (nodes[0].mnt / "contested").write_text("whole")
     readers = [start(node, READER) for node in nodes]
+    assert [reader.stdout.readline() for reader in readers] == ["\n"] * 3
     for writer in [start(node, WRITER) for node in nodes]:
         finish(writer)
     for reader in readers:

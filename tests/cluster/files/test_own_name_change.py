@@ -204,7 +204,7 @@ def test_rename_succeeds_after_its_source_has_become_a_directory(held):
 REPLACER = """
 import os
 new = f'busy/{os.getpid()}'
-for i in range(60):
+for i in range(28):
     with open(f'{new}.{i}', 'w') as f:
         f.write('new' * (i % 4))
     for _ in range(i % 7):

@@ -12,6 +12,7 @@ import pytest
 import test_pairs
 from fetching import flood, outgrow
 from harness import Cluster, Node, Workspace, run, sql
+from sampling import sample
 from test_pairs import FILL, ROWS, files, make_pair, ok, put, rows
 
 places = test_pairs.places
@@ -153,9 +154,17 @@ def test_copier_with_sqlites_flags_cannot_overwrite_what_its_open_has_joined(pla
     assert rows(places[2]) == "1,2"
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
-@pytest.mark.parametrize("journal", ["off", "delete"])
-@pytest.mark.parametrize("options", ["", "&nolock=1", "&vfs=unix-dotfile"])
+@sample(
+    "-off-wal",
+    "-delete-delete",
+    "&nolock=1-off-delete",
+    "&nolock=1-delete-wal",
+    "&vfs=unix-dotfile-off-delete",
+    "&vfs=unix-dotfile-delete-wal",
+    options=["", "&nolock=1", "&vfs=unix-dotfile"],
+    journal=["off", "delete"],
+    mode=["wal", "delete"],
+)
 def test_connection_that_has_joined_a_pair_may_write(places, workspace, options, journal, mode):
     def write():
         with connect(places[0], f"rw{options}") as writer:

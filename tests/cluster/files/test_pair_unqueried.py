@@ -42,7 +42,7 @@ def assert_copies_fail(source, place):
         ["cp", "-f", source, target],
         ["rsync", "-I", source, target],
         ["dd", f"if={source}", f"of={target}", "bs=1M", "conv=notrunc"],
-        [sys.executable, "-c", UPDATE, source, target],
+        [sys.executable, "-S", "-c", UPDATE, source, target],
         ["truncate", "-s0", target],
         ["tar", "-C", place, "-xf", source.with_suffix(".tar")],
         ["mv", source, target],
@@ -61,7 +61,7 @@ def assert_query_admits_copy(reader, source, place, access="rw"):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_database_is_replaced_only_after_a_query_on_any_node(places, workspace, source, mode):
+def test_database_is_replaced_only_after_a_query_on_any_node(places, workspace, source, mode, soak):
     pair = make_pair(workspace, mode)
     for reader, access in zip(places, ("rw", "rw", "ro")):
         put(places[0], pair)
@@ -70,7 +70,10 @@ def test_database_is_replaced_only_after_a_query_on_any_node(places, workspace, 
                 (place / "x.db-wal").exists()
                 run(["stat", place / "x.db-journal", place / "x.db-wal"])
                 ok("tar", "-C", place, "-cf", workspace.base / "read.tar", "x.db")
-        assert_copies_fail(source, reader)
+        if soak or access == "ro":
+            assert_copies_fail(source, reader)
+        else:
+            assert "busy" in run(["cp", source, reader]).err
         assert_query_admits_copy(reader, source, places[1], access)
 
 
@@ -147,7 +150,7 @@ def test_refusal_outlasts_the_joiner_until_a_node_that_never_writes_queries(work
 
 @pytest.mark.parametrize("way", ["log", "snapshot", "transfer"])
 def test_refusal_and_its_end_outlast_a_restart(workspace, source, way):
-    cluster = Cluster(workspace, 3 if way == "transfer" else 1, ["--log-size=16M"]).start()
+    cluster = Cluster(workspace, 3 if way == "transfer" else 1, ["--log-size=4M"]).start()
     first, last = cluster.nodes[0], cluster.nodes[-1]
 
     def restart_after(action):

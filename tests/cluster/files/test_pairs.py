@@ -70,12 +70,12 @@ def test_side_file_comes_first_over_an_unused_and_a_used_copy(places, workspace,
 
 def test_files_are_copied_at_the_same_time(places, workspace):
     pair = make_pair(workspace)
-    for turn in range(8):
+    for turn in range(4):
         targets = places if turn % 2 else places[:1] * 3
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda place, name: put(place, {name: pair[name]}), targets, pair))
         assert rows(places[1]) == "1,2"
-        if turn < 5:
+        if turn < 2:
             (places[1] / "x.db").unlink()
 
 

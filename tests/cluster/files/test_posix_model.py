@@ -8,15 +8,17 @@ import tempfile
 
 import pytest
 from harness import PROGRAM, TOP, Cluster, run, until
+from sampling import sample
 
 CHECK = TOP / "build" / "tests" / "posix" / "dqlitefs-posix"
 
 
-@pytest.mark.parametrize("parent", ["/dev/shm", "/var/tmp"])
-def test_local_directory_needs_no_difference(parent):
+@sample("/var/tmp", parent=["/dev/shm", "/var/tmp"])
+def test_local_directory_needs_no_difference(parent, soak):
+    rounds, seeds = (200, []) if soak else (30, ["--seed", "1"])
     with tempfile.TemporaryDirectory(dir=parent) as directory:
-        result = run([CHECK, "--cluster-locks", "--rounds", "200", directory], 200)
-    assert result.code == 0 and result.out.endswith("\n200 passed, 0 failed\n"), result.out
+        result = run([CHECK, "--cluster-locks", "--rounds", rounds, *seeds, directory], 200)
+    assert result.code == 0 and result.out.endswith(f"\n{rounds} passed, 0 failed\n"), result.out
     assert "rounds used" not in result.out
 
 
@@ -43,7 +45,7 @@ def check_cluster(cluster, rounds, *options):
 
 def test_cluster_without_faults_is_explained(cluster):
     """The calls are the same in every run, as the simulator's seeds are. Their timing is not."""
-    check_cluster(cluster, 60, "--seed", "1")
+    check_cluster(cluster, 15, "--seed", "1")
 
 
 @pytest.mark.soak
@@ -53,7 +55,7 @@ def test_cluster_without_faults_is_explained_for_new_seeds(cluster):
 
 
 @pytest.mark.limit(700)
-@pytest.mark.parametrize("rounds, options", [(30, ["--seed", "61"]), pytest.param(500, [], marks=pytest.mark.soak)])
+@pytest.mark.parametrize("rounds, options", [(15, ["--seed", "61"]), pytest.param(500, [], marks=pytest.mark.soak)])
 def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rounds, options):
     """By default a node keeps only a directory that has rested for longer than a round lasts."""
     check_cluster(Cluster(workspace, options=["--name-cache=0"]).start(), rounds, *options)
@@ -83,7 +85,7 @@ def check_strict_cluster(workspace, rounds, *options):
 
 
 def test_cluster_with_strict_reads_is_explained_without_stale_reads(workspace):
-    check_strict_cluster(workspace, 40, "--seed", "101")
+    check_strict_cluster(workspace, 10, "--seed", "101")
 
 
 @pytest.mark.soak

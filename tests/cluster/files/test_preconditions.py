@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from conftest import preloaded
 from harness import PROGRAM, WORKERS, Cluster, Workspace, run, sql, until
+from sampling import sample
 from test_lock_files import finish, start
 from test_ordinary_files import python
 
@@ -68,7 +69,7 @@ def on_followers(cluster, name, rounds, race):
 @pytest.mark.parametrize("name", RACES)
 def test_two_calls_at_once_end_as_in_one_of_their_orders(three, tmp_path, soak, name):
     allowed = outcomes(0, tmp_path, tmp_path, RACES[name])
-    for outcome in on_followers(three, name, 200 if soak else 15, RACES[name]):
+    for outcome in on_followers(three, name, 200 if soak else 4, RACES[name]):
         assert outcome in allowed
 
 
@@ -100,8 +101,7 @@ def test_rename_loses_to_the_same_rename_between_its_lookups(workspace, tmp_path
     assert finish(late) == "ENOENT"
 
 
-@pytest.mark.parametrize("replaces", [False, True])
-@pytest.mark.parametrize("change", ["pass", "open('job', 'w').close()"], ids=["database", "emptied"])
+@sample(change={"database": "pass", "emptied": "open('job', 'w').close()"}, replaces=[False, True])
 def test_rename_of_a_cached_name_loses_to_the_same_rename(workspace, tmp_path_factory, change, replaces):
     """The kernel keeps a database's name, and asks only about the target. The winner overtakes that request."""
     hold = tmp_path_factory.mktemp("lookup") / "1"  # FUSE_LOOKUP
@@ -164,7 +164,7 @@ for old, new in ("first", "second"), ("second", "third"):
 
 
 def test_two_attributes_at_once_stay_within_the_limit(three):
-    for outcome in on_followers(three, "room", 15, (FILES, LARGE.format("x"), LARGE.format("y"))):
+    for outcome in on_followers(three, "room", 5, (FILES, LARGE.format("x"), LARGE.format("y"))):
         assert sorted(result for result, _ in json.loads(outcome)) == ["ENOSPC", "ok"]
 
 
@@ -274,7 +274,7 @@ def test_rename_commits_the_writes_before_it(workspace):
 
 def test_log_command_follows_refused_entries(workspace):
     cluster = at_level_7(Cluster(workspace, options=["--xattrs"]).start())
-    on_followers(cluster, "log", 15, RACES["rename_unlink"])
+    on_followers(cluster, "log", 6, RACES["rename_unlink"])
     node = cluster.leader()
     names = run(["find", "log", "-type", "f"], cwd=node.mnt).out.split()
     node.stop()

@@ -10,6 +10,8 @@ import time
 import pytest
 from harness import PROGRAM, Cluster, Node, run, until
 
+pytestmark = pytest.mark.soak
+
 DIRECTORIES = [".", "p", "p/q", "r", "r/s"]
 NAMES = ["a.db", "b.db", "c.db"]
 SIDES = ["wal", "shm", "journal"]
@@ -132,7 +134,7 @@ def run_rounds(workspace, node, seconds, restart):
 
 
 @pytest.mark.limit(120)
-def test_random_commands_leave_what_they_leave_in_a_local_directory(workspace, soak):
+def test_random_commands_leave_what_they_leave_in_a_local_directory(workspace):
     node = Node(workspace, "n1", options=["--log-size", "16M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
 
@@ -145,7 +147,7 @@ def test_random_commands_leave_what_they_leave_in_a_local_directory(workspace, s
         until("the node leads", lambda: node.status()["role"] == "leader")
         return [node]
 
-    run_rounds(workspace, node, 600 if soak else 6, restart)
+    run_rounds(workspace, node, 600, restart)
 
 
 def writable(cluster):
@@ -162,7 +164,7 @@ def writable(cluster):
 
 
 @pytest.mark.limit(180)
-def test_random_commands_on_three_nodes_are_on_all_of_them(workspace, soak):
+def test_random_commands_on_three_nodes_are_on_all_of_them(workspace):
     cluster = Cluster(workspace, options=["--log-size", "16M", "--election-timeout", "3000"]).start()
 
     def restart(twins):
@@ -191,4 +193,4 @@ def test_random_commands_on_three_nodes_are_on_all_of_them(workspace, soak):
         cluster.wait_equal(60)
         return cluster.running
 
-    run_rounds(workspace, writable(cluster), 600 if soak else 12, restart)
+    run_rounds(workspace, writable(cluster), 600, restart)

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 from conftest import preloaded
 from harness import Cluster, sql, until
+from sampling import sample
 from test_own_name_change import UNSEEN
 
 FUSE_RENAME = "12"
@@ -53,7 +54,7 @@ def look_up_from_colliding_threads(tid, directory):
         thread.join()
 
 
-@pytest.mark.parametrize("target", ["claimed", "job"])
+@sample("claimed", target=["claimed", "job"])
 def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_factory, target):
     cluster, holds = start_pair(workspace, tmp_path_factory)
     winner, loser = cluster.nodes

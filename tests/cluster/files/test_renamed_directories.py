@@ -5,7 +5,6 @@ import errno
 import json
 import os
 import subprocess
-import time
 
 import pytest
 from fetching import Fetches, outgrow
@@ -27,7 +26,7 @@ RENAME = "import os, sys; os.rename(*sys.argv[1:])"
 
 
 def move(node, source, target):
-    return ok(PYTHON, "-c", RENAME, source, target, node=node)
+    os.rename(node.path(source), node.path(target))
 
 
 class Script:
@@ -125,10 +124,11 @@ OBSERVER = """
 import os
 there = lambda n: os.path.exists(f"step{n}/in/x.db")
 n, seen = 0, 0
-while n < 12:
+print(flush=True)
+while n < 4:
     if not there(n):
         # upwards, so that it cannot slip through
-        n = next(newer for newer in range(n + 1, 13) if there(newer))
+        n = next(newer for newer in range(n + 1, 5) if there(newer))
         assert not any(there(older) or os.path.exists(f"step{older}") for older in range(n))
     seen += 1
 print(seen)
@@ -153,7 +153,7 @@ def test_directory_that_was_removed_elsewhere_is_not_there_to_be_renamed(shared_
 
 
 def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
-    cluster = Cluster(workspace, options=["--log-size", "16M", "--files=replicate"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M", "--files=replicate"]).start()
     leader, follower = cluster.wait_leader(), cluster.followers()[0]
     ok("mkdir", "-p", "p/in/deep", "young", node=leader)
     make(leader, "p/in/x.db", 1)
@@ -218,11 +218,12 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     move(leader, "p", "step0")
     until("the follower has it", lambda: "step0/z.db" in listing(follower))
     observers = [Script(node, OBSERVER) for node in (follower, leader)]
-    for n in range(12):
+    assert [one.process.stdout.readline() for one in observers] == ["\n"] * 2
+    for n in range(4):
         move(leader, f"step{n}", f"step{n + 1}")
     for one in observers:
         assert int(one.end()) > 0
-    move(leader, "step12", "p")
+    move(leader, "step4", "p")
     check_values(cluster.nodes, wanted)
 
     # killed while they go back and forth, and away
@@ -232,7 +233,8 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
         stderr=subprocess.DEVNULL,
     )
     workspace.children.append(mover)
-    time.sleep(0.3)
+    before = leader.status()["commit_index"]
+    until("it has gone back and forth", lambda: leader.status()["commit_index"] > before + 2)
     restart_all(cluster.nodes)
     mover.wait(20)
     leader = cluster.wait_follows(30)
@@ -279,7 +281,7 @@ for n in range(100):
     open(f"{n}.lock", "w").close()
 open("a.db", "w").close()
 names = set(os.listdir("."))
-moves = "for n in $(seq 50); do mv -T p q; mv -T q p; done"
+moves = "for n in $(seq 15); do mv -T p q; mv -T q p; done"
 with subprocess.Popen(["sh", "-ec", moves], cwd="../..") as mover:
     while mover.poll() is None:
         wrong = names ^ set(os.listdir("."))
@@ -314,7 +316,7 @@ for n in range(1000):
         os.unlink(name)
     os.rmdir("dir")
     seen.add(os.getcwd())
-    if n > 10 and len(seen) == 2:
+    if n > 3 and len(seen) == 2:
         break
 mover.kill()
 mover.wait()
@@ -383,4 +385,4 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
     }
     last = node.disk.ops()
     node.lose_power()
-    cut_anywhere(node, steps, (first, last), 0 if soak else 12, content)
+    cut_anywhere(node, steps, (first, last), 0 if soak else 3, content)

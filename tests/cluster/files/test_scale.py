@@ -82,7 +82,7 @@ def test_power_cut_in_every_operation_of_noted_renames(workspace: Workspace, soa
     last = node.disk.ops()
     assert node.disk.counts().get(("fsync", "renamed")) == 10
     node.lose_power()
-    cut_anywhere(node, steps, (first, last), 0 if soak else 5, lambda: texts(node))
+    cut_anywhere(node, steps, (first, last), 0 if soak else 3, lambda: texts(node))
 
 
 def ask(node: Node, **request: object) -> dict:

@@ -144,7 +144,7 @@ signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 def test_posix_workload_under_a_fast_timer_is_explained(three):
-    check_cluster(three, 5, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
+    check_cluster(three, 3, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
 
 
 @pytest.mark.soak

@@ -7,6 +7,7 @@ import textwrap
 import pytest
 from copies import succeeds
 from harness import Cluster, Node, Workspace, sql, sql_file, until
+from sampling import sample
 from test_lock_files import start
 from test_open_during_transfer import away, wait_serving
 from test_ordinary_files import python
@@ -59,17 +60,23 @@ def three():
         yield cluster
 
 
-@pytest.fixture(params=[("DELETE", 1024), ("WAL", 4096)], ids=lambda param: param[0])
-def play(three, request, tmp_path):
+PAGE_SIZES = {"DELETE": 1024, "WAL": 4096}
+# An image of each journal mode. A default run takes the named one.
+DELETE, WAL = (sample(mode, mode=list(PAGE_SIZES)) for mode in PAGE_SIZES)
+BOTH = pytest.mark.parametrize("mode", PAGE_SIZES)
+
+
+@pytest.fixture
+def play(three, mode, tmp_path):
     """Runs a script after PRELUDE, in a new directory of the first node."""
-    mode, page_size = request.param
     with contextlib.closing(sqlite3.connect(tmp_path / "image")) as db:
-        db.executescript(f"PRAGMA page_size={page_size}; PRAGMA journal_mode={mode}")
+        db.executescript(f"PRAGMA page_size={PAGE_SIZES[mode]}; PRAGMA journal_mode={mode}")
         db.executescript("CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(150000))")
     words = [str(tmp_path / "image"), tmp_path.name, *(str(node.mnt) for node in three.nodes)]
     return lambda script: python(three.nodes[0], PRELUDE + textwrap.dedent(script), *words, timeout=120)
 
 
+@DELETE
 def test_chunks_arrive_in_any_order(play):
     play("""
         for flags in os.O_WRONLY, os.O_RDWR, AS_SQLITE:
@@ -84,6 +91,7 @@ def test_chunks_arrive_in_any_order(play):
     """)
 
 
+@WAL
 def test_trailing_and_missing_bytes_are_kept(play):
     play("""
         for i, tail in enumerate((b"signature", bytes(7), bytes(4096), b"x" * 8192)):
@@ -115,6 +123,7 @@ def test_trailing_and_missing_bytes_are_kept(play):
     """)
 
 
+@DELETE
 def test_open_upload_is_read_renamed_and_continued(play):
     play("""
         first, second = (os.open("0", os.O_RDWR | os.O_CREAT) for _ in range(2))
@@ -142,6 +151,7 @@ def test_open_upload_is_read_renamed_and_continued(play):
     """)
 
 
+@WAL
 def test_preallocated_upload_continues_in_a_mapping_and_on_other_nodes(play):
     play("""
         fd = os.open("mapped", os.O_RDWR | os.O_CREAT)
@@ -167,6 +177,7 @@ def test_preallocated_upload_continues_in_a_mapping_and_on_other_nodes(play):
     """)
 
 
+@BOTH
 def test_copier_reads_what_it_overwrites(play):
     play("""
         put("a.db", image)
@@ -184,6 +195,7 @@ def test_copier_reads_what_it_overwrites(play):
     """)
 
 
+@DELETE
 def test_existing_database_stays_protected(play):
     play("""
         put("kept", image)
@@ -199,6 +211,7 @@ def test_existing_database_stays_protected(play):
     """)
 
 
+@WAL
 def test_unnamed_file_appears_whole_and_stays_open(play):
     play("""
         top = sorted(os.listdir(".."))
@@ -221,6 +234,7 @@ def test_unnamed_file_appears_whole_and_stays_open(play):
 
 
 @pytest.mark.soak
+@BOTH
 def test_large_unnamed_file_is_linked(play):
     play("""
         with open(os.open(".", os.O_TMPFILE | os.O_WRONLY), "wb", 0) as file:
@@ -270,6 +284,7 @@ def test_chunks_beyond_the_lock_page_become_a_database(node):
 
 
 @pytest.mark.soak
+@BOTH
 def test_parallel_chunks_beside_a_reader_and_renames(play):
     play("""
         from concurrent.futures import ThreadPoolExecutor
@@ -297,6 +312,7 @@ def test_parallel_chunks_beside_a_reader_and_renames(play):
     """)
 
 
+@DELETE
 def test_copiers_own_connection_reads_no_old_rows(play):
     play("""
         for name, end in ("whole", None), ("part", -100):
@@ -315,6 +331,7 @@ def test_copiers_own_connection_reads_no_old_rows(play):
     """)
 
 
+@WAL
 def test_cut_commits_at_once_if_no_close_could_report_it(play):
     play("""
         put("a", image)
@@ -328,6 +345,7 @@ def test_cut_commits_at_once_if_no_close_could_report_it(play):
     """)
 
 
+@DELETE
 def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
     play("""
         put("a", image)
@@ -340,7 +358,7 @@ def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
 
 
 def test_transfer_keeps_the_bytes_behind_a_database(workspace, tmp_path):
-    cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
     until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     tails = [(b"", bytes(7)), (bytes(7), b""), (bytes(7), bytes(7)), (b"", bytes(8192)), (b"old", b"new" * 2000)]
@@ -367,6 +385,7 @@ def test_transfer_keeps_the_bytes_behind_a_database(workspace, tmp_path):
     succeeds("verify", node.mnt)
 
 
+@WAL
 def test_chunks_come_from_all_nodes_at_once(play):
     """A handle that can read may be SQLite's until its first write."""
     play("""
@@ -394,6 +413,7 @@ def test_chunks_come_from_all_nodes_at_once(play):
     """)
 
 
+@DELETE
 def test_upload_revokes_only_who_may_have_read_a_database(play):
     play("""
         put("a", image[:5000])
@@ -408,6 +428,7 @@ def test_upload_revokes_only_who_may_have_read_a_database(play):
     """)
 
 
+@WAL
 def test_empty_file_takes_a_database_unless_sqlite_has_queried_it(play):
     play("""
         for name, before in ("new", b""), ("new.db", b""), ("emptied", b"text"):
@@ -427,6 +448,7 @@ def test_empty_file_takes_a_database_unless_sqlite_has_queried_it(play):
     """)
 
 
+@DELETE
 def test_connection_that_opened_a_regular_file_reads_fresh_once_that_is_a_database(play):
     play("""
         for name in "overwritten", "emptied":
@@ -439,7 +461,7 @@ def test_connection_that_opened_a_regular_file_reads_fresh_once_that_is_a_databa
                 else:
                     put(name, image)
                 with contextlib.closing(sqlite3.connect(on(1, name), timeout=20, isolation_level=None)) as writer:
-                    for count in range(2, 40):
+                    for count in range(2, 12):
                         writer.execute("INSERT INTO t VALUES(1)")
                         assert early.execute("SELECT count(*) FROM t").fetchall() == [(count,)], name
     """)

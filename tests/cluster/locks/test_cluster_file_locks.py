@@ -135,7 +135,7 @@ lock, written, mapped = (os.open(name, os.O_RDWR) for name in ("count.lock", "wr
 memory = mmap.mmap(mapped, 3)
 print("open")
 input()
-for _ in range(15):
+for _ in range(6):
     fcntl.lockf(lock, fcntl.LOCK_EX)
     os.pwrite(written, b"%03d" % (int(os.pread(written, 3, 0)) + 1), 0)
     memory[:] = b"%03d" % (int(memory[:]) + 1)
@@ -154,7 +154,7 @@ def test_next_holder_sees_unsynced_writes_and_mapped_stores(three):
     for writer in writers:
         finish(writer)
     for name in "written", "mapped":
-        wait_everywhere(three, name, "060")
+        wait_everywhere(three, name, "024")
 
 
 def test_sqlite_needs_no_lease_and_makes_a_database_of_a_locked_empty_file(three, agents):

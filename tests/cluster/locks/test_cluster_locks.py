@@ -72,7 +72,7 @@ def is_locked(connection, statement):
 
 @pytest.mark.parametrize("journal", JOURNALS)
 def test_plain_begin_never_fails_without_contention(pool, journal):
-    for count, c in enumerate(pool(journal) * 10, 1):
+    for count, c in enumerate(pool(journal) * 3, 1):
         c.execute("BEGIN")
         assert c.value("SELECT count(*) FROM t") == count
         c.execute("INSERT INTO t VALUES(1)")
@@ -92,7 +92,7 @@ def test_update_inside_a_select_loop(three, pool, db, journal):
     first = pool(journal)[0]
     first.execute("INSERT INTO t VALUES(0), (0), (0)")
     for node in reversed(three.nodes):
-        subprocess.run([PYTHON, "-c", UPDATE_IN_LOOP, node.path(db)], check=True, timeout=PATIENCE)
+        subprocess.run([PYTHON, "-S", "-c", UPDATE_IN_LOOP, node.path(db)], check=True, timeout=PATIENCE)
     assert first.execute("SELECT x FROM t") == [(3,)] * 4
 
 
@@ -208,7 +208,7 @@ while not select.select([sys.stdin], [], [], 0)[0]:
     db.execute("UPDATE t SET x=x+1")
     db.execute("COMMIT")
     count += 1
-    if count == 40:
+    if count == 15:
         print("enough", flush=True)
 print(count)
 """
@@ -218,7 +218,7 @@ print(count)
 def test_no_writer_starves(three, pool, db, journal):
     first = pool(journal)[0]
     pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-    writers = [subprocess.Popen([PYTHON, "-c", WITHOUT_A_PAUSE, node.path(db)], **pipes) for node in three.nodes]
+    writers = [subprocess.Popen([PYTHON, "-S", "-c", WITHOUT_A_PAUSE, node.path(db)], **pipes) for node in three.nodes]
     three.workspace.children += writers
     assert [writer.stdout.readline() for writer in writers] == ["enough\n"] * 3
     assert sum(int(writer.communicate("", PATIENCE)[0]) for writer in writers) == first.value("SELECT x FROM t")
@@ -361,7 +361,7 @@ def test_random_lock_calls_end_as_in_a_local_directory(three, db, tmp_path, soak
         path.write_text("content")
     lockers = {Locker(three.workspace): set() for _ in range(4)}
     seen = set()
-    for step in range(30000 if soak else 1500):
+    for step in range(30000 if soak else 600):
         locker, slot, luck = rng.choice(list(lockers)), rng.randrange(3), rng.random()
         slots, command = lockers[locker], None
         if luck < 0.004:

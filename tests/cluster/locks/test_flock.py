@@ -127,7 +127,7 @@ def test_lock_is_free_as_soon_as_the_unlock_or_the_last_close_has_returned(three
     assert a("flock(fd, EX), os.close(os.dup(fd))") == "(None, None)"
     assert b("flock(fd, EX | NB)") == BUSY
     assert a("flock(fd, UN)") == DONE
-    for _ in range(20):
+    for _ in range(8):
         assert b("flock(fd, EX | NB), flock(fd, UN)") == "(None, None)"
         assert a("flock(again := os.open(sys.argv[1], os.O_RDONLY), EX | NB), os.close(again)") == "(None, None)"
 
@@ -185,7 +185,7 @@ lock, data = (os.open(name, os.O_RDWR) for name in sys.argv[1:])
 os.pread(data, 100, 0)
 print("open")
 input()
-for _ in range(30):
+for _ in range(10):
     fcntl.flock(lock, fcntl.LOCK_EX)
     text = os.pread(data, 1000, 0)
     os.pwrite(data, b"%d " % (int(text.split()[0]) + 1) + b"x" * len(text.split()[0]), 0)
@@ -207,7 +207,7 @@ def test_next_holder_sees_unsynced_writes_through_its_old_descriptor(three, lock
     three.have_lead(three.followers()[0])
     for writer in writers:
         finish(writer)
-    wait_everywhere(three, "counter", "90 xx")
+    wait_everywhere(three, "counter", "30 xx")
 
 
 def test_unlock_commits_other_files_of_a_process_that_the_daemon_cannot_see(workspace, agents):

@@ -12,7 +12,7 @@ from test_flock import DONE, Agent
 def test_next_holder_sees_a_rename_that_waits_for_a_snapshot(workspace, tmp_path_factory, source, target):
     hold, syncs = workspace.base / "hold", workspace.base / "syncs"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_sync')}", f"HOLD={hold}", f"SYNCS={syncs}"]
-    cluster = Cluster(workspace, options=["--log-size", "16M"], prefixes=[(), (), prefix]).start()
+    cluster = Cluster(workspace, options=["--log-size", "8M"], prefixes=[(), (), prefix]).start()
     healthy, _, slow = cluster.nodes
     cluster.wait_voters()
     cluster.have_lead(healthy)
@@ -25,7 +25,7 @@ def test_next_holder_sees_a_rename_that_waits_for_a_snapshot(workspace, tmp_path
     hold.touch()
     try:
         healthy.path("held.bin").write_text("held")
-        healthy.path("filler").write_bytes(os.urandom(5 << 20))  # more than a quarter of the Raft log
+        healthy.path("filler").write_bytes(os.urandom(5 << 19))  # more than a quarter of the Raft log
         until("the snapshot is blocked", lambda: "fsync held.bin" in syncs.read_text())
         healthy.path(target).rename(healthy.path("previous"))
         healthy.path(source).rename(healthy.path(target))

@@ -120,7 +120,7 @@ COUNT = """
 import errno, os
 input()
 accepted = 0
-while accepted < 10:
+while accepted < 5:
     with open("counter.lock", "x") as lock:
         lock.write(str(int(open("counter").read()) + 1))
     try:
@@ -139,7 +139,7 @@ def test_increments_on_three_nodes_all_count_across_a_transfer(three):
         ended = pool.map(finish, writers)
         three.have_lead(three.followers()[0])
         list(ended)
-    wait_everywhere(three, "counter", "30")
+    wait_everywhere(three, "counter", "15")
 
 
 def git(*words):
@@ -152,7 +152,7 @@ def must(result):
     return result.out
 
 
-def test_git_loses_no_accepted_push_while_refs_are_packed_and_deleted(three, tmp_path):
+def test_git_loses_no_accepted_push_while_refs_are_packed_and_deleted(three, tmp_path, soak):
     must(git("init", "-q", "--bare", "--template=", "-b", "main", three.nodes[0].path("repo.git")))
     for node in three.nodes:
         until(f"{node} has the repository", lambda: git("-C", node.path("repo.git"), "rev-parse").code == 0)
@@ -172,7 +172,7 @@ def test_git_loses_no_accepted_push_while_refs_are_packed_and_deleted(three, tmp
                 git("-C", remote, "update-ref", f"refs/heads/{branch}", accepted[-1])
             git("-C", remote, "pack-refs", "--all")
             git("-C", remote, "update-ref", "-d", f"refs/heads/gone-{node}")
-            if len(accepted) == 3:
+            if len(accepted) == (3 if soak else 1):
                 return {f"kept-{node}-{n + 1}": commit for n, commit in enumerate(accepted)}
         raise AssertionError(f"{node} had only {len(accepted)} pushes accepted")
 

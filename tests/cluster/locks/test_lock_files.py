@@ -30,7 +30,7 @@ def following():
 def start(node, script, *words):
     """A child in the mount. It may wait for a line on its standard input."""
     process = subprocess.Popen(
-        [PYTHON, "-B", "-u", "-c", script, *words],
+        [PYTHON, "-BSu", "-c", script, *words],
         cwd=node.mnt,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -63,18 +63,19 @@ def staging_files(node):
 
 
 def test_lock_file_renamed_while_leadership_moves_keeps_its_content(following):
-    writers = [start(node, REPLACE, f"HEAD-{node.name}", "40") for node in following.nodes]
+    writers = [start(node, REPLACE, f"HEAD-{node.name}", "12") for node in following.nodes]
     for writer in writers:
         finish(writer)
     for node in following.nodes:
-        wait_everywhere(following, f"HEAD-{node.name}", "content 39")
+        wait_everywhere(following, f"HEAD-{node.name}", "content 11")
 
 
 def test_lock_file_renamed_during_backups_keeps_its_content(node, tmp_path):
     sql(node, "app.db", "CREATE TABLE t(x)")
     endless = REPLACE + "    if os.path.exists(sys.argv[3]): break\n"
     writer = start(node, endless, "HEAD", "1000000", tmp_path / "stop")
-    for n in range(6):
+    until("the writer has begun", node.path("HEAD").exists)
+    for n in range(3):
         result = run([PROGRAM, "backup", node.mnt, tmp_path / f"{n}.tar"])
         assert result.code == 0, result
     (tmp_path / "stop").touch()

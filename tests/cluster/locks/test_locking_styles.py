@@ -18,7 +18,7 @@ STYLES = {
     "none": ("?nolock=1", None),
 }
 ROWS = "SELECT count(*), sum(v) FROM t"
-FILL = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 200) SELECT 0 AS v, zeroblob(1000) FROM n"
+FILL = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT 200) SELECT 0 AS v, zeroblob(400) FROM n"
 
 
 class Pool(Connection):
@@ -27,7 +27,7 @@ class Pool(Connection):
         env = {"LD_PRELOAD": str(library), "LOCK_STYLE": imposed} if imposed else {}
         self.timeout, self.buffer = 30, b""
         self.process = subprocess.Popen(
-            [PYTHON, "-B", str(WORKERS / "pool.py"), f"file:{node.path(db)}{query}"],
+            [PYTHON, "-BS", str(WORKERS / "pool.py"), f"file:{node.path(db)}{query}"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             env={**os.environ, **env},
@@ -80,9 +80,11 @@ def check_after_crash(node, expected):
 
 @pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
 @pytest.mark.parametrize("style", STYLES)
-def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, style):
+def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, style, soak):
     modes = ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
     modes += ["WAL"] if style in ("posix", "ofd", "excl") else []  # SQLite has no shared wal-index without them
+    if not soak:  # each style has each mode in one of the two places
+        modes = modes[(list(STYLES).index(style) + bool(place.prefix)) % 2 :: 2]
     for mode in modes:
         sql(place, f"{mode}.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
         pool = Pool(place, f"{mode}.db", style, library, f"journal_mode={mode}")

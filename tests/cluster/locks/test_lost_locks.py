@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from harness import PATIENCE, PYTHON, Connection, Node, SqlError, Workspace, run, sql, sql_file, until
+from sampling import sample
 
 AS_SQLITE = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
 TABLE = "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200);"
@@ -89,7 +90,7 @@ def lose_locks(node, db):
     os.close(os.open(node.path(db), os.O_RDONLY))
 
 
-@pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("DELETE", "PERSIST", "OFF", mode=["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
     sql(blind, db, TABLE)
     with connect(blind, db, f"PRAGMA journal_mode={mode}; BEGIN IMMEDIATE; SELECT sum(v) FROM t") as late:

@@ -7,6 +7,7 @@ import pytest
 from freshness import fresh_nodes, reads
 from harness import Cluster, Connection, Hang, read_proc, sql, until
 from pauses import standstill
+from sampling import sample
 from test_cluster_locks import JOURNALS, pool, three  # noqa: F401
 from test_flock import DONE, Agent
 
@@ -64,7 +65,7 @@ def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(thr
         reader.end()
 
 
-@pytest.mark.parametrize("journal, leader_is", [("WAL", "new"), ("DELETE", "new"), ("WAL", "settled")])
+@sample(journal=["DELETE", "WAL"], leader_is=["new", "settled"])
 def test_commit_of_a_dead_follower_precedes_the_next_transaction(workspace, db, journal, leader_is):
     """The commit has no majority yet, so no read index covers it. A leader is new for one election timeout."""
     timeout_s = 60 if leader_is == "new" else 10

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import pytest
 from harness import Node, sql, sql_file, until
+from sampling import sample
 from test_lost_locks import AS_SQLITE, CONTAINED
 
 TABLE = "CREATE TABLE t AS SELECT randomblob({}) AS x"
@@ -23,9 +24,8 @@ def image(tmp_path):
     return (tmp_path / "image").read_bytes()
 
 
-@pytest.mark.parametrize("prefix", [(), CONTAINED], ids=["seeing", "blind"])
-@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
-def test_crash_leaves_what_a_local_disk_has(workspace, tmp_path, image, mode, prefix):
+@sample(mode=["DELETE", "WAL"], sight=["seeing", "blind"])
+def test_crash_leaves_what_a_local_disk_has(workspace, tmp_path, image, mode, sight):
     """A step is an offset and its bytes, or a size and None. The descriptors stay open, so no RELEASE helps."""
     pieces = [(at, image[at : at + 8192]) for at in range(0, len(image), 8192)]
     changes = {
@@ -38,7 +38,7 @@ def test_crash_leaves_what_a_local_disk_has(workspace, tmp_path, image, mode, pr
         "backwards": pieces[-2::-1],
         "copied": pieces,
     }
-    node = start(workspace, prefix=prefix)
+    node = start(workspace, prefix=CONTAINED if sight == "blind" else ())
     for name in changes:
         sql(node, name, f"PRAGMA journal_mode={mode}; {TABLE.format(30000)}", busy_ms=10000)
         (tmp_path / name).write_bytes(node.path(name).read_bytes())

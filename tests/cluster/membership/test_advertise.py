@@ -60,7 +60,7 @@ def hidden_cluster(workspace):
         options = ["--listen", listen, "--advertise", f"{host}:7001"]
         cluster.nodes.append(Hidden(workspace, f"n{i + 1}", host, options, prefix))
         if i:
-            command = [*prefix, sys.executable, "-c", FORWARD, host, "7001", "7000"]
+            command = [*prefix, sys.executable, "-S", "-c", FORWARD, host, "7001", "7000"]
             workspace.children.append(subprocess.Popen(command))
     return cluster
 
@@ -73,7 +73,7 @@ def test_nodes_are_found_where_they_say(hidden_cluster, db):
     for node in cluster.nodes:
         node.wait_mounted()
     cluster.wait_voters()
-    writer = Writer(cluster.nodes, db, "--mode", "wal")
+    writer = Writer(cluster.nodes, db, "--mode", "wal", "--pause-ms", 50)
     writer.wait_acks(5)
     for node in cluster.nodes:  # each comes back to where it was, and the others can do without it
         node.kill9()

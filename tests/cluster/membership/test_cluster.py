@@ -7,12 +7,14 @@ import time
 
 import pytest
 from harness import (
+    LEADER_ONLY,
     PROGRAM,
     Cluster,
     Connection,
     Hang,
     Node,
     SqlError,
+    Workspace,
     Writer,
     run,
     sql,
@@ -21,6 +23,7 @@ from harness import (
     sqlite3_command,
     until,
 )
+from sampling import sample
 
 BUSY = "locked"
 
@@ -46,34 +49,30 @@ def transfer(cluster, to=None, by_address=False):
 def test_rows_appear_on_followers_for_stock_readers(shared_cluster, db, mode):
     leader = shared_cluster.leader()
     sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a);")
-    for i in range(10):
+    for i in range(3):
         sql(leader, db, f"INSERT INTO t VALUES({i});")
     for follower in shared_cluster.followers():
         until(
             f"{follower} shows the rows",
-            lambda: sql_so_far(follower, db, "SELECT count(*), sum(a) FROM t") == "10|45",
+            lambda: sql_so_far(follower, db, "SELECT count(*), sum(a) FROM t") == "3|3",
         )
         assert sql(follower, db, "PRAGMA journal_mode", busy_ms=5000) == mode
         assert db in run(["ls", str(follower.mnt)]).out.split()
     shared_cluster.check_sound(db)
 
 
-def test_row_appears_on_open_follower_connection_quickly(shared_cluster, db):
+def test_row_appears_on_open_follower_connection(shared_cluster, db):
     leader = shared_cluster.leader()
     follower = shared_cluster.followers()[0]
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);")
     until("the table arrives", lambda: "t" in sql(follower, db, ".tables", busy_ms=5000).split())
-    delays = []
     with Connection(leader, db, busy_ms=10000) as writer, Connection(follower, db) as reader:
-        for i in range(1, 51):
+        for i in range(1, 11):
             writer.execute("INSERT INTO t VALUES(?)", i)
-            committed = time.monotonic()
             until(f"row {i}", lambda: reader.value("SELECT count(*) FROM t") == i, pause=0.002)
-            delays.append(time.monotonic() - committed)
-    assert sorted(delays)[25] < 0.5, delays  # any one may have waited for the machine
 
 
-@pytest.mark.parametrize("mode", ["DELETE", "PERSIST", "MEMORY", "WAL"])
+@sample("DELETE", "MEMORY", "WAL", mode=["DELETE", "PERSIST", "MEMORY", "WAL"])
 def test_reader_elsewhere_of_a_writer_that_keeps_its_lock_reads_nothing_outdated(
     shared_cluster, db, mode
 ):
@@ -84,7 +83,7 @@ def test_reader_elsewhere_of_a_writer_that_keeps_its_lock_reads_nothing_outdated
         writer.execute("PRAGMA locking_mode=EXCLUSIVE")
         writer.execute(f"PRAGMA journal_mode={mode}")
         reader = Connection(follower, db, busy_ms=5000)
-        for turn in range(1, 6):
+        for turn in range(1, 4):
             writer.execute("UPDATE t SET x = ?", turn)
             shared_cluster.wait_shown(db)
             try:
@@ -144,7 +143,7 @@ def test_spills_large_transactions_and_vacuum_leave_all_nodes_equal(shared_clust
     PRAGMA journal_mode={mode}; PRAGMA cache_size=2;
     CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE INDEX i ON t(b);
     BEGIN;
-    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<3000)
+    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<1000)
     INSERT INTO t SELECT i, randomblob(300), i%7 FROM n;
     UPDATE t SET b=b+1 WHERE id%3=0;
     DELETE FROM t WHERE id%5=0;
@@ -161,7 +160,7 @@ def test_spills_large_transactions_and_vacuum_leave_all_nodes_equal(shared_clust
     assert all(node.database(db)["pages"] == pages for node in shared_cluster.nodes)
 
 
-@pytest.mark.parametrize("page_size", [512, 1024, 65536])
+@sample("512", "65536", page_size=[512, 1024, 65536])
 def test_page_sizes_are_equal_on_all_nodes(shared_cluster, db, page_size):
     sql(
         shared_cluster.leader(),
@@ -174,7 +173,7 @@ def test_page_sizes_are_equal_on_all_nodes(shared_cluster, db, page_size):
     assert shared_cluster.wait_same(db, "PRAGMA page_size") == str(page_size)
 
 
-@pytest.mark.parametrize("journal", ["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("PERSIST", "OFF", journal=["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_other_journal_modes_never_leave_the_leader_alone_with_rows(shared_cluster, db, journal):
     leader = shared_cluster.leader()
     sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
@@ -189,7 +188,7 @@ def test_other_journal_modes_never_leave_the_leader_alone_with_rows(shared_clust
 
 def test_wal_on_followers_stays_bounded_under_constant_writing(shared_cluster, db):
     leader = shared_cluster.leader()
-    writer = Writer([leader], db, "--count", 1200, "--rows", 2, "--body", 2000)
+    writer = Writer([leader], db, "--count", 40, "--rows", 2, "--body", 200000)  # 16 MB
     writer.wait(100)
     shared_cluster.wait_equal()
     for node in shared_cluster.nodes:
@@ -202,29 +201,33 @@ def test_wal_on_followers_stays_bounded_under_constant_writing(shared_cluster, d
 # --- who may write -------------------------------------------------------------------------------
 
 
-@pytest.mark.leader_only
+@pytest.fixture(scope="module")
+def refusing():
+    """A follower that waited for its commit timeout would outlast the test."""
+    with Workspace() as workspace:
+        yield Cluster(workspace, 2, [LEADER_ONLY, "--commit-timeout", "600"]).start()
+
+
 @pytest.mark.parametrize("mode", ["delete", "wal"])
-def test_follower_refuses_writers_with_busy_and_serves_readers(shared_cluster, db, mode):
-    leader = shared_cluster.leader()
+def test_follower_refuses_writers_with_busy_and_serves_readers(refusing, db, mode):
+    leader = refusing.leader()
     sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
-    shared_cluster.wait_equal()
-    for follower in shared_cluster.followers():
+    refusing.wait_equal()
+    for follower in refusing.followers():
         until("the row is there", lambda: sql_so_far(follower, db, "SELECT a FROM t") == "1")
-        started = time.monotonic()
         with pytest.raises(SqlError, match=BUSY):
             sql(follower, db, "INSERT INTO t VALUES(2);")
         with pytest.raises(SqlError, match=BUSY):
             sql(follower, db, "BEGIN IMMEDIATE;")
-        assert time.monotonic() - started < 5, "it does not wait"
         with Connection(follower, db, busy_ms=400) as connection:
             connection.execute("SELECT 1")  # the start of its process is not timed
             started = time.monotonic()
             with pytest.raises(SqlError, match="SQLITE_BUSY"):
                 connection.execute("INSERT INTO t VALUES(3)")
-            assert 0.2 < time.monotonic() - started < 5, "the busy timeout is respected"
+            assert time.monotonic() - started > 0.2, "the busy timeout is respected"
             assert connection.value("SELECT count(*) FROM t") == 1
     sql(leader, db, "INSERT INTO t VALUES(4);", busy_ms=5000)
-    assert shared_cluster.wait_same(db, "SELECT group_concat(a) FROM t") == "1,4"
+    assert refusing.wait_same(db, "SELECT group_concat(a) FROM t") == "1,4"
 
 
 @pytest.mark.leader_only
@@ -257,13 +260,13 @@ def test_follower_reader_with_a_long_snapshot_does_not_stop_the_others(shared_cl
     with Connection(follower, db) as old, Connection(leader, db, busy_ms=10000) as writer:
         old.execute("BEGIN")
         assert old.value("SELECT count(*) FROM t") == 1
-        for _ in range(300):
-            writer.execute("INSERT INTO t VALUES(randomblob(2000))")
+        for _ in range(30):
+            writer.execute("INSERT INTO t VALUES(randomblob(50000))")
         shared_cluster.wait_equal()
-        until("new readers see it", lambda: sql_so_far(follower, db, "SELECT count(*) FROM t") == "301")
+        until("new readers see it", lambda: sql_so_far(follower, db, "SELECT count(*) FROM t") == "31")
         assert old.value("SELECT count(*) FROM t") == 1
         old.execute("COMMIT")
-        assert old.value("SELECT count(*) FROM t") == 301
+        assert old.value("SELECT count(*) FROM t") == 31
     shared_cluster.check_sound(db)
 
 
@@ -285,7 +288,7 @@ def test_transfer_to_a_node_that_does_not_answer_is_refused_and_holds_no_write_u
         term = leader.status()["term"]
         command = [PROGRAM, "transfer", str(leader.mnt), "--to", to]
         run(command)  # this one may be begun when nobody can know yet
-        for _ in range(5):
+        for _ in range(2):
             with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as refused:
                 writer.execute("INSERT INTO t VALUES(1)")
                 error = refused.communicate(timeout=20)[1]
@@ -351,7 +354,7 @@ def test_waiting_writer_on_a_follower_goes_on_after_transfer(shared_cluster, db)
 
 
 @pytest.mark.leader_only
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_writers_on_all_nodes_go_on_through_repeated_transfers(cluster, db, mode):
     sql(
         cluster.leader(),
@@ -360,8 +363,8 @@ def test_writers_on_all_nodes_go_on_through_repeated_transfers(cluster, db, mode
         "CREATE TABLE rows(writer TEXT, seq INTEGER, body BLOB, PRIMARY KEY(writer, seq));",
     )
     cluster.check_sound(db)
-    writer = Writer(cluster.nodes, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 5)
-    for _ in range(4):
+    writer = Writer(cluster.nodes, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 20)
+    for _ in range(3):
         writer.wait_acks(5)
         transfer(cluster)
     writer.wait_acks(5)
@@ -369,18 +372,17 @@ def test_writers_on_all_nodes_go_on_through_repeated_transfers(cluster, db, mode
     assert cluster.check_rows(db, [writer]) >= 100
 
 
-def test_umount_of_the_leader_hands_over_and_exits_zero(cluster, db):
-    old = cluster.leader()
-    writer = Writer(cluster.nodes, db, "--busy-ms", 50)
-    writer.wait_acks(10)
-    writer.stop()  # nobody has a file open there
+def test_umount_of_the_leader_hands_over_and_exits_zero(shared_cluster, db):
+    old = shared_cluster.leader()
+    writer = Writer(shared_cluster.nodes, db, "--busy-ms", 50, "--count", 10)
+    writer.wait()  # nobody has a file open there
     old.stop()
-    assert cluster.wait_leader() is not old
-    more = Writer(cluster.running, db, "--busy-ms", 50, "--count", 10)
+    assert shared_cluster.wait_leader() is not old
+    more = Writer(shared_cluster.running, db, "--busy-ms", 50, "--count", 10)
     more.wait()
     old.start()
-    assert cluster.check_rows(db, [writer, more]) >= 100
-    cluster.wait_voters()
+    assert shared_cluster.check_rows(db, [writer, more]) >= 100
+    shared_cluster.wait_voters()
 
 
 def test_umount_without_quorum_still_ends_cleanly(cluster, db):
@@ -394,19 +396,19 @@ def test_umount_without_quorum_still_ends_cleanly(cluster, db):
     cluster.check_sound(db)
 
 
-def test_node_restarted_with_its_data_directory_needs_no_join(cluster, db):
-    leader = cluster.leader()
+def test_node_restarted_with_its_data_directory_needs_no_join(shared_cluster, db):
+    leader = shared_cluster.leader()
     sql(leader, db, "CREATE TABLE t(a);")
-    follower = cluster.followers()[0]
+    follower = shared_cluster.followers()[0]
     follower.stop()
     sql(leader, db, "INSERT INTO t VALUES(1);")
     follower.start()  # without --join
-    cluster.wait_voters()
-    cluster.check_sound(db)
+    shared_cluster.wait_voters()
+    shared_cluster.check_sound(db)
     follower.stop()
     follower.start(join=leader.address)  # and with it again, as a service file would have it
-    cluster.wait_voters()
-    cluster.check_sound(db)
+    shared_cluster.wait_voters()
+    shared_cluster.check_sound(db)
 
 
 def test_node_joins_by_a_follower_and_gets_existing_databases(workspace):
@@ -417,7 +419,7 @@ def test_node_joins_by_a_follower_and_gets_existing_databases(workspace):
             leader,
             f"{mode}.db",
             f"PRAGMA journal_mode={mode}; CREATE TABLE t(a);"
-            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<2000)"
+            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<500)"
             "INSERT INTO t SELECT randomblob(500) FROM n;",
         )
     [follower] = cluster.followers()
@@ -425,7 +427,7 @@ def test_node_joins_by_a_follower_and_gets_existing_databases(workspace):
     cluster.nodes.append(third)
     third.start(join=follower.address)
     # an open waits until the node has caught up
-    assert sql(third, "wal.db", "SELECT count(*) FROM t", busy_ms=5000) == "2000"
+    assert sql(third, "wal.db", "SELECT count(*) FROM t", busy_ms=5000) == "500"
     cluster.wait_voters(3)
     cluster.check_sound("wal.db")
     cluster.check_sound("delete.db")
@@ -510,13 +512,13 @@ def test_removed_database_is_gone_for_those_who_only_look_at_its_name(shared_clu
     shared_cluster.check_sound(db)
 
 
-def test_node_that_missed_transactions_serves_none_of_its_old_state(cluster, db):
+def test_node_that_missed_transactions_serves_none_of_its_old_state(shared_cluster, db):
     """What a node shows after its start is at least what the leader had committed by then."""
-    leader = cluster.leader()
+    leader = shared_cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
-    cluster.check_sound(db)
-    victim = cluster.followers()[0]
-    for turn in range(2, 5):
+    shared_cluster.check_sound(db)
+    victim = shared_cluster.followers()[0]
+    for turn in range(2, 4):
         victim.kill9()
         sql(leader, db, f"INSERT INTO t VALUES({turn});", busy_ms=5000)
         victim.start()

@@ -40,7 +40,7 @@ def test_default_compresses_unless_encrypted_and_the_option_overrides_it(workspa
     assert compresses(cluster, by_default) != encrypted
     assert compresses(cluster, by_option) == encrypted
     # Many large frames, of which some compress and some do not.
-    sql(by_option, "a.db", "INSERT INTO t VALUES(hex(zeroblob(5000000))), (randomblob(2000000))", timeout=60)
+    sql(by_option, "a.db", "INSERT INTO t VALUES(hex(zeroblob(2500000))), (randomblob(1500000))", timeout=60)
     cluster.check_sound("a.db")
 
 

@@ -25,7 +25,7 @@ from harness import (
 )
 from test_members import wipe
 
-SECONDS = 12
+PAUSE_MS = 40  # between two transactions of a counter
 LOCKED = "SQLITE_BUSY"
 MODES = ("WAL", "DELETE", "TRUNCATE", "PERSIST")
 SCHEMA = """
@@ -59,15 +59,25 @@ def follow(node):
     return node.status()["follow_writer"]
 
 
-def counting(node, db):
-    """workers/counter.py on that node, for SECONDS and until stop_counting()."""
+def counting(node, db, seconds=12, pause_ms=0):
+    """workers/counter.py on that node, for those seconds and until stop_counting()."""
     output = node.workspace.base / f"counter-{len(node.workspace.children)}.txt"
-    command = [PYTHON, "-B", WORKERS / "counter.py", node.path(db), node.name, str(SECONDS)]
+    command = [PYTHON, "-B", WORKERS / "counter.py", node.path(db), node.name, str(seconds), str(pause_ms)]
     with open(output, "w") as out:
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out)
     process.output = output
     node.workspace.children.append(process)
     return process
+
+
+def wait_counting(processes):
+    """Until they have committed some more transactions."""
+
+    def acks():
+        return sum(process.output.read_text().count("ack ") for process in processes)
+
+    goal = acks() + 30
+    until("they write", lambda: acks() >= goal)
 
 
 def stop_counting(processes):
@@ -121,13 +131,13 @@ def strike(cluster, fault):
 
 
 def test_counters_writers_on_all_nodes_and_faults_lose_no_update(cluster):
-    counters = [(mode, node, counting(node, f"{mode}.db")) for mode in MODES for node in cluster.nodes]
+    counters = [(mode, node, counting(node, f"{mode}.db", 0, PAUSE_MS)) for mode in MODES for node in cluster.nodes]
     processes = [process for _, _, process in counters]
     for fault in ("kill", "pause", "end", "cut"):
-        time.sleep(1.5)
-        stop_counting(processes)
+        wait_counting(processes)
         strike(cluster, fault)
-    until("each has written", lambda: stop_counting(processes), 30)
+    wait_counting(processes)
+    until("each has written", lambda: stop_counting(processes))
     found = [(mode, node, acknowledged(process)) for mode, node, process in counters]
     for mode in MODES:
         cluster.check_sound(f"{mode}.db")
@@ -221,10 +231,10 @@ def test_emptied_node_joins_while_two_others_write_in_turns(cluster):
     node = cluster.followers()[0]
     node.stop()
     wipe(node)
-    writers = [counting(one, "WAL.db") for one in cluster.nodes if one is not node]
+    writers = [counting(one, "WAL.db", 0, PAUSE_MS) for one in cluster.nodes if one is not node]
     node.start(join=cluster.wait_leader().address)
     assert all(writer.poll() is None for writer in writers), "they wrote until then"
-    until("each has written", lambda: stop_counting(writers), 30)
+    until("each has written", lambda: stop_counting(writers))
     for writer in writers:
         assert acknowledged(writer)
     cluster.check_sound("WAL.db")

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from harness import PROGRAM, Cluster, SqlError, free_port, run, sql, until
+from sampling import sample
 from test_archive import Archiver
 
 
@@ -125,7 +126,7 @@ def test_copies_are_not_taken_from_a_removed_node(cluster, workspace, db):
     assert archiver.end() == 0
 
 
-@pytest.mark.parametrize("fill", [0, 40])
+@sample("40", fill=[0, 40])
 def test_node_set_up_anew_takes_the_place_of_its_former_self(cluster, db, fill):
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(a)")
@@ -133,8 +134,7 @@ def test_node_set_up_anew_takes_the_place_of_its_former_self(cluster, db, fill):
     former = wiped.status()["node"]
     wiped.kill9()
     wipe(wiped)
-    for _ in range(fill):
-        sql(leader, db, "INSERT INTO t VALUES(randomblob(100000))")
+    sql(leader, db, "INSERT INTO t VALUES(randomblob(100000));" * fill)
     wiped.start(join=other.address)
     cluster.wait_voters(3)
     assert former not in [m["node"] for m in leader.status()["members"]]

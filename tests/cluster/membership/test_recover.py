@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from fetching import LARGE_PAGES
+from fetching import outgrow, push
 from harness import PROGRAM, Cluster, Node, Writer, free_port, is_mounted, run, sql, stored, tree, until
 
 
@@ -94,8 +94,8 @@ def mounted_alone(node):
 
 def test_survivor_has_all_that_was_acknowledged_and_takes_new_members(workspace, db):
     cluster = Cluster(workspace).start()
-    writer = Writer(cluster.nodes, db, "--mode", "wal")
-    writer.wait_acks(20)
+    writer = Writer(cluster.nodes, db, "--mode", "wal", "--pause-ms", 20)
+    writer.wait_acks(5)
     writer.stop()
     cluster.check_rows(db, [writer])
     (cluster.wait_leader().mnt / "notes.txt").write_text("no database")
@@ -133,7 +133,7 @@ def test_survivor_has_all_that_was_acknowledged_and_takes_new_members(workspace,
     recovered(survivor, "--listen", survivor.address)
     mounted_alone(survivor)
     until("it has applied its log", lambda: stored(survivor.database(db)) == stored(database))
-    again = Writer([survivor], db, "--mode", "wal")
+    again = Writer([survivor], db, "--mode", "wal", "--pause-ms", 20)
     again.wait_acks(5)
     # under their old addresses, which nobody else has any more
     for node in lost:
@@ -144,7 +144,7 @@ def test_survivor_has_all_that_was_acknowledged_and_takes_new_members(workspace,
     cluster.check_rows(db, [writer, again])
     # and without the survivor
     end(survivor)
-    last = Writer([cluster.wait_leader(other_than=survivor)], db, "--mode", "wal")
+    last = Writer([cluster.wait_leader(other_than=survivor)], db, "--mode", "wal", "--pause-ms", 20)
     last.wait_acks(5)
     last.stop()
     survivor.start()
@@ -241,14 +241,11 @@ def test_recovery_beside_a_living_majority_disturbs_neither(workspace, db):
 def test_compacted_log_is_recovered(workspace, db):
     cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
     leader = cluster.leader()
-    sql(leader, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(100000));")
     sql(leader, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
-    for i in range(12):
-        blob = f"INSERT INTO t VALUES(randomblob({1 << 20}));"
-        sql(cluster.wait_leader(), db, blob, timeout=60, busy_ms=20000)
     survivor = cluster.followers()[0]
     first = survivor.data / ".dqlitefs" / "raft" / "segment-0000000000000001.log"
-    until("the survivor's log is compacted", lambda: not first.exists(), 60)
+    push(leader, "pushed.db", "the survivor's log is compacted", lambda: not first.exists())
     cluster.wait_equal()
     cluster.wait_shown(db)
     content = sql(survivor, db, ".sha3sum", timeout=60, busy_ms=5000)
@@ -283,13 +280,12 @@ def test_compacted_log_is_recovered(workspace, db):
     cluster.wait_voters(3, timeout=60)
     cluster.check_sound(db)
     # once more, and it is compacted again
-    for i in range(6):
-        blob = f"INSERT INTO t VALUES(randomblob({4 << 20}));"
-        sql(cluster.wait_leader(), db, blob, timeout=60, busy_ms=20000)
-    cluster.check_sound(db, timeout=60)
+    outgrow(survivor, "pushed.db")
+    cluster.wait_equal()
     end(survivor)
     survivor.start()
-    cluster.check_sound(db, timeout=60)
+    for name in (db, "pushed.db"):
+        cluster.check_sound(name, timeout=60)
 
 
 def test_uncommitted_end_of_the_log_counts_from_then_on(workspace, db):
@@ -370,30 +366,31 @@ def test_kill_at_every_change_of_the_disk_leaves_old_or_new_or_can_be_repeated(
         first_seen = (kind, there) not in seen
         seen.setdefault((kind, there), call)
 
-        if first_seen or soak:
-            # what a mount makes of it
-            middle = node.dir / "middle"
-            copy_data(node.data, middle)
-            if kind == "recovering":
-                before = tree(node.data)
-                result = run(node.command(), timeout=30)
-                lines = result.err.strip().splitlines()
-                assert result.code == 1 and len(lines) == 1, result
-                assert "recover" in lines[0] and str(node.data) in lines[0], result
-                assert tree(node.data) == before
-                log = run([PROGRAM, "log", "--data", str(node.data)])
-                assert log.code == 1 and "recover" in log.err and not log.out, log
-                dry = recover(node)
-                assert dry.code == 1 and "--yes" in dry.err and tree(node.data) == before, dry
-            elif kind == "old":
-                node.start()
-                assert node.status()["role"] != "leader"
-                end(node)
-                assert not (state / "raft.refound").exists(), "the attempt was not tidied up"
-            else:
-                mounted_alone(node)
-                end(node)
-            copy_data(middle, node.data)
+        if not (first_seen or soak):
+            continue
+        # what a mount makes of it
+        middle = node.dir / "middle"
+        copy_data(node.data, middle)
+        if kind == "recovering":
+            before = tree(node.data)
+            result = run(node.command(), timeout=30)
+            lines = result.err.strip().splitlines()
+            assert result.code == 1 and len(lines) == 1, result
+            assert "recover" in lines[0] and str(node.data) in lines[0], result
+            assert tree(node.data) == before
+            log = run([PROGRAM, "log", "--data", str(node.data)])
+            assert log.code == 1 and "recover" in log.err and not log.out, log
+            dry = recover(node)
+            assert dry.code == 1 and "--yes" in dry.err and tree(node.data) == before, dry
+        elif kind == "old":
+            node.start()
+            assert node.status()["role"] != "leader"
+            end(node)
+            assert not (state / "raft.refound").exists(), "the attempt was not tidied up"
+        else:
+            mounted_alone(node)
+            end(node)
+        copy_data(middle, node.data)
 
         # and recover, run again
         result = recover(node, "--yes")
@@ -408,12 +405,11 @@ def test_kill_at_every_change_of_the_disk_leaves_old_or_new_or_can_be_repeated(
         assert log.code == 0 and [m["node"] for m in members] == [old["node"]], log
         (version,) = (d["version"] for d in items if d["kind"] == "database")
         assert version == 4, log.out
-        if first_seen or soak:
-            mounted_alone(node)
-            text = sql(node, db, "SELECT x FROM t; PRAGMA integrity_check;", busy_ms=5000)
-            assert text == "1\n2\nok"
-            sql(node, db, "INSERT INTO t VALUES(3);", busy_ms=5000)
-            end(node)
+        mounted_alone(node)
+        text = sql(node, db, "SELECT x FROM t; PRAGMA integrity_check;", busy_ms=5000)
+        assert text == "1\n2\nok"
+        sql(node, db, "INSERT INTO t VALUES(3);", busy_ms=5000)
+        end(node)
     kinds = [kind for kind, _ in seen]
     assert "old" in kinds and "recovering" in kinds, seen
     for there in (

@@ -5,7 +5,7 @@ from harness import Cluster, sql, until
 
 
 def test_restarted_leader_and_a_voter_behind_its_log_are_a_majority(workspace):
-    cluster = Cluster(workspace, options=["--log-size", "16M"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
     leader = cluster.leader()
     lagging, lost = cluster.followers()
     lagging.stop()

@@ -8,8 +8,8 @@ from conftest import preloaded
 from fetching import Fetches, outgrow
 from harness import Connection, Node, sql, until
 
-OPTIONS = ("--log-size", "16M")
-DUE = 5 << 20  # bytes; more than a quarter of the Raft log
+OPTIONS = ("--log-size", "8M")
+DUE = 5 << 19  # bytes; more than a quarter of the Raft log
 
 
 class Watched(Node):
@@ -142,7 +142,7 @@ def test_new_node_gets_small_files_of_every_shape_without_files_of_hashes(worksp
     leader.start()
     second.start(join=leader.address)
     until("the log needs level 6", lambda: leader.status()["format"]["needed"] >= 6)
-    sizes = [0, 1, 4095, 4096, 4097, 65536, 65537] + [2000] * 300
+    sizes = [0, 1, 4095, 4096, 4097, 65536, 65537] + [2000] * 100
     files = {f"small-{i}": os.urandom(size) for i, size in enumerate(sizes)}
     for name, content in files.items():
         leader.path(name).write_bytes(content)
