@@ -17,10 +17,11 @@ BEFORE = 2  # entries before a failover begins
 
 
 class Drive:
-    def __init__(self, workspace, application, say=lambda text: None):
+    def __init__(self, workspace, application, say=lambda text: None, seed=None):
         self.application = application(workspace)
         self.cluster = Cluster(workspace, options=application.options)
         self.say = say
+        self.chance = random.Random(seed)
         self.count = 0
         self.stored = set()
         self.unknown = set()  # the leader went away meanwhile
@@ -84,7 +85,7 @@ class Drive:
         failure = []
 
         def work():
-            time.sleep(random.uniform(0, one))  # it may come at any moment of a write
+            time.sleep(self.chance.uniform(0, one))  # it may come at any moment of a write
             try:
                 harm(leader)
             except BaseException as error:  # told by the main thread

@@ -4,9 +4,10 @@ no further, and what a node says of its fetches."""
 import os
 import re
 
-from harness import sql, until
+from harness import Connection, read_proc, sql, until
 
 PAGE = 4096
+QUEUE_BYTES = 8 << 20  # that a node keeps for a peer, see raftlog/net/links.c
 # For a load of which only the bytes matter: SQLite makes several FUSE requests for each page, whatever its size.
 # scripts/test --soak uses the default size.
 LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1' else 65536};"
@@ -73,10 +74,28 @@ def outgrow(node, db):
     )
 
 
+def socket_bytes(workspace):
+    """What the kernel holds in the connections between the nodes."""
+    ports = tuple(f":{int(node.address.rsplit(':', 1)[1]):04X}" for node in workspace.nodes)
+    queues = {}
+    for node in filter(lambda node: node.running, workspace.nodes):  # each may have a network namespace of its own
+        for line in read_proc(node.process.pid, "net/tcp").decode().splitlines()[1:]:
+            _, local, remote, _, sizes, *_ = line.split()
+            if local.endswith(ports) or remote.endswith(ports):
+                queues[local, remote] = sum(int(size, 16) for size in sizes.split(":"))
+    return sum(queues.values())
+
+
 def flood(node, db):
     """Write more than the node's queue and both sockets hold for a paused peer, which then gets no later entry."""
-    script = "CREATE TABLE IF NOT EXISTS flood(x);" + "REPLACE INTO flood(rowid, x) VALUES(1, randomblob(4000000));" * 12
-    sql(node, db, f"PRAGMA page_size=65536; PRAGMA journal_mode=WAL; {script}", timeout=180, busy_ms=60000)
+    step, written, most_held = 2 << 20, 0, 0
+    with Connection(node, db, busy_ms=60000, timeout=180) as connection:
+        for statement in "PRAGMA page_size=65536", "PRAGMA journal_mode=WAL", "CREATE TABLE IF NOT EXISTS flood(x)":
+            connection.execute(statement)
+        while written < most_held + QUEUE_BYTES + 2 * step:
+            connection.execute("REPLACE INTO flood(rowid, x) VALUES(1, randomblob(?))", step)
+            written += step
+            most_held = max(most_held, socket_bytes(node.workspace))
 
 
 def segments(node):

@@ -9,13 +9,13 @@ leaves a known content, so what the node shows tells exactly which of them it ha
 
 import json
 import os
-import random
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
 from harness import Connection, SqlError, run, sql, until
+from sampling import chance_for
 
 HOWS = ("hang", "hang", "hang", "fail")  # what the daemon sees of a power cut, see lossyfs.c
 
@@ -227,13 +227,13 @@ def keep(disk, known, others=()):
     return place
 
 
-def each_cut(disk, check, save, test, soak, few=(10, 6), others=300, first=1, last_first=False):
+def each_cut(disk, check, save, test, soak, few=(3, 1), others=300, first=1, last_first=False):
     """check(operation, seed) for power cuts in the recorded operations from `first` on: with `soak`
     in all that are telling and that many `others`, else in a `few` of both.
 
     What fails is repeated by the line that is printed, from what save() keeps."""
     operations = disk.operations()
-    chance = random.Random()
+    chance = chance_for(soak)
     if "DQLITEFS_CUT" in os.environ:
         cuts = [tuple(map(int, os.environ["DQLITEFS_CUT"].split(":")))]
     else:
@@ -244,7 +244,7 @@ def each_cut(disk, check, save, test, soak, few=(10, 6), others=300, first=1, la
         # unless there is time for all: some of every kind
         for kind, count in zip(kinds, (len(kinds[0]), others) if soak else few):
             step = max(len(kind) // max(count, 1), 1)
-            chosen += kind[chance.randrange(step) :: step]
+            chosen += kind[chance.randrange(step) :: step][:count]
         cuts = [(operation, chance.randrange(1 << 32)) for operation in sorted(chosen)]
         print(f"{len(cuts)} cuts, {len(kinds[0])} operations are telling, {len(kinds[1])} not")
     for operation, seed in reversed(cuts) if last_first else cuts:

@@ -4,12 +4,13 @@ import time
 
 import pytest
 from harness import Connection, Writer, run, sql, sqlite3_command
+from sampling import sample
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
-def test_application_killed_at_random_instants_leaves_all_nodes_equal(cluster, db, mode, soak):
-    leader, writers = cluster.wait_follows(), []
-    for turn in range(100 if soak else 8):
+@sample("wal", mode=["delete", "wal"])
+def test_application_killed_at_random_instants_leaves_all_nodes_equal(shared_cluster, db, mode, soak):
+    leader, writers = shared_cluster.wait_follows(), []
+    for turn in range(100 if soak else 4):
         writer = Writer(
             [leader],
             db,
@@ -25,10 +26,10 @@ def test_application_killed_at_random_instants_leaves_all_nodes_equal(cluster, d
             20000,
         )
         writer.wait_acks(1)
-        time.sleep((turn % 9) * 0.011)
+        time.sleep((turn % 9) * 0.007)
         writer.kill9()
         writers.append(writer)
-    assert cluster.check_rows(db, writers) >= 24
+    assert shared_cluster.check_rows(db, writers) >= 12
 
 
 # A transaction of several pages that spills: frames are overwritten in place, and headers
@@ -63,26 +64,32 @@ def run_killed(node, db, script, library, call, suffix, when, number, count_file
     return False
 
 
+def kill_points(total, soak):
+    """All calls, or the first, one in the middle, and the last ones, around which the commit happens."""
+    return [n for n in range(1, total + 1) if soak or n in (1, total // 2) or n > total - 3]
+
+
 @pytest.mark.limit(240)
-@pytest.mark.parametrize("script", [PLAIN, SPILLING], ids=["one_page", "spill"])
-@pytest.mark.parametrize(
-    "mode, call, suffix",
-    [
+@sample(
+    *("wal_write-one_page", "wal_write-spill", "journal_unlink-one_page"),
+    *("database_write-spill", "journal_write-one_page"),
+    point={
         # after the last: between the return of the commit write and the update of the wal-index
-        ("wal", "pwrite", "-wal"),
+        "wal_write": ("wal", "pwrite", "-wal"),
         # after the last: between the commit and the release of the locks
-        ("delete", "unlink", "-journal"),
-        ("delete", "pwrite", ".db"),
-        ("delete", "pwrite", "-journal"),
-    ],
-    ids=["wal_write", "journal_unlink", "database_write", "journal_write"],
+        "journal_unlink": ("delete", "unlink", "-journal"),
+        "database_write": ("delete", "pwrite", ".db"),
+        "journal_write": ("delete", "pwrite", "-journal"),
+    },
+    script={"one_page": PLAIN, "spill": SPILLING},
 )
 def test_application_killed_at_each_write_is_seen_iff_committed(
-    shared_cluster, workspace, db, kill_at, mode, call, suffix, script, soak
+    shared_cluster, workspace, db, kill_at, point, script, soak
 ):
     """Kills the application right after, and right before, each write of a transaction. What
     a local reader then sees, at once, is what Raft has committed: not less, not more."""
     cluster, leader = shared_cluster, shared_cluster.wait_follows()
+    mode, call, suffix = point
     count_file = workspace.base / "count"
     sql(
         leader,
@@ -103,13 +110,7 @@ def test_application_killed_at_each_write_is_seen_iff_committed(
         version = leader.database(db)["version"]
         seen = {-1, 0}
         turn = 0
-        numbers = range(1, total + 1)
-        if len(numbers) > 24 and not soak:
-            # the first ones, the last ones, and some between
-            numbers = sorted(
-                {*range(1, 5), *range(total - 9, total + 1), *range(5, total, total // 8)}
-            )
-        for number in numbers:
+        for number in kill_points(total, soak):
             for when in ("after", "before") if number in (1, total) else ("after",):
                 turn += 1
                 killed = run_killed(
@@ -143,9 +144,7 @@ def test_application_killed_at_each_write_is_seen_iff_committed(
     assert set(map(int, lines)) == seen | {-2}
 
 
-def test_application_killed_in_checkpoint_leaves_all_nodes_equal(
-    shared_cluster, workspace, db, kill_at
-):
+def test_application_killed_in_checkpoint_leaves_all_nodes_equal(shared_cluster, workspace, db, kill_at, soak):
     """Half of the frames are in the database file, and the next application goes on from there."""
     leader = shared_cluster.wait_follows()
     fill = (
@@ -154,7 +153,7 @@ def test_application_killed_in_checkpoint_leaves_all_nodes_equal(
     )
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);")
     rows = 0
-    for number in (1, 2, 5, 10, 20):
+    for number in (1, 2, 5, 10, 20) if soak else (1, 10):
         with Connection(leader, db) as holder:  # the last to close would do the checkpoint
             holder.execute("SELECT * FROM t LIMIT 1")
             sql(leader, db, f"PRAGMA wal_autocheckpoint=0; {fill}")

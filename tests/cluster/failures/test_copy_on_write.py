@@ -4,6 +4,7 @@ import os
 
 import pytest
 from harness import Cluster, Connection, Node, SqlError, change_journal_mode, run, sql, until
+from sampling import sample
 from test_full_disk import Disk, try_sql
 
 SIZES_MIB = {"btrfs": 200, "xfs": 300}
@@ -11,7 +12,6 @@ TABLE = (
     "CREATE TABLE t(n, x); WITH RECURSIVE r(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM r WHERE i < 50)"
     " INSERT INTO t SELECT 0, randomblob(3000) FROM r;"
 )
-SOAK = pytest.mark.soak
 
 
 def take_every_block(disk):
@@ -44,11 +44,7 @@ def turn_seen(node, db):
     return sql(node, db, "SELECT DISTINCT n FROM t", busy_ms=5000)
 
 
-@pytest.mark.parametrize(
-    "kind, mode",
-    [("btrfs", "wal"), ("xfs", "delete"), pytest.param("btrfs", "delete", marks=SOAK),
-     pytest.param("xfs", "wal", marks=SOAK)],
-)
+@sample("btrfs-wal", kind=list(SIZES_MIB), mode=["wal", "delete"])
 def test_follower_outlasts_commits_and_an_election(workspace, db, kind, mode):
     cluster = Cluster(workspace)
     first, second, victim = cluster.nodes
@@ -77,11 +73,7 @@ def test_follower_outlasts_commits_and_an_election(workspace, db, kind, mode):
     cluster.check_sound(db, 60)
 
 
-@pytest.mark.parametrize(
-    "kind, mode",
-    [("btrfs", "delete"), ("xfs", "wal"), pytest.param("btrfs", "wal", marks=SOAK),
-     pytest.param("xfs", "delete", marks=SOAK)],
-)
+@sample("xfs-wal", kind=list(SIZES_MIB), mode=["wal", "delete"])
 def test_node_alone_refuses_commits_and_continues_later(workspace, db, kind, mode):
     node = Node(workspace, "n1", options=["--commit-timeout", "3"])
     disk = Disk(node, SIZES_MIB[kind], kind=kind)
@@ -134,7 +126,8 @@ def test_follower_that_cannot_create_a_wal_waits(workspace, db):
     cluster.check_sound(db, 60)
 
 
-@pytest.mark.parametrize("kind, mode", [pytest.param("btrfs", "wal", marks=SOAK), ("xfs", "delete")])
+@pytest.mark.soak
+@pytest.mark.parametrize("kind, mode", [("btrfs", "wal"), ("xfs", "delete")])
 def test_leader_hands_over(workspace, db, kind, mode):
     cluster = Cluster(workspace, options=["--commit-timeout", "3"])
     disk = Disk(cluster.nodes[0], SIZES_MIB[kind], kind=kind)

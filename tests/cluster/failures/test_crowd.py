@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from harness import PYTHON, WORKERS, Cluster, over_io_uring, run, sql, until
 
-# The largest bound on what is on its way at once is 1,024 (raftlog/server/requests.c); a ring of FUSE requests begins
-# with 32 places.
-COUNT = 1100
+# A ring of FUSE requests begins with 32 places for each processor. The largest bound on what is on its way at once is
+# 1,024 (raftlog/server/requests.c), which --soak exceeds.
+COUNT, SOAK_COUNT = 100, 1100
 THREADS = 50  # of one process: the daemon looks through all descriptors of a process that writes
 
 
@@ -50,16 +50,16 @@ class Crowd:
 
 @pytest.mark.limit(300)
 @pytest.mark.parametrize("transport", ["dev_fuse", "io_uring"])
-def test_commits_that_wait_stop_nothing_else(workspace, transport):
+def test_commits_that_wait_stop_nothing_else(workspace, transport, soak):
     options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
         pytest.skip("this kernel has no FUSE over io_uring")
     # It leads all the time: a writer who comes when it does not any more is told so at once.
     options += ["--commit-timeout", "200", "--election-timeout", "60000"]
-    cluster = Cluster(workspace, options=options).start()
+    cluster = Cluster(workspace, 2, options=options).start()
     leader = cluster.leader()
     sql(leader, "other.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1)")
-    crowd = Crowd(leader, COUNT)
+    crowd = Crowd(leader, SOAK_COUNT if soak else COUNT)
     others = [node for node in cluster.nodes if node is not leader]
 
     def make_them_wait():
@@ -68,13 +68,13 @@ def test_commits_that_wait_stop_nothing_else(workspace, transport):
         crowd.begin()
         until("all wait", crowd.waits, 60, 0.2)
         assert sql(leader, "other.db", "SELECT a FROM t") == "1"
-        assert run(["ls", leader.mnt]).out.count("crowd") >= COUNT
+        assert run(["ls", leader.mnt]).out.count("crowd") >= crowd.count
         assert leader.database("other.db")
 
     make_them_wait()
     for node in others:
         node.resume()
-    assert len(crowd.committed()) == COUNT
+    assert len(crowd.committed()) == crowd.count
 
     make_them_wait()
     leader.process.send_signal(signal.SIGTERM)

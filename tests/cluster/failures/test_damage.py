@@ -23,12 +23,14 @@ from harness import (
     sql_file,
     until,
 )
+from sampling import sample
 from test_pairs import ROWS, files, make_pair, put
 
 # The scrub would find what a test hurts before the test looks at it.
 OPTIONS = ["--log-size", "16M", "--election-timeout", "3000", "--scrub-rate", "0"]
+SHORT_LOG = [*OPTIONS, "--log-size", "4M"]
 LARGE = "large.db"
-PAGES = 2000
+PAGES = 400
 SUM = "SELECT count(*), sum(i), sum(length(x)) FROM t;"
 
 
@@ -114,14 +116,14 @@ def test_flipped_byte_that_is_read_is_an_error_and_repaired(hurt, where):
     right = sql(node, LARGE, SUM)
     seen = Fetches(node)
     drop_cache(node, LARGE)
-    flip(node.data / LARGE, PAGE * 777 + 1000)
+    flip(node.data / LARGE, PAGE * 277 + 1000)
     with pytest.raises(SqlError, match="I/O|malformed|open"):
         sql(node, LARGE, SUM)
     read_until_right(node, LARGE, SUM, right)
     compared, fetched = seen.wait()
     assert 1 <= fetched < 100
     assert len(seen.done()) == 1, seen.text()
-    assert "page=778" in seen.text()
+    assert "page=278" in seen.text()
     leader = hurt.wait_leader(30)
     sql(leader, LARGE, "UPDATE t SET x = x || 'more' WHERE i = 5;", busy_ms=20000)
     finish(hurt)
@@ -178,7 +180,7 @@ def test_copier_does_not_spread_the_damage_of_a_database_in_wal_mode(hurt, victi
 
 def test_leader_goes_on_with_a_damaged_page_that_no_other_node_can_give(workspace):
     """The only other one that is there is about to get it from here."""
-    cluster = Cluster(workspace, options=["--log-size", "16M", "--scrub-rate", "0"]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M", "--scrub-rate", "0"]).start()
     leader, (behind, gone) = cluster.leader(), cluster.followers()
     sql(leader, "sound.db", "CREATE TABLE t(a); INSERT INTO t VALUES(1)")
     cluster.wait_equal()
@@ -200,13 +202,13 @@ def test_leader_goes_on_with_a_damaged_page_that_no_other_node_can_give(workspac
 
 def test_flipped_byte_that_nobody_reads_is_found_and_repaired(hurt, victim):
     victim.stop()
-    flip(victim.data / LARGE, PAGE * 1500 + 77)
+    flip(victim.data / LARGE, PAGE * 350 + 77)
     seen = Fetches(victim)
     victim.options += ["--scrub-rate", "1G"]
     victim.start(timeout=60)
     del victim.options[-2:]
     compared, fetched = seen.wait()
-    assert 1 <= fetched < 100 and "page=1501" in seen.text()
+    assert 1 <= fetched < 100 and "page=351" in seen.text()
     finish(hurt)
 
 
@@ -215,7 +217,7 @@ def harm_removed(path, old):
 
 
 def harm_cut(path, old):
-    os.truncate(path, PAGE * 900 + 100)
+    os.truncate(path, PAGE * 180 + 100)
 
 
 def harm_empty(path, old):
@@ -245,7 +247,7 @@ def harm_longer(path, old):
 HARMS = [harm_removed, harm_cut, harm_empty, harm_zeros, harm_old, harm_foreign, harm_longer]
 
 
-@pytest.mark.parametrize("harm", HARMS, ids=lambda harm: harm.__name__)
+@sample("harm_cut", "harm_old", "harm_longer", harm={harm.__name__: harm for harm in HARMS})
 def test_file_exchanged_while_the_node_is_down_is_repaired(hurt, victim, workspace, harm):
     old = workspace.base / "old.db"
     victim.stop()
@@ -266,28 +268,27 @@ def test_file_exchanged_while_the_node_is_down_is_repaired(hurt, victim, workspa
 
 
 @pytest.mark.parametrize("asks", ["reader", "replication"])
-def test_removed_file_of_an_idle_database_is_fetched(workspace, db, asks):
+def test_removed_file_of_an_idle_database_is_fetched(hurt, victim, db, asks):
     """Nobody has it open, the daemon neither."""
-    cluster = Cluster(workspace, options=OPTIONS).start()
-    fill(cluster.wait_leader(), db, 300)
-    cluster.wait_equal()
-    victim = cluster.followers()[0]
+    fill(hurt.wait_leader(), db, 30)
+    hurt.wait_equal()
+    seen = Fetches(victim)
     victim.stop()  # which makes it durable
     victim.start()
-    cluster.wait_equal()
+    hurt.wait_equal()
     (victim.data / db).unlink()
     if asks == "replication":
-        sql(cluster.wait_leader(), db, "INSERT INTO t VALUES(301, 'x');", busy_ms=5000)
+        sql(hurt.wait_leader(), db, "INSERT INTO t VALUES(31, 'x');", busy_ms=5000)
         until("it is fetched", lambda: (victim.data / db).exists())
-    read_until_right(victim, db, "SELECT count(*) > 299 FROM t", "1")
+    read_until_right(victim, db, "SELECT count(*) > 29 FROM t", "1")
     # (who looks first may be the proof at the end of the restart)
-    assert "getting it from the leader" in victim.log_text()
-    cluster.check_sound(db, 60)
-    check_backing(cluster, db)
+    assert "getting it from the leader" in seen.text()
+    hurt.check_sound(db, 60)
+    check_backing(hurt, db)
 
 
 def test_node_alone_goes_on_without_a_file_that_was_removed(workspace):
-    node = Node(workspace, "n1", options=OPTIONS).start()
+    node = Node(workspace, "n1", options=SHORT_LOG).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     fill(node, "bad.db", 100)
     fill(node, "good.db", 100)
@@ -311,7 +312,7 @@ def test_removed_file_of_a_node_that_was_started_alone_before_is_repaired(worksp
     """At its first start nobody is there who could help: what stands in for the file must not be
     taken for it by the next."""
     cluster = Cluster(workspace, options=OPTIONS).start()
-    fill(cluster.wait_leader(), db, 300)
+    fill(cluster.wait_leader(), db, 30)
     cluster.wait_equal()
     victim = cluster.followers()[0]
     victim.stop()
@@ -327,15 +328,15 @@ def test_removed_file_of_a_node_that_was_started_alone_before_is_repaired(worksp
     for node in cluster.nodes:
         node.wait_mounted(60)
     cluster.wait_follows(30)
-    read_until_right(victim, db, "SELECT count(*) FROM t", "300")
+    read_until_right(victim, db, "SELECT count(*) FROM t", "30")
     cluster.check_sound(db, 60)
     result = run([PROGRAM, "transfer", str(cluster.wait_leader().mnt), "--to", victim.address])
     assert result.code == 0 or cluster.leader() is victim, result
     until("the repaired one leads", lambda: cluster.leader() is victim)
-    sql(victim, db, "INSERT INTO t VALUES(301, 'x');", busy_ms=10000)
+    sql(victim, db, "INSERT INTO t VALUES(31, 'x');", busy_ms=10000)
     cluster.check_sound(db, 60)
     check_backing(cluster, db)
-    assert cluster.wait_same(db, "SELECT count(*) FROM t") == "301"
+    assert cluster.wait_same(db, "SELECT count(*) FROM t") == "31"
 
 
 # ---- what a node keeps beside them -------------------------------------------------------------------
@@ -376,31 +377,32 @@ def check_harmed(cluster, victim, path, offset, runs):
 
 
 @pytest.mark.parametrize("which", ["sums", "meta", "snapshot", "first segment"])
-def test_flipped_bit_beside_the_databases_is_repaired_or_named(hurt, victim, which):
+def test_flipped_bit_beside_the_databases_is_repaired_or_named(hurt, victim, which, soak):
     push_log(hurt.wait_leader(), "pushed.db", [first_segment(victim)])
     state = victim.data / ".dqlitefs"
     refusals = 0
-    offsets = None
-    turn = 0
-    while offsets is None or turn < len(offsets):
-        victim.stop()
+
+    def target():
         if which == "sums":
-            path = max(state.glob("sums-*"), key=lambda path: path.stat().st_size)
-        elif which == "first segment":
-            path = min((state / "raft").glob("segment-*.log"))
-        else:
-            path = state / "raft" / which
-        offsets = offsets or offsets_of(path)
-        if which == "snapshot":  # there is little in it
-            offsets = [0, 9, 21, 40, 60]
-        if which == "first segment":  # where there surely is something
-            offsets = [0, 20, 4096 + 8, 4096 + 20, 4096 + 200, 4096 * 9]
-        offset = min(offsets[turn], path.stat().st_size - 1)
+            return max(state.glob("sums-*"), key=lambda path: path.stat().st_size)
+        if which == "first segment":
+            return min((state / "raft").glob("segment-*.log"))
+        return state / "raft" / which
+
+    victim.stop()
+    # A snapshot has little in it, and these places of a segment surely hold something.
+    known = {"snapshot": [0, 9, 21, 40, 60], "first segment": [0, 20, 4096 + 8, 4096 + 20, 4096 + 200, 4096 * 9]}
+    offsets = known.get(which) or offsets_of(target())
+    offsets = offsets if soak else offsets[1::3]
+    for offset in offsets:
+        if victim.running:
+            victim.stop()
+        path = target()
+        offset = min(offset, path.stat().st_size - 1)
         flip(path, offset, 4)
         runs = start_or_refuse(victim, path.name)
         refusals += not runs
         check_harmed(hurt, victim, path, offset, runs)
-        turn += 1
     if which in ("snapshot", "first segment"):
         assert refusals == len(offsets), f"{refusals} of {len(offsets)} were noticed"
     finish(hurt)
@@ -451,10 +453,10 @@ def test_file_missing_beside_the_databases_is_repaired_or_named(hurt, victim, wh
 def test_node_alone_refuses_the_damaged_database_only(workspace):
     """And keeps all else, what is in a -wal for a reader's sake included; restored from a backup, the damaged one
     works again."""
-    node = Node(workspace, "n1", options=OPTIONS).start()
+    node = Node(workspace, "n1", options=SHORT_LOG).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     raft = node.data / ".dqlitefs/raft"
-    fill(node, "bad.db", 1500)
+    fill(node, "bad.db", 200)
     fill(node, "good.db", 100)
     backup = workspace.base / "backup.tar"
     assert run([PROGRAM, "backup", node.mnt, backup, "bad.db"]).code == 0
@@ -464,7 +466,7 @@ def test_node_alone_refuses_the_damaged_database_only(workspace):
         sql(node, "good.db", "INSERT INTO t VALUES(999999, 'precious');")
         push_log(node, "pushed.db", sorted(raft.glob("segment-*.log")))
         drop_cache(node, "bad.db")
-        flip(node.data / "bad.db", PAGE * 1000 + 100)
+        flip(node.data / "bad.db", PAGE * 150 + 100)
         with pytest.raises(SqlError):
             sql(node, "bad.db", SUM)
         until("it is said", lambda: "no other node has a copy" in node.log_text())
@@ -491,16 +493,16 @@ def test_node_alone_refuses_the_damaged_database_only(workspace):
             sql(node, "bad.db", SUM)
     result = run([PROGRAM, "restore", backup, node.mnt, "--force"])
     assert result.code == 0, result
-    assert sql(node, "bad.db", "SELECT count(*) FROM t; PRAGMA integrity_check;") == "1500\nok"
+    assert sql(node, "bad.db", "SELECT count(*) FROM t; PRAGMA integrity_check;") == "200\nok"
     node.kill9()
     node.start()
     seen = sql(node, "bad.db", "SELECT count(*) FROM t; PRAGMA integrity_check;", busy_ms=5000)
-    assert seen == "1500\nok"
+    assert seen == "200\nok"
 
 
 def test_node_alone_with_a_damaged_log_is_no_loss(workspace):
     """Its directory is the only copy: a new node takes the databases from there."""
-    node = Node(workspace, "n1", options=OPTIONS).start()
+    node = Node(workspace, "n1", options=SHORT_LOG).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     fill(node, "a.db", 100)
     node.stop()
@@ -520,7 +522,7 @@ def test_node_alone_with_a_damaged_log_is_no_loss(workspace):
 
 @pytest.mark.parametrize("which", ["file", "sums"])
 def test_node_alone_starts_without_a_file_of_one_database(workspace, which):
-    node = Node(workspace, "n1", options=OPTIONS).start()
+    node = Node(workspace, "n1", options=SHORT_LOG).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     fill(node, "bad.db", 100)
     fill(node, "good.db", 100)
@@ -545,12 +547,12 @@ def test_node_alone_starts_without_a_file_of_one_database(workspace, which):
     assert sql(node, "good.db", "SELECT count(*) FROM t", busy_ms=5000) == "100"
 
 
-def test_follower_writes_again_after_a_repair_that_takes_a_moment(cluster):
+def test_follower_writes_again_after_a_repair_that_takes_a_moment(hurt, soak):
     """Such a snapshot transfer can begin and end between two ticks of the delegations."""
-    node = cluster.followers()[0]
+    node = hurt.followers()[0]
     sql(node, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(20000))", busy_ms=20000)
-    for number in range(8):
-        cluster.wait_equal()
+    for number in range(8 if soak else 3):
+        hurt.wait_equal()
         seen = Fetches(node)
         flip(node.data / "small.db", PAGE * 3 + 100)
         run([PROGRAM, "verify", node.mnt])

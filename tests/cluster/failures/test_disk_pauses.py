@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from harness import PROGRAM, Cluster, Workspace, command_lines, run, sql, until
+from sampling import sample
 from supervised import Site
 from test_full_disk import Disk
 
@@ -33,7 +34,7 @@ def frozen(disks):
 def site():
     """Each node's disk is an image on another file system. Freezing that one stops only the device."""
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500"])
+        cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500", "--log-size", "16M"])
         cluster.devices = {node: Disk(node, 400) for node in cluster.nodes}
         cluster.file_systems = {n: Disk(SimpleNamespace(dir=d.point), 350) for n, d in cluster.devices.items()}
         for node, file_system in cluster.file_systems.items():
@@ -57,18 +58,19 @@ def test_pause_of_the_leaders_disk_moves_nothing(site):
     assert instance(site) == before
 
 
-@pytest.mark.parametrize("disks", ["devices", "file_systems"])
-def test_vacuum_on_equally_slow_disks_moves_nothing(site, db, disks):
+@sample("file_systems", disks=["devices", "file_systems"])
+def test_vacuum_on_equally_slow_disks_moves_nothing(site, db, disks, soak):
     """It takes several segments of the Raft log."""
     before = instance(site)
-    script = "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT randomblob(10000) FROM generate_series(1, 3000)"
+    rows = 3000 if soak else 700
+    script = f"PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT randomblob(10000) FROM generate_series(1, {rows})"
     leader = before[0]
     sql(leader, db, script, busy_ms=10000, timeout=60)
     index = leader.status()["commit_index"]
     with ThreadPoolExecutor() as pool:
         vacuum = pool.submit(sql, leader, db, "VACUUM", busy_ms=10000, timeout=120)
         until("the VACUUM writes", lambda: vacuum.done() or leader.status()["commit_index"] > index, pause=0.01)
-        for _ in range(5):
+        for _ in range(5 if soak else 2):
             with frozen(getattr(site.cluster, disks).values()):
                 time.sleep(PAUSE_SECONDS)
             wait([vacuum], 0.03)

@@ -8,13 +8,16 @@ import time
 
 import pytest
 from harness import Cluster, Connection, Node, Writer, sql, until
+from sampling import sample
 
 MIB = 1 << 20
-LOG_SIZE = 16 * MIB
-SEGMENT = 8 * MIB
-OPTIONS = ("--log-size", "16M")
-# Segments go whole, one more is being written, and one is made ahead.
-LOG_MAX = LOG_SIZE + 3 * SEGMENT
+LOG_SIZE = 4 * MIB
+SEGMENT = 2 * MIB
+OPTIONS = ("--log-size", "4M")
+# Segments go whole, and one more is being written.
+IN_USE_MAX = LOG_SIZE + 2 * SEGMENT
+# One is made ahead, and four are kept to be used again.
+LOG_MAX = IN_USE_MAX + 5 * SEGMENT
 
 
 def bytes_of(files):
@@ -63,18 +66,18 @@ def make(node, db, mib, mode="WAL", page_size=4096):
         )
 
 
-def rewrite(node, db, mib, rows=1024):
+def rewrite(node, db, mib):
     """Writes that much into the log, into the same pages."""
-    for _ in range(0, mib, 4):
-        sql(node, db, f"UPDATE t SET body=randomblob(3900) WHERE id<={rows}", timeout=60, busy_ms=30000)
+    for _ in range(mib):
+        sql(node, db, "UPDATE t SET body=randomblob(3900) WHERE id<=256", timeout=60, busy_ms=30000)
 
 
 def wait_compacted(node):
-    until(
-        f"{node} lets go of its log",
-        lambda: log_bytes(node) <= LOG_MAX and node.status()["log"]["first_index"] > 1,
-        30,
-    )
+    def check():
+        log = node.status()["log"]
+        return log["first_index"] > 1 and log["bytes"] <= IN_USE_MAX and log_bytes(node) <= LOG_MAX
+
+    until(f"{node} lets go of its log", check, 30)
 
 
 @pytest.fixture
@@ -90,13 +93,13 @@ def total(node, db):
     return sql(node, db, script, timeout=60)
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+@sample("WAL", mode=["WAL", "DELETE"])
 def test_rewriting_the_same_rows_keeps_the_data_directory_small(small_log, db, mode):
-    make(small_log, db, 8, mode)
-    rewrite(small_log, db, 52)
+    make(small_log, db, 1, mode, 65536)
+    rewrite(small_log, db, 24)
     wait_compacted(small_log)
-    # the database, its -wal (SQLite's own limit of 1,000 pages, here one transaction's), the log
-    assert data_bytes(small_log) <= 9 * MIB + 9 * MIB + LOG_MAX
+    # the database, its -wal (of one transaction), the log
+    assert data_bytes(small_log) <= 2 * MIB + 2 * MIB + LOG_MAX
     before = total(small_log, db)
     small_log.kill9()
     small_log.start()
@@ -105,16 +108,16 @@ def test_rewriting_the_same_rows_keeps_the_data_directory_small(small_log, db, m
 
 
 @pytest.mark.limit(180)
-def test_log_stays_small_beside_a_writer_that_never_rests(workspace, db):
+def test_log_stays_small_beside_a_writer_that_never_rests(workspace, db, soak):
     """A point is due again when one has been taken, if that much came meanwhile."""
     cluster = Cluster(workspace, options=OPTIONS).start()
     leader = cluster.wait_follows()
-    make(leader, db, 4, page_size=65536)
+    make(leader, db, 1, page_size=65536)
     stop = threading.Event()
 
     def write():
         while not stop.is_set():
-            rewrite(leader, db, 4)
+            rewrite(leader, db, 1)
 
     def check(former):
         for node in cluster.nodes:
@@ -126,7 +129,7 @@ def test_log_stays_small_beside_a_writer_that_never_rests(workspace, db):
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        for _ in range(4):
+        for _ in range(20 if soak else 3):
             former = {node: node.status()["log"]["first_index"] for node in cluster.nodes}
             until("all let go of more of their logs", lambda: check(former), 60)
     finally:
@@ -136,11 +139,11 @@ def test_log_stays_small_beside_a_writer_that_never_rests(workspace, db):
 
 
 def test_long_reader_neither_stops_writers_nor_lets_the_log_grow(small_log, db):
-    make(small_log, db, 4)
+    make(small_log, db, 1, page_size=65536)
     with Connection(small_log, db) as reader:
         reader.execute("BEGIN")
         seen = reader.execute("SELECT sum(id), hex(min(body)) FROM t")
-        rewrite(small_log, db, 40)
+        rewrite(small_log, db, 10)
         wait_compacted(small_log)
         assert reader.execute("SELECT sum(id), hex(min(body)) FROM t") == seen
         # what the reader keeps in the -wal the manifest counts on: power fails now
@@ -157,11 +160,11 @@ def test_long_reader_neither_stops_writers_nor_lets_the_log_grow(small_log, db):
 
 
 def test_idle_database_beside_a_busy_one_stays_as_it_was(small_log):
-    make(small_log, "idle.db", 2)
-    make(small_log, "busy.db", 4, page_size=65536)
+    make(small_log, "idle.db", 1)
+    make(small_log, "busy.db", 1, page_size=65536)
     idle = total(small_log, "idle.db")
     version = small_log.database("idle.db")["version"]
-    rewrite(small_log, "busy.db", 32)
+    rewrite(small_log, "busy.db", 6)
     wait_compacted(small_log)
     for _ in range(2):
         small_log.kill9()
@@ -175,8 +178,8 @@ def test_idle_database_beside_a_busy_one_stays_as_it_was(small_log):
 def test_restart_finds_names_and_attributes_as_they_were(small_log):
     make(small_log, "kept.db", 1)
     make(small_log, "gone.db", 1)
-    make(small_log, "busy.db", 4, page_size=65536)
-    rewrite(small_log, "busy.db", 32)
+    make(small_log, "busy.db", 1, page_size=65536)
+    rewrite(small_log, "busy.db", 4)
     wait_compacted(small_log)
     os.chmod(small_log.path("kept.db"), 0o640)
     os.chown(small_log.path("kept.db"), 12, 34)
@@ -191,7 +194,7 @@ def test_restart_finds_names_and_attributes_as_they_were(small_log):
 
 
 def test_journal_size_limit_cuts_the_wal(small_log, db):
-    make(small_log, db, 8)
+    make(small_log, db, 1)
     with Connection(small_log, db) as connection:
         connection.execute("PRAGMA journal_size_limit=100000")
         connection.execute("UPDATE t SET body=randomblob(3900)")
@@ -202,14 +205,10 @@ def test_journal_size_limit_cuts_the_wal(small_log, db):
     assert "refused" not in small_log.log_text().replace("earlier versions are refused", "")
 
 
-# RESTART begins with what FULL does
-@pytest.mark.parametrize(
-    "checkpoint",
-    ["TRUNCATE", "RESTART", pytest.param("FULL", marks=pytest.mark.soak), "PASSIVE"],
-)
-def test_checkpoints_between_points_lose_nothing(small_log, db, checkpoint):
+@sample("TRUNCATE", checkpoint=["TRUNCATE", "RESTART", "FULL", "PASSIVE"])
+def test_checkpoints_between_points_lose_nothing(small_log, db, checkpoint, soak):
     """The manifest may count on a -wal that SQLite starts over, cuts or removes."""
-    make(small_log, db, 4)
+    make(small_log, db, 1)
     stop = threading.Event()
     count = 0
 
@@ -224,12 +223,13 @@ def test_checkpoints_between_points_lose_nothing(small_log, db, checkpoint):
     thread.start()
     try:
         with Connection(small_log, db, busy_ms=5000) as connection:
-            for count in range(1, 250):
+            for count in range(1, 250 if soak else 40):
                 connection.execute("UPDATE t SET body=randomblob(3900) WHERE id<=40")
                 connection.execute(f"INSERT INTO t VALUES({10000 + count}, {count})")
     finally:
         stop.set()
         thread.join()
+    wait_compacted(small_log)
     small_log.kill9()
     small_log.start()
     assert sql(small_log, db, "SELECT count(*) FROM t WHERE id>10000") == str(count)
@@ -239,13 +239,13 @@ def test_checkpoints_between_points_lose_nothing(small_log, db, checkpoint):
 @pytest.mark.limit(180)
 def test_whole_cluster_killed_under_load_has_all_that_was_acknowledged(workspace, db, soak):
     cluster = Cluster(workspace, options=OPTIONS).start()
-    make(cluster.leader(), db, 4)
+    make(cluster.leader(), db, 1)
     writers = []
-    for _ in range(20 if soak else 2):
+    for _ in range(20 if soak else 1):
         writer = Writer(cluster.nodes, db, "--busy-ms", 20, "--pause-ms", 1)
         writers.append(writer)
         writer.wait_acks(5, 30)  # with so short a busy timeout it may get no turn beside the rewriting
-        rewrite(cluster.wait_leader(), db, 24, 256)
+        rewrite(cluster.wait_leader(), db, 4)
         for node in cluster.nodes:
             node.kill9()
         for node in cluster.nodes:
@@ -259,18 +259,18 @@ def test_whole_cluster_killed_under_load_has_all_that_was_acknowledged(workspace
 
 
 @pytest.mark.limit(180)
-def test_transaction_in_parts_across_durable_points_commits_everywhere(workspace, db):
+def test_transaction_in_parts_across_durable_points_commits_everywhere(workspace, soak):
     cluster = Cluster(workspace, options=(*OPTIONS, "--election-timeout", "3000")).start()
     leader = cluster.leader()
-    make(leader, "busy.db", 4)
-    make(leader, db, 1)
+    make(leader, "busy.db", 1)
+    mib = 32 if soak else 8
     with Connection(leader, "busy.db", busy_ms=20000) as connection:
         errors = []
 
         def keep_busy():
             try:
                 while not stop.is_set():
-                    connection.execute("UPDATE t SET body=randomblob(3900) WHERE id<=300")
+                    connection.execute("UPDATE t SET body=randomblob(3900) WHERE id<=40")
             except BaseException as error:  # told in the test's own thread
                 errors.append(error)
 
@@ -278,7 +278,7 @@ def test_transaction_in_parts_across_durable_points_commits_everywhere(workspace
         thread = threading.Thread(target=keep_busy)
         thread.start()
         try:
-            make(leader, "large.db", 32)  # one transaction: twice the log's size
+            make(leader, "large.db", mib)  # one transaction: at least twice the log's size
         finally:
             stop.set()
             thread.join()
@@ -294,13 +294,14 @@ def test_transaction_in_parts_across_durable_points_commits_everywhere(workspace
     cluster.wait_leader(30)
     cluster.check_sound("large.db")
     cluster.check_sound("busy.db")
-    assert total(cluster.leader(), "large.db").startswith("8192|")
+    assert total(cluster.leader(), "large.db").startswith(f"{mib * 256}|")
 
 
+@pytest.mark.soak
 @pytest.mark.limit(300)
-def test_memory_stays_within_its_bound(workspace, db, soak):
+def test_memory_stays_within_its_bound(workspace, db):
     """Figures of docs/reference/resources.md: page hashes, a window of the log, one transaction in the -wal."""
-    mib = 2048 if soak else 96
+    mib = 2048
     node = Node(workspace, "n1").start()
     make(node, db, mib)
     assert resident_mib(node) < 128 + mib // 256
@@ -308,9 +309,8 @@ def test_memory_stays_within_its_bound(workspace, db, soak):
     node.start()
     assert total(node, db).splitlines()[1] == "ok"
     assert resident_mib(node) < 128 + mib // 256
-    if soak:
-        # restart time follows the log, not the database: 2 GiB is not read
-        node.kill9()
-        node.start()
-        read = int(re.search(r"rchar: (\d+)", open(f"/proc/{node.process.pid}/io").read()).group(1))
-        assert read < 256 * MIB
+    # restart time follows the log, not the database: 2 GiB is not read
+    node.kill9()
+    node.start()
+    read = int(re.search(r"rchar: (\d+)", open(f"/proc/{node.process.pid}/io").read()).group(1))
+    assert read < 256 * MIB

@@ -1,13 +1,13 @@
 """Daemons that die or stop: nothing acknowledged is lost, and all nodes end equal."""
 
-import random
 import time
 
 import pytest
 from harness import PROGRAM, Cluster, Connection, SqlError, Writer, run, sql, until
+from sampling import chance_for, sample
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_leader_killed_under_load_loses_nothing_acknowledged(cluster, db, mode):
     writer = Writer(cluster.nodes, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 4)
     for _ in range(2):
@@ -22,13 +22,14 @@ def test_leader_killed_under_load_loses_nothing_acknowledged(cluster, db, mode):
     assert cluster.check_rows(db, [writer]) >= 400
 
 
-def test_killed_leader_is_succeeded_without_an_election_timeout(workspace, db):
+def test_killed_leader_is_succeeded_without_an_election_timeout(workspace, db, soak):
     """The others see that its process is gone: none waits until it has been silent for long enough."""
     cluster = Cluster(workspace, options=("--election-timeout", "60000")).start()
     old = cluster.wait_leader()
     sql(old, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     cluster.wait_equal()
-    for _ in range(3):
+    kills = 5 if soak else 2
+    for _ in range(kills):
         # The node that has just started may know the leader alone, and a failed election costs a whole timeout.
         until("all are connected", lambda: all(m["connected"] for n in cluster.nodes for m in n.status()["members"]))
         old = cluster.wait_leader()
@@ -37,9 +38,10 @@ def test_killed_leader_is_succeeded_without_an_election_timeout(workspace, db):
         old.start()
         cluster.wait_follows()
     cluster.check_sound(db)
-    assert cluster.wait_same(db, "SELECT count(*) FROM t") == "4"
+    assert cluster.wait_same(db, "SELECT count(*) FROM t") == str(1 + kills)
 
 
+@pytest.mark.soak
 def test_follower_killed_under_load_catches_up_when_it_returns(workspace, db):
     # a busy machine is not to bring an election about
     cluster = Cluster(workspace, options=("--election-timeout", "10000")).start()
@@ -56,6 +58,7 @@ def test_follower_killed_under_load_catches_up_when_it_returns(workspace, db):
     assert cluster.check_rows(db, [writer]) >= 350
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_all_nodes_killed_at_once_and_restarted_keep_every_acknowledged_row(cluster, db, mode):
     writers = []
@@ -108,6 +111,7 @@ def test_application_on_a_killed_node_gets_an_error_and_does_not_hang(cluster, d
     cluster.check_sound(db)
 
 
+@pytest.mark.soak
 def test_leader_stopped_and_continued_steps_down_and_forks_nothing(cluster, db):
     """SIGSTOP: the old leader wakes up and still believes that it leads."""
     old = cluster.leader()
@@ -132,15 +136,14 @@ def test_leader_stopped_and_continued_steps_down_and_forks_nothing(cluster, db):
     assert cluster.check_rows(db, [stuck, other]) >= 200
 
 
+@pytest.mark.soak
 @pytest.mark.limit(300)
-def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db, soak):
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db):
+    chance = chance_for(soak=True)
     writers = [Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 20) for _ in range(2)]
     for writer in writers:
         writer.wait_acks(1, 30)
-    for _ in range(300 if soak else 4):
+    for _ in range(300):
         victim = chance.choice([cluster.leader() or cluster.nodes[0], chance.choice(cluster.nodes)])
         victim.kill9()
         time.sleep(chance.random())
@@ -155,9 +158,7 @@ def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db, soak):
 
 @pytest.mark.soak
 def test_random_kills_of_any_number_of_nodes_lose_nothing(cluster, db):
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    chance = chance_for(soak=True)
     writers = [Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 20) for _ in range(2)]
     end = time.monotonic() + 600
     while time.monotonic() < end:

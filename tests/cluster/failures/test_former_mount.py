@@ -7,10 +7,13 @@ import signal
 
 import pytest
 from harness import Connection, Node, SqlError, over_io_uring, run, sql, until
+from sampling import sample
 from test_guard import guard_of
 from test_reads_that_end import start_readers
 
 ROWS = 200
+TRANSPORTS = ["dev_fuse", "io_uring"]
+ENDS = ["sigterm", "umount", "kill9"]
 UPDATE = "UPDATE t SET v=v+1 WHERE rowid%20=3"
 
 # name: what a connection has begun when its mount ends, and what it does afterwards
@@ -23,7 +26,7 @@ IN_A_JOURNAL = {
 }
 
 
-@pytest.fixture(params=["dev_fuse", "io_uring"])
+@pytest.fixture
 def node(workspace, request):
     options = ["--fuse-uring=off"] if request.param == "dev_fuse" else over_io_uring()
     if not options:
@@ -76,7 +79,7 @@ def errors_of(connection, statements):
     return errors
 
 
-@pytest.mark.parametrize("how", ["sigterm", "umount", "kill9"])
+@sample("io_uring-umount", "dev_fuse-kill9", node=TRANSPORTS, how=ENDS, indirect=["node"])
 def test_writer_of_a_former_mount_undoes_nothing(node, how):
     former = {}
     for db, (begun, _) in IN_A_JOURNAL.items():
@@ -91,7 +94,7 @@ def test_writer_of_a_former_mount_undoes_nothing(node, how):
         assert sql(node, db, "PRAGMA integrity_check") == "ok"
 
 
-@pytest.mark.parametrize("how", ["sigterm", "umount", "kill9"])
+@sample("dev_fuse-sigterm", "io_uring-kill9", node=TRANSPORTS, how=ENDS, indirect=["node"])
 def test_reader_of_a_former_mount_gets_errors(node, how):
     """It would read the former database for good, or, once another program has switched that to WAL mode, take
     what is in the -wal for a part of it, and commit on top of that."""
@@ -121,7 +124,7 @@ def test_reader_of_a_former_mount_gets_errors(node, how):
     assert mapped.process.wait(10) == -signal.SIGBUS
 
 
-@pytest.mark.parametrize("how", ["sigterm", "umount", "kill9"])
+@sample("io_uring-sigterm", "dev_fuse-kill9", node=TRANSPORTS, how=ENDS, indirect=["node"])
 def test_reader_of_a_former_mount_that_has_all_in_its_cache_gets_errors(node, how):
     """Beside frames in the -wal it asks nobody but the wal-index, which outlives the mount in its memory."""
     make(node, "a.db", "wal")
@@ -134,9 +137,10 @@ def test_reader_of_a_former_mount_that_has_all_in_its_cache_gets_errors(node, ho
     former.close()
 
 
-def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(node):
+@sample("io_uring", node=TRANSPORTS, indirect=["node"])
+def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(node, soak):
     """The kernel waits for the pages that somebody is reading, and who would answer is dead."""
-    names = [f"{i}.db" for i in range(12)]
+    names = [f"{i}.db" for i in range(12 if soak else 4)]
     for db in names:
         make(node, db, "delete")
     former = [open_before(node, db, ["PRAGMA cache_size=1"]) for db in names]
@@ -146,6 +150,7 @@ def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(nod
         assert errors_of(connection, ["SELECT sum(length(x)) FROM t"])[0], f"{db} is still read"
 
 
+@sample("dev_fuse", node=TRANSPORTS, indirect=["node"])
 def test_connection_that_outlives_daemon_and_guard_is_kept_from_the_wal(node, db):
     """Killed in one go, as by the end of a container: nobody makes the kernel forget the former mount."""
     make(node, db, "delete")
@@ -162,6 +167,7 @@ def test_connection_that_outlives_daemon_and_guard_is_kept_from_the_wal(node, db
     assert "refused the -wal to a program" in node.log_text()
 
 
+@sample("io_uring", node=TRANSPORTS, indirect=["node"])
 def test_database_beneath_the_mount_is_not_taken_for_the_one_in_it(node):
     """A program that started before the daemon has made itself a local one."""
     local = {}

@@ -1,14 +1,18 @@
 """A transaction on a node that does not lead outlives a change of leader, and leadership drifts to the busiest node."""
 
+import os
 import time
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from harness import PROGRAM, Cluster, Connection, Workspace, Writer, run, until
+from sampling import sample
 
 PAGE_BYTES = 4096
 PART_PAGES = 256
 STREAMED_PAGES = 4096
+IDLE_SECONDS = 5  # without a write, after which the early parts are discarded
 SENT_AGAIN = "sending a large transaction again"
 DRIFT_SECONDS = 16  # the most that the periods of fusefs/daemon/drift.h take
 
@@ -37,6 +41,28 @@ def unread_bytes(node):
     return max(int(row[4].split(":")[1], 16) for row in rows if row[1].endswith(port))
 
 
+def parts_bytes(node):
+    """What the node keeps of open transactions, in files without a name."""
+    total = 0
+    for fd in Path(f"/proc/{node.process.pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            target = os.readlink(fd)
+            if target.startswith(str(node.data)) and target.endswith("(deleted)"):
+                total += fd.stat().st_size
+    return total
+
+
+def wait_early_parts(leader, pages):
+    """Until no part is on its way, which would pass for the commit. On a slow machine they are discarded instead."""
+    idle = time.monotonic() + IDLE_SECONDS
+
+    def check():
+        kept = parts_bytes(leader)
+        return kept > (pages // PART_PAGES - 0.5) * PART_PAGES * PAGE_BYTES or (not kept and time.monotonic() > idle)
+
+    until("the early parts are delivered", check)
+
+
 def commit_into_a_dying_leader(cluster, connection):
     """The leader dies with entries of the commit unread. Returns when the commit has."""
     leader = cluster.wait_follows()
@@ -62,8 +88,7 @@ def transfer(cluster, to, *options):
 
 
 # A row fills a page. The parts of 700 leave at the commit. Those of 4,400 leave before, so only the COMMIT is lost.
-@pytest.mark.parametrize("rows", [1, 700, 4400])
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@sample("wal-1", "delete-700", "wal-4400", mode=["wal", "delete"], rows=[1, 700, 4400])
 def test_commit_outlives_the_leader(trio, db, mode, rows):
     node = trio.followers()[0]
     repeated = node.log_text().count(SENT_AGAIN)
@@ -72,10 +97,9 @@ def test_commit_outlives_the_leader(trio, db, mode, rows):
         connection.execute("PRAGMA cache_size=10")
         connection.execute("CREATE TABLE t(x)")
         connection.execute("BEGIN IMMEDIATE")
-        begun = node.status()["applied_index"]
         insert(connection, "main", rows)
-        entries = 2 * (rows // PART_PAGES) if rows > STREAMED_PAGES else 0  # a forwarded part takes two
-        until("the early parts are delivered", lambda: node.status()["applied_index"] >= begun + entries, 60)
+        if rows > STREAMED_PAGES:
+            wait_early_parts(trio.wait_follows(), rows)
         version = node.database(db)["version"]
         commit_into_a_dying_leader(trio, connection)
         assert node.database(db)["version"] == version + 1
@@ -85,7 +109,7 @@ def test_commit_outlives_the_leader(trio, db, mode, rows):
     trio.check_sound(db)
 
 
-@pytest.mark.parametrize("rows", [1, 400])
+@sample("400", rows=[1, 400])
 def test_commit_of_two_databases_outlives_the_leader(trio, db, rows):
     node = trio.followers()[0]
     with Connection(node, db, busy_ms=20000) as connection:
@@ -101,10 +125,10 @@ def test_commit_of_two_databases_outlives_the_leader(trio, db, rows):
         trio.check_sound(name)
 
 
-def test_writers_on_all_nodes_outlive_transfers(trio, db):
+def test_writers_on_all_nodes_outlive_transfers(trio, db, soak):
     loads = (["--pause-ms", 10], ["--mode", "delete", "--pause-ms", 10], ["--body", 300000, "--pause-ms", 200])
     writers = {f"{i}_{db}": Writer([trio.nodes[i]], f"{i}_{db}", "--once", *load) for i, load in enumerate(loads)}
-    for _ in range(4):
+    for _ in range(20 if soak else 2):
         for writer in writers.values():
             writer.wait_acks(1, 60)
         transfer(trio, trio.followers()[0])

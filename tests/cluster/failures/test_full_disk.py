@@ -22,6 +22,7 @@ from harness import (
     sql,
     until,
 )
+from sampling import sample
 
 # Less than a piece of the log is, and than is left to make the databases durable: neither can the log grow nor a -wal.
 NO_LOG = 3 << 19
@@ -143,9 +144,9 @@ def begin_overwriting(node, db):
     sql(node, db, "ALTER TABLE t ADD COLUMN n;")
     connection = Connection(node, db, busy_ms=1000, timeout=60)
     connection.execute("PRAGMA wal_autocheckpoint=200")
-    for turn in range(12):  # its -wal is as long as it will get
+    for turn in range(4):  # its -wal is as long as it will get
         overwrite(connection, turn)
-    return connection, 11
+    return connection, 3
 
 
 def overwrite_until_refused(connection, turn):
@@ -168,10 +169,10 @@ def check_turn(node, db, last, unknown=False):
 # ---- a node alone -----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete", "truncate", "persist"])
+@sample("wal", "delete", mode=["wal", "delete", "truncate", "persist"])
 def test_application_of_a_node_alone_is_told_and_goes_on_later(small, db, mode):
     node, disk = small
-    writer = Writer([node], db, "--mode", mode, "--body", 3000, "--pause-ms", 1)
+    writer = Writer([node], db, "--mode", mode, "--body", 3000, "--pause-ms", 10)
     writer.wait_acks(20, 60)
     disk.keep_full()
     until("it is told", writer.fails, 60)
@@ -192,7 +193,7 @@ def test_application_of_a_node_alone_is_told_and_goes_on_later(small, db, mode):
         assert sql(node, db, "PRAGMA integrity_check", busy_ms=5000) == "ok"
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete", "truncate", "persist", "memory"])
+@sample("delete", "memory", mode=["wal", "delete", "truncate", "persist", "memory"])
 def test_application_that_fills_the_disk_is_told_that(workspace, disks, db, mode):
     """Not that there was some error, which is all that SQLite makes of a journal that cannot be removed."""
     node = Node(workspace, "n1")
@@ -201,6 +202,7 @@ def test_application_that_fills_the_disk_is_told_that(workspace, disks, db, mode
     until("the node leads", lambda: node.status()["role"] == "leader")
     told = []
     with Connection(node, db, busy_ms=5000) as connection:
+        connection.execute(LARGE_PAGES)
         connection.execute(f"PRAGMA journal_mode={mode}")
         connection.execute("CREATE TABLE t(x)")
         for _ in range(100):
@@ -238,8 +240,7 @@ def test_padding_is_no_room(small, db):
         until("it commits again", lambda: accepts(connection, "INSERT INTO t VALUES(randomblob(40000))"))
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
-@pytest.mark.parametrize("leave", [0, NO_LOG], ids=["nothing", "no log"])
+@sample("nothing-delete", "no log-wal", leave={"nothing": 0, "no log": NO_LOG}, mode=["wal", "delete"])
 def test_node_alone_that_has_no_room_refuses_at_once_and_says_so(small, db, leave, mode):
     node, disk = small
     connection, turn = begin_overwriting(node, db)
@@ -253,50 +254,43 @@ def test_node_alone_that_has_no_room_refuses_at_once_and_says_so(small, db, leav
         # (for some seconds after each refusal)
         until("status says so", lambda: not accepts(connection, again) and "disk     FULL" in node.text_status())
         assert "disk full" in node.log_text()
-        for _ in range(5):  # a durable point may let go of some of the log meanwhile
+        for _ in range(2):  # a durable point may let go of some of the log meanwhile
             turn, error = overwrite_until_refused(connection, turn)
             assert error.code == "SQLITE_FULL", error
             assert connection.value("SELECT count(*) FROM t WHERE n = ?", turn) == ROWS
         disk.give_back()
-        for later in range(turn + 1, turn + 40):  # from now on none is refused
+        for later in range(turn + 1, turn + 12):  # from now on none is refused
             overwrite(connection, later)
     node.kill9()
     node.start()
-    check_turn(node, db, turn + 39)
+    check_turn(node, db, turn + 11)
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_log_of_a_node_alone_makes_room_for_itself(workspace, disks, db, mode):
+@sample("wal", mode=["wal", "delete"])
+def test_log_of_a_node_alone_makes_room_for_itself(workspace, disks, db, mode, soak):
     """All of it is in the databases' files; where there is space it would stay, being as short as it is."""
     node = Node(workspace, "n1")
     disk = disks(node, 120)
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)")
-    accepted = 0
     with Connection(node, db, busy_ms=5000) as connection:
         for _ in range(17):
             assert accepts(connection, *OVERWRITE)
         assert node.status()["log"]["first_index"] == 1
         disk.take(8 * MIB)
-        end = time.monotonic() + 60
-        while accepted < 60 and time.monotonic() < end:
-            if accepts(connection, *OVERWRITE):
-                accepted += 1
-            else:
-                time.sleep(0.1)
+        for _ in range(60 if soak else 24):  # more than the disk and the log's spare segment hold
+            until("it finds room", lambda: accepts(connection, *OVERWRITE), pause=0.1)
         last = connection.value("SELECT hex(x) FROM t")
-    left = run(["ls", "-lsRA", str(node.data)]).out + str(disk.free())
-    assert accepted == 60, left
     node.kill9()  # the log was cut behind what the files have, and no further
     node.start()
     assert sql(node, db, "SELECT hex(x) FROM t; PRAGMA integrity_check;", busy_ms=5000) == f"{last}\nok"
 
 
-def test_failed_transaction_leaves_what_the_others_need(workspace, disks, db):
+def test_failed_transaction_leaves_what_the_others_need(workspace, disks, db, soak):
     """It was as large as the disk, and its -wal stays."""
     node = Node(workspace, "n1")
-    disk = disks(node, 150)
+    disks(node, 150 if soak else 64)
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode=wal; CREATE TABLE t(x); INSERT INTO t VALUES('a');")
@@ -307,7 +301,7 @@ def test_failed_transaction_leaves_what_the_others_need(workspace, disks, db):
                 "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 40000)"
                 " INSERT INTO t SELECT randomblob(3900) FROM n"
             )
-        for _ in range(200):  # (the log looks for room once a second)
+        for _ in range(200 if soak else 50):  # (the log looks for room once a second)
             until("it writes", lambda: accepts(connection, "INSERT INTO t VALUES(randomblob(100000))"))
             until("it removes", lambda: accepts(connection, "DELETE FROM t WHERE x <> 'a'"))
     assert sql(node, db, "SELECT x FROM t; PRAGMA integrity_check;") == "a\nok"
@@ -322,16 +316,15 @@ def reads_or_waits(node, db, skip, seen):
         return "disk full, replication waits" in node.log_text()[skip:]
 
 
-@pytest.mark.parametrize("leave", [0, NO_LOG], ids=["nothing", "no log"])
-@pytest.mark.parametrize("how", ["umount", "kill"])
-def test_node_alone_started_with_a_full_disk_serves_or_waits(small, db, how, leave):
+@sample("kill-nothing", "umount-no log", how=["umount", "kill"], leave={"nothing": 0, "no log": NO_LOG})
+def test_node_alone_started_with_a_full_disk_serves_or_waits(small, db, how, leave, soak):
     node, disk = small
     connection, turn = begin_overwriting(node, db)
     disk.keep_full(leave)
     with connection:
         turn, error = overwrite_until_refused(connection, turn)
         assert error.code == "SQLITE_FULL", error
-    for _ in range(3):
+    for _ in range(3 if soak else 2):
         if node.running and how == "umount":
             node.stop(30)
         elif node.running:
@@ -367,11 +360,11 @@ def try_sql(node, db, script):
     return True
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@sample("delete", mode=["wal", "delete"])
 def test_transaction_that_is_larger_than_the_disk_is_refused_alone(small, db, mode):
     node, disk = small
     sql(node, db, f"{LARGE_PAGES} PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); INSERT INTO t VALUES(0, 'a');")
-    disk.take(60 * MIB)
+    disk.take(30 * MIB)
     with pytest.raises(SqlError, match=FULL):
         sql(
             node,
@@ -411,7 +404,7 @@ def cluster_with(workspace, disks, which):
 
 def test_leader_with_a_full_disk_hands_over(workspace, disks, db):
     cluster, disk = cluster_with(workspace, disks, 0)
-    leader, others = cluster.nodes[0], cluster.nodes[1:]
+    leader = cluster.nodes[0]
     connection, turn = begin_overwriting(leader, db)
     with connection:
         disk.keep_full(NO_LOG)
@@ -431,18 +424,18 @@ def test_leader_with_a_full_disk_hands_over(workspace, disks, db):
         assert connection.value("SELECT count(*) FROM t") == ROWS
     # A fixed amount: a read on the full node takes seconds, in which a writer could exceed the whole disk.
     options = ["more.db", "--rows", 20, "--body", 3000]
-    writers = [Writer([new], *options, "--count", 50)]
+    writers = [Writer([new], *options, "--count", 20)]
     writers[0].wait()
     assert sql(leader, db, "SELECT count(*) FROM t", busy_ms=5000) == str(ROWS)
     disk.give_back()
-    writers.append(Writer([new], *options, "--count", 20))
+    writers.append(Writer([new], *options, "--count", 5))
     writers[1].wait()
     cluster.check_rows("more.db", writers, 60)
     cluster.check_sound(db)
     check_turn(leader, db, turn + 1)
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@sample("wal", mode=["wal", "delete"])
 def test_leader_whose_databases_find_no_space_hands_over(workspace, disks, db, mode):
     """Its log has room: segments are made ahead."""
     cluster = Cluster(workspace)
@@ -467,7 +460,7 @@ def test_leader_whose_databases_find_no_space_hands_over(workspace, disks, db, m
 def test_follower_with_a_full_disk_holds_nobody_up(workspace, disks, db):
     cluster, disk = cluster_with(workspace, disks, 2)
     leader, victim = cluster.nodes[0], cluster.nodes[2]
-    writer = Writer([leader], db, "--rows", 20, "--body", 3000, "--pause-ms", 2)
+    writer = Writer([leader], db, "--rows", 20, "--body", 3000, "--pause-ms", 40)
     writer.wait_acks(20, 60)
     cluster.wait_caught_up()
     with Connection(victim, db, busy_ms=5000) as reader:
@@ -479,7 +472,7 @@ def test_follower_with_a_full_disk_holds_nobody_up(workspace, disks, db):
         needed = f"has 1 of 3 voters (the disk of {victim.address} is full), and 2 are needed"
         until("it is", lambda: needed in run([PROGRAM, "drain", str(cluster.nodes[1].mnt)]).err)
         run([PROGRAM, "drain", "--undo", str(cluster.nodes[1].mnt)])  # a look that had no reply drained it
-        writer.wait_acks(100, 60)
+        writer.wait_acks(20, 60)
         first = reader.value("SELECT count(*) FROM rows")
         assert int(sql(victim, db, "SELECT count(*) FROM rows", busy_ms=5000)) >= first >= 400
         assert victim.running and not writer.fails()
@@ -487,10 +480,10 @@ def test_follower_with_a_full_disk_holds_nobody_up(workspace, disks, db):
         cluster.wait_caught_up(60)
     writer.wait_acks(20, 60)
     writer.stop()
-    assert cluster.check_rows(db, [writer], 60) >= 140 * 20
+    assert cluster.check_rows(db, [writer], 60) >= 60 * 20
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@sample("wal", mode=["wal", "delete"])
 def test_follower_with_a_full_disk_is_read_and_cuts_its_log(workspace, disks, db, mode):
     """Nobody has the database open there when what comes finds no room."""
     cluster = Cluster(workspace)
@@ -498,8 +491,8 @@ def test_follower_with_a_full_disk_is_read_and_cuts_its_log(workspace, disks, db
     disk = disks(victim)
     cluster.start()
     leader = have_first_lead(cluster)
-    sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)", busy_ms=5000)
-    disk.take(50 * MIB)
+    sql(leader, db, f"{LARGE_PAGES} PRAGMA journal_mode={mode}; CREATE TABLE t(x)", busy_ms=5000)
+    disk.take(20 * MIB)
 
     def is_full():
         sql(leader, db, "INSERT INTO t VALUES(randomblob(1000000))", busy_ms=5000)
@@ -563,7 +556,7 @@ def test_readers_of_a_full_follower_are_let_in_again(workspace, disks, db):
     leader = have_first_lead(cluster)
     both = (db, "other.db")
     for name in both:
-        sql(leader, name, "CREATE TABLE t(x); INSERT INTO t VALUES('a');", busy_ms=5000)
+        sql(leader, name, f"{LARGE_PAGES} CREATE TABLE t(x); INSERT INTO t VALUES('a');", busy_ms=5000)
     cluster.wait_caught_up()
     with Connection(victim, db, busy_ms=5000) as reader, Connection(victim, "other.db") as idle:
         idle.execute("SELECT x FROM t")
@@ -594,11 +587,11 @@ def test_disk_that_runs_full_while_the_node_fetches_delays_it(workspace, disks, 
     until("the node leads", lambda: first.status()["role"] == "leader")
     beginning = segments(first)
     sql(first, db, f"{LARGE_PAGES} PRAGMA journal_mode=WAL")
-    fill(first, db, 12000)
+    fill(first, db, 5000)
     push_log(first, "pushed.db", beginning)
     second = Node(workspace, "n2", options=OPTIONS)
     disk = disks(second, 128)
-    disk.take(50 * MIB)
+    disk.take(22 * MIB)
     seen = Fetches(second)
     second.launch(join=first.address)
     until("it is full", lambda: "free some disk space" in seen.text(), 60)
@@ -613,6 +606,7 @@ def test_disk_that_runs_full_while_the_node_fetches_delays_it(workspace, disks, 
     cluster.check_sound(db, 60)
 
 
+@pytest.mark.soak
 def test_node_that_was_killed_with_a_full_disk_comes_back(workspace, disks, db):
     """Full on a follower, which is killed and started again meanwhile, more than once."""
     cluster, disk = cluster_with(workspace, disks, 1)

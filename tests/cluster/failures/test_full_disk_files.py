@@ -6,6 +6,7 @@ from contextlib import suppress
 import pytest
 from conftest import preloaded
 from harness import Cluster, Network, read_proc, until
+from sampling import sample
 from test_files_on_any_node import Program, wait_delegating
 from test_full_disk import MIB, disks, small  # noqa: F401  (fixtures)
 
@@ -77,7 +78,7 @@ def test_node_with_a_full_disk_truncates_no_renamed_file(behind):
     assert kept.read_text() == "old"
 
 
-@pytest.mark.parametrize("size", [MIB // 16, 6 * MIB])
+@sample("sliced", size={"small": MIB // 16, "sliced": 6 * MIB})
 def test_file_with_a_part_of_a_commit_is_unreadable_until_there_is_room(workspace, tmp_path_factory, size):
     flag, hold = workspace.base / "fills", workspace.base / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fills_amid_a_file')}", f"FILLS_WHILE={flag}"]

@@ -5,6 +5,7 @@ import os
 import pytest
 from conftest import preloaded
 from harness import Cluster, until
+from sampling import sample
 from test_flock import DONE, Agent
 from test_full_disk import Disk
 from test_lock_files import start
@@ -70,7 +71,7 @@ def test_lock_is_refused_while_a_commit_waits_for_space(scene):
     assert lock_all() == dict.fromkeys(LOCKS, DONE)
 
 
-@pytest.mark.parametrize("is_sliced", [False, True], ids=["at_once", "after_a_slice"])
+@sample("after_a_slice", is_sliced={"at_once": False, "after_a_slice": True})
 def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene, is_sliced):
     healthy, full, disk, agents, flag = scene
     if is_sliced:
@@ -94,7 +95,7 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     assert creator.wait(60) == 0
 
 
-@pytest.mark.parametrize("suffix", ["", "/inner"], ids=["file", "directory"])
+@sample("directory", suffix={"file": "", "directory": "/inner"})
 def test_failed_rename_is_answered_only_when_its_old_name_is_gone(scene, suffix):
     """Otherwise a program that starts its temporary file again would empty the target."""
     healthy, full, disk, agents, flag = scene

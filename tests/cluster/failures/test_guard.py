@@ -6,7 +6,6 @@ keeps /dev/fuse open, so without help nothing would ever end that wait: see fuse
 
 import os
 import re
-import random
 import signal
 import subprocess
 import tempfile
@@ -32,6 +31,7 @@ from harness import (
     sql,
     until,
 )
+from sampling import chance_for, sample
 
 ENDS_WITHIN = 60  # it takes a moment; without the guard it would never end
 
@@ -132,7 +132,7 @@ def check_ended(node, within=ENDS_WITHIN):
     print(f"{node} ended after {time.monotonic() - started:.3f} s")
 
 
-@pytest.mark.parametrize("uring", ["on", "off"])
+@sample("off", uring=["on", "off"])
 def test_daemon_killed_while_it_waits_for_itself_ends(workspace, db, uring):
     if uring == "on" and not over_io_uring():
         pytest.skip("this kernel has no FUSE over io_uring")
@@ -148,7 +148,7 @@ def test_daemon_killed_while_it_waits_for_itself_ends(workspace, db, uring):
     cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("number", [signal.SIGABRT, signal.SIGSEGV, signal.SIGQUIT])
+@sample("SIGSEGV", number={number.name: number for number in (signal.SIGABRT, signal.SIGSEGV, signal.SIGQUIT)})
 def test_daemon_that_crashes_while_it_waits_for_itself_ends(shared_cluster, db, number):
     """The kernel dumps no core before all threads have stopped."""
     node, holder, application = make_it_wait_for_itself(shared_cluster, db)
@@ -185,14 +185,12 @@ def test_daemon_that_is_told_to_end_while_it_waits_for_itself_ends(shared_cluste
 
 @pytest.mark.limit(300)
 def test_follower_killed_in_a_storm_ends_every_time(shared_cluster, db, soak):
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    chance = chance_for(soak)
     leader, follower = shared_cluster.wait_follows(), shared_cluster.followers()[0]
-    writers = [Writer([leader], f"{i}{db}", "--busy-ms", 2000) for i in range(2)]
+    writers = [Writer([leader], f"{i}{db}", "--busy-ms", 2000, "--pause-ms", 0 if soak else 10) for i in range(2)]
     for writer in writers:
         writer.wait_acks(5)
-    for _ in range(200 if soak else 12):
+    for _ in range(200 if soak else 2):
         readers = []
         for i in range(2):
             path = follower.path(f"{i}{db}")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from harness import PYTHON, Cluster, Connection, SqlError, run, sql, sqlite3_command, until
+from sampling import sample
 
 # The journal mode, the schemas that are written, and the call that commits.
 COMMITS = {
@@ -86,7 +87,7 @@ def overtake(cluster, kill_at, how):
     return node, writer
 
 
-@pytest.mark.parametrize("how", COMMITS)
+@sample("truncate", "attach", how=list(COMMITS))
 def test_commit_fails_after_another_node_has_written(cluster, kill_at, how):
     _, writer = overtake(cluster, kill_at, how)
     check_commit_fails(writer)

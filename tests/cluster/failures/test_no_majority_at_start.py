@@ -23,15 +23,15 @@ except OSError as error:
 
 
 def call(node, what, name):
-    result = run([PYTHON, "-c", CALL, what, str(node.path(name))])
+    result = run([PYTHON, "-Sc", CALL, what, str(node.path(name))])
     assert result.code == 0, result
     return int(result.out)
 
 
 @pytest.fixture
 def alone(workspace):
-    """One of three nodes, restarted while the others are down."""
-    cluster = Cluster(workspace, options=["--commit-timeout", str(TIMEOUT)]).start()
+    """One of two nodes, restarted while the other is down."""
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", str(TIMEOUT)]).start()
     leader = cluster.leader()
     assert run(["mkdir", str(leader.path("sub"))]).code == 0
     sql(leader, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
@@ -155,7 +155,7 @@ def test_name_removed_by_the_others_meanwhile_is_gone_once_the_node_knows(worksp
 
 def test_node_that_knows_no_names_fails_to_list_them(workspace):
     """Nothing is not an answer that it may give."""
-    cluster = Cluster(workspace, options=["--commit-timeout", str(TIMEOUT)]).start()
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", str(TIMEOUT)]).start()
     sql(cluster.leader(), "a.db", "CREATE TABLE t(a);")
     cluster.check_sound("a.db")
     node = cluster.followers()[0]

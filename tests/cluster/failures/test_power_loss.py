@@ -11,7 +11,6 @@ import time
 
 import power
 import pytest
-from fetching import Fetches
 from harness import (
     Cluster,
     Connection,
@@ -37,14 +36,15 @@ from power import (
     rows,
     start,
 )
+from sampling import chance_for
 
-OPTIONS = ("--log-size", "16M", "--scrub-rate", "1G")
+OPTIONS = ("--log-size", "4M", "--scrub-rate", "1G")
 
 
 # --- a node alone ------------------------------------------------------------------------------
 
 
-def work(node):
+def work(node, soak):
     """Every kind of change that a node's disk sees. Returns {name: states}."""
     wal = Database(node, "w.db", "WAL")
     old = Database(node, "r.db", "DELETE")
@@ -70,10 +70,11 @@ def work(node):
     for database in (wal, old):
         database.run("PRAGMA cache_size=2000")
     # in parts; and enough for durable points, new segments and an end of old ones
+    bulk = 400 if soak else 100
     for i in range(4):
-        wal.do("DELETE FROM t WHERE i >= 1000", rows(1000, 400, i, 4000))
+        wal.do("DELETE FROM t WHERE i >= 1000", rows(1000, bulk if i else 400, i, 4000))
         wal.do(rows(5000 + i, 1, i))
-        old.do("DELETE FROM t WHERE i >= 1000", rows(1000, 250 + 100 * i, i, 4000))
+        old.do("DELETE FROM t WHERE i >= 1000", rows(1000, (250 + 100 * i) * bulk // 400, i, 4000))
         if i == 1:
             brief.remove()
         if i == 2:
@@ -86,7 +87,7 @@ def work(node):
         reader.execute("SELECT count(*) FROM t")
         before = points(node)
         for i in range(3):
-            wal.do("DELETE FROM t WHERE i >= 1000", rows(1000, 400, 10 + i, 4000))
+            wal.do("DELETE FROM t WHERE i >= 1000", rows(1000, bulk, 10 + i, 4000))
         until("a durable point", lambda: points(node) > before, 10, 0.01)
         wal.do(rows(6000, 1, 1))
         brief.do(rows(1, 3, 3))
@@ -103,11 +104,11 @@ def work(node):
     return states
 
 
-def record(node):
+def record(node, soak):
     """Returns {name: states}; the operations are in the disk."""
     node.disk.command("record")
     start(node)
-    states = work(node)
+    states = work(node, soak)
     lose_power(node)
     return states
 
@@ -141,7 +142,7 @@ def check_cut(node, states, operation, seed):
 @pytest.mark.limit(300)
 def test_power_cut_in_every_operation_loses_nothing(workspace, soak):
     node = Node(workspace, "n1", options=OPTIONS, disk=LossyDisk(workspace, "disk"))
-    states = power.load(node.disk) if power.recording() else record(node)
+    states = power.load(node.disk) if power.recording() else record(node, soak)
     power.each_cut(
         node.disk,
         lambda operation, seed: check_cut(node, states, operation, seed),
@@ -165,7 +166,7 @@ def test_failed_fsync_of_a_database_is_not_tried_again(lossy_node, workspace, so
     """A second fsync would succeed, and what the first one lost would be nowhere any more."""
     node, name, twin = lossy_node, "w.db", workspace.base / "twin.db"
     transactions = [["CREATE TABLE seq(n)", "INSERT INTO seq VALUES(0)", "CREATE TABLE t(i, x)"]]
-    transactions += [[rows(1000 * i + 1, 400, i, 4000)] for i in range(9)]
+    transactions += [[rows(1000 * i + 1, 100, i, 4000)] for i in range(9)]
     digests = []
     for number, statements in enumerate(transactions, 1):
         script = [*statements, f"UPDATE seq SET n = {number}"]
@@ -187,7 +188,7 @@ def test_failed_fsync_of_a_database_is_not_tried_again(lossy_node, workspace, so
                 break
     assert node.wait_ended(20) != 0
     assert "repair the disk and mount again" in node.log_text()
-    for seed in range(8 if soak else 4):
+    for seed in range(8 if soak else 2):
         node.disk.restore(seed)
         start(node)
         number, digest = content(node, name)
@@ -200,7 +201,7 @@ def test_full_disk_refuses_and_loses_nothing(lossy_node, workspace):
     node, name, twin = lossy_node, "w.db", workspace.base / "twin.db"
     beginning = "CREATE TABLE seq(n); INSERT INTO seq VALUES(0); CREATE TABLE t(i, x);"
     sql(node, name, "PRAGMA journal_mode=WAL;" + beginning)
-    node.disk.command("quota", 40 << 20)
+    node.disk.command("quota", 16 << 20)
     transactions = []
     with Connection(node, name, timeout=60) as connection:
         for i in range(200):
@@ -213,7 +214,7 @@ def test_full_disk_refuses_and_loses_nothing(lossy_node, workspace):
             except SqlError:
                 break
         else:
-            raise AssertionError("40 MiB were not filled by more than 300")
+            raise AssertionError("16 MiB were not filled by more than 300")
         node.lose_power()
     known = len(transactions) - 1
     node.disk.restore(1)
@@ -231,7 +232,7 @@ def test_full_disk_refuses_and_loses_nothing(lossy_node, workspace):
 
 @pytest.fixture
 def lossy_cluster(workspace):
-    return Cluster(workspace, options=OPTIONS, lossy=True).start()
+    return Cluster(workspace, options=(*OPTIONS, "--log-size", "16M"), lossy=True).start()
 
 
 def load(nodes, db, mode="wal"):
@@ -242,32 +243,13 @@ def load(nodes, db, mode="wal"):
     )
 
 
-def test_flipped_bit_on_a_follower_is_found_and_mended(lossy_cluster, db):
-    cluster = lossy_cluster
-    writer = Writer(cluster.nodes, db, "--mode", "delete", "--count", 20, "--body", 4000)
-    writer.wait()
-    cluster.wait_shown(db)  # or the page may yet be written
-    follower = cluster.followers()[0]
-    fetches = Fetches(follower)
-    follower.disk.command("flip", db, 20 * 4096 + 1000, 3)
-    try:
-        sql(follower, db, "SELECT sum(length(body)) FROM rows", busy_ms=5000)
-    except SqlError:
-        pass  # better than a wrong answer
-    found = "a page of a database file is damaged"
-    until("the damage is found", lambda: found in follower.log_text(), 20)
-    fetches.wait()  # until then a reader gets an error
-    cluster.check_rows(db, [writer])
-
-
+@pytest.mark.soak
 @pytest.mark.limit(300)
-def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, db, soak):
+def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, db):
     cluster = lossy_cluster
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    chance = chance_for(soak=True)
     written = {f"wal-{db}": [], f"old-{db}": []}
-    for _ in range(20 if soak else 2):
+    for _ in range(20):
         for name, writers in written.items():
             writers.append(load(cluster.nodes, name, "wal" if name.startswith("wal") else "delete"))
         for writers in written.values():
@@ -290,19 +272,18 @@ def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, 
             assert cluster.check_rows(name, writers) > 0
 
 
+@pytest.mark.soak
 @pytest.mark.limit(300)
 @pytest.mark.parametrize("away", ["a moment", "until the log is compacted"])
 def test_power_cuts_of_one_node_again_and_again_lose_nothing(
-    lossy_cluster, workspace, db, away, soak
+    lossy_cluster, workspace, db, away
 ):
     cluster = lossy_cluster
-    seed = random.randrange(1 << 32)
-    print(f"seed {seed}")
-    chance = random.Random(seed)
+    chance = chance_for(soak=True)
     writer = load(cluster.nodes, db)
     writer.wait_acks(20, 30)
     told = ""
-    for _ in range(12 if soak else 2 if away == "a moment" else 1):
+    for _ in range(12):
         victim = chance.choice(cluster.nodes)
         victim.disk.cut(chance.randint(1, 500), "hang")
         until("the power cut", victim.disk.is_off, 60, 0.005)

@@ -56,6 +56,7 @@ from power import (
     rows,
     start,
 )
+from sampling import sample
 
 # A busy machine is not to bring an election about.
 TIMEOUT = ("--election-timeout", "3000")
@@ -371,6 +372,7 @@ def check_alone(cluster, operation, seed):
     lose_power(node)
 
 
+@pytest.mark.soak
 @pytest.mark.limit(300)
 def test_power_cut_in_every_operation_of_a_follower_loses_nothing(workspace, soak):
     """The others keep all of their log, so what the node lacks it gets from there."""
@@ -407,7 +409,7 @@ def test_power_cut_in_every_operation_of_a_follower_loses_nothing(workspace, soa
             check_alone(cluster, operation, seed)
         cluster.check_cut(operation, seed, names)
 
-    power.each_cut(node.disk, check, cluster.save, "operation_of_a_follower", soak, (4, 2))
+    power.each_cut(node.disk, check, cluster.save, "operation_of_a_follower", soak)
     cluster.check_mounts(workspace)
 
 
@@ -470,7 +472,7 @@ def fetch_away(cluster):
     leader, node = cluster.nodes[0], cluster.recorded
     node.disk.command("record")
     cluster.join()
-    for name, pages in (("a.db", 700), ("b.db", 300), ("gone.db", 50), ("shrinks.db", 200)):
+    for name, pages in (("a.db", 200), ("b.db", 100), ("gone.db", 50), ("shrinks.db", 100)):
         fill(leader, name, pages)
     cluster.wait_equal()
     cluster.note()
@@ -483,7 +485,7 @@ def fetch_away(cluster):
     sql(leader, "shrinks.db", "DELETE FROM t WHERE i > 10; VACUUM;", busy_ms=10000)
     fill(leader, "new.db", 100)
     seen = Fetches(node)
-    writer = Writer([leader], "busy.db", "--pause-ms", 4, "--busy-ms", 10000)
+    writer = Writer([leader], "busy.db", "--pause-ms", 20, "--busy-ms", 10000)
     writer.wait_acks(1)
     node.start(join=leader.address, timeout=60)
     seen.wait()
@@ -522,7 +524,7 @@ def fetch_open(cluster):
 
 
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("work", [fetch_new, fetch_away, fetch_open])
+@sample("fetch_away", work={work.__name__: work for work in (fetch_new, fetch_away, fetch_open)})
 def test_power_cut_in_every_operation_of_a_fetch_loses_nothing(workspace, work, soak):
     """The log of the others reaches back to the end of the fetch, not to what was before. So the node
     fetches again, or goes on, or follows."""
@@ -551,7 +553,7 @@ def test_power_cut_in_every_operation_of_a_fetch_loses_nothing(workspace, work, 
         cluster.save,
         f"operation_of_a_fetch and {work.__name__}",
         soak,
-        few=(3, 1),
+        few=(2, 0),
         others=100,
         first=known.get("first", 1),
         last_first=True,

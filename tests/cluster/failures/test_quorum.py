@@ -4,6 +4,7 @@ import time
 
 import pytest
 from harness import LEADER_ONLY, Cluster, Connection, Hang, Network, SqlError, Writer, run, sql, until
+from sampling import sample
 
 BUSY = "locked"
 
@@ -205,7 +206,7 @@ def check_leads_on(cluster, leader, term):
     assert cluster.wait_follows() is leader
 
 
-@pytest.mark.parametrize("more", [[], [LEADER_ONLY]], ids=["default", "leader_only"])
+@sample("default", more={"default": [], "leader_only": [LEADER_ONLY]})
 def test_program_that_writes_a_file_without_quorum_waits_once(workspace, more):
     """And not again when it closes the file, as often as it does."""
     options = ["--commit-timeout", "5", *more]
@@ -255,7 +256,7 @@ def test_writer_without_a_majority_is_told_before_it_begins(shared_cluster, db, 
     assert cluster.wait_same(db, "SELECT a FROM t") == "after\nand on"
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal", "memory"])
+@sample("wal", "memory", mode=["delete", "wal", "memory"])
 def test_commit_on_its_way_is_committed_when_the_majority_is_back(shared_cluster, db, mode):
     cluster = shared_cluster
     leader = cluster.wait_follows()
@@ -356,7 +357,7 @@ def split_cluster(workspace):
     return cluster.start()
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mode):
     cluster, network = split_cluster, split_cluster.network
     old = cluster.leader()
@@ -367,7 +368,7 @@ def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mod
         "CREATE TABLE rows(writer TEXT, seq INTEGER, body BLOB, PRIMARY KEY(writer, seq));",
     )
     cluster.check_sound(db)
-    inside = Writer([old], db, "--mode", mode, "--busy-ms", 100)
+    inside = Writer([old], db, "--mode", mode, "--busy-ms", 100, "--pause-ms", 4)
     inside.wait_acks(20)
     network.cut(cluster.nodes.index(old))
     cut = time.monotonic()
@@ -377,7 +378,7 @@ def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mod
         return any(node.status()["role"] == "leader" for node in others)
 
     until("the majority has a new leader", elected, 40)
-    outside = Writer(others, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 10)
+    outside = Writer(others, db, "--mode", mode, "--busy-ms", 50, "--pause-ms", 40)
     outside.wait_acks(20, 30)
     until("the old leader knows", lambda: old.status()["role"] != "leader", 15)
     # its readers still read; with a rollback journal SQLite keeps them out while a commit waits
@@ -398,7 +399,7 @@ def test_follower_cut_off_disturbs_nobody_and_catches_up(split_cluster, db):
     cluster, network = split_cluster, split_cluster.network
     leader = cluster.leader()
     term = leader.status()["term"]
-    writer = Writer([leader], db, "--pause-ms", 20)
+    writer = Writer([leader], db, "--pause-ms", 60)
     writer.wait_acks(10)
     victim = cluster.followers()[0]
     cluster.wait_caught_up()  # it has the table

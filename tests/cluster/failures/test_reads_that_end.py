@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import pytest
-from fetching import Fetches, fill, flood, outgrow
+from fetching import Fetches, flood, outgrow
 from harness import (
     PROGRAM,
     PYTHON,
@@ -24,16 +24,15 @@ from harness import (
     sql,
     until,
 )
+from sampling import sample
 
 MODES = ("wal", "delete")
+TRANSPORTS = ["dev_fuse", "io_uring"]
+JOURNALS = ["delete", "truncate", "persist"]
 DAMAGE = ("SQLITE_CORRUPT", "SQLITE_NOTADB", "SQLITE_ERROR")  # the last: "no such table"
 
 
-def soaked(*values):
-    return pytest.param(*values, marks=pytest.mark.soak)
-
-
-@pytest.fixture(params=["dev_fuse", "io_uring"])
+@pytest.fixture
 def transport(request):
     if request.param == "dev_fuse":
         return ["--fuse-uring=off"]
@@ -43,7 +42,11 @@ def transport(request):
     return options
 
 
-def make(node, db, mode, rows=500):
+def by_transport(*usual, **axes):
+    return sample(*usual, transport=TRANSPORTS, **axes, indirect=["transport"])
+
+
+def make(node, db, mode, rows=200):
     sql(
         node,
         db,
@@ -54,21 +57,10 @@ def make(node, db, mode, rows=500):
     )
 
 
-# How a journal ends is SQLite's matter; how its file is read is the transport's.
-JOURNALS = [
-    ("dev_fuse", "delete"),
-    ("io_uring", "delete"),
-    ("io_uring", "truncate"),
-    ("io_uring", "persist"),
-    soaked("dev_fuse", "truncate"),
-    soaked("dev_fuse", "persist"),
-]
-
-
 class Reader:
     def __init__(self, node, db, *options):
         self.process = subprocess.Popen(
-            [PYTHON, "-B", str(WORKERS / "cold_reader.py"), str(node.path(db)), *options],
+            [PYTHON, "-BS", str(WORKERS / "cold_reader.py"), str(node.path(db)), *options],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -94,6 +86,11 @@ def start_readers(node, dbs, *options, each=3):
     return readers
 
 
+def reopening(soak):
+    """Options for readers that outlast a long step."""
+    return ["reopen"] if soak else ["reopen", "rest"]
+
+
 def check(results, ended=True):
     for result in results:
         assert not [name for name in result["errors"] if name.startswith(DAMAGE)], result
@@ -101,14 +98,14 @@ def check(results, ended=True):
         assert not ended or result["errors"], f"never noticed: {result}"
 
 
-@pytest.mark.parametrize("how", ["sigterm", "umount", "kill9"])
+@by_transport(how=["sigterm", "kill9", "umount"])
 def test_readers_of_a_node_that_ends_hear_of_no_damage(workspace, transport, how, soak):
     node = Node(workspace, "n1", options=transport).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     for mode in MODES:
         make(node, f"{mode}.db", mode)
     for _ in range(10 if soak else 1):
-        readers = start_readers(node, [f"{mode}.db" for mode in MODES])
+        readers = start_readers(node, [f"{mode}.db" for mode in MODES], each=3 if soak else 1)
         if how == "sigterm":
             node.process.send_signal(signal.SIGTERM)
         elif how == "umount":
@@ -124,13 +121,14 @@ def test_readers_of_a_node_that_ends_hear_of_no_damage(workspace, transport, how
 
 
 @pytest.mark.limit(240)
+@by_transport("dev_fuse")
 def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, transport, soak):
-    cluster = Cluster(workspace, options=["--log-size", "16M", *transport]).start()
+    cluster = Cluster(workspace, options=["--log-size", "4M", *transport]).start()
     leader, (follower, _) = cluster.leader(), cluster.followers()
     for mode in MODES:
         make(leader, f"{mode}.db", mode)
     cluster.check_sound("wal.db")
-    readers = start_readers(follower, [f"{mode}.db" for mode in MODES], "reopen", each=2)
+    readers = start_readers(follower, [f"{mode}.db" for mode in MODES], *reopening(soak), each=2 if soak else 1)
     for turn in range(1, 20 if soak else 2):
         fetches = Fetches(follower)
         follower.pause()
@@ -145,10 +143,11 @@ def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, transport, 
             lambda: follower.status()["state"] == "serving",
             30,
         )
-        time.sleep(1)
+        time.sleep(1 if soak else 0.2)
     check([reader.stop() for reader in readers], ended=False)
 
 
+@by_transport("io_uring")
 def test_readers_beside_transfers_hear_of_no_damage(workspace, transport, soak):
     cluster = Cluster(workspace, options=["--election-timeout", "3000", *transport]).start()
     for mode in MODES:
@@ -157,9 +156,9 @@ def test_readers_beside_transfers_hear_of_no_damage(workspace, transport, soak):
     readers = [
         reader
         for node in cluster.nodes[:2]
-        for reader in start_readers(node, [f"{mode}.db" for mode in MODES], "reopen", each=1)
+        for reader in start_readers(node, [f"{mode}.db" for mode in MODES], *reopening(soak), each=1)
     ]
-    for turn in range(1, 20 if soak else 3):
+    for turn in range(1, 20 if soak else 2):
         leader = cluster.wait_leader()
         for mode in MODES:
             sql(leader, f"{mode}.db", f"UPDATE t SET v={turn}", timeout=60, busy_ms=40000)
@@ -168,25 +167,7 @@ def test_readers_beside_transfers_hear_of_no_damage(workspace, transport, soak):
     check([reader.stop() for reader in readers], ended=False)
 
 
-# each transport with each mode, and with each way to end; each mode with each of these
-@pytest.mark.parametrize(
-    "transport, mode, how",
-    [
-        ("dev_fuse", "delete", "sigterm"),
-        ("dev_fuse", "persist", "umount"),
-        ("dev_fuse", "memory", "sigterm"),
-        ("io_uring", "delete", "umount"),
-        ("io_uring", "persist", "sigterm"),
-        ("io_uring", "memory", "umount"),
-        soaked("dev_fuse", "delete", "umount"),
-        soaked("dev_fuse", "persist", "sigterm"),
-        soaked("dev_fuse", "memory", "umount"),
-        soaked("io_uring", "delete", "sigterm"),
-        soaked("io_uring", "persist", "umount"),
-        soaked("io_uring", "memory", "sigterm"),
-    ],
-    indirect=["transport"],
-)
+@by_transport(mode=["delete", "persist", "memory"], how=["sigterm", "umount"])
 def test_what_was_not_committed_is_not_read_once_the_node_has_ended(
     workspace, transport, mode, how
 ):
@@ -239,11 +220,7 @@ db.close()
 """
 
 
-@pytest.mark.parametrize(
-    "transport, mode",
-    [*JOURNALS, ("dev_fuse", "memory"), ("io_uring", "memory")],
-    indirect=["transport"],
-)
+@by_transport("dev_fuse-delete", "io_uring-memory", mode=[*JOURNALS, "memory"])
 def test_readers_of_a_node_that_ends_beneath_a_writer_see_whole_transactions(
     workspace, transport, mode, soak
 ):
@@ -251,8 +228,8 @@ def test_readers_of_a_node_that_ends_beneath_a_writer_see_whole_transactions(
     SQLite finds by its path, tells readers that it was not committed; or it has none, and nothing may be left."""
     node = Node(workspace, "n1", options=transport).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    make(node, "d.db", mode, rows=200)
-    for _ in range(20 if soak else 2):
+    make(node, "d.db", mode, rows=100)
+    for _ in range(20 if soak else 1):
         readers = start_readers(node, ["d.db"], each=2)
         writer = subprocess.Popen(
             [PYTHON, "-B", "-c", SPILLING, str(node.path("d.db")), mode],
@@ -271,7 +248,7 @@ def test_readers_of_a_node_that_ends_beneath_a_writer_see_whole_transactions(
         until("the node leads", lambda: node.status()["role"] == "leader")
 
 
-@pytest.mark.parametrize("transport, mode", JOURNALS, indirect=["transport"])
+@by_transport(mode=JOURNALS)
 def test_transaction_under_a_journal_that_nobody_sees_any_more_is_taken_back(
     workspace, transport, mode
 ):

@@ -7,6 +7,7 @@ import mmap
 import os
 import signal
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -23,12 +24,14 @@ from harness import (
     stored,
     until,
 )
+from sampling import sample, soaked
 from test_quorum import wait_locked
 
 PAGE = 4096
 ROWS = 300
 SEEN = "SELECT count(*), sum(b LIKE 'genuine%'), sum(b LIKE 'REFUSED%') FROM t"
 MAPPED = 100 << 20
+URING = ["on", "off"]
 LIBC = ctypes.CDLL(None)
 LIBC.mmap.restype = ctypes.c_void_p
 
@@ -49,7 +52,7 @@ for _ in range(times):
 
 
 def write_refused(path, flags=os.O_RDWR, skip=0, length=PAGE, times=1):
-    result = run([PYTHON, "-c", WRITE, str(path), flags, skip, length, times], timeout=60)
+    result = run([PYTHON, "-Sc", WRITE, str(path), flags, skip, length, times], timeout=60)
     assert result.code == 0, result
     return result.out.split()
 
@@ -72,7 +75,7 @@ def mapping(node, db):
     return c
 
 
-@pytest.fixture(params=["on", "off"])
+@pytest.fixture
 def transport(request, workspace):
     """One node, whose requests come over io_uring, or by /dev/fuse."""
     if request.param == "on" and not os.path.exists("/sys/module/fuse/parameters/enable_uring"):
@@ -90,10 +93,10 @@ def transport(request, workspace):
     "transport, mode, skip, length",
     [
         ("on", "delete", 0, PAGE),
-        ("off", "wal", 0, PAGE),
-        ("on", "wal", 0, 3 * PAGE),
+        soaked("off", "wal", 0, PAGE),
+        soaked("on", "wal", 0, 3 * PAGE),
         ("off", "delete", 0, 3 * PAGE),
-        ("on", "delete", PAGE // 2, PAGE),
+        soaked("on", "delete", PAGE // 2, PAGE),
         ("off", "wal", PAGE // 2, PAGE),
     ],
     indirect=["transport"],
@@ -112,18 +115,19 @@ def test_refused_write_is_not_read_through_a_mapping_nor_committed(
     assert sql(transport, db, SEEN) == f"{ROWS}|{ROWS}|0"
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample(transport=URING, mode=["delete", "wal"], indirect=["transport"])
 def test_refused_write_by_who_only_writes_is_never_in_the_cache(transport, db, mode):
     fill(transport, db, mode)
     with mapping(transport, db) as reader:
         reader.execute(SEEN)
         writer = subprocess.Popen(
-            [PYTHON, "-c", WRITE, str(transport.path(db)), str(os.O_WRONLY), "100", "5000", "2"],
+            [PYTHON, "-Sc", WRITE, str(transport.path(db)), str(os.O_WRONLY), "100", "5000", "2"],
             stdout=subprocess.PIPE,
             text=True,
         )
         while writer.poll() is None:
             assert reader.execute(SEEN) == [(ROWS, ROWS, 0)]
+            time.sleep(0.01)
         assert writer.communicate()[0].split() == ["EBUSY"] * 2
 
 
@@ -166,6 +170,7 @@ def is_cached(address):
     return state.value & 1
 
 
+@sample(transport=URING, indirect=["transport"])
 def test_refused_writes_and_reads_of_the_same_pages_do_not_wait_for_each_other(transport, db, soak):
     """Pages that are locked until the answer, such as are not, and readers that want all of them. One write after the
     other has the file's lock, and is answered within a second, however busy the machine is."""
@@ -182,14 +187,14 @@ for _ in range(int(sys.argv[2])):
         path = str(transport.path(db))
         children = [
             subprocess.Popen(
-                [PYTHON, "-c", WRITE, path, str(os.O_RDWR), str(skip), str(length), "1000" if soak else "15"],
+                [PYTHON, "-Sc", WRITE, path, str(os.O_RDWR), str(skip), str(length), "1000" if soak else "15"],
                 stdout=subprocess.PIPE,
                 stderr=subprocess.DEVNULL,  # it may read what another one is just refused
                 text=True,
             )
             for skip, length in ((0, PAGE), (100, 300), (100, PAGE), (2000, 5 * PAGE))
         ] + [
-            subprocess.Popen([PYTHON, "-c", read, path, "3000" if soak else "50"], stdout=subprocess.PIPE)
+            subprocess.Popen([PYTHON, "-Sc", read, path, "3000" if soak else "50"], stdout=subprocess.PIPE)
             for _ in range(2)
         ]
         transport.workspace.children += children
@@ -199,6 +204,7 @@ for _ in range(int(sys.argv[2])):
         assert reader.execute(SEEN) == [(ROWS, ROWS, 0)]
 
 
+@sample(transport=URING, indirect=["transport"])
 def test_node_ends_while_writes_are_refused(transport, db):
     fill(transport, db, "delete")
     write = """
@@ -218,7 +224,7 @@ while True:
         writers = []
         for size in (50, 5000, 70000):
             writer = subprocess.Popen(
-                [PYTHON, "-c", write, str(transport.path(db)), str(size)], stdout=subprocess.PIPE
+                [PYTHON, "-Sc", write, str(transport.path(db)), str(size)], stdout=subprocess.PIPE
             )
             transport.workspace.children.append(writer)
             writer.stdout.readline()
@@ -231,8 +237,7 @@ while True:
 
 
 @pytest.mark.leader_only
-@pytest.mark.parametrize("how", ["nolock=1", "vfs=unix-excl", "vfs=unix-none"])
-@pytest.mark.parametrize("journal", ["DELETE", "PERSIST", "MEMORY", "OFF"])
+@sample(journal=["DELETE", "PERSIST", "MEMORY", "OFF"], how=["nolock=1", "vfs=unix-excl", "vfs=unix-none"])
 def test_program_without_locks_on_a_follower_shows_nobody_what_it_was_refused(
     shared_cluster, how, journal
 ):
@@ -255,7 +260,7 @@ except sqlite3.OperationalError as error:
     def refused():
         for statement in ("UPDATE t SET v='evil'", "INSERT INTO t SELECT zeroblob(9000)"):
             path = str(follower.path(db))
-            result = run([PYTHON, "-c", script, path, how, journal, statement])
+            result = run([PYTHON, "-Sc", script, path, how, journal, statement])
             assert result.code == 0 and result.out.startswith("SQLITE_"), result
             assert sql(follower, db, "SELECT group_concat(v) FROM t") == "good"
 
@@ -273,8 +278,7 @@ except sqlite3.OperationalError as error:
 
 
 @pytest.mark.leader_only
-@pytest.mark.parametrize("end", ["rollback", "kill"])
-@pytest.mark.parametrize("journal", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample(journal=["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"], end=["rollback", "kill"])
 def test_transaction_that_the_lead_leaves_is_refused_at_its_next_write_and_rolled_back(
     shared_cluster, db, journal, end
 ):
@@ -333,11 +337,11 @@ print(os.pread(again, 4096, 5 * 4096) == before)
     "transport, mode, how, beside",
     [
         ("on", "delete", "msync", True),
-        ("off", "wal", "msync", False),
+        soaked("off", "wal", "msync", False),
         ("on", "wal", "fsync", False),
-        ("off", "delete", "fsync", True),
-        ("on", "delete", "close", False),
-        ("off", "wal", "close", True),
+        soaked("off", "delete", "fsync", True),
+        ("off", "delete", "close", False),
+        soaked("on", "wal", "close", True),
     ],
     indirect=["transport"],
 )
@@ -347,7 +351,7 @@ def test_change_in_a_shared_mapping_is_refused_at_its_write_back(transport, db, 
     reader = Connection(transport, db) if beside else None
     if reader:
         reader.execute(SEEN)
-    result = run([PYTHON, "-c", MAP, str(transport.path(db)), how])
+    result = run([PYTHON, "-Sc", MAP, str(transport.path(db)), how])
     error, same = result.out.split()
     assert error == str(errno.EIO), result
     if same == "False":  # a page under write-back goes right after the answer
@@ -378,7 +382,7 @@ while os.copy_file_range(source, target, 1 << 20):
     pass
 os.close(target)
 """
-    result = run([PYTHON, "-c", copy, str(leader.path(f"source_{db}")), str(leader.path(db))])
+    result = run([PYTHON, "-Sc", copy, str(leader.path(f"source_{db}")), str(leader.path(db))])
     assert result.code == 0, result
     shared_cluster.check_sound(db)
     assert shared_cluster.wait_same(db, SEEN) == f"{ROWS}|{ROWS}|0"
@@ -403,7 +407,7 @@ def patient(patient_nodes):
         node.resume()
 
 
-@pytest.mark.parametrize("journal", ["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("WAL", "DELETE", "PERSIST", "OFF", journal=["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_failing_commit_waits_for_its_outcome_once(patient, db, journal):
     """Each wait ends with a line in the log, as long as the node believes that it leads. The kernel splits writes at the
     pages of its cache: SQLite writes the rest of one whose first piece went well."""
@@ -476,7 +480,7 @@ try:
 except OSError as error:
     print(error.errno, os.stat(path).st_size)
 """
-    result = run([PYTHON, "-c", script, str(leader.path(db)), how], timeout=40)
+    result = run([PYTHON, "-Sc", script, str(leader.path(db)), how], timeout=40)
     assert result.out.split() == [str(errno.EIO), str(size)], result
     assert sql(leader, db, f"{SEEN}; PRAGMA integrity_check", busy_ms=5000) == (
         f"{ROWS}|{ROWS}|0\nok"

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 from conftest import preloaded
 from harness import PYTHON, Cluster, Connection, Hang, Network, SqlError, Workspace, run, sql, until
+from sampling import soaked
 from test_flock import DONE, Agent
 from test_full_disk import Disk
 from test_ordinary_files import python
@@ -148,7 +149,9 @@ def held(flag):
         flag.unlink(missing_ok=True)
 
 
-@pytest.mark.parametrize("begins, reads", [("leaderless", "fresh"), ("granted", "fresh"), ("granted", "strict")])
+@pytest.mark.parametrize(
+    "begins, reads", [("leaderless", "fresh"), soaked("granted", "fresh"), ("granted", "strict")]
+)
 def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tmp_path_factory, begins, reads):
     """The successor's node gets the delegation before it has applied that commit."""
     hold = tmp_path_factory.mktemp("hold")

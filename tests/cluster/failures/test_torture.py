@@ -12,18 +12,21 @@ from pathlib import Path
 
 import pytest
 from harness import PROGRAM, TOP, mounts_under, run, until
+from sampling import sample, seed_for, soaked
 
 TORTURE = TOP / "scripts" / "torture"
 WRITERS = ("sql", "files", "names", "copies", "tenants")
 
 
 @pytest.mark.limit(400)
-@pytest.mark.parametrize("plant, verb", [("lost-acknowledged", "lost"), ("seen-refused", "shows")])
-def test_planted_fault_is_found_in_every_workload(workspace, plant, verb):
-    options = ["--nodes", "1", "--seconds", "0", "--nemesis", "none", "--workload", ",".join(WRITERS), "--plant", plant]
+@pytest.mark.parametrize("plant, verb", [("lost-acknowledged", "lost"), soaked("seen-refused", "shows")])
+def test_planted_fault_is_found_in_every_workload(workspace, plant, verb, soak):
+    writers = WRITERS if soak else WRITERS[:2]
+    options = ["--nodes", "1", "--seconds", "0", "--nemesis", "none", "--workload", ",".join(writers), "--plant", plant]
+    options += ["--seed", seed_for(soak)]
     result = run([TORTURE, *options], 380, env={"DQLITEFS": PROGRAM, "DQLITEFS_TMP": str(workspace.base)})
     assert result.code == 1 and result.out.endswith("0 passed, 1 failed\n"), result
-    for workload in WRITERS:
+    for workload in writers:
         assert re.search(rf"^FINDING {workload}: \S+ {verb} ", result.out, re.M), result
     assert not list(workspace.base.iterdir())
 
@@ -37,10 +40,11 @@ def test_stale_reads_are_found(workspace):
 
 
 @pytest.mark.limit(400)
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT], ids=lambda number: number.name)
-def test_interrupted_run_leaves_nothing(workspace, number):
+@sample("SIGKILL", number={"SIGKILL": signal.SIGKILL, "SIGINT": signal.SIGINT})
+def test_interrupted_run_leaves_nothing(workspace, number, soak):
+    options = ["--nodes", "2", "--seconds", "300", "--nemesis", "stop,partition", "--workload", "sql,maintenance"]
     process = subprocess.Popen(
-        [TORTURE, "--nodes", "2", "--seconds", "300", "--nemesis", "stop,partition", "--workload", "sql,maintenance"],
+        [TORTURE, *options, "--seed", str(seed_for(soak))],
         env=dict(os.environ, DQLITEFS=PROGRAM, DQLITEFS_TMP=str(workspace.base)),
         stdout=subprocess.PIPE,
         text=True,

@@ -1,14 +1,14 @@
 """A file becomes a database by what SQLite does with it, whatever it is called, and on all nodes."""
 
 import os
-import random
 import sqlite3
 import subprocess
 import textwrap
 import time
 
 import pytest
-from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, run, sql, until
+from sampling import seed_for
 
 MODES = ["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
 NAMES = ["repository.fossil", "turndb", "db", "places.sqlite-2", "foo1234", ".hidden"]
@@ -21,13 +21,13 @@ def ok(*words, cwd=None, timeout=30):
 
 
 def python(directory, script, *words):
-    return ok(PYTHON, "-B", "-c", textwrap.dedent(script), *words, cwd=directory).strip()
+    return ok(PYTHON, "-BS", "-c", textwrap.dedent(script), *words, cwd=directory).strip()
 
 
 def spawn(node, script, *words):
     """The same, of which the caller hears later."""
     process = subprocess.Popen(
-        [PYTHON, "-B", "-c", textwrap.dedent(script), *words],
+        [PYTHON, "-BS", "-c", textwrap.dedent(script), *words],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -264,15 +264,14 @@ def test_writer_on_a_follower_finds_it_locked(cluster, touched):
 
 
 @pytest.mark.leader_only
-def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(shared_cluster):
+def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(shared_cluster, soak):
     """The lock passes from the undecided file to the fence."""
     leader, node = shared_cluster.wait_follows(), shared_cluster.followers()[0]
     poll = """
-        import sqlite3, sys, time
+        import select, sqlite3, sys
         db = sqlite3.connect(sys.argv[1], timeout=0, isolation_level=None)
-        end = time.monotonic() + 1
         print('polling', flush=True)
-        while time.monotonic() < end:
+        while not select.select([sys.stdin], [], [], 0)[0]:
             try:
                 db.execute('CREATE TABLE IF NOT EXISTS u(a)')
                 print('created')
@@ -280,10 +279,11 @@ def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(s
                 if error.sqlite_errorcode & 255 != sqlite3.SQLITE_BUSY:
                     print(error.sqlite_errorname)
         """
-    for turn in range(10):
+    for turn in range(30 if soak else 3):
         process = spawn(node, poll, f"polled{turn}")
         assert process.stdout.readline() == "polling\n"
         sql(leader, f"polled{turn}", "CREATE TABLE t(a)")
+        shared_cluster.wait_shown(f"polled{turn}")
         out, _ = process.communicate(timeout=20)
         assert not out, f"turn {turn}: {out}"
 
@@ -305,11 +305,11 @@ def test_busy_timeout_bridges_until_the_node_leads(cluster):
     assert cluster.wait_same("turndb", "SELECT a FROM t") == "1"
 
 
-def test_databases_survive_failover_and_restarts(cluster):
-    rows = []
-    for i, mode in enumerate(MODES):
+def test_databases_survive_failover_and_restarts(cluster, soak):
+    rows, names = [], NAMES if soak else NAMES[:3]
+    for i, mode in enumerate(MODES if soak else MODES[:2]):
         leader = cluster.wait_leader()
-        for name in NAMES:
+        for name in names:
             sql(
                 leader,
                 name,
@@ -328,7 +328,7 @@ def test_databases_survive_failover_and_restarts(cluster):
     for node in cluster.nodes:
         node.wait_mounted()
     cluster.wait_follows()
-    for name in NAMES:
+    for name in names:
         cluster.check_sound(name)
         assert cluster.wait_same(name, "SELECT a FROM t") == "\n".join(rows)
 
@@ -415,7 +415,7 @@ def test_encrypted_database_is_refused(shared_cluster, unnamed):
         until("nothing of it is left", lambda: ok("cat", leader.path(name)) == "")
 
 
-def test_many_make_it_at_once(shared_cluster, unnamed):
+def test_many_make_it_at_once(shared_cluster, unnamed, soak):
     """Of processes that race for the first write, one makes the database, and all write to it."""
     leader = shared_cluster.wait_follows()
     script = """
@@ -427,7 +427,7 @@ def test_many_make_it_at_once(shared_cluster, unnamed):
         db.execute("INSERT INTO t VALUES(?)", (sys.argv[2],))
         db.execute("COMMIT")
         """
-    for turn in range(4):
+    for turn in range(10 if soak else 1):
         name = f"{unnamed}{turn}"
         crowd = [spawn(leader, script, name, str(i)) for i in range(8)]
         for process in crowd:
@@ -461,19 +461,19 @@ def test_databases_are_made_everywhere_while_the_lead_moves(cluster, soak):
             except sqlite3.Error:
                 time.sleep(0.01)
             db.close()
+            time.sleep(0 if int(sys.argv[3]) else 0.1)  # the lead moves meanwhile
         """
-    seed = random.randrange(1 << 30)
-    print(f"seed {seed}")  # of the names; who leads when is not repeated
+    seed = seed_for(soak)  # of the names; who leads when is not repeated
     modes = ["DELETE", "TRUNCATE", "MEMORY"]
     writers = [
-        spawn(node, script, f"{node}{i}", f"{seed}{node}{i}", "10" if soak else "4", *modes)
+        spawn(node, script, f"{node}{i}", f"{seed}{node}{i}", "10" if soak else "0", *modes)
         for node in cluster.nodes
         for i in range(2)
     ]
     while any(process.poll() is None for process in writers):
         for node in cluster.nodes:
             lead(cluster, node)
-            time.sleep(0.5)
+            time.sleep(0.5 if soak else 0.1)
     rows = {}
     for process in writers:
         for line in process.stdout.read().splitlines():

@@ -5,6 +5,7 @@ import sys
 
 import pytest
 from harness import TOP
+from sampling import sample, seed_for
 
 sys.path.insert(0, str(TOP / "tests" / "apps"))
 import packages  # noqa: E402
@@ -20,11 +21,11 @@ from redmine import Redmine  # noqa: E402
 
 
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("name", ["fossil", "django", "perl"])
-def test_application_goes_on_after_each_failover(workspace, name):
+@sample("fossil", name=["fossil", "django", "perl"])
+def test_application_goes_on_after_each_failover(workspace, name, soak):
     if not packages.have(name):
         pytest.skip(f"{name} is not there: scripts/apps --get {name}")
-    Drive(workspace, ALL[name], print).all()
+    Drive(workspace, ALL[name], print, seed_for(soak)).all()
 
 
 @pytest.mark.soak

@@ -1,12 +1,12 @@
 """Transactions over several databases: on every node, and after any crash, in all of them or in none."""
 
-import random
 import threading
 import time
 
 import pytest
 from harness import Cluster, Connection, Hang, SqlError, sql, sql_file, until
-from test_application_death import run_killed
+from sampling import chance_for, sample
+from test_application_death import kill_points, run_killed
 from test_log_command import log, objects
 
 TURNS = "SELECT DISTINCT turn FROM t ORDER BY turn"
@@ -56,7 +56,7 @@ def leftovers(node, db=""):
 # --- commits -------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("journal", JOURNALS)
+@sample("DELETE", "PERSIST", journal=JOURNALS)
 def test_transaction_over_several_is_one_entry(shared_cluster, db, journal):
     cluster, leader = shared_cluster, shared_cluster.leader()
     a, b, prepare = make(leader, db, journal)
@@ -72,12 +72,12 @@ def test_transaction_over_several_is_one_entry(shared_cluster, db, journal):
         cluster.check_sound(name)
         assert cluster.wait_same(name, TURNS) == "1\n2"
     # larger than an entry, in one of them and in both
-    sql(leader, a, prepare + both(3, "randomblob(4000000)"), busy_ms=10000)
+    sql(leader, a, prepare + both(3, "randomblob(1100000)"), busy_ms=10000)
     sql(
         leader,
         a,
         prepare + "BEGIN; INSERT INTO t VALUES(4, 1);"
-        "INSERT INTO o.t VALUES(4, randomblob(2500000)); COMMIT",
+        "INSERT INTO o.t VALUES(4, randomblob(1100000)); COMMIT",
     )
     # three
     c = db[:-3] + "_c.db"
@@ -95,7 +95,7 @@ def test_transaction_over_several_is_one_entry(shared_cluster, db, journal):
     assert not leftovers(leader, db)
 
 
-def test_parts_that_left_before_the_commit_are_those_of_the_group(shared_cluster, db):
+def test_parts_that_left_before_the_commit_are_those_of_the_group(shared_cluster, db, soak):
     """Of large ones most pages are sent while SQLite still writes; some of them change again."""
     cluster, leader = shared_cluster, shared_cluster.leader()
     a, b, prepare = make(leader, db)
@@ -107,7 +107,8 @@ def test_parts_that_left_before_the_commit_are_those_of_the_group(shared_cluster
     )
     prepare += "PRAGMA main.cache_size=100; PRAGMA o.cache_size=100; BEGIN;"
     script = prepare + fill.format("main") + fill.format("o")
-    sql(leader, a, script + "ROLLBACK;", timeout=60)
+    if soak:
+        sql(leader, a, script + "ROLLBACK;", timeout=60)
     script += "DELETE FROM t WHERE turn%3=0; UPDATE o.t SET body='short' WHERE turn>800;"
     sql(leader, a, script + "COMMIT;", timeout=60)
     sql(leader, a, prepare + "DELETE FROM t WHERE turn>10; DELETE FROM o.t; COMMIT;", timeout=60)
@@ -117,12 +118,13 @@ def test_parts_that_left_before_the_commit_are_those_of_the_group(shared_cluster
     assert cluster.wait_same(b, TURNS) == ""
 
 
-def test_reader_of_both_sees_a_transaction_in_both_or_in_none(shared_cluster, db):
+def test_reader_of_both_sees_a_transaction_in_both_or_in_none(shared_cluster, db, soak):
     """In one statement, so in one read transaction over both, on every node."""
     cluster, leader = shared_cluster, shared_cluster.leader()
     a, b, _ = make(leader, db)
     cluster.check_sound(a)
     cluster.check_sound(b)
+    count = 300 if soak else 20
     query = "SELECT (SELECT max(turn) FROM t), (SELECT max(turn) FROM o.t)"
     stop, wrong, seen = threading.Event(), [], {}
 
@@ -134,7 +136,7 @@ def test_reader_of_both_sees_a_transaction_in_both_or_in_none(shared_cluster, db
                 seen[node] = one
                 if one != other:
                     wrong.append((node, one, other))
-                time.sleep(0.002)
+                time.sleep(0.002 if soak else 0.005)
 
     threads = [threading.Thread(target=read, args=(node,)) for node in cluster.nodes]
     for thread in threads:
@@ -142,13 +144,13 @@ def test_reader_of_both_sees_a_transaction_in_both_or_in_none(shared_cluster, db
     try:
         with Connection(leader, a, busy_ms=20000, timeout=60) as writer:
             writer.execute(f"ATTACH '{leader.path(b)}' AS o")
-            for turn in range(60):
+            for turn in range(count):
                 writer.execute("BEGIN IMMEDIATE")
                 writer.execute("INSERT INTO t VALUES(?, randomblob(300))", turn)
                 writer.execute("INSERT INTO o.t VALUES(?, randomblob(300))", turn)
                 writer.execute("COMMIT")
                 time.sleep(0.01)
-        until("readers have seen the last", lambda: all(seen.get(n) == 59 for n in cluster.nodes))
+        until("readers have seen the last", lambda: all(seen.get(n) == count - 1 for n in cluster.nodes))
     finally:
         stop.set()
         for thread in threads:
@@ -221,24 +223,24 @@ def moments(number, soak):
 
 
 @pytest.mark.limit(240)
-@pytest.mark.parametrize("script", [SCRIPT, SPILLING], ids=["small", "spill"])
-@pytest.mark.parametrize(
-    "journal, call, suffix",
-    [
-        ("DELETE", "unlink", "-mj*"),
-        ("DELETE", "pwrite", "-mj*"),
-        ("DELETE", "pwrite", "-journal"),
-        ("DELETE", "pwrite", ".db"),
-        ("DELETE", "fdatasync", ".db"),
-        ("DELETE", "unlink", "-journal"),
-        ("TRUNCATE", "ftruncate", "-journal"),
-        ("PERSIST", "ftruncate", "-journal"),
-        ("PERSIST", "unlink", "-mj*"),
-    ],
+@sample(
+    *("unlink_mj-small", "write_mj-small", "write_journal-small", "write_db-spill", "sync_db-small"),
+    *("unlink_journal-small", "truncate-small", "persist_unlink_mj-spill"),
+    point={
+        "unlink_mj": ("DELETE", "unlink", "-mj*"),
+        "write_mj": ("DELETE", "pwrite", "-mj*"),
+        "write_journal": ("DELETE", "pwrite", "-journal"),
+        "write_db": ("DELETE", "pwrite", ".db"),
+        "sync_db": ("DELETE", "fdatasync", ".db"),
+        "unlink_journal": ("DELETE", "unlink", "-journal"),
+        "truncate": ("TRUNCATE", "ftruncate", "-journal"),
+        "persist_truncate": ("PERSIST", "ftruncate", "-journal"),
+        "persist_unlink_mj": ("PERSIST", "unlink", "-mj*"),
+    },
+    script={"small": SCRIPT, "spill": SPILLING},
 )
-def test_killed_application_committed_both_or_none(
-    shared_cluster, workspace, db, kill_at, journal, call, suffix, script, soak
-):
+def test_killed_application_committed_both_or_none(shared_cluster, workspace, db, kill_at, point, script, soak):
+    journal, call, suffix = point
     cluster, leader = shared_cluster, shared_cluster.leader()
     a, b, prepare = make(leader, db, journal)
     count_file = workspace.base / "count"
@@ -256,11 +258,8 @@ def test_killed_application_committed_both_or_none(
         assert not killed("after", 0)
         total = int(count_file.read_text())
         assert total > 0, "the library saw no such call"
-        numbers = range(1, total + 1)
-        if total > 16 and not soak:
-            numbers = sorted({*range(1, 4), *range(total - 7, total + 1), *range(4, total, total // 6)})
         expected = {1}
-        for number in numbers:
+        for number in kill_points(total, soak):
             for when in moments(number, soak):
                 died = killed(when, number)
                 where = f"killed {when} call {number} of {total}" if died else "not killed"
@@ -309,7 +308,7 @@ def write_until_it_fails(node, a, b, first, acknowledged, stop):
             while not stop.is_set():
                 try:
                     writer.execute("BEGIN IMMEDIATE")
-                    size = random.choice((10, 300, 5000, 1500000))
+                    size = (10, 300, 5000, 1100000)[turn % 4]
                     writer.execute("INSERT INTO t VALUES(?, randomblob(?))", turn, size)
                     writer.execute("INSERT INTO o.t VALUES(?, randomblob(?))", turn, size)
                     writer.execute("COMMIT")
@@ -345,8 +344,8 @@ def check_pairs(cluster, a, b, acknowledged):
 @pytest.mark.limit(240)
 def test_leader_killed_midway_leaves_both_or_none_on_every_node(cluster, db, soak):
     a, b, _ = make(cluster.leader(), db)
-    acknowledged = []
-    for round in range(30 if soak else 2):
+    acknowledged, chance = [], chance_for(soak)
+    for round in range(30 if soak else 1):
         leader = cluster.wait_follows(30)
         stop = threading.Event()
         until("databases are there", lambda: leader.database(a) and leader.database(b))
@@ -356,7 +355,7 @@ def test_leader_killed_midway_leaves_both_or_none_on_every_node(cluster, db, soa
         enough = len(acknowledged) + 5
         thread.start()
         until_or_moved(cluster, leader, "some are committed", lambda: len(acknowledged) >= enough)
-        time.sleep(random.random())
+        time.sleep(chance.random())
         leader.kill9()
         stop.set()
         thread.join(60)
@@ -369,14 +368,14 @@ def test_leader_killed_midway_leaves_both_or_none_on_every_node(cluster, db, soa
 
 
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("count", [1, 3], ids=["alone", "three"])
+@sample("three", count={"alone": 1, "three": 3})
 def test_restart_between_durable_points_finds_both_or_none(workspace, db, count, soak):
     """The log is short, so that points are taken while transactions come; other databases come and
     go meanwhile, and take part in some."""
-    cluster = Cluster(workspace, count, options=("--log-size", "16M", "--commit-timeout", "3"))
+    cluster = Cluster(workspace, count, options=("--log-size", "4M", "--commit-timeout", "3"))
     cluster.start()
     a, b, _ = make(cluster.wait_leader(), db)
-    acknowledged = []
+    acknowledged, chance = [], chance_for(soak)
 
     def come_and_go(node, stop):
         third = db[:-3] + "_c.db"
@@ -390,7 +389,7 @@ def test_restart_between_durable_points_finds_both_or_none(workspace, db, count,
             except (SqlError, OSError, AssertionError):
                 time.sleep(0.05)
 
-    for round in range(12 if soak else 2):
+    for round in range(12) if soak else [1]:
         leader = cluster.wait_follows(30)
         stop = threading.Event()
         until("databases are there", lambda: leader.database(a) and leader.database(b))
@@ -410,7 +409,7 @@ def test_restart_between_durable_points_finds_both_or_none(workspace, db, count,
             "some are committed, and a durable point was taken",
             lambda: len(acknowledged) >= enough and leader.status()["log"]["first_index"] > first,
         )
-        time.sleep(random.random())
+        time.sleep(chance.random())
         if round % 2:
             for node in cluster.nodes:
                 if node is not leader:
@@ -477,7 +476,7 @@ class Beside:
         self.path = lambda _: file
 
 
-@pytest.mark.parametrize("journal", JOURNALS)
+@sample("TRUNCATE", journal=JOURNALS)
 def test_refused_commit_of_one_elsewhere_is_undone(
     workspace, local, db, journal
 ):
@@ -521,20 +520,20 @@ def test_refused_commit_of_one_elsewhere_is_undone(
 
 
 @pytest.mark.limit(240)
-@pytest.mark.parametrize(
-    "call, suffix",
-    [
-        ("unlink", "-mj*"),
-        ("fdatasync", ".db"),
-        ("pwrite", ".db"),
-        ("pwrite", "-journal"),
-        ("unlink", "-journal"),
-    ],
+@sample(
+    point={
+        "unlink_mj": ("unlink", "-mj*"),
+        "write_db": ("pwrite", ".db"),
+        "sync_db": ("fdatasync", ".db"),
+        "write_journal": ("pwrite", "-journal"),
+        "unlink_journal": ("unlink", "-journal"),
+    },
+    main=["local", "mounted"],
 )
-@pytest.mark.parametrize("main", ["local", "mounted"])
 def test_killed_application_with_one_elsewhere(
-    shared_cluster, workspace, local, db, kill_at, call, suffix, main, soak
+    shared_cluster, workspace, local, db, kill_at, point, main, soak
 ):
+    call, suffix = point
     cluster, leader = shared_cluster, shared_cluster.leader()
     _, b = pair(db)
     count_file = workspace.base / "count"
@@ -559,7 +558,7 @@ def test_killed_application_with_one_elsewhere(
     total = int(count_file.read_text())
     assert total > 0
     expected = [1]
-    for number in range(1, total + 1):
+    for number in kill_points(total, soak):
         for when in moments(number, soak):
             died = killed(when, number)
             where = f"killed {when} call {number} of {total}" if died else "not killed"

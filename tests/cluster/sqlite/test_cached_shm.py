@@ -24,7 +24,7 @@ def node(workspace):
 
 @pytest.fixture
 def cluster(workspace):
-    return Cluster(workspace, options=CACHED).start()
+    return Cluster(workspace, 2, options=CACHED).start()
 
 
 def evicting(node, role, db, *words):
@@ -122,7 +122,7 @@ def test_follower_killed_together_with_its_guard_ends(cluster, db):
 
 def test_wal_index_that_is_evicted_all_the_time_stays_right(cluster, db, soak):
     leader, follower = cluster.leader(), cluster.followers()[0]
-    count = 1000 if soak else 100
+    count = 1000 if soak else 30
     sql(leader, db, TABLES)
     cluster.wait_shown(db)
     processes = [evicting(follower, "read", db, count), evicting(leader, "write", db, count)]

@@ -7,6 +7,7 @@ import time
 
 import pytest
 from harness import PROGRAM, PYTHON, Connection, Hang, SqlError, run, sql, until
+from sampling import sample
 
 MODES = ["wal", "delete"]
 
@@ -59,9 +60,9 @@ def test_create_on_a_follower_finds_it_locked_and_leaves_nothing(shared_cluster,
 
 
 @pytest.mark.leader_only
-@pytest.mark.parametrize("mode", MODES)
-def test_busy_timeout_bridges_until_the_node_leads(cluster, db, mode):
-    node = cluster.followers()[0]
+@sample("wal", mode=MODES)
+def test_busy_timeout_bridges_until_the_node_leads(shared_cluster, db, mode):
+    node = shared_cluster.followers()[0]
     with Connection(node, db, busy_ms=20000, timeout=30) as one, Connection(
         node, db, busy_ms=20000, timeout=30
     ) as two:
@@ -69,18 +70,18 @@ def test_busy_timeout_bridges_until_the_node_leads(cluster, db, mode):
         assert one.execute("SELECT count(*) FROM sqlite_schema") == [(0,)]
         assert two.execute("SELECT count(*) FROM sqlite_schema") == [(0,)]
         one.send("CREATE TABLE t(a)")
-        lead(cluster, node)
+        lead(shared_cluster, node)
         one.receive()
         one.execute(f"PRAGMA journal_mode={mode}")
         one.execute("INSERT INTO t VALUES(1)")
         two.execute("INSERT INTO t VALUES(2)")
         assert two.execute("SELECT a FROM t") == [(1,), (2,)]
-        cluster.check_sound(db)
-    cluster.check_sound(db)
-    assert cluster.wait_same(db, "SELECT a FROM t") == "1\n2"
+        shared_cluster.check_sound(db)
+    shared_cluster.check_sound(db)
+    assert shared_cluster.wait_same(db, "SELECT a FROM t") == "1\n2"
     # and what they had open was counted: as on any other, the last has gone
     assert run(["rm", str(node.path(db))]).code == 0
-    until("it is gone", lambda: all(db not in listed(one) for one in cluster.nodes))
+    until("it is gone", lambda: all(db not in listed(one) for one in shared_cluster.nodes))
 
 
 @pytest.mark.leader_only
@@ -106,11 +107,9 @@ def test_open_database_is_that_which_another_node_creates(shared_cluster, follow
 
 
 @pytest.mark.leader_only
-def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(
-    shared_cluster, follower
-):
+def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(shared_cluster, follower, soak):
     """The lock passes from the placeholder to the fence."""
-    for turn in range(15):
+    for turn in range(15 if soak else 2):
         name = f"polled{turn}.db"
         # for some time after it is there
         poll = (
@@ -121,7 +120,7 @@ def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(
             "print('polling', flush=True)\n"
             "while not end or time.monotonic() < end:\n"
             "    if not end and name in os.listdir(folder):\n"
-            "        end = time.monotonic() + 0.2\n"
+            "        end = time.monotonic() + 0.1\n"
             "    try:\n"
             "        db.execute('CREATE TABLE IF NOT EXISTS u(a)')\n"
             "        print('created')\n"
@@ -130,7 +129,7 @@ def test_writer_that_polls_while_the_database_comes_is_never_refused_otherwise(
             "            print(error.sqlite_errorname)\n"
         )
         process = subprocess.Popen(
-            [PYTHON, "-c", poll, str(follower.path(name))], stdout=subprocess.PIPE, text=True
+            [PYTHON, "-Sc", poll, str(follower.path(name))], stdout=subprocess.PIPE, text=True
         )
         follower.workspace.children.append(process)
         assert process.stdout.readline() == "polling\n"
@@ -172,7 +171,7 @@ def test_what_is_no_sqlite_cannot_write_there(shared_cluster, follower, workspac
         "print(os.pread(fd, 100, 0), os.fstat(fd).st_size, oct(os.fstat(fd).st_mode))\n"
         "os.close(fd)\n"
     )
-    result = run([PYTHON, "-c", script, path])
+    result = run([PYTHON, "-Sc", script, path])
     refused = ["Read-only file system"] * 5
     assert result.out.splitlines() == [*refused, "b'' 0 0o100640"], result
     check_nowhere(shared_cluster, "tool.db")
@@ -201,7 +200,7 @@ def test_name_that_becomes_another_thing_is_lost_to_who_waits(cluster):
 
 
 @pytest.mark.leader_only
-@pytest.mark.parametrize("how", ["term", "umount", "kill9"])
+@sample("term", "umount", how=["term", "umount", "kill9"])
 def test_node_ends_while_a_database_is_waited_for(cluster, how):
     node = cluster.followers()[0]
     with Connection(node, "new.db", busy_ms=30000, timeout=30) as connection:
@@ -226,7 +225,7 @@ def test_node_ends_while_a_database_is_waited_for(cluster, how):
 @pytest.mark.limit(240)
 def test_many_open_and_close_while_leadership_moves(cluster, soak):
     """Whatever the moment: who has created it has created it, everywhere, and nobody else has."""
-    for turn in range(30 if soak else 5):
+    for turn in range(30 if soak else 2):
         name = f"n{turn}.db"
         connections = [Connection(node, name, busy_ms=30000, timeout=40) for node in cluster.nodes]
         for i, connection in enumerate(connections):

@@ -278,6 +278,7 @@ def check_counters(cluster, found):
         check_order([step for of, _, steps in found if of == db for step in steps])
 
 
+@pytest.mark.soak
 def test_writers_on_all_nodes_lose_no_update_under_faults(cluster):
     for mode in MODES[:2]:
         make(cluster, f"{mode}.db", mode)

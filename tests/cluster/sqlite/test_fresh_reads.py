@@ -11,7 +11,7 @@ import pytest
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
 
-ROUNDS = 30
+ROUNDS = 12
 
 
 @pytest.fixture
@@ -65,19 +65,18 @@ def test_new_connection_sees_each_commit(shared_cluster, db, connect, mode):
 
 
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_every_node_sees_the_commits_of_every_other(workspace, connect, mode):
-    cluster = Cluster(workspace)
-    nodes = fresh_nodes(cluster.start())
-    counter(connect(nodes[0].path("a.db")), mode)
-    connections = [connect(node.path("a.db")) for node in nodes]
+def test_every_node_sees_the_commits_of_every_other(shared_cluster, db, connect, mode):
+    nodes = fresh_nodes(shared_cluster)
+    counter(connect(nodes[0].path(db)), mode)
+    connections = [connect(node.path(db)) for node in nodes]
     for i in range(1, ROUNDS):
         connections[i % 3].execute("UPDATE t SET n = n + 1")
         assert [value(connection) for connection in connections] == [i] * 3
-        nodes[i % 3].path(f"file{i}").write_text(str(i))
-        assert [node.path(f"file{i}").read_text() for node in nodes] == [str(i)] * 3
+        nodes[i % 3].path(f"{mode}{i}").write_text(str(i))
+        assert [node.path(f"{mode}{i}").read_text() for node in nodes] == [str(i)] * 3
         nodes[i % 3].path("directory").mkdir()
         assert all(node.path("directory").is_dir() for node in nodes)
-        nodes[(i + 1) % 3].path("directory").rename(nodes[(i + 1) % 3].path(f"directory{i}"))
+        nodes[(i + 1) % 3].path("directory").rename(nodes[(i + 1) % 3].path(f"{mode}-directory{i}"))
         assert not any(node.path("directory").exists() for node in nodes)
 
 

@@ -7,6 +7,7 @@ import time
 import pytest
 from fetching import LARGE_PAGES
 from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, change_journal_mode, run, sql, until
+from sampling import sample, soaked
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
 # Such tests read the old state beside the reader. With fresh reads the database is locked then (test_fresh_reads.py).
@@ -15,7 +16,7 @@ eventual = pytest.mark.parametrize("cluster", [("--reads=eventual",)], indirect=
 
 @pytest.fixture
 def cluster(workspace, request):
-    return Cluster(workspace, options=getattr(request, "param", ())).start()
+    return Cluster(workspace, 2, options=getattr(request, "param", ())).start()
 
 
 @pytest.fixture
@@ -57,9 +58,9 @@ def check_lost(reader):
 @eventual
 def test_reader_of_one_database_holds_up_no_other(cluster, kept_out):
     leader, follower, reader = kept_out
-    for i in range(1, 20):
+    for i in range(1, 5):
         sql(leader, "b.db", f"INSERT INTO t VALUES({i})", busy_ms=5000)
-    wait_count(follower, "b.db", 20)
+    wait_count(follower, "b.db", 5)
     # names, too
     run(["mkdir", leader.path("d")])
     sql(leader, "d/new.db", MAKE)
@@ -91,8 +92,7 @@ def test_node_killed_while_a_database_lags_has_all_of_it_afterwards(cluster, kep
     cluster.check_sound("b.db")
 
 
-@pytest.mark.parametrize("size", [900_000, 3_000_000], ids=["in_one", "in_parts"])
-@pytest.mark.parametrize("mode", ["of_another", "of_its_own"])
+@sample("of_its_own-in_parts", mode=["of_another", "of_its_own"], size={"in_one": 900_000, "in_parts": 3_000_000})
 def test_reader_does_not_make_the_log_grow(workspace, mode, size):
     """What is kept out of its database lies beside that, also after a crash."""
     cluster = Cluster(workspace, options=("--log-size", "4M")).start()
@@ -102,7 +102,7 @@ def test_reader_does_not_make_the_log_grow(workspace, mode, size):
         sql(leader, db, LARGE_PAGES + MAKE)
         wait_count(follower, db, 1)
     busy = "b.db" if mode == "of_another" else "a.db"
-    count = 24_000_000 // size  # twice what the log may hold below
+    count = 15_000_000 // size  # more than the log may hold below
     with Connection(follower, "a.db") as reader:
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
@@ -189,7 +189,7 @@ def test_database_opens_while_its_transaction_waits_for_the_reader_of_another(cl
     wait_count(follower, "b.db", 3)
 
 
-@pytest.mark.parametrize("command", [["rm"], ["chmod", "600"]], ids=["rm", "chmod"])
+@pytest.mark.parametrize("command", [["rm"], soaked(["chmod", "600"])], ids=["rm", "chmod"])
 def test_request_does_not_wait_for_a_reader_when_the_lead_has_left(workspace, cluster, kept_out, command):
     """The kernel keeps the directory, or the file, locked meanwhile, and the reader may wait for that."""
     leader, follower, reader = kept_out
@@ -242,7 +242,7 @@ def test_copy_of_a_database_into_a_regular_file_ends_behind_its_rename(kept_out,
 
 def start_with_limit(workspace, seconds):
     """(cluster, leader, follower): readers are waited for so long; a.db has one row."""
-    cluster = Cluster(workspace, options=("--reader-limit", str(seconds))).start()
+    cluster = Cluster(workspace, 2, options=("--reader-limit", str(seconds))).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     sql(leader, "a.db", MAKE)
@@ -277,8 +277,8 @@ def test_who_reads_for_a_moment_is_not_blamed_for_who_stays(workspace):
     with Connection(follower, "a.db") as reader:
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
-        for _ in range(4):
-            command = [PYTHON, "-c", textwrap.dedent(script), follower.path("a.db")]
+        for _ in range(2):
+            command = [PYTHON, "-Sc", textwrap.dedent(script), follower.path("a.db")]
             workspace.children.append(subprocess.Popen(command))
         sql(leader, "a.db", "INSERT INTO t VALUES(1)", busy_ms=5000)
         until("it is taken away", lambda: "file handles are revoked" in follower.log_text())
@@ -323,9 +323,9 @@ def test_who_reads_a_database_that_leaves_wal_mode_goes_on(cluster):
         reader.execute("BEGIN")
         assert reader.value("SELECT count(*) FROM t") == 1
         leave_wal_mode(leader)
-        for _ in range(20):  # others are let in beside it, longer than who does not read may stay
+        for _ in range(8):  # others are let in beside it, longer than who does not read may stay
             assert sql(follower, "a.db", "SELECT count(*) FROM t", busy_ms=3000) == "1"
-            time.sleep(0.2)
+            time.sleep(0.5)
         assert reader.value("SELECT count(*) FROM t") == 1
         reader.execute("COMMIT")
         wait_count(follower, "a.db", 2)

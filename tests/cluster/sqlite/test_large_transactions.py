@@ -22,6 +22,7 @@ from harness import (
     stored,
     until,
 )
+from sampling import sample, soaked
 
 # Resident memory of a daemon at its largest: raftlog's cache of 32 MiB, the window of 8, buffers of
 # the network, the program; and 70 bytes for each page of the transaction on the node that made it.
@@ -129,12 +130,12 @@ def count(node, db):
 
 
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+@sample("WAL", mode=["WAL", "DELETE"])
 def test_large_transaction_reaches_all_in_bounded_memory(cluster, mode, soak):
     """One follower has the database open, the other has not."""
     pages = (256 if soak else 48) << 8
     leader = cluster.wait_follows()
-    make(leader, "a.db", mode)
+    make(leader, "a.db", mode, "" if soak else LARGE_PAGES)
     cluster.wait_equal()
     hot, _ = cluster.followers()
     with Connection(hot, "a.db", busy_ms=10000, timeout=60) as reader:
@@ -146,10 +147,10 @@ def test_large_transaction_reaches_all_in_bounded_memory(cluster, mode, soak):
             timeout=120,
         )
         cluster.wait_equal(120)
-        # VACUUM writes all of them again, and the database shrinks
-        sql(leader, "a.db", "DELETE FROM t WHERE i % 3; VACUUM;", timeout=300, busy_ms=10000)
-        cluster.wait_equal(120)
-        assert reader.value("SELECT count(*) FROM t") == pages // 3
+        if soak:  # VACUUM writes all of them again, and the database shrinks
+            sql(leader, "a.db", "DELETE FROM t WHERE i % 3; VACUUM;", timeout=300, busy_ms=10000)
+            cluster.wait_equal(120)
+            assert reader.value("SELECT count(*) FROM t") == pages // 3
     check_memory(cluster, pages)
     cluster.check_sound("a.db", timeout=120)
     check_no_unnamed_files(cluster)
@@ -188,6 +189,7 @@ def check_whole_or_nothing(cluster):
     check_no_unnamed_files(cluster)
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_leader_killed_between_parts_leaves_nothing_or_all(cluster, mode):
     leader = cluster.wait_follows()
@@ -205,6 +207,7 @@ def test_leader_killed_between_parts_leaves_nothing_or_all(cluster, mode):
     check_no_unnamed_files(cluster)
 
 
+@pytest.mark.soak
 def test_leader_transferred_between_parts_leaves_nothing_or_all(cluster):
     leader = cluster.wait_follows()
     make(leader, "a.db", "WAL", LARGE_PAGES)
@@ -227,6 +230,7 @@ def test_leader_transferred_between_parts_leaves_nothing_or_all(cluster):
     check_no_unnamed_files(cluster)
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_application_killed_in_the_middle_leaves_nothing_or_all(shared_cluster, mode):
     """While it writes, and while its commit is on its way (which the kernel makes it wait for)."""
@@ -259,25 +263,25 @@ def limited_node():
     import harness
 
     with harness.Workspace() as workspace:
-        node = harness.Node(workspace, "limited", options=["--max-transaction", "4M"]).start()
+        node = harness.Node(workspace, "limited", options=["--max-transaction", "1M"]).start()
         until("it leads", lambda: node.status()["role"] == "leader")
         yield node
 
 
-@pytest.mark.parametrize("mode", ["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("WAL", "DELETE", "OFF", mode=["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_transaction_over_the_limit_changes_nothing(limited_node, mode):
     node, db = limited_node, f"limited-{mode.lower()}.db"
     make(node, db, mode)
     # what is changed then lies all over the file, and most of it only in SQLite's cache
-    sql(node, db, load(750))
+    sql(node, db, load(180))
     before = node.database(db)
     digest = sql(node, db, ".sha3sum --schema")
     attempts = [
-        load(2000, first=5000),
-        f"PRAGMA cache_size=10; {load(2000, first=5000)}",
-        f"PRAGMA cache_size=-100000; {load(2000, first=5000)}",
-        f"PRAGMA cache_size=500; BEGIN; UPDATE t SET x = randomblob(4000);"
-        f" {load(2000, first=5000)} COMMIT;",
+        f"PRAGMA cache_size=120; {load(500, first=5000)}",
+        f"PRAGMA cache_size=10; {load(500, first=5000)}",
+        f"PRAGMA cache_size=-100000; {load(500, first=5000)}",
+        f"PRAGMA cache_size=120; BEGIN; UPDATE t SET x = randomblob(4000);"
+        f" {load(500, first=5000)} COMMIT;",
     ]
     for attempt in attempts:
         with pytest.raises(SqlError, match="database or disk is full"):
@@ -286,15 +290,16 @@ def test_transaction_over_the_limit_changes_nothing(limited_node, mode):
         assert stored(node.database(db)) == stored(before)
     assert "--max-transaction" in node.log_text()
     with Connection(node, db) as connection:
+        connection.execute("PRAGMA cache_size=120")
         connection.execute("BEGIN")
         with pytest.raises(SqlError) as error:
-            connection.execute(load(2000, first=5000))
+            connection.execute(load(500, first=5000))
         assert error.value.code == "SQLITE_FULL"
-        assert connection.value("SELECT count(*) FROM t") == 750
+        assert connection.value("SELECT count(*) FROM t") == 180
         connection.execute("INSERT INTO t VALUES (0, 'small')")
-        assert connection.value("SELECT count(*) FROM t") == 751
+        assert connection.value("SELECT count(*) FROM t") == 181
         # close to the limit is not over it
-        connection.execute(load(950, first=5000))
+        connection.execute(load(230, first=5000))
     assert node.database(db)["version"] == before["version"] + 2
     assert sql(node, db, "PRAGMA integrity_check") == "ok"
     assert not (node.data / f"{db}-journal").exists() or mode in ("TRUNCATE", "PERSIST")
@@ -305,10 +310,10 @@ def test_transaction_over_the_limit_changes_nothing(limited_node, mode):
     "journal, synchronous, page_size",
     [  # each pair of values
         ("MEMORY", "FULL", 512),
-        ("OFF", "OFF", 512),
-        ("MEMORY", "OFF", 4096),
+        soaked("OFF", "OFF", 512),
+        soaked("MEMORY", "OFF", 4096),
         ("OFF", "FULL", 4096),
-        ("MEMORY", "FULL", 65536),
+        soaked("MEMORY", "FULL", 65536),
         ("OFF", "OFF", 65536),
     ],
 )
@@ -321,7 +326,7 @@ def test_refused_transaction_that_sqlite_cannot_undo_is_undone(
         node,
         db,
         f"PRAGMA page_size={page_size}; CREATE TABLE t(i INTEGER PRIMARY KEY, x);"
-        f"{load(200)} UPDATE t SET x = 'kept';",
+        f"{load(50)} UPDATE t SET x = 'kept';",
     )
     version = node.database(db)["version"]
     seen = "SELECT count(*), sum(x = 'kept') FROM t"
@@ -333,14 +338,14 @@ def test_refused_transaction_that_sqlite_cannot_undo_is_undone(
             writer.execute("BEGIN")
             writer.execute("UPDATE t SET x = 'refused'")
             with pytest.raises(SqlError) as error:
-                writer.execute(load(2000, first=5000))
+                writer.execute(load(500, first=5000))
             assert error.value.code == "SQLITE_FULL"
             for connection in reader, writer:
-                assert connection.execute(seen) == [(200, 200)]
+                assert connection.execute(seen) == [(50, 50)]
         assert sql(node, db, "PRAGMA integrity_check") == "ok"
         assert node.database(db)["version"] == version
         writer.execute("INSERT INTO t VALUES(0, 'kept')")
-        assert reader.execute(seen) == [(201, 201)]
+        assert reader.execute(seen) == [(51, 51)]
 
 
 @pytest.mark.parametrize("journal", ["MEMORY", "OFF"])
@@ -356,7 +361,7 @@ def test_commit_that_is_refused_halfway_is_undone(limited_node, journal):
         assert reader.value(count) == 10
         for _ in range(3 if journal == "MEMORY" else 1):
             with pytest.raises(SqlError) as error:
-                writer.execute(load(2000, first=5000))
+                writer.execute(load(500, first=5000))
             assert error.value.code == "SQLITE_FULL"
             assert sql(node, db, "PRAGMA integrity_check;\n.sha3sum") == f"ok\n{before}"
         if journal == "MEMORY":

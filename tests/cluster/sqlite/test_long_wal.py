@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from harness import PYTHON, Connection, Node, over_io_uring, run, until
+from sampling import sample, seed_for
 
 # Rows of several sizes, told once they are committed. Now and then the -wal is cut to nothing, or started over.
 WRITE = """
@@ -12,7 +13,7 @@ import random, sqlite3, sys
 path, first, end = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 db = sqlite3.connect(path, timeout=60, isolation_level=None)
 db.execute("PRAGMA cache_size=20")
-rng = random.Random()
+rng = random.Random(sys.argv[4] + sys.argv[2])
 for n in range(first, end):
     db.execute("BEGIN IMMEDIATE")
     for part in range(rng.choice([1, 1, 1, 30, 300])):
@@ -47,12 +48,12 @@ assert seen == set(range(int(sys.argv[2]))), sorted(seen)
 """
 
 
-@pytest.mark.parametrize("options", [["--fuse-uring=off"], over_io_uring()], ids=["dev_fuse", "io_uring"])
+@sample("io_uring", options={"dev_fuse": ["--fuse-uring=off"], "io_uring": over_io_uring()})
 def test_wal_that_grows_keeps_what_is_written(workspace, options, soak):
     if not options:
         pytest.skip("this kernel has no FUSE over io_uring")
     node = Node(workspace, "n1", options=options).start()
-    count = 1000 if soak else 50
+    count, seed = 1000 if soak else 25, seed_for(soak)
     path = node.path("w.db")
     for turn in range(2):
         until("the node leads", lambda: node.status()["role"] == "leader")
@@ -60,18 +61,18 @@ def test_wal_that_grows_keeps_what_is_written(workspace, options, soak):
         reader = Connection(node, "w.db", busy_ms=60000)
         reader.execute("PRAGMA journal_mode=WAL")
         reader.execute("CREATE TABLE IF NOT EXISTS t(n, part, b)")
-        looker = subprocess.Popen([PYTHON, "-c", LOOK, f"{path}-wal"], stderr=subprocess.DEVNULL)
+        looker = subprocess.Popen([PYTHON, "-Sc", LOOK, f"{path}-wal"], stderr=subprocess.DEVNULL)
         workspace.children.append(looker)
         rows = turn * count, (turn + 1) * count
-        written = run([PYTHON, "-c", WRITE, path, *rows], timeout=200)
+        written = run([PYTHON, "-Sc", WRITE, path, *rows, seed], timeout=200)
         assert written.code == 0, written
         assert written.out.split() == [str(n) for n in range(*rows)]
         assert looker.poll() is None
-        checked = run([PYTHON, "-c", CHECK, path, rows[1]], timeout=100)
+        checked = run([PYTHON, "-Sc", CHECK, path, rows[1]], timeout=100)
         assert checked.code == 0, checked
         looker.kill()
         node.kill9()
         reader.close()
         node.start()
-    checked = run([PYTHON, "-c", CHECK, path, 2 * count], timeout=100)
+    checked = run([PYTHON, "-Sc", CHECK, path, 2 * count], timeout=100)
     assert checked.code == 0, checked

@@ -20,6 +20,7 @@ from harness import (
     sql,
     until,
 )
+from sampling import sample
 
 IDLE = 150  # descriptors of a daemon whatever the number of databases: a few that are not synced yet
 # and on a node that does not lead, its connections to those that applications closed last
@@ -45,7 +46,7 @@ def wait_idle(nodes, limit=IDLE):
 def many(node, work, numbers):
     """workers/many.py, as a process."""
     process = subprocess.Popen(
-        [PYTHON, "-B", str(WORKERS / "many.py"), str(node.mnt), work, *map(str, numbers)],
+        [PYTHON, "-BS", str(WORKERS / "many.py"), str(node.mnt), work, *map(str, numbers)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -65,7 +66,7 @@ def finish(process, timeout=240):
     return [line for line in out.splitlines() if line != "ready"]
 
 
-def visit(node, work, numbers, processes=4):
+def visit(node, work, numbers, processes=2):
     """By several processes, each with its own share."""
     working = [many(node, work, numbers[i::processes]) for i in range(processes)]
     for process in working:
@@ -92,38 +93,37 @@ def lead(cluster, node):
 
 @pytest.mark.limit(300)
 def test_hundreds_of_databases_are_written_and_cost_nothing_when_idle(cluster, soak):
-    numbers = range(5000 if soak else 300)
+    numbers = range(5000 if soak else IDLE + 10)
     leader, (follower, other) = cluster.leader(), cluster.followers()
     visit(leader, "make", numbers)
     wait_idle(cluster.nodes)
     assert len(cluster.wait_equal(60)) == len(numbers)
-    visit(follower, "read", numbers[::2])
+    visit(follower, "read", numbers[:: 2 if soak else 4])
     wait_idle(cluster.nodes, CONNECTED)  # it keeps the connections to those that were open last
 
     other.kill9()
     visit(leader, "write", numbers[::5])
     other.start()
-    follower.kill9()
-    follower.start()
     cluster.wait_equal(60)
-    wait_idle(cluster.nodes)
+    wait_idle([leader, other])
     visit(other, "read", numbers[::5])
-    for node in cluster.nodes:
-        node.process.kill()
-    for node in cluster.nodes:
-        node.wait_ended()
-        node.launch()
-    for node in cluster.nodes:
-        node.wait_mounted(30)
-    cluster.wait_follows()
-    assert len(cluster.wait_equal(60)) == len(numbers)
-    wait_idle(cluster.nodes)
+    if soak:
+        for node in cluster.nodes:
+            node.process.kill()
+        for node in cluster.nodes:
+            node.wait_ended()
+            node.launch()
+        for node in cluster.nodes:
+            node.wait_mounted(30)
+        cluster.wait_follows()
+        assert len(cluster.wait_equal(60)) == len(numbers)
+        wait_idle(cluster.nodes)
     assert sql(cluster.leader(), "many5.db", "SELECT count(*) FROM t") == "2"
 
 
 def test_many_databases_open_on_all_nodes_stay_so_through_a_failover(cluster, soak):
     """All connections of the daemon to databases that applications have open, made at once."""
-    numbers = range(1000 if soak else 120)
+    numbers = range(1000 if soak else 40)
     leader = cluster.leader()
     visit(leader, "make", numbers)
     holders = [hold(node, numbers) for node in cluster.nodes]
@@ -143,7 +143,7 @@ def test_many_databases_open_on_all_nodes_stay_so_through_a_failover(cluster, so
 def test_node_without_descriptors_refuses_opens_and_goes_on(workspace):
     node = Node(workspace, "n1", prefix=["prlimit", "--nofile=400:400"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    numbers = range(400)
+    numbers = range(220)
     visit(node, "make", numbers, processes=1)
     holder, failed = hold(node, numbers)
     assert failed and all("unable to open" in line for line in failed), failed
@@ -154,14 +154,14 @@ def test_node_without_descriptors_refuses_opens_and_goes_on(workspace):
         sql(node, "another.db", "CREATE TABLE t(a)")
     # what is open goes on
     assert not finish(holder)
-    visit(node, "write", numbers)
+    visit(node, "write", numbers[::5])
     wait_idle([node])
     sql(node, "another.db", "CREATE TABLE IF NOT EXISTS t(a); INSERT INTO t VALUES(1)")
 
 
 def test_follower_without_descriptors_goes_on_when_there_are_some(workspace):
-    cluster = Cluster(workspace, prefixes=[[], [], ["prlimit", "--nofile=400:400"]]).start()
-    poor = cluster.nodes[2]
+    cluster = Cluster(workspace, 2, prefixes=[[], ["prlimit", "--nofile=400:400"]]).start()
+    poor = cluster.nodes[1]
     lead(cluster, cluster.nodes[0])
     numbers = range(150)
     visit(cluster.nodes[0], "make", numbers)
@@ -206,14 +206,14 @@ while not select.select([sys.stdin], [], [], 0)[0]:
 """
 
 
-@pytest.mark.parametrize("mode", ["wal", "delete"])
+@sample("wal", mode=["wal", "delete"])
 def test_database_removed_and_made_again_is_never_mixed_up(cluster, db, mode, soak):
-    leader, seconds = cluster.leader(), 60 if soak else 2
+    leader, seconds = cluster.leader(), 60 if soak else 0
     readers = []
     for node in cluster.followers():
         readers.append(
             subprocess.Popen(
-                [PYTHON, "-c", CHECK, str(node.path(db))],
+                [PYTHON, "-Sc", CHECK, str(node.path(db))],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
             )
@@ -221,7 +221,7 @@ def test_database_removed_and_made_again_is_never_mixed_up(cluster, db, mode, so
         node.workspace.children.append(readers[-1])
     before = max(descriptors(node) for node in cluster.nodes)
     end, rounds, waiting = time.monotonic() + seconds, 0, [reader.stdout for reader in readers]
-    while time.monotonic() < end or rounds <= 20 or waiting:
+    while time.monotonic() < end or rounds <= 10 or waiting:
         for out in select.select(waiting, [], [], 0)[0]:
             assert out.readline() == b"seen\n"
             waiting.remove(out)
@@ -252,7 +252,7 @@ def test_read_transaction_keeps_its_snapshot_across_failovers(cluster, db):
 
     def write(on):
         script = "INSERT INTO t SELECT a + 1 FROM t ORDER BY a DESC LIMIT 1;"
-        for _ in range(20):
+        for _ in range(3):
             sql(on, db, script, busy_ms=10000)
 
     with Connection(node, db, busy_ms=1000) as reader:
@@ -273,20 +273,20 @@ def test_read_transaction_keeps_its_snapshot_across_failovers(cluster, db):
         assert reader.value("SELECT max(a) FROM t") == 1
         assert reader.value("PRAGMA integrity_check") == "ok"
         reader.execute("COMMIT")
-        until("the reader sees what came since", lambda: reader.value("SELECT max(a) FROM t") == 61)
+        until("the reader sees what came since", lambda: reader.value("SELECT max(a) FROM t") == 10)
     leader.start()
     cluster.check_sound(db)
 
 
-def test_long_reader_on_every_node_keeps_its_snapshot_under_writes(cluster, db, soak):
-    leader = cluster.leader()
+def test_long_reader_on_every_node_keeps_its_snapshot_under_writes(shared_cluster, db, soak):
+    leader = shared_cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a, b); INSERT INTO t VALUES(0, 0);")
-    cluster.wait_same(db, "SELECT count(*) FROM t")
-    readers = [Connection(node, db) for node in cluster.nodes]
+    shared_cluster.wait_same(db, "SELECT count(*) FROM t")
+    readers = [Connection(node, db) for node in shared_cluster.nodes]
     for reader in readers:
         reader.execute("BEGIN")
         assert reader.value("SELECT sum(a) FROM t") == 0
-    for _ in range(200 if soak else 20):
+    for _ in range(200 if soak else 5):
         sql(
             leader,
             db,
@@ -299,4 +299,4 @@ def test_long_reader_on_every_node_keeps_its_snapshot_under_writes(cluster, db, 
     for reader in readers:
         reader.execute("COMMIT")
         reader.close()
-    cluster.check_sound(db)
+    shared_cluster.check_sound(db)

@@ -10,10 +10,13 @@ from contextlib import closing
 
 import pytest
 from harness import PATIENCE, PYTHON, Cluster, sql, until
+from sampling import sample
 
 IO_ERROR = "disk I/O error"
 TWO_TABLES = "CREATE TABLE t AS SELECT 1 AS v; CREATE TABLE u AS SELECT 1 AS v;"
 MANY_PAGES = "CREATE TABLE t AS SELECT 1 AS v, zeroblob(1000) FROM generate_series(1, 500);"
+
+LOCKS = {"node": "--locks=node", "cluster": "--locks=cluster"}
 
 PRELUDE = """
     import os, sqlite3, sys, threading
@@ -37,11 +40,6 @@ PRELUDE = """
     """
 
 
-@pytest.fixture(params=["node", "cluster"])
-def locks(request):
-    return f"--locks={request.param}"
-
-
 @pytest.fixture
 def gate(kill_at, tmp_path):
     """An environment in which the first open of a journal waits until the pipe KILL_WAITS is closed."""
@@ -52,7 +50,7 @@ def gate(kill_at, tmp_path):
 
 def start_until_pause(node, script, env=None, name="a.db"):
     process = subprocess.Popen(
-        [PYTHON, "-c", textwrap.dedent(PRELUDE) + textwrap.dedent(script), node.path(name)],
+        [PYTHON, "-Sc", textwrap.dedent(PRELUDE) + textwrap.dedent(script), node.path(name)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -72,6 +70,7 @@ def replace(node, content):
     os.rename(node.path("b.db"), node.path("a.db"))
 
 
+@sample("node", locks=LOCKS)
 def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, gate, locks):
     """Revocation and reopening fall between SQLite's check that the file has not moved and its open of the journal."""
     cluster = Cluster(workspace, options=("--reader-limit", "1", "--election-timeout", "1500", locks)).start()
@@ -99,7 +98,7 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
     assert sql(other, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|3"
 
 
-@pytest.mark.parametrize(("name", "nolock"), [("a.db", 0), ("store", 0), ("store", 1)])
+@sample("node-a.db-0", "cluster-store-0", "node-store-1", locks=LOCKS, name=["a.db", "store"], nolock=[0, 1])
 def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, locks, name, nolock):
     """The removal falls between SQLite's check that the file has not moved and its creation of the journal."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
@@ -123,7 +122,7 @@ def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(worksp
     assert outcomes == ["unable to open database file"]
 
 
-@pytest.mark.parametrize("change", ["removed", "replaced"])
+@sample(locks=LOCKS, change=["removed", "replaced"])
 def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(workspace, locks, change):
     """Some programs' own VFS creates journals with the flags of a copier."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
@@ -148,8 +147,7 @@ def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(w
     assert not node.path("a.db-journal").exists()
 
 
-@pytest.mark.parametrize("files", [(), ("--files=local",)], ids=["replicated", "local"])
-@pytest.mark.parametrize("change", ["removed", "replaced"])
+@sample(files={"replicated": (), "local": ("--files=local",)}, change=["removed", "replaced"])
 def test_truncating_vfs_without_locks_leaves_no_journal_for_the_next_copy(workspace, files, change):
     """The script replaces SQLite's open(2), and pauses in that of the journal."""
     node = Cluster(workspace, 1, options=files).start().wait_follows()
@@ -208,6 +206,7 @@ def test_wal_beside_a_previous_database_can_be_copied_but_not_written_as_by_sqli
     finish(process)
 
 
+@sample("node", locks=LOCKS)
 def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
     """SQLite never checks whether an empty database has moved. The process has been found harmless once before."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
@@ -229,7 +228,7 @@ def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspac
     assert finish(process) == ["[(1, 1)]", IO_ERROR, "[(1, 1)]"]
 
 
-@pytest.mark.parametrize("vfs", ["unix", "unix-excl"])
+@sample(locks=LOCKS, vfs=["unix-excl", "unix"])
 def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, locks, vfs):
     """The stat makes the kernel know the old file by another inode number."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
@@ -254,6 +253,7 @@ def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transac
     assert "it must close its connections to the previous one" in node.log_text()
 
 
+@sample("cluster", locks=LOCKS)
 def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(workspace, locks):
     """SQLite takes its lock only then, and removes the journal without a check that the file has not moved."""
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
@@ -274,6 +274,7 @@ def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(works
     assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
 
 
+@sample("node", locks=LOCKS)
 def test_idle_and_reading_connections_to_a_replaced_database_hinder_no_writer(workspace, locks):
     node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
     sql(node, "a.db", TWO_TABLES)

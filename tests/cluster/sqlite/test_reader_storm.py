@@ -6,6 +6,7 @@ import time
 
 import pytest
 from harness import PROGRAM, PYTHON, WORKERS, Connection, Writer, run, sql, until
+from sampling import sample
 
 ACCOUNTS = 50
 
@@ -56,7 +57,7 @@ def run_readers(readers, storm_function, seconds):
     def is_over():
         return None not in results[:-1]
 
-    jobs = [lambda r=r: run([PYTHON, "-B", *map(str, r)], seconds + 60) for r in readers]
+    jobs = [lambda r=r: run([PYTHON, "-BS", *map(str, r)], seconds + 60) for r in readers]
     threads = [
         threading.Thread(target=in_thread, args=(i, job))
         for i, job in enumerate([*jobs, lambda: storm_function(is_over)])
@@ -77,21 +78,12 @@ READERS = [[], ["reopen"], ["mmap"]]
 
 
 @pytest.mark.limit(180)
-@pytest.mark.parametrize(
-    "where, autocheckpoint",
-    [("follower", 1000), ("follower", 30), ("follower", 0), ("leader", 30)],
-    ids=[
-        "follower_checkpoints_rare",
-        "follower_checkpoints_often",
-        "follower_no_checkpoints",
-        "leader_checkpoints_often",
-    ],
-)
+@sample("follower-often", where=["follower", "leader"], autocheckpoint={"rare": 1000, "often": 30, "never": 0})
 def test_readers_in_a_storm_see_whole_transactions_in_order(
     shared_cluster, db, where, autocheckpoint, soak
 ):
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
-    seconds = 120 if soak else 3
+    seconds = 120 if soak else 0.5
     prepare(leader, db)
     shared_cluster.check_sound(db)
     node = follower if where == "follower" else leader
@@ -106,23 +98,23 @@ def test_readers_in_a_storm_see_whole_transactions_in_order(
 
 
 @pytest.mark.limit(180)
-def test_readers_in_a_storm_survive_changes_of_the_leader(cluster, db, soak):
-    leader = cluster.leader()
+def test_readers_in_a_storm_survive_changes_of_the_leader(shared_cluster, db, soak):
+    leader = shared_cluster.leader()
     prepare(leader, db)
-    cluster.check_sound(db)
+    shared_cluster.check_sound(db)
     # no invariant of its own, only writers between which the delegation moves
-    writers = [Writer([node], db, "--pause-ms", 8) for node in cluster.nodes[:2]]
+    writers = [Writer([node], db, "--pause-ms", 8 if soak else 30) for node in shared_cluster.nodes[:2]]
     readers = [
-        (node, Connection(node, db, busy_ms=1000)) for node in cluster.nodes for _ in range(2)
+        (node, Connection(node, db, busy_ms=1000)) for node in shared_cluster.nodes for _ in range(2)
     ]
     last = [0] * len(readers)
-    end = time.monotonic() + (120 if soak else 5)
+    end = time.monotonic() + (120 if soak else 0)
     turn = 0
     try:
-        while time.monotonic() < end or not min(last):
+        while time.monotonic() < end or not min(last) or turn < 100:
             turn += 1
             if turn % 40 == 0:
-                leader = cluster.leader()
+                leader = shared_cluster.leader()
                 if leader:
                     run([PROGRAM, "transfer", str(leader.mnt)])
             for i, (node, reader) in enumerate(readers):
@@ -140,15 +132,16 @@ def test_readers_in_a_storm_survive_changes_of_the_leader(cluster, db, soak):
     for writer in writers:
         writer.stop()
     assert min(last) > 0
-    cluster.check_rows(db, writers)
+    shared_cluster.check_rows(db, writers)
 
 
-def test_size_of_the_wal_that_a_follower_knows_never_becomes_smaller(shared_cluster, db):
+def test_size_of_the_wal_that_a_follower_knows_never_becomes_smaller(shared_cluster, db, soak):
     """Root's SQLite sets the owner of the -wal when it opens it. The kernel takes the size that the answer names
     for the file's, however late it comes to that: a reader that is led to what lies behind gets nothing."""
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(b); INSERT INTO t VALUES(0);")
     shared_cluster.check_sound(db)
+    count = 120 if soak else 20
     wal = follower.data / f"{db}-wal"
     with Connection(follower, db) as reader, Connection(leader, db, 10000, timeout=60) as writer:
         # so that the -wal grows on and on
@@ -157,16 +150,16 @@ def test_size_of_the_wal_that_a_follower_knows_never_becomes_smaller(shared_clus
         writer.execute("UPDATE t SET b = randomblob(100000)")
         until("it is applied", lambda: wal.exists() and wal.stat().st_size)
         sizes = subprocess.Popen(
-            [PYTHON, "-B", WORKERS / "told_sizes.py", follower.path(f"{db}-wal")],
+            [PYTHON, "-BS", WORKERS / "told_sizes.py", follower.path(f"{db}-wal")],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
         )
         follower.workspace.children.append(sizes)
         assert sizes.stdout.readline() == "ready\n"
-        for _ in range(120):
+        for _ in range(count):
             writer.execute("UPDATE t SET b = randomblob(300000)")
-        until("all is applied", lambda: wal.stat().st_size > 30_000_000, 60)
+        until("all is applied", lambda: wal.stat().st_size > count * 250_000, 60)
         out, _ = sizes.communicate(timeout=20)
     assert sizes.returncode == 0
     grown, smaller = out.split(maxsplit=1)
@@ -179,23 +172,23 @@ def test_wal_of_a_follower_is_cut_after_its_peak_while_it_is_open(shared_cluster
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a, b); INSERT INTO t VALUES(0, 0);")
     shared_cluster.check_sound(db)
     wal = follower.data / f"{db}-wal"
-    rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<4000)"
+    rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<1500)"
     with Connection(follower, db) as reader, Connection(leader, db, 10000, timeout=60) as writer:
         assert reader.value("SELECT count(*) FROM t") == 1
         writer.execute(f"{rows} INSERT INTO t SELECT i, randomblob(7900) FROM n")
-        until("it has its peak", lambda: wal.exists() and wal.stat().st_size > 30 << 20, 60)
+        until("it has its peak", lambda: wal.exists() and wal.stat().st_size > 11 << 20, 60)
 
         def is_cut():
             writer.execute("UPDATE t SET b=b+1 WHERE a=0")
             return wal.stat().st_size <= 8 << 20
 
         until("it is cut", is_cut)
-        assert reader.value("SELECT count(*) FROM t") == 4001
+        assert reader.value("SELECT count(*) FROM t") == 1501
         assert reader.value("PRAGMA integrity_check") == "ok"
     shared_cluster.check_sound(db)
 
 
-def test_checkpoints_on_a_follower_beside_a_storm_succeed(shared_cluster, db):
+def test_checkpoints_on_a_follower_beside_a_storm_succeed(shared_cluster, db, soak):
     """The follower's files lag what is committed, so its checkpoints end with former sizes."""
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     sql(
@@ -205,7 +198,7 @@ def test_checkpoints_on_a_follower_beside_a_storm_succeed(shared_cluster, db):
         "INSERT INTO t VALUES(0, 0);",
     )
     shared_cluster.check_sound(db)
-    end = time.monotonic() + 4
+    end = time.monotonic() + (30 if soak else 0.5)
     checkpoints, errors = [], []
 
     def goes_on():

@@ -5,7 +5,8 @@ import subprocess
 import textwrap
 
 import pytest
-from harness import PYTHON, Cluster, run, sql, sql_file
+from harness import PYTHON, run, sql, sql_file
+from sampling import sample
 
 ROWS = 200
 FILL = f"""CREATE TABLE t(x); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ROWS})
@@ -43,6 +44,11 @@ KNOWS_BOTH = """
     """
 
 
+@pytest.fixture
+def cluster(shared_cluster):
+    return shared_cluster
+
+
 def replace(leader, workspace, name, how, mode="DELETE"):
     """Another database is called so then, with other pages."""
     new = workspace.base / "new.db"
@@ -56,55 +62,59 @@ def replace(leader, workspace, name, how, mode="DELETE"):
 
 
 @pytest.mark.parametrize("how", ["renamed_over", "removed"])
-def test_who_writes_to_a_former_database_leaves_the_new_one_alone(workspace, how):
+def test_who_writes_to_a_former_database_leaves_the_new_one_alone(cluster, workspace, db, how):
     """SQLite finds its journal by the name: it was that of the new one, and the next to open that played it back."""
-    cluster = Cluster(workspace).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
-    sql(leader, "a.db", FILL)
-    cluster.wait_same("a.db", "SELECT count(*) FROM t")
-    command = [PYTHON, "-c", textwrap.dedent(WRITES_LATER), follower.path("a.db")]
+    sql(leader, db, FILL)
+    cluster.wait_same(db, "SELECT count(*) FROM t")
+    command = [PYTHON, "-Sc", textwrap.dedent(WRITES_LATER), follower.path(db)]
     writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     workspace.children.append(writer)
     assert writer.stdout.readline() == "reads\n"
-    replace(leader, workspace, "a.db", how)
+    replace(leader, workspace, db, how)
     cluster.wait_caught_up()  # nobody has opened the new one there: the kernel knows the former by that name
     out, _ = writer.communicate("\n", timeout=30)
     assert out == "SQLITE_READONLY_DBMOVED\n"
-    sql(follower, "a.db", "INSERT INTO t VALUES(2)", busy_ms=10000)
-    cluster.check_sound("a.db")
+    sql(follower, db, "INSERT INTO t VALUES(2)", busy_ms=10000)
+    cluster.check_sound(db)
     for node in cluster.nodes:
-        assert sql(node, "a.db", "PRAGMA page_size; SELECT count(*) FROM t", busy_ms=5000) == f"512\n{ROWS + 1}"
+        assert sql(node, db, "PRAGMA page_size; SELECT count(*) FROM t", busy_ms=5000) == f"512\n{ROWS + 1}"
 
 
-@pytest.mark.parametrize("first", ["former", "new"])
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-@pytest.mark.parametrize("how", ["renamed_over", "removed"])
-@pytest.mark.parametrize("former", ["database", "empty"])
-def test_connection_to_a_former_database_ends_beside_one_to_the_new_one(workspace, former, how, mode, first):
+@sample(
+    *("database-renamed_over-WAL-former", "database-removed-WAL-new", "database-removed-DELETE-former"),
+    *("empty-removed-WAL-former", "empty-renamed_over-DELETE-new"),
+    former=["database", "empty"],
+    how=["renamed_over", "removed"],
+    mode=["WAL", "DELETE"],
+    first=["former", "new"],
+)
+def test_connection_to_a_former_database_ends_beside_one_to_the_new_one(
+    cluster, workspace, db, former, how, mode, first
+):
     """Both used the same -wal, with the pages of two databases in it: rows were lost, or the whole database. To SQLite
     the side files of an empty database are rubbish: it removed those of the new one."""
-    cluster = Cluster(workspace).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     if former == "empty":
-        leader.path("a.db").touch()
+        leader.path(db).touch()
     else:
-        sql(leader, "a.db", f"PRAGMA journal_mode={mode};" + FILL)
+        sql(leader, db, f"PRAGMA journal_mode={mode};" + FILL)
     cluster.wait_caught_up()
-    command = [PYTHON, "-c", textwrap.dedent(KNOWS_BOTH), follower.path("a.db"), first]
+    command = [PYTHON, "-Sc", textwrap.dedent(KNOWS_BOTH), follower.path(db), first]
     program = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     workspace.children.append(program)
     assert program.stdout.readline() == "open\n"
-    replace(leader, workspace, "a.db", how, mode)
+    replace(leader, workspace, db, how, mode)
     cluster.wait_caught_up()
     out, _ = program.communicate("\n", timeout=60)
     refused = "SQLITE_IOERR_FSTAT"
     outcome = [refused, "written", refused] if first == "former" else ["written", refused, "written"]
     assert out.split() == outcome
-    cluster.check_sound("a.db")
+    cluster.check_sound(db)
     for node in cluster.nodes:
-        assert sql(node, "a.db", "SELECT count(*) FROM t", busy_ms=5000) == str(ROWS + outcome.count("written"))
+        assert sql(node, db, "SELECT count(*) FROM t", busy_ms=5000) == str(ROWS + outcome.count("written"))
 
 
 def test_who_has_a_text_open_goes_on_with_it_beside_the_database_that_replaced_it(cluster):
@@ -119,30 +129,28 @@ def test_who_has_a_text_open_goes_on_with_it_beside_the_database_that_replaced_i
             assert former.read() == "a text\n"
 
 
-@pytest.mark.parametrize("tool", [["truncate", "-s", "0"], ["cp", "/dev/null"]], ids=["truncate", "cp"])
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_emptied_database_begins_anew_on_all_nodes(cluster, mode, tool):
+@sample(mode=["WAL", "DELETE"], tool={"truncate": ["truncate", "-s", "0"], "cp": ["cp", "/dev/null"]})
+def test_emptied_database_begins_anew_on_all_nodes(cluster, db, mode, tool):
     """It is in no WAL mode any more: nodes that went on to take it for one ended."""
     leader = cluster.wait_follows()
-    sql(leader, "a.db", f"PRAGMA journal_mode={mode}; CREATE TABLE former(x); INSERT INTO former VALUES(1);")
-    cluster.wait_same("a.db", "SELECT count(*) FROM former")
-    assert run([*tool, leader.path("a.db")]).code == 0
+    sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE former(x); INSERT INTO former VALUES(1);")
+    cluster.wait_same(db, "SELECT count(*) FROM former")
+    assert run([*tool, leader.path(db)]).code == 0
     cluster.wait_caught_up()
     for node in cluster.nodes:
-        assert sql(node, "a.db", "SELECT count(*) FROM sqlite_schema", busy_ms=5000) == "0"
-    sql(leader, "a.db", f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(2);", busy_ms=5000)
-    cluster.wait_same("a.db", "SELECT x FROM t")
-    cluster.check_sound("a.db")
+        assert sql(node, db, "SELECT count(*) FROM sqlite_schema", busy_ms=5000) == "0"
+    sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x); INSERT INTO t VALUES(2);", busy_ms=5000)
+    cluster.wait_same(db, "SELECT x FROM t")
+    cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("page_size", [512, 4096])
-@pytest.mark.parametrize("how", ["over_a_text", "in_two_parts"])
-def test_ordinary_file_becomes_a_database_with_its_content(cluster, workspace, how, page_size):
+@sample(how=["over_a_text", "in_two_parts"], page_size=[512, 4096])
+def test_ordinary_file_becomes_a_database_with_its_content(cluster, workspace, db, how, page_size):
     leader = cluster.wait_follows()
     source = workspace.base / "source.db"
     sql_file(source, f"PRAGMA page_size={page_size}; PRAGMA journal_mode=WAL;" + FILL)
     content = source.read_bytes()
-    for name in ("a.db", "without-a-glob"):
+    for name in (db, db.removesuffix(".db")):
         if how == "over_a_text":
             leader.path(name).write_text("clobbered\n" * 5000)
             cluster.wait_caught_up()

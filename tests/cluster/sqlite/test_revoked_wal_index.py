@@ -8,6 +8,7 @@ import struct
 
 import pytest
 from harness import Cluster, Connection, SqlError, sql, until
+from sampling import sample
 from test_cached_shm import CACHED
 from test_open_during_transfer import OPTIONS, away, wait_serving
 
@@ -15,7 +16,7 @@ TABLE = "PRAGMA journal_mode=WAL; CREATE TABLE t(x)"
 COUNT = "SELECT count(*) FROM t"
 MAX_FRAME, BACKFILL = 16, 96  # offsets in a wal-index
 
-both_kinds_of_shm = pytest.mark.parametrize("options", [[], CACHED], ids=["default", "cached"])
+SHM = {"default": [], "cached": CACHED}
 
 
 def start(workspace, *options):
@@ -63,7 +64,7 @@ def revoke_in_commit(kill_at, tmp_path):
         yield run
 
 
-@both_kinds_of_shm
+@sample("default", options=SHM)
 def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, options):
     leader, node = start(workspace, "--locks=node", *options)
     with Connection(node, "a.db", 60000) as old, Connection(node, "a.db") as reader:
@@ -86,13 +87,13 @@ def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, opt
         assert is_refused(old)
 
 
-@both_kinds_of_shm
+@sample("cached", options=SHM)
 def test_late_commit_with_cluster_locks_is_the_last_success(workspace, revoke_in_commit, options):
     leader, node = start(workspace, "--locks=cluster", *options)
     assert is_refused(revoke_in_commit(node, lambda: rename(leader, node)))
 
 
-@both_kinds_of_shm
+@sample("default", options=SHM)
 def test_late_commit_hides_no_later_one(workspace, revoke_in_commit, options):
     leader, node = start(workspace, "--locks=node", *options)
     old = revoke_in_commit(node, lambda: rename(leader, node))
@@ -100,7 +101,7 @@ def test_late_commit_hides_no_later_one(workspace, revoke_in_commit, options):
     assert is_refused(old)
 
 
-@both_kinds_of_shm
+@sample("cached", options=SHM)
 def test_late_commit_is_noticed_without_any_request(workspace, revoke_in_commit, options):
     leader, node = start(workspace, "--locks=node", *options)
     old = revoke_in_commit(node, lambda: rename(leader, node))

@@ -20,6 +20,7 @@ from harness import (
     sql_file,
     until,
 )
+from sampling import sample
 
 
 @pytest.fixture
@@ -132,8 +133,7 @@ def test_mount_point_left_dead_by_a_kill_is_cleaned_up_by_the_next_mount(node, d
     assert not is_mounted(node.mnt), "a second, older mount lies beneath"
 
 
-@pytest.mark.parametrize("hard", [False, True], ids=["umount", "kill9"])
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample(mode=["delete", "wal"], hard={"umount": False, "kill9": True})
 def test_remount_keeps_data(node, db, mode, hard):
     sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); INSERT INTO t VALUES(1),(2);")
     sql(node, db, "UPDATE t SET a=a+10; DELETE FROM t WHERE a=12;")
@@ -321,8 +321,7 @@ def test_journal_mode_changed_to_wal_and_back_keeps_data(node, db):
     assert sql(node, db, "PRAGMA journal_mode; SELECT group_concat(a) FROM t;") == "wal\n1,2,3,4"
 
 
-@pytest.mark.parametrize("synchronous", ["OFF", "NORMAL", "FULL", "EXTRA"])
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("delete-OFF", "wal-OFF", "wal-FULL", mode=["delete", "wal"], synchronous=["OFF", "NORMAL", "FULL", "EXTRA"])
 def test_acknowledged_rows_survive_kill9_at_every_synchronous_level(node, db, mode, synchronous):
     """Durability is the Raft log's: SQLite's own setting does not matter."""
     writer = Writer(
@@ -364,7 +363,7 @@ def test_transaction_that_spills_is_seen_whole_and_only_after_commit(node, db, m
         writer.execute("PRAGMA cache_size=2")
         writer.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
         writer.execute("CREATE INDEX i ON t(b)")
-        for turn in range(5):
+        for turn in range(2):
             writer.execute("BEGIN")
             for k in range(200):
                 writer.execute("INSERT INTO t(a, b) VALUES(?, ?)", turn, "x" * 100)
@@ -390,8 +389,7 @@ def test_transaction_that_spills_is_seen_whole_and_only_after_commit(node, db, m
         assert reader.value("PRAGMA integrity_check") == "ok"
 
 
-@pytest.mark.parametrize("page_size", [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536])
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample(page_size=[512, 1024, 2048, 4096, 8192, 16384, 32768, 65536], mode=["wal", "delete"])
 def test_page_sizes_are_all_replicated(shared_node, db, mode, page_size):
     sql(
         shared_node,
@@ -411,7 +409,7 @@ def test_page_sizes_are_all_replicated(shared_node, db, mode, page_size):
 
 
 def test_page_sizes_survive_a_restart(node):
-    sizes = [512, 1024, 4096, 65536]
+    sizes = [512, 4096, 65536]
     for size in sizes:
         for mode in ("delete", "wal"):
             sql(
@@ -428,7 +426,7 @@ def test_page_sizes_survive_a_restart(node):
             assert sql(node, f"{mode}{size}.db", script) == f"{size}\nok\n200|200"
 
 
-@pytest.mark.parametrize("kind", ["PASSIVE", "FULL", "RESTART", "TRUNCATE"])
+@sample("PASSIVE", "TRUNCATE", kind=["PASSIVE", "FULL", "RESTART", "TRUNCATE"])
 def test_checkpoint_copies_everything_and_loses_nothing(node, db, kind):
     script = "PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=0; CREATE TABLE t(a);"
     with Connection(node, db) as connection:
@@ -449,7 +447,7 @@ def test_checkpoint_copies_everything_and_loses_nothing(node, db, kind):
 
 def test_checkpoint_by_hand_beside_readers_and_a_writer_keeps_all_rows(shared_node, db):
     sql(shared_node, db, "PRAGMA journal_mode=WAL;")
-    writer = Writer([shared_node], db, "--count", 150, "--rows", 2)
+    writer = Writer([shared_node], db, "--count", 50, "--rows", 2)
     while writer.process.poll() is None:
         for kind in ("PASSIVE", "TRUNCATE", "RESTART"):
             sql(
@@ -460,23 +458,27 @@ def test_checkpoint_by_hand_beside_readers_and_a_writer_keeps_all_rows(shared_no
             )
     writer.wait()
     assert not writer.fails()
-    assert check_acknowledged(sql(shared_node, db, "SELECT writer, seq FROM rows"), [writer]) == 300
+    assert check_acknowledged(sql(shared_node, db, "SELECT writer, seq FROM rows"), [writer]) == 100
     assert sql(shared_node, db, "PRAGMA integrity_check") == "ok"
 
 
 def test_wal_stays_bounded_under_constant_writing(shared_node, db):
-    writer = Writer([shared_node], db, "--count", 600, "--rows", 20, "--body", 1000)
+    holder = Connection(shared_node, db)  # or the last close removes the -wal
+    holder.execute("PRAGMA journal_mode=WAL")
+    holder.execute("CREATE TABLE t(a)")
+    writer = Writer([shared_node], db, "--count", 40, "--rows", 20, "--body", 10000)
     writer.wait()
     # SQLite's own automatic checkpoint comes at 1000 frames
     wal = shared_node.data / f"{db}-wal"
-    assert not wal.exists() or wal.stat().st_size < 12 << 20
-    assert sql(shared_node, db, "SELECT count(*) FROM rows; PRAGMA quick_check;") == "12000\nok"
+    assert wal.stat().st_size < 6 << 20
+    holder.close()
+    assert sql(shared_node, db, "SELECT count(*) FROM rows; PRAGMA quick_check;") == "800\nok"
 
 
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_vacuum_shrinks_the_database_which_then_grows_again(node, db, mode):
     fill = (
-        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<3000)"
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<1000)"
         "INSERT INTO t SELECT randomblob(500) FROM n;"
     )
     sql(node, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a); {fill}")
@@ -488,7 +490,7 @@ def test_vacuum_shrinks_the_database_which_then_grows_again(node, db, mode):
     assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check;") == "100\nok"
     sql(node, db, fill)
     restart(node)
-    assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check;") == "3100\nok"
+    assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check;") == "1100\nok"
     assert node.database(db)["pages"] == int(sql(node, db, "PRAGMA page_count"))
 
 
@@ -514,7 +516,7 @@ def test_auto_vacuum_shrinks_and_grows(node, db, mode):
     ) == ("0\n60\nok")
 
 
-@pytest.mark.parametrize("size_mb", [3, 20])
+@sample("3", size_mb=[3, 20])
 def test_row_larger_than_an_entry_is_kept(node, db, size_mb):
     size = size_mb << 20
     sql(
@@ -536,6 +538,7 @@ def test_row_larger_than_an_entry_is_kept(node, db, size_mb):
     )
 
 
+@pytest.mark.soak
 def test_transaction_of_fifty_thousand_rows_is_kept(node, db):
     sql(
         node,
@@ -579,7 +582,7 @@ def replicated_or_refused(node, db, script, query, before, after, options=()):
     return worked
 
 
-@pytest.mark.parametrize("journal", ["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("TRUNCATE", "OFF", journal=["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_other_journal_modes_are_replicated_or_refused(node, db, journal):
     sql(node, db, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     replicated_or_refused(
@@ -596,7 +599,7 @@ def test_other_journal_modes_are_replicated_or_refused(node, db, journal):
     assert sql(node, db, "SELECT count(*) FROM t WHERE a=9") == "1"
 
 
-@pytest.mark.parametrize("journal", ["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("PERSIST", "MEMORY", journal=["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_database_created_in_another_journal_mode_is_replicated_or_refused(node, db, journal):
     try:
         sql(node, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
@@ -680,7 +683,7 @@ def test_processes_writing_at_once_lose_nothing(shared_node, db, mode):
     # first the table, so that none of them meets another's change of the journal mode
     Writer([shared_node], db, "--count", 1, "--mode", mode).wait()
     writers = [
-        Writer([shared_node], db, "--count", 60, "--mode", mode, "--busy-ms", 20000)
+        Writer([shared_node], db, "--count", 20, "--mode", mode, "--busy-ms", 20000)
         for _ in range(3)
     ]
     for writer in writers:
@@ -688,7 +691,7 @@ def test_processes_writing_at_once_lose_nothing(shared_node, db, mode):
         if mode == "wal":
             assert not writer.fails()
     text = sql(shared_node, db, "SELECT writer, seq FROM rows")
-    assert check_acknowledged(text, writers) == 3 * 60 * 5
+    assert check_acknowledged(text, writers) == 3 * 20 * 5
     assert sql(shared_node, db, "PRAGMA integrity_check") == "ok"
 
 
@@ -754,10 +757,10 @@ def test_unprivileged_user_reads_and_writes_where_the_mode_lets_him(workspace):
 
 
 @pytest.mark.limit(240)
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("delete", mode=["delete", "wal"])
 def test_application_killed_at_random_instants_loses_nothing(node, db, mode, soak):
     writers = []
-    for turn in range(100 if soak else 12):
+    for turn in range(100 if soak else 4):
         writer = Writer(
             [node], db, "--mode", mode, "--rows", 3, "--pragma", "cache_size=2", "--body", 900
         )

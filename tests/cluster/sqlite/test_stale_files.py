@@ -2,10 +2,19 @@
 a -wal that somebody removed, a checkpoint beside a commit, a lock held through changes of role."""
 
 import os
-import time
 
 import pytest
 from harness import PROGRAM, Connection, SqlError, Writer, run, sql, until
+
+
+@pytest.fixture
+def node(shared_node):
+    return shared_node
+
+
+@pytest.fixture
+def cluster(shared_cluster):
+    return shared_cluster
 
 
 def lead(cluster, node):
@@ -123,14 +132,15 @@ def test_wal_that_holds_what_the_database_does_not_stays(node, db):
     assert sql(node, db, "SELECT count(*) FROM t") == "2"
 
 
-def test_checkpoint_beside_the_commits_of_another_process_gets_through(node, db):
+def test_checkpoint_beside_the_commits_of_another_process_gets_through(node, db, soak):
     sql(node, db, "PRAGMA journal_mode=WAL;")
     writer = Writer([node], db, "--mode", "wal", "--pause-ms", 0)
     writer.wait_acks(5)
     with Connection(node, db, busy_ms=5000) as other:
-        end = time.monotonic() + 5
-        while time.monotonic() < end:
-            other.execute("PRAGMA wal_checkpoint(PASSIVE)")
+        for _ in range(200 if soak else 10):
+            for _ in range(20):
+                other.execute("PRAGMA wal_checkpoint(PASSIVE)")
+            writer.wait_acks(1)
     writer.stop()
     assert not writer.fails()
     assert sql(node, db, "PRAGMA integrity_check;") == "ok"

@@ -20,6 +20,7 @@ from harness import (
     stored,
     until,
 )
+from sampling import sample
 from test_durable_points import LOG_MAX, MIB, OPTIONS, log_bytes
 from test_large_transactions import (
     check_no_unnamed_files,
@@ -29,7 +30,7 @@ from test_large_transactions import (
     unnamed_files,
 )
 
-MODES = pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+MODES = ["WAL", "DELETE"]
 IDLE = 5  # seconds without a write after which what was sent is discarded
 LARGE = 20 << 8  # pages: parts leave from 16 MiB on
 PARTS = 4  # that are waited for; there are more
@@ -86,8 +87,9 @@ def check_streamed(cluster, base, writer):
 # --- good ends ------------------------------------------------------------------------------------
 
 
+@pytest.mark.soak
 @pytest.mark.limit(180)
-@MODES
+@pytest.mark.parametrize("mode", MODES)
 def test_parts_arrive_before_the_commit(shared_cluster, mode):
     """In what memory: see test_large_transactions.py."""
     cluster, db = shared_cluster, f"arrives-{mode.lower()}.db"
@@ -117,14 +119,14 @@ def test_parts_arrive_before_the_commit(shared_cluster, mode):
 
 
 @pytest.mark.limit(180)
-@MODES
-def test_pages_written_again_come_out_as_they_are_at_last(shared_cluster, mode, newer_sqlite):
+@sample("DELETE", mode=MODES)
+def test_pages_written_again_come_out_as_they_are_at_last(shared_cluster, mode, newer_sqlite, soak):
     cluster, db = shared_cluster, f"again-{mode.lower()}.db"
     leader = cluster.wait_follows()
     make(leader, db, mode)
     sql(leader, db, load(2 << 8), timeout=60)
     cluster.wait_shown(db)
-    hot, _ = cluster.followers()
+    hot, cold = cluster.followers()
     with (
         connect(hot, db) as reader,
         connect(leader, db, env=newer_sqlite) as writer,
@@ -150,21 +152,24 @@ def test_pages_written_again_come_out_as_they_are_at_last(shared_cluster, mode, 
         # a follower publishes a moment after its status counts the entry
         now = LARGE + (4 << 8)
         until("it is seen", lambda: reader.value("SELECT count(*) FROM t") == now)
-        # pages that are not of the database any more at the end
-        base = commit_index(cluster)
-        writer.execute("BEGIN IMMEDIATE")
-        writer.execute("UPDATE t SET x = randomblob(4000)")
-        check_streamed(cluster, base, writer)
-        writer.execute("DELETE FROM t WHERE i >= 1 << 20")
-        writer.execute("COMMIT")
-        writer.execute("VACUUM")
-        until("it is seen", lambda: reader.value("SELECT count(*) FROM t") == 2 << 8, 60)
+        if soak:  # pages that are not of the database any more at the end
+            base = commit_index(cluster)
+            writer.execute("BEGIN IMMEDIATE")
+            writer.execute("UPDATE t SET x = randomblob(4000)")
+            check_streamed(cluster, base, writer)
+            writer.execute("DELETE FROM t WHERE i >= 1 << 20")
+            writer.execute("COMMIT")
+            writer.execute("VACUUM")
+            until("it is seen", lambda: reader.value("SELECT count(*) FROM t") == 2 << 8, 60)
+    cold.kill9()  # it has to put the parts together again
+    cold.start()
     cluster.check_sound(db, timeout=60)
     check_no_unnamed_files(cluster)
 
 
+@pytest.mark.soak
 @pytest.mark.limit(180)
-@MODES
+@pytest.mark.parametrize("mode", MODES)
 def test_restart_behind_a_streamed_transaction_finds_it(cluster, mode, newer_sqlite):
     """From the log: there was no durable point in between, or there was."""
     leader = cluster.wait_follows()
@@ -188,11 +193,11 @@ def test_restart_behind_a_streamed_transaction_finds_it(cluster, mode, newer_sql
 
 
 @pytest.mark.limit(180)
-def test_copied_database_arrives(shared_cluster, tmp_path):
-    """By a program that knows nothing of SQLite, over one with other pages."""
+def test_copied_database_arrives(shared_cluster, tmp_path, soak):
+    """By a program that knows nothing of SQLite, with --soak over one with other pages."""
     cluster, db = shared_cluster, "copied.db"
     leader = cluster.wait_follows()
-    for page_size in (4096, 8192):
+    for page_size in (4096, 8192) if soak else [65536]:
         local = tmp_path / f"{page_size}.db"
         sql_file(local, f"PRAGMA page_size={page_size}; CREATE TABLE t(i, x); {load(LARGE)}", 60)
         result = run(["cp", str(local), str(leader.path(db))], timeout=60)
@@ -209,11 +214,11 @@ def test_copied_database_arrives(shared_cluster, tmp_path):
 
 
 @pytest.mark.limit(180)
-@MODES
+@sample("DELETE", mode=MODES)
 def test_rolled_back_transaction_leaves_nothing(shared_cluster, mode):
     cluster, db = shared_cluster, f"rolled-back-{mode.lower()}.db"
     leader = cluster.wait_follows()
-    make(leader, db, mode)
+    make(leader, db, mode, LARGE_PAGES)
     before = leader.database(db)
     with connect(leader, db) as writer:
         for again in (False, True):
@@ -232,7 +237,7 @@ def test_rolled_back_transaction_leaves_nothing(shared_cluster, mode):
 
 
 @pytest.mark.limit(180)
-@MODES
+@sample("WAL", mode=MODES)
 def test_application_that_dies_leaves_nothing(shared_cluster, mode):
     cluster, db = shared_cluster, f"died-{mode.lower()}.db"
     leader = cluster.wait_follows()
@@ -257,10 +262,10 @@ def test_application_that_dies_leaves_nothing(shared_cluster, mode):
 
 
 @pytest.mark.limit(180)
-@MODES
+@sample("DELETE", mode=MODES)
 def test_leader_that_dies_leaves_nothing(cluster, mode):
     leader = cluster.wait_follows()
-    make(leader, "a.db", mode)
+    make(leader, "a.db", mode, LARGE_PAGES)
     sql(leader, "a.db", "INSERT INTO t VALUES (0, 'before')")
     base = commit_index(cluster)
     writer = connect(leader, "a.db")
@@ -303,6 +308,7 @@ def test_transaction_outlives_a_transfer_that_discards_its_parts(shared_cluster,
     check_no_unnamed_files(cluster)
 
 
+@pytest.mark.soak
 @pytest.mark.leader_only
 @pytest.mark.limit(180)
 def test_transfer_leaves_nothing_and_a_leader_that_is_back_sends_it_anew(cluster):
@@ -332,12 +338,13 @@ def test_transfer_leaves_nothing_and_a_leader_that_is_back_sends_it_anew(cluster
     check_no_unnamed_files(cluster)
 
 
-@MODES
-def test_transaction_over_the_limit_leaves_nothing(workspace, mode):
+@sample("WAL", mode=MODES)
+def test_transaction_over_the_limit_leaves_nothing(workspace, mode, soak):
     node = Node(workspace, "limited", options=["--max-transaction", "24M"]).start()
     until("it leads", lambda: node.status()["role"] == "leader")
-    make(node, "a.db", mode)
+    make(node, "a.db", mode, LARGE_PAGES)
     before = node.database("a.db")
+    pages = LARGE if soak else 10
     base = node.status()["commit_index"]
     with connect(node, "a.db") as writer:
         writer.execute("BEGIN")
@@ -349,8 +356,8 @@ def test_transaction_over_the_limit_leaves_nothing(workspace, mode):
         # SQLite rolls its journal back when it reads again
         assert writer.value("SELECT count(*) FROM t") == 0
         until("no part is left", lambda: not unnamed_files(node))
-        writer.execute(load(LARGE))
-        assert writer.value("SELECT count(*) FROM t") == LARGE
+        writer.execute(load(pages))
+        assert writer.value("SELECT count(*) FROM t") == pages
     assert sql(node, "a.db", "PRAGMA integrity_check", timeout=60) == "ok"
 
 
@@ -381,6 +388,7 @@ def check_log_is_small(cluster, more=0):
         until(f"the log of {node} is small", lambda: log_bytes(node) <= LOG_MAX + more)
 
 
+@pytest.mark.soak
 @pytest.mark.limit(240)
 def test_idle_half_transaction_does_not_hold_the_log(small_log_cluster):
     cluster = small_log_cluster
@@ -395,7 +403,7 @@ def test_idle_half_transaction_does_not_hold_the_log(small_log_cluster):
             largest = max(largest, *(log_bytes(node) for node in cluster.running))
         # What was streamed is given up when others have written half of --log-size, which is less than
         # the log may hold without it. No time is in this: the nodes look as the log grows.
-        assert largest <= LOG_MAX + 32 * MIB
+        assert largest <= 72 * MIB
         check_log_is_small(cluster)
         check_no_unnamed_files(cluster)
         writer.execute("COMMIT")

@@ -5,6 +5,7 @@ UPDATE would not do: where a row stays as it is SQLite writes nothing at all, an
 
 import pytest
 from harness import PROGRAM, Connection, SqlError, run, sql, sql_file, until
+from sampling import sample
 
 # journal_mode, locking_mode. In the others SQLite counts in page 1, which changes that.
 MODES = [
@@ -82,9 +83,13 @@ def test_renewal_without_a_majority_fails(shared_cluster):
         shared_cluster.check_sound(name)
 
 
-@pytest.mark.parametrize("synchronous", ["OFF", "NORMAL"])
-@pytest.mark.parametrize("journal", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY"])
-@pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
+@sample(
+    *("DELETE-NORMAL-NORMAL", "TRUNCATE-EXCLUSIVE-NORMAL", "PERSIST-EXCLUSIVE-OFF", "MEMORY-NORMAL-OFF"),
+    "MEMORY-EXCLUSIVE-NORMAL",
+    journal=["DELETE", "TRUNCATE", "PERSIST", "MEMORY"],
+    locking=["NORMAL", "EXCLUSIVE"],
+    synchronous=["OFF", "NORMAL"],
+)
 def test_rollback_needs_no_majority(shared_cluster, db, journal, locking, synchronous):
     """Of what was in the database file already, since the cache is small."""
     leader = shared_cluster.leader()
@@ -108,8 +113,7 @@ def test_rollback_needs_no_majority(shared_cluster, db, journal, locking, synchr
     shared_cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
-@pytest.mark.parametrize("spilled", [False, True])
+@sample(locking=["NORMAL", "EXCLUSIVE"], spilled=[True, False])
 def test_recovery_needs_no_majority(shared_cluster, db, locking, spilled):
     """What a killed writer left is rolled back by a reader."""
     leader = shared_cluster.leader()

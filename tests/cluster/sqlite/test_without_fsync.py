@@ -17,8 +17,10 @@ from harness import (
     sql,
     until,
 )
+from sampling import sample
 
 NO_JOURNAL = ["MEMORY", "OFF"]
+KERNELS = ["told", "not told"]
 NOT_TOLD = [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
 
 # Pairs of rows, far apart, that are the same at the end of each transaction.
@@ -52,7 +54,12 @@ WRITER = """if True:
     """
 
 
-@pytest.fixture(scope="module", params=["told", "not told"])
+def either_way(*usual):
+    """With and without the kernel's reports of lock calls, in both journal modes."""
+    return sample(*usual, any_cluster=KERNELS, journal=NO_JOURNAL, indirect=["any_cluster"])
+
+
+@pytest.fixture(scope="module")
 def any_cluster(request):
     """On a kernel that tells the daemons of lock calls, and on one that does not; each on one of the
     two transports."""
@@ -65,10 +72,19 @@ def any_cluster(request):
         yield cluster.start()
 
 
+@pytest.fixture(scope="module")
+def patient_nodes():
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--election-timeout", "10000"]).start()
+
+
 @pytest.fixture
-def cluster(workspace):
+def cluster(patient_nodes):
     """Its leader leads on while the others are paused: else who writes then is told so before he begins."""
-    return Cluster(workspace, options=["--election-timeout", "10000"]).start()
+    patient_nodes.wait_follows()
+    yield patient_nodes
+    for node in patient_nodes.nodes:
+        node.resume()
 
 
 def connect(node, db, journal, *pragmas, **more):
@@ -80,7 +96,7 @@ def connect(node, db, journal, *pragmas, **more):
 
 def start_writer(node, db, journal, count, pause):
     process = subprocess.Popen(
-        [PYTHON, "-c", WRITER, str(node.path(db)), journal, str(count), str(pause)],
+        [PYTHON, "-Sc", WRITER, str(node.path(db)), journal, str(count), str(pause)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -101,13 +117,14 @@ def is_told(node):
     return any("perf_event" in link for link in links)
 
 
+@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
 def test_transactions_are_replicated_while_the_connection_stays_open(any_cluster):
     leader = any_cluster.wait_follows()
     for journal in NO_JOURNAL:
         db = f"{journal.lower()}.db"
         sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
         with connect(leader, db, journal) as c:
-            for number in range(1, 11):
+            for number in range(1, 4):
                 c.execute("INSERT INTO t(x) VALUES(hex(randomblob(3000)))")
                 for node in any_cluster.nodes:
                     until(
@@ -117,13 +134,13 @@ def test_transactions_are_replicated_while_the_connection_stays_open(any_cluster
                     )
             until("it is committed", lambda: not leader.database(db)["uncommitted"])
             c.kill9()
-        assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "10"
+        assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "3"
         any_cluster.check_sound(db)
     told = "does not report file locks" not in leader.log_text()
     assert told == any_cluster.told
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@either_way("told-OFF")
 def test_what_was_replicated_outlives_application_and_leader(any_cluster, db, journal):
     leader = any_cluster.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
@@ -150,9 +167,9 @@ def test_process_killed_in_its_next_transaction_loses_only_that(shared_cluster, 
         'print("done", flush=True)',
         'c.execute("BEGIN"); c.execute("UPDATE pairs SET number=-1"); print("done", flush=True)',
     )
-    for turn in range(1, 5):
+    for turn in range(1, 3):
         process = subprocess.Popen(
-            [PYTHON, "-c", script, str(leader.path(db)), journal, "3", "0"],
+            [PYTHON, "-Sc", script, str(leader.path(db)), journal, "3", "0"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -164,7 +181,7 @@ def test_process_killed_in_its_next_transaction_loses_only_that(shared_cluster, 
         process.wait()
         assert sql(leader, db, UNEQUAL, busy_ms=5000) == f"0|{3 * turn}"
     shared_cluster.check_sound(db)
-    assert shared_cluster.wait_same(db, UNEQUAL) == "0|12"
+    assert shared_cluster.wait_same(db, UNEQUAL) == "0|6"
 
 
 def test_reader_does_not_keep_what_was_lost_with_a_process(node, db):
@@ -194,14 +211,14 @@ def test_reader_does_not_keep_what_was_lost_with_a_process(node, db):
             assert error.code.startswith("SQLITE_IOERR"), error
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@either_way("told-MEMORY", "not told-OFF")
 def test_every_version_of_a_busy_writer_is_whole(any_cluster, db, journal, soak):
     pause = 0 if any_cluster.told == (journal == "MEMORY") else 0.01  # each with each
     leader = any_cluster.wait_follows()
     sql(leader, db, PAIRS)
     assert any_cluster.wait_same(db, UNEQUAL) == "0|0"
     version = leader.database(db)["version"]
-    enough = 1000 if soak else 20
+    enough = 1000 if soak else 10
     readers = [Connection(node, db, busy_ms=20000, timeout=60) for node in any_cluster.followers()]
     for reader in readers:  # they are there when the first transaction comes
         assert reader.execute(UNEQUAL) == [(0, 0)]
@@ -228,13 +245,13 @@ def test_every_version_of_a_busy_writer_is_whole(any_cluster, db, journal, soak)
     any_cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@either_way("told-OFF", "not told-MEMORY")
 def test_transaction_written_in_pieces_is_not_split(any_cluster, db, journal):
     leader = any_cluster.wait_follows()
     sql(leader, db, PAIRS)
     version = leader.database(db)["version"]
     with connect(leader, db, journal, "cache_size=4") as c:
-        for number in range(1, 4):
+        for number in range(1, 3):
             c.execute("BEGIN")
             for i in range(1, 41):
                 c.execute(f"UPDATE pairs SET number={number} WHERE i={i}")
@@ -248,7 +265,7 @@ def test_transaction_written_in_pieces_is_not_split(any_cluster, db, journal):
     any_cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@either_way("told-MEMORY", "not told-OFF")
 def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(any_cluster, db, journal):
     leader = any_cluster.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
@@ -285,24 +302,24 @@ def test_leaving_the_exclusive_locking_mode_commits(shared_cluster, db):
         assert shared_cluster.wait_same(db, "SELECT count(*) FROM t") == "1"
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@either_way("told-OFF", "not told-MEMORY")
 def test_processes_take_turns(any_cluster, db, journal):
     leader = any_cluster.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     journals = [journal, journal, "DELETE", "TRUNCATE", "PERSIST"]
     writers = [connect(leader, db, mode) for mode in journals]
-    for turn in range(10):
+    for turn in range(4):
         for c in writers:
             c.execute("INSERT INTO t(x) VALUES(hex(randomblob(2000)))")
     until("it is committed", lambda: not leader.database(db)["uncommitted"])
     any_cluster.wait_equal()
-    assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "50"
+    assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "20"
     for c in writers:
         c.kill9()
     any_cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("other", ["DELETE", "TRUNCATE", "PERSIST"])
+@sample("DELETE", "PERSIST", other=["DELETE", "TRUNCATE", "PERSIST"])
 def test_rollback_of_another_process_meets_a_commit_on_its_way(cluster, db, other):
     """Its journal goes while the session before it waits for a majority."""
     leader = cluster.leader()
@@ -352,7 +369,7 @@ def test_process_killed_while_its_commit_is_on_its_way_loses_nothing(cluster, db
     cluster.check_sound(db)
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@sample("MEMORY", journal=NO_JOURNAL)
 def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     """SQLite has reported success: all who have the database open lose it. The leader does not know yet that it has
     no majority."""

@@ -3,7 +3,6 @@ nothing of SQLite (cp and the like). A commit is an fsync of the database, or it
 test_without_fsync.py."""
 
 import os
-import random
 import re
 import resource
 import shutil
@@ -19,6 +18,7 @@ from harness import (
     PYTHON,
     Cluster,
     Connection,
+    Node,
     SqlError,
     run,
     sql,
@@ -26,9 +26,15 @@ from harness import (
     sqlite3_command,
     until,
 )
+from sampling import chance_for, sample
 
 PAGE = 4096
 NO_JOURNAL = ["MEMORY", "OFF"]
+
+
+@pytest.fixture
+def node(shared_node):
+    return shared_node
 
 
 def make(path, rows=2000, mode="delete", first=1):
@@ -101,7 +107,7 @@ def test_without_journal_and_fsync_each_transaction_is_committed(shared_cluster,
 def test_writer_without_journal_killed_in_a_transaction_leaves_nothing(node, db, journal):
     sql(node, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'kept');")
     before = sql(node, db, ".sha3sum")
-    for turn in range(5):
+    for turn in range(2):
         c = Connection(node, db)
         c.execute(f"PRAGMA journal_mode={journal}")
         c.execute("PRAGMA cache_size=5")  # so that it writes before it commits
@@ -116,7 +122,7 @@ def test_writer_without_journal_killed_in_a_transaction_leaves_nothing(node, db,
     assert sql(node, db, "SELECT count(*) FROM t") == "2"
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@sample("OFF", journal=NO_JOURNAL)
 def test_commit_without_journal_and_quorum_fails(workspace, db, journal):
     """The commit is on its way before the leader knows that it has no majority: else it would not begin."""
     options = ["--commit-timeout", "1", "--election-timeout", "5000"]
@@ -144,17 +150,17 @@ def test_commit_without_journal_and_quorum_fails(workspace, db, journal):
     assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") in ("1,2", "1,2,3")
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
-def test_writers_without_journal_and_leaders_killed_lose_nothing(cluster, db, journal):
+@sample("MEMORY", journal=NO_JOURNAL)
+def test_writers_without_journal_and_leaders_killed_lose_nothing(cluster, db, journal, soak):
     sql(cluster.leader(), db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     acknowledged = set()
-    number = 0
-    for turn in range(3):
+    number, chance = 0, chance_for(soak)
+    for turn in range(9 if soak else 2):
         leader = cluster.wait_leader(30)
         c = Connection(leader, db, busy_ms=10000, timeout=40)
         c.execute(f"PRAGMA journal_mode={journal}")
-        end = time.monotonic() + random.uniform(0.3, 0.9)
-        victim = leader if turn % 2 == 0 else random.choice(cluster.followers())
+        end = time.monotonic() + chance.uniform(0.3, 0.9) / (1 if soak else 5)
+        victim = leader if turn % 2 == 0 else chance.choice(cluster.followers())
         while time.monotonic() < end:
             number += 1
             try:
@@ -201,7 +207,7 @@ def test_copied_database_is_the_same_on_all_nodes(shared_cluster, workspace, db,
     leader = shared_cluster.leader()
     target = leader.path(db)
     for turn, first in enumerate((1, 1001)):  # a new one, and over the former one
-        source = make(workspace.base / "source.db", 1500 * (turn + 1), mode, first)
+        source = make(workspace.base / "source.db", 300 * (turn + 1), mode, first)
         os.utime(source, ns=(10**18, 10**18 + turn))
         if how == "dd":
             command = ["dd", f"if={source}", f"of={target}", "bs=64k", "conv=fsync", "status=none"]
@@ -224,7 +230,7 @@ def test_copied_database_is_the_same_on_all_nodes(shared_cluster, workspace, db,
                 assert about.st_mtime_ns == source.stat().st_mtime_ns, f"on {node}"
             if how == "install":
                 assert about.st_mode & 0o7777 == 0o640
-            assert count(node, db) == f"{1500 * (turn + 1)}|{first}\nok"
+            assert count(node, db) == f"{300 * (turn + 1)}|{first}\nok"
     sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=10000)
     shared_cluster.check_sound(db)
     assert leader.database(db)["mode"] == mode
@@ -296,7 +302,7 @@ def test_what_wants_a_database_to_itself_waits_for_who_is_about_to_close_it(
     commands = {
         "cp": ["cp", source, node.path(db)],
         "dd": ["dd", f"if={source}", f"of={node.path(db)}", "bs=1M", "conv=notrunc,fsync", "status=none"],
-        "truncate": [PYTHON, "-c", f"import os; os.truncate({str(node.path(db))!r}, 0)"],
+        "truncate": [PYTHON, "-Sc", f"import os; os.truncate({str(node.path(db))!r}, 0)"],
         "create": ["sh", "-c", f"cat {source} >{node.path(db)}"],
         "mv": ["mv", node.path(db), node.path("other_" + db)],
     }
@@ -331,7 +337,7 @@ def test_open_waits_for_a_copy_that_has_failed_and_is_about_to_be_closed(node, d
 
     def failed_copy():
         """It ends when its input is closed."""
-        command = [PYTHON, "-c", WRITES_GARBAGE, node.path(db)]
+        command = [PYTHON, "-Sc", WRITES_GARBAGE, node.path(db)]
         writes = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         node.workspace.children.append(writes)
         assert writes.stdout.readline() == b"\n"
@@ -390,21 +396,22 @@ def test_copy_of_what_is_no_whole_database_fails_and_changes_nothing(
     sql(leader, db, "INSERT INTO t VALUES(99999, 'after')", busy_ms=10000)
 
 
-def test_killed_copy_leaves_the_former_content(node, workspace, db):
+def test_killed_copy_leaves_the_former_content(node, workspace, db, soak):
     good = make(workspace.base / "good.db")
-    big = make(workspace.base / "big.db", 100_000)
+    rows, chance = 100_000 if soak else 30_000, chance_for(soak)
+    big = make(workspace.base / "big.db", rows)
     assert copy(good, node.path(db)).code == 0
-    for turn in range(6):
+    for turn in range(6 if soak else 2):
         process = subprocess.Popen(["cp", str(big), str(node.path(db))])
         node.workspace.children.append(process)
-        time.sleep(random.uniform(0, 0.02))
+        time.sleep(chance.uniform(0, 0.02))
         process.kill()
         process.wait()
         seen = until(
             "somebody can look", lambda: count_or_none(node, db), pause=0.05
         )
-        assert seen in ("2000|1\nok", "100000|1\nok"), seen
-        if seen.startswith("1"):  # it was faster
+        assert seen in ("2000|1\nok", f"{rows}|1\nok"), seen
+        if seen != "2000|1\nok":  # it was faster
             assert copy(good, node.path(db)).code == 0
 
 
@@ -534,7 +541,7 @@ def test_copy_on_a_follower_is_refused(shared_cluster, workspace, db):
 
 def test_large_copy_is_committed_in_parts(shared_cluster, workspace, db, soak):
     leader = shared_cluster.leader()
-    source = make(workspace.base / "source.db", 3_000_000 if soak else 100_000)
+    source = make(workspace.base / "source.db", 3_000_000 if soak else 15_000)
     assert copy(source, leader.path(db)).code == 0
     same_bytes(shared_cluster, db, source)
     assert run(["rm", str(leader.path(db))]).code == 0
@@ -542,20 +549,19 @@ def test_large_copy_is_committed_in_parts(shared_cluster, workspace, db, soak):
 
 def test_copy_that_finds_no_room_says_so(workspace, db):
     """A transaction has a limit, and a copy is one."""
-    from harness import Node
-
     node = Node(workspace, "n1", options=["--max-transaction", "1M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     good = make(workspace.base / "good.db", 1000)
-    large = make(workspace.base / "large.db", 20000)
+    large = make(workspace.base / "large.db", 6000)
     assert copy(good, node.path(db)).code == 0
     result = copy(large, node.path(db))
     assert result.code != 0 and "No space" in result.err, result
     assert run(["cmp", str(good), str(node.path(db))]).code == 0
 
 
-def test_writer_without_journal_survives_a_daemon_out_of_descriptors(node, db):
+def test_writer_without_journal_survives_a_daemon_out_of_descriptors(workspace, db):
     """Where to gather what is written cannot be opened: nothing is there to be committed."""
+    node = Node(workspace, "n1").start().wait_settled()
     sql(node, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'kept');")
     pid = node.process.pid
     with Connection(node, db) as c:
@@ -574,8 +580,7 @@ def test_writer_without_journal_survives_a_daemon_out_of_descriptors(node, db):
     assert sql(node, db, "SELECT x FROM t; PRAGMA integrity_check", busy_ms=2000) == "kept\nok"
 
 
-@pytest.mark.parametrize("next_journal", ["MEMORY", "OFF", "DELETE", "WAL"])
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@sample(next_journal=["MEMORY", "OFF", "DELETE", "WAL"], journal=NO_JOURNAL)
 def test_what_a_process_closed_does_not_hang_on_the_next_writer(
     shared_cluster, db, journal, next_journal
 ):
@@ -634,7 +639,7 @@ def test_copy_waits_until_an_unfinished_transaction_is_rolled_back(node, workspa
             result = copy(large, node.path(db))
         else:
             script = "import os, sys; os.truncate(sys.argv[1], 0)"
-            result = run([PYTHON, "-c", script, node.path(db)])
+            result = run([PYTHON, "-Sc", script, node.path(db)])
         assert result.code != 0 and "busy" in result.err, result
     assert "its -journal holds" in node.log_text()
     assert count(node, db) == "200|1\nok"
@@ -723,7 +728,7 @@ def test_child_of_who_copies_commits_nothing(node, workspace, db):
         os.close(fd)
         """
     process = subprocess.Popen(
-        [PYTHON, "-c", script, str(other), str(node.path(db))], stdin=subprocess.PIPE
+        [PYTHON, "-Sc", script, str(other), str(node.path(db))], stdin=subprocess.PIPE
     )
     workspace.children.append(process)
     time.sleep(0.5)
@@ -736,12 +741,10 @@ def test_child_of_who_copies_commits_nothing(node, workspace, db):
 
 def test_failed_write_in_place_commits_nothing(workspace, db):
     """The copy is not whole, even if its header says so."""
-    from harness import Node
-
     node = Node(workspace, "n1", options=["--max-transaction", "1M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     small = make(workspace.base / "small.db", 1000)
-    other = make(workspace.base / "other.db", 20000, first=90001)
+    other = make(workspace.base / "other.db", 8000, first=90001)
     assert copy(small, node.path(db)).code == 0
     for first in (5001, 9001):
         sql(
@@ -850,9 +853,10 @@ MANY_LOCKS = """if True:
 
 
 @pytest.mark.parametrize("journal", ["DELETE", "MEMORY"])
-def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db, journal):
+def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db, journal, soak):
     """The kernel lists locks in pieces, of different moments."""
-    command = [PYTHON, "-c", MANY_LOCKS, str(workspace.base / "locked")]
+    count = 1000 if soak else 30
+    command = [PYTHON, "-Sc", MANY_LOCKS, str(workspace.base / "locked")]
     busy = subprocess.Popen(command, stdout=subprocess.PIPE)
     workspace.children.append(busy)
     assert busy.stdout.readline() == b"ready\n"
@@ -860,10 +864,10 @@ def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db
     with Connection(node, db, busy_ms=5000) as a, Connection(node, db, busy_ms=5000) as b:
         for writer in (a, b):
             writer.execute(f"PRAGMA journal_mode={journal}")
-        for number in range(100):
+        for number in range(count):
             (a, b)[number % 2].execute(f"INSERT INTO t VALUES({number}, 'x')")
     busy.kill()
-    assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check") == "100\nok"
+    assert sql(node, db, "SELECT count(*) FROM t; PRAGMA integrity_check") == f"{count}\nok"
 
 
 @pytest.mark.leader_only

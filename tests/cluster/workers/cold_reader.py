@@ -4,7 +4,9 @@ read asks the daemon. It tells a line "reading" once it does, goes on until it h
 again is no cure, or until its stdin is closed, and then tells what it saw, as JSON: the number of whole
 reads, those errors, and every result that no transaction left (all `v` of table t are equal, always).
 
-    cold_reader.py PATH [reopen]      reopen: go on with a new connection after an error
+    cold_reader.py PATH [reopen] [rest]
+
+reopen: go on with a new connection after an error. rest: leave the processor to others between two reads.
 """
 
 import collections
@@ -30,7 +32,7 @@ def connect():
 # Closing any descriptor of a file drops the locks that SQLite has on it: this one stays.
 cached = os.open(path, os.O_RDONLY)
 db = None
-while not select.select([sys.stdin], [], [], 0)[0]:
+while not select.select([sys.stdin], [], [], 0.03 if "rest" in options else 0)[0]:
     os.posix_fadvise(cached, 0, 0, os.POSIX_FADV_DONTNEED)
     try:
         if db is None:

@@ -54,7 +54,7 @@ def side(top, code, rounds, barrier, pipe, is_first):
         at = os.open("d", os.O_RDONLY) if os.path.isdir("d") else None
         barrier.wait()
         if rounds:
-            time.sleep(random.random() * 0.001)
+            time.sleep(random.Random(2 * number + is_first).random() * 0.001)
         for turn in range(2):
             if turn == (0 if rounds else (number + is_first) % 2):
                 result = call(code, at)

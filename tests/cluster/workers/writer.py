@@ -34,6 +34,7 @@ parser.add_argument("paths", nargs="+")
 args = parser.parse_args()
 
 stopped = False
+chance = random.Random(args.name)
 
 
 def stop(*_):
@@ -103,5 +104,5 @@ while not stopped and (not args.count or done < args.count):
     seq = last + 1
     done += 1
     if args.pause_ms:
-        time.sleep(random.random() * args.pause_ms / 1000)
+        time.sleep(chance.random() * args.pause_ms / 1000)
 close(db)
