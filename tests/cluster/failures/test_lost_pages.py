@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from harness import PYTHON, Cluster, Connection, SqlError, run, sql, sqlite3_command, until
-from sampling import sample
+from sampling import sample, soaked
 
 # The journal mode, the schemas that are written, and the call that commits.
 COMMITS = {
@@ -226,7 +226,7 @@ def restart_at_gate(node, gate):
     node.start()
 
 
-@pytest.mark.parametrize("step, end", [("write", "SIGKILL"), ("sync", "SIGKILL"), ("sync", "SIGTERM")])
+@pytest.mark.parametrize("step, end", [("write", "SIGKILL"), soaked("sync", "SIGKILL"), ("sync", "SIGTERM")])
 def test_unseen_writer_that_is_bound_to_fail_bars_no_journal(contained, kill_at, step, end):
     writer = stop_at_commit(contained, kill_at, step)
     end_daemon(contained, signal.Signals[end])
@@ -237,7 +237,7 @@ def test_unseen_writer_that_is_bound_to_fail_bars_no_journal(contained, kill_at,
     assert sql(contained, "a.db", "SELECT x FROM t") == "later"
 
 
-@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
+@sample("OFF", synchronous=["FULL", "OFF"])
 def test_unseen_writer_whose_commit_had_arrived_bars_no_journal(contained, kill_at, tmp_path, synchronous):
     end_daemon(contained)
     launch_gated(contained, kill_at, tmp_path / "gate", "pwrite", "/c.db")

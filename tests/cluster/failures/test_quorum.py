@@ -29,7 +29,7 @@ def insert_until_accepted(connection, statement, timeout=30):
 
 def test_writer_waits_until_an_unknown_commit_is_decided(workspace, db):
     """The leader outlasts the pause of its followers, so the commit that has timed out takes effect."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
     leader = cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);", busy_ms=20000)
     with Connection(leader, db) as first, Connection(leader, db, busy_ms=20000) as second:
@@ -77,7 +77,7 @@ def test_status_blames_the_missing_leader_for_a_wait_behind_an_unknown_commit(wo
 
 def test_first_commit_that_takes_effect_late_never_looks_like_damage(workspace, db):
     """SQLite would find the change counter that it wrote, and keep its cache of the empty file."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
     leader = cluster.leader()
     with Connection(leader, db, busy_ms=20000) as connection:
         connection.execute("BEGIN IMMEDIATE")
@@ -228,7 +228,7 @@ def test_program_that_writes_a_file_without_quorum_waits_once(workspace, more):
     until("everywhere", lambda: other.path("new").exists() and other.path("new").read_text() == "x\n")
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_writer_without_a_majority_is_told_before_it_begins(shared_cluster, db, mode):
     cluster = shared_cluster
     leader = cluster.wait_follows()
@@ -256,7 +256,7 @@ def test_writer_without_a_majority_is_told_before_it_begins(shared_cluster, db, 
     assert cluster.wait_same(db, "SELECT a FROM t") == "after\nand on"
 
 
-@sample("wal", "memory", mode=["delete", "wal", "memory"])
+@sample("delete", "memory", mode=["delete", "wal", "memory"])
 def test_commit_on_its_way_is_committed_when_the_majority_is_back(shared_cluster, db, mode):
     cluster = shared_cluster
     leader = cluster.wait_follows()
@@ -357,7 +357,8 @@ def split_cluster(workspace):
     return cluster.start()
 
 
-@sample("wal", mode=["delete", "wal"])
+@pytest.mark.soak
+@pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mode):
     cluster, network = split_cluster, split_cluster.network
     old = cluster.leader()

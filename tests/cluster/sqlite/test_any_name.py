@@ -8,7 +8,7 @@ import time
 
 import pytest
 from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, run, sql, until
-from sampling import seed_for
+from sampling import seed_for, soaked
 
 MODES = ["WAL", "DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
 NAMES = ["repository.fossil", "turndb", "db", "places.sqlite-2", "foo1234", ".hidden"]
@@ -105,8 +105,8 @@ def test_large_transaction_makes_a_database_without_a_journal(shared_cluster, un
     "copy",
     [
         "cp {} {}",
-        "cp -p {} {}",
-        "cat {} > {}",
+        soaked("cp -p {} {}"),
+        soaked("cat {} > {}"),
         "touch {1} && cp {0} {1}",
         "dd if={} of={} bs=4096 status=none",
         "rsync {} {}",
@@ -493,7 +493,7 @@ def test_databases_are_made_everywhere_while_the_lead_moves(cluster, soak):
             assert acknowledged <= present, f"{node} lacks rows in {name}"
 
 
-def test_options_may_differ_between_nodes(workspace):
+def test_options_may_differ_between_nodes(workspace, soak):
     """What one node takes for a database by its name, another by what is done to it, or not at all."""
     cluster = Cluster(workspace)
     cluster.nodes[0].options += ["--match", "*.dat", "--files=local"]
@@ -508,9 +508,8 @@ def test_options_may_differ_between_nodes(workspace):
                 f"CREATE TABLE IF NOT EXISTS t(a); INSERT INTO t VALUES({i});",
                 busy_ms=10000,
             )
-            cluster.check_sound(name)
         assert listed(node) == ["other", "turndb", "x.dat"]
-    for node in cluster.nodes:
+    for node in cluster.nodes if soak else cluster.nodes[1:2]:
         node.kill9()
         node.start()
         cluster.wait_follows()

@@ -521,6 +521,7 @@ def test_refused_commit_of_one_elsewhere_is_undone(
 
 @pytest.mark.limit(240)
 @sample(
+    *("unlink_mj-local", "write_db-mounted", "sync_db-local", "unlink_journal-mounted"),
     point={
         "unlink_mj": ("unlink", "-mj*"),
         "write_db": ("pwrite", ".db"),

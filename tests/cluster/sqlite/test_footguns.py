@@ -80,14 +80,14 @@ def test_reader_that_keeps_replication_out_is_named(shared_cluster, db):
 def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, db):
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     script = """
-        import sqlite3, sys
+        import sqlite3, sys, time
         connection = sqlite3.connect(sys.argv[1], timeout=float(sys.argv[2]), isolation_level=None)
         while True:
             try:
                 connection.execute("BEGIN IMMEDIATE")
                 break
             except sqlite3.OperationalError:
-                pass
+                time.sleep(0.001)  # far shorter than the pauses of a busy handler
         """
     hasty = []
     for mode in ("wal", "delete"):
@@ -95,7 +95,7 @@ def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, d
         sql(leader, name, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a);")
         shared_cluster.check_sound(name)
         for seconds in (0, 60):  # of patience
-            command = [PYTHON, "-c", textwrap.dedent(script), follower.path(name), str(seconds)]
+            command = [PYTHON, "-Sc", textwrap.dedent(script), follower.path(name), str(seconds)]
             process = subprocess.Popen(command)
             follower.workspace.children.append(process)
             if not seconds:

@@ -475,7 +475,7 @@ def test_wal_stays_bounded_under_constant_writing(shared_node, db):
     assert sql(shared_node, db, "SELECT count(*) FROM rows; PRAGMA quick_check;") == "800\nok"
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_vacuum_shrinks_the_database_which_then_grows_again(node, db, mode):
     fill = (
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<1000)"
@@ -494,7 +494,7 @@ def test_vacuum_shrinks_the_database_which_then_grows_again(node, db, mode):
     assert node.database(db)["pages"] == int(sql(node, db, "PRAGMA page_count"))
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("delete", mode=["delete", "wal"])
 def test_auto_vacuum_shrinks_and_grows(node, db, mode):
     sql(
         node,
@@ -582,7 +582,7 @@ def replicated_or_refused(node, db, script, query, before, after, options=()):
     return worked
 
 
-@sample("TRUNCATE", "OFF", journal=["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
+@sample("TRUNCATE", journal=["TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_other_journal_modes_are_replicated_or_refused(node, db, journal):
     sql(node, db, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     replicated_or_refused(
@@ -641,7 +641,7 @@ def test_exclusive_locking_mode_is_replicated_or_refused(node, db, mode):
     )
 
 
-@pytest.mark.parametrize("mode", ["delete", "wal"])
+@sample("wal", mode=["delete", "wal"])
 def test_transaction_over_attached_databases_is_replicated_or_refused(node, db, mode):
     """DELETE mode needs a super-journal, whose name is no database's."""
     other = f"other_{db}"

@@ -189,7 +189,7 @@ def test_writers_without_journal_and_leaders_killed_lose_nothing(cluster, db, jo
 
 # What a copy does is up to the program, whatever the mode: each program with one, unless there is time.
 COPIES = [
-    pytest.param(how, mode, marks=[] if how == "cp" or mode == usual else pytest.mark.soak)
+    pytest.param(how, mode, marks=[] if mode == usual else pytest.mark.soak)
     for how, usual in (
         ("cp", "delete"),
         ("cp -a", "wal"),
@@ -608,7 +608,7 @@ def test_what_a_process_closed_does_not_hang_on_the_next_writer(
     assert shared_cluster.wait_same(db, "SELECT count(*) FROM t") == "30"
 
 
-@pytest.mark.parametrize("journal", NO_JOURNAL)
+@sample("MEMORY", journal=NO_JOURNAL)
 def test_wal_mode_begins_with_all_that_was_written_before(shared_cluster, db, journal):
     leader = shared_cluster.leader()
     with Connection(leader, db) as c:
@@ -852,7 +852,7 @@ MANY_LOCKS = """if True:
     """
 
 
-@pytest.mark.parametrize("journal", ["DELETE", "MEMORY"])
+@sample("MEMORY", journal=["DELETE", "MEMORY"])
 def test_writers_are_known_among_many_locks_that_come_and_go(node, workspace, db, journal, soak):
     """The kernel lists locks in pieces, of different moments."""
     count = 1000 if soak else 30
