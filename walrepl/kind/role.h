@@ -57,7 +57,6 @@ enum wrep_purpose {
 	WREP_FOR_SHAPE,	       /* Could SQLite make such a change at all? */
 	WREP_FOR_SPILL,	       /* May this change of a regular file be a page that SQLite spills? */
 	WREP_FOR_FIRST_COMMIT, /* Does it begin the commit that makes a database of such pages? */
-	/* Only the following need the `header`. */
 	WREP_FOR_COMMIT,   /* Does it begin the commit of spilled pages that looked like a copy? */
 	WREP_FOR_NEW_COPY, /* It has begun a copy. May it be SQLite's, without locks and a journal? */
 	WREP_FOR_COPY,	   /* The same for a later change of that copy. */
@@ -78,7 +77,8 @@ struct wrep_evidence {
 	bool is_database, is_wal_mode, has_transaction, has_hot_journal, uses_wal;
 	bool has_new_commit; /* of SQLite's, since the handle's open */
 	bool is_whole;	     /* after a truncation in a copy: it is a complete database */
-	uint8_t header[WREP_DB_HEADER_BYTES]; /* as written so far; only for a write over it */
+	/* As written so far; only for a write over it. Only WREP_FOR_COMMIT needs it without `knows_locks`. */
+	uint8_t header[WREP_DB_HEADER_BYTES];
 	/* Finding the writer's locks costs a system call for each of its descriptors. */
 	bool knows_locks, has_dot_lock;
 	enum wrep_hold hold;

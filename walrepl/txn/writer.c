@@ -55,6 +55,17 @@ static enum wrep_hold lock_of(const struct wrep_db *db, const struct wrep_write 
 	return w->listed_lock ? w->listed_lock : wrep_hold_of(db->w, w->op->tid, w->file);
 }
 
+static void read_header(struct wrep_db *db, const struct wrep_write *w, struct wrep_evidence *e)
+	REQUIRES(db->lock)
+{
+	if (w->off || w->len < sizeof e->header)
+		return;
+	if (db->overlay)
+		wrep_overlay_read(db->overlay, w->file->fd, e->header, sizeof e->header, 0);
+	else
+		rlog_read_some(w->file->fd, e->header, sizeof e->header, 0);
+}
+
 bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
 			   enum wrep_purpose purpose)
 {
@@ -75,24 +86,22 @@ bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
 		.has_new_commit = wrep_db_holds_database(db) && !db->state.is_copy &&
 				  handle->opened_version != db->local.version,
 	};
-	const bool needs_header =
-		purpose >= WREP_FOR_COMMIT && !w->off && w->len >= sizeof e.header;
 	char dot_lock[WREP_FILE_NAME_SIZE]; /* the directory that the VFS unix-dotfile makes */
 	struct stat st;
 
 	if (purpose == WREP_FOR_NEW_COPY || purpose == WREP_FOR_COPY)
 		e.is_whole = !w->bytes && w->off && wrep_unjournaled_is_whole(db);
-	if (needs_header && db->overlay)
-		wrep_overlay_read(db->overlay, w->file->fd, e.header, sizeof e.header, 0);
-	else if (needs_header)
-		rlog_read_some(w->file->fd, e.header, sizeof e.header, 0);
+	if (purpose == WREP_FOR_COMMIT)
+		read_header(db, w, &e);
 	const enum wrep_role_verdict verdict = wrep_role_judge(purpose, &e);
 
 	if (verdict != WREP_UP_TO_LOCKS)
 		return verdict;
 	e.knows_locks = true;
 	e.hold = lock_of(db, w);
-	/* This costs a system call too, and only the rules after that of the lock need it. */
+	/* These cost system calls too, which the holder of SQLite's lock is spared. */
+	if (purpose == WREP_FOR_JOINED || !wrep_hold_is_exclusive(e.hold))
+		read_header(db, w, &e);
 	e.has_hot_journal = !wrep_hold_is_exclusive(e.hold) && wrep_journal_is_hot(db);
 	snprintf(dot_lock, sizeof dot_lock, "%s.lock", db->name);
 	e.has_dot_lock = (e.hold == WREP_HOLD_NONE || e.hold == WREP_HOLD_OPEN) &&
