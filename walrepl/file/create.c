@@ -279,8 +279,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	if (rc)
 		return rc;
 	kind = wrep_name_resolve(w, name, &db);
-	if (!db && !wrep_opens_as(as->flags, WREP_COPIER))
-		undecided = wrep_undecided_beside(w, name, op->tid);
+	if (!db)
+		undecided = wrep_undecided_beside(w, name, as->flags, op->tid);
 	if (undecided) /* SQLite makes its side file, so it becomes a database first */
 		rc = wrep_become(undecided, O_RDWR, op);
 	else if (!db && lacks_database(w, name, as->flags))

@@ -113,8 +113,9 @@ bool wrep_undecided_is_replicated(struct wrep_file *f);
  * level 8. */
 bool wrep_undecided_needs_database(struct wrep_file *f, const char *name);
 
-/* The undecided file whose -journal or -wal is `name`, with a reference, if the thread may have that file open; or NULL. */
-struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid);
+/* The undecided file whose -journal, -wal or super-journal is `name`, with a reference, if SQLite may open that name with `flags`
+ * and the thread may have the undecided file open; or NULL. */
+struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, int flags, pid_t tid);
 
 /* May a program that opens the side file `name` with `flags`, and does not have its database open, be an SQLite whose database is
  * gone? Other programs, such as those of .NET, also create their copies with O_RDWR alone. */

@@ -264,13 +264,14 @@ bool wrep_undecided_is_replicated(struct wrep_file *f)
 	       wrep_undecided_name_is_replicated(f->w, name);
 }
 
-struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, pid_t tid)
+struct wrep_file *wrep_undecided_beside(struct wrep *w, const char *name, int flags, pid_t tid)
 {
 	char base[WREP_PATH_MAX + 1];
 	struct wrep_file *f;
 	enum wrep_kind kind;
 
-	if (!wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
+	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB || kind == WREP_SHM ||
+	    !wrep_opens_as(flags, kind == WREP_SUPER ? WREP_CREATOR : ~WREP_COPIER))
 		return NULL;
 	f = wrep_local_open_and_empty(w, base);
 	if (f && may_be_database(w, base) && wrep_hold_of(w, tid, f) != WREP_HOLD_NONE)
@@ -347,7 +348,7 @@ static bool shows_nothing(const struct wrep_db *db) REQUIRES(db->lock)
 static struct wrep_file *empty_beside(struct wrep *w, const char *name)
 {
 	char base[WREP_PATH_MAX + 1];
-	struct wrep_file *f = wrep_undecided_beside(w, name, 0);
+	struct wrep_file *f = wrep_undecided_beside(w, name, O_RDONLY, 0);
 	enum wrep_kind kind;
 	struct wrep_db *db;
 

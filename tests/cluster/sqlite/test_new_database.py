@@ -1,0 +1,26 @@
+"""A connection to a file that is still empty is SQLite's too."""
+
+import pytest
+from harness import Connection, Node
+from test_attach import leftovers, make, turns
+from test_log_command import log, objects
+
+
+@pytest.mark.parametrize("files", ["replicate", "local"])
+def test_transaction_beside_an_empty_main_database_is_one_entry(workspace, files):
+    """SQLite names the super-journal after the main database, in which the transaction need not write."""
+    node = Node(workspace, "n1", options=[f"--files={files}"]).start()
+    a, b, _ = make(node, "a.db")
+    node.path("touched").touch()
+    for turn, main in enumerate(["new.db", "new", "touched"]):
+        with Connection(node, main, busy_ms=10000) as writer:
+            writer.execute(f"ATTACH '{node.path(a)}' AS a")
+            writer.execute(f"ATTACH '{node.path(b)}' AS b")
+            writer.execute("BEGIN")
+            for name in "ab":
+                writer.execute(f"INSERT INTO {name}.t VALUES({turn}, 0)")
+            writer.execute("COMMIT")
+    assert turns(node, a) == turns(node, b) == [0, 1, 2]
+    assert not leftovers(node)
+    node.stop()
+    assert [entry["type"] for entry in objects(log(node, "--json"))["entry"]].count("group") == 3
