@@ -78,14 +78,16 @@ static int admit_removed(struct wrep_file *f, int flags) REQUIRES(f->db->lock)
 	return (flags & O_TRUNC) && ftruncate(f->fd, 0) < 0 ? -errno : 0;
 }
 
-/* Does an application copy over a database that it has open itself? Any other program has to wait until that is closed. */
+/* Does an application copy over a database that it has open itself? Any other program has to wait until that is closed. The
+ * connection that has created the file is known only by its first query. */
 static bool overwrites_own(struct wrep_file *f, int flags, const struct wrep_op *op)
 	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
 
-	return (flags & O_TRUNC) && op->request && !op->notes.found_idle && db->users.connections &&
-	       !db->txn.kind && wrep_db_holds_database(db) && wrep_db_may_write(db) &&
+	return (flags & O_TRUNC) && op->request && !op->notes.found_idle &&
+	       (db->users.connections || db->users.by_sqlite) && !db->txn.kind &&
+	       wrep_db_holds_database(db) && wrep_db_may_write(db) &&
 	       wrep_hold_of(db->w, op->tid, f) == WREP_HOLD_OPEN;
 }
 

@@ -1,7 +1,11 @@
 """A connection to a file that is still empty is SQLite's too."""
 
+import shutil
+import sqlite3
+from contextlib import closing
+
 import pytest
-from harness import Connection, Node
+from harness import Connection, Node, sql, sql_file
 from test_attach import leftovers, make, turns
 from test_log_command import log, objects
 
@@ -24,3 +28,15 @@ def test_transaction_beside_an_empty_main_database_is_one_entry(workspace, files
     assert not leftovers(node)
     node.stop()
     assert [entry["type"] for entry in objects(log(node, "--json"))["entry"]].count("group") == 3
+
+
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_program_overwrites_the_database_that_its_idle_connection_has_created(shared_node, db, tmp_path, mode):
+    script = f"PRAGMA journal_mode={mode}; CREATE TABLE t AS SELECT {{}} AS x"
+    sql_file(tmp_path / "backup.db", script.format(2))
+    with closing(sqlite3.connect(shared_node.path(db), timeout=20, isolation_level=None)) as old:
+        old.executescript(script.format(1))
+        shutil.copyfile(tmp_path / "backup.db", shared_node.path(db))
+        with pytest.raises(sqlite3.OperationalError):
+            old.execute("DELETE FROM t")
+    assert sql(shared_node, db, "SELECT x FROM t", busy_ms=10000) == "2"
