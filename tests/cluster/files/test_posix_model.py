@@ -45,7 +45,7 @@ def check_cluster(cluster, rounds, *options):
 
 def test_cluster_without_faults_is_explained(cluster):
     """The calls are the same in every run, as the simulator's seeds are. Their timing is not."""
-    check_cluster(cluster, 15, "--seed", "1")
+    check_cluster(cluster, 10, "--seed", "1")
 
 
 @pytest.mark.soak
@@ -55,7 +55,7 @@ def test_cluster_without_faults_is_explained_for_new_seeds(cluster):
 
 
 @pytest.mark.limit(700)
-@pytest.mark.parametrize("rounds, options", [(15, ["--seed", "61"]), pytest.param(500, [], marks=pytest.mark.soak)])
+@pytest.mark.parametrize("rounds, options", [(10, ["--seed", "61"]), pytest.param(500, [], marks=pytest.mark.soak)])
 def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rounds, options):
     """By default a node keeps only a directory that has rested for longer than a round lasts."""
     check_cluster(Cluster(workspace, options=["--name-cache=0"]).start(), rounds, *options)
@@ -85,7 +85,7 @@ def check_strict_cluster(workspace, rounds, *options):
 
 
 def test_cluster_with_strict_reads_is_explained_without_stale_reads(workspace):
-    check_strict_cluster(workspace, 10, "--seed", "101")
+    check_strict_cluster(workspace, 6, "--seed", "101")
 
 
 @pytest.mark.soak

@@ -27,6 +27,7 @@ from harness import (
     until,
 )
 from pauses import standstill
+from sampling import soaked
 
 OPTION = "--locks=cluster"
 NO_TRACING = [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
@@ -392,7 +393,7 @@ def test_random_lock_calls_end_as_in_a_local_directory(three, db, tmp_path, soak
         locker.end()
 
 
-@pytest.fixture(params=["disk", "mount", "mount over the other transport"])
+@pytest.fixture(params=[soaked("disk"), "mount", "mount over the other transport"])
 def lockers(request, three, db, tmp_path):
     """Three processes that have one file open as 0."""
     path = tmp_path / "file" if request.param == "disk" else three.nodes[request.param == "mount"].path(db + ".data")

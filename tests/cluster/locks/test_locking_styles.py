@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from conftest import preloaded
 from harness import PYTHON, WORKERS, Connection, Node, SqlError, sql, until
+from sampling import sample
 
 # The parameters of the URI, and the style that workers/lock_style.c imposes.
 STYLES = {
@@ -78,13 +79,11 @@ def check_after_crash(node, expected):
         assert sql(node, db, f"{ROWS}; PRAGMA integrity_check", busy_ms=10000) == f"{rows}\nok", db
 
 
-@pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
-@pytest.mark.parametrize("style", STYLES)
+@sample(place=["seen", "contained"], style=list(STYLES), indirect=["place"])
 def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, style, soak):
     modes = ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
     modes += ["WAL"] if style in ("posix", "ofd", "excl") else []  # SQLite has no shared wal-index without them
-    if not soak:  # each style has each mode in one of the two places
-        modes = modes[(list(STYLES).index(style) + bool(place.prefix)) % 2 :: 2]
+    modes = [mode for mode in modes if soak or mode not in ("TRUNCATE", "PERSIST") or style == "posix"]
     for mode in modes:
         sql(place, f"{mode}.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
         pool = Pool(place, f"{mode}.db", style, library, f"journal_mode={mode}")

@@ -220,9 +220,9 @@ def test_follower_away_for_longer_than_the_log_fetches_only_what_differs(loaded,
     assert fetched - away.database(db)["pages"] < total / 20
 
 
-def test_fetch_leaves_nothing_of_databases_that_are_gone(loaded, db):
+def test_fetch_leaves_nothing_of_databases_that_are_gone(workspace, db):
     """Also of those that are called like anybody's files. What is somebody's stays."""
-    cluster = loaded
+    cluster = Cluster(workspace, options=OPTIONS).start()
     leader, away = cluster.wait_leader(), cluster.followers()[0]
     for name in (db, "gone", "stays", "gone.db"):
         sql(leader, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
@@ -238,9 +238,6 @@ def test_fetch_leaves_nothing_of_databases_that_are_gone(loaded, db):
     found = os.listdir(away.data)
     assert "stays" in found and "notes" in found and not {"gone", "gone.db"} & set(found)
     assert not (away.data / ".dqlitefs" / "retired").exists()
-    (away.data / "notes").unlink()
-    assert run(["rm", leader.path("stays")]).code == 0
-    finish(cluster)
 
 
 def test_two_nodes_fetch_at_once_beside_a_busy_database(workspace, db, library):

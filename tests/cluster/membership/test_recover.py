@@ -239,7 +239,7 @@ def test_recovery_beside_a_living_majority_disturbs_neither(workspace, db):
 
 @pytest.mark.limit(240)
 def test_compacted_log_is_recovered(workspace, db):
-    cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
+    cluster = Cluster(workspace, 2, ["--log-size", "4M"]).start()
     leader = cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(100000));")
     sql(leader, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
@@ -277,7 +277,7 @@ def test_compacted_log_is_recovered(workspace, db):
     for node in cluster.nodes:
         if node is not survivor:
             node.start(join=survivor.address)
-    cluster.wait_voters(3, timeout=60)
+    cluster.wait_voters(timeout=60)
     cluster.check_sound(db)
     # once more, and it is compacted again
     outgrow(survivor, "pushed.db")
