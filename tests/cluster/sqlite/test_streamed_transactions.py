@@ -21,7 +21,7 @@ from harness import (
     until,
 )
 from sampling import sample
-from test_durable_points import LOG_MAX, MIB, OPTIONS, log_bytes
+from test_durable_points import MIB, log_bytes
 from test_large_transactions import (
     check_no_unnamed_files,
     count,
@@ -33,6 +33,8 @@ from test_large_transactions import (
 MODES = ["WAL", "DELETE"]
 IDLE = 5  # seconds without a write after which what was sent is discarded
 LARGE = 20 << 8  # pages: parts leave from 16 MiB on
+OPTIONS = ("--log-size", "16M")
+LOG_MAX = 40 * MIB  # of its directory, with the segments that are made ahead or kept
 PARTS = 4  # that are waited for; there are more
 
 
@@ -364,11 +366,13 @@ def test_transaction_over_the_limit_leaves_nothing(workspace, mode, soak):
 # --- the log --------------------------------------------------------------------------------------
 
 
-def fill_log(node, mib, stop=None):
-    """Writes that much into the log from another database."""
+def fill_log(cluster, node, mib, stop=None):
+    """Writes that much into the log from another database. No follower falls so far behind that it needs a transfer,
+    in which it would miss the entry that discards the parts."""
     written = 0
     while written < mib and not (stop and stop.is_set()):
         sql(node, "other.db", "UPDATE t SET x = randomblob(4000)", timeout=60, busy_ms=30000)
+        cluster.wait_caught_up()
         written += 4
     return written
 
@@ -399,11 +403,11 @@ def test_idle_half_transaction_does_not_hold_the_log(small_log_cluster):
         check_streamed(cluster, base, writer)
         largest = 0
         for _ in range(5):
-            fill_log(leader, 16)
+            fill_log(cluster, leader, 16)
             largest = max(largest, *(log_bytes(node) for node in cluster.running))
         # What was streamed is given up when others have written half of --log-size, which is less than
         # the log may hold without it. No time is in this: the nodes look as the log grows.
-        assert largest <= 72 * MIB
+        assert largest <= LOG_MAX + 32 * MIB
         check_log_is_small(cluster)
         check_no_unnamed_files(cluster)
         writer.execute("COMMIT")
@@ -419,7 +423,7 @@ def test_transaction_that_takes_long_does_not_hold_the_log(small_log_cluster):
     cluster = small_log_cluster
     leader = cluster.wait_follows()
     stop = threading.Event()
-    filler = threading.Thread(target=fill_log, args=(leader, 400, stop))
+    filler = threading.Thread(target=fill_log, args=(cluster, leader, 400, stop))
     with connect(leader, "a.db") as writer:
         base = commit_index(cluster)
         begin(writer, LARGE)
