@@ -1,5 +1,6 @@
 """Readers beside a storm of transactions: never malformed, torn, backwards or refused."""
 
+import select
 import subprocess
 import threading
 import time
@@ -8,7 +9,8 @@ import pytest
 from harness import PROGRAM, PYTHON, WORKERS, Connection, Writer, run, sql, until
 from sampling import sample
 
-ACCOUNTS = 50
+ACCOUNTS = 50  # on ten pages
+WIDE = 1000  # so many transactions at the start of a storm rewrite all of these pages
 
 
 def prepare(leader, db):
@@ -36,6 +38,7 @@ def storm(leader, db, autocheckpoint, is_over):
                 "BEGIN IMMEDIATE",
                 f"UPDATE account SET balance=balance-1 WHERE id={a}",
                 f"UPDATE account SET balance=balance+1 WHERE id={b}",
+                f"UPDATE account SET filler=randomblob(700) WHERE {count <= WIDE}",
                 f"INSERT INTO log VALUES({count}, randomblob({count % 5 * 1000}))",
                 "UPDATE tick SET n=n+1",
                 "COMMIT",
@@ -157,14 +160,18 @@ def test_size_of_the_wal_that_a_follower_knows_never_becomes_smaller(shared_clus
         )
         follower.workspace.children.append(sizes)
         assert sizes.stdout.readline() == "ready\n"
-        for _ in range(count):
+
+        def write_until_seen():
             writer.execute("UPDATE t SET b = randomblob(300000)")
+            return select.select([sizes.stdout], [], [], 0)[0]
+
+        for _ in range(count):
+            write_until_seen()
+        until("it has seen the -wal grow", write_until_seen)  # a follower that lags applies many commits at once
         until("all is applied", lambda: wal.stat().st_size > count * 250_000, 60)
         out, _ = sizes.communicate(timeout=20)
     assert sizes.returncode == 0
-    grown, smaller = out.split(maxsplit=1)
-    assert int(grown) > 3
-    assert smaller == "[]\n"
+    assert out == "grows\n[]\n"
 
 
 def test_wal_of_a_follower_is_cut_after_its_peak_while_it_is_open(shared_cluster, db):
@@ -199,10 +206,10 @@ def test_checkpoints_on_a_follower_beside_a_storm_succeed(shared_cluster, db, so
     )
     shared_cluster.check_sound(db)
     end = time.monotonic() + (30 if soak else 0.5)
-    checkpoints, errors = [], []
+    checkpoints, commits, errors = [], [], []
 
     def goes_on():
-        return time.monotonic() < end or (len(checkpoints) <= 20 and not errors)
+        return time.monotonic() < end or (min(len(checkpoints), len(commits)) <= 20 and not errors)
 
     def checkpoint():
         with Connection(follower, db) as connection:
@@ -215,6 +222,7 @@ def test_checkpoints_on_a_follower_beside_a_storm_succeed(shared_cluster, db, so
             while goes_on():
                 for size in (100_000, 40_000, 7_000, 300_000, 100):
                     connection.execute(f"REPLACE INTO t VALUES(1, randomblob({size}))")
+                    commits.append(size)
 
     def told(job):
         try:

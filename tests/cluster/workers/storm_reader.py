@@ -2,7 +2,7 @@
 """A reader during a storm of transactions, each of which keeps this true (see `storm` in
 test_reader_storm.py): the balances of `account` add up to 1000, `log` has as many rows as
 `tick` says, and `tick` only grows. Any error and any broken promise is printed, with status 1.
-It reads for so many seconds, and until it has read often and seen `tick` grow.
+It reads for so many seconds, and until it has read often and seen `tick` grow by TICKS.
 
     storm_reader.py PATH SECONDS [reopen] [mmap]
 """
@@ -10,6 +10,8 @@ It reads for so many seconds, and until it has read often and seen `tick` grow.
 import sqlite3
 import sys
 import time
+
+TICKS = 100  # they write more than CHECKPOINT_FRAMES of walrepl/apply/apply.c
 
 path, seconds, options = sys.argv[1], float(sys.argv[2]), sys.argv[3:]
 
@@ -33,7 +35,7 @@ def fail(text):
 
 db, last, reads, seen = connect(), 0, 0, set()
 end = time.monotonic() + seconds
-while time.monotonic() < end or reads <= 20 or len(seen) <= 3:
+while time.monotonic() < end or reads <= 20 or len(seen) <= 3 or last < min(seen) + TICKS:
     try:
         if "reopen" in options:
             db.close()

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Looks at what the kernel takes for the size of a file of the mount, while threads that hardly get to run
-change its owner to what that is already. Until its input ends; then it prints how often the size grew,
-and what became smaller.
+change its owner to what that is already. It prints "grows" once the size has grown four times, and
+what became smaller when its input ends.
 
     told_sizes.py PATH
 """
@@ -60,9 +60,11 @@ try:
         if now < size:
             smaller.append((size, now))
         grown += now > size
+        if now > size and grown == 4:
+            print("grows", flush=True)
         size = now
         time.sleep(0.0001)
-    print(grown, smaller)
+    print(smaller)
 finally:
     for child in children:
         os.kill(child, signal.SIGKILL)
