@@ -244,7 +244,7 @@ def each_cut(disk, check, save, test, soak, few=(3, 1), others=300, first=1, las
         # unless there is time for all: some of every kind
         for kind, count in zip(kinds, (len(kinds[0]), others) if soak else few):
             step = max(len(kind) // max(count, 1), 1)
-            chosen += kind[chance.randrange(step) :: step][:count]
+            chosen += kind[chance.randrange(step) :: step][: None if soak else count]
         cuts = [(operation, chance.randrange(1 << 32)) for operation in sorted(chosen)]
         print(f"{len(cuts)} cuts, {len(kinds[0])} operations are telling, {len(kinds[1])} not")
     for operation, seed in reversed(cuts) if last_first else cuts:
