@@ -243,7 +243,8 @@ class Catalog:
     def cluster_suites(self, folder: str, sources: list[Path], env: dict[str, str]) -> Iterator[Suite]:
         for name, files in self.groups(sources):
             needs = self.mounting_needs()
-            if name in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
+            runs_former = name in NEED_FORMER or (self.soak and name == "test_missed_moves")
+            if runs_former and not self.options.k:  # with -k, the test builds it if it runs
                 which = ["--all"] if self.soak else []
                 needs.append(self.step("former", [*PYTHON, "tests/cluster/former.py", *which], 100))
             guess = guess_of(files)
