@@ -451,14 +451,14 @@ static void join(struct node *n, struct node *peer)
 static void one_node_commits_and_finds_all_again(void **state)
 {
 	struct node n;
-	unsigned count = 1100;
+	unsigned count = 1600;
 	uint64_t hash;
 
 	(void)state;
 	node_init(&n, 7);
 	bootstrap(&n);
 	submit_serially(&n, 100, 4200, "one node");
-	submit_at_once(&n, 1000);
+	submit_at_once(&n, 1500); /* more than the server takes in one step */
 	assert_true(n.caught_up);
 	hash = n.hash;
 	node_close(&n);
