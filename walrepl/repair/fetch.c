@@ -811,6 +811,7 @@ static void retire(struct wrep_db *db, const char *cause)
 {
 	struct wrep *w = db->w;
 	struct wrep_file *file[2];
+	struct wrep_parts *parts;
 
 	pthread_mutex_lock(&db->lock);
 	if (db->opens)
@@ -827,8 +828,10 @@ static void retire(struct wrep_db *db, const char *cause)
 		wrep_txn_lose(db);
 		wrep_db_forget_files(db);
 	}
+	parts = wrep_version_take_parts(&db->state);
 	wrep_streaming_forget(db);
 	wrep_txn_unlock(db);
+	wrep_apply_queue_drop(w, wrep_spool_take(parts));
 	for (int i = 0; i < 2; i++) {
 		if (file[i])
 			w->config.host.invalidate(w->config.host_ctx, file[i], 0, 0);

@@ -29,6 +29,7 @@ from test_large_transactions import (
     make,
     unnamed_files,
 )
+from test_open_during_transfer import away
 
 MODES = ["WAL", "DELETE"]
 IDLE = 5  # seconds without a write after which what was sent is discarded
@@ -367,8 +368,7 @@ def test_transaction_over_the_limit_leaves_nothing(workspace, mode, soak):
 
 
 def fill_log(cluster, node, mib, stop=None):
-    """Writes that much into the log from another database. No follower falls so far behind that it needs a transfer,
-    in which it would miss the entry that discards the parts."""
+    """Writes that much into the log from another database. No follower falls so far behind that it needs a transfer."""
     written = 0
     while written < mib and not (stop and stop.is_set()):
         sql(node, "other.db", "UPDATE t SET x = randomblob(4000)", timeout=60, busy_ms=30000)
@@ -415,6 +415,27 @@ def test_idle_half_transaction_does_not_hold_the_log(small_log_cluster):
     cluster.wait_equal(60)
     cluster.check_sound("a.db", timeout=60)
     check_log_is_small(cluster)
+
+
+@pytest.mark.parametrize("is_open", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_snapshot_transfer_drops_the_parts_whose_end_the_node_has_missed(workspace, is_open):
+    cluster = Cluster(workspace, options=["--log-size=4M"]).start()
+    leader, follower = cluster.wait_follows(), cluster.followers()[0]
+    make(leader, "a.db", "WAL", LARGE_PAGES)
+    cluster.wait_shown("a.db")
+    reader = connect(follower, "a.db")
+    assert reader.value("SELECT count(*) FROM t") == 0
+    if not is_open:
+        reader.close()  # the kernel keeps the inode
+    with connect(leader, "a.db") as writer:
+        base = commit_index(cluster)
+        begin(writer, LARGE)
+        check_streamed(cluster, base, writer)
+        with away(follower, leader) as fetches:
+            writer.execute("ROLLBACK")
+    fetches.wait()
+    check_no_unnamed_files(cluster)
+    cluster.check_sound("a.db")
 
 
 @pytest.mark.limit(240)
