@@ -111,7 +111,6 @@ def test_application_on_a_killed_node_gets_an_error_and_does_not_hang(cluster, d
     cluster.check_sound(db)
 
 
-@pytest.mark.soak
 def test_leader_stopped_and_continued_steps_down_and_forks_nothing(cluster, db):
     """SIGSTOP: the old leader wakes up and still believes that it leads."""
     old = cluster.leader()

@@ -243,13 +243,12 @@ def load(nodes, db, mode="wal"):
     )
 
 
-@pytest.mark.soak
 @pytest.mark.limit(300)
-def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, db):
+def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, db, soak):
     cluster = lossy_cluster
-    chance = chance_for(soak=True)
+    chance = chance_for(soak)
     written = {f"wal-{db}": [], f"old-{db}": []}
-    for _ in range(20):
+    for _ in range(20 if soak else 1):
         for name, writers in written.items():
             writers.append(load(cluster.nodes, name, "wal" if name.startswith("wal") else "delete"))
         for writers in written.values():

@@ -372,7 +372,6 @@ def check_alone(cluster, operation, seed):
     lose_power(node)
 
 
-@pytest.mark.soak
 @pytest.mark.limit(300)
 def test_power_cut_in_every_operation_of_a_follower_loses_nothing(workspace, soak):
     """The others keep all of their log, so what the node lacks it gets from there."""

@@ -357,7 +357,6 @@ def split_cluster(workspace):
     return cluster.start()
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("mode", ["delete", "wal"])
 def test_leader_cut_off_acknowledges_nothing_that_is_lost(split_cluster, db, mode):
     cluster, network = split_cluster, split_cluster.network
