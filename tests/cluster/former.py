@@ -95,7 +95,7 @@ def compile_tree(folder, commit):
         unpack(source, commit)
         options = provide_sqlite(log, source)
         # Nobody measures it, and any optimization doubles the time to compile. The last -O counts.
-        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-O0", "-Dtests=disabled", *options]
+        setup = ["meson", "setup", "--buildtype=plain", "-Dc_args=-O0 -w -pipe", "-Dtests=disabled", *options]
         setup.append(f"-Dpkg_config_path={THIRD / 'prefix' / 'lib' / 'pkgconfig'}")
         step(log, *setup, source / "build", source)
         step(log, "ninja", "-C", source / "build", "dqlitefs")
