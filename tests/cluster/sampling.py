@@ -1,6 +1,7 @@
 """A default run makes the same few choices every time. --soak runs all variants, and draws new seeds."""
 
 import itertools
+import os
 import random
 
 import pytest
@@ -25,8 +26,8 @@ def soaked(*values):
 
 
 def seed_for(soak):
-    seed = random.randrange(1 << 32) if soak else 1
-    print(f"seed {seed}")
+    seed = int(os.environ.get("DQLITEFS_SEED") or (random.randrange(1 << 32) if soak else 1))
+    print(f"DQLITEFS_SEED={seed}")
     return seed
 
 

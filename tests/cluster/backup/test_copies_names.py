@@ -45,7 +45,7 @@ def round_trips(workspace, node, seed, count):
 
 
 def test_random_trees_come_back_from_every_copy(workspace, node, soak):
-    first = int(os.environ.get("DQLITEFS_SEED") or seed_for(soak))
+    first = seed_for(soak)
     for seed in range(first, first + (20 if soak else 1)):
         round_trips(workspace, node, seed, 45 if soak else 24)
 
