@@ -92,7 +92,7 @@ LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_lo
 # and with --soak.
 SIMULATORS = {
     "log": (["dqlitefs-sim"], (12, 1), (1500, 60)),
-    "replica": (["tests/sim/dqlitefs-world"], (60, 2), (9000, 600)),
+    "replica": (["tests/sim/dqlitefs-world"], (80, 2), (9000, 600)),
     "cluster-locks": (["tests/sim/dqlitefs-world", "--set", "cluster-locks=1"], (10, 1), (1800, 120)),
 }
 
@@ -286,7 +286,8 @@ class Catalog:
 
     def torture(self) -> Iterator[Suite]:
         """A default run leaves the other faults and workloads to the simulator and the cluster tests."""
-        runs = {"torture": ["--seconds", "0", "--seed", "1", "--nemesis", "kill,stop,partition,transfer,clients"]}
+        runs = {"torture": ["--seconds", "0", "--seed", "1"]}
+        runs["torture"] += ["--nemesis", "kill,stop,partition,absence,transfer,clients"]
         runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants"]
         if self.soak:
             runs = {f"torture-{nodes}": ["--seconds", "600", "--nodes", nodes] for nodes in ("3", "5")}

@@ -85,6 +85,20 @@ def wait_serving(node, seen):
     assert not mark(node).exists()
 
 
+def test_transfer_of_many_files_brings_them_all(trio):
+    """From 256 files on, one syncfs() replaces a sync of each (walrepl/repair/fetch.c)."""
+    leader, node = trio.wait_leader(), trio.followers()[0]
+    names = [str(number) for number in range(260)]
+    with away(node, leader) as seen:
+        for name in names:
+            leader.path(name).write_text(name)
+    wait_serving(node, seen)
+    node.kill9()
+    node.start()
+    trio.wait_equal()
+    assert [node.path(name).read_text() for name in names] == names and len(seen.done()) == 1
+
+
 def test_connections_of_every_journal_mode_go_on(trio):
     leader, node = trio.wait_leader(), trio.followers()[0]
     (leader.mnt / "dir").mkdir()
