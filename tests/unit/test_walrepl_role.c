@@ -1,4 +1,4 @@
-/* Who is taken for SQLite. These guesses guard against lost commits, so a record fixes the verdict for all evidence. */
+/* When a program is taken for SQLite. These guesses guard against lost commits, so a record fixes the verdict for all evidence. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -31,7 +31,7 @@ bool wrep_opens_as(int flags, unsigned openers)
 	return rows[i].opener & openers;
 }
 
-/* Of the database header that `bytes` begin with; 0 if they do not. */
+/* The page size in the database header that `bytes` begin with; 0 if they do not. */
 static uint32_t page_size_in(const uint8_t *bytes)
 {
 	uint32_t page_size, page_count;
