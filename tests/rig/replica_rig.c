@@ -23,7 +23,7 @@ char failure[1024], last_error[1024];
 static struct rlog_callbacks cb;
 static void *cb_ctx;
 
-/* Who holds it is raftlog's thread. It comes before `door`. */
+/* The thread that holds it acts as raftlog's thread. Lock it before `door`. */
 static pthread_mutex_t loop = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 /* Guards what was submitted, and the notes. */
 static pthread_mutex_t door = PTHREAD_MUTEX_INITIALIZER;
