@@ -75,8 +75,16 @@ class Systemd:
         self.root = directory / "root"
         self.group = own_control_group() / directory.name
         self.nspawn = None
+        self.prepare()
+
+    def prepare(self):
         make_root(self.root)
-        install(directory / "usr")
+        install(self.directory / "usr")
+
+    def launcher(self):
+        """The start of the command that boots the container, with the options for its /usr and its network."""
+        usr = f"--overlay-ro=/usr:{self.directory}/usr:/usr"
+        return ["systemd-nspawn", "--machine=dqlitefs-test", "--private-network", usr]
 
     def __enter__(self):
         self.group.mkdir()
@@ -99,10 +107,13 @@ class Systemd:
             os.rmdir(path)
 
     def boot(self):
-        command = ["systemd-nspawn", "--quiet", "--boot", "--register=no", "--keep-unit", "--private-network"]
-        command += ["--machine=dqlitefs-test", "--link-journal=no", "--timezone=off", "--resolv-conf=off"]
+        self.power_on()
+        self.wait_booted()
+
+    def power_on(self):
+        command = [*self.launcher(), "--quiet", "--boot", "--register=no", "--keep-unit", f"--directory={self.root}"]
+        command += ["--link-journal=no", "--timezone=off", "--resolv-conf=off"]
         command += ["--console=read-only", "--bind=/dev/fuse", "--system-call-filter=open_by_handle_at"]
-        command += [f"--directory={self.root}", f"--overlay-ro=/usr:{self.directory}/usr:/usr"]
         group = self.group / "container"
         if group.exists():
             self.remove_groups(group)
@@ -115,6 +126,8 @@ class Systemd:
                 stdout=console,
                 stderr=console,
             )
+
+    def wait_booted(self):
         self.init = until("systemd runs", self.find_init, PATIENCE)
         until("the boot has ended", lambda: self.run("systemctl is-active multi-user.target").code == 0, PATIENCE, 0.2)
 
@@ -127,14 +140,17 @@ class Systemd:
         os.kill(self.init, signal.SIGRTMIN + 4)
         assert self.nspawn.wait(PATIENCE) == 0
 
-    def run(self, script):
-        """Runs a shell script in the container, and returns a harness.Result."""
-        inside = ["nsenter", "--all", "-t", self.init, "env", "-i", "PATH=/usr/sbin:/usr/bin"]
-        return run([*inside, "sh", "-c", script], PATIENCE)
+    def inside(self):
+        """The words that run a command in the container."""
+        return ["nsenter", "--all", "-t", str(self.init), "env", "-i", "PATH=/usr/sbin:/usr/bin"]
 
-    def sh(self, script):
+    def run(self, script, stdin=""):
+        """Runs a shell script in the container, and returns a harness.Result."""
+        return run([*self.inside(), "sh", "-c", script], PATIENCE, stdin)
+
+    def sh(self, script, stdin=""):
         """The output of a script that must succeed."""
-        result = self.run(f"set -e\n{script}")
+        result = self.run(f"set -e\n{script}", stdin)
         assert result.code == 0, f"{script}: {result}\n{self.run('journalctl -n 30').out}"
         return result.out.strip()
 
