@@ -5,12 +5,12 @@
  */
 #include "backup/pax.h"
 
-#include <archive.h>
 #include <errno.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "backup/libarchive.h"
 
 #define BLOCK_BYTES 512
 #define SIZE_AT 124
@@ -32,6 +32,7 @@ struct fsd_pax *fsd_pax_new(int fd)
 {
 	struct fsd_pax *pax = malloc(sizeof(*pax));
 
+	fsd_libarchive_load();
 	if (pax) {
 		pax->fd = fd;
 		pax->offset = pax->position = 0;
@@ -43,7 +44,7 @@ struct fsd_pax *fsd_pax_new(int fd)
 void fsd_pax_free(struct fsd_pax *pax)
 {
 	if (pax)
-		archive_read_free(pax->stream);
+		fsd_la.archive_read_free(pax->stream);
 	free(pax);
 }
 
@@ -61,20 +62,20 @@ static int open_stream(struct fsd_pax *pax)
 {
 	struct archive_entry *whole;
 
-	pax->stream = archive_read_new();
+	pax->stream = fsd_la.archive_read_new();
 	if (!pax->stream)
 		return -ENOMEM;
-	archive_read_support_filter_all(pax->stream);
-	archive_read_support_format_raw(pax->stream);
-	if (archive_read_open(pax->stream, pax, NULL, read_piece, NULL) != ARCHIVE_OK)
+	fsd_la.archive_read_support_filter_all(pax->stream);
+	fsd_la.archive_read_support_format_raw(pax->stream);
+	if (fsd_la.archive_read_open(pax->stream, pax, NULL, read_piece, NULL) != ARCHIVE_OK)
 		return -EBADMSG;
-	return archive_read_next_header(pax->stream, &whole) < ARCHIVE_WARN ? -EBADMSG : 0;
+	return fsd_la.archive_read_next_header(pax->stream, &whole) < ARCHIVE_WARN ? -EBADMSG : 0;
 }
 
 static int take(struct fsd_pax *pax, int64_t len)
 {
 	if (len < 0 || len > RECORDS_MAX ||
-	    archive_read_data(pax->stream, pax->bytes, (size_t)len) != len)
+	    fsd_la.archive_read_data(pax->stream, pax->bytes, (size_t)len) != len)
 		return -EBADMSG;
 	pax->bytes[len] = '\0';
 	pax->position += len;
@@ -95,8 +96,9 @@ static int add_xattrs(char *record, const char *end, struct archive_entry *entry
 			return -EBADMSG;
 		*equals = '\0';
 		if (!strncmp(key, XATTR_KEY, strlen(XATTR_KEY)))
-			archive_entry_xattr_add_entry(entry, key + strlen(XATTR_KEY), equals + 1,
-						      (size_t)(record - equals - 2));
+			fsd_la.archive_entry_xattr_add_entry(entry, key + strlen(XATTR_KEY),
+							     equals + 1,
+							     (size_t)(record - equals - 2));
 	}
 	return 0;
 }
@@ -114,6 +116,6 @@ int fsd_pax_read_xattrs(struct fsd_pax *pax, int64_t position, struct archive_en
 		return rv;
 	len = strtoll(pax->bytes + SIZE_AT, NULL, 8);
 	rv = take(pax, len);
-	archive_entry_xattr_clear(entry);
+	fsd_la.archive_entry_xattr_clear(entry);
 	return rv ? rv : add_xattrs(pax->bytes, pax->bytes + len, entry);
 }

@@ -1,7 +1,5 @@
 #include "backup/tar.h"
 
-#include <archive.h>
-#include <archive_entry.h>
 #include <assert.h>
 #include <ctype.h>
 #include <linux/limits.h>
@@ -9,6 +7,7 @@
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <string.h>
+#include "backup/libarchive.h"
 #include "backup/pax.h"
 #include "bytes.h"
 #include "client/cli.h"
@@ -49,16 +48,17 @@ struct fsd_tar {
 
 static int fail(const struct fsd_tar *t, const char *what)
 {
-	int error = archive_errno(t->archive);
+	int error = fsd_la.archive_errno(t->archive);
 
 	if (t->name && error > 0) /* libarchive's own text is "Write error" */
 		fsd_complain("cannot %s %s: %s", what, t->name, strerror(error));
 	else if (t->source)
 		fsd_complain("cannot read the backup %s: %s: copy it again from where it is kept, "
 			     "or use another backup",
-			     t->source, archive_error_string(t->archive));
+			     t->source, fsd_la.archive_error_string(t->archive));
 	else
-		fsd_complain("cannot %s the backup: %s", what, archive_error_string(t->archive));
+		fsd_complain("cannot %s the backup: %s", what,
+			     fsd_la.archive_error_string(t->archive));
 	return error > 0 ? -error : -EIO;
 }
 
@@ -72,6 +72,7 @@ static struct fsd_tar *make(void)
 {
 	struct fsd_tar *t = calloc(1, sizeof(*t));
 
+	fsd_libarchive_load();
 	if (t) {
 		t->digest = EVP_MD_CTX_new();
 		t->all_sums = EVP_MD_CTX_new();
@@ -90,9 +91,9 @@ void fsd_tar_free(struct fsd_tar *t)
 	if (!t)
 		return;
 	if (t->name)
-		archive_entry_free(t->entry); /* that of a reader is its archive's */
+		fsd_la.archive_entry_free(t->entry); /* that of a reader is its archive's */
 	if (t->archive)
-		archive_free(t->archive);
+		fsd_la.archive_free(t->archive);
 	fsd_pax_free(t->pax);
 	EVP_MD_CTX_free(t->digest);
 	EVP_MD_CTX_free(t->all_sums);
@@ -144,8 +145,8 @@ static int write_header(struct fsd_tar *t, const char *path, const char *target)
 
 	/* There is no call that marks one member, but one text that is not UTF-8 does. No group has this name. */
 	if (conversion_changes(path) || conversion_changes(target))
-		archive_entry_copy_gname(t->entry, "\xff");
-	result = archive_write_header(t->archive, t->entry);
+		fsd_la.archive_entry_copy_gname(t->entry, "\xff");
+	result = fsd_la.archive_write_header(t->archive, t->entry);
 	leave_locale(previous);
 	return result;
 }
@@ -176,8 +177,9 @@ static int each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ctx)
 	size_t size;
 	int rv = 0;
 
-	archive_entry_xattr_reset(t->entry);
-	while (!rv && archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
+	fsd_la.archive_entry_xattr_reset(t->entry);
+	while (!rv &&
+	       fsd_la.archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK) {
 		decode_xattr_name(name, decoded);
 		if (!strncmp(decoded, "user.", 5))
 			rv = each(ctx, decoded, value, size);
@@ -261,7 +263,7 @@ static int sum_item(void *summed, const char *text, const void *bytes, size_t le
 /* A time before 1970 counts as 0: implementations of tar disagree on the sign of its fraction. */
 static int sum_metadata(struct summed *s, const struct fsd_entry *e)
 {
-	const struct stat *st = archive_entry_stat(s->tar->entry);
+	const struct stat *st = fsd_la.archive_entry_stat(s->tar->entry);
 	uint8_t numbers[40] = {0};
 
 	if (!st)
@@ -300,14 +302,14 @@ static json_t *own_sum(json_t *list)
 
 static int add_filter(struct archive *a, const char *name)
 {
-	static const struct {
+	const struct {
 		const char *end;
 		int (*add)(struct archive *a);
-	} filters[] = {{".tar", archive_write_add_filter_none},
-		       {".gz", archive_write_add_filter_gzip},
-		       {".tgz", archive_write_add_filter_gzip},
-		       {".xz", archive_write_add_filter_xz},
-		       {".lz4", archive_write_add_filter_lz4}};
+	} filters[] = {{".tar", fsd_la.archive_write_add_filter_none},
+		       {".gz", fsd_la.archive_write_add_filter_gzip},
+		       {".tgz", fsd_la.archive_write_add_filter_gzip},
+		       {".xz", fsd_la.archive_write_add_filter_xz},
+		       {".lz4", fsd_la.archive_write_add_filter_lz4}};
 	const size_t len = strlen(name);
 
 	for (size_t i = 0; i < sizeof(filters) / sizeof(filters[0]); i++) {
@@ -316,7 +318,7 @@ static int add_filter(struct archive *a, const char *name)
 		if (len > end && !strcmp(name + len - end, filters[i].end))
 			return filters[i].add(a);
 	}
-	return archive_write_add_filter_zstd(a);
+	return fsd_la.archive_write_add_filter_zstd(a);
 }
 
 struct fsd_tar *fsd_tar_write(int fd, const char *name)
@@ -326,19 +328,19 @@ struct fsd_tar *fsd_tar_write(int fd, const char *name)
 	if (!t)
 		return NULL;
 	t->name = name;
-	t->archive = archive_write_new();
+	t->archive = fsd_la.archive_write_new();
 	if (!t->archive) {
 		out_of_memory();
 		fsd_tar_free(t);
 		return NULL;
 	}
-	archive_write_set_bytes_in_last_block(t->archive, 1); /* no padding, even in pipes */
-	if (archive_write_set_format_pax(t->archive) == ARCHIVE_OK &&
+	fsd_la.archive_write_set_bytes_in_last_block(t->archive, 1); /* no padding, even in pipes */
+	if (fsd_la.archive_write_set_format_pax(t->archive) == ARCHIVE_OK &&
 	    /* GNU tar warns of the other form. */
-	    archive_write_set_format_option(t->archive, "pax", "xattrheader", "SCHILY") ==
+	    fsd_la.archive_write_set_format_option(t->archive, "pax", "xattrheader", "SCHILY") ==
 		    ARCHIVE_OK &&
 	    add_filter(t->archive, name) == ARCHIVE_OK &&
-	    archive_write_open_fd(t->archive, fd) == ARCHIVE_OK)
+	    fsd_la.archive_write_open_fd(t->archive, fd) == ARCHIVE_OK)
 		return t;
 	fail(t, "begin");
 	fsd_tar_free(t);
@@ -348,16 +350,16 @@ struct fsd_tar *fsd_tar_write(int fd, const char *name)
 static int end_member(struct fsd_tar *t)
 {
 	end_sum(t);
-	archive_entry_free(t->entry);
+	fsd_la.archive_entry_free(t->entry);
 	t->entry = NULL;
-	return archive_write_finish_entry(t->archive) < ARCHIVE_WARN ? fail(t, "write") : 0;
+	return fsd_la.archive_write_finish_entry(t->archive) < ARCHIVE_WARN ? fail(t, "write") : 0;
 }
 
 static int take_xattr(void *summed, const char *name, const void *value, size_t size)
 {
 	struct summed *s = summed;
 
-	archive_entry_xattr_add_entry(s->tar->entry, name, value, size);
+	fsd_la.archive_entry_xattr_add_entry(s->tar->entry, name, value, size);
 	return sum_item(s, name, value, size);
 }
 
@@ -371,21 +373,21 @@ int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 	assert(t->name);
 	if (rv)
 		return rv;
-	t->entry = archive_entry_new();
+	t->entry = fsd_la.archive_entry_new();
 	if (!t->entry)
 		return out_of_memory();
 	/* GNU tar warns of further attributes. */
-	archive_entry_set_mode(t->entry, st->st_mode);
-	archive_entry_set_uid(t->entry, st->st_uid);
-	archive_entry_set_gid(t->entry, st->st_gid);
-	archive_entry_set_mtime(t->entry, st->st_mtim.tv_sec, st->st_mtim.tv_nsec);
-	archive_entry_copy_pathname(t->entry, e->path);
-	archive_entry_set_size(t->entry, has_content ? st->st_size : 0);
+	fsd_la.archive_entry_set_mode(t->entry, st->st_mode);
+	fsd_la.archive_entry_set_uid(t->entry, st->st_uid);
+	fsd_la.archive_entry_set_gid(t->entry, st->st_gid);
+	fsd_la.archive_entry_set_mtime(t->entry, st->st_mtim.tv_sec, st->st_mtim.tv_nsec);
+	fsd_la.archive_entry_copy_pathname(t->entry, e->path);
+	fsd_la.archive_entry_set_size(t->entry, has_content ? st->st_size : 0);
 	t->has_hard_links |= e->first_name != NULL;
 	if (e->first_name)
-		archive_entry_copy_hardlink(t->entry, e->first_name);
+		fsd_la.archive_entry_copy_hardlink(t->entry, e->first_name);
 	else if (e->target)
-		archive_entry_copy_symlink(t->entry, e->target);
+		fsd_la.archive_entry_copy_symlink(t->entry, e->target);
 	if (sum_metadata(&summed, e))
 		return out_of_memory();
 	rv = e->first_name ? 0 : fsd_entry_each_xattr(e, take_xattr, &summed);
@@ -404,7 +406,9 @@ int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len)
 	assert(t->name && t->entry);
 	if (t->key)
 		EVP_DigestUpdate(t->digest, bytes, len);
-	return archive_write_data(t->archive, bytes, len) == (la_ssize_t)len ? 0 : fail(t, "write");
+	return fsd_la.archive_write_data(t->archive, bytes, len) == (la_ssize_t)len
+		       ? 0
+		       : fail(t, "write");
 }
 
 int fsd_tar_finish(struct fsd_tar *t, json_t *about)
@@ -428,7 +432,7 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about)
 		rv = fsd_tar_put(t, text, (size_t)list.st.st_size);
 	if (!rv)
 		rv = end_member(t);
-	if (!rv && archive_write_close(t->archive) != ARCHIVE_OK)
+	if (!rv && fsd_la.archive_write_close(t->archive) != ARCHIVE_OK)
 		rv = fail(t, "write");
 	json_decref(about);
 	return rv;
@@ -466,8 +470,8 @@ static int begin_reading(struct fsd_tar *t, const char *doing)
 	struct stat st;
 
 	if (t->archive)
-		archive_free(t->archive);
-	t->archive = archive_read_new();
+		fsd_la.archive_free(t->archive);
+	t->archive = fsd_la.archive_read_new();
 	fsd_pax_free(t->pax);
 	t->pax = fsd_pax_new(t->fd);
 	if (!t->archive || !t->pax || !EVP_DigestInit_ex(t->all_sums, EVP_sha256(), NULL))
@@ -479,21 +483,23 @@ static int begin_reading(struct fsd_tar *t, const char *doing)
 	if (!fstat(t->fd, &st))
 		fsd_progress_begin(t->progress, doing, (uint64_t)st.st_size, NULL);
 	lseek(t->fd, 0, SEEK_SET);
-	archive_read_support_filter_all(t->archive);
-	archive_read_support_format_tar(t->archive);
-	return archive_read_open_fd(t->archive, t->fd, BLOCK) == ARCHIVE_OK ? 0 : fail(t, "read");
+	fsd_la.archive_read_support_filter_all(t->archive);
+	fsd_la.archive_read_support_format_tar(t->archive);
+	return fsd_la.archive_read_open_fd(t->archive, t->fd, BLOCK) == ARCHIVE_OK
+		       ? 0
+		       : fail(t, "read");
 }
 
 static ssize_t read_member(struct fsd_entry *e, const void **bytes)
 {
 	static char block[BLOCK];
 	struct fsd_tar *t = e->source;
-	const ssize_t len = t->has_content ? archive_read_data(t->archive, block, BLOCK) : 0;
+	const ssize_t len = t->has_content ? fsd_la.archive_read_data(t->archive, block, BLOCK) : 0;
 
 	*bytes = block;
 	if (len < 0)
 		return fail(t, "read");
-	fsd_progress_show(t->progress, (uint64_t)archive_filter_bytes(t->archive, -1));
+	fsd_progress_show(t->progress, (uint64_t)fsd_la.archive_filter_bytes(t->archive, -1));
 	t->has_content = len > 0;
 	if (t->key)
 		EVP_DigestUpdate(t->digest, block, (size_t)len);
@@ -691,16 +697,16 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 {
 	static locale_t plain;
 	const locale_t previous = enter_locale("C", &plain);
-	const int result = archive_read_next_header(t->archive, &t->entry);
+	const int result = fsd_la.archive_read_next_header(t->archive, &t->entry);
 
 	*e = (struct fsd_entry){.read = read_member, .each_xattr = each_xattr, .source = t};
 	t->has_content = result == ARCHIVE_OK || result == ARCHIVE_WARN;
 	if (t->has_content) {
-		e->path = archive_entry_pathname(t->entry);
-		e->target = archive_entry_symlink(t->entry);
-		e->st = *archive_entry_stat(t->entry);
+		e->path = fsd_la.archive_entry_pathname(t->entry);
+		e->target = fsd_la.archive_entry_symlink(t->entry);
+		e->st = *fsd_la.archive_entry_stat(t->entry);
 		e->st.st_atim = e->st.st_mtim; /* it is not stored */
-		e->first_name = archive_entry_hardlink(t->entry);
+		e->first_name = fsd_la.archive_entry_hardlink(t->entry);
 		if (e->first_name)
 			e->st.st_mode &= ~(mode_t)S_IFMT;
 	}
@@ -711,7 +717,7 @@ static int read_header(struct fsd_tar *t, struct fsd_entry *e)
 	if (!t->has_content)
 		return fail(t, "read");
 	if (result == ARCHIVE_WARN &&
-	    fsd_pax_read_xattrs(t->pax, archive_read_header_position(t->archive), t->entry))
+	    fsd_pax_read_xattrs(t->pax, fsd_la.archive_read_header_position(t->archive), t->entry))
 		return refuse("the backup is damaged: a header cannot be read; use another backup");
 	if (e->path && is_harmless(e->path))
 		return 0;

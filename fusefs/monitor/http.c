@@ -24,6 +24,23 @@
 #include <unistd.h>
 #include "monitor/internal.h"
 #include "node/addr.h"
+#include "node/dl.h"
+
+#define SONAME "libmicrohttpd.so.12"
+#define FUNCTIONS(X)                       \
+	X(MHD_add_response_header)         \
+	X(MHD_create_response_from_buffer) \
+	X(MHD_destroy_response)            \
+	X(MHD_lookup_connection_value)     \
+	X(MHD_queue_response)              \
+	X(MHD_start_daemon)                \
+	X(MHD_stop_daemon)
+
+FSD_DL_NOTE(SONAME, "The status page, metrics and health checks");
+
+static struct {
+	FUNCTIONS(FSD_DL_POINTER)
+} mhd;
 
 #define CLIENTS_MAX 256u
 #define CLIENTS_MAX_EACH 32u /* from one address: who holds them all keeps nobody else out */
@@ -210,20 +227,21 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 		a = plain(MHD_HTTP_METHOD_NOT_ALLOWED, "only GET and HEAD\n");
 	else
 		a = answer_to(cls, url,
-			      MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND,
-							  "after"));
+			      mhd.MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND,
+							      "after"));
 	if (!a.text)
 		return MHD_NO;
-	response = MHD_create_response_from_buffer(strlen(a.text), a.text, MHD_RESPMEM_MUST_FREE);
+	response =
+		mhd.MHD_create_response_from_buffer(strlen(a.text), a.text, MHD_RESPMEM_MUST_FREE);
 	if (!response) {
 		free(a.text);
 		return MHD_NO;
 	}
-	MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, a.type);
-	MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
-	MHD_add_response_header(response, "Content-Security-Policy", fsd_page_policy);
-	result = MHD_queue_response(connection, a.code, response);
-	MHD_destroy_response(response);
+	mhd.MHD_add_response_header(response, MHD_HTTP_HEADER_CONTENT_TYPE, a.type);
+	mhd.MHD_add_response_header(response, "X-Content-Type-Options", "nosniff");
+	mhd.MHD_add_response_header(response, "Content-Security-Policy", fsd_page_policy);
+	result = mhd.MHD_queue_response(connection, a.code, response);
+	mhd.MHD_destroy_response(response);
 	return result;
 }
 
@@ -233,23 +251,27 @@ int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_E
 	const unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD |
 			       MHD_USE_POLL | MHD_USE_ITC;
 	char actual[FSD_ADDRESS_SIZE];
-	const int listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
 	struct fsd_http *http;
-	int error;
+	int listen_fd, error;
 
+	error = fsd_dl_load(SONAME, (const char *[]){FUNCTIONS(FSD_DL_NAME) NULL}, &mhd, errmsg);
+	if (error)
+		return error;
+	listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
 	if (listen_fd < 0)
 		return listen_fd;
 	http = calloc(1, sizeof(*http));
 	if (http) {
 		http->monitor = m;
 		pthread_mutex_init(&http->listing, NULL);
-		http->daemon = MHD_start_daemon(flags, 0, NULL, NULL, fsd_http_handle, http,
-						MHD_OPTION_LISTEN_SOCKET, listen_fd,
-						MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
-						MHD_OPTION_PER_IP_CONNECTION_LIMIT,
-						CLIENTS_MAX_EACH, MHD_OPTION_CONNECTION_TIMEOUT,
-						CLIENT_SECONDS, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
-						(size_t)CLIENT_BYTES, MHD_OPTION_END);
+		http->daemon =
+			mhd.MHD_start_daemon(flags, 0, NULL, NULL, fsd_http_handle, http,
+					     MHD_OPTION_LISTEN_SOCKET, listen_fd,
+					     MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
+					     MHD_OPTION_PER_IP_CONNECTION_LIMIT, CLIENTS_MAX_EACH,
+					     MHD_OPTION_CONNECTION_TIMEOUT, CLIENT_SECONDS,
+					     MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+					     (size_t)CLIENT_BYTES, MHD_OPTION_END);
 	}
 	if (http && http->daemon) {
 		m->http = http;
@@ -270,6 +292,6 @@ void fsd_http_note_serving(struct fsd_monitor *m)
 void fsd_http_stop(struct fsd_monitor *m)
 {
 	if (m->http)
-		MHD_stop_daemon(m->http->daemon); /* and its socket */
+		mhd.MHD_stop_daemon(m->http->daemon); /* and its socket */
 	free(m->http);
 }

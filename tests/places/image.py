@@ -21,6 +21,7 @@ def find_library(system, machine, name):
 def copy_libraries(root, system, machine, file):
     headers = output("readelf", "--dynamic", "--program-headers", "--wide", file, env={"PATH": "/usr/bin:/bin"})
     wanted = [*re.findall(r"\(NEEDED\).*\[(.*)\]", headers), *LOADED_LATER]
+    wanted += map(bytes.decode, re.findall(rb'"soname":\["([^"]+)"', Path(file).read_bytes()))  # .note.dlopen
     for path in [f"/usr/lib/{name}" for name in wanted] + re.findall(r"program interpreter: (.*)\]", headers):
         copy = root / path[1:]
         if not copy.exists():

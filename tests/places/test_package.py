@@ -50,6 +50,7 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root)
     assert output("bash", "-c", script) == "--follow-writer\n"
     depends = output("dpkg-deb", "--field", made["package"], "Depends")
     assert "libssl3" in depends and "libraft" not in depends
+    assert "libarchive13" in depends and "libmicrohttpd12" in depends  # which the program loads at their first use
 
 
 def test_package_has_every_page_that_the_program_or_another_page_names(root):
