@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "cli/command.h"
-#include "cli/run.h"
+#include "supervise/run.h"
 #include "client/cli.h"
 
 #define COUNT_MAX 1000

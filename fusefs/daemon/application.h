@@ -2,7 +2,7 @@
  *
  * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
  * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
- * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: cli/run_backoff.h.
+ * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: supervise/backoff.h.
  *
  * No function waits for a peer or a disk. Any thread may call, unless a comment names one.
  */

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "cli/run_backoff.h"
+#include "supervise/backoff.h"
 
 enum { NOW = 1000, TEN_MINUTES = 600000 };
 

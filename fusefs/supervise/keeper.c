@@ -1,4 +1,4 @@
-#include "cli/run_keeper.h"
+#include "supervise/keeper.h"
 
 #include <errno.h>
 #include <stdlib.h>

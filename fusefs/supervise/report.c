@@ -1,4 +1,4 @@
-#include "cli/run_report.h"
+#include "supervise/report.h"
 
 static bool is_due(const struct fsd_run_reporter *r, const struct fsd_application_report *report)
 {

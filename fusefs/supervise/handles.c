@@ -1,7 +1,7 @@
 /* The daemon may not see the command, which can be in another PID namespace. So `run` asks which files are revoked, and
  * searches the command's processes itself.
  */
-#include "cli/run_handles.h"
+#include "supervise/handles.h"
 
 #include <unistd.h>
 #include "mount/dead_handles.h"

@@ -1,8 +1,8 @@
 /* The health check of `dqlitefs run`, with the rules of Docker's HEALTHCHECK. [main thread] */
-#ifndef FUSEFS_CLI_RUN_HEALTH_H
-#define FUSEFS_CLI_RUN_HEALTH_H
+#ifndef FUSEFS_SUPERVISE_HEALTH_H
+#define FUSEFS_SUPERVISE_HEALTH_H
 
-#include "cli/run_process.h"
+#include "supervise/process.h"
 
 struct fsd_run_health_options {
 	char **argv; /* NULL: there is no check */

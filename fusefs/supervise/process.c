@@ -1,5 +1,5 @@
 /* `run` is often a container's main process. It then gets the stop signal of the application's image, and inherits orphans. */
-#include "cli/run_process.h"
+#include "supervise/process.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
-#include "cli/run_keeper.h"
+#include "supervise/keeper.h"
 #include "client/cli.h"
 #include "raftlog.h"
 #include "scope.h"

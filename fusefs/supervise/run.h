@@ -1,8 +1,8 @@
 /* `dqlitefs run`: a program that runs where the databases are, or where they are written. */
-#ifndef FUSEFS_CLI_RUN_H
-#define FUSEFS_CLI_RUN_H
+#ifndef FUSEFS_SUPERVISE_RUN_H
+#define FUSEFS_SUPERVISE_RUN_H
 
-#include "cli/run_health.h"
+#include "supervise/health.h"
 
 struct fsd_run_options {
 	const char *mountpoint;

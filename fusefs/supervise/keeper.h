@@ -3,8 +3,8 @@
  *
  * `run` cannot do that itself: as process 1 of a container, it also adopts unrelated processes, such as the daemon.
  */
-#ifndef FUSEFS_CLI_RUN_KEEPER_H
-#define FUSEFS_CLI_RUN_KEEPER_H
+#ifndef FUSEFS_SUPERVISE_KEEPER_H
+#define FUSEFS_SUPERVISE_KEEPER_H
 
 #include <signal.h>
 #include <stdint.h>

@@ -1,4 +1,4 @@
-#include "cli/run_backoff.h"
+#include "supervise/backoff.h"
 
 #define CALM_MS 600000
 

@@ -8,14 +8,14 @@
  *
  * With --health or --failover-after the command is a service: `run` restarts it after every failure, and reports its state.
  */
-#include "cli/run.h"
+#include "supervise/run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-#include "cli/run_backoff.h"
-#include "cli/run_handles.h"
-#include "cli/run_report.h"
+#include "supervise/backoff.h"
+#include "supervise/handles.h"
+#include "supervise/report.h"
 #include "client/health.h"
 #include "client/maintenance.h"
 #include "node/identity.h"

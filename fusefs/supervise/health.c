@@ -1,4 +1,4 @@
-#include "cli/run_health.h"
+#include "supervise/health.h"
 
 #include "raftlog.h"
 

@@ -1,6 +1,6 @@
 /* The processes of `dqlitefs run`, and the signals that it passes on to them. [main thread] */
-#ifndef FUSEFS_CLI_RUN_PROCESS_H
-#define FUSEFS_CLI_RUN_PROCESS_H
+#ifndef FUSEFS_SUPERVISE_PROCESS_H
+#define FUSEFS_SUPERVISE_PROCESS_H
 
 #include <signal.h>
 #include <stdbool.h>
@@ -18,7 +18,7 @@ struct fsd_run_processes {
 	struct fsd_run_child command, check;
 	const char *directory; /* where they start, or NULL */
 	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
-	bool has_keepers;      /* each child is a keeper: run_keeper.h */
+	bool has_keepers;      /* each child is a keeper: keeper.h */
 	uint64_t grace_ms;     /* between the stop signal and SIGKILL */
 	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */
 	sigset_t signals;

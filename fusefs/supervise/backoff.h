@@ -3,8 +3,8 @@
  * Restarts wait longer with each failure. After `limit` failures the node yields leadership, and declines it for a time that
  * doubles with each such turn. So leadership moves ever more rarely while the command fails on every node.
  */
-#ifndef FUSEFS_CLI_RUN_BACKOFF_H
-#define FUSEFS_CLI_RUN_BACKOFF_H
+#ifndef FUSEFS_SUPERVISE_BACKOFF_H
+#define FUSEFS_SUPERVISE_BACKOFF_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /* The reports of `dqlitefs run` to its daemon: see daemon/application.h. */
-#ifndef FUSEFS_CLI_RUN_REPORT_H
-#define FUSEFS_CLI_RUN_REPORT_H
+#ifndef FUSEFS_SUPERVISE_REPORT_H
+#define FUSEFS_SUPERVISE_REPORT_H
 
 #include "client/client.h"
 #include "node/application.h"

@@ -1,6 +1,6 @@
 /* Does the command of `dqlitefs run` hold file handles that can never work again? Each function may ask the daemon. */
-#ifndef FUSEFS_CLI_RUN_HANDLES_H
-#define FUSEFS_CLI_RUN_HANDLES_H
+#ifndef FUSEFS_SUPERVISE_HANDLES_H
+#define FUSEFS_SUPERVISE_HANDLES_H
 
 #include "client/client.h"
 
