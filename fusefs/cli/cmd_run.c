@@ -1,10 +1,16 @@
-/* dqlitefs run MOUNTPOINT -- COMMAND: the command line. run.c does the work. */
+/* dqlitefs run: the command line and the configuration file. supervise/run.c does the work. */
 #include <jansson.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include "cli/command.h"
-#include "supervise/run.h"
+#include "cli/config.h"
 #include "client/cli.h"
+#include "node/text.h"
+#include "scope.h"
+#include "supervise/proxy.h"
+#include "supervise/run.h"
 
 #define COUNT_MAX 1000
 #define BLANKS " \t\r\n"
@@ -13,24 +19,31 @@ struct parsed {
 	struct fsd_run_options options;
 	const char *health, *health_option; /* the latter names an option that needs --health */
 	json_t *health_words;
+	struct fsd_workload workload;
+	bool has_settle, stops, releases;
 };
 
-static bool parse_seconds(const char *option, uint64_t min_ms, uint64_t *out_ms)
+struct given_option {
+	int option;
+	char *value;
+};
+
+static bool parse_seconds(const char *option, const char *value, uint64_t min_ms, uint64_t *out_ms)
 {
 	const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
 						 .min_ms = min_ms,
 						 .max_ms = FSD_DAY_MS};
 
-	return fsd_option_duration(option, optarg, &range, out_ms);
+	return fsd_option_duration(option, value, &range, out_ms);
 }
 
-static bool parse_count(const char *option, unsigned *out)
+static bool parse_count(const char *option, const char *value, unsigned *out)
 {
 	char *end;
-	const long count = strtol(optarg, &end, 10);
+	const long count = strtol(value, &end, 10);
 
 	if (end[strspn(end, BLANKS)] || count < 1 || count > COUNT_MAX) {
-		fsd_complain("--%s %s: give a number of failures from 1 to %d", option, optarg,
+		fsd_complain("--%s %s: give a number of failures from 1 to %d", option, value,
 			     COUNT_MAX);
 		return false;
 	}
@@ -38,23 +51,35 @@ static bool parse_count(const char *option, unsigned *out)
 	return true;
 }
 
-static bool take_health_option(struct fsd_run_health_options *o, int option, const char *name)
+static bool take_health_option(struct fsd_run_health_options *o, int option, const char *name,
+			       const char *value)
 {
 	switch (option) {
 	case FSD_OPT_HEALTH_INTERVAL:
-		return parse_seconds(name, FSD_RUN_LOOK_MS, &o->interval_ms);
+		return parse_seconds(name, value, FSD_RUN_LOOK_MS, &o->interval_ms);
 	case FSD_OPT_HEALTH_TIMEOUT:
-		return parse_seconds(name, FSD_RUN_LOOK_MS, &o->timeout_ms);
+		return parse_seconds(name, value, FSD_RUN_LOOK_MS, &o->timeout_ms);
 	case FSD_OPT_HEALTH_START_PERIOD:
-		return parse_seconds(name, 0, &o->start_period_ms);
+		return parse_seconds(name, value, 0, &o->start_period_ms);
 	case FSD_OPT_HEALTH_RETRIES:
-		return parse_count(name, &o->retries);
+		return parse_count(name, value, &o->retries);
 	default:
 		return false;
 	}
 }
 
-static bool take_option(struct parsed *p, int option)
+static bool take_workload(struct fsd_workload *w, const struct fsd_workload_kind *kind, char *name)
+{
+	if (w->kind && w->kind != kind) {
+		fsd_complain("give only one of --service, --container and --compose");
+		return false;
+	}
+	w->kind = kind;
+	w->name = fsd_text_trim(name);
+	return true;
+}
+
+static bool take_option(struct parsed *p, int option, char *value)
 {
 	const char *name = fsd_command_option_name(fsd_command_find("run"), option);
 	struct fsd_run_options *o = &p->options;
@@ -66,19 +91,100 @@ static bool take_option(struct parsed *p, int option)
 	case FSD_OPT_ON_CHANGE:
 		o->on_change = true;
 		return true;
+	case FSD_OPT_SERVICE:
+		return take_workload(&p->workload, &fsd_kind_unit, value);
+	case FSD_OPT_CONTAINER:
+		return take_workload(&p->workload, &fsd_kind_container, value);
+	case FSD_OPT_COMPOSE:
+		return take_workload(&p->workload, &fsd_kind_compose, value);
+	case FSD_OPT_ENGINE:
+		p->workload.engine = fsd_text_trim(value);
+		return true;
+	case FSD_OPT_CONFIG:
+		return true;
+	case FSD_OPT_STOP:
+		p->stops = true;
+		return true;
+	case FSD_OPT_RELEASE:
+		p->releases = true;
+		return true;
 	case FSD_OPT_SETTLE:
-		return parse_seconds(name, 0, &o->settle_ms);
+		p->has_settle = true;
+		return parse_seconds(name, value, 0, &o->settle_ms);
 	case FSD_OPT_GRACE:
-		return parse_seconds(name, 0, &o->grace_ms);
+		if (!parse_seconds(name, value, 0, &o->grace_ms))
+			return false;
+		p->workload.grace_ms = o->grace_ms ? o->grace_ms : 1;
+		return true;
 	case FSD_OPT_FAILOVER_AFTER:
-		return parse_count(name, &o->failover_after);
+		return parse_count(name, value, &o->failover_after);
 	case FSD_OPT_HEALTH:
-		p->health = optarg + strspn(optarg, BLANKS);
+		p->health = value + strspn(value, BLANKS);
 		return true;
 	default:
 		p->health_option = name;
-		return take_health_option(&o->health, option, name);
+		return take_health_option(&o->health, option, name, value);
 	}
+}
+
+static bool take_of_file(void *arg, int option, char *value)
+{
+	if (option != FSD_OPT_CONFIG && option != FSD_OPT_STOP && option != FSD_OPT_RELEASE)
+		return take_option(arg, option, value);
+	fsd_complain("that option belongs on the command line");
+	return false;
+}
+
+/* systemd escapes the instance's name, and people do not. */
+static bool read_config(struct parsed *p, const char *path)
+{
+	const struct fsd_config config = {fsd_command_find("run"), take_of_file, p, NULL};
+	char plain[PATH_MAX];
+
+	if (access(path, F_OK) && snprintf(plain, sizeof(plain), "%s", path) < (int)sizeof(plain) &&
+	    !fsd_unescape(plain))
+		path = plain;
+	return fsd_config_read(&config, path);
+}
+
+/* The command line overrides the file. */
+static bool take_options(struct parsed *p, int argc, char **argv)
+{
+	AUTO_FREE struct given_option *given = calloc((size_t)argc, sizeof(*given));
+	size_t count = 0;
+
+	if (!given)
+		fsd_complain("out of memory");
+	for (int c; given && (c = fsd_next_option(argc, argv)) != -1;) {
+		if (c == '?')
+			return false;
+		given[count++] = (struct given_option){c, optarg};
+	}
+	for (size_t i = 0; i < count; i++)
+		if (given[i].option == FSD_OPT_CONFIG && !read_config(p, given[i].value))
+			return false;
+	for (size_t i = 0; i < count; i++)
+		if (!take_option(p, given[i].option, given[i].value))
+			return false;
+	return given;
+}
+
+static bool workload_agrees(const struct parsed *p)
+{
+	const struct fsd_workload *w = &p->workload;
+
+	if (w->engine && (!w->kind || !w->kind->is_container))
+		fsd_complain("--engine needs --container or --compose");
+	else if (w->engine && strcmp(w->engine, "podman") != 0 && strcmp(w->engine, "docker") != 0)
+		fsd_complain("--engine %s: give podman or docker", w->engine);
+	else if (!w->kind && (p->stops || p->releases))
+		fsd_complain("--stop and --release need --service, --container or --compose");
+	else if (w->kind && p->options.on_change)
+		fsd_complain(
+			"--on-change calls a command, and starts no unit or container: remove it");
+	else
+		return true;
+	return false;
 }
 
 static bool options_agree(const struct parsed *p)
@@ -86,9 +192,11 @@ static bool options_agree(const struct parsed *p)
 	const struct fsd_run_options *o = &p->options;
 
 	if (p->health && (!p->health[0] || p->health[0] == '-'))
-		fsd_complain("--health needs a command, such as 'curl -fsS http://localhost:8080/'");
+		fsd_complain(
+			"--health needs a command, such as 'curl -fsS http://localhost:8080/'");
 	else if (p->health_option && !p->health)
-		fsd_complain("--%s has no effect by itself: add --health COMMAND", p->health_option);
+		fsd_complain("--%s has no effect by itself: add --health COMMAND",
+			     p->health_option);
 	else if (o->on_change && (p->health || o->failover_after))
 		fsd_complain("--health and --failover-after need a command that keeps running: "
 			     "remove --on-change");
@@ -143,8 +251,15 @@ static bool take_health(struct parsed *p)
 
 static bool take_command(struct fsd_run_options *o, int argc, char **argv)
 {
-	if (optind + 1 >= argc || !argv[optind][0]) {
-		fsd_complain("run needs a MOUNTPOINT and a COMMAND: see 'dqlitefs help run'");
+	if (optind + !o->workload >= argc || !argv[optind][0]) {
+		fsd_complain(
+			"run needs a MOUNTPOINT and a COMMAND, or --service, --container or --compose: see 'dqlitefs help run'");
+		return false;
+	}
+	if (o->workload && optind + 1 < argc) {
+		fsd_complain(
+			"unexpected '%s': a unit or a container has its own command, and that of --health needs quotes",
+			argv[optind + 1]);
 		return false;
 	}
 	o->mountpoint = argv[optind];
@@ -172,6 +287,45 @@ static size_t count_after_dashes(int argc, char **argv)
 	return 0;
 }
 
+static void print_step(const char *step)
+{
+	puts(step);
+}
+
+static int stop_or_release(struct parsed *p)
+{
+	struct fsd_workload *w = &p->workload;
+
+	if (fsd_proxy_is_present(w))
+		return fsd_fail(w->error, -EBUSY, "a 'dqlitefs run' supervises %s: stop that first",
+				w->id);
+	if (p->stops && fsd_workload_is_running(w) && fsd_workload_stop(w))
+		return -EIO;
+	w->announce = print_step;
+	return p->releases ? fsd_workload_release(w) : 0;
+}
+
+static int run_workload(struct parsed *p)
+{
+	struct fsd_workload *w = &p->workload;
+
+	if (geteuid()) {
+		fsd_complain("--service, --container and --compose need root: run it with sudo");
+		return FSD_EXIT_FAILED;
+	}
+	signal(SIGCHLD, SIG_DFL); /* if the parent ignored it, no client would have an exit code */
+	if (!p->has_settle)
+		p->options.settle_ms = 0;
+	if (!fsd_workload_find(w)) {
+		if (!p->stops && !p->releases)
+			return fsd_run(&p->options);
+		if (!stop_or_release(p))
+			return 0;
+	}
+	fsd_complain("%s", w->error);
+	return FSD_EXIT_FAILED;
+}
+
 int fsd_cmd_run(int argc, char **argv)
 {
 	const size_t after_dashes = count_after_dashes(argc, argv);
@@ -181,14 +335,15 @@ int fsd_cmd_run(int argc, char **argv)
 						  .timeout_ms = 5000,
 						  .start_period_ms = 60000,
 						  .retries = 3}}};
-	int c, code = FSD_EXIT_USAGE;
+	int code = FSD_EXIT_USAGE;
 
-	while ((c = fsd_next_option(argc, argv)) != -1)
-		if (c == '?' || !take_option(&p, c))
-			return FSD_EXIT_USAGE;
-	if (options_agree(&p) && take_command(&p.options, argc, argv) &&
+	if (!take_options(&p, argc, argv))
+		return FSD_EXIT_USAGE;
+	p.options.workload = p.workload.kind ? &p.workload : NULL;
+	if (options_agree(&p) && workload_agrees(&p) && take_command(&p.options, argc, argv) &&
 	    (!p.health || (is_health_quoted(&p.options, after_dashes) && take_health(&p))))
-		code = fsd_run(&p.options);
+		code = p.workload.kind ? run_workload(&p) : fsd_run(&p.options);
+	fsd_workload_close(&p.workload);
 	free(p.options.command);
 	free(p.options.health.argv);
 	json_decref(p.health_words);

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
+#include "node/marks.h"
 #include "node/open_files.h"
 #include "node/process.h"
 #include "scope.h"
@@ -69,8 +70,10 @@ static bool is_supervised(const struct fsd_process *process)
 {
 	pid_t pid = process->parent;
 
+	if (fsd_mark_owner(process->pid))
+		return true;
 	for (int i = 0; pid && i < ANCESTORS_MAX; i++, pid = fsd_process_parent(pid))
-		if (is_run(pid))
+		if (is_run(pid) || fsd_mark_owner(pid))
 			return true;
 	return false;
 }

@@ -19,7 +19,7 @@ struct fsd_user_list {
 
 struct fsd_users {
 	/* Processes with a descriptor, a mapping, or their working or root directory there: */
-	struct fsd_user_list supervised; /* the descendants of a `dqlitefs run` */
+	struct fsd_user_list supervised; /* those that a `dqlitefs run` would stop */
 	struct fsd_user_list others;
 	/* Those of both lists with an open regular file, which the daemon serves after an unmount. */
 	struct fsd_user_list with_files;

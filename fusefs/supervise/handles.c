@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "mount/dead_handles.h"
 #include "mount/numbers.h"
+#include "node/marks.h"
 #include "node/open_files.h"
 
 #define HANDLES_LOOK_MS 500
@@ -71,7 +72,10 @@ static int search_if_of_command(const struct fsd_process *process, void *arg)
 		const pid_t pid = ancestor;
 
 		ancestor = 0;
-		fsd_process_visit(pid, note_parent, &ancestor);
+		if (fsd_mark_owner(pid) == s->child)
+			ancestor = s->child;
+		else
+			fsd_process_visit(pid, note_parent, &ancestor);
 	}
 	if (ancestor != s->child)
 		return 0;

@@ -1,23 +1,41 @@
 #include "supervise/health.h"
 
+#include <sys/param.h>
 #include "raftlog.h"
 
-#define START_INTERVAL_MS 1000
+#define START_PAUSE_MIN_MS 25
+#define START_PAUSE_MAX_MS 1000
 
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options)
 {
 	const uint64_t now_ms = rlog_clock_ms();
 
 	return (struct fsd_run_health){.options = options,
+				       .began_ms = now_ms,
 				       .counts_from_ms = now_ms + options->start_period_ms,
 				       .last_ms = now_ms,
 				       .has_passed = !options->argv};
 }
 
-static bool is_due(const struct fsd_run_health *h, uint64_t now_ms)
+/* In the start period the pause grows with the instance's age, so a first success is seen at most a tenth too late. */
+static uint64_t pause_ms(const struct fsd_run_health *h, uint64_t now_ms)
 {
-	return now_ms - h->last_ms >= h->options->interval_ms ||
-	       (now_ms < h->counts_from_ms && now_ms - h->last_ms >= START_INTERVAL_MS);
+	const uint64_t ms =
+		MIN(MAX((h->last_ms - h->began_ms) / 10, START_PAUSE_MIN_MS), START_PAUSE_MAX_MS);
+
+	return now_ms < h->counts_from_ms ? MIN(ms, h->options->interval_ms)
+					  : h->options->interval_ms;
+}
+
+uint64_t fsd_run_health_wait_ms(const struct fsd_run_health *h, const struct fsd_run_processes *p)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	uint64_t due_ms;
+
+	if (!h->options->argv || p->check.group)
+		return UINT64_MAX;
+	due_ms = h->last_ms + pause_ms(h, now_ms);
+	return due_ms > now_ms ? due_ms - now_ms : 0;
 }
 
 /* A check has ended. `cause` is NULL if it has passed. */
@@ -40,7 +58,7 @@ const char *fsd_run_health_advance(struct fsd_run_health *h, struct fsd_run_proc
 	const uint64_t now_ms = rlog_clock_ms();
 
 	if (!check.group) {
-		if (!h->options->argv || !is_due(h, now_ms))
+		if (fsd_run_health_wait_ms(h, p))
 			return NULL;
 		h->last_ms = now_ms;
 		if (fsd_run_spawn(p, &p->check, h->options->argv))

@@ -13,6 +13,7 @@ struct fsd_run_health_options {
 /* The state for one instance of the command. Times are by rlog_clock_ms(). */
 struct fsd_run_health {
 	const struct fsd_run_health_options *options;
+	uint64_t began_ms;
 	uint64_t counts_from_ms; /* a check that begins earlier may fail */
 	uint64_t last_ms;	 /* when the current check began, or the last one ended */
 	unsigned misses;	 /* in a row */
@@ -21,6 +22,9 @@ struct fsd_run_health {
 
 /* For a command that has just started. */
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
+
+/* The time until fsd_run_health_advance() would start a check; UINT64_MAX while one runs, or if there is none. */
+uint64_t fsd_run_health_wait_ms(const struct fsd_run_health *h, const struct fsd_run_processes *p);
 
 /* Starts, times out or judges a check, and never waits. Returns a constant that says why the command is unhealthy, or NULL. */
 const char *fsd_run_health_advance(struct fsd_run_health *h, struct fsd_run_processes *p);

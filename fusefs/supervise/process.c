@@ -8,10 +8,10 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
-#include "supervise/keeper.h"
 #include "client/cli.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "supervise/keeper.h"
 
 #define EXIT_NOT_FOUND 127
 
@@ -56,20 +56,8 @@ static _Noreturn void execute(const char *directory, char *const *argv, bool is_
 	_exit(EXIT_NOT_FOUND);
 }
 
-static _Noreturn void become_child(const struct fsd_run_processes *p, pid_t parent,
-				   char *const *argv, bool is_check)
-{
-	if (p->has_keepers) {
-		setpgid(0, 0);
-		prctl(PR_SET_PDEATHSIG, SIGTERM);
-		if (getppid() != parent)
-			_exit(FSD_EXIT_FAILED);
-		fsd_run_fork_kept(is_check ? 0 : p->grace_ms);
-	}
-	execute(p->directory, argv, is_check, p->has_keepers ? SIGKILL : SIGTERM);
-}
-
-bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv)
+/* Returns 0 in the child, which has all signals blocked. */
+static pid_t fork_child(struct fsd_run_child *child)
 {
 	const pid_t parent = getpid();
 	sigset_t all, before;
@@ -78,18 +66,46 @@ bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, cha
 	sigfillset(&all);
 	sigprocmask(SIG_BLOCK, &all, &before);
 	pid = fork();
-	if (!pid)
-		become_child(p, parent, argv, child == &p->check);
+	if (!pid) {
+		setpgid(0, 0);
+		prctl(PR_SET_PDEATHSIG, SIGTERM);
+		if (getppid() != parent)
+			_exit(FSD_EXIT_FAILED);
+		return 0;
+	}
 	sigprocmask(SIG_SETMASK, &before, NULL);
 	if (pid < 0) {
 		fsd_complain("cannot start a process: %s", strerror(errno));
-		return false;
+		return -1;
 	}
-	if (child == &p->command)
-		p->may_stop_until_ms = 0;
 	setpgid(pid, pid); /* a signal for the group may come before the child has run */
 	*child = (struct fsd_run_child){.pid = pid, .group = pid};
-	return true;
+	return pid;
+}
+
+bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv)
+{
+	const bool is_check = child == &p->check;
+	const pid_t pid = fork_child(child);
+
+	if (!pid && p->has_keepers)
+		fsd_run_fork_kept(is_check ? 0 : p->grace_ms);
+	if (!pid)
+		execute(p->directory, argv, is_check, p->has_keepers ? SIGKILL : SIGTERM);
+	if (pid > 0 && !is_check)
+		p->may_stop_until_ms = 0;
+	return pid > 0;
+}
+
+pid_t fsd_run_fork(struct fsd_run_child *child)
+{
+	const pid_t pid = fork_child(child);
+
+	if (!pid) {
+		closefrom(STDERR_FILENO + 1);
+		prctl(PR_SET_NAME, "fsd-proxy");
+	}
+	return pid;
 }
 
 static bool has_terminal(void)
@@ -136,7 +152,9 @@ static void collect(struct fsd_run_processes *p)
 	int status;
 
 	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
-		struct fsd_run_child *child = pid == p->check.pid ? &p->check : &p->command;
+		struct fsd_run_child *child = pid == p->check.pid   ? &p->check
+					      : pid == p->sweep.pid ? &p->sweep
+								    : &p->command;
 
 		if (pid != child->pid)
 			continue;
@@ -145,9 +163,11 @@ static void collect(struct fsd_run_processes *p)
 	}
 }
 
-void fsd_run_wait(struct fsd_run_processes *p)
+void fsd_run_wait(struct fsd_run_processes *p, uint64_t wait_ms)
 {
-	const struct timespec patience = {.tv_nsec = FSD_RUN_LOOK_MS * 1000000L};
+	const struct timespec patience = {
+		.tv_nsec =
+			(wait_ms < FSD_RUN_LOOK_MS ? (long)wait_ms : FSD_RUN_LOOK_MS) * 1000000L};
 	siginfo_t info;
 	const int signal = sigtimedwait(&p->signals, &info, &patience);
 
@@ -185,7 +205,7 @@ int fsd_run_stop(struct fsd_run_processes *p)
 			kill(-group, fatal);
 			kill(pid, fatal); /* it may have left its group */
 		}
-		fsd_run_wait(p);
+		fsd_run_wait(p, FSD_RUN_LOOK_MS);
 	}
 	if (is_of_image)
 		kill(-group, SIGTERM);
@@ -194,7 +214,7 @@ int fsd_run_stop(struct fsd_run_processes *p)
 			kill(-group, SIGKILL);
 			break;
 		}
-		fsd_run_wait(p);
+		fsd_run_wait(p, FSD_RUN_LOOK_MS);
 	}
 	p->command.group = 0;
 	return pid ? p->command.code : 0;

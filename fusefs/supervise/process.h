@@ -15,7 +15,7 @@ struct fsd_run_child {
 };
 
 struct fsd_run_processes {
-	struct fsd_run_child command, check;
+	struct fsd_run_child command, check, sweep;
 	const char *directory; /* where they start, or NULL */
 	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
 	bool has_keepers;      /* each child is a keeper: keeper.h */
@@ -27,11 +27,15 @@ struct fsd_run_processes {
 /* Blocks the signals that fsd_run_wait() handles, and adopts the command's orphans. */
 void fsd_run_prepare(struct fsd_run_processes *p);
 
-/* Starts `child`, which is one of the two in `p`. Returns false after a line on stderr. */
+/* Starts `child`, which is one of those in `p`. Returns false after a line on stderr. */
 bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv);
 
-/* Waits for a signal, at most FSD_RUN_LOOK_MS, and collects the children that have ended. */
-void fsd_run_wait(struct fsd_run_processes *p);
+/* Makes `child` a copy of this process, without its descriptors and with all signals blocked. It gets SIGTERM when `run` is
+ * killed. Returns 0 in the copy; -1 after a line on stderr. */
+pid_t fsd_run_fork(struct fsd_run_child *child);
+
+/* Waits for a signal, at most `wait_ms` and FSD_RUN_LOOK_MS, and collects the children that have ended. */
+void fsd_run_wait(struct fsd_run_processes *p, uint64_t wait_ms);
 
 /* Kills the health check with its descendants, without waiting. */
 void fsd_run_kill_check(struct fsd_run_processes *p);

@@ -7,21 +7,24 @@
  * It waits for a node that is not mounted yet, and outlasts any number of mounts. Maintenance is like a node that is down.
  *
  * With --health or --failover-after the command is a service: `run` restarts it after every failure, and reports its state.
+ * A unit or a container is always a service. Its command is a proxy (proxy.h), so the same rules hold for it.
  */
 #include "supervise/run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-#include "supervise/backoff.h"
-#include "supervise/handles.h"
-#include "supervise/report.h"
 #include "client/health.h"
 #include "client/maintenance.h"
 #include "node/identity.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "scope.h"
+#include "supervise/backoff.h"
+#include "supervise/handles.h"
+#include "supervise/proxy.h"
+#include "supervise/report.h"
+#include "supervise/sweeps.h"
 
 #define SILENT_ELECTIONS 2
 #define SILENT_MIN_MS 2000
@@ -57,6 +60,10 @@ struct run {
 	struct fsd_backoff backoff;
 	struct fsd_run_reporter reporter;
 	struct fsd_application_report report;
+
+	struct fsd_proxy_board *board; /* NULL without a workload */
+	struct fsd_sweeps sweeps;
+	uint64_t instance; /* of the workload, to which `health` refers */
 };
 
 /* ---- the node ----------------------------------------------------------------------------------- */
@@ -77,8 +84,8 @@ static const char not_serving[] = "this node serves no databases";
 /* The request also tells whether maintenance has to wait for this `run`: daemon/maintenance.h. */
 static json_t *ask_role(struct run *r)
 {
-	const bool is_active =
-		r->processes.command.group || (r->options->on_change && r->acted != PLACE_DOWN);
+	const bool is_active = r->processes.command.group || (r->board && r->board->may_run) ||
+			       (r->options->on_change && r->acted != PLACE_DOWN);
 
 	return fsd_query_ask(&r->query,
 			     json_pack("{s:s, s:o, s:b, s:b, s:o, s:b}", "command", "role", "run",
@@ -162,8 +169,15 @@ static const char *fault_of_node(struct run *r)
 
 /* ---- the service's state ------------------------------------------------------------------------ */
 
+static bool is_paused(const struct run *r)
+{
+	return r->board && r->processes.command.pid && r->board->state == FSD_PROXY_PAUSED;
+}
+
 static enum fsd_application_state state_of(const struct run *r)
 {
+	if (r->board && r->processes.command.pid && r->board->state != FSD_PROXY_UP)
+		return is_paused(r) ? FSD_APP_FAILED : FSD_APP_STARTING;
 	if (r->processes.command.pid)
 		return r->health.has_passed ? FSD_APP_RUNNING : FSD_APP_STARTING;
 	if (r->seen >= r->from)
@@ -175,6 +189,8 @@ static enum fsd_failover failover_of(const struct run *r, enum fsd_application_s
 {
 	if (!r->options->failover_after)
 		return FSD_FAILOVER_OFF;
+	if (is_paused(r))
+		return FSD_FAILOVER_DECLINES;
 	/* An election can choose a node that declines. */
 	if (state == FSD_APP_FAILED && (fsd_backoff_is_at_limit(&r->backoff) ||
 					rlog_clock_ms() < r->backoff.declines_until_ms))
@@ -187,8 +203,9 @@ static enum fsd_failover failover_of(const struct run *r, enum fsd_application_s
 static void report(struct run *r, enum fsd_application_state state)
 {
 	const uint64_t now_ms = rlog_clock_ms(), yielded_ms = r->backoff.yielded_ms;
-	const bool is_stopping = r->processes.command.group &&
+	const bool is_stopping = r->processes.command.group && !is_paused(r) &&
 				 (state == FSD_APP_STOPPING || state == FSD_APP_FAILED);
+	struct fsd_application_report sent;
 
 	if (!r->is_service)
 		return;
@@ -200,16 +217,97 @@ static void report(struct run *r, enum fsd_application_state state)
 	r->report.failover = failover_of(r, state);
 	r->report.yielded_ago_s =
 		yielded_ms ? (uint32_t)((now_ms - yielded_ms) / 1000) : UINT32_MAX;
-	fsd_run_report(&r->reporter, &r->report, is_stopping ? r->options->grace_ms : 0);
+	sent = r->report;
+	if (is_paused(r))
+		snprintf(sent.cause, sizeof(sent.cause), "an operator has stopped it");
+	fsd_run_report(&r->reporter, &sent, is_stopping ? r->options->grace_ms : 0);
+}
+
+/* ---- a workload's proxies ----------------------------------------------------------------------- */
+
+static bool fork_proxy(struct run *r, struct fsd_run_child *child,
+		       int (*life)(struct fsd_workload *, struct fsd_proxy_board *))
+{
+	const pid_t pid = fsd_run_fork(child);
+
+	if (!pid)
+		_exit(life(r->options->workload, r->board));
+	return pid > 0;
+}
+
+static void sweep_if_due(struct run *r)
+{
+	if (r->board && !r->processes.command.group && !r->processes.sweep.pid &&
+	    fsd_sweep_is_due(&r->sweeps, r->options->workload->kind->is_container,
+			     r->board->may_run))
+		fork_proxy(r, &r->processes.sweep, fsd_proxy_sweep);
+}
+
+/* A workload's own time limit may be longer than --grace, so the daemon keeps hearing that it still runs. */
+static void await_proxy(struct run *r, const struct fsd_run_child *proxy)
+{
+	while (proxy->pid) {
+		fsd_run_wait(&r->processes, FSD_RUN_LOOK_MS);
+		if (proxy->pid && rlog_clock_ms() >= r->reporter.next_ms) {
+			report(r, r->report.state);
+			json_decref(ask_role(r));
+		}
+	}
+}
+
+/* A proxy that was killed has left its workload running. Returns an exit code. */
+static int stop_workload(struct run *r)
+{
+	struct fsd_run_processes *p = &r->processes;
+
+	fsd_run_kill_check(p);
+	if (!p->command.group && !p->stop_signal)
+		return 0;
+	if (p->command.pid)
+		kill(p->command.pid, SIGTERM);
+	if (p->sweep.pid) /* that ends only its wait for the lock */
+		kill(p->sweep.pid, SIGTERM);
+	await_proxy(r, &p->command);
+	await_proxy(r, &p->sweep);
+	if (r->board->may_run && fork_proxy(r, &p->sweep, fsd_proxy_sweep))
+		await_proxy(r, &p->sweep);
+	p->command.group = 0;
+	return r->board->may_run ? FSD_EXIT_FAILED : 0;
+}
+
+/* Checks also fail while an operator restarts the workload. If the proxy has not seen that yet, only the manager knows. */
+static bool is_being_replaced(struct run *r)
+{
+	struct fsd_sight sight;
+
+	if (!r->board || !r->instance || fsd_workload_look(r->options->workload, &sight))
+		return false;
+	return sight.phase == FSD_PHASE_STOPPING || sight.phase == FSD_PHASE_STOPPED ||
+	       sight.instance != r->instance;
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
+
+static bool spawn(struct run *r)
+{
+	if (!r->board)
+		return fsd_run_spawn(&r->processes, &r->processes.command, r->options->command);
+	r->board->state = FSD_PROXY_STARTING;
+	r->board->instance = r->instance = 0;
+	snprintf(r->board->cause, sizeof(r->board->cause), "its supervisor was killed");
+	return fork_proxy(r, &r->processes.command, fsd_proxy_run);
+}
+
+static int end(struct run *r)
+{
+	return r->board ? stop_workload(r) : fsd_run_stop(&r->processes);
+}
 
 static int stop(struct run *r)
 {
 	if (r->processes.command.group)
 		report(r, FSD_APP_STOPPING);
-	return fsd_run_stop(&r->processes);
+	return end(r);
 }
 
 static int stop_because(struct run *r, const char *why)
@@ -220,8 +318,11 @@ static int stop_because(struct run *r, const char *why)
 	if (was_running)
 		SAY('I', "stopping %s: %s", r->name, why);
 	code = stop(r);
-	if (was_running)
+	if (was_running && !r->board)
 		SAY('I', "%s has stopped with code %d", r->name, code);
+	else if (was_running)
+		SAY(code ? 'E' : 'I', "%s %s", r->name,
+		    code ? "may still be running" : "has stopped");
 	return code;
 }
 
@@ -245,7 +346,7 @@ static void fail(struct run *r, const char *cause)
 		SAY('W', "restarting %s: %s, and no other node can take over now", r->name, cause);
 	else
 		SAY('W', "restarting %s: %s", r->name, cause);
-	fsd_run_stop(&r->processes);
+	end(r);
 	r->acted = PLACE_DOWN;
 }
 
@@ -270,7 +371,7 @@ static bool start(struct run *r)
 		SAY('W',
 		    "with --mode=single only the leader can write, but %s runs on any node: add --on-leader, unless it only reads",
 		    r->name);
-	if (fsd_run_spawn(&r->processes, &r->processes.command, r->options->command))
+	if (spawn(r))
 		return true;
 	if (r->is_service)
 		fail(r, "it could not start");
@@ -333,26 +434,44 @@ static bool recover(struct run *r, const char *cause)
 static bool survives_exit(struct run *r)
 {
 	const int code = r->processes.command.code;
-	const bool was_signalled = rlog_clock_ms() < r->processes.may_stop_until_ms;
+	const bool was_signalled = !r->board && rlog_clock_ms() < r->processes.may_stop_until_ms;
 	char cause[FSD_APP_CAUSE_SIZE];
 
 	if (r->options->on_change) {
 		r->processes.command.group = 0;
 		return true;
 	}
-	snprintf(cause, sizeof(cause), "it exited with code %d", code);
+	if (r->board)
+		snprintf(cause, sizeof(cause), "%s", r->board->cause);
+	else
+		snprintf(cause, sizeof(cause), "it exited with code %d", code);
 	if (!r->processes.stop_signal && (code || (r->is_service && !was_signalled)) &&
 	    recover(r, cause))
 		return true;
 	if (was_signalled)
 		stop(r);
-	return false;
+	return r->board; /* the loop ends, and makes sure that the workload has */
+}
+
+static void check_anew(struct run *r)
+{
+	fsd_run_kill_check(&r->processes);
+	r->health = fsd_run_health_begin(&r->options->health);
 }
 
 static void watch_command(struct run *r)
 {
-	const char *why = fsd_run_health_advance(&r->health, &r->processes);
+	const char *why;
 
+	if (r->board && (is_paused(r) || r->board->instance != r->instance)) {
+		r->instance = r->board->instance;
+		check_anew(r);
+	}
+	why = fsd_run_health_advance(&r->health, &r->processes);
+	if (why && is_being_replaced(r)) {
+		check_anew(r);
+		return;
+	}
 	if (why) {
 		recover(r, why);
 		return;
@@ -360,6 +479,21 @@ static void watch_command(struct run *r)
 	why = fsd_run_handles_look(&r->handles, r->processes.command.pid);
 	if (why)
 		restart(r, why);
+}
+
+static bool is_watched(const struct run *r)
+{
+	return r->processes.command.pid && !r->options->on_change && r->seen != PLACE_DOWN &&
+	       !r->processes.stop_signal;
+}
+
+static uint64_t wait_ms(const struct run *r)
+{
+	if (!is_watched(r) || is_paused(r))
+		return FSD_RUN_LOOK_MS;
+	if (r->is_service && r->report.state != state_of(r))
+		return 0;
+	return fsd_run_health_wait_ms(&r->health, &r->processes);
 }
 
 /* The report precedes the look at the node: once the daemon announces a handover no longer, that look sees its result. */
@@ -380,13 +514,13 @@ static int supervise(struct run *r)
 			return FSD_EXIT_FAILED;
 		may_be_refused = false;
 		follow_node(r);
-		fsd_run_wait(&r->processes);
+		sweep_if_due(r);
+		fsd_run_wait(&r->processes, wait_ms(r));
 		if (command->group && !command->pid && !survives_exit(r)) {
 			SAY('I', "%s has ended with code %d", r->name, command->code);
 			return command->code;
 		}
-		if (command->pid && !r->options->on_change && r->seen != PLACE_DOWN &&
-		    !r->processes.stop_signal)
+		if (is_watched(r))
 			watch_command(r);
 	}
 	return stop_because(r, "'dqlitefs run' got a signal to stop");
@@ -403,9 +537,10 @@ static char *directory_within(const char *mountpoint)
 int fsd_run(const struct fsd_run_options *options)
 {
 	struct run r = {.options = options,
-			.name = options->command[0],
+			.name = options->workload ? options->workload->id : options->command[0],
 			.from = options->on_leader ? PLACE_LEADER : PLACE_FOLLOWER,
-			.is_service = options->health.argv || options->failover_after,
+			.is_service = options->workload || options->health.argv ||
+				      options->failover_after,
 			.handles.query = &r.query,
 			.backoff.limit = options->failover_after,
 			.why_down = not_serving,
@@ -413,6 +548,10 @@ int fsd_run(const struct fsd_run_options *options)
 	AUTO_FREE char *directory = NULL;
 	int code;
 
+	if (options->workload && !(r.board = fsd_proxy_board_new())) {
+		fsd_complain("out of memory");
+		return FSD_EXIT_FAILED;
+	}
 	if (fsd_query_open_or_wait(&r.query, options->mountpoint))
 		return FSD_EXIT_FAILED;
 	setenv(FSD_UNDER_RUN, "1", 1);

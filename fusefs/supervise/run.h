@@ -3,10 +3,12 @@
 #define FUSEFS_SUPERVISE_RUN_H
 
 #include "supervise/health.h"
+#include "supervise/workload.h"
 
 struct fsd_run_options {
 	const char *mountpoint;
-	char **command; /* with room for a word after it */
+	struct fsd_workload *workload; /* which has been found; NULL: there is a command */
+	char **command;		       /* with room for a word after it */
 	size_t words;
 	bool on_leader, on_change;
 	uint64_t settle_ms, grace_ms;

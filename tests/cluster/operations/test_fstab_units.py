@@ -35,7 +35,11 @@ def test_generator_orders_a_line_after_its_disk_and_before_its_archiver(tmp_path
     line = f"  {source}\t/srv/my-app/ dqlitefs {options.format(tmp_path / 'node.conf')}"
     others = "# /srv/old /srv/app dqlitefs defaults\n/dev/vdb /srv/dqlitefs ext4 defaults\n"
     assert generate(tmp_path, others + line) == {
-        r"srv-my\x2dapp.mount": {f'RequiresMountsFor="{data}"', r"Before=dqlitefs-archive@srv-my\x2dapp.service"}
+        r"srv-my\x2dapp.mount": {
+            f'RequiresMountsFor="{data}"',
+            r"Before=dqlitefs-archive@srv-my\x2dapp.service",
+            r"Before=dqlitefs-run@srv-my\x2dapp.service",
+        }
     }
 
 

@@ -1,0 +1,77 @@
+/* An existing container. It is known by its name, because an upgrade replaces it with another of that name. */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include "supervise/engine.h"
+#include "supervise/restart_policy.h"
+#include "supervise/step.h"
+
+#define SHORT_ID_LEN 12
+
+/* The engine takes a name such as "db" for the start of another container's ID. */
+static int list(struct fsd_workload *w, json_t **containers)
+{
+	const char *name = w->id[0] ? w->id : w->name;
+	json_auto_t *names = fsd_words(name, NULL);
+	const int rv = fsd_engine_inspect(w, names, containers);
+
+	if (!rv && strlen(name) < SHORT_ID_LEN &&
+	    strcmp(fsd_engine_name(json_array_get(*containers, 0)), name) != 0)
+		json_array_clear(*containers);
+	return rv;
+}
+
+static int find(struct fsd_workload *w)
+{
+	const int rv = fsd_engine_find(w, list);
+
+	if (rv < 0)
+		return rv;
+	if (!rv)
+		return fsd_fail(
+			w->error, -ENOENT,
+			"this machine has no container %s: make it with '%s create --name %s ...'",
+			w->name, w->engine, w->name);
+	snprintf(w->id, sizeof(w->id), "%s",
+		 fsd_engine_name(json_array_get(fsd_engine_containers(w), 0)));
+	return 0;
+}
+
+static int look(struct fsd_workload *w, struct fsd_sight *out)
+{
+	return fsd_engine_look(w, list, out);
+}
+
+/* It cannot be cancelled: the engine would continue without its client. */
+static int start(struct fsd_workload *w)
+{
+	fsd_engine_begin(w);
+	return fsd_step_run(w,
+			    (struct fsd_call){.words = fsd_words(w->engine, "start", w->id, NULL),
+					      .limit_ms = FSD_ENGINE_START_MS});
+}
+
+static int hold(struct fsd_workload *w)
+{
+	json_auto_t *containers = NULL;
+	const int rv = list(w, &containers);
+
+	return rv ? rv : fsd_policy_hold(w, containers);
+}
+
+static int release(struct fsd_workload *w)
+{
+	json_auto_t *containers = NULL;
+	const int rv = list(w, &containers);
+
+	return rv ? rv : fsd_policy_release(w, containers);
+}
+
+const struct fsd_workload_kind fsd_kind_container = {.is_container = true,
+						     .find = find,
+						     .look = look,
+						     .start = start,
+						     .stop = fsd_engine_stop,
+						     .kill = fsd_engine_kill,
+						     .hold = hold,
+						     .release = release};

@@ -1,0 +1,319 @@
+/* The memory has "containers", those of the last look, and "before", the start time of each when the workload was started. */
+#include "supervise/engine.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <xxhash.h>
+#include "node/process.h"
+#include "scope.h"
+#include "supervise/restart_policy.h"
+#include "supervise/step.h"
+
+#define DEFAULT_STOP_S 10
+#define STOP_SLACK_MS 10000
+#define EVENT_DELAY_MS 300 /* Docker logs a stop after the container has ended */
+
+static const json_t *field(const json_t *container, const char *path)
+{
+	for (const char *dot; (dot = strchr(path, '.')); path = dot + 1)
+		container = json_object_getn(container, path, (size_t)(dot - path));
+	return json_object_get(container, path);
+}
+
+const char *fsd_engine_text(const json_t *container, const char *path)
+{
+	const char *text = json_string_value(field(container, path));
+
+	return text ? text : "";
+}
+
+static int number(const json_t *container, const char *path)
+{
+	return (int)json_integer_value(field(container, path));
+}
+
+const char *fsd_engine_name(const json_t *container)
+{
+	const char *name = fsd_engine_text(container, "Name");
+
+	return name + (name[0] == '/');
+}
+
+json_t *fsd_engine_containers(const struct fsd_workload *w)
+{
+	return json_object_get(w->memory, "containers");
+}
+
+int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **containers)
+{
+	json_t *words = fsd_words_and(fsd_words(w->engine, "container", "inspect", NULL), names);
+	AUTO_FREE char *text = NULL;
+	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+
+	if (rv && !strcasestr(w->error, "no such container"))
+		return rv;
+	*containers = text && text[0] ? json_loads(text, JSON_ALLOW_NUL, NULL) : json_array();
+	if (json_is_array(*containers))
+		return 0;
+	return fsd_fail(w->error, -EIO, "'%s container inspect' printed no list", w->engine);
+}
+
+/* ---- finding ------------------------------------------------------------------------------------ */
+
+static uid_t user_of(const json_t *container)
+{
+	const char *user = fsd_engine_text(container, "Config.User");
+	const char after = user[strspn(user, "0123456789")];
+
+	if (!after || after == ':')
+		return (uid_t)strtoul(user, NULL, 10);
+	return strcmp(user, "root") ? FSD_UNKNOWN_USER : 0;
+}
+
+static int describe(struct fsd_workload *w, const json_t *containers)
+{
+	json_decref(w->binds);
+	w->binds = json_array();
+	for (size_t i = 0; i < json_array_size(containers); i++) {
+		const json_t *c = json_array_get(containers, i), *mounts = field(c, "Mounts");
+
+		if (json_is_true(field(c, "HostConfig.AutoRemove")))
+			return fsd_fail(
+				w->error, -EINVAL,
+				"a stop would remove the container %s: create it without --rm",
+				fsd_engine_name(c));
+		w->user = !i || w->user == user_of(c) ? user_of(c) : FSD_UNKNOWN_USER;
+		for (size_t j = 0; j < json_array_size(mounts); j++)
+			json_array_append(w->binds,
+					  json_object_get(json_array_get(mounts, j), "Source"));
+	}
+	return (int)json_array_size(containers);
+}
+
+/* `docker` may be Podman's script of that name, which shows the same containers. */
+static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t **containers)
+{
+	json_auto_t *of_podman = NULL;
+	json_auto_t *of_docker = NULL;
+	char podman_error[FSD_ERRMSG_SIZE];
+	int podman, docker;
+
+	w->engine = "podman";
+	podman = list(w, &of_podman);
+	memcpy(podman_error, w->error, sizeof(podman_error));
+	w->engine = "docker";
+	docker = list(w, &of_docker);
+	if (podman == -ENOENT && docker == -ENOENT)
+		return fsd_fail(w->error, -ENOENT, "neither podman nor docker is installed");
+	if (json_array_size(of_podman) && json_array_size(of_docker) &&
+	    !json_equal(field(json_array_get(of_podman, 0), "Id"),
+			field(json_array_get(of_docker, 0), "Id")))
+		return fsd_fail(w->error, -EINVAL, "both podman and docker have %s: add --engine",
+				w->name);
+	if (!json_array_size(of_podman) && docker != -ENOENT) {
+		*containers = json_incref(of_docker);
+		return docker;
+	}
+	w->engine = "podman";
+	memcpy(w->error, podman_error, sizeof(podman_error));
+	*containers = json_incref(of_podman);
+	return podman;
+}
+
+int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list)
+{
+	json_auto_t *containers = NULL;
+	int rv;
+
+	if (w->engine && strcmp(w->engine, "podman") != 0 && strcmp(w->engine, "docker") != 0)
+		return fsd_fail(w->error, -EINVAL, "--engine %s: give podman or docker", w->engine);
+	rv = w->engine ? list(w, &containers) : choose_engine(w, list, &containers);
+	json_object_set(w->memory, "containers", containers);
+	return rv ? rv : describe(w, containers);
+}
+
+/* ---- looking ------------------------------------------------------------------------------------ */
+
+static bool has_status(const json_t *container, const char *status)
+{
+	return !strcmp(fsd_engine_text(container, "State.Status"), status);
+}
+
+static bool is_down(const json_t *c)
+{
+	return has_status(c, "exited") || has_status(c, "stopped") || has_status(c, "dead") ||
+	       has_status(c, "created") || has_status(c, "configured") ||
+	       has_status(c, "initialized");
+}
+
+/* The engine's number counts only if it is of our PID namespace. The parent, conmon or a shim, then has the ID as an argument. */
+static pid_t main_process(const json_t *container)
+{
+	const char *id = fsd_engine_text(container, "Id");
+	const pid_t pid = number(container, "State.Pid");
+	AUTO_CLOSE int fd = -1;
+	char text[PATH_MAX];
+	ssize_t len;
+
+	if (pid <= 0)
+		return 0;
+	snprintf(text, sizeof(text), "/proc/%d/cmdline", fsd_process_parent(pid));
+	fd = open(text, O_RDONLY | O_CLOEXEC);
+	len = fd < 0 ? -1 : read(fd, text, sizeof(text));
+	return len > 0 && memmem(text, (size_t)len, id, strlen(id)) ? pid : 0;
+}
+
+/* Only the engine's events tell a stop from a crash. Without them the container counts as crashed, and is restarted. */
+static bool was_stopped(struct fsd_workload *w, const json_t *container)
+{
+	char filter[128], until[64];
+	AUTO_FREE char *events = NULL;
+	struct timespec now;
+	int64_t until_ms;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	until_ms = now.tv_sec * 1000 + now.tv_nsec / 1000000 + EVENT_DELAY_MS;
+	snprintf(until, sizeof(until), "--until=%" PRId64 ".%03" PRId64, until_ms / 1000,
+		 until_ms % 1000);
+	snprintf(filter, sizeof(filter), "container=%s", fsd_engine_text(container, "Id"));
+	return !fsd_step_ask(w,
+			     (struct fsd_call){
+				     .words = fsd_words(
+					     w->engine, "events", "--filter", filter, "--filter",
+					     "event=stop", "--since",
+					     fsd_engine_text(container, "State.StartedAt"),
+					     strcmp(w->engine, "podman") ? until : "--stream=false",
+					     NULL)},
+			     &events) &&
+	       events[0];
+}
+
+/* One of several containers may be down without harm: it was not started, or has done its job, such as a migration. */
+static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool has_company)
+{
+	const json_t *before = json_object_get(w->memory, "before");
+
+	if (has_status(c, "stopping") || has_status(c, "removing"))
+		return FSD_PHASE_STOPPING;
+	if (!is_down(c) && (has_status(c, "restarting") || number(c, "RestartCount")))
+		return FSD_PHASE_ENDED;
+	if (!is_down(c))
+		return FSD_PHASE_UP;
+	if (!before || has_status(c, "created") || has_status(c, "initialized") ||
+	    json_equal(json_object_get(before, fsd_engine_text(c, "Id")),
+		       field(c, "State.StartedAt")))
+		return has_company ? FSD_PHASE_UP : FSD_PHASE_STOPPED;
+	if (!number(c, "State.ExitCode") && !fsd_policy_was_always(w, c))
+		return !has_company && was_stopped(w, c) ? FSD_PHASE_STOPPED : FSD_PHASE_UP;
+	return was_stopped(w, c) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
+}
+
+static void judge(struct fsd_workload *w, const json_t *c, struct fsd_sight *sight)
+{
+	const enum fsd_phase phase = phase_of(w, c, !sight->is_gone);
+	const char *started = fsd_engine_text(c, "State.StartedAt");
+	const pid_t pid = is_down(c) ? 0 : main_process(c);
+
+	sight->instance += XXH64(started, strlen(started), 0);
+	sight->is_held &= fsd_policy_is_held(w, c);
+	if (pid && sight->pid_count < FSD_SIGHT_PIDS)
+		sight->pids[sight->pid_count++] = pid;
+	if (phase > sight->phase)
+		sight->phase = phase;
+	if (phase == FSD_PHASE_ENDED && is_down(c))
+		snprintf(sight->cause, sizeof(sight->cause), "it exited with code %d",
+			 number(c, "State.ExitCode"));
+}
+
+int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_sight *out)
+{
+	json_auto_t *containers = NULL;
+	const int rv = list(w, &containers);
+	const size_t count = json_array_size(containers);
+
+	if (rv)
+		return rv;
+	json_object_set(w->memory, "containers", containers);
+	*out = (struct fsd_sight){.phase = count ? FSD_PHASE_UP : FSD_PHASE_STOPPED,
+				  .is_gone = true,
+				  .is_held = true,
+				  .cause = "it exited"};
+	for (size_t i = 0; i < count; i++)
+		out->is_gone &= is_down(json_array_get(containers, i));
+	for (size_t i = 0; i < count; i++)
+		judge(w, json_array_get(containers, i), out);
+	if (out->is_gone && out->phase == FSD_PHASE_UP) {
+		out->phase = FSD_PHASE_ENDED;
+		snprintf(out->cause, sizeof(out->cause), "it exited with code 0");
+	}
+	return 0;
+}
+
+/* ---- starting and stopping ---------------------------------------------------------------------- */
+
+void fsd_engine_begin(struct fsd_workload *w)
+{
+	const json_t *containers = fsd_engine_containers(w);
+	json_t *before = json_object();
+
+	for (size_t i = 0; i < json_array_size(containers); i++) {
+		const json_t *c = json_array_get(containers, i);
+
+		json_object_set_new(before, fsd_engine_text(c, "Id"),
+				    json_string(fsd_engine_text(c, "State.StartedAt")));
+	}
+	json_object_set_new(w->memory, "before", before);
+}
+
+uint64_t fsd_engine_stop_ms(const struct fsd_workload *w)
+{
+	const json_t *containers = fsd_engine_containers(w);
+	uint64_t ms = STOP_SLACK_MS;
+
+	for (size_t i = 0; i < json_array_size(containers); i++) {
+		const int own_s = number(json_array_get(containers, i), "Config.StopTimeout");
+
+		if (own_s < 0 && !w->grace_ms)
+			return FSD_STEP_NO_LIMIT;
+		ms += w->grace_ms ? w->grace_ms : 1000 * (uint64_t)(own_s ? own_s : DEFAULT_STOP_S);
+	}
+	return ms;
+}
+
+/* Consumes `words`. */
+static int act_on_all(struct fsd_workload *w, json_t *words, bool is_any_status)
+{
+	const json_t *containers = fsd_engine_containers(w);
+	const size_t given = json_array_size(words);
+
+	json_object_del(w->memory, "before");
+	for (size_t i = 0; i < json_array_size(containers); i++)
+		if (is_any_status || !is_down(json_array_get(containers, i)))
+			json_array_append_new(words, json_string(fsd_engine_name(
+							     json_array_get(containers, i))));
+	if (json_array_size(words) > given)
+		return fsd_step_run(w, (struct fsd_call){.words = words,
+							 .limit_ms = fsd_engine_stop_ms(w)});
+	json_decref(words);
+	return 0;
+}
+
+int fsd_engine_stop(struct fsd_workload *w)
+{
+	char seconds[32];
+
+	snprintf(seconds, sizeof(seconds), "%" PRIu64, (w->grace_ms + 999) / 1000);
+	return act_on_all(w, fsd_words(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds, NULL),
+			  true);
+}
+
+/* After `podman kill`, unlike after a stop, the restart policy can apply. */
+int fsd_engine_kill(struct fsd_workload *w)
+{
+	const int rv = act_on_all(w, fsd_words(w->engine, "stop", "-t", "0", NULL), false);
+
+	return rv ? act_on_all(w, fsd_words(w->engine, "kill", NULL), false) : 0;
+}

@@ -1,0 +1,42 @@
+/* Containers of Podman or Docker, through the engine's client: what a single container and a Compose project have in common.
+ *
+ * `containers` is an array as `inspect` prints it. The functions return 0, or -errno with a line in the workload's `error`.
+ */
+#ifndef FUSEFS_SUPERVISE_ENGINE_H
+#define FUSEFS_SUPERVISE_ENGINE_H
+
+#include "supervise/kind.h"
+
+#define FSD_ENGINE_START_MS 600000 /* may include a pull, or the health check of a dependency */
+
+/* Sets `*containers`, which is empty if the workload has none at the moment. */
+typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
+
+/* Lists the containers of these names or IDs that exist. */
+int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **containers);
+
+/* A string in a container's description, by a path such as "State.Status"; "" if it is missing. */
+const char *fsd_engine_text(const json_t *container, const char *path);
+const char *fsd_engine_name(const json_t *container);
+
+/* Sets the engine to the one that has containers of the workload, and also `user` and `binds`. Returns their number or -errno.
+ * If no engine has any, the engine is one that answers. */
+int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list);
+
+/* Also remembers the containers, for the functions below. */
+int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_sight *out);
+
+/* The containers of the last look, borrowed. */
+json_t *fsd_engine_containers(const struct fsd_workload *w);
+
+/* Call it before a start. Later looks then ignore how the previous run of each container ended. */
+void fsd_engine_begin(struct fsd_workload *w);
+
+/* How long a client's stop may take. */
+uint64_t fsd_engine_stop_ms(const struct fsd_workload *w);
+
+/* These act on the containers of the last look. */
+int fsd_engine_stop(struct fsd_workload *w);
+int fsd_engine_kill(struct fsd_workload *w);
+
+#endif

@@ -1,0 +1,50 @@
+/* The table that each kind of workload fills in. The functions return 0, or -errno with a line in the workload's `error`. */
+#ifndef FUSEFS_SUPERVISE_KIND_H
+#define FUSEFS_SUPERVISE_KIND_H
+
+#include <stdint.h>
+#include "node/application.h"
+#include "node/marks.h"
+#include "supervise/workload.h"
+
+/* A held unit starts only while this directory has a living link of its name: node/marks.h. */
+#define FSD_PERMITS FSD_RUNTIME_DIR "/permits"
+#define FSD_SIGHT_PIDS 64
+
+/* Of several containers, the highest counts. */
+enum fsd_phase {
+	FSD_PHASE_UP,
+	FSD_PHASE_STARTING,
+	FSD_PHASE_STOPPING,
+	FSD_PHASE_STOPPED, /* somebody has told the manager to stop it */
+	FSD_PHASE_ENDED,   /* by itself, also if the manager has restarted it since */
+};
+
+/* What the manager says about a workload. */
+struct fsd_sight {
+	enum fsd_phase phase;
+	bool is_gone; /* nothing of it runs, or is about to */
+	bool is_held;
+	uint64_t instance;		/* differs after each start */
+	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */
+	pid_t pids[FSD_SIGHT_PIDS];	/* main processes, whose end is worth another look */
+	unsigned pid_count;
+};
+
+struct fsd_workload_kind {
+	/* False: a hold also keeps an operator from starting it. */
+	bool is_container;
+	int (*find)(struct fsd_workload *w);
+	int (*look)(struct fsd_workload *w, struct fsd_sight *out); /* `out` is all zeros */
+	int (*start)(struct fsd_workload *w);
+	/* The success of these two is no proof that the workload has ended. Only a look is. */
+	int (*stop)(struct fsd_workload *w);
+	int (*kill)(struct fsd_workload *w);
+	int (*hold)(struct fsd_workload *w);
+	int (*release)(struct fsd_workload *w);
+};
+
+/* The kind's look. */
+int fsd_workload_look(struct fsd_workload *w, struct fsd_sight *out);
+
+#endif

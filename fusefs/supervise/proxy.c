@@ -1,0 +1,324 @@
+/* A proxy sleeps on the workload's main processes. It asks the manager when one ends, and otherwise rarely. */
+#include "supervise/proxy.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+#include <sys/mman.h>
+#include <sys/signalfd.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <xxhash.h>
+#include "client/cli.h"
+#include "raftlog.h"
+#include "scope.h"
+
+#define LOCK_LOOK_MS 20
+#define LOCK_QUIET_MS 5000
+#define LOOK_MIN_MS 50
+#define LOOK_MAX_MS 5000    /* while no process tells of a change */
+#define LOOK_CALM_MS 60000  /* while one does */
+#define PAUSE_AFTER_MS 3000 /* a shorter stop is reported as a restart */
+#define ORPHAN_GRACE_MS 10000
+
+#define SAY(level, ...) fsd_log(level, "dqlitefs: " __VA_ARGS__)
+
+struct proxy {
+	struct fsd_workload *w;
+	struct fsd_proxy_board *board;
+	struct fsd_sight sight; /* of the last look that succeeded */
+	/* SIGTERM, and then the sight's processes. One that has ended has the descriptor -1. */
+	struct pollfd fds[1 + FSD_SIGHT_PIDS];
+	unsigned living;
+	uint64_t changed_ms;
+};
+
+struct fsd_proxy_board *fsd_proxy_board_new(void)
+{
+	struct fsd_proxy_board *board = mmap(NULL, sizeof(*board), PROT_READ | PROT_WRITE,
+					     MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+
+	if (board == MAP_FAILED)
+		return NULL;
+	board->may_run = true;
+	return board;
+}
+
+/* ---- waiting ------------------------------------------------------------------------------------ */
+
+static bool is_ordered_to_stop(struct proxy *p, int wait_ms)
+{
+	return poll(p->fds, 1, wait_ms) > 0;
+}
+
+/* Returns early when a process ends, and at SIGTERM if it is `cancellable`. */
+static void await_change(struct proxy *p, uint64_t wait_ms, bool is_cancellable)
+{
+	const unsigned first = !is_cancellable;
+
+	poll(p->fds + first, 1 + p->sight.pid_count - first, (int)wait_ms);
+	for (unsigned i = 1; i <= p->sight.pid_count; i++)
+		if (p->fds[i].fd >= 0 && p->fds[i].revents) {
+			close(TAKE_FD(p->fds[i].fd));
+			p->living--;
+			p->changed_ms = rlog_clock_ms();
+		}
+}
+
+static int open_lock(const struct fsd_workload *w)
+{
+	char path[64];
+
+	mkdir(FSD_RUNTIME_DIR, 0755);
+	snprintf(path, sizeof(path), FSD_RUNTIME_DIR "/%016llx.lock",
+		 (unsigned long long)XXH64(w->id, strlen(w->id), 0));
+	return open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
+bool fsd_proxy_is_present(const struct fsd_workload *w)
+{
+	AUTO_CLOSE const int fd = open_lock(w);
+
+	return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB);
+}
+
+/* The lock lasts until the process ends. The proxy of a killed `run` may still be stopping the workload. */
+static int lock(struct proxy *p)
+{
+	const int fd = open_lock(p->w);
+
+	if (fd < 0)
+		return fsd_fail(p->w->error, -errno, "cannot create a lock in %s: %s",
+				FSD_RUNTIME_DIR, strerror(errno));
+	for (unsigned waited_ms = 0; flock(fd, LOCK_EX | LOCK_NB); waited_ms += LOCK_LOOK_MS) {
+		if (waited_ms == LOCK_QUIET_MS)
+			SAY('W', "waiting for another 'dqlitefs run', which supervises %s",
+			    p->w->id);
+		if (is_ordered_to_stop(p, LOCK_LOOK_MS)) {
+			p->board->may_run = false; /* that is the other one's duty */
+			return -ECANCELED;
+		}
+	}
+	return 0;
+}
+
+/* ---- the workload ------------------------------------------------------------------------------- */
+
+static int look(struct proxy *p)
+{
+	struct fsd_sight now;
+	const int rv = fsd_workload_look(p->w, &now);
+
+	if (rv)
+		return rv;
+	for (unsigned i = 1; i <= p->sight.pid_count; i++)
+		if (p->fds[i].fd >= 0)
+			close(p->fds[i].fd);
+	p->living = 0;
+	for (unsigned i = 0; i < now.pid_count; i++) {
+		struct pollfd *fd = &p->fds[1 + i];
+
+		*fd = (struct pollfd){(int)syscall(SYS_pidfd_open, now.pids[i], 0), POLLIN, 0};
+		if (fd->fd >= 0 && poll(fd, 1, 0))
+			close(TAKE_FD(fd->fd));
+		p->living += fd->fd >= 0;
+	}
+	if (now.phase != p->sight.phase || now.instance != p->sight.instance)
+		p->changed_ms = rlog_clock_ms();
+	p->sight = now;
+	return 0;
+}
+
+static int hold(struct proxy *p)
+{
+	if (p->sight.is_held)
+		return 0;
+	SAY('I', "%s no longer starts by itself; 'dqlitefs run --release' undoes that", p->w->id);
+	return fsd_workload_hold(p->w);
+}
+
+/* A container outlives its engine, but not its main process. */
+static bool end_without_engine(struct proxy *p)
+{
+	const int signals[] = {SIGTERM, SIGKILL};
+
+	for (size_t s = 0; s < sizeof(signals) / sizeof(signals[0]); s++) {
+		const uint64_t until_ms =
+			rlog_clock_ms() + (!s && p->w->grace_ms ? p->w->grace_ms : ORPHAN_GRACE_MS);
+
+		for (unsigned i = 1; i <= p->sight.pid_count; i++)
+			if (p->fds[i].fd >= 0)
+				syscall(SYS_pidfd_send_signal, p->fds[i].fd, signals[s], NULL, 0);
+		while (p->living && rlog_clock_ms() < until_ms)
+			await_change(p, LOOK_MIN_MS, false);
+	}
+	return p->sight.pid_count && !p->living;
+}
+
+static int stop(struct proxy *p)
+{
+	int rv = fsd_workload_stop(p->w);
+
+	if (rv && p->w->kind->is_container && end_without_engine(p)) {
+		SAY('W', "%s was ended without its engine: %s", p->w->id, p->w->error);
+		rv = 0;
+	}
+	p->board->may_run = rv != 0;
+	return rv;
+}
+
+static int clear_the_way(struct proxy *p)
+{
+	int rv = lock(p), held;
+
+	if (!rv)
+		rv = look(p);
+	if (rv)
+		return rv;
+	p->board->may_run = !p->sight.is_gone;
+	held = hold(p);
+	if (p->sight.is_gone)
+		return held;
+	if (held)
+		SAY('W', "%s", p->w->error);
+	SAY('W', "stopping %s: this 'dqlitefs run' has not started it", p->w->id);
+	rv = stop(p);
+	return rv ? rv : look(p);
+}
+
+static void mark(const struct proxy *p)
+{
+	char own[FSD_NAMESPACE_SIZE], its[FSD_NAMESPACE_SIZE];
+
+	if (!p->w->kind->is_container) {
+		fsd_mark_set(FSD_MARKS, p->w->service);
+		return;
+	}
+	fsd_marks_clear(FSD_MARKS); /* the number of a namespace is soon used again */
+	for (unsigned i = 0; i < p->sight.pid_count; i++)
+		if (fsd_mark_namespace(p->sight.pids[i], its) &&
+		    fsd_mark_namespace(getpid(), own) && strcmp(its, own) != 0)
+			fsd_mark_set(FSD_MARKS, its);
+}
+
+static void publish(struct proxy *p)
+{
+	const enum fsd_proxy_state before = p->board->state;
+	enum fsd_proxy_state state =
+		p->sight.phase == FSD_PHASE_UP ? FSD_PROXY_UP : FSD_PROXY_STARTING;
+
+	if (p->sight.phase == FSD_PHASE_STOPPED &&
+	    (before == FSD_PROXY_PAUSED || rlog_clock_ms() - p->changed_ms >= PAUSE_AFTER_MS))
+		state = FSD_PROXY_PAUSED;
+	if (state == FSD_PROXY_PAUSED && before != state)
+		SAY('W',
+		    "an operator has stopped %s: it stays stopped until it is started again, or leadership moves",
+		    p->w->id);
+	p->board->instance = p->sight.instance;
+	p->board->state = state;
+	kill(getppid(), SIGCHLD);
+}
+
+static uint64_t pause_ms(const struct proxy *p)
+{
+	const uint64_t ms = LOOK_MIN_MS + (rlog_clock_ms() - p->changed_ms) / 4;
+
+	if (p->sight.phase == FSD_PHASE_UP && p->living && p->living == p->sight.pid_count)
+		return LOOK_CALM_MS;
+	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
+}
+
+/* Returns why the workload has ended; NULL after SIGTERM. */
+static const char *watch(struct proxy *p)
+{
+	for (bool is_first = true;; is_first = false) {
+		if (look(p)) {
+			SAY('W', "%s", p->w->error);
+			if (is_first || p->living < p->sight.pid_count || !p->living)
+				return "its manager does not answer";
+		} else if (p->sight.phase == FSD_PHASE_ENDED) {
+			return p->sight.cause;
+		} else if (is_first && p->sight.phase == FSD_PHASE_STOPPED) {
+			return "it did not start";
+		} else {
+			mark(p);
+			publish(p);
+			if (hold(p))
+				SAY('W', "%s", p->w->error);
+		}
+		await_change(p, pause_ms(p), true);
+		if (is_ordered_to_stop(p, 0))
+			return NULL;
+	}
+}
+
+static const char *start_and_watch(struct proxy *p)
+{
+	int rv = p->w->kind->is_container ? 0 : fsd_mark_set(FSD_PERMITS, p->w->id);
+
+	if (rv)
+		fsd_fail(p->w->error, rv, "cannot write in %s: %s", FSD_PERMITS, strerror(-rv));
+	mark(p);
+	p->board->may_run = true;
+	if (!rv)
+		rv = fsd_workload_start(p->w);
+	if (rv == -ECANCELED)
+		return NULL;
+	if (!rv)
+		return watch(p);
+	SAY('W', "%s", p->w->error);
+	return "it could not start";
+}
+
+/* ---- the two lives ------------------------------------------------------------------------------ */
+
+static void begin(struct proxy *p)
+{
+	sigset_t signals;
+
+	sigfillset(&signals);
+	sigprocmask(SIG_BLOCK, &signals, NULL);
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGTERM);
+	sigaddset(&signals, SIGINT);
+	p->w->cancel_fd = signalfd(-1, &signals, SFD_CLOEXEC);
+	p->fds[0] = (struct pollfd){.fd = p->w->cancel_fd, .events = POLLIN};
+}
+
+int fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
+{
+	struct proxy p = {.w = w, .board = board};
+	int rv;
+
+	begin(&p);
+	rv = clear_the_way(&p);
+	if (rv && rv != -ECANCELED && !board->has_complained)
+		SAY('W', "%s", w->error);
+	board->has_complained = rv != 0;
+	return rv ? FSD_EXIT_FAILED : 0;
+}
+
+int fsd_proxy_run(struct fsd_workload *w, struct fsd_proxy_board *board)
+{
+	struct proxy p = {.w = w, .board = board};
+	const char *cause = "it could not start";
+	int rv;
+
+	begin(&p);
+	rv = clear_the_way(&p);
+	if (rv == -ECANCELED || (!rv && is_ordered_to_stop(&p, 0)))
+		return 0;
+	if (!rv) {
+		cause = start_and_watch(&p);
+		fsd_marks_clear(FSD_PERMITS);
+		rv = stop(&p);
+		fsd_marks_clear(FSD_MARKS);
+	}
+	if (rv)
+		SAY('W', "%s", w->error);
+	snprintf(board->cause, sizeof(board->cause), "%s", cause ? cause : "it was stopped");
+	return rv || cause ? FSD_EXIT_FAILED : 0;
+}

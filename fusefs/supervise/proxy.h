@@ -1,0 +1,38 @@
+/* The child of `dqlitefs run` that stands in for a workload, so that `run` treats that like a command and never waits for a manager.
+ *
+ * A proxy takes the workload's lock, holds the workload, and stops any instance that it finds. A sweep ends there. Otherwise the
+ * proxy starts the workload, and lives until that ends by itself, or until SIGTERM, which it also gets when `run` is killed.
+ * It stops the workload before it exits. An operator's stop or restart does not end it.
+ */
+#ifndef FUSEFS_SUPERVISE_PROXY_H
+#define FUSEFS_SUPERVISE_PROXY_H
+
+#include <stdatomic.h>
+#include "supervise/kind.h"
+
+enum fsd_proxy_state {
+	FSD_PROXY_STARTING,
+	FSD_PROXY_UP,
+	FSD_PROXY_PAUSED, /* an operator has stopped the workload */
+};
+
+/* Memory that `run` shares with its proxies. They write it, and send SIGCHLD after a change. */
+struct fsd_proxy_board {
+	_Atomic enum fsd_proxy_state state;
+	_Atomic bool may_run;		/* no look has shown the workload gone */
+	_Atomic uint64_t instance;	/* as in struct fsd_sight */
+	bool has_complained;		/* of a sweep that failed */
+	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
+};
+
+/* It lasts as long as the process. NULL: out of memory. */
+struct fsd_proxy_board *fsd_proxy_board_new(void);
+
+/* The life of a proxy, in a process of its own. Returns its exit code, which is 0 if it has done what it was asked. */
+int fsd_proxy_run(struct fsd_workload *w, struct fsd_proxy_board *board);
+int fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board);
+
+/* Does a proxy supervise the workload at the moment? */
+bool fsd_proxy_is_present(const struct fsd_workload *w);
+
+#endif

@@ -1,0 +1,151 @@
+#include "supervise/restart_policy.h"
+
+#include <stdio.h>
+#include <string.h>
+#include "node/text.h"
+#include "scope.h"
+#include "supervise/step.h"
+
+#define NOTES "/etc/dqlitefs/held"
+#define POLICY_SIZE 64
+#define BOOT_DROP_IN "/etc/systemd/system/podman-restart.service.d/zz-dqlitefs.conf"
+
+static const char boot_drop_in[] =
+	"# Written by dqlitefs. Skips the containers that 'dqlitefs run' starts.\n"
+	"[Service]\n"
+	"ExecStart=\n"
+	"ExecStart=/bin/sh -c 'for name in $$(podman ps --all --format {{.Names}} --filter "
+	"restart-policy=always); do [ -e " NOTES "/podman/$$name ] || podman start $$name; done'\n";
+
+static const char *name_of(const json_t *container)
+{
+	const char *name = json_string_value(json_object_get(container, "Name"));
+
+	return name ? name + (name[0] == '/') : "";
+}
+
+static const char *note_of(const struct fsd_workload *w, const json_t *container,
+			   char out[PATH_MAX])
+{
+	snprintf(out, PATH_MAX, NOTES "/%s/%s", w->engine, name_of(container));
+	return out;
+}
+
+/* As the value of --restart. False: there is none. */
+static bool policy_of(const json_t *container, char out[POLICY_SIZE])
+{
+	const json_t *policy =
+		json_object_get(json_object_get(container, "HostConfig"), "RestartPolicy");
+	const char *name = json_string_value(json_object_get(policy, "Name"));
+	const int retries = (int)json_integer_value(json_object_get(policy, "MaximumRetryCount"));
+
+	if (!name || !name[0] || !strcmp(name, "no"))
+		return false;
+	if (retries)
+		snprintf(out, POLICY_SIZE, "%s:%d", name, retries);
+	else
+		snprintf(out, POLICY_SIZE, "%s", name);
+	return true;
+}
+
+static bool is_podman(const struct fsd_workload *w)
+{
+	return !strcmp(w->engine, "podman");
+}
+
+bool fsd_policy_is_held(const struct fsd_workload *w, const json_t *container)
+{
+	char policy[POLICY_SIZE], note[PATH_MAX];
+
+	return !policy_of(container, policy) ||
+	       (is_podman(w) && !access(note_of(w, container, note), F_OK) &&
+		fsd_step_file_has(BOOT_DROP_IN, boot_drop_in));
+}
+
+bool fsd_policy_was_always(const struct fsd_workload *w, const json_t *container)
+{
+	char note[PATH_MAX];
+
+	note_of(w, container, note);
+	return fsd_step_file_has(note, "always") || fsd_step_file_has(note, "unless-stopped");
+}
+
+static bool can_update(struct fsd_workload *w)
+{
+	AUTO_FREE char *help = NULL;
+
+	return !is_podman(w) ||
+	       (!fsd_step_ask(w,
+			      (struct fsd_call){
+				      .words = fsd_words("podman", "update", "--help", NULL)},
+			      &help) &&
+		strstr(help, "--restart"));
+}
+
+static int update(struct fsd_workload *w, const json_t *container, const char *policy)
+{
+	return fsd_step_run(w, (struct fsd_call){.words = fsd_words(w->engine, "update",
+								    "--restart", policy,
+								    name_of(container), NULL)});
+}
+
+static int reload(struct fsd_workload *w)
+{
+	if (access("/run/systemd/system", F_OK))
+		return 0;
+	return fsd_step_run(w, (struct fsd_call){.words = fsd_words("systemctl", "daemon-reload",
+								    NULL),
+						 .limit_ms = FSD_STEP_NO_LIMIT});
+}
+
+static int hold(struct fsd_workload *w, const json_t *container)
+{
+	char policy[POLICY_SIZE], note[PATH_MAX];
+	int rv;
+
+	if (!policy_of(container, policy))
+		return 0;
+	rv = fsd_step_write(w, note_of(w, container, note), policy);
+	if (rv || can_update(w))
+		return rv ? rv : update(w, container, "no");
+	if (fsd_step_file_has(BOOT_DROP_IN, boot_drop_in))
+		return 0;
+	rv = fsd_step_write(w, BOOT_DROP_IN, boot_drop_in);
+	return rv ? rv : reload(w);
+}
+
+int fsd_policy_hold(struct fsd_workload *w, const json_t *containers)
+{
+	int rv = 0;
+
+	for (size_t i = 0; i < json_array_size(containers) && !rv; i++)
+		rv = hold(w, json_array_get(containers, i));
+	return rv;
+}
+
+static int release(struct fsd_workload *w, const json_t *container)
+{
+	char policy[POLICY_SIZE], note[PATH_MAX];
+	AUTO_FREE char *before = NULL;
+	int rv = fsd_text_read_file(note_of(w, container, note), POLICY_SIZE, &before);
+
+	if (rv == -ENOENT)
+		return 0;
+	if (rv)
+		return fsd_fail(w->error, rv, "cannot read %s: %s", note, fsd_text_strerror(rv));
+	if (!policy_of(container, policy) && can_update(w))
+		rv = update(w, container, fsd_text_trim(before));
+	return rv ? rv : fsd_step_remove(w, note);
+}
+
+int fsd_policy_release(struct fsd_workload *w, const json_t *containers)
+{
+	int rv = 0;
+
+	for (size_t i = 0; i < json_array_size(containers) && !rv; i++)
+		rv = release(w, json_array_get(containers, i));
+	if (rv || !access(NOTES "/podman", F_OK) || access(BOOT_DROP_IN, F_OK))
+		return rv;
+	rv = fsd_step_remove(w, BOOT_DROP_IN);
+	return rv ? rv : reload(w);
+}

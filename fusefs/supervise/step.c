@@ -1,0 +1,220 @@
+/* A client's output goes to files in memory. The end of a pipe would not come while a container's monitor holds it. */
+#include "supervise/step.h"
+
+#include <fcntl.h>
+#include <libgen.h>
+#include <poll.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include "durable.h"
+#include "node/escape.h"
+#include "node/text.h"
+#include "raftlog.h"
+#include "scope.h"
+
+#define EXIT_NOT_FOUND 127
+#define FILE_MAX_BYTES 65536
+#define LINE_SIZE 2048
+
+json_t *fsd_words(const char *first, ...)
+{
+	json_t *words = json_array();
+	va_list rest;
+
+	va_start(rest, first);
+	for (const char *word = first; word; word = va_arg(rest, const char *))
+		json_array_append_new(words, json_string_nocheck(word));
+	va_end(rest);
+	return words;
+}
+
+json_t *fsd_words_and(json_t *words, json_t *more)
+{
+	json_array_extend(words, more);
+	return words;
+}
+
+static const char *as_command(const json_t *words, char out[LINE_SIZE])
+{
+	size_t len = 0;
+
+	out[0] = '\0';
+	for (size_t i = 0; i < json_array_size(words) && len < LINE_SIZE; i++)
+		len += (size_t)snprintf(out + len, LINE_SIZE - len, "%s%s", i ? " " : "",
+					FSD_SHELL_WORD(
+						json_string_value(json_array_get(words, i))));
+	return out;
+}
+
+static _Noreturn void execute(const struct fsd_call *call, int out_fd, int err_fd)
+{
+	const size_t count = json_array_size(call->words);
+	char **argv = calloc(count + 1, sizeof(*argv));
+	sigset_t none;
+
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL);
+	setsid();
+	/* With these, Podman leaves a container's monitor in our control group, and lets it speak for our unit. */
+	unsetenv("INVOCATION_ID");
+	unsetenv("NOTIFY_SOCKET");
+	dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+	dup2(out_fd, STDOUT_FILENO);
+	dup2(err_fd, STDERR_FILENO);
+	for (size_t i = 0; argv && i < count; i++)
+		argv[i] = (char *)json_string_value(json_array_get(call->words, i));
+	if (argv && argv[0] && !chdir(call->directory ? call->directory : "/"))
+		execvp(argv[0], argv);
+	dprintf(STDERR_FILENO, "%s", strerror(errno));
+	_exit(EXIT_NOT_FOUND);
+}
+
+static int await_exit(const struct fsd_workload *w, const struct fsd_call *call, pid_t pid)
+{
+	const uint64_t until_ms =
+		rlog_clock_ms() + (call->limit_ms ? call->limit_ms : FSD_STEP_QUICK_MS);
+	AUTO_CLOSE const int fd = (int)syscall(SYS_pidfd_open, pid, 0);
+	struct pollfd fds[] = {{.fd = fd, .events = POLLIN},
+			       {.fd = call->is_cancellable && w->cancel_fd ? w->cancel_fd : -1,
+				.events = POLLIN}};
+	int status = 0, rv = 0;
+	pid_t ended;
+
+	while (!(ended = waitpid(pid, &status, rv ? 0 : WNOHANG))) {
+		if (fds[1].revents || rlog_clock_ms() >= until_ms) {
+			rv = fds[1].revents ? -ECANCELED : -ETIMEDOUT;
+			kill(-pid, SIGKILL);
+			kill(pid, SIGKILL);
+		} else {
+			poll(fds, 2, 100);
+		}
+	}
+	if (rv || ended < 0)
+		return rv ? rv : -errno;
+	if (WIFEXITED(status) && WEXITSTATUS(status) == EXIT_NOT_FOUND)
+		return -ENOENT;
+	return status ? -EIO : 0;
+}
+
+/* NULL: out of memory. */
+static char *content_of(int fd)
+{
+	const off_t size = lseek(fd, 0, SEEK_END);
+	char *text = calloc(size > 0 ? (size_t)size + 1 : 1, 1);
+
+	if (text && size > 0 && pread(fd, text, (size_t)size, 0) < 0)
+		text[0] = '\0';
+	return text;
+}
+
+static int fail_with_output(struct fsd_workload *w, const json_t *words, int rv, int err_fd)
+{
+	AUTO_FREE char *all = content_of(err_fd);
+	char *said = all ? fsd_text_trim(all) : NULL, command[LINE_SIZE];
+	const size_t len = said ? strlen(said) : 0;
+
+	for (char *at = said; at && (at = strchr(at, '\n'));)
+		*at = ' ';
+	if (!len || rv == -ETIMEDOUT)
+		said = strerror(-rv);
+	else if (len > LINE_SIZE)
+		said += len - LINE_SIZE;
+	return fsd_fail(w->error, rv, "'%s' failed: %s", as_command(words, command), said);
+}
+
+int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
+{
+	json_auto_t *words = call.words;
+	AUTO_CLOSE const int out_fd = memfd_create("stdout", MFD_CLOEXEC);
+	AUTO_CLOSE const int err_fd = memfd_create("stderr", MFD_CLOEXEC);
+	const pid_t pid = out_fd < 0 || err_fd < 0 ? -1 : fork();
+	int rv;
+
+	if (!pid)
+		execute(&call, out_fd, err_fd);
+	rv = pid < 0 ? -errno : await_exit(w, &call, pid);
+	*out = content_of(out_fd);
+	if (!rv && !*out)
+		rv = -ENOMEM;
+	return rv ? fail_with_output(w, words, rv, err_fd) : 0;
+}
+
+int fsd_step_run(struct fsd_workload *w, struct fsd_call call)
+{
+	AUTO_FREE char *output = NULL;
+	char command[LINE_SIZE];
+
+	if (w->announce)
+		w->announce(as_command(call.words, command));
+	if (!w->is_dry_run)
+		return fsd_step_ask(w, call, &output);
+	json_decref(call.words);
+	return 0;
+}
+
+/* Returns whether the change is to be made. */
+static bool announce_file(const struct fsd_workload *w, const char *verb, const char *path)
+{
+	char step[PATH_MAX + 16];
+
+	snprintf(step, sizeof(step), "%s %s", verb, path);
+	if (w->announce)
+		w->announce(step);
+	return !w->is_dry_run;
+}
+
+bool fsd_step_file_has(const char *path, const char *text)
+{
+	AUTO_FREE char *found = NULL;
+
+	return !fsd_text_read_file(path, FILE_MAX_BYTES, &found) && !strcmp(found, text);
+}
+
+static void make_parents(const char *path)
+{
+	char parent[PATH_MAX];
+
+	for (const char *at = path; (at = strchr(at + 1, '/'));) {
+		snprintf(parent, sizeof(parent), "%.*s", (int)(at - path), path);
+		if (!mkdir(parent, 0755))
+			rlog_sync_parent(AT_FDCWD, parent);
+	}
+}
+
+int fsd_step_write(struct fsd_workload *w, const char *path, const char *text)
+{
+	char draft[PATH_MAX];
+	int fd, rv;
+
+	if (fsd_step_file_has(path, text) || !announce_file(w, "write", path))
+		return 0;
+	make_parents(path);
+	snprintf(draft, sizeof(draft), "%s~", path);
+	rv = fd = rlog_draft_open(AT_FDCWD, draft);
+	if (fd >= 0)
+		rv = rlog_draft_finish(AT_FDCWD, draft, path, fd,
+				       fchmod(fd, 0644) || dprintf(fd, "%s", text) < 0 ? -errno
+										       : 0);
+	return rv ? fsd_fail(w->error, rv, "cannot write %s: %s", path, strerror(-rv)) : 0;
+}
+
+int fsd_step_remove(struct fsd_workload *w, const char *path)
+{
+	char copy[PATH_MAX];
+	int rv;
+
+	if (access(path, F_OK) || !announce_file(w, "remove", path))
+		return 0;
+	rv = rlog_remove_file(AT_FDCWD, path);
+	if (rv)
+		return fsd_fail(w->error, rv, "cannot remove %s: %s", path, strerror(-rv));
+	snprintf(copy, sizeof(copy), "%s", path);
+	rmdir(dirname(copy));
+	return 0;
+}

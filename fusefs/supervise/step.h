@@ -1,0 +1,41 @@
+/* The steps of a kind of workload: calls of its manager's client, and small files. A change is announced, and skipped in a dry run.
+ *
+ * Each function returns 0, or -errno with a line in the workload's `error`. [main thread]
+ */
+#ifndef FUSEFS_SUPERVISE_STEP_H
+#define FUSEFS_SUPERVISE_STEP_H
+
+#include <stdint.h>
+#include "supervise/workload.h"
+
+#define FSD_STEP_QUICK_MS 30000 /* for a call that waits for no application */
+#define FSD_STEP_NO_LIMIT UINT32_MAX
+
+struct fsd_call {
+	json_t *words;	       /* an array of the program and its arguments; consumed */
+	const char *directory; /* NULL: the root */
+	uint64_t limit_ms;     /* 0: FSD_STEP_QUICK_MS */
+	bool is_cancellable;   /* by the workload's `cancel_fd` */
+};
+
+/* An array of the strings up to NULL, which may hold any bytes. */
+json_t *fsd_words(const char *first, ...) __attribute__((sentinel));
+/* Appends the array `more` to `words`, and returns `words`. `more` stays the caller's. */
+json_t *fsd_words_and(json_t *words, json_t *more);
+
+/* Runs a program that changes nothing. The caller frees its output `*out`, which is also set after a failure.
+ * -ENOENT: it is not installed; -EIO: it failed; -ETIMEDOUT or -ECANCELED: it was killed. */
+int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out);
+
+/* The same for a program that changes something. */
+int fsd_step_run(struct fsd_workload *w, struct fsd_call call);
+
+bool fsd_step_file_has(const char *path, const char *text);
+
+/* Replaces the file durably, unless it has this text. Creates its directories. */
+int fsd_step_write(struct fsd_workload *w, const char *path, const char *text);
+
+/* Removes the file if it exists, and its directory if that is then empty. */
+int fsd_step_remove(struct fsd_workload *w, const char *path);
+
+#endif

@@ -1,0 +1,270 @@
+/* A service of systemd, with the sockets, timers and paths that trigger it.
+ *
+ * The hold is a drop-in with a condition that only a running supervisor meets. systemd skips such a unit without an error, so a
+ * boot and a package's scripts succeed. Masking would fail those scripts, and disabling would not stop them.
+ *
+ * The memory has "units", the names with the service first, and "is_job" for a service that only its triggers should start.
+ */
+#include <pwd.h>
+#include <stdio.h>
+#include <string.h>
+#include "node/escape.h"
+#include "scope.h"
+#include "supervise/step.h"
+#include "supervise/unit_state.h"
+
+#define UNITS "/etc/systemd/system"
+#define NOTICE "# Written by dqlitefs. To undo it: dqlitefs run MOUNTPOINT --service %s --release\n"
+#define FIND_PROPERTIES \
+	"Id,LoadState,ActiveState,Type,User,DynamicUser,Triggers,TriggeredBy,WantedBy,RequiredBy,DropInPaths"
+#define TEXT_SIZE 16384
+
+static json_t *units_of(const struct fsd_workload *w)
+{
+	return json_object_get(w->memory, "units");
+}
+
+static json_t *systemctl(const char *verb, json_t *units)
+{
+	return fsd_words_and(fsd_words("systemctl", verb, NULL), units);
+}
+
+/* `*out` gets an object for each of the names. */
+static int show(struct fsd_workload *w, const char *properties, json_t *names, json_t **out)
+{
+	json_t *words = fsd_words("systemctl", "show", "--property", properties, "--", NULL);
+	AUTO_FREE char *text = NULL;
+	const int rv =
+		fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(words, names)}, &text);
+
+	if (rv)
+		return rv;
+	*out = fsd_unit_parse(text);
+	if (json_array_size(*out) != json_array_size(names))
+		return fsd_fail(w->error, -EINVAL, "systemd does not describe %s", w->name);
+	return 0;
+}
+
+/* The units that a property lists. systemctl quotes a name that has a backslash, and doubles that. */
+static json_t *names_in(const json_t *unit, const char *property)
+{
+	AUTO_FREE char *copy = strdup(fsd_unit_property(unit, property));
+	json_t *names = json_array();
+	char *rest = NULL;
+
+	for (char *name = copy ? strtok_r(copy, " \"", &rest) : NULL; name;
+	     name = strtok_r(NULL, " \"", &rest)) {
+		for (char *at = name; (at = strstr(at, "\\\\")); at++)
+			memmove(at, at + 1, strlen(at));
+		json_array_append_new(names, json_string_nocheck(name));
+	}
+	return names;
+}
+
+static bool says(const json_t *unit, const char *property, const char *value)
+{
+	return !strcmp(fsd_unit_property(unit, property), value);
+}
+
+/* `*out` gets the properties of the unit `name`. */
+static int find_one(struct fsd_workload *w, const char *name, json_t **out)
+{
+	json_auto_t *names = fsd_words(name, NULL);
+	json_auto_t *found = NULL;
+	int rv;
+
+	if (strpbrk(name, "*?[/ \t\n"))
+		return fsd_fail(w->error, -EINVAL, "'%s' is no name of a unit, such as app.service",
+				name);
+	rv = show(w, FIND_PROPERTIES, names, &found);
+	if (rv)
+		return rv;
+	*out = json_incref(json_array_get(found, 0));
+	if (says(*out, "LoadState", "loaded"))
+		return 0;
+	if (says(*out, "LoadState", "not-found"))
+		return fsd_fail(w->error, -ENOENT, "this machine has no unit %s: install it first",
+				fsd_unit_property(*out, "Id"));
+	return fsd_fail(w->error, -EINVAL, "the unit %s is %s: see 'systemctl status'",
+			fsd_unit_property(*out, "Id"), fsd_unit_property(*out, "LoadState"));
+}
+
+/* A trigger that is loaded, but neither enabled nor running, is not part of the application. */
+static int find_triggers(struct fsd_workload *w, const json_t *service, const char *named)
+{
+	json_auto_t *names = names_in(service, "TriggeredBy");
+	json_auto_t *found = NULL;
+	const int rv = json_array_size(names) ? show(w, FIND_PROPERTIES, names, &found) : 0;
+
+	for (size_t i = 0; !rv && i < json_array_size(found); i++) {
+		const json_t *unit = json_array_get(found, i);
+
+		if (!says(unit, "Id", named) &&
+		    (!says(unit, "WantedBy", "") || !says(unit, "RequiredBy", "") ||
+		     says(unit, "ActiveState", "active") ||
+		     strstr(fsd_unit_property(unit, "DropInPaths"), FSD_UNIT_DROP_IN)))
+			json_array_append(units_of(w), json_object_get(unit, "Id"));
+	}
+	return rv;
+}
+
+static uid_t user_of(const json_t *service)
+{
+	const char *name = fsd_unit_property(service, "User");
+	const struct passwd *entry;
+
+	if (!name[strspn(name, "0123456789")])
+		return (uid_t)strtoul(name, NULL, 10);
+	entry = getpwnam(name);
+	return entry ? entry->pw_uid : FSD_UNKNOWN_USER;
+}
+
+static int find(struct fsd_workload *w)
+{
+	json_auto_t *named = NULL;
+	json_auto_t *service = NULL;
+	json_auto_t *triggered = NULL;
+	const char *id;
+	int rv;
+
+	if (access("/run/systemd/system", F_OK))
+		return fsd_fail(w->error, -ENOENT, "systemd does not run on this machine");
+	rv = find_one(w, w->name, &named);
+	if (rv)
+		return rv;
+	triggered = names_in(named, "Triggers");
+	if (json_array_size(triggered))
+		rv = find_one(w, json_string_value(json_array_get(triggered, 0)), &service);
+	else
+		service = json_incref(named);
+	if (rv)
+		return rv;
+	id = fsd_unit_property(service, "Id");
+	snprintf(w->id, sizeof(w->id), "%s", fsd_unit_property(named, "Id"));
+	if (!strrchr(id, '.') || strcmp(strrchr(id, '.'), ".service") != 0)
+		return fsd_fail(
+			w->error, -EINVAL,
+			"%s is no service, and starts no single one: name the application's service",
+			w->id);
+	snprintf(w->service, sizeof(w->service), "%s", id);
+	w->user = user_of(service);
+	w->has_dynamic_user = says(service, "DynamicUser", "yes");
+	json_object_set_new(w->memory, "units",
+			    fsd_words(id, service == named ? NULL : w->id, NULL));
+	rv = find_triggers(w, service, w->id);
+	json_object_set_new(w->memory, "is_job",
+			    json_boolean(json_array_size(units_of(w)) > 1 &&
+					 says(service, "Type", "oneshot")));
+	return rv;
+}
+
+static int look(struct fsd_workload *w, struct fsd_sight *out)
+{
+	json_auto_t *found = NULL;
+	const int rv = show(w, FSD_UNIT_STATE_PROPERTIES, units_of(w), &found);
+
+	if (!rv)
+		*out = fsd_unit_judge(found);
+	return rv;
+}
+
+static int start(struct fsd_workload *w)
+{
+	json_auto_t *units = json_array();
+	const size_t first = json_is_true(json_object_get(w->memory, "is_job"));
+	AUTO_FREE char *ignored = NULL;
+
+	/* A socket refuses to start after its service. */
+	for (size_t i = json_array_size(units_of(w)); i-- > first;)
+		json_array_append(units, json_array_get(units_of(w), i));
+	/* This clears the start limit and the count of restarts. It fails for a unit that is not loaded, which has neither. */
+	if (!w->is_dry_run)
+		fsd_step_ask(w, (struct fsd_call){.words = systemctl("reset-failed", units_of(w))},
+			     &ignored);
+	return fsd_step_run(w, (struct fsd_call){.words = systemctl("start", units),
+						 .limit_ms = FSD_STEP_NO_LIMIT,
+						 .is_cancellable = true});
+}
+
+static int stop(struct fsd_workload *w)
+{
+	json_auto_t *units = json_array();
+
+	for (size_t i = json_array_size(units_of(w)); i-- > 0;)
+		json_array_append(units, json_array_get(units_of(w), i));
+	return fsd_step_run(w, (struct fsd_call){.words = systemctl("stop", units),
+						 .limit_ms = w->grace_ms ? w->grace_ms
+									 : FSD_STEP_NO_LIMIT});
+}
+
+static int kill_all(struct fsd_workload *w)
+{
+	fsd_step_run(w, (struct fsd_call){.words = fsd_words_and(fsd_words("systemctl", "stop",
+									   "--no-block", NULL),
+								 units_of(w))});
+	return fsd_step_run(w, (struct fsd_call){.words = fsd_words("systemctl", "kill",
+								    "--signal=KILL", w->service,
+								    NULL)});
+}
+
+/* The drop-in of unit `i`, or after the last unit that of the slice. */
+static const char *drop_in(const struct fsd_workload *w, size_t i, char out[PATH_MAX])
+{
+	const char *unit = json_string_value(json_array_get(units_of(w), i));
+
+	if (unit)
+		snprintf(out, PATH_MAX, UNITS "/%s.d/" FSD_UNIT_DROP_IN, unit);
+	else
+		snprintf(out, PATH_MAX, UNITS "/system.slice.d/dqlitefs-%s.conf", w->service);
+	return out;
+}
+
+static int reload(struct fsd_workload *w)
+{
+	return fsd_step_run(w, (struct fsd_call){.words = systemctl("daemon-reload", NULL),
+						 .limit_ms = FSD_STEP_NO_LIMIT});
+}
+
+static int hold(struct fsd_workload *w)
+{
+	const size_t count = json_array_size(units_of(w));
+	char path[PATH_MAX], text[TEXT_SIZE];
+	size_t len;
+	int rv = 0;
+
+	snprintf(text, sizeof(text),
+		 NOTICE "[Unit]\n# The unit starts only where 'dqlitefs run' has started it.\n"
+			"ConditionPathExists=" FSD_PERMITS "/%.255s\n",
+		 FSD_SHELL_WORD(w->id), w->id);
+	for (size_t i = 0; i < count && !rv; i++)
+		rv = fsd_step_write(w, drop_in(w, i, path), text);
+	len = (size_t)snprintf(
+		text, sizeof(text),
+		NOTICE
+		"[Unit]\n# This reference keeps a stopped unit loaded, so that systemd remembers how it ended.\n",
+		FSD_SHELL_WORD(w->id));
+	for (size_t i = 0; i < count && len < sizeof(text); i++)
+		len += (size_t)snprintf(text + len, sizeof(text) - len, "Before=%s\n",
+					json_string_value(json_array_get(units_of(w), i)));
+	if (!rv)
+		rv = fsd_step_write(w, drop_in(w, count, path), text);
+	return rv ? rv : reload(w);
+}
+
+static int release(struct fsd_workload *w)
+{
+	char path[PATH_MAX];
+	int rv = 0;
+
+	for (size_t i = 0; i <= json_array_size(units_of(w)) && !rv; i++)
+		rv = fsd_step_remove(w, drop_in(w, i, path));
+	return rv ? rv : reload(w);
+}
+
+const struct fsd_workload_kind fsd_kind_unit = {.find = find,
+						.look = look,
+						.start = start,
+						.stop = stop,
+						.kill = kill_all,
+						.hold = hold,
+						.release = release};

@@ -1,0 +1,131 @@
+#include "supervise/unit_state.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#define EXIT_SIGNAL 128
+
+json_t *fsd_unit_parse(char *text)
+{
+	json_t *units = json_array(), *unit = NULL;
+
+	for (char *line; (line = strsep(&text, "\n"));) {
+		const char *key = strsep(&line, "=");
+
+		if (!line) {
+			unit = NULL;
+			continue;
+		}
+		if (!unit && json_array_append_new(units, unit = json_object()))
+			break;
+		json_object_set_new(unit, key, json_string_nocheck(line));
+	}
+	return units;
+}
+
+const char *fsd_unit_property(const json_t *unit, const char *name)
+{
+	const char *value = json_string_value(json_object_get(unit, name));
+
+	return value ? value : "";
+}
+
+static bool is(const json_t *unit, const char *name, const char *value)
+{
+	return !strcmp(fsd_unit_property(unit, name), value);
+}
+
+static uint64_t number(const json_t *unit, const char *name)
+{
+	return strtoull(fsd_unit_property(unit, name), NULL, 10);
+}
+
+static bool is_down(const json_t *unit)
+{
+	return is(unit, "ActiveState", "inactive") || is(unit, "ActiveState", "failed");
+}
+
+/* As a shell gives it. */
+static int exit_code(const json_t *service)
+{
+	const uint64_t how = number(service, "ExecMainCode");
+
+	return (int)number(service, "ExecMainStatus") +
+	       (how == CLD_KILLED || how == CLD_DUMPED ? EXIT_SIGNAL : 0);
+}
+
+/* On an order, a service leaves the active state before its main process ends. So it does for the watchdog, or after STOPPING=1,
+ * but those end badly. Java answers SIGTERM with 143, and a program that ignores it is killed. */
+static bool was_stopped(const json_t *service)
+{
+	const uint64_t left = number(service, "ActiveExitTimestampMonotonic");
+	const uint64_t ended = number(service, "ExecMainExitTimestampMonotonic");
+
+	if (!left || (ended && ended <= left && !is(service, "Type", "oneshot")))
+		return false;
+	return is(service, "Result", "success") ||
+	       (is(service, "Result", "exit-code") &&
+		exit_code(service) == EXIT_SIGNAL + SIGTERM) ||
+	       (is(service, "Result", "timeout") && exit_code(service) == EXIT_SIGNAL + SIGKILL);
+}
+
+static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
+{
+	if (!strncmp(fsd_unit_property(service, "SubState"), "auto-restart",
+		     strlen("auto-restart")))
+		return can_be_triggered && is(service, "Type", "oneshot") ? FSD_PHASE_UP
+									  : FSD_PHASE_ENDED;
+	/* A job that a timer starts may fail without harm. */
+	if (can_be_triggered && is(service, "Type", "oneshot"))
+		return FSD_PHASE_UP;
+	if (is(service, "ActiveState", "deactivating"))
+		return FSD_PHASE_STOPPING;
+	if (!is_down(service) && number(service, "NRestarts"))
+		return FSD_PHASE_ENDED;
+	if (!is_down(service))
+		return is(service, "ActiveState", "activating") ? FSD_PHASE_STARTING : FSD_PHASE_UP;
+	if (number(service, "Job"))
+		return FSD_PHASE_STARTING;
+	if (can_be_triggered && (is(service, "Result", "success") || was_stopped(service)))
+		return FSD_PHASE_UP;
+	return was_stopped(service) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
+}
+
+static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
+{
+	if (!is_down(service) && number(service, "MainPID"))
+		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited");
+	else if (is(service, "Result", "watchdog"))
+		snprintf(out, FSD_APP_CAUSE_SIZE, "its watchdog expired");
+	else
+		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited with code %d", exit_code(service));
+}
+
+struct fsd_sight fsd_unit_judge(const json_t *units)
+{
+	const json_t *service = json_array_get(units, 0);
+	const char *invocation = fsd_unit_property(service, "InvocationID");
+	struct fsd_sight sight = {.is_gone = true,
+				  .is_held = true,
+				  .instance = XXH64(invocation, strlen(invocation), 0),
+				  .pids = {(pid_t)number(service, "MainPID")},
+				  .pid_count = number(service, "MainPID") != 0};
+	bool can_be_triggered = false;
+
+	for (size_t i = 0; i < json_array_size(units); i++) {
+		const json_t *unit = json_array_get(units, i);
+
+		can_be_triggered |= i && is(unit, "ActiveState", "active");
+		/* A stopped unit keeps its control group while processes are left, as with KillMode=process. */
+		sight.is_gone &=
+			is_down(unit) && !number(unit, "Job") && is(unit, "ControlGroup", "");
+		sight.is_held &=
+			strstr(fsd_unit_property(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
+	}
+	sight.phase = phase_of(service, can_be_triggered);
+	name_cause(service, sight.cause);
+	return sight;
+}

@@ -1,0 +1,24 @@
+/* What the properties of `systemctl show` mean for a service and the sockets, timers and paths that trigger it: pure rules. */
+#ifndef FUSEFS_SUPERVISE_UNIT_STATE_H
+#define FUSEFS_SUPERVISE_UNIT_STATE_H
+
+#include "supervise/kind.h"
+
+#define FSD_UNIT_DROP_IN "zz-dqlitefs.conf" /* the last, so that no other resets its condition */
+
+/* The properties that fsd_unit_judge() reads. */
+#define FSD_UNIT_STATE_PROPERTIES                                                                  \
+	"ActiveState,SubState,Result,Job,Type,MainPID,ControlGroup,NRestarts,InvocationID,"        \
+	"ExecMainCode,ExecMainStatus,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic," \
+	"DropInPaths"
+
+/* The output of `systemctl show`, which this destroys, as a new array with an object of strings for each unit. */
+json_t *fsd_unit_parse(char *text);
+
+/* A property's value; "" if the unit lacks it. */
+const char *fsd_unit_property(const json_t *unit, const char *name);
+
+/* `units` has the service first, and then its triggers. */
+struct fsd_sight fsd_unit_judge(const json_t *units);
+
+#endif

@@ -1,0 +1,63 @@
+/* An application that another manager runs: a unit of systemd, a container, or a Compose project.
+ *
+ * Each kind is a table (kind.h) that calls the manager's own client. A workload is *held* when its manager no longer starts it
+ * by itself: a unit through a drop-in, a container through its restart policy. No file of the application is edited.
+ *
+ * All functions need root and wait for the manager. They return 0, or -errno with one line in `error`. [main thread]
+ */
+#ifndef FUSEFS_SUPERVISE_WORKLOAD_H
+#define FUSEFS_SUPERVISE_WORKLOAD_H
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+#include "node/log.h"
+
+#define FSD_UNKNOWN_USER ((uid_t)-1)
+
+struct fsd_workload_kind;
+extern const struct fsd_workload_kind fsd_kind_unit, fsd_kind_container, fsd_kind_compose;
+
+/* Begins as all zeros, except for the first group of fields. */
+struct fsd_workload {
+	const struct fsd_workload_kind *kind;
+	const char *name; /* the value of --service, --container or --compose */
+	const char *
+		engine; /* "podman" or "docker"; NULL: fsd_workload_find() sets it, except for a unit */
+	/* If not NULL, it gets each change before it is made: a shell command, or "write FILE" or "remove FILE". */
+	void (*announce)(const char *step);
+	bool is_dry_run;   /* changes are only announced */
+	uint64_t grace_ms; /* between the stop signal and SIGKILL; 0: the workload's own */
+	int cancel_fd; /* while it is readable, a unit's start is not waited for; 0: there is none */
+
+	/* Set by fsd_workload_find(): */
+	char id[PATH_MAX]; /* the name in full: "app.service", "app", "/srv/app/compose.yaml" */
+	char service[NAME_MAX +
+		     1]; /* of a unit: the service, which a socket or timer of that `id` starts */
+	uid_t user; /* FSD_UNKNOWN_USER: only the image knows the number, or there are several */
+	bool has_dynamic_user; /* DynamicUser=: the number can differ with each start */
+	json_t *binds; /* the host's paths that the containers bind, as an array; NULL for a unit */
+
+	json_t *memory; /* private to the kind */
+	char error[FSD_ERRMSG_SIZE];
+};
+
+/* Call it first. -ENOENT: this machine lacks the workload, or its manager; -EINVAL: it cannot be supervised. */
+int fsd_workload_find(struct fsd_workload *w);
+void fsd_workload_close(struct fsd_workload *w);
+
+/* 1: some process of it runs, or its manager is about to start one; 0: none; -errno. */
+int fsd_workload_is_running(struct fsd_workload *w);
+
+/* Succeeds only when nothing of it runs any more. A unit's sockets and timers stop too. */
+int fsd_workload_stop(struct fsd_workload *w);
+
+/* Returns when the manager has started it. A held unit starts only under `dqlitefs run`, so release it first. */
+int fsd_workload_start(struct fsd_workload *w);
+
+/* Neither starts or stops anything, and both can be repeated after an interruption. `dqlitefs run` also holds by itself. */
+int fsd_workload_hold(struct fsd_workload *w);
+int fsd_workload_release(struct fsd_workload *w);
+
+#endif
