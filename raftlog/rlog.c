@@ -140,6 +140,7 @@ static void configure_server(struct rlog *l, const struct rlog_config *config, u
 		.heartbeat_ms = config->heartbeat_ms,
 		.commit_timeout_ms = config->commit_timeout_ms,
 		.stands_by = config->stands_by,
+		.is_tiebreaker = config->is_tiebreaker,
 		.refuses_forwarded = config->refuses_forwarded,
 		.replace_after_ms = config->replace_after_ms,
 		.zone = zone_number(config->zone),
@@ -191,6 +192,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->self.cluster_id = config->cluster_id;
 	strcpy(l->self.address, config->address);
 	l->self.tls = config->tls;
+	l->self.is_tiebreaker = config->is_tiebreaker;
 	l->self.compression = config->compression;
 	l->self.format_reads = options.format_reads = format_reads(config);
 	l->cb = config->cb;

@@ -203,6 +203,9 @@ struct rlog_config {
 	 * `replace_after_ms` (0: for ever). */
 	bool stands_by;
 	unsigned replace_after_ms;
+	/* As the leader, this node hands over as soon as another voter's files are up to date. Its profile tells the other members.
+	 * The owner's `missing` has to return 1, so that they avoid it. */
+	bool is_tiebreaker;
 	/* Members with the same one may fail together, so voters are spread over these; NULL: it is not known. For clusters
 	 * that want a number of voters (rlog_want_voters()). */
 	const char *zone;
@@ -392,6 +395,7 @@ struct rlog_profile {
 	bool knows_policy;		 /* false: release 0.1.0, which ignores policy.h */
 	bool has_policy;		 /* it has stored the same policy as this node */
 	bool always_open;		 /* it admits anybody, whatever the policy says */
+	bool is_tiebreaker;		 /* as in struct rlog_config */
 };
 
 struct rlog_member {

@@ -31,6 +31,7 @@ struct rlog_self {
 	struct rlog_tls *tls;		   /* NULL: its connections are plain */
 	enum rlog_compression compression; /* of what it sends */
 	char version[RLOG_VERSION_SIZE];   /* empty: it exchanges no profiles */
+	bool is_tiebreaker;
 };
 
 /* The owner of the connections; all are called on the loop thread, from within the functions below and

@@ -102,7 +102,8 @@ static struct rlog_wire_profile own_profile(const struct rlog_net *net)
 {
 	struct rlog_wire_profile own = {.policy = net->policy,
 					.policy_is_stored = !net->owes_policy,
-					.always_open = net->config.open_until == UINT64_MAX};
+					.always_open = net->config.open_until == UINT64_MAX,
+					.is_tiebreaker = net->config.self.is_tiebreaker};
 
 	memcpy(own.version, net->config.self.version, sizeof own.version);
 	return own;
@@ -254,6 +255,7 @@ static void describe(const struct rlog_net *net, const struct rlog_heard *heard,
 		.has_policy = heard->told.policy_is_stored &&
 			      rlog_policy_equal(heard->told.policy, net->policy),
 		.always_open = heard->told.always_open,
+		.is_tiebreaker = heard->told.is_tiebreaker,
 	};
 	memcpy(out->version, heard->told.version, sizeof out->version);
 }

@@ -227,6 +227,7 @@ struct rlog_server {
 		uint64_t marks[2];  /* the last index: recently, and at least a second before */
 		uint64_t mark_ms;
 		bool stands_by;		   /* this node wants no vote */
+		bool is_tiebreaker;	   /* it does not keep the lead */
 		uint16_t zone;		   /* of this node; 0: unknown */
 		uint64_t replace_after_ms; /* 0: a silent voter is never replaced */
 		uint64_t put_off_ms;	   /* when a removal was last deferred; 0: never */

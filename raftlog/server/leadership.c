@@ -3,6 +3,7 @@
  * A transfer without a named target chooses a node whose files are up to date. After a leader's death, a follower whose
  * files lag lets the others campaign first. A leader that still cannot serve for a while yields to a node that can. Its
  * files may lack entries of earlier terms, or its disk may hang. So does a leader that is much slower than the others (pace.c).
+ * A tiebreaker yields without any wait.
  */
 #include "server/inside.h"
 
@@ -500,6 +501,15 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 	rlog_server_transfer(s, to, TIMEOUT_MS);
 }
 
+/* A tiebreaker may have been elected because it alone had the last entries. Its barrier follows those. */
+static void leave_to_server(struct rlog_server *s)
+{
+	const uint64_t to = rlog_server_ready(s) ? furthest_voter(s, s->lead.barrier_index, true) : 0;
+
+	if (to != 0)
+		rlog_server_transfer(s, to, TIMEOUT_MS);
+}
+
 void rlog_server_yield_tick(struct rlog_server *s)
 {
 	const char *reason;
@@ -511,6 +521,8 @@ void rlog_server_yield_tick(struct rlog_server *s)
 	if (must_leave_disk(s))
 		hand_over(s, furthest_voter(s, s->raft.last_stored, false),
 			  "its disk does not answer");
+	else if (s->members.is_tiebreaker)
+		leave_to_server(s);
 	else if (rlog_server_ready(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))
 		hand_over(s, furthest_voter(s, s->lead.barrier_index, true),
 			  "its files are not up to date, or its disk is full");

@@ -192,6 +192,7 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 	s->timing.seed = config->seed;
 	s->format.reads = config->format_reads != 0 ? config->format_reads : RLOG_FORMAT_LEVEL;
 	s->members.stands_by = config->stands_by;
+	s->members.is_tiebreaker = config->is_tiebreaker;
 	s->members.replace_after_ms = config->replace_after_ms;
 	s->members.zone = config->zone;
 	s->timing.heartbeat_ms =

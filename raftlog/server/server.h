@@ -53,6 +53,7 @@ struct rlog_server_config {
 	unsigned format_reads;	/* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
 	bool stands_by;		/* as of struct rlog_config */
 	bool refuses_forwarded; /* the same */
+	bool is_tiebreaker;	/* the same */
 	unsigned replace_after_ms;
 	uint16_t zone; /* 0: it is not known */
 	struct rlog_server_io io;
