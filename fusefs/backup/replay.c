@@ -10,6 +10,7 @@
 #include "backup/sink.h"
 #include "client/cli.h"
 #include "daemon/maintenance.h"
+#include "daemon/mountless.h"
 #include "node/identity.h"
 #include "requests.h"
 #include "scope.h"
@@ -34,27 +35,8 @@ struct node {
 static int mounted_open(void *ctx, const char *name, int flags)
 {
 	const struct node *n = ctx;
-	const char *dash = strrchr(name, '-');
-	int fd = openat(dash && !strcmp(dash, "-shm") ? n->shm_fd : n->data_fd, name,
-			flags | O_CLOEXEC | O_NOFOLLOW, 0600);
 
-	return fd < 0 ? -errno : fd;
-}
-
-static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len)
-{
-}
-
-static int settle(void *ctx, struct wrep_file *file, int fd)
-{
-	return 0;
-}
-
-static pid_t blocker(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes, pid_t known,
-		     char out[WREP_PROCESS_SIZE])
-{
-	out[0] = '\0';
-	return 0;
+	return fsd_mountless_open(n->data_fd, n->shm_fd, name, flags);
 }
 
 static void change(struct node *n, bool ready)
@@ -83,9 +65,6 @@ static void view(void *ctx, const struct rlog_view *view)
 
 static const struct wrep_host host = {
 	.mounted_open = mounted_open,
-	.invalidate = invalidate,
-	.settle = settle,
-	.blocker = blocker,
 	.fatal = fatal,
 	.log = log_line,
 	.view = view,
@@ -108,9 +87,8 @@ static int open_directories(struct node *n)
 {
 	n->data_fd = open(n->r->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	n->state_fd = openat(n->data_fd, FSD_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (n->state_fd >= 0 && (!mkdirat(n->state_fd, "shm", 0700) || errno == EEXIST))
-		n->shm_fd = openat(n->state_fd, "shm", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return n->shm_fd < 0 ? -errno : 0;
+	n->shm_fd = n->state_fd < 0 ? -errno : fsd_mountless_shm_open(n->state_fd);
+	return n->shm_fd < 0 ? n->shm_fd : 0;
 }
 
 static bool has_no_signal(struct wrep_request *request)
@@ -174,8 +152,10 @@ static int start(struct node *n)
 		.host = host,
 		.host_ctx = n,
 	};
-	int rv = wrep_open(&n->wrep, &config, errmsg);
+	int rv;
 
+	fsd_mountless_complete(&config.host);
+	rv = wrep_open(&n->wrep, &config, errmsg);
 	if (rv) {
 		fsd_complain("cannot apply the log: %s", errmsg);
 		return rv;

@@ -1381,13 +1381,15 @@ static bool is_directory(const char *path)
 	return !stat(path, &st) && S_ISDIR(st.st_mode);
 }
 
+/* A tiebreaker's mount point counts, so that it is refused and not filled like a plain directory. */
 static bool is_mount(const char *dir)
 {
 	struct fsd_mountinfo mount;
 	char path[PATH_MAX];
 
-	return !fsd_path_resolve(dir, path) && !fsd_mountinfo_at(path, &mount) &&
-	       !strcmp(mount.fstype, FSD_FSTYPE);
+	return !fsd_path_resolve(dir, path) &&
+	       ((!fsd_mountinfo_at(path, &mount) && !strcmp(mount.fstype, FSD_FSTYPE)) ||
+		fsd_client_names_tiebreaker(path, &mount));
 }
 
 /* Returns 0 if the source exists and suits the options, or else the exit code after a line. */

@@ -104,18 +104,40 @@ static void probe_data(struct fsd_findings *f, const char *data)
 	probe_lock_mode(f, data);
 }
 
+static bool parse_role(const char *text, bool *is_tiebreaker)
+{
+	*is_tiebreaker = !strcasecmp(text, "tiebreaker");
+	if (*is_tiebreaker || !strcasecmp(text, "voter") || !strcasecmp(text, "standby"))
+		return true;
+	fsd_complain("--role=%s is not one of voter, standby, tiebreaker", text);
+	return false;
+}
+
+/* Returns the value of "paths". */
+static json_t *probe_machine(struct fsd_findings *f, bool is_tiebreaker)
+{
+	struct fsd_fuse_support fuse;
+
+	if (is_tiebreaker) {
+		fsd_probe_tiebreaker_needs(f);
+		return json_null();
+	}
+	fsd_probe_needs(f, &fuse);
+	fsd_probe_capabilities(f);
+	return fsd_probe_paths(f, &fuse);
+}
+
 int fsd_cmd_doctor(int argc, char **argv)
 {
 	static struct fsd_findings findings;
 	const char *given = DEFAULT_DATA;
-	struct fsd_fuse_support fuse;
 	char data[PATH_MAX];
-	bool as_json = false;
+	bool as_json = false, is_tiebreaker = false;
 	json_t *paths;
 	int c, rv;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?')
+		if (c == '?' || (c == FSD_OPT_ROLE && !parse_role(optarg, &is_tiebreaker)))
 			return FSD_EXIT_USAGE;
 		if (c == FSD_OPT_DATA)
 			given = optarg;
@@ -125,9 +147,7 @@ int fsd_cmd_doctor(int argc, char **argv)
 		fsd_complain("doctor takes no argument: name a data directory with --data DIR");
 		return FSD_EXIT_USAGE;
 	}
-	fsd_probe_needs(&findings, &fuse);
-	fsd_probe_capabilities(&findings);
-	paths = fsd_probe_paths(&findings, &fuse);
+	paths = probe_machine(&findings, is_tiebreaker);
 	rv = fsd_path_resolve(given, data);
 	if (rv)
 		fsd_findings_add(&findings, "data",

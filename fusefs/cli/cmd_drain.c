@@ -61,7 +61,7 @@ int fsd_cmd_drain(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount) || (!undone && !may_go(mount.source, forced)))
+	if (fsd_client_find_node(mountpoint, path, &mount) || (!undone && !may_go(mount.source, forced)))
 		return FSD_EXIT_FAILED;
 	answer = fsd_client_call(mount.source,
 				 json_pack("{s:s, s:b}", "command", "drain", "on", !undone));

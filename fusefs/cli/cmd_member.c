@@ -40,22 +40,37 @@ static const char *number_text(const json_t *member, const char *key, char out[N
 	return number ? out : "-";
 }
 
+/* A tiebreaker without a vote shows as the standby or spare that it is. */
+static bool breaks_ties(const json_t *member)
+{
+	return fsd_client_flag(member, "tiebreaker") && fsd_client_says(member, "role", "voter");
+}
+
+static int role_width(const json_t *members)
+{
+	for (size_t i = 0; i < json_array_size(members); i++)
+		if (breaks_ties(json_array_get(members, i)))
+			return (int)strlen("tiebreaker");
+	return (int)strlen("standby ");
+}
+
 void fsd_print_members(json_t *status)
 {
 	char node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
 	char number[NUMBER_SIZE];
 	const bool zones = has_zones(json_object_get(status, "members"));
+	const int width = role_width(json_object_get(status, "members"));
 	json_t *member;
 	size_t i;
 
-	printf("%-10s %-24s %-8s %-9s %12s  %-8s %6s%s\n", "MEMBER", "ADDRESS", "ROLE", "CONNECTED",
-	       "MATCH INDEX", "VERSION", "FORMAT", zones ? "  ZONE" : "");
+	printf("%-10s %-24s %-*s %-9s %12s  %-8s %6s%s\n", "MEMBER", "ADDRESS", width, "ROLE",
+	       "CONNECTED", "MATCH INDEX", "VERSION", "FORMAT", zones ? "  ZONE" : "");
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
-		printf("%-10s %-24s %-8s %-9s %12s  ", fsd_client_text(member, "node", node),
-		       fsd_client_text(member, "address", address),
-		       fsd_client_text(member, "role", text), connected_word(member),
-		       number_text(member, "match_index", number));
+		printf("%-10s %-24s %-*s %-9s %12s  ", fsd_client_text(member, "node", node),
+		       fsd_client_text(member, "address", address), width,
+		       breaks_ties(member) ? "tiebreaker" : fsd_client_text(member, "role", text),
+		       connected_word(member), number_text(member, "match_index", number));
 		printf("%-8s %6s", fsd_client_text(member, "program_version", text),
 		       number_text(member, "format_reads", number));
 		printf("%s%s\n", zones ? "  " : "",
@@ -260,7 +275,7 @@ int fsd_cmd_member(int argc, char **argv)
 		what = CLOSE;
 	else
 		return fsd_subcommand_misused("member", argv[0]);
-	if (fsd_client_find(argv[1], path, &mount))
+	if (fsd_client_find_node(argv[1], path, &mount))
 		return FSD_EXIT_FAILED;
 	return what == LIST	 ? list(mount.source, as_json)
 	       : what == REMOVE	 ? remove_member(mount.source, argv[2])

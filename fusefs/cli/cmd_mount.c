@@ -26,6 +26,7 @@
 #include "daemon/daemon.h"
 #include "daemon/serve.h"
 #include "daemon/start.h"
+#include "daemon/tiebreaker.h"
 #include "mount/guard.h"
 #include "node/addr.h"
 #include "node/log.h"
@@ -81,11 +82,12 @@ static bool parse_mode(const char *text, enum fsd_mode *mode)
 	return i >= 0;
 }
 
-static bool parse_role(const char *text, bool *stands_by)
+static bool parse_role(const char *text, enum fsd_role *role)
 {
-	const int i = parse_choice("role", text, (const char *[]){"voter", "standby"}, 2);
+	const int i =
+		parse_choice("role", text, (const char *[]){"voter", "standby", "tiebreaker"}, 3);
 
-	*stands_by = i == 1;
+	*role = (enum fsd_role)(FSD_ROLE_VOTER + i);
 	return i >= 0;
 }
 
@@ -424,7 +426,7 @@ static bool take_network(int option, const char *name, char *text, struct fsd_op
 	case FSD_OPT_TOKEN:
 		return parse_token(text, &o->member.token);
 	case FSD_OPT_ROLE:
-		return parse_role(text, &o->member.stands_by);
+		return parse_role(text, &o->member.role);
 	case FSD_OPT_VOTERS:
 		return parse_voters(text, &o->member.voters);
 	case FSD_OPT_ZONE:
@@ -759,6 +761,7 @@ int fsd_cmd_mount(int argc, char **argv)
 		return rv;
 	if (only_checks || !options.foreground || options.log)
 		options.tell = fsd_complain;
+	fsd_tiebreaker_settle_options(&options);
 	if (only_checks)
 		return check(&options);
 	if (options.foreground)

@@ -227,6 +227,9 @@ static int finish(struct recovery *r)
 	       "\nMount it again. Empty the data directories of the other nodes, and join them with\n"
 	       "--join %s.\n",
 	       r->identity.node, r->identity.cluster, fsd_shown(r->identity.address, address));
+	if (r->identity.is_tiebreaker)
+		printf("It stays a tiebreaker, and hands over to the first server that joins. To reach\n"
+		       "the files on this machine instead, mount it with --role=voter.\n");
 	return 0;
 }
 

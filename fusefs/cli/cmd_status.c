@@ -399,7 +399,7 @@ static void print_setup(json_t *status)
 static void print_copies(json_t *status)
 {
 	json_t *members = json_object_get(status, "members"), *member;
-	unsigned voters = 0, connected = 0;
+	unsigned voters = 0, connected = 0, servers = 0;
 	size_t i;
 
 	json_array_foreach(members, i, member)
@@ -408,6 +408,8 @@ static void print_copies(json_t *status)
 
 		voters += votes;
 		connected += votes && fsd_client_flag(member, "connected");
+		servers += votes && fsd_client_flag(member, "connected") &&
+			   !fsd_client_flag(member, "tiebreaker");
 	}
 	if (json_array_size(members) == 1)
 		printf("copies   NOT REPLICATED: this node is the only member\n");
@@ -415,6 +417,9 @@ static void print_copies(json_t *status)
 		printf("copies   AT RISK: the next failure stops writes: %u of %u voters connected%s\n",
 		       connected, voters,
 		       voters < 3 ? "; a cluster needs three voters to survive a failure" : "");
+	else if (json_is_object(json_object_get(status, "leader")) && connected > voters / 2 + 1 &&
+		 servers < 2)
+		printf("copies   AT RISK: " FSD_FEW_SERVERS "\n");
 }
 
 /* Only during a rotation, because it asks the other members. */
@@ -447,7 +452,9 @@ static void print_paths(json_t *paths)
 {
 	char shm[FSD_SHOWN_SIZE], fuse[FSD_SHOWN_SIZE], log[FSD_SHOWN_SIZE];
 
-	if (json_is_object(paths))
+	if (json_is_null(json_object_get(paths, "fuse"))) /* a tiebreaker */
+		printf("paths    log by %s\n", fsd_client_text(paths, "log", log));
+	else if (json_is_object(paths))
 		printf("paths    -shm %s, FUSE over %s, log by %s, %slock tracepoint\n",
 		       fsd_client_text(paths, "shm", shm), fsd_client_text(paths, "fuse", fuse),
 		       fsd_client_text(paths, "log", log),
@@ -517,6 +524,24 @@ static void print_disk(json_t *status)
 		       fsd_client_number(disk, "size_bytes") >> 20);
 }
 
+static void print_tiebreaker(json_t *status)
+{
+	printf("mode     tiebreaker: votes and stores all files, but has no mount\n");
+	if (fsd_client_says(status, "role", "leader"))
+		printf("mode     this node is the leader only until a server has caught up\n");
+}
+
+/* How applications read, write and lock on this node. */
+static void print_access(json_t *status)
+{
+	print_mode(status);
+	print_follow(json_object_get(status, "follow_writer"),
+		     fsd_client_says(status, "role", "leader"), delegations_are_on(status));
+	print_delegations(status);
+	print_reads(json_object_get(status, "reads"));
+	print_locks(json_object_get(status, "locks"));
+}
+
 static void print_node(json_t *status)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
@@ -546,13 +571,10 @@ static void print_node(json_t *status)
 	if (fsd_client_number(status, "voters_wanted"))
 		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
 		       fsd_client_number(status, "voters_wanted"));
-	print_mode(status);
-	print_follow(json_object_get(status, "follow_writer"),
-		     !strcmp(fsd_client_text(status, "role", a), "leader"),
-		     delegations_are_on(status));
-	print_delegations(status);
-	print_reads(json_object_get(status, "reads"));
-	print_locks(json_object_get(status, "locks"));
+	if (fsd_client_flag(status, "tiebreaker"))
+		print_tiebreaker(status);
+	else
+		print_access(status);
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));

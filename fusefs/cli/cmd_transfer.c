@@ -29,7 +29,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount))
+	if (fsd_client_find_node(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
 	answer = fsd_client_call(mount.source,
 				 json_pack("{s:s, s:i, s:o*}", "command", "transfer", "keep_ms",

@@ -88,13 +88,20 @@ static bool stays(pid_t pid, const char *data)
 	return true;
 }
 
+/* Waits for a moment. `fd` is from watch_daemon(). */
+static bool has_ended(pid_t pid, int fd)
+{
+	struct pollfd pfd = {.fd = fd, .events = POLLIN};
+
+	return pid ? poll(&pfd, 1, END_LOOK_MS) == 1 : gets_unlocked(fd);
+}
+
 static int wait_for_end(pid_t pid, int fd, const char *data)
 {
 	const uint64_t until_ms = rlog_clock_ms() + END_TIMEOUT_MS;
-	struct pollfd pfd = {.fd = fd, .events = POLLIN};
 
 	while (rlog_clock_ms() < until_ms) {
-		if (pid ? poll(&pfd, 1, END_LOOK_MS) == 1 : gets_unlocked(fd))
+		if (has_ended(pid, fd))
 			return 0;
 		if (stays(pid, data))
 			return FSD_EXIT_FAILED;
@@ -112,6 +119,7 @@ static int unprotect(const char *path)
 	if (fd >= 0) {
 		rv = fsd_beneath_unprotect(fd);
 		fsd_beneath_write_note(fd, "", 0);
+		fsd_beneath_write_tiebreaker(fd, "", 0);
 		close(fd);
 	}
 	if (!rv || rv == -ENODATA) /* we have not protected it: it stays as it is */
@@ -326,6 +334,35 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 	return take_away(path, mount) ? wait_for_end(pid, fd, mount->source) : FSD_EXIT_FAILED;
 }
 
+/* One that has ended already is no failure, as with a dead mount. */
+static int stop_tiebreaker(const char *given, const char *data, bool forced)
+{
+	const pid_t pid = fsd_client_pid(data);
+	const uint64_t until_ms = rlog_clock_ms() + END_TIMEOUT_MS;
+	AUTO_CLOSE int fd = -1;
+	struct fsd_mountinfo node;
+	char path[PATH_MAX];
+
+	if (pid == -ENOENT || pid == -ECONNREFUSED) {
+		fsd_complain("the tiebreaker was not running");
+		return 0;
+	}
+	if (fsd_client_find_node(given, path, &node) || !may_go(data, forced))
+		return FSD_EXIT_FAILED;
+	fd = pid < 0 ? -1 : watch_daemon(pid, data);
+	if (fd < 0) {
+		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
+		return FSD_EXIT_FAILED;
+	}
+	/* It may end before it has answered. */
+	json_decref(fsd_client_ask(data, json_pack("{s:s}", "command", "stop")));
+	while (rlog_clock_ms() < until_ms)
+		if (has_ended(pid, fd))
+			return 0;
+	fsd_complain("the tiebreaker has not ended after %d s: see its log", END_TIMEOUT_MS / 1000);
+	return FSD_EXIT_FAILED;
+}
+
 int fsd_cmd_umount(int argc, char **argv)
 {
 	char path[PATH_MAX];
@@ -353,7 +390,9 @@ int fsd_cmd_umount(int argc, char **argv)
 		     !strcmp(mount.fstype, FSD_FSTYPE);
 	if (is_resolved && !is_mounted && !unprotects && lingers(path))
 		return FSD_EXIT_FAILED;
-	if (is_mounted || !unprotects) {
+	if (is_resolved && !is_mounted && fsd_client_names_tiebreaker(path, &mount)) {
+		rv = stop_tiebreaker(mountpoint, mount.source, forced);
+	} else if (is_mounted || !unprotects) {
 		if (fsd_client_find_or(mountpoint, "nothing was unmounted", path, &mount))
 			return FSD_EXIT_FAILED;
 		rv = unmount(path, &mount, forced);

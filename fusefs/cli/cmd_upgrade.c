@@ -314,7 +314,7 @@ int fsd_cmd_upgrade(int argc, char **argv)
 		return fsd_subcommand_misused("upgrade", argv[0]);
 	if (a.data)
 		return hold_stopped(&a);
-	if (fsd_client_find(argv[1], path, &mount))
+	if (fsd_client_find_node(argv[1], path, &mount))
 		return FSD_EXIT_FAILED;
 	return holds ? hold(mount.source, a.level) : finalize(mount.source, a.force);
 }

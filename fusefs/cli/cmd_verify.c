@@ -205,6 +205,28 @@ static int note_file(void *verify, struct fsd_entry *entry)
 	return 0;
 }
 
+/* A tiebreaker has no mount to walk, so its daemon lists each directory. False after a line on stderr. */
+static bool list_by_daemon(struct verify *v)
+{
+	json_auto_t *directories = json_pack("[s]", "");
+
+	for (size_t i = 0; i < json_array_size(directories); i++) {
+		json_auto_t *answer =
+			fsd_client_call(v->data, json_pack("{s:s, s:O}", "command", "list", "to",
+							   json_array_get(directories, i)));
+		const json_t *files = json_object_get(answer, "files");
+
+		if (!answer)
+			return false;
+		json_array_extend(directories, json_object_get(answer, "directories"));
+		for (size_t k = 0; k < json_array_size(files); k++) {
+			json_array_append(v->names, json_object_get(json_array_get(files, k), "path"));
+			json_array_append(v->sizes, json_object_get(json_array_get(files, k), "bytes"));
+		}
+	}
+	return true;
+}
+
 /* Finds all regular files in the mount; false after a line on stderr. A part that cannot be listed must not pass as sound. */
 static bool list_files(struct verify *v, const struct fsd_mountinfo *mount)
 {
@@ -258,13 +280,14 @@ int fsd_cmd_verify(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(mountpoint, path, &mount) || fsd_client_wants_databases(&mount))
+	if (fsd_client_find_node(mountpoint, path, &mount) || fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
 	v.data = mount.source;
 	status = fsd_client_call(v.data, fsd_client_brief_status());
 	v.sizes = json_array();
 	v.names = json_array();
-	if (!status || !list_files(&v, &mount)) {
+	if (!status ||
+	    !(fsd_client_is_tiebreaker(&mount) ? list_by_daemon(&v) : list_files(&v, &mount))) {
 		json_decref(v.names);
 		json_decref(v.sizes);
 		json_decref(status);

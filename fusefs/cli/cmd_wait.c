@@ -84,6 +84,10 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
 	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
+	if (w->leader && fsd_client_flag(status, "tiebreaker")) {
+		snprintf(line, FSD_SHOWN_SIZE, "this node is a tiebreaker, and never stays the leader");
+		return false;
+	}
 	if (w->leader && !fsd_client_says(status, "role", "leader")) {
 		snprintf(line, FSD_SHOWN_SIZE, "another node is the leader");
 		return false;

@@ -15,6 +15,8 @@
 #include <sys/wait.h>
 #include "client/cli.h"
 #include "client/programs.h"
+#include "daemon/data_disk.h"
+#include "mount/beneath.h"
 #include "mount/status_socket.h"
 #include "node/identity.h"
 #include "node/paths.h"
@@ -26,6 +28,25 @@
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
 #define ANSWER_MS 30000
+
+bool fsd_client_names_tiebreaker(const char *path, struct fsd_mountinfo *out)
+{
+	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
+		return false;
+	*out = (struct fsd_mountinfo){0};
+	snprintf(out->mountpoint, sizeof(out->mountpoint), "%s", path);
+	return fsd_data_disk_find_tiebreaker(path, out->source);
+}
+
+/* Also for a user who may not look into its data directory. `path` is no mount. */
+static bool seems_tiebreaker(const char *path)
+{
+	AUTO_CLOSE const int fd = fsd_beneath_open(path);
+	char data[PATH_MAX];
+
+	return geteuid() ? !fsd_beneath_read_tiebreaker(fd, data, sizeof(data))
+			 : fsd_data_disk_find_tiebreaker(path, data);
+}
 
 static void complain_of_none(const char *path, const char *advice)
 {
@@ -110,7 +131,11 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 	}
 	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
 		return refuse_stopped(out);
-	if (access(path, F_OK) && errno == ENOENT)
+	if (seems_tiebreaker(path))
+		fsd_complain("%s belongs to a tiebreaker, which has no mount: run this command on a "
+			     "server%s",
+			     path, geteuid() ? "; only root can query a tiebreaker" : "");
+	else if (access(path, F_OK) && errno == ENOENT)
 		fsd_complain("no such directory: %s: %s", mountpoint,
 			     advice ? advice : "'findmnt -t " FSD_FSTYPE "' lists the mounts");
 	else
@@ -121,6 +146,18 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out)
 {
 	return fsd_client_find_or(mountpoint, NULL, path, out);
+}
+
+int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinfo *out)
+{
+	if (fsd_path_resolve(mountpoint, path) || !fsd_client_names_tiebreaker(path, out))
+		return fsd_client_find(mountpoint, path, out);
+	if (fsd_client_pid(out->source) >= 0)
+		return refuse_stopped(out);
+	fsd_complain("the tiebreaker of %s does not run: start its service, or run 'dqlitefs mount "
+		     "%s'",
+		     path, strcmp(path, out->source) != 0 ? FSD_SHELL_WORD(path) : "MOUNTPOINT");
+	return -ENOENT;
 }
 
 bool fsd_client_is_cut_off(const char *data)
@@ -541,7 +578,7 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 	int rv;
 
 	*q = (struct fsd_query){.fd = -1, .overdue_fd = -1, .patience_ms = ANSWER_MS};
-	rv = fsd_client_find(mountpoint, path, &q->mount);
+	rv = fsd_client_find_node(mountpoint, path, &q->mount);
 	if (rv)
 		return rv;
 	q->uses_control = may_use_control(q->mount.source);
@@ -593,6 +630,7 @@ bool fsd_query_is_mounted(struct fsd_query *q)
 
 	q->is_unmounted =
 		fsd_mountinfo_at(q->mount.mountpoint, &now) || strcmp(now.fstype, FSD_FSTYPE) != 0;
+	q->is_tiebreaker = q->is_unmounted && seems_tiebreaker(q->mount.mountpoint);
 	if (!q->is_unmounted && (now.device != q->mount.device || now.id != q->mount.id ||
 				 strcmp(now.source, q->mount.source) != 0)) {
 		fsd_query_close(q);
@@ -604,6 +642,8 @@ bool fsd_query_is_mounted(struct fsd_query *q)
 
 const char *fsd_query_why_silent(const struct fsd_query *q)
 {
+	if (q->is_tiebreaker)
+		return "this node is a tiebreaker, which runs no application";
 	if (q->is_unmounted)
 		return "the node is not mounted";
 	if (q->error == -EACCES || q->error == -EPERM)

@@ -16,6 +16,19 @@ int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *ou
 int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 		       struct fsd_mountinfo *out);
 
+/* As fsd_client_find(), for a command that needs no mount. It also finds a running tiebreaker, by its mount point or by its data
+ * directory. Then only `mountpoint` and `source` are set in `out`. */
+int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinfo *out);
+
+/* Is `path` (absolute, resolved) no mount, but the name of a tiebreaker, running or not? Sets `out` as above. Prints nothing. */
+bool fsd_client_names_tiebreaker(const char *path, struct fsd_mountinfo *out);
+
+/* Is this result of fsd_client_find_node() a tiebreaker? */
+static inline bool fsd_client_is_tiebreaker(const struct fsd_mountinfo *node)
+{
+	return !node->fstype[0];
+}
+
 /* Send a request, which is consumed, to the daemon that serves `data`. Its answer, or NULL after a
  * line on stderr; an answer that is an error is printed, too. */
 json_t *fsd_client_call(const char *data, json_t *request);
@@ -74,6 +87,9 @@ uint64_t fsd_client_number(const json_t *object, const char *key);
 bool fsd_client_flag(const json_t *object, const char *key);
 bool fsd_client_says(const json_t *object, const char *key, const char *text);
 
+#define FSD_FEW_SERVERS \
+	"fewer than two servers can take over, and tiebreakers run no application: start or add a server"
+
 /* The table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);
 
@@ -96,7 +112,7 @@ int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state
 /* All fields are private to client.c. */
 struct fsd_query {
 	struct fsd_mountinfo mount;
-	bool uses_control, is_unmounted;
+	bool uses_control, is_unmounted, is_tiebreaker;
 	int fd;		   /* the connection to the status socket, or -1 */
 	int error;	   /* -errno of the last failure */
 	uint64_t retry_ms; /* by rlog_clock_ms(): no new connection before */

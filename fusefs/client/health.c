@@ -270,6 +270,11 @@ enum fsd_health fsd_health_of_quorum(json_t *quorum, char line[FSD_SHOWN_SIZE])
 		snprintf(line, FSD_SHOWN_SIZE, "at risk: %.7900s", why);
 		return FSD_AT_RISK;
 	}
+	if (healthy > needed && fsd_client_number(quorum, "tiebreakers") &&
+	    fsd_client_number(quorum, "healthy_servers") < 2) {
+		snprintf(line, FSD_SHOWN_SIZE, "at risk: " FSD_FEW_SERVERS);
+		return FSD_AT_RISK;
+	}
 	length = (size_t)snprintf(line, FSD_SHOWN_SIZE,
 				  "%s%" PRIu64 " of %" PRIu64 " voters healthy, %" PRIu64 " needed",
 				  healthy > needed    ? ""

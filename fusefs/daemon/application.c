@@ -95,7 +95,7 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 	}
 	is_known |= remembers ? own->state != FSD_APP_STOPPED : was_supervised;
 	pthread_mutex_unlock(&lock);
-	return is_known;
+	return is_known && !fs->daemon->identity.is_tiebreaker;
 }
 
 bool fsd_application_runs_here(void)

@@ -61,7 +61,8 @@ static void protect(const struct fsd *fs, const struct fsd_options *options, int
 			"can create a file in it or remove it ('dqlitefs umount --unprotect' "
 			"undoes that)",
 			fs->mountpoint);
-	else if (rv != -EALREADY && rv != -ENOTEMPTY)
+	else if (rv != -EALREADY && rv != -ENOTEMPTY &&
+		 (options->member.role != FSD_ROLE_TIEBREAKER || options->protect == FSD_PROTECT_YES))
 		fsd_notice(
 			options, 'W',
 			"%s cannot be protected (%s): a program that starts there while nothing is "
@@ -90,7 +91,9 @@ void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, in
 		       !fsd_is_trial(fs->mountpoint,
 				     options->member.advertise ? options->member.advertise : options->member.listen));
 
-	tell_of_files(fs, options, fd);
+	/* A tiebreaker hides no files, and need not have the capability to protect the directory. */
+	if (options->member.role != FSD_ROLE_TIEBREAKER)
+		tell_of_files(fs, options, fd);
 	if (wanted && !is_automount(fd))
 		protect(fs, options, fd);
 	if (fd >= 0)

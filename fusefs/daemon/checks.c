@@ -34,6 +34,17 @@
 #define GATHER_TIMEOUT_MS 60000
 #define SILENT_MS 500 /* who has not answered then does not */
 
+static bool is_tiebreaker(const struct fsd_start *st)
+{
+	return st->options->member.role == FSD_ROLE_TIEBREAKER;
+}
+
+/* A tiebreaker with --data is known by that directory too, as in a container whose root is read-only. */
+static bool needs_mountpoint(const struct fsd_start *st)
+{
+	return !is_tiebreaker(st) || !st->options->data;
+}
+
 static int refuse_mountpoint(struct fsd_start *st, int rv)
 {
 	const char *given = st->options->mountpoint;
@@ -58,9 +69,11 @@ static int check_mountpoint(struct fsd_start *st)
 	if (statx(AT_FDCWD, st->mountpoint, AT_STATX_FORCE_SYNC, STATX_TYPE, &stat_buf)) {
 		const int error = errno;
 
+		if (error == ENOENT && !needs_mountpoint(st))
+			return 0;
 		if (!fsd_path_error_is_dead(error) || fsd_mountinfo_at(st->mountpoint, &mount))
 			return refuse_mountpoint(st, -error);
-		if (strcmp(mount.fstype, FSD_FSTYPE))
+		if (strcmp(mount.fstype, FSD_FSTYPE) || is_tiebreaker(st))
 			return fsd_fail(st->errmsg, -ENOTCONN,
 					"a dead mount of type %s is at %s: remove it with umount",
 					mount.fstype, given);
@@ -179,6 +192,11 @@ static int check_lock(struct fsd_start *st)
 				"the data directory %s is in use by the daemon of %s, pid %d: "
 				"'dqlitefs umount' it first; a second node needs its own --data DIR",
 				st->data, mount.mountpoint, owner);
+		if (waited_ms >= LOCK_PATIENCE_MS && fsd_data_disk_has_tiebreaker(st->data))
+			return fsd_fail(st->errmsg, -EBUSY,
+					"the data directory %s is in use by a tiebreaker, pid %d: "
+					"'dqlitefs umount' it first",
+					st->data, owner);
 		if (waited_ms >= LOCK_PATIENCE_MS) {
 			char why[FSD_USERS_SIZE];
 
@@ -621,10 +639,13 @@ static int judge(struct fsd_start *st, struct fsd_findings *f, bool tolerates)
 
 static int check_machine(struct fsd_start *st, struct fsd_findings *f)
 {
-	struct fsd_fuse_support fuse;
+	struct fsd_fuse_support fuse = {0};
 	int rv;
 
-	fsd_probe_needs(f, &fuse);
+	if (is_tiebreaker(st))
+		fsd_probe_tiebreaker_needs(f);
+	else
+		fsd_probe_needs(f, &fuse);
 	if ((rv = judge(st, f, false)) || (rv = check_mountpoint(st)) || (rv = check_paths(st)))
 		return rv;
 	fsd_probe_data_place(f, st->data);
@@ -638,7 +659,7 @@ static int check_machine(struct fsd_start *st, struct fsd_findings *f)
 	fsd_probe_capabilities(f);
 	fsd_probe_data_features(f, st->data);
 	rv = judge(st, f, st->has_raft);
-	return rv ? rv : choose_paths(st, fuse.no_passthrough);
+	return rv || is_tiebreaker(st) ? rv : choose_paths(st, fuse.no_passthrough);
 }
 
 /* The network comes last: asking the cluster can already make this node a member again. */
@@ -652,13 +673,15 @@ int fsd_start_check(struct fsd_start *st)
 	free(findings);
 	if (rv)
 		return rv;
-	fs->shm_fd = fsd_kernel_tmpfs(st->errmsg);
-	if (fs->shm_fd < 0)
-		return fs->shm_fd;
 	fs->mountpoint = strdup(st->mountpoint);
 	fs->data_path = strdup(st->data);
 	if (!fs->mountpoint || !fs->data_path)
 		return fsd_fail(st->errmsg, -ENOMEM, "out of memory");
+	if (is_tiebreaker(st))
+		return check_network(st);
+	fs->shm_fd = fsd_kernel_tmpfs(st->errmsg);
+	if (fs->shm_fd < 0)
+		return fs->shm_fd;
 	rv = fsd_session_prepare(fs, st->options->replica.strict_reads ? fsd_strict_ops(&fsd_ops) : &fsd_ops,
 				 st->options->mount_options, st->errmsg);
 	return rv ? rv : check_network(st);
@@ -718,7 +741,8 @@ int fsd_start_check_beside(struct fsd_start *st)
 
 	if (rv)
 		return refuse_mountpoint(st, rv);
-	if (fsd_mountinfo_at(st->mountpoint, &mount) && access(st->mountpoint, F_OK))
+	if (needs_mountpoint(st) && fsd_mountinfo_at(st->mountpoint, &mount) &&
+	    access(st->mountpoint, F_OK))
 		return refuse_mountpoint(st, -errno);
 	if ((rv = check_paths(st)) || (rv = check_nesting(st)))
 		return rv;

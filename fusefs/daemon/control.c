@@ -16,6 +16,8 @@
  *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
  *   {"command": "drain", "on": true}       {"leader": {...}}: this node leads no more, nor asks for the lead
  *   {"command": "leave", "on": true}       see leaving.h
+ *   {"command": "stop"}                    {}: the daemon ends as after SIGTERM; only for a tiebreaker
+ *   {"command": "list", "to": "DIR"}       see fsd_tiebreaker_list()
  *   {"command": "stand_by", "on": true}    {}: what --role says, until the next mount
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
  *   {"command": "voters", "wanted": 3}     {}: so many are to vote in this cluster; 0: all
@@ -61,7 +63,9 @@
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
 #include "daemon/store.h"
+#include "daemon/tiebreaker.h"
 #include "node/contact.h"
+#include "node/log.h"
 #include "node/stop.h"
 #include "node/values.h"
 #include "silence.h"
@@ -186,7 +190,8 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const bool is_cluster = states[i].bits & FSD_HAS_CLUSTER_LOCKS;
 
-		if (states[i].replied && is_cluster != fs->cluster_locks)
+		if (states[i].replied && is_cluster != fs->cluster_locks &&
+		    !fs->daemon->identity.is_tiebreaker)
 			json_array_append_new(addresses,
 					      fsd_bytes_json(status->members[i].address));
 	}
@@ -199,6 +204,7 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
  *
  * "secret_conflict" also lists the addresses of members whose new secrets differ during a rotation, or none.
  * "other_locks" lists those of the members that have the other --locks mode. "differences": see fsd_ask_differences().
+ * "tiebreakers" counts those among the voters, and "healthy_servers" the healthy voters that are none.
  *
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
  * busy cluster a voter is always a little behind, so a caller asks again with the "index" of the first answer.
@@ -209,7 +215,7 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 	const char *why[RLOG_MEMBERS_MAX] = {NULL};
 	json_t *unhealthy = json_array();
 	struct rlog_status status;
-	int voters = 0;
+	int voters = 0, tiebreakers = 0, healthy_servers = 0;
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (!index)
@@ -227,6 +233,8 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 	for (unsigned i = 0; i < status.member_count; i++) {
 		const struct rlog_member *m = &status.members[i];
 
+		tiebreakers += m->role == RLOG_VOTER && m->profile.is_tiebreaker;
+		healthy_servers += fsd_member_is_voting_server(m) && !why[i];
 		if (why[i])
 			json_array_append_new(unhealthy,
 					      json_pack("{s:o, s:o, s:b, s:s}", "node",
@@ -234,7 +242,8 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 							fsd_bytes_json(m->address), "connected",
 							(int)m->connected, "why", why[i]));
 	}
-	return json_pack("{s:i, s:i, s:o, s:o, s:o, s:o, s:o}", "voters", voters, "needed",
+	return json_pack("{s:i, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o}", "voters", voters,
+			 "tiebreakers", tiebreakers, "healthy_servers", healthy_servers, "needed",
 			 voters / 2 + 1, "index", fsd_number_json(index), "unhealthy", unhealthy,
 			 "secret_conflict", secret_conflict(&status, states), "other_locks",
 			 other_locks(fs, &status, states), "differences",
@@ -303,7 +312,8 @@ static json_t *answer_role(struct fsd *fs, const json_t *request)
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
 	serves = health.state == WREP_SERVING && !status.removed && !is_leaving;
-	leads = wrep_leads(fs->wrep) && !is_leaving && !rlog_is_silent(wrep_log(fs->wrep));
+	leads = wrep_leads(fs->wrep) && !is_leaving && !rlog_is_silent(wrep_log(fs->wrep)) &&
+		!fs->daemon->identity.is_tiebreaker;
 	maintenance = fsd_maintenance_admit(fs, request, leads || (serves && !needs_leader));
 	if (maintenance && !json_is_true(json_object_get(request, "of_node")))
 		serves = leads = false;
@@ -366,6 +376,22 @@ static int transfer_to(struct fsd *fs, uint64_t id, const char *why, struct rlog
 	return fsd_transfer(fs, id, TRANSFER_TIMEOUT_MS, why);
 }
 
+/* Are all other voters that are connected tiebreakers, and is there one? */
+static bool reaches_only_tiebreakers(const struct rlog_status *status)
+{
+	bool reaches = false;
+
+	for (const struct rlog_member *m = status->members;
+	     m < status->members + status->member_count; m++) {
+		if (m->is_self || !m->connected || m->role != RLOG_VOTER)
+			continue;
+		if (!m->profile.is_tiebreaker)
+			return false;
+		reaches = true;
+	}
+	return reaches;
+}
+
 static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 {
 	struct rlog *log = wrep_log(fs->wrep);
@@ -379,12 +405,19 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 		if (!member)
 			return no_member(to);
 		id = member->id;
+		if (member->profile.is_tiebreaker)
+			return error_answer("%s is a tiebreaker, which runs no application and does not "
+					    "keep leadership: name a server",
+					    to);
 		if (id == status.view.leader_id)
 			return json_pack("{s:o}", "leader", fsd_status_leader(&status));
 		if (is_drained(fs, member))
 			return error_answer(
 				"%s is drained: run 'dqlitefs drain --undo MOUNTPOINT' there first",
 				to);
+	} else if (status.view.role == RLOG_LEADER && reaches_only_tiebreakers(&status)) {
+		return error_answer("only a tiebreaker could take over, and it runs no application: "
+				    "start another server first");
 	}
 	switch (transfer_to(fs, id, why, &status)) {
 	case 0:
@@ -428,12 +461,29 @@ static json_t *answer_transfer(struct fsd *fs, const char *to, int keep_ms)
 	return answer;
 }
 
+static json_t *stays_tiebreaker(void)
+{
+	return error_answer("this node is a tiebreaker: to change that, 'dqlitefs umount' it, and "
+			    "mount it with --role=voter and the options of the servers");
+}
+
+static json_t *answer_stop(struct fsd *fs)
+{
+	if (!fs->daemon->identity.is_tiebreaker)
+		return error_answer("this node has a mount: give its mount point to 'dqlitefs umount'");
+	fsd_log('I', "asked to stop by 'dqlitefs umount'");
+	fsd_stop_ask(fs->stop, 0);
+	return json_object();
+}
+
 static json_t *answer_drain(struct fsd *fs, bool on)
 {
 	struct rlog_status status;
 	json_t *answer;
 
 	rlog_status(wrep_log(fs->wrep), &status);
+	if (!on && fs->daemon->identity.is_tiebreaker)
+		return stays_tiebreaker();
 	if (on && !status.leader_address[0])
 		return not_the_leader(&status);
 	fs->daemon->drained = on;
@@ -442,16 +492,16 @@ static json_t *answer_drain(struct fsd *fs, bool on)
 	else
 		answer = transfer(fs, NULL, "handed over because this node is drained");
 	if (json_object_get(answer, "error"))
-		fs->daemon->drained = false;
+		fs->daemon->drained = fs->daemon->identity.is_tiebreaker;
 	wrep_leads_last(fs->wrep, fs->daemon->drained);
 	return answer;
 }
 
 static json_t *answer_stand_by(struct fsd *fs, bool stands_by)
 {
-	const int rv = wrep_stand_by(fs->wrep, stands_by);
-
-	if (rv)
+	if (fs->daemon->identity.is_tiebreaker)
+		return stays_tiebreaker();
+	if (wrep_stand_by(fs->wrep, stands_by))
 		return error_answer("the daemon is stopping");
 	fs->daemon->stands_by = stands_by;
 	return json_object();
@@ -470,8 +520,6 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 	if (!found)
 		return no_member(name ? name : "");
 	member = *found;
-	if (member.id == fs->daemon->identity.node && status.view.role != RLOG_LEADER)
-		return error_answer("a node cannot remove itself: run the command on another node");
 	switch (fsd_change_members(fs, &(struct fsd_member_change){.remove = member.id}, &left,
 				   &status)) {
 	case 0:
@@ -482,8 +530,7 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 		return no_member(name);
 	case -EBUSY:
 		return error_answer(
-			"%s is the leader: hand over first (dqlitefs transfer), then remove it on another "
-			"node",
+			"%s is the leader: hand over first (dqlitefs transfer), then remove it",
 			name);
 	case -EHOSTUNREACH:
 		return error_answer(
@@ -798,6 +845,10 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_drain(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "leave"))
 		reply = fsd_leaving_answer(fs, request);
+	else if (!strcmp(command, "stop"))
+		reply = answer_stop(fs);
+	else if (!strcmp(command, "list") && to)
+		reply = fsd_tiebreaker_list(fs, to);
 	else if (!strcmp(command, "stand_by"))
 		reply = answer_stand_by(fs, json_is_true(json_object_get(request, "on")));
 	else if (!strcmp(command, "quiesce"))

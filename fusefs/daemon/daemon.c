@@ -40,6 +40,8 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 		fsd_ask_states(d->questions, r->raft.members, r->raft.member_count, states);
 	for (unsigned i = 0; r->asks_members && i < r->raft.member_count; i++) {
 		r->replies[i].is_disk_full = states[i].bits & FSD_IS_FULL;
+		r->replies[i].is_drained =
+			r->raft.members[i].is_self ? d->drained : states[i].bits & FSD_IS_DRAINED;
 		memcpy(r->replies[i].zone, states[i].zone, FSD_ZONE_SIZE);
 	}
 	fsd_follow_state(d->follow, &r->follow);

@@ -4,6 +4,8 @@
  *
  * Earlier releases write the first three, and ignore the others. The last two are only shown, never parsed.
  *
+ * A tiebreaker may lack the capability for that note. So it keeps a second one, with only its data directory.
+ *
  * Device numbers change between boots, and with some file systems the ID does too. So the ID only keeps a node from founding
  * a cluster: a node that joins may have a new disk in the place of a lost one.
  */
@@ -22,7 +24,9 @@
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"
+#include "node/escape.h"
 #include "node/log.h"
+#include "node/paths.h"
 #include "scope.h"
 
 #define ID_SIZE 24
@@ -60,6 +64,32 @@ static void find_disk(const char *path, struct disk *out)
 
 /* ---- reading ------------------------------------------------------------------------------------ */
 
+bool fsd_data_disk_has_tiebreaker(const char *data)
+{
+	char path[PATH_MAX + 32], errmsg[FSD_ERRMSG_SIZE];
+	struct fsd_identity identity;
+	AUTO_CLOSE int fd = -1;
+	struct stat st;
+
+	snprintf(path, sizeof(path), "%s/%s", data, FSD_STATE_DIR);
+	fd = fsd_path_open(path, O_RDONLY | O_DIRECTORY);
+	return fd >= 0 && !fstat(fd, &st) && st.st_uid == 0 &&
+	       !fsd_identity_read(fd, &identity, errmsg) && identity.is_tiebreaker;
+}
+
+/* True if the tiebreaker's note knows better than the other one, which it then replaces in `bytes`. */
+static bool recall_tiebreaker(int fd, char bytes[FSD_DATA_NOTE_SIZE])
+{
+	char data[PATH_MAX] = "";
+
+	if (fd < 0 || fsd_beneath_read_tiebreaker(fd, data, sizeof(data) - 1) ||
+	    !strcmp(data, bytes) || !fsd_data_disk_has_tiebreaker(data))
+		return false;
+	memset(bytes, 0, FSD_DATA_NOTE_SIZE);
+	memcpy(bytes, data, strlen(data));
+	return true;
+}
+
 void fsd_data_disk_recall(const char *place, struct fsd_data_note *out)
 {
 	const char **strings[STRINGS] = {&out->data, &out->disk, &out->disk_id, &out->options,
@@ -67,10 +97,12 @@ void fsd_data_disk_recall(const char *place, struct fsd_data_note *out)
 	AUTO_CLOSE const int fd = fsd_beneath_open(place);
 	const char *at = out->bytes;
 	struct fsd_mountinfo mount;
+	bool is_short;
 
 	memset(out, 0, sizeof(*out));
 	if (fd >= 0) /* a note that is cut still ends in all its strings */
 		fsd_beneath_read_note(fd, out->bytes, sizeof(out->bytes) - STRINGS);
+	is_short = recall_tiebreaker(fd, out->bytes);
 	if (!fsd_mountinfo_at(place, &mount) && !strcmp(mount.fstype, FSD_FSTYPE) &&
 	    strcmp(mount.source, out->bytes) != 0)
 		memset(out->bytes, 0, sizeof(out->bytes));
@@ -78,7 +110,7 @@ void fsd_data_disk_recall(const char *place, struct fsd_data_note *out)
 		mount.source[0] = '\0';
 	for (unsigned i = 0; i < STRINGS; i++, at += strlen(at) + 1)
 		*strings[i] = at;
-	out->is_of_earlier_release = out->data[0] && !out->options[0];
+	out->is_of_earlier_release = out->data[0] && !out->options[0] && !is_short;
 	if (mount.source[0])
 		out->data = memcpy(out->mounted, mount.source, sizeof(out->mounted));
 }
@@ -96,6 +128,20 @@ void fsd_data_disk_default(const char *place, char out[PATH_MAX])
 	snprintf(out, PATH_MAX, DEFAULT_PARENT "%s", place[1] ? place + 1 : "root");
 	for (char *c = out + strlen(DEFAULT_PARENT); *c; c++)
 		*c = *c == '/' ? '-' : *c;
+}
+
+bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX])
+{
+	char fallback[PATH_MAX];
+	struct fsd_data_note note;
+
+	fsd_data_disk_recall(path, &note);
+	fsd_data_disk_default(path, fallback);
+	if (!fsd_path_resolve(note.data[0] ? note.data : fallback, data) &&
+	    fsd_data_disk_has_tiebreaker(data))
+		return true;
+	snprintf(data, PATH_MAX, "%s", path);
+	return !note.mounted[0] && fsd_data_disk_has_tiebreaker(data);
 }
 
 /* The command that gives the node of the note its data again, from the other members. The caller frees it. */
@@ -219,6 +265,22 @@ static char *join_word_of_members(const struct fsd *fs, const struct rlog_status
 	return join_word(peers);
 }
 
+static void note_role(const struct fsd *fs, const struct fsd_options *options, int beneath_fd)
+{
+	const bool is_tiebreaker = fs->daemon->identity.is_tiebreaker;
+	char found[PATH_MAX];
+
+	fsd_beneath_write_tiebreaker(beneath_fd, fs->data_path,
+				     is_tiebreaker ? strlen(fs->data_path) : 0);
+	if (is_tiebreaker && (!fsd_data_disk_find_tiebreaker(fs->mountpoint, found) ||
+			      strcmp(found, fs->data_path) != 0))
+		fsd_notice(options, 'W',
+			   "%s cannot remember this tiebreaker, because it is no directory that only "
+			   "root can write, with extended attributes: give commands the data "
+			   "directory instead, as in 'dqlitefs status %s'",
+			   fs->mountpoint, FSD_SHELL_WORD(fs->data_path));
+}
+
 void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,
 			const char *const *peers, int beneath_fd)
 {
@@ -232,6 +294,7 @@ void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,
 	noted.peers = status.member_count ? join_word_of_members(fs, &status) : join_word(peers);
 	json_decref(words);
 	write_note(beneath_fd, fs->data_path);
+	note_role(fs, options, beneath_fd);
 }
 
 void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *status)
@@ -240,7 +303,8 @@ void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *
 	AUTO_CLOSE int fd = -1;
 
 	/* After a lazy unmount, the mount point may be another node's. */
-	if (!status->member_count || !strcmp(peers, noted.peers) || fsd_place_is_detached(fs))
+	if (!status->member_count || !strcmp(peers, noted.peers) ||
+	    (!fs->daemon->identity.is_tiebreaker && fsd_place_is_detached(fs)))
 		return;
 	free(noted.peers);
 	noted.peers = TAKE_POINTER(peers);

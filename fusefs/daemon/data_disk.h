@@ -28,6 +28,12 @@ void fsd_data_disk_recall(const char *place, struct fsd_data_note *out);
 /* Does the directory `data` hold a node? */
 bool fsd_data_disk_has_node(const char *data);
 
+/* Does it hold a tiebreaker, and belong to root? False also for a user who may not look into it. */
+bool fsd_data_disk_has_tiebreaker(const char *data);
+
+/* Does `path` name a tiebreaker, running or not, as its mount point or as its data directory? `data` then gets the latter. */
+bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX]);
+
 /* The data directory of a mount point that remembers none. It may contain links. */
 void fsd_data_disk_default(const char *place, char out[PATH_MAX]);
 

@@ -22,7 +22,9 @@
 #include "daemon/archivers.h"
 #include "daemon/daemon.h"
 #include "daemon/follow.h"
+#include "daemon/mountless.h"
 #include "daemon/questions.h"
+#include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
 #include "locals.h"
 #include "locks.h"
@@ -430,6 +432,8 @@ static void view(void *ctx, const struct rlog_view *view)
 	fsd_follow_viewed(fs->daemon->follow, view, expects_ms);
 	if (view->role != last->role)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */
+	if (view->role == RLOG_LEADER)
+		fsd_tiebreaker_look();
 	*last = *view;
 }
 
@@ -522,3 +526,26 @@ const struct wrep_host fsd_host_calls = {
 	.ask_for_leadership = ask_for_leadership,
 	.contested = contested,
 };
+
+static int backing_open(void *ctx, const char *name, int flags)
+{
+	const struct fsd *fs = ctx;
+
+	return fsd_mountless_open(fs->data_fd, fs->shm_fd, name, flags);
+}
+
+struct wrep_host fsd_host_tiebreaker_calls(void)
+{
+	struct wrep_host calls = {
+		.mounted_open = backing_open,
+		.number_of = number_of,
+		.fatal = fatal,
+		.log = log_line,
+		.view = view,
+		.told = told,
+		.settings_changed = settings_changed,
+	};
+
+	fsd_mountless_complete(&calls);
+	return calls;
+}

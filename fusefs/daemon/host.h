@@ -13,4 +13,7 @@ struct fsd_host *fsd_host_new(void);
 
 extern const struct wrep_host fsd_host_calls; /* their ctx is a struct fsd */
 
+/* The same for a tiebreaker, which has no mount. */
+struct wrep_host fsd_host_tiebreaker_calls(void);
+
 #endif

@@ -21,6 +21,7 @@
 #include "scope.h"
 
 #define RECORD "last-mount"
+#define TIEBREAKER "--role=tiebreaker" /* in the place of a mode */
 
 /* ---- words -------------------------------------------------------------------------------------- */
 
@@ -163,7 +164,8 @@ static void warn_of_other_mode(const struct fsd *fs, const struct fsd_options *o
 	AUTO_FREE char *command = fsd_mount_command(fs->mountpoint, fs->data_path);
 	AUTO_FREE char *words = fsd_words_quoted(last->words);
 
-	if (strcmp(last->mode, mode) != 0)
+	if (strcmp(last->mode, mode) != 0 && strcmp(last->mode, TIEBREAKER) != 0 &&
+	    strcmp(mode, TIEBREAKER) != 0)
 		fsd_notice(
 			options, 'W',
 			"the mode has changed: this mount has %s, and the previous one had %s; if "
@@ -181,7 +183,9 @@ static int store(int state_fd, const json_t *record)
 
 void fsd_last_mount_save(const struct fsd *fs, const struct fsd_options *options)
 {
-	const char *mode = fsd_mode_name(fs->follow_writer, fs->cluster_locks);
+	const char *mode = fs->daemon->identity.is_tiebreaker
+				   ? TIEBREAKER
+				   : fsd_mode_name(fs->follow_writer, fs->cluster_locks);
 	const int state_fd = fs->daemon->state_fd;
 	json_t *before = load(state_fd), *now = record_of(options, mode);
 	const int rv = json_equal(before, now) ? 0 : store(state_fd, now);

@@ -226,8 +226,10 @@ static int look(void *arg)
 	struct rlog_status status;
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	compare_members(fs, &status);
 	fsd_data_disk_note_members(fs, &status);
+	if (fs->daemon->identity.is_tiebreaker)
+		return LOOK_MS;
+	compare_members(fs, &status);
 	if (status.member_count > 1)
 		scan_locks(fs);
 	return LOOK_MS;

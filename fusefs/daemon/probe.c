@@ -100,7 +100,7 @@ static void probe_fuse(struct fsd_findings *f, struct fsd_fuse_support *fuse)
 	fsd_findings_add(f, "fuse", missing(remedy), "%s", why);
 }
 
-void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
+static void probe_system(struct fsd_findings *f)
 {
 	struct utsname names;
 
@@ -119,6 +119,11 @@ void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
 	else
 		fsd_findings_add(f, "proc", missing("mount it with 'mount -t proc proc /proc'"),
 				 "/proc is not mounted");
+}
+
+void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
+{
+	probe_system(f);
 	probe_fuse(f, fuse);
 }
 
@@ -170,6 +175,37 @@ void fsd_probe_capabilities(struct fsd_findings *f)
 	}
 	if (f->count == before)
 		fsd_findings_add(f, "capabilities", ok, "none is missing");
+}
+
+void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
+{
+	static const struct capability needed[] = {
+		{.name = "CAP_CHOWN", .number = CAP_CHOWN},
+		{.name = "CAP_DAC_OVERRIDE", .number = CAP_DAC_OVERRIDE},
+		{.name = "CAP_FOWNER", .number = CAP_FOWNER},
+		{.name = "CAP_FSETID", .number = CAP_FSETID},
+	};
+	struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
+	struct __user_cap_data_struct own[2] = {0};
+	char names[80] = "", remedy[192];
+	size_t len = 0;
+
+	probe_system(f);
+	if (geteuid() != 0)
+		return;
+	syscall(SYS_capget, &header, own);
+	for (size_t i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
+		if (!(own[CAP_TO_INDEX(needed[i].number)].effective & CAP_TO_MASK(needed[i].number)))
+			len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s",
+						len ? ", " : "", needed[i].name);
+	snprintf(remedy, sizeof(remedy), GRANT("%s"), names);
+	if (len)
+		fsd_findings_add(f, "capabilities", missing(remedy),
+				 "without %s a tiebreaker cannot keep the owners and modes of files, "
+				 "which it passes on to the servers",
+				 names);
+	else
+		fsd_findings_add(f, "capabilities", ok, "a tiebreaker lacks none");
 }
 
 /* ---- features with a fallback -------------------------------------------------------------------- */
@@ -320,6 +356,8 @@ json_t *fsd_paths_in_use(struct fsd *fs)
 	struct rlog_status status;
 
 	rlog_status(wrep_log(fs->wrep), &status);
+	if (fs->daemon->identity.is_tiebreaker)
+		return paths_json(NULL, NULL, rlog_backend_name(status.backend), json_false());
 	return paths_json(shm_word(fs->cached_shm),
 			  fuse_word(fsd_session_is_over_uring(fs->session)),
 			  rlog_backend_name(status.backend), json_boolean(has_tracepoint(fs)));

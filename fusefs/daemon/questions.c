@@ -280,6 +280,8 @@ json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *s
 	struct fsd_note own = {0};
 	struct asking a = {0};
 
+	if (q->fs->daemon->identity.is_tiebreaker)
+		return differences;
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
 
@@ -427,6 +429,10 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 			q->by_cluster_locks = true;
 		fsd_own_state(q->fs, &own);
 		reply.b = own.bits;
+		/* A tiebreaker has no mode and no mount point. So it agrees with every member, also of an earlier release. */
+		if (q->fs->daemon->identity.is_tiebreaker)
+			reply.b = (own.bits & ~FSD_TELLS_SETUP) |
+				  (w->question.c ? FSD_HAS_CLUSTER_LOCKS : 0);
 		reply.c = own.durable_low;
 		strcpy(reply.text, q->fs->daemon->zone);
 	} else if (w->question.b == ASKS_REMOVAL && w->question.c) {

@@ -784,6 +784,10 @@ void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options)
 {
 	struct fsd *fs = r->fs;
 
+	if (fs->daemon->identity.is_tiebreaker) { /* nobody has a file of it */
+		publish(r);
+		return;
+	}
 	r->self = own_pid_in_proc();
 	r->terminates = options->terminates_revoked;
 	r->grace_ms = options->revoked_grace_ms;

@@ -38,6 +38,7 @@
 #include "daemon/handover.h"
 #include "daemon/lock_mode.h"
 #include "daemon/questions.h"
+#include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
 #include "mount/guard.h"
 #include "mount/place.h"
@@ -143,7 +144,10 @@ static void start_threads(struct fsd *fs, struct serving *s)
 {
 	fsd_handover_start(fs);
 	fsd_lock_mode_start(fs);
-	fsd_wish_start(fs->daemon->wish);
+	if (fs->daemon->identity.is_tiebreaker)
+		fsd_tiebreaker_start(fs);
+	else
+		fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
@@ -159,6 +163,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	deadline_set(fs);
 	/* This node neither gets the lead any more, nor gives it but for this: */
 	fsd_wish_stop(fs->daemon->wish);
+	fsd_tiebreaker_stop();
 	fsd_application_stop();
 	fsd_archivers_stop();
 	fsd_follow_stop(fs->daemon->follow);
@@ -176,7 +181,8 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	wrep_stop(fs->wrep);
-	fsd_place_detach(fs);
+	if (!fs->daemon->identity.is_tiebreaker)
+		fsd_place_detach(fs);
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);
 	wrep_close(fs->wrep);
 	fsd_end_session(fs);
@@ -213,7 +219,7 @@ static void take_signals(struct fsd *fs, int fd)
 /* The machine's mounts have changed. Is ours still visible? */
 static bool look_at_mount(struct fsd *fs)
 {
-	if (fsd_place_look(fs))
+	if (fs->daemon->identity.is_tiebreaker || fsd_place_look(fs))
 		return true;
 	fs->daemon->unmounted = true;
 	wrep_unmounted(fs->wrep);
@@ -242,10 +248,12 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		fsd_stop_ask(fs->stop, 1);
 	}
 	/* It may have gone before we watched. */
-	visible = fsd_place_is_visible(fs);
+	visible = fs->daemon->identity.is_tiebreaker || fsd_place_is_visible(fs);
 	if (!visible)
 		wrep_unmounted(fs->wrep);
 
+	if (fs->daemon->identity.is_tiebreaker)
+		fsd_guard_log_crashes();
 	start_threads(fs, &serving);
 	notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {

@@ -29,6 +29,7 @@
 #include "daemon/host.h"
 #include "daemon/last_mount.h"
 #include "daemon/lock_mode.h"
+#include "daemon/mountless.h"
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
 #include "daemon/revoked.h"
@@ -258,6 +259,7 @@ static int make_node(struct fsd_start *st)
 	else if (!st->has_identity)
 		identity->node = fsd_identity_random32();
 	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
+	identity->is_tiebreaker = st->options->member.role == FSD_ROLE_TIEBREAKER;
 	note_secret(st->options, identity);
 	/* One that had begun to join may be the one to begin, now that all are known to be empty. */
 	if (!st->has_identity || (!st->has_raft && !st->peer)) {
@@ -279,6 +281,7 @@ static int make_node(struct fsd_start *st)
 	if (!fsd_identity_read(fs->daemon->state_fd, &there, st->errmsg) &&
 	    there.node == identity->node && there.cluster == identity->cluster &&
 	    there.state == identity->state && there.lead_follows == identity->lead_follows &&
+	    there.is_tiebreaker == identity->is_tiebreaker &&
 	    there.had_secret == identity->had_secret && !strcmp(there.address, identity->address) &&
 	    !strcmp(there.listen, identity->listen))
 		return 0;
@@ -427,12 +430,14 @@ static int open_replica(struct fsd_start *st)
 			.policy_file = policy_file,
 			.election_timeout_ms = st->options->raft.election_timeout_ms,
 			.commit_timeout_ms = st->options->raft.commit_timeout_ms,
-			.stands_by = st->options->member.stands_by,
+			.stands_by = fs->daemon->stands_by,
+			.is_tiebreaker = fs->daemon->identity.is_tiebreaker,
 			.replace_after_ms = replace_after(st->options),
 			.backend = log_backend(st->options),
 			.compression = compression(st->options),
 			.zone = st->options->member.zone},
-		.host = fsd_host_calls,
+		.host = fs->daemon->identity.is_tiebreaker ? fsd_host_tiebreaker_calls()
+							   : fsd_host_calls,
 		.host_ctx = fs,
 	};
 
@@ -441,12 +446,22 @@ static int open_replica(struct fsd_start *st)
 	return wrep_open(&fs->wrep, &config, st->errmsg);
 }
 
+static int open_own_shm(struct fsd_start *st)
+{
+	const int fd = st->fs->shm_fd = fsd_mountless_shm_open(st->fs->daemon->state_fd);
+
+	return fd >= 0 ? 0
+		       : fsd_fail(st->errmsg, fd, "cannot write in the data directory %s: %s",
+				  st->data, strerror(-fd));
+}
+
 static int start_replication(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
 	int rv;
 
-	fs->daemon->stands_by = st->options->member.stands_by;
+	fs->daemon->stands_by = st->options->member.role == FSD_ROLE_STANDBY;
+	fs->daemon->drained = fs->daemon->identity.is_tiebreaker;
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
 		 st->options->member.zone ? st->options->member.zone : "");
 	fs->xattrs = st->options->xattrs;
@@ -472,6 +487,8 @@ static int start_replication(struct fsd_start *st)
 		fs->daemon->identity.node, fs->daemon->identity.address,
 		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen);
 	rv = open_replica(st);
+	if (!rv && fs->daemon->drained)
+		wrep_leads_last(fs->wrep, true);
 	if (!rv)
 		warn_of_plain_tcp(st);
 	if (rv == -EBADMSG)
@@ -543,7 +560,7 @@ static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	int rv = fsd_tasks_start();
 
 	if (!rv)
-		return fsd_place_mount(fs, errmsg);
+		return fs->daemon->identity.is_tiebreaker ? 0 : fsd_place_mount(fs, errmsg);
 	return fsd_fail(errmsg, rv,
 			"the kernel did not start the file system: see its log (dmesg)");
 }
@@ -569,7 +586,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
-	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)))
+	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
+	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
 		return rv;
 	rv = fsd_lost_commits_open(fs->daemon->state_fd);
 	if (rv)
@@ -594,13 +612,19 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		tell_of_voters(fs, options);
 		remember(&st, beneath_fd);
 		fsd_bare_settle(fs, options, beneath_fd);
-		if (!options->foreground && !st.made_cluster)
+		if (fs->daemon->identity.is_tiebreaker)
+			fsd_notice(options, 'I',
+				   "this node is a tiebreaker: it votes and stores all files in %s, "
+				   "and mounts nothing at %s",
+				   fs->data_path, fs->mountpoint);
+		else if (!options->foreground && !st.made_cluster)
 			fsd_lock_mode_tell(fs, options);
 	} else {
 		if (beneath_fd >= 0)
 			close(beneath_fd);
 		fsd_stop_ask(fs->stop, 0);
-		fsd_place_detach(fs);
+		if (!fs->daemon->identity.is_tiebreaker)
+			fsd_place_detach(fs);
 		fsd_end_session(fs);
 		wrep_close(fs->wrep);
 		unlinkat(fs->daemon->state_fd, FSD_CONTROL_SOCKET, 0);

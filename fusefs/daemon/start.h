@@ -22,13 +22,16 @@ enum fsd_lead { FSD_LEAD_AS_BEFORE, FSD_LEAD_FOLLOWS, FSD_LEAD_STAYS };
 /* --mode. The parser has set `lead` and `cluster_locks` from it. */
 enum fsd_mode { FSD_MODE_UNSET, FSD_MODE_SINGLE, FSD_MODE_ALL };
 
+/* --role. Not given: a voter, unless the data directory holds a tiebreaker. */
+enum fsd_role { FSD_ROLE_UNSET, FSD_ROLE_VOTER, FSD_ROLE_STANDBY, FSD_ROLE_TIEBREAKER };
+
 /* How the node takes part in its cluster. */
 struct fsd_member_options {
 	const char *listen;    /* NULL: not given */
 	const char *advertise; /* where others dial what listens at `listen`; NULL: there */
 	const char *join[FSD_PEERS_MAX + 1]; /* NULL-terminated */
 	struct rlog_token token;	     /* `expires` 0: none */
-	bool stands_by;			     /* --role=standby */
+	enum fsd_role role;
 	uint64_t replace_after_ms;	     /* 0: the default; WREP_NEVER */
 	const char *zone;		     /* NULL: it is not known */
 	unsigned voters; /* how many a cluster that this node begins is to have; 0: all */

@@ -46,13 +46,22 @@ static size_t count_in_state(const json_t *list, const char *state)
 	return count;
 }
 
+static size_t count_servers(const struct rlog_status *status)
+{
+	size_t count = 0;
+
+	for (unsigned i = 0; i < status->member_count; i++)
+		count += !status->members[i].profile.is_tiebreaker;
+	return count;
+}
+
 /* "stopped" stands for a `run` that has ended, or for a node that has not reported. It implies an application only where the
  * cluster cannot remember one. */
 static const char *state_of(const struct fsd_expected *e, const struct rlog_status *status)
 {
 	const size_t listed = json_array_size(e->application);
 	const size_t reports = listed - count_in_state(e->application, "stopped");
-	const bool has_heard_all = status->member_count == 1 || reports == status->member_count;
+	const bool has_heard_all = status->member_count == 1 || reports == count_servers(status);
 
 	if (count_in_state(e->application, "running"))
 		return "running";

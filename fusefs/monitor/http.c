@@ -123,7 +123,8 @@ static struct answer answer_leader(const struct fsd_monitor *m)
 	char line[RLOG_ADDRESS_MAX + 2];
 
 	rlog_status(wrep_log(m->fs->wrep), &status);
-	if (status.view.role == RLOG_LEADER && status.view.ready && is_ready(m, &status))
+	if (status.view.role == RLOG_LEADER && status.view.ready && is_ready(m, &status) &&
+	    !m->identity->is_tiebreaker)
 		return plain(MHD_HTTP_OK, "leader\n");
 	snprintf(line, sizeof(line), "%s\n", status.leader_address);
 	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);

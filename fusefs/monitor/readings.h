@@ -102,7 +102,7 @@ struct fsd_readings {
 	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */
 	size_t hasty_count;
 	struct {
-		bool is_disk_full;
+		bool is_disk_full, is_drained;
 		char zone[FSD_ZONE_SIZE];
 	} replies[RLOG_MEMBERS_MAX]; /* of raft.members, if they were asked */
 };

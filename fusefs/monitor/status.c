@@ -106,13 +106,15 @@ json_t *fsd_status_leader(const struct rlog_status *status)
 
 json_t *fsd_status_member(const struct rlog_member *m)
 {
-	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o, s:o, s:o}", "node", fsd_hex_json(8, m->id),
+	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o, s:o, s:o, s:o}", "node",
+			 fsd_hex_json(8, m->id),
 			 "address", fsd_bytes_json(m->address), "role",
 			 fsd_member_role_word(m->role), "connected", (int)m->connected,
 			 "match_index", fsd_number_json(m->match_index), "files_index",
 			 m->missing ? fsd_number_json(m->missing - 1) : json_null(),
 			 "program_version", text_or_null_json(m->profile.version), "format_reads",
-			 level_or_null_json(m->profile.format_reads));
+			 level_or_null_json(m->profile.format_reads), "tiebreaker",
+			 m->profile.version[0] ? json_boolean(m->profile.is_tiebreaker) : json_null());
 }
 
 static json_t *members_json(const struct fsd_readings *r)
@@ -124,8 +126,9 @@ static json_t *members_json(const struct fsd_readings *r)
 
 		if (r->asks_members)
 			json_object_update_new(member,
-					       json_pack("{s:b, s:o}", "disk_full",
-							 (int)r->replies[i].is_disk_full, "zone",
+					       json_pack("{s:b, s:b, s:o}", "disk_full",
+							 (int)r->replies[i].is_disk_full, "drained",
+							 (int)r->replies[i].is_drained, "zone",
 							 fsd_bytes_json(r->replies[i].zone)));
 		json_array_append_new(list, member);
 	}
@@ -434,6 +437,7 @@ json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 	if (r.omission == FSD_OMITS_MOST)
 		return least_json(m, &r);
 	status = node_json(m, &r);
+	json_object_set_new(status, "tiebreaker", json_boolean(m->identity->is_tiebreaker));
 	json_object_set_new(status, "why_no_leader", why_no_leader_json(&r.raft));
 	json_object_set_new(status, "partial", json_boolean(r.omission));
 	json_object_update_new(status, trouble_json(&r.trouble));

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 #include "mount/mountinfo.h"
@@ -19,6 +20,7 @@
 
 #define MARK "trusted.dqlitefs.protected"
 #define NOTE "trusted.dqlitefs.data"
+#define TIEBREAKER "user.dqlitefs.tiebreaker"
 #define NOTE_MAX 4096
 #define NAMES_SHOWN 4
 
@@ -138,10 +140,21 @@ int fsd_beneath_read_note(int fd, char *out, size_t size)
 	return fgetxattr(fd, NOTE, out, size) < 0 ? -errno : 0;
 }
 
-int fsd_beneath_write_note(int fd, const char *note, size_t len)
+int fsd_beneath_read_tiebreaker(int fd, char *out, size_t size)
+{
+	struct stat st;
+
+	if (fstat(fd, &st))
+		return -errno;
+	if (st.st_uid != 0 || (st.st_mode & (S_IWGRP | S_IWOTH)))
+		return -EPERM;
+	return fgetxattr(fd, TIEBREAKER, out, size) < 0 ? -errno : 0;
+}
+
+static int write_attribute(int fd, const char *name, const char *note, size_t len)
 {
 	char old[NOTE_MAX];
-	const ssize_t old_len = fgetxattr(fd, NOTE, old, sizeof(old));
+	const ssize_t old_len = fgetxattr(fd, name, old, sizeof(old));
 	int flags = 0, rv;
 	bool is_protected;
 
@@ -150,11 +163,21 @@ int fsd_beneath_write_note(int fd, const char *note, size_t len)
 	is_protected = fgetxattr(fd, MARK, NULL, 0) >= 0 && !ioctl(fd, FS_IOC_GETFLAGS, &flags) &&
 		       (flags & FS_IMMUTABLE_FL);
 	rv = is_protected ? set_immutable(fd, flags, false) : 0;
-	if (!rv && (len ? fsetxattr(fd, NOTE, note, len, 0) : fremovexattr(fd, NOTE)))
+	if (!rv && (len ? fsetxattr(fd, name, note, len, 0) : fremovexattr(fd, name)))
 		rv = -errno;
 	if (is_protected && set_immutable(fd, flags, true))
 		rv = -errno;
 	if (!rv)
 		fsync(fd); /* a file system that cannot has the note all the same */
 	return rv;
+}
+
+int fsd_beneath_write_note(int fd, const char *note, size_t len)
+{
+	return write_attribute(fd, NOTE, note, len);
+}
+
+int fsd_beneath_write_tiebreaker(int fd, const char *data, size_t len)
+{
+	return write_attribute(fd, TIEBREAKER, data, len);
 }

@@ -30,6 +30,11 @@ int fsd_beneath_unprotect(int fd);
 int fsd_beneath_read_note(int fd, char *out, size_t size);
 int fsd_beneath_write_note(int fd, const char *note, size_t len);
 
+/* The same for the path of a tiebreaker's data directory. This note needs no CAP_SYS_ADMIN, and anybody may read it. Reading
+ * returns -EPERM if another user than root could have written it. */
+int fsd_beneath_read_tiebreaker(int fd, char *out, size_t size);
+int fsd_beneath_write_tiebreaker(int fd, const char *data, size_t len);
+
 /* Some of the names in it, with commas between, and how many more there are. Returns how many there are in all, or
  * -errno. */
 int fsd_beneath_names(int fd, char *out, size_t size);

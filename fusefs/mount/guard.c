@@ -388,6 +388,11 @@ int fsd_guard_start(struct fsd_guard **out, const struct fsd_numbers *of_files,
 	return rv;
 }
 
+void fsd_guard_log_crashes(void)
+{
+	watch_crashes(-1);
+}
+
 int fsd_guard_watch(struct fsd_guard *guard, unsigned connection)
 {
 	struct pollfd pfd = {.fd = guard->fd, .events = POLLIN};

@@ -33,6 +33,9 @@ int fsd_guard_start(struct fsd_guard **out, const struct fsd_numbers *of_files,
  * [main thread] */
 int fsd_guard_watch(struct fsd_guard *guard, unsigned connection);
 
+/* In the place of that, for a daemon without a mount: a crash is logged all the same. */
+void fsd_guard_log_crashes(void);
+
 enum fsd_guarded {
 	FSD_GUARDED_MOUNT,
 	FSD_GUARDED_DEVICE, /* /dev/fuse */

@@ -5,7 +5,7 @@
  *
  * Version 1 is the first. Numbers are hexadecimal strings, since JSON's own are doubles. Former builds wrote no
  * "lead_follows", and ignore it. "listen" is there with --advertise only. "had_secret": true is there after a mount
- * with --secret; release 0.1.0 ignores it.
+ * with --secret; release 0.1.0 ignores it. "tiebreaker": true marks that role; a release without it mounts the node as a voter.
  *
  * A node chooses its number itself and saves it before it asks to join: if it dies in between, the
  * next start asks again under the same number, which is harmless. In the good case the file is
@@ -77,14 +77,14 @@ static int parse(const char *text, size_t len, struct fsd_identity *out)
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
 	uint64_t number;
 	json_int_t made = 0;
-	int version, follows = 0, had_secret = 0, rv = -EINVAL;
+	int version, follows = 0, had_secret = 0, is_tiebreaker = 0, rv = -EINVAL;
 
 	memset(out, 0, sizeof(*out));
 	if (!root ||
-	    json_unpack(root, "{s:i, s:s, s:s, s:s, s:s, s?I, s?b, s?s, s?b}", "version", &version,
+	    json_unpack(root, "{s:i, s:s, s:s, s:s, s:s, s?I, s?b, s?s, s?b, s?b}", "version", &version,
 			"node", &node, "cluster", &cluster, "address", &address, "state", &state,
 			"made", &made, "lead_follows", &follows, "listen", &listen, "had_secret",
-			&had_secret))
+			&had_secret, "tiebreaker", &is_tiebreaker))
 		goto out;
 	if (version != VERSION) {
 		rv = -EPROTONOSUPPORT;
@@ -96,6 +96,7 @@ static int parse(const char *text, size_t len, struct fsd_identity *out)
 	out->node = (uint32_t)number;
 	out->lead_follows = follows;
 	out->had_secret = had_secret;
+	out->is_tiebreaker = is_tiebreaker;
 	strcpy(out->address, address);
 	if (listen)
 		strcpy(out->listen, listen);
@@ -162,11 +163,12 @@ int fsd_identity_write(int state_fd, const struct fsd_identity *identity,
 	snprintf(text, sizeof(text),
 		 "{\"version\": %d, \"node\": \"%08" PRIx32 "\", \"cluster\": \"%016" PRIx64
 		 "\",\n \"address\": \"%s\", \"state\": \"%s\", \"made\": %" PRIu64
-		 ", \"lead_follows\": %s%s%s%s%s}\n",
+		 ", \"lead_follows\": %s%s%s%s%s%s}\n",
 		 VERSION, identity->node, identity->cluster, identity->address,
 		 state_names[identity->state], identity->made,
 		 identity->lead_follows ? "true" : "false",
 		 identity->had_secret ? ", \"had_secret\": true" : "",
+		 identity->is_tiebreaker ? ", \"tiebreaker\": true" : "",
 		 identity->listen[0] ? ", \"listen\": \"" : "", identity->listen,
 		 identity->listen[0] ? "\"" : "");
 	errno = 0;

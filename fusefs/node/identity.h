@@ -32,6 +32,7 @@ struct fsd_identity {
 	/* Unless the command says otherwise; false in data from before there was such a thing. */
 	bool lead_follows;
 	bool had_secret; /* it was mounted with --secret, and not with --insecure since */
+	bool is_tiebreaker; /* it was started with --role=tiebreaker, and with no other role since */
 	char address[FSD_ADDRESS_SIZE]; /* at which the others dial it */
 	char listen[FSD_ADDRESS_SIZE];	/* where it listens; empty: there */
 	bool listens_on_loopback;	/* by the running node's socket; not in the file */
