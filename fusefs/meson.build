@@ -1,6 +1,10 @@
 # The mount. main.c is not among the sources: the program links this library, and so do tests.
 
 fusefs_sources = files(
+  'address/check.c',
+  'address/hold.c',
+  'address/iproute.c',
+  'address/neighbour.c',
   'backup/access.c',
   'backup/archive.c',
   'backup/archiver.c',
@@ -33,11 +37,13 @@ fusefs_sources = files(
   'backup/upkeep.c',
   'backup/walk.c',
   'cli/agreement.c',
+  'cli/cmd_address.c',
   'cli/cmd_app.c',
   'cli/cmd_archive.c',
   'cli/cmd_backup.c',
   'cli/cmd_doctor.c',
   'cli/cmd_drain.c',
+  'cli/cmd_drill.c',
   'cli/cmd_events.c',
   'cli/cmd_import_export.c',
   'cli/cmd_log.c',

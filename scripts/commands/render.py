@@ -59,7 +59,7 @@ def wrap(markdown: str, first: str = "", indent: int = 0) -> list[str]:
 
 
 def overview(sections: list[Section]) -> list[str]:
-    lines = ["dqlitefs replicates a directory of SQLite databases and files across machines.", ""]
+    lines = ["dqlitefs replicates a directory of SQLite databases and files across machines."]
     lines += ["Usage: dqlitefs COMMAND [ARGUMENTS] [OPTIONS]", ""]
     for task, commands in by_task(sections).items():
         cells = [f"  {command.name:<9}{command.summary:<{SUMMARY_MAX + 1}}" for command in commands]

@@ -1,0 +1,32 @@
+/* Floating addresses: IP addresses that belong to whichever machine runs `dqlitefs address` at the moment.
+ *
+ * Nothing here knows of the cluster: `dqlitefs run --on-leader` starts and stops the holder. The functions run ip(8) of iproute2.
+ * Each returns 0, or -errno after one line on stderr that names the cause and the remedy. [main thread]
+ */
+#ifndef FUSEFS_ADDRESS_ADDRESS_H
+#define FUSEFS_ADDRESS_ADDRESS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include "address/floating.h"
+
+/* Parses an IPv4 or IPv6 unicast address, and leaves the device empty. Brackets and a prefix length are accepted and ignored.
+ * -EINVAL otherwise. */
+int fsd_address_parse(const char *text, struct fsd_floating *out);
+
+/* Sets the device: `device`, or if that is NULL, the one on whose segment the address lies. Changes nothing on the machine.
+ * -EEXIST: the address is one of the machine's own. -ENETUNREACH, -ENODEV: there is no such Ethernet device. */
+int fsd_address_place(struct fsd_floating *a, const char *device);
+
+/* Both of the above. With `must_be_unused` it also asks the segment, for about a second, and returns -EADDRINUSE if another
+ * machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
+int fsd_address_check(const char *text, const char *device, bool must_be_unused);
+
+/* Holds and announces `count` placed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked afterwards. Removes
+ * them before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
+int fsd_address_hold(const struct fsd_floating *addresses, size_t count);
+
+/* Waits until programs can bind all `count` parsed addresses. -ETIMEDOUT after five seconds. */
+int fsd_address_wait(const struct fsd_floating *addresses, size_t count);
+
+#endif

@@ -1,0 +1,18 @@
+/* One floating address. */
+#ifndef FUSEFS_ADDRESS_FLOATING_H
+#define FUSEFS_ADDRESS_FLOATING_H
+
+#include <net/if.h>
+#include <netinet/in.h>
+
+struct fsd_floating {
+	union {
+		struct sockaddr any;
+		struct sockaddr_in v4;
+		struct sockaddr_in6 v6;
+	} ip;			     /* without a port */
+	char text[INET6_ADDRSTRLEN]; /* as inet_ntop(3) prints it */
+	char device[IF_NAMESIZE];
+};
+
+#endif

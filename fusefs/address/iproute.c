@@ -1,0 +1,188 @@
+#include "address/iproute.h"
+
+#include <jansson.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include "client/client.h"
+#include "scope.h"
+
+#define ERROR_SIZE 256
+#define WORDS(...) ((const char *const[]){"ip", __VA_ARGS__, NULL})
+
+/* ---- running ip --------------------------------------------------------------------------------- */
+
+/* Returns the wait status, or -errno. The child inherits the blocked signals, so a signal for the process group lets it finish. */
+static int run_into(const char *const *words, int out_fd, int error_fd)
+{
+	posix_spawn_file_actions_t actions;
+	int status, rv = posix_spawn_file_actions_init(&actions);
+	pid_t pid;
+
+	if (rv)
+		return -rv;
+	(void)signal(SIGCHLD, SIG_DFL);
+	rv = posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
+	if (!rv)
+		rv = posix_spawn_file_actions_adddup2(&actions, error_fd, STDERR_FILENO);
+	if (!rv)
+		rv = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)words, environ);
+	if (rv == ENOENT) /* the PATH of cron, or of su, has no sbin */
+		rv = posix_spawn(&pid, "/sbin/ip", &actions, NULL, (char *const *)words, environ);
+	posix_spawn_file_actions_destroy(&actions);
+	if (rv)
+		return -rv;
+	return TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) < 0 ? -errno : status;
+}
+
+/* `output`, unless NULL, gets the JSON that ip has printed. Returns 0, -EIO if ip has failed, or -errno; then `error` says why. */
+static int run_ip(const char *const *words, json_t **output, char error[ERROR_SIZE])
+{
+	AUTO_CLOSE const int out_fd = memfd_create("ip-output", MFD_CLOEXEC);
+	AUTO_CLOSE const int error_fd = memfd_create("ip-errors", MFD_CLOEXEC);
+	const int rv = out_fd < 0 || error_fd < 0 ? -errno : run_into(words, out_fd, error_fd);
+
+	memset(error, 0, ERROR_SIZE);
+	if (rv < 0) {
+		(void)snprintf(error, ERROR_SIZE, "cannot run ip: %s%s", strerror(-rv),
+			       rv == -ENOENT ? ": install iproute2" : "");
+		return rv;
+	}
+	if (rv) {
+		if (pread(error_fd, error, ERROR_SIZE - 1, 0) <= 0)
+			(void)snprintf(error, ERROR_SIZE, "ip has failed without a message");
+		error[strcspn(error, "\n")] = '\0';
+		return -EIO;
+	}
+	if (!output)
+		return 0;
+	*output = lseek(out_fd, 0, SEEK_SET) ? NULL : json_loadfd(out_fd, 0, NULL);
+	if (json_is_array(*output))
+		return 0;
+	(void)snprintf(error, ERROR_SIZE, "ip prints no JSON: install iproute2 5.0 or later");
+	return -EPROTO;
+}
+
+/* ---- addresses ---------------------------------------------------------------------------------- */
+
+static unsigned prefix_length(const struct fsd_floating *a)
+{
+	return a->ip.any.sa_family == AF_INET ? 32 : 128;
+}
+
+static void copy_device(const json_t *object, const char *key, char device[IF_NAMESIZE])
+{
+	const char *name = json_string_value(json_object_get(object, key));
+
+	(void)snprintf(device, IF_NAMESIZE, "%s", name ? name : "");
+}
+
+/* `info` is an element of "addr_info". A permanent address has the greatest lifetime. */
+static bool is_floating(const struct fsd_floating *a, const json_t *info)
+{
+	return fsd_client_number(info, "prefixlen") == prefix_length(a) &&
+	       json_object_get(info, "valid_life_time") &&
+	       fsd_client_number(info, "valid_life_time") <= FSD_IPROUTE_LIFETIME_S &&
+	       !fsd_client_number(info, "preferred_life_time");
+}
+
+/* Sets the devices that have the address as a floating one and as their own, or "". */
+static int look_up(const struct fsd_floating *a, char floating[IF_NAMESIZE], char own[IF_NAMESIZE])
+{
+	json_auto_t *links = NULL;
+	char error[ERROR_SIZE];
+	const int rv = run_ip(WORDS("-json", "address", "show", "to", a->text), &links, error);
+
+	floating[0] = own[0] = '\0';
+	if (rv) {
+		fsd_complain("cannot list this machine's addresses: %s", error);
+		return rv;
+	}
+	for (size_t i = 0; i < json_array_size(links); i++) {
+		const json_t *link = json_array_get(links, i);
+		const json_t *infos = json_object_get(link, "addr_info");
+
+		for (size_t k = 0; k < json_array_size(infos); k++) {
+			const json_t *info = json_array_get(infos, k);
+
+			if (json_object_get(info, "local")) /* the filter leaves empty objects */
+				copy_device(link, "ifname", is_floating(a, info) ? floating : own);
+		}
+	}
+	return 0;
+}
+
+int fsd_iproute_find(const struct fsd_floating *a, char device[IF_NAMESIZE])
+{
+	char own[IF_NAMESIZE];
+	const int rv = look_up(a, device, own);
+
+	if (rv || !own[0])
+		return rv;
+	fsd_complain("%s is this machine's own address, on %s: choose a free address of that "
+		     "network, which no machine has in its configuration",
+		     a->text, own);
+	return -EEXIST;
+}
+
+int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
+{
+	json_auto_t *routes = NULL;
+	char error[ERROR_SIZE];
+	const int rv = run_ip(WORDS("-json", "route", "get", a->text), &routes, error);
+	const json_t *route = json_array_get(routes, 0);
+
+	if (rv && rv != -EIO) {
+		fsd_complain("cannot find the route to %s: %s", a->text, error);
+		return rv;
+	}
+	if (fsd_client_says(route, "type", "broadcast")) {
+		fsd_complain("%s is the broadcast address of its network: choose another", a->text);
+		return -ENETUNREACH;
+	}
+	copy_device(route, "dev", device);
+	if (device[0] && !json_object_get(route, "gateway") && !json_object_get(route, "via"))
+		return 0;
+	fsd_complain("%s lies in none of this machine's networks: choose a free address of the "
+		     "nodes' network, or name the interface with 'device'",
+		     a->text);
+	return -ENETUNREACH;
+}
+
+int fsd_iproute_renew(const struct fsd_floating *a)
+{
+	const bool is_v4 = a->ip.any.sa_family == AF_INET;
+	char error[ERROR_SIZE], prefix[INET6_ADDRSTRLEN + 8], lifetime[8];
+	int rv;
+
+	(void)snprintf(prefix, sizeof(prefix), "%s/%u", a->text, prefix_length(a));
+	(void)snprintf(lifetime, sizeof(lifetime), "%d", FSD_IPROUTE_LIFETIME_S);
+	/* Duplicate address detection would take a second, and fail while the previous holder ends. */
+	rv = run_ip(WORDS("address", "replace", prefix, "dev", a->device, "valid_lft", lifetime,
+			  "preferred_lft", "0", is_v4 ? "scope" : "nodad",
+			  is_v4 ? "host" : "noprefixroute"),
+		    NULL, error);
+	if (rv)
+		fsd_complain("cannot add %s to %s, which needs root or CAP_NET_ADMIN%s: %s",
+			     a->text, a->device, is_v4 ? "" : ", and IPv6 on that interface",
+			     error);
+	return rv;
+}
+
+int fsd_iproute_remove(const struct fsd_floating *a)
+{
+	char error[ERROR_SIZE], prefix[INET6_ADDRSTRLEN + 8], device[IF_NAMESIZE], own[IF_NAMESIZE];
+	int rv = look_up(a, device, own);
+
+	if (rv || !device[0])
+		return rv;
+	(void)snprintf(prefix, sizeof(prefix), "%s/%u", a->text, prefix_length(a));
+	rv = run_ip(WORDS("address", "delete", prefix, "dev", device), NULL, error);
+	if (rv)
+		fsd_complain("cannot remove %s from %s, where it expires within %d s: %s", a->text,
+			     device, FSD_IPROUTE_LIFETIME_S, error);
+	return rv;
+}

@@ -1,0 +1,139 @@
+/* dqlitefs address ADDRESS...: the command line. The folder address/ does the work. */
+#include <stdio.h>
+#include <string.h>
+#include "address/address.h"
+#include "cli/command.h"
+#include "cli/config.h"
+#include "client/cli.h"
+
+#define ADDRESSES_MAX 16
+
+enum action { HOLD, WAIT, CHECK, CHECK_UNUSED };
+
+struct given {
+	struct fsd_floating addresses[ADDRESSES_MAX];
+	size_t count;
+	const char *device, *config;
+	enum action action;
+};
+
+static bool take_address(struct given *g, const char *text)
+{
+	struct fsd_floating a;
+
+	if (fsd_address_parse(text, &a))
+		return false;
+	for (size_t i = 0; i < g->count; i++)
+		if (!strcmp(g->addresses[i].text, a.text))
+			return true;
+	if (g->count == ADDRESSES_MAX) {
+		fsd_complain("give at most %d addresses", ADDRESSES_MAX);
+		return false;
+	}
+	g->addresses[g->count++] = a;
+	return true;
+}
+
+static bool take_addresses(struct given *g, char *list)
+{
+	const char *items[ADDRESSES_MAX + 1] = {NULL}, *why;
+
+	if (fsd_list_parse(list, FSD_LIST_WORDS, items, ADDRESSES_MAX, &why)) {
+		fsd_complain("give 1 to %d addresses: %s", ADDRESSES_MAX, why);
+		return false;
+	}
+	for (size_t i = 0; items[i]; i++)
+		if (!take_address(g, items[i]))
+			return false;
+	return true;
+}
+
+static bool take_action(struct given *g, enum action action)
+{
+	if (g->action != HOLD && g->action != action) {
+		fsd_complain("give only one of --check and --wait");
+		return false;
+	}
+	g->action = action;
+	return true;
+}
+
+static bool take_option(struct given *g, int option, char *value)
+{
+	switch (option) {
+	case FSD_OPT_ADDRESS:
+		return take_addresses(g, value);
+	case FSD_OPT_DEVICE:
+		g->device = value;
+		return true;
+	case FSD_OPT_CONFIG:
+		g->config = value;
+		return true;
+	case FSD_OPT_WAIT:
+		return take_action(g, WAIT);
+	case FSD_OPT_CHECK:
+		if (!value || !strcmp(value, "local"))
+			return take_action(g, CHECK);
+		if (!strcmp(value, "unused"))
+			return take_action(g, CHECK_UNUSED);
+		fsd_complain("--check=%s is not one of local, unused", value);
+		return false;
+	default:
+		return false;
+	}
+}
+
+static bool take_line(void *arg, int option, char *value)
+{
+	if (option == FSD_OPT_ADDRESS || option == FSD_OPT_DEVICE)
+		return take_option(arg, option, value);
+	fsd_complain("this file takes only 'address' and 'device'");
+	return false;
+}
+
+static bool parse(int argc, char **argv, struct given *g)
+{
+	const struct fsd_config file = {.command = fsd_command_find("address"),
+					.take = take_line,
+					.arg = g};
+	const char *device;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1)
+		if (!take_option(g, c, optarg))
+			return false;
+	for (int i = optind; i < argc; i++)
+		if (!take_addresses(g, argv[i]))
+			return false;
+	device = g->device;
+	if (g->config && !fsd_config_read(&file, g->config))
+		return false;
+	if (device)
+		g->device = device;
+	if (!g->count && g->config)
+		fsd_complain("%s names no address: add 'address = IP'", g->config);
+	else if (!g->count)
+		fsd_complain("address needs an ADDRESS: see 'dqlitefs help address'");
+	return g->count;
+}
+
+int fsd_cmd_address(int argc, char **argv)
+{
+	struct given g = {0};
+	int rv = 0;
+
+	if (!parse(argc, argv, &g))
+		return FSD_EXIT_USAGE;
+	if (g.action == WAIT)
+		return fsd_address_wait(g.addresses, g.count) ? FSD_EXIT_FAILED : 0;
+	for (struct fsd_floating *a = g.addresses; !rv && a < g.addresses + g.count; a++) {
+		rv = fsd_address_place(a, g.device);
+		if (!rv && g.action == CHECK_UNUSED)
+			rv = fsd_address_check(a->text, a->device, true);
+		if (!rv && g.action != HOLD)
+			printf("%s can be held on %s\n", a->text, a->device);
+	}
+	if (!rv && g.action == HOLD)
+		rv = fsd_address_hold(g.addresses, g.count);
+	return rv ? FSD_EXIT_FAILED : 0;
+}

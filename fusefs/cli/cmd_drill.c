@@ -1,0 +1,415 @@
+/* dqlitefs drill MOUNTPOINT: a failover on purpose.
+ *
+ * The command chooses a node whose `run` stands by, transfers leadership to it, and watches the reports of `run`
+ * (daemon/application.h) until the application runs there and the previous instance has ended. It changes nothing before the
+ * transfer, and pins nothing, so an application that fails on the new leader moves on as it would after a real failure.
+ */
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+#include "cli/command.h"
+#include "client/client.h"
+#include "client/health.h"
+
+#define TIMEOUT_MS (2 * FSD_MINUTE_MS) /* more than the default start period of `run` */
+#define LOOK_MS 10
+#define SLOW_LOOK_MS 100 /* after SLOW_FROM_MS, when precision matters less than load */
+#define SLOW_FROM_MS 5000
+
+enum result { PASSED, REFUSED, FAILED };
+
+struct drill {
+	const char *wanted; /* --to, or NULL */
+	uint64_t timeout_ms;
+	bool prints_json;
+
+	struct fsd_query query;
+	json_t *status;	     /* the latest */
+	json_t *from, *to;   /* members, or NULL */
+	uint64_t failures;   /* of the application on `to`, before the drill */
+	uint64_t begun_ms;   /* by rlog_clock_ms() */
+	json_t *handover_ms; /* durations from `begun_ms`; NULL: not reached */
+	json_t *down_ms;
+	char reason[FSD_SHOWN_SIZE]; /* unless it has passed */
+};
+
+static void explain(struct drill *d, const char *format, ...) __attribute__((format(printf, 2, 3)));
+static void explain(struct drill *d, const char *format, ...)
+{
+	const size_t used = strlen(d->reason);
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(d->reason + used, sizeof(d->reason) - used, format, args);
+	va_end(args);
+}
+
+/* ---- reading the status ------------------------------------------------------------------------- */
+
+/* A member, a leader and a report of `run` all have the keys "node" and "address". */
+static const char *text_of(const json_t *object, const char *key)
+{
+	const char *text = json_string_value(json_object_get(object, key));
+
+	return text ? text : "-";
+}
+
+static bool is_same_node(const json_t *a, const json_t *b)
+{
+	return json_equal(json_object_get(a, "node"), json_object_get(b, "node"));
+}
+
+/* The entry about `node` in the list under `key`, or NULL. */
+static json_t *entry_of(const json_t *answer, const char *key, const json_t *node)
+{
+	const json_t *list = json_object_get(answer, key);
+
+	for (size_t i = 0; i < json_array_size(list); i++)
+		if (is_same_node(json_array_get(list, i), node))
+			return json_array_get(list, i);
+	return NULL;
+}
+
+static json_t *leader_of(const struct drill *d)
+{
+	return json_object_get(d->status, "leader");
+}
+
+static json_t *report_of(const struct drill *d, const json_t *node)
+{
+	return entry_of(d->status, "application", node);
+}
+
+static bool is_in_state(const struct drill *d, const json_t *node, const char *state)
+{
+	return fsd_client_says(report_of(d, node), "state", state);
+}
+
+/* Consumes the request. Returns the answer, or NULL with a reason. */
+static json_t *ask(struct drill *d, json_t *request)
+{
+	json_t *answer = fsd_query_ask(&d->query, request);
+	char error[FSD_SHOWN_SIZE];
+
+	if (answer && !json_object_get(answer, "error"))
+		return answer;
+	explain(d, "%s",
+		answer ? fsd_client_text(answer, "error", error) : fsd_query_why_silent(&d->query));
+	json_decref(answer);
+	return NULL;
+}
+
+static bool refresh(struct drill *d, bool asks_members)
+{
+	json_decref(d->status);
+	d->status = ask(d, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1, "ask",
+				     (int)asks_members));
+	return d->status;
+}
+
+/* Appends where the application is now. */
+static void explain_whereabouts(struct drill *d)
+{
+	const json_t *reports = json_object_get(d->status, "application");
+	char cause[FSD_SHOWN_SIZE];
+	bool is_anywhere = false;
+
+	for (size_t i = 0; i < json_array_size(reports); i++) {
+		json_t *r = json_array_get(reports, i);
+
+		if (fsd_client_says(r, "state", "standby") ||
+		    fsd_client_says(r, "state", "stopped"))
+			continue;
+		explain(d, "%s %s on %s", is_anywhere ? "," : "; the application is now",
+			text_of(r, "state"), text_of(r, "address"));
+		if (!fsd_client_says(r, "state", "running") &&
+		    json_is_string(json_object_get(r, "last_failure")))
+			explain(d, " (last failure: %s)",
+				fsd_client_text(r, "last_failure", cause));
+		is_anywhere = true;
+	}
+	if (!is_anywhere)
+		explain(d, "; no connected node runs the application now");
+}
+
+/* ---- before the transfer ------------------------------------------------------------------------ */
+
+/* Is there an application to move? */
+static bool may_begin(struct drill *d)
+{
+	char line[FSD_SHOWN_SIZE];
+	const enum fsd_health health = fsd_health_of(d->status, line);
+
+	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
+	    fsd_status_is_in_maintenance(d->status, line)) {
+		explain(d, "%s", line);
+	} else if (!json_array_size(json_object_get(d->status, "application"))) {
+		explain(d,
+			"no node reports an application: start it with 'dqlitefs run --on-leader' "
+			"and --health or --failover-after, or move only leadership with "
+			"'dqlitefs transfer'");
+	} else if (!is_in_state(d, leader_of(d), "running")) {
+		explain(d, "the application is not healthy on the leader, %s",
+			text_of(leader_of(d), "address"));
+		explain_whereabouts(d);
+		explain(d, ": see the output of 'dqlitefs run' there");
+	} else {
+		return true;
+	}
+	return false;
+}
+
+/* Why this member could not take over; NULL if it could. */
+static const char *obstacle(const struct drill *d, const json_t *quorum, const json_t *member)
+{
+	const json_t *unhealthy = entry_of(quorum, "unhealthy", member);
+
+	if (is_same_node(member, leader_of(d)))
+		return "is the leader already";
+	if (!fsd_client_says(member, "role", "voter"))
+		return "is not a voter";
+	if (unhealthy)
+		return text_of(unhealthy, "why");
+	if (fsd_client_flag(member, "tiebreaker"))
+		return "is a tiebreaker";
+	if (fsd_client_flag(member, "drained"))
+		return "is drained ('dqlitefs drain --undo' there ends that)";
+	if (is_in_state(d, member, "standby"))
+		return NULL;
+	if (!report_of(d, member) || is_in_state(d, member, "stopped"))
+		return "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
+	if (is_in_state(d, member, "failed"))
+		return "rests after the application has failed there (wait, or restart its 'dqlitefs run')";
+	return "has an instance already (it is still ending, or its 'dqlitefs run' lacks --on-leader)";
+}
+
+/* Takes the first fit member after the leader, so that repeated drills visit every node. */
+static bool choose(struct drill *d, const json_t *quorum)
+{
+	const json_t *members = json_object_get(d->status, "members");
+	const size_t count = json_array_size(members);
+	size_t leader = 0, unfit = 0;
+
+	while (leader < count && !is_same_node(json_array_get(members, leader), leader_of(d)))
+		leader++;
+	d->from = json_incref(leader_of(d));
+	for (size_t step = 1; step <= count; step++) {
+		json_t *member = json_array_get(members, (leader + step) % count);
+		const char *why = obstacle(d, quorum, member);
+
+		if (d->wanted ? !fsd_client_says(member, "node", d->wanted) &&
+					!fsd_client_says(member, "address", d->wanted)
+			      : is_same_node(member, d->from))
+			continue;
+		if (!why) {
+			d->reason[0] = '\0';
+			d->to = json_incref(member);
+			return true;
+		}
+		if (!d->wanted)
+			explain(d, "%s", unfit ? "; " : "no other node could take over: ");
+		explain(d, "%s %s", text_of(member, "address"), why);
+		unfit++;
+	}
+	if (!unfit && d->wanted)
+		explain(d, "no member %s: name one that 'dqlitefs status' lists", d->wanted);
+	else if (!unfit)
+		explain(d, "no other node could take over: the cluster has only this one");
+	return false;
+}
+
+static bool prepare(struct drill *d)
+{
+	/* Index 1: a busy cluster's followers always lack the newest entries, and the transfer waits for those. */
+	json_auto_t *quorum = ask(d, json_pack("{s:s, s:i}", "command", "quorum", "index", 1));
+	char line[FSD_SHOWN_SIZE];
+
+	if (!quorum || !refresh(d, true) || !may_begin(d) || !choose(d, quorum))
+		return false;
+	if (!d->query.uses_control) {
+		explain(d,
+			"only root can move leadership: run this command as root on the daemon's "
+			"host, or in its container");
+		return false;
+	}
+	/* A transfer needs no spare voter, but a real failover does. */
+	if (fsd_health_of_quorum(quorum, line) != FSD_HEALTHY)
+		fsd_complain("warning: a drill can pass, but the cluster is %s", line);
+	d->failures = fsd_client_number(report_of(d, d->to), "failures");
+	return true;
+}
+
+/* ---- the failover ------------------------------------------------------------------------------- */
+
+static uint64_t elapsed_ms(const struct drill *d)
+{
+	return rlog_clock_ms() - d->begun_ms;
+}
+
+static double seconds(const json_t *ms)
+{
+	return (double)fsd_number_of(ms) / FSD_SECOND_MS;
+}
+
+static bool transfer(struct drill *d)
+{
+	char from[FSD_SHOWN_SIZE], to[FSD_SHOWN_SIZE];
+	json_auto_t *answer = NULL;
+
+	if (!d->prints_json) {
+		printf("moving the application from %s to %s\n",
+		       fsd_client_text(d->from, "address", from),
+		       fsd_client_text(d->to, "address", to));
+		fflush(stdout);
+	}
+	d->begun_ms = rlog_clock_ms();
+	answer = ask(d, json_pack("{s:s, s:O}", "command", "transfer", "to",
+				  json_object_get(d->to, "address")));
+	if (answer)
+		d->handover_ms = fsd_number_json(elapsed_ms(d));
+	return answer;
+}
+
+static uint64_t new_failures(const struct drill *d)
+{
+	const uint64_t failures = fsd_client_number(report_of(d, d->to), "failures");
+
+	return failures > d->failures ? failures - d->failures : 0;
+}
+
+static bool has_instance(const struct drill *d, const json_t *node)
+{
+	return is_in_state(d, node, "running") || is_in_state(d, node, "starting") ||
+	       is_in_state(d, node, "stopping");
+}
+
+/* Waits until the application runs on a leader, and nowhere else. Returns whether that leader is the chosen node. */
+static bool await_application(struct drill *d)
+{
+	char timeout[FSD_QUANTITY_SIZE], line[FSD_SHOWN_SIZE];
+	bool has_left =
+		false; /* the first leader's report says "running" until its `run` has noticed */
+
+	fsd_duration_text(d->timeout_ms, timeout);
+	while (refresh(d, false)) {
+		const bool is_back = is_same_node(leader_of(d), d->from);
+		const bool runs = is_in_state(d, leader_of(d), "running");
+
+		has_left |= !is_in_state(d, d->from, "running") || new_failures(d);
+		if (runs && !is_same_node(leader_of(d), d->to) && (!is_back || has_left)) {
+			explain(d, "leadership did not stay on %s", text_of(d->to, "address"));
+			return false;
+		}
+		if (!runs || is_back) {
+			json_decref(d->down_ms);
+			d->down_ms = NULL;
+		} else if (!d->down_ms) {
+			d->down_ms = fsd_number_json(elapsed_ms(d));
+		}
+		if (d->down_ms && !has_instance(d, d->from))
+			return true;
+		if (fsd_status_is_in_maintenance(d->status, line)) {
+			explain(d, "%s", line);
+			return false;
+		}
+		if (elapsed_ms(d) >= d->timeout_ms) {
+			explain(d,
+				d->down_ms ? "the previous instance on %s did not end within %s"
+					   : "the application was not healthy on %s within %s",
+				text_of(d->down_ms ? d->from : d->to, "address"), timeout);
+			return false;
+		}
+		usleep((elapsed_ms(d) < SLOW_FROM_MS ? LOOK_MS : SLOW_LOOK_MS) * 1000);
+	}
+	return false;
+}
+
+static enum result perform(struct drill *d)
+{
+	if (!prepare(d))
+		return REFUSED;
+	if (transfer(d)) {
+		if (await_application(d))
+			return PASSED;
+	} else {
+		json_decref(d->status);
+		d->status = fsd_query_ask(&d->query, fsd_client_brief_status());
+	}
+	if (json_object_get(d->status, "application"))
+		explain_whereabouts(d);
+	else
+		explain(d,
+			"; the application's state is unknown: run 'dqlitefs status' on another node");
+	return FAILED;
+}
+
+/* ---- the command -------------------------------------------------------------------------------- */
+
+static void print_json(const struct drill *d, enum result result)
+{
+	static const char *const results[] = {"passed", "refused", "failed"};
+	json_auto_t *all =
+		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o}", "result", results[result],
+			  "reason", result == PASSED ? NULL : fsd_bytes_json(d->reason), "from",
+			  json_object_get(d->from, "address"), "to",
+			  json_object_get(d->to, "address"), "handover_ms", d->handover_ms,
+			  "down_ms", d->down_ms, "failures", fsd_number_json(new_failures(d)));
+
+	json_dumpf(all, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
+	putchar('\n');
+}
+
+static void print_result(const struct drill *d, enum result result)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	if (result != PASSED)
+		fsd_complain("%s: %s",
+			     result == REFUSED ? "no drill, and nothing was changed"
+					       : "the drill has failed",
+			     d->reason);
+	else if (new_failures(d))
+		fsd_complain("warning: the application ran only after a restart: %s",
+			     fsd_client_text(report_of(d, d->to), "last_failure", text));
+	if (d->prints_json)
+		print_json(d, result);
+	else if (result == PASSED)
+		printf("passed: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n",
+		       fsd_client_text(d->to, "address", text), seconds(d->down_ms),
+		       seconds(d->handover_ms));
+}
+
+int fsd_cmd_drill(int argc, char **argv)
+{
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_SECOND_MS,
+							.min_ms = 1,
+							.max_ms = FSD_DAY_MS};
+	struct drill d = {.timeout_ms = TIMEOUT_MS};
+	const char *mountpoint;
+	enum result result;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || (c == FSD_OPT_TIMEOUT &&
+				 !fsd_option_duration("timeout", optarg, &range, &d.timeout_ms)))
+			return FSD_EXIT_USAGE;
+		if (c == FSD_OPT_TO)
+			d.wanted = optarg;
+		d.prints_json |= c == FSD_OPT_JSON;
+	}
+	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
+	if (!mountpoint)
+		return FSD_EXIT_USAGE;
+	if (fsd_query_open(&d.query, mountpoint))
+		return FSD_EXIT_FAILED;
+	result = perform(&d);
+	print_result(&d, result);
+	fsd_query_close(&d.query);
+	json_decref(d.status);
+	json_decref(d.from);
+	json_decref(d.to);
+	json_decref(d.handover_ms);
+	json_decref(d.down_ms);
+	return result == PASSED ? 0 : FSD_EXIT_FAILED;
+}

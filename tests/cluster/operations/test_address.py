@@ -1,0 +1,172 @@
+"""`dqlitefs address` without a cluster, on two machines and a client. test_clients.py moves it with a leader."""
+
+import select
+import signal
+import socket
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+from harness import PROGRAM, Workspace, run, until
+from segment import FLOATING, Segment
+
+V4, V6 = FLOATING
+PORT = 8080
+
+
+@pytest.fixture(scope="module")
+def segment():
+    with Workspace() as workspace:
+        segment = Segment(workspace, 2)
+        segment.ip("-n", segment.names[0], "route", "add", "default", "via", segment.hosts[-1])
+        segment.ip("-n", segment.names[0], "route", "add", "default", "via", segment.hosts6[-1])
+        yield segment
+
+
+@pytest.fixture
+def hold(segment):
+    holders = []
+
+    def start(machine, *words):
+        holders.append(segment.start(machine, PROGRAM, "address", *(words or FLOATING), stderr=subprocess.PIPE))
+        for _ in FLOATING:
+            assert b"holding" in holders[-1].stderr.readline()
+        return holders[-1]
+
+    yield start
+    for holder in holders:
+        holder.terminate()
+        holder.communicate(timeout=60)
+
+
+@pytest.fixture
+def reached(segment):
+    """Returns the machine at which the client's datagram to an address arrives, or None."""
+
+    def open_socket(machine):
+        with segment.threads(machine) as thread:
+            opened = stack.enter_context(thread.submit(socket.socket, socket.AF_INET6, socket.SOCK_DGRAM).result())
+        opened.bind(("::", PORT))
+        return opened
+
+    def send(address):
+        client.sendto(b".", (address if ":" in address else f"::ffff:{address}", PORT))
+        for server in select.select(servers, [], [], 0.2)[0]:
+            return server.recv(1) and servers.index(server)
+        return None
+
+    with ExitStack() as stack:
+        *servers, client = map(open_socket, range(3))
+        yield lambda: [send(address) for address in FLOATING]
+
+
+def test_client_with_a_warm_cache_follows_the_newer_holder_and_returns_when_that_ends(segment, hold, reached):
+    hold(0)
+    until("the client reaches the first", lambda: reached() == [0, 0])
+    second = hold(1)
+    until("it reaches the second, though the first still holds them", lambda: reached() == [1, 1])
+    second.terminate()
+    assert second.wait(60) == 0 and not segment.addresses(1) & set(FLOATING)
+    until("it reaches the first again", lambda: reached() == [0, 0])
+
+
+def test_held_address_is_usable_at_once_and_is_the_source_of_no_connection(segment, hold):
+    hold(0)
+    assert segment.run(0, PROGRAM, "address", "--wait", *FLOATING).code == 0
+    # The machine's own addresses are now the newer ones, as after a DHCP lease has run out, and match no network.
+    for own, length in (segment.hosts[0], 24), (segment.hosts6[0], 64):
+        segment.ip("-n", segment.names[0], "address", "add", own.replace("213", "214"), "dev", "eth0", "nodad")
+        segment.ip("-n", segment.names[0], "route", "add", own.replace("213", "215"), "dev", "eth0")
+        assert segment.ask(0, "route", "get", own.replace("213", "215"))[0]["prefsrc"] not in FLOATING
+        segment.ip("-n", segment.names[0], "address", "delete", f"{own}/{length}", "dev", "eth0")
+        assert segment.ask(0, "route", "get", own.replace("213", "215"))[0]["prefsrc"] not in FLOATING
+        segment.ip("-n", segment.names[0], "address", "add", f"{own}/{length}", "dev", "eth0", "nodad")
+    assert segment.ask(0, "route", "get", "fd00:213::101")[0]["prefsrc"] == segment.hosts6[0]
+
+
+def test_next_holder_adopts_what_a_killed_one_has_left(segment, hold):
+    killed = hold(1)
+    killed.kill()
+    killed.wait()
+    lifetimes = [info["valid_life_time"] for info in segment.ask(1, "address", "show", "eth0")[0]["addr_info"]]
+    assert sum(seconds <= 6 for seconds in lifetimes) == len(FLOATING)
+    successor = hold(1)
+    successor.send_signal(signal.SIGINT)
+    assert successor.wait(60) == 0 and not segment.addresses(1) & set(FLOATING)
+
+
+@pytest.mark.soak
+def test_addresses_outlast_their_lifetime_only_with_a_holder(segment, hold):
+    with segment.start(0, "ip", "monitor", "address", stdout=subprocess.PIPE, text=True) as monitor:
+        kept, killed = hold(0), hold(1)
+        killed.kill()
+        until("they expire", lambda: not segment.addresses(1) & set(FLOATING))
+        result = segment.run(1, PROGRAM, "address", "--wait", V4)
+        assert result.code == 1 and "has not come" in result.err, result
+        monitor.terminate()
+        assert "Deleted" not in monitor.stdout.read()
+    assert kept.poll() is None and segment.addresses(0) >= set(FLOATING)
+
+
+def test_ordinary_forms_of_the_file_hold_the_same_addresses(segment, hold, tmp_path):
+    text = f"\ufeff# moves\r\nAddress = {V4}/24, {V4}\r\naddress=[FD00:213:0::0100]  ; the same\r\ndevice = eth0\r\n"
+    (tmp_path / "a.conf").write_text(text)
+    before = segment.addresses(1)
+    hold(1, "--config", tmp_path / "a.conf")
+    assert segment.addresses(1) - before == set(FLOATING)
+
+
+@pytest.mark.parametrize("address", ["10.213.7.50/32", "fd00:213::50/128", "10.213.7.51/24"])
+@pytest.mark.parametrize("lifetime", ["forever", "600"])
+def test_own_address_of_the_machine_is_neither_taken_nor_deleted(segment, address, lifetime):
+    change = ["-n", segment.names[1], "address"]
+    segment.ip(*change, "add", address, "dev", "eth0", "valid_lft", lifetime, "preferred_lft", lifetime)
+    before = segment.addresses(1)
+    result = segment.run(1, PROGRAM, "address", V4, address)
+    assert result.code == 1 and "this machine's own address, on eth0" in result.err, result
+    assert segment.addresses(1) == before
+    segment.ip(*change, "delete", address, "dev", "eth0")
+
+
+def test_check_finds_an_address_that_another_machine_has(segment):
+    for taken in segment.hosts[0], segment.hosts6[0]:
+        assert segment.run(1, PROGRAM, "address", "--check", taken).code == 0
+        result = segment.run(1, PROGRAM, "address", "--check=unused", taken)
+        assert result.code == 1 and f"another machine on eth0 has {taken}" in result.err, result
+    result = segment.run(1, PROGRAM, "address", "--check=unused", *FLOATING)
+    assert (result.code, result.out) == (0, f"{V4} can be held on eth0\n{V6} can be held on eth0\n"), result
+    assert not segment.addresses(1) & set(FLOATING)
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "complaint"),
+    [
+        ([], 2, "needs an ADDRESS"),
+        (["app.example"], 2, "is no IP address"),
+        ([f"{V4}:80"], 2, "without a port"),
+        (["10.213.7.010"], 2, "is no IP address"),
+        (["/24"], 2, "is no IP address"),
+        (["1" * 300], 2, "is no IP address"),
+        (["127.0.0.2"], 2, "special use"),
+        (["fe80::100"], 2, "special use"),
+        (["--config=/dev/null"], 2, "add 'address = IP'"),
+        ([V4, "--check", "--wait"], 2, "only one of"),
+        (["10.213.7.255"], 1, "broadcast address"),
+        (["10.213.9.1"], 1, "none of this machine's networks"),
+        (["fd00:9::1"], 1, "none of this machine's networks"),
+        ([V4, "--device=eth9"], 1, "'ip link' lists"),
+        ([V4, "--device=eth0-with-a-long-name"], 1, "'ip link' lists"),
+        ([V4, "--device=lo"], 1, "no Ethernet interface"),
+    ],
+)
+def test_bad_input_is_refused_with_one_line(segment, words, code, complaint):
+    for machine in 0, 1:  # with and without a default route
+        result = segment.run(machine, PROGRAM, "address", *words)
+        assert result.code == code and complaint in result.err and result.err.count("\n") == 1, result
+
+
+@pytest.mark.parametrize("capability", ["net_raw", "net_admin"])
+def test_missing_capability_is_named(segment, capability):
+    result = run([*segment.prefixes()[1], "setpriv", f"--bounding-set=-{capability}", PROGRAM, "address", V4])
+    assert result.code == 1 and f"CAP_{capability.upper()}" in result.err, result
+    assert V4 not in segment.addresses(1)

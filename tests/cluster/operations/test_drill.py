@@ -1,0 +1,131 @@
+"""`dqlitefs drill` on one cluster, whose nodes run a shell script under `run`."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from harness import PROGRAM, Cluster, Workspace, run, until
+from supervised import states
+from test_ordinary_users import ALICE, open_up, user
+
+# Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "slow" delays its end.
+SCRIPT = """[ ! -e broken ] || exit 3
+trap 'while [ -e slow ]; do sleep 0.1; done; rm -f up; exit' TERM
+touch up; sleep 1000 & wait"""
+OPTIONS = ["--on-leader", "--settle=0", "--grace=60", "--failover-after=1", "--health-interval=0.2"]
+
+
+@pytest.fixture(scope="module")
+def single():
+    with Workspace() as workspace:
+        open_up(workspace)
+        yield Cluster(workspace, options=["--mode=single"]).start()
+
+
+@pytest.fixture
+def supervise(single):
+    """Starts `run` on the leader and on the given followers, and waits until every node knows."""
+    supervisors = {}
+
+    def start(*followers):
+        leader = single.wait_follows()
+        for node in {leader, *followers} - set(supervisors):
+            command = [PROGRAM, "run", node.mnt, *OPTIONS, "--health=[ -e up -a ! -e sick ]", "--", "sh", "-c", SCRIPT]
+            supervisors[node] = subprocess.Popen(command, cwd=node.dir)
+        expected = {node.address: "running" if node is leader else "standby" for node in supervisors}
+        until("all know the states", lambda: all(expected.items() <= states(n).items() for n in single.running))
+        return leader
+
+    yield start
+    for node, process in supervisors.items():
+        for name in "broken", "sick", "slow":
+            (node.dir / name).unlink(missing_ok=True)
+        process.terminate()
+    for process in supervisors.values():
+        process.wait(60)
+
+
+def drill(node, *options):
+    result = run([PROGRAM, "drill", node.mnt, "--json", *options], 150)
+    answer = json.loads(result.out)
+    assert result.code == (0 if answer["result"] == "passed" else 1), result
+    assert not answer["reason"] or answer["reason"] in result.err
+    return answer
+
+
+def refusal(node, *options):
+    term = node.status()["term"]
+    answer = drill(node, *options)
+    assert (answer["result"], answer["down_ms"], node.status()["term"]) == ("refused", None, term), answer
+    return answer["reason"]
+
+
+def test_drill_is_refused_with_the_reason_and_changes_nothing(single, supervise):
+    leader, (standby, bare) = single.wait_follows(), single.followers()
+    assert "no node reports an application" in refusal(bare)
+    supervise(standby)
+    assert f"{bare.address} has no 'dqlitefs run'" in refusal(standby, "--to", bare.address)
+    assert "is the leader already" in refusal(bare, "--to", leader.address)
+    assert "no member elsewhere:1" in refusal(bare, "--to=elsewhere:1")
+    denied = run([*user(ALICE), leader.workspace.base / "dqlitefs", "drill", leader.mnt])
+    assert (denied.code, denied.out) == (1, "") and "as root" in denied.err, denied
+
+    assert run([PROGRAM, "app", "stop", leader.mnt]).code == 0
+    assert "dqlitefs app start" in refusal(leader)
+    (leader.dir / "sick").touch()
+    assert run([PROGRAM, "app", "start", leader.mnt]).code == 0
+    until("it starts", lambda: states(leader)[leader.address] == "starting")
+    assert f"not healthy on the leader, {leader.address}; the application is now starting" in refusal(leader)
+
+
+def test_repeated_drills_from_one_node_visit_every_node(single, supervise):
+    first = supervise(*single.followers())
+    visited = []
+    for _ in single.nodes:
+        answer = drill(first)
+        leader = single.wait_leader()
+        assert (answer["result"], answer["to"]) == ("passed", leader.address)
+        assert answer["handover_ms"] <= answer["down_ms"]
+        assert [node for node in single.nodes if (node.dir / "up").exists()] == [leader]
+        visited.append(leader)
+    assert set(visited) == set(single.nodes)
+    result = run([PROGRAM, "drill", first.mnt, "--to", visited[0].status()["node"]])
+    assert (result.code, result.err) == (0, "")
+    assert re.search(rf"^passed: the application runs on {visited[0].address}, and was down for \d", result.out, re.M)
+
+
+def test_wait_that_gives_up_fails_and_says_where_the_application_is(single, supervise):
+    target = single.followers()[0]
+    leader = supervise(target)
+    (target.dir / "sick").touch()
+    answer = drill(leader, "--timeout=0.3")
+    assert (answer["result"], answer["down_ms"]) == ("failed", None)
+    assert f"not healthy on {target.address} within 300ms; " in answer["reason"]
+
+
+def test_application_that_fails_on_the_new_leader_fails_the_drill_though_it_runs_again(single, supervise):
+    target = single.followers()[0]
+    leader = supervise(target)
+    (target.dir / "broken").touch()
+    answer = drill(leader)
+    assert answer["result"] == "failed" and answer["failures"] >= 1
+    assert f"failed on {target.address} (last failure: it exited with code 3)" in answer["reason"]
+    assert f"running on {leader.address}" in answer["reason"]
+
+
+@pytest.mark.soak
+def test_previous_instance_that_does_not_end_fails_the_drill(single, supervise):
+    leader = supervise(single.followers()[0])
+    (leader.dir / "slow").touch()
+    assert f"previous instance on {leader.address} did not end" in drill(leader, "--timeout=10")["reason"]
+
+
+def test_missing_voter_is_passed_over_with_a_warning(single, supervise):
+    lost, target = single.followers()
+    leader = supervise(target)
+    lost.kill9()
+    until("it is missed", lambda: f"{lost.address} is not connected" in refusal(leader, "--to", lost.address))
+    result = run([PROGRAM, "drill", leader.mnt])
+    assert result.code == 0 and "the next failure stops writes" in result.err, result
+    assert single.wait_leader() is target
