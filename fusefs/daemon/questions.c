@@ -353,6 +353,11 @@ int fsd_change_members(struct fsd *fs, const struct fsd_member_change *change,
 		else if (status->view.leader_id)
 			rv = ask_leader(fs->daemon->questions, status->view.leader_id, change,
 					left);
+		/* The leader cannot reply to a node that it has removed, but it refuses that node's connections. */
+		if (rv == -ENOMSG && change->remove == fs->daemon->identity.node) {
+			rlog_status(log, status);
+			return status->removed ? 0 : rv;
+		}
 		if (!rv && change->next_leader) /* it is done when this node knows the new leader */
 			rv = -EALREADY;
 		if (rv != -EALREADY ||

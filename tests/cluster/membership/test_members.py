@@ -74,7 +74,6 @@ def test_wrong_removals_are_refused_in_one_line(cluster):
         (leader, "", "no member"),
         (leader, leader.address, "hand over first"),
         (follower, leader.address, "hand over first"),
-        (follower, follower.address, "run the command on another node"),
     ):
         result = member(node, "remove", name)
         assert result.code == 1 and says in result.err and result.err.count("\n") == 1, result
@@ -82,6 +81,8 @@ def test_wrong_removals_are_refused_in_one_line(cluster):
         result = run([PROGRAM, "member", *words])
         assert result.code == 2 and result.err.count("\n") == 1, result
     assert len(addresses(leader)) == 3
+    result = member(follower, "remove", follower.address)
+    assert result.code == 0 and follower.address not in addresses(leader), result
 
 
 def test_removed_node_says_so_and_comes_back_with_join(cluster, db):
