@@ -711,6 +711,8 @@ static void print_application(json_t *status)
 			printf("; %" PRIu64 " %s: %s", failures,
 			       failures == 1 ? "failure" : "failures, the last",
 			       fsd_client_text(node, "last_failure", text));
+		else if (json_is_string(json_object_get(node, "last_failure")))
+			printf(": %s", fsd_client_text(node, "last_failure", text));
 		putchar('\n');
 	}
 }
