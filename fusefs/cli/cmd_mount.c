@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "cli/cmd_mount.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "cli/repeat.h"
@@ -750,7 +751,7 @@ static int check(const struct fsd_options *options)
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
-int fsd_cmd_mount(int argc, char **argv)
+static int start_node(int argc, char **argv, bool must_mount)
 {
 	static struct fsd_options options; /* what it points to stays until the process ends */
 	bool only_checks = false;
@@ -762,6 +763,11 @@ int fsd_cmd_mount(int argc, char **argv)
 	if (only_checks || !options.foreground || options.log)
 		options.tell = fsd_complain;
 	fsd_tiebreaker_settle_options(&options);
+	if (must_mount && options.member.role == FSD_ROLE_TIEBREAKER) {
+		fsd_complain("a tiebreaker mounts nothing, so mount(8) and fstab cannot start it: use "
+			     "'dqlitefs mount' or the unit dqlitefs@.service");
+		return FSD_EXIT_USAGE;
+	}
 	if (only_checks)
 		return check(&options);
 	if (options.foreground)
@@ -778,4 +784,14 @@ int fsd_cmd_mount(int argc, char **argv)
 	}
 	close(pipe_fds[1]);
 	return wait_until_ready(child, pipe_fds[0]);
+}
+
+int fsd_cmd_mount(int argc, char **argv)
+{
+	return start_node(argc, argv, false);
+}
+
+int fsd_mount_for_fstab(int argc, char **argv)
+{
+	return start_node(argc, argv, true);
 }

@@ -24,6 +24,7 @@
 #include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
+#include "cli/cmd_mount.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "mount/guard.h"
@@ -312,7 +313,7 @@ static int run_mount(struct fsd_fstab line, const char *mountpoint)
 	if (!fstab_add(&line, "", "--") || !fstab_add(&line, "", mountpoint))
 		return FSD_EXIT_USAGE;
 	optind = 0;
-	return fsd_cmd_mount(line.argc, line.argv);
+	return fsd_mount_for_fstab(line.argc, line.argv);
 }
 
 /* A restriction that a remount has added stays. */

@@ -266,6 +266,10 @@ def test_role_lasts_until_another_is_given(workspace):
     starts_as_tiebreaker("--role=tiebreaker", "--data", node.data)
     assert "--role=tiebreaker" in starts_as_tiebreaker()
     assert "stays a tiebreaker" in starts_as_tiebreaker("--log-size=8M")
+    helper = workspace.base / "mount.dqlitefs"
+    helper.symlink_to(PROGRAM)
+    result = run([helper, node.data, node.mnt])
+    assert result.code and "fstab cannot start it" in result.err, result
     node.options.append("--role=voter")
     assert listing(node.start()) == tree and not node.status()["tiebreaker"]
     node.stop()
