@@ -1,0 +1,217 @@
+/* dqlitefs setup: reads the options, and refuses the wrong ones before anything changes. */
+#include <string.h>
+#include <strings.h>
+#include "cli/command.h"
+#include "client/cli.h"
+#include "node/paths.h"
+#include "node/text.h"
+#include "setup/say.h"
+#include "setup/setup.h"
+
+#define ADDRESSES_MAX 16
+#define FAILOVER_AFTER_MAX 1000
+
+/* Each of these returns the value in its usual form, or NULL after a complaint. */
+typedef const char *parser(const char *option, char *text);
+
+// NOLINTBEGIN(readability-non-const-parameter): some parsers change the text
+static const char *as_it_is(const char *option, char *text)
+{
+	return text;
+}
+
+static const char *one_of(const char *option, const char *text, const char *a, const char *b)
+{
+	if (!strcasecmp(text, a) || !strcasecmp(text, b))
+		return strcasecmp(text, a) ? b : a;
+	fsd_complain("--%s %s is not one of %s, %s", option, text, a, b);
+	return NULL;
+}
+
+static const char *mode(const char *option, char *text)
+{
+	return one_of(option, text, "single", "all");
+}
+
+static const char *engine(const char *option, char *text)
+{
+	return one_of(option, text, "podman", "docker");
+}
+
+static const char *role(const char *option, char *text)
+{
+	const char *word = one_of(option, text, "voter", "tiebreaker");
+
+	return word && !strcmp(word, "voter") ? "" : word;
+}
+
+static const char *count(const char *option, char *text)
+{
+	char *end;
+	const long number = strtol(text, &end, 10);
+
+	if (!*end && number >= 1 && number <= FAILOVER_AFTER_MAX)
+		return fsd_setup_text("%ld", number);
+	fsd_complain("--%s %s: give a number from 1 to %d", option, text, FAILOVER_AFTER_MAX);
+	return NULL;
+}
+
+static const char *days(const char *option, char *text)
+{
+	static const struct fsd_duration_range range = {FSD_DAY_MS, 1, 1000000 * FSD_DAY_MS, false};
+	uint64_t ms;
+
+	return fsd_option_duration(option, text, &range, &ms) ? text : NULL;
+}
+
+static const char *path(const char *option, char *text)
+{
+	char resolved[PATH_MAX];
+	const int rv = fsd_path_resolve(text, resolved);
+
+	if (!rv)
+		return fsd_setup_text("%s", resolved);
+	fsd_complain("--%s %s: %s", option, text, strerror(-rv));
+	return NULL;
+}
+// NOLINTEND(readability-non-const-parameter)
+
+static const char *addresses(const char *option, char *text)
+{
+	const char *items[ADDRESSES_MAX + 1] = {NULL}, *why, *list = NULL;
+
+	if (fsd_list_parse(text, FSD_LIST_WORDS, items, ADDRESSES_MAX, &why)) {
+		fsd_complain("--%s: %s", option, why);
+		return NULL;
+	}
+	for (const char **item = items; *item; item++)
+		list = list ? fsd_setup_text("%s,%s", list, *item) : *item;
+	return list;
+}
+
+static const char *mount_option(const char *option, char *text)
+{
+	static const char *const own[] = {"data",   "listen", "advertise", "join",
+					  "secret", "http",   "mode",	   "role"};
+	const struct fsd_command *mount = fsd_command_find("mount");
+	char *value = text + strspn(text, "-");
+	const char *name = fsd_text_trim(strsep(&value, "="));
+	const struct option *known = mount->options;
+
+	for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
+		if (!strcmp(name, own[i])) {
+			fsd_complain("--%s %s: setup sets that itself; see 'dqlitefs help setup'",
+				     option, name);
+			return NULL;
+		}
+	while (known->name && strcmp(known->name, name) != 0)
+		known++;
+	if (known->name)
+		return value ? fsd_setup_text("%s=%s", name, fsd_text_trim(value)) : name;
+	fsd_complain("--%s %s: give NAME=VALUE for an option of 'dqlitefs help mount'", option,
+		     name);
+	return NULL;
+}
+
+static const struct setting {
+	int option;
+	enum fsd_plan_key key;
+	parser *parse;
+	bool may_be_empty;     /* which removes it */
+	const char *separator; /* if it may be repeated */
+} settings[] = {
+	{FSD_OPT_SERVICE, FSD_PLAN_SERVICE, as_it_is, false, NULL},
+	{FSD_OPT_CONTAINER, FSD_PLAN_CONTAINER, as_it_is, false, NULL},
+	{FSD_OPT_COMPOSE, FSD_PLAN_COMPOSE, path, false, NULL},
+	{FSD_OPT_ENGINE, FSD_PLAN_ENGINE, engine, false, NULL},
+	{FSD_OPT_MODE, FSD_PLAN_MODE, mode, false, NULL},
+	{FSD_OPT_HEALTH, FSD_PLAN_HEALTH, as_it_is, true, NULL},
+	{FSD_OPT_FAILOVER_AFTER, FSD_PLAN_FAILOVER_AFTER, count, false, NULL},
+	{FSD_OPT_ADDRESS, FSD_PLAN_ADDRESS, addresses, true, ","},
+	{FSD_OPT_ARCHIVE, FSD_PLAN_ARCHIVE, path, true, NULL},
+	{FSD_OPT_ARCHIVE_COMMAND, FSD_PLAN_ARCHIVE_COMMAND, as_it_is, true, NULL},
+	{FSD_OPT_ARCHIVE_LIST, FSD_PLAN_ARCHIVE_LIST, as_it_is, true, NULL},
+	{FSD_OPT_ARCHIVE_DELETE, FSD_PLAN_ARCHIVE_DELETE, as_it_is, true, NULL},
+	{FSD_OPT_ARCHIVE_KEEP, FSD_PLAN_ARCHIVE_KEEP, days, true, NULL},
+	{FSD_OPT_MOUNT_OPTION, FSD_PLAN_MOUNT_OPTION, mount_option, true, "\n"},
+	{FSD_OPT_LISTEN, FSD_PLAN_LISTEN, as_it_is, false, NULL},
+	{FSD_OPT_ADVERTISE, FSD_PLAN_ADVERTISE, as_it_is, true, NULL},
+	{FSD_OPT_HTTP, FSD_PLAN_HTTP, as_it_is, true, NULL},
+	{FSD_OPT_DATA, FSD_PLAN_DATA, path, false, NULL},
+	{FSD_OPT_ROLE, FSD_PLAN_ROLE, role, false, NULL},
+	{0},
+};
+
+static bool take_setting(struct fsd_plan *given, int option, const char *typed)
+{
+	const struct setting *s = settings;
+	const char *name, *value, *before;
+	char *text;
+
+	while (s->parse && s->option != option)
+		s++;
+	if (!s->parse)
+		return false;
+	name = fsd_plan_name(s->key);
+	text = fsd_text_trim(fsd_setup_text("%s", typed));
+	if (!text[0] && !s->may_be_empty) {
+		fsd_complain("--%s is empty: see 'dqlitefs help setup'", name);
+		return false;
+	}
+	value = text[0] ? s->parse(name, text) : "";
+	if (!value)
+		return false;
+	if (!fsd_plan_is_text(value)) {
+		fsd_complain(
+			"--%s %s has a control character, or is no UTF-8: give one line of text",
+			name, value);
+		return false;
+	}
+	before = given->of[s->key];
+	given->of[s->key] = s->separator && before && before[0] && value[0]
+				    ? fsd_setup_text("%s%s%s", before, s->separator, value)
+				    : value;
+	return true;
+}
+
+static bool fits_together(const struct fsd_setup_request *r)
+{
+	const char *const *of = r->given.of;
+
+	if (!!of[FSD_PLAN_SERVICE] + !!of[FSD_PLAN_CONTAINER] + !!of[FSD_PLAN_COMPOSE] > 1)
+		return fsd_setup_fail("give only one of --service, --container and --compose");
+	if (r->is_forced && !r->undoes)
+		return fsd_setup_fail("--force belongs to --undo: remove it");
+	if (r->undoes && r->invitation)
+		return fsd_setup_fail("--undo takes the directory instead of --join");
+	/* An undo ignores the others, so that it can be added to the command that has set up. */
+	for (unsigned key = 0; r->invitation && key < FSD_PLAN_SHARED; key++)
+		if (of[key] && key != FSD_PLAN_ENGINE)
+			return fsd_setup_fail("--%s comes from the invitation: remove it here, or "
+					      "change it with setup on a member first",
+					      fsd_plan_name(key));
+	return true;
+}
+
+int fsd_cmd_setup(int argc, char **argv)
+{
+	struct fsd_setup_request r = {0};
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == FSD_OPT_JOIN)
+			r.invitation = optarg;
+		else if (c == FSD_OPT_DRY_RUN)
+			r.is_dry_run = true;
+		else if (c == FSD_OPT_UNDO)
+			r.undoes = true;
+		else if (c == FSD_OPT_FORCE)
+			r.is_forced = true;
+		else if (!take_setting(&r.given, c, optarg))
+			return FSD_EXIT_USAGE;
+	}
+	if ((!r.invitation || optind < argc) &&
+	    !(r.directory = fsd_only_argument(argc, argv, "DIR")))
+		return FSD_EXIT_USAGE;
+	return fits_together(&r) ? fsd_setup(&r) : FSD_EXIT_USAGE;
+}

@@ -1,0 +1,170 @@
+/* See application.h. */
+#include "setup/application.h"
+
+#include <string.h>
+#include "client/cli.h"
+#include "node/paths.h"
+#include "setup/machine.h"
+
+static struct fsd_job *announcing; /* the workload's callback has no argument */
+
+enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan)
+{
+	for (enum fsd_plan_key key = FSD_PLAN_SERVICE; key <= FSD_PLAN_COMPOSE; key++)
+		if (plan->of[key])
+			return key;
+	return FSD_PLAN_KEYS;
+}
+
+const char *fsd_setup_application_name(const struct fsd_plan *plan)
+{
+	if (plan->of[FSD_PLAN_CONTAINER])
+		return fsd_setup_text("the container %s", plan->of[FSD_PLAN_CONTAINER]);
+	if (plan->of[FSD_PLAN_COMPOSE])
+		return fsd_setup_text("the Compose project %s", plan->of[FSD_PLAN_COMPOSE]);
+	return plan->of[FSD_PLAN_SERVICE] ? plan->of[FSD_PLAN_SERVICE] : "the application";
+}
+
+static void announce(const char *step)
+{
+	fsd_job_announce(announcing, "%s", step);
+}
+
+static int find(struct fsd_job *job)
+{
+	const enum fsd_plan_key key = fsd_setup_application_key(&job->plan);
+	struct fsd_workload *w = &job->application;
+
+	if (key == FSD_PLAN_KEYS || fsd_job_is_tiebreaker(job))
+		return 0;
+	announcing = job;
+	w->kind = key == FSD_PLAN_SERVICE     ? &fsd_kind_unit
+		  : key == FSD_PLAN_CONTAINER ? &fsd_kind_container
+					      : &fsd_kind_compose;
+	w->name = job->plan.of[key];
+	w->engine = job->plan.of[FSD_PLAN_ENGINE];
+	w->announce = announce;
+	w->is_dry_run = job->request->is_dry_run;
+	return fsd_workload_find(w);
+}
+
+static bool succeeds(const struct fsd_job *job, int rv)
+{
+	if (rv)
+		fsd_complain("%s", job->application.error);
+	return !rv;
+}
+
+static const char *user_of(const struct fsd_workload *w)
+{
+	return w->user == FSD_UNKNOWN_USER || w->has_dynamic_user
+		       ? NULL
+		       : fsd_setup_text("%u", (unsigned)w->user);
+}
+
+bool fsd_setup_application_find(struct fsd_job *job)
+{
+	const struct fsd_workload *w = &job->application;
+
+	if (!succeeds(job, find(job)))
+		return job->plan.of[FSD_PLAN_JOIN] &&
+		       fsd_setup_fail("install the application on this machine as on the first, "
+				      "or join with --role=tiebreaker to run none here");
+	if (!w->kind)
+		return true;
+	if (!fsd_plan_is_text(w->id))
+		return fsd_setup_fail("the application's name has a control character, or is no "
+				      "UTF-8: rename it");
+	job->plan.of[fsd_setup_application_key(&job->plan)] = fsd_setup_text("%s", w->id);
+	job->plan.of[FSD_PLAN_ENGINE] = w->engine ? fsd_setup_text("%s", w->engine) : NULL;
+	if (job->stage == FSD_STAGE_PLANNED && !job->plan.of[FSD_PLAN_JOIN])
+		job->plan.of[FSD_PLAN_USER] = user_of(w);
+	return true;
+}
+
+bool fsd_setup_application_find_if_any(struct fsd_job *job)
+{
+	const int rv = find(job);
+
+	if (rv != -ENOENT)
+		return succeeds(job, rv);
+	fsd_complain("going on without the application: %s", job->application.error);
+	fsd_workload_close(&job->application);
+	job->application = (struct fsd_workload){0};
+	return true;
+}
+
+static bool binds_directory(const struct fsd_job *job)
+{
+	const json_t *binds = job->application.binds;
+	char path[PATH_MAX], shown[FSD_SHOWN_SIZE];
+	const char *others = "";
+
+	for (size_t i = 0; i < json_array_size(binds); i++) {
+		const char *bind = json_string_value(json_array_get(binds, i));
+
+		if (!bind || fsd_path_resolve(bind, path))
+			continue;
+		if (fsd_path_within(path, job->mountpoint) ||
+		    fsd_path_within(job->mountpoint, path))
+			return true;
+		others = fsd_setup_text("%s%s%s", others, others[0] ? ", " : ", but ",
+					fsd_shown(bind, shown));
+	}
+	return fsd_setup_fail("%s does not bind %s%s: its data must be in the directory that you "
+			      "give to setup, as with -v %s:/data",
+			      fsd_setup_application_name(&job->plan), job->mountpoint, others,
+			      job->mountpoint);
+}
+
+bool fsd_setup_application_check(struct fsd_job *job)
+{
+	const struct fsd_workload *w = &job->application;
+	const char *wanted = job->plan.of[FSD_PLAN_USER];
+
+	if (!w->kind || job->stage >= FSD_STAGE_MOVED)
+		return true;
+	if (wanted && user_of(w) && strcmp(wanted, user_of(w)) != 0)
+		return fsd_setup_fail(
+			"%s runs as user %s here, but as %s on the first machine, so it "
+			"could not use its files: give its user the ID %s here, for "
+			"example with 'usermod --uid'",
+			fsd_setup_application_name(&job->plan), user_of(w), wanted, wanted);
+	return !w->binds || binds_directory(job);
+}
+
+bool fsd_setup_application_runs(struct fsd_job *job)
+{
+	return job->application.kind && fsd_workload_is_running(&job->application) > 0;
+}
+
+static bool change(struct fsd_job *job, int (*how)(struct fsd_workload *w))
+{
+	if (!job->application.kind)
+		return true;
+	if (!succeeds(job, how(&job->application)))
+		return false;
+	if (!job->request->is_dry_run)
+		fsd_machine_sync();
+	return true;
+}
+
+bool fsd_setup_application_hold(struct fsd_job *job)
+{
+	return change(job, fsd_workload_hold);
+}
+
+bool fsd_setup_application_stop(struct fsd_job *job)
+{
+	return change(job, fsd_workload_stop);
+}
+
+bool fsd_setup_application_release(struct fsd_job *job)
+{
+	return change(job, fsd_workload_release);
+}
+
+bool fsd_setup_application_start(struct fsd_job *job)
+{
+	return change(job, fsd_workload_start);
+}

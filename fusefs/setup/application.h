@@ -1,0 +1,26 @@
+/* The plan's application as steps of setup (job.h), through supervise/workload.h. They do nothing on a tiebreaker. */
+#ifndef FUSEFS_SETUP_APPLICATION_H
+#define FUSEFS_SETUP_APPLICATION_H
+
+#include "setup/job.h"
+
+/* Which of FSD_PLAN_SERVICE, FSD_PLAN_CONTAINER and FSD_PLAN_COMPOSE is set; FSD_PLAN_KEYS if none. */
+enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan);
+
+/* "app.service", or "the container app". */
+const char *fsd_setup_application_name(const struct fsd_plan *plan);
+
+/* Finds it, and puts its full name and its engine into the plan. On a new first machine, also its user. */
+fsd_step_fn fsd_setup_application_find;
+/* The same for an undo, which continues if the application has been removed. */
+fsd_step_fn fsd_setup_application_find_if_any;
+
+/* Refuses another user than on the first machine, and a container that does not bind the directory. */
+fsd_step_fn fsd_setup_application_check;
+
+bool fsd_setup_application_runs(struct fsd_job *job);
+
+fsd_step_fn fsd_setup_application_hold, fsd_setup_application_stop;
+fsd_step_fn fsd_setup_application_release, fsd_setup_application_start;
+
+#endif

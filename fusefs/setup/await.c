@@ -1,0 +1,119 @@
+/* See await.h. */
+#include "setup/await.h"
+
+#include <string.h>
+#include "client/client.h"
+#include "client/failover.h"
+#include "raftlog.h"
+#include "scope.h"
+#include "setup/application.h"
+#include "setup/machine.h"
+#include "setup/services.h"
+
+#define APPLICATION_MS 120000 /* longer than the start period of --health */
+#define ARCHIVE_MS 15000
+#define FAILOVER_MS 10000
+#define LOOK_US 100000
+#define STEADY_LOOKS \
+	10 /* without --health, "running" only means that the application has started */
+
+/* The entry of the status' list `name` whose `key` is `value`, or NULL. */
+static json_t *entry_of(const json_t *status, const char *name, const char *key,
+			const json_t *value)
+{
+	const json_t *list = json_object_get(status, name);
+
+	for (size_t i = 0; i < json_array_size(list); i++)
+		if (json_equal(json_object_get(json_array_get(list, i), key), value))
+			return json_array_get(list, i);
+	return NULL;
+}
+
+static bool may_stand_by(const struct fsd_job *job, const json_t *status)
+{
+	return json_is_object(json_object_get(status, "maintenance")) ||
+	       (fsd_job_is_single(job) && !fsd_client_says(status, "role", "leader") &&
+		json_is_object(json_object_get(status, "leader")));
+}
+
+bool fsd_await_application(struct fsd_job *job)
+{
+	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_MS;
+	const unsigned needed =
+		job->plan.of[FSD_PLAN_HEALTH] || !job->has_changed ? 1 : STEADY_LOOKS;
+	char why[FSD_SHOWN_SIZE] = "it is not healthy after two minutes";
+	uint64_t first_failures = UINT64_MAX;
+
+	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job))
+		return true;
+	for (unsigned steady = 0; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_job_status(job);
+		json_t *own =
+			entry_of(status, "application", "node", json_object_get(status, "node"));
+
+		steady = fsd_client_says(own, "state", "running") ? steady + 1 : 0;
+		if (steady == needed ||
+		    (fsd_client_says(own, "state", "standby") && may_stand_by(job, status)))
+			return true;
+		if (json_is_string(json_object_get(status, "why_no_leader")))
+			fsd_client_text(status, "why_no_leader", why);
+		if (first_failures == UINT64_MAX)
+			first_failures = fsd_client_number(own, "failures");
+		if (fsd_client_number(own, "failures") > first_failures + 1) {
+			fsd_client_text(own, "last_failure", why);
+			break;
+		}
+	}
+	fsd_machine_show_journal(fsd_service_unit(job, FSD_UNIT_RUN));
+	return fsd_setup_fail("%s does not run on the mount: %s",
+			      fsd_setup_application_name(&job->plan), why);
+}
+
+bool fsd_await_archive(struct fsd_job *job)
+{
+	const uint64_t until_ms = rlog_clock_ms() + ARCHIVE_MS;
+	const char *directory = job->plan.of[FSD_PLAN_ARCHIVED];
+	json_auto_t *name = directory ? fsd_bytes_json(directory) : NULL;
+	char problem[FSD_SHOWN_SIZE] = "its archiver does not start";
+	bool runs = false;
+
+	if (job->request->is_dry_run || !directory)
+		return true;
+	for (; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_job_status(job);
+		json_t *own = entry_of(status, "archives", "directory", name);
+
+		runs = fsd_client_flag(own, "running");
+		if (runs && json_is_string(json_object_get(own, "problem"))) {
+			fsd_client_text(own, "problem", problem);
+			runs = false;
+		}
+		if (runs && fsd_client_number(own, "until"))
+			return true;
+	}
+	if (runs) {
+		fsd_setup_say(
+			"The archive's first backup is not complete yet: '%s' shows when it is.",
+			fsd_job_command(job, "status"));
+		return true;
+	}
+	fsd_machine_show_journal(fsd_service_unit(job, FSD_UNIT_ARCHIVE));
+	return fsd_setup_fail("everything else is set up, but the archive in %s does not work: %s",
+			      directory, problem);
+}
+
+bool fsd_await_failover(struct fsd_job *job)
+{
+	const uint64_t until_ms = rlog_clock_ms() + FAILOVER_MS;
+	char why[FSD_SHOWN_SIZE];
+
+	while (!job->request->is_dry_run && job->has_changed && rlog_clock_ms() < until_ms) {
+		json_auto_t *status = fsd_job_status(job);
+
+		if (json_array_size(json_object_get(status, "members")) < 3 ||
+		    !fsd_failover_is_missing(status, why))
+			break;
+		usleep(LOOK_US);
+	}
+	return true;
+}

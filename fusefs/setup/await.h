@@ -1,0 +1,16 @@
+/* The steps that wait until the node's status shows what setup has started. They do nothing in a dry run. */
+#ifndef FUSEFS_SETUP_AWAIT_H
+#define FUSEFS_SETUP_AWAIT_H
+
+#include "setup/job.h"
+
+/* Fails unless the application runs here, or stands by for another node or for maintenance. */
+fsd_step_fn fsd_await_application;
+
+/* Fails if the archiver does. It does not wait for the end of a long first backup, and says so. */
+fsd_step_fn fsd_await_archive;
+
+/* Gives a new member a moment to get its vote and the others' reports. Never fails: the summary tells what stays missing. */
+fsd_step_fn fsd_await_failover;
+
+#endif

@@ -1,0 +1,162 @@
+/* See checks.h. */
+#include "setup/checks.h"
+
+#include <libgen.h>
+#include <string.h>
+#include "daemon/data_disk.h"
+#include "node/paths.h"
+#include "setup/application.h"
+#include "setup/choices.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/machine.h"
+#include "setup/network.h"
+#include "setup/services.h"
+
+#define LOG_BYTES (64u << 20) /* the default of --log-size */
+
+static bool is_new(const struct fsd_job *job)
+{
+	return job->stage == FSD_STAGE_PLANNED;
+}
+
+static bool differs(const struct fsd_job *job, enum fsd_plan_key key)
+{
+	return job->plan.of[key] &&
+	       (is_new(job) || !fsd_plan_says(&job->record, key, job->plan.of[key]));
+}
+
+static bool check_directory(struct fsd_job *job)
+{
+	const char *link = job->plan.of[FSD_PLAN_LINK];
+	char target[PATH_MAX];
+
+	if (!is_new(job))
+		return true;
+	if (!fsd_directory_can_be_replaced(job->mountpoint))
+		return false;
+	if (!job->plan.of[FSD_PLAN_JOIN])
+		return fsd_setup_exists(job->mountpoint) ||
+		       fsd_setup_fail(
+			       "%s does not exist: give the directory with the application's "
+			       "data, or create it for a new application",
+			       job->mountpoint);
+	if (!link || fsd_job_is_tiebreaker(job) ||
+	    (!fsd_path_resolve(link, target) && !strcmp(target, job->mountpoint)))
+		return true;
+	return fsd_setup_fail("on the first machine %s leads to %s, but not here, so the "
+			      "application could miss the mount: create the same symbolic link, "
+			      "and its target",
+			      link, job->plan.of[FSD_PLAN_DIRECTORY]);
+}
+
+static bool check_data(struct fsd_job *job)
+{
+	static struct fsd_data_note note;
+	const char *data = fsd_job_data(job);
+
+	if (!is_new(job))
+		return true;
+	if (fsd_path_within(data, job->mountpoint) || fsd_path_within(job->mountpoint, data))
+		return fsd_setup_fail("the data directory %s and %s must not lie in each other: "
+				      "give --data another directory",
+				      data, job->mountpoint);
+	fsd_data_disk_recall(job->mountpoint, &note);
+	if (note.data[0])
+		return fsd_setup_fail("%s is the mount point of a node that setup has not made: "
+				      "mount it again, or give it up with '%s --unprotect'",
+				      job->mountpoint, fsd_job_command(job, "umount"));
+	if (fsd_setup_exists(data) && !fsd_directory_is_empty(data))
+		return fsd_setup_fail("the data directory %s is not empty: move it away, or give "
+				      "--data another directory",
+				      data);
+	return job->plan.of[FSD_PLAN_JOIN] ||
+	       fsd_directory_can_be_copied(job->mountpoint, data, LOG_BYTES);
+}
+
+static bool check_services(struct fsd_job *job)
+{
+	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++)
+		if (!fsd_service_check(job, id))
+			return false;
+	return true;
+}
+
+static bool check_kernel(struct fsd_job *job)
+{
+	const char *role = fsd_job_is_tiebreaker(job) ? "--role=tiebreaker" : NULL;
+
+	return !is_new(job) ||
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "doctor", "--data",
+								fsd_job_data(job), role)) ||
+	       fsd_setup_fail("this machine cannot run a node: see the lines 'missing' above");
+}
+
+static bool check_network(struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+
+	if (differs(job, FSD_PLAN_LISTEN) &&
+	    !fsd_network_is_free("listen", of[FSD_PLAN_LISTEN], !of[FSD_PLAN_ADVERTISE]))
+		return false;
+	if (differs(job, FSD_PLAN_HTTP) && !fsd_network_is_free("http", of[FSD_PLAN_HTTP], false))
+		return false;
+	return !is_new(job) || !of[FSD_PLAN_JOIN] || fsd_network_reaches(of[FSD_PLAN_JOIN]);
+}
+
+static bool check_address(struct fsd_job *job)
+{
+	const char *before = is_new(job) ? NULL : job->record.of[FSD_PLAN_ADDRESS];
+	/* Once the cluster has the address, its leader answers for it. */
+	const char *how = job->request->invitation || !is_new(job) ? "--check" : "--check=unused";
+	char *rest;
+
+	if (fsd_job_is_tiebreaker(job) || !differs(job, FSD_PLAN_ADDRESS))
+		return true;
+	rest = fsd_setup_text("%s", job->plan.of[FSD_PLAN_ADDRESS]);
+	for (const char *address; (address = strsep(&rest, ","));)
+		if (!(before &&
+		      strstr(fsd_setup_text(",%s,", before), fsd_setup_text(",%s,", address))) &&
+		    !fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+				     FSD_WORDS("dqlitefs", "address", how, "--", address)))
+			return false;
+	return true;
+}
+
+static bool check_archive(struct fsd_job *job)
+{
+	const char *archive = job->plan.of[FSD_PLAN_ARCHIVE], *parent;
+
+	if (fsd_job_is_tiebreaker(job) || !differs(job, FSD_PLAN_ARCHIVE))
+		return true;
+	if (fsd_path_within(archive, job->mountpoint) ||
+	    fsd_path_within(archive, fsd_job_data(job)))
+		return fsd_setup_fail("the archive %s must lie outside of %s and of its data "
+				      "directory: give --archive another directory",
+				      archive, job->mountpoint);
+	parent = dirname(fsd_setup_text("%s", archive));
+	return fsd_setup_exists(parent) || !strcmp(parent, FSD_SETUP_SPOOL) ||
+	       fsd_setup_fail("%s, which is to hold the archive, does not exist on this machine: "
+			      "mount its disk, or create it",
+			      parent);
+}
+
+bool fsd_checks_pass(struct fsd_job *job)
+{
+	static fsd_step_fn *const checks[] = {
+		fsd_choices_addresses,
+		check_directory,
+		fsd_setup_application_find,
+		fsd_choices_check_changes,
+		fsd_setup_application_check,
+		check_services,
+		check_data,
+		check_archive,
+		check_kernel,
+		check_network,
+		check_address,
+		NULL,
+	};
+
+	return fsd_job_walk(job, checks);
+}

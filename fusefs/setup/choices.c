@@ -1,0 +1,185 @@
+/* See choices.h. */
+#include "setup/choices.h"
+
+#include <inttypes.h>
+#include <string.h>
+#include "client/cli.h"
+#include "daemon/data_disk.h"
+#include "node/identity.h"
+#include "node/paths.h"
+#include "scope.h"
+#include "setup/application.h"
+#include "setup/network.h"
+
+#define FAILOVER_AFTER "3"
+
+/* The typed path, if the application may know its directory by that name instead of the mount point's. */
+static const char *link_of(const struct fsd_job *job)
+{
+	AUTO_FREE char *here = getcwd(NULL, 0);
+	const char *typed = job->request->directory, *path = "";
+	char *rest = fsd_setup_text("%s/%s", typed[0] == '/' || !here ? "" : here, typed);
+
+	for (const char *name; (name = strsep(&rest, "/"));) {
+		if (!strcmp(name, ".."))
+			return NULL;
+		if (name[0] && strcmp(name, ".") != 0)
+			path = fsd_setup_text("%s/%s", path, name);
+	}
+	return strcmp(path, job->mountpoint) != 0 && fsd_plan_is_text(path) ? path : NULL;
+}
+
+static bool take_invitation(struct fsd_job *job)
+{
+	const struct fsd_plan *invited = &job->invitation.plan;
+	const bool is_same = fsd_plan_says(&job->record, FSD_PLAN_ID, invited->of[FSD_PLAN_ID]);
+
+	if (job->stage == FSD_STAGE_RETIRED) {
+		job->plan = job->record = (struct fsd_plan){0};
+		job->stage = FSD_STAGE_PLANNED;
+	} else if (!is_same && job->stage != FSD_STAGE_PLANNED) {
+		return fsd_setup_fail("%s belongs to another cluster than the invitation: to give "
+				      "that one up, run '%s --undo' first",
+				      job->mountpoint, fsd_job_command(job, "setup"));
+	}
+	memcpy((void *)job->plan.of, (const void *)invited->of,
+	       FSD_PLAN_SHARED * sizeof(invited->of[0]));
+	if (job->record.of[FSD_PLAN_ENGINE] && !invited->of[FSD_PLAN_SERVICE])
+		job->plan.of[FSD_PLAN_ENGINE] = job->record.of[FSD_PLAN_ENGINE];
+	return true;
+}
+
+static void take_options(struct fsd_job *job)
+{
+	const struct fsd_plan *given = &job->request->given;
+	const char **of = job->plan.of;
+
+	if (fsd_setup_application_key(given) != FSD_PLAN_KEYS) {
+		of[FSD_PLAN_SERVICE] = of[FSD_PLAN_CONTAINER] = of[FSD_PLAN_COMPOSE] = NULL;
+		if (given->of[FSD_PLAN_SERVICE])
+			of[FSD_PLAN_ENGINE] = NULL;
+	}
+	if (fsd_plan_says(given, FSD_PLAN_ARCHIVE, ""))
+		for (unsigned key = FSD_PLAN_ARCHIVE; key <= FSD_PLAN_ARCHIVE_KEEP; key++)
+			of[key] = NULL;
+	if (fsd_plan_says(given, FSD_PLAN_MODE, "all"))
+		of[FSD_PLAN_FAILOVER_AFTER] = NULL;
+	for (unsigned key = 0; key < FSD_PLAN_KEYS; key++)
+		if (given->of[key])
+			of[key] = given->of[key][0] ? given->of[key] : NULL;
+}
+
+static void take_defaults(struct fsd_job *job)
+{
+	const char **of = job->plan.of;
+
+	if (!of[FSD_PLAN_ID]) {
+		of[FSD_PLAN_ID] = fsd_setup_text("%016" PRIx64, fsd_identity_random64());
+		of[FSD_PLAN_DIRECTORY] = job->mountpoint;
+		of[FSD_PLAN_LINK] = link_of(job);
+	}
+	if (!of[FSD_PLAN_MODE])
+		of[FSD_PLAN_MODE] = "single";
+	/* Only with it does the cluster expect the application. */
+	if (fsd_job_is_single(job) && !of[FSD_PLAN_FAILOVER_AFTER])
+		of[FSD_PLAN_FAILOVER_AFTER] = FAILOVER_AFTER;
+	if (of[FSD_PLAN_ARCHIVE_COMMAND] && !of[FSD_PLAN_ARCHIVE])
+		of[FSD_PLAN_ARCHIVE] = fsd_setup_text(FSD_SETUP_SPOOL "/%s", job->instance);
+}
+
+static bool fits_together(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+
+	if (fsd_setup_application_key(&job->plan) == FSD_PLAN_KEYS)
+		return fsd_setup_fail("name the application that uses %s with --service, "
+				      "--container or --compose; on a further machine, give --join",
+				      job->mountpoint);
+	if (of[FSD_PLAN_ENGINE] && of[FSD_PLAN_SERVICE])
+		return fsd_setup_fail("--engine belongs to --container or --compose: remove it");
+	if (of[FSD_PLAN_FAILOVER_AFTER] && !fsd_job_is_single(job))
+		return fsd_setup_fail("with --mode=all the application runs everywhere: remove "
+				      "--failover-after");
+	if (of[FSD_PLAN_ROLE] && !of[FSD_PLAN_JOIN] && !job->request->invitation)
+		return fsd_setup_fail("the first machine runs the application: give --role to a "
+				      "machine that joins");
+	if (of[FSD_PLAN_ARCHIVE_KEEP] && !of[FSD_PLAN_ARCHIVE])
+		return fsd_setup_fail("--archive-keep needs --archive or --archive-command");
+	if (of[FSD_PLAN_ARCHIVE_LIST] && !of[FSD_PLAN_ARCHIVE_COMMAND])
+		return fsd_setup_fail("--archive-list needs --archive-command");
+	if (of[FSD_PLAN_ARCHIVE_DELETE] ? !of[FSD_PLAN_ARCHIVE_LIST] || !of[FSD_PLAN_ARCHIVE_KEEP]
+					: of[FSD_PLAN_ARCHIVE_COMMAND] && of[FSD_PLAN_ARCHIVE_KEEP])
+		return fsd_setup_fail("to expire uploaded files, give all of --archive-command, "
+				      "--archive-keep, --archive-list and --archive-delete");
+	return true;
+}
+
+int fsd_choices_merge(struct fsd_job *job)
+{
+	/* An attempt that has not touched the application may have failed for its options. */
+	if (job->stage == FSD_STAGE_PLANNED)
+		job->record = (struct fsd_plan){0};
+	job->plan = job->record;
+	if (job->request->invitation && !take_invitation(job))
+		return FSD_EXIT_FAILED;
+	take_options(job);
+	take_defaults(job);
+	return fits_together(job) ? 0 : FSD_EXIT_USAGE;
+}
+
+bool fsd_choices_addresses(struct fsd_job *job)
+{
+	const struct fsd_plan *given = &job->request->given;
+	const char **of = job->plan.of, *members = job->invitation.members;
+	const char *before = job->record.of[FSD_PLAN_LISTEN], *listen = given->of[FSD_PLAN_LISTEN];
+
+	if (listen && before && !strncmp(before, listen, strlen(listen)) &&
+	    before[strlen(listen)] == ':')
+		of[FSD_PLAN_LISTEN] = before; /* its port is in use by this very node */
+	else if (listen || !before)
+		of[FSD_PLAN_LISTEN] = fsd_network_listen(of[FSD_PLAN_LISTEN], members);
+	if (!of[FSD_PLAN_LISTEN])
+		return false;
+	if (!given->of[FSD_PLAN_HTTP] && !before)
+		of[FSD_PLAN_HTTP] =
+			members && !job->invitation.plan.of[FSD_PLAN_HTTP]
+				? NULL
+				: fsd_network_http(of[FSD_PLAN_LISTEN],
+						   job->invitation.plan.of[FSD_PLAN_HTTP]);
+	/* A node that has lost its data directory joins again, also the first one. */
+	if (!members ||
+	    (job->stage == FSD_STAGE_MOVED && fsd_data_disk_has_node(fsd_job_data(job))))
+		return true;
+	if (!of[FSD_PLAN_JOIN] && job->stage == FSD_STAGE_MOVING)
+		return fsd_setup_fail("this machine has begun the cluster: leave out --join");
+	if (!of[FSD_PLAN_JOIN])
+		of[FSD_PLAN_ORIGINAL] =
+			NULL; /* an old state of the cluster's data, which no undo may put back */
+	of[FSD_PLAN_JOIN] = fsd_network_others(
+		members, of[of[FSD_PLAN_ADVERTISE] ? FSD_PLAN_ADVERTISE : FSD_PLAN_LISTEN]);
+	return of[FSD_PLAN_JOIN][0] ||
+	       fsd_setup_fail("the invitation names only this machine's own address: run --join on "
+			      "another machine");
+}
+
+bool fsd_choices_check_changes(struct fsd_job *job)
+{
+	static const enum fsd_plan_key fixed[] = {FSD_PLAN_SERVICE, FSD_PLAN_CONTAINER,
+						  FSD_PLAN_COMPOSE, FSD_PLAN_ENGINE,
+						  FSD_PLAN_MODE,    FSD_PLAN_DATA,
+						  FSD_PLAN_ROLE};
+
+	for (size_t i = 0; job->stage != FSD_STAGE_PLANNED && i < sizeof(fixed) / sizeof(fixed[0]);
+	     i++) {
+		const char *before = job->record.of[fixed[i]], *name = fsd_plan_name(fixed[i]);
+
+		if (!fsd_plan_says(&job->plan, fixed[i], before))
+			return fsd_setup_fail(
+				"%s is set up %s --%s%s%s, which cannot change: leave "
+				"that as it is, or run '%s --undo' first",
+				job->mountpoint, before ? "with" : "without", name,
+				before ? " " : "", before ? before : "",
+				fsd_job_command(job, "setup"));
+	}
+	return true;
+}

@@ -1,0 +1,17 @@
+/* Makes the plan of a run from the machine's record, the invitation, the options and the defaults, in rising rank except for
+ * the defaults. So a later run needs only the options that change. */
+#ifndef FUSEFS_SETUP_CHOICES_H
+#define FUSEFS_SETUP_CHOICES_H
+
+#include "setup/job.h"
+
+/* Returns 0, or an exit code after a line. It leaves this machine's addresses open. */
+int fsd_choices_merge(struct fsd_job *job);
+
+/* Chooses those addresses, and the members to join. */
+fsd_step_fn fsd_choices_addresses;
+
+/* After the application is found: refuses to change what cannot change any more. */
+fsd_step_fn fsd_choices_check_changes;
+
+#endif

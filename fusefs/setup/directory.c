@@ -1,0 +1,242 @@
+/* See directory.h. */
+#include "setup/directory.h"
+
+#include <fcntl.h>
+#include <fts.h>
+#include <glob.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <linux/magic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/sysmacros.h>
+#include "client/cli.h"
+#include "mount/beneath.h"
+#include "mount/mountinfo.h"
+#include "node/paths.h"
+#include "node/process.h"
+#include "scope.h"
+#include "setup/files.h"
+#include "setup/say.h"
+
+#define BLOCK_BYTES 4096u
+#define ZFS_MAGIC 0x2fc12fc1u
+#define BCACHEFS_MAGIC 0xca451a4eu
+
+/* Calls `visit` for each entry of the tree, a directory after its content, until it returns false. */
+static bool walk(const char *path, bool (*visit)(const FTSENT *entry, void *ctx), void *ctx)
+{
+	char *roots[] = {fsd_setup_text("%s", path), NULL};
+	FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_XDEV, NULL);
+	bool goes_on = tree || fsd_setup_fail("cannot read %s: %s", path, strerror(errno));
+
+	for (const FTSENT *entry; goes_on && (entry = fts_read(tree));)
+		if (entry->fts_info != FTS_D && entry->fts_info != FTS_NS)
+			goes_on = visit(entry, ctx);
+	if (tree)
+		fts_close(tree);
+	return goes_on;
+}
+
+bool fsd_directory_can_be_replaced(const char *path)
+{
+	static const char *const kept[] = {"/etc/dqlitefs", "/etc/systemd", "/usr/sbin",
+					   "/usr/lib",	    "/usr/bin",	    "/usr/share",
+					   "/usr/local",    "/var/lib",	    "/var/log",
+					   "/var/spool",    "/home",	    "/root",
+					   "/run",	    "/tmp",	    "/boot"};
+	struct fsd_mountinfo mount;
+	struct stat st;
+
+	for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++)
+		if (!path[1] || fsd_path_within(kept[i], path))
+			return fsd_setup_fail("%s belongs to the system: give the directory that "
+					      "holds only the application's data",
+					      path);
+	if (!stat(path, &st) && !S_ISDIR(st.st_mode))
+		return fsd_setup_fail("%s is no directory: give the directory that holds the "
+				      "application's data",
+				      path);
+	if (fsd_mountinfo_at(path, &mount))
+		return true;
+	if (!strcmp(mount.fstype, FSD_FSTYPE))
+		return fsd_setup_fail("%s is a dqlitefs mount that setup has not made: to start "
+				      "over, 'dqlitefs export' its files, unmount it with "
+				      "--unprotect, and move the files there",
+				      path);
+	return fsd_setup_fail("%s is the mount point of another file system, so it cannot be moved "
+			      "aside: mount that file system elsewhere, move the files into a "
+			      "subdirectory of it, and make %s a symbolic link to that",
+			      path, path);
+}
+
+/* The file system that holds `path`, or would hold it. All zeros if that cannot be told. */
+static struct statfs disk_of(const char *path)
+{
+	struct statfs disk;
+
+	for (char *place = fsd_setup_text("%s", path); statfs(place, &disk); place = dirname(place))
+		if (!place[1])
+			return (struct statfs){0};
+	return disk;
+}
+
+bool fsd_directory_is_on_own_disk(const char *path)
+{
+	static const uint32_t kinds[] = {EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,
+					 F2FS_SUPER_MAGIC, TMPFS_MAGIC,	    OVERLAYFS_SUPER_MAGIC,
+					 ZFS_MAGIC,	   BCACHEFS_MAGIC};
+	const uint32_t kind = (uint32_t)disk_of(path).f_type;
+
+	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++)
+		if (kind == kinds[i])
+			return true;
+	return false;
+}
+
+struct survey {
+	dev_t device;
+	uint64_t bytes;
+};
+
+static bool survey_entry(const FTSENT *entry, void *ctx)
+{
+	const struct stat *st = entry->fts_statp;
+	struct survey *survey = ctx;
+	char shown[FSD_SHOWN_SIZE];
+
+	if (S_ISDIR(st->st_mode) && st->st_dev != survey->device)
+		return fsd_setup_fail("another file system is mounted at %s: unmount it, and move "
+				      "its files in or keep them outside",
+				      fsd_shown(entry->fts_path, shown));
+	if (S_ISFIFO(st->st_mode) || S_ISCHR(st->st_mode) || S_ISBLK(st->st_mode))
+		return fsd_setup_fail(
+			"%s is a named pipe or a device, which cannot be copied: move "
+			"it out of the directory",
+			fsd_shown(entry->fts_path, shown));
+	survey->bytes += ((uint64_t)st->st_size + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES /
+			 (S_ISREG(st->st_mode) && st->st_nlink ? st->st_nlink : 1);
+	return true;
+}
+
+bool fsd_directory_can_be_copied(const char *path, const char *destination, uint64_t spare_bytes)
+{
+	const struct statfs disk = disk_of(destination);
+	struct survey survey = {.bytes = spare_bytes};
+	struct stat st;
+
+	if (!stat(path, &st)) {
+		survey.device = st.st_dev;
+		if (!walk(path, survey_entry, &survey))
+			return false;
+	}
+	return !disk.f_blocks || (uint64_t)disk.f_bfree * disk.f_frsize >= survey.bytes ||
+	       fsd_setup_fail("the disk of %s has %" PRIu64 " MiB free, but %" PRIu64
+			      " MiB are needed: make room%s",
+			      destination, (uint64_t)disk.f_bfree * disk.f_frsize >> 20,
+			      (survey.bytes >> 20) + 1,
+			      spare_bytes ? ", or give --data a directory on another disk" : "");
+}
+
+/* A container sees the file under another path, so its device and inode decide. */
+struct open_file {
+	dev_t device;
+	ino_t inode;
+	pid_t pid;
+};
+
+struct open_files {
+	struct open_file *all;
+	size_t count;
+};
+
+static bool is_not_open(const FTSENT *entry, void *ctx)
+{
+	const struct open_files *files = ctx;
+	char name[32], shown[2][FSD_SHOWN_SIZE];
+
+	for (const struct open_file *f = files->all; f < files->all + files->count; f++) {
+		if (f->inode != entry->fts_statp->st_ino || f->device != entry->fts_statp->st_dev)
+			continue;
+		fsd_process_name(f->pid, name, sizeof(name));
+		return fsd_setup_fail("process %d (%s) has %s open for writing: stop it", f->pid,
+				      fsd_shown(name, shown[0]),
+				      fsd_shown(entry->fts_path, shown[1]));
+	}
+	return true;
+}
+
+bool fsd_directory_is_unused(const char *path)
+{
+	AUTO_FREE struct open_file *all = NULL;
+	glob_t found = {0};
+	size_t count = 0;
+
+	glob("/proc/[0-9]*/fd/*", GLOB_NOSORT, NULL, &found);
+	all = calloc(found.gl_pathc + 1, sizeof(*all));
+	for (size_t i = 0; all && i < found.gl_pathc; i++) {
+		const char *link = found.gl_pathv[i];
+		struct statx st;
+		struct stat own;
+
+		/* The link's mode is that of the descriptor. No file system is asked, so none can hang. */
+		if (!lstat(link, &own) && (own.st_mode & S_IWUSR) &&
+		    !statx(AT_FDCWD, link, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &st) &&
+		    S_ISREG(st.stx_mode))
+			all[count++] =
+				(struct open_file){makedev(st.stx_dev_major, st.stx_dev_minor),
+						   st.stx_ino,
+						   (pid_t)strtol(link + strlen("/proc/"), NULL,
+								 10)};
+	}
+	globfree(&found);
+	return walk(path, is_not_open, &(struct open_files){all, count});
+}
+
+static bool remove_socket(const FTSENT *entry, void *ctx)
+{
+	if (S_ISSOCK(entry->fts_statp->st_mode))
+		unlink(entry->fts_path);
+	return true;
+}
+
+void fsd_directory_remove_sockets(const char *path)
+{
+	walk(path, remove_socket, NULL);
+}
+
+bool fsd_directory_make_like(const char *path, const char *model)
+{
+	AUTO_CLOSE const int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st;
+
+	if (fd < 0 || stat(model, &st) || fchown(fd, st.st_uid, st.st_gid) ||
+	    fchmod(fd, st.st_mode & ALLPERMS) || fsync(fd))
+		return fsd_setup_fail("cannot give %s the owner and mode of %s: %s", path, model,
+				      strerror(errno));
+	return true;
+}
+
+static bool remove_entry(const FTSENT *entry, void *ctx)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	return !remove(entry->fts_path) ||
+	       fsd_setup_fail("cannot remove %s: %s", fsd_shown(entry->fts_path, shown),
+			      strerror(errno));
+}
+
+bool fsd_directory_remove(const char *path)
+{
+	return !fsd_setup_exists(path) || walk(path, remove_entry, NULL);
+}
+
+bool fsd_directory_is_empty(const char *path)
+{
+	AUTO_CLOSE const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char names[256];
+
+	return fd >= 0 && !fsd_beneath_names(fd, names, sizeof(names));
+}

@@ -1,0 +1,34 @@
+/* The application's directory, before it becomes a mount point and after. Paths are absolute and resolved. Functions that
+ * return bool for success print a line on failure. */
+#ifndef FUSEFS_SETUP_DIRECTORY_H
+#define FUSEFS_SETUP_DIRECTORY_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Refuses a directory of the system, a file, and the mount point of another file system. It may be missing. */
+bool fsd_directory_can_be_replaced(const char *path);
+
+/* Refuses a tree that `import` or `export` would not copy whole, or whose copy has no room at `destination`, which need not
+ * exist. `spare_bytes` must fit there too. */
+bool fsd_directory_can_be_copied(const char *path, const char *destination, uint64_t spare_bytes);
+
+/* Is it, or would it be, on a file system that no other machine mounts? An unknown kind counts as shared. */
+bool fsd_directory_is_on_own_disk(const char *path);
+
+/* Is it a directory with nothing in it, except perhaps lost+found? Prints nothing. */
+bool fsd_directory_is_empty(const char *path);
+
+/* Refuses while a process has a file open for writing in the tree, because its later writes would miss the copy. */
+bool fsd_directory_is_unused(const char *path);
+
+/* Removes the sockets that a stopped application has left. They hold nothing, and no copy can have them. */
+void fsd_directory_remove_sockets(const char *path);
+
+/* Gives `path` the owner and the mode of `model`. */
+bool fsd_directory_make_like(const char *path, const char *model);
+
+/* Removes a tree that setup has made. It may be missing. */
+bool fsd_directory_remove(const char *path);
+
+#endif

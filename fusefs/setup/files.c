@@ -1,0 +1,137 @@
+/* See files.h. */
+#include "setup/files.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <xxhash.h>
+#include "durable.h"
+#include "node/text.h"
+#include "scope.h"
+#include "setup/say.h"
+
+#define TEXT_MAX (256u << 10)
+#define HEAD "# Written by dqlitefs setup, which keeps your edits. Checksum: "
+#define BARE "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-./:,@[]"
+
+const char *fsd_setup_file_read(const char *path)
+{
+	AUTO_FREE char *text = NULL;
+	const int rv = fsd_text_read_file(path, TEXT_MAX, &text);
+
+	errno = -rv;
+	return rv ? NULL : fsd_setup_text("%s", text);
+}
+
+bool fsd_setup_make_parents(const char *path)
+{
+	char *parent = fsd_setup_text("%s", path);
+
+	for (char *slash = parent; (slash = strchr(slash + 1, '/')); *slash = '/') {
+		int rv;
+
+		*slash = '\0';
+		if (fsd_setup_exists(parent))
+			continue;
+		rv = mkdir(parent, 0755) ? -errno : rlog_sync_parent(AT_FDCWD, parent);
+		if (rv)
+			return fsd_setup_fail("cannot create %s: %s", parent, strerror(-rv));
+	}
+	return true;
+}
+
+bool fsd_setup_file_write(const char *path, const char *text)
+{
+	int rv;
+
+	if (!fsd_setup_make_parents(path))
+		return false;
+	rv = rlog_replace_file(AT_FDCWD, fsd_setup_text("%s.setup-draft", path), path, text,
+			       strlen(text));
+	return !rv || fsd_setup_fail("cannot write %s: %s", path, strerror(-rv));
+}
+
+bool fsd_setup_file_remove(const char *path)
+{
+	int rv;
+
+	unlink(fsd_setup_text("%s.setup-draft", path));
+	rv = fsd_setup_exists(path) ? rlog_remove_file(AT_FDCWD, path) : 0;
+	return !rv || fsd_setup_fail("cannot remove %s: %s", path, strerror(-rv));
+}
+
+bool fsd_setup_rename(const char *from, const char *to)
+{
+	const int rv = rename(from, to) ? -errno : rlog_sync_parent(AT_FDCWD, to);
+
+	return !rv || fsd_setup_fail("cannot rename %s to %s: %s", from, to, strerror(-rv));
+}
+
+bool fsd_setup_exists(const char *path)
+{
+	struct stat st;
+
+	return !lstat(path, &st) || errno != ENOENT;
+}
+
+const char *fsd_setup_free_name(const char *path, const char *suffix)
+{
+	const char *name = fsd_setup_text("%s%s", path, suffix);
+	struct stat st;
+
+	for (unsigned number = 2; !lstat(name, &st); number++)
+		name = fsd_setup_text("%s%s.%u", path, suffix, number);
+	return name;
+}
+
+/* ---- configuration files ------------------------------------------------------------------------ */
+
+const char *fsd_setup_conf_line(const char *name, const char *value)
+{
+	const char *words = "";
+
+	if (!value)
+		return "";
+	if (value[0] && !value[strspn(value, BARE)])
+		return fsd_setup_text("%s = %s\n", name, value);
+	if (!strchr(value, '\''))
+		return fsd_setup_text("%s = '%s'\n", name, value);
+	if (!strchr(value, '"'))
+		return fsd_setup_text("%s = \"%s\"\n", name, value);
+	/* Only the words of OPTIONS can have both kinds of quotes. */
+	for (const char *quote; (quote = strchr(value, '\'')); value = quote + 1)
+		words = fsd_setup_text("%s%.*s'\"'\"'", words, (int)(quote - value), value);
+	return fsd_setup_text("OPTIONS=%s%s '%s%s'\n", name[1] ? "--" : "-", name, words, value);
+}
+
+const char *fsd_setup_conf_checksum(const char *lines)
+{
+	return fsd_setup_text("%016llx", (unsigned long long)XXH64(lines, strlen(lines), 0));
+}
+
+static const char *head_for(const char *lines)
+{
+	return fsd_setup_text(HEAD "%s\n", fsd_setup_conf_checksum(lines));
+}
+
+enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines)
+{
+	const char *text = fsd_setup_file_read(path), *wanted = head_for(lines);
+	const size_t len = strlen(wanted);
+	bool is_edited;
+
+	if (!text)
+		return fsd_setup_exists(path) ? FSD_CONF_FOREIGN : FSD_CONF_MISSING;
+	if (strncmp(text, HEAD, strlen(HEAD)) != 0 || strlen(text) < len)
+		return FSD_CONF_FOREIGN;
+	is_edited = strncmp(text, head_for(text + len), len) != 0;
+	if (!strncmp(text, wanted, len))
+		return is_edited ? FSD_CONF_CURRENT_EDITED : FSD_CONF_CURRENT;
+	return is_edited ? FSD_CONF_OUTDATED_EDITED : FSD_CONF_OUTDATED;
+}
+
+bool fsd_setup_conf_write(const char *path, const char *lines)
+{
+	return fsd_setup_file_write(path, fsd_setup_text("%s%s", head_for(lines), lines));
+}

@@ -1,0 +1,48 @@
+/* The files that setup writes. Only root can read them, and each write is atomic and durable.
+ *
+ * The first line of a configuration file has the checksum of the rest. That tells setup's own file from one that an operator
+ * has written or edited, which setup never overwrites.
+ */
+#ifndef FUSEFS_SETUP_FILES_H
+#define FUSEFS_SETUP_FILES_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+/* The content, which lasts as long as the process; NULL with errno set. */
+const char *fsd_setup_file_read(const char *path);
+
+/* These return false after a line. Writing creates the missing directories above the file. */
+bool fsd_setup_file_write(const char *path, const char *text);
+bool fsd_setup_file_remove(const char *path);
+bool fsd_setup_make_parents(const char *path);
+/* Never replaces anything but an empty directory. */
+bool fsd_setup_rename(const char *from, const char *to);
+
+/* Is there an entry of that name, even a broken link? */
+bool fsd_setup_exists(const char *path);
+/* `path` with `suffix`, and with a number if that exists. */
+const char *fsd_setup_free_name(const char *path, const char *suffix);
+
+/* ---- configuration files ------------------------------------------------------------------------ */
+
+/* The line that cli/config.h reads as that option with exactly that value; "" for a NULL value. */
+const char *fsd_setup_conf_line(const char *name, const char *value);
+
+const char *fsd_setup_conf_checksum(const char *lines);
+
+enum fsd_setup_conf {
+	FSD_CONF_MISSING,
+	FSD_CONF_CURRENT,	  /* setup wrote these lines */
+	FSD_CONF_CURRENT_EDITED,  /* it did, and an operator has edited them since */
+	FSD_CONF_OUTDATED,	  /* setup wrote other lines */
+	FSD_CONF_OUTDATED_EDITED, /* the same, edited */
+	FSD_CONF_FOREIGN,	  /* or unreadable */
+};
+
+enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines);
+
+/* Returns false after a line. */
+bool fsd_setup_conf_write(const char *path, const char *lines);
+
+#endif

@@ -1,0 +1,81 @@
+/* One run of setup on one machine: what its parts share.
+ *
+ * Most steps can see their result on the machine. The stage in the record tells the rest: whose files are the current ones.
+ *
+ *   PLANNED -> MOVING -> MOVED -> LEAVING -> LEFT -> RETIRED      other machines remain
+ *                 |        '----> EXPORTING -> EXPORTED           this is the last machine
+ *                 '-> RETURNING                                   the application never ran on the mount
+ *
+ * A new run of setup takes LEAVING and EXPORTING back to MOVED, and a new invitation takes RETIRED to PLANNED.
+ */
+#ifndef FUSEFS_SETUP_JOB_H
+#define FUSEFS_SETUP_JOB_H
+
+#include <stddef.h>
+#include "setup/invitation.h"
+#include "setup/say.h"
+#include "setup/setup.h"
+#include "supervise/workload.h"
+
+#define FSD_SETUP_ETC "/etc/dqlitefs"
+#define FSD_SETUP_SPOOL "/var/spool/dqlitefs" /* holds the archives that are only uploaded */
+
+enum fsd_stage {
+	FSD_STAGE_PLANNED,   /* the application and its directory are untouched */
+	FSD_STAGE_MOVING,    /* the application may be stopped, and the original is current */
+	FSD_STAGE_MOVED,     /* the mount is current */
+	FSD_STAGE_RETURNING, /* the original is on its way back */
+	FSD_STAGE_LEAVING,   /* the node may no longer be a member */
+	FSD_STAGE_LEFT,	     /* it is none */
+	FSD_STAGE_RETIRED,   /* all is undone, except that the application is held */
+	FSD_STAGE_EXPORTING, /* the mount is still current */
+	FSD_STAGE_EXPORTED,  /* the export is current */
+	FSD_STAGES,
+};
+
+struct fsd_job {
+	const struct fsd_setup_request *request;
+	const char *mountpoint, *instance; /* absolute and resolved; as in the units' names */
+	struct fsd_plan plan;		   /* as wanted */
+	struct fsd_plan record;		   /* as found; all NULL on a new machine */
+	enum fsd_stage stage;
+	struct fsd_invitation invitation; /* all NULL without --join */
+	struct fsd_workload application;  /* found, unless its `kind` is NULL */
+	bool has_changed;		  /* or would have, in a dry run */
+};
+
+/* Looks whether its result is there, and otherwise announces and makes it. Returns false after a line on stderr. */
+typedef bool fsd_step_fn(struct fsd_job *job);
+
+/* Runs the steps up to NULL, or up to the first that fails. */
+bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps);
+
+/* Prints what a step is about to do. Returns whether to do it, which is false in a dry run. */
+bool fsd_job_announce(struct fsd_job *job, const char *format, ...) FSD_SETUP_FORMAT(2);
+
+/* Sets the mount point and the instance, and reads the record into `record` and `stage`. False after a line. */
+bool fsd_job_open(struct fsd_job *job, const char *directory);
+
+/* Write the plan as the record, except in a dry run. False after a line. */
+bool fsd_job_save(struct fsd_job *job);
+bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage);
+
+/* A file of this instance in /etc/dqlitefs/setup: "json" for the record, "secret" or "invitation". */
+const char *fsd_job_file(const struct fsd_job *job, const char *extension);
+
+/* "dqlitefs COMMAND MOUNTPOINT", for a message. */
+const char *fsd_job_command(const struct fsd_job *job, const char *command);
+
+bool fsd_job_is_tiebreaker(const struct fsd_job *job);
+bool fsd_job_is_single(const struct fsd_job *job);
+
+/* The node's data directory, also after an operator has moved it. */
+const char *fsd_job_data(const struct fsd_job *job);
+
+/* The node's brief status as a new reference, or NULL if it does not answer. Prints nothing. */
+json_t *fsd_job_status(const struct fsd_job *job);
+
+/* The addresses of the members in `status`, this node first, with commas between. */
+const char *fsd_job_members(const json_t *status);
+
+#endif

@@ -1,0 +1,161 @@
+/* See machine.h. */
+#include "setup/machine.h"
+
+#include <ctype.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include "scope.h"
+#include "setup/say.h"
+
+static _Noreturn void execute(const char *const *words, int output_fd)
+{
+	const int input_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+
+	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	dup2(input_fd, STDIN_FILENO);
+	if (output_fd >= 0) {
+		dup2(output_fd, STDOUT_FILENO);
+		dup2(output_fd, STDERR_FILENO);
+	}
+	execvp(strcmp(words[0], "dqlitefs") ? words[0] : "/proc/self/exe", (char *const *)words);
+	fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
+	_exit(127);
+}
+
+/* Returns whether the program has exited with 0. `*output`, unless NULL, gets the start of what it has printed. */
+static bool run(const char *const *words, const char **output)
+{
+	AUTO_CLOSE const int fd = output ? memfd_create("output", MFD_CLOEXEC) : -1;
+	char text[16384];
+	int status = -1;
+	ssize_t len;
+	pid_t child;
+
+	fflush(stdout);
+	child = fork();
+	if (!child)
+		execute(words, fd);
+	if (child < 0)
+		fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
+	else
+		TEMP_FAILURE_RETRY(waitpid(child, &status, 0));
+	if (output) {
+		len = pread(fd, text, sizeof(text), 0);
+		*output = fsd_setup_text("%.*s", len > 0 ? (int)len : 0, text);
+	}
+	return !status;
+}
+
+bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
+{
+	const char *text;
+	const bool is_good = run(words, output == FSD_OUTPUT_SHOWN ? NULL : &text);
+
+	if (!is_good && output == FSD_OUTPUT_ON_FAILURE)
+		fputs(text, stderr);
+	return is_good;
+}
+
+bool fsd_machine_has_systemd(void)
+{
+	return !access("/run/systemd/system", F_OK); /* as sd_booted(3) */
+}
+
+const char *fsd_machine_instance(const char *path)
+{
+	char *name = fsd_setup_text("%*s", 4 * (int)strlen(path), ""), *to = name;
+
+	for (const unsigned char *c = (const unsigned char *)path + 1; *c; c++) {
+		if (*c == '/')
+			*to++ = '-';
+		else if ((isascii(*c) && isalnum(*c)) || strchr(":_", *c) ||
+			 (*c == '.' && to > name))
+			*to++ = (char)*c;
+		else
+			to += snprintf(to, sizeof("\\x00"), "\\x%02x", *c);
+	}
+	*to = '\0';
+	return name;
+}
+
+/* Lines of NAME=VALUE. */
+static const char *states_of(const char *unit)
+{
+	const char *text;
+
+	run(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState,UnitFileState", "--",
+		      unit),
+	    &text);
+	return text;
+}
+
+bool fsd_machine_unit_exists(const char *unit)
+{
+	return strstr(states_of(unit), "LoadState=loaded\n");
+}
+
+bool fsd_machine_unit_is_on(const char *unit)
+{
+	const char *states = states_of(unit);
+
+	return strstr(states, "ActiveState=active\n") && strstr(states, "UnitFileState=enabled\n");
+}
+
+bool fsd_machine_unit_is_off(const char *unit)
+{
+	const char *states = states_of(unit);
+
+	return (strstr(states, "ActiveState=inactive\n") ||
+		strstr(states, "ActiveState=failed\n")) &&
+	       !strstr(states, "UnitFileState=enabled");
+}
+
+static bool systemctl(const char *verb, const char *unit)
+{
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", verb, "--", unit));
+}
+
+void fsd_machine_show_journal(const char *unit)
+{
+	const char *text;
+
+	run(FSD_WORDS("journalctl", "--sync"), &text);
+	if (run(FSD_WORDS("journalctl", "--quiet", "--lines=10", "--output=cat", "--unit", unit),
+		&text))
+		fputs(text, stderr);
+}
+
+bool fsd_machine_unit_turn_on(const char *unit, bool restarts)
+{
+	if (!systemctl("enable", unit))
+		return fsd_setup_fail("cannot enable %s", unit);
+	fsd_machine_sync();
+	if (systemctl(restarts ? "restart" : "start", unit))
+		return true;
+	fsd_machine_show_journal(unit);
+	return fsd_setup_fail("%s has not started: the lines above are from its journal", unit);
+}
+
+bool fsd_machine_unit_turn_off(const char *unit)
+{
+	if (!systemctl("disable", unit))
+		return fsd_setup_fail("cannot disable %s", unit);
+	fsd_machine_sync();
+	if (!systemctl("stop", unit))
+		return fsd_setup_fail("cannot stop %s", unit);
+	fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--", unit));
+	return true;
+}
+
+void fsd_machine_sync(void)
+{
+	AUTO_CLOSE const int fd = open("/etc/systemd/system", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd >= 0)
+		syncfs(fd);
+}

@@ -1,0 +1,38 @@
+/* The programs that setup calls: dqlitefs itself, and systemctl. A program ends with setup, and reads no input. */
+#ifndef FUSEFS_SETUP_MACHINE_H
+#define FUSEFS_SETUP_MACHINE_H
+
+#include <stdbool.h>
+
+#define FSD_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
+
+enum fsd_machine_output {
+	FSD_OUTPUT_SHOWN,
+	FSD_OUTPUT_ON_FAILURE, /* on stderr */
+	FSD_OUTPUT_DROPPED,
+};
+
+/* Runs `words`, which end with NULL. "dqlitefs" is this very program. Returns whether it has exited with 0. */
+bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
+
+bool fsd_machine_has_systemd(void);
+
+/* The instance name for an absolute, resolved path, as `systemd-escape --path` prints it. */
+const char *fsd_machine_instance(const char *path);
+
+bool fsd_machine_unit_exists(const char *unit);
+bool fsd_machine_unit_is_on(const char *unit);	/* enabled and active */
+bool fsd_machine_unit_is_off(const char *unit); /* neither, nor about to restart */
+
+/* Enables and starts the unit, or restarts it. Returns false after its last lines of the journal. */
+bool fsd_machine_unit_turn_on(const char *unit, bool restarts);
+/* Disables and stops it. Returns false after a line. */
+bool fsd_machine_unit_turn_off(const char *unit);
+
+/* Prints the last lines of the unit's journal on stderr. */
+void fsd_machine_show_journal(const char *unit);
+
+/* Makes the changes to units survive a power cut; systemctl does not sync them. */
+void fsd_machine_sync(void);
+
+#endif

@@ -1,0 +1,25 @@
+/* Chooses the addresses of a new node, and checks that they work. Texts last as long as the process. */
+#ifndef FUSEFS_SETUP_NETWORK_H
+#define FUSEFS_SETUP_NETWORK_H
+
+#include <stdbool.h>
+
+/* The node's HOST:PORT. `given` is HOST, HOST:PORT, :PORT or NULL. Without a host, it is the one that routes to `members`
+ * (HOST:PORT,...), or with NULL the machine's only one; of several, a terminal is asked for one. Without a port, it is the
+ * members' port or 7000, or the next free one. Returns NULL after a line. */
+const char *fsd_network_listen(const char *given, const char *members);
+
+/* The address for --http that nobody has chosen: on the host of `listen` if that is private, otherwise on loopback. `like` is
+ * the inviting machine's, or NULL. It gives the port, and also the host if that stands for all interfaces. */
+const char *fsd_network_http(const char *listen, const char *like);
+
+/* Can the node listen at `address`, the value of --`option`? False after a line. */
+bool fsd_network_is_free(const char *option, const char *address, bool is_dialled);
+
+/* `members` without `own`; "" if none is left. */
+const char *fsd_network_others(const char *members, const char *own);
+
+/* Does any of `members` accept a connection? False after a line. */
+bool fsd_network_reaches(const char *members);
+
+#endif

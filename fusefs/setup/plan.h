@@ -1,0 +1,73 @@
+/* What setup builds on a machine, and how far it has come: a set of named texts.
+ *
+ * The machine's record, /etc/dqlitefs/setup/INSTANCE.json, holds all of them as one JSON object. An invitation holds the shared
+ * ones. A reader ignores names that it does not know.
+ */
+#ifndef FUSEFS_SETUP_PLAN_H
+#define FUSEFS_SETUP_PLAN_H
+
+#include <jansson.h>
+#include <stdbool.h>
+
+enum fsd_plan_key {
+	/* Shared by all machines. */
+	FSD_PLAN_ID,	    /* random; tells two clusters apart */
+	FSD_PLAN_DIRECTORY, /* the first machine's mount point */
+	FSD_PLAN_LINK,	    /* the path that was typed there, if it leads over a symbolic link */
+	FSD_PLAN_SERVICE,
+	FSD_PLAN_CONTAINER,
+	FSD_PLAN_COMPOSE,
+	FSD_PLAN_ENGINE,
+	FSD_PLAN_USER, /* the application's numeric user ID */
+	FSD_PLAN_MODE,
+	FSD_PLAN_HEALTH,
+	FSD_PLAN_FAILOVER_AFTER,
+	FSD_PLAN_ADDRESS,
+	FSD_PLAN_ARCHIVE,
+	FSD_PLAN_ARCHIVE_COMMAND,
+	FSD_PLAN_ARCHIVE_LIST,
+	FSD_PLAN_ARCHIVE_DELETE,
+	FSD_PLAN_ARCHIVE_KEEP,
+	FSD_PLAN_MOUNT_OPTION, /* NAME=VALUE; a line for each */
+	/* Of this machine. */
+	FSD_PLAN_LISTEN,
+	FSD_PLAN_ADVERTISE,
+	FSD_PLAN_HTTP,
+	FSD_PLAN_DATA,
+	FSD_PLAN_ROLE,
+	FSD_PLAN_JOIN, /* the members that it has joined; none on the first machine */
+	/* Progress. */
+	FSD_PLAN_STAGE,
+	FSD_PLAN_WAS_RUNNING, /* set if the application ran before setup */
+	FSD_PLAN_ORIGINAL,    /* where the directory's files are, or are about to be */
+	FSD_PLAN_EXPORT,      /* where the undo collects the plain files */
+	FSD_PLAN_ARCHIVED,    /* the directory that the archiver was last started with */
+	/* For each unit, the checksum of the configuration with which it was last started. */
+	FSD_PLAN_NODE_SUM,
+	FSD_PLAN_RUN_SUM,
+	FSD_PLAN_ADDRESS_SUM,
+	FSD_PLAN_ARCHIVE_SUM,
+	FSD_PLAN_KEYS,
+	FSD_PLAN_SHARED = FSD_PLAN_LISTEN, /* the number of shared keys */
+};
+
+struct fsd_plan {
+	const char *of[FSD_PLAN_KEYS]; /* NULL: not set. The texts last as long as the process. */
+};
+
+/* The key's name in JSON, which is also that of its option. */
+const char *fsd_plan_name(enum fsd_plan_key key);
+
+/* Is `key` set to `text`? NULL stands for not set. */
+bool fsd_plan_says(const struct fsd_plan *plan, enum fsd_plan_key key, const char *text);
+
+/* Can `text` be printed as it is, and stand in one line of a file? Control characters and invalid UTF-8 cannot. */
+bool fsd_plan_is_text(const char *text);
+
+/* The first `count` keys as a new object. */
+json_t *fsd_plan_json(const struct fsd_plan *plan, unsigned count);
+
+/* The reverse. Returns false if a value is no such text, or the ID or the absolute directory is missing. */
+bool fsd_plan_of_json(const json_t *object, unsigned count, struct fsd_plan *out);
+
+#endif

@@ -1,0 +1,194 @@
+/* See report.h. */
+#include "setup/report.h"
+
+#include <string.h>
+#include "client/client.h"
+#include "client/failover.h"
+
+#include "setup/application.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/services.h"
+
+void fsd_report_plan(const struct fsd_job *job)
+{
+	static const enum fsd_plan_key shown[] = {
+		FSD_PLAN_JOIN,
+		FSD_PLAN_LISTEN,
+		FSD_PLAN_ADVERTISE,
+		FSD_PLAN_HTTP,
+		FSD_PLAN_MODE,
+		FSD_PLAN_MOUNT_OPTION,
+		FSD_PLAN_HEALTH,
+		FSD_PLAN_ADDRESS,
+		FSD_PLAN_ARCHIVE,
+		FSD_PLAN_ARCHIVE_KEEP,
+		FSD_PLAN_ARCHIVE_COMMAND,
+		FSD_PLAN_ARCHIVE_LIST,
+		FSD_PLAN_ARCHIVE_DELETE,
+	};
+	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
+
+	fsd_setup_say("%-16s %s", "directory", job->mountpoint);
+	fsd_setup_say("%-16s %s", "application",
+		      is_tiebreaker ? "none: this machine is a tiebreaker"
+				    : fsd_setup_application_name(&job->plan));
+	fsd_setup_say("%-16s %s", "data", fsd_job_data(job));
+	for (size_t i = 0; i < sizeof(shown) / sizeof(shown[0]); i++) {
+		const char *value = job->plan.of[shown[i]];
+		char *rest = value ? fsd_setup_text("%s", value) : NULL;
+
+		if (is_tiebreaker && shown[i] == FSD_PLAN_HEALTH)
+			break;
+		while (rest)
+			fsd_setup_say("%-16s %s", fsd_plan_name(shown[i]), strsep(&rest, "\n"));
+	}
+	if (job->stage == FSD_STAGE_PLANNED && !job->plan.of[FSD_PLAN_JOIN] &&
+	    fsd_directory_is_empty(job->mountpoint))
+		fsd_setup_say(
+			"\n%s is empty, so this starts a new cluster without data. If another machine has the\ndata, undo this, and begin there.",
+			job->mountpoint);
+	fsd_setup_say("%s", "");
+}
+
+static bool has_new_options(const struct fsd_job *job)
+{
+	for (unsigned key = 0; job->record.of[FSD_PLAN_ID] && key < FSD_PLAN_SHARED; key++)
+		if (!fsd_plan_says(&job->plan, key, job->record.of[key]))
+			return !job->request->invitation;
+	return false;
+}
+
+void fsd_report_result(const struct fsd_job *job)
+{
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+	const char *file = fsd_setup_word(fsd_job_file(job, "invitation"));
+	json_auto_t *status = fsd_job_status(job);
+	const size_t members = json_array_size(json_object_get(status, "members"));
+	char why[FSD_SHOWN_SIZE];
+
+	fsd_setup_say("%s%s is set up%s.", job->has_changed ? "\n" : "", job->mountpoint,
+		      job->has_changed ? "" : ", and nothing needed a change");
+	if (original && fsd_setup_exists(original))
+		fsd_setup_say(
+			job->plan.of[FSD_PLAN_JOIN]
+				? "This machine's own files are in %s, and not in the cluster."
+				: "The original files are in %s: delete them when all works.",
+			original);
+	if (fsd_failover_is_missing(status, why))
+		fsd_setup_say("No failover yet: %s.", why);
+	else if (fsd_job_is_single(job))
+		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
+			      fsd_job_command(job, "drill"));
+	else
+		fsd_setup_say("Any one machine may fail now.");
+	if (members > 1 && has_new_options(job))
+		fsd_setup_say(
+			"To give the new options to the other machines, run this here for each:\n"
+			"  ssh root@MACHINE dqlitefs setup --join - <%s",
+			file);
+	if (members == 1)
+		fsd_setup_say("Install dqlitefs and the application on two more machines, and run "
+			      "this here for each:\n  ssh root@MACHINE dqlitefs setup --join - <%s",
+			      file);
+	if (members == 2)
+		fsd_setup_say("Run this here for a third server:\n"
+			      "  ssh root@MACHINE dqlitefs setup --join - <%s\n"
+			      "A small machine without the application will do too:\n"
+			      "  ssh root@MACHINE dqlitefs setup --role=tiebreaker --join - <%s",
+			      file, file);
+}
+
+const char *fsd_report_ways_out(const struct fsd_job *job)
+{
+	const char *setup = fsd_job_command(job, "setup");
+	const char *name = fsd_setup_application_name(&job->plan);
+
+	if (job->request->is_dry_run || !job->has_changed)
+		return NULL;
+	switch (job->stage) {
+	case FSD_STAGE_PLANNED:
+		return fsd_setup_text("%s and its files are untouched.\n", name);
+	case FSD_STAGE_MOVING:
+	case FSD_STAGE_MOVED:
+	case FSD_STAGE_LEAVING:
+	case FSD_STAGE_EXPORTING:
+		return fsd_setup_text("Nothing is lost, but %s may be stopped here.\n"
+				      "To finish the setup:  %s\nTo undo it:           %s --undo\n",
+				      name, setup, setup);
+	default:
+		return fsd_setup_text("Nothing is lost. To finish the undo:  %s --undo\n", setup);
+	}
+}
+
+static const char *option(const struct fsd_job *job, const char *name, enum fsd_plan_key key)
+{
+	return job->plan.of[key] ? fsd_setup_text(" --%s %s", name ? name : fsd_plan_name(key),
+						  fsd_setup_word(job->plan.of[key]))
+				 : "";
+}
+
+static void report_application_commands(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+	const char *directory = fsd_setup_word(job->mountpoint);
+
+	fsd_setup_say(
+		"  # Let your init system keep these running, and run the mount at every boot:");
+	fsd_setup_say("  dqlitefs run %s%s%s%s%s%s%s%s", directory,
+		      fsd_job_is_single(job) ? " --on-leader --settle 0" : "",
+		      option(job, NULL, FSD_PLAN_FAILOVER_AFTER),
+		      option(job, NULL, FSD_PLAN_HEALTH), option(job, NULL, FSD_PLAN_CONTAINER),
+		      option(job, NULL, FSD_PLAN_COMPOSE), option(job, NULL, FSD_PLAN_ENGINE),
+		      of[FSD_PLAN_SERVICE] ? " -- COMMAND" : "");
+	if (of[FSD_PLAN_ADDRESS])
+		fsd_setup_say("  dqlitefs run %s --on-leader --settle 0 -- dqlitefs address %s",
+			      directory, fsd_setup_word(of[FSD_PLAN_ADDRESS]));
+	if (of[FSD_PLAN_ARCHIVE])
+		fsd_setup_say("  dqlitefs archive %s %s%s%s%s%s", directory,
+			      fsd_setup_word(of[FSD_PLAN_ARCHIVE]),
+			      option(job, "command", FSD_PLAN_ARCHIVE_COMMAND),
+			      option(job, "list", FSD_PLAN_ARCHIVE_LIST),
+			      option(job, "delete", FSD_PLAN_ARCHIVE_DELETE),
+			      option(job, "keep", FSD_PLAN_ARCHIVE_KEEP));
+}
+
+void fsd_report_commands(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+	const char *directory = fsd_setup_word(job->mountpoint), *options = "";
+	const char *secret = fsd_setup_word(fsd_job_file(job, "secret"));
+	const char *original =
+		fsd_setup_word(fsd_setup_free_name(job->mountpoint, ".before-setup"));
+	char *rest =
+		of[FSD_PLAN_MOUNT_OPTION] ? fsd_setup_text("%s", of[FSD_PLAN_MOUNT_OPTION]) : NULL;
+
+	while (rest)
+		options =
+			fsd_setup_text("%s %s", options,
+				       fsd_setup_word(fsd_setup_text("--%s", strsep(&rest, "\n"))));
+	fsd_setup_say("  mkdir -p " FSD_SETUP_ETC "/setup");
+	if (of[FSD_PLAN_JOIN])
+		fsd_setup_say("  # Copy %s from a member to the same path here.", secret);
+	else
+		fsd_setup_say("  dqlitefs secret %s", secret);
+	if (!fsd_job_is_tiebreaker(job))
+		fsd_setup_say("  # Stop the application, and keep it from starting by itself.");
+	if (fsd_setup_exists(job->mountpoint))
+		fsd_setup_say("  mv %s %s", directory, original);
+	fsd_setup_say("  mkdir -p %s", directory);
+	fsd_setup_say("  dqlitefs mount %s --secret %s%s%s%s%s%s%s%s%s", directory, secret,
+		      option(job, NULL, FSD_PLAN_DATA), option(job, NULL, FSD_PLAN_LISTEN),
+		      option(job, NULL, FSD_PLAN_ADVERTISE), option(job, NULL, FSD_PLAN_JOIN),
+		      option(job, NULL, FSD_PLAN_HTTP), option(job, NULL, FSD_PLAN_MODE),
+		      option(job, NULL, FSD_PLAN_ROLE), options);
+	if (!of[FSD_PLAN_JOIN])
+		fsd_setup_say("  dqlitefs import %s %s", original, directory);
+	if (!fsd_job_is_tiebreaker(job))
+		report_application_commands(job);
+	if (!of[FSD_PLAN_JOIN])
+		fsd_setup_say(
+			"  # On two more machines: copy the secret, mount with their own addresses "
+			"and --join %s, and import nothing.",
+			of[FSD_PLAN_LISTEN]);
+}

@@ -1,0 +1,19 @@
+/* What setup tells the operator before its steps and after them. */
+#ifndef FUSEFS_SETUP_REPORT_H
+#define FUSEFS_SETUP_REPORT_H
+
+#include "setup/job.h"
+
+/* The plan, with every command that it will run as root. */
+void fsd_report_plan(const struct fsd_job *job);
+
+/* What runs now, what is missing for a failover, and the next command. */
+void fsd_report_result(const struct fsd_job *job);
+
+/* After a failure or a signal: the state of the application, and the ways on and back. NULL if nothing has changed. */
+const char *fsd_report_ways_out(const struct fsd_job *job);
+
+/* The commands that do the same on a machine without systemd. */
+void fsd_report_commands(const struct fsd_job *job);
+
+#endif

@@ -1,0 +1,235 @@
+/* See services.h. */
+#include "setup/services.h"
+
+#include <libgen.h>
+#include <string.h>
+#include "node/escape.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/machine.h"
+
+static const char *line(const struct fsd_job *job, const char *name, enum fsd_plan_key key)
+{
+	return fsd_setup_conf_line(name ? name : fsd_plan_name(key), job->plan.of[key]);
+}
+
+static const char *mount_option_lines(const struct fsd_job *job)
+{
+	const char *options = job->plan.of[FSD_PLAN_MOUNT_OPTION], *lines = "";
+	char *rest = options ? fsd_setup_text("%s", options) : NULL;
+
+	for (char *value; (value = strsep(&rest, "\n"));) {
+		const char *name = strsep(&value, "=");
+
+		lines = fsd_setup_text("%s%s", lines,
+				       value ? fsd_setup_conf_line(name, value)
+					     : fsd_setup_text("%s\n", name));
+	}
+	return lines;
+}
+
+/* Without `data`, the mount point remembers the data directory, and so refuses to start empty if that is lost. */
+static const char *node_lines(const struct fsd_job *job)
+{
+	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_DATA),
+			      line(job, NULL, FSD_PLAN_LISTEN), line(job, NULL, FSD_PLAN_ADVERTISE),
+			      line(job, NULL, FSD_PLAN_JOIN),
+			      fsd_setup_conf_line("secret", fsd_job_file(job, "secret")),
+			      line(job, NULL, FSD_PLAN_HTTP), line(job, NULL, FSD_PLAN_MODE),
+			      line(job, NULL, FSD_PLAN_ROLE), mount_option_lines(job));
+}
+
+static const char *address_lines(const struct fsd_job *job)
+{
+	const char *addresses = job->plan.of[FSD_PLAN_ADDRESS], *lines = "";
+	char *rest = addresses ? fsd_setup_text("%s", addresses) : NULL;
+
+	for (const char *address; (address = strsep(&rest, ","));)
+		lines = fsd_setup_text("%s%s", lines, fsd_setup_conf_line("address", address));
+	return addresses ? lines : NULL;
+}
+
+static const char *run_lines(const struct fsd_job *job)
+{
+	return fsd_setup_text("%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_SERVICE),
+			      line(job, NULL, FSD_PLAN_CONTAINER),
+			      line(job, NULL, FSD_PLAN_COMPOSE), line(job, NULL, FSD_PLAN_ENGINE),
+			      fsd_job_is_single(job) ? "on-leader\n" : "",
+			      line(job, NULL, FSD_PLAN_FAILOVER_AFTER),
+			      line(job, NULL, FSD_PLAN_HEALTH));
+}
+
+const char *fsd_service_archive_directory(const struct fsd_job *job)
+{
+	const char *archive = job->plan.of[FSD_PLAN_ARCHIVE],
+		   *before = job->plan.of[FSD_PLAN_ARCHIVED];
+	char *own;
+
+	if (!archive || fsd_job_is_tiebreaker(job))
+		return NULL;
+	/* A share that is not mounted at the moment changes nothing. */
+	if (before &&
+	    (!strcmp(before, archive) || !strcmp(dirname(fsd_setup_text("%s", before)), archive)) &&
+	    fsd_plan_says(&job->record, FSD_PLAN_ARCHIVE, archive))
+		return before;
+	if (fsd_directory_is_on_own_disk(archive))
+		return archive;
+	own = fsd_setup_text("%s", job->plan.of[FSD_PLAN_LISTEN]);
+	for (char *c = own; (c = strpbrk(c, ":[]"));)
+		*c = '_';
+	return fsd_setup_text("%s/%s", archive, own);
+}
+
+/* Every server archives, so the loss of one machine leaves no gap. */
+static const char *archive_lines(const struct fsd_job *job)
+{
+	if (!job->plan.of[FSD_PLAN_ARCHIVE])
+		return NULL;
+	return fsd_setup_text("%s%s%s%s%s",
+			      fsd_setup_conf_line("directory", fsd_service_archive_directory(job)),
+			      line(job, "command", FSD_PLAN_ARCHIVE_COMMAND),
+			      line(job, "list", FSD_PLAN_ARCHIVE_LIST),
+			      line(job, "delete", FSD_PLAN_ARCHIVE_DELETE),
+			      line(job, "keep", FSD_PLAN_ARCHIVE_KEEP));
+}
+
+static const struct {
+	const char *template, *folder;
+	const char *(*lines)(const struct fsd_job *job);
+	enum fsd_plan_key started_with;
+} services[FSD_UNITS] = {
+	[FSD_UNIT_NODE] = {"dqlitefs", "", node_lines, FSD_PLAN_NODE_SUM},
+	[FSD_UNIT_ADDRESS] = {"dqlitefs-address", "/address", address_lines, FSD_PLAN_ADDRESS_SUM},
+	[FSD_UNIT_RUN] = {"dqlitefs-run", "/run", run_lines, FSD_PLAN_RUN_SUM},
+	[FSD_UNIT_ARCHIVE] = {"dqlitefs-archive", "/archive", archive_lines, FSD_PLAN_ARCHIVE_SUM},
+};
+
+const char *fsd_service_unit(const struct fsd_job *job, enum fsd_service_id id)
+{
+	return fsd_setup_text("%s@%s.service", services[id].template, job->instance);
+}
+
+const char *fsd_service_conf(const struct fsd_job *job, enum fsd_service_id id)
+{
+	return fsd_setup_text(FSD_SETUP_ETC "%s/%s.conf", services[id].folder, job->instance);
+}
+
+const char *fsd_service_lines(const struct fsd_job *job, enum fsd_service_id id)
+{
+	return id == FSD_UNIT_NODE || !fsd_job_is_tiebreaker(job) ? services[id].lines(job) : NULL;
+}
+
+static enum fsd_setup_conf state_of(const struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *lines = fsd_service_lines(job, id);
+
+	return fsd_setup_conf_state(fsd_service_conf(job, id), lines ? lines : "");
+}
+
+bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *path = fsd_service_conf(job, id), *unit = fsd_service_unit(job, id);
+	const enum fsd_setup_conf state = state_of(job, id);
+	char *plain = fsd_setup_text("%s", path); /* the units find that spelling too */
+
+	if (!fsd_service_lines(job, id))
+		return true;
+	if (!fsd_machine_unit_exists(unit))
+		return fsd_setup_fail("systemd lacks the unit %s, or it is masked: install the "
+				      "dqlitefs package",
+				      unit);
+	if (state == FSD_CONF_FOREIGN ||
+	    (state == FSD_CONF_MISSING && !fsd_unescape(plain) && fsd_setup_exists(plain)))
+		return fsd_setup_fail("%s exists, and setup has not written it: move it away if it "
+				      "is no longer used",
+				      state == FSD_CONF_FOREIGN ? path : plain);
+	return state != FSD_CONF_OUTDATED_EDITED ||
+	       fsd_setup_fail("these options change %s, which has been edited: move it away, run "
+			      "setup again, and repeat your edits",
+			      path);
+}
+
+bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *path = fsd_service_conf(job, id), *lines = fsd_service_lines(job, id);
+	const enum fsd_setup_conf state = state_of(job, id);
+	char *rest;
+
+	if (state != FSD_CONF_MISSING && state != FSD_CONF_OUTDATED)
+		return true;
+	if (fsd_job_announce(job, "write %s", path))
+		return fsd_setup_conf_write(path, lines);
+	rest = fsd_setup_text("%s", lines);
+	while (*rest)
+		fsd_setup_say("      %s", strsep(&rest, "\n"));
+	return true;
+}
+
+bool fsd_service_apply(struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *unit = fsd_service_unit(job, id), *lines = fsd_service_lines(job, id), *sum;
+	const enum fsd_plan_key key = services[id].started_with;
+	bool is_current;
+
+	if (!lines)
+		return fsd_service_stop(job, id) && fsd_service_remove(job, id);
+	if (!job->request->is_dry_run || id != FSD_UNIT_NODE) /* an earlier step has shown that */
+		if (!fsd_service_configure(job, id))
+			return false;
+	sum = fsd_setup_conf_checksum(lines);
+	is_current = fsd_plan_says(&job->plan, key, sum);
+	if ((is_current && fsd_machine_unit_is_on(unit)) ||
+	    !fsd_job_announce(job, "%s %s",
+			      is_current || fsd_machine_unit_is_off(unit) ? "enable and start"
+									  : "restart",
+			      unit))
+		return true;
+	if (!fsd_machine_unit_turn_on(unit, !is_current))
+		return false;
+	job->plan.of[key] = sum;
+	return fsd_job_save(job);
+}
+
+bool fsd_service_stop(struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *unit = fsd_service_unit(job, id);
+	const enum fsd_setup_conf state = state_of(job, id);
+	const bool is_ours = job->plan.of[services[id].started_with] ||
+			     (state != FSD_CONF_MISSING && state != FSD_CONF_FOREIGN);
+
+	return !is_ours || fsd_machine_unit_is_off(unit) ||
+	       !fsd_job_announce(job, "disable and stop %s", unit) ||
+	       fsd_machine_unit_turn_off(unit);
+}
+
+bool fsd_service_remove(struct fsd_job *job, enum fsd_service_id id)
+{
+	const char *path = fsd_service_conf(job, id), *kept;
+
+	job->plan.of[services[id].started_with] = NULL;
+	switch (state_of(job, id)) {
+	case FSD_CONF_CURRENT:
+	case FSD_CONF_OUTDATED:
+		return !fsd_job_announce(job, "remove %s", path) || fsd_setup_file_remove(path);
+	case FSD_CONF_CURRENT_EDITED:
+	case FSD_CONF_OUTDATED_EDITED:
+		kept = fsd_setup_free_name(path, ".before-undo");
+		return !fsd_job_announce(job, "keep the edited %s as %s", path, kept) ||
+		       fsd_setup_rename(path, kept);
+	default:
+		return true;
+	}
+}
+
+bool fsd_service_forget_archive(struct fsd_job *job, const char *next)
+{
+	const char *before = job->plan.of[FSD_PLAN_ARCHIVED];
+
+	if (before && !fsd_plan_says(&job->plan, FSD_PLAN_ARCHIVED, next) &&
+	    fsd_job_announce(job, "stop watching the archive %s, whose files stay", before) &&
+	    !fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			     FSD_WORDS("dqlitefs", "archive", job->mountpoint, before, "--forget")))
+		return false;
+	job->plan.of[FSD_PLAN_ARCHIVED] = next;
+	return fsd_job_save(job);
+}

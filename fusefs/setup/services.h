@@ -1,0 +1,37 @@
+/* The four packaged units that setup configures for a mount point. */
+#ifndef FUSEFS_SETUP_SERVICES_H
+#define FUSEFS_SETUP_SERVICES_H
+
+#include "setup/job.h"
+
+enum fsd_service_id { FSD_UNIT_NODE, FSD_UNIT_ADDRESS, FSD_UNIT_RUN, FSD_UNIT_ARCHIVE, FSD_UNITS };
+
+const char *fsd_service_unit(const struct fsd_job *job, enum fsd_service_id id);
+const char *fsd_service_conf(const struct fsd_job *job, enum fsd_service_id id);
+
+/* The lines of its configuration file, or NULL if the plan does not have that service. */
+const char *fsd_service_lines(const struct fsd_job *job, enum fsd_service_id id);
+
+/* Where this machine archives, or NULL. On a network file system that is a subdirectory of its own, because the archiver's lock
+ * of a directory does not reach other machines there. */
+const char *fsd_service_archive_directory(const struct fsd_job *job);
+
+/* The following return false after a line. */
+
+/* Is the unit installed, and may setup write its file? Changes nothing. */
+bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id);
+
+/* Makes the configuration file that of the plan. */
+bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id);
+
+/* Makes the unit run with the plan's configuration, or takes it away if the plan has none. */
+bool fsd_service_apply(struct fsd_job *job, enum fsd_service_id id);
+
+/* These two leave a service alone whose configuration file is not setup's. Removing keeps an edited file under another name. */
+bool fsd_service_stop(struct fsd_job *job, enum fsd_service_id id);
+bool fsd_service_remove(struct fsd_job *job, enum fsd_service_id id);
+
+/* Records that this machine now archives to `next`, which may be NULL, and makes the cluster forget the previous directory. */
+bool fsd_service_forget_archive(struct fsd_job *job, const char *next);
+
+#endif

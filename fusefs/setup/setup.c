@@ -1,0 +1,180 @@
+/* See setup.h. */
+#include "setup/setup.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include "client/cli.h"
+#include "node/paths.h"
+#include "scope.h"
+#include "setup/checks.h"
+#include "setup/choices.h"
+#include "setup/machine.h"
+#include "setup/report.h"
+#include "setup/steps.h"
+#include "setup/undo.h"
+
+#define LOCK "/run/dqlitefs-setup.lock"
+
+static const char *interrupted;
+
+static void on_interrupt(int number)
+{
+	const ssize_t written = write(STDERR_FILENO, interrupted, strlen(interrupted));
+
+	(void)written;
+	signal(number, SIG_DFL);
+	raise(number);
+}
+
+/* A lost connection does not stop the steps, because the application would stay down. */
+static void prepare_process(const struct fsd_job *job)
+{
+	const char *setup = fsd_job_command(job, "setup");
+
+	interrupted =
+		fsd_setup_text("\nInterrupted. Nothing is lost, but the application may be "
+			       "stopped here.\nRun the command again to finish%s.\n",
+			       job->request->undoes
+				       ? ""
+				       : fsd_setup_text(", or '%s --undo' to go back", setup));
+	if (chdir("/") || job->request->is_dry_run) /* the working directory may be the mount */
+		return;
+	signal(SIGINT, on_interrupt);
+	signal(SIGTERM, on_interrupt);
+	signal(SIGHUP, SIG_IGN);
+	signal(SIGPIPE, SIG_IGN);
+}
+
+static bool open_job(struct fsd_job *job)
+{
+	const struct fsd_setup_request *r = job->request;
+	const char *invited;
+	char typed[PATH_MAX];
+
+	if (!r->invitation)
+		return fsd_job_open(job, r->directory);
+	if (!fsd_invitation_read(r->invitation, &job->invitation))
+		return false;
+	invited = job->invitation.plan.of[FSD_PLAN_DIRECTORY];
+	if (!fsd_job_open(job, invited))
+		return false;
+	return !r->directory ||
+	       (!fsd_path_resolve(r->directory, typed) && !strcmp(typed, job->mountpoint)) ||
+	       fsd_setup_fail("the invitation is for %s: leave out the directory", invited);
+}
+
+static bool may_build(struct fsd_job *job)
+{
+	const char *setup = fsd_job_command(job, "setup");
+
+	if (job->stage == FSD_STAGE_EXPORTING || job->stage == FSD_STAGE_LEAVING)
+		job->stage = FSD_STAGE_MOVED;
+	if (job->stage == FSD_STAGE_RETIRED)
+		return job->request->invitation ||
+		       fsd_setup_fail(
+			       "this machine has left the cluster of %s: join it again with "
+			       "--join, or run '%s --undo --force' before you start a new one",
+			       job->mountpoint, setup);
+	return job->stage <= FSD_STAGE_MOVED ||
+	       fsd_setup_fail("an undo has not finished: run '%s --undo' first", setup);
+}
+
+static bool is_accepted(const struct fsd_job *job)
+{
+	const char *answer;
+
+	if (!job->request->invitation || job->request->is_dry_run || !isatty(STDIN_FILENO))
+		return true;
+	answer = fsd_setup_ask("Set this machine up like that? [y/N]");
+	return !strcasecmp(answer, "y") || !strcasecmp(answer, "yes") ||
+	       fsd_setup_fail("nothing was changed");
+}
+
+static int build(struct fsd_job *job)
+{
+	const int code = may_build(job) ? fsd_choices_merge(job) : FSD_EXIT_FAILED;
+
+	if (code)
+		return code;
+	if (!fsd_machine_has_systemd()) {
+		if (!fsd_choices_addresses(job))
+			return FSD_EXIT_FAILED;
+		fsd_setup_fail("setup needs systemd, which does not run here, so nothing was "
+			       "changed: use these commands instead");
+		fsd_report_commands(job);
+		return FSD_EXIT_FAILED;
+	}
+	if (!fsd_checks_pass(job))
+		return FSD_EXIT_FAILED;
+	fsd_report_plan(job);
+	if (!is_accepted(job))
+		return FSD_EXIT_FAILED;
+	prepare_process(job);
+	if (!fsd_steps_build(job))
+		return FSD_EXIT_FAILED;
+	if (!job->request->is_dry_run)
+		fsd_report_result(job);
+	return 0;
+}
+
+static int undo(struct fsd_job *job)
+{
+	if (!job->record.of[FSD_PLAN_ID]) {
+		fsd_setup_fail(
+			"setup has not set up %s on this machine, or has undone that already",
+			job->mountpoint);
+		return FSD_EXIT_FAILED;
+	}
+	if (!fsd_machine_has_systemd()) {
+		fsd_setup_fail("the undo needs systemd, which does not run here: boot this machine "
+			       "as usual");
+		return FSD_EXIT_FAILED;
+	}
+	prepare_process(job);
+	return fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
+}
+
+/* Returns the descriptor that holds it, or -1 after a line. */
+static int take_lock(void)
+{
+	AUTO_CLOSE int fd = open(LOCK, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+
+	if (fd >= 0 && !flock(fd, LOCK_EX | LOCK_NB))
+		return TAKE_FD(fd);
+	if (errno == EWOULDBLOCK)
+		fsd_setup_fail(
+			"another 'dqlitefs setup' runs on this machine: wait until it has ended");
+	else
+		fsd_setup_fail("cannot lock " LOCK ": %s", strerror(errno));
+	return -1;
+}
+
+int fsd_setup(const struct fsd_setup_request *request)
+{
+	static struct fsd_job job;
+	AUTO_CLOSE int lock_fd = -1;
+	int code;
+
+	if (geteuid()) {
+		fsd_setup_fail("setup needs root: run it with sudo");
+		return FSD_EXIT_FAILED;
+	}
+	if (!request->is_dry_run && fsd_machine_has_systemd() && (lock_fd = take_lock()) < 0)
+		return FSD_EXIT_FAILED;
+	umask(022);
+	job = (struct fsd_job){.request = request};
+	if (!open_job(&job))
+		return FSD_EXIT_FAILED;
+	code = request->undoes ? undo(&job) : build(&job);
+	if (code && fsd_report_ways_out(&job))
+		fputs(fsd_report_ways_out(&job), stderr);
+	if (!code && request->is_dry_run)
+		fsd_setup_say("\nThis was a dry run: nothing was changed.");
+	if (job.application.kind)
+		fsd_workload_close(&job.application);
+	return code;
+}

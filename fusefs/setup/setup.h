@@ -1,0 +1,25 @@
+/* `dqlitefs setup`: takes an application from a plain directory to a replicated one, and back.
+ *
+ * Setup is a client. It writes the configuration files that the manual describes, enables the packaged units, and calls the other
+ * commands. It first checks everything that it can without a change. Then it walks a table of steps, each of which looks whether
+ * its result is there, so a second run continues an interrupted one. It deletes no data, and overwrites only its own files.
+ *
+ * [main thread]
+ */
+#ifndef FUSEFS_SETUP_SETUP_H
+#define FUSEFS_SETUP_SETUP_H
+
+#include <stdbool.h>
+#include "setup/plan.h"
+
+struct fsd_setup_request {
+	const char *directory;	/* as typed; may be NULL with an invitation */
+	const char *invitation; /* a path, "-", or NULL */
+	struct fsd_plan given;	/* the options; "" removes one that an earlier run gave */
+	bool is_dry_run, undoes, is_forced;
+};
+
+/* Prints each step on stdout, and the cause of a failure on stderr. Returns the exit code. */
+int fsd_setup(const struct fsd_setup_request *request);
+
+#endif

@@ -1,0 +1,232 @@
+/* See steps.h. The order keeps one copy current at every moment, also across a power cut:
+ *
+ * - The application is held before its directory moves, so it never starts on a missing or an empty one.
+ * - The original moves in one rename, to a name that the record already has.
+ * - `run` is enabled only after the record says that the import is complete, so no import follows a write.
+ * - The invitation comes last, so no machine joins a cluster that an undo would simply drop.
+ */
+#include "setup/steps.h"
+
+#include <string.h>
+#include "daemon/data_disk.h"
+#include "setup/application.h"
+#include "setup/await.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/machine.h"
+#include "setup/services.h"
+
+static bool is_moved(const struct fsd_job *job)
+{
+	return job->stage >= FSD_STAGE_MOVED;
+}
+
+/* ---- while the application still runs ----------------------------------------------------------- */
+
+/* Once the node exists, its secret may have been rotated, and an invitation may be older. */
+static bool write_secret(struct fsd_job *job)
+{
+	const char *path = fsd_job_file(job, "secret"), *invited = job->invitation.secret;
+	const char *present = fsd_setup_file_read(path), *draft = fsd_job_file(job, "secret.new");
+
+	if (present && (invited ? fsd_data_disk_has_node(fsd_job_data(job)) && is_moved(job)
+				: job->stage != FSD_STAGE_PLANNED))
+		return true;
+	if (present && invited && !strcmp(present, invited))
+		return true;
+	if (!invited && (is_moved(job) || job->plan.of[FSD_PLAN_JOIN]))
+		return fsd_setup_fail("cannot read the cluster's secret %s: copy it from another "
+				      "machine, or give --join",
+				      path);
+	if (!fsd_job_announce(job, "write the cluster's secret to %s", path))
+		return true;
+	if (invited)
+		return fsd_setup_file_write(path, invited);
+	return fsd_setup_file_remove(draft) &&
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "secret", draft)) &&
+	       fsd_setup_rename(draft, path);
+}
+
+static bool make_mountpoint(struct fsd_job *job)
+{
+	if (fsd_setup_exists(job->mountpoint) ||
+	    !fsd_job_announce(job, "create %s", job->mountpoint))
+		return true;
+	return fsd_setup_make_parents(fsd_setup_text("%s/", job->mountpoint));
+}
+
+static bool configure_node(struct fsd_job *job)
+{
+	const char *lines = fsd_service_lines(job, FSD_UNIT_NODE);
+	const char *conf = fsd_service_conf(job, FSD_UNIT_NODE);
+	const char *trial = fsd_job_file(job, "trial");
+	bool is_good;
+
+	if (job->request->is_dry_run ||
+	    fsd_plan_says(&job->plan, FSD_PLAN_NODE_SUM, fsd_setup_conf_checksum(lines)))
+		return fsd_service_configure(job, FSD_UNIT_NODE);
+	/* A wrong option must not reach the file from which the node starts at the next boot. */
+	is_good = fsd_setup_file_write(trial, lines) &&
+		  fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+				  FSD_WORDS("dqlitefs", "mount", job->mountpoint, "--check",
+					    "--config", trial));
+	if (!fsd_setup_file_remove(trial) || !is_good)
+		return fsd_setup_fail("the node would not start with these options, so %s is "
+				      "unchanged",
+				      conf);
+	return fsd_service_configure(job, FSD_UNIT_NODE);
+}
+
+static bool record_if_new(struct fsd_job *job)
+{
+	return job->stage != FSD_STAGE_PLANNED || fsd_job_save(job);
+}
+
+/* ---- the move ----------------------------------------------------------------------------------- */
+
+static bool stop_application(struct fsd_job *job)
+{
+	if (is_moved(job))
+		return true;
+	if (job->stage == FSD_STAGE_PLANNED) {
+		job->plan.of[FSD_PLAN_WAS_RUNNING] = fsd_setup_application_runs(job) ? "yes" : NULL;
+		if (!fsd_job_enter(job, FSD_STAGE_MOVING))
+			return false;
+	}
+	return fsd_setup_application_hold(job) && fsd_setup_application_stop(job);
+}
+
+static bool move_original_aside(struct fsd_job *job)
+{
+	const char **original = &job->plan.of[FSD_PLAN_ORIGINAL];
+
+	if (is_moved(job) || (*original && fsd_setup_exists(*original)))
+		return true;
+	if (job->plan.of[FSD_PLAN_JOIN] &&
+	    (!fsd_setup_exists(job->mountpoint) || fsd_directory_is_empty(job->mountpoint) ||
+	     fsd_data_disk_has_node(fsd_job_data(job))))
+		return true;
+	if (fsd_data_disk_has_node(fsd_job_data(job)))
+		return fsd_setup_fail("the original files are no longer in %s, and their import "
+				      "has not finished: move them back there",
+				      *original);
+	*original = fsd_setup_free_name(job->mountpoint, ".before-setup");
+	if (!fsd_job_announce(job, "move %s aside to %s", job->mountpoint, *original))
+		return true;
+	return fsd_directory_is_unused(job->mountpoint) && fsd_job_save(job) &&
+	       fsd_setup_rename(job->mountpoint, *original);
+}
+
+static bool explain_silent_node(const struct fsd_job *job)
+{
+	if (is_moved(job))
+		return !fsd_data_disk_has_node(fsd_job_data(job)) &&
+		       fsd_setup_fail(
+			       "if this machine's disk is lost, run setup with --join and the invitation of another member");
+	return job->plan.of[FSD_PLAN_JOIN] &&
+	       fsd_setup_fail("check that every firewall admits TCP from %s to %s",
+			      job->plan.of[FSD_PLAN_JOIN], job->plan.of[FSD_PLAN_LISTEN]);
+}
+
+static bool start_node(struct fsd_job *job)
+{
+	const char *members = job->plan.of[FSD_PLAN_JOIN];
+
+	if (!fsd_service_apply(job, FSD_UNIT_NODE))
+		return explain_silent_node(job);
+	if (job->request->is_dry_run || is_moved(job))
+		return true;
+	/* The first copy of a large directory takes its time. */
+	if (members)
+		fsd_job_announce(job, "copy the cluster's data from %s", members);
+	return fsd_machine_run(FSD_OUTPUT_SHOWN,
+			       FSD_WORDS("dqlitefs", "wait", job->mountpoint, "--timeout",
+					 members ? "7d" : "60", members ? NULL : "--leader"));
+}
+
+static bool import_original(struct fsd_job *job)
+{
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+
+	if (is_moved(job))
+		return true;
+	if (!job->plan.of[FSD_PLAN_JOIN] && fsd_job_announce(job, "import %s", original)) {
+		fsd_directory_remove_sockets(original);
+		if (!fsd_machine_run(FSD_OUTPUT_SHOWN,
+				     FSD_WORDS("dqlitefs", "import", original, job->mountpoint)) ||
+		    !fsd_directory_make_like(job->mountpoint, original))
+			return false;
+	}
+	return fsd_job_enter(job, FSD_STAGE_MOVED);
+}
+
+/* ---- on the mount ------------------------------------------------------------------------------- */
+
+static bool start_address(struct fsd_job *job)
+{
+	return fsd_service_apply(job, FSD_UNIT_ADDRESS);
+}
+
+static bool start_supervisor(struct fsd_job *job)
+{
+	return fsd_service_apply(job, FSD_UNIT_RUN);
+}
+
+static bool start_archiver(struct fsd_job *job)
+{
+	const char *archive = fsd_service_archive_directory(job);
+
+	if (archive && !job->request->is_dry_run && !fsd_setup_make_parents(archive))
+		return false;
+	return fsd_service_apply(job, FSD_UNIT_ARCHIVE) && fsd_service_forget_archive(job, archive);
+}
+
+static bool write_invitation(struct fsd_job *job)
+{
+	const char *path = fsd_job_file(job, "invitation"), *present = fsd_setup_file_read(path);
+	json_auto_t *status = fsd_job_status(job);
+	const struct fsd_invitation invitation = {job->plan, fsd_job_members(status),
+						  fsd_setup_file_read(fsd_job_file(job, "secret"))};
+	const char *text = status && invitation.secret ? fsd_invitation_text(&invitation) : NULL;
+
+	if ((text && present && !strcmp(text, present)) ||
+	    !fsd_job_announce(job, "write the invitation to %s", path))
+		return true;
+	return text ? fsd_setup_file_write(path, text)
+		    : fsd_setup_fail("the node does not answer: see 'systemctl status %s'",
+				     fsd_setup_word(fsd_service_unit(job, FSD_UNIT_NODE)));
+}
+
+static bool make_mountpoint_again(struct fsd_job *job)
+{
+	return job->request->is_dry_run || make_mountpoint(job);
+}
+
+bool fsd_steps_build(struct fsd_job *job)
+{
+	static fsd_step_fn *const steps[] = {
+		/* while the application still runs */
+		record_if_new,
+		write_secret,
+		make_mountpoint,
+		configure_node,
+		/* the move */
+		stop_application,
+		fsd_job_save,
+		move_original_aside,
+		make_mountpoint_again,
+		start_node,
+		import_original,
+		/* on the mount */
+		start_address,
+		start_supervisor,
+		start_archiver,
+		fsd_await_application,
+		write_invitation,
+		fsd_await_archive,
+		fsd_await_failover,
+		NULL,
+	};
+
+	return fsd_job_walk(job, steps);
+}

@@ -1,0 +1,10 @@
+/* The steps from a plain directory to a supervised application on a mount, on the first machine and on one that joins. */
+#ifndef FUSEFS_SETUP_STEPS_H
+#define FUSEFS_SETUP_STEPS_H
+
+#include "setup/job.h"
+
+/* Walks all of them, for a plan that has passed its checks. */
+fsd_step_fn fsd_steps_build;
+
+#endif

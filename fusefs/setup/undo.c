@@ -1,0 +1,447 @@
+/* See undo.h. */
+#include "setup/undo.h"
+
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include "client/client.h"
+#include "client/health.h"
+#include "daemon/data_disk.h"
+#include "mount/users.h"
+#include "node/identity.h"
+#include "raftlog.h"
+#include "scope.h"
+#include "setup/application.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/machine.h"
+#include "setup/services.h"
+
+#define SETTLE_MS 10000 /* for an election, and for the members' reports */
+#define LOOK_US 100000
+
+static const char *name_of(const struct fsd_job *job)
+{
+	return fsd_setup_application_name(&job->plan);
+}
+
+static size_t count_members(const json_t *status)
+{
+	return json_array_size(json_object_get(status, "members"));
+}
+
+static bool is_own(const json_t *status, const json_t *entry)
+{
+	return json_equal(json_object_get(entry, "node"), json_object_get(status, "node"));
+}
+
+/* ---- steps of every undo ------------------------------------------------------------------------ */
+
+static bool start_node(struct fsd_job *job)
+{
+	const char *unit = fsd_service_unit(job, FSD_UNIT_NODE);
+
+	return fsd_machine_unit_is_on(unit) || !fsd_job_announce(job, "start %s", unit) ||
+	       fsd_machine_unit_turn_on(unit, false);
+}
+
+/* The archiver stops after the application, and so gets its last commits. */
+static bool stop_services(struct fsd_job *job)
+{
+	return fsd_service_stop(job, FSD_UNIT_RUN) && fsd_setup_application_stop(job) &&
+	       fsd_service_stop(job, FSD_UNIT_ADDRESS) && fsd_service_stop(job, FSD_UNIT_ARCHIVE);
+}
+
+static bool stop_node(struct fsd_job *job)
+{
+	return fsd_service_stop(job, FSD_UNIT_NODE);
+}
+
+/* A later setup then starts with an empty data directory. This needs what the mount point remembers, so it comes first. */
+static bool move_data_aside(struct fsd_job *job)
+{
+	const char *data = fsd_job_data(job), *aside = fsd_setup_free_name(data, ".before-undo");
+	struct fsd_mountinfo mount;
+
+	if (!fsd_setup_exists(fsd_setup_text("%s/" FSD_STATE_DIR, data)))
+		return true;
+	if (!fsd_mountinfo_at(data, &mount)) {
+		fsd_setup_say("The data directory %s stays: empty it when you no longer need it.",
+			      data);
+		return true;
+	}
+	return !fsd_job_announce(job, "move the data directory aside to %s, for you to delete",
+				 aside) ||
+	       fsd_setup_rename(data, aside);
+}
+
+static bool free_mountpoint(struct fsd_job *job)
+{
+	return job->request->is_dry_run || !fsd_setup_exists(job->mountpoint) ||
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "umount", "--force",
+								"--unprotect", job->mountpoint));
+}
+
+static bool put_in_place(struct fsd_job *job, const char *directory)
+{
+	return !directory || (!fsd_setup_exists(directory) && !job->request->is_dry_run) ||
+	       !fsd_job_announce(job, "move %s to %s", directory, job->mountpoint) ||
+	       fsd_setup_rename(directory, job->mountpoint);
+}
+
+static bool remove_files(struct fsd_job *job)
+{
+	static const char *const own[] = {"invitation", "secret", "secret.new", "trial"};
+
+	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++)
+		if (!fsd_service_remove(job, id))
+			return false;
+	for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++) {
+		const char *path = fsd_job_file(job, own[i]);
+
+		if (fsd_setup_exists(path) && fsd_job_announce(job, "remove %s", path) &&
+		    !fsd_setup_file_remove(path))
+			return false;
+	}
+	return true;
+}
+
+static bool remove_record(struct fsd_job *job)
+{
+	const char *path = fsd_job_file(job, "json");
+
+	return !fsd_job_announce(job, "remove %s", path) || fsd_setup_file_remove(path);
+}
+
+static void conclude(const struct fsd_job *job, const char *text)
+{
+	fsd_setup_say("\n%s%s", job->request->is_dry_run ? "Afterwards: " : "", text);
+}
+
+/* ---- the application has never used the mount --------------------------------------------------- */
+
+static bool return_original(struct fsd_job *job)
+{
+	return put_in_place(job, job->plan.of[FSD_PLAN_ORIGINAL]);
+}
+
+static bool start_if_it_ran(struct fsd_job *job)
+{
+	return !job->plan.of[FSD_PLAN_WAS_RUNNING] || fsd_setup_application_start(job);
+}
+
+static bool go_back(struct fsd_job *job)
+{
+	static fsd_step_fn *const steps[] = {
+		stop_node,	 move_data_aside, free_mountpoint,
+		return_original, remove_files,	  fsd_setup_application_release,
+		start_if_it_ran, remove_record,	  NULL,
+	};
+	static fsd_step_fn *const untouched[] = {remove_files, remove_record, NULL};
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+
+	if (job->stage == FSD_STAGE_MOVING && !job->plan.of[FSD_PLAN_JOIN] && original &&
+	    !fsd_setup_exists(original) && fsd_data_disk_has_node(fsd_job_data(job)))
+		return fsd_setup_fail(
+			"the original files are no longer in %s: move them back there", original);
+	if (job->stage == FSD_STAGE_PLANNED
+		    ? !fsd_job_walk(job, untouched)
+		    : !fsd_job_enter(job, FSD_STAGE_RETURNING) || !fsd_job_walk(job, steps))
+		return false;
+	conclude(job,
+		 fsd_setup_text("%s and %s are as before setup.", job->mountpoint, name_of(job)));
+	if (job->plan.of[FSD_PLAN_JOIN] && job->stage != FSD_STAGE_PLANNED)
+		fsd_setup_say("This machine does not have the cluster's data. If '%s' on another "
+			      "machine shows %s, remove it there.",
+			      fsd_job_command(job, "member list"), job->plan.of[FSD_PLAN_LISTEN]);
+	return true;
+}
+
+/* ---- other machines remain ---------------------------------------------------------------------- */
+
+static bool hand_over(struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	return !fsd_client_says(status, "role", "leader") ||
+	       !fsd_job_announce(job, "hand leadership over") ||
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			       FSD_WORDS("dqlitefs", "transfer", job->mountpoint));
+}
+
+/* The other machines would warn of its archiver for ever. */
+static bool forget_own_archive(struct fsd_job *job)
+{
+	const char *own = job->plan.of[FSD_PLAN_ARCHIVED];
+
+	return !own || fsd_plan_says(&job->plan, FSD_PLAN_ARCHIVE, own) ||
+	       fsd_service_forget_archive(job, NULL);
+}
+
+static bool remove_member(struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+	char node[FSD_SHOWN_SIZE];
+
+	return fsd_client_flag(status, "removed") ||
+	       !fsd_job_announce(job, "remove this node from the cluster") ||
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			       FSD_WORDS("dqlitefs", "member", "remove", job->mountpoint,
+					 fsd_client_text(status, "node", node)));
+}
+
+/* The first machine's original is an old state of the cluster's data, so it stays aside. */
+static bool return_own_files(struct fsd_job *job)
+{
+	return !job->plan.of[FSD_PLAN_JOIN] || return_original(job);
+}
+
+static bool leave(struct fsd_job *job)
+{
+	static fsd_step_fn *const as_member[] = {hand_over, stop_services, forget_own_archive,
+						 remove_member, NULL};
+	static fsd_step_fn *const afterwards[] =
+		{stop_services, stop_node, move_data_aside, free_mountpoint, return_own_files,
+		 remove_files,	NULL};
+	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
+
+	if (job->stage != FSD_STAGE_LEFT &&
+	    !(fsd_job_enter(job, FSD_STAGE_LEAVING) && fsd_job_walk(job, as_member) &&
+	      fsd_job_enter(job, FSD_STAGE_LEFT)))
+		return false;
+	if (!fsd_job_walk(job, afterwards) ||
+	    !(is_tiebreaker ? remove_record(job) : fsd_job_enter(job, FSD_STAGE_RETIRED)))
+		return false;
+	conclude(job, "This machine has left the cluster. The application and its data are on the "
+		      "other machines;\nthe last one on which you run --undo gets the plain "
+		      "directory.");
+	if (!is_tiebreaker)
+		fsd_setup_say("%s does not start here, because %s lacks that data. To allow it "
+			      "again:\n  %s --undo --force",
+			      name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
+	return true;
+}
+
+static bool release(struct fsd_job *job)
+{
+	if (!job->request->is_forced) {
+		fsd_setup_say(
+			"This machine has already left the cluster. To let %s start here again, "
+			"without the cluster's data:\n  %s --undo --force",
+			name_of(job), fsd_job_command(job, "setup"));
+		return true;
+	}
+	if (!fsd_setup_application_release(job) || !remove_record(job))
+		return false;
+	conclude(job,
+		 fsd_setup_text("%s may start here again, also at the next boot. It would be a "
+				"second instance, with its own data in %s.",
+				name_of(job), job->mountpoint));
+	return true;
+}
+
+/* ---- this is the last machine ------------------------------------------------------------------- */
+
+static bool is_unused(const struct fsd_job *job)
+{
+	struct fsd_mountinfo mount;
+	struct fsd_users users = {0};
+
+	if (!fsd_mountinfo_at(job->mountpoint, &mount))
+		fsd_users_find(mount.device, &users);
+	if (users.with_files.count)
+		fsd_complain("%s is in use: stop %s", job->mountpoint, users.with_files.names);
+	return !users.with_files.count;
+}
+
+static bool export_files(struct fsd_job *job)
+{
+	const char **export = &job->plan.of[FSD_PLAN_EXPORT];
+
+	if (!*export)
+		*export = fsd_setup_free_name(job->mountpoint, ".export");
+	if (!fsd_job_announce(job, "export the files to %s", *export))
+		return true;
+	/* An earlier attempt may have files that the application has removed since. */
+	if (!fsd_job_save(job) || !is_unused(job) || !fsd_directory_remove(*export))
+		return false;
+	if (mkdir(*export, 0700))
+		return fsd_setup_fail("cannot create %s: %s", *export, strerror(errno));
+	fsd_directory_remove_sockets(job->mountpoint);
+	return fsd_machine_run(FSD_OUTPUT_SHOWN,
+			       FSD_WORDS("dqlitefs", "export", job->mountpoint, *export)) &&
+	       fsd_directory_make_like(*export, job->mountpoint);
+}
+
+/* Nothing may be committed between the start of the export and the end of the node. */
+static bool export_and_stop(struct fsd_job *job)
+{
+	json_auto_t *before = fsd_job_status(job);
+	json_auto_t *after = NULL;
+
+	if (!export_files(job))
+		return false;
+	if (job->request->is_dry_run)
+		return stop_node(job);
+	after = fsd_job_status(job);
+	if (!after || count_members(after) != 1 ||
+	    !json_equal(json_object_get(before, "commit_index"),
+			json_object_get(after, "commit_index")))
+		return fsd_setup_fail("%s has changed during the export: stop the programs that "
+				      "write there, such as scheduled jobs",
+				      job->mountpoint);
+	return is_unused(job) && stop_node(job);
+}
+
+static bool put_export_in_place(struct fsd_job *job)
+{
+	return put_in_place(job, job->plan.of[FSD_PLAN_EXPORT]);
+}
+
+static bool dissolve(struct fsd_job *job)
+{
+	static fsd_step_fn *const afterwards[] = {
+		move_data_aside,
+		free_mountpoint,
+		put_export_in_place,
+		remove_files,
+		fsd_setup_application_release,
+		fsd_setup_application_start,
+		remove_record,
+		NULL,
+	};
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+
+	if (job->stage != FSD_STAGE_EXPORTED &&
+	    !(fsd_job_enter(job, FSD_STAGE_EXPORTING) && stop_services(job) &&
+	      export_and_stop(job) && fsd_job_enter(job, FSD_STAGE_EXPORTED)))
+		return false;
+	if (!fsd_job_walk(job, afterwards))
+		return false;
+	conclude(job,
+		 fsd_setup_text("%s is a plain directory with the current data%s.", job->mountpoint,
+				job->application.kind
+					? fsd_setup_text(", and %s runs on it", name_of(job))
+					: ""));
+	if (job->plan.of[FSD_PLAN_ADDRESS])
+		fsd_setup_say(
+			"No machine has the address %s any more: send the clients to this one.",
+			job->plan.of[FSD_PLAN_ADDRESS]);
+	if (original && fsd_setup_exists(original))
+		fsd_setup_say("The files from before setup are still in %s.", original);
+	return true;
+}
+
+/* ---- the choice --------------------------------------------------------------------------------- */
+
+static const char *why_not_leave(const struct fsd_job *job, json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	const json_t *reports = json_object_get(status, "application");
+	char text[FSD_SHOWN_SIZE];
+
+	if (!json_is_object(json_object_get(status, "leader")) ||
+	    json_is_string(json_object_get(status, "why_no_leader")))
+		return fsd_setup_text(
+			"this node reaches no majority, so its data may be old, and the application "
+			"may run elsewhere: start the other machines. If they are gone for good, "
+			"make this copy the only one, and undo again:\n  systemctl stop %s\n"
+			"  dqlitefs recover --data %s --yes\nTo drop this copy instead, add --force",
+			fsd_setup_word(fsd_service_unit(job, FSD_UNIT_NODE)),
+			fsd_setup_word(fsd_job_data(job)));
+	if (count_members(status) == 1)
+		return fsd_job_is_tiebreaker(job)
+			       ? "this tiebreaker has the last copy of the data: "
+				 "let a server join first"
+			       : NULL;
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		json_t *member = json_array_get(members, i);
+
+		if (!is_own(status, member) && !fsd_client_flag(member, "connected"))
+			return fsd_setup_text(
+				"%s does not answer: start it, or if it is gone for good, "
+				"run '%s %s'",
+				fsd_client_text(member, "address", text),
+				fsd_job_command(job, "member remove"), text);
+	}
+	for (size_t i = 0; i < json_array_size(reports); i++)
+		if (!is_own(status, json_array_get(reports, i)) &&
+		    !fsd_client_says(json_array_get(reports, i), "state", "stopped"))
+			return NULL;
+	return fsd_job_is_tiebreaker(job) ? NULL
+					  : "no other machine can run the application, so this one "
+					    "must be the last: run --undo on the others first";
+}
+
+/* Did the cluster ever admit this node? */
+static bool has_joined(const struct fsd_job *job)
+{
+	AUTO_CLOSE const int fd = open(fsd_setup_text("%s/" FSD_STATE_DIR, fsd_job_data(job)),
+				       O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char errmsg[FSD_ERRMSG_SIZE];
+	struct fsd_identity identity;
+
+	return job->plan.of[FSD_PLAN_JOIN] && fd >= 0 &&
+	       !fsd_identity_read(fd, &identity, errmsg) && identity.state == FSD_MEMBER;
+}
+
+static bool leave_alone(struct fsd_job *job)
+{
+	if (!fsd_job_enter(job, FSD_STAGE_LEFT) || !leave(job))
+		return false;
+	fsd_setup_say(
+		"The other machines were not told. If they still run, remove this one there:\n"
+		"  %s %s",
+		fsd_job_command(job, "member remove"), job->plan.of[FSD_PLAN_LISTEN]);
+	return true;
+}
+
+static bool leave_or_dissolve(struct fsd_job *job)
+{
+	const char *why = "the node does not answer: start it, or add --force to drop its data";
+	const bool has_started = start_node(job);
+	const uint64_t until_ms = rlog_clock_ms() + SETTLE_MS;
+
+	while (has_started && rlog_clock_ms() < until_ms) {
+		json_auto_t *status = fsd_job_status(job);
+
+		if (fsd_client_flag(status, "removed"))
+			return fsd_job_enter(job, FSD_STAGE_LEFT) && leave(job);
+		if (!status && job->request->is_dry_run)
+			break;
+		why = status ? why_not_leave(job, status) : why;
+		if (!why && count_members(status) > 1)
+			return leave(job);
+		if (!why)
+			return (job->stage == FSD_STAGE_EXPORTING ||
+				fsd_directory_can_be_copied(job->mountpoint,
+							    fsd_setup_text("%s.export",
+									   job->mountpoint),
+							    0)) &&
+			       dissolve(job);
+		usleep(LOOK_US);
+	}
+	return job->request->is_forced ? leave_alone(job) : fsd_setup_fail("%s", why);
+}
+
+bool fsd_undo(struct fsd_job *job)
+{
+	job->plan = job->record;
+	if (!fsd_setup_application_find_if_any(job))
+		return false;
+	switch (job->stage) {
+	case FSD_STAGE_MOVING:
+		return has_joined(job) ? leave_or_dissolve(job) : go_back(job);
+	case FSD_STAGE_PLANNED:
+	case FSD_STAGE_RETURNING:
+		return go_back(job);
+	case FSD_STAGE_LEFT:
+		return leave(job);
+	case FSD_STAGE_RETIRED:
+		return release(job);
+	case FSD_STAGE_EXPORTED:
+		return dissolve(job);
+	default:
+		return leave_or_dissolve(job);
+	}
+}

@@ -1,0 +1,99 @@
+"""An application for the tests of `dqlitefs setup`, many of which share a machine. It commits a row at each start."""
+
+import itertools
+import json
+import shlex
+
+from booted import PATIENCE
+from harness import until
+
+NUMBERS = itertools.count(1)
+USER = 1000
+SCRIPT = """{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc/hostname)');"; sleep infinity; } |
+    sqlite3 -bail "$(cat "$0.directory")/app.db"
+"""
+UNIT = "[Service]\nUser={user}\nExecStart=/bin/sh /srv/{name}.sh\n[Install]\nWantedBy=multi-user.target\n"
+DATA = """sqlite3 app.db "PRAGMA journal_mode=WAL; CREATE TABLE starts(host); CREATE TABLE t(x); INSERT INTO t VALUES('old')"
+mkdir uploads; echo picture >uploads/one; chown -R app:app .; chmod 750 .
+"""
+# Everything that setup may change.
+STATE = """cd /; find etc/dqlitefs etc/systemd/system var/lib srv -xdev ! -type d ! -name 'app.db*' ! -path '*/dpkg/*' \
+    ! -path '*/systemd/[cr]*' 2>/dev/null | sort; findmnt -n -t fuse.dqlitefs -o TARGET || true"""
+
+
+def wait(what, check):
+    return until(what, check, PATIENCE, 0.1)
+
+
+class App:
+    """One machine's copy. `like` is that of another machine."""
+
+    def __init__(self, machine, directory=None, like=None, user="app"):
+        self.machine = machine
+        self.name = like.name if like else f"app{next(NUMBERS)}"
+        self.directory = like.directory if like else directory or f"/var/lib/{self.name}"
+        self.quoted = shlex.quote(self.directory)
+        machine.write(f"/srv/{self.name}.sh", SCRIPT)
+        machine.write(f"/srv/{self.name}.sh.directory", self.directory)
+        machine.write(f"/etc/systemd/system/{self.name}.service", UNIT.format(user=user, name=self.name))
+        self.instance = machine.sh(f"systemd-escape --path {self.quoted}")
+
+    def start_with_data(self):
+        self.machine.sh(f"mkdir -p {self.quoted}; cd {self.quoted}\n{DATA}systemctl enable --now {self.name}")
+        wait("the application has started", self.starts)
+        return self
+
+    def setup(self, options="", prefix=""):
+        """Runs setup on the directory, and returns a harness.Result."""
+        return self.machine.run(f"{prefix} dqlitefs setup {self.quoted} {options}")
+
+    def must(self, options=""):
+        return self.machine.sh(f"dqlitefs setup {self.quoted} {options}")
+
+    def set_up(self, options=""):
+        return self.must(f"--service {self.name} {options}")
+
+    def join(self, member, options="", prefix=""):
+        return self.machine.run(f"{prefix} dqlitefs setup --join - {options}", member.invitation())
+
+    def file(self, pattern):
+        return self.machine.root / "etc/dqlitefs" / pattern.format(self.instance)
+
+    def invitation(self):
+        return self.file("setup/{}.invitation").read_text()
+
+    def unit(self, template="dqlitefs"):
+        return shlex.quote(f"{template}@{self.instance}.service")
+
+    def sql(self, statements, directory=None):
+        path = shlex.quote(f"{directory or self.directory}/app.db")
+        return self.machine.sh(f"setpriv --reuid={USER} sqlite3 -cmd '.timeout 60000' {path}", statements).split()
+
+    def starts(self):
+        return self.sql("SELECT host FROM starts")
+
+    def pid(self):
+        return int(self.machine.sh(f"systemctl show -P MainPID {self.name}"))
+
+    def is_mounted(self):
+        return self.machine.run(f"findmnt -t fuse.dqlitefs {self.quoted}").code == 0
+
+    def status(self):
+        return json.loads(self.machine.sh(f"dqlitefs status --json {self.quoted}"))
+
+    def machine_state(self):
+        return self.machine.sh(STATE), self.pid()
+
+    def assert_serves(self, is_mounted, rows=("old",)):
+        assert self.is_mounted() == is_mounted
+        assert self.pid()
+        assert self.sql("SELECT x FROM t") == list(rows)
+        assert self.machine.sh(f"cd {self.quoted}; stat -c '%u %a' .; cat uploads/one").split() == [
+            str(USER),
+            "750",
+            "picture",
+        ]
+
+    def assert_nothing_is_left(self):
+        assert not [path for path in self.file("").rglob("*") if path.name.startswith(f"{self.instance}.")]
+        assert not self.machine.sh(f"find /etc/systemd/system -path '*dqlitefs*{self.name}.*' -o -path '*/{self.name}.*.d/*'")

@@ -1,0 +1,407 @@
+"""The rules of `dqlitefs setup` under a real systemd: refusals, the dry run, repetition, interruption and the undo."""
+
+import itertools
+import shlex
+
+import pytest
+from booted import install
+from harness import PROGRAM, run
+from lan import booted_machines
+from small_app import USER, App, wait
+from systems import Borrowed
+
+soak = pytest.mark.soak
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with booted_machines(module_directory, Borrowed()) as machines:
+        install(module_directory / "usr")
+        for machine in machines:
+            run(["cp", "-a", module_directory / "usr", machine.root / "root"])
+            machine.sh(f"""cp -a /root/usr /; systemctl daemon-reload
+                echo app:x:{USER}:{USER}::/:/bin/sh >>/etc/passwd; echo app:x:{USER}: >>/etc/group
+                echo other:x:1001:1001::/:/bin/sh >>/etc/passwd""")
+        yield machines
+
+
+@pytest.fixture(autouse=True)
+def quiet_afterwards(request):
+    yield
+    for machine in request.getfixturevalue("machines") if "machines" in request.fixturenames else ():
+        machine.sh("""systemctl stop 'dqlitefs-*@*' 'app[0-9]*'; systemctl stop 'dqlitefs@*'
+            rm -f /etc/systemd/system/multi-user.target.wants/dqlitefs* /etc/systemd/system/*.wants/app[0-9]*""")
+
+
+@pytest.fixture
+def app(machines):
+    return App(machines[0]).start_with_data()
+
+
+def refused(result, words, code=1):
+    assert (result.code, words in result.err) == (code, True), result
+
+
+def joined(machine, member, options=""):
+    copy = App(machine, like=member)
+    result = copy.join(member, options)
+    assert result.code == 0, result
+    return copy, result.out
+
+
+def killed_at(call, number):
+    """The words before a command that kill it at one of its own system calls."""
+    return f"strace -o /dev/null -e trace={call} -e inject={call}:signal=KILL:when={number}"
+
+
+def was_killed(result):
+    assert result.code in (0, 137, -9), result
+    return result.code != 0
+
+
+# ---- one machine ---------------------------------------------------------------------------------
+
+
+def test_dry_run_and_refusals_change_nothing(app):
+    m = app.machine
+    m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used; touch /srv/used/file; mkfifo /srv/piped/p
+        mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
+    before = app.machine_state()
+    service = f"--service {app.name}"
+    planned = app.must(f"{service} --dry-run --archive /srv/archive")
+    for words in ("listen = 10.0.0.1:7000", "failover-after = 3", f"{app.directory}.before-setup", "dqlitefs-archive@"):
+        assert words in planned
+    for options, words, code in [
+        ("", "--service, --container or --compose", 2),
+        (f"{service} --container x", "only one of", 2),
+        (f"{service} --role=tiebreaker", "the first machine", 2),
+        (f"{service} --mode=all --failover-after 2", "remove --failover-after", 2),
+        (f"{service} --health 'a\nb'", "one line", 2),
+        (f"{service} --mount-option colour=red", "NAME=VALUE", 2),
+        (f"{service} --archive-command true --archive-keep 3", "give all of", 2),
+        ("--service missing", "no unit missing.service", 1),
+        (f"{service} --listen 10.9.9.9", "10.9.9.9", 1),
+        (f"{service} --data {app.directory}/data", "lie in each other", 1),
+        (f"{service} --data /srv/used", "not empty", 1),
+        (f"{service} --data /srv/small/data", "MiB are needed", 1),
+        (f"{service} --archive {app.directory}/archive", "outside of", 1),
+        (f"{service} --archive /mnt/absent/archive", "mount its disk", 1),
+        ("--undo", "has not set up", 1),
+    ]:
+        refused(app.setup(options), words, code)
+    for directory, words in [
+        ("/var/lib", "belongs to the system"),
+        ("/srv/typo", "does not exist"),
+        (f"{app.directory}/app.db", "no directory"),
+        ("/srv/disk", "mount point of another file system"),
+        ("/srv/nested", "is mounted at /srv/nested/disk"),
+        ("/srv/piped", "named pipe"),
+    ]:
+        refused(m.run(f"dqlitefs setup {directory} {service}"), words)
+    refused(app.setup(service, "setpriv --reuid=1000"), "needs root")
+    m.sh("ip address add 192.0.2.1/24 dev host0")
+    result = app.setup(service)
+    m.sh("ip address del 192.0.2.1/24 dev host0")
+    refused(result, "several addresses, 10.0.0.1, 192.0.2.1: give --listen")
+    m.sh("mkdir -p /etc/dqlitefs")
+    app.file("{}.conf").write_text("data = /srv/mine\n")
+    refused(app.setup(service), "setup has not written it")
+    assert app.file("{}.conf").read_text() == "data = /srv/mine\n"
+    app.file("{}.conf").unlink()
+    assert app.machine_state() == before
+
+
+def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
+    m = machines[0]
+    app = App(m, "/srv/my-app's \"50%\" $HOME; é\\n").start_with_data()
+    health = """test "it's $0" != '#; x' && touch /run/checked # \\"""
+    m.sh(f"ln -s {app.quoted} /srv/link; python3 -c 'import socket; socket.socket(1).bind(\"/srv/link/s\")'")
+    said = m.sh(f"cd /srv/link; dqlitefs setup ../link/ --service {app.name} --health {shlex.quote(health)}")
+    app.assert_serves(True)
+    m.sh("test -e /run/checked")
+    assert m.sh(f"cat {app.quoted}.before-setup/uploads/one") == "picture"
+    assert m.sh(f"cat {said.rpartition(' - ')[2]}") == app.invitation().strip()
+    assert app.file("setup/{}.invitation").stat().st_mode & 0o077 == 0
+    assert app.status()["application_expected"]
+
+    before = app.machine_state()
+    assert "nothing needed a change" in app.must()
+    assert "nothing needed a change" in app.set_up("--listen 10.0.0.1")
+    refused(app.setup("--mode=all"), "--mode single, which cannot change")
+    refused(app.setup("--mount-option log-size=1"), "is unchanged")
+    refused(m.run("dqlitefs setup --join -", app.invitation()[:-90]), "incomplete")
+    assert "This was a dry run" in app.must("--undo --dry-run")
+    assert app.machine_state() == before
+
+    conf = app.file("run/{}.conf")
+    app.must("--failover-after 5")
+    assert "failover-after = 5" in conf.read_text() and "/run/checked" in conf.read_text()
+    conf.write_text(edited := conf.read_text() + "grace = 20\n")
+    app.must()
+    refused(app.setup("--health ''"), "has been edited")
+
+    app.sql("INSERT INTO t VALUES('new')")
+    assert "plain directory" in m.sh(f"cd {app.quoted}; dqlitefs setup . --undo; true")
+    app.assert_serves(False, ["old", "new"])
+    kept = app.file("run/{}.conf.before-undo")
+    assert kept.read_text() == edited
+    kept.unlink()
+    app.assert_nothing_is_left()
+
+
+def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
+    app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
+    result = app.setup(f"--service {app.name}")
+    refused(result, "left out cut.db")
+    assert "--undo" in result.err
+    app.machine.sh(f"systemctl start {app.name}")
+    assert not app.pid(), "nothing may start it on half of its files"
+    assert "as before setup" in app.must("--undo")
+    app.assert_serves(False)
+    app.machine.sh(f"test -s {app.quoted}/cut.db")
+    app.assert_nothing_is_left()
+
+
+@soak
+def test_other_writers_stop_the_move_and_the_export(app):
+    def writer():
+        return f"systemd-run --unit=writer --service-type=exec -p StandardOutput=append:{app.directory}/log sleep 999"
+
+    app.machine.sh(writer())
+    refused(app.setup(f"--service {app.name}"), "(sleep) has")
+    app.machine.sh("systemctl stop writer")
+    app.must()
+    app.machine.sh(writer())
+    refused(app.setup("--undo"), "is in use: stop sleep")
+    app.machine.sh("systemctl stop writer")
+    app.must()
+    app.assert_serves(True)
+
+
+@soak
+def test_application_that_never_gets_healthy_is_no_success(app):
+    app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
+    refused(app.setup(f"--service {app.name}"), "does not run on the mount")
+
+
+# Before each program that setup starts, and before and after each of its files gets its name; in four parts each.
+EVERY_POINT = [
+    pytest.param(call, range(first, 999, 4), marks=soak, id=f"{call}-{first}")
+    for call in ("clone", "fsync")
+    for first in (1, 2, 3, 4)
+]
+
+
+@pytest.mark.parametrize("call, numbers", [pytest.param("fsync", [16], id="one"), *EVERY_POINT])
+def test_killed_setup_can_be_finished_or_undone(machines, call, numbers):
+    app = App(machines[0]).start_with_data()
+    kills = 0
+    for number, finishes in ((number, finishes) for number in numbers for finishes in (False, True)):
+        if not was_killed(app.setup(f"--service {app.name}", killed_at(call, number))):
+            break
+        kills += 1
+        if finishes:
+            app.set_up()
+            app.assert_serves(True)
+        if app.file("setup/{}.json").exists():
+            app.must("--undo")
+        app.assert_serves(False)
+        app.machine.sh(f"rm -rf {app.quoted}.before-setup* /var/lib/dqlitefs/*.before-undo*")
+    assert kills >= 2
+
+
+@pytest.mark.parametrize("call, numbers", EVERY_POINT)
+def test_killed_undo_can_be_finished(app, call, numbers):
+    rows = ["old"]
+    for number in numbers:
+        app.set_up()
+        rows.append(f"row{number}")
+        app.sql(f"INSERT INTO t VALUES('{rows[-1]}')")
+        is_killed = was_killed(app.setup("--undo", killed_at(call, number)))
+        if app.file("setup/{}.json").exists():
+            app.must("--undo")
+        app.assert_serves(False, rows)
+        app.assert_nothing_is_left()
+        if not is_killed:
+            break
+    assert len(rows) > 2
+
+
+@soak
+@pytest.mark.parametrize("number", range(10, 25, 2))
+def test_boot_in_the_middle_of_setup_starts_no_empty_application(app, number):
+    assert was_killed(app.setup(f"--service {app.name}", killed_at("fsync", number)))
+    app.machine.cut_power()
+    app.machine.boot()
+    if app.pid():
+        wait("it serves its data", lambda: app.sql("SELECT x FROM t") == ["old"])
+    app.set_up()
+    app.assert_serves(True)
+
+
+def test_without_systemd_the_commands_are_printed(directory):
+    (directory / "my app").mkdir()
+    script = 'mount -t tmpfs x /run; mount -t tmpfs x /etc; "$@"; code=$?; find /run /etc -type f ! -path "/run/mount/*" >&2; exit $code'
+    words = ["setup", directory / "my app", "--container", "app", "--listen", "127.0.0.1"]
+    result = run(["unshare", "--mount", "--net", "sh", "-c", script, "-", PROGRAM, *words])
+    refused(result, "setup needs systemd")
+    assert len(result.err.splitlines()) == 1, "a file was written"
+    commands = [shlex.split(line, comments=True) for line in result.out.splitlines()]
+    assert [c[1] for c in commands if c[:1] == ["dqlitefs"]] == ["secret", "mount", "import", "run"]
+    assert ["dqlitefs", "import", f"{directory}/my app.before-setup", f"{directory}/my app"] in commands
+
+
+# ---- several machines ----------------------------------------------------------------------------
+
+
+def test_machines_join_and_leave_with_one_live_copy(machines, app):
+    m1, m2, m3 = machines
+    assert "has one machine" in app.set_up("--archive /srv/archive")
+    invitation = app.invitation()
+    refused(app.join(app, "--health true"), "comes from the invitation", 2)
+    refused(m2.run("dqlitefs setup --join -", "hello"), "no invitation")
+    refused(m2.run(f"dqlitefs setup --join='{invitation}'"), "standard input")
+    refused(m2.run("dqlitefs setup --join -", invitation[:99] + invitation[99:107].swapcase() + invitation[107:]), "damaged")
+    refused(m2.run("dqlitefs setup --join -", invitation), f"no unit {app.name}.service")
+    refused(App(m2, like=app, user="other").join(app), f"runs as user 1001 here, but as {USER}")
+
+    second = App(m2, like=app)
+    m2.sh(f"systemctl daemon-reload; mkdir {app.quoted}; echo own >{app.quoted}/own; ip route add prohibit 10.0.0.1")
+    result = second.join(app, "--listen 10.0.0.2")
+    m2.sh("ip route del prohibit 10.0.0.1")
+    refused(result, "firewall")
+    pasted = "\ufeff$ cat invitation\r\n" + "".join(f"\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
+    said = m2.sh("dqlitefs setup --join -", pasted)
+    assert "neither may fail" in said and "--role=tiebreaker" in said
+    assert "neither may fail" in m1.sh(f"dqlitefs status {app.quoted}")
+    assert m2.sh(f"ls {app.quoted}.before-setup; test ! -e {app.quoted}/own") == "own"
+
+    assert "Any one machine may fail" in m3.sh("dqlitefs setup --join - --role=tiebreaker", second.invitation())
+    assert "failover" not in m1.sh(f"dqlitefs status {app.quoted}")
+    app.sql("INSERT INTO t VALUES('new')")
+
+    assert "has left the cluster" in app.must("--undo")
+    wait("the second machine has taken over", lambda: second.starts()[-1] == "m2")
+    m1.sh(f"systemctl start {app.name}")
+    assert not app.pid() and not app.is_mounted()
+    assert "has left the cluster" in m3.sh(f"dqlitefs setup {app.quoted} --undo")
+    assert "plain directory" in second.must("--undo")
+    second.assert_serves(False, ["old", "new"])
+    m2.sh("dqlitefs restore /srv/archive /srv/restored")
+    assert second.sql("SELECT x FROM t", "/srv/restored") == ["old", "new"]
+    assert "second instance" in app.must("--undo --force")
+    for copy in (app, second):
+        copy.assert_nothing_is_left()
+
+
+@soak
+def test_undo_refuses_while_the_application_or_the_majority_would_be_lost(machines, app):
+    app.set_up()
+    tiebreaker, _ = joined(machines[2], app, "--role=tiebreaker")
+    refused(app.setup("--undo"), "run --undo on the others first")
+    second, _ = joined(machines[1], app)
+    app.sql("INSERT INTO t VALUES('new')")
+    wait("the second machine has it", lambda: second.sql("SELECT x FROM t") == ["old", "new"])
+    tiebreaker.machine.sh(f"systemctl stop {app.unit()}")
+    refused(second.setup("--undo"), "10.0.0.3:7000 does not answer")
+    assert "no connection to 10.0.0.3:7000" in app.machine.sh(f"dqlitefs status {app.quoted}")
+    assert "were not told" in app.must("--undo --force")
+    result = second.setup("--undo")
+    refused(result, "no majority")
+    second.machine.sh("\n".join(line for line in result.err.splitlines() if line.startswith("  ")))
+    second.must("--undo")
+    second.assert_serves(False, ["old", "new"])
+
+
+@soak
+def test_changed_options_reach_the_others_and_a_machine_can_join_again(machines, app):
+    app.set_up()
+    second, _ = joined(machines[1], app)
+    third, _ = joined(machines[2], app)
+    assert "new options" in app.must("--address 10.0.0.100")
+    assert second.join(app).code == 0
+    assert "10.0.0.100" in second.file("address/{}.conf").read_text()
+    assert "nothing needed a change" in app.join(second).out
+    third.must("--undo")
+    refused(third.setup(), "has left the cluster")
+    assert "Any one machine may fail" in third.join(app).out
+    app.must("--address ''")
+    assert not app.file("address/{}.conf").exists()
+    assert "10.0.0.100" not in app.machine.sh("ip address")
+
+
+@soak
+def test_killed_join_and_killed_leaving_can_be_finished(machines, app):
+    app.set_up()
+    second = App(machines[1], like=app)
+    for number in itertools.count(1):
+        is_killed = was_killed(second.join(app, prefix=killed_at("fsync", number)))
+        if number % 2 or not second.file("setup/{}.json").exists():
+            assert second.join(app).code == 0
+            was_killed(second.setup("--undo", killed_at("fsync", (number + 1) // 2)))
+        second.must("--undo --force")
+        assert len(app.status()["members"]) == 1 and not second.pid()
+        if not is_killed:
+            break
+    app.assert_serves(True)
+
+
+@soak
+def test_first_machine_joins_again_after_the_loss_of_its_data_directory(machines, app):
+    app.set_up()
+    second, _ = joined(machines[1], app)
+    joined(machines[2], app, "--role=tiebreaker")
+    app.sql("INSERT INTO t VALUES('new')")
+    app.machine.sh(f"systemctl stop {app.unit()}; rm -r /var/lib/dqlitefs/{app.instance}")
+    refused(app.setup(), "run setup with --join")
+    assert app.join(second).code == 0
+    wait("it has the data", lambda: app.sql("SELECT x FROM t") == ["old", "new"])
+
+
+@soak
+def test_failing_upload_is_no_success(app):
+    refused(app.setup(f"--service {app.name} --archive-command false"), "the archive")
+    app.assert_serves(True)
+    app.must("--archive-command true")
+    app.must("--archive ''")
+    assert not app.status()["archivers"]
+
+
+@soak
+def test_mode_all_runs_the_application_everywhere(machines, app):
+    app.set_up("--mode=all --mount-option 'local=*.log' --mount-option xattrs")
+    second, _ = joined(machines[1], app)
+    wait("both have committed", lambda: {"m1", "m2"} <= set(second.starts()))
+    assert app.pid() and second.pid() and second.status()["mode"] == "all"
+    app.must("--undo")
+    second.must("--undo")
+    second.assert_serves(False)
+
+
+@soak
+@pytest.mark.parametrize("kind", ["share", "upload"])
+def test_archive_continues_after_the_loss_of_the_leader(machines, app, kind):
+    """The test merges the machines' /srv/KIND as a common store would. ramfs stands for a network file system."""
+    store = f"/srv/{kind}"
+    for machine in machines:
+        machine.sh(f"mkdir {store}; mount -t ramfs x {store}")
+    app.set_up(f"--archive {store}" if kind == "share" else f"--archive-command 'cp \"$1\" {store}'")
+    others = [joined(machine, app)[0] for machine in machines[1:]]
+    app.sql("INSERT INTO t VALUES('before')")
+    wait("the archive has a base", lambda: app.status()["archives"][0]["until"])
+    stored = [app.machine.sh(f"tar -c -C {store} . | base64")]
+    app.machine.cut_power()
+    try:
+        (leader,) = wait("another machine runs it", lambda: [copy for copy in others if copy.pid()])
+        leader.sql("INSERT INTO t VALUES('after')")
+        index = leader.status()["commit_index"]
+        for copy in others:
+            wait("the archive has it", lambda copy=copy: copy.status()["archives"][0]["index"] >= index)
+            stored.append(copy.machine.sh(f"tar -c -C {store} . | base64"))
+        for files in stored:
+            leader.machine.sh(f"mkdir -p {store}-all; base64 -d | tar -x -C {store}-all", files)
+        source = f"{store}-all" + (f"/{leader.machine.address}_7000" if kind == "share" else "")
+        leader.machine.sh(f"dqlitefs restore {source} --check; dqlitefs restore {source} {store}-restored")
+        assert leader.sql("SELECT x FROM t", f"{store}-restored") == ["old", "before", "after"]
+    finally:
+        app.machine.boot()
