@@ -1,11 +1,18 @@
 """Fossil as somebody runs it before they know of dqlitefs: as the user `app`, on port 8080, with its data in /var/lib/app."""
 
-from lan import Machine
+import base64
+import http.client
+import json
+import shlex
+from contextlib import closing
+from typing import NamedTuple
+from urllib.parse import urlencode
 
 DIRECTORY = "/var/lib/app"
 REPOSITORY = f"{DIRECTORY}/site.fossil"
 HEALTH = "busybox wget -qO /dev/null http://127.0.0.1:8080/robots.txt"
 FIRST_PAGES = {"before-1", "before-2"}
+CONNECT_TIMEOUT = 0.5  # seconds; less than TCP waits before it tries again
 
 UNIT = f"""[Unit]
 Description=Fossil
@@ -31,55 +38,93 @@ COMPOSE = f"""services:
     volumes: ["{DIRECTORY}:/data"]
 """
 
-IMAGE = """root=$(mktemp -d -p /var/tmp); chmod 755 "$root"; cd "$root"; mkdir -m 1777 tmp
-for file in /usr/bin/fossil $(ldd /usr/bin/fossil | grep -o '/[^ ]*'); do install -D "$file" ".$file"; done
-tar -c . | {engine} import --change 'ENV HOME=/tmp' \\
-    --change 'CMD ["/usr/bin/fossil", "server", "--port", "8080", "/data/site.fossil"]' - localhost/app:1
-rm -r "$root"
-"""
-
 DATA = f"""export HOME=/tmp USER=app
 fossil init {REPOSITORY}
-fossil user capabilities nobody fhjkmo -R {REPOSITORY}
+fossil user password app secret -R {REPOSITORY}
+sqlite3 {REPOSITORY} "INSERT INTO config VALUES('http_authentication_ok', 1, 0)"
 fossil settings backoffice-disable 1 -R {REPOSITORY}
 for page in {" ".join(FIRST_PAGES)}; do echo text | fossil wiki create $page -R {REPOSITORY}; done
 rm -f /tmp/.fossil
 chown -R app:app {DIRECTORY}
 """
 
-# For each way to run it: the commands that install it and that start it, and the options that name it to `setup`.
+SERVER = ["/usr/bin/fossil", "server", "--port", "8080", "/data/site.fossil"]
 CREATE = f"create --name app --init --user 1000:1000 --restart always -p 8080:8080 -v {DIRECTORY}:/data localhost/app:1"
+PROJECT = "/srv/app/compose.yaml"
+
+
+class Form(NamedTuple):
+    """A way to run it."""
+
+    engine: str | None
+    install: str
+    start: str
+    stop: str
+    options: str  # name it to `dqlitefs setup`
+
+
 FORMS = {
-    "service": ("systemctl daemon-reload", "systemctl enable --now app", "--service app.service"),
-    "podman": (IMAGE.format(engine="podman") + f"podman {CREATE}", "podman start app", "--container app"),
-    "docker": (
-        "systemctl enable --now docker\n" + IMAGE.format(engine="docker") + f"docker {CREATE}",
-        "docker start app",
+    "service": Form(
+        None,
+        f"printf %s {shlex.quote(UNIT)} >/etc/systemd/system/app.service; systemctl enable app",
+        "systemctl start app",
+        "systemctl stop app",
+        "--service app.service",
+    ),
+    "podman": Form(
+        "podman",
+        f"systemctl enable podman-restart; podman {CREATE}",
+        "podman start app",
+        "podman stop app",
         "--container app",
     ),
-    "compose": (
-        "systemctl enable --now docker\n" + IMAGE.format(engine="docker"),
-        "docker-compose -f /srv/app/compose.yaml up -d",
-        "--compose /srv/app/compose.yaml",
+    "docker": Form("docker", f"docker {CREATE}", "docker start app", "docker stop app", "--container app"),
+    "compose": Form(
+        "docker",
+        f"mkdir /srv/app; printf %s {shlex.quote(COMPOSE)} >{PROJECT}",
+        f"docker compose -f {PROJECT} up -d",
+        f"docker compose -f {PROJECT} stop",
+        f"--compose {PROJECT}",
     ),
 }
 
 
-def install(machine: Machine, form):
-    """Leaves the application ready to start, with an empty directory."""
+def install(machine, form):
+    """Installs and enables the application, with an empty directory, but does not start it."""
     machine.sh("echo app:x:1000:1000::/tmp:/bin/sh >>/etc/passwd; echo app:x:1000: >>/etc/group")
     machine.sh(f"install -d -o app -g app {DIRECTORY}")
-    if form == "service":
-        machine.write("/etc/systemd/system/app.service", UNIT)
-    if form == "compose":
-        machine.sh("mkdir /srv/app; cat >/srv/app/compose.yaml", COMPOSE)
-    machine.sh(FORMS[form][0])
+    if engine := FORMS[form].engine:
+        machine.import_image(engine, "localhost/app:1", SERVER[:1], SERVER)
+    machine.sh(FORMS[form].install)
 
 
-def start_with_data(machine: Machine, form):
+def start_with_data(machine, form):
     machine.sh(DATA)
-    machine.sh(FORMS[form][1])
+    machine.sh(FORMS[form].start)
 
 
-def setup_options(form):
-    return FORMS[form][2]
+def ask(host, path, fields=None, timeout=10):
+    """The body of the answer, or None if there is none with status 200."""
+    headers = {"Authorization": "Basic " + base64.b64encode(b"app:secret").decode()}
+    headers |= {"Host": "site", "Referer": "http://site/", "Content-Type": "application/x-www-form-urlencoded"}
+    with closing(http.client.HTTPConnection(host, 8080, timeout=CONNECT_TIMEOUT)) as connection:
+        try:
+            connection.connect()
+            connection.sock.settimeout(timeout)
+            connection.request("POST" if fields else "GET", path, fields and urlencode(fields), headers)
+            answer = connection.getresponse()
+            return answer.read().decode() if answer.status == 200 else None
+        except (OSError, http.client.HTTPException):
+            return None
+
+
+def store(host, name):
+    """Creates a wiki page. Returns whether Fossil has acknowledged it."""
+    answer = ask(host, "/wikiajax/save", {"page": name, "isnew": 1, "mimetype": "text/plain", "content": name})
+    return f'"name": "{name}"' in (answer or "")
+
+
+def pages(host):
+    """The names of all wiki pages, or None without an answer."""
+    answer = ask(host, "/wikiajax/list", timeout=60)
+    return answer and set(json.loads(answer))

@@ -6,15 +6,22 @@ fd00::9. Nothing leads out of the segment. A machine keeps its files across boot
 A loss of power silences the link and kills every process. The kernel is shared, so writes that were not synced survive.
 """
 
+import ctypes
 import functools
+import json
 import os
+import shlex
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from booted import PATIENCE, Systemd
 from debian import TOP, output
 from harness import run, until
+
+CLONE_NEWNET = 0x40000000
+SYSTEM_CALLS = "bpf @keyring perf_event_open"  # beyond those of a container: for the engines, and for lock tracing
 
 SWITCH = """ip link set lo up
 ip link add switch address 02:00:00:00:00:09 type bridge mcast_snooping 0
@@ -39,6 +46,9 @@ ExecStart=ip route add default via 10.0.0.9
 # Commands run in a control group of the machine, as those of a login do. Engines need that, and a power cut ends them.
 JOIN = 'mkdir -p "$0" && echo $$ >"$0/cgroup.procs" && exec "$@"'
 
+ROOT_OF_IMAGE = """cd "$(mktemp -d -p /var/tmp)"; chmod 755 .; mkdir -m 1777 tmp
+for file in "$@" $(for program; do ldd "$program"; done | grep -o '/[^ ]*'); do install -D "$file" ".$file"; done"""
+
 
 def build_package():
     """The path of the Debian package of build/ as it is."""
@@ -46,7 +56,13 @@ def build_package():
     return Path(printed.splitlines()[-1].removeprefix("package: "))
 
 
-package = functools.cache(build_package)
+@functools.cache
+def package():
+    """As build_package(), but takes a package that is newer than the program, its units and its scripts."""
+    sources = [TOP / "build/dqlitefs", TOP / "scripts/package", *(TOP / "packaging").rglob("*")]
+    changed = max(path.stat().st_mtime for path in sources)
+    fresh = [path for path in TOP.glob("build/dqlitefs_*.deb") if path.stat().st_mtime > changed]
+    return fresh[0] if fresh else build_package()
 
 
 class Segment:
@@ -67,6 +83,20 @@ class Segment:
 
     def run(self, script):
         return run([*self.inside(), "sh", "-c", script], PATIENCE)
+
+    def threads(self, count):
+        """An executor whose threads are on the client."""
+
+        def enter():
+            with open(f"/proc/{self.holder.pid}/ns/net") as network:
+                assert ctypes.CDLL(None).setns(network.fileno(), CLONE_NEWNET) == 0
+
+        return ThreadPoolExecutor(count, initializer=enter)
+
+    def call(self, function, *arguments):
+        """Calls a function on the client."""
+        with self.threads(1) as thread:
+            return thread.submit(function, *arguments).result()
 
 
 class Machine(Systemd):
@@ -93,7 +123,7 @@ class Machine(Systemd):
     def launcher(self):
         layers = ":".join(map(str, [*self.system.layers, self.directory / "usr"]))
         options = [f"--machine={self.name}", "--network-bridge=switch", f"--overlay={layers}:/usr"]
-        return [*self.segment.inside(), "systemd-nspawn", *options, "--system-call-filter=bpf @keyring"]
+        return [*self.segment.inside(), "systemd-nspawn", *options, f"--system-call-filter={SYSTEM_CALLS}"]
 
     def inside(self):
         login = self.group / "container/payload/login"
@@ -124,6 +154,13 @@ class Machine(Systemd):
     def install(self, file=None):
         """Installs or upgrades the package."""
         self.sh(f"dpkg --force-unsafe-io --install {self.copy(file or package())}")
+
+    def import_image(self, engine, name, programs, command):
+        """Makes an image of some of the machine's programs. `command` is a list of words."""
+        if engine == "docker":
+            self.sh("systemctl enable --now docker")
+        changes = shlex.join(["--change=ENV HOME=/tmp", f"--change=CMD {json.dumps(command)}"])
+        self.sh(f"set -- {shlex.join(programs)}\n{ROOT_OF_IMAGE}\ntar -c . | {engine} import {changes} - {name}")
 
 
 def boot(machines):

@@ -23,7 +23,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster"))
 import fossil_site  # noqa: E402
-from lan import booted_machines, build_package  # noqa: E402
+from lan import booted_machines, build_package, package  # noqa: E402
 from systems import SUITES, Borrowed, Stock  # noqa: E402
 
 REBOOTED = 133  # the exit code of systemd-nspawn
@@ -63,10 +63,10 @@ def obey(words, machines, directory):
         "unplug": lambda machine: machine.plug(False),
     }
     if words == ["install"]:
-        package = build_package()
+        file = build_package()
         for machine in machines:
             if machine.is_on():
-                machine.install(package)
+                machine.install(file)
     else:
         assert len(words) == 2 and words[0] in actions and words[1] in numbered, __doc__
         actions[words[0]](numbered[words[1]])
@@ -114,12 +114,12 @@ def main():
         parser.error(f"{directory} exists: name a new directory")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda *_: sys.exit())
-    system, package = Borrowed() if args.suite == "borrowed" else Stock(args.suite), args.package or build_package()
+    system, file = Borrowed() if args.suite == "borrowed" else Stock(args.suite), args.package or package()
     directory.mkdir(parents=True)
     try:
         with booted_machines(directory, system, args.machines) as machines:
             for machine in machines:
-                (machine.install if args.install else machine.copy)(package)
+                (machine.install if args.install else machine.copy)(file)
                 fossil_site.install(machine, args.application)
                 write_shell(directory / machine.name, machine.inside())
             fossil_site.start_with_data(machines[0], args.application)
