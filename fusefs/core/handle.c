@@ -141,7 +141,10 @@ bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *
 		if (++*cursor > all->last_number)
 			return false;
 		h = &all->blocks[*cursor / BLOCK_HANDLES][*cursor % BLOCK_HANDLES];
-		*out = (struct fsd_open_handle){h->open_inode, (h->wrep.flags & O_ACCMODE) != O_RDONLY, h->stale_for};
+		*out = (struct fsd_open_handle){.inode = h->open_inode,
+						.is_writable = (h->wrep.flags & O_ACCMODE) != O_RDONLY,
+						.is_readable = (h->wrep.flags & O_ACCMODE) != O_WRONLY,
+						.stale_for = h->stale_for};
 	}
 	return true;
 }

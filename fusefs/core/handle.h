@@ -72,7 +72,7 @@ bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode);
 /* The same, with more about each. `*cursor` is then the handle's number. */
 struct fsd_open_handle {
 	uint64_t inode;
-	bool is_writable;
+	bool is_writable, is_readable;
 	pid_t stale_for;
 };
 bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);

@@ -2,7 +2,7 @@
  * finds the mappings in /proc, opens each file through the mount and calls fsync. The pages stay in the cache.
  *
  * Each step may wait for a request, and fsync waits for the delegation. So each call has a thread of its own,
- * unless no regular file is open for writing. A mapping that can be written keeps such a handle open.
+ * unless no regular file is open with O_RDWR. A mapping that can be written needs such a handle, and keeps it open.
  */
 #include "core/mapped.h"
 
@@ -55,7 +55,8 @@ static bool may_have_dirty_pages(const struct fsd_pend *pend)
 	uint64_t number = 0;
 
 	while (fsd_handles_next(pend->fs, &number, &handle))
-		if (number > HANDLES_MAX || (handle.is_writable && is_regular(pend, handle.inode)))
+		if (number > HANDLES_MAX ||
+		    (handle.is_writable && handle.is_readable && is_regular(pend, handle.inode)))
 			return true;
 	return false;
 }

@@ -348,3 +348,23 @@ def test_daemon_that_ends_answers_those_who_wait(node, agents):
     holder.end()
     waiter.end()
     assert node.wait_ended() == 0
+
+
+# As Django saves an upload. Its many mappings make its list in /proc far longer than all else that the daemon reads.
+UPLOADER = """
+    import fcntl, mmap, os, sys
+    def bytes_read():
+        return int(open(f"/proc/{sys.argv[1]}/io").read().split()[1])
+    mappings = [mmap.mmap(-1, 1) for _ in range(10000)]
+    fd = os.open("upload", os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    fcntl.flock(fd, fcntl.LOCK_EX)
+    os.write(fd, b"content")
+    before = bytes_read()
+    fcntl.flock(fd, fcntl.LOCK_UN)
+    print(bytes_read() - before < len(open("/proc/self/maps").read()) / 2, open(sys.argv[2]).read())
+"""
+
+
+def test_unlock_of_a_write_only_file_commits_it_without_a_search_for_mappings(three):
+    writer, reader = three.nodes[:2]
+    assert python(writer, UPLOADER, str(writer.process.pid), str(reader.path("upload"))) == "True content"
