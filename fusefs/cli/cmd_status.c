@@ -10,6 +10,7 @@
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/failover.h"
 #include "client/health.h"
 #include "node/archive.h"
 #include "node/contact.h"
@@ -715,6 +716,9 @@ static void print_application(json_t *status)
 			printf(": %s", fsd_client_text(node, "last_failure", text));
 		putchar('\n');
 	}
+	if (json_is_string(json_object_get(status, "application_state")) &&
+	    fsd_failover_is_missing(status, text))
+		printf("failover NOT READY: %s\n", text);
 }
 
 static void print(json_t *status)
