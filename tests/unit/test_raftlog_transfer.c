@@ -212,6 +212,22 @@ static void leader_that_cannot_serve_hands_over_to_a_node_that_can(void **state)
 	assert_int_equal(r->asked[THIRD], 1);
 }
 
+static void tiebreaker_hands_over_as_soon_as_a_server_has_its_entries(void **state)
+{
+	struct rig *r = lead_behind(*state);
+
+	r->server->members.is_tiebreaker = true;
+	r->missing[SELF] = 1;
+	r->missing[OTHER] = 1; /* another tiebreaker */
+	r->missing[THIRD] = 4;
+	pass(r, 4 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
+	r->missing[THIRD] = 0;
+	pass(r, 2 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER], 0);
+	assert_int_equal(r->asked[THIRD], 1);
+}
+
 static void leader_that_cannot_serve_stays_where_nobody_can(void **state)
 {
 	struct rig *r = lead_behind(*state);
@@ -373,6 +389,7 @@ int main(void)
 		TEST(new_leader_gives_up_when_it_can_know),
 		TEST(any_target_is_one_whose_files_are_up_to_date),
 		TEST(leader_that_cannot_serve_hands_over_to_a_node_that_can),
+		TEST(tiebreaker_hands_over_as_soon_as_a_server_has_its_entries),
 		TEST(leader_that_cannot_serve_stays_where_nobody_can),
 		TEST(leader_that_could_serve_once_does_not_hand_over),
 		TEST(leader_that_resumes_its_term_has_served_in_it),

@@ -1,14 +1,17 @@
 """Two servers and a tiebreaker, which runs with only four capabilities."""
 
 import json
+import random
 import re
 import subprocess
 import urllib.error
 import urllib.request
 
+import former
 import pytest
 from fetching import DONE, outgrow
 from harness import PROGRAM, Node, Workspace, Writer, check_acknowledged, free_port, is_mounted, run, sql, until
+from sampling import seed_for
 from tiebreakers import NEEDED, Tiebreaker, Trio, confined
 
 SMALL_LOG = "--log-size=4M"
@@ -295,6 +298,62 @@ def test_one_server_among_tiebreakers_is_at_risk(workspace):
           lambda: server.status()["leads"] and [m["role"] for m in server.status()["members"]] == ["voter"] * 3)
     result = dqlitefs("status", server.mnt, "--check=cluster")
     assert result.code == 11 and "add a server" in result.out, result
+
+
+def test_servers_of_the_previous_release_avoid_it_and_do_not_warn(workspace):
+    trio = Trio(workspace, ["--mode=all"])
+    for node in trio.servers:
+        node.program = former.program()
+    leader, other = trio.start().leader_and_other()
+    assert "WARNING" not in succeeds(run([leader.program, "status", leader.mnt, "--check=cluster"]))
+    refuses(run([leader.program, "transfer", leader.mnt, "--to", trio.tiebreaker.address]), "is drained")
+    other.kill9()
+    writer = write_rows(leader)
+    leader.kill9()
+    assert other.start() is trio.wait_leader()
+    check_rows(other, writer)
+
+
+def random_changes(rng, count):
+    """A shell script that works on databases in all journal modes, files and directories. Any step may fail."""
+    for _ in range(count):
+        (a, b), (x, y) = rng.sample("abc", 2), rng.sample("xyz", 2)
+        insert = f"CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(randomblob({rng.choice([9, 9000, 400000])}))"
+        yield rng.choice([
+            f"mkdir -p {a}; sqlite3 {a}/{x}.db 'PRAGMA journal_mode={rng.choice(['WAL', 'WAL', 'DELETE', 'PERSIST'])}; {insert}'",
+            f"mkdir -p {a}; sqlite3 {a}/{x}.db 'PRAGMA journal_mode=WAL; {insert}; {insert}'",
+            f"sqlite3 {a}/{x}.db 'DELETE FROM t WHERE rowid % 2; VACUUM'",
+            f"cp {a}/{x}.db {b}/{y}.db", f"mv {a}/{x}.db {b}/{y}.db", f"rm {a}/{x}.db", f"mv -T {a} {b}", f"rm -r {a}",
+            f"mv -T {a} {b}/sub", f"date >> {a}/{x}-shm", f"date >> {a}/{x}", f"ln {a}/{x} {b}/{y}", f"ln -s {x} {a}/{y}",
+            f"chown {rng.randrange(2000)}:{rng.randrange(2000)} {a}/{x}.db {a}/{x} {b}", f"chmod {rng.randrange(0o7777):o} {a}/{x} {b}",
+        ])
+
+
+@pytest.mark.soak
+def test_after_random_changes_and_crashes_it_has_the_files_of_the_servers(workspace, soak):
+    rng = random.Random(seed_for(soak))
+    trio = Trio(workspace, ["--mode=all", SMALL_LOG], [SMALL_LOG]).start()
+    tiebreaker = trio.tiebreaker
+    for turn in range(8):
+        server = rng.choice(trio.servers)
+        if turn % 4 == 3:
+            tiebreaker.kill9()
+            outgrow(server, "load.db")
+        run(["sh", "-c", "\n".join(random_changes(rng, 60))], 120, cwd=server.mnt)
+        if turn % 2 and tiebreaker.running:
+            tiebreaker.kill9()
+        trio.restart_dead()
+        trio.wait_voters()
+        trio.wait_equal()
+        succeeds(tiebreaker.cli("verify"))
+    assert not tiebreaker.status()["damage"]["found"] and " E " not in tiebreaker.log_text()
+    tiebreaker.kill9()
+    tiebreaker.options, tiebreaker.prefix = ["--role=voter", "--mode=all"], []
+    tiebreaker.start()
+    trio.wait_voters()
+    show = r"find . -mindepth 1 ! -name '*-shm' ! -name '*-wal' ! -name '*-journal' -printf '%p %y %U:%G %m %l\n' | sort"
+    assert len({succeeds(run(["sh", "-c", show], cwd=node.mnt)) for node in trio.nodes}) == 1
+    succeeds(dqlitefs("verify", tiebreaker.mnt))
 
 
 @pytest.mark.soak
