@@ -181,6 +181,31 @@ static void new_leader_waits_out_the_leases_of_the_last(void **state)
 	assert_int_equal(t.waiting, 0);
 }
 
+static void new_leader_does_not_wait_for_a_lease_that_the_last_has_seen_end(void **state)
+{
+	make_reader_late();
+	pass_ms(LEASE_MS);
+	assert_true(wrep_lessor_has_expired(&t.lessor, READER, t.now_ms));
+	t.lessor = (struct wrep_lessor){0};
+	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
+	assert_false(wrep_lessor_has_expired(&t.lessor, READER, t.now_ms));
+	wrep_lessor_disinherit(&t.lessor, READER, t.now_ms);
+	assert_false(wrep_lessor_has_expired(&t.lessor, READER + 1, t.now_ms));
+	wrep_confirmations_forget_waivers(t.rules);
+	commit(false);
+	pass_ms(RLOG_TICK_MS);
+	assert_int_equal(t.waiting, 0);
+}
+
+static void word_of_the_last_leader_does_not_end_a_lease_of_the_new_one(void **state)
+{
+	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
+	assert_true(renew(1, true, false));
+	wrep_lessor_disinherit(&t.lessor, READER, t.now_ms);
+	assert_false(wrep_lessor_suspend(&t.lessor, READER, false, t.now_ms + LEASE_MS - 1));
+	assert_true(wrep_lessor_suspend(&t.lessor, READER, false, t.now_ms + LEASE_MS));
+}
+
 static void new_leader_renews_at_once(void **state)
 {
 	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
@@ -221,6 +246,8 @@ int main(void)
 		TEST(reader_without_a_lease_does_not_cost_the_patience),
 		TEST(reader_that_asks_for_a_lease_is_not_kept_out_for_being_distant),
 		TEST(new_leader_waits_out_the_leases_of_the_last),
+		TEST(new_leader_does_not_wait_for_a_lease_that_the_last_has_seen_end),
+		TEST(word_of_the_last_leader_does_not_end_a_lease_of_the_new_one),
 		TEST(new_leader_renews_at_once),
 		TEST(wait_without_a_leader_is_abandoned_and_says_so),
 		TEST(guessed_reader_that_is_none_is_not_waited_for),

@@ -49,7 +49,8 @@ static uint64_t later(uint64_t a_ms, uint64_t b_ms)
 	return a_ms > b_ms ? a_ms : b_ms;
 }
 
-/* NULL: all slots are in use, which takes more nodes than a cluster can have. */
+/* An expired slot is reused last, because its node would then inherit a lease again. NULL: all slots are in use, which takes
+ * more nodes than a cluster can have. */
 static struct wrep_lessee *lessee_of(struct wrep_lessor *l, uint64_t node, uint64_t now_ms)
 {
 	struct wrep_lessee *unused = NULL;
@@ -57,8 +58,8 @@ static struct wrep_lessee *lessee_of(struct wrep_lessor *l, uint64_t node, uint6
 	for (struct wrep_lessee *e = l->lessees; e < l->lessees + RLOG_MEMBERS_MAX; e++) {
 		if (e->node == node)
 			return e;
-		if (!e->node || (later(e->leased_until_ms, e->suspended_until_ms) <= now_ms &&
-				 e->wants_until_ms <= now_ms))
+		if (!e->node || ((!unused || unused->node) && e->wants_until_ms <= now_ms &&
+				 later(e->leased_until_ms, e->suspended_until_ms) <= now_ms))
 			unused = e;
 	}
 	if (unused)
@@ -74,6 +75,21 @@ void wrep_lessor_begin(struct wrep_lessor *l, unsigned lease_ms, uint64_t now_ms
 		e->leased_until_ms = later(e->leased_until_ms, l->inherited_until_ms);
 }
 
+bool wrep_lessor_has_expired(struct wrep_lessor *l, uint64_t node, uint64_t now_ms)
+{
+	const struct wrep_lessee *e = lessee_of(l, node, now_ms);
+
+	return e && e->leased_until_ms <= now_ms;
+}
+
+void wrep_lessor_disinherit(struct wrep_lessor *l, uint64_t node, uint64_t now_ms)
+{
+	struct wrep_lessee *e = lessee_of(l, node, now_ms);
+
+	if (e && e->granted_until_ms < e->leased_until_ms)
+		e->leased_until_ms = e->granted_until_ms;
+}
+
 bool wrep_lessor_renew(struct wrep_lessor *l, const struct wrep_lease_request *request,
 		       uint64_t now_ms)
 {
@@ -87,6 +103,7 @@ bool wrep_lessor_renew(struct wrep_lessor *l, const struct wrep_lease_request *r
 	e->wants_until_ms = request->wants_none ? 0 : now_ms + WANTS_MS;
 	if (request->wants_none || now_ms < e->suspended_until_ms)
 		return false;
+	e->granted_until_ms = later(e->granted_until_ms, now_ms + request->lease_ms);
 	e->leased_until_ms = later(e->leased_until_ms, now_ms + request->lease_ms);
 	return true;
 }

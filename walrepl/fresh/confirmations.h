@@ -51,6 +51,7 @@
  *	WATCHED              the same              0
  *	ASK_MOVE             a change's number     0
  *	MOVE_ENDED           the same, or less     the last entry that the writer has
+ *	EXPIRED              the ID of a node      the term that the sender has led
  *
  * Pure.
  */
@@ -102,6 +103,8 @@ enum wrep_fresh_kind {
 	WREP_FRESH_UNUSED,
 	WREP_FRESH_ASK_MOVE, /* these two: see moves.h */
 	WREP_FRESH_MOVE_ENDED,
+	/* From a leader to its successor. Earlier releases neither send nor read it. */
+	WREP_FRESH_EXPIRED, /* all leases that the node got in that term, or before, have ended */
 	WREP_FRESH_END,
 };
 
@@ -139,6 +142,9 @@ bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_not
  * A node numbers its leases with a *serial*, which changes whenever it has lost or given up one. A request with a new serial
  * therefore ends the previous lease early.
  *
+ * A new leader assumes that every node has an *inherited* lease. After a handover, the leader of the term before names the nodes that
+ * have none, so a member that has long been silent does not delay the first commit.
+ *
  * Pure: no thread, no lock and no clock. Times are in milliseconds of the leader's clock. One caller at a time.
  */
 
@@ -148,7 +154,8 @@ bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_not
 struct wrep_lessee {
 	uint64_t node; /* 0: the slot is free */
 	uint64_t serial, leased_until_ms, suspended_until_ms;
-	uint64_t wants_until_ms; /* it counts as asking for a lease until then */
+	uint64_t granted_until_ms; /* as `leased_until_ms`, but without inherited leases */
+	uint64_t wants_until_ms;   /* it counts as asking for a lease until then */
 };
 
 /* Zero it. */
@@ -159,6 +166,11 @@ struct wrep_lessor {
 
 /* This node has become the leader. A lease of an earlier leader may last `lease_ms` more. */
 void wrep_lessor_begin(struct wrep_lessor *l, unsigned lease_ms, uint64_t now_ms);
+
+/* Have all leases of `node` ended, the inherited one too? */
+bool wrep_lessor_has_expired(struct wrep_lessor *l, uint64_t node, uint64_t now_ms);
+/* That was true for the leader of the term just before this one, after its term. Only this node's own grants remain. */
+void wrep_lessor_disinherit(struct wrep_lessor *l, uint64_t node, uint64_t now_ms);
 
 struct wrep_lease_request {
 	uint64_t node, serial;

@@ -58,6 +58,7 @@ struct wrep_stale {
 	uint64_t
 		expired; /* the kernel has forgotten the names of open databases up to this entry */
 	uint64_t renewed_ms;
+	uint64_t led_term; /* the last that this node has led, until it has briefed the successor; or 0 */
 	struct wrep_lessor lessor;
 	struct wrep_probes probes;
 };
@@ -519,6 +520,22 @@ static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fre
 		wrep_fresh_post(s->w, writer, &answer);
 }
 
+/* Only a leader of the very next term can rely on this: between the two, nobody else has granted a lease. */
+static void brief_successor(struct wrep_stale *s, const struct rlog_view *view)
+{
+	struct wrep_fresh_note note = {.kind = WREP_FRESH_EXPIRED, .version = s->led_term};
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+
+	if (!s->led_term || !view->leader_id || view->term != s->led_term + 1 || !wrep_opened(s->w))
+		return;
+	s->led_term = 0;
+	for (unsigned i = rlog_contacts(s->w->log, members); i-- > 0;) {
+		note.subject = members[i].id;
+		if (wrep_lessor_has_expired(&s->lessor, note.subject, wrep_now_ms()))
+			wrep_fresh_post(s->w, view->leader_id, &note);
+	}
+}
+
 /* ---- removing a member ----------------------------------------------------------------------------- */
 
 /* The suspension is repeated until the removal has ended. */
@@ -580,6 +597,8 @@ void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note
 		grant(s, from, note);
 	else if (note->kind == WREP_FRESH_SUSPEND && leads)
 		suspend(s, from, note);
+	else if (note->kind == WREP_FRESH_EXPIRED && leads && note->version + 1 == view.term)
+		wrep_lessor_disinherit(&s->lessor, note->subject, wrep_now_ms());
 }
 
 void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
@@ -605,6 +624,10 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 		wrep_lessor_begin(&s->lessor, wrep_delegation_session_ms(w), wrep_now_ms());
 		s->probes = (struct wrep_probes){0};
 	}
+	if (leads)
+		s->led_term = view->term;
+	else
+		brief_successor(s, view);
 	s->renewed_ms = 0;
 }
 

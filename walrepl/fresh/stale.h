@@ -74,7 +74,7 @@ void wrep_stale_end_leaving(struct wrep *w);
 
 void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_stale_tick(struct wrep *w);
-/* WREP_FRESH_RENEW, WREP_FRESH_LEASE, WREP_FRESH_REVOKE or WREP_FRESH_SUSPEND has arrived. */
+/* WREP_FRESH_RENEW, WREP_FRESH_LEASE, WREP_FRESH_REVOKE, WREP_FRESH_SUSPEND or WREP_FRESH_EXPIRED has arrived. */
 void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 #endif

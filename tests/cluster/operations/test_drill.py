@@ -5,7 +5,7 @@ import re
 import subprocess
 
 import pytest
-from harness import PROGRAM, Cluster, Workspace, run, until
+from harness import PROGRAM, Cluster, Workspace, run, sql, until
 from supervised import states
 from test_ordinary_users import ALICE, open_up, user
 
@@ -119,6 +119,21 @@ def test_previous_instance_that_does_not_end_fails_the_drill(single, supervise):
     leader = supervise(single.followers()[0])
     (leader.dir / "slow").touch()
     assert f"previous instance on {leader.address} did not end" in drill(leader, "--timeout=10")["reason"]
+
+
+@pytest.mark.soak
+def test_first_commit_after_a_handover_does_not_wait_for_a_member_that_has_long_been_silent(workspace):
+    """A rename that waits for an inherited read lease also outlasts the patience for that reader, which is counted."""
+    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout=8000"]).start()
+    leader, (silent, target) = cluster.wait_follows(), cluster.followers()
+    sql(leader, "a.db", "CREATE TABLE t(x)")
+    silent.pause()
+    until("its lease has ended", lambda: run(["mv", leader.path("a.db"), leader.path("b.db")]).code == 0)
+    cluster.have_lead(target)
+    result = run(["mv", target.path("b.db"), target.path("c.db")])
+    assert result.code == 0 and target.status()["reads"]["timeouts"] == 0, result
+    silent.resume()
+    assert cluster.wait_same("c.db", "SELECT count(*) FROM t") == "0"
 
 
 def test_missing_voter_is_passed_over_with_a_warning(single, supervise):
