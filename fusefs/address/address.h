@@ -22,8 +22,8 @@ int fsd_address_place(struct fsd_floating *a, const char *device);
  * machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
 int fsd_address_check(const char *text, const char *device, bool must_be_unused);
 
-/* Holds and announces `count` placed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked afterwards. Removes
- * them before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
+/* Holds and announces `count` placed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked afterwards. Open TCP
+ * connections then get up to three seconds. Removes the addresses before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
 int fsd_address_hold(const struct fsd_floating *addresses, size_t count);
 
 /* Waits until programs can bind all `count` parsed addresses. -ETIMEDOUT after five seconds. */

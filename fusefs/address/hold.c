@@ -3,6 +3,9 @@
  * Two machines can hold an address at once: a paused leader's `run` needs some seconds to give up on its daemon, and a frozen
  * machine continues where it was. Neighbours believe the last announcement. So a new holder announces more often than an old
  * one, and no holder ever falls silent.
+ *
+ * The application is stopped at the same moment as the holder. Its last answers can leave only while the machine has the address,
+ * and a client that gets neither an answer nor a reset waits for its own timeout. So the holder lingers, without announcements.
  */
 #include <signal.h>
 #include <string.h>
@@ -19,6 +22,8 @@
 #define RENEW_MS (FSD_IPROUTE_LIFETIME_S * FSD_SECOND_MS / 3)
 #define NEW_MS 5000 /* how long a holder counts as new */
 #define NEW_ANNOUNCE_MS 100
+#define LINGER_MS 3000 /* less than remains of the lifetime */
+#define LINGER_LOOK_US 50000
 #define WAIT_MS 5000
 #define WAIT_LOOK_US 5000
 
@@ -75,6 +80,21 @@ static int keep(struct held *all, size_t count, const sigset_t *stop)
 	return 0;
 }
 
+static void linger(const struct held *all, size_t count)
+{
+	const uint64_t until_ms = rlog_clock_ms() + LINGER_MS;
+
+	for (const struct held *h = all; h < all + count; h++) {
+		if (!fsd_iproute_has_connections(h->address))
+			continue;
+		fsd_log('I', "dqlitefs: waiting for the connections to %s to end",
+			h->address->text);
+		do
+			usleep(LINGER_LOOK_US);
+		while (rlog_clock_ms() < until_ms && fsd_iproute_has_connections(h->address));
+	}
+}
+
 static int open_socket(struct held *h)
 {
 	h->fd = fsd_neighbour_open(h->address);
@@ -122,7 +142,11 @@ int fsd_address_hold(const struct fsd_floating *addresses, size_t count)
 		all[opened].address = &addresses[opened];
 		rv = open_socket(&all[opened]);
 	}
-	rv = release(all, opened, rv ? rv : keep(all, count, &stop));
+	if (!rv)
+		rv = keep(all, count, &stop);
+	if (!rv)
+		linger(all, count);
+	rv = release(all, opened, rv);
 	free(all);
 	return rv;
 }

@@ -30,7 +30,7 @@ static int run_into(const char *const *words, int out_fd, int error_fd)
 		rv = posix_spawn_file_actions_adddup2(&actions, error_fd, STDERR_FILENO);
 	if (!rv)
 		rv = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)words, environ);
-	if (rv == ENOENT) /* the PATH of cron, or of su, has no sbin */
+	if (rv == ENOENT && !strcmp(words[0], "ip")) /* the PATH of cron, or of su, has no sbin */
 		rv = posix_spawn(&pid, "/sbin/ip", &actions, NULL, (char *const *)words, environ);
 	posix_spawn_file_actions_destroy(&actions);
 	if (rv)
@@ -170,6 +170,17 @@ int fsd_iproute_renew(const struct fsd_floating *a)
 			     a->text, a->device, is_v4 ? "" : ", and IPv6 on that interface",
 			     error);
 	return rv;
+}
+
+bool fsd_iproute_has_connections(const struct fsd_floating *a)
+{
+	AUTO_CLOSE const int fd = memfd_create("ss-output", MFD_CLOEXEC);
+	char host[INET6_ADDRSTRLEN + 2];
+	const char *const words[] = {"ss",	   "-Htn", "state", "established", "state",
+				     "close-wait", "src",  host,    NULL};
+
+	(void)snprintf(host, sizeof(host), a->ip.any.sa_family == AF_INET ? "%s" : "[%s]", a->text);
+	return fd >= 0 && !run_into(words, fd, fd) && lseek(fd, 0, SEEK_END) > 0;
 }
 
 int fsd_iproute_remove(const struct fsd_floating *a)

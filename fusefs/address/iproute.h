@@ -1,14 +1,15 @@
-/* A floating address in the kernel, through ip(8).
+/* A floating address in the kernel, through ip(8) and ss(8).
  *
  * It is a /32 or /128 with a lifetime of a few seconds, so the kernel removes it after its holder was killed. That also tells
  * it from the machine's own addresses. The kernel does not choose it as the source of a connection, which would break when the
  * address moves: an IPv4 address has host scope, and an IPv6 address is deprecated. Both still accept connections.
  *
- * Each function returns 0, or -errno after a line on stderr. [main thread]
+ * Unless it says otherwise, a function returns 0, or -errno after a line on stderr. [main thread]
  */
 #ifndef FUSEFS_ADDRESS_IPROUTE_H
 #define FUSEFS_ADDRESS_IPROUTE_H
 
+#include <stdbool.h>
 #include "address/floating.h"
 
 #define FSD_IPROUTE_LIFETIME_S 6
@@ -21,6 +22,9 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE]);
 
 /* Adds the address to its device, or renews its lifetime. It is usable at once. */
 int fsd_iproute_renew(const struct fsd_floating *a);
+
+/* Does a program here have a TCP connection on the address, on which it may still answer? False if ss cannot tell. Prints nothing. */
+bool fsd_iproute_has_connections(const struct fsd_floating *a);
 
 /* Removes the address if the machine still has it as a floating one. */
 int fsd_iproute_remove(const struct fsd_floating *a);

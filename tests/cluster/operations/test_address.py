@@ -84,6 +84,20 @@ def test_held_address_is_usable_at_once_and_is_the_source_of_no_connection(segme
     assert segment.ask(0, "route", "get", "fd00:213::101")[0]["prefsrc"] == segment.hosts6[0]
 
 
+@pytest.mark.parametrize("address", FLOATING)
+def test_last_answer_of_a_stopping_application_reaches_its_client(segment, hold, address):
+    holder = hold(1)
+    with segment.threads(1) as there, segment.threads(-1) as away:
+        listen = there.submit(socket.create_server, ("::", PORT), family=socket.AF_INET6, dualstack_ipv6=True)
+        with listen.result() as server, away.submit(socket.create_connection, (address, PORT), 60).result() as client:
+            with server.accept()[0] as connection:
+                holder.terminate()
+                assert f"waiting for the connections to {address}".encode() in holder.stderr.readline()
+                connection.sendall(b"bye")
+            assert client.recv(3) == b"bye"
+    assert holder.wait(60) == 0 and address not in segment.addresses(1)
+
+
 def test_next_holder_adopts_what_a_killed_one_has_left(segment, hold):
     killed = hold(1)
     killed.kill()

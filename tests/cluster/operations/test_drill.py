@@ -8,6 +8,7 @@ import pytest
 from harness import PROGRAM, Cluster, Workspace, run, sql, until
 from supervised import states
 from test_ordinary_users import ALICE, open_up, user
+from tiebreakers import Trio
 
 # Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "slow" delays its end.
 SCRIPT = """[ ! -e broken ] || exit 3
@@ -70,6 +71,12 @@ def test_drill_is_refused_with_the_reason_and_changes_nothing(single, supervise)
     assert "no member elsewhere:1" in refusal(bare, "--to=elsewhere:1")
     denied = run([*user(ALICE), leader.workspace.base / "dqlitefs", "drill", leader.mnt])
     assert (denied.code, denied.out) == (1, "") and "as root" in denied.err, denied
+
+    assert run([PROGRAM, "drain", standby.mnt]).code == 0
+    reasons = [refusal(leader), refusal(standby)]
+    assert run([PROGRAM, "drain", standby.mnt, "--undo"]).code == 0
+    for reason in reasons:
+        assert f"{standby.address} is drained" in reason and f"{bare.address} has no 'dqlitefs run'" in reason
 
     assert run([PROGRAM, "app", "stop", leader.mnt]).code == 0
     assert "dqlitefs app start" in refusal(leader)
@@ -144,3 +151,16 @@ def test_missing_voter_is_passed_over_with_a_warning(single, supervise):
     result = run([PROGRAM, "drill", leader.mnt])
     assert result.code == 0 and "the next failure stops writes" in result.err, result
     assert single.wait_leader() is target
+
+
+@pytest.mark.soak
+def test_drill_from_a_tiebreaker_moves_between_the_two_servers(workspace):
+    trio = Trio(workspace, ["--mode=single"]).start()
+    leader, other = trio.leader_and_other()
+    for node in trio.servers:
+        workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, *OPTIONS[:-1], "--", "sleep", "1000"]))
+    expected = {leader.address: "running", other.address: "standby"}
+    until("it knows the states", lambda: states(trio.tiebreaker) == expected)
+    assert "is a tiebreaker" in refusal(trio.tiebreaker, "--to", trio.tiebreaker.address)
+    assert [drill(trio.tiebreaker)["to"] for _ in range(2)] == [other.address, leader.address]
+    assert trio.wait_leader() is leader
