@@ -207,7 +207,7 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 /* The snapshot may not pass the first part of a transaction that is not applied. */
 static void stop_before_parts(struct point *p, struct wrep_db *db) REQUIRES(db->lock)
 {
-	const uint64_t first = db->life == WREP_LIVE ? wrep_parts_first_index(db) : 0;
+	const uint64_t first = wrep_db_is_passed_over(db) ? 0 : wrep_parts_first_index(db);
 
 	if (!first || first > p->index)
 		return;
