@@ -7,16 +7,21 @@
 #include "loop/loop.h"
 #include "plug.h"
 
-static _Thread_local bool is_plugged;
+static _Thread_local unsigned plugged_count; /* submissions that need not wake the loop */
 
 void rlog_plug(void)
 {
-	is_plugged = true;
+	plugged_count = 1;
+}
+
+void rlog_plug_many(unsigned count)
+{
+	plugged_count = count;
 }
 
 void rlog_unplug(struct rlog *l)
 {
-	is_plugged = false;
+	plugged_count = 0;
 	if (atomic_load(&l->inbox.submitted) != NULL)
 		rlog_loop_wake(l);
 }
@@ -30,9 +35,10 @@ void rlog_submit(struct rlog *l, struct rlog_request *req)
 		req->next = head;
 	while (!atomic_compare_exchange_weak(&l->inbox.submitted, &head, req));
 	if (!atomic_load(&l->inbox.dead)) {
-		if (!is_plugged)
+		if (plugged_count)
+			plugged_count--;
+		else
 			rlog_loop_wake(l);
-		is_plugged = false;
 		return;
 	}
 	/* The loop has stopped. The thread that takes a request off the stack ends it. */

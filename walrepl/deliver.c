@@ -573,6 +573,8 @@ static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 
 	if (d->e.link_to) {
 		wrep_proposal_finish(d->req, db->id == d->at.index ? 0 : -EEXIST);
+	} else if (d->e.content.commit) {
+		wrep_proposal_finish(d->req, db->id == d->at.index ? -EIO : -EEXIST);
 	} else if (m && (db->id == d->at.index || opens)) {
 		if (db->id != d->at.index && m->op->handle && !(flags & O_PATH))
 			wrep_op_meets_file(m->op, d->e.uid);
@@ -595,6 +597,48 @@ static bool opens_like_sqlite(const struct wrep_delivery *d)
 	return wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 }
 
+/* The new file begins at version 1. The job that makes it also writes the content. Returns as deliver_commit(). */
+static int create_with_content(struct wrep_delivery *d, struct wrep_db *db)
+{
+	struct wrep_change c = {0};
+	struct member of = {.db = db};
+	const struct members m = {.w = d->w, .count = 1, .changes = &c, .of = &of};
+	const struct wrep_change *bad;
+	int rc;
+
+	wrep_entry_first_commit(&d->e, db->id, &c.e);
+	pthread_mutex_lock(&db->lock);
+	rc = change_all(&m, d->at, &bad);
+	pthread_mutex_unlock(&db->lock);
+	if (rc == WREP_TAKES_EFFECT)
+		wrep_create_queue(db, d->buf, d->req);
+	else if (end_without(&m, d->at.index, rc, bad) == -EAGAIN)
+		return -EAGAIN;
+	else
+		wrep_proposal_finish(d->req, -EIO);
+	return 0;
+}
+
+/* The CREATE of a file that the manifest names comes again. Its content is an ordinary commit then, which the file may have
+ * already. Returns as deliver_commit(). */
+static int redo_create(struct wrep_delivery *d, struct wrep_db *db)
+{
+	struct wrep_delivery first = {.w = d->w, .at = d->at};
+	int rc;
+
+	wrep_create_redo(db, d->buf);
+	if (!d->e.content.commit)
+		return 0;
+	first.buf = rlog_buf_new(d->e.content.bytes);
+	if (!first.buf)
+		abort(); /* as wrep_work_make() */
+	memcpy(first.buf->data, d->e.content.commit, d->e.content.bytes);
+	wrep_entry_first_commit(&d->e, db->id, &first.e);
+	rc = deliver_commit(&first, db);
+	rlog_buf_unref(first.buf);
+	return rc;
+}
+
 static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 {
 	struct wrep_name_effect effect;
@@ -610,6 +654,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 			   !wrep_db_make_link(db, d->e.link.target, d->e.link.bytes))) {
 			wrep_state_attach(d->w->state, d->at.index, &db->state);
 			wrep_copiers_inherit(db);
+			if (d->e.content.commit)
+				return create_with_content(d, db);
 			if (d->e.link_to)
 				wrep_links_make(db, wrep_db_by_id(d->w, d->e.link_to));
 			else
@@ -626,15 +672,15 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	if (effect.id && !effect.is_dir)
 		db = wrep_db_by_id(d->w, effect.id);
 	if (db && db->id == d->at.index)
-		wrep_create_redo(db, d->buf);
-	if (db)
+		rc = redo_create(d, db);
+	if (db && !rc)
 		open_existing(d, db);
-	else if (effect.error == -EISDIR && is_exclusive(d))
-		wrep_proposal_finish(d->req, -EEXIST);
-	else
-		wrep_proposal_finish(d->req, effect.error);
+	else if (!db)
+		wrep_proposal_finish(d->req, effect.error == -EISDIR && is_exclusive(d)
+						     ? -EEXIST
+						     : effect.error);
 	wrep_db_unref(db);
-	return 0;
+	return rc;
 }
 
 /* The side file has been played even if its removal is refused. */

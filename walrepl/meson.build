@@ -107,6 +107,7 @@ walrepl_sources = files(
   'file/orphan.c',
   'file/pair.c',
   'file/promotion.c',
+  'file/publish.c',
   'file/read.c',
   'file/regular.c',
   'file/rename.c',

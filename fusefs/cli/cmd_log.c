@@ -211,6 +211,8 @@ static void print_description(const struct wrep_description *d)
 			   d->plain ? "file"
 			   : d->wal ? "wal"
 				    : "rollback");
+	if (d->has_content)
+		print_text(" version 1, %" PRIu32 " pages of %" PRIu32, d->pages, d->page_size);
 	if (d->attr_valid & WREP_ATTR_MODE)
 		print_text(", mode %o", (unsigned)d->mode);
 	if (d->attr_valid & WREP_ATTR_UID)
@@ -416,6 +418,11 @@ static void add_description_json(json_t *object, const struct wrep_description *
 		add_number(object, "uid", d->uid);
 	if (d->attr_valid & WREP_ATTR_GID)
 		add_number(object, "gid", d->gid);
+	if (d->has_content) {
+		add_number(object, "version", 1);
+		json_object_set_new(object, "checksum", fsd_hex_json(16, d->checksum));
+		add_number(object, "page_count", d->page_count);
+	}
 	if (d->kind != WREP_DESCRIBES_PAGES && d->kind != WREP_DESCRIBES_COMMIT)
 		return;
 	add_number(object, "part", d->part);

@@ -17,8 +17,9 @@
 #include "node/stop.h"
 #include "node/values.h"
 #include "ops/announce.h"
+#include "plug.h"
+#include "publish.h"
 #include "scope.h"
-#include "unnamed.h"
 #include "watched.h"
 #include "whole.h"
 
@@ -102,13 +103,12 @@ static void ended(struct wrep_op *op, int result)
 	unref(b);
 }
 
-/* Returns WREP_PENDING or -errno; -ETIMEDOUT if the kernel has not forgotten the directory. */
-static int start(struct fsd *fs, struct file *f)
+/* Returns 0 or -errno; -ETIMEDOUT if the kernel has not forgotten the directory. */
+static int prepare_directory(struct fsd *fs, struct file *f)
 {
 	const char *slash = strrchr(f->path, '/');
 	char above[WREP_PATH_MAX + 1];
 	struct wrep_dir *dir = NULL;
-	int rv;
 
 	(void)snprintf(above, sizeof above, "%.*s", slash ? (int)(slash - f->path) : 0, f->path);
 	if (fsd_is_hidden(FUSE_ROOT_ID, f->path) ||
@@ -117,8 +117,14 @@ static int start(struct fsd *fs, struct file *f)
 	f->dir_id = wrep_dir_id(dir);
 	wrep_dir_unref(dir);
 	f->suspends_cache = true;
-	if (!fsd_name_cache_suspend(f->dir_id))
-		return -ETIMEDOUT;
+	return fsd_name_cache_suspend(f->dir_id) ? 0 : -ETIMEDOUT;
+}
+
+/* Returns WREP_PENDING or -errno. */
+static int start(struct fsd *fs, struct file *f)
+{
+	int rv;
+
 	f->op.done = ended;
 	wrep_paths_hold(fs->wrep);
 	rv = wrep_publish(fs->wrep,
@@ -144,16 +150,21 @@ static bool await(struct fsd *fs, struct batch *b)
 
 static bool store_all(struct fsd *fs, struct batch *b)
 {
-	int rv = 0;
+	int errors[FSD_STORE_FILES_MAX] = {0};
 
 	b->references += b->count;
 	b->unfinished = b->count;
+	for (unsigned i = 0; i < b->count; i++)
+		errors[i] = i && errors[i - 1] == -ETIMEDOUT ? -ETIMEDOUT
+							     : prepare_directory(fs, &b->files[i]);
+	rlog_plug_many(b->count);
 	for (unsigned i = 0; i < b->count; i++) {
-		if (rv != -ETIMEDOUT)
-			rv = start(fs, &b->files[i]);
+		const int rv = errors[i] ? errors[i] : start(fs, &b->files[i]);
+
 		if (rv != WREP_PENDING)
 			ended(&b->files[i].op, rv);
 	}
+	rlog_unplug(wrep_log(fs->wrep));
 	return await(fs, b);
 }
 

@@ -38,7 +38,7 @@
  *          read leases; renewals of recalled delegations; frames between nodes in slices (net/bulk.h)
  *   8      hard links, exchanged names, long names, and side-file suffixes on other files: entries 7 and manifest 8 of walrepl
  *   9      the cluster's settings: entries and manifests of walrepl with extended attributes of ID 0, which every
- *          leader accepts from every member
+ *          leader accepts from every member; a CREATE with content: entries 8 of walrepl
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
@@ -53,6 +53,7 @@
 #define RLOG_FORMAT_PRECONDITIONS 7u
 #define RLOG_FORMAT_NAMES 8u
 #define RLOG_FORMAT_SETTINGS 9u
+#define RLOG_FORMAT_CONTENT 9u
 
 /* What 0 stands for: a node that says nothing, or a field that nobody set. */
 static inline unsigned rlog_format_or_first(unsigned level)

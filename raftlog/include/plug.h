@@ -1,5 +1,5 @@
-/* Lets two entries of one thread share their messages and disk writes. Otherwise the loop starts to write the first at once, and
- * the second waits for that write. */
+/* Lets entries of one thread share their messages and disk writes. Otherwise the loop starts to write the first at once, and
+ * the others wait for that write. */
 #ifndef RAFTLOG_PLUG_H
 #define RAFTLOG_PLUG_H
 
@@ -8,6 +8,8 @@ struct rlog;
 /* This thread's next rlog_submit() does not wake the loop. The one after it does, and so does rlog_unplug(), which must follow.
  * In between, the thread must not wait for an entry. The order of entries is unchanged. [any thread] */
 void rlog_plug(void);
+/* The same for the next `count` calls. */
+void rlog_plug_many(unsigned count);
 void rlog_unplug(struct rlog *log);
 
 #endif

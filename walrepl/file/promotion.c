@@ -9,8 +9,6 @@
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
  * intact, and the rename can be repeated. For a lock file, step 3 is conditional (local/lock_file.h).
  *
- * wrep_publish() takes steps 1 to 3 with content from memory.
- *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
  * promotion in that slot.
@@ -34,7 +32,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
-#include "kind/kind.h"
 #include "local/local.h"
 #include "local/lock_file.h"
 #include "local/orphan.h"
@@ -61,7 +58,6 @@ struct wrep_promotion {
 	unsigned slot;
 	char staging[STAGING_SIZE];
 	struct wrep_file *local;   /* a reference; frozen */
-	const char *given;	   /* the content, if there is no local file */
 	struct stat st;		   /* of the local file */
 	char *content;		   /* room for a slice; of a symbolic link its target */
 	uint64_t copied_bytes;
@@ -129,8 +125,7 @@ static void finish(struct wrep_promotion *p, int result)
 
 	assert(result != WREP_PENDING);
 	free_slot(p);
-	if (p->local)
-		wrep_local_thaw(p->local);
+	wrep_local_thaw(p->local);
 	wrep_file_unref(p->local);
 	wrep_file_unref(p->staged);
 	free(p->content);
@@ -250,20 +245,10 @@ static void renamed(struct wrep_op *op, int result)
 		fail(p, result);
 		return;
 	}
-	if (p->local) {
-		wrep_lock_file_gone(p->w, p->from);
-		result = hand_over(p);
-	}
+	wrep_lock_file_gone(p->w, p->from);
+	result = hand_over(p);
 	close_staging(p);
 	finish(p, result);
-}
-
-static bool has_given_content(struct wrep_promotion *p)
-{
-	const size_t size = (size_t)p->st.st_size;
-
-	return wrep_file_read(p->staged, p->content, size + 1, 0) == (ssize_t)size &&
-	       memcmp(p->content, p->given, size) == 0;
 }
 
 /* Step 3. */
@@ -271,8 +256,6 @@ static void committed(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
-	if (!result && p->given && !has_given_content(p))
-		result = -EIO;
 	/* As an open upload, a database keeps its handles. Those of an unnamed file cannot be SQLite's. */
 	if (result || !wrep_path_is_unnamed(p->from) || wrep_orphans_wait(p->w, p->rename.name))
 		close_staging(p);
@@ -379,14 +362,6 @@ static void copy(struct wrep_promotion *p)
 	wrep_queue_push(p->w->queue, &s->work);
 }
 
-static void write_given(struct wrep_promotion *p)
-{
-	const int rc = wrep_file_write(p->staged, p->given, (size_t)p->st.st_size, 0, then(p, written));
-
-	assert(rc != WREP_PENDING);
-	proceed(p, rc);
-}
-
 /* Step 2. `op->file` is open. */
 static void created(struct wrep_op *op, int result)
 {
@@ -407,8 +382,6 @@ static void created(struct wrep_op *op, int result)
 		committed(op, 0);
 	else if (!p->st.st_size)
 		proceed(p, wrep_file_setattr(p->staged, &times, then(p, committed)));
-	else if (p->given)
-		write_given(p);
 	else
 		copy(p);
 }
@@ -470,57 +443,6 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 		rc = prepare_content(p);
 	if (rc)
 		finish(p, rc);
-	else
-		create_staging(p);
-	return WREP_PENDING;
-}
-
-/* ---- content from memory ------------------------------------------------------------------------- */
-
-static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
-{
-	const char *path = file->path;
-	const size_t size = (size_t)file->st->st_size;
-
-	return (file->st->st_mode & ~(mode_t)0777) == S_IFREG && file->st->st_uid != (uid_t)-1 &&
-	       file->st->st_gid != (gid_t)-1 && wrep_names_path_valid(path, strlen(path)) &&
-	       !wrep_admits_copy(w, path, size, false) && !wrep_names_is_side(path) &&
-	       !wrep_name_is_for_local(w, path) && !wrep_orphans_wait(w, path) &&
-	       !wrep_path_is_staging(path) && !wrep_path_is_unnamed(path) &&
-	       (!size || wrep_first_bytes(file->content, size, 0) != WREP_CONTENT_DATABASE);
-}
-
-int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op)
-{
-	struct wrep_promotion *p;
-	struct wrep_file *there;
-	int rc;
-
-	if (!wrep_writers_may_begin(w))
-		return -EROFS;
-	if (!w->config.replicates_files || !wrep_has_preconditions(w) || !is_ordinary(w, file))
-		return -EOPNOTSUPP;
-	rc = wrep_lookup(w, file->path, &there);
-	if (!rc)
-		wrep_file_unref(there);
-	if (rc != -ENOENT)
-		return rc ? rc : -EEXIST;
-	p = calloc(1, sizeof *p);
-	if (!p)
-		return -ENOMEM;
-	p->asked = op;
-	p->w = w;
-	p->handle.flags = O_WRONLY;
-	p->st = *file->st;
-	p->st.st_atim = (struct timespec){.tv_nsec = UTIME_OMIT};
-	p->given = file->content;
-	p->content = malloc((size_t)p->st.st_size + 1);
-	take_slot(p);
-	rc = wrep_rename_entry(w, p->staging, file->path, RENAME_NOREPLACE, &p->rename);
-	if (!rc && p->rename.precondition.target_dir != file->dir_id)
-		rc = -ESTALE;
-	if (rc || !p->content)
-		finish(p, rc ? rc : -ENOMEM);
 	else
 		create_staging(p);
 	return WREP_PENDING;

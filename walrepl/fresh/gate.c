@@ -14,7 +14,6 @@
 #include "fresh/inside.h"
 #include "fresh/stale.h"
 #include "sqlite/names.h"
-#include "unnamed.h"
 
 /* It opens when both the op has ended and the wait is released, in either order. */
 struct wrep_gate {
@@ -238,13 +237,6 @@ static bool removes_open_database(struct wrep *w, const struct wrep_entry *e, st
 	return removes;
 }
 
-/* No lock of the kernel's keeps lookups behind the rename of wrep_publish(). So they wait for it as for another node's. */
-static bool may_bypass_kernel(const struct wrep_entry *e)
-{
-	return e->type == WREP_ENTRY_RENAME && e->keep && e->precondition.is_set &&
-	       wrep_path_is_staging(e->precondition.source_name);
-}
-
 struct wrep_op *wrep_gate_regular(struct wrep_db *db, struct wrep_op *op)
 {
 	if (!op || !atomic_load(&db->w->fresh->is_on))
@@ -259,7 +251,8 @@ void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index,
 
 	if (!op && removes_open_database(w, e, db))
 		atomic_store(&w->fresh->open_removed, index);
-	if (!op || may_bypass_kernel(e))
+	/* No lock of the kernel's keeps lookups behind wrep_publish(). So they wait for it as for another node's entry. */
+	if (!op || e->content.commit)
 		atomic_store(&w->fresh->foreign_names, index);
 	if (op && *op && atomic_load(&w->fresh->is_on) && changes_kept_name(w, e, db))
 		*op = gate_for_all(w, WREP_SUBJECT_NAMES | id, index, *op);

@@ -29,6 +29,7 @@ struct wrep_description {
 	uint64_t db_id;
 	uint64_t
 		link_to; /* CREATE of a hard link: its file, whose name wrep_history_add() puts in `to` */
+	bool has_content; /* CREATE: it is also the file's first COMMIT, and has the fields of one */
 	/* CREATE, MKDIR; of others "" unless wrep_history_add() knows it */
 	char name[WREP_PATH_MAX + 1];
 	bool is_dir; /* as wrep_history_add() knows it; RMDIR */

@@ -27,16 +27,4 @@ static inline bool wrep_path_is_staging(const char *path)
 	return strncmp(path, WREP_STAGING_PREFIX, strlen(WREP_STAGING_PREFIX)) == 0;
 }
 
-struct wrep_whole_file {
-	const char *path;
-	uint64_t dir_id;       /* of the directory that `path` has to be in (watched.h) */
-	const struct stat *st; /* mode, owner, size and modification time */
-	const void *content;   /* must last until `done` */
-};
-
-/* Creates a replicated regular file from memory in the same way, and reads it back before it gets its name. The host makes the
- * kernel forget the directory. Nothing waits for a leader. Returns WREP_PENDING; -EEXIST; -EOPNOTSUPP for a database, a set-ID
- * program, a name with rules of its own, or below format level 7; or -errno. [any thread] */
-int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op);
-
 #endif

@@ -66,6 +66,17 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		snprintf(out->to, sizeof out->to, "%.*s", (int)e->link.bytes, e->link.target);
 }
 
+static void describe_content(const struct wrep_entry *create, struct wrep_description *out)
+{
+	struct wrep_entry commit;
+
+	wrep_entry_first_commit(create, 0, &commit);
+	out->has_content = out->plain = true;
+	out->page_size = commit.page_size;
+	out->pages = out->total_pages = out->page_count = commit.page_count;
+	out->checksum = commit.checksum;
+}
+
 int wrep_describe(const struct rlog_buf *buf, struct wrep_description *out)
 {
 	struct wrep_entry e;
@@ -75,6 +86,8 @@ int wrep_describe(const struct rlog_buf *buf, struct wrep_description *out)
 	if (err)
 		return err;
 	describe(&e, out);
+	if (e.content.commit)
+		describe_content(&e, out);
 	if (e.type != WREP_ENTRY_GROUP)
 		return 0;
 	out->members = calloc(e.member_count, sizeof(*out->members));

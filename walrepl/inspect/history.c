@@ -303,6 +303,16 @@ static int add_multi_commit(struct wrep_history *h, struct wrep_log_position at,
 	return rc;
 }
 
+/* `create` has content. Returns `verdict`, which was that on its name, or -ENOMEM. */
+static int add_content(struct wrep_history *h, struct wrep_log_position at,
+		       const struct wrep_entry *create, int verdict)
+{
+	struct wrep_change c = {.e = *create, .v = wrep_state_version(h->state, at.index)};
+
+	c.e.db_id = at.index;
+	return c.v && commit(h, at, &c, 1) == -ENOMEM ? -ENOMEM : verdict;
+}
+
 int wrep_history_add(struct wrep_history *h, uint64_t index, uint64_t term,
 		     struct wrep_description *d)
 {
@@ -321,6 +331,8 @@ int wrep_history_add(struct wrep_history *h, uint64_t index, uint64_t term,
 	    d->kind != WREP_DESCRIBES_DISCARD) {
 		int rc = change_names(h, index, &e, d);
 
+		if (rc >= 0 && d->has_content)
+			rc = add_content(h, at, &e, rc);
 		/* Attributes are not in the state. */
 		return rc == WREP_HISTORY_TAKES_EFFECT && index <= h->start_index
 			       ? WREP_HISTORY_IN_SNAPSHOT

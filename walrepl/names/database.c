@@ -155,13 +155,12 @@ static bool is_retired(struct wrep_db *db)
 	return retired;
 }
 
-static void create(struct wrep *w, struct wrep_work *work)
+static void create(struct wrep *w, struct wrep_work *work, const struct wrep_entry *e)
 {
 	struct change_work *c = (struct change_work *)work;
 	struct wrep_db *db = c->work.db;
-	struct wrep_entry e;
 	struct wrep_file *f = NULL;
-	int fd = -1, open_rc = 0, rc = wrep_entry_decode(c->work.buf, &e);
+	int fd = -1, open_rc = 0, rc;
 	bool copies = c->work.op && !db->link && wrep_opens_as(c->open_flags, WREP_COPIER);
 	bool adopted = false;
 
@@ -171,14 +170,13 @@ static void create(struct wrep *w, struct wrep_work *work)
 		wrep_work_end(&c->work, -EIO);
 		return;
 	}
-	if (rc == 0)
-		rc = make_file(c, e.mode, &fd);
+	rc = make_file(c, e->mode, &fd);
 	if (wrep_is_shortage(rc)) {
 		wrep_put_off_for_space(w, work, db->name, rc, &c->logged);
 		return;
 	}
 	if (rc == 0)
-		rc = set_first_attributes(db, fd, &e);
+		rc = set_first_attributes(db, fd, e);
 	if (rc == 0)
 		open_rc = wrep_proposal_confirm_exclusive(w, work, db->name);
 	wrep_orphans_meet(w, db->name, c->work.index, copies);
@@ -236,28 +234,66 @@ void wrep_hard_link_changed(struct wrep_db *db)
 	wrep_db_invalidate(file, WREP_DB, BEYOND_ALL_PAGES, 1);
 }
 
-static int place_hard_link(struct change_work *c)
+static int read_back(int fd, const uint8_t *content, size_t len)
+{
+	AUTO_FREE uint8_t *found = malloc(len + 1);
+
+	if (!found)
+		abort(); /* as wrep_work_make() */
+	return rlog_read_some(fd, found, len + 1, 0) == (ssize_t)len && !memcmp(found, content, len)
+		       ? 0
+		       : -EIO;
+}
+
+/* Gives the new file `fd` all that the CREATE entry `e` says. The node that asked for it also reads it back. */
+static int write_content(const struct change_work *c, int fd, const struct wrep_entry *e)
+{
+	struct wrep_entry commit;
+	size_t len;
+	int rc;
+
+	wrep_entry_first_commit(e, c->work.index, &commit);
+	len = (size_t)wrep_entry_file_bytes(&commit);
+	rc = wrep_ask_room(fd, len);
+	if (!rc)
+		rc = rlog_write_all(fd, commit.images, len, 0);
+	if (!rc && c->work.op)
+		rc = read_back(fd, commit.images, len);
+	if (!rc)
+		rc = set_first_attributes(c->work.db, fd, e);
+	return rc ? rc : wrep_attr_set_mtime(fd, commit.mtime_ns);
+}
+
+/* After a failure the next attempt replaces what is there. */
+static int place_complete(struct change_work *c, const struct wrep_entry *e)
 {
 	struct wrep_db *db = c->work.db;
-	int fd, rc = make_file(c, 0600, &fd);
+	AUTO_CLOSE int fd = -1;
+	int rc = make_file(c, 0600, &fd);
 
+	if (!rc && e->content.commit)
+		rc = write_content(c, fd, e);
 	if (rc)
 		return rc;
 	LOCK_SCOPE(db->lock);
 	rc = wrep_db_place_file(db, WREP_DB, fd, 0);
 	if (rc)
-		close(fd);
-	else
-		wrep_db_close_unpinned(db);
-	return rc;
+		return rc;
+	fd = -1;
+	if (e->content.commit) {
+		wrep_db_shows(db, 1, db->id, false);
+		wrep_db_written(db);
+	}
+	wrep_db_close_unpinned(db);
+	return 0;
 }
 
-/* As create(), but nothing is opened. */
-static void create_hard_link(struct wrep *w, struct wrep_work *work)
+/* As create(), for a hard link or a file with content. Nothing is opened, and no local file turns into it. */
+static void create_complete(struct wrep *w, struct wrep_work *work, const struct wrep_entry *e)
 {
 	struct change_work *c = (struct change_work *)work;
 	struct wrep_db *db = work->db;
-	const int rc = is_retired(db) ? -ECANCELED : place_hard_link(c);
+	const int rc = is_retired(db) ? -ECANCELED : place_complete(c, e);
 
 	if (wrep_is_shortage(rc)) {
 		wrep_put_off_for_space(w, work, db->name, rc, &c->logged);
@@ -272,21 +308,22 @@ static void create_hard_link(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_work_end(work, rc ? -EIO : wrep_proposal_confirm_exclusive(w, work, db->name));
 	if (rc && rc != -ECANCELED)
-		wrep_fatalf(w,
-			    "cannot create a hard link name=%s error=%s; repair the disk and mount "
-			    "again",
-			    db->name, strerror(-rc));
+		wrep_fatalf(w, "cannot create a %s name=%s error=%s; repair the disk and mount again",
+			    e->link_to ? "hard link" : "file", db->name, strerror(-rc));
 }
 
 static void run_create(struct wrep *w, struct wrep_work *work)
 {
 	const char *name = work->db->name;
+	struct wrep_entry e;
+	const int rc = wrep_entry_decode(work->buf, &e);
 
+	assert(!rc); /* as when it was delivered */
 	wrep_namesake_arrives(w, name, work->index);
-	if (wrep_db_is_hard_link(work->db))
-		create_hard_link(w, work);
+	if (e.link_to || e.content.commit)
+		create_complete(w, work, &e);
 	else
-		create(w, work);
+		create(w, work, &e);
 	wrep_namesakes_remove(w, name);
 }
 

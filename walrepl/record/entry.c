@@ -21,6 +21,8 @@
  *               16: u32 uid | 20: u32 gid | 24: name, without a NUL, to the end
  *               a symbolic link: 24: i64 mtime_ns | 32: name, and behind that where it leads, to the end
  *               a hard link: type 14 in version 7, 2: u16 name_len | 8: u64 link_to | 16: name, to the end
+ *               with content: version 8, and behind the name a COMMIT of a regular file, to the end. That has all
+ *               pages, base_version 0, and db_id 2^64 - 1.
  *   UNLINK      nothing more
  *   SETATTR      4: u32 mode
  *               16: u32 uid | 20: u32 gid | 24: u32 attr_valid | 28: u32 omit (1 atime, 2 mtime)
@@ -74,6 +76,7 @@
  *   6 (level 7): the envelope with a precondition.
  *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT that makes a database, or ends within a page.
  *      A DISCARD that reports a query.
+ *   8 (level 9): a CREATE with content, which alone is of this version.
  */
 
 #define ENTRY_VERSION 2	      /* but: */
@@ -82,6 +85,7 @@
 #define ENTRY_VERSION_CONDITION 5
 #define ENTRY_VERSION_PRECONDITION 6
 #define ENTRY_VERSION_NAMES 7
+#define ENTRY_VERSION_CONTENT 8
 
 #define HARD_LINK_TYPE 14
 #define HARD_LINK_VERSION 7
@@ -198,10 +202,10 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 {
 	size_t name_len = strnlen(e->name, sizeof(e->name));
 	size_t head = e->plain ? CREATE_LINK_BYTES : CREATE_BYTES;
-	struct rlog_buf *buf = new_entry(e, head + name_len + e->link.bytes, head);
+	struct rlog_buf *buf = new_entry(e, head + name_len + e->link.bytes + e->content.bytes, head);
 
 	assert(name_len > 0 && name_len <= WREP_NAME_MAX);
-	assert(e->plain == (e->link.bytes > 0));
+	assert(e->plain == (e->link.bytes > 0) && !(e->plain && e->content.commit));
 	if (buf == NULL)
 		return NULL;
 	rlog_put16(buf->data + 2, (uint16_t)name_len);
@@ -211,6 +215,9 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 	if (e->plain) {
 		rlog_put64(buf->data + 24, (uint64_t)e->mtime_ns);
 		memcpy(buf->data + head + name_len, e->link.target, e->link.bytes);
+	} else if (e->content.commit) {
+		buf->data[1] = ENTRY_VERSION_CONTENT;
+		memcpy(buf->data + head + name_len, e->content.commit, e->content.bytes);
 	}
 	memcpy(buf->data + head, e->name, name_len);
 	return buf;
@@ -480,6 +487,21 @@ static int decode_hard_link(const uint8_t *p, size_t len, struct wrep_entry *e)
 	return decode_name(p, COMMON_BYTES, len, e);
 }
 
+static int decode(const uint8_t *p, size_t len, struct wrep_entry *out);
+
+static int decode_content(const uint8_t *p, size_t len, struct wrep_entry *e)
+{
+	const size_t named = CREATE_BYTES + rlog_get16(p + 2);
+	struct wrep_entry c;
+
+	if (len <= named || len > WREP_ENTRY_BYTES || p[named] != WREP_ENTRY_COMMIT ||
+	    decode(p + named, len - named, &c) != 0 || !c.plain || c.db_id != WREP_CONTENT_ID ||
+	    c.part || c.base_version || c.joins || c.image_count != c.page_count)
+		return -EBADMSG;
+	e->content = (struct wrep_entry_content){p + named, (uint32_t)(len - named)};
+	return decode_name(p, CREATE_BYTES, named, e);
+}
+
 static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
 {
 	if (len < CREATE_BYTES || e->db_id != 0)
@@ -491,6 +513,8 @@ static int decode_create(const uint8_t *p, size_t len, struct wrep_entry *e)
 		return -EBADMSG;
 	if (p[1] == ENTRY_VERSION_PLAIN)
 		return decode_link(p, len, e);
+	if (p[1] == ENTRY_VERSION_CONTENT)
+		return decode_content(p, len, e);
 	return decode_name(p, CREATE_BYTES, len, e);
 }
 
@@ -671,7 +695,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	if (len >= COMMON_BYTES && p[0] == HARD_LINK_TYPE)
 		return decode_hard_link(p, len, out);
 	memset(out, 0, WREP_ENTRY_NAMELESS_BYTES);
-	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_NAMES ||
+	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONTENT ||
 	    p[1] == ENTRY_VERSION_PRECONDITION)
 		return -EBADMSG;
 	out->type = p[0];
@@ -680,9 +704,12 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 		return -EBADMSG;
 	if ((p[1] == ENTRY_VERSION_XATTR) != (out->type == WREP_ENTRY_XATTR))
 		return -EBADMSG;
-	if (p[1] >= ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME &&
-	    !(p[1] == ENTRY_VERSION_NAMES &&
-	      (out->type == WREP_ENTRY_COMMIT || out->type == WREP_ENTRY_DISCARD)))
+	if (p[1] == ENTRY_VERSION_CONDITION && out->type != WREP_ENTRY_RENAME)
+		return -EBADMSG;
+	if (p[1] == ENTRY_VERSION_NAMES && out->type != WREP_ENTRY_RENAME &&
+	    out->type != WREP_ENTRY_COMMIT && out->type != WREP_ENTRY_DISCARD)
+		return -EBADMSG;
+	if (p[1] == ENTRY_VERSION_CONTENT && out->type != WREP_ENTRY_CREATE)
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&
@@ -808,6 +835,13 @@ struct wrep_attr wrep_entry_attr(const struct wrep_entry *e)
 		.atime = wrep_attr_time(e->setattr.atime_ns, e->setattr.atime_omit),
 		.mtime = wrep_attr_time(e->mtime_ns, e->setattr.mtime_omit),
 	};
+}
+
+void wrep_entry_first_commit(const struct wrep_entry *create, uint64_t id, struct wrep_entry *out)
+{
+	if (decode(create->content.commit, create->content.bytes, out) != 0)
+		assert(!"the content of a CREATE that was decoded");
+	out->db_id = id;
 }
 
 bool wrep_entry_member(const struct rlog_buf *buf, size_t *at, struct wrep_entry *out)

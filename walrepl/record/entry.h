@@ -23,7 +23,7 @@
 #include "walrepl.h"
 
 enum wrep_entry_type {
-	WREP_ENTRY_CREATE = 1, /* a database file appears, empty */
+	WREP_ENTRY_CREATE = 1, /* a file appears, empty or with its first commit */
 	WREP_ENTRY_UNLINK = 2,
 	WREP_ENTRY_SETATTR = 3,
 	WREP_ENTRY_PAGES = 4,
@@ -85,6 +85,15 @@ struct wrep_entry_link {
 	uint32_t bytes;
 };
 
+/* The first commit of a regular file that is complete when it appears: a COMMIT entry with all pages. */
+struct wrep_entry_content {
+	const uint8_t *commit; /* NULL: the file begins empty, at version 0 */
+	uint32_t bytes;
+};
+
+/* The `db_id` in such a COMMIT. The file's ID is not known before the entry is in the log. */
+#define WREP_CONTENT_ID UINT64_MAX
+
 /* One decoded entry. Pointers point into the buffer it was decoded from. */
 struct wrep_entry {
 	enum wrep_entry_type type;
@@ -100,6 +109,7 @@ struct wrep_entry {
 	struct wrep_entry_xattr xattr;
 	uint64_t link_to; /* CREATE of a hard link: the file that gets one more name; else 0 */
 	struct wrep_entry_link link;		/* CREATE, if `plain` */
+	struct wrep_entry_content content;	/* CREATE */
 	struct wrep_rename_condition condition; /* RENAME */
 	struct wrep_precondition precondition;
 	uint32_t member_count; /* GROUP: see wrep_entry_member() */
@@ -144,6 +154,8 @@ static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
 	if (wrep_entry_is_setting(e))
 		return RLOG_FORMAT_SETTINGS;
+	if (e->content.commit)
+		return RLOG_FORMAT_CONTENT;
 	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories ||
 	    e->joins || e->is_query)
 		return RLOG_FORMAT_NAMES;
@@ -187,6 +199,9 @@ struct wrep_attr wrep_entry_attr(const struct wrep_entry *e);
 /* The members of a GROUP that was decoded, each a COMMIT entry, in ascending order of their databases'
  * ids: `*at` is 0 for the first and moves on. False after the last. */
 bool wrep_entry_member(const struct rlog_buf *buf, size_t *at, struct wrep_entry *out);
+
+/* The COMMIT in a decoded CREATE that has content, for the file `id`. */
+void wrep_entry_first_commit(const struct wrep_entry *create, uint64_t id, struct wrep_entry *out);
 
 /* Encode an entry without images. NULL: out of memory. */
 struct rlog_buf *wrep_entry_encode(const struct wrep_entry *e);

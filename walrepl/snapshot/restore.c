@@ -74,8 +74,8 @@
 /* ---- files that a snapshot transfer may leave behind -------------------------------------------- */
 
 #define NOTES "retired"
-#define CREATE_BYTES_MAX \
-	(WREP_PATH_MAX + WREP_LINK_MAX + 128) /* larger entries are of other types */
+#define NAMING_BYTES_MAX \
+	(WREP_PATH_MAX + WREP_LINK_MAX + 128) /* of the larger entries, only a CREATE makes a name */
 
 void wrep_retired_note(struct wrep *w, const char *name)
 {
@@ -103,7 +103,7 @@ static int decode_name(const struct rlog_kept *entry, struct wrep_entry *e)
 	struct rlog_buf *buf;
 	bool is_valid;
 
-	if (entry->len > CREATE_BYTES_MAX)
+	if (entry->len > NAMING_BYTES_MAX && entry->bytes[0] != WREP_ENTRY_CREATE)
 		return 0;
 	buf = rlog_buf_new(entry->len);
 	if (!buf)

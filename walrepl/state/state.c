@@ -4,6 +4,8 @@
  * that its transaction was built on. That is the database's version, all parts came before it in its own term,
  * and its pages lead to the checksum that it names: the version grows by one.
  *
+ * A CREATE may carry the first COMMIT of its file. That counts at the same index, right after the name.
+ *
  * Why all nodes that have applied the same entries have the same state. Whether an entry takes effect, and what
  * it changes, depends on the state before it and on the entry's own index, term and bytes, on nothing else: no
  * clock, no file, no other node. All nodes begin with nothing, and raftlog hands them the same entries in the
@@ -500,11 +502,27 @@ static int take_effect(struct wrep_replicated *s, uint64_t index, struct wrep_ch
 	return rc ? rc : WREP_TAKES_EFFECT;
 }
 
+/* The content of a CREATE. A manifest may name the file without it, at version 0. */
+static int commit_first(struct wrep_replicated *s, struct wrep_log_position at,
+			struct wrep_change *c)
+{
+	const struct wrep_change *bad;
+	int rc;
+
+	wrep_version_judge(c, at.term);
+	c->v->index = at.index - 1;
+	rc = take_effect(s, at.index, c, 1, &bad);
+	c->v->index = at.index;
+	return rc;
+}
+
 int wrep_state_commit(struct wrep_replicated *s, struct wrep_log_position at, struct wrep_change *c)
 {
 	const struct wrep_change *bad;
 	int rc;
 
+	if (c->v && at.index == c->e.db_id && !c->v->version)
+		return commit_first(s, at, c);
 	if (c->v && at.index <= c->v->index) {
 		c->past = true;
 		return WREP_PAST;
