@@ -5,6 +5,8 @@
  */
 #include <errno.h>
 #include <raft.h>
+#include <string.h>
+#include "locate.h"
 #include "log/log.h"
 #include "loop/loop.h"
 
@@ -46,4 +48,42 @@ int rlog_read(struct rlog *l, struct rlog_reading *r)
 	if (rv == 0 && c.places.count > 0)
 		rv = rlog_places_read(l->disk, &c.places, hand_over, r);
 	return rv;
+}
+
+int rlog_locate(struct rlog *l, uint64_t index, struct rlog_location *out)
+{
+	struct rlog_places places;
+	const int rv = rlog_places_find(l->log, index, index, &places);
+
+	if (rv == 0)
+		*out = (struct rlog_location){.seq = places.seq,
+					      .epoch = places.epoch,
+					      .index = index,
+					      .term = places.at[0].term,
+					      .offset = places.at[0].offset,
+					      .len = places.at[0].len};
+	return rv;
+}
+
+static int copy_out(void *arg, const struct rlog_place *place, const uint8_t *payload)
+{
+	struct rlog_buf **out = arg;
+
+	*out = rlog_buf_new(place->len);
+	if (*out == NULL)
+		return -ENOMEM;
+	memcpy((*out)->data, payload, place->len);
+	return 0;
+}
+
+int rlog_read_at(struct rlog *l, const struct rlog_location *at, struct rlog_buf **out)
+{
+	const struct rlog_places places = {
+		.seq = at->seq,
+		.epoch = at->epoch,
+		.count = 1,
+		.at = {{at->index, at->term, at->offset, at->len, RAFT_COMMAND}},
+	};
+
+	return rlog_places_read(l->disk, &places, copy_out, out);
 }

@@ -792,7 +792,7 @@ static int deliver_pages(struct wrep_delivery *d, struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	wrep_apply_queue_drop(d->w, wrep_spool_take(given_up));
 	if (added)
-		wrep_apply_queue_part(db, added, d->buf);
+		wrep_apply_queue_part(db, added, d->at.index, d->buf, &d->e);
 	wrep_spool_unref(added);
 	if (rc < 0)
 		wrep_fatalf(d->w, "out of memory while collecting a large transaction database=%s",

@@ -9,6 +9,7 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "locate.h"
 #include "sqlite/formats.h"
 
 struct wrep *w;
@@ -55,6 +56,7 @@ WRAPPED(rlog_stop);
 WRAPPED(rlog_free);
 WRAPPED(rlog_submit);
 WRAPPED(rlog_resume);
+WRAPPED(rlog_locate);
 WRAPPED(rlog_status);
 WRAPPED(rlog_snapshot);
 WRAPPED(rlog_format_needed);
@@ -190,6 +192,12 @@ void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
 	pthread_mutex_unlock(&door);
 	if (overtakes)
 		overtakes();
+}
+
+/* This log is on no disk. */
+int __wrap_rlog_locate(struct rlog *log, uint64_t index, struct rlog_location *out)
+{
+	return -ENOENT;
 }
 
 void __wrap_rlog_resume(struct rlog *log)

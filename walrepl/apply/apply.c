@@ -859,15 +859,16 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 
 /* Keep the images of a part. 0; -ECANCELED: it is not to be applied any more; -EAGAIN: ask again soon, perhaps it is
  * given up by then; want of space or descriptors. An own transaction that finds no room is given up, as long as its
- * COMMIT is not on its way; one that was given up needs none. */
+ * COMMIT is not on its way; one that was given up needs none. `at`: where the Raft log may keep them, or NULL. */
 static int store_part(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool,
-		      const struct wrep_entry *e)
+		      const struct wrep_entry *e, const struct rlog_location *at)
 {
 	int rc;
 
 	if (wrep_db_passes_over(db) || atomic_load(&spool->dead))
 		return -ECANCELED;
-	rc = wrep_spool_store(spool, w->config.data_fd, e);
+	rc = at ? wrep_spool_store_part(spool, w->config.data_fd, e, w->log, at)
+		: wrep_spool_store(spool, w->config.data_fd, e);
 	if (wrep_is_shortage(rc))
 		return wrep_part_not_kept(db, spool, -ENOSPC) ? -EAGAIN : rc;
 	if (rc < 0)
@@ -883,7 +884,7 @@ int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool
 {
 	/* What is given up is not committed. */
 	assert(!spool || !atomic_load(&spool->dead));
-	return spool ? store_part(w, db, spool, e) : 0;
+	return spool ? store_part(w, db, spool, e, NULL) : 0;
 }
 
 /* ---- the end ------------------------------------------------------------------------------------------ */
@@ -949,6 +950,8 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 struct part_work {
 	struct wrep_work work; /* first */
 	struct wrep_spool *spool;
+	bool may_stay_in_log;
+	struct rlog_location at;
 	struct wrep_retrying waiting;
 };
 
@@ -959,7 +962,7 @@ static void run_part(struct wrep *w, struct wrep_work *work)
 	int rc = wrep_entry_decode(p->work.buf, &e);
 
 	assert(!rc);
-	rc = store_part(w, p->work.db, p->spool, &e);
+	rc = store_part(w, p->work.db, p->spool, &e, p->may_stay_in_log ? &p->at : NULL);
 	if (!rc)
 		wrep_reader_progress(p->work.db);
 	else if (wrep_apply_waits(rc))
@@ -978,11 +981,20 @@ static const struct wrep_work_ops part_ops = {
 	.follows_log = true,
 };
 
-void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, struct rlog_buf *buf)
+/* The first parts go to the spool's file, so that a modest transaction is applied from the page cache. So do those of a regular
+ * file, which moves into place in slices. */
+static bool may_stay_in_log(const struct wrep *w, const struct wrep_entry *e)
+{
+	return !e->plain && (e->part + 1ULL) * WREP_ENTRY_BYTES > wrep_log_bytes(w) / 32;
+}
+
+void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, uint64_t index,
+			   struct rlog_buf *buf, const struct wrep_entry *e)
 {
 	struct part_work *p = wrep_db_work_make(sizeof *p, &part_ops, db);
 
 	p->spool = wrep_spool_ref(spool);
+	p->may_stay_in_log = may_stay_in_log(db->w, e) && !rlog_locate(db->w->log, index, &p->at);
 	p->work.buf = rlog_buf_ref(buf);
 	/* Not about the database: who keeps that busy does not keep the parts in memory. */
 	wrep_work_is_about(&p->work, spool->first_index);

@@ -37,8 +37,9 @@ void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, bool
 /* The transaction of entry `index` took effect. Takes `spool`, which may be NULL. No lock held. [raftlog's thread] */
 void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 		      struct wrep_spool *spool, bool changes_nothing);
-/* A part of a transaction came in the entry `buf`. */
-void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, struct rlog_buf *buf);
+/* A part of a transaction came in the entry `buf`, which says `e` and is being delivered. */
+void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, uint64_t index,
+			   struct rlog_buf *buf, const struct wrep_entry *e);
 /* Parts that will not be committed, or are no longer needed; takes them. NULL: nothing. No lock held. */
 void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool);
 

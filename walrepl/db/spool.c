@@ -2,7 +2,7 @@
  * the COMMIT comes.
  *
  * The images are read back from the file, a lot at a time, while they are applied: image i is at i * page_size.
- * Which of them count, struct wrep_parts says.
+ * Those that stay in the Raft log leave holes. Which of them count, struct wrep_parts says.
  *
  * The file needs no format and no checksum: it has no name, so it does not outlive the process, and
  * after a crash everything in it is read from the Raft log again.
@@ -13,14 +13,14 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
+#include "base/array.h"
 #include "base/io.h"
 #include "db/db.h"
 #include "record/entry.h"
 #include "sqlite/conn.h"
 #include "state/parts.h"
-
-#define COPY_BYTES (256u << 10)
 
 struct wrep_spool *wrep_spool_new(struct wrep_parts *parts)
 {
@@ -34,6 +34,7 @@ struct wrep_spool *wrep_spool_new(struct wrep_parts *parts)
 	s->sequence = parts->sequence;
 	s->first_index = parts->first_index;
 	s->fd = -1;
+	s->last_logged_pgno = 1;
 	parts->data = s;
 	return s;
 }
@@ -78,6 +79,8 @@ void wrep_spool_unref(struct wrep_spool *s)
 		close(s->fd);
 	wrep_parts_free(s->parts);
 	free(s->buffer);
+	free(s->runs);
+	rlog_buf_unref(s->loaded);
 	free(s);
 }
 
@@ -115,18 +118,13 @@ void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s)
 	wrep_spool_unref(s); /* the work has another reference: nothing is closed here */
 }
 
-int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e)
+/* Writes the first `count` images of `e`. */
+static int write_images(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e,
+			uint32_t count)
 {
-	const size_t bytes = (size_t)e->image_count * e->page_size;
-	int rc;
+	const size_t bytes = (size_t)count * e->page_size;
+	const int rc = wrep_ask_room(dir_fd, bytes);
 
-	/* The COMMIT's images are written all the same, which fills the last page. */
-	if (s->is_lent && e->type == WREP_ENTRY_PAGES) {
-		assert(wrep_entry_pgno(e, 0) == s->stored + 1);
-		s->stored += e->image_count;
-		return 0;
-	}
-	rc = wrep_ask_room(dir_fd, bytes);
 	if (rc)
 		return rc;
 	if (s->fd < 0) {
@@ -134,10 +132,45 @@ int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *
 		if (s->fd < 0)
 			return -errno;
 	}
-	rc = rlog_write_all(s->fd, e->images, bytes, (uint64_t)s->stored * e->page_size);
+	return rlog_write_all(s->fd, e->images, bytes, (uint64_t)s->stored * e->page_size);
+}
+
+int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e)
+{
+	int rc = 0;
+
+	/* The COMMIT's images are written all the same, which fills the last page. */
+	if (s->is_lent && e->type == WREP_ENTRY_PAGES)
+		assert(wrep_entry_pgno(e, 0) == s->stored + 1);
+	else
+		rc = write_images(s, dir_fd, e, e->image_count);
 	if (rc == 0)
 		s->stored += e->image_count;
 	return rc;
+}
+
+int wrep_spool_store_part(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e,
+			  struct rlog *log, const struct rlog_location *at)
+{
+	uint32_t written = 0;
+	int rc;
+
+	assert(e->type == WREP_ENTRY_PAGES);
+	while (written < e->image_count && wrep_entry_pgno(e, written) <= s->last_logged_pgno)
+		written++;
+	/* For a few images, reading the entry again costs more than it saves. */
+	if (s->is_lent || written > e->image_count / 2 ||
+	    wrep_array_reserve(&s->runs, &s->run_capacity, s->run_count + 1, sizeof *s->runs))
+		return wrep_spool_store(s, dir_fd, e);
+	rc = write_images(s, dir_fd, e, written);
+	if (rc)
+		return rc;
+	s->log = log;
+	s->runs[s->run_count++] =
+		(struct wrep_logged_run){*at, s->stored + written, e->image_count - written};
+	s->last_logged_pgno = wrep_entry_pgno(e, e->image_count - 1);
+	s->stored += e->image_count;
+	return 0;
 }
 
 static uint32_t slot_of(const struct wrep_spool *s, uint32_t i)
@@ -158,6 +191,60 @@ static uint32_t slot_run(const struct wrep_spool *s, uint32_t first, uint32_t co
 	return run;
 }
 
+/* The first run that ends behind `slot`, or s->run_count. */
+static size_t find_run(const struct wrep_spool *s, uint32_t slot)
+{
+	size_t low = 0, high = s->run_count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+
+		if (s->runs[middle].first_slot + s->runs[middle].count <= slot)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+static int load_run(struct wrep_spool *s, size_t run)
+{
+	struct rlog_buf *buf;
+	struct wrep_entry e;
+	int rc;
+
+	if (s->loaded && s->loaded_run == run)
+		return 0;
+	rc = rlog_read_at(s->log, &s->runs[run].at, &buf);
+	if (rc) /* -ENOENT would be taken for the loss of the database file */
+		return rc == -ENOENT ? -EIO : rc;
+	rc = wrep_entry_decode(buf, &e);
+	assert(!rc && wrep_spool_is_of(s, e.origin, e.sequence));
+	rlog_buf_unref(s->loaded);
+	s->loaded = buf;
+	s->loaded_run = run;
+	s->loaded_images = e.images + (size_t)(e.image_count - s->runs[run].count) * e.page_size;
+	return 0;
+}
+
+/* Reads images from `slot` on, and lowers `*count` to as many as are in one piece. */
+static int read_slots(struct wrep_spool *s, uint32_t slot, uint32_t *count, uint8_t *to)
+{
+	const size_t page_size = s->parts->page_size, run = find_run(s, slot);
+	const uint32_t first = run < s->run_count ? s->runs[run].first_slot : s->stored;
+	const uint32_t end = slot < first ? first : first + s->runs[run].count;
+	int rc;
+
+	if (*count > end - slot)
+		*count = end - slot;
+	if (slot < first)
+		return rlog_read_exact(s->fd, to, *count * page_size, (uint64_t)slot * page_size);
+	rc = load_run(s, run);
+	if (!rc)
+		memcpy(to, s->loaded_images + (slot - first) * page_size, *count * page_size);
+	return rc;
+}
+
 int wrep_spool_fetch(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos,
 		     const void **images)
 {
@@ -171,9 +258,8 @@ int wrep_spool_fetch(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos,
 		return -ENOMEM;
 	for (uint32_t i = 0, run; i < count && rc == 0; i += run) {
 		run = slot_run(s, first + i, count - i);
-		rc = rlog_read_exact(s->fd, s->buffer + (size_t)i * s->parts->page_size,
-				     (size_t)run * s->parts->page_size,
-				     (uint64_t)slot_of(s, first + i) * s->parts->page_size);
+		rc = read_slots(s, slot_of(s, first + i), &run,
+				s->buffer + (size_t)i * s->parts->page_size);
 	}
 	for (uint32_t i = 0; i < count; i++) {
 		pgnos[i] = s->parts->changes[first + i].pgno;
@@ -182,42 +268,23 @@ int wrep_spool_fetch(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos,
 	return rc;
 }
 
-/* What is in one piece here and there. */
-static int copy_run(struct wrep_spool *s, uint32_t first, uint32_t count, int db_fd, uint8_t *bytes)
-{
-	uint64_t from = (uint64_t)slot_of(s, first) * s->parts->page_size;
-	uint64_t to = (uint64_t)(s->parts->changes[first].pgno - 1) * s->parts->page_size;
-	uint64_t left = (uint64_t)count * s->parts->page_size;
-	int rc = 0;
-
-	while (rc == 0 && left > 0) {
-		size_t part = left < COPY_BYTES ? (size_t)left : COPY_BYTES;
-
-		rc = rlog_read_exact(s->fd, bytes, part, from);
-		if (rc == 0)
-			rc = rlog_write_all(db_fd, bytes, part, to);
-		from += part;
-		to += part;
-		left -= part;
-	}
-	return rc;
-}
-
 int wrep_spool_copy(struct wrep_spool *s, int db_fd)
 {
-	uint8_t *bytes = malloc(COPY_BYTES);
-	int rc = bytes ? 0 : -ENOMEM;
+	const struct wrep_parts *p = s->parts;
+	const void *images[WREP_CONN_FETCH_MAX];
+	uint32_t pgnos[WREP_CONN_FETCH_MAX];
+	int rc = 0;
 
-	for (uint32_t first = 0, count; first < s->parts->image_count && rc == 0; first += count) {
-		uint32_t run = slot_run(s, first, s->parts->image_count - first);
-
+	for (uint32_t first = 0, count; first < p->image_count && rc == 0; first += count) {
 		count = 1;
-		while (count < run && s->parts->changes[first + count].pgno ==
-					      s->parts->changes[first].pgno + count)
+		while (count < WREP_CONN_FETCH_MAX && first + count < p->image_count &&
+		       p->changes[first + count].pgno == p->changes[first].pgno + count)
 			count++;
-		rc = copy_run(s, first, count, db_fd, bytes);
+		rc = wrep_spool_fetch(s, first, count, pgnos, images);
+		if (rc == 0)
+			rc = rlog_write_all(db_fd, s->buffer, (size_t)count * p->page_size,
+					    (uint64_t)(pgnos[0] - 1) * p->page_size);
 	}
-	free(bytes);
 	return rc;
 }
 
@@ -227,7 +294,7 @@ int wrep_spool_move(struct wrep_spool *s, int db_fd)
 	const uint64_t bytes = (uint64_t)p->image_count * p->page_size;
 	int rc;
 
-	if (s->is_lent || p->slots || bytes <= WREP_SLICE_BYTES ||
+	if (s->is_lent || s->run_count || p->slots || bytes <= WREP_SLICE_BYTES ||
 	    p->changes[p->image_count - 1].pgno - p->changes[0].pgno != p->image_count - 1)
 		return wrep_spool_copy(s, db_fd);
 	if (!s->is_moving)

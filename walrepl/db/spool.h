@@ -4,6 +4,10 @@
  * applier writes them, in its own time, from the same entries, into an unnamed file in the data directory, one
  * behind the other.
  *
+ * A large transaction of a database would be on the disk once more that way. So the images that continue an ascending run of
+ * pages, as nearly all do in a VACUUM or a bulk load, stay in the Raft log alone, which keeps them until they are applied.
+ * The applier wants pages in ascending order, so it reads each such entry once.
+ *
  * Why the applier, and not raftlog's thread at once: a write into the page cache of a busy disk
  * waits until others are written back, for as long as it likes, and a full disk must be waited for;
  * raftlog's thread has heartbeats to send. The applier's queue holds the entries meanwhile. It is
@@ -17,7 +21,14 @@
 
 #include <stdatomic.h>
 #include "db/db.h"
+#include "locate.h"
 #include "state/parts.h"
+
+/* The last images of a PAGES entry, which the file lacks. */
+struct wrep_logged_run {
+	struct rlog_location at;
+	uint32_t first_slot, count;
+};
 
 struct wrep_spool {
 	_Atomic unsigned refs;
@@ -35,6 +46,13 @@ struct wrep_spool {
 	bool is_moving;	 /* wrep_spool_move() has begun */
 	uint64_t unmoved_bytes;
 	uint8_t *buffer; /* what wrep_spool_fetch() returned last */
+	struct rlog *log;
+	struct wrep_logged_run *runs; /* in ascending order of slots, and of pages */
+	size_t run_count, run_capacity;
+	uint32_t last_logged_pgno;
+	struct rlog_buf *loaded; /* the entry of runs[loaded_run], or NULL */
+	size_t loaded_run;
+	const uint8_t *loaded_images; /* of that run */
 };
 
 /* For `parts`, which have just begun, and know it from then on. NULL: no memory. db->lock held. */
@@ -66,7 +84,12 @@ void wrep_spool_applied(struct wrep_db *db, struct wrep_spool *s) REQUIRES(db->l
  * then nothing has changed, and it may be tried again. Entries come in the order of the log. */
 int wrep_spool_store(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e);
 
-/* As struct wrep_conn_txn wants it, with `s` as ctx: up to WREP_CONN_FETCH_MAX images. */
+/* The same for a PAGES entry that is `at` in `log`, where some of its images may stay. */
+int wrep_spool_store_part(struct wrep_spool *s, int dir_fd, const struct wrep_entry *e,
+			  struct rlog *log, const struct rlog_location *at);
+
+/* As struct wrep_conn_txn wants it, with `s` as ctx: up to WREP_CONN_FETCH_MAX images. Page 1 is never read from the
+ * Raft log. */
 int wrep_spool_fetch(void *s, uint32_t first, uint32_t count, uint32_t *pgnos, const void **images);
 
 /* Copy the image of each page to its place in the database file. 0 or -errno. */
