@@ -561,8 +561,9 @@ static int change_directories(struct wrep_manifest *m, const struct wrep_move *m
 	return 0;
 }
 
-/* The first entry that made something of what there is: nothing that is in a database came before. */
-static uint64_t first_entry(const struct wrep_manifest *m)
+/* The index before the first entry that made something of what there is. A restart needs that entry too, for the owner, mode
+ * and content of a file that nothing has synced. */
+static uint64_t index_before_all(const struct wrep_manifest *m)
 {
 	uint64_t first = UINT64_MAX;
 
@@ -570,7 +571,7 @@ static uint64_t first_entry(const struct wrep_manifest *m)
 		first = m->dbs[i].id < first ? m->dbs[i].id : first;
 	for (size_t i = 0; i < m->dir_count; i++)
 		first = m->dirs[i].id < first ? m->dirs[i].id : first;
-	return first;
+	return first - 1;
 }
 
 bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index)
@@ -608,7 +609,7 @@ int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, u
 	if (!rc)
 		rc = wrep_multi_commits_note(w, &m);
 	if (!rc && (c->exists || of_directory))
-		rc = wrep_current_manifest_publish(w, &m, c->exists ? c->index : first_entry(&m));
+		rc = wrep_current_manifest_publish(w, &m, c->exists ? c->index : index_before_all(&m));
 	wrep_manifest_clear(&m);
 	return rc;
 }
