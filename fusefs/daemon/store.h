@@ -18,7 +18,6 @@
 #include <jansson.h>
 #include <stdint.h>
 
-/* walrepl leaves so many idle files unsynced. One that is synced before its rename is synced twice. */
 #define FSD_STORE_FILES_MAX 32U
 #define FSD_STORE_BYTES_MAX (2U << 20)
 

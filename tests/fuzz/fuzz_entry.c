@@ -273,6 +273,27 @@ static void seed_join(struct fuzz_bytes *log)
 	fuzz_seed(log->data, log->len);
 }
 
+/* Format level 9: a file that appears with its content. */
+static void seed_content(struct fuzz_bytes *log)
+{
+	struct wrep_entry commit = commit_of(WREP_CONTENT_ID, 0);
+	struct wrep_entry create = {.type = WREP_ENTRY_CREATE, .name = "whole", .mode = 0644};
+	struct rlog_buf *content;
+
+	begin(log);
+	commit.plain = true;
+	commit.commit_mode = WREP_COMMIT_PLAIN;
+	commit.page_size = WREP_PLAIN_PAGE_BYTES;
+	commit.page_count = 1;
+	content = wrep_entry_alloc(&commit);
+	MUST(content);
+	fill(&commit, 1);
+	create.content = (struct wrep_entry_content){content->data, (uint32_t)content->len};
+	add_buf(log, wrep_entry_encode(&create));
+	rlog_buf_unref(content);
+	fuzz_seed(log->data, log->len);
+}
+
 void fuzz_seeds(void)
 {
 	static struct fuzz_bytes log;
@@ -283,4 +304,5 @@ void fuzz_seeds(void)
 	seed_links(&log);
 	seed_regular_file(&log);
 	seed_join(&log);
+	seed_content(&log);
 }

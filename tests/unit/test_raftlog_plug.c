@@ -21,7 +21,7 @@ static eventfd_t wakes(struct rlog *l)
 
 static void plug_delays_one_wake_and_loses_none(void **state)
 {
-	static struct rlog_request requests[4];
+	static struct rlog_request requests[7];
 	static struct rlog l;
 
 	l.event.fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
@@ -43,6 +43,15 @@ static void plug_delays_one_wake_and_loses_none(void **state)
 	rlog_submit(&l, &requests[3]);
 	assert_int_equal(wakes(&l), 1);
 	rlog_unplug(&l);
+
+	rlog_plug_many(3);
+	rlog_submit(&l, &requests[4]);
+	rlog_submit(&l, &requests[5]);
+	assert_int_equal(wakes(&l), 0);
+	rlog_unplug(&l);
+	assert_int_equal(wakes(&l), 1);
+	rlog_submit(&l, &requests[6]);
+	assert_int_equal(wakes(&l), 1);
 	close(l.event.fd);
 }
 

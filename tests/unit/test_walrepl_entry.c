@@ -575,6 +575,60 @@ static void random_damage_of_a_group_is_refused_or_harmless(void **state)
 	}
 }
 
+/* Decodes a CREATE that carries `commit`, with one page. */
+static int decode_with_content(struct wrep_entry commit, enum wrep_entry_type type)
+{
+	struct wrep_entry create = {.type = type, .mode = 0640, .name = "d/a"}, out, first;
+	struct rlog_buf *content = wrep_entry_alloc(&commit), *buf;
+	int rc;
+
+	memset((uint8_t *)commit.images, 'x', commit.page_size);
+	wrep_entry_set_pgno(&commit, 0, 1);
+	create.content = (struct wrep_entry_content){content->data, (uint32_t)content->len};
+	buf = wrep_entry_encode(&create);
+	rc = wrep_entry_decode(buf, &out);
+	if (rc == 0) {
+		assert_string_equal(out.name, "d/a");
+		assert_int_equal(wrep_entry_level(&out), 9);
+		wrep_entry_first_commit(&out, 7, &first);
+		assert_int_equal(first.db_id, 7);
+		assert_int_equal(wrep_entry_file_bytes(&first), commit.tail);
+		assert_memory_equal(first.images, commit.images, commit.page_size);
+	}
+	while (buf->len--)
+		assert_int_equal(wrep_entry_decode(buf, &out), -EBADMSG);
+	buf->len = 0;
+	rlog_buf_unref(buf);
+	rlog_buf_unref(content);
+	return rc;
+}
+
+static void content_of_a_create_is_a_whole_regular_file(void **state)
+{
+	static const struct wrep_entry whole = {.type = WREP_ENTRY_COMMIT,
+						.db_id = WREP_CONTENT_ID,
+						.plain = true,
+						.commit_mode = WREP_COMMIT_PLAIN,
+						.page_size = WREP_PLAIN_PAGE_BYTES,
+						.page_count = 1,
+						.total_pages = 1,
+						.image_count = 1,
+						.tail = 100};
+	struct wrep_entry bad[] = {whole, whole, whole, whole, whole, whole};
+
+	assert_int_equal(decode_with_content(whole, WREP_ENTRY_CREATE), 0);
+	assert_int_equal(decode_with_content(whole, WREP_ENTRY_MKDIR), -EBADMSG);
+	bad[0].db_id = 7;
+	bad[1].base_version = 1;
+	bad[2].part = 1;
+	bad[3].page_count = 2;
+	bad[4].joins = true;
+	bad[5].plain = false;
+	bad[5].commit_mode = WREP_COMMIT_REPLACE;
+	for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++)
+		assert_int_equal(decode_with_content(bad[i], WREP_ENTRY_CREATE), -EBADMSG);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -587,6 +641,7 @@ int main(void)
 		cmocka_unit_test(page_numbers_out_of_order_or_range_are_refused),
 		cmocka_unit_test_setup(entries_of_the_first_version_are_read, setup),
 		cmocka_unit_test(dropped_pages_belong_to_parts),
+		cmocka_unit_test(content_of_a_create_is_a_whole_regular_file),
 		cmocka_unit_test(members_of_a_group_come_back),
 		cmocka_unit_test(group_that_is_cut_or_out_of_order_is_refused),
 		cmocka_unit_test(group_of_full_members_fits_an_entry),

@@ -58,7 +58,7 @@ def count_calls(node, trace, *words):
     before = node.status()["commit_index"]
     result = run(["strace", "-y", "-o", trace, PROGRAM, *words, node.mnt], 90)
     assert result.code == 0 and f"{FILES} other files" in result.out, result
-    assert (node.status()["commit_index"] - before) // FILES == 6, "three entries for a file, each with its tag"
+    assert (node.status()["commit_index"] - before) // FILES == 2, "one entry for a file, with its tag"
     return sum(f"<{node.mnt}" in line or line.startswith("connect(") for line in trace.read_text().splitlines())
 
 

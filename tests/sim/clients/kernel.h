@@ -257,6 +257,7 @@ int request_rename(const struct place *from, const struct place *to, unsigned fl
 int request_link(struct inode *inode, const struct place *to);
 int request_mkdir(const struct place *at, mode_t mode);
 int request_rmdir(const struct place *at);
+int request_store(const struct place *at, const void *content, size_t len);
 int request_mkfifo(const struct place *at);
 int request_symlink(const struct place *at, const char *target);
 int request_readlink(struct inode *inode, char target[WREP_LINK_MAX + 1]);

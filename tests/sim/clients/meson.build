@@ -29,6 +29,7 @@ world_sources += files(
   'residents.c',
   'sql.c',
   'sqlite_os.c',
+  'stores.c',
   'strict.c',
   'syscalls.c',
   'tracepoint.c',

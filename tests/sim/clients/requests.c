@@ -12,10 +12,12 @@
 #include "links.h"
 #include "locals.h"
 #include "locks.h"
+#include "publish.h"
 #include "reads.h"
 #include "requests.h"
 #include "strict_reads.h"
 #include "unnamed.h"
+#include "watched.h"
 
 /* A request waits so long for a node that makes no progress in catching up. */
 #define CATCH_UP_MS 2000
@@ -848,6 +850,21 @@ int request_symlink(const struct place *at, const char *target)
 		wrep_file_release(r.op.file, NULL, false);
 		wrep_file_unref(r.op.file);
 	}
+	return rv;
+}
+
+int request_store(const struct place *at, const void *content, size_t len)
+{
+	const struct stat st = {.st_mode = S_IFREG | 0640, .st_size = (off_t)len, .st_mtime = 1000};
+	char path[PATH_BYTES];
+	const struct wrep_whole_file file = {path, wrep_dir_id(at->parent->dir), &st, content};
+	struct request r = {0};
+	int rv;
+
+	do {
+		rv = begin_at(&r, at, true, path);
+		rv = end_at(&r, rv ? rv : wrep_publish(r.mount->wrep, &file, &r.op));
+	} while (rv == WREP_AGAIN);
 	return rv;
 }
 

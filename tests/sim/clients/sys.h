@@ -97,6 +97,8 @@ int sys_mkdir(const char *path, mode_t mode);
 int sys_rmdir(const char *path);
 int sys_mkfifo(const char *path);
 int sys_symlink(const char *target, const char *path);
+/* No system call: creates a complete file with mode 0640, as `import` has the daemon do. */
+int sys_store(const char *path, const void *content, size_t len);
 int sys_readlink(const char *path, char target[WREP_LINK_MAX + 1]);
 int sys_setxattr(const char *path, const struct wrep_xattr_wish *wish);
 ssize_t sys_getxattr(const char *path, const char *name, char value[WREP_XATTR_ROOM]);

@@ -628,7 +628,7 @@ int sys_list(const char *path, struct listing *out)
 
 /* ---- changes of names ---- */
 
-enum name_change { UNLINK, RMDIR, MKDIR, MKFIFO, SYMLINK, LINK };
+enum name_change { UNLINK, RMDIR, MKDIR, MKFIFO, SYMLINK, LINK, STORE };
 
 struct name_call {
 	enum name_change change;
@@ -636,6 +636,8 @@ struct name_call {
 	mode_t mode;
 	const char *target;
 	struct inode *linked;
+	const void *content;
+	size_t len;
 };
 
 static int remove_name(const struct place *at, struct inode *victim, bool is_rmdir)
@@ -670,6 +672,8 @@ static int add_name(const struct place *at, const struct name_call *call)
 {
 	if (call->change == LINK)
 		return link_inode(call->linked, at);
+	if (call->change == STORE)
+		return request_store(at, call->content, call->len);
 	if (call->change == MKDIR)
 		return request_mkdir(at, call->mode);
 	return call->change == MKFIFO ? request_mkfifo(at) : request_symlink(at, call->target);
@@ -677,8 +681,8 @@ static int add_name(const struct place *at, const struct name_call *call)
 
 static int change_name_once(const struct name_call *call)
 {
-	static const char *const words[] = {"unlink", "rmdir",	 "mkdir",
-					    "mkfifo", "symlink", "link"};
+	static const char *const words[] = {"unlink",  "rmdir", "mkdir", "mkfifo",
+					    "symlink", "link",	"store"};
 	struct inode *inode;
 	struct place at;
 	int rv = place_of(call->path, &at);
@@ -729,6 +733,12 @@ int sys_mkfifo(const char *path)
 int sys_symlink(const char *target, const char *path)
 {
 	return change_name(&(struct name_call){.change = SYMLINK, .path = path, .target = target});
+}
+
+int sys_store(const char *path, const void *content, size_t len)
+{
+	return change_name(
+		&(struct name_call){.change = STORE, .path = path, .content = content, .len = len});
 }
 
 static int link_once(const char *from, const char *to)
