@@ -8,13 +8,14 @@ from pathlib import Path
 import peers
 from cluster_locks import locks
 from django_site import Author, DjangoSite
-from everyday import everyday
+from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
 from places import DISK
 from sites import Instance, serve
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
 from unchanged import chown, reads, tree
+from vacuum import vacuum
 
 FLOOR, TLS = "the FUSE floor", "three nodes with TLS"
 LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
@@ -298,5 +299,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday,)
+PARTS += (everyday, import_slope, vacuum)
 COSTS = {part.__name__: part for part in PARTS}

@@ -1,4 +1,4 @@
-"""The part of scripts/bench --costs about everyday work on a follower. A file's cost is counted in one-row commits."""
+"""The parts of scripts/bench --costs about everyday work on a follower. A file's cost is counted in one-row commits."""
 
 import os
 
@@ -49,3 +49,22 @@ def everyday(stage):
         figures = run.get(FOLLOWER, "locked"), run.get(FOLLOWER, "plain")
         sheet.compare("a read under a shared flock on a follower, against a plain read", *figures, "us", at_most=4)
         succeed("rm", "-r", node.path("tree"), backup)
+
+
+def import_slope(stage):
+    """Does a file cost more when there are many? Each import meets the files of those before it."""
+    sheet, steps, files = stage.sheet, stage.scaled(2, 5), stage.scaled(30, 4000)
+    for shape, folders in (("one directory", 1), ("directories of 100", max(2, files // 100))):
+        cluster, costs = stage.three_nodes(f"s{folders}n"), []
+        cluster.wait_follows()
+        node, source = cluster.followers()[0], stage.disk / "source"
+        for step in range(steps):
+            for i in range(step * files, (step + 1) * files):
+                path = source / (f"{step}-{i % folders}" if folders > 1 else "all") / str(i)
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(os.urandom(FILE_BYTES))
+            costs.append(cost_of_a_file(cluster, files, PROGRAM, "import", source, node.mnt))
+            succeed("rm", "-r", source)
+        run = figures_of("import slope", {"second": costs[1], "last": costs[-1]})
+        words = f"import into {shape}: CPU for a file after {(steps - 1) * files:,} files, against after {files:,}"
+        sheet.compare(words, run.get("last", "cpu"), run.get("second", "cpu"), "us", at_most=1.25)
