@@ -24,8 +24,8 @@
 #include "whole.h"
 
 #define SILENCE_MS 5000 /* of a command that has announced files */
-/* Each file takes two descriptors, and applications must not run out of them. */
-#define DESCRIPTORS_MIN (32L * FSD_STORE_FILES_MAX)
+/* Each file takes a descriptor until it is synced, and applications must not run out of them. */
+#define DESCRIPTORS_MIN (8L * FSD_STORE_FILES_MAX)
 
 struct file {
 	struct wrep_op op; /* first */

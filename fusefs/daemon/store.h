@@ -18,7 +18,7 @@
 #include <jansson.h>
 #include <stdint.h>
 
-#define FSD_STORE_FILES_MAX 32U
+#define FSD_STORE_FILES_MAX 128U
 #define FSD_STORE_BYTES_MAX (2U << 20)
 
 /* In the byte order of the machine, at any alignment. */
