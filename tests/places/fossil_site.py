@@ -1,4 +1,4 @@
-"""Fossil as somebody runs it before they know of dqlitefs: as the user `app`, on port 8080, with its data in /var/lib/app."""
+"""Fossil as somebody runs it without dqlitefs: as the user `app`, on port 8080, with its data in /var/lib/app."""
 
 import base64
 import http.client
@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 DIRECTORY = "/var/lib/app"
 REPOSITORY = f"{DIRECTORY}/site.fossil"
-HEALTH = "busybox wget -qO /dev/null http://127.0.0.1:8080/robots.txt"
+HEALTH = "busybox wget -qO /dev/null http://127.0.0.1:8080/style.css"
 FIRST_PAGES = {"before-1", "before-2"}
 CONNECT_TIMEOUT = 0.5  # seconds; less than TCP waits before it tries again
 

@@ -50,10 +50,19 @@ ROOT_OF_IMAGE = """cd "$(mktemp -d -p /var/tmp)"; chmod 755 .; mkdir -m 1777 tmp
 for file in "$@" $(for program; do ldd "$program"; done | grep -o '/[^ ]*'); do install -D "$file" ".$file"; done"""
 
 
+def pack(script):
+    printed = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", TOP / "scripts" / script, "--no-build", timeout=600)
+    return Path(printed.splitlines()[-1].removeprefix(f"{script}: "))
+
+
 def build_package():
     """The path of the Debian package of build/ as it is."""
-    printed = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", TOP / "scripts/package", "--no-build", timeout=600)
-    return Path(printed.splitlines()[-1].removeprefix("package: "))
+    return pack("package")
+
+
+def build_image():
+    """The path of the container image of build/ as it is."""
+    return pack("image")
 
 
 @functools.cache
@@ -136,6 +145,9 @@ class Machine(Systemd):
         """Connects the cable or pulls it. The machine does not notice."""
         port = ["ip", "link", "set", f"vb-{self.name}"]
         output(*self.segment.inside(), *port, *(["master", "switch"] if is_plugged else ["nomaster"]))
+
+    def freeze(self, is_frozen):
+        (self.group / "cgroup.freeze").write_text(str(int(is_frozen)))
 
     def cut_power(self):
         self.plug(False)

@@ -43,12 +43,13 @@ class Borrowed:
         (root / "etc/alternatives/awk").symlink_to(Path(shutil.which("awk")).resolve())
         # dpkg needs to know only the libraries, on which the package depends.
         records = Path("/var/lib/dpkg/status").read_text().split("\n\n")
-        (root / "var/lib/dpkg/status").write_text("\n\n".join(r for r in records if r.startswith("Package: lib")) + "\n")
+        libraries = [record + "\n" for record in records if record.startswith("Package: lib")]
+        (root / "var/lib/dpkg/status").write_text("\n".join(libraries))
         (root / "var/lib/dpkg/info/format").write_text("1\n")
 
 
 class Stock:
-    """A suite of Debian as mmdebstrap installs it, with Fossil, Podman, Docker and Compose. dockerd starts on demand."""
+    """A suite of Debian as mmdebstrap installs it, with Fossil, Podman, Docker and Compose."""
 
     def __init__(self, suite):
         self.suite = suite
@@ -72,5 +73,5 @@ class Stock:
         units = root / "etc/systemd/system"
         for unit in ("console-getty.service", "timers.target", "e2scrub_reap.service"):
             (units / unit).symlink_to("/dev/null")
-        for unit in ("docker.service", "containerd.service"):
+        for unit in ("docker.service", "containerd.service"):  # they start on demand
             (units / "multi-user.target.wants" / unit).unlink()

@@ -1,15 +1,11 @@
 """The unit dqlitefs@.service, its recipe for applications, and lines of fstab, under a real systemd."""
 
-import itertools
 import re
-import subprocess
-import time
-from contextlib import ExitStack, contextmanager
 
 import pytest
 from booted import PATIENCE, Systemd
-from debian import TOP, output
-from harness import PROGRAM, run, until
+from debian import TOP
+from harness import until
 
 # Inserts a row every 0.2 s through one connection, and ignores errors, as an application does that never reconnects.
 APPLICATION = """
@@ -229,100 +225,6 @@ def test_removal_of_the_package_frees_the_mount_points_of_its_nodes_and_no_other
     assert systemd.run("rmdir /srv/old-app").code != 0
     systemd.sh("sh /prerm remove")
     systemd.sh("rmdir /srv/web-app /srv/old-app; mountpoint /srv/web/app; dqlitefs umount /srv/web/app")
-
-
-# A web server that stores each query string, and answers with its machine's name.
-STORE = """#!/bin/sh
-sqlite3 -cmd '.timeout 1000' /var/lib/app/app.db \\
-    "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES($QUERY_STRING)" && printf '\\r\\n%s' "$(cat /etc/number)"
-"""
-
-
-@contextmanager
-def ethernet():
-    """A network namespace with a bridge and the address 10.0.0.9. Yields the words that run a command there."""
-    script = "ip link add switch type bridge; ip address add 10.0.0.9/24 dev switch; ip link set switch up; echo; cat"
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with subprocess.Popen(["unshare", "--net", "sh", "-ec", script], **pipes) as holder:
-        assert holder.stdout.readline()
-        yield ["nsenter", f"--net=/proc/{holder.pid}/ns/net"]
-
-
-def boot_with_single_instance(machine, number, network, secret):
-    """Installs the units of docs/applications.md, and starts them."""
-    usr = machine.directory / "usr"
-    (usr / "sbin/arping").symlink_to("/usr/bin/busybox")
-    (usr / "bin/cgi-bin").mkdir(parents=True)
-    (usr / "bin/health").write_text("ok")
-    for name, text in (("app", "#!/bin/sh\nexec busybox httpd -f -p 8080 -h /usr/bin\n"), ("cgi-bin/store", STORE)):
-        (usr / "bin" / name).write_text(text)
-        (usr / "bin" / name).chmod(0o755)
-    units = re.findall(r"```ini\n# (app\S*\.service)\n(.*?)```", (TOP / "docs/applications.md").read_text(), re.S)
-    for name, text in units:
-        machine.write(f"/etc/systemd/system/{name}", f"{recipe()}\n{text}")
-    machine.write("/etc/number", str(number))
-    machine.write("/etc/passwd", "root:x:0:0::/:/bin/sh\napp:x:1000:1000::/:/bin/sh\n")
-    machine.write("/etc/dqlitefs/secret", secret)
-    options = [f"listen = 10.0.0.{number}:7000", "join = 10.0.0.1:7000,10.0.0.2:7000,10.0.0.3:7000", "data = /srv/data"]
-    options += ["secret = /etc/dqlitefs/secret", "follow-writer = off"]
-    machine.write("/etc/dqlitefs/var-lib-app.conf", "\n".join(options))
-    machine.boot()
-    output(*network, "ip", "link", "add", f"port{number}", "type", "veth", "peer", "eth0", "netns", machine.init)
-    output(*network, "ip", "link", "set", f"port{number}", "master", "switch", "up")
-    machine.sh(f"ip address add 10.0.0.{number}/24 dev eth0; ip link set eth0 up")
-    machine.sh("chmod 600 /etc/dqlitefs/secret; install -d -o 1000 /var/lib/app /srv/data")
-    machine.sh("systemctl enable app app-address; systemctl start --no-block dqlitefs@var-lib-app")
-
-
-@pytest.mark.soak
-def test_single_instance_and_its_address_move_after_a_crash_a_pause_and_a_partition(directory):
-    with ExitStack() as stack:
-        network, secret = stack.enter_context(ethernet()), output(PROGRAM, "secret", "-")
-        machines, stored, values = {}, [], itertools.count()
-        for number in (1, 2, 3):
-            machines[number] = stack.enter_context(Systemd(directory / f"{directory.name}-{number}"))
-            boot_with_single_instance(machines[number], number, network, secret)
-
-        def store():
-            """The number of the machine that has stored a row, or 0."""
-            value = str(next(values))
-            url = f"http://10.0.0.100:8080/cgi-bin/store?{value}"
-            answer = run([*network, "timeout", "2", "busybox", "wget", "-Y", "off", "-qO-", url], PATIENCE).out
-            stored.extend([value] if answer else [])
-            return int(answer or 0)
-
-        def is_whole():
-            for machine in machines.values():
-                machine.sh("dqlitefs status /var/lib/app --check=cluster; systemctl is-active app app-address")
-            addressed = [n for n, machine in machines.items() if "10.0.0.100" in machine.sh("ip address")]
-            running = [n for n, machine in machines.items() if "httpd" in machine.sh("systemctl status app")]
-            return addressed == running == [store()] and running[0]
-
-        def crash(number, begins):
-            if begins:
-                machines[number].sh("systemctl kill -s KILL dqlitefs@var-lib-app")
-
-        def pause(number, begins):
-            (machines[number].group / "cgroup.freeze").write_text(str(int(begins)))
-
-        def pause_daemon(number, begins):
-            name = "STOP" if begins else "CONT"
-            machines[number].sh(f"systemctl kill --kill-who=main -s {name} dqlitefs@var-lib-app")
-            if begins:
-                wait("the address is given up", lambda: "10.0.0.100" not in machines[number].sh("ip address"))
-
-        def partition(number, begins):
-            output(*network, "ip", "link", "set", f"port{number}", *(["nomaster"] if begins else ["master", "switch"]))
-
-        for fault in (crash, pause, pause_daemon, partition):
-            first, began = wait("one machine has the application and the address", is_whole), time.monotonic()
-            fault(first, True)
-            # After a crash, the same node may win the election.
-            wait("a request is served", lambda: (number := store()) and (number != first or fault is crash))
-            print(f"{fault.__name__}: served again after {time.monotonic() - began:.1f} s")
-            fault(first, False)
-        last = machines[wait("one machine has the application and the address", is_whole)]
-        assert set(stored) <= set(sql(last, "/var/lib/app/app.db", "SELECT x FROM t").split())
 
 
 def test_reload_reopens_the_log_without_procps(systemd):
