@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TOP / "tests" / folder) for folder in ("cluster", "bench", "apps")]
+sys.path[:0] = [str(TOP / "tests" / folder) for folder in ("cluster", "bench", "apps", "places")]
 import peers  # noqa: E402
 import plot  # noqa: E402
 from costs import COSTS  # noqa: E402
@@ -18,6 +18,7 @@ from curves import CURVES, Curves  # noqa: E402
 from fallbacks import FALLBACK_PARTS, Fallbacks  # noqa: E402
 from figures import Run, machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
+from outages import OUTAGES  # noqa: E402
 from places import DISK, Client, transports  # noqa: E402
 from rows import PARTS, Rows  # noqa: E402
 from scale import SCALE, Growth  # noqa: E402
@@ -222,6 +223,7 @@ def arguments():
     kind.add_argument("--spread", action="store_true")
     kind.add_argument("--costs", action="store_true")
     kind.add_argument("--scale", action="store_true")
+    kind.add_argument("--outages", action="store_true")
     parser.add_argument("--size", type=float, metavar="FRACTION")
     parser.add_argument("--runs", type=int, metavar="N")
     parser.add_argument("--baseline", type=Path, metavar="PROGRAM")
@@ -232,10 +234,10 @@ def arguments():
     parser.add_argument("--install-peers", action="store_true")
     args = parser.parse_args()
     known = CURVES if args.scaling else FALLBACK_PARTS if args.fallbacks else PARTS
-    args.staged = SPREAD if args.spread else COSTS if args.costs else SCALE if args.scale else {}
+    args.staged = SPREAD if args.spread else COSTS if args.costs else SCALE if args.scale else OUTAGES if args.outages else {}
     known = list(args.staged or known)
-    if (args.runs is not None or args.baseline) and not (args.spread or args.costs):
-        parser.error("--runs and --baseline need --spread or --costs")
+    if (args.runs is not None and not args.outages or args.baseline) and not (args.spread or args.costs):
+        parser.error("--runs and --baseline need --spread or --costs; --runs also goes with --outages")
     if args.transport and (args.staged or args.scaling or args.fallbacks):
         parser.error("--transport is for the main table only")
     if args.transport and args.transport not in transports():
@@ -251,7 +253,7 @@ def arguments():
         args.baseline = args.baseline.resolve()
         if not args.baseline.is_file() or not os.access(args.baseline, os.X_OK):
             parser.error(f"--baseline: {args.baseline} is no program")
-    wanted = args.only.split(",") if args.only else known
+    wanted = args.only.split(",") if args.only else known[:1] if args.outages else known
     unknown = set(wanted) - set(known)
     if unknown:
         parser.error(f"--only: no {', '.join(sorted(unknown))} among {', '.join(known)}")
