@@ -6,6 +6,9 @@
 #include "node/paths.h"
 #include "setup/machine.h"
 
+#define HEALTH_TIMEOUT "5" /* seconds; the default of `run --health-timeout` */
+#define HEALTH_WORDS_MAX 256
+
 static struct fsd_job *announcing; /* the workload's callback has no argument */
 
 enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan)
@@ -136,6 +139,21 @@ bool fsd_setup_application_check(struct fsd_job *job)
 bool fsd_setup_application_runs(struct fsd_job *job)
 {
 	return job->application.kind && fsd_workload_is_running(&job->application) > 0;
+}
+
+bool fsd_setup_application_is_healthy(const struct fsd_job *job)
+{
+	const char *health = job->plan.of[FSD_PLAN_HEALTH];
+	json_auto_t *list = json_loads(health, 0, NULL);
+	const size_t count = json_array_size(list);
+	const char *words[HEALTH_WORDS_MAX + 4] = {"timeout", "--signal=KILL", HEALTH_TIMEOUT};
+
+	if (!count || count > HEALTH_WORDS_MAX || !json_is_string(json_array_get(list, 0)))
+		return fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+				       FSD_WORDS(words[0], words[1], words[2], "sh", "-c", health));
+	for (size_t i = 0; i < count; i++)
+		words[3 + i] = json_string_value(json_array_get(list, i));
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words);
 }
 
 static bool change(struct fsd_job *job, int (*how)(struct fsd_workload *w))

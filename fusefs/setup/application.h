@@ -20,6 +20,9 @@ fsd_step_fn fsd_setup_application_check;
 
 bool fsd_setup_application_runs(struct fsd_job *job);
 
+/* Runs the plan's health command once, as `dqlitefs run` would. Its output appears on stderr if it fails. */
+bool fsd_setup_application_is_healthy(const struct fsd_job *job);
+
 fsd_step_fn fsd_setup_application_hold, fsd_setup_application_stop;
 fsd_step_fn fsd_setup_application_release, fsd_setup_application_start;
 

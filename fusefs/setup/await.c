@@ -39,13 +39,17 @@ static bool may_stand_by(const struct fsd_job *job, const json_t *status)
 bool fsd_await_application(struct fsd_job *job)
 {
 	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_MS;
-	const unsigned needed =
-		job->plan.of[FSD_PLAN_HEALTH] || !job->has_changed ? 1 : STEADY_LOOKS;
+	const char *name = fsd_setup_application_name(&job->plan);
+	const bool has_health = job->plan.of[FSD_PLAN_HEALTH];
+	const unsigned needed = has_health || !job->has_changed ? 1 : STEADY_LOOKS;
 	char why[FSD_SHOWN_SIZE] = "it is not healthy after two minutes";
 	uint64_t first_failures = UINT64_MAX;
 
 	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job))
 		return true;
+	if (job->has_changed)
+		fsd_job_announce(job, "wait until %s %s", name,
+				 has_health ? "is healthy, or stands by" : "runs, or stands by");
 	for (unsigned steady = 0; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		json_t *own =
@@ -59,14 +63,15 @@ bool fsd_await_application(struct fsd_job *job)
 			fsd_client_text(status, "why_no_leader", why);
 		if (first_failures == UINT64_MAX)
 			first_failures = fsd_client_number(own, "failures");
-		if (fsd_client_number(own, "failures") > first_failures + 1) {
+		if (fsd_client_number(own, "failures") > first_failures + !has_health) {
 			fsd_client_text(own, "last_failure", why);
 			break;
 		}
 	}
 	fsd_machine_show_journal(fsd_service_unit(job, FSD_UNIT_RUN));
-	return fsd_setup_fail("%s does not run on the mount: %s",
-			      fsd_setup_application_name(&job->plan), why);
+	if (has_health) /* for its output */
+		fsd_setup_application_is_healthy(job);
+	return fsd_setup_fail("%s does not run on the mount: %s", name, why);
 }
 
 bool fsd_await_archive(struct fsd_job *job)

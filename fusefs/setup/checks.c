@@ -3,6 +3,7 @@
 
 #include <libgen.h>
 #include <string.h>
+#include <unistd.h>
 #include "daemon/data_disk.h"
 #include "node/paths.h"
 #include "setup/application.h"
@@ -13,6 +14,7 @@
 #include "setup/network.h"
 #include "setup/services.h"
 
+#define HEALTH_ATTEMPTS 3
 #define LOG_BYTES (64u << 20) /* the default of --log-size */
 
 static bool is_new(const struct fsd_job *job)
@@ -141,6 +143,23 @@ static bool check_archive(struct fsd_job *job)
 			      parent);
 }
 
+/* `run` would restart a sound application for ever. One that has only just started gets a few attempts. */
+static bool check_health(struct fsd_job *job)
+{
+	if (job->request->invitation || !differs(job, FSD_PLAN_HEALTH) ||
+	    !fsd_setup_application_runs(job))
+		return true;
+	for (unsigned attempt = 1; !fsd_setup_application_is_healthy(job); attempt++) {
+		if (attempt == HEALTH_ATTEMPTS)
+			return fsd_setup_fail(
+				"%s runs, but the command of --health fails or hangs: correct it, so that it exits with 0 now: %s",
+				fsd_setup_application_name(&job->plan),
+				job->plan.of[FSD_PLAN_HEALTH]);
+		sleep(1);
+	}
+	return true;
+}
+
 bool fsd_checks_pass(struct fsd_job *job)
 {
 	static fsd_step_fn *const checks[] = {
@@ -155,6 +174,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		check_kernel,
 		check_network,
 		check_address,
+		check_health,
 		NULL,
 	};
 

@@ -12,6 +12,8 @@
 #include "scope.h"
 #include "setup/say.h"
 
+static bool needs_reload;
+
 static _Noreturn void execute(const char *const *words, int output_fd)
 {
 	const int input_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
@@ -88,10 +90,15 @@ static const char *states_of(const char *unit)
 {
 	const char *text;
 
-	run(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState,UnitFileState", "--",
-		      unit),
-	    &text);
+	run(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState", "--", unit), &text);
 	return text;
+}
+
+/* This reads the links on the disk, so it needs no reload. */
+static bool is_enabled(const char *unit)
+{
+	return fsd_machine_run(FSD_OUTPUT_DROPPED,
+			       FSD_WORDS("systemctl", "is-enabled", "--", unit));
 }
 
 bool fsd_machine_unit_exists(const char *unit)
@@ -101,9 +108,7 @@ bool fsd_machine_unit_exists(const char *unit)
 
 bool fsd_machine_unit_is_on(const char *unit)
 {
-	const char *states = states_of(unit);
-
-	return strstr(states, "ActiveState=active\n") && strstr(states, "UnitFileState=enabled\n");
+	return strstr(states_of(unit), "ActiveState=active\n") && is_enabled(unit);
 }
 
 bool fsd_machine_unit_is_off(const char *unit)
@@ -112,7 +117,25 @@ bool fsd_machine_unit_is_off(const char *unit)
 
 	return (strstr(states, "ActiveState=inactive\n") ||
 		strstr(states, "ActiveState=failed\n")) &&
-	       !strstr(states, "UnitFileState=enabled");
+	       !is_enabled(unit);
+}
+
+/* Enabling matters only at the next boot. So one reload at the end does, when the application is up again. */
+static bool change_links(const char *verb, const char *unit)
+{
+	needs_reload = true;
+	if (!fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			     FSD_WORDS("systemctl", verb, "--no-reload", "--", unit)))
+		return fsd_setup_fail("cannot %s %s", verb, unit);
+	fsd_machine_sync();
+	return true;
+}
+
+void fsd_machine_reload(void)
+{
+	if (needs_reload)
+		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+	needs_reload = false;
 }
 
 static bool systemctl(const char *verb, const char *unit)
@@ -132,9 +155,8 @@ void fsd_machine_show_journal(const char *unit)
 
 bool fsd_machine_unit_turn_on(const char *unit, bool restarts)
 {
-	if (!systemctl("enable", unit))
-		return fsd_setup_fail("cannot enable %s", unit);
-	fsd_machine_sync();
+	if (!change_links("enable", unit))
+		return false;
 	if (systemctl(restarts ? "restart" : "start", unit))
 		return true;
 	fsd_machine_show_journal(unit);
@@ -143,9 +165,8 @@ bool fsd_machine_unit_turn_on(const char *unit, bool restarts)
 
 bool fsd_machine_unit_turn_off(const char *unit)
 {
-	if (!systemctl("disable", unit))
-		return fsd_setup_fail("cannot disable %s", unit);
-	fsd_machine_sync();
+	if (!change_links("disable", unit))
+		return false;
 	if (!systemctl("stop", unit))
 		return fsd_setup_fail("cannot stop %s", unit);
 	fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--", unit));

@@ -29,6 +29,9 @@ bool fsd_machine_unit_turn_on(const char *unit, bool restarts);
 /* Disables and stops it. Returns false after a line. */
 bool fsd_machine_unit_turn_off(const char *unit);
 
+/* Lets systemd see what those two have enabled and disabled, if anything. */
+void fsd_machine_reload(void);
+
 /* Prints the last lines of the unit's journal on stderr. */
 void fsd_machine_show_journal(const char *unit);
 

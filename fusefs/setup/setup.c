@@ -170,6 +170,7 @@ int fsd_setup(const struct fsd_setup_request *request)
 	if (!open_job(&job))
 		return FSD_EXIT_FAILED;
 	code = request->undoes ? undo(&job) : build(&job);
+	fsd_machine_reload();
 	if (code && fsd_report_ways_out(&job))
 		fputs(fsd_report_ways_out(&job), stderr);
 	if (!code && request->is_dry_run)

@@ -68,7 +68,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
     before = app.machine_state()
     service = f"--service {app.name}"
-    planned = app.must(f"{service} --dry-run --archive /srv/archive")
+    planned = app.must(f"{service} --dry-run --archive /srv/archive --health '[\"true\"]'")
     for words in ("listen = 10.0.0.1:7000", "failover-after = 3", f"{app.directory}.before-setup", "dqlitefs-archive@"):
         assert words in planned
     for options, words, code in [
@@ -86,6 +86,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         (f"{service} --data /srv/small/data", "MiB are needed", 1),
         (f"{service} --archive {app.directory}/archive", "outside of", 1),
         (f"{service} --archive /mnt/absent/archive", "mount its disk", 1),
+        (f"{service} --health 'echo 404; false'", f"404\ndqlitefs: {app.name}.service runs, but", 1),
         ("--undo", "has not set up", 1),
     ]:
         refused(app.setup(options), words, code)
@@ -118,7 +119,8 @@ def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
     m.sh(f"ln -s {app.quoted} /srv/link; python3 -c 'import socket; socket.socket(1).bind(\"/srv/link/s\")'")
     said = m.sh(f"cd /srv/link; dqlitefs setup ../link/ --service {app.name} --health {shlex.quote(health)}")
     app.assert_serves(True)
-    m.sh("test -e /run/checked")
+    m.sh("rm /run/checked")
+    wait("run checks the health", lambda: m.run("test -e /run/checked").code == 0)
     assert m.sh(f"cat {app.quoted}.before-setup/uploads/one") == "picture"
     assert m.sh(f"cat {said.rpartition(' - ')[2]}") == app.invitation().strip()
     assert app.file("setup/{}.invitation").stat().st_mode & 0o077 == 0
@@ -149,6 +151,7 @@ def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
     app.assert_nothing_is_left()
 
 
+@soak
 def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
     app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
     result = app.setup(f"--service {app.name}")
@@ -159,6 +162,16 @@ def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
     assert "as before setup" in app.must("--undo")
     app.assert_serves(False)
     app.machine.sh(f"test -s {app.quoted}/cut.db")
+    app.assert_nothing_is_left()
+
+
+def test_setup_that_was_killed_after_the_move_is_undone(app):
+    moved = f"strace -o /dev/null -P {app.directory}/ -P {app.directory} -e inject=mkdir,mkdirat:signal=KILL"
+    assert was_killed(app.setup(f"--service {app.name}", moved))
+    app.machine.sh(f"test ! -e {app.quoted}; systemctl start {app.name}")
+    assert not app.pid()
+    assert "as before setup" in app.must("--undo")
+    app.assert_serves(False)
     app.assert_nothing_is_left()
 
 
@@ -192,7 +205,7 @@ EVERY_POINT = [
 ]
 
 
-@pytest.mark.parametrize("call, numbers", [pytest.param("fsync", [16], id="one"), *EVERY_POINT])
+@pytest.mark.parametrize("call, numbers", EVERY_POINT)
 def test_killed_setup_can_be_finished_or_undone(machines, call, numbers):
     app = App(machines[0]).start_with_data()
     kills = 0
@@ -287,7 +300,7 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     assert "has left the cluster" in m3.sh(f"dqlitefs setup {app.quoted} --undo")
     assert "plain directory" in second.must("--undo")
     second.assert_serves(False, ["old", "new"])
-    m2.sh("dqlitefs restore /srv/archive /srv/restored")
+    m2.sh("dqlitefs restore /srv/archive /srv/restored; chown app /srv/restored")
     assert second.sql("SELECT x FROM t", "/srv/restored") == ["old", "new"]
     assert "second instance" in app.must("--undo --force")
     for copy in (app, second):
@@ -402,6 +415,7 @@ def test_archive_continues_after_the_loss_of_the_leader(machines, app, kind):
             leader.machine.sh(f"mkdir -p {store}-all; base64 -d | tar -x -C {store}-all", files)
         source = f"{store}-all" + (f"/{leader.machine.address}_7000" if kind == "share" else "")
         leader.machine.sh(f"dqlitefs restore {source} --check; dqlitefs restore {source} {store}-restored")
+        leader.machine.sh(f"chown app {store}-restored")
         assert leader.sql("SELECT x FROM t", f"{store}-restored") == ["old", "before", "after"]
     finally:
         app.machine.boot()
