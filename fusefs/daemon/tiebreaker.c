@@ -92,7 +92,8 @@ static int yield_to_drained(void *arg)
 		return FSD_TASK_IDLE;
 	to = drained_successor(fs, &status);
 	if (to)
-		fsd_transfer_now(fs, to, TRANSFER_MS, "handed over because this node is a tiebreaker");
+		fsd_transfer_now(fs, to, TRANSFER_MS,
+				 "handed over because this node is a tiebreaker");
 	return LOOK_MS;
 }
 

@@ -65,6 +65,7 @@ static const char *const public_keys[] = {
 	"state",
 	"stuck_seconds",
 	"term",
+	"tiebreaker",
 	"tls",
 	"voters_wanted",
 	"waits",

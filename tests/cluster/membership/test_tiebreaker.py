@@ -1,5 +1,6 @@
 """Two servers and a tiebreaker, which runs with only four capabilities."""
 
+import html
 import json
 import random
 import re
@@ -9,6 +10,7 @@ import urllib.request
 
 import former
 import pytest
+from browser import BROWSER, browse
 from fetching import DONE, outgrow
 from harness import PROGRAM, Node, Workspace, Writer, check_acknowledged, free_port, is_mounted, run, sql, until
 from sampling import seed_for
@@ -80,7 +82,8 @@ def supervise(node, *options):
     starts = node.workspace.base / "starts"
     starts.touch()
     with open(node.dir / "run.log", "ab") as log:
-        command = [PROGRAM, "run", node.mnt, *options, "--", "sh", "-c", f'echo {node} >> "$0"; exec sleep 3000', starts]
+        script = f'echo {node} >> "$0"; exec sleep 3000'
+        command = [PROGRAM, "run", node.mnt, *options, "--", "sh", "-c", script, starts]
         node.workspace.children.append(subprocess.Popen(command, stdout=log, stderr=log))
     return starts
 
@@ -105,13 +108,25 @@ def test_tiebreaker_is_shown_and_counts_as_a_voter(trio):
     for node in trio.nodes:
         status = json.loads(succeeds(dqlitefs("status", node.mnt, "--json")))
         assert status["tiebreaker"] is (node is tiebreaker)
-        assert [(m["role"], m["tiebreaker"]) for m in status["members"]] == [("voter", n is tiebreaker) for n in trio.nodes]
+        roles = [(member["role"], member["tiebreaker"]) for member in status["members"]]
+        assert roles == [("voter", False), ("voter", False), ("voter", True)]
     assert re.search(rf"{tiebreaker.address} +tiebreaker +yes", succeeds(dqlitefs("member", "list", server.mnt)))
     text = succeeds(tiebreaker.cli("status"))
     assert "mode     tiebreaker" in text and "DRAINED" not in text and "stale" not in text
     assert succeeds(dqlitefs("status", tiebreaker.data, "--check")) == "ok: follower\n"
     assert not tiebreaker.status()["can_write"]
     assert http(trio.http, "/readyz") == 200
+
+
+@pytest.mark.skipif(not BROWSER, reason="needs a browser (apt-get install chromium)")
+def test_page_of_a_tiebreaker_names_the_role_and_is_green(trio):
+    def look():
+        page = html.unescape(browse(trio.http.split(":")[1]))
+        assert 'class="good"' in re.search(r'<div id="health".*?</div>\n', page, re.S)[0]
+        return page
+
+    page = until("the page is green", look)
+    assert ">Tiebreaker: votes and stores all files" in page and ">tiebreaker<" in page
 
 
 def test_other_options_of_a_tiebreaker_cause_no_warning(trio):
@@ -319,13 +334,16 @@ def random_changes(rng, count):
     for _ in range(count):
         (a, b), (x, y) = rng.sample("abc", 2), rng.sample("xyz", 2)
         insert = f"CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(randomblob({rng.choice([9, 9000, 400000])}))"
+        mode = rng.choice(["WAL", "WAL", "DELETE", "PERSIST"])
         yield rng.choice([
-            f"mkdir -p {a}; sqlite3 {a}/{x}.db 'PRAGMA journal_mode={rng.choice(['WAL', 'WAL', 'DELETE', 'PERSIST'])}; {insert}'",
+            f"mkdir -p {a}; sqlite3 {a}/{x}.db 'PRAGMA journal_mode={mode}; {insert}'",
             f"mkdir -p {a}; sqlite3 {a}/{x}.db 'PRAGMA journal_mode=WAL; {insert}; {insert}'",
             f"sqlite3 {a}/{x}.db 'DELETE FROM t WHERE rowid % 2; VACUUM'",
             f"cp {a}/{x}.db {b}/{y}.db", f"mv {a}/{x}.db {b}/{y}.db", f"rm {a}/{x}.db", f"mv -T {a} {b}", f"rm -r {a}",
-            f"mv -T {a} {b}/sub", f"date >> {a}/{x}-shm", f"date >> {a}/{x}", f"ln {a}/{x} {b}/{y}", f"ln -s {x} {a}/{y}",
-            f"chown {rng.randrange(2000)}:{rng.randrange(2000)} {a}/{x}.db {a}/{x} {b}", f"chmod {rng.randrange(0o7777):o} {a}/{x} {b}",
+            f"mv -T {a} {b}/sub", f"date >> {a}/{x}-shm", f"date >> {a}/{x}",
+            f"ln {a}/{x} {b}/{y}", f"ln -s {x} {a}/{y}",
+            f"chown {rng.randrange(2000)}:{rng.randrange(2000)} {a}/{x}.db {a}/{x} {b}",
+            f"chmod {rng.randrange(0o7777):o} {a}/{x} {b}",
         ])
 
 
@@ -351,7 +369,7 @@ def test_after_random_changes_and_crashes_it_has_the_files_of_the_servers(worksp
     tiebreaker.options, tiebreaker.prefix = ["--role=voter", "--mode=all"], []
     tiebreaker.start()
     trio.wait_voters()
-    show = r"find . -mindepth 1 ! -name '*-shm' ! -name '*-wal' ! -name '*-journal' -printf '%p %y %U:%G %m %l\n' | sort"
+    show = r"find . -mindepth 1 ! -name '*-[swj][hao]*' -printf '%p %y %U:%G %m %l\n' | sort"  # without side files
     assert len({succeeds(run(["sh", "-c", show], cwd=node.mnt)) for node in trio.nodes}) == 1
     succeeds(dqlitefs("verify", tiebreaker.mnt))
 
