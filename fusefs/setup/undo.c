@@ -391,7 +391,7 @@ static bool leave_alone(struct fsd_job *job)
 		return false;
 	fsd_setup_say(
 		"The other machines were not told. If they still run, remove this one there:\n"
-		"  %s %s",
+		"  %s %s\nIf none is left, the only data is in the data directory that was kept here.",
 		fsd_job_command(job, "member remove"), job->plan.of[FSD_PLAN_LISTEN]);
 	return true;
 }

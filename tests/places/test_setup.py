@@ -1,6 +1,7 @@
 """The rules of `dqlitefs setup` under a real systemd: refusals, the dry run, repetition, interruption and the undo."""
 
 import itertools
+import os
 import shlex
 
 import pytest
@@ -15,7 +16,7 @@ soak = pytest.mark.soak
 
 @pytest.fixture(scope="module")
 def machines(module_directory):
-    with booted_machines(module_directory, Borrowed()) as machines:
+    with booted_machines(module_directory, Borrowed(), 3 if os.environ.get("DQLITEFS_SOAK") == "1" else 2) as machines:
         install(module_directory / "usr")
         for machine in machines:
             run(["cp", "-a", module_directory / "usr", machine.root / "root"])
@@ -268,7 +269,7 @@ def test_without_systemd_the_commands_are_printed(directory):
 
 
 def test_machines_join_and_leave_with_one_live_copy(machines, app):
-    m1, m2, m3 = machines
+    m1, m2 = machines[:2]
     assert "has one machine" in app.set_up("--archive /srv/archive")
     invitation = app.invitation()
     refused(app.join(app, "--health true"), "comes from the invitation", 2)
@@ -278,8 +279,12 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     refused(m2.run("dqlitefs setup --join -", invitation), f"no unit {app.name}.service")
     refused(App(m2, like=app, user="other").join(app), f"runs as user 1001 here, but as {USER}")
 
+    m2.sh("dqlitefs setup --join - --role=tiebreaker", invitation)
+    assert [member["tiebreaker"] for member in app.status()["members"]] == [False, True]
+    assert "has left the cluster" in m2.sh(f"dqlitefs setup {app.quoted} --undo")
+
     second = App(m2, like=app)
-    m2.sh(f"systemctl daemon-reload; mkdir {app.quoted}; echo own >{app.quoted}/own; ip route add prohibit 10.0.0.1")
+    m2.sh(f"systemctl daemon-reload; echo own >{app.quoted}/own; ip route add prohibit 10.0.0.1")
     result = second.join(app, "--listen 10.0.0.2")
     m2.sh("ip route del prohibit 10.0.0.1")
     refused(result, "firewall")
@@ -289,15 +294,12 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     assert "neither may fail" in m1.sh(f"dqlitefs status {app.quoted}")
     assert m2.sh(f"ls {app.quoted}.before-setup; test ! -e {app.quoted}/own") == "own"
 
-    assert "Any one machine may fail" in m3.sh("dqlitefs setup --join - --role=tiebreaker", second.invitation())
-    assert "failover" not in m1.sh(f"dqlitefs status {app.quoted}")
     app.sql("INSERT INTO t VALUES('new')")
 
     assert "has left the cluster" in app.must("--undo")
     wait("the second machine has taken over", lambda: second.starts()[-1] == "m2")
     m1.sh(f"systemctl start {app.name}")
     assert not app.pid() and not app.is_mounted()
-    assert "has left the cluster" in m3.sh(f"dqlitefs setup {app.quoted} --undo")
     assert "plain directory" in second.must("--undo")
     second.assert_serves(False, ["old", "new"])
     m2.sh("dqlitefs restore /srv/archive /srv/restored; chown app /srv/restored")
@@ -312,7 +314,9 @@ def test_undo_refuses_while_the_application_or_the_majority_would_be_lost(machin
     app.set_up()
     tiebreaker, _ = joined(machines[2], app, "--role=tiebreaker")
     refused(app.setup("--undo"), "run --undo on the others first")
-    second, _ = joined(machines[1], app)
+    second, said = joined(machines[1], app)
+    assert "Any one machine may fail" in said
+    assert "NOT READY" not in app.machine.sh(f"dqlitefs status {app.quoted}")
     app.sql("INSERT INTO t VALUES('new')")
     wait("the second machine has it", lambda: second.sql("SELECT x FROM t") == ["old", "new"])
     tiebreaker.machine.sh(f"systemctl stop {app.unit()}")

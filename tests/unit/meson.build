@@ -10,6 +10,7 @@ unit_tests = {
   'test_fusefs_backoff': [fusefs],
   'test_fusefs_bare': [fusefs],
   'test_fusefs_config': [fusefs],
+  'test_fusefs_failover': [fusefs],
   'test_fusefs_drift': [fusefs],
   'test_fusefs_escape': [fusefs],
   'test_fusefs_events': [fusefs],

@@ -1,0 +1,73 @@
+/* What `status` and `setup` name as missing for a failover. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+#include <string.h>
+
+#include "client/failover.h"
+
+/* A letter for each member, this node first: r is a voter with `run`, n one without, x one whose `run` has ended, a an absent
+ * one, t a tiebreaker, and s a standby with `run`. The addresses are m0, m1 and so on. */
+static json_t *status_of(const char *letters)
+{
+	json_t *members = json_array(), *reports = json_array();
+
+	for (int i = 0; letters[i]; i++) {
+		const char is = letters[i];
+
+		json_array_append_new(members,
+				      json_pack("{s:i, s:o, s:s, s:b, s:b}", "node", i, "address",
+						json_sprintf("m%d", i), "role",
+						is == 's' ? "standby" : "voter", "connected",
+						is != 'a', "tiebreaker", is == 't'));
+		if (strchr("rxs", is))
+			json_array_append_new(reports,
+					      json_pack("{s:i, s:s}", "node", i, "state",
+							is == 'x' ? "stopped" : "standby"));
+	}
+	return json_pack("{s:i, s:o, s:o}", "node", 0, "members", members, "application", reports);
+}
+
+static void each_cluster_gets_its_own_remedy(void **state)
+{
+	static const struct {
+		const char *members, *words; /* NULL: nothing is missing */
+	} cases[] = {
+		{"r", "has one machine"},
+		{"rr", "neither may fail"},
+		{"rt", "neither may fail"},
+		{"rrs", "only 2 of the members vote"},
+		{"rra", "no connection to m2"},
+		{"rrraa", "no connection to m3, m4"},
+		{"rttta", "no connection to m4"},
+		{"rnx", "reports from m1, m2:"},
+		{"rnt", "reports from m1:"},
+		{"rtt", "add a server"},
+		{"rrr", NULL},
+		{"rrt", NULL},
+		{"trr", NULL},
+		{"rrn", NULL},
+		{"rrrra", NULL},
+	};
+	char why[FSD_SHOWN_SIZE];
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+		json_auto_t *status = status_of(cases[i].members);
+		const bool is_missing = fsd_failover_is_missing(status, why);
+
+		if (cases[i].words ? !is_missing || !strstr(why, cases[i].words) : is_missing)
+			fail_msg("%s: %s", cases[i].members,
+				 is_missing ? why : "nothing is missing");
+	}
+	assert_true(fsd_failover_is_missing(NULL, why));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {cmocka_unit_test(each_cluster_gets_its_own_remedy)};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
