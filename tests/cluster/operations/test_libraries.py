@@ -1,0 +1,26 @@
+"""libarchive and libmicrohttpd are loaded at their first use."""
+
+from pathlib import Path
+
+from harness import PROGRAM, free_port, run
+
+
+def test_daemon_without_http_loads_neither(shared_node):
+    maps = Path(f"/proc/{shared_node.process.pid}/maps").read_text()
+    assert "libc.so" in maps and "libarchive" not in maps and "libmicrohttpd" not in maps
+
+
+def test_unusable_library_is_named_and_no_backup_is_blamed(shared_node, workspace):
+    backup, folder, mount = (workspace.base / name for name in ("backup.tar", "lib", "mnt"))
+    assert run([PROGRAM, "backup", shared_node.mnt, backup]).code == 0
+    folder.mkdir()
+    mount.mkdir()
+    http = ["--foreground", "--data", workspace.base / "data", "--http", f"127.0.0.1:{free_port()}"]
+    for library, words in (
+        ("libarchive.so.13", ["restore", "--check", backup]),
+        ("libmicrohttpd.so.12", ["mount", mount, *http]),
+    ):
+        (folder / library).touch()
+        result = run(["env", f"LD_LIBRARY_PATH={folder}", PROGRAM, *words])
+        assert result.code == 1 and result.err.strip().endswith(f"install {library}"), result.err
+        assert "backup.tar" not in result.err
