@@ -36,6 +36,11 @@ void fsd_installed_init(void)
 		snprintf(path, sizeof(path), "%s", given);
 	else if (readlink("/proc/self/exe", path, sizeof(path) - 1) < 0)
 		path[0] = '\0';
+	/* While the path leads to the running program, there is nothing to search. */
+	pthread_mutex_lock(&lock);
+	if (!stat("/proc/self/exe", &known_file))
+		snprintf(known.version, sizeof(known.version), "%s", FSD_VERSION);
+	pthread_mutex_unlock(&lock);
 }
 
 /* `chunk[size]` must be a character that no version has, other than zero. */
