@@ -28,6 +28,7 @@
 
 #define LOOP_NICE (-10)
 #define STATUS_MS 10 /* between two whole statuses, while only indexes move */
+#define JITTER_MS 5  /* the tick waits so long for the next heartbeat */
 
 void rlog_loop_log(struct rlog *l, char level, const char *fmt, ...)
 {
@@ -339,6 +340,16 @@ static void enter(struct rlog *l, uint64_t until_ms)
 				 rlog_backend_name(rlog_ring_backend(l->ring)), strerror(-rv));
 }
 
+/* An idle node wakes for each heartbeat anyway. So the owner's tick follows the heartbeats while there are any: that saves a
+ * wake-up, and the notes of the tick leave in one packet with the heartbeat or its answer. */
+static void note_heartbeat(struct rlog *l, const struct rlog_message *m)
+{
+	if (m->type != RLOG_MSG_APPEND || m->append.count != 0 ||
+	    l->now < l->heartbeat_ms + RLOG_TICK_MS / 2)
+		return;
+	l->heartbeat_ms = l->tick_ms = l->now;
+}
+
 /* What came in from other threads, from the kernel, and with the time. */
 static void take_events(struct rlog *l)
 {
@@ -358,7 +369,8 @@ static void take_events(struct rlog *l)
 	if (rlog_net_deadline(l->net) <= l->now)
 		rlog_net_tick(l->net);
 	if (l->cb.tick != NULL && l->now >= l->tick_ms) {
-		l->tick_ms = l->now + RLOG_TICK_MS;
+		l->tick_ms =
+			l->now + RLOG_TICK_MS + (l->tick_ms == l->heartbeat_ms ? JITTER_MS : 0);
 		l->cb.tick(l->ctx);
 		rlog_buf_trim();
 	}
@@ -440,6 +452,7 @@ static int64_t server_room(void *ctx, uint64_t id, const char *address)
 
 static void server_send(void *ctx, uint64_t id, const char *address, const struct rlog_message *m)
 {
+	note_heartbeat(ctx, m);
 	rlog_net_send(((struct rlog *)ctx)->net, id, address, m);
 }
 
@@ -467,6 +480,7 @@ static void server_members(void *ctx)
 
 static void net_receive(void *ctx, uint64_t from, const char *address, struct rlog_message *m)
 {
+	note_heartbeat(ctx, m);
 	rlog_server_receive(((struct rlog *)ctx)->server, from, address, m);
 }
 

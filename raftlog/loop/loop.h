@@ -52,6 +52,7 @@ struct rlog {
 	struct rlog_net *net;
 	uint64_t now;
 	uint64_t tick_ms; /* when `tick` is called next */
+	uint64_t heartbeat_ms; /* when a heartbeat last made it due */
 	bool storing;	  /* a thread is storing a snapshot */
 	struct {
 		int fd; /* const; any thread writes to it to wake the loop */

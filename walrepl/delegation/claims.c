@@ -754,7 +754,8 @@ static void check_renewal(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	if (!claim->renew_ms || c->now_ms < claim->renew_ms)
 		return;
-	claim->renew_ms = c->now_ms + RENEW_MS;
+	claim->renew_ms =
+		c->now_ms + RENEW_MS - RLOG_TICK_MS / 5; /* a tick may come a little early */
 	if (claim->is_unrenewed || claim->state == WREP_CLAIM_GRANTED)
 		return;
 	if (wrep_array_reserve(&c->unrenewed, &c->unrenewed_room, c->unrenewed_count + 1,

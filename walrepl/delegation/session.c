@@ -7,7 +7,7 @@
 /* ---- messages ----------------------------------------------------------------------------------- */
 
 #define HEADER_BYTES 56u
-#define PING_MS 100
+#define PING_MS 90 /* every other tick */
 
 _Static_assert(HEADER_BYTES + 8 * RLOG_MEMBERS_MAX <= RLOG_NOTE_MAX, "a message fits a note");
 
