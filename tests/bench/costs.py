@@ -10,6 +10,7 @@ from cluster_locks import locks
 from django_site import Author, DjangoSite
 from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
+from idle import idle
 from places import DISK
 from sites import Instance, serve
 from spread import ONE, STALL, THREE
@@ -299,5 +300,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday, import_slope, vacuum)
+PARTS += (everyday, import_slope, vacuum, idle)
 COSTS = {part.__name__: part for part in PARTS}
