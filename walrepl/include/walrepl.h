@@ -75,6 +75,7 @@ struct wrep_config {
 		max_file_bytes; /* of an ordinary file; 0: WREP_FILE_BYTES_DEFAULT. More gets -EFBIG. */
 	uint64_t
 		scrub_rate; /* bytes of databases read per second to find damage; 0: 8 MiB; WREP_NEVER: none */
+	uint64_t scrub_period_ms; /* from the beginning of one pass to the next; 0: a week; WREP_NEVER: none */
 	uint64_t log_bytes; /* the Raft log is kept about this small; 0: the default, 64 MiB */
 	/* An application that keeps what the log says out of a database for so long loses it; 0: after 5 minutes;
 	 * WREP_NEVER: never, as long as another node leads. */
