@@ -297,6 +297,20 @@ static bool parse_rate(const char *option, const char *text, uint64_t *out_bytes
 	return true;
 }
 
+static bool parse_period(const char *option, const char *text, uint64_t *out_ms)
+{
+	static const struct fsd_duration_range range = {.bare_unit_ms = FSD_DAY_MS,
+							.min_ms = FSD_SECOND_MS,
+							.max_ms = 366ull * FSD_DAY_MS,
+							.may_be_zero = true};
+
+	if (!fsd_option_duration(option, text, &range, out_ms))
+		return false;
+	if (!*out_ms)
+		*out_ms = WREP_NEVER;
+	return true;
+}
+
 /* The first word of `text` that is not in a comment; `text` is cut after it. */
 static const char *first_word(char *text)
 {
@@ -492,6 +506,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_size(name, text, 4, &o->replica.log_bytes);
 	case FSD_OPT_SCRUB_RATE:
 		return parse_rate(name, text, &o->replica.scrub_rate);
+	case FSD_OPT_SCRUB_PERIOD:
+		return parse_period(name, text, &o->replica.scrub_period_ms);
 	case 'o':
 		return add_mount_options(text, &o->mount_options);
 	default:

@@ -405,6 +405,7 @@ static int open_replica(struct fsd_start *st)
 		.state_fd = fs->daemon->state_fd,
 		.log_bytes = st->options->replica.log_bytes,
 		.scrub_rate = st->options->replica.scrub_rate,
+		.scrub_period_ms = st->options->replica.scrub_period_ms,
 		.reader_limit_ms = st->options->replica.reader_limit_ms,
 		.eventual_reads = st->options->replica.eventual_reads,
 		.strict_reads = fs->strict_reads,
