@@ -191,6 +191,7 @@ walrepl_sources = files(
   'repair/page_check.c',
   'repair/page_server.c',
   'repair/places.c',
+  'repair/scrub_record.c',
   'repair/scrubber.c',
   'repair/wire.c',
   'replica.c',

@@ -91,6 +91,7 @@ unit_tests = {
   'test_walrepl_multi_commit': [walrepl_inside, threads],
   'test_walrepl_kind': [walrepl_inside],
   'test_walrepl_role': [walrepl_inside],
+  'test_walrepl_scrub_record': [walrepl_inside],
   'test_walrepl_name_order': [walrepl_inside, threads],
   'test_walrepl_name_tree': [walrepl_inside],
   'test_walrepl_work': [walrepl_inside, threads],

@@ -3,7 +3,7 @@
  *
  * Every page has its hash in memory (pagesum.h), so every page that is read can be told from a damaged
  * one: those that applications read, before they get it, and all others by a thread that reads the
- * databases from the disk, slowly, again and again (scrubber.c). What is found makes this node get its databases from
+ * databases from the disk, slowly, once in a period (scrubber.c). What is found makes this node get its databases from
  * the leader (fetch.c), which moves the damaged pages only.
  *
  * One read proves nothing: a page counts as damaged only if further reads from the disk fail or differ too. A read that fails

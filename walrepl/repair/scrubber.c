@@ -6,8 +6,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
+#include <time.h>
 #include <unistd.h>
+#include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -17,15 +20,21 @@
 #include "db/table.h"
 #include "repair/inside.h"
 #include "repair/page_check.h"
+#include "repair/scrub_record.h"
 #include "repair/wire.h"
+#include "scope.h"
 #include "sqlite/names.h"
 #include "walrepl.h"
 
 #define WREP_SCRUB_CHUNK (256u << 10)
 #define SCRUB_RATE (8u << 20)	 /* bytes a second, default of wrep_config.scrub_rate */
 #define FILE_BYTES (64ull << 10) /* what opening and closing a file counts as */
-#define PAUSE_S 60    /* between rounds, so that small databases are not read all the time */
-#define NOT_READY_S 1 /* before the first round */
+#define PERIOD_MS (7ull * 24 * 3600 * 1000) /* default of wrep_config.scrub_period_ms */
+#define NOT_READY_MS 1000u     /* between looks at a node that is not ready, and between passes */
+#define SAVE_MS 60000u	       /* a crash repeats at most this much of a pass */
+#define WALL_CLOCK_MS 3600000u /* between looks at the wall clock, which may be set late */
+#define BUSY_MS 600000u	       /* a pass waits so long for a file that is being written */
+#define RETRY_MAX_MS 1000u
 
 struct wrep_scrub {
 	struct wrep *w;
@@ -33,6 +42,11 @@ struct wrep_scrub {
 	pthread_mutex_t lock;
 	pthread_cond_t wake;
 	bool stop;
+
+	/* Only the thread uses these. */
+	uint64_t rate, period_ms;
+	struct wrep_scrub_record record;
+	uint64_t recorded_ms; /* when the record was read or made */
 };
 
 /* False: to be stopped. */
@@ -120,52 +134,176 @@ int wrep_scrub_cached(struct wrep_db *db)
 	return found.in_motion ? -EAGAIN : (int)done;
 }
 
-static bool check_all(struct wrep_scrub *s, uint8_t *chunk, uint64_t rate)
+/* ---- all files, in the background ---- */
+
+/* A pass reads every file once, at the configured rate. The next pass begins one period after this one began, and in between the
+ * disk may sleep. A restart continues both the pass and the period (scrub_record.h). */
+
+static uint64_t wall_ms(void)
 {
-	struct wrep_db *db;
+	struct timespec now;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / RLOG_NS_PER_MS;
+}
+
+static uint64_t age_ms(const struct wrep_scrub *s)
+{
+	return wrep_scrub_age_ms(&s->record, wall_ms(), rlog_clock_ms() - s->recorded_ms);
+}
+
+/* After a failure the next start only repeats some reads. */
+static void save(struct wrep_scrub *s)
+{
+	s->record.age_ms = age_ms(s);
+	s->record.wall_ms = wall_ms();
+	s->recorded_ms = rlog_clock_ms();
+	wrep_scrub_record_write(s->w->config.state_fd, &s->record);
+}
+
+static void begin_pass(struct wrep_scrub *s)
+{
+	s->record = (struct wrep_scrub_record){.wall_ms = wall_ms()};
+	s->recorded_ms = rlog_clock_ms();
+}
+
+/* False: to be stopped. */
+static bool await_ready(struct wrep_scrub *s)
+{
+	while (!wrep_is_ready(s->w))
+		if (!rest(s, NOT_READY_MS * RLOG_NS_PER_MS))
+			return false;
+	return true;
+}
+
+static bool is_damaged(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	return db->local.damaged;
+}
+
+/* From the record's offset to the end. False: to be stopped. */
+static bool check_file(struct wrep_scrub *s, struct wrep_db *db, uint8_t *chunk)
+{
+	uint64_t advanced_ms = rlog_clock_ms();
+	unsigned retries = 0;
+	bool is_done = false;
+
+	while (!is_done && await_ready(s)) {
+		uint64_t next = s->record.offset;
+		struct wrep_found found;
+		/* The first attempt has brought the pages from the disk. */
+		const ssize_t len =
+			scrub_chunk(db, retries ? FROM_CACHE : FROM_DISK, &next, chunk, &found);
+
+		wrep_found_repair(db, &found);
+		s->record.met_damage |= found.damaged || found.missing || is_damaged(db);
+		if (is_damaged(db) || wrep_db_is_removed(db)) {
+			is_done = true; /* a repair compares all pages */
+		} else if (found.in_motion || wrep_is_shortage((int)len)) {
+			/* Pages that are passed over would stay unchecked for a whole period. */
+			retries++;
+			is_done = rlog_clock_ms() - advanced_ms >= MIN(BUSY_MS, s->period_ms);
+		} else {
+			retries = 0;
+			advanced_ms = rlog_clock_ms();
+			s->record.offset = next;
+			is_done = len <= 0;
+		}
+		if (rlog_clock_ms() - s->recorded_ms >= SAVE_MS)
+			save(s);
+		if (!rest(s, MAX((len > 0 ? (uint64_t)len : FILE_BYTES) * RLOG_NS_PER_S / s->rate,
+				 MIN(retries, RETRY_MAX_MS) * RLOG_NS_PER_MS)))
+			return false;
+	}
+	return is_done;
+}
+
+static int compare_ids(const void *a, const void *b)
+{
+	const uint64_t first = (*(struct wrep_db *const *)a)->id;
+	const uint64_t second = (*(struct wrep_db *const *)b)->id;
+
+	return (first > second) - (first < second);
+}
+
+/* Continues the pass to its end, unless memory is short or the node stops. */
+static void check_files(struct wrep_scrub *s)
+{
+	AUTO_FREE uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
+	struct wrep_db **all;
+	size_t count;
 	bool go = true;
 
-	WREP_EACH_DB(db, s->w) {
-		struct wrep_found found;
-		uint64_t off = 0;
-		ssize_t done = 1;
-
-		while (go && done > 0 && wrep_is_ready(s->w)) {
-			done = scrub_chunk(db, FROM_DISK, &off, chunk, &found);
-			wrep_found_repair(db, &found);
-			go = rest(s,
-				  (done > 0 ? (uint64_t)done : FILE_BYTES) * RLOG_NS_PER_S / rate);
+	if (!chunk || !await_ready(s) || wrep_db_all(s->w, &all, &count))
+		return;
+	qsort(all, count, sizeof(struct wrep_db *), compare_ids);
+	for (size_t i = 0; i < count; i++) {
+		if (go && all[i]->id > s->record.id) {
+			s->record.id = all[i]->id;
+			s->record.offset = 0;
 		}
+		/* A snapshot transfer may have replaced it since. */
+		if (go && all[i]->id == s->record.id) {
+			struct wrep_db *db = wrep_db_by_id(s->w, s->record.id);
+
+			go = !db || check_file(s, db, chunk);
+			wrep_db_unref(db);
+		}
+		wrep_db_unref(all[i]);
 	}
-	return go;
+	free(all);
+	if (!go)
+		return;
+	s->record.is_complete = true;
+	save(s);
+	if (count)
+		wrep_logf(s->w, 'I', "the scrub has finished a pass files=%zu", count);
+}
+
+/* Begins a pass if one is due. Returns the time until the thread has something to do. */
+static uint64_t plan_pause_ms(struct wrep_scrub *s)
+{
+	const uint64_t age = age_ms(s);
+
+	if (s->record.is_complete && age >= s->period_ms)
+		begin_pass(s);
+	return s->record.is_complete ? MIN(s->period_ms - age, WALL_CLOCK_MS) : NOT_READY_MS;
 }
 
 static void *scrub_main(void *arg)
 {
 	struct wrep_scrub *s = arg;
-	uint64_t rate = s->w->config.scrub_rate ? s->w->config.scrub_rate : SCRUB_RATE;
-	uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
-	bool go = true;
+	struct wrep_db *db;
 
 	prctl(PR_SET_NAME, "scrub");
-	while (chunk && go) {
-		bool ready = wrep_is_ready(s->w);
-
-		go = (!ready || check_all(s, chunk, rate)) &&
-		     rest(s, (ready ? PAUSE_S : NOT_READY_S) * RLOG_NS_PER_S);
-	}
-	free(chunk);
+	s->recorded_ms = rlog_clock_ms();
+	/* A restart forgets which files are damaged, so they must be found again. */
+	if (!wrep_scrub_record_read(s->w->config.state_fd, &s->record) ||
+	    (s->record.is_complete && s->record.met_damage))
+		begin_pass(s);
+	while (rest(s, plan_pause_ms(s) * RLOG_NS_PER_MS))
+		if (!s->record.is_complete)
+			check_files(s);
+	WREP_EACH_DB(db, s->w) /* applications find damage too */
+		s->record.met_damage |= is_damaged(db);
+	save(s);
 	return NULL;
 }
 
 int wrep_scrub_start(struct wrep *w)
 {
-	struct wrep_scrub *s = calloc(1, sizeof *s);
+	struct wrep_scrub *s;
 	int rc;
 
+	if (w->config.scrub_period_ms == WREP_NEVER)
+		return 0;
+	s = calloc(1, sizeof *s);
 	if (!s)
 		return -ENOMEM;
 	s->w = w;
+	s->rate = w->config.scrub_rate ? w->config.scrub_rate : SCRUB_RATE;
+	s->period_ms = w->config.scrub_period_ms ? w->config.scrub_period_ms : PERIOD_MS;
 	pthread_mutex_init(&s->lock, NULL);
 	pthread_cond_init(&s->wake, NULL);
 	rc = -pthread_create(&s->thread, NULL, scrub_main, s);

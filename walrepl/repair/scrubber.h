@@ -14,6 +14,7 @@ bool wrep_scrub_beginning(struct wrep_db *db);
  * -EAGAIN: it is changing, so some pages are unchecked; -errno. No lock held. [any thread] */
 int wrep_scrub_cached(struct wrep_db *db);
 
+/* Starts the background scrub, unless its period is WREP_NEVER. 0 or -errno. */
 int wrep_scrub_start(struct wrep *w);
 void wrep_scrub_stop(struct wrep *w);
 

@@ -9,7 +9,7 @@ from harness import Cluster, Connection, Node, flip, sql, until
 @pytest.fixture
 def unsteady(workspace, stepped_clock):
     """A node alone whose wall clock goes back by an hour after every look at it."""
-    options = ["--log-size", "16M"]
+    options = ["--log-size", "16M", "--scrub-period", "1s"]
     prefix = ["env", f"LD_PRELOAD={stepped_clock}"]
     return Node(workspace, "n1", options=options, prefix=prefix).start()
 

@@ -179,6 +179,7 @@ static void configure(struct life *l)
 
 	c->log_bytes = cluster.log_bytes;
 	c->scrub_rate = cluster.scrub_rate;
+	c->scrub_period_ms = 20000;
 	c->log = (struct rlog_config){
 		.dir = SIM_RAFT_DIR,
 		.id = l->node->id,
