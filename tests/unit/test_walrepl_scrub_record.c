@@ -24,7 +24,8 @@ static void record_is_read_back_unless_it_is_missing_cut_or_changed(void **state
 	int dir_fd, fd;
 	off_t size;
 
-	snprintf(path, sizeof path, "%s/scrub-XXXXXX", getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
+	snprintf(path, sizeof path, "%s/scrub-XXXXXX",
+		 getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp");
 	assert_non_null(mkdtemp(path));
 	dir_fd = open(path, O_RDONLY | O_DIRECTORY);
 	assert_false(wrep_scrub_record_read(dir_fd, &found));
