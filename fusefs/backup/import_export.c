@@ -766,6 +766,12 @@ static int import_file(struct copy *c, struct fsd_entry *e)
 		leave_out(c, path,
 			  "a program has it open: stop that program, and import "
 			  "again");
+	} else if (rv == -ENOKEY) {
+		leave_out(c, path,
+			  "it looks like an encrypted database that lacks a plaintext header or WAL "
+			  "mode, so nothing could write to it in the mount: convert it as "
+			  "docs/encryption.md describes, and import again; if no program writes to "
+			  "it, move it away, and copy it with cp");
 	} else if (rv == -EXDEV || rv == -EBADMSG) {
 		leave_out(c, path,
 			  "its -journal or -wal %s: open it with sqlite3 once, and import "
