@@ -129,7 +129,7 @@ void fsd_op_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct fuse_file_info *fi)
 {
-	static _Thread_local char own_buffer[FSD_MAX_WRITE];
+	char own_buffer[FSD_MAX_WRITE]; /* not thread-local: every new thread would have to zero it */
 	struct fsd *fs = fsd_of(req);
 	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
 	struct wrep_file *file = handle->inode->file;
