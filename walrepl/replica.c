@@ -53,6 +53,7 @@
 #include "sqlite/names.h"
 #include "state/state.h"
 #include "txn/abort.h"
+#include "txn/encrypted.h"
 #include "txn/exclusive.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
@@ -560,6 +561,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s) REQUIRES(d
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	wrep_delegation_describe(db->w, db->id, &s->delegation);
 	s->damaged = db->local.damaged;
+	s->cipher_refusal = wrep_encrypted_refusal(db);
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"
 		  : db->state.plain	    ? "file"
@@ -572,7 +574,7 @@ static bool is_sound_file(struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_kind kind;
 
-	return !db->local.damaged && !wrep_db_lags(db) &&
+	return !db->local.damaged && !wrep_db_lags(db) && !wrep_encrypted_refusal(db) &&
 	       (wrep_db_is_plain(db) ||
 		(!db->state.sum.page_count &&
 		 (!wrep_names_kind(db->w->config.match, db->name, &kind, NULL) || kind != WREP_DB ||

@@ -172,6 +172,10 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 
 	if (pend->write.is_withdrawn) /* others may have read the previous content meanwhile */
 		return true;
+	if (pend->op.stored_other_bytes && pend->write.cached) {
+		pend->write.stale_from = pend->off;
+		return true;
+	}
 	if (pend->write.cached ? !pend->write.holds_pages || pend->write.from_mapping : !fsd_cache_has_pages(inode))
 		return false;
 	from = fsd_cache_written(inode, pend->off, pend->off + pend->size);

@@ -73,6 +73,7 @@ unit_tests = {
   'test_walrepl_backlog': [walrepl_inside, threads],
   'test_walrepl_capture': [walrepl_inside],
   'test_walrepl_capture_hostile': [walrepl_inside],
+  'test_walrepl_cipher': [walrepl_inside],
   'test_walrepl_confirmations': [walrepl_inside],
   'test_walrepl_watches': [walrepl_inside],
   'test_walrepl_conn': [walrepl_inside, dl],

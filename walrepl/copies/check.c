@@ -3,11 +3,18 @@
  * SQLite's integrity check first walks the pages of all tables and indexes, and counts their entries. That needs nothing of the
  * application. Then it compares rows with indexes and constraints. If it calls a placeholder there (connection.h), each table is
  * checked by itself, and a table that calls one is checked without its indexes and CHECK constraints.
+ *
+ * SQLite can check nothing of an encrypted database. But a plain one whose page 1 is damaged can look like one. So all other
+ * pages have to look like ciphertext too (sqlite/cipher.h).
  */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include "copies/connection.h"
+#include "copies/raw.h"
+#include "scope.h"
+#include "sqlite/cipher.h"
 
 struct check {
 	sqlite3 *db;
@@ -76,13 +83,64 @@ static int each_table(struct check *c, const char *query,
 	return rv;
 }
 
+static bool is_blank(const uint8_t *page, size_t len)
+{
+	return !page[0] && !memcmp(page, page + 1, len - 1);
+}
+
+/* SQLite may never write a page that one transaction has allocated and freed. Page 2 is the first table's, or a pointer map. */
+static int check_ciphertext(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
+{
+	AUTO_FREE uint8_t *page = malloc(r->page_size);
+	unsigned blank = 0;
+	int rv;
+
+	if (!page)
+		return wrep_connection_fail(NULL, SQLITE_NOMEM, problem);
+	rv = wrep_raw_begin(r, problem);
+	for (uint64_t pgno = 2; pgno <= r->page_count && !rv; pgno++) {
+		rv = wrep_raw_read(r, (uint32_t)pgno, page, problem);
+		if (rv || pgno == wrep_lock_page(r->page_size) ||
+		    wrep_cipher_page_is_encrypted(page, r->page_size, r->reserved_bytes))
+			continue;
+		if (pgno > 2 && is_blank(page, r->page_size)) {
+			blank++;
+			continue;
+		}
+		snprintf(problem, WREP_PROBLEM_SIZE,
+			 "it is damaged: page 1 looks encrypted, but page %u does not",
+			 (unsigned)pgno);
+		rv = -EUCLEAN;
+	}
+	if (rv)
+		return rv;
+	if (blank)
+		snprintf(problem, WREP_PROBLEM_SIZE,
+			 "it looks encrypted, and only the key tells whether its blank pages (%u) "
+			 "are free ones",
+			 blank);
+	else
+		snprintf(problem, WREP_PROBLEM_SIZE,
+			 "it looks encrypted, so its content needs the key");
+	return WREP_CHECKED_IN_PART;
+}
+
 #define TABLES "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT NULL"
 
 int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
 {
 	struct check c = {.problem = problem};
+	struct wrep_raw *raw = NULL;
 	int rv = wrep_connection_open(path, SQLITE_OPEN_READWRITE, &c.db, problem);
 
+	if (!rv)
+		rv = wrep_raw_open(&raw, c.db, problem);
+	if (raw) {
+		rv = check_ciphertext(raw, problem);
+		wrep_raw_close(raw);
+		sqlite3_close(c.db);
+		return rv;
+	}
 	if (!rv)
 		rv = run(&c, "integrity_check", NULL);
 	if (rv == WREP_CHECKED_IN_PART)

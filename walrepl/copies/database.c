@@ -3,6 +3,9 @@
  * In WAL mode the copy is of one read transaction, beside which everybody goes on. With a rollback journal a reader keeps
  * writers out, so there the locks are let go between the pieces; when somebody has written, SQLite begins again by
  * itself, and after some times the rest is copied without letting go.
+ *
+ * SQLite's own copy would change bytes of the header that may be ciphertext. So an encrypted database is copied page by page, as
+ * it is stored (raw.h).
  */
 #include "copies.h"
 
@@ -14,7 +17,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "copies/connection.h"
+#include "copies/raw.h"
+#include "scope.h"
 #include "sqlite/formats.h"
+#include "whole.h"
 
 #define PIECE_PAGES 1024
 #define RESTARTS 3
@@ -78,14 +84,52 @@ static int copy(sqlite3 *from, sqlite3 *to, wrep_progress_fn *progress, void *ct
 	return rc == SQLITE_OK ? end : rc;
 }
 
+static int write_failed(int error, char problem[WREP_PROBLEM_SIZE])
+{
+	snprintf(problem, WREP_PROBLEM_SIZE, "%s", strerror(-error));
+	return error;
+}
+
+static int copy_raw(struct wrep_raw *from, const char *to, wrep_progress_fn *progress, void *ctx,
+		    char problem[WREP_PROBLEM_SIZE])
+{
+	const uint64_t size = from->page_size;
+	AUTO_FREE uint8_t *page = malloc(size);
+	AUTO_CLOSE int fd = open(to, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0644);
+	int rv;
+
+	if (fd < 0 || !page)
+		return write_failed(fd < 0 ? -errno : -ENOMEM, problem);
+	rv = wrep_raw_begin(from, problem);
+	for (uint32_t done = 0; done < from->page_count && !rv; done++) {
+		rv = wrep_raw_read(from, done + 1, page, problem);
+		if (rv)
+			return rv;
+		rv = rlog_write_all(fd, page, size, done * size);
+		if (rv)
+			return write_failed(rv, problem);
+		if (progress && done % PIECE_PAGES == 0)
+			progress(ctx, done * size);
+	}
+	return rv || !close(TAKE_FD(fd)) ? rv : write_failed(-errno, problem);
+}
+
 int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progress, void *ctx,
 		       char problem[WREP_PROBLEM_SIZE])
 {
 	sqlite3 *source, *target;
+	struct wrep_raw *raw;
 	int rc, rv = wrep_connection_open(from, SQLITE_OPEN_READWRITE, &source, problem);
 
 	if (rv)
 		return rv;
+	rv = wrep_raw_open(&raw, source, problem);
+	if (rv) {
+		rv = raw ? copy_raw(raw, to, progress, ctx, problem) : rv;
+		wrep_raw_close(raw);
+		sqlite3_close(source);
+		return rv;
+	}
 	rv = wrep_connection_open(to, SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, &target, problem);
 	if (!rv) {
 		rc = copy(source, target, progress, ctx);
@@ -111,6 +155,8 @@ int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progr
 struct wrep_view {
 	sqlite3 *db;
 	sqlite3_stmt *pages;
+	struct wrep_raw *raw; /* in place of `pages`, if the database is encrypted */
+	uint8_t *raw_page;
 	uint64_t size, page_size;
 	uint64_t pages_bytes, position; /* `size` also counts the bytes behind the last page */
 	char piece[512];		/* of those bytes */
@@ -130,7 +176,13 @@ int wrep_view_open(struct wrep_view **out, const char *path, char problem[WREP_P
 		v->lock_fd = rv ? -1 : open(path, O_RDONLY | O_CLOEXEC);
 	if (!rv && v->lock_fd < 0)
 		rv = -errno;
-	if (!rv) { /* it has its files open from now on, and no lock */
+	if (!rv)
+		rv = wrep_raw_open(&v->raw, v->db, problem);
+	if (rv > 0) { /* either way it has its files open from now on, and no lock */
+		v->keeps_out = !wrep_raw_is_in_wal_mode(v->raw);
+		v->raw_page = malloc(v->raw->page_size);
+		rv = v->raw_page ? 0 : -ENOMEM;
+	} else if (!rv) {
 		rc = wrep_connection_ask(v->db, "PRAGMA journal_mode", mode, sizeof(mode));
 		rv = rc == SQLITE_OK ? 0 : wrep_connection_fail(v->db, rc, problem);
 		v->keeps_out = strcmp(mode, "wal") != 0;
@@ -166,6 +218,8 @@ int wrep_view_hold(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 {
 	int rc, rv;
 
+	if (!v->keeps_out && v->raw)
+		return wrep_raw_begin(v->raw, problem);
 	if (!v->keeps_out) {
 		rc = sqlite3_exec(v->db, "BEGIN; PRAGMA schema_version", NULL, NULL, NULL);
 		return rc == SQLITE_OK ? 0 : wrep_connection_fail(v->db, rc, problem);
@@ -188,12 +242,25 @@ static uint64_t size_with_trailer(const struct wrep_view *v)
 	return (uint64_t)st.st_size;
 }
 
+static int begin_raw(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
+{
+	const int rv = v->keeps_out ? wrep_raw_begin(v->raw, problem) : 0;
+
+	v->page_size = v->raw->page_size;
+	v->pages_bytes = v->raw->page_count * v->page_size;
+	v->size = size_with_trailer(v);
+	return rv || !v->keeps_out ? rv : lock(v, F_UNLCK);
+}
+
 int wrep_view_begin(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE])
 {
 	uint64_t pages = 0;
 	char mode[16] = "";
-	int rc = v->keeps_out ? sqlite3_exec(v->db, "BEGIN", NULL, NULL, NULL) : SQLITE_OK;
+	int rc;
 
+	if (v->raw)
+		return begin_raw(v, problem);
+	rc = v->keeps_out ? sqlite3_exec(v->db, "BEGIN", NULL, NULL, NULL) : SQLITE_OK;
 	if (rc == SQLITE_OK)
 		rc = ask_number(v->db, "PRAGMA page_count", &pages);
 	if (rc == SQLITE_OK)
@@ -247,8 +314,14 @@ int wrep_view_next(struct wrep_view *v, const void **page, size_t *len,
 		*page = v->piece;
 		return read_trailer(v, len, problem);
 	}
-	rc = sqlite3_step(v->pages);
 	v->position += v->page_size;
+	if (v->raw) {
+		*page = v->raw_page;
+		*len = v->page_size;
+		return wrep_raw_read(v->raw, (uint32_t)(v->position / v->page_size), v->raw_page,
+				     problem);
+	}
+	rc = sqlite3_step(v->pages);
 	*len = 0;
 	if (rc == SQLITE_DONE)
 		return 0;
@@ -265,6 +338,8 @@ void wrep_view_close(struct wrep_view *v)
 	if (!v)
 		return;
 	sqlite3_finalize(v->pages);
+	wrep_raw_close(v->raw);
+	free(v->raw_page);
 	sqlite3_close(v->db);
 	if (v->lock_fd >= 0)
 		close(v->lock_fd);

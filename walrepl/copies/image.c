@@ -15,6 +15,7 @@
 #include "pages/overlay.h"
 #include "pages/playback.h"
 #include "scope.h"
+#include "sqlite/cipher.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "whole.h"
@@ -100,13 +101,39 @@ static int play(struct wrep_image *image, int dir_fd, const char *name, enum wre
 	return rv > 0 ? 0 : rv;
 }
 
-static bool has_header(int fd)
+static bool has_side_file(int dir_fd, const char *name)
 {
-	uint8_t header[WREP_DB_HEADER_BYTES];
-	uint32_t page_size, page_count;
+	static const enum wrep_kind kinds[] = {WREP_WAL, WREP_SHM, WREP_JOURNAL};
+	char side[WREP_FILE_NAME_SIZE];
 
-	return rlog_read_exact(fd, header, sizeof(header), 0) == 0 &&
-	       wrep_db_header_parse(header, &page_size, &page_count);
+	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+		wrep_names_file(name, kinds[i], side);
+		if (!faccessat(dir_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
+			return true;
+	}
+	return false;
+}
+
+enum header { NO_HEADER, PLAIN_HEADER, ENCRYPTED_HEADER };
+
+/* An encrypted header is like any random bytes, so it takes whole pages and a further sign, such as the name or a side file. */
+static enum header header_of(int fd, int dir_fd, const char *name)
+{
+	uint8_t start[WREP_CIPHER_SAMPLE_BYTES];
+	const ssize_t len = rlog_read_some(fd, start, sizeof(start), 0);
+	uint32_t page_size, page_count;
+	enum wrep_kind kind;
+	struct stat st;
+
+	if (len >= WREP_DB_HEADER_BYTES && wrep_db_header_parse(start, &page_size, &page_count))
+		return PLAIN_HEADER;
+	if (len != sizeof(start) || !wrep_cipher_looks_random(start, sizeof(start)) ||
+	    fstat(fd, &st) || st.st_size % WREP_CIPHER_SAMPLE_BYTES)
+		return NO_HEADER;
+	if (wrep_cipher_shows_page_size(start) || has_side_file(dir_fd, name))
+		return ENCRYPTED_HEADER;
+	return wrep_names_kind(NULL, name, &kind, NULL) && kind == WREP_DB ? ENCRYPTED_HEADER
+									   : NO_HEADER;
 }
 
 /* A database whose first transaction was not finished may have no header yet. */
@@ -129,7 +156,7 @@ bool wrep_is_database_at(int dir_fd, const char *name)
 	AUTO_CLOSE const int fd =
 		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 
-	return fd < 0 || has_header(fd) || has_hot_journal(dir_fd, name);
+	return fd < 0 || header_of(fd, dir_fd, name) != NO_HEADER || has_hot_journal(dir_fd, name);
 }
 
 static int open_database(struct wrep_image *image, int dir_fd, const char *name, int temp_fd,
@@ -156,6 +183,31 @@ static int open_database(struct wrep_image *image, int dir_fd, const char *name,
 	return rv;
 }
 
+/* 0; -ENOKEY: it is encrypted, and not in WAL mode; -ENOMEM. */
+static int check_cipher(struct wrep_image *image)
+{
+	uint8_t header[WREP_DB_HEADER_BYTES];
+	AUTO_FREE uint8_t *page = NULL;
+	uint32_t page_size;
+
+	if (wrep_image_read(image, header, sizeof(header), 0) || wrep_page1_is_wal(header) ||
+	    !wrep_cipher_header_has_room(header))
+		return 0;
+	page_size = wrep_page1_page_size(header);
+	page = malloc(page_size);
+	if (!page)
+		return -ENOMEM;
+	if (wrep_image_read(image, page, page_size, 0) ||
+	    !wrep_cipher_page1_is_encrypted(page, page_size))
+		return 0;
+	/* With a plain page 2 it is a damaged database, which wrep_check_database() reports. */
+	if (image->size > page_size &&
+	    (wrep_image_read(image, page, page_size, page_size) ||
+	     !wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])))
+		return 0;
+	return -ENOKEY;
+}
+
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd, pid_t *user)
 {
 	struct wrep_image *image = calloc(1, sizeof(*image));
@@ -169,11 +221,17 @@ int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int t
 	if (image->fd < 0 || fstat(image->fd, &st)) {
 		rv = -errno;
 	} else {
+		const enum header header = header_of(image->fd, dir_fd, name);
+
 		image->size = (uint64_t)st.st_size;
 		image->is_database =
-			has_header(image->fd) || (image->size && has_hot_journal(dir_fd, name));
-		if (image->is_database)
+			header == PLAIN_HEADER || (image->size && has_hot_journal(dir_fd, name));
+		if (header == ENCRYPTED_HEADER)
+			rv = -ENOKEY;
+		else if (image->is_database)
 			rv = open_database(image, dir_fd, name, temp_fd, user);
+		if (!rv && image->is_database)
+			rv = check_cipher(image);
 	}
 	if (rv) {
 		wrep_image_close(image);

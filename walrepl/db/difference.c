@@ -20,6 +20,7 @@
 #include "pages/capture.h"
 #include "scope.h"
 #include "sqlite/btree.h"
+#include "sqlite/cipher.h"
 #include "sqlite/formats.h"
 
 #define RUN_PAGES WREP_CONN_FETCH_MAX /* read from the base under one hold of its lock */
@@ -30,6 +31,8 @@ struct base {
 	uint64_t bytes;
 	uint64_t index; /* it holds nothing of a later entry */
 	bool is_database, is_wal;
+	bool has_copy_mark; /* the files were current, and all manifests have marks */
+	uint16_t copy_mark;
 };
 
 struct wrep_difference {
@@ -213,6 +216,9 @@ int wrep_difference_begin(struct wrep_db *db)
 	/* A job that was cancelled may have written its pages without advancing db->local. */
 	base.index = db->state.index;
 	base.is_wal = db->local.wal_mode;
+	base.has_copy_mark = !d && db->local.version == db->state.version &&
+			     rlog_format_needed(db->w->log) >= RLOG_FORMAT_SETTINGS;
+	base.copy_mark = db->state.copy_mark;
 	wrep_difference_end(db);
 	d = calloc(1, sizeof *d);
 	if (!d)
@@ -480,6 +486,26 @@ static int read_after(void *d, uint32_t pgno, uint8_t *page)
 	return wrep_difference_read(d, pgno, 1, page);
 }
 
+static bool is_encrypted(struct wrep_difference *d)
+{
+	AUTO_FREE uint8_t *page = malloc(d->base.page_size);
+
+	return page && !read_before(d, 1, page) &&
+	       wrep_cipher_page1_is_encrypted(page, d->base.page_size);
+}
+
+/* As wrep_btree_continues(), for a database whose schema is ciphertext. Only the history tells: an open connection notices
+ * whatever transactions have done. */
+static bool continues_encrypted(struct wrep_difference *d)
+{
+	if (!d->base.has_copy_mark || !d->base.is_wal || !d->target.wal_mode ||
+	    d->base.page_size != d->page_size)
+		return false;
+	LOCK_SCOPE(d->db->lock);
+
+	return d->base.copy_mark == d->db->state.copy_mark;
+}
+
 /* The mode of a commit that would lead from the base to the target. */
 static enum wrep_commit_mode mode_of(struct wrep_difference *d, uint32_t page_count)
 {
@@ -488,7 +514,10 @@ static enum wrep_commit_mode mode_of(struct wrep_difference *d, uint32_t page_co
 
 	if (d->target.plain || (!page_count && !d->base.is_database))
 		return WREP_COMMIT_PLAIN;
-	if (d->base.bytes && (!d->base.is_database || !wrep_btree_continues(&before, &after)))
+	if (d->base.bytes && !d->base.is_database)
+		return WREP_COMMIT_REPLACE;
+	if (d->base.bytes &&
+	    !(is_encrypted(d) ? continues_encrypted(d) : wrep_btree_continues(&before, &after)))
 		return WREP_COMMIT_REPLACE;
 	return d->base.is_wal ? WREP_COMMIT_WAL : WREP_COMMIT_ROLLBACK;
 }

@@ -91,6 +91,11 @@ struct wrep_extra {
 	const struct wrep_source *stream_source; /* where their entries come from */
 	struct wrep_outgoing *to_discard;	 /* parts that wait for a DISCARD alone */
 	struct rlog_allowance refusal_lines;
+	struct wrep_cipher_refusal { /* encrypted.c */
+		const char *text;    /* static, or NULL */
+		uint64_t version;    /* of the database at that time */
+		struct rlog_allowance lines;
+	} cipher_refusal;
 	uint64_t lost_ns; /* when writes to the regular file were last taken back, or 0 */
 
 	/* ---- changed by file/ ---- */

@@ -15,6 +15,7 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "file/ops.h"
+#include "file/reencrypted.h"
 #include "file/unseen_close.h"
 #include "fresh/reader.h"
 #include "pages/overlay.h"
@@ -195,8 +196,12 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
 	}
-	if (wal && wrep_wal_has_frames(db))
-		return refuse_write(db, "content that no transaction has committed");
+	if (wal && wrep_wal_has_frames(db)) {
+		const int rc = wrep_reencrypted_write(db, w);
+
+		return rc == -EPERM ? refuse_write(db, "content that no transaction has committed")
+				    : rc;
+	}
 	/* Without a journal, page 1 may begin a commit that has the same bytes as another node's (txn/outdated.h). */
 	if (is_rollback(db) && (w->off || !outside || w->op->handle->refused) &&
 	    restores(f, w->bytes, w->len, w->off))

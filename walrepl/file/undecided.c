@@ -8,7 +8,7 @@
  *  - A request that is refused, or whose outcome is unknown, has written nothing, and is told so. If the entry commits later
  *    there is an empty file, as after an application that opens a database and writes nothing.
  *
- * An encrypted database has no header. It becomes a database by its journal or its lock, and its first commit is refused.
+ * A file with an encrypted header becomes a database by its journal or its lock, and its first commit is refused (txn/encrypted.h).
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -30,8 +30,10 @@
 #include "local/undecided.h"
 #include "locals.h"
 #include "pages/playback.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
+#include "txn/encrypted.h"
 #include "txn/plain.h"
 #include "txn/waits.h"
 #include "whole.h"
@@ -297,11 +299,11 @@ bool wrep_undecided_refuse_side_file(struct wrep *w, const char *name, pid_t tid
 		pthread_mutex_unlock(&db->lock);
 	}
 	is = f && wrep_hold_of(w, tid, f) >= WREP_HOLD_OPEN;
-	if (is)
-		wrep_logf(w, 'W',
-			  "refused to create name=%s: SQLite uses a regular file as a database; an "
-			  "encrypted database cannot be replicated",
-			  name);
+	if (is) {
+		LOCK_SCOPE(db->lock);
+
+		wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
+	}
 	wrep_file_unref(f);
 	wrep_db_unref(db);
 	return is;

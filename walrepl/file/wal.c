@@ -18,6 +18,7 @@
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 #include "txn/commit.h"
+#include "txn/encrypted.h"
 #include "txn/exclusive.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
@@ -215,6 +216,8 @@ static int judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
 	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {
 		wrep_capture_forget(db->capture);
+		if (wrep_encrypted_is_stored(db))
+			return wrep_encrypted_refuse(db, WREP_CIPHER_LEGACY_WAL);
 		return refuse_commit(db,
 				     "its WAL frames have wrong checksums; a VFS that changes "
 				     "pages, such as cksumvfs, is not supported in WAL mode; use "

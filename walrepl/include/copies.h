@@ -19,7 +19,8 @@ struct wrep_image;
  * it together with its -wal and -journal; no file is changed, and until the image is closed nobody writes to that
  * database. `temp_fd`: a directory for the pages that come from the side files.
  * 0; -EBUSY: a program has the database open, and `*user` is it, or 0; -EXDEV: its -journal belongs to a transaction over
- * several databases; -EBADMSG: its -wal or -journal does not fit; -errno. */
+ * several databases; -EBADMSG: its -wal or -journal does not fit; -ENOKEY: it looks like an encrypted database that a mount
+ * cannot write, because it lacks a plaintext header or WAL mode; -errno. */
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd,
 		    pid_t *user);
 bool wrep_image_is_database(const struct wrep_image *image);
@@ -36,7 +37,7 @@ void wrep_image_close(struct wrep_image *image);
  * A mount takes nothing else as a database. */
 bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
-/* Has the file `name` a database's header, or a hot -journal? Ends this process's POSIX locks on it. */
+/* Has the file `name` a database's header, also an encrypted one, or a hot -journal? Ends this process's POSIX locks on it. */
 bool wrep_is_database_at(int dir_fd, const char *name);
 
 /* Is this the name of a side file of a database? Then `*length` is that of the database's name. */
@@ -54,7 +55,7 @@ typedef void wrep_progress_fn(void *ctx, uint64_t bytes);
 #define WREP_CHECKED_IN_PART 1
 
 /* SQLite's own check of the database at `path`. Returns 0 if it is sound. Every other result comes with a line:
- * WREP_CHECKED_IN_PART: no damage was found, but a part needs the application's collation, function or extension;
+ * WREP_CHECKED_IN_PART: no damage was found, but a part needs the application's collation, function, extension or key;
  * -EUCLEAN: it is damaged; another -errno: it could not be read. */
 int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE]);
 

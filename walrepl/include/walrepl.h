@@ -265,6 +265,8 @@ struct wrep_op {
 	/* out, of a write or cut that failed: the transaction to which it belongs is taken back, and whatever the kernel
 	 * keeps of the file may be of it. It is to forget that before the answer. */
 	bool forget_file;
+	/* out, of a write that returned 0: the file has other bytes there, so the kernel must not keep those of the write */
+	bool stored_other_bytes;
 	/* in, of a removal or a rename: the request ends with WREP_OUTDATED rather than affect another replicated file */
 	struct wrep_pinned_name source, target;
 	bool meets_file; /* private, like the next: a creation opens a file that exists */
@@ -622,6 +624,8 @@ struct wrep_db_status {
 	/* Who keeps its files behind, or that -wal long: "4711 (sqlite3)"; "" where that is not known. */
 	char held_by[WREP_PROCESS_SIZE];
 	bool uncommitted; /* holds what an application wrote without journal and fsync: here alone */
+	/* Why this node has refused a write to it as an encrypted database since its last commit, and the remedy; else NULL. Static. */
+	const char *cipher_refusal;
 	struct wrep_delegation_status delegation;
 };
 

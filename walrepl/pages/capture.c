@@ -910,26 +910,55 @@ int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint
 	return 0;
 }
 
-bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash)
+/* 1 + a committed frame with that content, or 0. The chain is loaded. */
+static uint32_t frame_with(struct wrep_capture *c, uint32_t pgno, uint64_t hash)
 {
 	size_t slot;
 
-	if (wrep_wal_chain_load(&c->chain) != 0 || c->chain.committed == 0)
-		return false;
 	if (index_frames(c) != 0) {
 		for (uint32_t i = 0; i < c->chain.committed; i++)
 			if (c->chain.frames[i].pgno == pgno && c->chain.frames[i].hash == hash)
-				return true;
-		return false;
+				return i + 1;
+		return 0;
 	}
 	for (slot = index_slot(c, pgno, hash); c->content.slots[slot] != 0;
 	     slot = (slot + 1) & (c->content.slot_count - 1)) {
 		const struct wrep_wal_chain_frame *f = &c->chain.frames[c->content.slots[slot] - 1];
 
 		if (f->pgno == pgno && f->hash == hash)
-			return true;
+			return c->content.slots[slot];
 	}
-	return false;
+	return 0;
+}
+
+bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash)
+{
+	return wrep_wal_chain_load(&c->chain) == 0 && c->chain.committed != 0 &&
+	       frame_with(c, pgno, hash) != 0;
+}
+
+int wrep_wal_content_read(struct wrep_capture *c, uint32_t pgno, struct wrep_frame_range range,
+			  const struct wrep_pagesum *sum, void *page)
+{
+	int rc = wrep_wal_chain_load(&c->chain);
+	const uint32_t page_size = c->chain.header.page_size;
+	uint32_t end = 0; /* 1 + the frame */
+
+	if (rc != 0 || range.first >= range.end || range.end > c->chain.committed)
+		return rc != 0 ? rc : -ENOENT;
+	if (sum && pgno <= sum->page_count)
+		end = frame_with(c, pgno, sum->hash[pgno - 1]);
+	if (end <= range.first || end > range.end)
+		end = range.end;
+	while (end > range.first && c->chain.frames[end - 1].pgno != pgno)
+		end--;
+	if (end == range.first)
+		return -ENOENT;
+	rc = rlog_read_exact(c->chain.fd, page, page_size,
+			     wrep_wal_frame_offset(page_size, end - 1) + WREP_FRAME_HEADER_BYTES);
+	if (rc != 0)
+		return rc;
+	return wrep_page_hash(pgno, page, page_size) == c->chain.frames[end - 1].hash ? 0 : -EIO;
 }
 
 bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count)

@@ -12,6 +12,7 @@
 
 #include <stdbool.h>
 #include "pages/pagesum.h"
+#include "sqlite/formats.h"
 #include "walrepl.h"
 
 struct wrep_capture;
@@ -133,6 +134,11 @@ bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wre
 /* Is `hash` the content of page `pgno` in some committed frame of this generation? (A checkpoint may
  * copy an older one than the newest.) */
 bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash);
+
+/* Reads the newest image of page `pgno` among the committed frames of `range`. `sum` has the hashes of the newest committed pages,
+ * which saves a search; or it is NULL. 0; -ENOENT: there is none; -EIO: it is damaged; -errno. */
+int wrep_wal_content_read(struct wrep_capture *c, uint32_t pgno, struct wrep_frame_range range,
+			  const struct wrep_pagesum *sum, void *page);
 
 /* Where the newest committed images of some pages are: offset[i] of that of pgno[i], behind its frame
  * header, or 0 when this generation has none of this page size. 0 or -errno. */

@@ -5,7 +5,7 @@
  *    0: u64 id | 8: u64 version | 16: u64 index | 24: u64 checksum
  *   32: u32 page_size | 36: u32 page_count | 40: u32 flags (1: WAL mode, 2: gone, 4: an ordinary file,
  *       8: no file of hashes, 16: a hard link, which has the id of its file in place of the salts,
- *       128: its last commit was a copy, 256: no query has followed its join)
+ *       128: its last commit was a copy, 256: no query has followed its join; the upper 16 bits: the mark of its last copy)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file or a copy | 60: u32 backlog
  *   64: name, without a NUL
@@ -43,6 +43,7 @@
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
  *   8 (level 8): flags 16, 128 and 256.
+ *   From level 9 on, any version may have the mark of the last copy. Earlier releases ignore those bits.
  */
 #include "record/manifest.h"
 
@@ -70,6 +71,7 @@
 #define FLAG_HARD_LINK 16u
 #define FLAG_COPY 128u
 #define FLAG_UNQUERIED 256u
+#define COPY_MARK_SHIFT 16
 #define DIRS_HEAD_BYTES 16u
 #define DIR_BYTES 32u
 #define LINKS_HEAD_BYTES 8u
@@ -382,7 +384,8 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 					   (d->plain ? FLAG_PLAIN : 0) | (d->is_copy ? FLAG_COPY : 0) |
 					   (d->is_unqueried ? FLAG_UNQUERIED : 0) |
 					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
-					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0));
+					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0) |
+					   (uint32_t)d->copy_mark << COPY_MARK_SHIFT);
 		rlog_put32(p + 44, d->wal_frames);
 		memcpy(p + 48, d->wal_salt, 8);
 		if (d->is_hard_link)
@@ -553,6 +556,7 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 		version >= MANIFEST_VERSION_SUMS && rlog_get32(p + 40) & FLAG_WITHOUT_SUMFILE;
 	d->is_copy = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_COPY;
 	d->is_unqueried = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_UNQUERIED;
+	d->copy_mark = (uint16_t)(rlog_get32(p + 40) >> COPY_MARK_SHIFT);
 	d->tail = d->is_copy || d->plain ? rlog_get16(p + 58) : 0;
 	d->wal_frames = rlog_get32(p + 44);
 	memcpy(d->wal_salt, p + 48, 8);

@@ -23,6 +23,7 @@ struct wrep_manifest_db {
 	uint64_t checksum;
 	uint32_t page_size, page_count;
 	uint16_t tail; /* as in struct wrep_entry */
+	uint16_t copy_mark; /* as in struct wrep_version; format level 9 */
 	bool wal_mode : 1;
 	bool plain : 1;    /* an ordinary file */
 	bool is_copy : 1; /* as in struct wrep_version; format level 8 */

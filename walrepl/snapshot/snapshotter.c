@@ -110,7 +110,7 @@ struct point {
 	struct wrep *w;
 	uint64_t index;
 	struct wrep_point_limit *limit;
-	bool may_omit_sumfiles, may_note_copies;
+	bool may_omit_sumfiles, may_note_copies, may_mark_copies;
 	struct wrep_manifest m;
 	struct wrep_db **all; /* those of m.dbs, in the same order; references */
 	size_t count;
@@ -140,6 +140,7 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
 	d->is_copy = p->may_note_copies && db->state.is_copy;
+	d->copy_mark = p->may_mark_copies ? db->state.copy_mark : 0;
 	d->is_unqueried = db->state.is_unqueried;
 	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
 	db->sync.noted = WREP_NOTED_CURRENT;
@@ -376,6 +377,7 @@ static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *l
 
 	rlog_status(w->log, &status);
 	p.may_note_copies = status.format_needed >= RLOG_FORMAT_NAMES;
+	p.may_mark_copies = status.format_needed >= RLOG_FORMAT_SETTINGS;
 	p.may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
 	p.count = p.m.count;
 	if (!rc)

@@ -31,6 +31,7 @@
  */
 
 #define WREP_DB_HEADER_BYTES 100u
+#define WREP_DB_RESERVED_AT 20u /* the number of reserved bytes at the end of each page */
 
 #define WREP_PENDING_BYTE 0x40000000u
 #define WREP_RESERVED_BYTE (WREP_PENDING_BYTE + 1)
@@ -96,6 +97,11 @@ struct wrep_wal_frame {
 	uint32_t pgno;
 	uint32_t page_count; /* not 0: a commit frame */
 	uint32_t sum[2];     /* the running checksum behind this frame */
+};
+
+/* The frames [first, end) of a -wal, counted from 0. */
+struct wrep_frame_range {
+	uint32_t first, end;
 };
 
 /* The checksum of section 4.2 over `len` bytes, a multiple of 8, going on from `sum`. */

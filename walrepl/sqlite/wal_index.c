@@ -16,6 +16,7 @@
  *	48  the same again. A writer writes this copy first, a reader reads it last.
  *	96  nBackfill: so many frames are in the database file; a checkpointer moves it after the copy
  *	100 aReadMark, 5 words: who reads under lock i sees so many frames
+ *	128 nBackfillAttempted: what nBackfill is going to be; a checkpointer sets it before the copy
  *
  * Invalid means: isInit is 0. Everything else in the header stays, and that matters for a live
  * writer who is in a transaction of his own while this happens (SQLite's wal.c):
@@ -92,7 +93,8 @@ static bool header_lags(const struct shm_header *h, uint32_t frames, const uint3
 struct shm_head {
 	struct shm_header h[2];
 	uint32_t backfill, marks[WREP_SHM_READERS_COUNT];
-	uint32_t rest[4];
+	uint32_t locks[2];
+	uint32_t backfill_attempted, unused;
 };
 _Static_assert(sizeof(struct shm_head) == sizeof(struct wrep_wal_index_head), "its layout");
 _Static_assert(offsetof(struct shm_head, h[1].is_init) == WREP_WAL_INDEX_INIT_BYTE(1), "the same");
@@ -157,6 +159,28 @@ bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t fram
 	if (memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0)
 		return index.backfill >= frames;
 	return header_is_restarted(&index.h[0], salt);
+}
+
+bool wrep_wal_index_uncopied(const struct wrep_wal_index_head *head, struct wrep_frame_range *out,
+			     uint32_t *page_count)
+{
+	struct shm_head index;
+
+	if (!parse(head, &index))
+		return false;
+	*out = (struct wrep_frame_range){index.backfill, index.h[0].max_frame};
+	*page_count = index.h[0].max_frame ? index.h[0].page_count : 0;
+	return true;
+}
+
+bool wrep_wal_index_checkpoint_range(const struct wrep_wal_index_head *head, const uint32_t salt[2],
+				     struct wrep_frame_range *out)
+{
+	struct shm_head index;
+
+	memcpy(&index, head->bytes, sizeof(index));
+	*out = (struct wrep_frame_range){index.backfill, index.backfill_attempted};
+	return memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0;
 }
 
 int wrep_wal_index_spoil(int shm_fd)

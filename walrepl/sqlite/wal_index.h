@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include "sqlite/formats.h"
 
 /* The header, twice, and the checkpoint information behind it. */
 struct wrep_wal_index_head {
@@ -40,5 +41,15 @@ uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
  * the database file (nBackfill), or has it started over since? False also when there is no valid wal-index. */
 bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t frames,
 			   const uint32_t salt[2]);
+
+/* The published frames that no checkpoint has copied, and the size of the database in pages, which is 0 if the -wal is
+ * empty. False: there is no valid wal-index. */
+bool wrep_wal_index_uncopied(const struct wrep_wal_index_head *head, struct wrep_frame_range *out,
+			     uint32_t *page_count);
+
+/* The frames that a checkpoint has set out to copy, and has not finished. False: the wal-index is of another generation. A writer
+ * may be changing its header meanwhile. */
+bool wrep_wal_index_checkpoint_range(const struct wrep_wal_index_head *head, const uint32_t salt[2],
+				     struct wrep_frame_range *out);
 
 #endif

@@ -41,6 +41,7 @@ int wrep_version_restore(struct wrep_version *v, const struct wrep_manifest_db *
 	v->tail = d->tail;
 	v->is_copy = d->is_copy && !d->plain && d->page_count;
 	v->is_unqueried = d->is_unqueried;
+	v->copy_mark = d->copy_mark;
 	v->unverified = true;
 	return 0;
 }
@@ -227,6 +228,8 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 		v->wal_mode = c->pages.wal_mode;
 	v->plain = e->plain && e->page_count;
 	v->is_copy = e->commit_mode == WREP_COMMIT_REPLACE && e->page_count;
+	if (v->is_copy || e->plain || !e->page_count)
+		v->copy_mark = (uint16_t)(index % UINT16_MAX + 1);
 	if (!e->joins || e->plain)
 		v->is_unqueried = e->joins;
 	v->tail = e->tail;

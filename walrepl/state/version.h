@@ -26,6 +26,9 @@ struct wrep_version {
 	/* It is no database, but an ordinary file. (One without content is none: it may become either.) */
 	bool plain;
 	uint16_t tail; /* as in struct wrep_entry */
+	/* Changes with each commit that no transaction of SQLite made, such as a copy. So two states of a database with the same mark
+	 * differ by transactions only, except once in 65,535 cases. 0: there was none since a manifest that lacked the mark. */
+	uint16_t copy_mark;
 	/* The owner has no page images: checksums and sizes are the entries', and nothing is compared. */
 	bool without_sums;
 	bool unverified : 1; /* restored, and what the log's tail holds is not all applied again yet */

@@ -63,6 +63,7 @@
 #include "sqlite/formats.h"
 #include "state/multi_list.h"
 #include "state/state.h"
+#include "txn/encrypted.h"
 #include "txn/inside.h"
 #include "txn/lost.h"
 #include "txn/sender.h"
@@ -811,8 +812,18 @@ static void cut_padding(struct wrep_db *db) REQUIRES(db->lock)
 		db->sync.unsynced |= ftruncate(fd, (off_t)size) == 0;
 }
 
+static int refuse_headerless(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (wrep_encrypted_hides_header(db))
+		return wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
+	wrep_logf(db->w, 'W', "commit refused: the content is not a SQLite database database=%s",
+		  db->name);
+	return -EIO;
+}
+
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 {
+	uint8_t head[WREP_DB_HEADER_BYTES];
 	bool whole, commit;
 	int rc;
 
@@ -827,12 +838,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	wrep_lost_expect_nothing(db, wrep_txn_owner(db));
 	if (c->mode == WREP_COMMIT_PLAIN) {
 		wrep_overlay_plain_shape(db, &c->page_size, &c->page_count, &c->tail);
-	} else if (!wrep_overlay_shape(db, &c->page_size, &c->page_count, &whole)) {
-		wrep_logf(db->w, 'W',
-			  "commit refused: the content is not a SQLite database, or is encrypted "
-			  "database=%s",
-			  db->name);
-		rc = -EIO;
+	} else if (!wrep_overlay_header_and_shape(db, head, &c->page_size, &c->page_count, &whole)) {
+		rc = refuse_headerless(db);
 		goto fail;
 	}
 	if (c->mode == WREP_COMMIT_REPLACE && c->page_size && !c->copy.has_orphans)
@@ -856,7 +863,10 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		wrep_commit_free(c);
 		return 0;
 	}
-	rc = reserve(c);
+	rc = c->mode == WREP_COMMIT_ROLLBACK && c->page_count ? wrep_encrypted_admit_commit(db, head)
+							      : 0;
+	if (rc == 0)
+		rc = reserve(c);
 	if (rc == 0)
 		rc = start(db, c);
 	if (rc == 0)

@@ -16,6 +16,7 @@
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
+#include "txn/encrypted.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
@@ -145,6 +146,10 @@ static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, 
 
 	if (rc)
 		return rc < 0 ? rc : 0;
+	if (wrep_encrypted_is_stored(db)) { /* its journal never has the bytes of the database */
+		wrep_encrypted_refuse(db, WREP_CIPHER_LACKS_WAL);
+		return -EPERM;
+	}
 	if (!leaves_wal)
 		return refuse_outdated(db);
 	wrep_logf(db->w, 'W',

@@ -22,6 +22,7 @@
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/commit.h"
+#include "txn/encrypted.h"
 #include "txn/inside.h"
 #include "txn/joined.h"
 #include "txn/proposal.h"
@@ -209,17 +210,6 @@ bool wrep_plain_takes_open(const struct wrep_db *db, int flags)
 	       ((flags & O_TRUNC) && is_open_to_all(db, NULL));
 }
 
-/* An SQLite takes the file for its database, which its header does not say: it is encrypted. Of its transactions nothing
- * would be known, so half of one could be committed. */
-static int refuse_sqlite(struct wrep_db *db)
-{
-	wrep_logf(db->w, 'W',
-		  "write refused: SQLite uses a regular file as a database; an encrypted database "
-		  "cannot be replicated name=%s",
-		  db->name);
-	return -EIO;
-}
-
 /* ---- appending ------------------------------------------------------------------------------------- */
 
 /* The kernel sends a long write(2) in pieces, and does not mark the last one. So a commit that nobody waits for is delayed
@@ -322,9 +312,11 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
+	/* An SQLite takes the file for its database, which its header does not say: it is encrypted. Of its transactions nothing
+	 * would be known, so half of one could be committed. */
 	if ((!begun || db->txn.tid != w->op->tid) &&
 	    (db->state.sum.page_count || db->txn.has_header) && holds_sqlites_lock(db->w, w))
-		return refuse_sqlite(db);
+		return wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
 	if (begun && begins_database(db, w))
 		return commit_first(db, w->op);
 	if (begun && !db->txn.is_unnoted)

@@ -37,18 +37,18 @@ static bool may_have_trailer(struct wrep_db *db, uint32_t page_size) REQUIRES(db
 
 /* See SQLite's file format, 1.3. A file that shrinks is cut only after the commit, so the header's size
  * counts where it is valid, else that of the file. */
-bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
+bool wrep_overlay_header_and_shape(struct wrep_db *db, uint8_t *head, uint32_t *page_size,
+				   uint32_t *page_count, bool *whole)
 {
 	uint64_t file_size = wrep_overlay_size(db->overlay);
-	uint8_t head[WREP_DB_HEADER_BYTES];
 	uint32_t size, pages;
 
 	*page_size = *page_count = 0;
 	*whole = true;
 	if (!file_size)
 		return true;
-	if (wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, sizeof head, 0) !=
-		    sizeof head ||
+	if (wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, head, WREP_DB_HEADER_BYTES, 0) !=
+		    WREP_DB_HEADER_BYTES ||
 	    !wrep_db_header_parse(head, &size, &pages) || file_size / size > UINT32_MAX)
 		return false;
 	*page_size = size;
@@ -60,6 +60,13 @@ bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_
 	if (pages && pages < *page_count)
 		*page_count = pages;
 	return true;
+}
+
+bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
+{
+	uint8_t head[WREP_DB_HEADER_BYTES];
+
+	return wrep_overlay_header_and_shape(db, head, page_size, page_count, whole);
 }
 
 bool wrep_overlay_has_magic(struct wrep_db *db)

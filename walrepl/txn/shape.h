@@ -8,6 +8,9 @@
  * empty one. `whole`: all pages that the header speaks of are there. db->lock held. */
 bool wrep_overlay_shape(struct wrep_db *db, uint32_t *page_size, uint32_t *page_count, bool *whole)
 	REQUIRES(db->lock);
+/* The same. Unless the database is empty, `head` gets the WREP_DB_HEADER_BYTES of its header. */
+bool wrep_overlay_header_and_shape(struct wrep_db *db, uint8_t *head, uint32_t *page_size,
+				   uint32_t *page_count, bool *whole) REQUIRES(db->lock);
 /* Does the file begin with the magic of a database? It need not have an overlay. */
 bool wrep_overlay_has_magic(struct wrep_db *db) REQUIRES(db->lock);
 /* Is it a complete database, with a header that SQLite accepts? */

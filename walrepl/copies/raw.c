@@ -1,0 +1,183 @@
+/* See raw.h.
+ *
+ * The moment is that of the wal-index as it is read just after the transaction has begun, so it may be a commit later than
+ * SQLite's own snapshot. That is safe. No checkpoint copies a frame beyond SQLite's snapshot, and the -wal starts over only when
+ * all frames are copied. So the frames that were not copied at that moment stay, and no other page of the file changes.
+ */
+#include "copies/raw.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include "bytes.h"
+#include "copies/connection.h"
+#include "scope.h"
+#include "sqlite/cipher.h"
+
+#define SHM_REGION_BYTES 32768
+#define ATTEMPTS 100
+
+static int read_at(sqlite3_file *file, void *bytes, size_t len, uint64_t off)
+{
+	return file->pMethods->xRead(file, bytes, (int)len, (sqlite3_int64)off);
+}
+
+/* NULL: the last transaction used none. */
+static sqlite3_file *wal_of(sqlite3 *db, const uint8_t *header)
+{
+	sqlite3_file *side = NULL;
+
+	sqlite3_file_control(db, "main", SQLITE_FCNTL_JOURNAL_POINTER, (void *)&side);
+	return wrep_page1_is_wal(header) && side && side->pMethods ? side : NULL;
+}
+
+int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_SIZE])
+{
+	uint8_t header[WREP_DB_HEADER_BYTES];
+	AUTO_FREE uint8_t *page = NULL;
+	struct wrep_raw r = {.db = db};
+	int rc;
+
+	*out = NULL;
+	sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&r.file);
+	if (!r.file || !r.file->pMethods || read_at(r.file, header, sizeof header, 0) ||
+	    !wrep_cipher_header_has_room(header))
+		return 0;
+	r.page_size = wrep_page1_page_size(header);
+	r.reserved_bytes = header[WREP_DB_RESERVED_AT];
+	page = malloc(r.page_size);
+	if (!page)
+		return wrep_connection_fail(NULL, SQLITE_NOMEM, problem);
+	if (read_at(r.file, page, r.page_size, 0) ||
+	    !wrep_cipher_page1_is_encrypted(page, r.page_size))
+		return 0;
+	rc = sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL);
+	if (rc != SQLITE_OK)
+		return wrep_connection_fail(db, rc, problem);
+	r.wal = wal_of(db, header);
+	*out = malloc(sizeof r);
+	if (!*out)
+		return wrep_connection_fail(NULL, SQLITE_NOMEM, problem);
+	**out = r;
+	return 1;
+}
+
+bool wrep_raw_is_in_wal_mode(const struct wrep_raw *r)
+{
+	return r->wal;
+}
+
+/* SQLITE_BUSY: the wal-index is changing, or has to be recovered. */
+static int read_wal_index(struct wrep_raw *r)
+{
+	struct wrep_wal_index_head heads[2];
+	volatile void *shm = NULL;
+	const int rc = r->file->pMethods->xShmMap(r->file, 0, SHM_REGION_BYTES, 0, &shm);
+
+	if (rc != SQLITE_OK || !shm)
+		return rc == SQLITE_OK ? SQLITE_BUSY : rc;
+	for (size_t i = 0; i < 2; i++) {
+		memcpy(heads[i].bytes, (const void *)shm, sizeof heads[i].bytes);
+		atomic_thread_fence(memory_order_seq_cst);
+	}
+	return !memcmp(&heads[0], &heads[1], sizeof heads[0]) &&
+			       wrep_wal_index_uncopied(&heads[0], &r->frames, &r->page_count)
+		       ? SQLITE_OK
+		       : SQLITE_BUSY;
+}
+
+/* Where the wal-index names no size. */
+static int count_pages(struct wrep_raw *r, const uint8_t *header)
+{
+	sqlite3_int64 bytes = 0;
+	uint32_t page_size;
+	const int rc = r->file->pMethods->xFileSize(r->file, &bytes);
+
+	wrep_db_header_parse(header, &page_size, &r->page_count);
+	if (!r->page_count)
+		r->page_count = (uint32_t)(((uint64_t)bytes + r->page_size - 1) / r->page_size);
+	return rc;
+}
+
+/* In the transaction. SQLITE_SCHEMA: the file is no longer the database that was opened. */
+static int measure(struct wrep_raw *r)
+{
+	uint8_t header[WREP_DB_HEADER_BYTES];
+	int rc = read_at(r->file, header, sizeof header, 0);
+
+	if (rc != SQLITE_OK)
+		return rc;
+	if (wal_of(r->db, header) != r->wal || wrep_page1_page_size(header) != r->page_size)
+		return SQLITE_SCHEMA;
+	if (r->wal)
+		rc = read_wal_index(r);
+	return rc != SQLITE_OK || r->page_count ? rc : count_pages(r, header);
+}
+
+int wrep_raw_begin(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
+{
+	int rc = SQLITE_BUSY;
+
+	for (int i = 0; i < ATTEMPTS && rc == SQLITE_BUSY; i++) {
+		rc = sqlite3_exec(r->db, "BEGIN; PRAGMA schema_version", NULL, NULL, NULL);
+		if (rc != SQLITE_OK)
+			return wrep_connection_fail(r->db, rc, problem);
+		rc = measure(r);
+		if (rc != SQLITE_OK)
+			sqlite3_exec(r->db, "ROLLBACK", NULL, NULL, NULL);
+	}
+	return rc == SQLITE_OK ? 0 : wrep_connection_fail(NULL, rc, problem);
+}
+
+static int index_frames(struct wrep_raw *r)
+{
+	AUTO_FREE uint32_t *newest = calloc((size_t)r->page_count + 1, sizeof *newest);
+
+	if (!newest)
+		return SQLITE_NOMEM;
+	for (uint32_t i = r->frames.first; i < r->frames.end; i++) {
+		uint8_t pgno[4];
+		const int rc =
+			read_at(r->wal, pgno, sizeof pgno, wrep_wal_frame_offset(r->page_size, i));
+
+		if (rc != SQLITE_OK)
+			return rc;
+		if (rlog_get_be32(pgno) <= r->page_count)
+			newest[rlog_get_be32(pgno)] = i + 1;
+	}
+	r->newest = TAKE_POINTER(newest);
+	return SQLITE_OK;
+}
+
+static int read_page(struct wrep_raw *r, uint32_t pgno, uint8_t *page)
+{
+	const uint32_t size = r->page_size;
+	const int rc = r->newest ? SQLITE_OK : index_frames(r);
+
+	if (rc != SQLITE_OK)
+		return rc;
+	if (!r->newest[pgno])
+		return read_at(r->file, page, size, (uint64_t)(pgno - 1) * size);
+	return read_at(r->wal, page, size,
+		       wrep_wal_frame_offset(size, r->newest[pgno] - 1) + WREP_FRAME_HEADER_BYTES);
+}
+
+int wrep_raw_read(struct wrep_raw *r, uint32_t pgno, uint8_t *page, char problem[WREP_PROBLEM_SIZE])
+{
+	int rc;
+
+	assert(pgno >= 1 && pgno <= r->page_count);
+	rc = read_page(r, pgno, page);
+	if (rc == SQLITE_IOERR_SHORT_READ) /* which fills the rest with zeros */
+		rc = r->newest && pgno == wrep_lock_page(r->page_size) ? SQLITE_OK : SQLITE_CORRUPT;
+	return rc == SQLITE_OK ? 0 : wrep_connection_fail(NULL, rc, problem);
+}
+
+void wrep_raw_close(struct wrep_raw *r)
+{
+	if (r)
+		free(r->newest);
+	free(r);
+}
