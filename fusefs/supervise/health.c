@@ -14,6 +14,7 @@ struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *
 				       .began_ms = now_ms,
 				       .counts_from_ms = now_ms + options->start_period_ms,
 				       .last_ms = now_ms,
+				       .heard_ms = now_ms,
 				       .has_passed = !options->argv};
 }
 
@@ -61,6 +62,10 @@ const char *fsd_run_health_advance(struct fsd_run_health *h, struct fsd_run_proc
 		if (fsd_run_health_wait_ms(h, p))
 			return NULL;
 		h->last_ms = now_ms;
+		p->mutes_check =
+			now_ms < h->counts_from_ms && now_ms - h->heard_ms < START_PAUSE_MAX_MS;
+		if (!p->mutes_check)
+			h->heard_ms = now_ms;
 		if (fsd_run_spawn(p, &p->check, h->options->argv))
 			return NULL;
 		return judge(h, "its health check could not start", now_ms);

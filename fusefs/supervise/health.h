@@ -16,8 +16,9 @@ struct fsd_run_health {
 	uint64_t began_ms;
 	uint64_t counts_from_ms; /* a check that begins earlier may fail */
 	uint64_t last_ms;	 /* when the current check began, or the last one ended */
-	unsigned misses;	 /* in a row */
-	bool has_passed;	 /* once; true without a check */
+	uint64_t heard_ms; /* in the start period, one check in a second may print its errors */
+	unsigned misses;   /* in a row */
+	bool has_passed;   /* once; true without a check */
 };
 
 /* For a command that has just started. */

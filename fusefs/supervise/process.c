@@ -34,19 +34,21 @@ void fsd_run_prepare(struct fsd_run_processes *p)
 	sigprocmask(SIG_BLOCK, &p->signals, NULL);
 }
 
-static _Noreturn void execute(const char *directory, char *const *argv, bool is_check,
-			      int orphan_signal)
+static _Noreturn void execute(const struct fsd_run_processes *p, char *const *argv, bool is_check)
 {
+	const char *directory = p->directory;
 	const int null_fd = is_check ? open("/dev/null", O_RDWR | O_CLOEXEC) : -1;
 	sigset_t none;
 
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	setpgid(0, 0);
-	prctl(PR_SET_PDEATHSIG, orphan_signal);
+	prctl(PR_SET_PDEATHSIG, p->has_keepers ? SIGKILL : SIGTERM);
 	if (null_fd >= 0) {
 		dup2(null_fd, STDIN_FILENO);
 		dup2(null_fd, STDOUT_FILENO);
+		if (p->mutes_check)
+			dup2(null_fd, STDERR_FILENO);
 	}
 	/* The working directory may lie in a previous mount. */
 	if (directory && chdir(directory))
@@ -91,7 +93,7 @@ bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, cha
 	if (!pid && p->has_keepers)
 		fsd_run_fork_kept(is_check ? 0 : p->grace_ms);
 	if (!pid)
-		execute(p->directory, argv, is_check, p->has_keepers ? SIGKILL : SIGTERM);
+		execute(p, argv, is_check);
 	if (pid > 0 && !is_check)
 		p->may_stop_until_ms = 0;
 	return pid > 0;

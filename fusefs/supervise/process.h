@@ -18,6 +18,7 @@ struct fsd_run_processes {
 	struct fsd_run_child command, check, sweep;
 	const char *directory; /* where they start, or NULL */
 	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
+	bool mutes_check;      /* the next check has no standard error */
 	bool has_keepers;      /* each child is a keeper: keeper.h */
 	uint64_t grace_ms;     /* between the stop signal and SIGKILL */
 	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */

@@ -453,6 +453,13 @@ static bool survives_exit(struct run *r)
 	return r->board; /* the loop ends, and makes sure that the workload has */
 }
 
+/* Until the manager has started the workload, a check matters only if its failure would count. */
+static bool needs_checks(const struct run *r)
+{
+	return !r->board ||
+	       (!is_paused(r) && (r->instance || rlog_clock_ms() >= r->health.counts_from_ms));
+}
+
 static void check_anew(struct run *r)
 {
 	fsd_run_kill_check(&r->processes);
@@ -467,7 +474,7 @@ static void watch_command(struct run *r)
 		r->instance = r->board->instance;
 		check_anew(r);
 	}
-	why = fsd_run_health_advance(&r->health, &r->processes);
+	why = needs_checks(r) ? fsd_run_health_advance(&r->health, &r->processes) : NULL;
 	if (why && is_being_replaced(r)) {
 		check_anew(r);
 		return;
@@ -489,11 +496,12 @@ static bool is_watched(const struct run *r)
 
 static uint64_t wait_ms(const struct run *r)
 {
-	if (!is_watched(r) || is_paused(r))
+	if (!is_watched(r))
 		return FSD_RUN_LOOK_MS;
 	if (r->is_service && r->report.state != state_of(r))
 		return 0;
-	return fsd_run_health_wait_ms(&r->health, &r->processes);
+	return needs_checks(r) ? fsd_run_health_wait_ms(&r->health, &r->processes)
+			       : FSD_RUN_LOOK_MS;
 }
 
 /* The report precedes the look at the node: once the daemon announces a handover no longer, that look sees its result. */
