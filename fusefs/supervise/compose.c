@@ -35,23 +35,11 @@ static const char *last_name(const char *path)
 	return strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
 }
 
-static json_t *split(const char *text, const char *separators)
-{
-	AUTO_FREE char *copy = strdup(text);
-	json_t *words = json_array();
-	char *rest = NULL;
-
-	for (const char *word = copy ? strtok_r(copy, separators, &rest) : NULL; word;
-	     word = strtok_r(NULL, separators, &rest))
-		json_array_append_new(words, json_string_nocheck(word));
-	return words;
-}
-
 /* The label has the directory as it was typed, perhaps through a link. A directory can hold several projects. */
 static bool is_member(const struct fsd_workload *w, const json_t *container)
 {
 	AUTO_FREE char *directory = realpath(label(container, LABEL "project.working_dir"), NULL);
-	json_auto_t *files = split(label(container, LABEL "project.config_files"), ",");
+	json_auto_t *files = fsd_words_of(label(container, LABEL "project.config_files"), ",");
 	const char *file = remembered(w, "file");
 	bool has_file = !file;
 
@@ -68,7 +56,7 @@ static int list(struct fsd_workload *w, json_t **containers)
 				  "label=" LABEL "project.working_dir", NULL);
 	AUTO_FREE char *text = NULL;
 	int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
-	json_auto_t *ids = rv ? NULL : split(text, "\n");
+	json_auto_t *ids = rv ? NULL : fsd_words_of(text, "\n");
 
 	if (json_array_size(ids))
 		rv = fsd_engine_inspect(w, ids, containers);
@@ -84,11 +72,10 @@ static int list(struct fsd_workload *w, json_t **containers)
 static bool take_tool(struct fsd_workload *w, json_t *tool)
 {
 	json_auto_t *last = fsd_words("version", NULL);
-	AUTO_FREE char *ignored = NULL;
 
 	json_object_set_new(w->memory, "tool", tool);
 	return !fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(json_copy(tool), last)},
-			     &ignored);
+			     NULL);
 }
 
 static bool find_tool(struct fsd_workload *w)
@@ -115,11 +102,12 @@ static bool has_default_file(const char *directory)
 /* A file that is a link stays in the directory of that link, as for Compose. */
 static int find_files(struct fsd_workload *w)
 {
-	AUTO_FREE char *copy = strdup(w->name);
 	AUTO_FREE char *directory = NULL;
+	char copy[PATH_MAX];
 	struct stat about;
 
-	if (copy && !stat(w->name, &about))
+	snprintf(copy, sizeof(copy), "%s", w->name);
+	if (!stat(w->name, &about))
 		directory = realpath(S_ISDIR(about.st_mode) ? copy : dirname(copy), NULL);
 	if (!directory)
 		return fsd_fail(w->error, -errno, "cannot find the Compose project %s: %s", w->name,
@@ -165,7 +153,7 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 static int compose(struct fsd_workload *w, json_t *arguments, uint64_t limit_ms)
 {
 	const json_t *member = json_array_get(fsd_engine_containers(w), 0);
-	json_auto_t *files = member ? split(label(member, LABEL "project.config_files"), ",")
+	json_auto_t *files = member ? fsd_words_of(label(member, LABEL "project.config_files"), ",")
 				    : fsd_words(remembered(w, "file"), NULL);
 	json_t *words = json_copy(json_object_get(w->memory, "tool"));
 

@@ -166,29 +166,38 @@ static pid_t main_process(const json_t *container)
 	return len > 0 && memmem(text, (size_t)len, id, strlen(id)) ? pid : 0;
 }
 
-/* Only the engine's events tell a stop from a crash. Without them the container counts as crashed, and is restarted. */
-static bool was_stopped(struct fsd_workload *w, const json_t *container)
+/* Has the engine logged an event of this name since the container's start? */
+static bool has_event(struct fsd_workload *w, const json_t *container, const char *event)
 {
-	char filter[128], until[64];
+	char which[128], what[32], end[64] = "--stream=false";
 	AUTO_FREE char *events = NULL;
 	struct timespec now;
-	int64_t until_ms;
+	json_t *words;
 
-	clock_gettime(CLOCK_REALTIME, &now);
-	until_ms = now.tv_sec * 1000 + now.tv_nsec / 1000000 + EVENT_DELAY_MS;
-	snprintf(until, sizeof(until), "--until=%" PRId64 ".%03" PRId64, until_ms / 1000,
-		 until_ms % 1000);
-	snprintf(filter, sizeof(filter), "container=%s", fsd_engine_text(container, "Id"));
-	return !fsd_step_ask(w,
-			     (struct fsd_call){
-				     .words = fsd_words(
-					     w->engine, "events", "--filter", filter, "--filter",
-					     "event=stop", "--since",
-					     fsd_engine_text(container, "State.StartedAt"),
-					     strcmp(w->engine, "podman") ? until : "--stream=false",
-					     NULL)},
-			     &events) &&
-	       events[0];
+	if (strcmp(w->engine, "podman") != 0 && !clock_gettime(CLOCK_REALTIME, &now)) {
+		const int64_t ms = now.tv_sec * 1000 + now.tv_nsec / 1000000 + EVENT_DELAY_MS;
+
+		snprintf(end, sizeof(end), "--until=%" PRId64 ".%03" PRId64, ms / 1000, ms % 1000);
+	}
+	snprintf(which, sizeof(which), "container=%s", fsd_engine_text(container, "Id"));
+	snprintf(what, sizeof(what), "event=%s", event);
+	words = fsd_words(w->engine, "events", "--filter", which, "--filter", what, "--since",
+			  fsd_engine_text(container, "State.StartedAt"), end, NULL);
+	return !fsd_step_ask(w, (struct fsd_call){.words = words}, &events) && events[0];
+}
+
+/* Podman does not log every stop. Version 5 has a flag. Version 4 keeps its policy, so it would restart a container that crashed,
+ * unless it lost the exit code. `podman kill` looks the same in both. In doubt the container has crashed, and is restarted. */
+static bool was_stopped(struct fsd_workload *w, const json_t *container)
+{
+	const char *policy = fsd_engine_text(container, "HostConfig.RestartPolicy.Name");
+	const bool would_restart = !strcmp(w->engine, "podman") &&
+				   number(container, "State.ExitCode") >= 0 &&
+				   (!strcmp(policy, "always") || !strcmp(policy, "unless-stopped"));
+
+	if (would_restart || json_is_true(field(container, "State.StoppedByUser")))
+		return !has_event(w, container, "kill");
+	return has_event(w, container, "stop");
 }
 
 /* One of several containers may be down without harm: it was not started, or has done its job, such as a migration. */

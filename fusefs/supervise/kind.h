@@ -32,8 +32,7 @@ struct fsd_sight {
 };
 
 struct fsd_workload_kind {
-	/* False: a hold also keeps an operator from starting it. */
-	bool is_container;
+	bool is_container; /* or several; unlike a unit, it can be started by hand while it is held */
 	int (*find)(struct fsd_workload *w);
 	int (*look)(struct fsd_workload *w, struct fsd_sight *out); /* `out` is all zeros */
 	int (*start)(struct fsd_workload *w);

@@ -34,6 +34,19 @@ json_t *fsd_words(const char *first, ...)
 	return words;
 }
 
+json_t *fsd_words_of(const char *text, const char *separators)
+{
+	json_t *words = json_array();
+
+	while (*(text += strspn(text, separators))) {
+		const size_t len = strcspn(text, separators);
+
+		json_array_append_new(words, json_stringn_nocheck(text, len));
+		text += len;
+	}
+	return words;
+}
+
 json_t *fsd_words_and(json_t *words, json_t *more)
 {
 	json_array_extend(words, more);
@@ -139,21 +152,21 @@ int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 	if (!pid)
 		execute(&call, out_fd, err_fd);
 	rv = pid < 0 ? -errno : await_exit(w, &call, pid);
-	*out = content_of(out_fd);
-	if (!rv && !*out)
+	if (out)
+		*out = content_of(out_fd);
+	if (!rv && out && !*out)
 		rv = -ENOMEM;
 	return rv ? fail_with_output(w, words, rv, err_fd) : 0;
 }
 
 int fsd_step_run(struct fsd_workload *w, struct fsd_call call)
 {
-	AUTO_FREE char *output = NULL;
 	char command[LINE_SIZE];
 
 	if (w->announce)
 		w->announce(as_command(call.words, command));
 	if (!w->is_dry_run)
-		return fsd_step_ask(w, call, &output);
+		return fsd_step_ask(w, call, NULL);
 	json_decref(call.words);
 	return 0;
 }

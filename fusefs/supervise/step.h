@@ -20,10 +20,12 @@ struct fsd_call {
 
 /* An array of the strings up to NULL, which may hold any bytes. */
 json_t *fsd_words(const char *first, ...) __attribute__((sentinel));
+/* An array of the parts of `text` between any of the `separators`. */
+json_t *fsd_words_of(const char *text, const char *separators);
 /* Appends the array `more` to `words`, and returns `words`. `more` stays the caller's. */
 json_t *fsd_words_and(json_t *words, json_t *more);
 
-/* Runs a program that changes nothing. The caller frees its output `*out`, which is also set after a failure.
+/* Runs a program that changes nothing. The caller frees its output `*out`, which is also set after a failure; `out` may be NULL.
  * -ENOENT: it is not installed; -EIO: it failed; -ETIMEDOUT or -ECANCELED: it was killed. */
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out);
 

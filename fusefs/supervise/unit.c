@@ -48,17 +48,12 @@ static int show(struct fsd_workload *w, const char *properties, json_t *names, j
 /* The units that a property lists. systemctl quotes a name that has a backslash, and doubles that. */
 static json_t *names_in(const json_t *unit, const char *property)
 {
-	AUTO_FREE char *copy = strdup(fsd_unit_property(unit, property));
-	json_t *names = json_array();
-	char *rest = NULL;
+	char text[TEXT_SIZE];
 
-	for (char *name = copy ? strtok_r(copy, " \"", &rest) : NULL; name;
-	     name = strtok_r(NULL, " \"", &rest)) {
-		for (char *at = name; (at = strstr(at, "\\\\")); at++)
-			memmove(at, at + 1, strlen(at));
-		json_array_append_new(names, json_string_nocheck(name));
-	}
-	return names;
+	snprintf(text, sizeof(text), "%s", fsd_unit_property(unit, property));
+	for (char *at = text; (at = strstr(at, "\\\\")); at++)
+		memmove(at, at + 1, strlen(at));
+	return fsd_words_of(text, " \"");
 }
 
 static bool says(const json_t *unit, const char *property, const char *value)
@@ -172,7 +167,6 @@ static int start(struct fsd_workload *w)
 {
 	json_auto_t *units = json_array();
 	const size_t first = json_is_true(json_object_get(w->memory, "is_job"));
-	AUTO_FREE char *ignored = NULL;
 
 	/* A socket refuses to start after its service. */
 	for (size_t i = json_array_size(units_of(w)); i-- > first;)
@@ -180,7 +174,7 @@ static int start(struct fsd_workload *w)
 	/* This clears the start limit and the count of restarts. It fails for a unit that is not loaded, which has neither. */
 	if (!w->is_dry_run)
 		fsd_step_ask(w, (struct fsd_call){.words = systemctl("reset-failed", units_of(w))},
-			     &ignored);
+			     NULL);
 	return fsd_step_run(w, (struct fsd_call){.words = systemctl("start", units),
 						 .limit_ms = FSD_STEP_NO_LIMIT,
 						 .is_cancellable = true});

@@ -74,13 +74,11 @@ static bool was_stopped(const json_t *service)
 
 static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 {
-	if (!strncmp(fsd_unit_property(service, "SubState"), "auto-restart",
-		     strlen("auto-restart")))
-		return can_be_triggered && is(service, "Type", "oneshot") ? FSD_PHASE_UP
-									  : FSD_PHASE_ENDED;
 	/* A job that a timer starts may fail without harm. */
 	if (can_be_triggered && is(service, "Type", "oneshot"))
 		return FSD_PHASE_UP;
+	if (strstr(fsd_unit_property(service, "SubState"), "auto-restart"))
+		return FSD_PHASE_ENDED;
 	if (is(service, "ActiveState", "deactivating"))
 		return FSD_PHASE_STOPPING;
 	if (!is_down(service) && number(service, "NRestarts"))
