@@ -1,0 +1,123 @@
+"""`dqlitefs run --container` and --compose with the engines of two releases of Debian."""
+
+import lan
+import pytest
+import systems
+from supervision import MOUNT, PEER, RUN, Site, wait
+
+pytestmark = pytest.mark.soak
+
+IMAGE = """root=$(mktemp -d -p /var/tmp); chmod 755 "$root"; cd "$root"
+for file in /bin/dash /bin/sleep /bin/rm $(ldd /bin/dash | grep -o '/[^ ]*'); do install -D "$file" ".$file"; done
+tar -c . | {engine} import --change 'ENV PATH=/bin' \\
+    --change 'CMD ["/bin/dash", "/srv/beats/app.sh", "/data"]' - localhost/app:1
+"""
+OPTIONS = f"--user 1000:1000 --network none -v {MOUNT}:/data -v /srv/beats:/srv/beats localhost/app:1"
+
+COMPOSE = f"""version: "2.4"
+services:
+  migrate:
+    image: localhost/app:1
+    network_mode: none
+    command: [/bin/sleep, "0"]
+  app:
+    image: localhost/app:1
+    network_mode: none
+    depends_on: [migrate]
+    user: "1000:1000"
+    restart: unless-stopped
+    volumes: ["{MOUNT}:/data", "/srv/beats:/srv/beats"]
+"""
+
+
+@pytest.fixture(scope="module", params=["trixie", "bookworm"])
+def machine(request, module_directory):
+    directory = module_directory / f"{module_directory.name}-{request.param}"
+    directory.mkdir()
+    with lan.booted_machines(directory, systems.Stock(request.param), 1) as (machine,):
+        machine.install()
+        if request.param == "bookworm":  # its crun raises a limit, which these machines may not
+            machine.sh("cat >>/etc/containers/containers.conf", '[engine]\nruntime = "runc"\n')
+        machine.sh("systemctl enable --now docker; systemctl enable podman-restart")
+        for engine in ("podman", "docker"):
+            machine.sh(IMAGE.format(engine=engine))
+        yield Site(machine)
+
+
+@pytest.fixture
+def site(machine):
+    machine.lead(MOUNT)
+    yield machine
+    try:
+        machine.end()
+    finally:
+        machine.sh("for engine in podman docker; do $engine ps -aq | xargs -r $engine rm -f; done")
+        machine.sh("rm -rf /etc/dqlitefs/held")
+
+
+def stops_what_an_operator_starts_on_a_follower(site, command):
+    count = len(site.instances())
+    site.lead(PEER)
+    site.wait_state("standby")
+    site.sh(command)
+    wait("the supervisor has stopped it", lambda: len(site.instances()) > count and not site.is_running())
+    site.lead(MOUNT)
+    site.wait_instance(count + 2)
+
+
+@pytest.mark.parametrize("engine", ["podman", "docker"])
+def test_container_fails_over(site, engine):
+    site.sh(f"{engine} run -d --name app --restart always {OPTIONS}")
+    wait("it runs as before", site.instances)
+    site.supervise("container = app", f"{engine} {{}} app")
+    site.wait_instance(2)
+    site.follows_leadership()
+    site.obeys_an_operator()
+    stops_what_an_operator_starts_on_a_follower(site, f"{engine} start app")
+    count = len(site.instances())
+    site.sh(f"{engine} stop app; {engine} rm app; {engine} run -d --name app --restart always {OPTIONS}")  # an upgrade
+    assert site.wait_instance(count + 1)["failures"] == 0
+    site.restarts_after_any_exit()
+    count = len(site.instances())
+    site.operate("kill")
+    assert site.wait_instance(count + 1)["failures"] == 3
+    site.stops_for_maintenance_and_umount()
+    site.reopens_its_files()
+    site.waits_for_its_supervisor_after_a_reboot()
+    site.outlives_no_supervisor()
+    site.sh(f"systemctl stop {RUN}")
+    site.release()
+    assert site.sh(f"{engine} inspect -f '{{{{.HostConfig.RestartPolicy.Name}}}}' app") == "always"
+    assert site.sh("find /etc -name '*dqlitefs*.conf' -o -path '*/held/*'") == ""
+
+
+def compose_project_fails_over(site, engine, command):
+    """This machine has no containers yet, as one that has just joined."""
+    site.sh("mkdir -p '/srv/my app'; cat >'/srv/my app/compose.yaml'", COMPOSE)
+    compose = f"cd '/srv/my app'; {command}"
+    site.supervise(f"compose = /srv/my app\nengine = {engine}", f"{compose} {{}}")
+    site.wait_instance(1)
+    site.follows_leadership()
+    site.obeys_an_operator()
+    stops_what_an_operator_starts_on_a_follower(site, f"{compose} up -d --force-recreate")
+    site.restarts_after_any_exit()
+    site.stops_for_maintenance_and_umount()
+    site.reopens_its_files()
+    site.waits_for_its_supervisor_after_a_reboot()
+
+
+def test_compose_project_fails_over_with_docker(site):
+    compose_project_fails_over(site, "docker", "docker-compose")
+
+
+@pytest.mark.parametrize("machine", ["trixie"], indirect=True)
+def test_compose_project_fails_over_with_podman(site):
+    site.sh("systemctl enable --now podman.socket")
+    compose_project_fails_over(site, "podman", "podman compose")
+
+
+def test_container_that_a_stop_would_remove_is_refused(machine):
+    machine.sh(f"docker create --rm --name brief {OPTIONS}")
+    result = machine.machine.run(f"dqlitefs run {MOUNT} --container brief")
+    machine.sh("docker rm brief")
+    assert result.code == 1 and "without --rm" in result.err

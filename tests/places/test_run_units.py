@@ -1,0 +1,201 @@
+"""`dqlitefs run --service` under a real systemd, and --container with a stand-in for the engine, in one boot."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from booted import Systemd
+from supervision import ADDRESSES, MOUNT, PEER, RUN, Site, wait
+
+COMMAND = f"/bin/sh /srv/beats/app.sh {MOUNT}"
+SANDBOX = f"User=app\nProtectSystem=strict\nPrivateTmp=yes\nReadWritePaths={MOUNT} /srv/beats\n"
+UNITS = "/etc/systemd/system"
+
+
+@pytest.fixture(scope="module")
+def machine(module_directory):
+    with Systemd(module_directory) as machine:
+        for directory in (module_directory / "usr/sbin", module_directory / "usr/local/sbin"):  # before any real client
+            directory.mkdir(parents=True, exist_ok=True)
+            shutil.copy(Path(__file__).with_name("fake-engine.sh"), directory / "docker")
+        machine.boot()
+        yield Site(machine)
+
+
+@pytest.fixture
+def site(machine):
+    machine.lead(MOUNT)
+    yield machine
+    machine.end()
+    assert machine.sh("find /etc -name '*dqlitefs*.conf' -o -path '*/held/*'") == ""
+
+
+def supervise(site, name, service, options=""):
+    site.machine.write(f"{UNITS}/{name}.service", f"[Service]\n{service}\n")
+    site.supervise(f"service = {name}\n{options}", f"systemctl {{}} {name}")
+
+
+def test_enabled_unit_runs_only_under_its_supervisor_on_the_leader(site):
+    text = f"[Service]\n{SANDBOX}ExecStart={COMMAND}\nRestart=on-failure\n[Install]\nWantedBy=multi-user.target\n"
+    site.machine.write(f"{UNITS}/app.service", text)
+    site.sh("systemctl enable --now app")
+    wait("it runs as before", site.instances)
+    site.supervise("service = app", "systemctl {} app")
+    site.wait_instance(2)
+    site.lead(PEER)
+    site.wait_state("standby")
+    site.sh("systemctl start app; systemctl restart app; systemctl try-restart app")  # as a package's postinst does
+    assert not site.is_running()
+    site.lead(MOUNT)
+    site.wait_instance(3)
+    site.stops_for_maintenance_and_umount()
+    site.reopens_its_files()
+    refused = site.machine.run(f"dqlitefs run {MOUNT} --service app --release")
+    assert refused.code == 1 and "supervises app.service" in refused.err
+    site.sh(f"systemctl kill --signal=KILL {RUN}; systemctl stop {RUN}")
+    assert not site.is_running()
+    site.release()
+    site.sh("systemctl start app; systemctl is-active app; systemctl disable --now app")
+    assert site.sh(f"cat {UNITS}/app.service") == text.strip()
+
+
+def test_operator_stops_and_restarts_a_unit_but_its_exits_are_failures(site):
+    """The unit is not enabled, so systemd would forget it. Its name has an escape, and its start limit is low."""
+    name = r"my\x2dapp"
+    limit = "[Unit]\nStartLimitBurst=3\nStartLimitIntervalSec=1h\n"
+    site.machine.write(f"{UNITS}/{name}.service", f"{limit}[Service]\nExecStart={COMMAND}\n")
+    site.supervise(f"service = {name}", f"systemctl {{}} '{name}'")
+    site.wait_instance(1)
+    site.obeys_an_operator()
+    site.restarts_after_any_exit()
+
+
+@pytest.mark.soak
+def test_enabled_unit_stops_before_its_node_and_waits_after_a_reboot(site):
+    supervise(site, "enabled", f"{SANDBOX}ExecStart={COMMAND}\n[Install]\nWantedBy=multi-user.target")
+    site.sh("systemctl enable enabled")
+    site.wait_instance(1)
+    site.waits_for_its_supervisor_after_a_reboot()
+    site.sh("systemctl disable enabled")
+
+
+@pytest.mark.soak
+def test_forking_unit_outlives_no_supervisor(site):
+    supervise(site, "forking", f"Type=forking\nRestart=always\nExecStart=/bin/sh -c '{COMMAND} &'")
+    site.wait_instance(1)
+    site.outlives_no_supervisor()
+
+
+@pytest.mark.soak
+def test_notify_unit_starts_until_ready_and_a_slow_restart_fails_no_check(site):
+    script = f"until [ -e /srv/beats/ready ]; do sleep 0.1; done; systemd-notify --ready; exec {COMMAND}"
+    health = "health = test ! -e /srv/beats/sick || ! echo >>/srv/beats/misses\n"
+    health += "health-interval = 0.1\nhealth-retries = 1"
+    supervise(site, "notify", f"Type=notify\nNotifyAccess=all\nExecStart=/bin/sh -c '{script}'", health)
+    wait("systemd waits for it", lambda: site.sh("systemctl show -P SubState notify") == "start")
+    assert site.report()["state"] == "starting"
+    site.lead(PEER)  # cancels the start
+    site.wait_state("standby")
+    (site.beats / "ready").touch()
+    site.lead(MOUNT)
+    site.wait_instance(1)
+    site.sh("cd /srv/beats; touch linger; systemctl restart --no-block notify; touch sick misses")
+    wait("several checks have failed", lambda: len((site.beats / "misses").read_text()) > 3)
+    site.sh("cd /srv/beats; rm sick linger")
+    assert site.wait_instance(2)["failures"] == 0
+    (site.beats / "sick").touch()
+    wait("it has failed", lambda: site.report()["last_failure"] == "its health check failed")
+    (site.beats / "sick").unlink()
+
+
+@pytest.mark.soak
+def test_crashes_that_systemd_restarts_move_leadership(site):
+    service = f"Restart=always\nRestartSec=0\nExecStart={COMMAND}"
+    site.sh(f"systemd-run --unit=peer dqlitefs run {PEER} --on-leader --failover-after 1 -- sleep 600")
+    site.lead(PEER)
+    supervise(site, "crashing", service, "failover-after = 1")
+    site.wait_state("standby")
+    site.lead(MOUNT, keep=1)
+    site.wait_instance(1)
+    site.make_exit(1)
+    wait("the other node runs it", lambda: f"running on {ADDRESSES[PEER]}" in site.sh(f"dqlitefs status {PEER}"))
+    wait("the instance has ended", lambda: not site.is_running())
+    site.sh("systemctl stop peer")
+
+
+@pytest.mark.soak
+def test_process_that_kill_mode_spares_is_ended(site):
+    supervise(site, "sparing", f"KillMode=process\nExecStart=/bin/sh -c '{COMMAND} & wait'")
+    site.wait_instance(1)
+    site.follows_leadership()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    "kind, lines, service",
+    [
+        ("socket", "ListenStream=8099", f"ExecStart={COMMAND}"),
+        ("timer", "OnActiveSec=1h", f"Type=oneshot\nExecStart={COMMAND}"),
+    ],
+    ids=["socket", "timer"],
+)
+def test_trigger_moves_with_its_service(site, kind, lines, service):
+    unit = f"by-{kind}.{kind}"
+    site.machine.write(f"{UNITS}/{unit}", f"[{kind.title()}]\n{lines}\n[Install]\nWantedBy=multi-user.target\n")
+    site.machine.write(f"{UNITS}/by-{kind}.service", f"[Service]\n{service}\n")
+    site.sh(f"systemctl enable {unit}")
+    site.supervise(f"service = {unit if kind == 'timer' else 'by-socket'}", None)
+    site.wait_state("running")
+    assert site.sh(f"systemctl is-active {unit}") == "active"
+    assert site.sh(f"systemctl show -P ActiveState by-{kind}") == ("inactive" if kind == "timer" else "active")
+    site.lead(PEER)
+    site.wait_state("standby")
+    site.sh(f"systemctl start {unit}; ! systemctl is-active {unit} by-{kind}")
+    site.sh(f"systemctl disable {unit}")
+
+
+@pytest.mark.parametrize(
+    "options, code, words",
+    [
+        ("--service missing", 1, "no unit missing.service"),
+        ("--service multi-user.target", 1, "is no service"),
+        ("--service 'a*'", 1, "no name of a unit"),
+        ("--service systemd-logind", 1, "is masked"),
+        ("--container missing --engine docker", 1, "no container missing"),
+        ("--compose /srv", 1, "has no compose.yaml"),
+        ("--service a --container b", 2, "only one of"),
+        ("--service a --engine docker", 2, "--engine needs"),
+        ("--container a --engine lxc", 2, "podman or docker"),
+        ("--service a -- sleep 1", 2, "its own command"),
+        ("--release -- true", 2, "need --service"),
+    ],
+)
+def test_mistake_is_named(machine, options, code, words):
+    result = machine.machine.run(f"dqlitefs run {MOUNT} {options}")
+    assert result.code == code and words in result.err, result
+
+
+def test_container_runs_only_on_the_leader_and_ends_without_its_engine(site):
+    site.sh("docker create")
+    site.supervise("container = app\nengine = docker", "docker {} app")
+    site.wait_instance(1)
+    assert site.sh("cat /srv/engine/policy") == "no"
+    site.operate("restart")
+    assert site.wait_instance(2)["failures"] == 0
+    site.lead(PEER)
+    site.wait_state("standby")
+    site.sh("docker start app")
+    wait("the supervisor has stopped that", lambda: len(site.instances()) == 3 and not site.is_running())
+    site.lead(MOUNT)
+    site.wait_instance(4)
+    site.make_exit(3)
+    assert site.wait_instance(5)["last_failure"] == "it exited with code 3"
+    site.sh(f"sqlite3 {MOUNT}/new.db 'CREATE TABLE u(x)'; mv {MOUNT}/new.db {MOUNT}/app.db")  # revokes its handle
+    site.wait_instance(6)
+    site.sh("touch /srv/engine/down")
+    site.lead(PEER)
+    site.wait_state("standby")
+    assert not site.is_running()
+    site.sh(f"rm /srv/engine/down; systemctl stop {RUN}")
+    site.release()
+    assert site.sh("cat /srv/engine/policy") == "always"

@@ -1,0 +1,79 @@
+/* What `dqlitefs run` concludes from systemd's properties of a service. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "scope.h"
+#include "supervise/unit_state.h"
+
+#define ACTIVE "ActiveState=active\nMainPID=7\n"
+#define CLEAN "ActiveState=inactive\nResult=success\n"
+#define FAILED(result, how, status) \
+	"ActiveState=failed\nResult=" result "\nExecMainCode=" #how "\nExecMainStatus=" #status "\n"
+#define LEFT_FIRST "ActiveExitTimestampMonotonic=10\nExecMainExitTimestampMonotonic=20\n"
+#define EXITED_FIRST "ActiveExitTimestampMonotonic=20\nExecMainExitTimestampMonotonic=10\n"
+#define TRIGGER "\nActiveState=active\n"
+
+static struct fsd_sight judge(const char *properties)
+{
+	AUTO_FREE char *text = strdup(properties);
+	json_auto_t *units = fsd_unit_parse(text);
+
+	return fsd_unit_judge(units);
+}
+
+static void only_an_order_counts_as_a_stop(void **state)
+{
+	static const struct {
+		const char *properties;
+		enum fsd_phase phase;
+	} rows[] = {
+		{ACTIVE, FSD_PHASE_UP},
+		{"ActiveState=reloading\n", FSD_PHASE_UP},
+		{"ActiveState=activating\nSubState=start\n", FSD_PHASE_STARTING},
+		{CLEAN "Job=12\n", FSD_PHASE_STARTING},
+		{"ActiveState=deactivating\n", FSD_PHASE_STOPPING},
+		{CLEAN LEFT_FIRST, FSD_PHASE_STOPPED},
+		{FAILED("exit-code", 1, 143) LEFT_FIRST, FSD_PHASE_STOPPED},
+		{FAILED("timeout", 2, 9) LEFT_FIRST, FSD_PHASE_STOPPED},
+		{CLEAN EXITED_FIRST, FSD_PHASE_ENDED},
+		{CLEAN, FSD_PHASE_ENDED},
+		{FAILED("exit-code", 1, 143) EXITED_FIRST, FSD_PHASE_ENDED},
+		{FAILED("exit-code", 1, 1) LEFT_FIRST, FSD_PHASE_ENDED},
+		{FAILED("watchdog", 3, 6) LEFT_FIRST, FSD_PHASE_ENDED},
+		{"ActiveState=activating\nSubState=auto-restart\n", FSD_PHASE_ENDED},
+		{"ActiveState=activating\nSubState=auto-restart-queued\n", FSD_PHASE_ENDED},
+		{ACTIVE "NRestarts=1\n", FSD_PHASE_ENDED},
+		{CLEAN EXITED_FIRST TRIGGER, FSD_PHASE_UP},
+		{FAILED("exit-code", 1, 1) EXITED_FIRST TRIGGER, FSD_PHASE_ENDED},
+		{FAILED("exit-code", 1, 1) "Type=oneshot\n" TRIGGER, FSD_PHASE_UP},
+	};
+
+	for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+		if (judge(rows[i].properties).phase != rows[i].phase)
+			fail_msg("%s", rows[i].properties);
+	assert_string_equal(judge(FAILED("signal", 2, 9)).cause, "it exited with code 137");
+}
+
+static void gone_means_no_process_job_or_trigger(void **state)
+{
+	assert_true(judge(CLEAN "Job=\nControlGroup=\n\nActiveState=failed\n").is_gone);
+	assert_false(judge(ACTIVE).is_gone);
+	assert_false(judge(CLEAN "Job=12\n").is_gone);
+	assert_false(judge(CLEAN "ControlGroup=/system.slice/app.service\n").is_gone);
+	assert_false(judge(CLEAN TRIGGER).is_gone);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(only_an_order_counts_as_a_stop),
+		cmocka_unit_test(gone_means_no_process_job_or_trigger),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
