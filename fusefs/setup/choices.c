@@ -6,6 +6,7 @@
 #include "client/cli.h"
 #include "daemon/data_disk.h"
 #include "node/identity.h"
+#include "node/parse.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/application.h"
@@ -89,7 +90,8 @@ static void take_defaults(struct fsd_job *job)
 
 static bool fits_together(const struct fsd_job *job)
 {
-	const char *const *of = job->plan.of;
+	const char *const *of = job->plan.of, *why;
+	uint64_t keep_ms;
 
 	if (fsd_setup_application_key(&job->plan) == FSD_PLAN_KEYS)
 		return fsd_setup_fail("name the application that uses %s with --service, "
@@ -111,6 +113,12 @@ static bool fits_together(const struct fsd_job *job)
 					: of[FSD_PLAN_ARCHIVE_COMMAND] && of[FSD_PLAN_ARCHIVE_KEEP])
 		return fsd_setup_fail("to expire uploaded files, give all of --archive-command, "
 				      "--archive-keep, --archive-list and --archive-delete");
+	/* A server's next base may need older commits than the others' do. Only its previous base keeps those in the store. */
+	if (of[FSD_PLAN_ARCHIVE_DELETE] &&
+	    !fsd_duration_parse(of[FSD_PLAN_ARCHIVE_KEEP], FSD_DAY_MS, &keep_ms, &why) &&
+	    keep_ms < 2 * FSD_DAY_MS)
+		return fsd_setup_fail(
+			"all servers upload their daily backups to one store: give --archive-keep at least 2 days");
 	return true;
 }
 

@@ -31,15 +31,16 @@ const char *fsd_invitation_text(const struct fsd_invitation *invitation)
 			  invitation->secret);
 	AUTO_FREE char *json = json_dumps(object, JSON_COMPACT);
 	const char *body = json ? fsd_setup_text("%s%s", json, checksum(json, strlen(json))) : NULL;
-	AUTO_FREE unsigned char *encoded = body ? malloc(2 * strlen(body) + 4) : NULL;
+	char *encoded = body ? fsd_setup_text("%*s", 2 * (int)strlen(body), "") : NULL;
 	const char *lines = "";
 	int len;
 
 	if (!encoded)
 		abort();
-	len = EVP_EncodeBlock(encoded, (const unsigned char *)body, (int)strlen(body));
+	len = EVP_EncodeBlock((unsigned char *)encoded, (const unsigned char *)body,
+			      (int)strlen(body));
 	for (int at = 0; at < len; at += LINE_LEN)
-		lines = fsd_setup_text("%s%.*s\n", lines, LINE_LEN, (const char *)encoded + at);
+		lines = fsd_setup_text("%s%.*s\n", lines, LINE_LEN, encoded + at);
 	return fsd_setup_text("-----BEGIN DQLITEFS INVITATION-----\n%s"
 			      "-----END DQLITEFS INVITATION-----\n",
 			      lines);
@@ -93,12 +94,14 @@ static char *read_text(const char *path)
 /* Returns a new object, or NULL if the text is damaged. */
 static json_t *decode(const char *encoded, size_t encoded_len)
 {
-	AUTO_FREE char *body = calloc(1, encoded_len + 1);
+	char *body = fsd_setup_text("%*s", (int)encoded_len, "");
+	const int padded_len = EVP_DecodeBlock((unsigned char *)body,
+					       (const unsigned char *)encoded, (int)encoded_len);
 	size_t len;
 
-	if (!body || EVP_DecodeBlock((unsigned char *)body, (const unsigned char *)encoded,
-				     (int)encoded_len) < 0)
+	if (padded_len < 0)
 		return NULL;
+	body[padded_len] = '\0';
 	len = strlen(body);
 	if (len < SUM_LEN || strcmp(body + len - SUM_LEN, checksum(body, len - SUM_LEN)) != 0)
 		return NULL;

@@ -163,8 +163,11 @@ int fsd_setup(const struct fsd_setup_request *request)
 		fsd_setup_fail("setup needs root: run it with sudo");
 		return FSD_EXIT_FAILED;
 	}
-	if (!request->is_dry_run && fsd_machine_has_systemd() && (lock_fd = take_lock()) < 0)
-		return FSD_EXIT_FAILED;
+	if (!request->is_dry_run && fsd_machine_has_systemd()) {
+		lock_fd = take_lock();
+		if (lock_fd < 0)
+			return FSD_EXIT_FAILED;
+	}
 	umask(022);
 	job = (struct fsd_job){.request = request};
 	if (!open_job(&job))

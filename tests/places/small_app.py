@@ -13,7 +13,8 @@ SCRIPT = """{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc
     sqlite3 -bail "$(cat "$0.directory")/app.db"
 """
 UNIT = "[Service]\nUser={user}\nExecStart=/bin/sh /srv/{name}.sh\n[Install]\nWantedBy=multi-user.target\n"
-DATA = """sqlite3 app.db "PRAGMA journal_mode=WAL; CREATE TABLE starts(host); CREATE TABLE t(x); INSERT INTO t VALUES('old')"
+DATA = """sqlite3 app.db "PRAGMA journal_mode=WAL; CREATE TABLE starts(host);
+    CREATE TABLE t(x); INSERT INTO t VALUES('old')"
 mkdir uploads; echo picture >uploads/one; chown -R app:app .; chmod 750 .
 """
 # Everything that setup may change.
@@ -96,4 +97,5 @@ class App:
 
     def assert_nothing_is_left(self):
         assert not [path for path in self.file("").rglob("*") if path.name.startswith(f"{self.instance}.")]
-        assert not self.machine.sh(f"find /etc/systemd/system -path '*dqlitefs*{self.name}.*' -o -path '*/{self.name}.*.d/*'")
+        ours = f"-path '*dqlitefs*{self.name}.*' -o -path '*/{self.name}.*.d/*'"
+        assert not self.machine.sh(f"find /etc/systemd/system {ours}")

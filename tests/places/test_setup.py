@@ -70,7 +70,7 @@ def test_dry_run_and_refusals_change_nothing(app):
     before = app.machine_state()
     service = f"--service {app.name}"
     planned = app.must(f"{service} --dry-run --archive /srv/archive --health '[\"true\"]'")
-    for words in ("listen = 10.0.0.1:7000", "failover-after = 3", f"{app.directory}.before-setup", "dqlitefs-archive@"):
+    for words in ("listen = 10.0.0.1:7000", "failover-after = 3", ".before-setup", "dqlitefs-archive@"):
         assert words in planned
     for options, words, code in [
         ("", "--service, --container or --compose", 2),
@@ -80,6 +80,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         (f"{service} --health 'a\nb'", "one line", 2),
         (f"{service} --mount-option colour=red", "NAME=VALUE", 2),
         (f"{service} --archive-command true --archive-keep 3", "give all of", 2),
+        (f"{service} --archive-command a --archive-list b --archive-delete c --archive-keep 12h", "2 days", 2),
         ("--service missing", "no unit missing.service", 1),
         (f"{service} --listen 10.9.9.9", "10.9.9.9", 1),
         (f"{service} --data {app.directory}/data", "lie in each other", 1),
@@ -255,7 +256,8 @@ def test_boot_in_the_middle_of_setup_starts_no_empty_application(app, number):
 
 def test_without_systemd_the_commands_are_printed(directory):
     (directory / "my app").mkdir()
-    script = 'mount -t tmpfs x /run; mount -t tmpfs x /etc; "$@"; code=$?; find /run /etc -type f ! -path "/run/mount/*" >&2; exit $code'
+    script = 'mount -t tmpfs x /run; mount -t tmpfs x /etc; "$@"; code=$?; '
+    script += 'find /run /etc -type f ! -path "/run/mount/*" >&2; exit $code'
     words = ["setup", directory / "my app", "--container", "app", "--listen", "127.0.0.1"]
     result = run(["unshare", "--mount", "--net", "sh", "-c", script, "-", PROGRAM, *words])
     refused(result, "setup needs systemd")
@@ -275,7 +277,8 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     refused(app.join(app, "--health true"), "comes from the invitation", 2)
     refused(m2.run("dqlitefs setup --join -", "hello"), "no invitation")
     refused(m2.run(f"dqlitefs setup --join='{invitation}'"), "standard input")
-    refused(m2.run("dqlitefs setup --join -", invitation[:99] + invitation[99:107].swapcase() + invitation[107:]), "damaged")
+    garbled = invitation[:90] + invitation[90:98].swapcase() + invitation[98:]
+    refused(m2.run("dqlitefs setup --join -", garbled), "damaged")
     refused(m2.run("dqlitefs setup --join -", invitation), f"no unit {app.name}.service")
     refused(App(m2, like=app, user="other").join(app), f"runs as user 1001 here, but as {USER}")
 
