@@ -1,6 +1,7 @@
 /* See checks.h. */
 #include "setup/checks.h"
 
+#include <glob.h>
 #include <libgen.h>
 #include <string.h>
 #include <unistd.h>
@@ -43,8 +44,13 @@ static bool check_directory(struct fsd_job *job)
 			       "%s does not exist: give the directory with the application's "
 			       "data, or create it for a new application",
 			       job->mountpoint);
-	if (!link || fsd_job_is_tiebreaker(job) ||
-	    (!fsd_path_resolve(link, target) && !strcmp(target, job->mountpoint)))
+	if (fsd_job_is_tiebreaker(job))
+		return !fsd_setup_exists(job->mountpoint) ||
+		       fsd_directory_is_empty(job->mountpoint) ||
+		       fsd_setup_fail(
+			       "%s has files, and a tiebreaker runs no application: stop the one that uses them, and move them away",
+			       job->mountpoint);
+	if (!link || (!fsd_path_resolve(link, target) && !strcmp(target, job->mountpoint)))
 		return true;
 	return fsd_setup_fail("on the first machine %s leads to %s, but not here, so the "
 			      "application could miss the mount: create the same symbolic link, "
@@ -74,6 +80,33 @@ static bool check_data(struct fsd_job *job)
 				      data);
 	return job->plan.of[FSD_PLAN_JOIN] ||
 	       fsd_directory_can_be_copied(job->mountpoint, data, LOG_BYTES);
+}
+
+/* Two supervisors would start and stop it against each other. */
+static bool check_other_directories(struct fsd_job *job)
+{
+	const enum fsd_plan_key key = fsd_setup_application_key(&job->plan);
+	const char *own = fsd_job_file(job, "json");
+	glob_t records = {0};
+	bool is_free = true;
+
+	if (is_new(job) && !fsd_job_is_tiebreaker(job))
+		glob(FSD_SETUP_ETC "/setup/*.json", 0, NULL, &records);
+	for (size_t i = 0; is_free && i < records.gl_pathc; i++) {
+		json_auto_t *object = json_load_file(records.gl_pathv[i], 0, NULL);
+		struct fsd_plan other;
+
+		if (strcmp(records.gl_pathv[i], own) != 0 &&
+		    fsd_plan_of_json(object, FSD_PLAN_KEYS, &other) &&
+		    !fsd_plan_says(&other, FSD_PLAN_STAGE, "planned") && !other.of[FSD_PLAN_ROLE] &&
+		    fsd_plan_says(&other, key, job->plan.of[key]))
+			is_free = fsd_setup_fail(
+				"%s is already set up with %s, and can follow only one cluster: keep all of its data in that directory, or undo that setup first",
+				fsd_setup_application_name(&job->plan),
+				other.of[FSD_PLAN_DIRECTORY]);
+	}
+	globfree(&records);
+	return is_free;
 }
 
 static bool check_services(struct fsd_job *job)
@@ -168,6 +201,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_setup_application_find,
 		fsd_choices_check_changes,
 		fsd_setup_application_check,
+		check_other_directories,
 		check_services,
 		check_data,
 		check_archive,

@@ -37,6 +37,7 @@ static bool take_invitation(struct fsd_job *job)
 
 	if (job->stage == FSD_STAGE_RETIRED) {
 		job->plan = job->record = (struct fsd_plan){0};
+		job->plan.of[FSD_PLAN_WAS_RETIRED] = "yes";
 		job->stage = FSD_STAGE_PLANNED;
 	} else if (!is_same && job->stage != FSD_STAGE_PLANNED) {
 		return fsd_setup_fail("%s belongs to another cluster than the invitation: to give "

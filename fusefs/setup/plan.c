@@ -33,6 +33,7 @@ static const char *const names[FSD_PLAN_KEYS] = {
 	[FSD_PLAN_JOIN] = "join",
 	[FSD_PLAN_STAGE] = "stage",
 	[FSD_PLAN_WAS_RUNNING] = "was-running",
+	[FSD_PLAN_WAS_RETIRED] = "was-retired",
 	[FSD_PLAN_ORIGINAL] = "original",
 	[FSD_PLAN_EXPORT] = "export",
 	[FSD_PLAN_ARCHIVED] = "archived",

@@ -39,6 +39,7 @@ enum fsd_plan_key {
 	/* Progress. */
 	FSD_PLAN_STAGE,
 	FSD_PLAN_WAS_RUNNING, /* set if the application ran before setup */
+	FSD_PLAN_WAS_RETIRED, /* set if the machine had left an earlier cluster, and still held it */
 	FSD_PLAN_ORIGINAL,    /* where the directory's files are, or are about to be */
 	FSD_PLAN_EXPORT,      /* where the undo collects the plain files */
 	FSD_PLAN_ARCHIVED,    /* the directory that the archiver was last started with */

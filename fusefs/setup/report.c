@@ -113,9 +113,12 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 	case FSD_STAGE_MOVED:
 	case FSD_STAGE_LEAVING:
 	case FSD_STAGE_EXPORTING:
-		return fsd_setup_text("Nothing is lost, but %s may be stopped here.\n"
-				      "To finish the setup:  %s\nTo undo it:           %s --undo\n",
-				      name, setup, setup);
+		return fsd_setup_text(
+			"Nothing is lost%s.\nTo finish the setup:  %s\nTo undo it:           %s --undo\n",
+			fsd_job_is_tiebreaker(job)
+				? ""
+				: fsd_setup_text(", but %s may be stopped here", name),
+			setup, setup);
 	default:
 		return fsd_setup_text("Nothing is lost. To finish the undo:  %s --undo\n", setup);
 	}

@@ -79,7 +79,8 @@ static bool configure_node(struct fsd_job *job)
 
 static bool record_if_new(struct fsd_job *job)
 {
-	return job->stage != FSD_STAGE_PLANNED || fsd_job_save(job);
+	return job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_WAS_RETIRED] ||
+	       fsd_job_save(job);
 }
 
 /* ---- the move ----------------------------------------------------------------------------------- */

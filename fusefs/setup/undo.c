@@ -125,17 +125,25 @@ static bool return_original(struct fsd_job *job)
 	return put_in_place(job, job->plan.of[FSD_PLAN_ORIGINAL]);
 }
 
-static bool start_if_it_ran(struct fsd_job *job)
+static bool return_application(struct fsd_job *job)
 {
-	return !job->plan.of[FSD_PLAN_WAS_RUNNING] || fsd_setup_application_start(job);
+	if (job->plan.of[FSD_PLAN_WAS_RETIRED])
+		return fsd_job_enter(job, FSD_STAGE_RETIRED);
+	return fsd_setup_application_release(job) &&
+	       (!job->plan.of[FSD_PLAN_WAS_RUNNING] || fsd_setup_application_start(job)) &&
+	       remove_record(job);
 }
 
 static bool go_back(struct fsd_job *job)
 {
 	static fsd_step_fn *const steps[] = {
-		stop_node,	 move_data_aside, free_mountpoint,
-		return_original, remove_files,	  fsd_setup_application_release,
-		start_if_it_ran, remove_record,	  NULL,
+		stop_node,
+		move_data_aside,
+		free_mountpoint,
+		return_original,
+		remove_files,
+		return_application,
+		NULL,
 	};
 	static fsd_step_fn *const untouched[] = {remove_files, remove_record, NULL};
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
@@ -231,7 +239,7 @@ static bool release(struct fsd_job *job)
 			name_of(job), fsd_job_command(job, "setup"));
 		return true;
 	}
-	if (!fsd_setup_application_release(job) || !remove_record(job))
+	if (!remove_files(job) || !fsd_setup_application_release(job) || !remove_record(job))
 		return false;
 	conclude(job,
 		 fsd_setup_text("%s may start here again, also at the next boot. It would be a "

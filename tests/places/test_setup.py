@@ -131,6 +131,7 @@ def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
     before = app.machine_state()
     assert "nothing needed a change" in app.must()
     assert "nothing needed a change" in app.set_up("--listen 10.0.0.1")
+    refused(m.run(f"mkdir /srv/more; dqlitefs setup /srv/more --service {app.name}"), "is already set up with")
     refused(app.setup("--mode=all"), "--mode single, which cannot change")
     refused(app.setup("--mount-option log-size=1"), "is unchanged")
     refused(m.run("dqlitefs setup --join -", app.invitation()[:-90]), "incomplete")
@@ -288,6 +289,7 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
 
     second = App(m2, like=app)
     m2.sh(f"systemctl daemon-reload; echo own >{app.quoted}/own; ip route add prohibit 10.0.0.1")
+    refused(second.join(app, "--role=tiebreaker --listen 10.0.0.2"), "has files")
     result = second.join(app, "--listen 10.0.0.2")
     m2.sh("ip route del prohibit 10.0.0.1")
     refused(result, "firewall")
@@ -344,6 +346,10 @@ def test_changed_options_reach_the_others_and_a_machine_can_join_again(machines,
     assert "nothing needed a change" in app.join(second).out
     third.must("--undo")
     refused(third.setup(), "has left the cluster")
+    assert was_killed(third.join(app, prefix=killed_at("fsync", 10)))
+    third.must("--undo")
+    third.machine.sh(f"systemctl start {app.name}")
+    assert not third.pid(), "an attempt to join again leaves the application held"
     assert "Any one machine may fail" in third.join(app).out
     app.must("--address ''")
     assert not app.file("address/{}.conf").exists()
@@ -426,3 +432,19 @@ def test_archive_continues_after_the_loss_of_the_leader(machines, app, kind):
         assert leader.sql("SELECT x FROM t", f"{store}-restored") == ["old", "before", "after"]
     finally:
         app.machine.boot()
+
+
+@soak
+def test_join_through_a_firewall_that_is_open_one_way_is_no_success(machines, app):
+    app.set_up()
+    second, rule = App(machines[1], like=app), "to 10.0.0.2 ipproto tcp dport 7000 prohibit"
+    app.machine.sh(f"ip rule add {rule}")
+    try:
+        result = second.join(app)
+    finally:
+        app.machine.sh(f"ip rule del {rule}")
+    print(result.out, result.err)
+    refused(result, "firewall")
+    app.sql("INSERT INTO t VALUES('new')")
+    second.must()
+    assert second.sql("SELECT x FROM t") == ["old", "new"]
