@@ -62,6 +62,10 @@ static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
 {
 	int rc = wrep_file_admit_open(f);
 
+	/* No SQLite opens a -wal only for writing. A program that has just copied the database still counts as its user, but the
+	 * daemon's wal-index would not know the copied frames. */
+	if (!rc && f->kind == WREP_WAL && (flags & O_ACCMODE) == O_WRONLY && f->db->opens)
+		rc = wrep_side_refuse_stranger(f, flags, "the -wal", op);
 	if (!rc)
 		rc = checks->admit(f, flags, op);
 	if (!rc)

@@ -530,3 +530,14 @@ def test_left_side_file_can_be_renamed_and_is_a_copy_then(node, workspace):
         user.kill9()
     ok("cp", workspace.base / "x.db", node.path("y.db"))
     assert sql(node, "y.db", "SELECT x FROM t") == "1"
+
+
+def test_user_of_a_database_does_not_copy_over_its_wal(shared_cluster, db):
+    """`cp` counts as a user until the kernel has released its database. The daemon's wal-index would not know the frames."""
+    leader = shared_cluster.leader()
+    with closing(sqlite3.connect(leader.path(db), timeout=20)) as connection:
+        connection.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t(x); PRAGMA wal_checkpoint(TRUNCATE);")
+        with pytest.raises(OSError, match="busy"):
+            open(leader.path(f"{db}-wal"), "wb").close()
+        connection.executescript("INSERT INTO t VALUES(7)")
+    assert sql(leader, db, "SELECT x FROM t", busy_ms=20000) == "7"
