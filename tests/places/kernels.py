@@ -23,6 +23,7 @@ class Kernel:
     flavour: str  # of the package linux-image-FLAVOUR
     series: str  # what `uname -r` starts with
     page_bytes: int = 4096
+    more_modules: tuple = ()
 
     @property
     def architecture(self):
@@ -30,7 +31,7 @@ class Kernel:
 
     def directory(self):
         """Holds `vmlinuz` and `modules/`, whose files are to be loaded in the order of their names."""
-        return debian.cached(f"linux-{self.suite}-{self.flavour}", self._fetch)
+        return debian.cached("-".join(("linux", self.suite, self.flavour, *self.more_modules)), self._fetch)
 
     def _fetch(self, directory, scratch):
         apt = debian.Apt(scratch, self.architecture, self.suite)
@@ -41,7 +42,8 @@ class Kernel:
         release = image.name.removeprefix("vmlinuz-")
         shutil.copy(image, directory / "vmlinuz")
         debian.output("depmod", "-b", root, release)
-        plan = debian.output("modprobe", "-C", "/dev/null", "-d", root, "-S", release, "--show-depends", "-a", *MODULES)
+        modules = (*MODULES, *self.more_modules)
+        plan = debian.output("modprobe", "-C", "/dev/null", "-d", root, "-S", release, "--show-depends", "-a", *modules)
         (directory / "modules").mkdir()
         for number, path in enumerate(dict.fromkeys(re.findall(r"^insmod (\S+)", plan, re.M))):
             content = Path(path).read_bytes()

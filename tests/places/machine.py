@@ -98,9 +98,12 @@ class Machine:
         self.port.settimeout(scenario.PATIENCE + 30)
         self.answers = self.port.makefile("r", errors="backslashreplace")
 
+    def fill_root(self, root, program, machine, system):
+        image.make(root, program, machine, system)
+
     def make_disks(self, kernel, program, machine, system):
         root, initramfs = self.directory / "root", self.directory / "initramfs"
-        image.make(root, program, machine, system)
+        self.fill_root(root, program, machine, system)
         write_program(root / "init", INIT)
         shutil.copytree(kernel.directory() / "modules", initramfs / "modules")
         for name in ("dev", "root"):

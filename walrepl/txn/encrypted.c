@@ -12,7 +12,7 @@
 #define LINES_A_MINUTE 6
 #define SETUP                                                                                   \
 	"; an encrypted database works with PRAGMA cipher_plaintext_header_size=112 (SQLite3 "  \
-	"Multiple Ciphers: plaintext_header_size=100), a salt that the application keeps, and " \
+	"Multiple Ciphers: plaintext_header_size=96), a salt that the application keeps, and " \
 	"PRAGMA journal_mode=WAL before any other write (docs/encryption.md)"
 
 int wrep_encrypted_refuse(struct wrep_db *db, enum wrep_cipher_fault fault)
