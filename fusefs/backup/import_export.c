@@ -94,7 +94,7 @@ static void tell_if_local(struct copy *c, const char *path)
 }
 
 /* Is `name` that of a side file of a database in `dir_fd`? */
-static bool is_side_file_in(int dir_fd, const char *name)
+static bool is_side_file_in(int dir_fd, const char *name, bool counts_encrypted)
 {
 	char database[NAME_MAX + 1];
 	struct stat st;
@@ -104,19 +104,20 @@ static bool is_side_file_in(int dir_fd, const char *name)
 		return false;
 	snprintf(database, sizeof(database), "%.*s", (int)length, name);
 	return !fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
-	       wrep_is_database_at(dir_fd, database);
+	       wrep_is_database_at(dir_fd, database, counts_encrypted);
 }
 
-static bool is_side_file_of_database(const struct fsd_entry *e)
+/* In a mount, a file with an encrypted header is a regular one, and so are those that are named like its side files. */
+static bool is_side_file_of_database(const struct copy *c, const struct fsd_entry *e)
 {
-	return is_side_file_in(e->dir_fd, e->name);
+	return is_side_file_in(e->dir_fd, e->name, c->own_data);
 }
 
 /* A side file that has lost its database, as when a move is interrupted. SQLite would play it into the one at the destination. */
 static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
 {
-	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name) &&
-	       !is_side_file_of_database(e);
+	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name, false) &&
+	       !is_side_file_of_database(c, e);
 }
 
 static bool is_own_data(const struct copy *c, const struct stat *st)
@@ -203,7 +204,7 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 {
 	const unsigned left_out = c->left_out;
 
-	if (!is_side_file_of_database(e)) {
+	if (!is_side_file_of_database(c, e)) {
 		const int rv = c->file(c, e);
 
 		assert(!rv || (rv == -ESTALE && c->left_out == left_out));
@@ -220,7 +221,8 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 /* In a mount, a database with several names is read-only. So an import gives each name its own copy. */
 static bool is_imported_database(const struct copy *c, const struct fsd_entry *e)
 {
-	return c->own_data && S_ISREG(e->st.st_mode) && wrep_is_database_at(e->dir_fd, e->name);
+	return c->own_data && S_ISREG(e->st.st_mode) &&
+	       wrep_is_database_at(e->dir_fd, e->name, true);
 }
 
 /* Links the entry to the copy of an earlier name, or leaves it out. False: it needs a copy of its own. */
@@ -248,8 +250,8 @@ static bool copy_hard_link(struct copy *c, struct fsd_entry *e)
 /* A regular file or a symbolic link, which may have other names. */
 static int copy_name(struct copy *c, struct fsd_entry *e)
 {
-	const bool is_shared =
-		e->st.st_nlink > 1 && !is_side_file_of_database(e) && !is_imported_database(c, e);
+	const bool is_shared = e->st.st_nlink > 1 && !is_side_file_of_database(c, e) &&
+			       !is_imported_database(c, e);
 	const unsigned left_out = c->left_out;
 	int rv;
 

@@ -684,6 +684,9 @@ static void print_databases(json_t *status)
 			printf(" held by %s", fsd_client_text(db, "held_by", mode));
 		print_holder(db);
 		putchar('\n');
+		if (json_is_string(json_object_get(db, "encryption_refused")))
+			printf("  REFUSED a commit: %s\n",
+			       fsd_client_text(db, "encryption_refused", name));
 	}
 }
 

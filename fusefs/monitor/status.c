@@ -137,7 +137,7 @@ static json_t *members_json(const struct fsd_readings *r)
 
 static json_t *database_json(const struct wrep_db_status *db)
 {
-	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:b, s:o}",
+	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:b, s:o, s:s?}",
 			 "name", fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
 			 "checksum", fsd_hex_json(16, db->checksum), "page_size",
 			 fsd_number_json(db->page_size), "pages", fsd_number_json(db->page_count),
@@ -145,7 +145,8 @@ static json_t *database_json(const struct wrep_db_status *db)
 			 fsd_number_json(db->backlog_bytes), "long_wal_bytes",
 			 fsd_number_json(db->long_wal_bytes), "held_by",
 			 fsd_bytes_json(db->held_by), "damaged", (int)db->damaged, "uncommitted",
-			 (int)db->uncommitted, "delegation", delegation_json(&db->delegation));
+			 (int)db->uncommitted, "delegation", delegation_json(&db->delegation),
+			 "encryption_refused", db->cipher_refusal);
 }
 
 static json_t *databases_json(const struct fsd_readings *r)

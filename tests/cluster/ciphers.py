@@ -52,8 +52,8 @@ def unpack_pinned(directory, get_archive, *pin_fields):
 
 def sqlcipher_source(directory):
     """From Debian's source package. Returns the compiler's arguments."""
-    members = ("Makefile.in", "VERSION", "config.guess", "config.sub", "configure", "install-sh", "ltmain.sh", "manifest")
-    members += ("manifest.uuid", "sqlcipher.pc.in", "sqlite_cfg.h.in", "ext", "src", "tool")
+    members = ("Makefile.in", "VERSION", "config.guess", "config.sub", "configure", "install-sh", "ltmain.sh")
+    members += ("manifest", "manifest.uuid", "sqlcipher.pc.in", "sqlite_cfg.h.in", "ext", "src", "tool")
     unpack_pinned(
         directory,
         lambda fetch, pin: fetch.from_debian(pin, directory, directory / "log"),
@@ -75,7 +75,8 @@ def multiple_ciphers_source(directory):
     unpack_pinned(
         directory,
         pack,
-        *("SQLite3 Multiple Ciphers", "2.4.0", "74c2656c48cd481cf291ca5e80699ecc58b41a46a67be06d69a7fc0d6df44d1c", "2.4.0"),
+        *("SQLite3 Multiple Ciphers", "2.4.0"),
+        *("74c2656c48cd481cf291ca5e80699ecc58b41a46a67be06d69a7fc0d6df44d1c", "2.4.0"),
         *(("deps/sqlite3/sqlite3.c",), "", "", ""),
     )
     return ["deps/sqlite3/sqlite3.c"]

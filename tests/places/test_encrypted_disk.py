@@ -1,4 +1,4 @@
-"""The recipe of docs/encryption.md for a data directory on an encrypted disk, in a virtual machine. The disk is a file there."""
+"""The recipe of docs/encryption.md for an encrypted disk, in a virtual machine. The disk is a file there."""
 
 import shutil
 from dataclasses import replace

@@ -88,6 +88,7 @@ static bool is_blank(const uint8_t *page, size_t len)
 	return !page[0] && !memcmp(page, page + 1, len - 1);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 /* SQLite may never write a page that one transaction has allocated and freed. Page 2 is the first table's, or a pointer map. */
 static int check_ciphertext(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
 {
@@ -124,6 +125,7 @@ static int check_ciphertext(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
 			 "it looks encrypted, so its content needs the key");
 	return WREP_CHECKED_IN_PART;
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 #define TABLES "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT NULL"
 

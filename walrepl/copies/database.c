@@ -90,6 +90,7 @@ static int write_failed(int error, char problem[WREP_PROBLEM_SIZE])
 	return error;
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 static int copy_raw(struct wrep_raw *from, const char *to, wrep_progress_fn *progress, void *ctx,
 		    char problem[WREP_PROBLEM_SIZE])
 {
@@ -113,6 +114,7 @@ static int copy_raw(struct wrep_raw *from, const char *to, wrep_progress_fn *pro
 	}
 	return rv || !close(TAKE_FD(fd)) ? rv : write_failed(-errno, problem);
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progress, void *ctx,
 		       char problem[WREP_PROBLEM_SIZE])

@@ -151,12 +151,15 @@ static bool has_hot_journal(int dir_fd, const char *name)
 	return hot;
 }
 
-bool wrep_is_database_at(int dir_fd, const char *name)
+bool wrep_is_database_at(int dir_fd, const char *name, bool counts_encrypted)
 {
 	AUTO_CLOSE const int fd =
 		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	const enum header header = fd < 0 ? PLAIN_HEADER : header_of(fd, dir_fd, name);
 
-	return fd < 0 || header_of(fd, dir_fd, name) != NO_HEADER || has_hot_journal(dir_fd, name);
+	if (header == ENCRYPTED_HEADER)
+		return counts_encrypted;
+	return header == PLAIN_HEADER || has_hot_journal(dir_fd, name);
 }
 
 static int open_database(struct wrep_image *image, int dir_fd, const char *name, int temp_fd,
@@ -183,6 +186,7 @@ static int open_database(struct wrep_image *image, int dir_fd, const char *name,
 	return rv;
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 /* 0; -ENOKEY: it is encrypted, and not in WAL mode; -ENOMEM. */
 static int check_cipher(struct wrep_image *image)
 {
@@ -206,6 +210,20 @@ static int check_cipher(struct wrep_image *image)
 	     !wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])))
 		return 0;
 	return -ENOKEY;
+}
+// NOLINTEND(clang-analyzer-unix.Malloc)
+
+bool wrep_is_unfit_encrypted_at(int dir_fd, const char *name)
+{
+	AUTO_CLOSE const int fd =
+		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	struct stat st;
+
+	if (fd < 0 || fstat(fd, &st) || !S_ISREG(st.st_mode))
+		return false;
+	return header_of(fd, dir_fd, name) == ENCRYPTED_HEADER ||
+	       check_cipher(&(struct wrep_image){.fd = fd, .size = (uint64_t)st.st_size}) ==
+		       -ENOKEY;
 }
 
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd, pid_t *user)

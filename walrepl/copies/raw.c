@@ -33,6 +33,7 @@ static sqlite3_file *wal_of(sqlite3 *db, const uint8_t *header)
 	return wrep_page1_is_wal(header) && side && side->pMethods ? side : NULL;
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_SIZE])
 {
 	uint8_t header[WREP_DB_HEADER_BYTES];
@@ -63,6 +64,7 @@ int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_
 	**out = r;
 	return 1;
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 bool wrep_raw_is_in_wal_mode(const struct wrep_raw *r)
 {
@@ -131,6 +133,7 @@ int wrep_raw_begin(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
 	return rc == SQLITE_OK ? 0 : wrep_connection_fail(NULL, rc, problem);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 static int index_frames(struct wrep_raw *r)
 {
 	AUTO_FREE uint32_t *newest = calloc((size_t)r->page_count + 1, sizeof *newest);
@@ -150,6 +153,7 @@ static int index_frames(struct wrep_raw *r)
 	r->newest = TAKE_POINTER(newest);
 	return SQLITE_OK;
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 static int read_page(struct wrep_raw *r, uint32_t pgno, uint8_t *page)
 {

@@ -486,6 +486,7 @@ static int read_after(void *d, uint32_t pgno, uint8_t *page)
 	return wrep_difference_read(d, pgno, 1, page);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 static bool is_encrypted(struct wrep_difference *d)
 {
 	AUTO_FREE uint8_t *page = malloc(d->base.page_size);
@@ -493,6 +494,7 @@ static bool is_encrypted(struct wrep_difference *d)
 	return page && !read_before(d, 1, page) &&
 	       wrep_cipher_page1_is_encrypted(page, d->base.page_size);
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 /* As wrep_btree_continues(), for a database whose schema is ciphertext. Only the history tells: an open connection notices
  * whatever transactions have done. */

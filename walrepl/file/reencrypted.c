@@ -38,6 +38,7 @@ static bool is_encrypted(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 		      : wrep_cipher_page1_is_encrypted(w->bytes, (uint32_t)w->len);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 int wrep_reencrypted_write(struct wrep_db *db, const struct wrep_write *w)
 {
 	const struct wrep_pagesum *sum = &db->state.sum;
@@ -64,3 +65,4 @@ int wrep_reencrypted_write(struct wrep_db *db, const struct wrep_write *w)
 	w->op->stored_other_bytes = true;
 	return rlog_write_all(w->file->fd, page, w->len, w->off);
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)

@@ -37,8 +37,12 @@ void wrep_image_close(struct wrep_image *image);
  * A mount takes nothing else as a database. */
 bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
-/* Has the file `name` a database's header, also an encrypted one, or a hot -journal? Ends this process's POSIX locks on it. */
-bool wrep_is_database_at(int dir_fd, const char *name);
+/* Has the file `name` a database's header, or a hot -journal? For what looks like an encrypted header, the answer is
+ * `counts_encrypted`. Ends this process's POSIX locks on it. */
+bool wrep_is_database_at(int dir_fd, const char *name, bool counts_encrypted);
+
+/* Would wrep_image_open() return -ENOKEY? A program may have the file open. Ends this process's POSIX locks on it. */
+bool wrep_is_unfit_encrypted_at(int dir_fd, const char *name);
 
 /* Is this the name of a side file of a database? Then `*length` is that of the database's name. */
 bool wrep_is_side_file(const char *name, size_t *length);

@@ -64,6 +64,7 @@ bool wrep_cipher_page1_is_encrypted(const uint8_t *page, uint32_t page_size)
 	return has_nonce(page + usable) && wrep_cipher_looks_random(page + from, usable - from);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 bool wrep_cipher_file_is_encrypted(int fd)
 {
 	uint8_t header[WREP_DB_HEADER_BYTES];
@@ -77,6 +78,7 @@ bool wrep_cipher_file_is_encrypted(int fd)
 	return page && !rlog_read_exact(fd, page, page_size, 0) &&
 	       wrep_cipher_page1_is_encrypted(page, page_size);
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 /* A plain leaf can be full of random or compressed values. Its content begins at its lowest cell. */
 static bool is_full_leaf(const uint8_t *page, uint32_t usable)

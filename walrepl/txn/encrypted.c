@@ -59,6 +59,7 @@ bool wrep_encrypted_hides_header(struct wrep_db *db)
 	return read_start(db, start, sizeof start) && wrep_cipher_looks_random(start, sizeof start);
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 int wrep_encrypted_admit_commit(struct wrep_db *db, const uint8_t *header)
 {
 	const uint32_t page_size = wrep_page1_page_size(header);
@@ -76,3 +77,4 @@ int wrep_encrypted_admit_commit(struct wrep_db *db, const uint8_t *header)
 		       ? wrep_encrypted_refuse(db, WREP_CIPHER_LACKS_WAL)
 		       : 0;
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)

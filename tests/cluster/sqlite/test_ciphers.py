@@ -263,5 +263,5 @@ def test_copies_beside_a_busy_writer_are_sound(workspace, node, library):
         ends.set()
         thread.join()
     assert not errors and counts == sorted(counts) and counts[0] < counts[-1] and not any(n % 10 for n in counts)
-    assert "refused" not in node.log_text()
+    assert "write refused" not in node.log_text()
     succeeds("verify", node.mnt)

@@ -133,6 +133,14 @@ def test_import_leaves_out_what_cannot_be_written_and_names_the_remedy(node, sou
     assert {path.name: path.read_bytes() for path in node.mnt.iterdir()} == others
 
 
+def test_export_has_a_regular_file_with_an_encrypted_header_and_its_namesakes(node, tmp_path):
+    files = {"vault": random.randbytes(2 * PAGE), "vault-wal": b"a regular file"}
+    for name, content in files.items():
+        node.path(name).write_bytes(content)
+    succeeds("export", node.mnt, tmp_path / "exported")
+    assert {path.name: path.read_bytes() for path in (tmp_path / "exported").iterdir()} == files
+
+
 # As SQLite's first transaction, or a later one of a file that was copied in.
 COMMIT = """
     import fcntl, os, sys
@@ -180,7 +188,8 @@ def test_journal_with_other_ciphertext_is_refused(shared_node, db, tmp_path, new
     with Connection(shared_node, db, env=new_nonce) as connection, pytest.raises(SqlError, match="disk I/O error"):
         connection.execute(statement)
     assert_refused(shared_node, db, "would not be in WAL mode")
-    assert sql(shared_node, db, "SELECT count(*) FROM t; PRAGMA journal_mode").split() == ["0", "wal" if wal else "delete"]
+    assert sql(shared_node, db, "SELECT count(*) FROM t") == "0"
+    assert sql(shared_node, db, "PRAGMA journal_mode") == ("wal" if wal else "delete")
     shared_node.path(db).unlink()
 
 
@@ -216,8 +225,8 @@ def test_other_program_cannot_write_to_an_encrypted_database_beside_its_wal(shar
     put_disguised(shared_node, db, tmp_path)
     with Connection(shared_node, db) as writer:
         writer.execute("INSERT INTO t VALUES(1)")
-        words = ["dd", "if=/dev/urandom", f"of={shared_node.path(db)}", f"bs={PAGE}", "seek=1", "count=1", "conv=notrunc"]
-        assert run(words).code == 1
+        words = ["dd", "if=/dev/urandom", f"of={shared_node.path(db)}", f"bs={PAGE}", "seek=1", "count=1"]
+        assert run([*words, "conv=notrunc"]).code == 1
         assert writer.value("SELECT x FROM t") == 1
 
 
@@ -234,7 +243,8 @@ def test_snapshot_transfer_keeps_connections_unless_a_copy_came_between(workspac
     away.pause()
     flood(leader, "flood.db")
     # As with a cipher, the bytes of the schema change, and its cookie does not.
-    sql(leader, "kept.db", "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = 'CREATE TABLE t(X)'; UPDATE t SET x = 2")
+    sql(leader, "kept.db", "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = 'CREATE TABLE t(X)'")
+    sql(leader, "kept.db", "UPDATE t SET x = 2")
     shutil.copyfile(tmp_path / "replaced.db", leader.path("replaced.db"))
     sql(leader, "replaced.db", "INSERT INTO t VALUES(2)")
     outgrow(leader, "filler.db")
