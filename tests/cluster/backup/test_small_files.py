@@ -2,6 +2,7 @@
 
 import hashlib
 import io
+import json
 import os
 import shutil
 import subprocess
@@ -10,10 +11,11 @@ import time
 
 import pytest
 from copies import describe, dqlitefs, empty, fails, make_database, succeeds
-from harness import LEVEL, PROGRAM, PYTHON, Cluster, Workspace, run, until
+from harness import LEVEL, PROGRAM, PYTHON, Cluster, Node, Workspace, run, until
+from test_archive import Archiver
 from test_copies_checks import pack
 
-FILES = 140  # several batches
+FILES = 140  # two batches
 CONTENT = {f"f{i:03}": os.urandom(i * 20 + 1) for i in range(FILES)}
 # A child of pytest would inherit its peak.
 PEAK_KIB = "import os, sys; print(os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)[2].ru_maxrss)"
@@ -159,6 +161,31 @@ def test_killed_daemon_leaves_only_complete_files(workspace, tmp_path, victim):
     assert dqlitefs(*words).code == 0 and files_of(other.mnt) == CONTENT
     cluster.wait_equal()
     assert other.status()["files"]["count"] == FILES, "no staging file is left"
+
+
+def test_archive_and_log_command_follow_files_that_began_with_content(workspace, tmp_path):
+    source, node = fill(tmp_path / "source", 3), started(workspace, 1).nodes[0]
+    archiver = Archiver(workspace, node, workspace.base / "archive")
+    archiver.wait_base()
+    succeeds("import", source, node.mnt)
+    for top in source, node.mnt:
+        (top / "f001").write_text("changed")
+    archiver.wait_has(node.status()["commit_index"])
+    assert archiver.end() == 0
+    succeeds("restore", archiver.folder, tmp_path / "restored")
+    assert files_of(tmp_path / "restored") == files_of(source)
+    node.kill9()
+    lines = map(json.loads, run([PROGRAM, "log", "--data", node.data, "--json"]).out.splitlines())
+    entries = [line for line in lines if line.get("database") == "f001" and "type" in line]
+    assert (entries[0]["type"], entries[0]["version"]) == ("create", 1)
+    assert entries[-1]["type"] == "commit" and all(entry["effect"] for entry in entries)
+
+
+def test_cluster_below_level_9_gets_the_files_through_the_mount(workspace, tmp_path):
+    source, node = fill(tmp_path / "source", 3), Node(workspace, "held")
+    node.hold_level(8)
+    succeeds("import", source, node.start().wait_settled().mnt)
+    assert describe(node.mnt) == describe(source) and node.status()["format"]["needed"] == 8
 
 
 def test_list_in_another_spelling_is_compared_all_the_same(tmp_path):

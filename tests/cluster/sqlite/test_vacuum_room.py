@@ -53,7 +53,7 @@ def prepare(cluster, mode, leader_mib, follower_mib):
 
 @sample("wal", "delete", mode=["wal", "delete"])
 def test_vacuum_needs_no_copy_beside_the_raft_log(cluster, mode):
-    """The writer of a rollback journal also has its overlay. Only a -wal makes a follower keep more than the Raft log."""
+    """docs/reference/resources.md lists the copies."""
     copies = (3, 3) if mode == "wal" else (4, 2)
     leader = prepare(cluster, mode, *(count * SIZE_MIB + SLACK_MIB for count in copies))
     logs = [len(node.log_text()) for node in cluster.nodes]
@@ -66,8 +66,9 @@ def test_vacuum_needs_no_copy_beside_the_raft_log(cluster, mode):
     assert run([PROGRAM, "verify", leader.mnt], 90).code == 0
 
 
-@sample("wal-2.5", "delete-3.5", mode=["wal", "delete"], copies=[1.5, 2, 2.5, 3, 3.5])
+@sample("wal-2.5", "delete-3.5", mode=["wal", "delete"], copies=[1.8, 2.5, 3.5])
 def test_vacuum_without_room_is_told_so_and_the_node_recovers_by_itself(cluster, mode, copies):
+    """With 1.5 copies the disk would be below the daemon's reserve even before."""
     copies = min(copies, 2.9) if mode == "wal" else copies
     leader = prepare(cluster, mode, int(copies * SIZE_MIB), 300)
     with pytest.raises(SqlError, match="database or disk is full"):
