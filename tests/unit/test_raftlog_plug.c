@@ -43,6 +43,7 @@ static void plug_delays_one_wake_and_loses_none(void **state)
 	rlog_submit(&l, &requests[3]);
 	assert_int_equal(wakes(&l), 1);
 	rlog_unplug(&l);
+	assert_int_equal(wakes(&l), 1);
 
 	rlog_plug_many(3);
 	rlog_submit(&l, &requests[4]);
