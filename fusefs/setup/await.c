@@ -4,6 +4,7 @@
 #include <string.h>
 #include "client/client.h"
 #include "client/failover.h"
+#include "client/health.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
@@ -11,6 +12,8 @@
 #include "setup/services.h"
 
 #define APPLICATION_MS 120000 /* longer than the start period of --health */
+#define LEADER_MS 20000
+#define PROGRESS_MS 10000
 #define ARCHIVE_MS 15000
 #define FAILOVER_MS 10000
 #define LOOK_US 100000
@@ -27,6 +30,38 @@ static json_t *entry_of(const json_t *status, const char *name, const char *key,
 		if (json_equal(json_object_get(json_array_get(list, i), key), value))
 			return json_array_get(list, i);
 	return NULL;
+}
+
+bool fsd_await_node(struct fsd_job *job)
+{
+	uint64_t led_ms = rlog_clock_ms(), told_ms = led_ms;
+	char line[FSD_SHOWN_SIZE] = "the node does not answer";
+
+	if (job->plan.of[FSD_PLAN_JOIN])
+		fsd_job_announce(job, "copy the cluster's data from %s",
+				 job->plan.of[FSD_PLAN_JOIN]);
+	if (job->request->is_dry_run)
+		return true;
+	for (; rlog_clock_ms() < led_ms + LEADER_MS; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_job_status(job);
+		const enum fsd_health health = status ? fsd_health_of(status, line) : FSD_NO_LEADER;
+
+		if (health == FSD_REMOVED || fsd_client_flag(status, "disk_full"))
+			break;
+		if (health == FSD_NO_LEADER || !json_is_object(json_object_get(status, "leader")))
+			continue;
+		if (health != FSD_NOT_READY)
+			return job->plan.of[FSD_PLAN_JOIN] ||
+			       fsd_machine_run(FSD_OUTPUT_SHOWN,
+					       FSD_WORDS("dqlitefs", "wait", job->mountpoint,
+							 "--leader"));
+		led_ms = rlog_clock_ms();
+		if (led_ms >= told_ms + PROGRESS_MS) {
+			fsd_setup_say("  %s", line);
+			told_ms = led_ms;
+		}
+	}
+	return fsd_setup_fail("the node does not get ready: %s", line);
 }
 
 static bool may_stand_by(const struct fsd_job *job, const json_t *status)

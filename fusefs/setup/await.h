@@ -4,6 +4,9 @@
 
 #include "setup/job.h"
 
+/* Waits until the node has the cluster's data, however long that takes. Fails if it has no leader for a while. */
+fsd_step_fn fsd_await_node;
+
 /* Fails unless the application runs here, or stands by for another node or for maintenance. */
 fsd_step_fn fsd_await_application;
 

@@ -131,18 +131,8 @@ static bool explain_silent_node(const struct fsd_job *job)
 
 static bool start_node(struct fsd_job *job)
 {
-	const char *members = job->plan.of[FSD_PLAN_JOIN];
-
-	if (!fsd_service_apply(job, FSD_UNIT_NODE))
-		return explain_silent_node(job);
-	if (job->request->is_dry_run || is_moved(job))
-		return true;
-	/* The first copy of a large directory takes its time. */
-	if (members)
-		fsd_job_announce(job, "copy the cluster's data from %s", members);
-	return fsd_machine_run(FSD_OUTPUT_SHOWN,
-			       FSD_WORDS("dqlitefs", "wait", job->mountpoint, "--timeout",
-					 members ? "7d" : "60", members ? NULL : "--leader"));
+	return (fsd_service_apply(job, FSD_UNIT_NODE) && (is_moved(job) || fsd_await_node(job))) ||
+	       explain_silent_node(job);
 }
 
 static bool import_original(struct fsd_job *job)

@@ -429,6 +429,8 @@ static bool leave_or_dissolve(struct fsd_job *job)
 			       dissolve(job);
 		usleep(LOOK_US);
 	}
+	if (job->stage == FSD_STAGE_MOVING) /* it has never had the cluster's data */
+		return go_back(job);
 	return job->request->is_forced ? leave_alone(job) : fsd_setup_fail("%s", why);
 }
 

@@ -437,14 +437,15 @@ def test_archive_continues_after_the_loss_of_the_leader(machines, app, kind):
 @soak
 def test_join_through_a_firewall_that_is_open_one_way_is_no_success(machines, app):
     app.set_up()
-    second, rule = App(machines[1], like=app), "to 10.0.0.2 ipproto tcp dport 7000 prohibit"
+    second, rule = App(machines[1], like=app), "to 10.0.0.2 ipproto 6 dport 7000 prohibit"
     app.machine.sh(f"ip rule add {rule}")
     try:
         result = second.join(app)
+        undone = second.must("--undo")
     finally:
         app.machine.sh(f"ip rule del {rule}")
-    print(result.out, result.err)
     refused(result, "firewall")
+    assert "as before setup" in undone and "remove it there" in undone
     app.sql("INSERT INTO t VALUES('new')")
-    second.must()
+    assert second.join(app).code == 0
     assert second.sql("SELECT x FROM t") == ["old", "new"]
