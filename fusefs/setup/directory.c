@@ -13,6 +13,7 @@
 #include <sys/statfs.h>
 #include <sys/sysmacros.h>
 #include "client/cli.h"
+#include "copies.h"
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
@@ -99,6 +100,7 @@ bool fsd_directory_is_on_own_disk(const char *path)
 struct survey {
 	dev_t device;
 	uint64_t bytes;
+	bool is_for_import;
 };
 
 static bool survey_entry(const FTSENT *entry, void *ctx)
@@ -116,6 +118,12 @@ static bool survey_entry(const FTSENT *entry, void *ctx)
 			"%s is a named pipe or a device, which cannot be copied: move "
 			"it out of the directory",
 			fsd_shown(entry->fts_path, shown));
+	if (survey->is_for_import && S_ISREG(st->st_mode) &&
+	    wrep_is_unfit_encrypted_at(AT_FDCWD, entry->fts_path))
+		return fsd_setup_fail(
+			"%s looks like an encrypted database that lacks a plaintext header or WAL "
+			"mode: convert it as docs/encryption.md describes, or move it out of the directory",
+			fsd_shown(entry->fts_path, shown));
 	survey->bytes += ((uint64_t)st->st_size + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES /
 			 (S_ISREG(st->st_mode) && st->st_nlink ? st->st_nlink : 1);
 	return true;
@@ -124,7 +132,7 @@ static bool survey_entry(const FTSENT *entry, void *ctx)
 bool fsd_directory_can_be_copied(const char *path, const char *destination, uint64_t spare_bytes)
 {
 	const struct statfs disk = disk_of(destination);
-	struct survey survey = {.bytes = spare_bytes};
+	struct survey survey = {.bytes = spare_bytes, .is_for_import = spare_bytes};
 	struct stat st;
 
 	if (!stat(path, &st)) {

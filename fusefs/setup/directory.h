@@ -10,7 +10,7 @@
 bool fsd_directory_can_be_replaced(const char *path);
 
 /* Refuses a tree that `import` or `export` would not copy whole, or whose copy has no room at `destination`, which need not
- * exist. `spare_bytes` must fit there too. */
+ * exist. `spare_bytes` must fit there too; an import has some, and an export none. */
 bool fsd_directory_can_be_copied(const char *path, const char *destination, uint64_t spare_bytes);
 
 /* Is it, or would it be, on a file system that no other machine mounts? An unknown kind counts as shared. */

@@ -67,6 +67,7 @@ def test_dry_run_and_refusals_change_nothing(app):
     m = app.machine
     m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used; touch /srv/used/file; mkfifo /srv/piped/p
         mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
+    m.sh("mkdir /srv/sealed; head -c 8192 /dev/urandom >/srv/sealed/app.db; touch /srv/sealed/app.db-wal")
     before = app.machine_state()
     service = f"--service {app.name}"
     planned = app.must(f"{service} --dry-run --archive /srv/archive --health '[\"true\"]'")
@@ -99,6 +100,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         ("/srv/disk", "mount point of another file system"),
         ("/srv/nested", "is mounted at /srv/nested/disk"),
         ("/srv/piped", "named pipe"),
+        ("/srv/sealed", "encrypted database"),
     ]:
         refused(m.run(f"dqlitefs setup {directory} {service}"), words)
     refused(app.setup(service, "setpriv --reuid=1000"), "needs root")
