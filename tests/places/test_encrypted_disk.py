@@ -1,5 +1,6 @@
 """The recipe of docs/encryption.md for an encrypted disk, in a virtual machine. The disk is a file there."""
 
+import mmap
 import shutil
 from dataclasses import replace
 
@@ -35,10 +36,10 @@ def test_node_on_an_encrypted_disk_leaves_no_plaintext(directory):
         def sh(script):
             return succeeded(machine.sh(f"set -e; export DM_DISABLE_UDEV=1\n{script}"))
 
-        sh("mkdir /srv/app; truncate -s 400M /disk.img; losetup /dev/loop0 /disk.img")
+        sh("mkdir /srv/app; truncate -s 300M /disk.img; losetup /dev/loop0 /disk.img")
         sh(recipe.replace("/dev/sdX", "/dev/loop0"))
         sh(f"{MOUNT}; sqlite3 /srv/app/a.db \"CREATE TABLE t(x); INSERT INTO t VALUES('{SECRET}')\"")
-        assert sh(f"grep -rl '{SECRET}' /srv/secure")
+        sh(f"grep -q '{SECRET}' /srv/secure/data/a.db")
         sh("dqlitefs umount /srv/app")
         wait("the disk is free", lambda: machine.sh("umount /srv/secure").code == 0)
         sh("cryptsetup close secure; sync")
@@ -47,7 +48,8 @@ def test_node_on_an_encrypted_disk_leaves_no_plaintext(directory):
         assert refused.code == 1 and "/srv/secure" in refused.err, refused
         assert sh("ls -A /srv/secure") == ""
         # The machine's own disk holds the encrypted one, and all else that the node has written.
-        assert SECRET.encode() not in (directory / "disk").read_bytes()
+        with open(directory / "disk", "rb") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
+            assert disk.find(b"LUKS\xba\xbe") >= 0 and disk.find(SECRET.encode()) < 0
 
         # As at the next boot, from /etc/crypttab and /etc/fstab.
         name, device, key, _ = sh("cat /etc/crypttab").split()

@@ -132,8 +132,9 @@ static enum header header_of(int fd, int dir_fd, const char *name)
 		return NO_HEADER;
 	if (wrep_cipher_shows_page_size(start) || has_side_file(dir_fd, name))
 		return ENCRYPTED_HEADER;
-	return wrep_names_kind(NULL, name, &kind, NULL) && kind == WREP_DB ? ENCRYPTED_HEADER
-									   : NO_HEADER;
+	return wrep_names_kind(NULL, basename(name), &kind, NULL) && kind == WREP_DB
+		       ? ENCRYPTED_HEADER
+		       : NO_HEADER;
 }
 
 /* A database whose first transaction was not finished may have no header yet. */
