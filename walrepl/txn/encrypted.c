@@ -10,8 +10,8 @@
 #include "sqlite/cipher.h"
 
 #define LINES_A_MINUTE 6
-#define SETUP                                                                                   \
-	"; an encrypted database works with PRAGMA cipher_plaintext_header_size=112 (SQLite3 "  \
+#define SETUP                                                                                  \
+	"; an encrypted database works with PRAGMA cipher_plaintext_header_size=112 (SQLite3 " \
 	"Multiple Ciphers: plaintext_header_size=96), a salt that the application keeps, and " \
 	"PRAGMA journal_mode=WAL before any other write (docs/encryption.md)"
 
