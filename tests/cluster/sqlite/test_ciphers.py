@@ -1,12 +1,15 @@
 """SQLCipher and SQLite3 Multiple Ciphers themselves, with the statements of docs/encryption.md."""
 
+import random
 import threading
 
 import pytest
 from ciphers import MULTIPLE_CIPHERS, PASSPHRASE, SQLCIPHER, Folder, files_with
 from copies import fails, succeeds
 from fetching import Fetches, flood, outgrow
-from harness import Cluster, SqlError, run, sql
+from harness import Cluster, LossyDisk, Node, SqlError, run, sql
+from power import lose_power, start
+from sampling import seed_for
 from test_archive import Archiver
 from test_encrypted import assert_refused, passes_as_encrypted
 
@@ -264,4 +267,30 @@ def test_copies_beside_a_busy_writer_are_sound(workspace, node, library):
         thread.join()
     assert not errors and counts == sorted(counts) and counts[0] < counts[-1] and not any(n % 10 for n in counts)
     assert "write refused" not in node.log_text()
+    succeeds("verify", node.mnt)
+
+
+@LIBRARIES
+def test_power_cuts_among_checkpoints_lose_no_commit(workspace, library, soak):
+    chance = random.Random(seed_for(soak))
+    node = Node(workspace, "n1", options=["--log-size", "4M"], disk=LossyDisk(workspace, "disk"))
+    start(node)
+    with library.connect(node, "app.db") as connection:
+        connection.execute("CREATE TABLE t(x)")
+    acknowledged = 0
+    for _ in range(8):
+        with library.connect(node, "app.db") as connection:
+            connection.execute("PRAGMA wal_autocheckpoint=12")
+            node.disk.cut(chance.randint(1, 600), "fail")
+            with pytest.raises(SqlError):
+                for _ in range(1000):
+                    insert(connection, 5, 1000)
+                    acknowledged += 5
+        lose_power(node)
+        node.disk.restore(chance.randrange(1 << 30))
+        start(node)
+        with library.connect(node, "app.db") as connection:
+            found = sound_rows(connection)
+        assert found in (acknowledged, acknowledged + 5)  # the last commit's outcome was unknown
+        acknowledged = found
     succeeds("verify", node.mnt)
