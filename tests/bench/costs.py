@@ -18,7 +18,7 @@ from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
 from unchanged import chown, reads, tree
 from vacuum import vacuum
 
-FLOOR, TLS = "the FUSE floor", "three nodes with TLS"
+FLOOR, TLS, LEADER = "the FUSE floor", "three nodes with TLS", "the leader of three"
 LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
 
 
@@ -277,7 +277,8 @@ def django(stage):
     DjangoSite.fetch()
     site, sheet = DjangoSite(stage.workspace), stage.sheet
     folders = {DISK: [stage.disk] * 3, ONE: [stage.one_node()] * 3}
-    folders["the leader of three"] = [stage.three_nodes().wait_follows().mnt] * 3
+    folders[LEADER] = [stage.three_nodes().wait_follows().mnt] * 3
+    folders[FLOOR] = [stage.floor()] * 3
     for mode in ("node", "cluster"):
         cluster = stage.three_nodes(mode, [f"--locks={mode}"])
         folders[f"{THREE} with --locks={mode}"] = [node.mnt for node in cluster.nodes]
@@ -295,7 +296,8 @@ def django(stage):
             if place == DISK:
                 continue
             rates, cpu = ((run.get(place, what), run.get(DISK, what)) for what in ("rate", "cpu"))
-            sheet.compare(f"requests to a Django site: {place} against the disk", *rates, "/s", at_least=0.55)
+            least = {FLOOR: None, ONE: 0.7, LEADER: 0.7}.get(place, 0.55)
+            sheet.compare(f"requests to a Django site: {place} against the disk", *rates, "/s", at_least=least)
             sheet.compare(f"CPU for such a request: {place} against the disk", *cpu, "us")
 
 

@@ -2,9 +2,9 @@
  *
  *   floor BACKING MOUNTPOINT [FUSE OPTIONS]
  *
- * It serves one flat directory from BACKING and replicates nothing. Writes go to the page cache of BACKING. Each fsync
- * of a -wal makes one synchronous write to a preallocated log, as dqlitefs does. That write holds no real data, so
- * this is a measuring device and no place to store anything.
+ * It serves files and directories from BACKING, without listings and renames, and replicates nothing. Writes go to the
+ * page cache of BACKING. Each fsync of a -wal makes one synchronous write to a preallocated log, as dqlitefs does. That
+ * write holds no real data, so this is a measuring device and no place to store anything.
  *
  * With FLOOR_LOCKS in the environment, POSIX locks come as requests too, and all are granted.
  */
@@ -17,28 +17,38 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <uthash.h>
 
-#define FILES_MAX 512
+#define FILES_MAX 65536
 #define CACHE_S 3600.0
 #define BLOCK_BYTES 4096
 #define RECORD_BYTES (2 * BLOCK_BYTES) /* one frame of a -wal, in whole blocks */
 #define LOG_RECORDS 1024
 
+struct name {
+	fuse_ino_t parent; /* 0 once it is unlinked */
+	char text[NAME_MAX + 1];
+};
+
 struct file {
-	char name[NAME_MAX + 1]; /* empty once it is unlinked */
-	int fd;			 /* 0: the place is free */
+	struct name name;
+	UT_hash_handle hh;
+	fuse_ino_t next_free;
+	int fd;
 	int is_wal, is_shm;
 	int backing_id; /* for passthrough; 0: none */
 };
 
-/* Indexed by inode number. The lock guards the names and the count. */
-static struct file files[FILES_MAX];
-static fuse_ino_t file_count = FUSE_ROOT_ID + 1;
+/* Indexed by inode number. The lock guards the names and the free places. */
+static struct file files[FILES_MAX], *by_name;
+static fuse_ino_t file_count = FUSE_ROOT_ID + 1, first_free;
 static pthread_mutex_t names_lock = PTHREAD_MUTEX_INITIALIZER;
 
 static int has_passthrough;
@@ -75,36 +85,50 @@ static void open_log(int folder)
 			fail("writing the log");
 }
 
-/* Returns 0 if there is no such file. */
-static fuse_ino_t find(const char *name)
+static unsigned key_bytes(const struct name *name)
 {
-	fuse_ino_t found = 0;
-
-	pthread_mutex_lock(&names_lock);
-	for (fuse_ino_t ino = FUSE_ROOT_ID + 1; ino < file_count && found == 0; ino++)
-		if (strcmp(files[ino].name, name) == 0)
-			found = ino;
-	pthread_mutex_unlock(&names_lock);
-	return found;
+	return (unsigned)(offsetof(struct name, text) + strlen(name->text));
 }
 
-/* Returns 0 if the table is full. */
-static fuse_ino_t add(const char *name, int fd)
+/* Returns 0 if there is no such file. */
+static fuse_ino_t find(fuse_ino_t parent, const char *text)
 {
-	fuse_ino_t ino = FUSE_ROOT_ID + 1;
+	struct name name = {.parent = parent};
+	struct file *found;
+
+	snprintf(name.text, sizeof name.text, "%s", text);
+	pthread_mutex_lock(&names_lock);
+	HASH_FIND(hh, by_name, &name, key_bytes(&name), found);
+	pthread_mutex_unlock(&names_lock);
+	return found != NULL ? (fuse_ino_t)(found - files) : 0;
+}
+
+/* Takes `fd`. Returns 0 if the table is full. */
+static fuse_ino_t add(fuse_ino_t parent, const char *text, int fd)
+{
+	fuse_ino_t ino = 0;
 
 	pthread_mutex_lock(&names_lock);
-	while (ino < file_count && files[ino].fd != 0)
-		ino++;
-	if (ino < FILES_MAX) {
-		file_count += ino == file_count;
-		snprintf(files[ino].name, sizeof files[ino].name, "%s", name);
-		files[ino].fd = fd;
-		files[ino].is_wal = strstr(name, "-wal") != NULL;
-		files[ino].is_shm = strstr(name, "-shm") != NULL;
+	if (first_free != 0) {
+		ino = first_free;
+		first_free = files[ino].next_free;
+	} else if (file_count < FILES_MAX) {
+		ino = file_count++;
+	}
+	if (ino != 0) {
+		struct file *file = &files[ino];
+
+		*file = (struct file){.name.parent = parent,
+				      .fd = fd,
+				      .is_wal = strstr(text, "-wal") != NULL,
+				      .is_shm = strstr(text, "-shm") != NULL};
+		snprintf(file->name.text, sizeof file->name.text, "%s", text);
+		HASH_ADD(hh, by_name, name, key_bytes(&file->name), file);
+	} else {
+		close(fd);
 	}
 	pthread_mutex_unlock(&names_lock);
-	return ino < FILES_MAX ? ino : 0;
+	return ino;
 }
 
 static struct fuse_entry_param entry_of(fuse_ino_t ino)
@@ -150,13 +174,14 @@ static void on_forget(fuse_req_t request, fuse_ino_t ino, uint64_t lookups)
 {
 	(void)lookups;
 	pthread_mutex_lock(&names_lock);
-	if (ino != FUSE_ROOT_ID && files[ino].name[0] == '\0') {
+	if (ino != FUSE_ROOT_ID && files[ino].name.parent == 0) {
 #ifdef FUSE_CAP_PASSTHROUGH
 		if (files[ino].backing_id != 0)
 			fuse_passthrough_close(request, files[ino].backing_id);
 #endif
 		close(files[ino].fd);
-		files[ino] = (struct file){0};
+		files[ino].next_free = first_free;
+		first_free = ino;
 	}
 	pthread_mutex_unlock(&names_lock);
 	fuse_reply_none(request);
@@ -164,10 +189,9 @@ static void on_forget(fuse_req_t request, fuse_ino_t ino, uint64_t lookups)
 
 static void on_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
-	fuse_ino_t ino = find(name);
+	fuse_ino_t ino = find(parent, name);
 	struct fuse_entry_param entry = {.entry_timeout = CACHE_S};
 
-	(void)parent;
 	if (ino != 0)
 		entry = entry_of(ino);
 	fuse_reply_entry(request, &entry);
@@ -201,15 +225,31 @@ static void on_create(fuse_req_t request, fuse_ino_t parent, const char *name, m
 		fuse_reply_err(request, errno);
 		return;
 	}
-	ino = add(name, fd);
+	ino = add(parent, name, fd);
 	if (ino == 0) {
-		close(fd);
 		fuse_reply_err(request, ENOSPC);
 		return;
 	}
 	entry = entry_of(ino);
 	choose_io(request, &files[ino], info);
 	fuse_reply_create(request, &entry, info);
+}
+
+static void on_mkdir(fuse_req_t request, fuse_ino_t parent, const char *name, mode_t mode)
+{
+	struct fuse_entry_param entry;
+	fuse_ino_t ino;
+	int fd = -1;
+
+	if (mkdirat(files[parent].fd, name, mode) == 0)
+		fd = openat(files[parent].fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	ino = fd < 0 ? 0 : add(parent, name, fd);
+	if (ino == 0) {
+		fuse_reply_err(request, fd < 0 ? errno : ENOSPC);
+		return;
+	}
+	entry = entry_of(ino);
+	fuse_reply_entry(request, &entry);
 }
 
 static void on_open(fuse_req_t request, fuse_ino_t ino, struct fuse_file_info *info)
@@ -252,14 +292,15 @@ static void on_fsync(fuse_req_t request, fuse_ino_t ino, int data_only, struct f
 
 static void on_unlink(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
-	fuse_ino_t ino = find(name);
+	fuse_ino_t ino = find(parent, name);
 
 	if (ino == 0 || unlinkat(files[parent].fd, name, 0) != 0) {
 		fuse_reply_err(request, ino == 0 ? ENOENT : errno);
 		return;
 	}
 	pthread_mutex_lock(&names_lock);
-	files[ino].name[0] = '\0';
+	HASH_DEL(by_name, &files[ino]);
+	files[ino].name.parent = 0;
 	pthread_mutex_unlock(&names_lock);
 	fuse_reply_err(request, 0);
 }
@@ -292,6 +333,7 @@ int main(int argc, char **argv)
 		.getattr = on_getattr,
 		.setattr = on_setattr,
 		.create = on_create,
+		.mkdir = on_mkdir,
 		.open = on_open,
 		.read = on_read,
 		.write = on_write,
@@ -301,6 +343,7 @@ int main(int argc, char **argv)
 	/* libfuse takes the mount point for the program's name, and reads the options after it. */
 	struct fuse_args options = FUSE_ARGS_INIT(argc - 2, argv + 2);
 	struct fuse_session *session;
+	struct rlimit descriptors;
 	int result;
 
 	if (argc < 3) {
@@ -310,6 +353,10 @@ int main(int argc, char **argv)
 	if (getenv("FLOOR_LOCKS") != NULL) {
 		operations.getlk = on_getlk;
 		operations.setlk = on_setlk;
+	}
+	if (getrlimit(RLIMIT_NOFILE, &descriptors) == 0) { /* each file stays open */
+		descriptors.rlim_cur = descriptors.rlim_max;
+		setrlimit(RLIMIT_NOFILE, &descriptors);
 	}
 	files[FUSE_ROOT_ID].fd = open(argv[1], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (files[FUSE_ROOT_ID].fd < 0)
