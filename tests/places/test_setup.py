@@ -1,15 +1,17 @@
 """The rules of `dqlitefs setup` under a real systemd: refusals, the dry run, repetition, interruption and the undo."""
 
 import itertools
+import json
 import os
 import shlex
 
+import fossil_site
 import pytest
 from booted import install
 from harness import PROGRAM, run
 from lan import booted_machines
 from small_app import USER, App, wait
-from systems import Borrowed
+from systems import Borrowed, Stock
 
 soak = pytest.mark.soak
 
@@ -65,7 +67,8 @@ def was_killed(result):
 
 def test_dry_run_and_refusals_change_nothing(app):
     m = app.machine
-    m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used; touch /srv/used/file; mkfifo /srv/piped/p
+    m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used
+        touch /srv/used/file; mkfifo /srv/piped/p
         mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
     m.sh("mkdir /srv/sealed; head -c 8192 /dev/urandom >/srv/sealed/app.db; touch /srv/sealed/app.db-wal")
     before = app.machine_state()
@@ -451,3 +454,61 @@ def test_join_through_a_firewall_that_is_open_one_way_is_no_success(machines, ap
     app.sql("INSERT INTO t VALUES('new')")
     assert second.join(app).code == 0
     assert second.sql("SELECT x FROM t") == ["old", "new"]
+
+
+# Types its standard input at a terminal, each part after the prompt before it, and prints what the command has printed.
+TYPIST = """import json, os, pty, sys
+pid, fd = (parts := json.load(sys.stdin)) and pty.fork()
+if not pid:
+    os.execvp(sys.argv[1], sys.argv[1:])
+seen = b""
+try:
+    while data := os.read(fd, 4096):
+        seen += data
+        if parts and parts[0][0].encode() in seen:
+            os.write(fd, parts.pop(0)[1].encode())
+except OSError:
+    pass
+print(seen.decode(), "exit", os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"""
+
+
+@soak
+def test_terminal_is_asked_and_ctrl_c_names_the_ways_out(machines, app):
+    def typed(machine, arguments, *parts):
+        return machine.sh(f"python3 -c {shlex.quote(TYPIST)} dqlitefs setup {arguments}", json.dumps(parts))
+
+    app.machine.sh("ip address add 192.0.2.1/24 dev host0")
+    said = typed(app.machine, f"{app.quoted} --service {app.name}", ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
+    app.machine.sh("ip address del 192.0.2.1/24 dev host0")
+    assert "--undo' to go back" in said and said.endswith("exit -2")
+    app.must("--health true")
+
+    second, paste = App(machines[1], like=app), ("Paste", app.invitation())
+    before = second.machine_state()
+    said = typed(second.machine, "--join -", paste, ("[y/N]", "\n"))
+    assert said.index("health           true") < said.index("nothing was changed")
+    assert second.machine_state() == before
+    assert typed(second.machine, "--join -", paste, ("[y/N]", "y\n")).endswith("exit 0")
+    assert second.sql("SELECT x FROM t") == ["old"]
+
+
+@soak
+@pytest.mark.parametrize("form, engine", [("podman", "podman"), ("compose", "docker")])
+def test_undo_gives_a_container_its_data_and_its_restart_policy_back(directory, form, engine):
+    with booted_machines(directory, Stock("trixie"), 1) as (m,):
+        install(directory / "usr")
+        run(["cp", "-a", directory / "usr", m.root / "root"])
+        m.sh("cp -a /root/usr /")
+        fossil_site.install(m, form)
+        fossil_site.start_with_data(m, form)
+        policy = engine + " inspect -f '{{.HostConfig.RestartPolicy.Name}}' " + f"$({engine} ps -q)"
+        before, options = m.sh(policy), fossil_site.FORMS[form].options
+        refused(m.run(f"mkdir /srv/other; dqlitefs setup /srv/other {options}"), "does not bind /srv/other")
+        m.sh(f"dqlitefs setup /var/lib/app {options}")
+        assert m.sh(policy) != before
+        fossil = f"HOME=/tmp USER=app setpriv --reuid={USER} fossil"
+        m.sh(f"echo text | {fossil} wiki create mounted -R {fossil_site.REPOSITORY}")
+        m.sh("dqlitefs setup /var/lib/app --undo")
+        assert m.sh(policy) == before and m.run("findmnt /var/lib/app").code == 1
+        wait("the site has the page", lambda: "mounted" in m.run("curl -s 127.0.0.1:8080/wcontent").out)
