@@ -176,7 +176,8 @@ class Site:
         wait("the second supervisor has begun", lambda: (self.beats / "by-hand").read_text().count("starting ") == 2)
         (self.beats / "linger").unlink()
         wait("the second supervisor has an instance", lambda: len(self.instances()) == count + 2)
-        self.sh(f"kill -KILL $(cat /proc/{second}/task/*/children)")
+        children = f"$(cat /proc/{second}/task/*/children)"  # Podman's conmon is one too
+        self.sh(f"for pid in {children}; do ! grep -qs fsd-proxy /proc/$pid/comm || kill -KILL $pid; done")
         wait("the killed proxy is replaced", lambda: len(self.instances()) == count + 3)
         self.sh(f"kill -KILL {second}")
         wait("the instance has ended", lambda: not self.is_running())
