@@ -96,6 +96,8 @@ static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
 {
 	if (!is_down(service) && number(service, "MainPID"))
 		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited");
+	else if (is(service, "ConditionResult", "no"))
+		snprintf(out, FSD_APP_CAUSE_SIZE, "a condition of its unit is unmet");
 	else if (is(service, "Result", "watchdog"))
 		snprintf(out, FSD_APP_CAUSE_SIZE, "its watchdog expired");
 	else

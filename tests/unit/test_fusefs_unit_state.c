@@ -57,6 +57,8 @@ static void only_an_order_counts_as_a_stop(void **state)
 		if (judge(rows[i].properties).phase != rows[i].phase)
 			fail_msg("%s", rows[i].properties);
 	assert_string_equal(judge(FAILED("signal", 2, 9)).cause, "it exited with code 137");
+	assert_string_equal(judge(CLEAN "ConditionResult=no\n").cause,
+			    "a condition of its unit is unmet");
 }
 
 static void gone_means_no_process_job_or_trigger(void **state)
