@@ -182,6 +182,15 @@ static bool is_damaged(struct wrep_db *db)
 	return db->local.damaged;
 }
 
+static void log_unchecked(struct wrep_db *db, const char *cause)
+{
+	LOCK_SCOPE(db->lock);
+	wrep_logf(db->w, 'W',
+		  "the scrub could not check all of a file: run 'dqlitefs verify' later name=%s "
+		  "cause=\"%s\"",
+		  db->name, cause);
+}
+
 /* From the record's offset to the end. False: to be stopped. */
 static bool check_file(struct wrep_scrub *s, struct wrep_db *db, uint8_t *chunk)
 {
@@ -204,11 +213,15 @@ static bool check_file(struct wrep_scrub *s, struct wrep_db *db, uint8_t *chunk)
 			/* Pages that are passed over would stay unchecked for a whole period. */
 			retries++;
 			is_done = rlog_clock_ms() - advanced_ms >= MIN(BUSY_MS, s->period_ms);
+			if (is_done)
+				log_unchecked(db, len < 0 ? strerror((int)-len) : "it stays busy");
 		} else {
 			retries = 0;
 			advanced_ms = rlog_clock_ms();
 			s->record.offset = next;
 			is_done = len <= 0;
+			if (len < 0)
+				log_unchecked(db, strerror((int)-len));
 		}
 		if (rlog_clock_ms() - s->recorded_ms >= SAVE_MS)
 			save(s);
@@ -278,10 +291,11 @@ static void *scrub_main(void *arg)
 
 	prctl(PR_SET_NAME, "scrub");
 	s->recorded_ms = rlog_clock_ms();
-	/* A restart forgets which files are damaged, so they must be found again. */
-	if (!wrep_scrub_record_read(s->w->config.state_fd, &s->record) ||
-	    (s->record.is_complete && s->record.met_damage))
+	if (!wrep_scrub_record_read(s->w->config.state_fd, &s->record))
 		begin_pass(s);
+	/* A restart forgets which files are damaged. So the next pass is due as soon as this one has ended. */
+	if (s->record.met_damage)
+		s->record.age_ms = MAX(s->record.age_ms, s->period_ms);
 	while (rest(s, plan_pause_ms(s) * RLOG_NS_PER_MS))
 		if (!s->record.is_complete)
 			check_files(s);

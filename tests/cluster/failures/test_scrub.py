@@ -1,7 +1,10 @@
 """The scrub reads all files once in a period, and a restart continues both the pass and the period."""
 
 import os
+import re
+import sqlite3
 import struct
+from contextlib import closing
 
 import pytest
 from fetching import PAGE, fill
@@ -76,3 +79,23 @@ def test_damaged_record_begins_a_pass(node):
     log = restart(node, "--scrub-rate=1G")
     until("a pass ends", lambda: FINISHED in log())
     assert scrub_reads(node) >= node.path("a.db").stat().st_size
+
+
+def test_damage_is_found_again_after_a_restart_within_the_pass(node):
+    fill(node, "b.db", 2500)
+    node.stop()
+    flip(node.data / "a.db", PAGE * 100 + 100)
+    flip(node.data / "b.db", PAGE * 2400 + 100)
+    log = restart(node, "--scrub-rate=1M")
+    until("the first is found", lambda: DAMAGED in log())
+    passed = scrub_reads(node)
+    until("the pass has left it", lambda: scrub_reads(node) > passed + 10 * PAGE or FINISHED in log())
+    log = restart(node, "--scrub-rate=1G")
+    until("both are found", lambda: all(re.search(f"{DAMAGED}.*{name}", log()) for name in ("a.db", "b.db")))
+
+
+def test_file_that_stays_busy_is_named(node):
+    log = restart(node, "--scrub-rate=1G", "--scrub-period=1s")
+    with closing(sqlite3.connect(node.path("busy.db"), isolation_level=None)) as connection:
+        connection.executescript("CREATE TABLE t(x); PRAGMA cache_size=1; BEGIN; INSERT INTO t VALUES(zeroblob(1e6));")
+        until("the pass gives up", lambda: re.search("the scrub could not check all of a file.*name=busy.db", log()))
