@@ -375,7 +375,8 @@ static void print_result(const struct drill *d, enum result result)
 	if (d->prints_json)
 		print_json(d, result);
 	else if (result == PASSED)
-		printf("passed: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n",
+		printf("passed: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n"
+		       "not checked: that clients reach it, as at a floating address; and without --health, that it answers\n",
 		       fsd_client_text(d->to, "address", text), seconds(d->down_ms),
 		       seconds(d->handover_ms));
 }
