@@ -60,7 +60,7 @@ extern struct fsd_libarchive {
 } fsd_la;
 
 /* Fills in `fsd_la`, once. Without the library the process complains and exits, so that no caller takes a sound backup for a
- * damaged one. [any thread] */
+ * damaged one. Nothing is cleaned up then, so a command calls it before it creates a named file. [any thread] */
 void fsd_libarchive_load(void);
 
 #endif

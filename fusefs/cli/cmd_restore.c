@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "backup/backup.h"
+#include "backup/libarchive.h"
 #include "cli/command.h"
 #include "client/cli.h"
 
@@ -95,5 +96,8 @@ int fsd_cmd_restore(int argc, char **argv)
 {
 	struct fsd_restore_options a = {.request.moment.kind = FSD_MOMENT_LAST};
 
-	return parse(argc, argv, &a) ? fsd_restore(a) : FSD_EXIT_USAGE;
+	if (!parse(argc, argv, &a))
+		return FSD_EXIT_USAGE;
+	fsd_libarchive_load();
+	return fsd_restore(a);
 }
