@@ -27,8 +27,8 @@
 #include "walrepl.h"
 
 #define WREP_SCRUB_CHUNK (256u << 10)
-#define SCRUB_RATE (8u << 20)	 /* bytes a second, default of wrep_config.scrub_rate */
-#define FILE_BYTES (64ull << 10) /* what opening and closing a file counts as */
+#define SCRUB_RATE (8u << 20)		    /* bytes a second, default of wrep_config.scrub_rate */
+#define FILE_BYTES (64ull << 10)	    /* what opening and closing a file counts as */
 #define PERIOD_MS (7ull * 24 * 3600 * 1000) /* default of wrep_config.scrub_period_ms */
 #define NOT_READY_MS 1000u     /* between looks at a node that is not ready, and between passes */
 #define SAVE_MS 60000u	       /* a crash repeats at most this much of a pass */
@@ -243,13 +243,15 @@ static int compare_ids(const void *a, const void *b)
 /* Continues the pass to its end, unless memory is short or the node stops. */
 static void check_files(struct wrep_scrub *s)
 {
-	AUTO_FREE uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
+	uint8_t *chunk = malloc(WREP_SCRUB_CHUNK);
 	struct wrep_db **all;
 	size_t count;
 	bool go = true;
 
-	if (!chunk || !await_ready(s) || wrep_db_all(s->w, &all, &count))
+	if (!chunk || !await_ready(s) || wrep_db_all(s->w, &all, &count)) {
+		free(chunk);
 		return;
+	}
 	qsort(all, count, sizeof(struct wrep_db *), compare_ids);
 	for (size_t i = 0; i < count; i++) {
 		if (go && all[i]->id > s->record.id) {
@@ -266,6 +268,7 @@ static void check_files(struct wrep_scrub *s)
 		wrep_db_unref(all[i]);
 	}
 	free(all);
+	free(chunk);
 	if (!go)
 		return;
 	s->record.is_complete = true;
