@@ -264,6 +264,17 @@ static int write_content(const struct change_work *c, int fd, const struct wrep_
 	return rc ? rc : wrep_attr_set_mtime(fd, commit.mtime_ns);
 }
 
+/* The content found no room. True: a later entry has removed the file, so it is made without. The removals, which make room,
+ * wait behind it. Until then its reads fail. */
+static bool give_up_content(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	db->names.is_completed = false;
+	db->local.half_applied = wrep_db_is_passed_over(db);
+	return db->local.half_applied;
+}
+
 /* After a failure the next attempt replaces what is there. */
 static int place_complete(struct change_work *c, const struct wrep_entry *e)
 {
@@ -271,8 +282,11 @@ static int place_complete(struct change_work *c, const struct wrep_entry *e)
 	AUTO_CLOSE int fd = -1;
 	int rc = make_file(c, 0600, &fd);
 
-	if (!rc && e->content.commit)
+	if (!rc && e->content.commit) {
 		rc = write_content(c, fd, e);
+		if (wrep_is_shortage(rc) && give_up_content(db))
+			rc = 0;
+	}
 	if (rc)
 		return rc;
 	LOCK_SCOPE(db->lock);
@@ -280,7 +294,7 @@ static int place_complete(struct change_work *c, const struct wrep_entry *e)
 	if (rc)
 		return rc;
 	fd = -1;
-	if (e->content.commit) {
+	if (e->content.commit && !db->local.half_applied) {
 		wrep_db_shows(db, 1, db->id, false);
 		wrep_db_written(db);
 	}

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 from conftest import preloaded
+from copies import succeeds
 from harness import Cluster, Network, read_proc, until
 from sampling import sample
 from test_files_on_any_node import Program, wait_delegating
@@ -63,6 +64,27 @@ def test_removed_file_that_lacks_a_commit_has_no_false_end(behind):
     disk.give_back()
     until("its name is gone", lambda: not full.path("big").exists())
     assert program.value("read(big, 1)") == "ESTALE"
+
+
+def test_removing_an_import_that_does_not_fit_makes_room(workspace, disks, tmp_path):  # noqa: F811
+    """Each file comes with the entry that creates it, and all later removals wait behind that entry."""
+    cluster = Cluster(workspace)
+    leader, _, full = cluster.nodes
+    disk = disks(full)
+    cluster.start().have_lead(leader)
+    wait_delegating(cluster)
+    leader.path("big").write_bytes(b"x" * MIB)
+    until("it has arrived", lambda: full.path("big").exists() and full.path("big").stat().st_size == MIB)
+    for name in "a", "b":
+        (tmp_path / name).write_bytes(b"x" * (MIB // 8))
+    disk.keep_full()
+    succeeds("import", tmp_path, leader.mnt)
+    until("the applier waits", lambda: "disk full, replication waits" in full.log_text())
+    assert os.listdir(full.mnt) == ["big"] and not full.path("a").exists()
+    for name in "a", "b", "big":
+        leader.path(name).unlink()
+    until("all are removed, on the same disk", lambda: os.listdir(full.data) == [".dqlitefs"])
+    assert not os.listdir(full.mnt)
 
 
 @pytest.mark.soak
