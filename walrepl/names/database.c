@@ -322,7 +322,8 @@ static void create_complete(struct wrep *w, struct wrep_work *work, const struct
 	}
 	wrep_work_end(work, rc ? -EIO : wrep_proposal_confirm_exclusive(w, work, db->name));
 	if (rc && rc != -ECANCELED)
-		wrep_fatalf(w, "cannot create a %s name=%s error=%s; repair the disk and mount again",
+		wrep_fatalf(w,
+			    "cannot create a %s name=%s error=%s; repair the disk and mount again",
 			    e->link_to ? "hard link" : "file", db->name, strerror(-rc));
 }
 
