@@ -7,7 +7,6 @@ A loss of power silences the link and kills every process. The kernel is shared,
 """
 
 import ctypes
-import functools
 import json
 import os
 import shlex
@@ -50,28 +49,23 @@ ROOT_OF_IMAGE = """cd "$(mktemp -d -p /var/tmp)"; chmod 755 .; mkdir -m 1777 tmp
 for file in "$@" $(for program; do ldd "$program"; done | grep -o '/[^ ]*'); do install -D "$file" ".$file"; done"""
 
 
-def pack(script):
+def packed(script, pattern):
+    """What scripts/`script` makes of build/ as it is. A file that is newer than the program and its units will do."""
+    sources = [TOP / "build/dqlitefs", TOP / "scripts" / script, *(TOP / "packaging").rglob("*")]
+    changed = max(path.stat().st_mtime for path in sources)
+    for path in (TOP / "build").glob(pattern):
+        if path.stat().st_mtime > changed:
+            return path
     printed = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", TOP / "scripts" / script, "--no-build", timeout=600)
     return Path(printed.splitlines()[-1].removeprefix(f"{script}: "))
 
 
-def build_package():
-    """The path of the Debian package of build/ as it is."""
-    return pack("package")
-
-
-def build_image():
-    """The path of the container image of build/ as it is."""
-    return pack("image")
-
-
-@functools.cache
 def package():
-    """As build_package(), but takes a package that is newer than the program, its units and its scripts."""
-    sources = [TOP / "build/dqlitefs", TOP / "scripts/package", *(TOP / "packaging").rglob("*")]
-    changed = max(path.stat().st_mtime for path in sources)
-    fresh = [path for path in TOP.glob("build/dqlitefs_*.deb") if path.stat().st_mtime > changed]
-    return fresh[0] if fresh else build_package()
+    return packed("package", "dqlitefs_*.deb")
+
+
+def image():
+    return packed("image", "dqlitefs_*.oci.tar")
 
 
 class Segment:
@@ -124,6 +118,7 @@ class Machine(Systemd):
         self.write("/etc/hostname", f"{self.name}\n")
         self.write("/etc/hosts", "127.0.0.1 localhost\n" + "".join(f"10.0.0.{n} m{n}\n" for n in range(1, 9)))
         self.write("/etc/systemd/system/host0.service", NETWORK.format(self.number))
+        (self.root / "etc/systemd/system/default.target").symlink_to("/usr/lib/systemd/system/multi-user.target")
         wants = self.root / "etc/systemd/system/multi-user.target.wants"
         wants.mkdir(exist_ok=True)
         (wants / "host0.service").symlink_to("../host0.service")

@@ -23,7 +23,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster"))
 import fossil_site  # noqa: E402
-from lan import booted_machines, build_package, package  # noqa: E402
+from lan import booted_machines, package  # noqa: E402
 from systems import SUITES, Borrowed, Stock  # noqa: E402
 
 REBOOTED = 133  # the exit code of systemd-nspawn
@@ -63,10 +63,9 @@ def obey(words, machines, directory):
         "unplug": lambda machine: machine.plug(False),
     }
     if words == ["install"]:
-        file = build_package()
         for machine in machines:
             if machine.is_on():
-                machine.install(file)
+                machine.install()
     else:
         assert len(words) == 2 and words[0] in actions and words[1] in numbered, __doc__
         actions[words[0]](numbered[words[1]])

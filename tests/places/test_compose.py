@@ -4,7 +4,7 @@ import pytest
 from booted import PATIENCE
 from debian import TOP
 from harness import until
-from lan import booted_machines, build_image
+from lan import booted_machines, image
 from systems import Stock
 
 # Inserts through one connection, and ignores errors, as an application does that never reconnects.
@@ -20,12 +20,11 @@ wait
 
 @pytest.mark.soak
 def test_compose_file_keeps_the_applications_rows_through_a_crash_a_new_start_and_a_power_cut(directory):
-    image = build_image()
     with booted_machines(directory, Stock("trixie"), 1) as (machine,):
         programs = ["/usr/bin/sh", "/usr/bin/busybox", "/usr/bin/sqlite3"]
         machine.import_image("docker", "localhost/app:1", programs, ["sh", "-c", WRITER])
         machine.install()
-        machine.sh(f"docker load -i {machine.copy(image)}")
+        machine.sh(f"docker load -i {machine.copy(image())}")
         machine.copy(TOP / "packaging/compose.yaml", "/srv")
 
         def sh(script):

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 from failovers import ADDRESS, ADDRESS_6, Site, wait
 from fossil_site import DIRECTORY, FIRST_PAGES, REPOSITORY, store
-from lan import booted_machines, build_image
+from lan import booted_machines, image
 from systems import Borrowed, Stock
 from visitors import Visitors
 
@@ -89,11 +89,10 @@ def test_service_and_its_address_move_after_a_pause_and_a_partition(directory):
 
 @pytest.mark.soak
 def test_service_fails_over_between_two_servers_beside_a_tiebreaker_in_an_unprivileged_container(directory):
-    image = build_image()
     with machines_with_journals(directory, Stock("trixie")) as (*servers, third):
         site = Site(servers, "service")
         site.set_up()
-        third.sh(f"podman load -i {third.copy(image)}; systemctl enable podman-restart")
+        third.sh(f"podman load -i {third.copy(image())}; systemctl enable podman-restart")
         third.sh("umask 077; cat >/root/secret", servers[0].sh("cat /etc/dqlitefs/setup/var-lib-app.secret"))
         third.sh(TIEBREAKER)
         status = third.sh("cat /proc/$(podman inspect -f '{{.State.Pid}}' tiebreaker)/status")
