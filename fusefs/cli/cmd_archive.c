@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "backup/backup.h"
+#include "backup/libarchive.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "client/cli.h"
@@ -163,5 +164,6 @@ int fsd_cmd_archive(int argc, char **argv)
 		fsd_complain("cannot open the directory %s: %s", g.options.dir, strerror(-rv));
 		return FSD_EXIT_FAILED;
 	}
+	fsd_libarchive_load(); /* an archiver that stands by would miss it only at a failover */
 	return fsd_archiver_run(&g.options, &mount, dir);
 }

@@ -26,6 +26,7 @@ def test_unusable_library_is_named_before_anything_is_changed(shared_node, works
     for library, words in (
         ("libarchive.so.13", ["restore", "--check", backup]),
         ("libarchive.so.13", ["restore", archive, workspace.base / "restored"]),
+        ("libarchive.so.13", ["archive", shared_node.mnt, workspace.base / "new"]),
         ("libmicrohttpd.so.12", ["mount", mount, *http]),
     ):
         (folder / library).touch()
