@@ -54,6 +54,7 @@ static void protect(const struct fsd *fs, const struct fsd_options *options, int
 {
 	int rv = fd < 0 ? fd : fsd_beneath_protect(fd);
 
+	/* A tiebreaker need not have the capability for it. */
 	if (!rv)
 		fsd_notice(
 			options, 'I',
@@ -75,7 +76,15 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 {
 	char names[1024];
 
-	if (fd >= 0 && fsd_beneath_names(fd, names, sizeof(names)) > 0)
+	if (fd < 0 || fsd_beneath_names(fd, names, sizeof(names)) <= 0)
+		return;
+	if (options->member.role == FSD_ROLE_TIEBREAKER)
+		fsd_notice(options, 'W',
+			   "%s has files (%s) that are not part of the cluster, because a tiebreaker "
+			   "mounts nothing: stop any application on this machine that uses them, and "
+			   "move them away",
+			   fs->mountpoint, names);
+	else
 		fsd_notice(
 			options, 'W',
 			"the mount hides files (%s), which an application would use while nothing "
@@ -91,9 +100,7 @@ void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, in
 		       !fsd_is_trial(fs->mountpoint,
 				     options->member.advertise ? options->member.advertise : options->member.listen));
 
-	/* A tiebreaker hides no files, and need not have the capability to protect the directory. */
-	if (options->member.role != FSD_ROLE_TIEBREAKER)
-		tell_of_files(fs, options, fd);
+	tell_of_files(fs, options, fd);
 	if (wanted && !is_automount(fd))
 		protect(fs, options, fd);
 	if (fd >= 0)

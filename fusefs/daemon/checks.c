@@ -130,6 +130,12 @@ static int check_paths(struct fsd_start *st)
 	const char *data = st->options->data;
 	int rv;
 
+	/* Other commands accept that name. Here it would start a second cluster. */
+	if (fsd_data_disk_has_tiebreaker(st->mountpoint))
+		return fsd_fail(st->errmsg, -EINVAL,
+				"%s is the data directory of a tiebreaker: give its mount point, and "
+				"name this directory with --data",
+				st->mountpoint);
 	fsd_data_disk_recall(st->mountpoint, &st->note);
 	fsd_data_disk_default(st->mountpoint, fallback);
 	if (!data && st->note.data[0] && (rv = check_one_candidate(st, fallback)))

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <linux/capability.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -177,6 +178,42 @@ void fsd_probe_capabilities(struct fsd_findings *f)
 		fsd_findings_add(f, "capabilities", ok, "none is missing");
 }
 
+/* How many IDs this process's user namespace has, by /proc/self/uid_map or gid_map. Without such a file it has all. */
+static uint64_t count_ids(const char *map)
+{
+	FILE *file = fopen(map, "re");
+	char range[16];
+	uint64_t count = 0;
+
+	if (!file)
+		return UINT32_MAX;
+	while (fscanf(file, "%*s %*s %15s", range) == 1)
+		count += strtoull(range, NULL, 10);
+	fclose(file);
+	return count;
+}
+
+/* No capability lets root give a file to an owner that its user namespace lacks, as in a rootless container. */
+static void probe_owners(struct fsd_findings *f)
+{
+	static const char remedy[] = "give the container more IDs (/etc/subuid and /etc/subgid), or "
+				     "run it without a user namespace";
+	const uint64_t users = count_ids("/proc/self/uid_map");
+	const uint64_t groups = count_ids("/proc/self/gid_map");
+
+	if (users < 2 || groups < 2)
+		fsd_findings_add(f, "owners", missing(remedy),
+				 "in a user namespace with only root, a tiebreaker cannot keep the "
+				 "owners of files, which it passes on to the servers");
+	else if (users < UINT32_MAX || groups < UINT32_MAX)
+		fsd_findings_add(f, "owners",
+				 limited("a file with another owner or group stops the tiebreaker",
+					 remedy),
+				 "the user namespace has %" PRIu64 " user IDs and %" PRIu64
+				 " group IDs",
+				 users, groups);
+}
+
 void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
 {
 	static const struct capability needed[] = {
@@ -206,6 +243,7 @@ void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
 				 names);
 	else
 		fsd_findings_add(f, "capabilities", ok, "a tiebreaker lacks none");
+	probe_owners(f);
 }
 
 /* ---- features with a fallback -------------------------------------------------------------------- */

@@ -56,7 +56,7 @@ struct fsd_fuse_support {
 /* Adds what no node can start without: the kernel's version, root, FUSE, /proc. */
 void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse);
 
-/* The same for a tiebreaker, which needs no FUSE, but all capabilities with which files get their owners and modes. */
+/* The same for a tiebreaker, which needs no FUSE, but the capabilities and IDs with which files get their owners and modes. */
 void fsd_probe_tiebreaker_needs(struct fsd_findings *f);
 
 /* Adds the capabilities other than CAP_SYS_ADMIN, which fsd_probe_needs() has tried. */

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include "daemon/data_disk.h"
 #include "daemon/handover.h"
@@ -26,7 +27,7 @@ static bool was_tiebreaker(const struct fsd_options *options)
 	if (options->data)
 		return !fsd_path_resolve(options->data, data) && fsd_data_disk_has_tiebreaker(data);
 	return !fsd_path_resolve(options->mountpoint, path) &&
-	       fsd_data_disk_find_tiebreaker(path, data);
+	       fsd_data_disk_find_tiebreaker(path, data) && strcmp(path, data) != 0;
 }
 
 void fsd_tiebreaker_settle_options(struct fsd_options *options)

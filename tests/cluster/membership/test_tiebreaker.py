@@ -284,6 +284,10 @@ def test_role_lasts_until_another_is_given(workspace):
     starts_as_tiebreaker("--role=tiebreaker", "--data", node.data)
     assert "--role=tiebreaker" in starts_as_tiebreaker()
     assert "stays a tiebreaker" in starts_as_tiebreaker("--log-size=8M")
+    refuses(dqlitefs("mount", node.data, "--check"), "is the data directory of a tiebreaker")
+    (node.mnt / "stray.db").touch()
+    assert "(stray.db)" in starts_as_tiebreaker()
+    (node.mnt / "stray.db").unlink()
     helper = workspace.base / "mount.dqlitefs"
     helper.symlink_to(PROGRAM)
     result = run([helper, node.data, node.mnt])
@@ -303,6 +307,13 @@ def test_without_a_capability_for_owners_it_refuses_to_start(workspace, lacking)
     assert not list(node.data.iterdir())
     assert run([*prefix, PROGRAM, "doctor", "--role=tiebreaker", "--data", node.data]).code == 1
     succeeds(run([*confined(), PROGRAM, "doctor", "--role=tiebreaker", "--data", node.data]))
+
+
+def test_with_only_one_user_id_it_refuses_to_start(workspace):
+    node = Node(workspace, "node")
+    alone = ["unshare", "--map-root-user"]
+    refuses(run([*alone, PROGRAM, "mount", node.mnt, "--data", node.data, "--role=tiebreaker"]), "/etc/subuid")
+    assert not list(node.data.iterdir())
 
 
 def test_one_server_among_tiebreakers_is_at_risk(workspace):
