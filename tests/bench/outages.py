@@ -14,7 +14,7 @@ from systems import Borrowed, Stock
 from visitors import Visitors
 
 INTERVAL = 0.05  # seconds between two requests
-REST = 4  # seconds before an event; a leader is not asked to hand over in its first three
+REST = 4  # seconds before an event: a new leader keeps its role for three, and systemd limits how often a unit starts
 
 
 def own_times(site, runs):
@@ -23,7 +23,9 @@ def own_times(site, runs):
     restarts, starts = [], []
     with Visitors(site.segment, [first.address], INTERVAL) as visitors:
         for _ in runs:
+            time.sleep(REST)
             restarts.append(visitors.longest_silence(lambda: first.sh(f"{form.stop}; {form.start}")))
+            time.sleep(REST)
             first.sh(form.stop)
             began = time.monotonic()
             first.sh(form.start)
