@@ -117,7 +117,7 @@ static uint64_t on_missing(void *ctx)
 	struct wrep *w = ctx;
 
 	if (!wrep_is_ready(w) || wrep_fetching(w) || atomic_load(&w->standing.unmounted) ||
-	    atomic_load(&w->standing.leads_last) || wrep_has_no_space(w))
+	    atomic_load(&w->standing.leads_last) || wrep_is_too_full_to_lead(w))
 		return 1; /* nothing */
 	return wrep_queue_undone_entry(w->queue);
 }

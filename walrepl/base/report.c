@@ -24,9 +24,10 @@ struct wrep_report {
 	struct rlog_allowance damage_lines GUARDED_BY(lock);
 	_Atomic bool has_xattrs;
 
-	_Atomic uint64_t no_space_ms; /* when a write last found the disk full; 0: never */
+	_Atomic uint64_t no_space_ms;	    /* when a write last found the disk full; 0: never */
+	_Atomic uint64_t no_space_since_ms; /* when the first of these writes did */
 	struct rlog_allowance no_space_lines, leader_space_lines;
-	_Atomic bool is_nearly_full;
+	_Atomic bool is_nearly_full, is_exhausted;
 	_Atomic uint64_t written_bytes; /* since the free space was checked */
 };
 
@@ -153,7 +154,11 @@ void wrep_fatalf(struct wrep *w, const char *format, ...)
 
 void wrep_space_missed(struct wrep *w)
 {
-	atomic_store(&w->report->no_space_ms, wrep_now_ms());
+	const uint64_t now_ms = wrep_now_ms();
+
+	if (!wrep_has_no_space(w))
+		atomic_store(&w->report->no_space_since_ms, now_ms);
+	atomic_store(&w->report->no_space_ms, now_ms);
 }
 
 int wrep_space_asked(struct wrep *w, int rc)
@@ -189,14 +194,35 @@ bool wrep_has_no_space(const struct wrep *w)
 	return at && wrep_now_ms() - at < NO_SPACE_MS;
 }
 
+#define ROLLBACK_MS 2000 /* for a refused transaction to free its space */
+
+bool wrep_is_too_full_to_lead(struct wrep *w)
+{
+	uint64_t due_ms;
+	bool leads;
+
+	if (!wrep_has_no_space(w))
+		return false;
+	pthread_mutex_lock(&w->lock);
+	leads = w->leadership.view.role == RLOG_LEADER;
+	pthread_mutex_unlock(&w->lock);
+	due_ms = atomic_load(&w->report->no_space_since_ms) + ROLLBACK_MS;
+	return !leads || atomic_load(&w->report->no_space_ms) >= due_ms ||
+	       (wrep_now_ms() >= due_ms && atomic_load(&w->report->is_exhausted));
+}
+
 #define NEARLY_FULL (64u << 20)
+#define EXHAUSTED (16u << 20) /* ordinary commits may fail below this */
 #define LOOK_BYTES (8u << 20) /* are written between two looks; several applications may be at it */
 
 void wrep_space_look(struct wrep *w)
 {
+	const bool is_nearly_full = wrep_ask_room(w->config.data_fd, NEARLY_FULL) != 0;
+
 	atomic_store(&w->report->written_bytes, 0);
-	atomic_store(&w->report->is_nearly_full,
-		     wrep_ask_room(w->config.data_fd, NEARLY_FULL) != 0);
+	atomic_store(&w->report->is_nearly_full, is_nearly_full);
+	atomic_store(&w->report->is_exhausted,
+		     is_nearly_full && wrep_ask_room(w->config.data_fd, EXHAUSTED) != 0);
 }
 
 bool wrep_space_is_short(struct wrep *w, size_t bytes)

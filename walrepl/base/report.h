@@ -29,6 +29,8 @@ void wrep_space_missed(struct wrep *w);
  * held. */
 void wrep_space_refused(struct wrep *w);
 bool wrep_has_no_space(const struct wrep *w); /* as far as the last seconds tell */
+/* The same, but a leader stays if a refused transaction frees its space at once. No lock held. */
+bool wrep_is_too_full_to_lead(struct wrep *w);
 /* Somebody is about to write so many bytes: is there so little left that room is to be looked for? */
 bool wrep_space_is_short(struct wrep *w, size_t bytes);
 void wrep_space_look(struct wrep *w);		  /* for that, a few times a second */

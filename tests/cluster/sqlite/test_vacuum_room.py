@@ -66,6 +66,16 @@ def test_vacuum_needs_no_copy_beside_the_raft_log(cluster, mode):
     assert run([PROGRAM, "verify", leader.mnt], 90).code == 0
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("mode", ["wal", "delete"])
+def test_leader_stays_when_the_failed_vacuum_has_freed_its_room(cluster, mode):
+    leader = prepare(cluster, mode, int(2.5 * SIZE_MIB), 300)
+    with pytest.raises(SqlError, match="database or disk is full"):
+        sql(leader, "a.db", VACUUM, busy_ms=20000)
+    until("it no longer counts as full", lambda: not leader.status()["disk_full"], 60, 0.2)
+    assert cluster.wait_follows() is leader
+
+
 @sample("wal-2.5", "delete-3.5", mode=["wal", "delete"], copies=[1.8, 2.5, 3.5])
 def test_vacuum_without_room_is_told_so_and_the_node_recovers_by_itself(cluster, mode, copies):
     """With 1.5 copies the disk would be below the daemon's reserve even before."""
