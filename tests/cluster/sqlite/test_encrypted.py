@@ -213,6 +213,25 @@ def test_checkpoint_with_other_ciphertext_stores_the_committed_pages(shared_node
     succeeds("verify", shared_node.mnt)
 
 
+def test_exclusive_checkpoint_with_other_ciphertext_ignores_a_leftover_shm(shared_node, db, tmp_path, new_nonce):
+    put_disguised(shared_node, db, tmp_path)
+    killed = Connection(shared_node, db)
+    killed.execute("INSERT INTO t VALUES(1)")
+    with open(shared_node.path(db), "rb"):  # so the daemon does not clean up after the last close
+        killed.kill9()
+        killed = Connection(shared_node, db)
+        assert killed.value("SELECT x FROM t") == 1  # its recovery announces a checkpoint of that frame
+        killed.kill9()
+        with Connection(shared_node, db, env=new_nonce) as writer:
+            writer.execute("PRAGMA locking_mode=EXCLUSIVE")
+            writer.execute("UPDATE t SET x = 2")
+            assert writer.execute("PRAGMA wal_checkpoint") == [(0, 2, 2)]
+            writer.execute("PRAGMA shrink_memory")
+            assert writer.value("SELECT x FROM t") == 2
+            writer.execute("INSERT INTO t VALUES(zeroblob(20000))")
+            assert writer.execute("PRAGMA wal_checkpoint(TRUNCATE)") == [(0, 0, 0)]
+
+
 def test_checkpoint_of_a_plain_database_with_other_bytes_is_refused(shared_node, db, tmp_path, new_nonce):
     shared_node.path(db).write_bytes(plain(tmp_path / db, 80, 1))
     with Connection(shared_node, db, env=new_nonce) as writer:
