@@ -8,6 +8,7 @@
 #include "pages/overlay.h"
 #include "scope.h"
 #include "sqlite/cipher.h"
+#include "txn/txn.h"
 
 #define LINES_A_MINUTE 6
 #define SETUP                                                                                  \
@@ -20,7 +21,7 @@ int wrep_encrypted_refuse(struct wrep_db *db, enum wrep_cipher_fault fault)
 	static const char *const texts[] = {
 		[WREP_CIPHER_HIDES_HEADER] =
 			"it is not a SQLite database, or its header is encrypted" SETUP,
-		[WREP_CIPHER_LACKS_WAL] = "it is encrypted, and would not be in WAL mode" SETUP,
+		[WREP_CIPHER_LACKS_WAL] = "it is encrypted, and uses a -journal" SETUP,
 		[WREP_CIPHER_LEGACY_WAL] =
 			"it is encrypted, and its WAL frames have wrong checksums: turn off "
 			"mc_legacy_wal" SETUP,
@@ -68,7 +69,8 @@ int wrep_encrypted_admit_commit(struct wrep_db *db, const uint8_t *header)
 	/* After a plaintext header of 16 bytes, ciphertext can pass for a page size. */
 	if (!wrep_db_header_is_usable(header) && wrep_encrypted_hides_header(db))
 		return wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
-	if (wrep_page1_is_wal(header) || !wrep_cipher_header_has_room(header))
+	if (wrep_page1_is_wal(header) || !wrep_cipher_header_has_room(header) ||
+	    wrep_txn_lacks_journal(db))
 		return 0;
 	page = malloc(page_size);
 	if (!page)

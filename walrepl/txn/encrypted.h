@@ -1,7 +1,7 @@
 /* Refuses the encrypted databases that cannot be replicated, and remembers why for wrep_databases().
  *
- * One setup works: a plaintext header, and WAL mode. The daemon needs the header for the page size and the journal mode. With a
- * rollback journal the cipher encrypts each page again for the journal, so rule 2 of journal_guard.h cannot hold.
+ * The daemon needs a plaintext header, for the page size and the journal mode. And the database must use no -journal: the cipher
+ * encrypts each page again for it, so rule 2 of journal_guard.h cannot hold. That leaves WAL mode, MEMORY and OFF.
  */
 #ifndef WALREPL_TXN_ENCRYPTED_H
 #define WALREPL_TXN_ENCRYPTED_H

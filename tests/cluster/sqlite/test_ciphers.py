@@ -11,7 +11,7 @@ from harness import Cluster, LossyDisk, Node, SqlError, run, sql
 from power import lose_power, start
 from sampling import seed_for
 from test_archive import Archiver
-from test_encrypted import assert_refused, passes_as_encrypted
+from test_encrypted import JOURNAL, assert_refused, passes_as_encrypted
 
 pytestmark = pytest.mark.soak
 
@@ -159,7 +159,7 @@ def test_transactions_and_checkpoints_work_on_any_node(shared_cluster, db, libra
     assert [log.text() for log in logs if "refused" in log.text()] == []
 
 
-HEADER, JOURNAL = "its header is encrypted", "would not be in WAL mode"
+HEADER = "its header is encrypted"
 REFUSED = {
     "sqlcipher": (SQLCIPHER, [KEY], HEADER),
     "sqlcipher-wal": (SQLCIPHER, [KEY, WAL], HEADER),
@@ -173,7 +173,7 @@ REFUSED = {
     **{
         f"{library}-{mode}": (library, changed(library, "WAL", mode), JOURNAL)
         for library in (SQLCIPHER, MULTIPLE_CIPHERS)
-        for mode in ("DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF")
+        for mode in ("DELETE", "TRUNCATE", "PERSIST")
     },
 }
 
@@ -193,18 +193,39 @@ def test_setup_that_cannot_work_is_refused_at_its_first_commit(shared_cluster, d
 
 
 @LIBRARIES
-def test_leaving_wal_mode_is_refused_and_loses_nothing(shared_cluster, db, library):
+def test_leaving_wal_mode_for_a_journal_is_refused_and_loses_nothing(shared_cluster, db, library):
     node = shared_cluster.leader()
-    for count, mode in enumerate(("DELETE", "MEMORY", "OFF"), 1):
-        with library.connect(node, db) as connection:
-            connection.execute("CREATE TABLE IF NOT EXISTS t(x)")
-            insert(connection)
-            with pytest.raises(SqlError, match="disk I/O error"):
-                connection.execute(f"PRAGMA journal_mode={mode}")
-        assert_refused(node, db, JOURNAL)
-        with library.connect(node, db) as connection:
-            assert sound_rows(connection) == count
+    with library.connect(node, db) as connection:
+        connection.execute("CREATE TABLE t(x)")
+        insert(connection)
+        with pytest.raises(SqlError, match="disk I/O error"):
+            connection.execute("PRAGMA journal_mode=DELETE")
+    assert_refused(node, db, JOURNAL)
+    with library.connect(node, db) as connection:
+        assert sound_rows(connection) == 1
     succeeds("verify", node.mnt)
+
+
+@LIBRARIES
+@pytest.mark.parametrize("mode", ["MEMORY", "OFF"])
+def test_database_without_a_journal_replicates_and_is_copied(workspace, shared_cluster, db, library, mode):
+    one, other = shared_cluster.leader(), shared_cluster.followers()[0]
+    opening = changed(library, "WAL", mode)
+    with library.connect(one, db, opening) as connection:
+        for statement in "CREATE TABLE t(x)", WAL, opening[-1], "PRAGMA cache_size=10":
+            connection.execute(statement)
+        insert(connection, 100)
+        if mode == "MEMORY":  # the spilled pages come back as other ciphertext
+            connection.execute("BEGIN")
+            connection.execute("UPDATE t SET x = x || hex(randomblob(1000))")
+            connection.execute("ROLLBACK")
+    shared_cluster.wait_equal()
+    with library.connect(other, db, opening) as connection:
+        insert(connection)
+        assert sound_rows(connection) == 101 and connection.value("SELECT max(length(x)) FROM t") < 1000
+    succeeds("verify", one.mnt)
+    succeeds("backup", one.mnt, workspace.base / "backup.tar", db)
+    passes_as_encrypted("restore", workspace.base / "backup.tar", "--check")
 
 
 @LIBRARIES

@@ -14,6 +14,7 @@ from harness import Cluster, Connection, SqlError, run, sql, sql_file
 from test_ordinary_files import python
 
 IN_PART = "checked only in part: it looks encrypted"
+JOURNAL = "it is encrypted, and uses a -journal"
 SETUP = "PRAGMA cipher_plaintext_header_size=112"
 
 
@@ -162,10 +163,8 @@ COMMIT = """
         (lambda: random.randbytes(PAGE), False, "its header is encrypted"),
         (lambda: random.randbytes(PAGE), True, "its header is encrypted"),
         (lambda: forged(1, 18), False, "its header is encrypted"),  # 16, and by chance a page size
-        (lambda: forged(1, 32, wal=False), False, "would not be in WAL mode"),
-        (lambda: forged(1, 112, wal=False), False, "would not be in WAL mode"),
     ],
-    ids=["header", "copied", "16", "32", "112"],
+    ids=["header", "copied", "16"],
 )
 def test_first_commit_of_a_setup_that_cannot_work_is_refused(shared_node, db, tmp_path, page, is_copied_in, cause):
     before = page() if is_copied_in else b""
@@ -182,12 +181,35 @@ def test_first_commit_of_a_setup_that_cannot_work_is_refused(shared_node, db, tm
     assert shared_node.database(db)["encryption_refused"] is None
 
 
+@pytest.mark.parametrize("mode", ["DELETE", "MEMORY", "OFF"])
+def test_commit_outside_of_wal_mode_is_refused_only_with_a_journal(shared_node, db, tmp_path, mode):
+    """SQLite's backup makes the first commit of the database."""
+    make_disguised(tmp_path / db, wal=False)
+    backup = f"""
+        import sqlite3, sys
+        target = sqlite3.connect(sys.argv[1])
+        target.execute("PRAGMA journal_mode={mode}")
+        try:
+            sqlite3.connect(sys.argv[2]).backup(target)
+        except sqlite3.Error as error:
+            print(error)
+        """
+    error = python(shared_node, backup, db, tmp_path / db)
+    if mode == "DELETE":
+        assert error == "disk I/O error"
+        assert_refused(shared_node, db, JOURNAL)
+    else:
+        assert error == ""
+        assert sql(shared_node, db, f"PRAGMA journal_mode={mode}; INSERT INTO t VALUES(1)") == mode.lower()
+        assert sql(shared_node, db, "SELECT x FROM t") == "1"
+
+
 @pytest.mark.parametrize("wal, statement", [(False, "INSERT INTO t VALUES(1)"), (True, "PRAGMA journal_mode=DELETE")])
 def test_journal_with_other_ciphertext_is_refused(shared_node, db, tmp_path, new_nonce, wal, statement):
     put_disguised(shared_node, db, tmp_path, wal)
     with Connection(shared_node, db, env=new_nonce) as connection, pytest.raises(SqlError, match="disk I/O error"):
         connection.execute(statement)
-    assert_refused(shared_node, db, "would not be in WAL mode")
+    assert_refused(shared_node, db, JOURNAL)
     assert sql(shared_node, db, "SELECT count(*) FROM t") == "0"
     assert sql(shared_node, db, "PRAGMA journal_mode") == ("wal" if wal else "delete")
     shared_node.path(db).unlink()
