@@ -93,8 +93,19 @@ static void tell_if_local(struct copy *c, const char *path)
 			     path);
 }
 
+/* Such a database can still be read, and it may be any file of random bytes. So it is copied like any other. */
+static void tell_if_unfit(const struct copy *c, const struct fsd_entry *e)
+{
+	if (c->own_data && wrep_is_unfit_encrypted_at(e->dir_fd, e->name))
+		fsd_complain("%s looks like an encrypted database that lacks a plaintext header or "
+			     "WAL mode, so commits to its copy will probably fail: if a program "
+			     "writes to it, remove the copy and its side files, convert it as "
+			     "docs/encryption.md describes, and import again",
+			     e->path);
+}
+
 /* Is `name` that of a side file of a database in `dir_fd`? */
-static bool is_side_file_in(int dir_fd, const char *name, bool counts_encrypted)
+static bool is_side_file_in(int dir_fd, const char *name)
 {
 	char database[NAME_MAX + 1];
 	struct stat st;
@@ -104,20 +115,19 @@ static bool is_side_file_in(int dir_fd, const char *name, bool counts_encrypted)
 		return false;
 	snprintf(database, sizeof(database), "%.*s", (int)length, name);
 	return !fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
-	       wrep_is_database_at(dir_fd, database, counts_encrypted);
+	       wrep_is_database_at(dir_fd, database);
 }
 
-/* In a mount, a file with an encrypted header is a regular one, and so are those that are named like its side files. */
-static bool is_side_file_of_database(const struct copy *c, const struct fsd_entry *e)
+static bool is_side_file_of_database(const struct fsd_entry *e)
 {
-	return is_side_file_in(e->dir_fd, e->name, c->own_data);
+	return is_side_file_in(e->dir_fd, e->name);
 }
 
 /* A side file that has lost its database, as when a move is interrupted. SQLite would play it into the one at the destination. */
 static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
 {
-	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name, false) &&
-	       !is_side_file_of_database(c, e);
+	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name) &&
+	       !is_side_file_of_database(e);
 }
 
 static bool is_own_data(const struct copy *c, const struct stat *st)
@@ -204,7 +214,7 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 {
 	const unsigned left_out = c->left_out;
 
-	if (!is_side_file_of_database(c, e)) {
+	if (!is_side_file_of_database(e)) {
 		const int rv = c->file(c, e);
 
 		assert(!rv || (rv == -ESTALE && c->left_out == left_out));
@@ -221,8 +231,7 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 /* In a mount, a database with several names is read-only. So an import gives each name its own copy. */
 static bool is_imported_database(const struct copy *c, const struct fsd_entry *e)
 {
-	return c->own_data && S_ISREG(e->st.st_mode) &&
-	       wrep_is_database_at(e->dir_fd, e->name, true);
+	return c->own_data && S_ISREG(e->st.st_mode) && wrep_is_database_at(e->dir_fd, e->name);
 }
 
 /* Links the entry to the copy of an earlier name, or leaves it out. False: it needs a copy of its own. */
@@ -250,8 +259,8 @@ static bool copy_hard_link(struct copy *c, struct fsd_entry *e)
 /* A regular file or a symbolic link, which may have other names. */
 static int copy_name(struct copy *c, struct fsd_entry *e)
 {
-	const bool is_shared = e->st.st_nlink > 1 && !is_side_file_of_database(c, e) &&
-			       !is_imported_database(c, e);
+	const bool is_shared =
+		e->st.st_nlink > 1 && !is_side_file_of_database(e) && !is_imported_database(c, e);
 	const unsigned left_out = c->left_out;
 	int rv;
 
@@ -290,6 +299,7 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 			  c->to);
 		return 0;
 	}
+	tell_if_unfit(c, e);
 	if (add_to_batch(c, e))
 		return 0;
 	if (!S_ISDIR(e->st.st_mode)) /* a side file depends on the files before it */
@@ -768,12 +778,6 @@ static int import_file(struct copy *c, struct fsd_entry *e)
 		leave_out(c, path,
 			  "a program has it open: stop that program, and import "
 			  "again");
-	} else if (rv == -ENOKEY) {
-		leave_out(c, path,
-			  "it looks like an encrypted database that lacks a plaintext header or WAL "
-			  "mode, so nothing could write to it in the mount: convert it as "
-			  "docs/encryption.md describes, and import again; if no program writes to "
-			  "it, move it away, and copy it with cp");
 	} else if (rv == -EXDEV || rv == -EBADMSG) {
 		leave_out(c, path,
 			  "its -journal or -wal %s: open it with sqlite3 once, and import "

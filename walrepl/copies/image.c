@@ -101,40 +101,13 @@ static int play(struct wrep_image *image, int dir_fd, const char *name, enum wre
 	return rv > 0 ? 0 : rv;
 }
 
-static bool has_side_file(int dir_fd, const char *name)
+static bool has_header(int fd)
 {
-	static const enum wrep_kind kinds[] = {WREP_WAL, WREP_SHM, WREP_JOURNAL};
-	char side[WREP_FILE_NAME_SIZE];
-
-	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-		wrep_names_file(name, kinds[i], side);
-		if (!faccessat(dir_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
-			return true;
-	}
-	return false;
-}
-
-enum header { NO_HEADER, PLAIN_HEADER, ENCRYPTED_HEADER };
-
-/* An encrypted header is like any random bytes, so it takes whole pages and a further sign, such as the name or a side file. */
-static enum header header_of(int fd, int dir_fd, const char *name)
-{
-	uint8_t start[WREP_CIPHER_SAMPLE_BYTES];
-	const ssize_t len = rlog_read_some(fd, start, sizeof(start), 0);
+	uint8_t header[WREP_DB_HEADER_BYTES];
 	uint32_t page_size, page_count;
-	enum wrep_kind kind;
-	struct stat st;
 
-	if (len >= WREP_DB_HEADER_BYTES && wrep_db_header_parse(start, &page_size, &page_count))
-		return PLAIN_HEADER;
-	if (len != sizeof(start) || !wrep_cipher_looks_random(start, sizeof(start)) ||
-	    fstat(fd, &st) || st.st_size % WREP_CIPHER_SAMPLE_BYTES)
-		return NO_HEADER;
-	if (wrep_cipher_shows_page_size(start) || has_side_file(dir_fd, name))
-		return ENCRYPTED_HEADER;
-	return wrep_names_kind(NULL, basename(name), &kind, NULL) && kind == WREP_DB
-		       ? ENCRYPTED_HEADER
-		       : NO_HEADER;
+	return rlog_read_exact(fd, header, sizeof(header), 0) == 0 &&
+	       wrep_db_header_parse(header, &page_size, &page_count);
 }
 
 /* A database whose first transaction was not finished may have no header yet. */
@@ -152,15 +125,12 @@ static bool has_hot_journal(int dir_fd, const char *name)
 	return hot;
 }
 
-bool wrep_is_database_at(int dir_fd, const char *name, bool counts_encrypted)
+bool wrep_is_database_at(int dir_fd, const char *name)
 {
 	AUTO_CLOSE const int fd =
 		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-	const enum header header = fd < 0 ? PLAIN_HEADER : header_of(fd, dir_fd, name);
 
-	if (header == ENCRYPTED_HEADER)
-		return counts_encrypted;
-	return header == PLAIN_HEADER || has_hot_journal(dir_fd, name);
+	return fd < 0 || has_header(fd) || has_hot_journal(dir_fd, name);
 }
 
 static int open_database(struct wrep_image *image, int dir_fd, const char *name, int temp_fd,
@@ -187,44 +157,61 @@ static int open_database(struct wrep_image *image, int dir_fd, const char *name,
 	return rv;
 }
 
-// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
-/* 0; -ENOKEY: it is encrypted, and not in WAL mode; -ENOMEM. */
-static int check_cipher(struct wrep_image *image)
+static bool has_side_file(int dir_fd, const char *name)
 {
-	uint8_t header[WREP_DB_HEADER_BYTES];
-	AUTO_FREE uint8_t *page = NULL;
-	uint32_t page_size;
+	static const enum wrep_kind kinds[] = {WREP_WAL, WREP_SHM, WREP_JOURNAL};
+	char side[WREP_FILE_NAME_SIZE];
 
-	if (wrep_image_read(image, header, sizeof(header), 0) || wrep_page1_is_wal(header) ||
-	    !wrep_cipher_header_has_room(header))
-		return 0;
-	page_size = wrep_page1_page_size(header);
-	page = malloc(page_size);
-	if (!page)
-		return -ENOMEM;
-	if (wrep_image_read(image, page, page_size, 0) ||
-	    !wrep_cipher_page1_is_encrypted(page, page_size))
-		return 0;
-	/* With a plain page 2 it is a damaged database, which wrep_check_database() reports. */
-	if (image->size > page_size &&
-	    (wrep_image_read(image, page, page_size, page_size) ||
-	     !wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])))
-		return 0;
-	return -ENOKEY;
+	for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
+		wrep_names_file(name, kinds[i], side);
+		if (!faccessat(dir_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
+			return true;
+	}
+	return false;
+}
+
+/* An encrypted header is like any random bytes, so it takes a further sign, such as the name or a side file. */
+static bool is_encrypted_header(const uint8_t start[WREP_CIPHER_SAMPLE_BYTES], int dir_fd,
+				const char *name)
+{
+	enum wrep_kind kind;
+
+	return wrep_cipher_looks_random(start, WREP_CIPHER_SAMPLE_BYTES) &&
+	       (wrep_cipher_shows_page_size(start) || has_side_file(dir_fd, name) ||
+		(wrep_names_kind(NULL, basename(name), &kind, NULL) && kind == WREP_DB));
+}
+
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
+/* With a plain page 2 it is a damaged database, which wrep_check_database() reports. */
+static bool begins_with_ciphertext(int fd, uint64_t size, const uint8_t *header)
+{
+	const uint32_t page_size = wrep_page1_page_size(header);
+	AUTO_FREE uint8_t *page = wrep_cipher_file_is_encrypted(fd) ? malloc(page_size) : NULL;
+
+	return page && (size == page_size ||
+			(!rlog_read_exact(fd, page, page_size, page_size) &&
+			 wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])));
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
 bool wrep_is_unfit_encrypted_at(int dir_fd, const char *name)
 {
-	AUTO_CLOSE const int fd =
-		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	uint8_t start[WREP_CIPHER_SAMPLE_BYTES];
+	uint32_t page_size, page_count;
 	struct stat st;
 
-	if (fd < 0 || fstat(fd, &st) || !S_ISREG(st.st_mode))
+	if (fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) || !S_ISREG(st.st_mode) ||
+	    st.st_size % WREP_CIPHER_SAMPLE_BYTES)
 		return false;
-	return header_of(fd, dir_fd, name) == ENCRYPTED_HEADER ||
-	       check_cipher(&(struct wrep_image){.fd = fd, .size = (uint64_t)st.st_size}) ==
-		       -ENOKEY;
+	AUTO_CLOSE const int fd =
+		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+
+	if (fd < 0 || rlog_read_exact(fd, start, sizeof(start), 0))
+		return false;
+	if (!wrep_db_header_parse(start, &page_size, &page_count))
+		return is_encrypted_header(start, dir_fd, name);
+	return !wrep_page1_is_wal(start) && wrep_cipher_header_has_room(start) &&
+	       begins_with_ciphertext(fd, (uint64_t)st.st_size, start);
 }
 
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd, pid_t *user)
@@ -240,17 +227,11 @@ int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int t
 	if (image->fd < 0 || fstat(image->fd, &st)) {
 		rv = -errno;
 	} else {
-		const enum header header = header_of(image->fd, dir_fd, name);
-
 		image->size = (uint64_t)st.st_size;
 		image->is_database =
-			header == PLAIN_HEADER || (image->size && has_hot_journal(dir_fd, name));
-		if (header == ENCRYPTED_HEADER)
-			rv = -ENOKEY;
-		else if (image->is_database)
+			has_header(image->fd) || (image->size && has_hot_journal(dir_fd, name));
+		if (image->is_database)
 			rv = open_database(image, dir_fd, name, temp_fd, user);
-		if (!rv && image->is_database)
-			rv = check_cipher(image);
 	}
 	if (rv) {
 		wrep_image_close(image);

@@ -19,8 +19,7 @@ struct wrep_image;
  * it together with its -wal and -journal; no file is changed, and until the image is closed nobody writes to that
  * database. `temp_fd`: a directory for the pages that come from the side files.
  * 0; -EBUSY: a program has the database open, and `*user` is it, or 0; -EXDEV: its -journal belongs to a transaction over
- * several databases; -EBADMSG: its -wal or -journal does not fit; -ENOKEY: it looks like an encrypted database that a mount
- * cannot write, because it lacks a plaintext header or WAL mode; -errno. */
+ * several databases; -EBADMSG: its -wal or -journal does not fit; -errno. */
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd,
 		    pid_t *user);
 bool wrep_image_is_database(const struct wrep_image *image);
@@ -37,11 +36,11 @@ void wrep_image_close(struct wrep_image *image);
  * A mount takes nothing else as a database. */
 bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
-/* Has the file `name` a database's header, or a hot -journal? For what looks like an encrypted header, the answer is
- * `counts_encrypted`. Ends this process's POSIX locks on it. */
-bool wrep_is_database_at(int dir_fd, const char *name, bool counts_encrypted);
+/* Has the file `name` a database's header, or a hot -journal? Ends this process's POSIX locks on it. */
+bool wrep_is_database_at(int dir_fd, const char *name);
 
-/* Would wrep_image_open() return -ENOKEY? A program may have the file open. Ends this process's POSIX locks on it. */
+/* Does the file `name` look like an encrypted database that lacks a plaintext header or WAL mode?
+ * That is a guess. A program may have the file open. Ends this process's POSIX locks on it. */
 bool wrep_is_unfit_encrypted_at(int dir_fd, const char *name);
 
 /* Is this the name of a side file of a database? Then `*length` is that of the database's name. */

@@ -117,21 +117,27 @@ def test_damaged_plain_database_never_passes_as_encrypted(node, source, tmp_path
     assert [name for name in damaged if f" {name} was copied unchanged, but" not in result.err] == []
 
 
-def test_import_leaves_out_what_cannot_be_written_and_names_the_remedy(node, source):
-    refused = {
+def test_import_copies_what_cannot_be_written_and_names_the_remedy(node, source):
+    unfit = {
         "named.db": random.randbytes(2 * PAGE),
         "with_wal": random.randbytes(2 * PAGE),
         "multiple_ciphers": random.randbytes(16) + forged(2, 24)[16:],
         "16.db": forged(2, 16),
         "rollback.db": forged(2, wal=False),
     }
-    others = {"random": random.randbytes(2 * PAGE), "no_pages.db": random.randbytes(PAGE + 1)}
-    for name, content in {**refused, **others, "with_wal-wal": forged_wal({2: random.randbytes(PAGE)}, 2)}.items():
+    files = {
+        **unfit,
+        "with_wal-wal": forged_wal({2: random.randbytes(PAGE)}, 2),
+        "random": random.randbytes(2 * PAGE),
+        "no_pages.db": random.randbytes(PAGE + 1),
+    }
+    files["16.db"] = files["16.db"][:16] + b"\xff" + files["16.db"][17:]  # never a page size by chance
+    for name, content in files.items():
         (source / name).write_bytes(content)
-    result = fails("convert it as docs/encryption.md describes", "import", source, node.mnt)
-    assert [name for name in refused if f"left out {name}: it looks like an encrypted" not in result.err] == []
-    assert f"{len(refused)} left out" in result.out
-    assert {path.name: path.read_bytes() for path in node.mnt.iterdir()} == others
+    result = dqlitefs("import", source, node.mnt)
+    assert result.code == 0 and "convert it as docs/encryption.md describes" in result.err
+    assert [name for name in files if f" {name} looks like an encrypted" in result.err] == list(unfit)
+    assert {path.name: path.read_bytes() for path in node.mnt.iterdir()} == files
 
 
 def test_export_has_a_regular_file_with_an_encrypted_header_and_its_namesakes(node, tmp_path):
