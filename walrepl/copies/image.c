@@ -188,9 +188,10 @@ static bool begins_with_ciphertext(int fd, uint64_t size, const uint8_t *header)
 	const uint32_t page_size = wrep_page1_page_size(header);
 	AUTO_FREE uint8_t *page = wrep_cipher_file_is_encrypted(fd) ? malloc(page_size) : NULL;
 
-	return page && (size == page_size ||
-			(!rlog_read_exact(fd, page, page_size, page_size) &&
-			 wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])));
+	return page &&
+	       (size == page_size ||
+		(!rlog_read_exact(fd, page, page_size, page_size) &&
+		 wrep_cipher_page_is_encrypted(page, page_size, header[WREP_DB_RESERVED_AT])));
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
