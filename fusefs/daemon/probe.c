@@ -196,8 +196,9 @@ static uint64_t count_ids(const char *map)
 /* No capability lets root give a file to an owner that its user namespace lacks, as in a rootless container. */
 static void probe_owners(struct fsd_findings *f)
 {
-	static const char remedy[] = "give the container more IDs (/etc/subuid and /etc/subgid), or "
-				     "run it without a user namespace";
+	static const char remedy[] =
+		"give the container more IDs (/etc/subuid and /etc/subgid), or "
+		"run it without a user namespace";
 	const uint64_t users = count_ids("/proc/self/uid_map");
 	const uint64_t groups = count_ids("/proc/self/gid_map");
 
@@ -232,15 +233,17 @@ void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
 		return;
 	syscall(SYS_capget, &header, own);
 	for (size_t i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
-		if (!(own[CAP_TO_INDEX(needed[i].number)].effective & CAP_TO_MASK(needed[i].number)))
+		if (!(own[CAP_TO_INDEX(needed[i].number)].effective &
+		      CAP_TO_MASK(needed[i].number)))
 			len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s",
 						len ? ", " : "", needed[i].name);
 	snprintf(remedy, sizeof(remedy), GRANT("%s"), names);
 	if (len)
-		fsd_findings_add(f, "capabilities", missing(remedy),
-				 "without %s a tiebreaker cannot keep the owners and modes of files, "
-				 "which it passes on to the servers",
-				 names);
+		fsd_findings_add(
+			f, "capabilities", missing(remedy),
+			"without %s a tiebreaker cannot keep the owners and modes of files, "
+			"which it passes on to the servers",
+			names);
 	else
 		fsd_findings_add(f, "capabilities", ok, "a tiebreaker lacks none");
 	probe_owners(f);
