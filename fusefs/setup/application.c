@@ -133,7 +133,9 @@ bool fsd_setup_application_check(struct fsd_job *job)
 			"could not use its files: give its user the ID %s here, for "
 			"example with 'usermod --uid'",
 			fsd_setup_application_name(&job->plan), user_of(w), wanted, wanted);
-	return !w->binds || binds_directory(job);
+	/* A Compose project shows its binds only once it has containers. */
+	return !w->binds || (w->kind == &fsd_kind_compose && !json_array_size(w->binds)) ||
+	       binds_directory(job);
 }
 
 bool fsd_setup_application_runs(struct fsd_job *job)

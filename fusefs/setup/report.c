@@ -75,18 +75,18 @@ void fsd_report_result(const struct fsd_job *job)
 				? "This machine's own files are in %s, and not in the cluster."
 				: "The original files are in %s: delete them when all works.",
 			original);
-	if (fsd_failover_is_missing(status, why))
+	if (members > 1 && has_new_options(job))
+		fsd_setup_say(
+			"Only this machine has the new options so far. Setup has not tried them where the application\nruns, unless that is here. Before any drill, run this here for each other machine:\n"
+			"  ssh root@MACHINE dqlitefs setup --join - <%s",
+			file);
+	else if (fsd_failover_is_missing(status, why))
 		fsd_setup_say("No failover yet: %s.", why);
 	else if (fsd_job_is_single(job))
 		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
 			      fsd_job_command(job, "drill"));
 	else
 		fsd_setup_say("Any one machine may fail now.");
-	if (members > 1 && has_new_options(job))
-		fsd_setup_say(
-			"To give the new options to the other machines, run this here for each:\n"
-			"  ssh root@MACHINE dqlitefs setup --join - <%s",
-			file);
 	if (members == 1)
 		fsd_setup_say("Install dqlitefs and the application on two more machines, and run "
 			      "this here for each:\n  ssh root@MACHINE dqlitefs setup --join - <%s",

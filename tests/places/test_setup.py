@@ -345,7 +345,8 @@ def test_changed_options_reach_the_others_and_a_machine_can_join_again(machines,
     app.set_up()
     second, _ = joined(machines[1], app)
     third, _ = joined(machines[2], app)
-    assert "new options" in app.must("--address 10.0.0.100")
+    said = app.must("--address 10.0.0.100")
+    assert "new options" in said and "may fail now" not in said
     assert second.join(app).code == 0
     assert "10.0.0.100" in second.file("address/{}.conf").read_text()
     assert "nothing needed a change" in app.join(second).out
