@@ -60,6 +60,7 @@ struct wrep_file {
 	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
 	_Atomic bool was_invalidated; /* the applier may have changed it since the host learned of it */
 	bool passing;			    /* it stands in for a database's: db/files.h */
+	unsigned side_opens;		    /* db->lock: the handles that applications have of a -wal or -shm */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
 	/* WREP_LOCAL, which has no db: local/local.h */

@@ -36,7 +36,8 @@ static bool is_newest(const struct wrep_pagesum *sum, uint32_t pgno, const uint8
 /* Reads the image of the page that the checkpoint of thread `tid` copies. Returns as wrep_wal_content_read().
  *
  * With locking_mode=EXCLUSIVE the wal-index is in the memory of the only connection, which copies all frames. A -shm is then left
- * over from earlier connections. Asking the host about that is slow, so it is done only if the -shm yields no newest image. */
+ * over from earlier connections. The kernel may not have reported their close yet, so the host is asked too. That is slow, and is
+ * done only if the -shm yields no newest image. */
 static int read_copied(struct wrep_db *db, pid_t tid, const struct wrep_wal_position *at,
 		       uint32_t pgno, uint8_t *page) REQUIRES(db->lock)
 {
@@ -44,7 +45,7 @@ static int read_copied(struct wrep_db *db, pid_t tid, const struct wrep_wal_posi
 	struct wrep_file *shm = db->files[WREP_SHM];
 	struct wrep_frame_range range;
 
-	if (shm && shm->fd >= 0 && shm->is_used) {
+	if (shm && shm->fd >= 0 && shm->side_opens) {
 		const int rc = find_range(shm, at, &range)
 				       ? wrep_wal_content_read(db->capture, pgno, range, sum, page)
 				       : -ENOENT;

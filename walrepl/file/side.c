@@ -72,11 +72,13 @@ static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
 		rc = wrep_file_opened(f, flags, false, op);
 	if (!rc)
 		wrep_side_opened(f, flags);
-	if (rc || !(flags & O_TRUNC))
+	if (rc)
 		return rc;
-	rc = empty(f, checks);
+	rc = flags & O_TRUNC ? empty(f, checks) : 0;
 	if (rc)
 		wrep_db_unpin(f->db);
+	else if (f->kind != WREP_JOURNAL)
+		f->side_opens++;
 	return rc;
 }
 
@@ -113,9 +115,16 @@ int wrep_side_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 	return rc;
 }
 
+static void count_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
+	REQUIRES(f->db->lock)
+{
+	if (!internal && f->side_opens)
+		f->side_opens--;
+}
+
 void wrep_side_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
 {
-	wrep_db_file_release(f, handle, internal, NULL);
+	wrep_db_file_release(f, handle, internal, count_release);
 }
 
 bool wrep_side_is_mistaken(struct wrep_db *db, const struct wrep_op *op)

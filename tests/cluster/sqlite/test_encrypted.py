@@ -10,7 +10,7 @@ from ciphers import PAGE, empty_page1, forged, forged_wal, make_disguised
 from conftest import preloaded
 from copies import dqlitefs, fails, succeeds
 from fetching import Fetches, flood, outgrow
-from harness import Cluster, Connection, SqlError, run, sql, sql_file
+from harness import Cluster, Connection, Node, SqlError, run, sql, sql_file
 from test_ordinary_files import python
 
 IN_PART = "checked only in part: it looks encrypted"
@@ -241,16 +241,21 @@ def test_checkpoint_with_other_ciphertext_stores_the_committed_pages(shared_node
     succeeds("verify", shared_node.mnt)
 
 
-def test_exclusive_checkpoint_with_other_ciphertext_ignores_a_leftover_shm(shared_node, db, tmp_path, new_nonce):
-    put_disguised(shared_node, db, tmp_path)
-    killed = Connection(shared_node, db)
+@pytest.mark.parametrize("is_hidden", [False, True], ids=["seen", "hidden"])
+def test_exclusive_checkpoint_with_other_ciphertext_ignores_a_leftover_shm(
+    shared_node, workspace, db, tmp_path, new_nonce, is_hidden
+):
+    contained = ["unshare", "--pid", "--fork", "--kill-child"]
+    node = Node(workspace, "n1", prefix=contained).start() if is_hidden else shared_node
+    put_disguised(node, db, tmp_path)
+    killed = Connection(node, db)
     killed.execute("INSERT INTO t VALUES(1)")
-    with open(shared_node.path(db), "rb"):  # so the daemon does not clean up after the last close
+    with open(node.path(db), "rb"):  # so the daemon does not clean up after the last close
         killed.kill9()
-        killed = Connection(shared_node, db)
+        killed = Connection(node, db)
         assert killed.value("SELECT x FROM t") == 1  # its recovery announces a checkpoint of that frame
         killed.kill9()
-        with Connection(shared_node, db, env=new_nonce) as writer:
+        with Connection(node, db, env=new_nonce) as writer:
             writer.execute("PRAGMA locking_mode=EXCLUSIVE")
             writer.execute("UPDATE t SET x = 2")
             assert writer.execute("PRAGMA wal_checkpoint") == [(0, 2, 2)]
