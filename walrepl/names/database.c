@@ -211,6 +211,8 @@ static void create(struct wrep *w, struct wrep_work *work, const struct wrep_ent
 	if (rc < 0) {
 		if (fd >= 0)
 			close(fd);
+		if (rc == -EINVAL) /* the first message counts */
+			wrep_attr_report(w, db->name, rc);
 		wrep_fatalf(w,
 			    "cannot create a database file name=%s error=%s; repair the disk "
 			    "and mount again",
@@ -420,6 +422,11 @@ void wrep_attr_report(struct wrep *w, const char *name, int rc)
 			    "cannot set mode, owner or times name=%s error=%s; repair the disk and "
 			    "mount again",
 			    name, strerror(-rc));
+	else if (rc == -EINVAL && w->config.log.is_tiebreaker) /* it would pass the wrong one on */
+		wrep_fatalf(w,
+			    "this tiebreaker cannot give a file its owner or group name=%s; give its "
+			    "user namespace that ID, or run it without one",
+			    name);
 	else if (rc && rc != -ENOENT) /* it is removed, or will be fetched */
 		wrep_logf(
 			w, 'E',

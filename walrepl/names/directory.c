@@ -130,6 +130,8 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	wrep_work_end(&change->work, rc ? rc : wrep_proposal_confirm_exclusive(w, work, d->path));
+	if (rc == -EINVAL) /* the first message counts */
+		wrep_attr_report(w, d->path, rc);
 	if (rc)
 		wrep_fatalf(w,
 			    "cannot make a directory name=%s error=%s; repair the disk and mount "

@@ -7,6 +7,7 @@ import re
 import subprocess
 import urllib.error
 import urllib.request
+from pathlib import Path
 
 import former
 import pytest
@@ -314,6 +315,30 @@ def test_with_only_one_user_id_it_refuses_to_start(workspace):
     alone = ["unshare", "--map-root-user"]
     refuses(run([*alone, PROGRAM, "mount", node.mnt, "--data", node.data, "--role=tiebreaker"]), "/etc/subuid")
     assert not list(node.data.iterdir())
+
+
+@pytest.mark.parametrize("change", ["chown 70000 f", "setpriv --regid=70000 --keep-groups touch g",
+                                    "setpriv --regid=70000 --keep-groups mkdir d"])
+def test_owner_that_its_user_namespace_lacks_stops_it_and_is_not_lost(workspace, change):
+    holder = subprocess.Popen(["unshare", "--user", "sleep", "3000"])
+    workspace.children.append(holder)
+    proc = Path(f"/proc/{holder.pid}")
+    until("the namespace exists", lambda: not (proc / "uid_map").read_text())
+    for name in ("uid_map", "gid_map"):
+        (proc / name).write_text("0 0 65536")
+    rootless = ["nsenter", "--user", "--target", str(holder.pid)]
+    trio = Trio(workspace, ["--mode=all"])
+    tiebreaker = trio.tiebreaker
+    tiebreaker.prefix = [*rootless, *confined()]
+    server = trio.start().wait_leader()
+    found = succeeds(run([*rootless, PROGRAM, "doctor", "--role=tiebreaker", "--data", tiebreaker.data]))
+    assert "65536 user IDs" in found
+    succeeds(run(["sh", "-c", f"touch f && {change}"], cwd=server.mnt))
+    assert tiebreaker.wait_ended() == 1 and "its user namespace" in tiebreaker.log_text()
+    tiebreaker.prefix = confined()
+    tiebreaker.start()
+    path = tiebreaker.data / change[-1]
+    until("it has the owner", lambda: path.exists() and 70000 in (path.stat().st_uid, path.stat().st_gid))
 
 
 def test_one_server_among_tiebreakers_is_at_risk(workspace):
