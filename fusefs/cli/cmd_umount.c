@@ -32,7 +32,7 @@
 
 #define END_TIMEOUT_MS 60000
 #define END_LOOK_MS 3000      /* between questions why the daemon has not ended */
-#define RUN_TIMEOUT_MS 60000  /* for `run` to stop the application */
+#define RUN_TIMEOUT_MS 300000 /* for `run` to stop the application; a unit may take minutes */
 #define CLOSE_TIMEOUT_MS 1000 /* the kernel tells the daemon of a closed file a moment later */
 #define USERS_LOOK_MS 100
 #define LOOK_MS 20
