@@ -320,10 +320,13 @@ bool fsd_status_application_is_down(json_t *status)
 
 const char *fsd_status_application_remedy(json_t *status)
 {
+	if (count_applications(status, "starting"))
+		return "it is starting, or its health check has not passed yet: see the output of "
+		       "'dqlitefs run' there, as with \"journalctl -u 'dqlitefs-run@*'\"";
 	if (!fsd_client_flag(status, "application_expected") ||
 	    count_applications(status, "stopped") <
 		    json_array_size(json_object_get(status, "application")))
-		return "see the output of 'dqlitefs run'";
+		return "see the output of 'dqlitefs run', as with \"journalctl -u 'dqlitefs-run@*'\"";
 	return "on every node, start its 'dqlitefs run', which reports only with --failover-after "
 	       "or --health, and enable that service; if the application is "
 	       "gone for good, run 'dqlitefs app forget MOUNTPOINT'";
