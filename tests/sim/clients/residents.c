@@ -15,6 +15,7 @@
 #define BALLAST "ballast.bin"
 #define BALLAST_BYTES (128u << 10)
 #define AFTER_TURNS 50		     /* at most, once the workloads end */
+#define AFTER_NS (60000 * SIM_MS)    /* likewise: where writes are refused, a turn takes 10 s */
 #define LONG_LOCK_NS (1500 * SIM_MS) /* the shortest --reader-limit in these runs is 2 s */
 
 static struct database home;
@@ -107,12 +108,16 @@ static void reside(struct resident *r)
 {
 	unsigned turns_left = AFTER_TURNS;
 	unsigned transfers = transfers_so_far();
+	uint64_t leaves_ns = sim_now() + AFTER_NS;
 
 	settled[process_node()->index] = process_self();
 	for (bool is_last = false; !is_last && daemon_runs();) {
 		const unsigned now = transfers_so_far();
 
-		is_last = workloads_are_ending() && (!--turns_left || is_fresh());
+		if (workloads_are_ending())
+			is_last = !--turns_left || is_fresh() || sim_now() >= leaves_ns;
+		else
+			leaves_ns = sim_now() + AFTER_NS;
 		use_database(r);
 		/* A lookup waits until the node has caught up, and the connection is to be used meanwhile. */
 		if ((now > transfers || sim_one_in(8)) && !check_handles(r))
