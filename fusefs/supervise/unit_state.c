@@ -57,18 +57,23 @@ static int exit_code(const json_t *service)
 	       (how == CLD_KILLED || how == CLD_DUMPED ? EXIT_SIGNAL : 0);
 }
 
-/* On an order, a service leaves the active state before its main process ends. So it does for the watchdog, or after STOPPING=1,
- * but those end badly. Java answers SIGTERM with 143, and a program that ignores it is killed. */
+/* On an order, a service leaves the active state before its main process ends. That process may answer SIGTERM with any code, and
+ * is killed if it ignores it. A service can also leave that state by STOPPING=1, or by dropping its bus name. Then the code matters.
+ *
+ * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted. */
 static bool was_stopped(const json_t *service)
 {
 	const uint64_t left = number(service, "ActiveExitTimestampMonotonic");
 	const uint64_t ended = number(service, "ExecMainExitTimestampMonotonic");
+	const bool leaves_by_itself =
+		strstr(fsd_unit_property(service, "Type"), "notify") || is(service, "Type", "dbus");
 
-	if (!left || (ended && ended <= left && !is(service, "Type", "oneshot")))
+	if (!left || (ended && ended <= left && !is(service, "Type", "oneshot")) ||
+	    (!ended && is(service, "Type", "forking") && is(service, "RemainAfterExit", "no")))
 		return false;
 	return is(service, "Result", "success") ||
 	       (is(service, "Result", "exit-code") &&
-		exit_code(service) == EXIT_SIGNAL + SIGTERM) ||
+		(!leaves_by_itself || exit_code(service) == EXIT_SIGNAL + SIGTERM)) ||
 	       (is(service, "Result", "timeout") && exit_code(service) == EXIT_SIGNAL + SIGKILL);
 }
 

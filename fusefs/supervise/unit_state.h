@@ -10,7 +10,7 @@
 #define FSD_UNIT_STATE_PROPERTIES                                                                  \
 	"ActiveState,SubState,Result,Job,Type,MainPID,ControlGroup,NRestarts,InvocationID,"        \
 	"ExecMainCode,ExecMainStatus,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic," \
-	"ConditionResult,DropInPaths"
+	"RemainAfterExit,ConditionResult,DropInPaths"
 
 /* The output of `systemctl show`, which this destroys, as a new array with an object of strings for each unit. */
 json_t *fsd_unit_parse(char *text);

@@ -16,6 +16,7 @@
 	"ActiveState=failed\nResult=" result "\nExecMainCode=" #how "\nExecMainStatus=" #status "\n"
 #define LEFT_FIRST "ActiveExitTimestampMonotonic=10\nExecMainExitTimestampMonotonic=20\n"
 #define EXITED_FIRST "ActiveExitTimestampMonotonic=20\nExecMainExitTimestampMonotonic=10\n"
+#define NO_MAIN_PROCESS "Type=forking\nActiveExitTimestampMonotonic=10\n"
 #define TRIGGER "\nActiveState=active\n"
 
 static struct fsd_sight judge(const char *properties)
@@ -43,7 +44,11 @@ static void only_an_order_counts_as_a_stop(void **state)
 		{CLEAN EXITED_FIRST, FSD_PHASE_ENDED},
 		{CLEAN, FSD_PHASE_ENDED},
 		{FAILED("exit-code", 1, 143) EXITED_FIRST, FSD_PHASE_ENDED},
-		{FAILED("exit-code", 1, 1) LEFT_FIRST, FSD_PHASE_ENDED},
+		{FAILED("exit-code", 1, 1) LEFT_FIRST, FSD_PHASE_STOPPED},
+		{FAILED("exit-code", 1, 1) LEFT_FIRST "Type=notify\n", FSD_PHASE_ENDED},
+		{FAILED("exit-code", 1, 143) LEFT_FIRST "Type=notify\n", FSD_PHASE_STOPPED},
+		{CLEAN NO_MAIN_PROCESS "RemainAfterExit=no\n", FSD_PHASE_ENDED},
+		{CLEAN NO_MAIN_PROCESS "RemainAfterExit=yes\n", FSD_PHASE_STOPPED},
 		{FAILED("watchdog", 3, 6) LEFT_FIRST, FSD_PHASE_ENDED},
 		{"ActiveState=activating\nSubState=auto-restart\n", FSD_PHASE_ENDED},
 		{"ActiveState=activating\nSubState=auto-restart-queued\n", FSD_PHASE_ENDED},
