@@ -9,6 +9,7 @@
 #define NOTES "/etc/dqlitefs/held"
 #define POLICY_SIZE 64
 #define BOOT_DROP_IN "/etc/systemd/system/podman-restart.service.d/zz-dqlitefs.conf"
+#define SCOPE_DROP_IN "/etc/systemd/system/libpod-.scope.d/zz-dqlitefs.conf"
 
 static const char boot_drop_in[] =
 	"# Written by dqlitefs. Skips the containers that 'dqlitefs run' starts.\n"
@@ -16,6 +17,12 @@ static const char boot_drop_in[] =
 	"ExecStart=\n"
 	"ExecStart=/bin/sh -c 'for name in $$(podman ps --all --format {{.Names}} --filter "
 	"restart-policy=always); do [ -e " NOTES "/podman/$$name ] || podman start $$name; done'\n";
+
+/* Otherwise systemd ends the container, and its policy retries it for 90 s. dqlitefs-run@ stops before this target. */
+static const char scope_drop_in[] =
+	"# Written by dqlitefs. At shutdown, 'dqlitefs run' stops its containers before systemd does.\n"
+	"[Unit]\n"
+	"Before=network-online.target\n";
 
 static const char *name_of(const json_t *container)
 {
@@ -110,7 +117,9 @@ static int hold(struct fsd_workload *w, const json_t *container)
 		return rv ? rv : update(w, container, "no");
 	if (fsd_step_file_has(BOOT_DROP_IN, boot_drop_in))
 		return 0;
-	rv = fsd_step_write(w, BOOT_DROP_IN, boot_drop_in);
+	rv = fsd_step_write(w, SCOPE_DROP_IN, scope_drop_in);
+	if (!rv)
+		rv = fsd_step_write(w, BOOT_DROP_IN, boot_drop_in);
 	return rv ? rv : reload(w);
 }
 
@@ -146,6 +155,8 @@ int fsd_policy_release(struct fsd_workload *w, const json_t *containers)
 		rv = release(w, json_array_get(containers, i));
 	if (rv || !access(NOTES "/podman", F_OK) || access(BOOT_DROP_IN, F_OK))
 		return rv;
-	rv = fsd_step_remove(w, BOOT_DROP_IN);
+	rv = fsd_step_remove(w, SCOPE_DROP_IN);
+	if (!rv)
+		rv = fsd_step_remove(w, BOOT_DROP_IN);
 	return rv ? rv : reload(w);
 }

@@ -84,6 +84,7 @@ def test_container_fails_over(site, engine):
     site.stops_for_maintenance_and_umount()
     site.reopens_its_files()
     site.waits_for_its_supervisor_after_a_reboot()
+    assert "scope: Stopping timed out" not in site.sh("journalctl --boot=-1 -o cat _PID=1")
     site.outlives_no_supervisor()
     site.sh(f"systemctl stop {RUN}")
     site.release()
