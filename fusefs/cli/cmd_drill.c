@@ -153,7 +153,8 @@ static bool may_begin(struct drill *d)
 		explain(d, "the application is not healthy on the leader, %s",
 			text_of(leader_of(d), "address"));
 		explain_whereabouts(d);
-		explain(d, ": see the output of 'dqlitefs run' there");
+		explain(d, ": see the output of 'dqlitefs run' there, as with "
+			   "\"journalctl -u 'dqlitefs-run@*'\"");
 	} else {
 		return true;
 	}
