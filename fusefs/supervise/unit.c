@@ -163,6 +163,14 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 	return rv;
 }
 
+/* Also clears the start limit and the count of restarts. It fails for a unit that is not loaded, which has neither. */
+static void reset_failed(struct fsd_workload *w)
+{
+	if (!w->is_dry_run)
+		fsd_step_ask(w, (struct fsd_call){.words = systemctl("reset-failed", units_of(w))},
+			     NULL);
+}
+
 static int start(struct fsd_workload *w)
 {
 	json_auto_t *units = json_array();
@@ -171,10 +179,7 @@ static int start(struct fsd_workload *w)
 	/* A socket refuses to start after its service. */
 	for (size_t i = json_array_size(units_of(w)); i-- > first;)
 		json_array_append(units, json_array_get(units_of(w), i));
-	/* This clears the start limit and the count of restarts. It fails for a unit that is not loaded, which has neither. */
-	if (!w->is_dry_run)
-		fsd_step_ask(w, (struct fsd_call){.words = systemctl("reset-failed", units_of(w))},
-			     NULL);
+	reset_failed(w);
 	return fsd_step_run(w, (struct fsd_call){.words = systemctl("start", units),
 						 .limit_ms = FSD_STEP_NO_LIMIT,
 						 .is_cancellable = true});
@@ -183,12 +188,16 @@ static int start(struct fsd_workload *w)
 static int stop(struct fsd_workload *w)
 {
 	json_auto_t *units = json_array();
+	int rv;
 
 	for (size_t i = json_array_size(units_of(w)); i-- > 0;)
 		json_array_append(units, json_array_get(units_of(w), i));
-	return fsd_step_run(w, (struct fsd_call){.words = systemctl("stop", units),
-						 .limit_ms = w->grace_ms ? w->grace_ms
-									 : FSD_STEP_NO_LIMIT});
+	rv = fsd_step_run(w, (struct fsd_call){.words = systemctl("stop", units),
+					       .limit_ms = w->grace_ms ? w->grace_ms
+								       : FSD_STEP_NO_LIMIT});
+	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
+		reset_failed(w);
+	return rv;
 }
 
 static int kill_all(struct fsd_workload *w)

@@ -19,7 +19,7 @@ stopped=$1/stopped
 [ -e "$1/app.db" ] || { echo "$id" >>/srv/beats/bare; exit 1; }
 exec 3<>"$1/app.db"
 beat() { echo "$id" >>/srv/beats/log; sleep 0.2 3<&- & wait $!; }
-trap 'while [ -e /srv/beats/linger ]; do beat; done; echo "$id" >>"$stopped"; exit 0' TERM
+trap 'while [ -e /srv/beats/linger ]; do beat; done; echo "$id" >>"$stopped"; exit "${AT_SIGTERM:-0}"' TERM
 until [ -e /srv/beats/exit ]; do beat; done
 read -r code </srv/beats/exit; rm /srv/beats/exit; exit "$code"
 """
