@@ -35,10 +35,18 @@ static const char *last_name(const char *path)
 	return strrchr(path, '/') ? strrchr(path, '/') + 1 : path;
 }
 
-/* The label has the directory as it was typed, perhaps through a link. A directory can hold several projects. */
+/* The label has the directory as it was typed, perhaps through a link. The directory may be gone, or lie in a dead mount. */
+static bool is_own_directory(const struct fsd_workload *w, const char *typed)
+{
+	const char *own = remembered(w, "directory");
+	char real[PATH_MAX];
+
+	return !strcmp(typed, own) || (realpath(typed, real) && !strcmp(real, own));
+}
+
+/* A directory can hold several projects. */
 static bool is_member(const struct fsd_workload *w, const json_t *container)
 {
-	AUTO_FREE char *directory = realpath(label(container, LABEL "project.working_dir"), NULL);
 	json_auto_t *files = fsd_words_of(label(container, LABEL "project.config_files"), ",");
 	const char *file = remembered(w, "file");
 	bool has_file = !file;
@@ -46,7 +54,7 @@ static bool is_member(const struct fsd_workload *w, const json_t *container)
 	for (size_t i = 0; i < json_array_size(files) && !has_file; i++)
 		has_file = !strcmp(last_name(json_string_value(json_array_get(files, i))),
 				   last_name(file));
-	return has_file && directory && !strcmp(directory, remembered(w, "directory")) &&
+	return has_file && is_own_directory(w, label(container, LABEL "project.working_dir")) &&
 	       strcmp(label(container, LABEL "oneoff"), "True") != 0;
 }
 
@@ -149,28 +157,41 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 	return fsd_engine_look(w, list, out);
 }
 
-/* Consumes `arguments`. */
-static int compose(struct fsd_workload *w, json_t *arguments, uint64_t limit_ms)
+/* The files that the container was created from, as a new array. NULL: one is missing, or has a comma in its path. */
+static json_t *files_of(const struct fsd_workload *w, const json_t *container)
 {
-	const json_t *member = json_array_get(fsd_engine_containers(w), 0);
-	json_auto_t *files = member ? fsd_words_of(label(member, LABEL "project.config_files"), ",")
-				    : fsd_words(remembered(w, "file"), NULL);
-	json_t *words = json_copy(json_object_get(w->memory, "tool"));
+	json_auto_t *files = fsd_words_of(label(container, LABEL "project.config_files"), ",");
 
-	if (member) {
-		json_array_append_new(words, json_string("-p"));
-		json_array_append_new(words, json_string(label(member, LABEL "project")));
-	}
 	for (size_t i = 0; i < json_array_size(files); i++) {
 		const char *file = json_string_value(json_array_get(files, i));
 		char path[2 * PATH_MAX];
 
 		/* A relative name is relative to where Compose was called. */
 		snprintf(path, sizeof(path), "%s/%s", remembered(w, "directory"), last_name(file));
+		if (access(file[0] == '/' ? file : path, F_OK))
+			return NULL;
+		if (file[0] != '/')
+			json_array_set_new(files, i, json_string_nocheck(path));
+	}
+	return json_incref(files);
+}
+
+/* Consumes `arguments`. */
+static int compose(struct fsd_workload *w, json_t *arguments, uint64_t limit_ms)
+{
+	const json_t *member = json_array_get(fsd_engine_containers(w), 0);
+	json_auto_t *files = member ? files_of(w, member) : NULL;
+	json_t *words = json_copy(json_object_get(w->memory, "tool"));
+
+	if (!files)
+		files = fsd_words(remembered(w, "file"), NULL);
+	if (member) {
+		json_array_append_new(words, json_string("-p"));
+		json_array_append_new(words, json_string(label(member, LABEL "project")));
+	}
+	for (size_t i = 0; i < json_array_size(files); i++) {
 		json_array_append_new(words, json_string("-f"));
-		json_array_append_new(words,
-				      json_string_nocheck(
-					      file[0] == '/' || access(path, F_OK) ? file : path));
+		json_array_append(words, json_array_get(files, i));
 	}
 	fsd_words_and(words, arguments);
 	json_decref(arguments);
@@ -179,13 +200,18 @@ static int compose(struct fsd_workload *w, json_t *arguments, uint64_t limit_ms)
 						 .limit_ms = limit_ms});
 }
 
-/* Only an operator's `up` applies a changed file to existing containers. */
+/* Only an operator's `up` applies a changed file to existing containers.
+ *
+ * A plain `up` would reuse the containers of a project that was moved or whose file was renamed. They would keep their labels, so
+ * no look would see them, and nothing would stop them. */
 static int start(struct fsd_workload *w)
 {
 	const bool exists = json_array_size(fsd_engine_containers(w));
 
 	fsd_engine_begin(w);
-	return compose(w, exists ? fsd_words("start", NULL) : fsd_words("up", "-d", NULL),
+	return compose(w,
+		       exists ? fsd_words("start", NULL)
+			      : fsd_words("up", "-d", "--force-recreate", NULL),
 		       FSD_ENGINE_START_MS);
 }
 

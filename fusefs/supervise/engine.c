@@ -113,7 +113,9 @@ static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t
 			field(json_array_get(of_docker, 0), "Id")))
 		return fsd_fail(w->error, -EINVAL, "both podman and docker have %s: add --engine",
 				w->name);
-	if (!json_array_size(of_podman) && docker != -ENOENT) {
+	/* A Podman that fails may have the containers, unless Docker does. */
+	if (!json_array_size(of_podman) && docker != -ENOENT &&
+	    (!podman || podman == -ENOENT || json_array_size(of_docker))) {
 		*containers = json_incref(of_docker);
 		return docker;
 	}

@@ -1,7 +1,8 @@
 #!/bin/sh
-# Stands in for Docker's client, with one container, `app`, that runs the application of supervision.py.
+# Stands in for Docker's client and Compose, with one container, `app`, that runs the application of supervision.py.
 # As with a real engine, the container has its own mount namespace, and a parent with its ID outside the caller's processes.
 id=0123456789abcdef0123456789abcdef
+project=$PWD
 [ -d /srv/engine ] || mkdir /srv/engine
 cd /srv/engine || exit
 [ ! -e down ] || { echo 'Cannot connect to the Docker daemon: no such file or directory' >&2; exit 1; }
@@ -26,15 +27,40 @@ stop() {
 }
 
 inspect() {
-	[ "$1" = app ] || { echo '[]'; echo "Error: No such container: $1" >&2; exit 1; }
+	[ "$1" = app ] || [ "$1" = "$id" ] || { echo '[]'; echo "Error: No such container: $1" >&2; exit 1; }
 	is running
 	read -r restart <policy
 	printf '[{"Id": "%s", "Name": "/app", "HostConfig": {"RestartPolicy": {"Name": "%s"}},' "$id" "$restart"
+	printf '"Config": {"Labels": {%s}},' "$(cat labels)"
 	printf '"State": {"Status": "%s", "Pid": %s, "ExitCode": %s, "StartedAt": "%s"}}]' "$status" "$pid" "$code" "$started"
 }
 
+create() { echo always >policy && echo "$1" >labels && save created 0 0 0; }
+
+# As Compose does, `up` reuses a container without changing its labels.
+compose() {
+	[ "$1" != -p ] || shift 2
+	while [ "$1" = -f ]; do
+		[ -f "$2" ] || { echo "stat $2: no such file or directory" >&2; exit 1; }
+		shift 2
+	done
+	case $* in
+	version) ;;
+	'up -d --force-recreate')
+		stop
+		create "$(printf '"com.docker.compose.%s": "%s", ' project app project.working_dir "$project" \
+			project.config_files "$project/compose.yaml")\"com.docker.compose.oneoff\": \"False\""
+		start
+		;;
+	'up -d' | start) start ;;
+	*) exit 1 ;;
+	esac
+}
+
 case $1 in
-create) echo always >policy && save created 0 0 0 ;;
+create) create '' ;;
+compose) shift && compose "$@" ;;
+ps) ! grep -qs working_dir labels || echo "$id" ;;
 container) inspect "$3" ;;
 update) echo "$3" >policy ;;
 events) grep -sx "$7" stops || true ;; # --since

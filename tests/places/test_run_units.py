@@ -1,11 +1,11 @@
-"""`dqlitefs run --service` under a real systemd, and --container with a stand-in for the engine, in one boot."""
+"""`dqlitefs run --service` under a real systemd, and --container and --compose with a stand-in engine, in one boot."""
 
 import shutil
 from pathlib import Path
 
 import pytest
 from booted import Systemd
-from supervision import ADDRESSES, MOUNT, PEER, RUN, Site, wait
+from supervision import ADDRESSES, MOUNT, NODE, PEER, RUN, Site, wait
 
 COMMAND = f"/bin/sh /srv/beats/app.sh {MOUNT}"
 SANDBOX = f"User=app\nProtectSystem=strict\nPrivateTmp=yes\nReadWritePaths={MOUNT} /srv/beats\n"
@@ -36,7 +36,8 @@ def supervise(site, name, service, options=""):
 
 
 def test_enabled_unit_runs_only_under_its_supervisor_on_the_leader(site):
-    text = f"[Service]\n{SANDBOX}ExecStart={COMMAND}\nRestart=on-failure\n[Install]\nWantedBy=multi-user.target\n"
+    text = f"[Service]\n{SANDBOX}ExecStart={COMMAND}\nRestart=on-failure\nEnvironment=AT_SIGTERM=15\n"
+    text += "[Install]\nWantedBy=multi-user.target\n"
     site.machine.write(f"{UNITS}/app.service", text)
     site.sh("systemctl enable --now app")
     wait("it runs as before", site.instances)
@@ -44,6 +45,7 @@ def test_enabled_unit_runs_only_under_its_supervisor_on_the_leader(site):
     site.wait_instance(2)
     site.lead(PEER)
     site.wait_state("standby")
+    assert site.sh("systemctl show -P ActiveState app") == "inactive"
     site.sh("systemctl start app; systemctl restart app; systemctl try-restart app")  # as a package's postinst does
     assert not site.is_running()
     site.lead(MOUNT)
@@ -63,7 +65,7 @@ def test_operator_stops_and_restarts_a_unit_but_its_exits_are_failures(site):
     """The unit is not enabled, so systemd would forget it. Its name has an escape, and its start limit is low."""
     name = r"my\x2dapp"
     limit = "[Unit]\nStartLimitBurst=3\nStartLimitIntervalSec=1h\n"
-    site.machine.write(f"{UNITS}/{name}.service", f"{limit}[Service]\nExecStart={COMMAND}\n")
+    site.machine.write(f"{UNITS}/{name}.service", f"{limit}[Service]\nExecStart={COMMAND}\nEnvironment=AT_SIGTERM=15\n")
     site.supervise(f"service = {name}", f"systemctl {{}} '{name}'")
     site.wait_instance(1)
     site.obeys_an_operator()
@@ -77,6 +79,27 @@ def test_enabled_unit_stops_before_its_node_and_waits_after_a_reboot(site):
     site.wait_instance(1)
     site.waits_for_its_supervisor_after_a_reboot()
     site.sh("systemctl disable enabled")
+
+
+@pytest.mark.soak
+def test_node_that_stops_waits_for_a_slow_unit(site):
+    """It takes longer than systemd's default limit of 90 s."""
+    supervise(site, "slow", f"TimeoutStopSec=200\nExecStop=/bin/sleep 95\nExecStart={COMMAND}")
+    site.wait_instance(1)
+    site.sh(f"systemctl stop {NODE}")
+    assert not site.is_running()
+    site.sh(f"systemctl stop {RUN}; systemctl start {NODE}")
+    site.lead(MOUNT)
+    assert site.stopped_cleanly()[-1:] == site.instances()
+
+
+@pytest.mark.soak
+def test_forking_unit_without_a_main_process_is_restarted(site):
+    helper = "sleep 0.5; while grep -qsz ^/srv/beats/app[.]sh /proc/[0-9]*/cmdline; do sleep 0.1; done"
+    supervise(site, "pair", f"Type=forking\nExecStart=/bin/sh -c '{COMMAND} & ({helper}) &'")
+    site.wait_instance(1)
+    assert site.sh("systemctl show -P MainPID pair") == "0"
+    site.restarts_after_any_exit()
 
 
 @pytest.mark.soak
@@ -188,10 +211,8 @@ def test_container_runs_only_on_the_leader_and_ends_without_its_engine(site):
     wait("the supervisor has stopped that", lambda: len(site.instances()) == 3 and not site.is_running())
     site.lead(MOUNT)
     site.wait_instance(4)
-    site.make_exit(3)
-    assert site.wait_instance(5)["last_failure"] == "it exited with code 3"
     site.sh(f"sqlite3 {MOUNT}/new.db 'CREATE TABLE u(x)'; mv {MOUNT}/new.db {MOUNT}/app.db")  # revokes its handle
-    site.wait_instance(6)
+    site.wait_instance(5)
     site.sh("touch /srv/engine/down")
     site.lead(PEER)
     site.wait_state("standby")
@@ -199,3 +220,24 @@ def test_container_runs_only_on_the_leader_and_ends_without_its_engine(site):
     site.sh(f"rm /srv/engine/down; systemctl stop {RUN}")
     site.release()
     assert site.sh("cat /srv/engine/policy") == "always"
+
+
+def test_compose_project_is_adopted_and_stops_without_its_directory(site):
+    """The container stems from before the project was moved. Compose's label separates files with commas."""
+    project = "/srv/my app, $1"
+    site.sh(f"docker create; mkdir '{project}'; touch '{project}/compose.yaml'")
+    site.supervise(f"compose = {project}\nengine = docker", None)
+    assert site.wait_instance(1)["failures"] == 0
+    assert site.sh("cat /srv/engine/policy") == "no"
+    site.make_exit(3)
+    assert site.wait_instance(2)["last_failure"] == "it exited with code 3"
+    site.sh(f"mv '{project}' /srv/away; dqlitefs app stop {MOUNT}")
+    is_running = site.is_running()
+    site.sh(f"mv /srv/away '{project}'; systemctl stop {RUN}; dqlitefs app start {MOUNT}")
+    assert not is_running
+
+
+def test_engine_that_fails_is_not_taken_for_one_without_the_project(machine):
+    machine.sh("mkdir /srv/failing; cd /srv/failing; touch compose.yaml; ln -s /usr/bin/false podman")
+    result = machine.machine.run(f"PATH=/srv/failing:$PATH dqlitefs run {MOUNT} --compose /srv/failing --stop")
+    assert result.code == 1 and "'podman ps " in result.err, result
