@@ -74,6 +74,7 @@ fusefs_sources = files(
   'client/maintenance.c',
   'client/programs.c',
   'client/progress.c',
+  'client/units.c',
   'core/admission.c',
   'core/after_write.c',
   'core/cache.c',

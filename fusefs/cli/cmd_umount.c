@@ -22,6 +22,7 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "client/programs.h"
+#include "client/units.h"
 #include "mount/beneath.h"
 #include "mount/guard.h"
 #include "mount/users.h"
@@ -363,6 +364,15 @@ static int stop_tiebreaker(const char *given, const char *data, bool forced)
 	return FSD_EXIT_FAILED;
 }
 
+/* Silent as the unit's own ExecStop=, which has that variable. */
+static void tell_way_back(const char *path)
+{
+	AUTO_FREE char *start = getenv("SERVICE_RESULT") ? NULL : fsd_units_start_command(path);
+
+	if (start)
+		fsd_complain("the node has stopped; to start it again, run: %s", start);
+}
+
 int fsd_cmd_umount(int argc, char **argv)
 {
 	char path[PATH_MAX];
@@ -397,5 +407,7 @@ int fsd_cmd_umount(int argc, char **argv)
 			return FSD_EXIT_FAILED;
 		rv = unmount(path, &mount, forced);
 	}
+	if (!rv && !unprotects)
+		tell_way_back(path);
 	return !rv && unprotects ? unprotect(path) : rv;
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "cli/command.h"
 #include "client/cli.h"
+#include "client/units.h"
 #include "daemon/data_disk.h"
 #include "daemon/last_mount.h"
 #include "node/paths.h"
@@ -112,12 +113,24 @@ static int make_command_line(const struct fsd_last_mount *last, const char *comm
 	return (int)count + 1;
 }
 
-static int restore_surroundings(const struct fsd_last_mount *last)
+static void warn_of_unit(const struct fsd_last_mount *last, const char *place)
 {
-	if (last->was_service && !getenv("NOTIFY_SOCKET"))
+	AUTO_FREE char *start = fsd_units_start_command(place);
+
+	if (start)
+		fsd_complain("systemd does not supervise this mount, and the node's unit cannot start "
+			     "beside it; to return to the unit, run: dqlitefs umount %s && %s",
+			     FSD_SHELL_WORD(place), start);
+	else if (last->was_service)
 		fsd_complain(
 			"systemd ran this node last time, and does not supervise this mount: to "
 			"return to it, unmount, and start the unit with systemctl");
+}
+
+static int restore_surroundings(const struct fsd_last_mount *last, const char *place)
+{
+	if (!getenv("NOTIFY_SOCKET"))
+		warn_of_unit(last, place);
 	/* A directory that is gone matters only to a relative path, whose error names it. */
 	if ((chdir(last->directory) && chdir("/")) ||
 	    (last->revoked[0] && setenv("DQLITEFS_REVOKED", last->revoked, 0))) {
@@ -130,7 +143,7 @@ static int restore_surroundings(const struct fsd_last_mount *last)
 int fsd_repeat_recall(struct fsd_options *options, char ***argv)
 {
 	static char place[PATH_MAX];
-	AUTO_FREE char *command = NULL;
+	AUTO_FREE char *command = NULL, *unfinished = NULL;
 	struct fsd_data_note note;
 	struct fsd_last_mount last;
 	int count;
@@ -138,6 +151,12 @@ int fsd_repeat_recall(struct fsd_options *options, char ***argv)
 	/* The checks of the start explain a bad mount point, and a data directory without a node. */
 	if (fsd_path_resolve(options->mountpoint, place))
 		return 0;
+	/* A node with the default options, or with half of the files, would be taken for the real one. */
+	unfinished = fsd_units_unfinished_setup(place);
+	if (unfinished) {
+		fsd_complain("cannot mount %s: %s", place, unfinished);
+		return -1;
+	}
 	fsd_data_disk_recall(place, &note);
 	if (!note.data[0] || !fsd_data_disk_has_node(note.data))
 		return 0;
@@ -154,7 +173,7 @@ int fsd_repeat_recall(struct fsd_options *options, char ***argv)
 	options->mountpoint = place;
 	options->is_repeated = true;
 	count = make_command_line(&last, command, argv);
-	if (count > 0 && restore_surroundings(&last))
+	if (count > 0 && restore_surroundings(&last, place))
 		count = -1;
 	fsd_last_mount_free(&last);
 	return count;

@@ -15,6 +15,7 @@
 #include <sys/wait.h>
 #include "client/cli.h"
 #include "client/programs.h"
+#include "client/units.h"
 #include "daemon/data_disk.h"
 #include "mount/beneath.h"
 #include "mount/status_socket.h"
@@ -51,11 +52,15 @@ static bool seems_tiebreaker(const char *path)
 static void complain_of_none(const char *path, const char *advice)
 {
 	const pid_t pid = fsd_programs_mounting(path);
+	AUTO_FREE char *start = fsd_units_start_command(path);
 
 	if (pid)
 		fsd_complain(
 			"%s is not mounted yet: 'dqlitefs mount', pid %d, is starting; it may be waiting for the other nodes of --join",
 			path, pid);
+	else if (start)
+		fsd_complain("%s is not a dqlitefs mount: %s%sto start its node again, run: %s",
+			     path, advice ? advice : "", advice ? "; " : "", start);
 	else if (advice)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, advice);
 	else if (fsd_path_is_empty(path))
@@ -124,6 +129,7 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 {
 	/* A dead mount's own directory cannot be asked, but the way to it can. */
 	const int rv = fsd_path_resolve(mountpoint, path);
+	AUTO_FREE char *unfinished = NULL;
 
 	if (rv) {
 		fsd_complain("cannot use the mount point %s: %s", mountpoint, strerror(-rv));
@@ -131,7 +137,10 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 	}
 	if (!fsd_mountinfo_at(path, out) && !strcmp(out->fstype, FSD_FSTYPE))
 		return refuse_stopped(out);
-	if (seems_tiebreaker(path))
+	unfinished = fsd_programs_mounting(path) ? NULL : fsd_units_unfinished_setup(path);
+	if (unfinished)
+		fsd_complain("%s is not a dqlitefs mount: %s", path, unfinished);
+	else if (seems_tiebreaker(path))
 		fsd_complain("%s belongs to a tiebreaker, which has no mount: run this command on a "
 			     "server%s",
 			     path, geteuid() ? "; only root can query a tiebreaker" : "");
@@ -150,13 +159,23 @@ int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *ou
 
 int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinfo *out)
 {
+	AUTO_FREE char *unfinished = NULL, *start = NULL;
+
 	if (fsd_path_resolve(mountpoint, path) || !fsd_client_names_tiebreaker(path, out))
 		return fsd_client_find(mountpoint, path, out);
 	if (fsd_client_pid(out->source) >= 0)
 		return refuse_stopped(out);
-	fsd_complain("the tiebreaker of %s does not run: start its service, or run 'dqlitefs mount "
-		     "%s'",
-		     path, strcmp(path, out->source) != 0 ? FSD_SHELL_WORD(path) : "MOUNTPOINT");
+	unfinished = fsd_units_unfinished_setup(path);
+	start = fsd_units_start_command(path);
+	if (unfinished)
+		fsd_complain("the tiebreaker of %s does not run: %s", path, unfinished);
+	else if (start)
+		fsd_complain("the tiebreaker of %s does not run: to start it again, run: %s", path,
+			     start);
+	else
+		fsd_complain("the tiebreaker of %s does not run: start its service, or run "
+			     "'dqlitefs mount %s'",
+			     path, strcmp(path, out->source) != 0 ? FSD_SHELL_WORD(path) : "MOUNTPOINT");
 	return -ENOENT;
 }
 

@@ -39,6 +39,18 @@ class Machine:
         assert result.code == code, result
         return result
 
+    def instance(self):
+        """The mount point, as in the names of its units."""
+        return self.run("systemd-escape", "--path", self.mnt).out.strip()
+
+    def add_to_etc(self, name, text):
+        """Shows this machine one more file, in a read-only layer over /etc. Call it once."""
+        path = self.dir / "etc" / name
+        path.parent.mkdir(parents=True)
+        path.write_text(text)
+        result = self.run("mount", "-n", "-t", "overlay", "etc", f"-olowerdir={self.dir}/etc:/etc", "/etc")
+        assert result.code == 0, result
+
     def mount(self, *words, **options):
         """Returns what `mount` has told."""
         return self.dqlitefs("mount", *words, **options).err

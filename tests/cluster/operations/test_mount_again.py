@@ -185,3 +185,28 @@ def test_bare_mount_keeps_the_address_from_recover(workspace, machine):
     assert machine.run(PROGRAM, "recover", "--data", machine.data, "--listen", address, "--yes").code == 0
     machine.mount()
     assert [member["address"] for member in machine.status()["members"]] == [address]
+
+
+@pytest.mark.parametrize("role", ["voter", "tiebreaker"])
+def test_stopped_node_of_a_unit_is_told_that_unit(workspace, role):
+    machine = Machine(workspace, "db-1")
+    instance = machine.instance()
+    start = f"systemctl start dqlitefs@$(systemd-escape --path {machine.mnt})\n"
+    options = [f"--data={machine.data}", "--listen=127.0.0.1:0"]
+    if role == "tiebreaker":
+        options += ["--role=tiebreaker", f"--join={Node(workspace, 'server').start().address}"]
+    machine.mount(*options, f"--config=-/etc/dqlitefs/{instance}.conf", env={"NOTIFY_SOCKET": str(machine.dir / "none")})
+    assert machine.dqlitefs("umount", "--force").err.endswith(start)
+    assert machine.dqlitefs("status", code=1).err.endswith(start)
+    assert f"dqlitefs umount {machine.mnt} && {start}" in machine.mount()
+    assert "systemctl" not in machine.dqlitefs("umount", "--force").err  # the last mount was by hand
+    machine.add_to_etc(f"systemd/system/multi-user.target.wants/dqlitefs@{instance}.service", "")
+    assert machine.dqlitefs("status", code=1).err.endswith(start)
+
+
+@pytest.mark.parametrize(("stage", "option"), [("moving", ""), ("exported", " --undo")])
+def test_unfinished_setup_is_named_and_starts_no_node(machine, stage, option):
+    machine.add_to_etc(f"dqlitefs/setup/{machine.instance()}.json", f'{{"stage": "{stage}"}}')
+    for command in "status", "umount", "mount":
+        assert machine.dqlitefs(command, code=1).err.endswith(f"run: dqlitefs setup {machine.mnt}{option}\n")
+    assert not os.listdir(machine.lib)

@@ -1,0 +1,108 @@
+/* See units.h. */
+#include "client/units.h"
+
+#include <ctype.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include "daemon/data_disk.h"
+#include "daemon/last_mount.h"
+#include "node/values.h"
+#include "scope.h"
+
+static char *text_of(const char *format, ...) __attribute__((format(printf, 1, 2)));
+static char *text_of(const char *format, ...)
+{
+	va_list args;
+	char *text;
+
+	va_start(args, format);
+	if (vasprintf(&text, format, args) < 0)
+		abort();
+	va_end(args);
+	return text;
+}
+
+const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZE])
+{
+	char *to = out;
+
+	for (const unsigned char *c = (const unsigned char *)path + 1; *c; c++) {
+		if (*c == '/')
+			*to++ = '-';
+		else if ((isascii(*c) && isalnum(*c)) || strchr(":_", *c) ||
+			 (*c == '.' && to > out))
+			*to++ = (char)*c;
+		else
+			to += snprintf(to, sizeof("\\x00"), "\\x%02x", *c);
+	}
+	*to = '\0';
+	return out;
+}
+
+/* A message doubles each backslash, so an instance that has one could not be copied from it. */
+static char *unit_word(const char *kind, const char *path)
+{
+	const char *instance = FSD_UNITS_INSTANCE(path);
+
+	if (strchr(instance, '\\'))
+		return text_of("%s@$(systemd-escape --path %s)", kind, FSD_SHELL_WORD(path));
+	return text_of("%s@%s", kind, instance);
+}
+
+char *fsd_units_enabled(const char *kind, const char *path)
+{
+	AUTO_FREE char *link = text_of("/etc/systemd/system/multi-user.target.wants/%s@%s.service",
+				       kind, FSD_UNITS_INSTANCE(path));
+	struct stat st;
+
+	return lstat(link, &st) ? NULL : unit_word(kind, path);
+}
+
+/* An operator's own unit has another name, so only the configuration file of ours counts, in either spelling. */
+static bool was_run_by_unit(const char *path)
+{
+	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/%s.conf", FSD_UNITS_INSTANCE(path));
+	struct fsd_data_note note;
+	struct fsd_last_mount last;
+	bool is_ours = false;
+
+	fsd_data_disk_recall(path, &note);
+	if (fsd_unescape(file) || !note.data[0] || !fsd_last_mount_read(note.data, &last))
+		return false;
+	for (size_t i = 0; last.was_service && i < json_array_size(last.words); i++) {
+		AUTO_FREE char *word = fsd_bytes_of(json_array_get(last.words, i));
+
+		is_ours |= word && !strncmp(word, "--config=", strlen("--config=")) &&
+			   !fsd_unescape(word) && strstr(word, file);
+	}
+	fsd_last_mount_free(&last);
+	return is_ours;
+}
+
+char *fsd_units_start_command(const char *path)
+{
+	AUTO_FREE char *unit = fsd_units_enabled("dqlitefs", path);
+
+	if (!unit && was_run_by_unit(path))
+		unit = unit_word("dqlitefs", path);
+	return unit ? text_of("systemctl start %s", unit) : NULL;
+}
+
+/* setup/job.h explains the record and its stages. */
+char *fsd_units_unfinished_setup(const char *path)
+{
+	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path));
+	json_auto_t *record = json_load_file(file, 0, NULL);
+	const char *stage = json_string_value(json_object_get(record, "stage"));
+
+	if (!stage || !strcmp(stage, "moved") || !strcmp(stage, "retired"))
+		return NULL;
+	if (!strcmp(stage, "planned") || !strcmp(stage, "moving"))
+		return text_of("its setup is unfinished; to finish it, or with --undo to go back, run: "
+			       "dqlitefs setup %s",
+			       FSD_SHELL_WORD(path));
+	return text_of("the undo of its setup is unfinished; to finish it, run: dqlitefs setup %s --undo",
+		       FSD_SHELL_WORD(path));
+}

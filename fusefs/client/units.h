@@ -1,0 +1,30 @@
+/* What a machine's files tell of the systemd units of a mount point, so that a message can name the exact command.
+ *
+ * Each `path` is an absolute, resolved mount point. Nothing here prints, changes anything, or asks systemd. [main thread]
+ */
+#ifndef FUSEFS_CLIENT_UNITS_H
+#define FUSEFS_CLIENT_UNITS_H
+
+#include <limits.h>
+#include <stdbool.h>
+#include "node/escape.h"
+
+#define FSD_UNITS_ETC "/etc/dqlitefs"
+
+/* The instance name, as `systemd-escape --path` prints it. Returns `out`. The macro's result lasts until the end of the block. */
+#define FSD_UNITS_INSTANCE_SIZE FSD_ESCAPED_SIZE(PATH_MAX)
+#define FSD_UNITS_INSTANCE(path) fsd_units_instance(path, (char[FSD_UNITS_INSTANCE_SIZE]){0})
+const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZE]);
+
+/* The results below are new strings, which the caller frees. */
+
+/* "dqlitefs-run@var-lib-app" for `kind` "dqlitefs-run", as a word for a shell. NULL unless that unit is enabled. */
+char *fsd_units_enabled(const char *kind, const char *path);
+
+/* "systemctl start dqlitefs@var-lib-app". NULL unless that unit is enabled, or ran the node last time. */
+char *fsd_units_start_command(const char *path);
+
+/* A sentence that tells how to finish an interrupted `setup` or `setup --undo`. NULL if there is none, or the caller is not root. */
+char *fsd_units_unfinished_setup(const char *path);
+
+#endif
