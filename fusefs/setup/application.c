@@ -114,10 +114,15 @@ static bool binds_directory(const struct fsd_job *job)
 		others = fsd_setup_text("%s%s%s", others, others[0] ? ", " : ", but ",
 					fsd_shown(bind, shown));
 	}
-	return fsd_setup_fail("%s does not bind %s%s: its data must be in the directory that you "
-			      "give to setup, as with -v %s:/data",
-			      fsd_setup_application_name(&job->plan), job->mountpoint, others,
-			      job->mountpoint);
+	return fsd_setup_fail("%s does not bind %s%s: give setup the host's directory that has its "
+			      "data, which is DIR in -v DIR:/data",
+			      fsd_setup_application_name(&job->plan), job->mountpoint, others);
+}
+
+static bool is_engine(const struct fsd_workload *w)
+{
+	return !strcmp(w->service, "docker.service") || !strcmp(w->service, "podman.service") ||
+	       !strcmp(w->service, "containerd.service");
 }
 
 bool fsd_setup_application_check(struct fsd_job *job)
@@ -127,6 +132,10 @@ bool fsd_setup_application_check(struct fsd_job *job)
 
 	if (!w->kind || job->stage >= FSD_STAGE_MOVED)
 		return true;
+	if (is_engine(w))
+		return fsd_setup_fail("%s is a container engine: name the application with "
+				      "--container or --compose",
+				      w->service);
 	if (wanted && user_of(w) && strcmp(wanted, user_of(w)) != 0)
 		return fsd_setup_fail(
 			"%s runs as user %s here, but as %s on the first machine, so it "

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "daemon/data_disk.h"
+#include "mount/mountinfo.h"
 #include "node/paths.h"
 #include "setup/application.h"
 #include "setup/choices.h"
@@ -39,11 +40,7 @@ static bool check_directory(struct fsd_job *job)
 	if (!fsd_directory_can_be_replaced(job->mountpoint))
 		return false;
 	if (!job->plan.of[FSD_PLAN_JOIN])
-		return fsd_setup_exists(job->mountpoint) ||
-		       fsd_setup_fail(
-			       "%s does not exist: give the directory with the application's "
-			       "data, or create it for a new application",
-			       job->mountpoint);
+		return true;
 	if (fsd_job_is_tiebreaker(job))
 		return !fsd_setup_exists(job->mountpoint) ||
 		       fsd_directory_is_empty(job->mountpoint) ||
@@ -56,6 +53,26 @@ static bool check_directory(struct fsd_job *job)
 			      "application could miss the mount: create the same symbolic link, "
 			      "and its target",
 			      link, job->plan.of[FSD_PLAN_DIRECTORY]);
+}
+
+/* A new application has no data yet, so a wrong directory or a wrong machine gets only a warning. */
+static bool check_content(struct fsd_job *job)
+{
+	if (!is_new(job) || job->plan.of[FSD_PLAN_JOIN])
+		return true;
+	if (!fsd_setup_exists(job->mountpoint))
+		return fsd_setup_fail(
+			"%s does not exist: give the directory with the application's "
+			"data, or create it for a new application",
+			job->mountpoint);
+	if (!fsd_directory_has_database(job->mountpoint))
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"the new cluster begins without a database, because setup found none in %s.\n"
+				"If the data is in another directory or on another machine, undo this, and begin there.",
+				job->mountpoint));
+	return true;
 }
 
 static bool check_data(struct fsd_job *job)
@@ -169,6 +186,14 @@ static bool check_archive(struct fsd_job *job)
 		return fsd_setup_fail("the archive %s must lie outside of %s and of its data "
 				      "directory: give --archive another directory",
 				      archive, job->mountpoint);
+	if (is_new(job) && fsd_setup_exists(archive) && !fsd_directory_is_empty(archive) &&
+	    (!job->plan.of[FSD_PLAN_JOIN] || fsd_directory_is_on_own_disk(archive)))
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"%s had files before setup. If they are the archive of an earlier cluster, a restore\n"
+				"must be told which history to take: better give --archive a new directory.",
+				archive));
 	parent = dirname(fsd_setup_text("%s", archive));
 	return fsd_setup_exists(parent) || !strcmp(parent, FSD_SETUP_SPOOL) ||
 	       fsd_setup_fail("%s, which is to hold the archive, does not exist on this machine: "
@@ -177,10 +202,9 @@ static bool check_archive(struct fsd_job *job)
 }
 
 /* `run` would restart a sound application for ever. One that has only just started gets a few attempts. */
-static bool check_health(struct fsd_job *job)
+static bool try_health(struct fsd_job *job)
 {
-	if (job->request->invitation || !differs(job, FSD_PLAN_HEALTH) ||
-	    !fsd_setup_application_runs(job))
+	if (!differs(job, FSD_PLAN_HEALTH) || !fsd_setup_application_runs(job))
 		return true;
 	for (unsigned attempt = 1; !fsd_setup_application_is_healthy(job); attempt++) {
 		if (attempt == HEALTH_ATTEMPTS)
@@ -193,6 +217,37 @@ static bool check_health(struct fsd_job *job)
 	return true;
 }
 
+static bool check_health(struct fsd_job *job)
+{
+	return job->request->invitation || try_health(job);
+}
+
+bool fsd_checks_invited_health(struct fsd_job *job)
+{
+	return !job->request->invitation || job->request->is_dry_run ||
+	       job->stage != FSD_STAGE_MOVED || try_health(job);
+}
+
+/* An engine starts a held container when asked to, and an operator may have put the files back to end the outage. */
+bool fsd_checks_unused_since_move(struct fsd_job *job)
+{
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+	struct fsd_mountinfo mount;
+
+	if (job->stage != FSD_STAGE_MOVING || !original || !fsd_setup_exists(original))
+		return true;
+	if (fsd_setup_application_runs(job))
+		return fsd_setup_fail(
+			"%s was started by hand while setup was unfinished, and setup goes on with the "
+			"files in %s: stop it, and save what it has written in %s",
+			fsd_setup_application_name(&job->plan), original, job->mountpoint);
+	return !fsd_mountinfo_at(job->mountpoint, &mount) || !fsd_setup_exists(job->mountpoint) ||
+	       fsd_directory_is_empty(job->mountpoint) ||
+	       fsd_setup_fail("%s has got files since setup moved it to %s: put the current ones "
+			      "in the latter, and leave the former empty",
+			      job->mountpoint, original);
+}
+
 bool fsd_checks_pass(struct fsd_job *job)
 {
 	static fsd_step_fn *const checks[] = {
@@ -201,6 +256,9 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_setup_application_find,
 		fsd_choices_check_changes,
 		fsd_setup_application_check,
+		check_content,
+		fsd_service_check_daemon,
+		fsd_checks_unused_since_move,
 		check_other_directories,
 		check_services,
 		check_data,

@@ -7,4 +7,10 @@
 /* Completes the plan with the addresses and the application, and refuses one that would not work on this machine. */
 fsd_step_fn fsd_checks_pass;
 
+/* Tries a new health command of an invitation, if the application runs here. Call it only after the plan has been shown. */
+fsd_step_fn fsd_checks_invited_health;
+
+/* Refuses to finish or undo a move after which the application may have written newer data than the original has. */
+fsd_step_fn fsd_checks_unused_since_move;
+
 #endif

@@ -2,7 +2,9 @@
 #include "setup/choices.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include "client/cli.h"
 #include "daemon/data_disk.h"
 #include "node/identity.h"
@@ -30,6 +32,20 @@ static const char *link_of(const struct fsd_job *job)
 	return strcmp(path, job->mountpoint) != 0 && fsd_plan_is_text(path) ? path : NULL;
 }
 
+static int64_t changed_at(const struct fsd_plan *plan)
+{
+	return plan->of[FSD_PLAN_CHANGED] ? strtoll(plan->of[FSD_PLAN_CHANGED], NULL, 10) : 0;
+}
+
+void fsd_choices_date(struct fsd_job *job)
+{
+	const int64_t now = time(NULL), before = changed_at(&job->record);
+
+	if (fsd_job_has_new_options(job))
+		job->plan.of[FSD_PLAN_CHANGED] =
+			fsd_setup_text("%" PRId64, now > before ? now : before + 1);
+}
+
 static bool take_invitation(struct fsd_job *job)
 {
 	const struct fsd_plan *invited = &job->invitation.plan;
@@ -43,6 +59,11 @@ static bool take_invitation(struct fsd_job *job)
 		return fsd_setup_fail("%s belongs to another cluster than the invitation: to give "
 				      "that one up, run '%s --undo' first",
 				      job->mountpoint, fsd_job_command(job, "setup"));
+	} else if (changed_at(invited) < changed_at(&job->record)) {
+		fsd_job_warn(job,
+			     "this machine has newer options than the invitation, and keeps them.\n"
+			     "Give its own invitation to the other machines.");
+		return true;
 	}
 	memcpy((void *)job->plan.of, (const void *)invited->of,
 	       FSD_PLAN_SHARED * sizeof(invited->of[0]));

@@ -203,6 +203,17 @@ bool fsd_directory_is_unused(const char *path)
 	return walk(path, is_not_open, &(struct open_files){all, count});
 }
 
+static bool is_no_database(const FTSENT *entry, void *ctx)
+{
+	return !S_ISREG(entry->fts_statp->st_mode) ||
+	       !wrep_is_database_at(AT_FDCWD, entry->fts_path);
+}
+
+bool fsd_directory_has_database(const char *path)
+{
+	return !walk(path, is_no_database, NULL);
+}
+
 static bool remove_socket(const FTSENT *entry, void *ctx)
 {
 	if (S_ISSOCK(entry->fts_statp->st_mode))

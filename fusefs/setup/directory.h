@@ -19,6 +19,9 @@ bool fsd_directory_is_on_own_disk(const char *path);
 /* Is it a directory with nothing in it, except perhaps lost+found? Prints nothing. */
 bool fsd_directory_is_empty(const char *path);
 
+/* Is there a SQLite database in the tree? Links do not count. */
+bool fsd_directory_has_database(const char *path);
+
 /* Refuses while a process has a file open for writing in the tree, because its later writes would miss the copy. */
 bool fsd_directory_is_unused(const char *path);
 

@@ -51,7 +51,8 @@ static char *without_blanks(char *text)
 	char *to = text;
 
 	for (const char *from = text; *(from = fsd_text_skip_blanks(from));)
-		*to++ = *from++;
+		if ((*to = *from++) != '>') /* a mail's quote */
+			to++;
 	*to = '\0';
 	return text;
 }

@@ -5,7 +5,7 @@
  *              "secret": "the lines of the secret file"}, followed by its XXH32 as eight hex digits
  *   -----END DQLITEFS INVITATION-----
  *
- * A reader ignores blanks and line ends, and whatever stands before and after. A newer "version" is refused.
+ * A reader ignores blanks, line ends and ">", and whatever stands before and after. A newer "version" is refused.
  */
 #ifndef FUSEFS_SETUP_INVITATION_H
 #define FUSEFS_SETUP_INVITATION_H

@@ -38,6 +38,19 @@ bool fsd_job_announce(struct fsd_job *job, const char *format, ...)
 	return !job->request->is_dry_run;
 }
 
+void fsd_job_warn(struct fsd_job *job, const char *text)
+{
+	job->warnings = fsd_setup_text("%sWarning: %s\n", job->warnings ? job->warnings : "", text);
+}
+
+bool fsd_job_has_new_options(const struct fsd_job *job)
+{
+	for (unsigned key = 0; job->record.of[FSD_PLAN_ID] && key < FSD_PLAN_SHARED; key++)
+		if (!fsd_plan_says(&job->plan, key, job->record.of[key]))
+			return !job->request->invitation;
+	return false;
+}
+
 const char *fsd_job_file(const struct fsd_job *job, const char *extension)
 {
 	return fsd_setup_text(FSD_SETUP_ETC "/setup/%s.%s", job->instance, extension);

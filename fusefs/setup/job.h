@@ -41,7 +41,8 @@ struct fsd_job {
 	enum fsd_stage stage;
 	struct fsd_invitation invitation; /* all NULL without --join */
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
-	bool has_changed;		  /* or would have, in a dry run */
+	const char *warnings; /* lines, or NULL; shown before the steps and after them */
+	bool has_changed;     /* or would have, in a dry run */
 };
 
 /* Looks whether its result is there, and otherwise announces and makes it. Returns false after a line on stderr. */
@@ -52,6 +53,12 @@ bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps);
 
 /* Prints what a step is about to do. Returns whether to do it, which is false in a dry run. */
 bool fsd_job_announce(struct fsd_job *job, const char *format, ...) FSD_SETUP_FORMAT(2);
+
+/* Adds a line to the warnings. */
+void fsd_job_warn(struct fsd_job *job, const char *text);
+
+/* Has this run's command line changed an option that all machines share? */
+bool fsd_job_has_new_options(const struct fsd_job *job);
 
 /* Sets the mount point and the instance, and reads the record into `record` and `stage`. False after a line. */
 bool fsd_job_open(struct fsd_job *job, const char *directory);

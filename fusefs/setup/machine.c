@@ -14,25 +14,25 @@
 
 static bool needs_reload;
 
-static _Noreturn void execute(const char *const *words, int output_fd)
+static _Noreturn void execute(const char *const *words, int output_fd, bool shows_errors)
 {
 	const int input_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
 
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	dup2(input_fd, STDIN_FILENO);
-	if (output_fd >= 0) {
-		dup2(output_fd, STDOUT_FILENO);
+	dup2(output_fd, STDOUT_FILENO);
+	if (!shows_errors)
 		dup2(output_fd, STDERR_FILENO);
-	}
 	execvp(strcmp(words[0], "dqlitefs") ? words[0] : "/proc/self/exe", (char *const *)words);
 	fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
 	_exit(127);
 }
 
-/* Returns whether the program has exited with 0. `*output`, unless NULL, gets the start of what it has printed. */
-static bool run(const char *const *words, const char **output)
+/* Returns whether the program has exited with 0. `*output` gets the start of what it has printed. A program never gets our own
+ * stdout, because it would fail there after a lost connection. */
+static bool capture(const char *const *words, bool shows_errors, const char **output)
 {
-	AUTO_CLOSE const int fd = output ? memfd_create("output", MFD_CLOEXEC) : -1;
+	AUTO_CLOSE const int fd = memfd_create("output", MFD_CLOEXEC);
 	char text[16384];
 	int status = -1;
 	ssize_t len;
@@ -41,23 +41,29 @@ static bool run(const char *const *words, const char **output)
 	fflush(stdout);
 	child = fork();
 	if (!child)
-		execute(words, fd);
+		execute(words, fd, shows_errors);
 	if (child < 0)
 		fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
 	else
 		TEMP_FAILURE_RETRY(waitpid(child, &status, 0));
-	if (output) {
-		len = pread(fd, text, sizeof(text), 0);
-		*output = fsd_setup_text("%.*s", len > 0 ? (int)len : 0, text);
-	}
+	len = pread(fd, text, sizeof(text), 0);
+	*output = fsd_setup_text("%.*s", len > 0 ? (int)len : 0, text);
 	return !status;
+}
+
+static bool run(const char *const *words, const char **output)
+{
+	return capture(words, false, output);
 }
 
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
-	const bool is_good = run(words, output == FSD_OUTPUT_SHOWN ? NULL : &text);
+	const bool is_good = capture(words, output == FSD_OUTPUT_SHOWN, &text);
 
+	if (output == FSD_OUTPUT_SHOWN)
+		fputs(text, stdout);
+	fflush(stdout);
 	if (!is_good && output == FSD_OUTPUT_ON_FAILURE)
 		fputs(text, stderr);
 	return is_good;
@@ -104,6 +110,14 @@ static bool is_enabled(const char *unit)
 bool fsd_machine_unit_exists(const char *unit)
 {
 	return strstr(states_of(unit), "LoadState=loaded\n");
+}
+
+pid_t fsd_machine_unit_pid(const char *unit)
+{
+	const char *text;
+
+	run(FSD_WORDS("systemctl", "show", "--property=MainPID", "--value", "--", unit), &text);
+	return (pid_t)strtol(text, NULL, 10);
 }
 
 bool fsd_machine_unit_is_on(const char *unit)

@@ -3,6 +3,7 @@
 #define FUSEFS_SETUP_MACHINE_H
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 #define FSD_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
@@ -23,6 +24,9 @@ const char *fsd_machine_instance(const char *path);
 bool fsd_machine_unit_exists(const char *unit);
 bool fsd_machine_unit_is_on(const char *unit);	/* enabled and active */
 bool fsd_machine_unit_is_off(const char *unit); /* neither, nor about to restart */
+
+/* The unit's main process, or 0. */
+pid_t fsd_machine_unit_pid(const char *unit);
 
 /* Enables and starts the unit, or restarts it. Returns false after its last lines of the journal. */
 bool fsd_machine_unit_turn_on(const char *unit, bool restarts);

@@ -25,6 +25,7 @@ static const char *const names[FSD_PLAN_KEYS] = {
 	[FSD_PLAN_ARCHIVE_DELETE] = "archive-delete",
 	[FSD_PLAN_ARCHIVE_KEEP] = "archive-keep",
 	[FSD_PLAN_MOUNT_OPTION] = "mount-option",
+	[FSD_PLAN_CHANGED] = "changed",
 	[FSD_PLAN_LISTEN] = "listen",
 	[FSD_PLAN_ADVERTISE] = "advertise",
 	[FSD_PLAN_HTTP] = "http",

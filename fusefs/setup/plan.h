@@ -29,6 +29,7 @@ enum fsd_plan_key {
 	FSD_PLAN_ARCHIVE_DELETE,
 	FSD_PLAN_ARCHIVE_KEEP,
 	FSD_PLAN_MOUNT_OPTION, /* NAME=VALUE; a line for each */
+	FSD_PLAN_CHANGED,      /* when an operator last changed one of these, in Unix seconds */
 	/* Of this machine. */
 	FSD_PLAN_LISTEN,
 	FSD_PLAN_ADVERTISE,

@@ -1,12 +1,11 @@
 /* See report.h. */
 #include "setup/report.h"
 
+#include <stdio.h>
 #include <string.h>
 #include "client/client.h"
 #include "client/failover.h"
-
 #include "setup/application.h"
-#include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/services.h"
 
@@ -43,20 +42,15 @@ void fsd_report_plan(const struct fsd_job *job)
 		while (rest)
 			fsd_setup_say("%-16s %s", fsd_plan_name(shown[i]), strsep(&rest, "\n"));
 	}
-	if (job->stage == FSD_STAGE_PLANNED && !job->plan.of[FSD_PLAN_JOIN] &&
-	    fsd_directory_is_empty(job->mountpoint))
-		fsd_setup_say(
-			"\n%s is empty, so this starts a new cluster without data. If another machine has the\ndata, undo this, and begin there.",
-			job->mountpoint);
+	fsd_report_warnings(job);
 	fsd_setup_say("%s", "");
 }
 
-static bool has_new_options(const struct fsd_job *job)
+void fsd_report_warnings(const struct fsd_job *job)
 {
-	for (unsigned key = 0; job->record.of[FSD_PLAN_ID] && key < FSD_PLAN_SHARED; key++)
-		if (!fsd_plan_says(&job->plan, key, job->record.of[key]))
-			return !job->request->invitation;
-	return false;
+	if (job->warnings)
+		printf("\n%s", job->warnings);
+	fflush(stdout);
 }
 
 void fsd_report_result(const struct fsd_job *job)
@@ -75,7 +69,7 @@ void fsd_report_result(const struct fsd_job *job)
 				? "This machine's own files are in %s, and not in the cluster."
 				: "The original files are in %s: delete them when all works.",
 			original);
-	if (members > 1 && has_new_options(job))
+	if (members > 1 && fsd_job_has_new_options(job))
 		fsd_setup_say(
 			"Only this machine has the new options so far. Setup has not tried them where the application\nruns, unless that is here. Before any drill, run this here for each other machine:\n"
 			"  ssh root@MACHINE dqlitefs setup --join - <%s",

@@ -7,6 +7,9 @@
 /* The plan, with every command that it will run as root. */
 void fsd_report_plan(const struct fsd_job *job);
 
+/* The job's warnings, if any. */
+void fsd_report_warnings(const struct fsd_job *job);
+
 /* What runs now, what is missing for a failover, and the next command. */
 void fsd_report_result(const struct fsd_job *job);
 

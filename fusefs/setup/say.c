@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <termios.h>
+#include <unistd.h>
 #include "node/escape.h"
 #include "node/text.h"
 
@@ -58,6 +60,8 @@ const char *fsd_setup_ask(const char *question)
 {
 	char answer[256];
 
+	tcflush(STDIN_FILENO,
+		TCIFLUSH); /* what was pasted before the question does not answer it */
 	fprintf(stderr, "%s ", question);
 	if (!fgets(answer, sizeof(answer), stdin))
 		return "";

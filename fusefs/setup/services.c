@@ -3,7 +3,10 @@
 
 #include <libgen.h>
 #include <string.h>
+#include <unistd.h>
+#include "client/client.h"
 #include "node/escape.h"
+#include "node/identity.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/machine.h"
@@ -28,7 +31,8 @@ static const char *mount_option_lines(const struct fsd_job *job)
 	return lines;
 }
 
-/* Without `data`, the mount point remembers the data directory, and so refuses to start empty if that is lost. */
+/* Without `data`, the mount point remembers the data directory, and so refuses to start empty if that is lost. With it, `join`
+ * or the guard below keeps the node from that. */
 static const char *node_lines(const struct fsd_job *job)
 {
 	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_DATA),
@@ -232,4 +236,67 @@ bool fsd_service_forget_archive(struct fsd_job *job, const char *next)
 		return false;
 	job->plan.of[FSD_PLAN_ARCHIVED] = next;
 	return fsd_job_save(job);
+}
+
+/* ---- the guard ---------------------------------------------------------------------------------- */
+
+/* One word of a unit's command that has the prefix ":". */
+static const char *unit_word(const char *text)
+{
+	const char *word = "";
+
+	for (; *text; text++)
+		word = fsd_setup_text("%s%s%c", word,
+				      *text == '%'	      ? "%"
+				      : strchr("\\\"", *text) ? "\\"
+							      : "",
+				      *text);
+	return fsd_setup_text("\"%s\"", word);
+}
+
+static const char *guard_lines(const struct fsd_job *job)
+{
+	return fsd_setup_text(
+		"[Service]\n# With 'data' and without 'join', a node that has lost its files would start an empty cluster.\n"
+		"ExecStartPre=:/bin/sh -c 'test -e \"$0/" FSD_STATE_DIR "/" FSD_NODE_FILE
+		"\" || { echo \"the data directory $0 holds no node\"; exit 1; }' %s\n",
+		unit_word(job->plan.of[FSD_PLAN_DATA]));
+}
+
+static bool set_guard(struct fsd_job *job, bool is_wanted)
+{
+	const char *path = fsd_setup_text("/etc/systemd/system/%s.d/dqlitefs-setup.conf",
+					  fsd_service_unit(job, FSD_UNIT_NODE));
+	const enum fsd_setup_conf state = fsd_setup_conf_state(path, "");
+
+	if ((state != FSD_CONF_MISSING) == is_wanted || state == FSD_CONF_FOREIGN ||
+	    !fsd_job_announce(job, "%s %s", is_wanted ? "write" : "remove", path))
+		return true;
+	if (is_wanted ? !fsd_setup_conf_write(path, guard_lines(job))
+		      : !fsd_setup_file_remove(path))
+		return false;
+	rmdir(dirname(fsd_setup_text("%s", path))); /* if it is empty now */
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+}
+
+bool fsd_service_guard_node(struct fsd_job *job)
+{
+	return set_guard(job, job->stage == FSD_STAGE_MOVED && job->plan.of[FSD_PLAN_DATA] &&
+				      !job->plan.of[FSD_PLAN_JOIN]);
+}
+
+bool fsd_service_unguard_node(struct fsd_job *job)
+{
+	return set_guard(job, false);
+}
+
+bool fsd_service_check_daemon(struct fsd_job *job)
+{
+	const char *unit = fsd_service_unit(job, FSD_UNIT_NODE);
+	const pid_t pid = fsd_client_pid(fsd_job_data(job));
+
+	return pid <= 0 || job->stage == FSD_STAGE_PLANNED || pid == fsd_machine_unit_pid(unit) ||
+	       fsd_setup_fail("the node of %s was started by hand, outside of %s: run '%s', and "
+			      "then this command again",
+			      job->mountpoint, unit, fsd_job_command(job, "umount"));
 }

@@ -34,4 +34,11 @@ bool fsd_service_remove(struct fsd_job *job, enum fsd_service_id id);
 /* Records that this machine now archives to `next`, which may be NULL, and makes the cluster forget the previous directory. */
 bool fsd_service_forget_archive(struct fsd_job *job, const char *next);
 
+/* A drop-in keeps a first machine with --data from starting an empty cluster once its node is lost. The first function writes or
+ * removes it, as the plan needs; the second removes it. */
+fsd_step_fn fsd_service_guard_node, fsd_service_unguard_node;
+
+/* Refuses a daemon that the node's unit has not started, because the unit could neither start nor stop. Changes nothing. */
+fsd_step_fn fsd_service_check_daemon;
+
 #endif

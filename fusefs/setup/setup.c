@@ -110,8 +110,9 @@ static int build(struct fsd_job *job)
 	}
 	if (!fsd_checks_pass(job))
 		return FSD_EXIT_FAILED;
+	fsd_choices_date(job);
 	fsd_report_plan(job);
-	if (!is_accepted(job))
+	if (!is_accepted(job) || !fsd_checks_invited_health(job))
 		return FSD_EXIT_FAILED;
 	prepare_process(job);
 	if (!fsd_steps_build(job))
@@ -174,6 +175,8 @@ int fsd_setup(const struct fsd_setup_request *request)
 		return FSD_EXIT_FAILED;
 	code = request->undoes ? undo(&job) : build(&job);
 	fsd_machine_reload();
+	if (job.has_changed) /* the steps have scrolled them away */
+		fsd_report_warnings(&job);
 	if (code && fsd_report_ways_out(&job))
 		fputs(fsd_report_ways_out(&job), stderr);
 	if (!code && request->is_dry_run)

@@ -131,7 +131,9 @@ static bool explain_silent_node(const struct fsd_job *job)
 
 static bool start_node(struct fsd_job *job)
 {
-	return (fsd_service_apply(job, FSD_UNIT_NODE) && (is_moved(job) || fsd_await_node(job))) ||
+	const bool has_data = is_moved(job) && fsd_data_disk_has_node(fsd_job_data(job));
+
+	return (fsd_service_apply(job, FSD_UNIT_NODE) && (has_data || fsd_await_node(job))) ||
 	       explain_silent_node(job);
 }
 
@@ -172,6 +174,13 @@ static bool start_archiver(struct fsd_job *job)
 	return fsd_service_apply(job, FSD_UNIT_ARCHIVE) && fsd_service_forget_archive(job, archive);
 }
 
+static bool guard_new_node(struct fsd_job *job)
+{
+	/* A dry run of a later stage has shown that already. */
+	return (job->request->is_dry_run && fsd_plan_says(&job->record, FSD_PLAN_STAGE, "moved")) ||
+	       fsd_service_guard_node(job);
+}
+
 static bool write_invitation(struct fsd_job *job)
 {
 	const char *path = fsd_job_file(job, "invitation"), *present = fsd_setup_file_read(path);
@@ -206,12 +215,14 @@ bool fsd_steps_build(struct fsd_job *job)
 		fsd_job_save,
 		move_original_aside,
 		make_mountpoint_again,
+		fsd_service_guard_node,
 		start_node,
 		import_original,
 		/* on the mount */
 		start_address,
 		start_supervisor,
 		start_archiver,
+		guard_new_node,
 		fsd_await_application,
 		write_invitation,
 		fsd_await_archive,

@@ -12,13 +12,16 @@
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
+#include "setup/checks.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/machine.h"
+#include "setup/network.h"
 #include "setup/services.h"
 
 #define SETTLE_MS 10000 /* for an election, and for the members' reports */
 #define LOOK_US 100000
+#define EXPORT_SUFFIX ".undo-draft" /* a later attempt removes it, so no operator may think of it */
 
 static const char *name_of(const struct fsd_job *job)
 {
@@ -103,7 +106,7 @@ static bool remove_files(struct fsd_job *job)
 		    !fsd_setup_file_remove(path))
 			return false;
 	}
-	return true;
+	return fsd_service_unguard_node(job);
 }
 
 static bool remove_record(struct fsd_job *job)
@@ -224,9 +227,10 @@ static bool leave(struct fsd_job *job)
 		      "other machines;\nthe last one on which you run --undo gets the plain "
 		      "directory.");
 	if (!is_tiebreaker)
-		fsd_setup_say("%s does not start here, because %s lacks that data. To allow it "
-			      "again:\n  %s --undo --force",
-			      name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
+		fsd_setup_say(
+			"Do not start %s here, because %s lacks that data. It no longer starts "
+			"by itself.\nTo allow that again:\n  %s --undo --force",
+			name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
 	return true;
 }
 
@@ -267,7 +271,7 @@ static bool export_files(struct fsd_job *job)
 	const char **export = &job->plan.of[FSD_PLAN_EXPORT];
 
 	if (!*export)
-		*export = fsd_setup_free_name(job->mountpoint, ".export");
+		*export = fsd_setup_free_name(job->mountpoint, EXPORT_SUFFIX);
 	if (!fsd_job_announce(job, "export the files to %s", *export))
 		return true;
 	/* An earlier attempt may have files that the application has removed since. */
@@ -329,8 +333,10 @@ static bool dissolve(struct fsd_job *job)
 	conclude(job,
 		 fsd_setup_text("%s is a plain directory with the current data%s.", job->mountpoint,
 				job->application.kind
-					? fsd_setup_text(", and %s runs on it", name_of(job))
+					? fsd_setup_text(", and %s is started on it", name_of(job))
 					: ""));
+	if (job->application.kind && job->plan.of[FSD_PLAN_JOIN])
+		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS])
 		fsd_setup_say(
 			"No machine has the address %s any more: send the clients to this one.",
@@ -376,9 +382,13 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 		if (!is_own(status, json_array_get(reports, i)) &&
 		    !fsd_client_says(json_array_get(reports, i), "state", "stopped"))
 			return NULL;
-	return fsd_job_is_tiebreaker(job) ? NULL
-					  : "no other machine can run the application, so this one "
-					    "must be the last: run --undo on the others first";
+	return fsd_job_is_tiebreaker(job)
+		       ? NULL
+		       : fsd_setup_text(
+				 "no other machine can run the application, so this one must "
+				 "be the last: run --undo on the others first (%s)",
+				 fsd_network_others(fsd_job_members(status),
+						    fsd_client_text(status, "address", text)));
 }
 
 /* Did the cluster ever admit this node? */
@@ -423,7 +433,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 		if (!why)
 			return (job->stage == FSD_STAGE_EXPORTING ||
 				fsd_directory_can_be_copied(job->mountpoint,
-							    fsd_setup_text("%s.export",
+							    fsd_setup_text("%s" EXPORT_SUFFIX,
 									   job->mountpoint),
 							    0)) &&
 			       dissolve(job);
@@ -437,7 +447,8 @@ static bool leave_or_dissolve(struct fsd_job *job)
 bool fsd_undo(struct fsd_job *job)
 {
 	job->plan = job->record;
-	if (!fsd_setup_application_find_if_any(job))
+	if (!fsd_setup_application_find_if_any(job) || !fsd_service_check_daemon(job) ||
+	    !fsd_checks_unused_since_move(job))
 		return false;
 	switch (job->stage) {
 	case FSD_STAGE_MOVING:

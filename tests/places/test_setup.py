@@ -70,12 +70,16 @@ def test_dry_run_and_refusals_change_nothing(app):
     m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used
         touch /srv/used/file; mkfifo /srv/piped/p
         mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
+    m.write("/etc/systemd/system/containerd.service", "[Service]\nExecStart=/bin/true\n")
     m.sh("mkdir /srv/sealed; head -c 8192 /dev/urandom >/srv/sealed/app.db; touch /srv/sealed/app.db-wal")
     before = app.machine_state()
     service = f"--service {app.name}"
     planned = app.must(f"{service} --dry-run --archive /srv/archive --health '[\"true\"]'")
     for words in ("listen = 10.0.0.1:7000", "failover-after = 3", ".before-setup", "dqlitefs-archive@"):
         assert words in planned
+    assert "Warning" not in planned
+    assert "had files before setup" in app.must(f"{service} --dry-run --archive /srv/used")
+    assert "found none in /srv/used" in m.sh(f"dqlitefs setup /srv/used {service} --dry-run")
     for options, words, code in [
         ("", "--service, --container or --compose", 2),
         (f"{service} --container x", "only one of", 2),
@@ -86,6 +90,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         (f"{service} --archive-command true --archive-keep 3", "give all of", 2),
         (f"{service} --archive-command a --archive-list b --archive-delete c --archive-keep 12h", "2 days", 2),
         ("--service missing", "no unit missing.service", 1),
+        ("--service containerd", "is a container engine", 1),
         (f"{service} --listen 10.9.9.9", "10.9.9.9", 1),
         (f"{service} --data {app.directory}/data", "lie in each other", 1),
         (f"{service} --data /srv/used", "not empty", 1),
@@ -167,6 +172,12 @@ def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
     assert "--undo" in result.err
     app.machine.sh(f"systemctl start {app.name}")
     assert not app.pid(), "nothing may start it on half of its files"
+    permit = f"/run/systemd/system/{app.name}.service.d/zz.conf"  # no container needs one
+    app.machine.sh(f"""mkdir -p $(dirname {permit}); printf '[Unit]\\nConditionPathExists=\\n' >{permit}
+        systemctl daemon-reload; systemctl start {app.name}""")
+    for options in ("", "--undo"):
+        refused(app.setup(options), "started by hand")
+    app.machine.sh(f"systemctl stop {app.name}; rm {permit}")
     assert "as before setup" in app.must("--undo")
     app.assert_serves(False)
     app.machine.sh(f"test -s {app.quoted}/cut.db")
@@ -178,7 +189,27 @@ def test_setup_that_was_killed_after_the_move_is_undone(app):
     assert was_killed(app.setup(f"--service {app.name}", moved))
     app.machine.sh(f"test ! -e {app.quoted}; systemctl start {app.name}")
     assert not app.pid()
+    app.machine.sh(f"cp -a {app.quoted}.before-setup {app.quoted}")
+    for options in ("", "--undo"):
+        refused(app.setup(options), "has got files since")
+    app.machine.sh(f"rm -r {app.quoted}")
     assert "as before setup" in app.must("--undo")
+    app.assert_serves(False)
+    app.assert_nothing_is_left()
+
+
+def test_first_machine_never_starts_empty_after_the_loss_of_a_given_data_directory(app):
+    m, data = app.machine, shlex.quote('/srv/my "50%" $HOME\\n')
+    # Nobody reads the output any more, as after a lost connection.
+    m.sh(f"dqlitefs setup {app.quoted} --service {app.name} --data {data} | head -1")
+    app.assert_serves(True)
+    m.sh(f"systemctl stop {app.unit()}; mv {data} /srv/lost")
+    refused(app.setup(), "run setup with --join")
+    m.sh(f"systemctl stop {app.unit()}; test ! -e {data}; mv /srv/lost {data}; dqlitefs mount {app.quoted}")
+    for options in ("", "--undo"):
+        refused(app.setup(options), "started by hand")
+    m.sh(f"dqlitefs umount {app.quoted}")
+    app.must("--undo")
     app.assert_serves(False)
     app.assert_nothing_is_left()
 
@@ -194,9 +225,11 @@ def test_other_writers_stop_the_move_and_the_export(app):
     app.must()
     app.machine.sh(writer())
     refused(app.setup("--undo"), "is in use: stop sleep")
-    app.machine.sh("systemctl stop writer")
+    app.machine.sh(f"systemctl stop writer; dqlitefs export {app.quoted} {app.quoted}.export")
     app.must()
     app.assert_serves(True)
+    app.must("--undo")
+    app.machine.sh(f"test -s {app.quoted}.export/app.db")
 
 
 @soak
@@ -298,12 +331,17 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     result = second.join(app, "--listen 10.0.0.2")
     m2.sh("ip route del prohibit 10.0.0.1")
     refused(result, "firewall")
-    pasted = "\ufeff$ cat invitation\r\n" + "".join(f"\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
+    pasted = "\ufeff$ cat invitation\r\n" + "".join(f">\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
     said = m2.sh("dqlitefs setup --join -", pasted)
     assert "neither may fail" in said and "--role=tiebreaker" in said
     assert "neither may fail" in m1.sh(f"dqlitefs status {app.quoted}")
     assert m2.sh(f"ls {app.quoted}.before-setup; test ! -e {app.quoted}/own") == "own"
 
+    second.must("--health false")
+    refused(app.join(second), "--health fails")
+    assert "newer options" in second.join(app).out
+    assert "health = false" in second.file("run/{}.conf").read_text()
+    second.must("--health ''")
     app.sql("INSERT INTO t VALUES('new')")
 
     assert "has left the cluster" in app.must("--undo")
@@ -485,7 +523,7 @@ def test_terminal_is_asked_and_ctrl_c_names_the_ways_out(machines, app):
     assert "--undo' to go back" in said and said.endswith("exit -2")
     app.must("--health true")
 
-    second, paste = App(machines[1], like=app), ("Paste", app.invitation())
+    second, paste = App(machines[1], like=app), ("Paste", app.invitation().replace("\n", "\r\n"))
     before = second.machine_state()
     said = typed(second.machine, "--join -", paste, ("[y/N]", "\n"))
     assert said.index("health           true") < said.index("nothing was changed")
