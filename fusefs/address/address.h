@@ -22,8 +22,15 @@ int fsd_address_place(struct fsd_floating *a, const char *device);
  * machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
 int fsd_address_check(const char *text, const char *device, bool must_be_unused);
 
+enum fsd_holder { FSD_HELD_NOWHERE, FSD_HELD_HERE, FSD_HELD_ELSEWHERE };
+
+/* Finds out who has a placed address. Unless this machine has it, that asks the segment for up to a second, and needs CAP_NET_RAW. */
+int fsd_address_locate(const struct fsd_floating *a, enum fsd_holder *out);
+
+#define FSD_ADDRESS_LINGER_MS 3000 /* less than remains of an address's lifetime */
+
 /* Holds and announces `count` placed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked afterwards. Open TCP
- * connections then get up to three seconds. Removes the addresses before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
+ * connections then get up to FSD_ADDRESS_LINGER_MS. Removes the addresses before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
 int fsd_address_hold(const struct fsd_floating *addresses, size_t count);
 
 /* Waits until programs can bind all `count` parsed addresses. -ETIMEDOUT after five seconds. */

@@ -101,7 +101,8 @@ int fsd_address_place(struct fsd_floating *a, const char *device)
 	return place(a, device, &is_held);
 }
 
-static int check_unused(const struct fsd_floating *a)
+/* 1 if another machine answers, 0, or -errno after a line. */
+static int ask_segment(const struct fsd_floating *a)
 {
 	AUTO_CLOSE const int fd = fsd_neighbour_open(a);
 	const int rv = fd < 0 ? fd : fsd_neighbour_probe(fd, a);
@@ -109,7 +110,27 @@ static int check_unused(const struct fsd_floating *a)
 	if (rv < 0)
 		fsd_complain("cannot ask whether %s is in use on %s: %s%s", a->text, a->device,
 			     strerror(-rv), rv == -EPERM ? ": run this command as root" : "");
-	else if (rv)
+	return rv;
+}
+
+int fsd_address_locate(const struct fsd_floating *a, enum fsd_holder *out)
+{
+	char device[IF_NAMESIZE];
+	int rv = fsd_iproute_find(a, device);
+
+	*out = FSD_HELD_HERE;
+	if (rv || device[0])
+		return rv;
+	rv = ask_segment(a);
+	*out = rv > 0 ? FSD_HELD_ELSEWHERE : FSD_HELD_NOWHERE;
+	return rv < 0 ? rv : 0;
+}
+
+static int check_unused(const struct fsd_floating *a)
+{
+	const int rv = ask_segment(a);
+
+	if (rv > 0)
 		fsd_complain(
 			"another machine on %s has %s already: choose a free address, which no "
 			"machine has in its configuration and no DHCP server hands out",

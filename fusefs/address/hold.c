@@ -22,7 +22,6 @@
 #define RENEW_MS (FSD_IPROUTE_LIFETIME_S * FSD_SECOND_MS / 3)
 #define NEW_MS 5000 /* how long a holder counts as new */
 #define NEW_ANNOUNCE_MS 100
-#define LINGER_MS 3000 /* less than remains of the lifetime */
 #define LINGER_LOOK_US 50000
 #define WAIT_MS 5000
 #define WAIT_LOOK_US 5000
@@ -82,7 +81,7 @@ static int keep(struct held *all, size_t count, const sigset_t *stop)
 
 static void linger(const struct held *all, size_t count)
 {
-	const uint64_t until_ms = rlog_clock_ms() + LINGER_MS;
+	const uint64_t until_ms = rlog_clock_ms() + FSD_ADDRESS_LINGER_MS;
 
 	for (const struct held *h = all; h < all + count; h++) {
 		if (!fsd_iproute_has_connections(h->address))

@@ -2,16 +2,15 @@
 #include <stdio.h>
 #include <string.h>
 #include "address/address.h"
+#include "cli/cmd_address.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "client/cli.h"
 
-#define ADDRESSES_MAX 16
-
 enum action { HOLD, WAIT, CHECK, CHECK_UNUSED };
 
 struct given {
-	struct fsd_floating addresses[ADDRESSES_MAX];
+	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
 	size_t count;
 	const char *device, *config;
 	enum action action;
@@ -26,8 +25,8 @@ static bool take_address(struct given *g, const char *text)
 	for (size_t i = 0; i < g->count; i++)
 		if (!strcmp(g->addresses[i].text, a.text))
 			return true;
-	if (g->count == ADDRESSES_MAX) {
-		fsd_complain("give at most %d addresses", ADDRESSES_MAX);
+	if (g->count == FSD_ADDRESSES_MAX) {
+		fsd_complain("give at most %d addresses", FSD_ADDRESSES_MAX);
 		return false;
 	}
 	g->addresses[g->count++] = a;
@@ -36,10 +35,10 @@ static bool take_address(struct given *g, const char *text)
 
 static bool take_addresses(struct given *g, char *list)
 {
-	const char *items[ADDRESSES_MAX + 1] = {NULL}, *why;
+	const char *items[FSD_ADDRESSES_MAX + 1] = {NULL}, *why;
 
-	if (fsd_list_parse(list, FSD_LIST_WORDS, items, ADDRESSES_MAX, &why)) {
-		fsd_complain("give 1 to %d addresses: %s", ADDRESSES_MAX, why);
+	if (fsd_list_parse(list, FSD_LIST_WORDS, items, FSD_ADDRESSES_MAX, &why)) {
+		fsd_complain("give 1 to %d addresses: %s", FSD_ADDRESSES_MAX, why);
 		return false;
 	}
 	for (size_t i = 0; items[i]; i++)
@@ -91,12 +90,39 @@ static bool take_line(void *arg, int option, char *value)
 	return false;
 }
 
-static bool parse(int argc, char **argv, struct given *g)
+/* The command line's device overrides the file's. */
+static bool take_file(struct given *g)
 {
 	const struct fsd_config file = {.command = fsd_command_find("address"),
 					.take = take_line,
 					.arg = g};
-	const char *device;
+	const char *device = g->device;
+
+	if (!fsd_config_read(&file, g->config))
+		return false;
+	if (device)
+		g->device = device;
+	if (!g->count)
+		fsd_complain("%s names no address: add 'address = IP'", g->config);
+	return g->count;
+}
+
+size_t fsd_addresses_of_file(const char *path, struct fsd_floating out[FSD_ADDRESSES_MAX])
+{
+	struct given g = {.config = path};
+
+	if (!take_file(&g))
+		return 0;
+	for (size_t i = 0; i < g.count; i++) {
+		out[i] = g.addresses[i];
+		if (fsd_address_place(&out[i], g.device))
+			return 0;
+	}
+	return g.count;
+}
+
+static bool parse(int argc, char **argv, struct given *g)
+{
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1)
@@ -105,14 +131,9 @@ static bool parse(int argc, char **argv, struct given *g)
 	for (int i = optind; i < argc; i++)
 		if (!take_addresses(g, argv[i]))
 			return false;
-	device = g->device;
-	if (g->config && !fsd_config_read(&file, g->config))
-		return false;
-	if (device)
-		g->device = device;
-	if (!g->count && g->config)
-		fsd_complain("%s names no address: add 'address = IP'", g->config);
-	else if (!g->count)
+	if (g->config)
+		return take_file(g);
+	if (!g->count)
 		fsd_complain("address needs an ADDRESS: see 'dqlitefs help address'");
 	return g->count;
 }

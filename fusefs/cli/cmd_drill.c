@@ -3,19 +3,31 @@
  * The command chooses a node whose `run` stands by, transfers leadership to it, and watches the reports of `run`
  * (daemon/application.h) until the application runs there and the previous instance has ended. It changes nothing before the
  * transfer, and pins nothing, so an application that fails on the new leader moves on as it would after a real failure.
+ * The daemons know no floating address, so the command checks those in this machine's file for dqlitefs-address@.service.
  */
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
+#include "address/address.h"
+#include "cli/cmd_address.h"
 #include "cli/command.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "client/units.h"
+#include "node/application.h"
+#include "scope.h"
 
 #define TIMEOUT_MS (2 * FSD_MINUTE_MS) /* more than the default start period of `run` */
 #define LOOK_MS 10
 #define SLOW_LOOK_MS 100 /* after SLOW_FROM_MS, when precision matters less than load */
 #define SLOW_FROM_MS 5000
+#define REPORTS_MS \
+	(3 * FSD_APP_REPORT_MS) /* within which a node that has just started hears all reports */
+#define RELEASED_MS \
+	(FSD_ADDRESS_LINGER_MS + 1000) /* by then the previous holder has let an address go */
+#define ADDRESS_MS 10000	       /* for the next one to take it */
 
 enum result { PASSED, REFUSED, FAILED };
 
@@ -25,6 +37,9 @@ struct drill {
 	bool prints_json;
 
 	struct fsd_query query;
+	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
+	size_t address_count;
+	bool lacks_report;   /* of a node that matters, at the last look */
 	json_t *status;	     /* the latest */
 	json_t *from, *to;   /* members, or NULL */
 	uint64_t failures;   /* of the application on `to`, before the drill */
@@ -133,6 +148,17 @@ static void explain_whereabouts(struct drill *d)
 		explain(d, "; no connected node runs the application now");
 }
 
+/* Appends where to read on, for the node that was just named. */
+static void explain_output(struct drill *d)
+{
+	AUTO_FREE char *unit = fsd_units_enabled("dqlitefs-run", d->query.mount.mountpoint);
+
+	if (unit)
+		explain(d, "; to see why, run there: journalctl -u %s", unit);
+	else
+		explain(d, ": see the output of 'dqlitefs run' there");
+}
+
 /* ---- before the transfer ------------------------------------------------------------------------ */
 
 /* Is there an application to move? */
@@ -141,9 +167,11 @@ static bool may_begin(struct drill *d)
 	char line[FSD_SHOWN_SIZE];
 	const enum fsd_health health = fsd_health_of(d->status, line);
 
+	d->lacks_report = !report_of(d, leader_of(d));
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
 	    fsd_status_is_in_maintenance(d->status, line)) {
 		explain(d, "%s", line);
+		d->lacks_report &= !fsd_status_is_in_maintenance(d->status, line);
 	} else if (!json_array_size(json_object_get(d->status, "application"))) {
 		explain(d,
 			"no node reports an application: start it with 'dqlitefs run --on-leader' "
@@ -153,8 +181,7 @@ static bool may_begin(struct drill *d)
 		explain(d, "the application is not healthy on the leader, %s",
 			text_of(leader_of(d), "address"));
 		explain_whereabouts(d);
-		explain(d, ": see the output of 'dqlitefs run' there, as with "
-			   "\"journalctl -u 'dqlitefs-run@*'\"");
+		explain_output(d);
 	} else {
 		return true;
 	}
@@ -194,6 +221,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 
 	while (leader < count && !is_same_node(json_array_get(members, leader), leader_of(d)))
 		leader++;
+	json_decref(d->from);
 	d->from = json_incref(leader_of(d));
 	for (size_t step = 1; step <= count; step++) {
 		json_t *member = json_array_get(members, (leader + step) % count);
@@ -211,6 +239,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 		if (!d->wanted)
 			explain(d, "%s", unfit ? "; " : "no other node could take over: ");
 		explain(d, "%s %s", text_of(member, "address"), why);
+		d->lacks_report |= !report_of(d, member) && !fsd_client_flag(member, "tiebreaker");
 		unfit++;
 	}
 	if (!unfit && d->wanted)
@@ -220,13 +249,47 @@ static bool choose(struct drill *d, const json_t *quorum)
 	return false;
 }
 
+/* Returns the answer about the quorum, or NULL with a reason. A missing report counts only once it is overdue. */
+static json_t *await_choice(struct drill *d)
+{
+	const uint64_t until_ms = rlog_clock_ms() + REPORTS_MS;
+
+	for (;;) {
+		/* Index 1: a busy cluster's followers always lack the newest entries, and the transfer waits for those. */
+		json_auto_t *quorum =
+			ask(d, json_pack("{s:s, s:i}", "command", "quorum", "index", 1));
+
+		if (!quorum || !refresh(d, true))
+			return NULL;
+		if (may_begin(d) && choose(d, quorum))
+			return json_incref(quorum);
+		if (!d->lacks_report || rlog_clock_ms() >= until_ms)
+			return NULL;
+		d->reason[0] = '\0';
+		usleep(SLOW_LOOK_MS * 1000);
+	}
+}
+
+static bool read_addresses(struct drill *d)
+{
+	char path[FSD_UNITS_INSTANCE_SIZE + 32];
+
+	snprintf(path, sizeof(path), FSD_UNITS_ETC "/address/%s.conf",
+		 FSD_UNITS_INSTANCE(d->query.mount.mountpoint));
+	if (access(path, F_OK))
+		return true;
+	d->address_count = fsd_addresses_of_file(path, d->addresses);
+	if (!d->address_count)
+		explain(d, "the floating address cannot be checked: correct or remove %s", path);
+	return d->address_count;
+}
+
 static bool prepare(struct drill *d)
 {
-	/* Index 1: a busy cluster's followers always lack the newest entries, and the transfer waits for those. */
-	json_auto_t *quorum = ask(d, json_pack("{s:s, s:i}", "command", "quorum", "index", 1));
+	json_auto_t *quorum = await_choice(d);
 	char line[FSD_SHOWN_SIZE];
 
-	if (!quorum || !refresh(d, true) || !may_begin(d) || !choose(d, quorum))
+	if (!quorum)
 		return false;
 	if (!d->query.uses_control) {
 		explain(d,
@@ -234,6 +297,8 @@ static bool prepare(struct drill *d)
 			"host, or in its container");
 		return false;
 	}
+	if (!read_addresses(d))
+		return false;
 	/* A transfer needs no spare voter, but a real failover does. */
 	if (fsd_health_of_quorum(quorum, line) != FSD_HEALTHY)
 		fsd_complain("warning: a drill can pass, but the cluster is %s", line);
@@ -326,12 +391,64 @@ static bool await_application(struct drill *d)
 	return false;
 }
 
+/* The previous holder may keep the address for a while, and only that machine and the next can tell the two apart. */
+static bool await_address(struct drill *d, const struct fsd_floating *a)
+{
+	const uint64_t up_ms = fsd_number_of(d->down_ms);
+	const enum fsd_holder wanted =
+		is_same_node(d->status, d->to) ? FSD_HELD_HERE : FSD_HELD_ELSEWHERE;
+	enum fsd_holder holder;
+	bool is_last;
+
+	while (wanted != FSD_HELD_HERE && !is_same_node(d->status, d->from) &&
+	       elapsed_ms(d) < up_ms + RELEASED_MS)
+		usleep(SLOW_LOOK_MS * 1000);
+	do {
+		is_last = elapsed_ms(d) >= MIN(up_ms + ADDRESS_MS, d->timeout_ms);
+		if (fsd_address_locate(a, &holder)) {
+			explain(d, "the floating address %s could not be checked", a->text);
+			return false;
+		}
+		if (holder == wanted)
+			return true;
+		usleep(SLOW_LOOK_MS * 1000);
+	} while (!is_last);
+	explain(d,
+		"the floating address %s is on %s: give %s that address too, with 'dqlitefs setup' "
+		"or its unit dqlitefs-address@",
+		a->text, holder == FSD_HELD_NOWHERE ? "no machine" : "the wrong machine",
+		text_of(d->to, "address"));
+	return false;
+}
+
+static bool await_addresses(struct drill *d)
+{
+	for (size_t i = 0; i < d->address_count; i++)
+		if (!await_address(d, &d->addresses[i]))
+			return false;
+	return true;
+}
+
+/* Appends what to do, unless leadership is known to have left the chosen node. */
+static void explain_way_back(struct drill *d)
+{
+	if (!d->handover_ms || (json_is_object(leader_of(d)) && !is_same_node(leader_of(d), d->to)))
+		return;
+	if (is_in_state(d, d->to, "starting"))
+		explain(d, "; it starts slowly there, or the command of --health fails");
+	if (!is_in_state(d, d->to, "running"))
+		explain_output(d);
+	explain(d, "; to move back, run: dqlitefs transfer %s --to %s",
+		FSD_SHELL_WORD(d->query.mount.mountpoint),
+		FSD_SHELL_WORD(text_of(d->from, "address")));
+}
+
 static enum result perform(struct drill *d)
 {
 	if (!prepare(d))
 		return REFUSED;
 	if (transfer(d)) {
-		if (await_application(d))
+		if (await_application(d) && await_addresses(d))
 			return PASSED;
 	} else {
 		json_decref(d->status);
@@ -342,6 +459,7 @@ static enum result perform(struct drill *d)
 	else
 		explain(d,
 			"; the application's state is unknown: run 'dqlitefs status' on another node");
+	explain_way_back(d);
 	return FAILED;
 }
 
@@ -361,6 +479,21 @@ static void print_json(const struct drill *d, enum result result)
 	putchar('\n');
 }
 
+static void print_pass(const struct drill *d)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	printf("passed: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n",
+	       fsd_client_text(d->to, "address", text), seconds(d->down_ms),
+	       seconds(d->handover_ms));
+	for (size_t i = 0; i < d->address_count; i++)
+		printf("the floating address %s has moved too\n", d->addresses[i].text);
+	printf("not checked: %swithout --health, that the application answers\n",
+	       d->address_count
+		       ? ""
+		       : "that clients find it, as this machine has no floating address; and ");
+}
+
 static void print_result(const struct drill *d, enum result result)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -376,10 +509,7 @@ static void print_result(const struct drill *d, enum result result)
 	if (d->prints_json)
 		print_json(d, result);
 	else if (result == PASSED)
-		printf("passed: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n"
-		       "not checked: that clients reach it, as at a floating address; and without --health, that it answers\n",
-		       fsd_client_text(d->to, "address", text), seconds(d->down_ms),
-		       seconds(d->handover_ms));
+		print_pass(d);
 }
 
 int fsd_cmd_drill(int argc, char **argv)

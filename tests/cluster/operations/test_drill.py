@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from harness import PROGRAM, Cluster, Workspace, run, sql, until
+from segment import FLOATING, Segment
 from supervised import states
 from test_ordinary_users import ALICE, open_up, user
 from tiebreakers import Trio
@@ -110,6 +111,47 @@ def test_wait_that_gives_up_fails_and_says_where_the_application_is(single, supe
     answer = drill(leader, "--timeout=0.3")
     assert (answer["result"], answer["down_ms"]) == ("failed", None)
     assert f"not healthy on {target.address} within 300ms; " in answer["reason"]
+    assert answer["reason"].endswith(f"run: dqlitefs transfer {leader.mnt} --to {leader.address}")
+
+
+def test_drill_right_after_a_restart_waits_for_the_reports(single, supervise):
+    target, restarted = single.followers()
+    supervise(target)
+    restarted.kill9()
+    assert drill(restarted.start())["to"] == target.address
+
+
+def test_drill_checks_the_floating_addresses_of_its_machine(workspace):
+    segment = Segment(workspace, 2)
+    hosts, prefixes = segment.hosts[:2], segment.prefixes()[:2]
+    cluster = Cluster(workspace, 2, ["--mode=single"], hosts, prefixes).start()
+    first, (second,) = cluster.wait_follows(), cluster.followers()
+    here, there = cluster.nodes.index(first), cluster.nodes.index(second)
+    etc = workspace.base / "etc"
+    config = etc / f"dqlitefs/address/{run(['systemd-escape', '--path', first.mnt]).out.strip()}.conf"
+    config.parent.mkdir(parents=True)
+    config.write_text("".join(f"address = {address}\n" for address in FLOATING))
+
+    def hold(machine, node):
+        segment.start(machine, PROGRAM, "run", node.mnt, *OPTIONS[:2], "--", PROGRAM, "address", "--config", config)
+
+    def drill_with_file(*options):
+        script = 'mount -n -t overlay etc -olowerdir="$0":/etc /etc && exec "$@"'  # read-only, in its own namespace
+        return segment.run(here, "unshare", "--mount", "sh", "-c", script, etc, PROGRAM, "drill", first.mnt, *options)
+
+    for machine, node in enumerate(cluster.nodes):
+        segment.start(machine, PROGRAM, "run", node.mnt, *OPTIONS[:-1], "--", "sleep", "1000")
+    hold(here, first)
+    until("it knows the states", lambda: states(first) == {first.address: "running", second.address: "standby"})
+    result = drill_with_file()
+    assert result.code == 1 and f"{FLOATING[0]} is on no machine: give {second.address} " in result.err, result
+    hold(there, second)
+    for machine in here, there:
+        until("one stands by", lambda: "standby" in states(first).values())
+        result = drill_with_file()
+        assert result.code == 0 and set(FLOATING) <= segment.addresses(machine), result
+        assert all(f"address {address} has moved" in result.out for address in FLOATING)
+        assert "floating" not in result.out.splitlines()[-1]
 
 
 def test_application_that_fails_on_the_new_leader_fails_the_drill_though_it_runs_again(single, supervise):
