@@ -203,7 +203,8 @@ static int choose_point(struct fsd_choice *c, const struct fsd_point *p)
 	       "times of the commits in between are unknown",
 	       fsd_time_text(p->from_ms, from), fsd_time_text(p->to_ms, to));
 	advise(c, p->cluster, p->index, "the state before them");
-	return advise(c, p->cluster, p->next, "the state after them");
+	advise(c, p->cluster, p->next, "the state after them");
+	return refuse(c, "; if another server has an archive, that may cover the time");
 }
 
 static int refuse_both(struct fsd_choice *c, const struct fsd_time_search *s)

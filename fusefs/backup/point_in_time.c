@@ -616,6 +616,54 @@ static int print_spans_of(struct plan *p, const struct fsd_line *line, unsigned 
 	return 0;
 }
 
+/* Tells if a restore would refuse the time `ms` for lack of the commits' times. `told_ms` is the end of the last hole told. */
+static int tell_hole_at(struct plan *p, uint32_t line, int64_t ms, int64_t *told_ms)
+{
+	const struct fsd_part_reader reader = {fsd_source_read_part, &p->source};
+	struct fsd_time_search s = {.catalog = &p->source.catalog, .reader = &reader, .ms = ms};
+	const int rv = fsd_time_search(&s, line, UINT64_MAX);
+	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
+
+	if (rv || s.count != 1 || s.first.is_sure || s.first.to_ms == *told_ms)
+		return rv;
+	*told_ms = s.first.to_ms;
+	fsd_complain("line %08" PRIx32 " has a hole: nothing was archived from %s to %s, so --to "
+		     "takes only a log index there; another server's archive may cover that time",
+		     line, fsd_time_text(s.first.from_ms, from), fsd_time_text(s.first.to_ms, to));
+	return 0;
+}
+
+/* An archiver that was away catches up on the commits, but not on their times. Only the marks in the parts show that.
+ * An unreadable part ends the search, with a line. */
+static void tell_holes_of(struct plan *p, uint32_t line)
+{
+	const struct fsd_catalog *c = &p->source.catalog;
+	struct fsd_mark previous = {0};
+	int64_t told_ms = 0;
+	int rv = 0;
+
+	for (size_t i = 0; !rv && i < c->file_count; i++) {
+		const struct fsd_log_part *part;
+		AUTO_FREE struct fsd_mark *marks = NULL;
+		size_t count;
+
+		if (c->files[i].is_base || c->files[i].cluster != line)
+			continue;
+		rv = fsd_source_read_part(&p->source, &c->files[i], &part);
+		count = rv ? 0 : part->mark_count;
+		if (!count)
+			continue;
+		marks = calloc(count, sizeof(*marks)); /* a search reads other parts */
+		if (!marks)
+			abort();
+		memcpy(marks, part->marks, count * sizeof(*marks));
+		for (size_t k = 0; !rv && k < count; previous = marks[k++])
+			if (marks[k].index > previous.index &&
+			    (!previous.to_ms || marks[k].from_ms - previous.to_ms >= FSD_VAGUE_MS))
+				rv = tell_hole_at(p, line, marks[k].from_ms - 1, &told_ms);
+	}
+}
+
 int fsd_archive_print_spans(const struct fsd_restore_request *request)
 {
 	char text[FSD_LINE_TEXT_SIZE];
@@ -628,6 +676,10 @@ int fsd_archive_print_spans(const struct fsd_restore_request *request)
 	for (size_t i = 0; !rv && p.lines.count > 1 && i < p.lines.count; i++)
 		printf("%s%s%s\n", i ? "" : "\n", fsd_line_text(&p.lines.all[i], text),
 		       fsd_line_rivals(&p.lines, &p.lines.all[i]) ? "" : "; restore follows it");
+	fflush(stdout);
+	/* The uploaded parts would all have to be downloaded. */
+	for (size_t i = 0; !rv && spans && !p.source.has_remote && i < p.lines.count; i++)
+		tell_holes_of(&p, p.lines.all[i].id);
 	if (!rv && !spans)
 		rv = choose(&p); /* for its refusal */
 	clear_plan(&p);

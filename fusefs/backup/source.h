@@ -12,10 +12,10 @@
 struct fsd_source {
 	struct fsd_catalog catalog;
 	int dir_fd; /* -1 without a directory */
+	bool has_remote;
 
 	/* private */
 	struct fsd_source_place place;
-	bool has_remote;
 	struct fsd_remote remote;
 	struct fsd_log_part part;
 };

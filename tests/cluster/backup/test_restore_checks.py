@@ -4,10 +4,12 @@ import hashlib
 import io
 import json
 import os
+import re
 import signal
 import subprocess
 import tarfile
 import time
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -218,7 +220,11 @@ def test_time_when_no_archiver_ran_is_refused_if_there_were_commits(workspace, n
 
     quiet, busy = gap("SELECT 1"), gap("INSERT INTO t VALUES(4)")
     words = fails("does not cover that time", "restore", archive, out, "--to", busy).err.split()
-    assert not out.exists()
+    assert not out.exists() and "another server" in " ".join(words)
+    spans, parse = dqlitefs("restore", archive, "--spans"), datetime.fromisoformat
+    holes = re.findall(r"has a hole: nothing was archived from (\S+) to (\S+),", spans.err)
+    counts = [sum(parse(start) < parse(moment) < parse(end) for start, end in holes) for moment in (quiet, busy)]
+    assert (spans.code, counts) == (0, [0, 1]), spans
     indexes = [words[i + 1] for i, word in enumerate(words) if word == "--to"]
     for i, (to, wanted) in enumerate(zip([quiet, *indexes], ["3", "3", "7"], strict=True)):
         succeeds("restore", archive, workspace.base / str(i), "--to", to)

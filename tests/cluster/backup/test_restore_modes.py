@@ -51,7 +51,9 @@ def test_check_and_spans_notice_each_file_of_an_archive(workspace, node):
     remote = ["--list", f"ls {archive}", "--fetch", f'cp {archive}/"$1" "$2"']
 
     def spans(*source):
-        return [line.split()[1:] for line in succeeds("restore", *source, "--spans").out.splitlines()[1:]]
+        result = dqlitefs("restore", *source, "--spans")
+        assert result.code == 0, result  # a stalled archiver leaves a hole, which is a warning
+        return [line.split()[1:] for line in result.out.splitlines()[1:]]
 
     assert len(succeeds("restore", *remote, "--check").out.splitlines()) == len(bases) > 1
     [(start, end, first, last)] = spans(archive)
