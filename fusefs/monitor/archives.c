@@ -5,7 +5,7 @@
  * a process.
  *
  * The file holds a JSON array of the objects that the status shows, with "since" and "expected" added. It is replaced when an archive appears
- * or goes, when its archiver ends, and otherwise once a minute: a report of a running archiver soon corrects an old one.
+ * or goes, when it can first be restored, when its archiver ends, and otherwise once a minute: a report of a running archiver soon corrects an old one.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -217,8 +217,8 @@ static const char *change(struct registry *r, const json_t *request, bool is_exp
 
 	if (!json_is_string(directory))
 		return "not a request";
-	*must_save =
-		!a || !runs || (is_expected && !a->was_expected) || rlog_clock_ms() >= r->save_ms;
+	*must_save = !a || !runs || (is_expected && !a->was_expected) ||
+		     (!a->until && number_of(request, "until")) || rlog_clock_ms() >= r->save_ms;
 	a = a ? a : add(r, directory, (uint64_t)time(NULL));
 	if (!a)
 		return "this node watches too many archives: see 'dqlitefs archive --forget'";

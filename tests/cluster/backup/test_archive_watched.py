@@ -176,3 +176,16 @@ def test_options_come_from_a_file_and_the_command_line_wins(workspace, node):
         assert result.code == 2 and why in result.err, result
     for arguments in ([folder, "--command", ""], [folder, "--directory", folder], ["--config", folder / "none"]):
         assert run([PROGRAM, "archive", node.mnt, *arguments]).code == 2
+
+
+def test_new_archive_is_remembered_as_restorable_after_a_crash(workspace, node):
+    offline = workspace.base / "offline"
+    offline.touch()
+    archiver = Archiver(workspace, node, workspace.base / "spool", "--command", f"test ! -e {offline}")
+    wait_archive(node, "it has nothing yet", lambda each: each["problem"] and not each["until"])
+    offline.unlink()
+    wait_complete(node)
+    wait_complete(node)  # a later report, so the first one is on the disk
+    archiver.end(signal.SIGKILL)
+    node.kill9()
+    assert node.start().status()["archives"][0]["until"]
