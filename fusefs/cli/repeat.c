@@ -118,9 +118,10 @@ static void warn_of_unit(const struct fsd_last_mount *last, const char *place)
 	AUTO_FREE char *start = fsd_units_start_command(place);
 
 	if (start)
-		fsd_complain("systemd does not supervise this mount, and the node's unit cannot start "
-			     "beside it; to return to the unit, run: dqlitefs umount %s && %s",
-			     FSD_SHELL_WORD(place), start);
+		fsd_complain(
+			"systemd does not supervise this mount, and the node's unit cannot start "
+			"beside it; to return to the unit, run: dqlitefs umount %s && %s",
+			FSD_SHELL_WORD(place), start);
 	else if (last->was_service)
 		fsd_complain(
 			"systemd ran this node last time, and does not supervise this mount: to "

@@ -141,9 +141,10 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 	if (unfinished)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, unfinished);
 	else if (seems_tiebreaker(path))
-		fsd_complain("%s belongs to a tiebreaker, which has no mount: run this command on a "
-			     "server%s",
-			     path, geteuid() ? "; only root can query a tiebreaker" : "");
+		fsd_complain(
+			"%s belongs to a tiebreaker, which has no mount: run this command on a "
+			"server%s",
+			path, geteuid() ? "; only root can query a tiebreaker" : "");
 	else if (access(path, F_OK) && errno == ENOENT)
 		fsd_complain("no such directory: %s: %s", mountpoint,
 			     advice ? advice : "'findmnt -t " FSD_FSTYPE "' lists the mounts");
@@ -175,7 +176,8 @@ int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinf
 	else
 		fsd_complain("the tiebreaker of %s does not run: start its service, or run "
 			     "'dqlitefs mount %s'",
-			     path, strcmp(path, out->source) != 0 ? FSD_SHELL_WORD(path) : "MOUNTPOINT");
+			     path,
+			     strcmp(path, out->source) != 0 ? FSD_SHELL_WORD(path) : "MOUNTPOINT");
 	return -ENOENT;
 }
 

@@ -100,9 +100,11 @@ char *fsd_units_unfinished_setup(const char *path)
 	if (!stage || !strcmp(stage, "moved") || !strcmp(stage, "retired"))
 		return NULL;
 	if (!strcmp(stage, "planned") || !strcmp(stage, "moving"))
-		return text_of("its setup is unfinished; to finish it, or with --undo to go back, run: "
-			       "dqlitefs setup %s",
-			       FSD_SHELL_WORD(path));
-	return text_of("the undo of its setup is unfinished; to finish it, run: dqlitefs setup %s --undo",
-		       FSD_SHELL_WORD(path));
+		return text_of(
+			"its setup is unfinished; to finish it, or with --undo to go back, run: "
+			"dqlitefs setup %s",
+			FSD_SHELL_WORD(path));
+	return text_of(
+		"the undo of its setup is unfinished; to finish it, run: dqlitefs setup %s --undo",
+		FSD_SHELL_WORD(path));
 }
