@@ -1,7 +1,7 @@
 """scripts/bench --outages: for how long a site gets no answer, on three machines after `dqlitefs setup`.
 
 Fossil is asked to store a page 20 times a second, through the floating address. An outage is the longest time between
-two answers. Before the setup, the same load measures Fossil's own restart and start, and the machines' own reboot.
+two answers. Before the setup, the same load measures Fossil's own restart and start, and its machine's reboot.
 """
 
 import statistics
@@ -18,7 +18,7 @@ REST = 4  # seconds before an event: a new leader keeps its role for three, and 
 
 
 def own_times(site, runs):
-    """Seconds without dqlitefs: the medians of the application's restart and start, and a reboot of the machines."""
+    """Seconds without dqlitefs: the medians of the application's restart and start, and the reboot of its machine."""
     first, form = site.machines[0], FORMS[site.form]
     restarts, starts = [], []
     with Visitors(site.segment, [first.address], INTERVAL) as visitors:
@@ -30,7 +30,7 @@ def own_times(site, runs):
             began = time.monotonic()
             first.sh(form.start)
             starts.append(visitors.first_answer_after(began) - began)
-        reboot = visitors.longest_silence(lambda: failovers.reboot(site.machines))
+        reboot = visitors.longest_silence(lambda: failovers.reboot([first]))
     return statistics.median(restarts), statistics.median(starts), reboot
 
 
