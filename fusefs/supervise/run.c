@@ -115,7 +115,8 @@ static enum place look(struct run *r)
 	if (!answer)
 		r->why_down = fsd_query_why_silent(&r->query);
 	else if (fsd_client_says(answer, "maintenance", "restore"))
-		r->why_down = "a restore is running or did not finish; see 'dqlitefs status'";
+		r->why_down =
+			"a restore or an import is running or did not finish; see 'dqlitefs status'";
 	else if (r->is_in_maintenance)
 		r->why_down = "the cluster is in maintenance, which 'dqlitefs app start' ends";
 	else if (fsd_client_flag(answer, "leaving"))
