@@ -113,8 +113,11 @@ static int hold(struct fsd_workload *w, const json_t *container)
 	if (!policy_of(container, policy))
 		return 0;
 	rv = fsd_step_write(w, note_of(w, container, note), policy);
-	if (rv || can_update(w))
-		return rv ? rv : update(w, container, "no");
+	if (rv)
+		return rv;
+	/* Podman fails if a restarting container exits meanwhile, but then restarts it no more. */
+	if (can_update(w))
+		return update(w, container, "no") ? update(w, container, "no") : 0;
 	if (fsd_step_file_has(BOOT_DROP_IN, boot_drop_in))
 		return 0;
 	rv = fsd_step_write(w, SCOPE_DROP_IN, scope_drop_in);

@@ -62,7 +62,7 @@ create) create '' ;;
 compose) shift && compose "$@" ;;
 ps) ! grep -qs working_dir labels || echo "$id" ;;
 container) inspect "$3" ;;
-update) echo "$3" >policy ;;
+update) echo "$3" >policy && ! rm fails-once 2>/dev/null ;; # as Podman does for a container that keeps crashing
 events) grep -sx "$7" stops || true ;; # --since
 start) start ;;
 stop) stop ;;

@@ -199,7 +199,7 @@ def test_mistake_is_named(machine, options, code, words):
 
 
 def test_container_runs_only_on_the_leader_and_ends_without_its_engine(site):
-    site.sh("docker create")
+    site.sh("docker create; touch /srv/engine/fails-once")
     site.supervise("container = app\nengine = docker", "docker {} app")
     site.wait_instance(1)
     assert site.sh("cat /srv/engine/policy") == "no"
