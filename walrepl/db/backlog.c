@@ -249,11 +249,8 @@ void wrep_backlog_record_clear(struct wrep_backlog_record *r)
 
 uint64_t wrep_backlog_bytes(const struct wrep_db *db)
 {
-	uint64_t bytes = 0;
-
-	for (const struct wrep_backlog *b = db->extra->backlog; b; b = b->former)
-		bytes += b->end;
-	return bytes;
+	/* One that has been applied stays until the next durable point, and delays nothing. */
+	return wrep_backlog_needed(db) ? db->extra->backlog->end : 0;
 }
 
 /* ---- durable points ----------------------------------------------------------------------------------- */

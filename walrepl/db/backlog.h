@@ -59,7 +59,7 @@ int wrep_backlog_fetch(void *record, uint32_t first, uint32_t count, uint32_t *p
 void wrep_backlog_record_clear(struct wrep_backlog_record *r);
 
 uint64_t wrep_backlog_bytes(const struct wrep_db *db)
-	REQUIRES(db->lock); /* on disk. db->lock held. [any thread] */
+	REQUIRES(db->lock); /* on disk; 0 once it is applied. [any thread] */
 
 /* ---- the snapshotter's ---- */
 

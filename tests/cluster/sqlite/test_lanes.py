@@ -127,6 +127,25 @@ def test_reader_does_not_make_the_log_grow(workspace, mode, size):
     until("status says so", lambda: follower.database("a.db")["behind"] == 0)
 
 
+def test_node_is_healthy_as_soon_as_the_reader_has_gone(kept_out):
+    """The backlog's file stays until the next durable point."""
+    leader, follower, reader = kept_out
+
+    def has_backlog():
+        sql(leader, "a.db", "INSERT INTO t VALUES(zeroblob(3000000))", busy_ms=5000)
+        return follower.database("a.db")["backlog_bytes"] > 0
+
+    until("commits go into the backlog", has_backlog)
+    check = [follower.program, "status", follower.mnt, "--check"]
+    assert run(check).code == 7
+    reader.execute("COMMIT")
+    goal = leader.database("a.db")["version"]
+    until("all have come", lambda: follower.database("a.db")["version"] == goal)
+    until("all are applied", lambda: follower.database("a.db")["behind"] == 0)
+    assert follower.database("a.db")["backlog_bytes"] == 0
+    assert run(check).code == 0
+
+
 @pytest.mark.parametrize("cluster", [(LEADER_ONLY,)], indirect=True, ids=["leader_only"])
 def test_node_whose_database_lags_can_lead(cluster, kept_out):
     """And takes the database away from who keeps it busy, since nobody could write it."""
