@@ -9,7 +9,7 @@
 #define LIST_SIZE 1024
 
 struct voters {
-	size_t count, connected, supervised;
+	size_t count, connected, supervised, tiebreakers;
 	char absent[LIST_SIZE], unsupervised[LIST_SIZE]; /* their addresses */
 };
 
@@ -47,6 +47,7 @@ static void count_voters(const json_t *status, struct voters *v)
 		if (!fsd_client_says(member, "role", "voter"))
 			continue;
 		v->count++;
+		v->tiebreakers += fsd_client_flag(member, "tiebreaker");
 		if (!is_same_node(status, member) && !fsd_client_flag(member, "connected")) {
 			append(v->absent, member);
 			continue;
@@ -67,6 +68,14 @@ bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE])
 	count_voters(status, &v);
 	if (!members)
 		snprintf(why, FSD_SHOWN_SIZE, "the node does not answer");
+	else if (members < 3 && v.tiebreakers == members)
+		snprintf(why, FSD_SHOWN_SIZE,
+			 "the cluster has no server, and needs two: add them with 'dqlitefs setup "
+			 "--join'");
+	else if (members == 2 && v.tiebreakers)
+		snprintf(why, FSD_SHOWN_SIZE,
+			 "a tiebreaker cannot run the application: add a second server with "
+			 "'dqlitefs setup --join'");
 	else if (members == 1)
 		snprintf(why, FSD_SHOWN_SIZE,
 			 "the cluster has one machine, and needs three: add two with 'dqlitefs "

@@ -38,7 +38,9 @@ static void each_cluster_gets_its_own_remedy(void **state)
 	} cases[] = {
 		{"r", "has one machine"},
 		{"rr", "neither may fail"},
-		{"rt", "neither may fail"},
+		{"t", "has no server"},
+		{"rt", "add a second server"},
+		{"tr", "add a second server"},
 		{"rrs", "only 2 of the members vote"},
 		{"rra", "no connection to m2"},
 		{"rrraa", "no connection to m3, m4"},
