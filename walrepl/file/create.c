@@ -284,7 +284,7 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	if (undecided) /* SQLite makes its side file, so it becomes a database first */
 		rc = wrep_become(undecided, O_RDWR, op);
 	else if (!db && lacks_database(w, name, as->flags))
-		rc = -EPERM;
+		rc = wrep_undecided_refuse_side_file(w, name, op->tid) ? -EIO : -EPERM;
 	else if (db ? is_namesake(w, name, kind, as->flags) : kind == WREP_DB)
 		rc = create_by_log(w, name, as, op);
 	else if (kind == WREP_SUPER)

@@ -187,6 +187,24 @@ def test_first_commit_of_a_setup_that_cannot_work_is_refused(shared_node, db, tm
     assert shared_node.database(db)["encryption_refused"] is None
 
 
+@pytest.mark.parametrize("suffix", [".db", ".dat"])
+@pytest.mark.parametrize("side", ["-journal", "-wal"])
+def test_side_file_of_a_copy_with_an_encrypted_header_is_refused_with_the_cause(shared_node, suffix, side):
+    name = f"copied{side}_of{suffix}"
+    shared_node.path(name).write_bytes(random.randbytes(2 * PAGE))
+    begin = """
+        import fcntl, os, sys
+        flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW
+        fcntl.lockf(os.open(sys.argv[1], flags, 0o644), fcntl.LOCK_SH, 510, 0x40000002)
+        try:
+            os.open(sys.argv[1] + sys.argv[2], flags, 0o644)
+        except OSError as error:
+            print(error.strerror)
+        """
+    assert python(shared_node, begin, name, side) == "Input/output error"
+    assert_refused(shared_node, name, "its header is encrypted")
+
+
 @pytest.mark.parametrize("mode", ["DELETE", "MEMORY", "OFF"])
 def test_commit_outside_of_wal_mode_is_refused_only_with_a_journal(shared_node, db, tmp_path, mode):
     """SQLite's backup makes the first commit of the database."""
