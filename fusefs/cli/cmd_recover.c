@@ -177,7 +177,8 @@ static void show_plan(const struct recovery *r)
 	unsigned others = 0;
 
 	printf("node     %08" PRIx32 " at %s, %s\n", r->identity.node,
-	       fsd_shown(r->identity.address, address), role_word(own));
+	       fsd_shown(r->identity.address, address),
+	       own && r->identity.is_tiebreaker ? "tiebreaker" : role_word(own));
 	printf("cluster  %016" PRIx64 "\n", r->identity.cluster);
 	printf("log      ends at term %" PRIu64 ", index %" PRIu64 "\n\n", r->last_term,
 	       r->last_index);
