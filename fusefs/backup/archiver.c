@@ -111,7 +111,7 @@ struct archive {
 	struct fsd_archived base; /* the newest; at_ms 0: there is none, or a gap follows it */
 	uint64_t member_until_ms; /* not to be looked at again before */
 	uint64_t base_not_before_ms;
-	unsigned base_failures; /* since the last that was taken */
+	unsigned base_failures; /* in a row, of those for which the node may have kept the log */
 	sigset_t signals;
 	bool is_to_end;
 };
@@ -574,8 +574,9 @@ static int take_base(struct archive *a)
 		tell_why(a, TROUBLE_BASE, rv,
 			 feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
 							  : strerror(-rv));
+	/* A node that is down, or starts, keeps no log for an attempt: the next may follow soon. */
+	a->base_failures = rv && feed && !wrep_feed_came_too_early(feed) ? a->base_failures + 1 : 0;
 	wrep_feed_free(feed);
-	a->base_failures = rv ? a->base_failures + 1 : 0;
 	a->base_not_before_ms =
 		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
 	if (!rv) {

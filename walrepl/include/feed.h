@@ -20,6 +20,8 @@ void wrep_feed_free(struct wrep_feed *f); /* NULL: nothing */
 
 /* After -EAGAIN: what the daemon said, or "". */
 const char *wrep_feed_refusal(const struct wrep_feed *f);
+/* Did it say that the node has not caught up? Then it has kept no log for the attempt. */
+bool wrep_feed_came_too_early(const struct wrep_feed *f);
 
 /* ---- the log ------------------------------------------------------------------------------------ */
 

@@ -88,6 +88,11 @@ const char *wrep_feed_refusal(const struct wrep_feed *f)
 	return f->refusal;
 }
 
+bool wrep_feed_came_too_early(const struct wrep_feed *f)
+{
+	return !strcmp(f->refusal, WREP_REFUSAL_NOT_READY);
+}
+
 static int ask(struct wrep_feed *f, enum wrep_wire_type type, size_t len,
 	       enum wrep_wire_type answer)
 {

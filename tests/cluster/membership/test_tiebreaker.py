@@ -5,6 +5,7 @@ import json
 import random
 import re
 import subprocess
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -253,17 +254,47 @@ def test_tiebreaker_that_got_a_snapshot_recovers_the_cluster_alone(workspace):
     until("it votes", lambda: [m["role"] for m in server.status()["members"]] == ["voter"] * 2)
     writer = write_rows(server)
     assert DONE.search(tiebreaker.log_text())
+    archive = workspace.base / "archive"
+    workspace.children.append(subprocess.Popen([*confined(), PROGRAM, "archive", tiebreaker.mnt, archive]))
+
+    def clusters_with_a_base():
+        return len({path.name.split("-")[0] for path in archive.glob("[!.]*-base-*.tar.zst")})
+
+    until("the archive has a base", clusters_with_a_base)
     server.kill9()
     tiebreaker.kill9()
 
+    assert ", tiebreaker\n" in run([*confined(), PROGRAM, "recover", "--data", tiebreaker.data]).out
     assert "stays a tiebreaker" in succeeds(run([*confined(), PROGRAM, "recover", "--data", tiebreaker.data, "--yes"]))
     tiebreaker.start()
     succeeds(tiebreaker.cli("wait"))
     assert leads(tiebreaker) and not tiebreaker.status()["leads"] and http(address, "/leader") == 503
+    until("the only copy is archived", lambda: clusters_with_a_base() == 2)
+    succeeds(dqlitefs("restore", archive, workspace.base / "restored"))
+    assert succeeds(run(["sqlite3", workspace.base / "restored/moved/own.db", "SELECT x FROM t"])) == "7\n"
     new = Node(workspace, "new").start(join=tiebreaker.address)
     until("the new server leads", lambda: new.status()["leads"])
     check_rows(new, writer)
     assert listing(new) == tree
+
+
+@pytest.mark.soak
+def test_archiver_does_not_back_off_from_a_node_that_has_yet_to_catch_up(workspace):
+    server = Node(workspace, "server").start().wait_settled()
+    make_tree(server)
+    tiebreaker = Tiebreaker(workspace).start(join=server.address)
+    until("it votes", lambda: [m["role"] for m in server.status()["members"]] == ["voter"] * 2)
+    server.stop()
+    tiebreaker.kill9()
+    tiebreaker.start()
+    archive, log = workspace.base / "archive", workspace.base / "archiver.log"
+    with open(log, "w") as stderr:
+        command = [*confined(), PROGRAM, "archive", tiebreaker.mnt, archive]
+        workspace.children.append(subprocess.Popen(command, stderr=stderr))
+    until("it is refused", lambda: "has not caught up" in log.read_text())
+    time.sleep(3)  # for further attempts, of which the log says nothing
+    server.start()
+    until("the archive has a base", lambda: "all files are archived" in log.read_text(), 20)
 
 
 # ---- starting and stopping ----
