@@ -8,12 +8,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 #include "client/client.h"
 #include "client/health.h"
 #include "client/maintenance.h"
 #include "format.h"
+#include "node/paths.h"
 
 #define PIN_MS 3000
 #define RENEW_S 1
@@ -200,7 +202,7 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 "%s, or start the application on the files as they are with "
 		 "'dqlitefs app start %s --force'\n",
 		 a->is_whole_restore ? "a restore" : "a restore or an import",
-		 a->is_whole_restore ? "repeat the restore with --force and a sound source"
+		 a->is_whole_restore ? "remove the cause, and repeat the restore with --force"
 				     : "repeat that command",
 		 fsd_shown(FSD_SHELL_WORD(a->mount->mountpoint), shown));
 }
@@ -284,6 +286,13 @@ int fsd_access_await_others(const struct fsd_mountinfo *mount)
 
 /* ---- both ---------------------------------------------------------------------------------------- */
 
+bool fsd_mount_is_dead(const struct fsd_mountinfo *mount)
+{
+	struct statvfs st; /* the kernel keeps none of that */
+
+	return statvfs(mount->mountpoint, &st) && fsd_path_error_is_dead(errno);
+}
+
 int fsd_access_begin(struct fsd_access *a)
 {
 	int rv = 0;
@@ -300,6 +309,9 @@ int fsd_access_begin(struct fsd_access *a)
 
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome)
 {
+	if (a->is_whole_restore && outcome != FSD_ACCESS_DONE && fsd_mount_is_dead(a->mount))
+		fsd_complain("the daemon of %s has ended during the restore: start the node again",
+			     a->mount->mountpoint);
 	return_leadership(a);
 	if (a->has_maintenance)
 		return resume_application(a, outcome);

@@ -42,6 +42,9 @@ int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
 /* Waits while a restore or an import has the application stopped, also one that was killed. 0, or -errno after a line. */
 int fsd_access_await_others(const struct fsd_mountinfo *mount);
 
+/* Has the mount's daemon ended? Then that is the cause of a command's errors. */
+bool fsd_mount_is_dead(const struct fsd_mountinfo *mount);
+
 /* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
 int fsd_access_begin(struct fsd_access *a);
 

@@ -23,6 +23,7 @@
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
+#include "backup/access.h"
 #include "backup/destination.h"
 #include "backup/hard_links.h"
 #include "backup/inventory.h"
@@ -1069,6 +1070,11 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 		open_copied(b);
 	rv = b->root_fd < 0 ? b->root_fd : write_all(b);
 	fsd_progress_clear(&b->progress);
+	if (rv && b->root_fd >= 0 && fsd_mount_is_dead(mount))
+		fsd_complain("the daemon of %s has ended, so there is no new backup, and %s is %s: "
+			     "start the node again, and repeat the command",
+			     mount->mountpoint, b->output.shown,
+			     fsd_output_can_rewind(&b->output) ? "unchanged" : "incomplete");
 	if (!rv)
 		rv = fsd_output_commit(&b->output);
 	if (!rv)

@@ -127,6 +127,18 @@ def test_careless_restore_gets_the_right_command(workspace, shared_node):
     assert result.code == 2 and "in quotes" in result.err, result
 
 
+@pytest.mark.parametrize("command", ["backup", "restore"])
+def test_end_of_the_daemon_is_named_as_the_cause(workspace, node, kill_at, command):
+    backup = backup_of_two_databases(workspace, node)
+    before = backup.read_bytes()
+    words = [node.mnt, backup] if command == "backup" else [backup, node.mnt, "--force"]
+    with halfway(workspace, kill_at, command, *words) as process:
+        node.kill9()
+    errors = process.communicate()[1]
+    assert process.returncode == 1 and f"the daemon of {node.mnt} has ended" in errors, errors
+    assert backup.read_bytes() == before and (command == "restore" or f"{backup} is unchanged" in errors)
+
+
 def test_failed_restore_says_how_to_finish_or_abandon_it(workspace, node, kill_at):
     backup = backup_of_two_databases(workspace, node)
     with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
