@@ -752,7 +752,8 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 	if (rv == -EIO && wrep_image_is_cut(image))
 		leave_out(c, e->path,
 			  "it is damaged, its end is missing: restore it from a backup, "
-			  "or try the .recover command of sqlite3");
+			  "or try the .recover command of sqlite3; if it is encrypted, that of "
+			  "the cipher's own shell");
 	else if (rv)
 		leave_out(c, e->path, "%s", fsd_sink_why_not(rv, wrep_image_is_database(image)));
 	else

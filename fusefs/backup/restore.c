@@ -923,7 +923,8 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 	    fsd_client_is_regular(r->mount.source, r->node, m->path) > 0) {
 		fsd_complain(
 			"%s was restored unchanged, as a regular file: it is no complete database; "
-			"use another backup, or try the .recover command of sqlite3",
+			"use another backup, or try the .recover command of sqlite3; if it is "
+			"encrypted, that of the cipher's own shell",
 			m->path);
 		r->unsound++;
 		is_database = false;

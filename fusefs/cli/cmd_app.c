@@ -22,7 +22,8 @@ static int stop(const char *mountpoint)
 
 static int refuse_unfinished_restore(const char *mountpoint)
 {
-	fsd_complain("a restore is running or did not finish, so the files may be half restored: "
+	fsd_complain("a restore or an import is running or did not finish, so the files may be "
+		     "half restored: "
 		     "let it finish or repeat it, or abandon it with 'dqlitefs app start %s "
 		     "--force'",
 		     FSD_SHELL_WORD(mountpoint));

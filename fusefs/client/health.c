@@ -389,7 +389,8 @@ void fsd_warn_of_doubtful_copy(const char *data)
 			"this node does not reach a majority of the voters: the copy holds what "
 			"this node has, and other nodes may have committed more");
 	if (fsd_client_says(json_object_get(status, "maintenance"), "reason", "restore"))
-		fsd_complain("a restore is running or did not finish, so the copy may be half old "
+		fsd_complain("a restore or an import is running or did not finish, so the copy may "
+			     "be half old "
 			     "and half new: see 'dqlitefs status'");
 }
 

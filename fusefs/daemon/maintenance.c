@@ -92,7 +92,8 @@ int fsd_maintenance_set(struct fsd *fs, enum fsd_reason reason, bool is_on)
 			 fs->daemon->identity.address);
 	rv = fsd_setting_set(fs, reasons[reason].setting, is_on ? value : NULL);
 	if (!rv)
-		fsd_log('I', "maintenance is %s reason=%s", is_on ? "on" : "off",
+		fsd_log('I', "maintenance is %s%s reason=%s", is_on ? "on" : "off",
+			reason == FSD_REASON_RESTORE ? " for a restore or an import" : "",
 			reasons[reason].name);
 	return rv;
 }

@@ -438,7 +438,9 @@ static int sum_terms(const char *text, uint64_t bare_unit_ms, double *ms, const 
 			return refuse(why, "M can mean months: write min for minutes");
 		factor = factor_of(duration_units, &t);
 		if (!factor)
-			return refuse(why, "the unit is not one of ms, s, min, h, d, w");
+			return refuse(why, bare_unit_ms >= FSD_DAY_MS
+						   ? "the unit is not one of s, min, h, d, w"
+						   : "the unit is not one of ms, s, min, h, d, w");
 		*ms += ((double)t.whole + t.fraction) * (double)factor;
 	} while (!is_end(text));
 	return 0;
