@@ -280,10 +280,11 @@ def test_tiebreaker_that_got_a_snapshot_recovers_the_cluster_alone(workspace):
 
 @pytest.mark.soak
 def test_archiver_does_not_back_off_from_a_node_that_has_yet_to_catch_up(workspace):
-    server = Node(workspace, "server").start().wait_settled()
-    make_tree(server)
+    server = Node(workspace, "server", options=[SMALL_LOG]).start().wait_settled()
+    outgrow(server, "load.db")  # without a snapshot, a node that starts looks empty, and no base is asked for
     tiebreaker = Tiebreaker(workspace).start(join=server.address)
     until("it votes", lambda: [m["role"] for m in server.status()["members"]] == ["voter"] * 2)
+    succeeds(tiebreaker.cli("wait"))
     server.stop()
     tiebreaker.kill9()
     tiebreaker.start()
