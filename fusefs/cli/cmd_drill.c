@@ -101,6 +101,12 @@ static bool is_in_state(const struct drill *d, const json_t *node, const char *s
 	return fsd_client_says(report_of(d, node), "state", state);
 }
 
+/* Also true for a moment after a restart of this daemon, or of that node's `run`. */
+static bool lacks_run(const struct drill *d, const json_t *node)
+{
+	return !report_of(d, node) || is_in_state(d, node, "stopped");
+}
+
 /* Consumes the request. Returns the answer, or NULL with a reason. */
 static json_t *ask(struct drill *d, json_t *request)
 {
@@ -167,7 +173,7 @@ static bool may_begin(struct drill *d)
 	char line[FSD_SHOWN_SIZE];
 	const enum fsd_health health = fsd_health_of(d->status, line);
 
-	d->lacks_report = !report_of(d, leader_of(d));
+	d->lacks_report = lacks_run(d, leader_of(d));
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
 	    fsd_status_is_in_maintenance(d->status, line)) {
 		explain(d, "%s", line);
@@ -205,7 +211,7 @@ static const char *obstacle(const struct drill *d, const json_t *quorum, const j
 		return "is drained ('dqlitefs drain --undo' there ends that)";
 	if (is_in_state(d, member, "standby"))
 		return NULL;
-	if (!report_of(d, member) || is_in_state(d, member, "stopped"))
+	if (lacks_run(d, member))
 		return "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
 	if (is_in_state(d, member, "failed"))
 		return "rests after the application has failed there (wait, or restart its 'dqlitefs run')";
@@ -239,7 +245,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 		if (!d->wanted)
 			explain(d, "%s", unfit ? "; " : "no other node could take over: ");
 		explain(d, "%s %s", text_of(member, "address"), why);
-		d->lacks_report |= !report_of(d, member) && !fsd_client_flag(member, "tiebreaker");
+		d->lacks_report |= lacks_run(d, member) && !fsd_client_flag(member, "tiebreaker");
 		unfit++;
 	}
 	if (!unfit && d->wanted)

@@ -195,7 +195,8 @@ def test_stopped_node_of_a_unit_is_told_that_unit(workspace, role):
     options = [f"--data={machine.data}", "--listen=127.0.0.1:0"]
     if role == "tiebreaker":
         options += ["--role=tiebreaker", f"--join={Node(workspace, 'server').start().address}"]
-    machine.mount(*options, f"--config=-/etc/dqlitefs/{instance}.conf", env={"NOTIFY_SOCKET": str(machine.dir / "none")})
+    of_systemd = {"NOTIFY_SOCKET": str(machine.dir / "none")}
+    machine.mount(*options, f"--config=-/etc/dqlitefs/{instance}.conf", env=of_systemd)
     assert machine.dqlitefs("umount", "--force").err.endswith(start)
     assert machine.dqlitefs("status", code=1).err.endswith(start)
     assert f"dqlitefs umount {machine.mnt} && {start}" in machine.mount()
