@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "client/client.h"
+#include "client/units.h"
 #include "daemon/data_disk.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -87,7 +88,7 @@ bool fsd_job_open(struct fsd_job *job, const char *directory)
 		return false;
 	}
 	job->mountpoint = fsd_setup_text("%s", path);
-	job->instance = fsd_machine_instance(path);
+	job->instance = fsd_setup_text("%s", FSD_UNITS_INSTANCE(path));
 	if (strlen(job->instance) > INSTANCE_MAX)
 		return fsd_setup_fail("the path %s is too long for the name of a unit: move the "
 				      "directory, and leave a symbolic link in its place",

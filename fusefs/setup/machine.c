@@ -1,7 +1,6 @@
 /* See machine.h. */
 #include "setup/machine.h"
 
-#include <ctype.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
@@ -72,23 +71,6 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 bool fsd_machine_has_systemd(void)
 {
 	return !access("/run/systemd/system", F_OK); /* as sd_booted(3) */
-}
-
-const char *fsd_machine_instance(const char *path)
-{
-	char *name = fsd_setup_text("%*s", 4 * (int)strlen(path), ""), *to = name;
-
-	for (const unsigned char *c = (const unsigned char *)path + 1; *c; c++) {
-		if (*c == '/')
-			*to++ = '-';
-		else if ((isascii(*c) && isalnum(*c)) || strchr(":_", *c) ||
-			 (*c == '.' && to > name))
-			*to++ = (char)*c;
-		else
-			to += snprintf(to, sizeof("\\x00"), "\\x%02x", *c);
-	}
-	*to = '\0';
-	return name;
 }
 
 /* Lines of NAME=VALUE. */

@@ -18,9 +18,6 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
 bool fsd_machine_has_systemd(void);
 
-/* The instance name for an absolute, resolved path, as `systemd-escape --path` prints it. */
-const char *fsd_machine_instance(const char *path);
-
 bool fsd_machine_unit_exists(const char *unit);
 bool fsd_machine_unit_is_on(const char *unit);	/* enabled and active */
 bool fsd_machine_unit_is_off(const char *unit); /* neither, nor about to restart */
