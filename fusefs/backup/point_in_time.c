@@ -642,6 +642,7 @@ static void tell_holes_of(struct plan *p, uint32_t line)
 	int64_t told_ms = 0;
 	int rv = 0;
 
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	for (size_t i = 0; !rv && i < c->file_count; i++) {
 		const struct fsd_log_part *part;
 		AUTO_FREE struct fsd_mark *marks = NULL;

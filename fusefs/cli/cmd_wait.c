@@ -85,7 +85,8 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
 	if (w->leader && fsd_client_flag(status, "tiebreaker")) {
-		snprintf(line, FSD_SHOWN_SIZE, "this node is a tiebreaker, and never stays the leader");
+		snprintf(line, FSD_SHOWN_SIZE,
+			 "this node is a tiebreaker, and never stays the leader");
 		return false;
 	}
 	if (w->leader && !fsd_client_says(status, "role", "leader")) {

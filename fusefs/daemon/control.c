@@ -406,9 +406,10 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 			return no_member(to);
 		id = member->id;
 		if (member->profile.is_tiebreaker)
-			return error_answer("%s is a tiebreaker, which runs no application and does not "
-					    "keep leadership: name a server",
-					    to);
+			return error_answer(
+				"%s is a tiebreaker, which runs no application and does not "
+				"keep leadership: name a server",
+				to);
 		if (id == status.view.leader_id)
 			return json_pack("{s:o}", "leader", fsd_status_leader(&status));
 		if (is_drained(fs, member))
@@ -416,8 +417,9 @@ static json_t *transfer(struct fsd *fs, const char *to, const char *why)
 				"%s is drained: run 'dqlitefs drain --undo MOUNTPOINT' there first",
 				to);
 	} else if (status.view.role == RLOG_LEADER && reaches_only_tiebreakers(&status)) {
-		return error_answer("only a tiebreaker could take over, and it runs no application: "
-				    "start another server first");
+		return error_answer(
+			"only a tiebreaker could take over, and it runs no application: "
+			"start another server first");
 	}
 	switch (transfer_to(fs, id, why, &status)) {
 	case 0:
@@ -470,7 +472,8 @@ static json_t *stays_tiebreaker(void)
 static json_t *answer_stop(struct fsd *fs)
 {
 	if (!fs->daemon->identity.is_tiebreaker)
-		return error_answer("this node has a mount: give its mount point to 'dqlitefs umount'");
+		return error_answer(
+			"this node has a mount: give its mount point to 'dqlitefs umount'");
 	fsd_log('I', "asked to stop by 'dqlitefs umount'");
 	fsd_stop_ask(fs->stop, 0);
 	return json_object();

@@ -274,11 +274,12 @@ static void note_role(const struct fsd *fs, const struct fsd_options *options, i
 				     is_tiebreaker ? strlen(fs->data_path) : 0);
 	if (is_tiebreaker && (!fsd_data_disk_find_tiebreaker(fs->mountpoint, found) ||
 			      strcmp(found, fs->data_path) != 0))
-		fsd_notice(options, 'W',
-			   "%s cannot remember this tiebreaker, because it is no directory that only "
-			   "root can write, with extended attributes: give commands the data "
-			   "directory instead, as in 'dqlitefs status %s'",
-			   fs->mountpoint, FSD_SHELL_WORD(fs->data_path));
+		fsd_notice(
+			options, 'W',
+			"%s cannot remember this tiebreaker, because it is no directory that only "
+			"root can write, with extended attributes: give commands the data "
+			"directory instead, as in 'dqlitefs status %s'",
+			fs->mountpoint, FSD_SHELL_WORD(fs->data_path));
 }
 
 void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,

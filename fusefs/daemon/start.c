@@ -614,10 +614,11 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		remember(&st, beneath_fd);
 		fsd_bare_settle(fs, options, beneath_fd);
 		if (fs->daemon->identity.is_tiebreaker)
-			fsd_notice(options, 'I',
-				   "this node is a tiebreaker: it votes and stores all files in %s, "
-				   "and mounts nothing at %s",
-				   fs->data_path, fs->mountpoint);
+			fsd_notice(
+				options, 'I',
+				"this node is a tiebreaker: it votes and stores all files in %s, "
+				"and mounts nothing at %s",
+				fs->data_path, fs->mountpoint);
 		else if (!options->foreground && !st.made_cluster)
 			fsd_lock_mode_tell(fs, options);
 	} else {

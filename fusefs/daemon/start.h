@@ -32,9 +32,9 @@ struct fsd_member_options {
 	const char *join[FSD_PEERS_MAX + 1]; /* NULL-terminated */
 	struct rlog_token token;	     /* `expires` 0: none */
 	enum fsd_role role;
-	uint64_t replace_after_ms;	     /* 0: the default; WREP_NEVER */
-	const char *zone;		     /* NULL: it is not known */
-	unsigned voters; /* how many a cluster that this node begins is to have; 0: all */
+	uint64_t replace_after_ms; /* 0: the default; WREP_NEVER */
+	const char *zone;	   /* NULL: it is not known */
+	unsigned voters;	   /* how many a cluster that this node begins is to have; 0: all */
 };
 
 /* How its connections to other nodes are protected (encryption.h). */
@@ -52,7 +52,7 @@ struct fsd_replica_options {
 	enum fsd_files files;
 	bool eventual_reads, strict_reads, cluster_locks;
 	uint64_t log_bytes, scrub_rate, scrub_period_ms, reader_limit_ms; /* 0: walrepl's default */
-	uint64_t max_transaction_bytes, max_file_bytes;	 /* 0: walrepl's default */
+	uint64_t max_transaction_bytes, max_file_bytes;			  /* 0: walrepl's default */
 };
 
 /* What is passed on to raftlog. */

@@ -107,14 +107,14 @@ json_t *fsd_status_leader(const struct rlog_status *status)
 json_t *fsd_status_member(const struct rlog_member *m)
 {
 	return json_pack("{s:o, s:o, s:s, s:b, s:o, s:o, s:o, s:o, s:o}", "node",
-			 fsd_hex_json(8, m->id),
-			 "address", fsd_bytes_json(m->address), "role",
+			 fsd_hex_json(8, m->id), "address", fsd_bytes_json(m->address), "role",
 			 fsd_member_role_word(m->role), "connected", (int)m->connected,
 			 "match_index", fsd_number_json(m->match_index), "files_index",
 			 m->missing ? fsd_number_json(m->missing - 1) : json_null(),
 			 "program_version", text_or_null_json(m->profile.version), "format_reads",
 			 level_or_null_json(m->profile.format_reads), "tiebreaker",
-			 m->profile.version[0] ? json_boolean(m->profile.is_tiebreaker) : json_null());
+			 m->profile.version[0] ? json_boolean(m->profile.is_tiebreaker)
+					       : json_null());
 }
 
 static json_t *members_json(const struct fsd_readings *r)

@@ -504,7 +504,8 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 /* A tiebreaker may have been elected because it alone had the last entries. Its barrier follows those. */
 static void leave_to_server(struct rlog_server *s)
 {
-	const uint64_t to = rlog_server_ready(s) ? furthest_voter(s, s->lead.barrier_index, true) : 0;
+	const uint64_t to =
+		rlog_server_ready(s) ? furthest_voter(s, s->lead.barrier_index, true) : 0;
 
 	if (to != 0)
 		rlog_server_transfer(s, to, TIMEOUT_MS);

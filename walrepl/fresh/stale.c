@@ -58,7 +58,8 @@ struct wrep_stale {
 	uint64_t
 		expired; /* the kernel has forgotten the names of open databases up to this entry */
 	uint64_t renewed_ms;
-	uint64_t led_term; /* the last that this node has led, until it has briefed the successor; or 0 */
+	uint64_t
+		led_term; /* the last that this node has led, until it has briefed the successor; or 0 */
 	struct wrep_lessor lessor;
 	struct wrep_probes probes;
 };

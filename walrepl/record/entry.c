@@ -202,7 +202,8 @@ static struct rlog_buf *encode_create(const struct wrep_entry *e)
 {
 	size_t name_len = strnlen(e->name, sizeof(e->name));
 	size_t head = e->plain ? CREATE_LINK_BYTES : CREATE_BYTES;
-	struct rlog_buf *buf = new_entry(e, head + name_len + e->link.bytes + e->content.bytes, head);
+	struct rlog_buf *buf =
+		new_entry(e, head + name_len + e->link.bytes + e->content.bytes, head);
 
 	assert(name_len > 0 && name_len <= WREP_NAME_MAX);
 	assert(e->plain == (e->link.bytes > 0) && !(e->plain && e->content.commit));

@@ -609,7 +609,8 @@ int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, u
 	if (!rc)
 		rc = wrep_multi_commits_note(w, &m);
 	if (!rc && (c->exists || of_directory))
-		rc = wrep_current_manifest_publish(w, &m, c->exists ? c->index : index_before_all(&m));
+		rc = wrep_current_manifest_publish(w, &m,
+						   c->exists ? c->index : index_before_all(&m));
 	wrep_manifest_clear(&m);
 	return rc;
 }

@@ -74,8 +74,9 @@
 /* ---- files that a snapshot transfer may leave behind -------------------------------------------- */
 
 #define NOTES "retired"
-#define NAMING_BYTES_MAX \
-	(WREP_PATH_MAX + WREP_LINK_MAX + 128) /* of the larger entries, only a CREATE makes a name */
+#define NAMING_BYTES_MAX                 \
+	(WREP_PATH_MAX + WREP_LINK_MAX + \
+	 128) /* of the larger entries, only a CREATE makes a name */
 
 void wrep_retired_note(struct wrep *w, const char *name)
 {

@@ -838,7 +838,8 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	wrep_lost_expect_nothing(db, wrep_txn_owner(db));
 	if (c->mode == WREP_COMMIT_PLAIN) {
 		wrep_overlay_plain_shape(db, &c->page_size, &c->page_count, &c->tail);
-	} else if (!wrep_overlay_header_and_shape(db, head, &c->page_size, &c->page_count, &whole)) {
+	} else if (!wrep_overlay_header_and_shape(db, head, &c->page_size, &c->page_count,
+						  &whole)) {
 		rc = refuse_headerless(db);
 		goto fail;
 	}
@@ -863,8 +864,9 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		wrep_commit_free(c);
 		return 0;
 	}
-	rc = c->mode == WREP_COMMIT_ROLLBACK && c->page_count ? wrep_encrypted_admit_commit(db, head)
-							      : 0;
+	rc = c->mode == WREP_COMMIT_ROLLBACK && c->page_count
+		     ? wrep_encrypted_admit_commit(db, head)
+		     : 0;
 	if (rc == 0)
 		rc = reserve(c);
 	if (rc == 0)
