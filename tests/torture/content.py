@@ -21,6 +21,7 @@ from pathlib import Path
 ACCOUNTS = 8
 PADS = 16
 SIDE_FILES = ("-wal", "-shm", "-journal")
+SUPER_JOURNAL = re.compile(r"\.db-mj[0-9A-F]{6}9[0-9A-F]{2}$")  # that of a killed writer may stay on its node
 DATABASE_HEADER = b"SQLite format 3\0"
 SMALLEST_PAGE_BYTES = 512
 TABLES = (
@@ -153,7 +154,7 @@ def survey(root):
     found = {}
     for folder, folders, files in os.walk(root, onerror=fail):
         for path in (Path(folder, name) for name in folders + files):
-            if not path.name.endswith((*SIDE_FILES, ".lock", ".ballast")):
+            if not path.name.endswith((*SIDE_FILES, ".lock", ".ballast")) and not SUPER_JOURNAL.search(path.name):
                 try:
                     found[str(path.relative_to(root))] = describe(root, path)
                 except sqlite3.Error as error:
