@@ -413,6 +413,9 @@ def test_encrypted_database_is_refused(shared_cluster, unnamed):
         assert python(leader.mnt, script, name, journal) == "Input/output error"
         assert "not a SQLite database" in leader.log_text()
         until("nothing of it is left", lambda: ok("cat", leader.path(name)) == "")
+        assert "header is encrypted" in leader.database(name)["encryption_refused"]
+        ok("rm", leader.path(name))
+    shared_cluster.wait_equal()  # only the leader has listed them
 
 
 def test_many_make_it_at_once(shared_cluster, unnamed, soak):
