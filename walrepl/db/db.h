@@ -57,10 +57,10 @@ struct wrep_file {
 	/* The same lock, of a side file (db/sides.h): an application has opened it for writing; a program has seen its name; it was
 	 * hidden while it had content. */
 	bool is_used : 1, was_shown : 1, hid_frames : 1;
-	bool is_new; /* the same lock: an application here has made it, so its time is this node's alone */
+	bool is_new : 1; /* the same lock: an application here has made it, so its time is this node's alone */
+	uint8_t side_opens; /* the same lock: applications' handles of a -wal or -shm; it stays at UINT8_MAX */
 	_Atomic bool was_invalidated; /* the applier may have changed it since the host learned of it */
 	bool passing;			    /* it stands in for a database's: db/files.h */
-	unsigned side_opens;		    /* db->lock: the handles that applications have of a -wal or -shm */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
 	/* WREP_LOCAL, which has no db: local/local.h */

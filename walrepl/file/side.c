@@ -77,7 +77,7 @@ static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
 	rc = flags & O_TRUNC ? empty(f, checks) : 0;
 	if (rc)
 		wrep_db_unpin(f->db);
-	else if (f->kind != WREP_JOURNAL)
+	else if (f->kind != WREP_JOURNAL && f->side_opens < UINT8_MAX)
 		f->side_opens++;
 	return rc;
 }
@@ -118,7 +118,7 @@ int wrep_side_setattr(struct wrep_file *f, const struct wrep_attr *attr, struct 
 static void count_release(struct wrep_file *f, struct wrep_handle *handle, bool internal)
 	REQUIRES(f->db->lock)
 {
-	if (!internal && f->side_opens)
+	if (!internal && f->side_opens && f->side_opens < UINT8_MAX)
 		f->side_opens--;
 }
 
