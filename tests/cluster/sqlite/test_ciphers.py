@@ -7,7 +7,7 @@ import pytest
 from ciphers import MULTIPLE_CIPHERS, PASSPHRASE, SQLCIPHER, Folder, files_with
 from copies import dqlitefs, fails, succeeds
 from fetching import Fetches, flood, outgrow
-from harness import Cluster, LossyDisk, Node, SqlError, run, sql
+from harness import Cluster, LossyDisk, Node, SqlError, run, sql, until
 from power import lose_power, start
 from sampling import seed_for
 from test_archive import Archiver
@@ -77,6 +77,7 @@ def test_failover_transfer_and_restore_leave_no_plaintext(workspace, library, op
         outgrow(first, "filler.db")
         third.resume()
         fetches.wait()
+        until("it serves again", lambda: third.status()["state"] == "serving")
         cluster.wait_equal()
         assert sound_rows(reader) == 1010 and reader.value("SELECT count(x) FROM t INDEXED BY i") == 1010
 

@@ -10,7 +10,7 @@ from ciphers import PAGE, empty_page1, forged, forged_wal, make_disguised
 from conftest import preloaded
 from copies import dqlitefs, fails, succeeds
 from fetching import Fetches, flood, outgrow
-from harness import Cluster, Connection, Node, SqlError, run, sql, sql_file
+from harness import Cluster, Connection, Node, SqlError, run, sql, sql_file, until
 from test_ordinary_files import python
 
 IN_PART = "checked only in part: it looks encrypted"
@@ -320,6 +320,7 @@ def test_snapshot_transfer_keeps_connections_unless_a_copy_came_between(workspac
     outgrow(leader, "filler.db")
     away.resume()
     fetches.wait()
+    until("it serves again", lambda: away.status()["state"] == "serving")
     cluster.wait_equal()
     assert kept.value("SELECT x FROM t") == 2
     with pytest.raises(SqlError):
