@@ -52,11 +52,11 @@ class Store:
 
 
 def of_the_manual(workspace, node):
-    """The commands that archive, and that restore into an empty mount."""
+    """The commands that archive, and that restore into an empty mount. `setup --archive-NAME` is `archive --NAME`."""
     text = (TOP / "docs/backup.md").read_text()
 
     def options(*names):
-        return [f"--{name}=" + re.search(rf"--{name} '(rclone [^']*)'", text)[1] for name in names]
+        return [f"--{name}=" + re.search(rf"--(?:archive-)?{name} '(rclone [^']*)'", text)[1] for name in names]
 
     archive = [PROGRAM, "archive", node.mnt, workspace.base / "spool", "--keep=1ms"]
     return archive + options("command", "list", "delete"), [PROGRAM, "restore", node.mnt, *options("list", "fetch")]
