@@ -1,6 +1,7 @@
 """The recipe of docs/encryption.md for an encrypted archive, against rclone's server on loopback."""
 
 import os
+import re
 import subprocess
 import time
 
@@ -18,10 +19,11 @@ def test_encrypted_archive_is_restored_and_shows_nothing(workspace, node):
     store, secure = Store(workspace, "webdav"), workspace.base / "secure"
     secure.mkdir()
     env = {"PATH": f"{os.path.dirname(PROGRAM)}:{store.env['PATH']}"}
-    configure, archive, restore = (
+    configure, setup, archive, restore = (
         block.replace("/var/lib/app", str(node.mnt)).replace("/srv/secure", str(secure))
         for block in manual("An encrypted archive", "sh")
     )
+    assert re.findall("'rclone .*?'", setup) == re.findall("'rclone .*?'", archive)
     assert run(["sh", "-ec", configure], env=env).code == 0
     sql(node, "a.db", f"CREATE TABLE t(x); INSERT INTO t VALUES('{SECRET}')")
     archiver = subprocess.Popen(["sh", "-c", f"exec {archive.strip()} --interval 0.3"], env={**os.environ, **env})
