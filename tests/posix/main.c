@@ -13,6 +13,7 @@
 #include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "client/client.h"
 #include "posix/checker.h"
 #include "posix/differences.h"
 #include "posix/linux.h"
@@ -28,7 +29,7 @@ static const char usage[] =
 	"Makes random concurrent calls, and checks their results against a model of POSIX.\n"
 	"Each DIRECTORY is the same directory on another node.\n"
 	"\n"
-	"  --dqlitefs PROGRAM  They are mount points. PROGRAM is asked for their status, and\n"
+	"  --dqlitefs          They are mount points. Their daemons are asked for their status, and\n"
 	"                      the differences of docs/reference/differences.md are allowed.\n"
 	"  --cluster-locks     They have --locks=cluster, or are local. Some rounds lock with fcntl,\n"
 	"                      and flock on a database must hold across nodes.\n"
@@ -46,10 +47,11 @@ static const char usage[] =
 	"The exit code is 1 if a round fails, and 2 if the options are wrong.\n";
 
 static struct {
-	const char *program, *in;
+	const char *in;
 	const char *points[POSIX_NODES_MAX];
 	unsigned node_count;
-	bool has_faults, has_bystanders, has_cluster_locks, has_strict_reads, has_timer, repeats;
+	bool are_mounts, has_faults, has_bystanders, has_cluster_locks, has_strict_reads, has_timer;
+	bool repeats;
 	uint64_t seed, rounds, seconds;
 	uint32_t without;
 } options = {.in = ".", .rounds = 100};
@@ -112,25 +114,27 @@ static bool await(pid_t pid)
 	return !status;
 }
 
-/* A node that does not answer is not fresh. */
+/* A node that does not answer is not fresh. The full status would visit every file, which takes seconds late in a torture. */
 static struct status ask_status(unsigned node)
 {
-	struct status status = {.is_fresh = !options.program};
+	struct status status = {.is_fresh = !options.are_mounts};
 	const json_t *reads;
 	const char *mode;
 	json_t *answer;
 	int fd;
 	pid_t pid;
 
-	if (!options.program)
+	if (!options.are_mounts)
 		return status;
 	fd = memfd_create("status", MFD_CLOEXEC);
 	if (!(pid = fork_child())) {
-		dup2(fd, STDOUT_FILENO);
+		json_t *request =
+			json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1, "partial", 1);
+		struct fsd_query query;
+
 		dup2(open("/dev/null", O_WRONLY), STDERR_FILENO);
-		execlp(options.program, options.program, "status", options.points[node], "--json",
-		       NULL);
-		_exit(127);
+		_exit(fsd_query_open(&query, options.points[node]) ||
+		      json_dumpfd(fsd_query_call(&query, request), fd, 0));
 	}
 	await(pid);
 	lseek(fd, 0, SEEK_SET);
@@ -281,7 +285,7 @@ static void judge(struct posix_history *h, bool is_whole, uint64_t began)
 	struct posix_result result;
 
 	h->has_bystanders = options.has_bystanders;
-	h->differences = options.program ? allowed(DIFFERENCES_WITHOUT_FAULTS) : 0;
+	h->differences = options.are_mounts ? allowed(DIFFERENCES_WITHOUT_FAULTS) : 0;
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (options.has_faults && (result.verdict != VERDICT_EXPLAINED || !is_whole)) {
 		h->differences = allowed(DIFFERENCES_ALL);
@@ -425,7 +429,7 @@ static void parse_without(char *list)
 static void parse(int argc, char **argv)
 {
 	static const struct option known[] =
-		{{"dqlitefs", 1, NULL, 'd'},	 {"cluster-locks", 0, NULL, 'l'},
+		{{"dqlitefs", 0, NULL, 'd'},	 {"cluster-locks", 0, NULL, 'l'},
 		 {"strict-reads", 0, NULL, 'c'}, {"in", 1, NULL, 'i'},
 		 {"faults", 0, NULL, 'f'},	 {"bystanders", 0, NULL, 'b'},
 		 {"timer", 0, NULL, 'a'},	 {"seed", 1, NULL, 's'},
@@ -439,7 +443,7 @@ static void parse(int argc, char **argv)
 			fputs(usage, option == 'h' ? stdout : stderr);
 			exit(option == 'h' ? 0 : 2);
 		}
-		options.program = option == 'd' ? optarg : options.program;
+		options.are_mounts |= option == 'd';
 		options.in = option == 'i' ? optarg : options.in;
 		options.has_faults |= option == 'f';
 		options.has_bystanders |= option == 'b';

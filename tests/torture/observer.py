@@ -1,4 +1,4 @@
-"""Polls one node's status, as an operator's monitoring would, and tells from that when the node was fresh.
+"""Polls one node's brief status, and tells from that when the node was fresh. The full one would visit every file.
 
 Usage: observer.py DATA OUTPUT. It appends one line of JSON for each status, until it is killed.
 """
@@ -21,7 +21,7 @@ def status(data):
             control.connect(f"/proc/self/fd/{directory}/control")
         finally:
             os.close(directory)
-        control.sendall(b'{"command": "status"}\n')
+        control.sendall(b'{"command": "status", "brief": true}\n')
         with control.makefile("rb") as stream:
             return json.load(stream)
 

@@ -21,7 +21,7 @@ class PosixCalls(Workload):
 
     def step(self):
         seed = self.choice.randrange(10**12)
-        command = ["setpriv", "--pdeathsig=KILL", PROGRAM, "--dqlitefs", harness.PROGRAM, "--in", self.name, "--faults"]
+        command = ["setpriv", "--pdeathsig=KILL", PROGRAM, "--dqlitefs", "--in", self.name, "--faults"]
         command += ["--bystanders"] * (self.scratch / "archive").exists()  # then backups run too
         command += ["--cluster-locks", "--strict-reads"] * has_cluster_locks()
         command += ["--seed", str(seed), "--rounds", "1", *self.mounts.values()]

@@ -7,7 +7,7 @@ import re
 import tempfile
 
 import pytest
-from harness import PROGRAM, TOP, Cluster, run, until
+from harness import TOP, Cluster, run, until
 from sampling import sample
 
 CHECK = TOP / "build" / "tests" / "posix" / "dqlitefs-posix"
@@ -28,7 +28,7 @@ def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(worksp
     cluster = Cluster(workspace)
     cluster.start(hold=6)
     without = "copy,store,flock,stat,list,cat,chmod,link,linkat"
-    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", without]
+    command = [CHECK, "--dqlitefs", "--rounds", "10", "--without", without]
 
     def has_found():
         result = run([*command, *(node.mnt for node in cluster.nodes)], 200)
@@ -38,7 +38,7 @@ def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(worksp
 
 
 def check_cluster(cluster, rounds, *options):
-    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", str(rounds), *options]
+    command = [CHECK, "--dqlitefs", "--rounds", str(rounds), *options]
     result = run([*command, *(node.mnt for node in cluster.nodes)], 140 + rounds)
     assert result.code == 0 and result.out.endswith(f"\n{rounds} passed, 0 failed\n"), result.out
 
@@ -74,7 +74,7 @@ def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rou
 def test_cache_that_the_kernel_keeps_too_long_is_found(workspace, deaf_kernel, kept, without, finding):
     prefix = ["env", f"LD_PRELOAD={deaf_kernel}", f"DEAF_TO={kept}"]
     cluster = Cluster(workspace, options=["--name-cache=0"], prefixes=[prefix] * 3).start()
-    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", "--without", f"copy,store,{without}"]
+    command = [CHECK, "--dqlitefs", "--rounds", "10", "--without", f"copy,store,{without}"]
     command += [node.mnt for node in cluster.nodes]
     until("a round is not explained", lambda: re.search(rf"^!.* p\d+ +{finding}", run(command, 200).out, re.M), 380)
 
@@ -99,7 +99,7 @@ def test_cluster_with_strict_reads_is_explained_for_new_seeds(workspace):
 @pytest.mark.parametrize("option", ["--strict-reads", "--cluster-locks"])
 def test_mounts_that_lack_a_promised_option_are_found(workspace, option):
     cluster = Cluster(workspace, options=["--locks=node", *["--reads=eventual"] * (option == "--strict-reads")]).start()
-    command = [CHECK, "--dqlitefs", PROGRAM, "--rounds", "10", option, *(node.mnt for node in cluster.nodes)]
+    command = [CHECK, "--dqlitefs", "--rounds", "10", option, *(node.mnt for node in cluster.nodes)]
     until("a round is not explained", lambda: "no order of the calls explains" in run(command, 200).out, 280)
 
 
