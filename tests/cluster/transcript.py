@@ -71,11 +71,13 @@ def play(steps, workspace, timeout=100):
     for number, step in enumerate(steps):
         script += f"{{\n{step.command}}} >{shlex.quote(str(outputs / str(number)))} 2>&1\n"
     (workspace.base / "script").write_text(script)
+    # The system's python3 comes first: a version manager's wrapper would double the cost of each start.
+    path = f"/usr/bin:{os.environ['PATH']}"
     try:
         shell = subprocess.run(
             ["unshare", "--net", "bash", workspace.base / "script"],
             cwd=clone,
-            env=dict(os.environ, TMPDIR=str(workspace.base), LC_ALL="C.UTF-8"),
+            env=dict(os.environ, PATH=path, TMPDIR=str(workspace.base), LC_ALL="C.UTF-8"),
             stdin=subprocess.DEVNULL,
             timeout=timeout,
         )

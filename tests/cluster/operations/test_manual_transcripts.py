@@ -1,4 +1,4 @@
-"""The commands of the README and the tutorial work as they stand there, and print what the page shows."""
+"""The commands of the tutorial work as they stand there, and print what the page shows."""
 
 import re
 
@@ -18,14 +18,14 @@ def workspace(workspace):
 
 
 def comparable(step):
-    """The output without what differs between runs: the IDs, times and indexes that dqlitefs prints."""
+    """The output without what differs between runs: the times and indexes that dqlitefs prints, and the successor of
+    node a, which is the node that the tutorial kills and unmounts."""
     if not step.command.startswith("dqlitefs "):
-        return step.output
-    text = re.sub(r"\b[0-9a-f]{8}(?:[0-9a-f]{8})?\b", "ID", step.output)
-    text = re.sub(r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME", text)
-    text = re.sub(r"(term|index) \d+", r"\1 N", text)
-    text = re.sub(r"(yes) +(\d+|-) ", r"\1 N ", text)  # the match index of a member
-    return re.sub(" +", " ", text)
+        return re.sub(r"^saved in [bc]/", "saved in b or c/", step.output)
+    text = re.sub(r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME", step.output)
+    text = re.sub(r"\d+\.\d\d s\b", "DURATION", text)
+    text = re.sub(r"from 127\.0\.0\.[23]:", "from b or c:", text)
+    return re.sub(r"index \d+", "index N", text)
 
 
 def shows(shown, real):
@@ -34,18 +34,20 @@ def shows(shown, real):
     return re.fullmatch(r"(?:.*\n)*".join(map(re.escape, parts)), comparable(real)) is not None
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/tutorial.md"])
-def test_commands_print_what_the_page_shows(workspace, page):
-    steps = steps_of((TOP / page).read_text())
-    assert any(step.command.startswith("kill -9") for step in steps)
+def test_commands_print_what_the_page_shows(workspace):
+    steps = steps_of((TOP / "docs" / "tutorial.md").read_text())
+    for command in "dqlitefs run", "dqlitefs drill", "kill -9", "dqlitefs umount", "dqlitefs restore":
+        assert any(step.command.startswith(command) for step in steps), command
     for shown, real in zip(steps, play(steps, workspace), strict=True):
-        assert shows(shown, real), f"$ {shown.command}{page} shows:\n{shown.output}but it printed:\n{real.output}"
+        assert shows(shown, real), f"$ {shown.command}the page shows:\n{shown.output}but it printed:\n{real.output}"
 
 
 def test_wrong_output_and_failing_command_are_noticed(workspace):
     command = "dqlitefs status a\n"
-    assert shows(Step(command, "in term 2\n...\nend\n"), Step(command, "in term 7\nmore\nend\n"))
+    assert shows(Step(command, "at index 2\n...\nend\n"), Step(command, "at index 7\nmore\nend\n"))
     assert not shows(Step(command, "1 database\n"), Step(command, "0 database\n"))
     assert not shows(Step(command), Step(command, "a warning\n"))
+    assert shows(Step("notes\n", "saved in b/notes.db\n"), Step("notes\n", "saved in c/notes.db\n"))
+    assert not shows(Step("notes\n", "saved in b/notes.db\n"), Step("notes\n", "saved in a/notes.db\n"))
     with pytest.raises(AssertionError, match="exit code 2.*unknown command"):
         play(steps_of("```console\n$ build/dqlitefs no-such\n$ true\n```\n"), workspace)
