@@ -32,19 +32,24 @@
 
 enum verdict { SOUND, DIFFERS, UNREADABLE };
 
-/* Can nothing be said of the pages of `db` now? db->lock held. */
+/* Should the files of `db` hold the pages that its hashes describe? An open transaction does not change those pages. */
+static bool has_committed_pages(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->life == WREP_LIVE && !db->local.damaged && !db->state.unverified &&
+	       wrep_db_is_current(db) && db->files[WREP_DB] && db->state.sum.page_count;
+}
+
+/* Can nothing be said now of the pages that an application reads? db->lock held. */
 static bool in_motion(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->life != WREP_LIVE || db->local.damaged || db->state.unverified ||
-	       !wrep_db_is_current(db) || db->overlay || db->pending || !db->files[WREP_DB] ||
-	       !db->state.sum.page_count;
+	return !has_committed_pages(db) || db->overlay || db->pending;
 }
 
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 {
 	uint64_t hash;
 
-	if (in_motion(db) || pgno > db->state.sum.page_count)
+	if (!has_committed_pages(db) || pgno > db->state.sum.page_count)
 		return true;
 	hash = db->state.sum.hash[pgno - 1];
 	return !hash || hash == wrep_page_hash(pgno, page, db->state.sum.page_size);

@@ -2,6 +2,7 @@
 #include "world/archive.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -88,6 +89,8 @@ static int take_base(struct wrep_feed *feed)
 	archive.next = archive.base.index + 1;
 	if (!rv)
 		sim_count("archive: bases");
+	sim_trace("takes a base from %" PRIu64 " until %" PRIu64 ": %s", archive.base.index,
+		  archive.base.until, strerror(-rv));
 	return rv;
 }
 
