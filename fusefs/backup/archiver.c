@@ -39,6 +39,8 @@
 
 #define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
 #define LOCK_LOOKS 20	      /* `restore` takes the lock for a moment, to see whether it is held */
+#define SEAM "%08" PRIx32 "-seam"
+#define SEAM_REACH 32 /* indexes before a base: elections and joins take some, without an entry */
 #define LOOK_MS 1000
 #define COURIER_MS 200
 #define RETRY_MS 1000
@@ -514,6 +516,43 @@ static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar
 	return rv;
 }
 
+/* Notes the last entry of the newest base, if the node still has it. Without a file of the log, that is the only seam at which a
+ * restarted archiver can continue. After a failure, such an archiver leaves a gap before its first base. */
+static void save_seam(const struct archive *a)
+{
+	const uint64_t index = a->base.first;
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	struct wrep_feed_log log;
+	struct rlog_kept entry;
+
+	snprintf(name, sizeof(name), SEAM, a->cluster);
+	for (uint64_t i = index; i && index - i < SEAM_REACH && !wrep_feed_log(a->feed, i, 0, &log);
+	     i--) {
+		json_auto_t *seam = NULL;
+		size_t at = 0;
+
+		if (wrep_feed_entry(log.entries, log.bytes, &at, &entry) <= 0 || entry.index != i)
+			continue;
+		seam = json_pack("[I, I, I]", (json_int_t)a->base.at_ms, (json_int_t)i,
+				 (json_int_t)fsd_archive_hash(&entry));
+		fsd_archive_write_json(a->dir_fd, name, seam, true);
+		return;
+	}
+}
+
+static void load_seam(struct archive *a)
+{
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	json_auto_t *seam = NULL;
+
+	snprintf(name, sizeof(name), SEAM, a->cluster);
+	seam = fsd_archive_read_json(a->dir_fd, name);
+	if (!a->base.at_ms || fsd_number_of(json_array_get(seam, 0)) != (uint64_t)a->base.at_ms)
+		return;
+	a->seam.last = fsd_number_of(json_array_get(seam, 1));
+	a->seam.last_hash = (uint32_t)fsd_number_of(json_array_get(seam, 2));
+}
+
 /* Writes the entries that complete the base, and notes a time at which all of them were committed. */
 static int complete(struct archive *a, struct fsd_archived *file, uint64_t until)
 {
@@ -523,7 +562,8 @@ static int complete(struct archive *a, struct fsd_archived *file, uint64_t until
 		rv = look(a, waits ? COURIER_MS : 0);
 	if (!rv)
 		rv = !a->next ? -ECANCELED : finish_part(a);
-	file->last = until;
+	/* No file holds the indexes of elections after the last entry, so they would look like a gap before this base. */
+	file->last = until <= file->first && a->seam.last ? MIN(until, a->seam.last) : until;
 	file->at_ms = a->clock.ms;
 	return rv;
 }
@@ -585,6 +625,8 @@ static int take_base(struct archive *a)
 					   : "all files are archived",
 			fsd_archived_name(&a->base, name));
 		write_origin(a);
+		if (a->feed)
+			save_seam(a);
 	}
 	return rv;
 }
@@ -638,6 +680,8 @@ static int find_position(struct archive *a)
 			recall_stamp(a, &c.stamps[i]);
 	a->is_inherited = !a->has_origin_stamp && fsd_catalog_base(&c, a->cluster, UINT64_MAX);
 	fsd_catalog_clear(&c);
+	if (!a->seam.last)
+		load_seam(a);
 	/* Without a last entry, nothing tells whether the log is that of the base. */
 	if (!a->seam.last)
 		a->base = (struct fsd_archived){0};

@@ -580,13 +580,15 @@ static int find_span_end(struct plan *p, uint32_t line, uint64_t reach, int64_t 
 	const struct fsd_archived *file = fsd_catalog_part(c, line, reach);
 	const struct fsd_log_part *part;
 	const int rv = file ? fsd_source_read_part(&p->source, file, &part) : 0;
+	const uint64_t last = reach == base->first ? MIN(base->last, reach) : reach;
 
 	*ms = base->at_ms;
 	for (size_t i = 0; file && !rv && base->last < reach && i < part->mark_count; i++)
 		*ms = part->marks[i].to_ms ? part->marks[i].to_ms : *ms;
 	for (size_t i = 0; i < c->stamp_count; i++)
-		if (c->stamps[i].cluster == line && c->stamps[i].mark.index == reach &&
-		    c->stamps[i].kind >= FSD_STAMP_OLD_IDLE && c->stamps[i].mark.to_ms)
+		if (c->stamps[i].cluster == line && c->stamps[i].mark.index >= last &&
+		    c->stamps[i].mark.index <= reach && c->stamps[i].kind >= FSD_STAMP_OLD_IDLE &&
+		    c->stamps[i].mark.to_ms)
 			*ms = c->stamps[i].mark.to_ms;
 	return rv;
 }

@@ -130,6 +130,9 @@ static int check_times(const struct fsd_choice *choice)
 
 	if (latest >= choice->index || (step && step->next >= latest))
 		return 0;
+	/* Only elections and joins lie between a base's last entry and its index. */
+	if (choice->index == choice->base->first && latest >= choice->base->last)
+		return 0;
 	fsd_complain("log index %" PRIu64 " has a later time than the last one: use --to %" PRIu64
 		     " if the cluster's machines were reset, or --to %" PRIu64
 		     " if a clock was wrong",

@@ -256,9 +256,9 @@ def test_store_that_replaces_nothing_shows_the_loss_of_its_newest_file(node, clo
 def test_age_of_a_base_outlasts_a_restart_of_the_archiver(node, store):
     archive_row(node, store, 1)
     insert(node, 2)
-    with Archiving(node, store) as archiver:
+    with Archiving(node, store, "--base-every", "100ms"):
         until("there is a second base", lambda: len(files(store, "base")) == 2, 60)
-        archiver.commit(3)
+    archive_row(node, store, 3)
     (ages,) = store.glob("*-ages")
     old, new = files(store, "base")
     assert json.loads(ages.read_text())[::2] == [old[1], new[1]]

@@ -1,0 +1,59 @@
+"""An archive has no gap where the cluster only restarted, or elected a leader."""
+
+import time
+from datetime import datetime
+
+from harness import PROGRAM, Node, run, sql, sql_file, until
+from test_archive import Archiver, files, restore
+
+
+def start(workspace, *options):
+    node = Node(workspace, "idle").start()
+    sql(node, "app.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    archiver = Archiver(workspace, node, workspace.base / "archive", *options)
+    archiver.wait_base()
+    return node, archiver
+
+
+def restart(node):
+    node.stop()
+    node.start()
+
+
+def check(archive):
+    result = run([PROGRAM, "restore", archive, "--check"], 60)
+    assert (result.code, result.err) == (0, ""), result
+
+
+def test_archiver_that_stopped_before_any_commit_misses_none(workspace):
+    node, archiver = start(workspace)
+    assert archiver.end() == 0
+    restart(node)
+    sql(node, "app.db", "INSERT INTO t VALUES(2)")
+    between = node.status()["commit_index"]
+    sql(node, "app.db", "INSERT INTO t VALUES(3)")
+    restart(node)
+    archiver = Archiver(workspace, node, archiver.folder)
+    archiver.wait_covers(time.time())
+    assert archiver.end() == 0
+    check(archiver.folder)
+    assert restore(archiver.folder, workspace.base / "then", "--to", str(between)).code == 0
+    assert sql_file(workspace.base / "then" / "app.db", "SELECT sum(x) FROM t") == "3"
+
+
+def test_base_after_a_restart_without_commits_passes_the_check(workspace):
+    node, archiver = start(workspace, "--base-every", "1s")
+    sql(node, "app.db", "INSERT INTO t VALUES(2)")
+    restart(node)
+    restart(node)
+    index = node.status()["commit_index"]
+    until("a base has the last election", lambda: files(archiver.folder, "base")[-1][0] >= index - 1, 60)
+    moment = time.time()
+    archiver.wait_covers(moment)
+    assert archiver.end() == 0
+    spans = run([PROGRAM, "restore", archiver.folder, "--spans"], 60).out
+    assert datetime.fromisoformat(spans.splitlines()[-1].split()[2]).timestamp() >= moment, spans
+    result = restore(archiver.folder, workspace.base / "last")
+    assert (result.code, result.err) == (0, ""), result
+    check(archiver.folder)
+    assert sql_file(workspace.base / "last" / "app.db", "SELECT sum(x) FROM t") == "3"
