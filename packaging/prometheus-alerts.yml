@@ -202,14 +202,16 @@ groups:
           summary: The certificate of {{ $labels.instance }}, or its authority, expires in {{ $value | humanizeDuration }}
           description: "'dqlitefs tls issue' creates a new one, which the node loads by itself. After the expiry, new connections fail."
 
-      # The minimum, because an archiver that has moved to another node leaves a stopped one behind.
+      # For each node, because the same path may be another disk on each. 'dqlitefs setup' lets every server archive.
       - alert: DqlitefsArchiveBehind
-        expr: min by (job, directory) (dqlitefs_archive_lag_seconds - dqlitefs_archive_interval_seconds) > 300
+        expr: dqlitefs_archive_lag_seconds - dqlitefs_archive_interval_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The archive {{ $labels.directory }} of {{ $labels.job }} lacks the last {{ $value | humanizeDuration }} or more
-          description: The archiver has stopped, or cannot write or upload. 'dqlitefs status' on its node gives the reason.
+          summary: The archive {{ $labels.directory }} of {{ $labels.instance }} lacks the last {{ $value | humanizeDuration }} or more
+          description: >-
+            The archiver has stopped, or cannot write or upload. 'dqlitefs status' on that node gives the reason. If the
+            archiver has moved to another node, run 'dqlitefs archive MOUNTPOINT DIR --forget' on the one that it has left.
 
       # Unlike the alert above, this one needs no sample from the archiver's own node.
       - alert: DqlitefsArchiverDown

@@ -94,7 +94,8 @@ static json_t *same_directory(json_t *list, json_t *other)
 	return NULL;
 }
 
-static void print_archive(json_t *archive)
+/* `archiver`: what the cluster knows of that directory, or NULL. */
+static void print_archive(json_t *archive, json_t *archiver)
 {
 	const uint64_t lag = fsd_client_number(archive, "lag_seconds");
 	const uint64_t unsent = fsd_client_number(archive, "unsent_files");
@@ -115,7 +116,13 @@ static void print_archive(json_t *archive)
 	putchar('\n');
 	if (json_is_string(json_object_get(archive, "problem")))
 		printf("         %s\n", fsd_client_text(archive, "problem", text));
-	if (!fsd_client_flag(archive, "running"))
+	if (fsd_client_flag(archive, "running"))
+		return;
+	if (json_is_string(json_object_get(archiver, "address")))
+		printf("         another archiver runs on %s; start this node's, or if it has moved, "
+		       "run 'dqlitefs archive MOUNTPOINT DIR --forget' here\n",
+		       fsd_client_text(archiver, "address", text));
+	else
 		puts("         " ARCHIVER_REMEDY);
 }
 
@@ -135,7 +142,7 @@ static void print_archiver(json_t *archiver)
 		puts("this node has not heard of its archiver yet");
 }
 
-/* One entry for each directory. This node's own record has the details, unless the archiver may run elsewhere. */
+/* One entry for each directory. This node's own record goes first: on another machine, the same path may be another disk. */
 static void print_archives(json_t *status)
 {
 	json_t *own = json_object_get(status, "archives"), *entry;
@@ -144,13 +151,7 @@ static void print_archives(json_t *status)
 
 	json_array_foreach(own, i, entry)
 	{
-		json_t *archiver = same_directory(expected, entry);
-
-		if (!fsd_client_flag(entry, "running") && archiver &&
-		    !fsd_client_says(archiver, "state", "stopped"))
-			print_archiver(archiver);
-		else
-			print_archive(entry);
+		print_archive(entry, same_directory(expected, entry));
 	}
 	json_array_foreach(expected, i, entry)
 	{

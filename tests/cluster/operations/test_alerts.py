@@ -34,6 +34,15 @@ CASES = {
     ),
     "archiver_down": ({'a archiver_up|directory="/d"': OFF}, "20m", ["ArchiverDown"]),
     "archiver_forgotten_without_b": ({'b archiver_up|directory="/d"': OFF}, "20m", []),
+    "one_of_two_archivers_is_dead": (
+        {
+            'a archive_lag_seconds|directory="/d"': OFF,
+            'b archive_lag_seconds|directory="/d"': "0+60x200",
+            **{f'{n} archive_interval_seconds|directory="/d"': ON for n in "ab"},
+        },
+        "20m",
+        ["ArchiveBehind"],
+    ),
     "two_voters": ({f'a member_connected|role="voter",node="{n}"': ON for n in "ab"}, "40m", ["TooFewVoters"]),
     "three_voters": ({f'a member_connected|role="voter",node="{n}"': ON for n in "abc"}, "40m", []),
     "cut_off": ({"b ready": ON, "b leader_known": OFF}, "20m", ["NotReady"]),

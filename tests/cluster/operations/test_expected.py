@@ -150,6 +150,12 @@ def test_surviving_nodes_report_a_dead_archiver_until_any_node_forgets_it(cluste
 
     archiver = Archiver(workspace, node, folder)
     wait_archiver(cluster.nodes, folder, "running", node)
+    # The same path may be another disk, so the other archiver does not hide the dead one.
+    text = host.text_status()
+    assert f"archive  {folder}: STOPPED" in text and f"another archiver runs on {node.address}" in text, text
+    wait_page(host, "warn", f"The archive {folder} has stopped on this node")
+    dqlitefs("archive", host.mnt, folder, "--forget")
+    wait_archiver(cluster.nodes, folder, "running", node)
     assert "STOPPED" not in host.text_status()
     assert archiver.end() == 0
     wait_archiver(cluster.nodes, folder, "stopped")
