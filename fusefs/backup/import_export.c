@@ -610,11 +610,18 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 			 .data = mount->source,
 			 .file = export_file,
 			 .hard_link = export_hard_link};
+	const bool is_new = access(dir, F_OK);
 	AUTO_CLOSE const int from_fd = fsd_mount_root_open(mount);
-	AUTO_CLOSE const int to_fd = from_fd < 0 ? -1 : fsd_destination_open(dir, 0755, mount);
+	AUTO_CLOSE const int to_fd = from_fd < 0 ? -1 : fsd_destination_open(dir, 0700, mount);
+	struct stat st;
 
 	if (to_fd < 0)
 		return FSD_EXIT_FAILED;
+	/* Before the files, because the repetition of an interrupted export finds the directory there. */
+	if (is_new && !fstat(from_fd, &st))
+		fsd_saved_top_give(&(struct fsd_saved_top){true, st.st_uid, st.st_gid,
+							   st.st_mode & ALLPERMS},
+				   to_fd);
 	fsd_client_node(c.data, c.node);
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)

@@ -476,6 +476,7 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 		rv = fsd_staging_begin(&staging, dir);
 	if (!rv) {
 		rv = fill(&p, &staging, out);
+		staging.top = out->top;
 		end = fsd_staging_end(&staging, !rv);
 		rv = rv ? rv : end;
 	}

@@ -189,6 +189,7 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir)
 		close(fd);
 	if (rv)
 		return rv;
+	s->is_new = fd >= 0 && missing[0];
 	s->parent_fd = fsd_destination_open(dir, 0700, NULL);
 	return begin(s, dir, s->parent_fd < 0 ? s->parent_fd : claim(s, dir));
 }
@@ -230,6 +231,8 @@ int fsd_staging_end(struct fsd_staging *s, bool keep)
 	/* The mark goes when all else is on the disk. */
 	if (keep && !rv)
 		rv = syncfs(s->parent_fd) ? -errno : fsd_tree_remove(s->parent_fd, s->name);
+	if (keep && !rv && s->is_new)
+		fsd_saved_top_give(&s->top, s->parent_fd);
 	if (keep && !rv && fsync(s->parent_fd))
 		rv = -errno;
 	if (rv)

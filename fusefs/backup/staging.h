@@ -10,15 +10,19 @@
 
 #include <stdbool.h>
 #include <sys/types.h>
+#include "backup/top.h"
 
 struct fsd_staging {
 	int fd;	       /* the empty directory to be filled */
 	char path[32]; /* leads to it through that descriptor */
+	/* The caller may set it. A destination that was missing gets it when the tree is in place. */
+	struct fsd_saved_top top;
 
 	/* private */
 	int parent_fd;	    /* the destination, or the directory for temporary files */
 	char name[48];	    /* of the private directory in there */
 	bool is_for_parent; /* the destination was empty, and is locked */
+	bool is_new;	    /* the destination was missing */
 	pid_t remover;
 	int remover_fd; /* the remover acts when this is closed */
 };

@@ -97,3 +97,12 @@ int fsd_saved_top_apply(const struct fsd_saved_top *top, const struct fsd_mounti
 			     top->uid, top->gid, top->mode, mount->mountpoint);
 	return 0;
 }
+
+void fsd_saved_top_give(const struct fsd_saved_top *top, int dir_fd)
+{
+	if (top->is_known && (fchown(dir_fd, top->uid, top->gid) || fchmod(dir_fd, top->mode)) &&
+	    !geteuid())
+		fsd_complain("warning: cannot give the new directory the owner %u:%u and the mode "
+			     "%04o: %s",
+			     top->uid, top->gid, top->mode, strerror(errno));
+}

@@ -38,4 +38,8 @@ void fsd_saved_top_update(struct fsd_saved_top *top, struct wrep *replayed);
 int fsd_saved_top_apply(const struct fsd_saved_top *top, const struct fsd_mountinfo *mount,
 			int mount_fd, bool replaces);
 
+/* Gives `top`, if it is known, to a plain directory that the command has created for the files. If it cannot get the owner, it keeps
+ * its mode too, and root is warned on stderr. */
+void fsd_saved_top_give(const struct fsd_saved_top *top, int dir_fd);
+
 #endif

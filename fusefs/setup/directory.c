@@ -65,7 +65,8 @@ bool fsd_directory_can_be_replaced(const char *path)
 	if (!strcmp(mount.fstype, FSD_FSTYPE))
 		return fsd_setup_fail("%s is a dqlitefs mount that setup has not made: to start "
 				      "over, 'dqlitefs export' its files, unmount it with "
-				      "--unprotect, and move the files there",
+				      "--unprotect, move its configuration file and its data "
+				      "directory away, and put the export in its place",
 				      path);
 	return fsd_setup_fail("%s is the mount point of another file system, so it cannot be moved "
 			      "aside: mount that file system elsewhere, move the files into a "

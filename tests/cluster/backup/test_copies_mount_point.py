@@ -1,4 +1,4 @@
-"""Imports, backups and archives carry the owner and mode of the mount point."""
+"""Imports, exports, backups and archives carry the owner and mode of the mount point."""
 
 import os
 import stat
@@ -79,6 +79,15 @@ def test_restore_gives_the_mount_point_its_owner(workspace, node):
         give(node.mnt, before)
         succeeds("restore", source, node.mnt, *options)
         assert top_of(node.mnt) == after, (source, options)
+
+    give(node.mnt, APPS)
+    for command, source in ("restore", archiver.folder), ("export", node.mnt):
+        new, existing = workspace.base / command / "new", workspace.base / command / "existing"
+        succeeds(command, source, new)
+        existing.mkdir()
+        give(existing, (0, 0, 0o700))
+        succeeds(command, source, existing)
+        assert [top_of(path) for path in (new, existing)] == [APPS, (0, 0, 0o700)], command
 
 
 def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
