@@ -265,6 +265,27 @@ static void warn_of_globs(const char *option, const char *const *list)
 				     option, *list, fsd_pattern_doubt(*list));
 }
 
+/* A pattern is read as a name, without a last '*'. One that only could match a database, such as 'tmp*', gets no warning. */
+static void warn_of_local_databases(const char *const *local, const char *const *match)
+{
+	for (; *local; local++) {
+		const size_t len = strlen(*local);
+		char name[NAME_MAX + 1];
+
+		snprintf(name, sizeof(name), "%.*s", (int)len - (len && (*local)[len - 1] == '*'),
+			 *local);
+		if (wrep_name_is_for_database(NULL, name))
+			fsd_complain("warning: --local '%s' does not apply to a database named *.db, "
+				     "*.db3, *.sqlite or *.sqlite3, which is always replicated: give "
+				     "the database another ending, or keep it outside the mount",
+				     *local);
+		else if (wrep_name_is_for_database(match, name))
+			fsd_complain("warning: --local '%s' does not apply to a name that --match "
+				     "covers, which is always replicated: narrow --match",
+				     *local);
+	}
+}
+
 static bool parse_files(const char *text, enum fsd_files *out)
 {
 	const int i =
@@ -642,6 +663,7 @@ static bool take_file_and_defaults(struct parsed *p)
 		o->encryption.secret = fsd_secret_credential();
 	warn_of_globs("match", o->replica.match);
 	warn_of_globs("local", o->replica.local);
+	warn_of_local_databases(o->replica.local, o->replica.match);
 	return apply_mode(p) && fit_together(o);
 }
 

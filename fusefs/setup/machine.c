@@ -55,6 +55,12 @@ static bool run(const char *const *words, const char **output)
 	return capture(words, false, output);
 }
 
+static void show_warnings(const char *text)
+{
+	for (; (text = strstr(text, "dqlitefs: warning: ")); text += strcspn(text, "\n"))
+		fprintf(stderr, "%.*s\n", (int)strcspn(text, "\n"), text);
+}
+
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
@@ -63,8 +69,10 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 	if (output == FSD_OUTPUT_SHOWN)
 		fputs(text, stdout);
 	fflush(stdout);
-	if (!is_good && output == FSD_OUTPUT_ON_FAILURE)
+	if (!is_good && (output == FSD_OUTPUT_ON_FAILURE || output == FSD_OUTPUT_WARNINGS))
 		fputs(text, stderr);
+	else if (output == FSD_OUTPUT_WARNINGS)
+		show_warnings(text);
 	return is_good;
 }
 

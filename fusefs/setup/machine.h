@@ -10,6 +10,7 @@
 enum fsd_machine_output {
 	FSD_OUTPUT_SHOWN,
 	FSD_OUTPUT_ON_FAILURE, /* on stderr */
+	FSD_OUTPUT_WARNINGS,   /* the same, and after a success the warnings of dqlitefs */
 	FSD_OUTPUT_DROPPED,
 };
 

@@ -289,13 +289,19 @@ bool wrep_name_is_content_lock(const char *name)
 	       !matches(refs, name);
 }
 
+bool wrep_name_is_for_database(const char *const *match, const char *name)
+{
+	enum wrep_kind kind;
+
+	return wrep_names_kind(match, name, &kind, NULL);
+}
+
 bool wrep_name_is_for_local(const struct wrep *w, const char *name)
 {
 	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name;
 	const bool is_content = w->config.replicates_files && wrep_name_is_content_lock(name);
-	enum wrep_kind kind;
 
-	return !wrep_names_kind(w->config.match, name, &kind, NULL) &&
+	return !wrep_name_is_for_database(w->config.match, name) &&
 	       (matches(builtin + (is_content ? LOCK_GLOBS : first_builtin(w)), last) ||
 		matches(w->config.local_names, last));
 }

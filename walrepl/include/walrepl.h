@@ -133,6 +133,9 @@ int wrep_name_refusal(const char *name);
 unsigned wrep_name_max(struct wrep *w);
 /* Is it the name of a database's side file or super-journal, or of rsync's copy of one? [any thread] */
 bool wrep_name_is_side_file(struct wrep *w, const char *name);
+/* Does the naming rule alone give it to a database? Such a file is never local. `match`: as in the configuration, or NULL.
+ * [any thread] */
+bool wrep_name_is_for_database(const char *const *match, const char *name);
 
 /* The globs of names, without directories, whose files may be this node's alone; NULL behind the last. [any thread] */
 const char *wrep_local_glob(const struct wrep *w, size_t i);

@@ -41,3 +41,14 @@ def test_wrong_line_is_named(tmp_path, text, mentions):
     result = run([PROGRAM, "mount", str(tmp_path), "--config", str(path)])
     assert result.code == 2 and result.err.startswith(f"dqlitefs: {path}{mentions}"), result
     assert result.err.count("\n") == 1
+
+
+@pytest.mark.parametrize(
+    ("pattern", "remedy"),
+    [("cache.sqlite*", "another ending"), ("*.db", "another ending"), ("a.data", "narrow --match"), ("tmp*", None)],
+)
+def test_local_pattern_for_a_database_is_warned_of(workspace, pattern, remedy):
+    node = Node(workspace, "n1")
+    result = run([PROGRAM, "mount", node.mnt, "--data", node.data, "--check", f"--local={pattern}", "--match=*.data"])
+    assert result.code == 0, result
+    assert f"warning: --local '{pattern}'" in result.err and remedy in result.err if remedy else not result.err
