@@ -176,6 +176,9 @@ bool fsd_choices_addresses(struct fsd_job *job)
 				? NULL
 				: fsd_network_http(of[FSD_PLAN_LISTEN],
 						   job->invitation.plan.of[FSD_PLAN_HTTP]);
+	else if (!given->of[FSD_PLAN_HTTP] && of[FSD_PLAN_HTTP])
+		of[FSD_PLAN_HTTP] =
+			fsd_network_http_moved(of[FSD_PLAN_HTTP], before, of[FSD_PLAN_LISTEN]);
 	/* A node that has lost its data directory joins again, also the first one. */
 	if (!members ||
 	    (job->stage == FSD_STAGE_MOVED && fsd_data_disk_has_node(fsd_job_data(job))))

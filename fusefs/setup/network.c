@@ -172,6 +172,22 @@ const char *fsd_network_http(const char *listen, const char *like)
 			      port ? port : own_port + HTTP_OFFSET);
 }
 
+const char *fsd_network_http_moved(const char *http, const char *before, const char *listen)
+{
+	char own[FSD_ADDRESS_SIZE] = "", old[FSD_ADDRESS_SIZE] = "", host[FSD_ADDRESS_SIZE] = "";
+	char errmsg[FSD_ERRMSG_SIZE];
+
+	split(http, own);
+	split(before, old);
+	split(listen, host);
+	if (strcmp(own, old) != 0 || !strcmp(old, host) || !is_private(old) ||
+	    fsd_addr_is_loopback(http))
+		return http;
+	return is_private(host) || try_listen("http", http, false, errmsg) == -EADDRNOTAVAIL
+		       ? fsd_network_http(listen, http)
+		       : http;
+}
+
 bool fsd_network_is_free(const char *option, const char *address, bool is_dialled)
 {
 	char errmsg[FSD_ERRMSG_SIZE];
