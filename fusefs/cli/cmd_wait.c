@@ -7,7 +7,13 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "client/programs.h"
 #include "client/progress.h"
+#include "client/units.h"
+#include "node/paths.h"
+#include "node/process.h"
+#include "scope.h"
+#include "setup/machine.h"
 
 /* ---- progress ----------------------------------------------------------------------------------- */
 
@@ -36,6 +42,57 @@ static void show_catching_up(struct fsd_progress *p, const json_t *status)
 	else if (!strcmp(state, "fetching")) /* release 0.1.0 reports no size */
 		show(p, "snapshot transfer", "files", fsd_client_number(fetch, "files"),
 		     fsd_client_number(fetch, "of_files"));
+}
+
+/* ---- a node that starts ------------------------------------------------------------------------- */
+
+#define START_LOOK_MS 250
+#define DOUBT_LOOKS 8
+
+/* Can fsd_query_open() give its final answer? Only root can query a tiebreaker. */
+static bool has_started(const char *path)
+{
+	struct fsd_query q = {.fd = -1, .overdue_fd = -1};
+	struct fsd_mountinfo node;
+
+	if (fsd_client_names_tiebreaker(path, &node))
+		return fsd_client_pid(node.source) >= 0;
+	snprintf(q.mount.mountpoint, sizeof(q.mount.mountpoint), "%s", path);
+	return fsd_query_is_mounted(&q) || q.is_tiebreaker;
+}
+
+/* `*pid` keeps the `dqlitefs mount` that was found. One that already has the FUSE device is either about to mount or was
+ * unmounted, so it counts only for the first looks. It also opens the device briefly to probe it, hence the second search. */
+static bool is_starting(const char *path, unsigned looks, pid_t *pid)
+{
+	const char state = *pid ? fsd_process_state(*pid) : '\0';
+	AUTO_FREE char *start = NULL;
+	char unit[FSD_UNITS_INSTANCE_SIZE + 32];
+
+	if (!state || state == 'Z')
+		*pid = fsd_programs_mounting(path);
+	if (*pid ||
+	    (looks < DOUBT_LOOKS && (fsd_programs_serving(path) || fsd_programs_mounting(path))))
+		return true;
+	start = fsd_units_start_command(path);
+	snprintf(unit, sizeof(unit), "dqlitefs@%s.service", FSD_UNITS_INSTANCE(path));
+	return start && fsd_machine_has_systemd() && fsd_machine_unit_is_starting(unit);
+}
+
+/* Returns false if the node is still starting at `until_ms`. It does not wait for a node that nothing is about to start. */
+static bool await_start(const char *mountpoint, uint64_t until_ms)
+{
+	char path[PATH_MAX];
+	pid_t pid = 0;
+
+	if (fsd_path_resolve(mountpoint, path))
+		return true;
+	for (unsigned looks = 0; !has_started(path) && is_starting(path, looks, &pid); looks++) {
+		if (rlog_clock_ms() >= until_ms)
+			return false;
+		usleep(START_LOOK_MS * 1000);
+	}
+	return true;
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
@@ -123,9 +180,14 @@ static bool serves(json_t *status)
 	return health != FSD_NO_LEADER && health != FSD_NOT_READY;
 }
 
-static int wait_until(const struct wish *w, struct fsd_query *q)
+static int time_out(const struct wish *w, const char *why)
 {
-	const uint64_t until_ms = rlog_clock_ms() + w->timeout_ms;
+	fsd_complain("timed out after %g s: %s", (double)w->timeout_ms / 1000, why);
+	return FSD_EXIT_FAILED;
+}
+
+static int wait_until(const struct wish *w, struct fsd_query *q, uint64_t until_ms)
+{
 	struct fsd_progress progress;
 	char line[FSD_SHOWN_SIZE];
 	bool is_brief = false;
@@ -146,8 +208,7 @@ static int wait_until(const struct wish *w, struct fsd_query *q)
 			break;
 		usleep(LOOK_MS * 1000);
 	}
-	fsd_complain("timed out after %g s: %s", (double)w->timeout_ms / 1000, line);
-	return FSD_EXIT_FAILED;
+	return time_out(w, line);
 }
 
 int fsd_cmd_wait(int argc, char **argv)
@@ -155,6 +216,7 @@ int fsd_cmd_wait(int argc, char **argv)
 	struct wish w = {.timeout_ms = TIMEOUT_MS};
 	struct fsd_query query;
 	const char *mountpoint;
+	uint64_t until_ms;
 	int c, code;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -167,9 +229,12 @@ int fsd_cmd_wait(int argc, char **argv)
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
+	until_ms = rlog_clock_ms() + w.timeout_ms;
+	if (!await_start(mountpoint, until_ms))
+		return time_out(&w, "the node is still starting: see the daemon log");
 	if (fsd_query_open(&query, mountpoint))
 		return FSD_EXIT_FAILED;
-	code = wait_until(&w, &query);
+	code = wait_until(&w, &query, until_ms);
 	fsd_query_close(&query);
 	return code;
 }

@@ -124,6 +124,15 @@ bool fsd_machine_unit_is_off(const char *unit)
 	       !is_enabled(unit);
 }
 
+bool fsd_machine_unit_is_starting(const char *unit)
+{
+	const char *text;
+
+	run(FSD_WORDS("systemctl", "show", "--property=ActiveState,Job", "--", unit), &text);
+	return strstr(text, "ActiveState=activating\n") ||
+	       (strstr(text, "Job=") && !strstr(text, "Job=\n"));
+}
+
 /* Enabling matters only at the next boot. So one reload at the end does, when the application is up again. */
 static bool change_links(const char *verb, const char *unit)
 {

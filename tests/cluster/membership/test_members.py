@@ -287,6 +287,8 @@ def test_node_that_looks_for_others_ends_with_who_started_it(workspace):
     for command in ("status", "umount"):
         result = run([PROGRAM, command, str(node.mnt)])
         assert result.code == 1 and "is not mounted yet: 'dqlitefs mount', pid " in result.err, result
+    result = run([PROGRAM, "wait", node.mnt, "--timeout=0.1"])
+    assert result.code == 1 and "timed out after 0.1 s: the node is still starting" in result.err, result
     process.kill()
     port = int(node.address.split(":")[1])
 
