@@ -37,7 +37,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: Start it again, or remove it with 'dqlitefs member remove'. Read the end of its daemon log.
+          description: >-
+            Read the end of its daemon log, and start it again, under systemd with 'systemctl start dqlitefs@NAME'. If the
+            machine is gone for good, run 'dqlitefs member remove' on another.
 
       - alert: DqlitefsMemberGone
         expr: min by (job, node, address) (dqlitefs_member_connected) == 0
@@ -54,7 +56,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has only {{ $value }} of the three voters that it needs to survive a failure"
-          description: Mount another node with --join. 'dqlitefs member list' shows the roles.
+          description: >-
+            Add a machine with 'dqlitefs setup --join', or in a cluster made by hand, mount another node with --join.
+            'dqlitefs member list' shows the roles.
 
       - alert: DqlitefsNotReady
         expr: dqlitefs_ready == 0 or dqlitefs_leader_known == 0
@@ -69,7 +73,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was removed from its cluster"
-          description: Unmount it, or mount it again with --join.
+          description: >-
+            If setup made the node, run 'dqlitefs setup MOUNTPOINT --undo' there; 'dqlitefs setup --join' then adds it again.
+            Otherwise unmount it, or mount it again with --join.
 
       - alert: DqlitefsMemberLags
         expr: max by (job, node, address) (dqlitefs_member_missing_entries) > 100
@@ -99,7 +105,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} is damaged on {{ $labels.instance }}, and no other node has a copy"
-          description: Check the disk and mount the node again. If the damage stays, copy the data directory before you restore a backup.
+          description: Check the disk and restart the node. If the damage stays, copy the data directory before you restore a backup.
 
       # The second half covers damage that a node finds at its start, before its first sample.
       - alert: DqlitefsDamageFound

@@ -147,7 +147,7 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
 	if (device[0] && !json_object_get(route, "gateway") && !json_object_get(route, "via"))
 		return 0;
 	fsd_complain("%s lies in none of this machine's networks: choose a free address of the "
-		     "nodes' network, or name the interface with 'device'",
+		     "nodes' network",
 		     a->text);
 	return -ENETUNREACH;
 }

@@ -7,6 +7,8 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "client/units.h"
+#include "scope.h"
 
 static bool is_only_voter(json_t *status)
 {
@@ -32,8 +34,8 @@ static bool may_go(const char *data, bool forced)
 	bool may = status;
 
 	if (may && is_only_voter(status)) {
-		fsd_complain("no other node can become the leader: add one with --join, or run "
-			     "'dqlitefs umount' without draining");
+		fsd_complain("no other node can become the leader: add one with --join, or stop "
+			     "this node without draining");
 		may = false;
 	} else if (may &&
 		   fsd_leave_stops_others(status, "start another node first, or use --force")) {
@@ -49,6 +51,7 @@ int fsd_cmd_drain(int argc, char **argv)
 	bool undone = false, forced = false;
 	struct fsd_mountinfo mount;
 	const char *mountpoint;
+	AUTO_FREE char *stop = NULL;
 	json_t *answer, *leader;
 	int c;
 
@@ -68,8 +71,12 @@ int fsd_cmd_drain(int argc, char **argv)
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	leader = json_object_get(answer, "leader");
+	stop = fsd_units_command("stop", path);
 	if (undone)
 		printf("this node may become the leader again\n");
+	else if (stop)
+		printf("%s is the leader, and this machine can be rebooted, or its node stopped: %s\n",
+		       fsd_client_text(leader, "address", address), fsd_shown(stop, shown));
 	else
 		printf("%s is the leader, and this node can be unmounted: dqlitefs umount %s\n",
 		       fsd_client_text(leader, "address", address),

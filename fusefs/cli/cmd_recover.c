@@ -225,7 +225,9 @@ static int finish(struct recovery *r)
 		return err;
 	}
 	printf("recovered: node %08" PRIx32 " is the only member of the new cluster %016" PRIx64
-	       "\nMount it again. Empty the data directories of the other nodes, and join them with\n"
+	       "\nStart its unit dqlitefs@, or without systemd mount it again. Move the data directories\n"
+	       "of the other nodes aside. If 'dqlitefs setup' made the cluster, run it here again, and\n"
+	       "send its new invitation to each other machine. Otherwise start their nodes with\n"
 	       "--join %s.\n",
 	       r->identity.node, r->identity.cluster, fsd_shown(r->identity.address, address));
 	if (r->identity.is_tiebreaker)

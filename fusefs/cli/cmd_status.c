@@ -583,7 +583,8 @@ static void print_node(json_t *status)
 	print_archives(status);
 	print_disk(status);
 	if (fsd_client_flag(status, "removed"))
-		printf("member   removed; mount it again with --join to add it\n");
+		printf("member   removed; mount it again with --join to add it\n"
+		       "         if setup made it, run 'dqlitefs setup' with --undo, and then with --join\n");
 	print_trouble(status);
 	printf("state    %s\n", fsd_client_text(status, "state", a));
 	if (json_is_string(json_object_get(status, "waits")))

@@ -107,7 +107,8 @@ static enum fsd_health health_of_serving(json_t *status, char line[FSD_SHOWN_SIZ
 	if (stuck_s) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "a request has been stuck for %" PRIu64 " s: check the disk of the data "
-			 "directory; if it works, kill the daemon and mount again",
+			 "directory; if it works, kill the daemon, and mount again unless systemd "
+			 "restarts it",
 			 stuck_s);
 		return FSD_STUCK;
 	}
@@ -146,8 +147,10 @@ enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE])
 	if (fsd_client_flag(status, "partial"))
 		return health_of_serving(status, line);
 	if (fsd_client_flag(status, "removed")) {
-		snprintf(line, FSD_SHOWN_SIZE,
-			 "removed from the cluster: mount it again with --join");
+		snprintf(
+			line, FSD_SHOWN_SIZE,
+			"removed from the cluster: mount it again with --join; "
+			"if setup made it, run 'dqlitefs setup' with --undo, and then with --join");
 		return FSD_REMOVED;
 	}
 	if (!json_is_object(leader) || is_cut_off_from(status, leader)) {
@@ -327,8 +330,8 @@ const char *fsd_status_application_remedy(json_t *status)
 	    count_applications(status, "stopped") <
 		    json_array_size(json_object_get(status, "application")))
 		return "see the output of 'dqlitefs run', as with \"journalctl -u 'dqlitefs-run@*'\"";
-	return "on every node, start its 'dqlitefs run', which reports only with --failover-after "
-	       "or --health, and enable that service; if the application is "
+	return "on every node, start its 'dqlitefs run' and enable that service (with a plain "
+	       "command, it reports only with --failover-after or --health); if the application is "
 	       "gone for good, run 'dqlitefs app forget MOUNTPOINT'";
 }
 

@@ -81,13 +81,18 @@ static bool was_run_by_unit(const char *path)
 	return is_ours;
 }
 
-char *fsd_units_start_command(const char *path)
+char *fsd_units_command(const char *verb, const char *path)
 {
 	AUTO_FREE char *unit = fsd_units_enabled("dqlitefs", path);
 
 	if (!unit && was_run_by_unit(path))
 		unit = unit_word("dqlitefs", path);
-	return unit ? text_of("systemctl start %s", unit) : NULL;
+	return unit ? text_of("systemctl %s %s", verb, unit) : NULL;
+}
+
+char *fsd_units_start_command(const char *path)
+{
+	return fsd_units_command("start", path);
 }
 
 /* setup/job.h explains the record and its stages. */

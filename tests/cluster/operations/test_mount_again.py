@@ -182,7 +182,8 @@ def test_bare_mount_keeps_the_address_from_recover(workspace, machine):
     until("both vote", lambda: [m["role"] for m in machine.status()["members"]] == ["voter"] * 2)
     machine.umount()
     address = f"127.0.0.1:{free_port()}"
-    assert machine.run(PROGRAM, "recover", "--data", machine.data, "--listen", address, "--yes").code == 0
+    result = machine.run(PROGRAM, "recover", "--data", machine.data, "--listen", address, "--yes")
+    assert result.code == 0 and "Start its unit" in result.out and "new invitation" in result.out, result
     machine.mount()
     assert [member["address"] for member in machine.status()["members"]] == [address]
 
@@ -197,7 +198,11 @@ def test_stopped_node_of_a_unit_is_told_that_unit(workspace, role):
         options += ["--role=tiebreaker", f"--join={Node(workspace, 'server').start().address}"]
     of_systemd = {"NOTIFY_SOCKET": str(machine.dir / "none")}
     machine.mount(*options, f"--config=-/etc/dqlitefs/{instance}.conf", env=of_systemd)
+    if role == "tiebreaker":
+        until("it votes", lambda: [m["role"] for m in machine.status()["members"]] == ["voter"] * 2)
+        assert machine.dqlitefs("drain", "--force").out.endswith(start.replace(" start ", " stop "))
     assert machine.dqlitefs("umount", "--force").err.endswith(start)
+    assert machine.dqlitefs("wait", "--timeout=1h", code=1).err.endswith(start)
     assert machine.dqlitefs("status", code=1).err.endswith(start)
     assert f"dqlitefs umount {machine.mnt} && {start}" in machine.mount()
     assert "systemctl" not in machine.dqlitefs("umount", "--force").err  # the last mount was by hand
