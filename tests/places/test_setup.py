@@ -165,6 +165,35 @@ def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
 
 
 @soak
+def test_status_page_follows_a_new_address(app):
+    m, conf = app.machine, app.file("{}.conf")
+    result = app.setup(f"--service {app.name} --mount-option 'local=cache.db*'")
+    assert result.code == 0 and "warning: --local 'cache.db*'" in result.err, result
+    m.sh("ip address add 10.0.0.11/24 dev host0")
+    try:
+        app.must("--listen 10.0.0.11")
+        assert "http = 10.0.0.11:7080" in conf.read_text()
+        app.must("--http 0.0.0.0:7090 --listen 10.0.0.1")
+        app.must("--listen 10.0.0.11")
+        assert "http = 0.0.0.0:7090" in conf.read_text()
+    finally:
+        m.sh("ip address del 10.0.0.11/24 dev host0")
+
+
+@soak
+def test_wait_outlasts_a_queued_start_but_not_a_stopped_unit(app):
+    app.set_up()
+    m, wait_for = app.machine, f"dqlitefs wait {app.quoted} --timeout"
+    m.sh(f"systemctl stop {app.unit('dqlitefs-run')} {app.unit()}")
+    refused(m.run(f"{wait_for} 1h"), "systemctl start")
+    gate = "ExecStart=/bin/sh -c 'until rm /run/open; do sleep 0.1; done'"
+    m.write("/etc/systemd/system/gate.service", f"[Unit]\nBefore={app.unit()}\n[Service]\nType=oneshot\n{gate}\n")
+    m.sh(f"systemctl daemon-reload; systemctl start --no-block gate {app.unit()}")
+    refused(m.run(f"{wait_for} 0.3"), "still starting")
+    m.sh(f"(sleep 1; touch /run/open) & {wait_for} 1h")
+
+
+@soak
 def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
     app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
     result = app.setup(f"--service {app.name}")
@@ -376,6 +405,17 @@ def test_undo_refuses_while_the_application_or_the_majority_would_be_lost(machin
     second.machine.sh("\n".join(line for line in result.err.splitlines() if line.startswith("  ")))
     second.must("--undo")
     second.assert_serves(False, ["old", "new"])
+
+
+@soak
+def test_removed_machine_returns_as_its_status_advises(machines, app):
+    app.set_up()
+    second, _ = joined(machines[1], app)
+    app.machine.sh(f"dqlitefs member remove {app.quoted} {second.status()['address']}")
+    wait("it knows", lambda: "with --undo" in second.machine.run(f"dqlitefs status {app.quoted}").out)
+    second.must("--undo")
+    assert second.join(app).code == 0
+    assert second.sql("SELECT x FROM t") == ["old"]
 
 
 @soak
