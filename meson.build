@@ -131,7 +131,7 @@ custom_target('dqlitefs.bash',
   install: true,
   install_dir: get_option('datadir') / 'bash-completion/completions')
 
-install_data('packaging/prometheus-alerts.yml', 'packaging/grafana-dashboard.json',
+install_data('packaging/prometheus-alerts.yml', 'packaging/grafana-dashboard.json', 'packaging/haproxy.cfg',
   install_dir: get_option('datadir') / 'dqlitefs')
 
 # Messages name pages of the manual as docs/PAGE.md.
