@@ -494,10 +494,10 @@ static void print_pass(const struct drill *d)
 	       seconds(d->handover_ms));
 	for (size_t i = 0; i < d->address_count; i++)
 		printf("the floating address %s has moved too\n", d->addresses[i].text);
-	printf("not checked: %swithout --health, that the application answers\n",
-	       d->address_count
-		       ? ""
-		       : "that clients find it, as this machine has no floating address; and ");
+	/* The reports of `run` do not tell whether it has a health check. */
+	puts("checked: that it has started, and that its --health command passes, if it has one");
+	if (!d->address_count)
+		puts("not checked: that clients find it, as this machine has no floating address");
 }
 
 static void print_result(const struct drill *d, enum result result)
