@@ -50,8 +50,8 @@ void fsd_progress_clear(const struct fsd_progress *p)
 static void print(const struct fsd_progress *p, uint64_t done)
 {
 	const double share = p->total ? (double)done / (double)p->total : 1;
-	const int filled = (int)(share * BAR), shift = p->unit ? 0 : p->total >> 23 ? 20 : 10;
-	const char *unit = p->unit ? p->unit : shift == 20 ? "MiB" : "KiB";
+	const int filled = (int)(share * BAR), shift = p->unit || p->total < 1024 ? 0 : p->total >> 23 ? 20 : 10;
+	const char *unit = p->unit ? p->unit : shift == 20 ? "MiB" : shift ? "KiB" : "bytes";
 
 	if (p->doing)
 		fprintf(stderr, "%s: ", p->doing);

@@ -40,6 +40,11 @@ def on_terminal(workspace, *arguments):
 
 def test_backup_restore_and_verify_name_their_phases_and_totals(workspace, node):
     backup, archive = workspace.base / "backup.tar", workspace.base / "archive"
+    tiny = workspace.base / "tiny.tar.gz"
+    sql(node, "tiny.db", "CREATE TABLE t(x)")
+    phases("backup", node.mnt, tiny)
+    assert phases("restore", tiny, "--check")["checking"] == (tiny.stat().st_size, "bytes")
+    node.path("tiny.db").unlink()
     fill(node, "a.db", 256)
     node.path("text").write_bytes(os.urandom(1 << 20))
     size = node.path("a.db").stat().st_size // 1024

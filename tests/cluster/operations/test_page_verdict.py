@@ -35,7 +35,9 @@ def test_page_is_green_only_with_three_voters_that_answer(workspace):
     cluster = Cluster(workspace, 2, ["--mode=single"])
     serve_http(cluster.nodes)
     leader, follower = cluster.start().nodes
+    sql(leader, "a.db", "CREATE TABLE t(x)")
     page = wait_page(follower, "warn", "a cluster needs three voters")
+    assert ">Commits/s<" in page and ">Delegated to<" not in page
     assert ">Mode single: only the leader writes<" in page and re.search(r">Disk: [\d,.]+ \w+ free of ", page)
     assert "copies   AT RISK: the next failure stops writes: 2 of 2 voters" in leader.text_status()
 
