@@ -457,12 +457,13 @@ static int look(struct archive *a, unsigned wait_ms)
 
 /* ---- a base -------------------------------------------------------------------------------------- */
 
-/* The time of day also counts the time without an archiver. If it is wrong, that costs one base. */
+/* An entry must follow the last base: elections change no file. The time of day also counts the time without an archiver. If it
+ * is wrong, that costs one base. */
 static bool base_is_due(const struct archive *a)
 {
 	if (!a->next || !a->base.at_ms)
 		return rlog_clock_ms() >= a->base_not_before_ms;
-	return a->next > a->base.last + 1 && rlog_clock_ms() >= a->base_not_before_ms &&
+	return a->seam.last > a->base.last && rlog_clock_ms() >= a->base_not_before_ms &&
 	       (fsd_upkeep_base_age_ms(&a->upkeep) >= a->base_every_ms ||
 		a->clock.ms - a->base.at_ms >= (int64_t)a->base_every_ms);
 }

@@ -41,13 +41,20 @@ def test_archiver_that_stopped_before_any_commit_misses_none(workspace):
     assert sql_file(workspace.base / "then" / "app.db", "SELECT sum(x) FROM t") == "3"
 
 
-def test_base_after_a_restart_without_commits_passes_the_check(workspace):
-    node, archiver = start(workspace, "--base-every", "1s")
+def base_after_elections(workspace, *options):
+    """The newest base's index is two elections after its last entry."""
+    node, archiver = start(workspace)
+    assert archiver.end() == 0
     sql(node, "app.db", "INSERT INTO t VALUES(2)")
     restart(node)
     restart(node)
-    index = node.status()["commit_index"]
-    until("a base has the last election", lambda: files(archiver.folder, "base")[-1][0] >= index - 1, 60)
+    archiver = Archiver(workspace, node, archiver.folder, "--base-every", "1ms", *options)
+    until("a base follows the elections", lambda: any(a > b for a, b, _ in files(archiver.folder, "base")), 60)
+    return node, archiver
+
+
+def test_base_after_a_restart_without_commits_passes_the_check(workspace):
+    _, archiver = base_after_elections(workspace)
     moment = time.time()
     archiver.wait_covers(moment)
     assert archiver.end() == 0
@@ -57,3 +64,10 @@ def test_base_after_a_restart_without_commits_passes_the_check(workspace):
     assert (result.code, result.err) == (0, ""), result
     check(archiver.folder)
     assert sql_file(workspace.base / "last" / "app.db", "SELECT sum(x) FROM t") == "3"
+
+
+def test_elections_make_no_base_due(workspace):
+    node, archiver = base_after_elections(workspace)
+    restart(node)
+    archiver.wait_covers(time.time() + 0.5)
+    assert len(files(archiver.folder, "base")) == 2
