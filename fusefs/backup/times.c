@@ -172,7 +172,7 @@ static int add_names(struct scan *s)
 
 		if (a->cluster != s->cluster)
 			continue;
-		s->start = MIN(s->start, a->is_base ? a->first : a->first - 1);
+		s->start = MIN(s->start, a->is_base ? MIN(a->first, a->last) : a->first - 1);
 		if (a->is_base &&
 		    (a->at_ms <= s->ms || !fsd_catalog_part(s->c, s->cluster, a->last + 1)))
 			rv = fsd_log_part_append_mark(&s->all, &label);

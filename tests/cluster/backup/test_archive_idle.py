@@ -4,7 +4,7 @@ import time
 from datetime import datetime
 
 from harness import PROGRAM, Node, run, sql, sql_file, until
-from test_archive import Archiver, files, restore
+from test_archive import Archiver, files, now, restore
 
 
 def start(workspace, *options):
@@ -71,3 +71,18 @@ def test_elections_make_no_base_due(workspace):
     restart(node)
     archiver.wait_covers(time.time() + 0.5)
     assert len(files(archiver.folder, "base")) == 2
+
+
+def sum_at(workspace, archiver, moment):
+    result = restore(archiver.folder, workspace.base / "then", "--to", moment)
+    assert (result.code, result.err) == (0, ""), result
+    return sql_file(workspace.base / "then" / "app.db", "SELECT sum(x) FROM t")
+
+
+def test_idle_time_is_restored_after_the_log_has_expired(workspace):
+    _, archiver = base_after_elections(workspace, "--keep", "1ms")
+    until("the log has expired", lambda: not files(archiver.folder, "log"), 60)
+    moment = now()
+    archiver.wait_covers(time.time())
+    assert archiver.end() == 0
+    assert sum_at(workspace, archiver, moment) == "3"
