@@ -63,6 +63,7 @@ enum trouble { TROUBLE_DAEMON, TROUBLE_DISK, TROUBLE_BASE, TROUBLE_MEMBER, TROUB
 struct seam {
 	uint64_t last; /* the last entry that was taken, or 0 */
 	uint32_t last_hash;
+	uint64_t floor;	    /* the index of a base, up to which no entry is left to take; or 0 */
 	bool is_sure;	    /* the node has the same entry */
 	uint64_t unsure_ms; /* since when that is not known */
 	bool is_parted;	    /* the log is a different one */
@@ -354,7 +355,7 @@ static int miss(struct archive *a)
 		a->next);
 	assert(!a->part.bytes); /* no file spans the gap */
 	a->part.mark_count = 0;
-	a->first = a->next = a->seam.last = 0;
+	a->first = a->next = a->seam.last = a->seam.floor = 0;
 	a->base = (struct fsd_archived){0};
 	a->base_not_before_ms = 0;
 	return 0;
@@ -517,8 +518,8 @@ static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar
 	return rv;
 }
 
-/* Notes the last entry of the newest base, if the node still has it. Without a file of the log, that is the only seam at which a
- * restarted archiver can continue. After a failure, such an archiver leaves a gap before its first base. */
+/* Notes the last entry of the newest base, if the node still has it. Without a later file of the log, that is the only seam at
+ * which a restarted archiver can continue. After a failure, such an archiver leaves a gap before its first base. */
 static void save_seam(const struct archive *a)
 {
 	const uint64_t index = a->base.first;
@@ -549,6 +550,9 @@ static void load_seam(struct archive *a)
 	snprintf(name, sizeof(name), SEAM, a->cluster);
 	seam = fsd_archive_read_json(a->dir_fd, name);
 	if (!a->base.at_ms || fsd_number_of(json_array_get(seam, 0)) != (uint64_t)a->base.at_ms)
+		return;
+	a->seam.floor = a->base.first;
+	if (fsd_number_of(json_array_get(seam, 1)) <= a->seam.last)
 		return;
 	a->seam.last = fsd_number_of(json_array_get(seam, 1));
 	a->seam.last_hash = (uint32_t)fsd_number_of(json_array_get(seam, 2));
@@ -599,6 +603,7 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 	if (!rv) {
 		assert(a->next > file.last && !a->part.bytes); /* its entries are in files */
 		a->base = file;
+		a->seam.floor = file.first;
 		fsd_stamp_remove(a->dir_fd, &gap); /* if it stays, it costs a base */
 	}
 	return rv;
@@ -665,13 +670,14 @@ static int find_position(struct archive *a)
 	const struct fsd_mark *idle = &a->idle.mark;
 	struct fsd_catalog c = {0};
 	const int rv = fsd_catalog_add_directory(&c, a->dir_fd);
+	uint64_t last;
 
 	a->base = (struct fsd_archived){0};
 	a->clock = (struct reading){0};
 	a->idle = a->previous_idle = (struct fsd_stamp){.cluster = a->cluster};
 	a->origin = a->recorded = (struct fsd_origin){0};
 	a->has_origin_stamp = false;
-	a->seam.last = a->members_ms = 0;
+	a->seam.last = a->seam.floor = a->members_ms = 0;
 	fsd_catalog_sort(&c);
 	for (size_t i = 0; !rv && i < c.file_count; i++)
 		if (c.files[i].cluster == a->cluster)
@@ -681,19 +687,19 @@ static int find_position(struct archive *a)
 			recall_stamp(a, &c.stamps[i]);
 	a->is_inherited = !a->has_origin_stamp && fsd_catalog_base(&c, a->cluster, UINT64_MAX);
 	fsd_catalog_clear(&c);
-	if (!a->seam.last)
-		load_seam(a);
+	load_seam(a);
 	/* Without a last entry, nothing tells whether the log is that of the base. */
 	if (!a->seam.last)
 		a->base = (struct fsd_archived){0};
-	a->first = a->next = a->seam.last ? a->seam.last + 1 : 0;
+	/* After a first base, the idle marks have its index, which may be that of an election. They must not go back. */
+	last = idle->index <= a->seam.floor ? MAX(idle->index, a->seam.last) : a->seam.last;
+	a->first = a->next = a->seam.last ? last + 1 : 0;
 	if (idle->index && idle->index >= a->clock.index) {
 		a->clock.ms = MAX(idle->from_ms, idle->to_ms);
 		a->clock.asked_ms = fsd_stamp_seen_ms(a->dir_fd, &a->idle);
 	}
 	/* The next file keeps what was known of the time after the last one. */
-	return a->seam.last && idle->index == a->seam.last ? fsd_log_part_add_mark(&a->part, idle)
-							   : rv;
+	return a->seam.last && idle->index == last ? fsd_log_part_add_mark(&a->part, idle) : rv;
 }
 
 /* The node may be another one by now, and of another cluster. */

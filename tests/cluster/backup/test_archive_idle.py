@@ -1,8 +1,10 @@
 """An archive has no gap where the cluster only restarted, or elected a leader."""
 
+import shutil
 import time
 from datetime import datetime
 
+import pytest
 from harness import PROGRAM, Node, run, sql, sql_file, until
 from test_archive import Archiver, files, now, restore
 
@@ -86,3 +88,59 @@ def test_idle_time_is_restored_after_the_log_has_expired(workspace):
     archiver.wait_covers(time.time())
     assert archiver.end() == 0
     assert sum_at(workspace, archiver, moment) == "3"
+
+
+def first_base_after_elections(workspace):
+    """The data directory from before the elections is copied to `earlier`."""
+    node, archiver = start(workspace)  # its first report is an entry too
+    assert archiver.end() == 0
+    shutil.rmtree(archiver.folder)
+    node.stop()
+    assert run(["cp", "-a", node.data, workspace.base / "earlier"]).code == 0
+    node.start()
+    restart(node)
+    restart(node)
+    archiver = Archiver(workspace, node, archiver.folder)
+    archiver.wait_base()
+    return node, archiver
+
+
+@pytest.mark.parametrize("commits", [False, True])
+def test_restarted_archiver_keeps_the_idle_time_after_its_first_base(workspace, commits):
+    node, archiver = first_base_after_elections(workspace)
+    archiver.wait_covers(time.time())
+    moment = now()
+    archiver.wait_covers(time.time())
+    assert archiver.end() == 0
+    if commits:
+        sql(node, "app.db", "INSERT INTO t VALUES(2)")
+    archiver = Archiver(workspace, node, archiver.folder)
+    archiver.wait_covers(time.time() + 1.5)
+    if not commits:
+        moment = now()
+        archiver.wait_covers(time.time())
+    assert archiver.end() == 0
+    check(archiver.folder)
+    assert sum_at(workspace, archiver, moment) == "1"
+
+
+def test_archiver_continues_after_the_base_that_ends_a_gap(workspace):
+    node = Node(workspace, "idle", options=["--log-size", "4M"]).start()
+    sql(node, "app.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    archiver = Archiver(workspace, node, workspace.base / "archive")
+    archiver.wait_base()
+    sql(node, "big.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    assert archiver.end() == 0
+    restart(node)  # ends the base's hold on the log
+
+    def is_compacted():
+        sql(node, "big.db", "UPDATE t SET x = randomblob(1000000)")
+        return node.status()["log"]["first_index"] > files(archiver.folder, "log")[-1][1] + 1
+
+    until("the log is compacted", is_compacted, 60)
+    sql(node, "app.db", "INSERT INTO t VALUES(2)")
+    for _ in range(2):
+        archiver = Archiver(workspace, node, archiver.folder)
+        archiver.wait_covers(time.time())
+        assert archiver.end() == 0
+    assert archiver.log.read_text().count("was compacted") == 1
