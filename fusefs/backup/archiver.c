@@ -368,6 +368,18 @@ static void hang_up(struct archive *a)
 	a->trusted_ms = rlog_clock_ms() + TOUCH_MS;
 }
 
+/* Ends the archiver, because the node has a different log. Returns 0. */
+static int part_ways(struct archive *a)
+{
+	fsd_log('E',
+		"the cluster was restored to an earlier state than the archive holds: archive to "
+		"another directory entry=%" PRIu64,
+		a->seam.last);
+	a->seam.is_sure = false;
+	a->seam.is_parted = a->is_to_end = true;
+	return 0;
+}
+
 /* Compares the last entry with the node's. They differ if all nodes were reset to an earlier state. 1: they are equal, and `log`
  * continues after that entry; 0: they differ, or the node does not have the entry yet; -errno. */
 static int compare_last(struct archive *a, struct wrep_feed_log *log)
@@ -391,14 +403,17 @@ static int compare_last(struct archive *a, struct wrep_feed_log *log)
 		entry.index == a->seam.last && fsd_archive_hash(&entry) == a->seam.last_hash;
 	log->entries += at;
 	log->bytes -= at;
-	if (a->seam.is_sure)
-		return 1;
-	fsd_log('E',
-		"the cluster was restored to an earlier state than the archive holds: archive to "
-		"another directory entry=%" PRIu64,
-		a->seam.last);
-	a->seam.is_parted = a->is_to_end = true;
-	return 0;
+	return a->seam.is_sure ? 1 : part_ways(a);
+}
+
+/* Has the node an entry where the base's log had only an election? A restore would skip it. */
+static bool is_below_floor(const struct archive *a, const struct wrep_feed_log *log)
+{
+	struct rlog_kept entry;
+	size_t at = 0;
+
+	return wrep_feed_entry(log->entries, log->bytes, &at, &entry) > 0 &&
+	       entry.index <= a->seam.floor;
 }
 
 static int take(struct archive *a, const struct wrep_feed_log *log, uint64_t asked_ms)
@@ -448,7 +463,7 @@ static int look(struct archive *a, unsigned wait_ms)
 	if (!rv)
 		rv = a->seam.is_sure ? 1 : compare_last(a, &log);
 	if (rv > 0)
-		rv = take(a, &log, asked_ms);
+		rv = is_below_floor(a, &log) ? part_ways(a) : take(a, &log, asked_ms);
 	if (rv) {
 		hang_up(a);
 		return tell(a, TROUBLE_DAEMON, rv);

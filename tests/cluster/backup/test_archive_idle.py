@@ -144,3 +144,16 @@ def test_archiver_continues_after_the_base_that_ends_a_gap(workspace):
         archiver.wait_covers(time.time())
         assert archiver.end() == 0
     assert archiver.log.read_text().count("was compacted") == 1
+
+
+def test_commit_at_the_index_of_an_archived_election_shows_a_reset(workspace):
+    node, archiver = first_base_after_elections(workspace)
+    assert archiver.end() == 0
+    node.stop()
+    shutil.rmtree(node.data)
+    (workspace.base / "earlier").rename(node.data)
+    node.start()
+    sql(node, "app.db", "INSERT INTO t VALUES(2)")
+    archiver = Archiver(workspace, node, archiver.folder)
+    assert archiver.process.wait(10) == 1
+    assert "restored to an earlier state" in archiver.log.read_text()
