@@ -151,7 +151,9 @@ static bool check_network(struct fsd_job *job)
 	if (differs(job, FSD_PLAN_LISTEN) &&
 	    !fsd_network_is_free("listen", of[FSD_PLAN_LISTEN], !of[FSD_PLAN_ADVERTISE]))
 		return false;
-	if (differs(job, FSD_PLAN_HTTP) && !fsd_network_is_free("http", of[FSD_PLAN_HTTP], false))
+	if (differs(job, FSD_PLAN_HTTP) &&
+	    !fsd_network_http_is_free(of[FSD_PLAN_HTTP],
+				      is_new(job) ? NULL : job->record.of[FSD_PLAN_HTTP]))
 		return false;
 	return !is_new(job) || !of[FSD_PLAN_JOIN] || fsd_network_reaches(of[FSD_PLAN_JOIN]);
 }

@@ -195,6 +195,26 @@ bool fsd_network_is_free(const char *option, const char *address, bool is_dialle
 	return !try_listen(option, address, is_dialled, errmsg) || fsd_setup_fail("%s", errmsg);
 }
 
+bool fsd_network_http_is_free(const char *http, const char *before)
+{
+	char host[FSD_ADDRESS_SIZE], errmsg[FSD_ERRMSG_SIZE];
+	const char *hosts[HOSTS_MAX + 1] = {"127.0.0.1"};
+	const long port = split(http, host);
+
+	if (!before || split(before, host) != port ||
+	    (fsd_addr_is_dialable(http) && fsd_addr_is_dialable(before)) ||
+	    try_listen("http", http, false, errmsg) != -EADDRINUSE)
+		return fsd_network_is_free("http", http, false);
+	if (!fsd_addr_is_dialable(before))
+		return true;
+	/* The node has the port on one address. Another program may have it on another. */
+	for (unsigned i = 1 + find_hosts(AF_INET, hosts + 1); i--;)
+		if (!fsd_addr_same(with_port(hosts[i], port), before) &&
+		    !fsd_network_is_free("http", with_port(hosts[i], port), false))
+			return false;
+	return true;
+}
+
 /* ---- the members -------------------------------------------------------------------------------- */
 
 const char *fsd_network_others(const char *members, const char *own)

@@ -19,6 +19,8 @@ const char *fsd_network_http_moved(const char *http, const char *before, const c
 
 /* Can the node listen at `address`, the value of --`option`? False after a line. */
 bool fsd_network_is_free(const char *option, const char *address, bool is_dialled);
+/* The same for --http. The node may still listen at `before`, unless that is NULL, and will give that address up. */
+bool fsd_network_http_is_free(const char *http, const char *before);
 
 /* `members` without `own`; "" if none is left. */
 const char *fsd_network_others(const char *members, const char *own);

@@ -181,6 +181,20 @@ def test_status_page_follows_a_new_address(app):
 
 
 @soak
+def test_status_page_keeps_its_port_on_all_interfaces_and_back(app):
+    app.set_up()
+    m = app.machine
+    listener = "import socket, time; s = socket.create_server((\"127.0.0.1\", 7080)); time.sleep(600)"
+    m.sh(f"systemd-run --unit other /usr/bin/python3 -c '{listener}'")
+    wait("another program has that port on loopback", lambda: "0100007F:1BA8" in m.run("cat /proc/net/tcp").out)
+    refused(app.setup("--http 0.0.0.0:7080"), "127.0.0.1:7080 is in use")
+    m.sh("systemctl stop other")
+    for address in "0.0.0.0:7080", "10.0.0.1:7080":
+        app.must(f"--http {address}")
+        assert f"http = {address}" in app.file("{}.conf").read_text()
+
+
+@soak
 def test_wait_outlasts_a_queued_start_but_not_a_stopped_unit(app):
     app.set_up()
     m, wait_for = app.machine, f"dqlitefs wait {app.quoted} --timeout"
