@@ -616,6 +616,7 @@ class Node:
         """Starts the daemon and returns at once."""
         assert os.access(self.program, os.X_OK), f"{self.program} is missing: run scripts/setup"
         assert self.process is None or self.process.poll() is not None, f"{self} runs already"
+        self.paused = False
         # It must not outlive a test run that was killed.
         command = ["setpriv", "--pdeathsig=KILL", *self.prefix, *self.command(join)]
         with open(self.stderr_path, "ab") as err:
