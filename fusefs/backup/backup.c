@@ -79,6 +79,7 @@ struct backup {
 	json_t *firsts;		/* hard_links.h */
 	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
+	bool is_half_restored;	/* a restore was unfinished at some time of the backup */
 	int result;		/* for which a walk was stopped */
 	json_t *local;		/* the patterns of local files */
 	uint64_t index, rate, begun_ms;
@@ -912,6 +913,7 @@ static int pack_copy(struct backup *b, const struct fsd_restored *copied)
 	b->rate = 0; /* the node is not read any more */
 	b->index = copied->index;
 	b->has_torn_database = copied->has_torn_database;
+	b->is_half_restored |= copied->restore_began_s != 0;
 	if (!rv)
 		rv = begin_tar(b, b->file_bytes + b->database_bytes);
 	if (!rv)
@@ -1054,11 +1056,35 @@ static int check_name(const char *file)
 	return 0;
 }
 
+static bool has_content(const char *file)
+{
+	struct stat st;
+
+	if (!strcmp(file, "-") || stat(file, &st))
+		return false;
+	return S_ISREG(st.st_mode) ? st.st_size > 0 : S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode);
+}
+
+/* The file may be the very backup that the unfinished restore needs. 0, or -EEXIST after a line. */
+static int spare_earlier_backup(struct backup *b, const char *file, bool would_replace)
+{
+	b->is_half_restored |= fsd_is_half_restored(b->data);
+	if (!b->is_half_restored || !would_replace)
+		return 0;
+	fsd_complain(FSD_HALF_RESTORED ", and %s is unchanged: finish the restore as 'dqlitefs "
+				       "status' advises, or give a new name for a rescue copy",
+		     file);
+	return -EEXIST;
+}
+
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,
 		   struct fsd_backed_up *out)
 {
-	int rv = fsd_output_open(&b->output, file, mount);
+	int rv = spare_earlier_backup(b, file, has_content(file));
 
+	if (rv)
+		return rv;
+	rv = fsd_output_open(&b->output, file, mount);
 	if (!rv)
 		rv = check_name(file);
 	fsd_raise_descriptor_limit(); /* each database takes some */
@@ -1075,8 +1101,17 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 			     "start the node again, and repeat the command",
 			     mount->mountpoint, b->output.shown,
 			     fsd_output_can_rewind(&b->output) ? "unchanged" : "incomplete");
+	if (!rv) /* a restore may have begun meanwhile */
+		rv = spare_earlier_backup(b, file,
+					  fsd_output_can_rewind(&b->output) && has_content(file));
 	if (!rv)
 		rv = fsd_output_commit(&b->output);
+	if (!rv && b->is_half_restored) {
+		fsd_complain(FSD_HALF_RESTORED
+			     ": %s has them, but only as a rescue copy; keep your earlier backups",
+			     b->output.shown);
+		rv = -EUCLEAN;
+	}
 	if (!rv)
 		summarize(b, out);
 	clear(b);

@@ -22,6 +22,7 @@
 #include "backup/top.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/health.h"
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
@@ -603,6 +604,33 @@ static int export_hard_link(struct copy *c, struct fsd_entry *e, const struct fs
 	return rv;
 }
 
+static int is_any_name(void *unused, const char *name)
+{
+	return 1;
+}
+
+/* Returns the command's exit code. The earlier copy may be what an unfinished restore or import needs. */
+static int export_all(struct copy *c, int from_fd, int to_fd)
+{
+	const bool is_half_restored = fsd_is_half_restored(c->data);
+	int code;
+
+	if (is_half_restored && fsd_each_name(to_fd, is_any_name, NULL)) {
+		fsd_complain(FSD_HALF_RESTORED
+			     ", and %s is unchanged: finish the restore as 'dqlitefs status' "
+			     "advises, or give a new directory for a rescue copy",
+			     c->to);
+		return FSD_EXIT_FAILED;
+	}
+	code = copy_all(c, from_fd, to_fd);
+	if (!is_half_restored && !fsd_is_half_restored(c->data))
+		return code;
+	fsd_complain(FSD_HALF_RESTORED
+		     ": %s has them, but only as a rescue copy; keep your earlier backups",
+		     c->to);
+	return FSD_EXIT_FAILED;
+}
+
 int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 {
 	struct copy c = {.from = mount->mountpoint,
@@ -626,7 +654,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir)
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
 		return check_roots(&c, from_fd, to_fd) ? FSD_EXIT_FAILED
-						       : copy_all(&c, from_fd, to_fd);
+						       : export_all(&c, from_fd, to_fd);
 	fsd_complain("another command writes to %s: wait until it has ended, or give another "
 		     "directory",
 		     dir);
@@ -832,11 +860,6 @@ static int open_source(const char *dir, const char *mountpoint)
 				? "give the directory that holds the files; 'dqlitefs restore' reads a backup"
 				: "give the directory that holds the application's files");
 	return fd;
-}
-
-static int is_any_name(void *unused, const char *name)
-{
-	return 1;
 }
 
 static int is_of_another_user(void *dir_fd, const char *name)

@@ -1367,7 +1367,10 @@ static int restore_into_directory(const struct fsd_restore_options *a)
 	if (fsd_restore_moment(&a->request, a->target, &restored))
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(a->request.progress);
-	is_half_restored(&restored); /* no application starts on a directory by itself */
+	if (is_half_restored(&restored)) {
+		fsd_complain("%s has those files, but only as a rescue copy", a->target);
+		return FSD_EXIT_FAILED;
+	}
 	if (a->mode == FSD_RESTORE_FORCE)
 		fsd_complain("%s is not a dqlitefs mount, so no cluster has got these files",
 			     a->target);

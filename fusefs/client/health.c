@@ -391,10 +391,13 @@ void fsd_warn_of_doubtful_copy(const char *data)
 		fsd_complain(
 			"this node does not reach a majority of the voters: the copy holds what "
 			"this node has, and other nodes may have committed more");
-	if (fsd_client_says(json_object_get(status, "maintenance"), "reason", "restore"))
-		fsd_complain("a restore or an import is running or did not finish, so the copy may "
-			     "be half old "
-			     "and half new: see 'dqlitefs status'");
+}
+
+bool fsd_is_half_restored(const char *data)
+{
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
+
+	return fsd_client_says(json_object_get(status, "maintenance"), "reason", "restore");
 }
 
 bool fsd_is_in_touch(const char *data)

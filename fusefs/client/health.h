@@ -46,8 +46,13 @@ json_t *fsd_status_database(json_t *status, const char *name);
 const char *fsd_status_tls_warning(json_t *tls);
 
 /* Prints a line on stderr if the node with the data directory `data` is cut off from a majority of the voters, so that a copy
- * may lack the newest commits; and one if a restore has not finished. */
+ * may lack the newest commits. */
 void fsd_warn_of_doubtful_copy(const char *data);
+
+/* Is a restore or an import unfinished on that node? Then a copy of its files replaces nothing, and is no success. */
+bool fsd_is_half_restored(const char *data);
+#define FSD_HALF_RESTORED \
+	"a restore or an import is running or did not finish, so the files may be half old and half new"
 
 /* Prints a line on stderr if copies lack extended attributes, because the node was mounted without --xattrs. */
 void fsd_warn_of_hidden_xattrs(const char *data);

@@ -414,6 +414,18 @@ static bool leave_alone(struct fsd_job *job)
 	return true;
 }
 
+static bool may_dissolve(const struct fsd_job *job)
+{
+	if (fsd_is_half_restored(fsd_job_data(job)))
+		return fsd_setup_fail(FSD_HALF_RESTORED
+				      ": repeat that command, or accept the files as they are "
+				      "with '%s --force'; then undo again",
+				      fsd_job_command(job, "app start"));
+	return job->stage == FSD_STAGE_EXPORTING ||
+	       fsd_directory_can_be_copied(job->mountpoint,
+					   fsd_setup_text("%s" EXPORT_SUFFIX, job->mountpoint), 0);
+}
+
 static bool leave_or_dissolve(struct fsd_job *job)
 {
 	const char *why = "the node does not answer: start it, or add --force to drop its data";
@@ -431,12 +443,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 		if (!why && count_members(status) > 1)
 			return leave(job);
 		if (!why)
-			return (job->stage == FSD_STAGE_EXPORTING ||
-				fsd_directory_can_be_copied(job->mountpoint,
-							    fsd_setup_text("%s" EXPORT_SUFFIX,
-									   job->mountpoint),
-							    0)) &&
-			       dissolve(job);
+			return may_dissolve(job) && dissolve(job);
 		usleep(LOOK_US);
 	}
 	if (job->stage == FSD_STAGE_MOVING) /* it has never had the cluster's data */

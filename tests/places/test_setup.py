@@ -276,6 +276,22 @@ def test_other_writers_stop_the_move_and_the_export(app):
 
 
 @soak
+def test_undo_refuses_half_a_restore(app):
+    app.set_up()
+    app.machine.sh(f"dqlitefs backup {app.quoted} /srv/half.tar")
+    restore = f"dqlitefs restore /srv/half.tar {app.quoted} --force"
+    for number in itertools.count(1):
+        assert was_killed(app.machine.run(f"{killed_at('connect', number)} {restore}"))
+        if app.status()["maintenance"]:
+            break
+    for options in ("--undo", "--undo --force"):
+        refused(app.setup(options), "half old and half new")
+    app.machine.sh(restore)
+    app.must("--undo")
+    app.assert_serves(False)
+
+
+@soak
 def test_application_that_never_gets_healthy_is_no_success(app):
     app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
     refused(app.setup(f"--service {app.name}"), "does not run on the mount")

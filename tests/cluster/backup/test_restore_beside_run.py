@@ -105,9 +105,17 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     assert "MAINTENANCE: a restore began" in node.text_status()
     archiver.wait_has(node.status()["commit_index"])
     archiver.end()
-    for words in ("backup", node.mnt, workspace.base / "b.tar"), ("restore", archive, workspace.base / "directory"):
-        result = dqlitefs(*words)
-        assert result.code == 0 and "half old and half new" in result.err, result
+    good, rescue, exported = backup.read_bytes(), workspace.base / "b.tar", workspace.base / "exported"
+    fails("is unchanged", "backup", node.mnt, backup)
+    assert backup.read_bytes() == good
+    fails("only as a rescue copy", "backup", node.mnt, rescue)
+    succeeds("restore", rescue, "--check")
+    fails("only as a rescue copy", "restore", archive, workspace.base / "directory")
+    fails("only as a rescue copy", "export", node.mnt, exported)
+    assert (workspace.base / "directory/z.db").exists() and (exported / "z.db").exists()
+    (exported / "a.db").write_text("earlier")
+    fails("is unchanged", "export", node.mnt, exported)
+    assert (exported / "a.db").read_text() == "earlier"
     fails("choose a time before", "restore", archive, node.mnt, "--force")
     late = Archiver(workspace, node, workspace.base / "late")  # its base lies within the restore
     late.wait_base()
@@ -117,6 +125,16 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     succeeds("restore", archive, node.mnt, "--force", "--to", str(before))
     assert [sql(node, name, "SELECT x FROM t") for name in ("a.db", "z.db")] == ["new", "new"]
     assert node.status()["maintenance"] is None
+
+
+def test_backup_replaces_nothing_if_a_restore_begins_meanwhile(workspace, node, kill_at):
+    backup = backup_of_two_databases(workspace, node)
+    good = backup.read_bytes()
+    with halfway(workspace, kill_at, "backup", node.mnt, backup) as process:
+        with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
+            restore.kill()
+    assert "is unchanged" in process.communicate()[1] and process.returncode == 1
+    assert backup.read_bytes() == good
 
 
 def test_careless_restore_gets_the_right_command(workspace, shared_node):
