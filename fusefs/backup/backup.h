@@ -71,6 +71,7 @@ struct fsd_restore_request {
 	struct fsd_moment moment;
 	struct fsd_progress *progress; /* or NULL */
 	const char *only;	       /* the one path to restore, or NULL */
+	const char *target_data;       /* the data directory of a target that is a mount, or NULL */
 	const char *empty_data;	       /* the data directory of a target without files, or NULL */
 	bool may_be_empty;	       /* an archive without any file gives -ENODATA, and no line */
 };

@@ -91,8 +91,15 @@ static int lacks_base(struct fsd_choice *c)
 
 static int name_lines(struct fsd_choice *c)
 {
-	for (size_t i = 0; i < MIN(c->lines->count, LINES_SHOWN); i++)
-		refuse(c, "%s --line %08" PRIx32, i ? " or" : ": give", c->lines->all[i].id);
+	char when[FSD_TIME_SIZE];
+
+	for (size_t i = 0; i < MIN(c->lines->count, LINES_SHOWN); i++) {
+		const struct fsd_line *line = &c->lines->all[i];
+
+		refuse(c, "%s --line %08" PRIx32, i ? " or" : ": give", line->id);
+		if (line->last_ms)
+			refuse(c, " (until %s)", fsd_time_text(line->last_ms, when));
+	}
 	return refuse(c, "; --spans shows all lines, and where they fork");
 }
 
@@ -267,7 +274,7 @@ int fsd_choose(struct fsd_choice *c, const struct fsd_moment *moment,
 	const struct fsd_lines *lines = c->lines;
 
 	c->refusal[0] = '\0';
-	c->line = moment->has_line ? fsd_lines_get(lines, moment->line) : NULL;
+	c->line = moment->has_line ? fsd_lines_get(lines, moment->line) : c->fallback;
 	for (size_t i = 0; !moment->has_line && i < lines->count; i++)
 		if (!fsd_line_rivals(lines, &lines->all[i]))
 			c->line = &lines->all[i];

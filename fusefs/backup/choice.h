@@ -12,6 +12,7 @@
 struct fsd_choice {
 	const struct fsd_catalog *catalog;
 	const struct fsd_lines *lines;
+	const struct fsd_line *fallback; /* is taken if no line continues all others; or NULL */
 
 	/* The results. The catalog has the parts of the log from the base up to the entry. */
 	const struct fsd_line *line;

@@ -121,6 +121,34 @@ size_t fsd_line_rivals(const struct fsd_lines *lines, const struct fsd_line *lin
 	return rivals;
 }
 
+static bool is_or_continues(const struct fsd_line *line, const struct fsd_line *other)
+{
+	while (line != other && fsd_line_continues_parent(line))
+		line = line->parent;
+	return line == other;
+}
+
+static bool has_replaced_rivals(const struct fsd_lines *lines, const struct fsd_line *line,
+				int64_t ms)
+{
+	const struct fsd_line *first = line;
+
+	while (fsd_line_continues_parent(first))
+		first = first->parent;
+	for (const struct fsd_line *l = lines->all; l < lines->all + lines->count; l++)
+		if (!is_or_continues(line, l) && (!l->last_ms || l->last_ms >= first->first_ms))
+			return false;
+	return first->first_ms <= ms;
+}
+
+const struct fsd_line *fsd_lines_successor(const struct fsd_lines *lines, int64_t ms)
+{
+	for (size_t i = 0; i < lines->count; i++)
+		if (has_replaced_rivals(lines, &lines->all[i], ms))
+			return &lines->all[i];
+	return NULL;
+}
+
 const char *fsd_line_text(const struct fsd_line *line, char out[FSD_LINE_TEXT_SIZE])
 {
 	const char *verb = !line->parent		      ? "descends from"

@@ -31,6 +31,9 @@ struct fsd_line *fsd_lines_get(const struct fsd_lines *lines, uint32_t id);
 bool fsd_line_continues_parent(const struct fsd_line *line);
 /* The number of other lines that `line` does not continue. A plain restore needs a line that has none. */
 size_t fsd_line_rivals(const struct fsd_lines *lines, const struct fsd_line *line);
+/* The line that had replaced all its rivals by the time `ms`: it began, with the parents that it continues, before that time and
+ * after the last time of each rival. NULL if there is none. */
+const struct fsd_line *fsd_lines_successor(const struct fsd_lines *lines, int64_t ms);
 
 #define FSD_LINE_TEXT_SIZE 160
 /* "line 0a1b2c3d forks from 4e5f6a7b at log index 12". Returns `out`. */

@@ -76,18 +76,38 @@ struct plan {
 	int64_t from_ms;  /* when the chosen entry had been committed */
 };
 
-/* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
- * other, is no rival. 0 or -ENOMEM. */
-static int drop_empty_line(struct plan *p, const char *data)
+/* The line of the cluster of that data directory, or NULL. */
+static const struct fsd_line *own_line(const struct plan *p, const char *data)
 {
 	AUTO_CLOSE const int data_fd = open(data, O_PATH | O_CLOEXEC);
 	AUTO_CLOSE const int fd = openat(data_fd, FSD_STATE_DIR, O_RDONLY | O_CLOEXEC);
 	struct fsd_identity identity = {0};
-	const struct fsd_line *own = NULL;
 	char errmsg[FSD_ERRMSG_SIZE];
 
-	if (p->lines.count > 1 && !fsd_identity_read(fd, &identity, errmsg))
-		own = fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
+	if (fsd_identity_read(fd, &identity, errmsg))
+		return NULL;
+	return fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
+}
+
+/* A cluster that was set up again finds its predecessor's files in the archive, and a time tells the two apart. They may also be of
+ * two applications, so a mount gets no line but its own. Returns NULL if the user has to choose, or if there is no choice. */
+static const struct fsd_line *line_of_time(const struct plan *p, const char *target_data)
+{
+	const struct fsd_line *line = NULL;
+
+	if (p->moment->kind == FSD_MOMENT_TIME && !p->moment->has_line)
+		line = fsd_lines_successor(&p->lines, p->moment->ms);
+	if (!line || !fsd_line_rivals(&p->lines, line))
+		return NULL;
+	return !target_data || line == own_line(p, target_data) ? line : NULL;
+}
+
+/* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
+ * other, is no rival. 0 or -ENOMEM. */
+static int drop_empty_line(struct plan *p, const char *data)
+{
+	const struct fsd_line *own = p->lines.count > 1 ? own_line(p, data) : NULL;
+
 	if (!own || own->origin.fork)
 		return 0;
 	for (size_t i = 0; i < p->lines.count; i++)
@@ -118,6 +138,7 @@ static int open_plan(struct plan *p, const struct fsd_restore_request *request)
 		fsd_complain("out of memory");
 		return -ENOMEM;
 	}
+	p->choice.fallback = line_of_time(p, request->target_data);
 	if (p->lines.count)
 		return 0;
 	if (faccessat(p->source.dir_fd, FSD_TAR_LIST, F_OK, 0))
@@ -161,6 +182,10 @@ static int choose(struct plan *p)
 	const int rv = explain(p, fsd_choose(&p->choice, p->moment, &reader));
 	char text[FSD_LINE_TEXT_SIZE];
 
+	if (!rv && p->choice.fallback)
+		fsd_complain("that time lies in line %08" PRIx32
+			     ", which began after the archive's other clusters had ended",
+			     p->choice.line->id);
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",
 			     fsd_line_text(p->choice.line, text));

@@ -1452,6 +1452,7 @@ static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, 
 	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
 	if (mount_fd < 0)
 		return FSD_EXIT_FAILED;
+	a->request.target_data = r->mount.source;
 	if (if_empty)
 		return release(r, restore_if_empty(r, a));
 	return is_archive ? restore_archive(r, &a->request)

@@ -147,6 +147,24 @@ def test_trial_copy_and_unrelated_cluster_must_be_named(workspace, node, store):
     assert restore(store, stranger.mnt, "--line", "123").code == 2
 
 
+def test_time_chooses_the_cluster_that_was_set_up_again_but_not_for_another_mount(workspace, node, clock, store):
+    again = start(workspace, "again")
+    insert(node, "previous")
+    with Archiving(node, store) as archiver:
+        before = archiver.moment(clock)
+    insert(again, "good")
+    with Archiving(again, store) as archiver:
+        then = archiver.moment(clock)
+        archiver.commit("mistake")
+    assert rows(store, "--to", then) == "good"
+    assert "(until " in refusal(store) and "--line" in refusal(store, "--to", before)
+    assert "give --line" in restore(store, node.mnt, "--to", then, "--force").err
+    assert restore(store, again.mnt, "--to", then, "--force").code == 0
+    assert [sql(each, "a.db", "SELECT group_concat(x) FROM t") for each in (node, again)] == ["previous", "good"]
+    archive_row(node, store, "still alive")
+    assert "give --line" in refusal(store, "--to", then)
+
+
 def test_idle_production_and_its_trial_both_warn(workspace, store):
     production, trial = start(workspace, "production"), start(workspace, "trial")
     upload = ["--command", f'cp "$1" {store}', "--list", f"ls {store}"]
