@@ -2,6 +2,7 @@
 #include "setup/await.h"
 
 #include <string.h>
+#include "backup/upkeep.h"
 #include "client/client.h"
 #include "client/failover.h"
 #include "client/health.h"
@@ -124,7 +125,9 @@ bool fsd_await_archive(struct fsd_job *job)
 		json_t *own = entry_of(status, "archives", "directory", name);
 
 		runs = fsd_client_flag(own, "running");
-		if (runs && json_is_string(json_object_get(own, "problem"))) {
+		/* Beside another cluster's files the archive works, and a warning follows. */
+		if (runs && json_is_string(json_object_get(own, "problem")) &&
+		    !fsd_client_says(own, "problem", FSD_RIVALS_TEXT)) {
 			fsd_client_text(own, "problem", problem);
 			runs = false;
 		}

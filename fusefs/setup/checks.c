@@ -1,13 +1,16 @@
 /* See checks.h. */
 #include "setup/checks.h"
 
+#include <fcntl.h>
 #include <glob.h>
 #include <libgen.h>
 #include <string.h>
 #include <unistd.h>
+#include "backup/lines.h"
 #include "daemon/data_disk.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
+#include "scope.h"
 #include "setup/application.h"
 #include "setup/choices.h"
 #include "setup/directory.h"
@@ -18,10 +21,17 @@
 
 #define HEALTH_ATTEMPTS 3
 #define LOG_BYTES (64u << 20) /* the default of --log-size */
+#define RIVALS_ADVICE \
+	"a restore may ask which history to take: better give --archive a new directory."
 
 static bool is_new(const struct fsd_job *job)
 {
 	return job->stage == FSD_STAGE_PLANNED;
+}
+
+static bool begins_cluster(const struct fsd_job *job)
+{
+	return is_new(job) && !job->plan.of[FSD_PLAN_JOIN];
 }
 
 static bool differs(const struct fsd_job *job, enum fsd_plan_key key)
@@ -188,19 +198,46 @@ static bool check_archive(struct fsd_job *job)
 		return fsd_setup_fail("the archive %s must lie outside of %s and of its data "
 				      "directory: give --archive another directory",
 				      archive, job->mountpoint);
-	if (is_new(job) && fsd_setup_exists(archive) && !fsd_directory_is_empty(archive) &&
-	    (!job->plan.of[FSD_PLAN_JOIN] || fsd_directory_is_on_own_disk(archive)))
-		fsd_job_warn(
-			job,
-			fsd_setup_text(
-				"%s had files before setup. If they are the archive of an earlier cluster, a restore\n"
-				"must be told which history to take: better give --archive a new directory.",
-				archive));
+	if (begins_cluster(job) && fsd_setup_exists(archive) && !fsd_directory_is_empty(archive))
+		fsd_job_warn(job,
+			     fsd_setup_text("%s had files before setup. If they are the archive of "
+					    "an earlier cluster,\n" RIVALS_ADVICE,
+					    archive));
 	parent = dirname(fsd_setup_text("%s", archive));
 	return fsd_setup_exists(parent) || !strcmp(parent, FSD_SETUP_SPOOL) ||
 	       fsd_setup_fail("%s, which is to hold the archive, does not exist on this machine: "
 			      "mount its disk, or create it",
 			      parent);
+}
+
+bool fsd_checks_other_histories(struct fsd_job *job)
+{
+	const char *archive = job->plan.of[FSD_PLAN_ARCHIVED];
+	const bool has_warned = job->warnings && strstr(job->warnings, RIVALS_ADVICE);
+	struct fsd_catalog catalog = {0};
+	struct fsd_lines lines = {0};
+	struct fsd_identity identity;
+	AUTO_CLOSE int fd = -1;
+
+	if (!archive || has_warned || fsd_plan_says(&job->record, FSD_PLAN_ARCHIVED, archive) ||
+	    !fsd_job_identity(job, &identity))
+		return true;
+	fd = open(archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (fd >= 0)
+		fsd_catalog_add_directory(&catalog, fd);
+	fsd_catalog_sort(&catalog);
+	if (!fsd_lines_find(&catalog, fsd_time_now_ms(), &lines)) {
+		const struct fsd_line *own =
+			fsd_lines_get(&lines, fsd_archive_cluster(identity.cluster));
+
+		if (own ? fsd_line_rivals(&lines, own) : lines.count)
+			fsd_job_warn(job, fsd_setup_text("%s also has the archive of another "
+							 "cluster, so\n" RIVALS_ADVICE,
+							 archive));
+	}
+	free(lines.all);
+	fsd_catalog_clear(&catalog);
+	return true;
 }
 
 /* `run` would restart a sound application for ever. One that has only just started gets a few attempts. */

@@ -13,4 +13,7 @@ fsd_step_fn fsd_checks_invited_health;
 /* Refuses to finish or undo a move after which the application may have written newer data than the original has. */
 fsd_step_fn fsd_checks_unused_since_move;
 
+/* Warns if a newly given archive has another cluster's files. Only a node that has joined knows its cluster, so this comes late. */
+fsd_step_fn fsd_checks_other_histories;
+
 #endif

@@ -1,6 +1,7 @@
 /* See job.h. */
 #include "setup/job.h"
 
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -149,6 +150,15 @@ const char *fsd_job_data(const struct fsd_job *job)
 		return job->plan.of[FSD_PLAN_DATA];
 	fsd_data_disk_default(job->mountpoint, usual);
 	return fsd_setup_text("%s", usual);
+}
+
+bool fsd_job_identity(const struct fsd_job *job, struct fsd_identity *out)
+{
+	AUTO_CLOSE const int fd = open(fsd_setup_text("%s/" FSD_STATE_DIR, fsd_job_data(job)),
+				       O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	char errmsg[FSD_ERRMSG_SIZE];
+
+	return fd >= 0 && !fsd_identity_read(fd, out, errmsg);
 }
 
 json_t *fsd_job_status(const struct fsd_job *job)

@@ -12,6 +12,7 @@
 #define FUSEFS_SETUP_JOB_H
 
 #include <stddef.h>
+#include "node/identity.h"
 #include "setup/invitation.h"
 #include "setup/say.h"
 #include "setup/setup.h"
@@ -78,6 +79,9 @@ bool fsd_job_is_single(const struct fsd_job *job);
 
 /* The node's data directory, also after an operator has moved it. */
 const char *fsd_job_data(const struct fsd_job *job);
+
+/* Reads the identity in that directory. False if there is none. Prints nothing. */
+bool fsd_job_identity(const struct fsd_job *job, struct fsd_identity *out);
 
 /* The node's brief status as a new reference, or NULL if it does not answer. Prints nothing. */
 json_t *fsd_job_status(const struct fsd_job *job);

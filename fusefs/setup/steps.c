@@ -11,6 +11,7 @@
 #include "daemon/data_disk.h"
 #include "setup/application.h"
 #include "setup/await.h"
+#include "setup/checks.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/machine.h"
@@ -226,6 +227,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		fsd_await_application,
 		write_invitation,
 		fsd_await_archive,
+		fsd_checks_other_histories,
 		fsd_await_failover,
 		NULL,
 	};

@@ -1,7 +1,6 @@
 /* See undo.h. */
 #include "setup/undo.h"
 
-#include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "client/client.h"
@@ -394,13 +393,10 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 /* Did the cluster ever admit this node? */
 static bool has_joined(const struct fsd_job *job)
 {
-	AUTO_CLOSE const int fd = open(fsd_setup_text("%s/" FSD_STATE_DIR, fsd_job_data(job)),
-				       O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	char errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_identity identity;
 
-	return job->plan.of[FSD_PLAN_JOIN] && fd >= 0 &&
-	       !fsd_identity_read(fd, &identity, errmsg) && identity.state == FSD_MEMBER;
+	return job->plan.of[FSD_PLAN_JOIN] && fsd_job_identity(job, &identity) &&
+	       identity.state == FSD_MEMBER;
 }
 
 static bool leave_alone(struct fsd_job *job)

@@ -499,6 +499,21 @@ def test_first_machine_joins_again_after_the_loss_of_its_data_directory(machines
 
 
 @soak
+def test_only_the_archive_of_another_cluster_is_warned_of(machines, app):
+    archive = f"--archive /srv/{app.name}-archive"
+    app.set_up(archive)
+    for _ in range(2):
+        second, said = joined(machines[1], app)
+        assert "Warning" not in said
+        second.must("--undo")
+    app.must("--undo")
+    assert "had files before setup" in app.set_up(archive)
+    assert "archive of another cluster" in joined(machines[1], app)[1]
+    app.must("--archive ''")
+    assert "archive of another cluster" in app.must(archive)
+
+
+@soak
 def test_failing_upload_is_no_success(app):
     refused(app.setup(f"--service {app.name} --archive-command false"), "the archive")
     app.assert_serves(True)
