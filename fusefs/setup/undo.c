@@ -206,6 +206,16 @@ static bool return_own_files(struct fsd_job *job)
 	return !job->plan.of[FSD_PLAN_JOIN] || return_original(job);
 }
 
+/* systemd skips a held unit silently. A held container still starts by hand. */
+static void tell_release_by_hand(const struct fsd_job *job)
+{
+	char command[FSD_RELEASE_COMMAND_SIZE];
+
+	if (job->application.kind == &fsd_kind_unit)
+		fsd_setup_say("Or, if you have removed dqlitefs by then:\n  %s",
+			      fsd_unit_release_command(&job->application, command));
+}
+
 static bool leave(struct fsd_job *job)
 {
 	static fsd_step_fn *const as_member[] = {hand_over, stop_services, forget_own_archive,
@@ -230,6 +240,7 @@ static bool leave(struct fsd_job *job)
 			"Do not start %s here, because %s lacks that data. It no longer starts "
 			"by itself.\nTo allow that again:\n  %s --undo --force",
 			name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
+	tell_release_by_hand(job);
 	return true;
 }
 
@@ -240,6 +251,7 @@ static bool release(struct fsd_job *job)
 			"This machine has already left the cluster. To let %s start here again, "
 			"without the cluster's data:\n  %s --undo --force",
 			name_of(job), fsd_job_command(job, "setup"));
+		tell_release_by_hand(job);
 		return true;
 	}
 	if (!remove_files(job) || !fsd_setup_application_release(job) || !remove_record(job))

@@ -14,7 +14,10 @@
 #include "supervise/unit_state.h"
 
 #define UNITS "/etc/systemd/system"
-#define NOTICE "# Written by dqlitefs. To undo it: dqlitefs run MOUNTPOINT --service %s --release\n"
+#define NOTICE                                                                                   \
+	"# Written by dqlitefs. To undo it: dqlitefs run MOUNTPOINT --service %s --release\n"    \
+	"# Without dqlitefs, first check that the application's directory has its data. Then:\n" \
+	"#   %s\n"
 #define FIND_PROPERTIES \
 	"Id,LoadState,ActiveState,Type,User,DynamicUser,Triggers,TriggeredBy,WantedBy,RequiredBy,DropInPaths"
 #define TEXT_SIZE 16384
@@ -228,24 +231,38 @@ static int reload(struct fsd_workload *w)
 						 .limit_ms = FSD_STEP_NO_LIMIT});
 }
 
+const char *fsd_unit_release_command(const struct fsd_workload *w,
+				     char out[FSD_RELEASE_COMMAND_SIZE])
+{
+	char path[PATH_MAX];
+
+	strcpy(out, "rm");
+	for (size_t i = 0; i <= json_array_size(units_of(w)); i++)
+		snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
+			 FSD_SHELL_WORD(drop_in(w, i, path)));
+	snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out),
+		 " && systemctl daemon-reload");
+	return out;
+}
+
 static int hold(struct fsd_workload *w)
 {
 	const size_t count = json_array_size(units_of(w));
-	char path[PATH_MAX], text[TEXT_SIZE];
+	char path[PATH_MAX], text[TEXT_SIZE], by_hand[FSD_RELEASE_COMMAND_SIZE];
 	size_t len;
 	int rv = 0;
 
 	snprintf(text, sizeof(text),
 		 NOTICE "[Unit]\n# The unit starts only where 'dqlitefs run' has started it.\n"
 			"ConditionPathExists=" FSD_PERMITS "/%.255s\n",
-		 FSD_SHELL_WORD(w->id), w->id);
+		 FSD_SHELL_WORD(w->id), fsd_unit_release_command(w, by_hand), w->id);
 	for (size_t i = 0; i < count && !rv; i++)
 		rv = fsd_step_write(w, drop_in(w, i, path), text);
 	len = (size_t)snprintf(
 		text, sizeof(text),
 		NOTICE
 		"[Unit]\n# This reference keeps a stopped unit loaded, so that systemd remembers how it ended.\n",
-		FSD_SHELL_WORD(w->id));
+		FSD_SHELL_WORD(w->id), by_hand);
 	for (size_t i = 0; i < count && len < sizeof(text); i++)
 		len += (size_t)snprintf(text + len, sizeof(text) - len, "Before=%s\n",
 					json_string_value(json_array_get(units_of(w), i)));

@@ -60,4 +60,9 @@ int fsd_workload_start(struct fsd_workload *w);
 int fsd_workload_hold(struct fsd_workload *w);
 int fsd_workload_release(struct fsd_workload *w);
 
+/* For a unit: the shell command that releases it on a machine without dqlitefs. Returns `out`. */
+#define FSD_RELEASE_COMMAND_SIZE 4096
+const char *fsd_unit_release_command(const struct fsd_workload *w,
+				     char out[FSD_RELEASE_COMMAND_SIZE]);
+
 #endif

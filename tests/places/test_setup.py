@@ -8,7 +8,7 @@ import shlex
 import fossil_site
 import pytest
 from booted import install
-from harness import PROGRAM, run
+from harness import PROGRAM, TOP, run
 from lan import booted_machines
 from small_app import USER, App, wait
 from systems import Borrowed, Stock
@@ -403,7 +403,11 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     second.must("--health ''")
     app.sql("INSERT INTO t VALUES('new')")
 
-    assert "has left the cluster" in app.must("--undo")
+    said = app.must("--undo")
+    assert "has left the cluster" in said
+    by_hand = said.splitlines()[-1].strip()
+    assert by_hand.startswith("rm ") and by_hand in m1.sh(f"systemctl cat {app.name}")
+    assert by_hand in m1.sh("sh -s remove", (TOP / "packaging/debian/postrm").read_text())
     wait("the second machine has taken over", lambda: second.starts()[-1] == "m2")
     m1.sh(f"systemctl start {app.name}")
     assert not app.pid() and not app.is_mounted()
@@ -411,6 +415,8 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     second.assert_serves(False, ["old", "new"])
     m2.sh("dqlitefs restore /srv/archive /srv/restored; chown app /srv/restored")
     assert second.sql("SELECT x FROM t", "/srv/restored") == ["old", "new"]
+    m1.sh(f"{by_hand}; systemctl start {app.name}")
+    assert m1.sh(f"systemctl show -P ConditionResult {app.name}") == "yes"
     assert "second instance" in app.must("--undo --force")
     for copy in (app, second):
         copy.assert_nothing_is_left()
@@ -631,6 +637,8 @@ def test_undo_gives_a_container_its_data_and_its_restart_policy_back(directory, 
         refused(m.run(f"mkdir /srv/other; dqlitefs setup /srv/other {options}"), "does not bind /srv/other")
         m.sh(f"dqlitefs setup /var/lib/app {options}")
         assert m.sh(policy) != before
+        removal = m.sh("sh -s remove", (TOP / "packaging/debian/postrm").read_text())
+        assert f"{engine} update --restart {before} " in removal
         fossil = f"HOME=/tmp USER=app setpriv --reuid={USER} fossil"
         m.sh(f"echo text | {fossil} wiki create mounted -R {fossil_site.REPOSITORY}")
         m.sh("dqlitefs setup /var/lib/app --undo")
