@@ -82,9 +82,7 @@ static bool advise_on_member(const struct rlog_status *status, const struct rlog
 			 "%s runs, but this node cannot connect to it: " FSD_PORT_ADVICE,
 			 m->address);
 	else if (m->rejects)
-		snprintf(out, FSD_ADVICE_SIZE,
-			 "the node at %s runs, but belongs to another cluster or has an "
-			 "incompatible version: see the daemon log",
+		snprintf(out, FSD_ADVICE_SIZE, FSD_REJECTS_FORMAT ": see the daemon log",
 			 m->address);
 	return is_closed || m->rejects;
 }

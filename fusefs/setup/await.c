@@ -6,14 +6,17 @@
 #include "client/client.h"
 #include "client/failover.h"
 #include "client/health.h"
+#include "node/contact.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
+#include "setup/files.h"
 #include "setup/machine.h"
 #include "setup/services.h"
 
 #define APPLICATION_MS 120000 /* longer than the start period of --health */
 #define LEADER_MS 20000
+#define CONTACT_MS 5000
 #define PROGRESS_MS 10000
 #define ARCHIVE_MS 15000
 #define FAILOVER_MS 10000
@@ -63,6 +66,45 @@ bool fsd_await_node(struct fsd_job *job)
 		}
 	}
 	return fsd_setup_fail("the node does not get ready: %s", line);
+}
+
+/* The sentence of the status that says so, if a member of the invitation rejects this node; or NULL. */
+static const char *find_rejection(const struct fsd_job *job, const json_t *status)
+{
+	const char *why = json_string_value(json_object_get(status, "why_no_leader"));
+	char *rest = fsd_setup_text("%s", job->invitation.members);
+
+	for (const char *member; why && (member = strsep(&rest, ","));) {
+		const char *rejection = fsd_setup_text(FSD_REJECTS_FORMAT, member);
+
+		if (strstr(why, rejection))
+			return rejection;
+	}
+	return NULL;
+}
+
+/* `recover` makes a new cluster, but the invitation keeps its ID. */
+bool fsd_await_contact(struct fsd_job *job)
+{
+	const uint64_t until_ms = rlog_clock_ms() + CONTACT_MS;
+	const char *data = fsd_job_data(job);
+
+	for (; job->request->invitation && rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_job_status(job);
+		const char *rejection = find_rejection(job, status);
+
+		if (rejection)
+			return fsd_setup_fail(
+				"%s. If you have recovered the cluster there, this machine still has the "
+				"previous cluster's data. Move that aside, and join again:\n"
+				"  systemctl stop %s\n  mv %s %s",
+				rejection, fsd_setup_word(fsd_service_unit(job, FSD_UNIT_NODE)),
+				fsd_setup_word(data),
+				fsd_setup_word(fsd_setup_free_name(data, ".old")));
+		if (job->request->is_dry_run || json_is_object(json_object_get(status, "leader")))
+			break;
+	}
+	return true;
 }
 
 static bool may_stand_by(const struct fsd_job *job, const json_t *status)

@@ -134,8 +134,9 @@ static bool start_node(struct fsd_job *job)
 {
 	const bool has_data = is_moved(job) && fsd_data_disk_has_node(fsd_job_data(job));
 
-	return (fsd_service_apply(job, FSD_UNIT_NODE) && (has_data || fsd_await_node(job))) ||
-	       explain_silent_node(job);
+	if (!fsd_service_apply(job, FSD_UNIT_NODE) || !(has_data || fsd_await_node(job)))
+		return explain_silent_node(job);
+	return !has_data || fsd_await_contact(job);
 }
 
 static bool import_original(struct fsd_job *job)

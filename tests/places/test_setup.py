@@ -520,6 +520,22 @@ def test_only_the_archive_of_another_cluster_is_warned_of(machines, app):
 
 
 @soak
+def test_data_from_before_a_recovery_is_refused_with_the_remedy(machines, app):
+    app.set_up(f"--archive /srv/{app.name}-archive")
+    second, _ = joined(machines[1], app)
+    recover = f"dqlitefs recover --data /var/lib/dqlitefs/{app.instance} --yes"
+    app.machine.sh(f"systemctl stop {app.unit()}; {recover}; systemctl start {app.unit()}")
+    app.must()
+    wait("it is rejected", lambda: second.status()["why_no_leader"])
+    result = second.join(app)
+    refused(result, "previous cluster's data")
+    second.machine.sh("\n".join(line for line in result.err.splitlines() if line.startswith("  ")))
+    result = second.join(app)
+    assert result.code == 0 and "Warning" not in result.out, result
+    assert second.sql("SELECT x FROM t") == ["old"]
+
+
+@soak
 def test_failing_upload_is_no_success(app):
     refused(app.setup(f"--service {app.name} --archive-command false"), "the archive")
     app.assert_serves(True)
