@@ -154,10 +154,25 @@ static bool check_kernel(struct fsd_job *job)
 	       fsd_setup_fail("this machine cannot run a node: see the lines 'missing' above");
 }
 
+/* Then the node itself has the new ports. */
+static bool has_moved_already(const struct fsd_job *job)
+{
+	const char *edited = fsd_job_edited_listen(job), *http = job->record.of[FSD_PLAN_HTTP];
+
+	if (!edited || !fsd_plan_says(&job->plan, FSD_PLAN_LISTEN, edited))
+		return false;
+	return !differs(job, FSD_PLAN_HTTP) ||
+	       (http && fsd_plan_says(&job->plan, FSD_PLAN_HTTP,
+				      fsd_network_http_moved(http, job->record.of[FSD_PLAN_LISTEN],
+							     edited, true)));
+}
+
 static bool check_network(struct fsd_job *job)
 {
 	const char *const *of = job->plan.of;
 
+	if (has_moved_already(job))
+		return true;
 	if (differs(job, FSD_PLAN_LISTEN) &&
 	    !fsd_network_is_free("listen", of[FSD_PLAN_LISTEN], !of[FSD_PLAN_ADVERTISE]))
 		return false;

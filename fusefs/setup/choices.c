@@ -157,15 +157,23 @@ int fsd_choices_merge(struct fsd_job *job)
 	return fits_together(job) ? 0 : FSD_EXIT_USAGE;
 }
 
+static bool has_host(const char *address, const char *host)
+{
+	return address && host && !strncmp(address, host, strlen(host)) &&
+	       address[strlen(host)] == ':';
+}
+
 bool fsd_choices_addresses(struct fsd_job *job)
 {
 	const struct fsd_plan *given = &job->request->given;
 	const char **of = job->plan.of, *members = job->invitation.members;
 	const char *before = job->record.of[FSD_PLAN_LISTEN], *listen = given->of[FSD_PLAN_LISTEN];
+	const char *edited = fsd_job_edited_listen(job);
 
-	if (listen && before && !strncmp(before, listen, strlen(listen)) &&
-	    before[strlen(listen)] == ':')
+	if (has_host(before, listen))
 		of[FSD_PLAN_LISTEN] = before; /* its port is in use by this very node */
+	else if (has_host(edited, listen))
+		of[FSD_PLAN_LISTEN] = edited;
 	else if (listen || !before)
 		of[FSD_PLAN_LISTEN] = fsd_network_listen(of[FSD_PLAN_LISTEN], members);
 	if (!of[FSD_PLAN_LISTEN])
@@ -178,7 +186,8 @@ bool fsd_choices_addresses(struct fsd_job *job)
 						   job->invitation.plan.of[FSD_PLAN_HTTP]);
 	else if (!given->of[FSD_PLAN_HTTP] && of[FSD_PLAN_HTTP])
 		of[FSD_PLAN_HTTP] =
-			fsd_network_http_moved(of[FSD_PLAN_HTTP], before, of[FSD_PLAN_LISTEN]);
+			fsd_network_http_moved(of[FSD_PLAN_HTTP], before, of[FSD_PLAN_LISTEN],
+					       fsd_plan_says(&job->plan, FSD_PLAN_LISTEN, edited));
 	/* A node that has lost its data directory joins again, also the first one. */
 	if (!members ||
 	    (job->stage == FSD_STAGE_MOVED && fsd_data_disk_has_node(fsd_job_data(job))))

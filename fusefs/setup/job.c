@@ -161,6 +161,18 @@ bool fsd_job_identity(const struct fsd_job *job, struct fsd_identity *out)
 	return fd >= 0 && !fsd_identity_read(fd, out, errmsg);
 }
 
+const char *fsd_job_edited_listen(const struct fsd_job *job)
+{
+	const char *recorded = job->record.of[FSD_PLAN_LISTEN], *listen;
+	struct fsd_identity identity;
+
+	if (!recorded || fsd_client_pid(fsd_job_data(job)) <= 0 ||
+	    !fsd_job_identity(job, &identity))
+		return NULL;
+	listen = identity.listen[0] ? identity.listen : identity.address;
+	return fsd_addr_same(listen, recorded) ? NULL : fsd_setup_text("%s", listen);
+}
+
 json_t *fsd_job_status(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_client_ask(fsd_job_data(job), fsd_client_brief_status());

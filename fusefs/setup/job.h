@@ -83,6 +83,10 @@ const char *fsd_job_data(const struct fsd_job *job);
 /* Reads the identity in that directory. False if there is none. Prints nothing. */
 bool fsd_job_identity(const struct fsd_job *job, struct fsd_identity *out);
 
+/* Where the running node listens, if the record has another address; otherwise NULL. When all machines get new addresses, an
+ * operator edits the node's file first, and tells setup afterwards. */
+const char *fsd_job_edited_listen(const struct fsd_job *job);
+
 /* The node's brief status as a new reference, or NULL if it does not answer. Prints nothing. */
 json_t *fsd_job_status(const struct fsd_job *job);
 

@@ -172,17 +172,20 @@ const char *fsd_network_http(const char *listen, const char *like)
 			      port ? port : own_port + HTTP_OFFSET);
 }
 
-const char *fsd_network_http_moved(const char *http, const char *before, const char *listen)
+const char *fsd_network_http_moved(const char *http, const char *before, const char *listen,
+				   bool is_there)
 {
 	char own[FSD_ADDRESS_SIZE] = "", old[FSD_ADDRESS_SIZE] = "", host[FSD_ADDRESS_SIZE] = "";
 	char errmsg[FSD_ERRMSG_SIZE];
+	const long port = split(http, own);
 
-	split(http, own);
 	split(before, old);
 	split(listen, host);
 	if (strcmp(own, old) != 0 || !strcmp(old, host) || !is_private(old) ||
 	    fsd_addr_is_loopback(http))
 		return http;
+	if (is_there && is_private(host))
+		return with_port(host, port);
 	return is_private(host) || try_listen("http", http, false, errmsg) == -EADDRNOTAVAIL
 		       ? fsd_network_http(listen, http)
 		       : http;

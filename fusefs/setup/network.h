@@ -14,8 +14,10 @@ const char *fsd_network_listen(const char *given, const char *members);
 const char *fsd_network_http(const char *listen, const char *like);
 
 /* The address for --http after --listen has changed from `before` to `listen`. One that fsd_network_http() may have put on the
- * previous host moves along: to a private host always, and to loopback if the machine has lost its address. Any other stays. */
-const char *fsd_network_http_moved(const char *http, const char *before, const char *listen);
+ * previous host moves along: to a private host always, and to loopback if the machine has lost its address. Any other stays.
+ * `is_there`: the node has moved already, so a port in use is its own. */
+const char *fsd_network_http_moved(const char *http, const char *before, const char *listen,
+				   bool is_there);
 
 /* Can the node listen at `address`, the value of --`option`? False after a line. */
 bool fsd_network_is_free(const char *option, const char *address, bool is_dialled);

@@ -173,6 +173,12 @@ def test_status_page_follows_a_new_address(app):
     try:
         app.must("--listen 10.0.0.11")
         assert "http = 10.0.0.11:7080" in conf.read_text()
+        conf.write_text(conf.read_text().replace("10.0.0.11", "10.0.0.1"))
+        m.sh(f"systemctl restart {app.unit()}")
+        refused(app.setup("--listen 10.0.0.1"), "move it away")
+        conf.unlink()
+        app.must("--listen 10.0.0.1")
+        assert "http = 10.0.0.1:7080" in conf.read_text()
         app.must("--http 0.0.0.0:7090 --listen 10.0.0.1")
         app.must("--listen 10.0.0.11")
         assert "http = 0.0.0.0:7090" in conf.read_text()
