@@ -630,14 +630,19 @@ static int take_base(struct archive *a)
 	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	int rv = fd < 0 ? fd : feed ? write_base(a, feed) : -ENOMEM;
+	bool is_away;
 
 	if (!a->is_to_end)
 		tell_why(a, TROUBLE_BASE, rv,
 			 feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
 							  : strerror(-rv));
 	/* A node that is down, or starts, keeps no log for an attempt: the next may follow soon. */
-	a->base_failures = rv && feed && !wrep_feed_came_too_early(feed) ? a->base_failures + 1 : 0;
+	is_away = !feed || rv == -EPIPE || rv == -ECONNRESET || wrep_feed_came_too_early(feed);
+	a->base_failures = rv && !is_away ? a->base_failures + 1 : 0;
 	wrep_feed_free(feed);
+	/* Before the first base, nothing else notices that the node has ended, or is of another cluster now. */
+	if (rv && !a->next)
+		hang_up(a);
 	a->base_not_before_ms =
 		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
 	if (!rv) {

@@ -165,6 +165,23 @@ def test_time_chooses_the_cluster_that_was_set_up_again_but_not_for_another_moun
     assert "give --line" in refusal(store, "--to", then)
 
 
+def test_archiver_without_a_base_follows_its_node_into_another_cluster(workspace, store):
+    cluster = Cluster(workspace, 2).start()
+    survivor, late = cluster.wait_follows(), cluster.followers()[0]
+    insert(survivor, "kept")
+    for node in cluster.nodes:
+        node.kill9()
+    archiving = Archiving(late.start(), store)
+    wait_archive(late, "the archiver is connected", lambda each: each["running"])
+    assert run([PROGRAM, "recover", "--data", survivor.data, "--yes"], 60).code == 0
+    late.kill9()
+    late.data.rename(late.dir / "previous")
+    late.start(survivor.start().address)
+    with archiving:
+        pass
+    assert rows(store) == "kept"
+
+
 def test_idle_production_and_its_trial_both_warn(workspace, store):
     production, trial = start(workspace, "production"), start(workspace, "trial")
     upload = ["--command", f'cp "$1" {store}', "--list", f"ls {store}"]
