@@ -24,6 +24,7 @@
 #include "cli/repeat.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/units.h"
 #include "daemon/daemon.h"
 #include "daemon/serve.h"
 #include "daemon/start.h"
@@ -739,6 +740,10 @@ static int run(const struct fsd_options *options, int ready_fd)
 	}
 	if (rv) {
 		fsd_complain("%s", errmsg[0] ? errmsg : strerror(-rv));
+		if (rv == -ENODEV && strstr(errmsg, "holds no node") &&
+		    fsd_units_is_set_up(options->mountpoint))
+			fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
+				     "setup --join' with another member's invitation instead");
 		return FSD_EXIT_FAILED;
 	}
 	if (ready_fd >= 0) {

@@ -7,16 +7,24 @@
 #include <string.h>
 #include <unistd.h>
 #include "client/cli.h"
+#include "client/units.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
+#include "scope.h"
 
 static void complain_of_lock(const char *data, int err, pid_t owner)
 {
 	struct fsd_mountinfo mount;
+	const bool is_mounted = !fsd_mountinfo_of_data(data, &mount);
+	AUTO_FREE char *stop = is_mounted ? fsd_units_command("stop", mount.mountpoint) : NULL;
 
 	if (err != -EWOULDBLOCK)
 		fsd_complain("cannot lock the data directory %s: %s", data, strerror(-err));
-	else if (!fsd_mountinfo_of_data(data, &mount))
+	else if (stop)
+		fsd_complain("the data directory %s is in use by the daemon of %s, pid %d: "
+			     "stop it first: %s",
+			     data, mount.mountpoint, owner, stop);
+	else if (is_mounted)
 		fsd_complain("the data directory %s is in use by the daemon of %s, pid %d: "
 			     "'dqlitefs umount' it first",
 			     data, mount.mountpoint, owner);

@@ -96,10 +96,24 @@ char *fsd_units_start_command(const char *path)
 }
 
 /* setup/job.h explains the record and its stages. */
-char *fsd_units_unfinished_setup(const char *path)
+static json_t *load_record(const char *path)
 {
 	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path));
-	json_auto_t *record = json_load_file(file, 0, NULL);
+
+	return json_load_file(file, 0, NULL);
+}
+
+bool fsd_units_is_set_up(const char *path)
+{
+	json_auto_t *record = load_record(path);
+	const char *stage = json_string_value(json_object_get(record, "stage"));
+
+	return stage && !strcmp(stage, "moved");
+}
+
+char *fsd_units_unfinished_setup(const char *path)
+{
+	json_auto_t *record = load_record(path);
 	const char *stage = json_string_value(json_object_get(record, "stage"));
 
 	if (!stage || !strcmp(stage, "moved") || !strcmp(stage, "retired"))

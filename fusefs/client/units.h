@@ -16,6 +16,9 @@
 #define FSD_UNITS_INSTANCE(path) fsd_units_instance(path, (char[FSD_UNITS_INSTANCE_SIZE]){0})
 const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZE]);
 
+/* Does `setup` manage this mount point? False also if the caller is not root. */
+bool fsd_units_is_set_up(const char *path);
+
 /* The results below are new strings, which the caller frees. */
 
 /* "dqlitefs-run@var-lib-app" for `kind` "dqlitefs-run", as a word for a shell. NULL unless that unit is enabled. */

@@ -107,6 +107,11 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 	case FSD_STAGE_MOVED:
 	case FSD_STAGE_LEAVING:
 	case FSD_STAGE_EXPORTING:
+		if (job->request->undoes)
+			return fsd_setup_text(
+				"The undo has deleted no data, but the application may be stopped here.\n"
+				"Remove the cause above, and repeat it. To keep the setup instead:  %s\n",
+				setup);
 		return fsd_setup_text(
 			"Nothing is lost%s.\nTo finish the setup:  %s\nTo undo it:           %s --undo\n",
 			fsd_job_is_tiebreaker(job)

@@ -413,12 +413,16 @@ static bool has_joined(const struct fsd_job *job)
 
 static bool leave_alone(struct fsd_job *job)
 {
+	const bool has_data = fsd_data_disk_has_node(fsd_job_data(job));
+
 	if (!fsd_job_enter(job, FSD_STAGE_LEFT) || !leave(job))
 		return false;
 	fsd_setup_say(
 		"The other machines were not told. If they still run, remove this one there:\n"
-		"  %s %s\nIf none is left, the only data is in the data directory that was kept here.",
-		fsd_job_command(job, "member remove"), job->plan.of[FSD_PLAN_LISTEN]);
+		"  %s %s\nIf none is left, %s.",
+		fsd_job_command(job, "member remove"), job->plan.of[FSD_PLAN_LISTEN],
+		has_data ? "the only data is in the data directory that was kept here"
+			 : "restore a backup, because this machine has lost its data");
 	return true;
 }
 

@@ -298,6 +298,17 @@ def test_undo_refuses_half_a_restore(app):
 
 
 @soak
+def test_undo_without_a_data_directory_promises_no_data(app):
+    app.set_up()
+    app.machine.sh(f"systemctl stop {app.unit()}; rm -r /var/lib/dqlitefs/{app.instance}")
+    result = app.setup("--undo")
+    refused(result, "--force")
+    assert "To undo it" not in result.err
+    assert "has lost its data" in app.must("--undo --force")
+    app.must("--undo --force")
+
+
+@soak
 def test_application_that_never_gets_healthy_is_no_success(app):
     app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
     refused(app.setup(f"--service {app.name}"), "does not run on the mount")
@@ -505,6 +516,7 @@ def test_first_machine_joins_again_after_the_loss_of_its_data_directory(machines
     joined(machines[2], app, "--role=tiebreaker")
     app.sql("INSERT INTO t VALUES('new')")
     app.machine.sh(f"systemctl stop {app.unit()}; rm -r /var/lib/dqlitefs/{app.instance}")
+    refused(app.machine.run(f"dqlitefs mount {app.quoted} --config /etc/dqlitefs/{app.instance}.conf"), "setup --join")
     refused(app.setup(), "run setup with --join")
     assert app.join(second).code == 0
     wait("it has the data", lambda: app.sql("SELECT x FROM t") == ["old", "new"])
@@ -530,6 +542,7 @@ def test_data_from_before_a_recovery_is_refused_with_the_remedy(machines, app):
     app.set_up(f"--archive /srv/{app.name}-archive")
     second, _ = joined(machines[1], app)
     recover = f"dqlitefs recover --data /var/lib/dqlitefs/{app.instance} --yes"
+    refused(app.machine.run(recover), "systemctl stop")
     app.machine.sh(f"systemctl stop {app.unit()}; {recover}; systemctl start {app.unit()}")
     app.must()
     wait("it is rejected", lambda: second.status()["why_no_leader"])
