@@ -5,6 +5,7 @@
  * transfer, and pins nothing, so an application that fails on the new leader moves on as it would after a real failure.
  * The daemons know no floating address, so the command checks those in this machine's file for dqlitefs-address@.service.
  */
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -324,11 +325,27 @@ static double seconds(const json_t *ms)
 	return (double)fsd_number_of(ms) / FSD_SECOND_MS;
 }
 
+static volatile sig_atomic_t has_begun;
+
+static void on_interrupt(int number)
+{
+	const char *line =
+		has_begun
+			? "\ndqlitefs: the drill was interrupted, but the application still moves: "
+			  "'dqlitefs status' shows where it runs\n"
+			: "\ndqlitefs: the drill was interrupted, and nothing was changed\n";
+
+	(void)!write(STDERR_FILENO, line, strlen(line));
+	signal(number, SIG_DFL);
+	raise(number);
+}
+
 static bool transfer(struct drill *d)
 {
 	char from[FSD_SHOWN_SIZE], to[FSD_SHOWN_SIZE];
 	json_auto_t *answer = NULL;
 
+	has_begun = true;
 	if (!d->prints_json) {
 		printf("moving the application from %s to %s\n",
 		       fsd_client_text(d->from, "address", from),
@@ -541,6 +558,8 @@ int fsd_cmd_drill(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_query_open(&d.query, mountpoint))
 		return FSD_EXIT_FAILED;
+	if (signal(SIGINT, on_interrupt) == SIG_IGN)
+		signal(SIGINT, SIG_IGN);
 	result = perform(&d);
 	print_result(&d, result);
 	fsd_query_close(&d.query);

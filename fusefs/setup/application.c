@@ -2,12 +2,15 @@
 #include "setup/application.h"
 
 #include <string.h>
+#include <unistd.h>
 #include "client/cli.h"
 #include "node/paths.h"
 #include "setup/machine.h"
+#include "supervise/kind.h"
 
 #define HEALTH_TIMEOUT "5" /* seconds; the default of `run --health-timeout` */
 #define HEALTH_WORDS_MAX 256
+#define EARLY_US 1000000
 
 static struct fsd_job *announcing; /* the workload's callback has no argument */
 
@@ -150,6 +153,18 @@ bool fsd_setup_application_check(struct fsd_job *job)
 bool fsd_setup_application_runs(struct fsd_job *job)
 {
 	return job->application.kind && fsd_workload_is_running(&job->application) > 0;
+}
+
+const char *fsd_setup_application_early_end(struct fsd_job *job)
+{
+	struct fsd_sight sight;
+
+	if (!job->application.kind || job->request->is_dry_run)
+		return NULL;
+	usleep(EARLY_US);
+	if (fsd_workload_look(&job->application, &sight) || sight.phase < FSD_PHASE_STOPPING)
+		return NULL;
+	return fsd_setup_text("%s", sight.cause[0] ? sight.cause : "it has stopped");
 }
 
 bool fsd_setup_application_is_healthy(const struct fsd_job *job)

@@ -26,4 +26,7 @@ bool fsd_setup_application_is_healthy(const struct fsd_job *job);
 fsd_step_fn fsd_setup_application_hold, fsd_setup_application_stop;
 fsd_step_fn fsd_setup_application_release, fsd_setup_application_start;
 
+/* Watches the application for a moment after its start. Returns why it has ended, or NULL. */
+const char *fsd_setup_application_early_end(struct fsd_job *job);
+
 #endif

@@ -114,6 +114,15 @@ static bool may_stand_by(const struct fsd_job *job, const json_t *status)
 		json_is_object(json_object_get(status, "leader")));
 }
 
+static const char *awaited_state(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	if (may_stand_by(job, status))
+		return "can take over on this machine";
+	return job->plan.of[FSD_PLAN_HEALTH] ? "is healthy" : "runs";
+}
+
 bool fsd_await_application(struct fsd_job *job)
 {
 	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_MS;
@@ -126,8 +135,7 @@ bool fsd_await_application(struct fsd_job *job)
 	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job))
 		return true;
 	if (job->has_changed)
-		fsd_job_announce(job, "wait until %s %s", name,
-				 has_health ? "is healthy, or stands by" : "runs, or stands by");
+		fsd_job_announce(job, "wait until %s %s", name, awaited_state(job));
 	for (unsigned steady = 0; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		json_t *own =

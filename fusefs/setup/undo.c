@@ -333,7 +333,7 @@ static bool dissolve(struct fsd_job *job)
 		remove_record,
 		NULL,
 	};
-	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
+	const char *original = job->plan.of[FSD_PLAN_ORIGINAL], *early_end;
 
 	if (job->stage != FSD_STAGE_EXPORTED &&
 	    !(fsd_job_enter(job, FSD_STAGE_EXPORTING) && stop_services(job) &&
@@ -341,11 +341,16 @@ static bool dissolve(struct fsd_job *job)
 		return false;
 	if (!fsd_job_walk(job, afterwards))
 		return false;
+	early_end = fsd_setup_application_early_end(job);
 	conclude(job,
 		 fsd_setup_text("%s is a plain directory with the current data%s.", job->mountpoint,
-				job->application.kind
+				job->application.kind && !early_end
 					? fsd_setup_text(", and %s is started on it", name_of(job))
 					: ""));
+	if (early_end)
+		fsd_setup_say("Warning: %s did not keep running there (%s). See its log, and start "
+			      "it again.",
+			      name_of(job), early_end);
 	if (job->application.kind && job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS])

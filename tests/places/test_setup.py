@@ -312,6 +312,8 @@ def test_undo_without_a_data_directory_promises_no_data(app):
 def test_application_that_never_gets_healthy_is_no_success(app):
     app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
     refused(app.setup(f"--service {app.name}"), "does not run on the mount")
+    said = app.must("--undo")
+    assert "it exited with code 7" in said and "is started" not in said
 
 
 # Before each program that setup starts, and before and after each of its files gets its name; in four parts each.
@@ -409,6 +411,7 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     refused(result, "firewall")
     pasted = "\ufeff$ cat invitation\r\n" + "".join(f">\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
     said = m2.sh("dqlitefs setup --join -", pasted)
+    assert "can take over on this machine" in said
     assert "neither may fail" in said and "--role=tiebreaker" in said
     assert "neither may fail" in m1.sh(f"dqlitefs status {app.quoted}")
     assert m2.sh(f"ls {app.quoted}.before-setup; test ! -e {app.quoted}/own") == "own"

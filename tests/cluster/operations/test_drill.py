@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import subprocess
 
 import pytest
@@ -162,6 +163,18 @@ def test_application_that_fails_on_the_new_leader_fails_the_drill_though_it_runs
     assert answer["result"] == "failed" and answer["failures"] >= 1
     assert f"failed on {target.address} (last failure: it exited with code 3)" in answer["reason"]
     assert f"running on {leader.address}" in answer["reason"]
+
+
+def test_interrupted_drill_says_that_the_application_still_moves(single, supervise):
+    target = single.followers()[0]
+    leader = supervise(target)
+    (target.dir / "sick").touch()
+    command = ["env", "--default-signal=INT", PROGRAM, "drill", leader.mnt]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stdout.readline().startswith("moving")
+        until("leadership has moved", lambda: target.status()["leads"])
+        process.send_signal(signal.SIGINT)
+        assert "still moves" in process.communicate()[1] and process.returncode == -signal.SIGINT
 
 
 @pytest.mark.soak
