@@ -89,10 +89,15 @@ bool fsd_await_contact(struct fsd_job *job)
 	const uint64_t until_ms = rlog_clock_ms() + CONTACT_MS;
 	const char *data = fsd_job_data(job);
 
-	for (; job->request->invitation && rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+	for (; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
-		const char *rejection = find_rejection(job, status);
+		const char *rejection =
+			job->request->invitation ? find_rejection(job, status) : NULL;
 
+		if (fsd_client_flag(status, "removed"))
+			return fsd_setup_fail(
+				"this machine was removed from the cluster: run '%s --undo', and then join again with another member's invitation",
+				fsd_job_command(job, "setup"));
 		if (rejection)
 			return fsd_setup_fail(
 				"%s. If you have recovered the cluster there, this machine still has the "

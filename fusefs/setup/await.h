@@ -7,7 +7,7 @@
 /* Waits until the node has the cluster's data, however long that takes. Fails if it has no leader for a while. */
 fsd_step_fn fsd_await_node;
 
-/* For a node that has data already: fails if it has no leader, and the invitation's members reject it. */
+/* For a node that has data already: fails if it was removed, or if it has no leader and the invitation's members reject it. */
 fsd_step_fn fsd_await_contact;
 
 /* Fails unless the application runs here, or stands by for another node or for maintenance. */

@@ -469,6 +469,7 @@ def test_removed_machine_returns_as_its_status_advises(machines, app):
     second, _ = joined(machines[1], app)
     app.machine.sh(f"dqlitefs member remove {app.quoted} {second.status()['address']}")
     wait("it knows", lambda: "with --undo" in second.machine.run(f"dqlitefs status {app.quoted}").out)
+    refused(second.join(app), "was removed from the cluster")
     second.must("--undo")
     assert second.join(app).code == 0
     assert second.sql("SELECT x FROM t") == ["old"]
