@@ -89,8 +89,16 @@ static const struct fsd_line *own_line(const struct plan *p, const char *data)
 	return fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
 }
 
+static bool descends_from_fork(const struct fsd_line *line)
+{
+	while (fsd_line_continues_parent(line))
+		line = line->parent;
+	return line->parent;
+}
+
 /* A cluster that was set up again finds its predecessor's files in the archive, and a time tells the two apart. They may also be of
- * two applications, so a mount gets no line but its own. Returns NULL if the user has to choose, or if there is no choice. */
+ * two applications, so a mount gets no line but its own. A directory gets no fork, which may be the trial copy of a cluster whose
+ * archiver has stopped. Returns NULL if the user has to choose, or if there is no choice. */
 static const struct fsd_line *line_of_time(const struct plan *p, const char *target_data)
 {
 	const struct fsd_line *line = NULL;
@@ -99,7 +107,9 @@ static const struct fsd_line *line_of_time(const struct plan *p, const char *tar
 		line = fsd_lines_successor(&p->lines, p->moment->ms);
 	if (!line || !fsd_line_rivals(&p->lines, line))
 		return NULL;
-	return !target_data || line == own_line(p, target_data) ? line : NULL;
+	if (target_data)
+		return line == own_line(p, target_data) ? line : NULL;
+	return descends_from_fork(line) ? NULL : line;
 }
 
 /* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
@@ -184,7 +194,8 @@ static int choose(struct plan *p)
 
 	if (!rv && p->choice.fallback)
 		fsd_complain("that time lies in line %08" PRIx32
-			     ", which began after the archive's other clusters had ended",
+			     ", which began after the other clusters had stopped archiving here: "
+			     "for one of those, give --line",
 			     p->choice.line->id);
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",

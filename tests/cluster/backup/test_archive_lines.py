@@ -165,6 +165,21 @@ def test_time_chooses_the_cluster_that_was_set_up_again_but_not_for_another_moun
     assert "give --line" in refusal(store, "--to", then)
 
 
+def test_time_does_not_choose_the_trial_copy_of_a_cluster_whose_archiver_has_stopped(workspace, node, clock, store):
+    trial = start(workspace, "trial")
+    archive_row(node, store, "order")
+    assert restore(store, trial.mnt).code == 0
+    archive_row(node, store, "later")
+    insert(trial, "trial")
+    with Archiving(trial, store) as archiver:
+        then = archiver.moment(clock)
+        archiver.commit("mistake")
+    assert "give --line" in refusal(store, "--to", then)
+    assert "give --line" in restore(store, node.mnt, "--to", then, "--force").err
+    assert restore(store, trial.mnt, "--to", then, "--force").code == 0
+    assert sql(trial, "a.db", "SELECT group_concat(x) FROM t") == "order,trial"
+
+
 def test_archiver_without_a_base_follows_its_node_into_another_cluster(workspace, store):
     cluster = Cluster(workspace, 2).start()
     survivor, late = cluster.wait_follows(), cluster.followers()[0]
