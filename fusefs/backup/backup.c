@@ -1068,12 +1068,13 @@ static bool has_content(const char *file)
 /* The file may be the very backup that the unfinished restore needs. 0, or -EEXIST after a line. */
 static int spare_earlier_backup(struct backup *b, const char *file, bool would_replace)
 {
-	b->is_half_restored |= fsd_is_half_restored(b->data);
+	b->is_half_restored |= fsd_restore_is_unfinished(b->mountpoint, b->data);
 	if (!b->is_half_restored || !would_replace)
 		return 0;
-	fsd_complain(FSD_HALF_RESTORED ", and %s is unchanged: finish the restore as 'dqlitefs "
-				       "status' advises, or give a new name for a rescue copy",
-		     file);
+	fsd_complain(FSD_HALF_RESTORED
+		     ", and %s is unchanged: finish that command, give a new name for a rescue "
+		     "copy, or accept the files with 'dqlitefs app start %s --force'",
+		     file, FSD_SHELL_WORD(b->mountpoint));
 	return -EEXIST;
 }
 

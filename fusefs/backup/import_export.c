@@ -612,18 +612,19 @@ static int is_any_name(void *unused, const char *name)
 /* Returns the command's exit code. The earlier copy may be what an unfinished restore or import needs. */
 static int export_all(struct copy *c, int from_fd, int to_fd)
 {
-	const bool is_half_restored = fsd_is_half_restored(c->data);
+	const bool is_half_restored = fsd_restore_is_unfinished(c->from, c->data);
 	int code;
 
 	if (is_half_restored && fsd_each_name(to_fd, is_any_name, NULL)) {
 		fsd_complain(FSD_HALF_RESTORED
-			     ", and %s is unchanged: finish the restore as 'dqlitefs status' "
-			     "advises, or give a new directory for a rescue copy",
-			     c->to);
+			     ", and %s is unchanged: finish that command, give a new directory for "
+			     "a rescue copy, or accept the files with 'dqlitefs app start %s "
+			     "--force'",
+			     c->to, FSD_SHELL_WORD(c->from));
 		return FSD_EXIT_FAILED;
 	}
 	code = copy_all(c, from_fd, to_fd);
-	if (!is_half_restored && !fsd_is_half_restored(c->data))
+	if (!is_half_restored && !fsd_restore_is_unfinished(c->from, c->data))
 		return code;
 	fsd_complain(FSD_HALF_RESTORED
 		     ": %s has them, but only as a rescue copy; keep your earlier backups",

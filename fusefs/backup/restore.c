@@ -22,6 +22,7 @@
 #include "backup/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/health.h"
 #include "client/maintenance.h"
 #include "copies.h"
 #include "durable.h"
@@ -828,6 +829,16 @@ static int stop_application(struct restore *r)
 
 	r->has_stopped = !rv;
 	return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
+}
+
+/* Under `run`, and below format level 9, only the marker shows it. */
+bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
+{
+	AUTO_CLOSE const int fd = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	struct stat st;
+
+	return fsd_is_half_restored(data) ||
+	       (fd >= 0 && !fstatat(fd, MARKER, &st, AT_SYMLINK_NOFOLLOW) && st.st_size > 0);
 }
 
 int fsd_restore_abandon_marked(int mount_fd)

@@ -51,7 +51,7 @@ static int start(const char *mountpoint, bool is_forced)
 		return FSD_EXIT_FAILED;
 	if ((left & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
-	if (left && abandon_restore(mountpoint))
+	if (is_forced && abandon_restore(mountpoint))
 		return FSD_EXIT_FAILED;
 	puts(before || left ? "maintenance is off, and 'dqlitefs run' starts the application"
 			    : "maintenance was not on: if the application is down, start its "

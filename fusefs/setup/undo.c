@@ -3,6 +3,7 @@
 
 #include <string.h>
 #include <sys/stat.h>
+#include "backup/backup.h"
 #include "client/client.h"
 #include "client/health.h"
 #include "daemon/data_disk.h"
@@ -433,7 +434,7 @@ static bool leave_alone(struct fsd_job *job)
 
 static bool may_dissolve(const struct fsd_job *job)
 {
-	if (fsd_is_half_restored(fsd_job_data(job)))
+	if (fsd_restore_is_unfinished(job->mountpoint, fsd_job_data(job)))
 		return fsd_setup_fail(FSD_HALF_RESTORED
 				      ": repeat that command, or accept the files as they are "
 				      "with '%s --force'; then undo again",

@@ -137,6 +137,35 @@ def test_backup_replaces_nothing_if_a_restore_begins_meanwhile(workspace, node, 
     assert backup.read_bytes() == good
 
 
+def test_restore_that_could_not_stop_the_application_spares_the_backup_too(workspace, node, kill_at, monkeypatch):
+    backup, empty = backup_of_two_databases(workspace, node), Node(workspace, "empty").start()
+    good = backup.read_bytes()
+    until("the node leads", lambda: empty.status()["leads"])
+    with monkeypatch.context() as patch:
+        patch.setenv("DQLITEFS_UNDER_RUN", "1")
+        with halfway(workspace, kill_at, "restore", backup, empty.mnt, "--if-empty") as restore:
+            restore.kill()
+    assert empty.status()["maintenance"] is None and not (empty.mnt / "z.db").exists()
+    fails("is unchanged", "backup", empty.mnt, backup)
+    assert backup.read_bytes() == good
+    fails("only as a rescue copy", "export", empty.mnt, workspace.base / "exported")
+    succeeds("app", "start", empty.mnt, "--force")
+    succeeds("backup", empty.mnt, backup)
+
+
+def test_only_a_restore_fails_a_backup_during_maintenance(workspace, node, kill_at):
+    backup = backup_of_two_databases(workspace, node)
+    assert dqlitefs("app", "stop", node.mnt).code == 0
+    for options in [], ["--via-copy"]:
+        succeeds("backup", node.mnt, backup, *options)
+    with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
+        restore.kill()
+    fails("is unchanged", "backup", node.mnt, backup)
+    succeeds("app", "start", node.mnt, "--force")
+    for options in [], ["--via-copy"]:
+        succeeds("backup", node.mnt, backup, *options)
+
+
 def test_careless_restore_gets_the_right_command(workspace, shared_node):
     backup = workspace.base / "backup.tar"
     succeeds("backup", shared_node.mnt, backup)
