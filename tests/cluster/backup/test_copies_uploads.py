@@ -109,12 +109,12 @@ def test_killed_restore_leaves_each_name_as_it_was(node, tmp_path, is_linked):
 
 
 def test_backup_fails_if_the_daemon_does_not_say_what_a_file_is(node, image, tmp_path):
-    """That is the backup's last question."""
+    """That is the backup's last question but one. The last is whether a restore has begun."""
     upload(node, part=image[:5000])
     words = "backup", node.mnt, tmp_path / "a.tar"
     assert traced(tmp_path, "connect", None, *words).code == 0
     last = (tmp_path / "trace").read_text().count("connect(")
-    result = traced(tmp_path, "connect", f"error=ECONNREFUSED:when={last}+", *words)
+    result = traced(tmp_path, "connect", f"error=ECONNREFUSED:when={last - 1}+", *words)
     assert result.code == 1 and "did not answer whether part is a database" in result.err, result
 
 
