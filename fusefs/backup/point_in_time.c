@@ -89,27 +89,15 @@ static const struct fsd_line *own_line(const struct plan *p, const char *data)
 	return fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
 }
 
-static bool descends_from_fork(const struct fsd_line *line)
-{
-	while (fsd_line_continues_parent(line))
-		line = line->parent;
-	return line->parent;
-}
-
-/* A cluster that was set up again finds its predecessor's files in the archive, and a time tells the two apart. They may also be of
- * two applications, so a mount gets no line but its own. A directory gets no fork, which may be the trial copy of a cluster whose
- * archiver has stopped. Returns NULL if the user has to choose, or if there is no choice. */
-static const struct fsd_line *line_of_time(const struct plan *p, const char *target_data)
+/* A cluster that was set up again finds its predecessor's files in the archive, and a time tells the two apart. Returns the later
+ * line if the time lies in it, and NULL if it does not or if there is no choice. */
+static const struct fsd_line *line_of_time(const struct plan *p)
 {
 	const struct fsd_line *line = NULL;
 
 	if (p->moment->kind == FSD_MOMENT_TIME && !p->moment->has_line)
 		line = fsd_lines_successor(&p->lines, p->moment->ms);
-	if (!line || !fsd_line_rivals(&p->lines, line))
-		return NULL;
-	if (target_data)
-		return line == own_line(p, target_data) ? line : NULL;
-	return descends_from_fork(line) ? NULL : line;
+	return line && fsd_line_rivals(&p->lines, line) ? line : NULL;
 }
 
 /* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
@@ -148,7 +136,9 @@ static int open_plan(struct plan *p, const struct fsd_restore_request *request)
 		fsd_complain("out of memory");
 		return -ENOMEM;
 	}
-	p->choice.fallback = line_of_time(p, request->target_data);
+	/* The later line may also be another application, or a trial copy. So only its own mount gets it without --line. */
+	if (request->target_data && line_of_time(p) == own_line(p, request->target_data))
+		p->choice.fallback = line_of_time(p);
 	if (p->lines.count)
 		return 0;
 	if (faccessat(p->source.dir_fd, FSD_TAR_LIST, F_OK, 0))
@@ -192,11 +182,10 @@ static int choose(struct plan *p)
 	const int rv = explain(p, fsd_choose(&p->choice, p->moment, &reader));
 	char text[FSD_LINE_TEXT_SIZE];
 
-	if (!rv && p->choice.fallback)
+	if (line_of_time(p))
 		fsd_complain("that time lies in line %08" PRIx32
-			     ", which began after the other clusters had stopped archiving here: "
-			     "for one of those, give --line",
-			     p->choice.line->id);
+			     ", which began after the other clusters had stopped archiving here",
+			     line_of_time(p)->id);
 	if (!rv && !p->moment->has_line && p->choice.line->is_presumed)
 		fsd_complain("%s: if a clock was wrong, name the right line with --line",
 			     fsd_line_text(p->choice.line, text));

@@ -156,7 +156,8 @@ def test_time_chooses_the_cluster_that_was_set_up_again_but_not_for_another_moun
     with Archiving(again, store) as archiver:
         then = archiver.moment(clock)
         archiver.commit("mistake")
-    assert rows(store, "--to", then) == "good"
+    line = re.search(r"that time lies in line (\w{8})", refusal(store, "--to", then))[1]
+    assert rows(store, "--to", then, "--line", line) == "good"
     assert "(until " in refusal(store) and "--line" in refusal(store, "--to", before)
     assert "give --line" in restore(store, node.mnt, "--to", then, "--force").err
     assert restore(store, again.mnt, "--to", then, "--force").code == 0
