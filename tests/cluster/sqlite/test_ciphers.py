@@ -56,8 +56,10 @@ def sound_rows(connection):
     ids=["sqlcipher", "sqlcipher-32", "multiple-ciphers"],
 )
 def test_failover_transfer_and_restore_leave_no_plaintext(workspace, library, opening, mode):
-    cluster = Cluster(workspace, options=["--log-size", "4M", f"--mode={mode}"]).start()
-    first, (second, third) = cluster.leader(), cluster.followers()
+    cluster = Cluster(workspace, options=["--log-size", "4M", f"--mode={mode}"])
+    first, second, third = cluster.nodes
+    second.options += ["--log-size", "256M"]  # or a slow archiver misses a part of the flood
+    assert cluster.start().leader() is first
     archive = workspace.base / "archive"
     archiver = Archiver(workspace, second, archive)
     archiver.wait_base()
