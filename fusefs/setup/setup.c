@@ -46,7 +46,6 @@ static void prepare_process(const struct fsd_job *job)
 	signal(SIGINT, on_interrupt);
 	signal(SIGTERM, on_interrupt);
 	signal(SIGHUP, SIG_IGN);
-	signal(SIGPIPE, SIG_IGN);
 }
 
 static bool open_job(struct fsd_job *job)
@@ -170,6 +169,7 @@ int fsd_setup(const struct fsd_setup_request *request)
 			return FSD_EXIT_FAILED;
 	}
 	umask(022);
+	signal(SIGPIPE, SIG_IGN); /* see prepare_process(); the plan is printed before that */
 	job = (struct fsd_job){.request = request};
 	if (!open_job(&job))
 		return FSD_EXIT_FAILED;

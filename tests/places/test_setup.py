@@ -250,7 +250,7 @@ def test_setup_that_was_killed_after_the_move_is_undone(app):
 def test_first_machine_never_starts_empty_after_the_loss_of_a_given_data_directory(app):
     m, data = app.machine, shlex.quote('/srv/my "50%" $HOME\\n')
     # Nobody reads the output any more, as after a lost connection.
-    m.sh(f"dqlitefs setup {app.quoted} --service {app.name} --data {data} | head -1")
+    m.sh(f"dqlitefs setup {app.quoted} --service {app.name} --data {data} | true")
     app.assert_serves(True)
     m.sh(f"systemctl stop {app.unit()}; mv {data} /srv/lost")
     refused(app.setup(), "run setup with --join")
