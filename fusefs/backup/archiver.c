@@ -330,10 +330,20 @@ static int finish_part(struct archive *a)
 	return 0;
 }
 
+/* Would the next file give this archiver its first time to report? After a restart, that file has the commits that the archiver
+ * missed, which may have waited for an interval already. */
+static bool part_gives_first_coverage(const struct archive *a)
+{
+	return a->base.at_ms && !a->report.written.until_ms && !a->is_behind &&
+	       a->part.mark_count && a->part.marks[a->part.mark_count - 1].to_ms;
+}
+
 static bool part_is_due(const struct archive *a)
 {
-	return a->part.bytes >= PART_BYTES ||
-	       (a->part.bytes && rlog_clock_ms() - a->begun_ms >= a->interval_ms);
+	if (!a->part.bytes)
+		return false;
+	return a->part.bytes >= PART_BYTES || rlog_clock_ms() - a->begun_ms >= a->interval_ms ||
+	       part_gives_first_coverage(a);
 }
 
 /* Compacted entries are lost to the archive, which continues with a new base. That base is due until it is written,

@@ -74,6 +74,24 @@ def test_killed_archiver_falls_behind(workspace, node):
     assert wait_archive(node, "the lag grows", lambda each: each["lag_seconds"] >= 3)["until"] <= killed
 
 
+def test_restarted_archiver_writes_the_missed_commits_without_waiting_for_its_interval(workspace, node):
+    folder = workspace.base / "archive"
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    archiver = Archiver(workspace, node, folder, "--interval", "1h")
+    wait_complete(node)
+    archiver.end(signal.SIGKILL)
+    sql(node, "a.db", "INSERT INTO t VALUES(1)")
+    archiver = Archiver(workspace, node, folder, "--interval", "1h")
+    wait_complete(node)
+    written = files(folder, "log")
+    sql(node, "a.db", "INSERT INTO t VALUES(2)")
+    wait_archive(node, "the next commit waits for the interval", lambda each: each["lag_seconds"] >= 2)
+    assert files(folder, "log") == written
+    archiver.end(signal.SIGKILL)
+    assert restore(folder, workspace.base / "then").code == 0
+    assert sql_file(workspace.base / "then" / "a.db", "SELECT x FROM t") == "1"
+
+
 def test_failing_upload_is_not_counted_as_archived(workspace, node):
     offline = workspace.base / "offline"
     offline.touch()
