@@ -80,6 +80,7 @@ struct backup {
 	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
 	bool is_half_restored;	/* a restore was unfinished at some time of the backup */
+	bool is_incomplete;	/* it lacks a file of the moment, and could not start over */
 	int result;		/* for which a walk was stopped */
 	json_t *local;		/* the patterns of local files */
 	uint64_t index, rate, begun_ms;
@@ -403,14 +404,14 @@ static bool can_start_over(const struct backup *b)
 	       !access(fsd_temporary_directory(), W_OK);
 }
 
-/* A file of the inventory is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
+/* A file of the moment is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
 static int lose_file(struct backup *b, const char *path, const char *how)
 {
 	if (can_start_over(b))
 		return disturbed(b, "%s was %s", path, how);
-	fsd_complain("%s was %s meanwhile, so the backup may not have it as its databases expect: "
-		     "--via-copy prevents that",
+	fsd_complain("%s was %s meanwhile, so the backup may not have it as its databases expect",
 		     path, how);
+	b->is_incomplete = true;
 	return 0;
 }
 
@@ -783,8 +784,9 @@ static int complete_inventory(struct backup *b, uint64_t walked)
 	if (rv)
 		fsd_complain(
 			"cannot read the Raft log (%s), so the backup may lack a file that was "
-			"created at its start and removed since: repeat it with --via-copy",
+			"created at its start and removed since",
 			rv == -ENOENT ? "it was compacted" : strerror(-rv));
+	b->is_incomplete |= rv != 0;
 	json_object_foreach_safe(b->inventory, next, path, stamp)
 	{
 		const char *slash = strrchr(path, '/');
@@ -820,12 +822,7 @@ static int find_missed(void *backup, struct fsd_entry *e)
 	     !json_object_get(b->owed, inode_key(&e->st, key))) ||
 	    is_left_out(b, e->path, e->name))
 		return 0;
-	if (can_start_over(b))
-		return stop_unless_ok(b, disturbed(b, "%s was moved or replaced", e->path));
-	fsd_complain("%s was moved or replaced meanwhile, and is not in the backup: --via-copy "
-		     "prevents that",
-		     e->path);
-	return 0;
+	return stop_unless_ok(b, lose_file(b, e->path, "moved or replaced"));
 }
 
 static int read_through_mount(struct backup *b, const json_t *listed, uint64_t applied)
@@ -968,6 +965,7 @@ static void clear(struct backup *b)
 	b->regular = b->firsts = b->local = b->directories = b->owed = b->inventory = NULL;
 	b->tar = NULL;
 	b->databases_written = b->files = 0;
+	b->is_incomplete = false;
 }
 
 static int start_over(struct backup *b)
@@ -1078,6 +1076,21 @@ static int spare_earlier_backup(struct backup *b, const char *file, bool would_r
 	return -EEXIST;
 }
 
+/* A flawed backup is kept, because it may be the best that there is. 0, or -EUCLEAN after a line for each flaw. */
+static int report_flaws(const struct backup *b)
+{
+	if (b->is_half_restored)
+		fsd_complain(FSD_HALF_RESTORED
+			     ": %s has them, but only as a rescue copy; keep your earlier backups",
+			     b->output.shown);
+	if (b->is_incomplete)
+		fsd_complain("the backup has all databases, but its other files may not match "
+			     "them: repeat it with --via-copy, which needs %" PRIu64
+			     " MiB in a writable TMPDIR (now %s)",
+			     room_for_copy(b) >> 20, fsd_temporary_directory());
+	return b->is_half_restored || b->is_incomplete ? -EUCLEAN : 0;
+}
+
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,
 		   struct fsd_backed_up *out)
 {
@@ -1107,12 +1120,8 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 					  fsd_output_can_rewind(&b->output) && has_content(file));
 	if (!rv)
 		rv = fsd_output_commit(&b->output);
-	if (!rv && b->is_half_restored) {
-		fsd_complain(FSD_HALF_RESTORED
-			     ": %s has them, but only as a rescue copy; keep your earlier backups",
-			     b->output.shown);
-		rv = -EUCLEAN;
-	}
+	if (!rv)
+		rv = report_flaws(b);
 	if (!rv)
 		summarize(b, out);
 	clear(b);

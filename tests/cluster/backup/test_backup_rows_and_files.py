@@ -1,4 +1,4 @@
-"""A backup holds the files that its rows name, as they were; or it names those that it does not."""
+"""A backup holds the files that its rows name, as they were; or it names those that it does not, and fails."""
 
 import os
 import signal
@@ -7,6 +7,7 @@ import tarfile
 
 import pytest
 from conftest import preloaded
+from copies import succeeds
 from harness import PROGRAM, Cluster, sql, sql_file, until
 from sampling import sample
 
@@ -53,10 +54,10 @@ class Backup:
         self.process.send_signal(signal.SIGCONT)
         self.wait_stopped()
 
-    def finish(self):
+    def finish(self, code=0):
         self.process.send_signal(signal.SIGCONT)
         printed = self.process.communicate(timeout=60)[0]
-        assert self.process.returncode == 0, printed
+        assert self.process.returncode == code, printed
         with tarfile.open(self.file) as tar:
             tar.extractall(self.file.with_name("out"))
         return printed, self.file.with_name("out")
@@ -125,8 +126,8 @@ def test_backup_without_a_temporary_directory_names_the_file(workspace, node, st
     backup = Backup(workspace, node, stops)
     backup.capture()
     overwrite(node.path("photo"))
-    printed, out = backup.finish()
-    assert "photo was changed" in printed and (out / "a.db").exists()
+    printed, out = backup.finish(code=1)
+    assert "photo was changed" in printed and "TMPDIR" in printed and (out / "a.db").exists()
 
 
 def test_stream_that_cannot_start_over_names_each_file(workspace, node):
@@ -137,8 +138,12 @@ def test_stream_that_cannot_start_over_names_each_file(workspace, node):
         node.path(change.__name__).write_text("old")
     process = subprocess.Popen([PROGRAM, "backup", node.mnt, "-"], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     workspace.children.append(process)
-    assert process.stdout.read(1)  # the full pipe now holds it inside the large file
+    first = os.read(process.stdout.fileno(), 1)  # the full pipe now holds it inside the large file
     for change in changes:
         change(node.path(change.__name__))
-    printed = process.communicate(timeout=60)[1].decode()
-    assert process.returncode == 0 and all(f"{change.__name__} was" in printed for change in changes), printed
+    rest, errors = process.communicate(timeout=60)
+    printed = errors.decode()
+    assert process.returncode == 1 and all(f"{change.__name__} was" in printed for change in changes), printed
+    assert "repeat it with --via-copy" in printed
+    (workspace.base / "stream").write_bytes(first + rest)
+    succeeds("restore", workspace.base / "stream", "--check")
