@@ -779,8 +779,9 @@ static int complete_inventory(struct backup *b, uint64_t walked)
 	json_t *stamp;
 	void *next;
 
-	if (rv == -ENOENT && can_start_over(b))
-		return disturbed(b, "the Raft log was compacted while the files were listed");
+	if (rv && can_start_over(b))
+		return disturbed(b, "the Raft log %s while the files were listed",
+				 rv == -ENOENT ? "was compacted" : "could not be read");
 	if (rv)
 		fsd_complain(
 			"cannot read the Raft log (%s), so the backup may lack a file that was "
@@ -1084,10 +1085,10 @@ static int report_flaws(const struct backup *b)
 			     ": %s has them, but only as a rescue copy; keep your earlier backups",
 			     b->output.shown);
 	if (b->is_incomplete)
-		fsd_complain("the backup has all databases, but its other files may not match "
-			     "them: repeat it with --via-copy, which needs %" PRIu64
+		fsd_complain("%s has the new backup with all databases, but its other files may "
+			     "not match them: repeat it with --via-copy, which needs %" PRIu64
 			     " MiB in a writable TMPDIR (now %s)",
-			     room_for_copy(b) >> 20, fsd_temporary_directory());
+			     b->output.shown, room_for_copy(b) >> 20, fsd_temporary_directory());
 	return b->is_half_restored || b->is_incomplete ? -EUCLEAN : 0;
 }
 

@@ -127,7 +127,8 @@ def test_backup_without_a_temporary_directory_names_the_file(workspace, node, st
     backup.capture()
     overwrite(node.path("photo"))
     printed, out = backup.finish(code=1)
-    assert "photo was changed" in printed and "TMPDIR" in printed and (out / "a.db").exists()
+    assert "photo was changed" in printed and (out / "a.db").exists()
+    assert f"{backup.file} has the new backup" in printed and "TMPDIR" in printed
 
 
 def test_stream_that_cannot_start_over_names_each_file(workspace, node):
