@@ -121,6 +121,15 @@ static void conclude(const struct fsd_job *job, const char *text)
 	fsd_setup_say("\n%s%s", job->request->is_dry_run ? "Afterwards: " : "", text);
 }
 
+/* `cause` is NULL if the application still runs. */
+static void warn_of_early_end(const struct fsd_job *job, const char *cause)
+{
+	if (cause)
+		fsd_setup_say("Warning: %s did not keep running there (%s). See its log, and start "
+			      "it again.",
+			      name_of(job), cause);
+}
+
 /* ---- the application has never used the mount --------------------------------------------------- */
 
 static bool return_original(struct fsd_job *job)
@@ -161,6 +170,8 @@ static bool go_back(struct fsd_job *job)
 		return false;
 	conclude(job,
 		 fsd_setup_text("%s and %s are as before setup.", job->mountpoint, name_of(job)));
+	if (job->plan.of[FSD_PLAN_WAS_RUNNING] && job->stage == FSD_STAGE_RETURNING)
+		warn_of_early_end(job, fsd_setup_application_early_end(job));
 	if (job->plan.of[FSD_PLAN_JOIN] && job->stage != FSD_STAGE_PLANNED)
 		fsd_setup_say("This machine does not have the cluster's data. If '%s' on another "
 			      "machine shows %s, remove it there.",
@@ -348,10 +359,7 @@ static bool dissolve(struct fsd_job *job)
 				job->application.kind && !early_end
 					? fsd_setup_text(", and %s is started on it", name_of(job))
 					: ""));
-	if (early_end)
-		fsd_setup_say("Warning: %s did not keep running there (%s). See its log, and start "
-			      "it again.",
-			      name_of(job), early_end);
+	warn_of_early_end(job, early_end);
 	if (job->application.kind && job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS])

@@ -233,6 +233,14 @@ def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
     app.assert_nothing_is_left()
 
 
+@soak
+def test_undo_of_a_failed_setup_warns_of_an_application_that_ends(app):
+    app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
+    refused(app.setup(f"--service {app.name}"), "left out cut.db")
+    app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
+    assert "it exited with code 7" in app.must("--undo")
+
+
 def test_setup_that_was_killed_after_the_move_is_undone(app):
     moved = f"strace -o /dev/null -P {app.directory}/ -P {app.directory} -e inject=mkdir,mkdirat:signal=KILL"
     assert was_killed(app.setup(f"--service {app.name}", moved))
