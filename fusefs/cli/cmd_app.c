@@ -1,4 +1,5 @@
 /* dqlitefs app stop|start|forget MOUNTPOINT: the application of the whole cluster, from any node. */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
@@ -30,7 +31,7 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	return FSD_EXIT_FAILED;
 }
 
-/* Returns 0, or -errno after a line. */
+/* Returns 0; -EOPNOTSUPP if the marker is gone and the format level has no maintenance; or -errno after a line. */
 static int abandon_restore(const char *mountpoint)
 {
 	AUTO_CLOSE const int fd = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -41,18 +42,19 @@ static int abandon_restore(const char *mountpoint)
 
 static int start(const char *mountpoint, bool is_forced)
 {
-	unsigned before, left;
+	unsigned before, left = 0;
+	int rv;
 
 	if (fsd_maintenance_get(mountpoint, FSD_MAINTENANCE_OPERATOR, &before))
 		return FSD_EXIT_FAILED;
 	if ((before & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
-	if (fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left))
+	rv = is_forced ? abandon_restore(mountpoint) : 0;
+	if (rv != -EOPNOTSUPP &&
+	    (rv || fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left)))
 		return FSD_EXIT_FAILED;
 	if ((left & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
-	if (is_forced && abandon_restore(mountpoint))
-		return FSD_EXIT_FAILED;
 	puts(before || left ? "maintenance is off, and 'dqlitefs run' starts the application"
 			    : "maintenance was not on: if the application is down, start its "
 			      "'dqlitefs run' on every node");

@@ -137,8 +137,12 @@ def test_backup_replaces_nothing_if_a_restore_begins_meanwhile(workspace, node, 
     assert backup.read_bytes() == good
 
 
-def test_restore_that_could_not_stop_the_application_spares_the_backup_too(workspace, node, kill_at, monkeypatch):
-    backup, empty = backup_of_two_databases(workspace, node), Node(workspace, "empty").start()
+@pytest.mark.parametrize("held", [False, True])
+def test_restore_that_could_not_stop_the_application_spares_the_backup_too(workspace, node, kill_at, monkeypatch, held):
+    backup, empty = backup_of_two_databases(workspace, node), Node(workspace, "empty")
+    if held:
+        empty.hold_level(8)
+    empty.start()
     good = backup.read_bytes()
     until("the node leads", lambda: empty.status()["leads"])
     with monkeypatch.context() as patch:
