@@ -738,13 +738,19 @@ static int begin_tar(struct backup *b, uint64_t bytes)
 
 static int finish_tar(struct backup *b, time_t taken)
 {
-	json_t *top = *b->wanted ? NULL : fsd_saved_top_json(b->data);
+	json_t *list, *top = *b->wanted ? NULL : fsd_saved_top_json(b->data);
 	char when[32];
 
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&taken));
-	return fsd_tar_finish(b->tar, json_pack("{s:s, s:o, s:O*, s:o*}", "taken", when, "index",
-						fsd_number_json(b->index), "regular", b->regular,
-						FSD_TOP_KEY, top));
+	list = json_pack("{s:s, s:o, s:O*, s:o*}", "taken", when, "index",
+			 fsd_number_json(b->index), "regular", b->regular, FSD_TOP_KEY, top);
+	/* A restore may have begun meanwhile. */
+	b->is_half_restored |= fsd_restore_is_unfinished(b->mountpoint, b->data);
+	if (b->is_half_restored)
+		json_object_set_new(list, FSD_TAR_HALF_RESTORED, json_true());
+	if (b->is_incomplete)
+		json_object_set_new(list, FSD_TAR_INCOMPLETE, json_true());
+	return fsd_tar_finish(b->tar, list);
 }
 
 /* ---- the first way: through the mount ------------------------------------------------------------- */
@@ -1065,9 +1071,8 @@ static bool has_content(const char *file)
 }
 
 /* The file may be the very backup that the unfinished restore needs. 0, or -EEXIST after a line. */
-static int spare_earlier_backup(struct backup *b, const char *file, bool would_replace)
+static int spare_earlier_backup(const struct backup *b, const char *file, bool would_replace)
 {
-	b->is_half_restored |= fsd_restore_is_unfinished(b->mountpoint, b->data);
 	if (!b->is_half_restored || !would_replace)
 		return 0;
 	fsd_complain(FSD_HALF_RESTORED
@@ -1095,8 +1100,10 @@ static int report_flaws(const struct backup *b)
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,
 		   struct fsd_backed_up *out)
 {
-	int rv = spare_earlier_backup(b, file, has_content(file));
+	int rv;
 
+	b->is_half_restored = fsd_restore_is_unfinished(b->mountpoint, b->data);
+	rv = spare_earlier_backup(b, file, has_content(file));
 	if (rv)
 		return rv;
 	rv = fsd_output_open(&b->output, file, mount);
@@ -1116,7 +1123,7 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 			     "start the node again, and repeat the command",
 			     mount->mountpoint, b->output.shown,
 			     fsd_output_can_rewind(&b->output) ? "unchanged" : "incomplete");
-	if (!rv) /* a restore may have begun meanwhile */
+	if (!rv)
 		rv = spare_earlier_backup(b, file,
 					  fsd_output_can_rewind(&b->output) && has_content(file));
 	if (!rv)

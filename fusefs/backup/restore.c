@@ -1178,6 +1178,24 @@ static int set_top(const struct restore *r)
 	return r->only ? 0 : fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force);
 }
 
+/* Repeats why the command that wrote this backup has failed. Returns whether it has. */
+static bool warn_of_flaws(const struct restore *r)
+{
+	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
+	const bool is_half = fsd_client_flag(list, FSD_TAR_HALF_RESTORED);
+	const bool is_incomplete = fsd_client_flag(list, FSD_TAR_INCOMPLETE);
+
+	if (is_half)
+		fsd_complain("%s is a rescue copy of an unfinished restore, so its files may be "
+			     "half old and half new: prefer another backup",
+			     r->source);
+	if (is_incomplete)
+		fsd_complain("%s has all databases, but other files changed during that backup and "
+			     "may not match them: prefer a backup taken with --via-copy",
+			     r->source);
+	return is_half || is_incomplete;
+}
+
 /* These functions return the exit code. */
 static int check_source(struct restore *r)
 {
@@ -1185,6 +1203,8 @@ static int check_source(struct restore *r)
 	if (r->obstacles || check_members(r) || r->unsound)
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
+	if (warn_of_flaws(r))
+		return FSD_EXIT_FAILED;
 	return print_summary("checked", r->databases, r->files, r->taken);
 }
 
@@ -1242,6 +1262,8 @@ static int restore_source(struct restore *r)
 	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
 	enum fsd_access_outcome outcome = FSD_ACCESS_UNCHANGED;
 
+	fsd_progress_clear(r->progress);
+	warn_of_flaws(r);
 	if (r->marker_fd >= 0 || r->defers)
 		return restore_marked(r);
 	r->is_early = true;

@@ -13,6 +13,9 @@
 #include "client/progress.h"
 
 #define FSD_TAR_LIST ".dqlitefs-backup.json"
+/* Keys of that list. Each is present, and true, only in a backup whose command failed for that reason. */
+#define FSD_TAR_HALF_RESTORED "half_restored"
+#define FSD_TAR_INCOMPLETE "incomplete"
 
 struct fsd_tar;
 

@@ -7,7 +7,7 @@ import tarfile
 
 import pytest
 from conftest import preloaded
-from copies import succeeds
+from copies import dqlitefs, fails
 from harness import PROGRAM, Cluster, sql, sql_file, until
 from sampling import sample
 
@@ -147,4 +147,8 @@ def test_stream_that_cannot_start_over_names_each_file(workspace, node):
     assert process.returncode == 1 and all(f"{change.__name__} was" in printed for change in changes), printed
     assert "repeat it with --via-copy" in printed
     (workspace.base / "stream").write_bytes(first + rest)
-    succeeds("restore", workspace.base / "stream", "--check")
+    fails("other files changed during that backup", "restore", workspace.base / "stream", "--check")
+    sql(node, "a.db", "DROP TABLE t")
+    result = dqlitefs("restore", workspace.base / "stream", node.mnt, "--only", "a.db", "--force")
+    assert result.code == 0 and "other files changed during that backup" in result.err, result
+    assert sql(node, "a.db", "SELECT count(*) FROM t") == "0"

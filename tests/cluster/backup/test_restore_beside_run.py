@@ -109,7 +109,7 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     fails("is unchanged", "backup", node.mnt, backup)
     assert backup.read_bytes() == good
     fails("only as a rescue copy", "backup", node.mnt, rescue)
-    succeeds("restore", rescue, "--check")
+    fails("is a rescue copy", "restore", rescue, "--check")
     fails("only as a rescue copy", "restore", archive, workspace.base / "directory")
     fails("only as a rescue copy", "export", node.mnt, exported)
     assert (workspace.base / "directory/z.db").exists() and (exported / "z.db").exists()
