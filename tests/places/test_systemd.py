@@ -161,6 +161,9 @@ def test_archiver_is_restarted_watched_and_uploads_the_last_commit_when_it_stops
     wait("it has reached the node", lambda: "socket:" in systemd.sh(f"ls -l /proc/{second}/fd/[3-9]"))
     wait("it has uploaded a base", lambda: "-base-" in systemd.sh("ls /srv/store"))
     wait("the status shows it", lambda: "/srv/spool: complete" in systemd.sh("dqlitefs status /srv/the-data"))
+    systemd.sh(f"kill {second}")
+    wait("it runs again after a clean exit", lambda: show(systemd, archiver, "MainPID") not in ("0", second))
+    wait("the status shows that too", lambda: "/srv/spool: complete" in systemd.sh("dqlitefs status /srv/the-data"))
     sql(systemd, "/srv/the-data/a.db", "INSERT INTO t VALUES(7)")
     # One transaction, as at shutdown. `systemctl stop` makes one for each unit, and so can miss their order.
     both = f"{node} {archiver}"
