@@ -346,6 +346,7 @@ static bool dissolve(struct fsd_job *job)
 		NULL,
 	};
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL], *early_end;
+	const char *archive = fsd_service_archive_directory(job);
 
 	if (job->stage != FSD_STAGE_EXPORTED &&
 	    !(fsd_job_enter(job, FSD_STAGE_EXPORTING) && stop_services(job) &&
@@ -368,6 +369,10 @@ static bool dissolve(struct fsd_job *job)
 			job->plan.of[FSD_PLAN_ADDRESS]);
 	if (original && fsd_setup_exists(original))
 		fsd_setup_say("The files from before setup are still in %s.", original);
+	if (archive && fsd_setup_exists(archive))
+		fsd_setup_say("This cluster's archive is still in %s: move it away before this "
+			      "machine starts or joins another cluster.",
+			      archive);
 	return true;
 }
 
