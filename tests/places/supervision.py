@@ -169,6 +169,7 @@ class Site:
         count = len(self.instances())
         by_hand = f"dqlitefs run {MOUNT} --config /etc/dqlitefs/run/var-lib-app.conf"
         start = f"setsid {by_hand} >>/srv/beats/by-hand 2>&1 </dev/null & echo $!"
+        (self.beats / "by-hand").unlink(missing_ok=True)  # of the previous test on this machine
         first = self.sh(start)
         self.wait_instance(count + 1)
         (self.beats / "linger").touch()
