@@ -1185,15 +1185,26 @@ static bool warn_of_flaws(const struct restore *r)
 	const bool is_half = fsd_client_flag(list, FSD_TAR_HALF_RESTORED);
 	const bool is_incomplete = fsd_client_flag(list, FSD_TAR_INCOMPLETE);
 
+	fsd_progress_clear(r->progress);
 	if (is_half)
 		fsd_complain("%s is a rescue copy of an unfinished restore, so its files may be "
 			     "half old and half new: prefer another backup",
 			     r->source);
 	if (is_incomplete)
-		fsd_complain("%s has all databases, but other files changed during that backup and "
-			     "may not match them: prefer a backup taken with --via-copy",
+		fsd_complain("%s has all databases, but other files may have changed during that "
+			     "backup: prefer a backup taken with --via-copy",
 			     r->source);
 	return is_half || is_incomplete;
+}
+
+/* An application must not start on half a restore unless the operator has chosen that. True after a line. */
+static bool refuses_flaws(const struct restore *r)
+{
+	if (!warn_of_flaws(r) || r->force || r->only ||
+	    !fsd_client_flag(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED))
+		return false;
+	fsd_complain("nothing was restored: only 'restore --force' accepts a whole rescue copy");
+	return true;
 }
 
 /* These functions return the exit code. */
@@ -1203,8 +1214,11 @@ static int check_source(struct restore *r)
 	if (r->obstacles || check_members(r) || r->unsound)
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
-	if (warn_of_flaws(r))
+	if (warn_of_flaws(r)) {
+		fsd_complain("it is otherwise sound: if you have no better backup, you can unpack "
+			     "it, or restore it with --force");
 		return FSD_EXIT_FAILED;
+	}
 	return print_summary("checked", r->databases, r->files, r->taken);
 }
 
@@ -1251,7 +1265,7 @@ static int restore_marked(struct restore *r)
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
 		return skip_filled_cluster(r);
-	if (rv || judge(r) || begin_marked(r) || stop_application(r))
+	if (rv || refuses_flaws(r) || judge(r) || begin_marked(r) || stop_application(r))
 		return FSD_EXIT_FAILED;
 	return store_source(r);
 }
@@ -1262,12 +1276,10 @@ static int restore_source(struct restore *r)
 	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
 	enum fsd_access_outcome outcome = FSD_ACCESS_UNCHANGED;
 
-	fsd_progress_clear(r->progress);
-	warn_of_flaws(r);
 	if (r->marker_fd >= 0 || r->defers)
 		return restore_marked(r);
 	r->is_early = true;
-	if (judge(r))
+	if (refuses_flaws(r) || judge(r))
 		return FSD_EXIT_FAILED;
 	r->is_early = false;
 	fsd_progress_clear(r->progress);

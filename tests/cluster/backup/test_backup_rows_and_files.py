@@ -147,8 +147,8 @@ def test_stream_that_cannot_start_over_names_each_file(workspace, node):
     assert process.returncode == 1 and all(f"{change.__name__} was" in printed for change in changes), printed
     assert "repeat it with --via-copy" in printed
     (workspace.base / "stream").write_bytes(first + rest)
-    fails("other files changed during that backup", "restore", workspace.base / "stream", "--check")
+    fails("other files may have changed", "restore", workspace.base / "stream", "--check")
     sql(node, "a.db", "DROP TABLE t")
     result = dqlitefs("restore", workspace.base / "stream", node.mnt, "--only", "a.db", "--force")
-    assert result.code == 0 and "other files changed during that backup" in result.err, result
+    assert result.code == 0 and "other files may have changed" in result.err, result
     assert sql(node, "a.db", "SELECT count(*) FROM t") == "0"

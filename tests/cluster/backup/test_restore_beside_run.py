@@ -110,6 +110,11 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     assert backup.read_bytes() == good
     fails("only as a rescue copy", "backup", node.mnt, rescue)
     fails("is a rescue copy", "restore", rescue, "--check")
+    empty = Node(workspace, "empty").start().wait_settled()
+    for options in [], ["--if-empty"]:
+        fails("only 'restore --force' accepts", "restore", rescue, empty.mnt, *options)
+        assert not list(empty.mnt.glob("*.db")) and empty.status()["maintenance"] is None
+    assert dqlitefs("restore", rescue, empty.mnt, "--force").code == 0 and (empty.mnt / "z.db").exists()
     fails("only as a rescue copy", "restore", archive, workspace.base / "directory")
     fails("only as a rescue copy", "export", node.mnt, exported)
     assert (workspace.base / "directory/z.db").exists() and (exported / "z.db").exists()
