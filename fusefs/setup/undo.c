@@ -121,6 +121,17 @@ static void conclude(const struct fsd_job *job, const char *text)
 	fsd_setup_say("\n%s%s", job->request->is_dry_run ? "Afterwards: " : "", text);
 }
 
+/* Beside another cluster's files, it would make `restore` ask for a line of history. */
+static void mention_archive(const struct fsd_job *job)
+{
+	const char *archive = fsd_service_archive_directory(job);
+
+	if (archive && fsd_setup_exists(archive))
+		fsd_setup_say("This cluster's archive is still in %s: move it away before this "
+			      "machine starts or joins another cluster.",
+			      archive);
+}
+
 /* `cause` is NULL if the application still runs. */
 static void warn_of_early_end(const struct fsd_job *job, const char *cause)
 {
@@ -253,6 +264,7 @@ static bool leave(struct fsd_job *job)
 			"by itself.\nTo allow that again:\n  %s --undo --force",
 			name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
 	tell_release_by_hand(job);
+	mention_archive(job);
 	return true;
 }
 
@@ -346,7 +358,6 @@ static bool dissolve(struct fsd_job *job)
 		NULL,
 	};
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL], *early_end;
-	const char *archive = fsd_service_archive_directory(job);
 
 	if (job->stage != FSD_STAGE_EXPORTED &&
 	    !(fsd_job_enter(job, FSD_STAGE_EXPORTING) && stop_services(job) &&
@@ -369,10 +380,7 @@ static bool dissolve(struct fsd_job *job)
 			job->plan.of[FSD_PLAN_ADDRESS]);
 	if (original && fsd_setup_exists(original))
 		fsd_setup_say("The files from before setup are still in %s.", original);
-	if (archive && fsd_setup_exists(archive))
-		fsd_setup_say("This cluster's archive is still in %s: move it away before this "
-			      "machine starts or joins another cluster.",
-			      archive);
+	mention_archive(job);
 	return true;
 }
 

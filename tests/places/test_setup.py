@@ -541,7 +541,7 @@ def test_only_the_archive_of_another_cluster_is_warned_of(machines, app):
     for _ in range(2):
         second, said = joined(machines[1], app)
         assert "Warning" not in said
-        second.must("--undo")
+        assert "archive is still in" in second.must("--undo")
     assert f"archive is still in /srv/{app.name}-archive: move it away" in app.must("--undo")
     assert "had files before setup" in app.set_up(archive)
     assert "archive of another cluster" in joined(machines[1], app)[1]
