@@ -1265,7 +1265,7 @@ static int restore_marked(struct restore *r)
 	rv = r->defers ? claim(r) : 0;
 	if (rv > 0)
 		return skip_filled_cluster(r);
-	if (rv || refuses_flaws(r) || judge(r) || begin_marked(r) || stop_application(r))
+	if (rv || judge(r) || begin_marked(r) || stop_application(r))
 		return FSD_EXIT_FAILED;
 	return store_source(r);
 }
@@ -1276,10 +1276,12 @@ static int restore_source(struct restore *r)
 	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
 	enum fsd_access_outcome outcome = FSD_ACCESS_UNCHANGED;
 
+	if (refuses_flaws(r))
+		return FSD_EXIT_FAILED;
 	if (r->marker_fd >= 0 || r->defers)
 		return restore_marked(r);
 	r->is_early = true;
-	if (refuses_flaws(r) || judge(r))
+	if (judge(r))
 		return FSD_EXIT_FAILED;
 	r->is_early = false;
 	fsd_progress_clear(r->progress);
