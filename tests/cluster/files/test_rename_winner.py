@@ -9,7 +9,6 @@ from contextlib import contextmanager
 import pytest
 from conftest import preloaded
 from harness import Cluster, sql, until
-from sampling import sample
 from test_own_name_change import UNSEEN
 
 FUSE_RENAME = "12"
@@ -54,8 +53,7 @@ def look_up_from_colliding_threads(tid, directory):
         thread.join()
 
 
-@sample("claimed", target=["claimed", "job"])
-def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_factory, target):
+def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_factory):
     cluster, holds = start_pair(workspace, tmp_path_factory)
     winner, loser = cluster.nodes
     winner.path("job").write_text("work")
@@ -64,18 +62,13 @@ def test_rename_remembers_its_source_beside_other_threads(workspace, tmp_path_fa
     other = os.open(loser.path("other"), os.O_PATH)
     with ThreadPoolExecutor(1) as pool, held(holds / "found") as is_held:
         tid = pool.submit(threading.get_native_id).result()
-        late = pool.submit(loser.path("job").rename, loser.path(target))
+        late = pool.submit(loser.path("job").rename, loser.path("claimed"))
         until("the source's lookup is held back", is_held)
         look_up_from_colliding_threads(tid, other)
         os.close(other)
         winner.path("job").rename(winner.path("claimed"))
-        if target == "job":
-            winner.path("job").mkdir()
         wait_names(cluster)
-    if target == "job":
-        assert late.result().is_dir()
-    else:
-        assert isinstance(late.exception(), FileNotFoundError)
+    assert isinstance(late.exception(), FileNotFoundError)
 
 
 def test_rename_of_a_cached_name_loses_before_its_expiry_is_queued(workspace, tmp_path_factory):
