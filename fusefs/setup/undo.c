@@ -258,13 +258,13 @@ static bool leave(struct fsd_job *job)
 	conclude(job, "This machine has left the cluster. The application and its data are on the "
 		      "other machines;\nthe last one on which you run --undo gets the plain "
 		      "directory.");
+	mention_archive(job);
 	if (!is_tiebreaker)
 		fsd_setup_say(
 			"Do not start %s here, because %s lacks that data. It no longer starts "
 			"by itself.\nTo allow that again:\n  %s --undo --force",
 			name_of(job), job->mountpoint, fsd_job_command(job, "setup"));
 	tell_release_by_hand(job);
-	mention_archive(job);
 	return true;
 }
 
