@@ -170,6 +170,12 @@ static int check_paths(struct fsd_start *st)
 			"the data directory %s lies inside the mount point %s: give another "
 			"with --data DIR",
 			st->data, st->mountpoint);
+	if (!fsd_data_disk_has_node(st->data) && fsd_data_disk_has_node(st->mountpoint))
+		return fsd_fail(
+			st->errmsg, -EINVAL,
+			"%s is the data directory of a node: give its mount point, and name "
+			"this directory with --data",
+			st->mountpoint);
 	snprintf(st->raft, sizeof(st->raft), "%s/%s/%s", st->data, FSD_STATE_DIR, FSD_LOG_DIR);
 	return st->options->data ? check_parent(st) : 0;
 }

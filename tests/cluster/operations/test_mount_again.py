@@ -216,3 +216,13 @@ def test_unfinished_setup_is_named_and_starts_no_node(machine, stage, option):
     for command in "status", "umount", "mount":
         assert machine.dqlitefs(command, code=1).err.endswith(f"run: dqlitefs setup {machine.mnt}{option}\n")
     assert not os.listdir(machine.lib)
+
+
+def test_data_directory_given_as_the_mount_point_starts_no_cluster(machine):
+    machine.mount("--data", machine.data)
+    machine.umount()
+    for options in [], ["--data", machine.mnt]:
+        result = machine.run(PROGRAM, "mount", machine.data, *options)
+        assert result.code == 1 and f"{machine.data} is the data directory of a node" in result.err, result
+    assert not os.listdir(machine.lib)
+    assert FOUNDED not in machine.mount()
