@@ -1,11 +1,14 @@
 /* dqlitefs address ADDRESS...: the command line. The folder address/ does the work. */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "address/address.h"
 #include "cli/cmd_address.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "client/cli.h"
+#include "client/units.h"
+#include "scope.h"
 
 enum action { HOLD, WAIT, CHECK, CHECK_UNUSED };
 
@@ -107,7 +110,7 @@ static bool take_file(struct given *g)
 	return g->count;
 }
 
-size_t fsd_addresses_of_file(const char *path, struct fsd_floating out[FSD_ADDRESSES_MAX])
+static size_t place_file(const char *path, struct fsd_floating out[FSD_ADDRESSES_MAX])
 {
 	struct given g = {.config = path};
 
@@ -119,6 +122,52 @@ size_t fsd_addresses_of_file(const char *path, struct fsd_floating out[FSD_ADDRE
 			return 0;
 	}
 	return g.count;
+}
+
+bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
+			    size_t *count, char why[FSD_SHOWN_SIZE])
+{
+	char path[FSD_UNITS_INSTANCE_SIZE + 32];
+
+	snprintf(path, sizeof(path), FSD_UNITS_ETC "/address/%s.conf",
+		 FSD_UNITS_INSTANCE(mountpoint));
+	*count = 0;
+	if (access(path, F_OK))
+		return true;
+	*count = place_file(path, out);
+	if (!*count)
+		snprintf(why, FSD_SHOWN_SIZE,
+			 "the floating address cannot be checked: correct or remove %.4000s", path);
+	return *count;
+}
+
+enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t patience_ms,
+					     char why[FSD_SHOWN_SIZE])
+{
+	const uint64_t until_ms = rlog_clock_ms() + patience_ms;
+	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
+	enum fsd_holder holder;
+	size_t count;
+
+	if (!fsd_addresses_of_mount(mountpoint, addresses, &count, why))
+		return FSD_ADDRESSES_UNKNOWN;
+	for (const struct fsd_floating *a = addresses; a < addresses + count;) {
+		if (fsd_address_locate(a, &holder)) {
+			snprintf(why, FSD_SHOWN_SIZE,
+				 "the floating address %s could not be checked", a->text);
+			return FSD_ADDRESSES_UNKNOWN;
+		}
+		if (holder != FSD_HELD_NOWHERE) {
+			a++;
+		} else if (rlog_clock_ms() >= until_ms) {
+			snprintf(why, FSD_SHOWN_SIZE,
+				 "no machine has the floating address %s: give the leader that "
+				 "address too, with 'dqlitefs setup' or its unit dqlitefs-address@",
+				 a->text);
+			return FSD_ADDRESSES_MISSING;
+		}
+	}
+	return FSD_ADDRESSES_HELD;
 }
 
 static bool parse(int argc, char **argv, struct given *g)

@@ -2,12 +2,24 @@
 #ifndef FUSEFS_CLI_CMD_ADDRESS_H
 #define FUSEFS_CLI_CMD_ADDRESS_H
 
+#include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include "address/floating.h"
+#include "client/cli.h"
 
 #define FSD_ADDRESSES_MAX 16
 
-/* Reads the file's addresses, and places them as fsd_address_place() does. Returns their number, or 0 after a line on stderr. */
-size_t fsd_addresses_of_file(const char *path, struct fsd_floating out[FSD_ADDRESSES_MAX]);
+/* Reads this machine's file for the mount point's dqlitefs-address@.service, and places its addresses as fsd_address_place() does.
+ * `*count` is 0 without such a file. False after a line on stderr; `why` then gets the remedy, as a clause. */
+bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
+			    size_t *count, char why[FSD_SHOWN_SIZE]);
+
+enum fsd_addresses_state { FSD_ADDRESSES_HELD, FSD_ADDRESSES_MISSING, FSD_ADDRESSES_UNKNOWN };
+
+/* Does some machine have each address of that file? Waits up to `patience_ms` for that, and a second for the segment's answer.
+ * Unless they are held, `why` gets the cause and the remedy, as a clause. */
+enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t patience_ms,
+					     char why[FSD_SHOWN_SIZE]);
 
 #endif

@@ -176,9 +176,10 @@ static bool may_begin(struct drill *d)
 
 	d->lacks_report = lacks_run(d, leader_of(d));
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
-	    fsd_status_is_in_maintenance(d->status, line)) {
+	    fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line)) {
 		explain(d, "%s", line);
-		d->lacks_report &= !fsd_status_is_in_maintenance(d->status, line);
+		d->lacks_report &=
+			!fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line);
 	} else if (!json_array_size(json_object_get(d->status, "application"))) {
 		explain(d,
 			"no node reports an application: start it with 'dqlitefs run --on-leader' "
@@ -277,20 +278,6 @@ static json_t *await_choice(struct drill *d)
 	}
 }
 
-static bool read_addresses(struct drill *d)
-{
-	char path[FSD_UNITS_INSTANCE_SIZE + 32];
-
-	snprintf(path, sizeof(path), FSD_UNITS_ETC "/address/%s.conf",
-		 FSD_UNITS_INSTANCE(d->query.mount.mountpoint));
-	if (access(path, F_OK))
-		return true;
-	d->address_count = fsd_addresses_of_file(path, d->addresses);
-	if (!d->address_count)
-		explain(d, "the floating address cannot be checked: correct or remove %s", path);
-	return d->address_count;
-}
-
 static bool prepare(struct drill *d)
 {
 	json_auto_t *quorum = await_choice(d);
@@ -304,8 +291,11 @@ static bool prepare(struct drill *d)
 			"host, or in its container");
 		return false;
 	}
-	if (!read_addresses(d))
+	if (!fsd_addresses_of_mount(d->query.mount.mountpoint, d->addresses, &d->address_count,
+				    line)) {
+		explain(d, "%s", line);
 		return false;
+	}
 	/* A transfer needs no spare voter, but a real failover does. */
 	if (fsd_health_of_quorum(quorum, line) != FSD_HEALTHY)
 		fsd_complain("warning: a drill can pass, but the cluster is %s", line);
@@ -398,7 +388,7 @@ static bool await_application(struct drill *d)
 		}
 		if (d->down_ms && !has_instance(d, d->from))
 			return true;
-		if (fsd_status_is_in_maintenance(d->status, line)) {
+		if (fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line)) {
 			explain(d, "%s", line);
 			return false;
 		}

@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <time.h>
 #include <unistd.h>
+#include "cli/cmd_address.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -171,6 +172,7 @@ static void print_archives(json_t *status)
 #define QUORUM_PAUSE_US 50000
 #define APPLICATION_PATIENCE_S 15u /* for an ordinary failover or start */
 #define APPLICATION_PAUSE_US 200000
+#define ADDRESS_PATIENCE_MS 3000 /* for a new leader to take it */
 
 /* A daemon from before the levels says nothing of them. */
 static void print_format(json_t *format)
@@ -692,12 +694,18 @@ static void print_databases(json_t *status)
 	}
 }
 
-static void print_application(json_t *status)
+/* The daemons know no floating address, and only root can ask the segment. In maintenance nobody holds it. */
+static bool can_check_addresses(json_t *status)
+{
+	return !geteuid() && fsd_client_says(status, "application_state", "running");
+}
+
+static void print_application(json_t *status, const char *mountpoint)
 {
 	const json_t *nodes = json_object_get(status, "application");
 	char state[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
 
-	if (fsd_status_is_in_maintenance(status, text))
+	if (fsd_status_is_in_maintenance(status, mountpoint, text))
 		printf("app      MAINTENANCE: %s\n", text);
 	else if (fsd_status_application_is_down(status))
 		printf("app      DOWN: no connected node reports it running; %s\n",
@@ -724,16 +732,19 @@ static void print_application(json_t *status)
 	if (json_is_string(json_object_get(status, "application_state")) &&
 	    fsd_failover_is_missing(status, text))
 		printf("failover NOT READY: %s\n", text);
+	if (can_check_addresses(status) &&
+	    fsd_addresses_await(mountpoint, 0, text) == FSD_ADDRESSES_MISSING)
+		printf("address  MISSING: %s\n", text);
 }
 
-static void print(json_t *status)
+static void print(json_t *status, const char *mountpoint)
 {
 	if (!json_object_get(status, "members")) { /* a partial status may have nothing else */
 		print_trouble(status);
 		return;
 	}
 	print_node(status);
-	print_application(status);
+	print_application(status, mountpoint);
 	print_processes(json_object_get(status, "restart"), "restart",
 			"still uses a previous mount");
 	print_revoked(json_object_get(status, "revoked"));
@@ -868,27 +879,62 @@ static void await_application(struct fsd_query *q, json_t **status)
 	}
 }
 
-/* The narrower checks only warn, because an application that waits for one could otherwise never start. `line` holds the
- * verdict so far. */
-static int check_application(json_t *status, enum scope scope, int code, char line[VERDICT_SIZE])
+static void warn(char line[VERDICT_SIZE], const char *warning)
 {
 	const size_t len = strlen(line);
+
+	snprintf(line + len, VERDICT_SIZE - len, "; WARNING: %s", warning);
+}
+
+/* The verdict on the voters stays in `line`, with its warnings. */
+static int fail_application(int code, char line[VERDICT_SIZE], const char *what, const char *remedy)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	snprintf(text, sizeof(text), "%.7900s", line + (code == FSD_HEALTHY ? strlen("ok: ") : 0));
+	snprintf(line, VERDICT_SIZE, "the application %s: %s; otherwise: %s", what, remedy, text);
+	return FSD_APPLICATION_DOWN;
+}
+
+static bool has_stopped_archiver(json_t *status)
+{
+	const json_t *own = json_object_get(status, "archives");
+	const json_t *expected = json_object_get(status, "archivers");
+
+	for (size_t i = 0; i < json_array_size(own); i++)
+		if (!fsd_client_flag(json_array_get(own, i), "running"))
+			return true;
+	for (size_t i = 0; i < json_array_size(expected); i++)
+		if (fsd_client_says(json_array_get(expected, i), "state", "stopped"))
+			return true;
+	return false;
+}
+
+/* The narrower checks only warn, because an application that waits for one could otherwise never start. `line` holds the
+ * verdict so far. */
+static int check_application(json_t *status, const char *mountpoint, enum scope scope, int code,
+			     char line[VERDICT_SIZE])
+{
+	const bool may_fail = scope == OF_APPLICATION && code != FSD_AT_RISK;
+	enum fsd_addresses_state addresses = FSD_ADDRESSES_HELD;
 	char text[FSD_SHOWN_SIZE];
 
 	if (!is_warning_at_most(code) && code != FSD_AT_RISK)
 		return code;
-	if (scope == OF_APPLICATION && code != FSD_AT_RISK && lacks_application(status)) {
-		/* The verdict on the voters stays, with its warnings. */
-		snprintf(text, sizeof(text), "%.7900s",
-			 line + (code == FSD_HEALTHY ? strlen("ok: ") : 0));
-		snprintf(line, VERDICT_SIZE, "the application runs on no node: %s; otherwise: %s",
-			 fsd_status_application_remedy(status), text);
-		return FSD_APPLICATION_DOWN;
-	}
-	if (fsd_status_is_in_maintenance(status, text))
-		snprintf(line + len, VERDICT_SIZE - len, "; WARNING: %s", text);
+	if (may_fail && lacks_application(status))
+		return fail_application(code, line, "runs on no node",
+					fsd_status_application_remedy(status));
+	if (scope == OF_APPLICATION && can_check_addresses(status))
+		addresses = fsd_addresses_await(mountpoint, ADDRESS_PATIENCE_MS, text);
+	if (may_fail && addresses == FSD_ADDRESSES_MISSING)
+		return fail_application(code, line, "is unreachable", text);
+	if (addresses != FSD_ADDRESSES_HELD ||
+	    fsd_status_is_in_maintenance(status, mountpoint, text))
+		warn(line, text);
 	else if (fsd_status_application_is_down(status))
-		snprintf(line + len, VERDICT_SIZE - len, "; WARNING: the application is down");
+		warn(line, "the application is down");
+	if (scope == OF_APPLICATION && has_stopped_archiver(status))
+		warn(line, "an archiver has stopped: see 'dqlitefs status'");
 	return code;
 }
 
@@ -908,7 +954,7 @@ static int check(struct fsd_query *q, enum scope scope, bool as_json)
 	code = check_node(q, &status, line);
 	if (scope >= OF_CLUSTER)
 		code = check_cluster(q, code, line);
-	code = check_application(status, scope, code, line);
+	code = check_application(status, q->mount.mountpoint, scope, code, line);
 	if (code != FSD_EXIT_FAILED && as_json) {
 		json_object_set_new(status, "check",
 				    json_pack("{s:i, s:o}", "code", code, "message",
@@ -934,7 +980,7 @@ static int watch(struct fsd_query *q, bool as_json)
 		if (as_json)
 			print_json(status, 0);
 		else
-			print(status);
+			print(status, q->mount.mountpoint);
 		json_decref(status);
 		if (!on_terminal && !as_json)
 			putchar('\n');
@@ -954,7 +1000,7 @@ static int print_once(struct fsd_query *q, bool as_json)
 	if (as_json)
 		print_json(status, 2);
 	else
-		print(status);
+		print(status, q->mount.mountpoint);
 	if (!as_json)
 		print_secret_conflict(q, status);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;

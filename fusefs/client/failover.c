@@ -83,8 +83,8 @@ bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE])
 	else if (members == 2)
 		snprintf(
 			why, FSD_SHOWN_SIZE,
-			"of two machines neither may fail, because one alone is no majority: add a "
-			"third, which may be a small one with --role=tiebreaker");
+			"the cluster has two machines, and stops if either fails: add a third (a small "
+			"one can join with --role=tiebreaker)");
 	else if (v.count < 3)
 		snprintf(
 			why, FSD_SHOWN_SIZE,

@@ -335,7 +335,7 @@ const char *fsd_status_application_remedy(json_t *status)
 	       "gone for good, run 'dqlitefs app forget MOUNTPOINT'";
 }
 
-bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE])
+bool fsd_status_is_in_maintenance(json_t *status, const char *mountpoint, char line[FSD_SHOWN_SIZE])
 {
 	json_t *maintenance = json_object_get(status, "maintenance");
 	const time_t since = (time_t)fsd_client_number(maintenance, "since");
@@ -350,15 +350,15 @@ bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE])
 	gmtime_r(&since, &tm);
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
 	snprintf(
-		line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s",
+		line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s 'dqlitefs app start %.4000s%s",
 		may_be_outdated ? "as far as this node knows, " : "",
 		is_restore ? "a restore began" : "an operator stopped the application", when,
 		fsd_client_text(maintenance, "node", node),
 		is_restore
 			? ", and the application stays stopped until it finishes; if it was "
-			  "interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it with "
-			  "'dqlitefs app start MOUNTPOINT --force'"
-			: "; 'dqlitefs app start MOUNTPOINT' resumes it");
+			  "interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it with"
+			: ";",
+		FSD_SHELL_WORD(mountpoint), is_restore ? " --force'" : "' resumes it");
 	return true;
 }
 

@@ -36,7 +36,8 @@ bool fsd_secrets_conflict(json_t *quorum, char line[FSD_SHOWN_SIZE]);
 /* Does no node report a healthy application, although there is one and no maintenance? */
 bool fsd_status_application_is_down(json_t *status);
 /* Is the cluster in maintenance? Then `line` gets the reason, and the command that ends it. */
-bool fsd_status_is_in_maintenance(json_t *status, char line[FSD_SHOWN_SIZE]);
+bool fsd_status_is_in_maintenance(json_t *status, const char *mountpoint,
+				  char line[FSD_SHOWN_SIZE]);
 /* The remedy for an application that is down, as a constant. */
 const char *fsd_status_application_remedy(json_t *status);
 /* The entry of a database, or NULL. `name` may hold any byte. */

@@ -376,7 +376,8 @@ static bool dissolve(struct fsd_job *job)
 		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS])
 		fsd_setup_say(
-			"No machine has the address %s any more: send the clients to this one.",
+			"This machine no longer has the floating address %s. Clients can reach it only at "
+			"its own address.",
 			job->plan.of[FSD_PLAN_ADDRESS]);
 	if (original && fsd_setup_exists(original))
 		fsd_setup_say("The files from before setup are still in %s.", original);

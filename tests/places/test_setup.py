@@ -420,8 +420,8 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     pasted = "\ufeff$ cat invitation\r\n" + "".join(f">\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
     said = m2.sh("dqlitefs setup --join -", pasted)
     assert "can take over on this machine" in said
-    assert "neither may fail" in said and "--role=tiebreaker" in said
-    assert "neither may fail" in m1.sh(f"dqlitefs status {app.quoted}")
+    assert "stops if either fails" in said and "--role=tiebreaker" in said
+    assert "stops if either fails" in m1.sh(f"dqlitefs status {app.quoted}")
     assert m2.sh(f"ls {app.quoted}.before-setup; test ! -e {app.quoted}/own") == "own"
 
     second.must("--health false")

@@ -37,7 +37,7 @@ static void each_cluster_gets_its_own_remedy(void **state)
 		const char *members, *words; /* NULL: nothing is missing */
 	} cases[] = {
 		{"r", "has one machine"},
-		{"rr", "neither may fail"},
+		{"rr", "stops if either fails"},
 		{"t", "has no server"},
 		{"rt", "add a second server"},
 		{"tr", "add a second server"},

@@ -49,7 +49,10 @@ def test_stopped_archiver_shows_until_it_is_forgotten(workspace, node):
     assert metrics(node).items() >= {"running": 1, "interval_seconds": 1, "unsent_files": 0}.items()
     assert re.search(r'^archive  \S+ "archive"\\n: complete until \d+ s ago, log index \d+$', node.text_status(), re.M)
 
+    check = [PROGRAM, "status", node.mnt, "--check=application"]
+    assert "archiver" not in run(check).out
     assert archiver.end() == 0
+    assert "; WARNING: an archiver has stopped" in run(check).out
     (stopped,) = node.status()["archives"]
     assert not stopped["running"] and metrics(node)["running"] == 0 and ": STOPPED, complete" in node.text_status()
     node.kill9()

@@ -122,11 +122,11 @@ def test_drill_right_after_a_restart_waits_for_the_reports(single, supervise):
     assert drill(restarted.start())["to"] == target.address
 
 
-def test_drill_checks_the_floating_addresses_of_its_machine(workspace):
-    segment = Segment(workspace, 2)
-    hosts, prefixes = segment.hosts[:2], segment.prefixes()[:2]
-    cluster = Cluster(workspace, 2, ["--mode=single"], hosts, prefixes).start()
-    first, (second,) = cluster.wait_follows(), cluster.followers()
+def test_drill_and_status_check_the_floating_addresses_of_their_machine(workspace):
+    segment = Segment(workspace, 3)
+    hosts, prefixes = segment.hosts[:3], segment.prefixes()[:3]
+    cluster = Cluster(workspace, 3, ["--mode=single"], hosts, prefixes).start()
+    first, (second, _) = cluster.wait_follows(), cluster.followers()
     here, there = cluster.nodes.index(first), cluster.nodes.index(second)
     etc = workspace.base / "etc"
     config = etc / f"dqlitefs/address/{run(['systemd-escape', '--path', first.mnt]).out.strip()}.conf"
@@ -136,23 +136,31 @@ def test_drill_checks_the_floating_addresses_of_its_machine(workspace):
     def hold(machine, node):
         segment.start(machine, PROGRAM, "run", node.mnt, *OPTIONS[:2], "--", PROGRAM, "address", "--config", config)
 
-    def drill_with_file(*options):
+    def with_file(command, *options):
         script = 'mount -n -t overlay etc -olowerdir="$0":/etc /etc && exec "$@"'  # read-only, in its own namespace
-        return segment.run(here, "unshare", "--mount", "sh", "-c", script, etc, PROGRAM, "drill", first.mnt, *options)
+        return segment.run(here, "unshare", "--mount", "sh", "-c", script, etc, PROGRAM, command, first.mnt, *options)
 
-    for machine, node in enumerate(cluster.nodes):
+    for machine, node in (here, first), (there, second):
         segment.start(machine, PROGRAM, "run", node.mnt, *OPTIONS[:-1], "--", "sleep", "1000")
     hold(here, first)
-    until("it knows the states", lambda: states(first) == {first.address: "running", second.address: "standby"})
-    result = drill_with_file()
+    expected = {first.address: "running", second.address: "standby"}
+    until("it knows the states", lambda: expected.items() <= states(first).items())
+    result = with_file("drill")
     assert result.code == 1 and f"{FLOATING[0]} is on no machine: give {second.address} " in result.err, result
+    missing = f"no machine has the floating address {FLOATING[0]}: "
+    assert f"\naddress  MISSING: {missing}" in with_file("status").out
+    result = with_file("status", "--check=application")
+    assert result.code == 13 and missing in result.out, result
+    assert with_file("status", "--check=cluster").code == 0
     hold(there, second)
     for machine in here, there:
         until("one stands by", lambda: "standby" in states(first).values())
-        result = drill_with_file()
+        result = with_file("drill")
         assert result.code == 0 and set(FLOATING) <= segment.addresses(machine), result
         assert all(f"address {address} has moved" in result.out for address in FLOATING)
         assert "floating" not in result.out.splitlines()[-1]
+        for result in with_file("status"), with_file("status", "--check=application"):
+            assert (result.code, result.err) == (0, "") and "floating" not in result.out, result
 
 
 def test_application_that_fails_on_the_new_leader_fails_the_drill_though_it_runs_again(single, supervise):
