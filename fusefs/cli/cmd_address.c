@@ -160,10 +160,11 @@ enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t pa
 		if (holder != FSD_HELD_NOWHERE) {
 			a++;
 		} else if (rlog_clock_ms() >= until_ms) {
-			snprintf(why, FSD_SHOWN_SIZE,
-				 "no machine has the floating address %s: give the leader that "
-				 "address too, with 'dqlitefs setup' or its unit dqlitefs-address@",
-				 a->text);
+			snprintf(
+				why, FSD_SHOWN_SIZE,
+				"no machine has the floating address %s: run 'dqlitefs setup' on the "
+				"leader, with --address if it never had that option",
+				a->text);
 			return FSD_ADDRESSES_MISSING;
 		}
 	}

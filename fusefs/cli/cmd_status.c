@@ -694,10 +694,12 @@ static void print_databases(json_t *status)
 	}
 }
 
-/* The daemons know no floating address, and only root can ask the segment. In maintenance nobody holds it. */
+/* The daemons know no floating address, and only root can ask the segment. In maintenance or without a leader, nobody holds it. */
 static bool can_check_addresses(json_t *status)
 {
-	return !geteuid() && fsd_client_says(status, "application_state", "running");
+	return !geteuid() && fsd_client_says(status, "application_state", "running") &&
+	       json_is_object(json_object_get(status, "leader")) &&
+	       !json_is_object(json_object_get(status, "maintenance"));
 }
 
 static void print_application(json_t *status, const char *mountpoint)
@@ -896,7 +898,7 @@ static int fail_application(int code, char line[VERDICT_SIZE], const char *what,
 	return FSD_APPLICATION_DOWN;
 }
 
-static bool has_stopped_archiver(json_t *status)
+static bool has_failed_archiver(json_t *status)
 {
 	const json_t *own = json_object_get(status, "archives");
 	const json_t *expected = json_object_get(status, "archivers");
@@ -905,14 +907,27 @@ static bool has_stopped_archiver(json_t *status)
 		if (!fsd_client_flag(json_array_get(own, i), "running"))
 			return true;
 	for (size_t i = 0; i < json_array_size(expected); i++)
-		if (fsd_client_says(json_array_get(expected, i), "state", "stopped"))
+		if (fsd_client_says(json_array_get(expected, i), "state", "stopped") ||
+		    fsd_client_says(json_array_get(expected, i), "state", "failing"))
 			return true;
 	return false;
 }
 
+/* Maintenance may begin during the wait, so a missing address counts only after a second look. */
+static enum fsd_addresses_state check_addresses(struct fsd_query *q, char why[FSD_SHOWN_SIZE])
+{
+	const enum fsd_addresses_state state =
+		fsd_addresses_await(q->mount.mountpoint, ADDRESS_PATIENCE_MS, why);
+	json_auto_t *status = state == FSD_ADDRESSES_MISSING ? ask_briefly(q) : NULL;
+
+	return fsd_status_is_in_maintenance(status, q->mount.mountpoint, why)
+		       ? FSD_ADDRESSES_UNKNOWN
+		       : state;
+}
+
 /* The narrower checks only warn, because an application that waits for one could otherwise never start. `line` holds the
  * verdict so far. */
-static int check_application(json_t *status, const char *mountpoint, enum scope scope, int code,
+static int check_application(struct fsd_query *q, json_t *status, enum scope scope, int code,
 			     char line[VERDICT_SIZE])
 {
 	const bool may_fail = scope == OF_APPLICATION && code != FSD_AT_RISK;
@@ -925,16 +940,16 @@ static int check_application(json_t *status, const char *mountpoint, enum scope 
 		return fail_application(code, line, "runs on no node",
 					fsd_status_application_remedy(status));
 	if (scope == OF_APPLICATION && can_check_addresses(status))
-		addresses = fsd_addresses_await(mountpoint, ADDRESS_PATIENCE_MS, text);
+		addresses = check_addresses(q, text);
 	if (may_fail && addresses == FSD_ADDRESSES_MISSING)
 		return fail_application(code, line, "is unreachable", text);
 	if (addresses != FSD_ADDRESSES_HELD ||
-	    fsd_status_is_in_maintenance(status, mountpoint, text))
+	    fsd_status_is_in_maintenance(status, q->mount.mountpoint, text))
 		warn(line, text);
 	else if (fsd_status_application_is_down(status))
 		warn(line, "the application is down");
-	if (scope == OF_APPLICATION && has_stopped_archiver(status))
-		warn(line, "an archiver has stopped: see 'dqlitefs status'");
+	if (scope == OF_APPLICATION && has_failed_archiver(status))
+		warn(line, "an archiver has stopped or fails: see 'dqlitefs status'");
 	return code;
 }
 
@@ -954,7 +969,7 @@ static int check(struct fsd_query *q, enum scope scope, bool as_json)
 	code = check_node(q, &status, line);
 	if (scope >= OF_CLUSTER)
 		code = check_cluster(q, code, line);
-	code = check_application(status, q->mount.mountpoint, scope, code, line);
+	code = check_application(q, status, scope, code, line);
 	if (code != FSD_EXIT_FAILED && as_json) {
 		json_object_set_new(status, "check",
 				    json_pack("{s:i, s:o}", "code", code, "message",
