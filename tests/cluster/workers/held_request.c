@@ -96,9 +96,13 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 	return syscall(SYS_pwrite64, fd, buf, n, offset);
 }
 
-static int print(char *out, size_t size, const char *format, va_list args)
+int libc_print(char *out, size_t size, const char *format, va_list args) __asm__("__vsnprintf");
+
+/* AddressSanitizer's snprintf precedes this library's, and calls vsnprintf. */
+int print(char *out, size_t size, const char *format, va_list args) __asm__("vsnprintf");
+int print(char *out, size_t size, const char *format, va_list args)
 {
-	const int len = vsnprintf(out, size, format, args);
+	const int len = libc_print(out, size, format, args);
 
 	if (size && !strncmp(out, "./", 2))
 		hold("announcement");
@@ -141,6 +145,19 @@ char *strdup(const char *s)
 	if (!strcmp(s, "pause-here"))
 		hold("listing");
 	return copy ? memcpy(copy, s, size) : NULL;
+}
+
+void address_sanitizer(void) __asm__("__asan_init") __attribute__((weak));
+void *libc_copy(void *to, const void *from, size_t size) __asm__("mempcpy");
+
+/* AddressSanitizer's strdup precedes this library's, and calls memcpy. */
+void *copy_bytes(void *to, const void *from, size_t size) __asm__("memcpy");
+void *copy_bytes(void *to, const void *from, size_t size)
+{
+	if (address_sanitizer && size == sizeof("pause-here") && !memcmp(from, "pause-here", size))
+		hold("listing");
+	libc_copy(to, from, size);
+	return to;
 }
 
 int fchown(int fd, uid_t owner, gid_t group)
