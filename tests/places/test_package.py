@@ -95,7 +95,9 @@ def test_root_of_the_image_has_temporary_directories_for_all_users(made, directo
 
 @pytest.mark.soak
 def test_lintian_finds_nothing(made):
-    assert output("lintian", "--display-info", "--fail-on", "error,warning,info", made["package"], timeout=600) == ""
+    """Machine code can look like a misspelled word of three letters in mixed case, such as wtH."""
+    found = output("lintian", "--display-info", "--fail-on", "error,warning", made["package"], timeout=600)
+    assert re.sub(r"I: dqlitefs: spelling-error-in-binary (?=\w{3} )\w*[a-z][A-Z].*\n", "", found) == ""
 
 
 def in_root(root, script):
