@@ -1,6 +1,7 @@
 """A node or link fails between the announcement of a move and its commit."""
 
 import os
+import tempfile
 from contextlib import ExitStack
 
 import pytest
@@ -121,6 +122,13 @@ def test_unknown_outcome_ends_on_a_former_leader_that_may_not_write(workspace):
     cluster.have_lead(deposed)
     fresh_nodes(cluster)
     deposed.path("x").mkdir()
+
+    def needs_no_recall():
+        waits = deposed.status()["reads"]["waits"]
+        tempfile.mkdtemp(dir=deposed.path("x"))
+        return deposed.status()["reads"]["waits"] == waits
+
+    until("the node knows that no member watches the directory", needs_no_recall)
     changer = start(deposed, "import os; os.chdir('x'); print(); input(); print(); os.mkdir('y')")
     changer.stdout.readline()
     before = deposed.status()["log"]["last_index"]
