@@ -85,6 +85,14 @@ def cluster(module_directory):
         yield cluster
 
 
+def is_server(pid, line):
+    """A killed process stays while a paused daemon has its request, but it never runs again."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        masks = re.findall(r"^S..Pnd:\s(\w+)", Path(f"/proc/{pid}/status").read_text(), re.M)
+        return line.startswith("fossil server") and not any(int(mask, 16) >> (signal.SIGKILL - 1) & 1 for mask in masks)
+    return False
+
+
 class Release:
     """A release named `app`, as in the manual, and its client."""
 
@@ -136,8 +144,7 @@ class Release:
 
     def serving(self):
         """The pods in which Fossil runs."""
-        lines = {pod: self.cluster.processes(pod).values() for pod in self.pods}
-        return [pod for pod in self.pods if any(line.startswith("fossil server") for line in lines[pod])]
+        return [pod for pod in self.pods if any(itertools.starmap(is_server, self.cluster.processes(pod).items()))]
 
     def leader(self):
         def find():
