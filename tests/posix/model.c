@@ -235,14 +235,20 @@ static void revoke_below(struct step *s, unsigned inode)
 			f->may_be_revoked |= has_name_within(s, f->inode, inode);
 }
 
+static void revoke_renamed(struct step *s, unsigned inode)
+{
+	EACH_FILE(f, s)
+		if (inode_at(s, f->inode)->may_be_database)
+			f->may_be_revoked |= has_name_within(s, f->inode, inode);
+}
+
 /* With a `name` of 0, removes the name. */
 static void place(struct step *s, unsigned inode, unsigned directory, char name)
 {
 	struct posix_inode *n = inode_at(s, inode), *file = inode_at(s, file_of(s, inode));
 
-	EACH_FILE(f, s)
-		if (n->name && inode_at(s, f->inode)->may_be_database)
-			f->may_be_revoked |= has_name_within(s, f->inode, inode);
+	if (n->name)
+		revoke_renamed(s, inode);
 	file->name_count += !!name - !!n->name;
 	n->former_parent = n->parent;
 	n->former_name = n->name;
@@ -1446,6 +1452,8 @@ static bool rename_name(struct step *s)
 		return returns(s, s->call->error);
 	if (is_busy(s, moved) || (swaps && is_busy(s, victim)))
 		return returns(s, EBUSY);
+	if (!error && swaps && moved != victim && file_of(s, moved) == file_of(s, victim))
+		revoke_renamed(s, moved);
 	if (error || file_of(s, moved) == file_of(s, victim))
 		return returns(s, error);
 	if (inode_at(s, victim)->only_on ||

@@ -779,6 +779,17 @@ static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
 	ON(0, CALL_UNLINK, .path = "a");
 	ON(0, CALL_READ, .file = file, .error = ESTALE);
 	assert_calmly_needs(REVOKED_DATABASE);
+
+	reset(NULL);
+	make("a", CALL_COPY, 'x');
+	ON(0, CALL_LINK, .path = "a", .target = "b");
+	file = opened(0, "a", O_RDONLY);
+	ON(1, CALL_RENAME, .path = "a", .target = "b");
+	ON(0, CALL_READ, .file = file, .error = ESTALE);
+	assert_calmly_wrong();
+	ON(1, CALL_RENAME, .path = "a", .target = "b", .flags = RENAME_EXCHANGE);
+	ON(0, CALL_READ, .file = file, .error = ESTALE);
+	assert_calmly_needs(REVOKED_DATABASE);
 }
 
 static void lock_outlasts_the_rename_of_a_file_or_database(void **state)
