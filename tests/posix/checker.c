@@ -123,6 +123,12 @@ static bool pick(const struct search *s, struct frame *f, unsigned *call)
 	return false;
 }
 
+/* A rename between two hard links, or a chmod to the present mode, changes nothing now, but would after another call. */
+static bool may_change_later(const struct posix_call *c)
+{
+	return !c->error && (c->verb == CALL_RENAME || c->verb == CALL_CHMOD);
+}
+
 /* A required call that can end now, and changes nothing, need not be tried at any later point. Only an EBUSY can depend on a
  * call being under way. */
 static bool is_harmless(const struct search *s, const struct frame *f, unsigned call)
@@ -130,6 +136,7 @@ static bool is_harmless(const struct search *s, const struct frame *f, unsigned 
 	const struct frame *next = f + 1;
 
 	return !s->has_ebusy && is_required(s->script, f, call) &&
+	       !may_change_later(&s->script->history->calls[call]) &&
 	       next->state.progress[call].phase == PHASE_DONE &&
 	       !memcmp(&next->state, &f->state, offsetof(struct posix_state, progress));
 }

@@ -491,6 +491,23 @@ static void link_has_one_winner_and_shares_content_and_count(void **state)
 	assert_local();
 }
 
+static void call_that_changes_nothing_now_may_take_effect_later(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_LINK, .path = "a", .target = "b");
+	ON(1, CALL_RENAME, .path = "a", .target = "b");
+	beside(ON(2, CALL_UNLINK, .path = "b"));
+	ON(0, CALL_CAT, .path = "b", TEXT("x"));
+	assert_local();
+	ON(0, CALL_CAT, .path = "a", TEXT("x"));
+	assert_last_is_wrong();
+
+	ON(1, CALL_CHMOD, .path = "b", .mode = 0600);
+	beside(ON(2, CALL_CHMOD, .path = "b", .mode = 0640));
+	ON(0, CALL_STAT, .path = "b", .mode = S_IFREG | 0600, TEXT("x"));
+	assert_local();
+}
+
 static void unnamed_file_appears_with_its_content_and_only_once(void **state)
 {
 	const unsigned file = opened(0, "", O_RDWR | O_TMPFILE);
@@ -978,6 +995,7 @@ int main(void)
 		TEST(database_has_its_own_refusals),
 		TEST(exchange_swaps_both_names_at_once),
 		TEST(link_has_one_winner_and_shares_content_and_count),
+		TEST(call_that_changes_nothing_now_may_take_effect_later),
 		TEST(unnamed_file_appears_with_its_content_and_only_once),
 		TEST(removal_may_be_refused_after_a_missed_change),
 		TEST(stale_node_may_read_old_names_but_not_change_them),
