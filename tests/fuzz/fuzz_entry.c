@@ -6,6 +6,9 @@
 #include "record/entry.h"
 #include "samples.h"
 
+#define ENVELOPE_BYTES 40 /* before its source name: see record/entry.c */
+#define UNLINK_BYTES 16
+
 static void check_pages(const struct wrep_entry *e)
 {
 	fuzz_touch(e->images, (size_t)e->image_count * e->page_size);
@@ -16,13 +19,17 @@ static void check_pages(const struct wrep_entry *e)
 	}
 }
 
-/* The encoder writes an accepted entry as it was, apart from the version in its second byte. */
+/* The encoder writes an accepted entry as it was, apart from the version in its second byte. In an envelope, that is the
+ * version of the inner entry. */
 static void check_round_trip(const struct rlog_buf *buf, const struct wrep_entry *e)
 {
+	const struct wrep_precondition *c = &e->precondition;
+	const size_t version_at = (c->is_set ? ENVELOPE_BYTES + strlen(c->source_name) : 0) + 1;
 	struct rlog_buf *again = wrep_entry_encode(e);
 
 	MUST(again && again->len == buf->len);
-	MUST(memcmp(again->data + 2, buf->data + 2, buf->len - 2) == 0);
+	again->data[version_at] = buf->data[version_at];
+	MUST(memcmp(again->data, buf->data, buf->len) == 0);
 	rlog_buf_unref(again);
 }
 
@@ -154,6 +161,8 @@ static void seed_names(struct fuzz_bytes *log)
 	log->len = 0;
 	for (size_t i = 0; i < FUZZ_COUNT(entries); i++)
 		add_buf(log, wrep_entry_encode(&entries[i]));
+	fuzz_seed(log->data, log->len);
+	log->data[log->len - UNLINK_BYTES + 1] = 1; /* the first version, in an envelope */
 	fuzz_seed(log->data, log->len);
 }
 
