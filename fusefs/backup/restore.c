@@ -543,9 +543,9 @@ static int judge(struct restore *r)
 	check_room(r);
 	if (r->present)
 		fsd_complain(
-			"%u file%s would be replaced, and nothing was changed: move them aside, or "
+			"%u file%s would be replaced, and nothing was changed: move %s aside, or "
 			"use --force",
-			r->present, r->present == 1 ? "" : "s");
+			r->present, r->present == 1 ? "" : "s", r->present == 1 ? "it" : "them");
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
 	return r->present || r->obstacles ? -ECANCELED : 0;

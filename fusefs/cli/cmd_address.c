@@ -9,6 +9,7 @@
 #include "client/cli.h"
 #include "client/units.h"
 #include "scope.h"
+#include "setup/machine.h"
 
 enum action { HOLD, WAIT, CHECK, CHECK_UNUSED };
 
@@ -141,6 +142,36 @@ bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_
 	return *count;
 }
 
+void fsd_addresses_advise(const char *mountpoint, const struct fsd_floating *addresses,
+			  size_t count, const char *machine, char why[FSD_SHOWN_SIZE])
+{
+	char options[FSD_ADDRESSES_MAX * (sizeof(" --address ") + sizeof(addresses->text))] = "";
+	const size_t used = strlen(why);
+
+	for (size_t i = 0, len = 0; i < count; i++)
+		len += (size_t)snprintf(options + len, sizeof(options) - len, " --address %s",
+					addresses[i].text);
+	if (fsd_units_is_set_up(mountpoint))
+		snprintf(why + used, FSD_SHOWN_SIZE - used, "on %s, run: dqlitefs setup %.4000s%s",
+			 machine, FSD_SHELL_WORD(mountpoint), options);
+	else
+		snprintf(why + used, FSD_SHOWN_SIZE - used,
+			 "on %s, configure and start the unit dqlitefs-address@", machine);
+}
+
+static bool is_unit_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE])
+{
+	AUTO_FREE char *word = fsd_units_enabled("dqlitefs-address", mountpoint);
+	char unit[FSD_UNITS_INSTANCE_SIZE + 32];
+
+	snprintf(unit, sizeof(unit), "dqlitefs-address@%s.service", FSD_UNITS_INSTANCE(mountpoint));
+	if (!word || !fsd_machine_has_systemd() || fsd_machine_unit_is_on(unit))
+		return false;
+	snprintf(why, FSD_SHOWN_SIZE,
+		 "this machine cannot take the floating address; run: systemctl start %s", word);
+	return true;
+}
+
 enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t patience_ms,
 					     char why[FSD_SHOWN_SIZE])
 {
@@ -160,15 +191,14 @@ enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t pa
 		if (holder != FSD_HELD_NOWHERE) {
 			a++;
 		} else if (rlog_clock_ms() >= until_ms) {
-			snprintf(
-				why, FSD_SHOWN_SIZE,
-				"no machine has the floating address %s: run 'dqlitefs setup' on the "
-				"leader, with --address if it never had that option",
-				a->text);
+			snprintf(why, FSD_SHOWN_SIZE,
+				 "no machine has the floating address %s: ", a->text);
+			fsd_addresses_advise(mountpoint, addresses, count, "the leader", why);
 			return FSD_ADDRESSES_MISSING;
 		}
 	}
-	return FSD_ADDRESSES_HELD;
+	return count && is_unit_stopped(mountpoint, why) ? FSD_ADDRESSES_UNIT_STOPPED
+							 : FSD_ADDRESSES_HELD;
 }
 
 static bool parse(int argc, char **argv, struct given *g)

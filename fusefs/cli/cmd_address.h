@@ -15,10 +15,19 @@
 bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
 			    size_t *count, char why[FSD_SHOWN_SIZE]);
 
-enum fsd_addresses_state { FSD_ADDRESSES_HELD, FSD_ADDRESSES_MISSING, FSD_ADDRESSES_UNKNOWN };
+/* Appends to `why` the command that gives `machine`, such as "the leader", all `count` addresses. */
+void fsd_addresses_advise(const char *mountpoint, const struct fsd_floating *addresses,
+			  size_t count, const char *machine, char why[FSD_SHOWN_SIZE]);
+
+enum fsd_addresses_state {
+	FSD_ADDRESSES_HELD,
+	FSD_ADDRESSES_UNIT_STOPPED, /* they are held, but this machine could not take them */
+	FSD_ADDRESSES_MISSING,
+	FSD_ADDRESSES_UNKNOWN,
+};
 
 /* Does some machine have each address of that file? Waits up to `patience_ms` for that, and a second for the segment's answer.
- * Unless they are held, `why` gets the cause and the remedy, as a clause. */
+ * Except for FSD_ADDRESSES_HELD, `why` gets the cause and the remedy, as a clause. */
 enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t patience_ms,
 					     char why[FSD_SHOWN_SIZE]);
 

@@ -426,11 +426,10 @@ static bool await_address(struct drill *d, const struct fsd_floating *a)
 			return true;
 		usleep(SLOW_LOOK_MS * 1000);
 	} while (!is_last);
-	explain(d,
-		"the floating address %s is on %s: give %s that address too, with 'dqlitefs setup' "
-		"or its unit dqlitefs-address@",
-		a->text, holder == FSD_HELD_NOWHERE ? "no machine" : "the wrong machine",
-		text_of(d->to, "address"));
+	explain(d, "the floating address %s is on %s: ", a->text,
+		holder == FSD_HELD_NOWHERE ? "no machine" : "the wrong machine");
+	fsd_addresses_advise(d->query.mount.mountpoint, d->addresses, d->address_count,
+			     text_of(d->to, "address"), d->reason);
 	return false;
 }
 

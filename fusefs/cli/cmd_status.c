@@ -13,11 +13,13 @@
 #include "client/client.h"
 #include "client/failover.h"
 #include "client/health.h"
+#include "client/units.h"
 #include "node/archive.h"
 #include "node/contact.h"
 #include "node/parse.h"
 #include "node/values.h"
 #include "node/version.h"
+#include "scope.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
@@ -96,8 +98,9 @@ static json_t *same_directory(json_t *list, json_t *other)
 }
 
 /* `archiver`: what the cluster knows of that directory, or NULL. */
-static void print_archive(json_t *archive, json_t *archiver)
+static void print_archive(json_t *archive, json_t *archiver, const char *mountpoint)
 {
+	AUTO_FREE char *unit = fsd_units_enabled("dqlitefs-archive", mountpoint);
 	const uint64_t lag = fsd_client_number(archive, "lag_seconds");
 	const uint64_t unsent = fsd_client_number(archive, "unsent_files");
 	char text[FSD_SHOWN_SIZE];
@@ -119,6 +122,8 @@ static void print_archive(json_t *archive, json_t *archiver)
 		printf("         %s\n", fsd_client_text(archive, "problem", text));
 	if (fsd_client_flag(archive, "running"))
 		return;
+	if (unit)
+		printf("         to start this node's archiver, run: systemctl start %s\n", unit);
 	if (json_is_string(json_object_get(archiver, "address")))
 		printf("         another archiver runs on %s; start this node's, or if it has moved, "
 		       "run 'dqlitefs archive MOUNTPOINT DIR --forget' here\n",
@@ -144,7 +149,7 @@ static void print_archiver(json_t *archiver)
 }
 
 /* One entry for each directory. This node's own record goes first: on another machine, the same path may be another disk. */
-static void print_archives(json_t *status)
+static void print_archives(json_t *status, const char *mountpoint)
 {
 	json_t *own = json_object_get(status, "archives"), *entry;
 	json_t *expected = json_object_get(status, "archivers");
@@ -152,7 +157,7 @@ static void print_archives(json_t *status)
 
 	json_array_foreach(own, i, entry)
 	{
-		print_archive(entry, same_directory(expected, entry));
+		print_archive(entry, same_directory(expected, entry), mountpoint);
 	}
 	json_array_foreach(expected, i, entry)
 	{
@@ -546,7 +551,7 @@ static void print_access(json_t *status)
 	print_locks(json_object_get(status, "locks"));
 }
 
-static void print_node(json_t *status)
+static void print_node(json_t *status, const char *mountpoint)
 {
 	json_t *leader = json_object_get(status, "leader"), *log = json_object_get(status, "log");
 	json_t *damage = json_object_get(status, "damage");
@@ -582,7 +587,7 @@ static void print_node(json_t *status)
 	print_program(status);
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
-	print_archives(status);
+	print_archives(status, mountpoint);
 	print_disk(status);
 	if (fsd_client_flag(status, "removed"))
 		printf("member   removed; mount it again with --join to add it\n"
@@ -702,6 +707,17 @@ static bool can_check_addresses(json_t *status)
 	       !json_is_object(json_object_get(status, "maintenance"));
 }
 
+static void print_addresses(const char *mountpoint)
+{
+	char why[FSD_SHOWN_SIZE];
+	const enum fsd_addresses_state state = fsd_addresses_await(mountpoint, 0, why);
+
+	if (state == FSD_ADDRESSES_MISSING)
+		printf("address  MISSING: %s\n", why);
+	else if (state == FSD_ADDRESSES_UNIT_STOPPED)
+		printf("failover NOT READY: %s\n", why);
+}
+
 static void print_application(json_t *status, const char *mountpoint)
 {
 	const json_t *nodes = json_object_get(status, "application");
@@ -734,9 +750,8 @@ static void print_application(json_t *status, const char *mountpoint)
 	if (json_is_string(json_object_get(status, "application_state")) &&
 	    fsd_failover_is_missing(status, text))
 		printf("failover NOT READY: %s\n", text);
-	if (can_check_addresses(status) &&
-	    fsd_addresses_await(mountpoint, 0, text) == FSD_ADDRESSES_MISSING)
-		printf("address  MISSING: %s\n", text);
+	if (can_check_addresses(status))
+		print_addresses(mountpoint);
 }
 
 static void print(json_t *status, const char *mountpoint)
@@ -745,7 +760,7 @@ static void print(json_t *status, const char *mountpoint)
 		print_trouble(status);
 		return;
 	}
-	print_node(status);
+	print_node(status, mountpoint);
 	print_application(status, mountpoint);
 	print_processes(json_object_get(status, "restart"), "restart",
 			"still uses a previous mount");
@@ -894,7 +909,8 @@ static int fail_application(int code, char line[VERDICT_SIZE], const char *what,
 	char text[FSD_SHOWN_SIZE];
 
 	snprintf(text, sizeof(text), "%.7900s", line + (code == FSD_HEALTHY ? strlen("ok: ") : 0));
-	snprintf(line, VERDICT_SIZE, "the application %s: %s; otherwise: %s", what, remedy, text);
+	snprintf(line, VERDICT_SIZE, "the application %s: %s; node and cluster: %s", what, remedy,
+		 text);
 	return FSD_APPLICATION_DOWN;
 }
 
@@ -949,7 +965,7 @@ static int check_application(struct fsd_query *q, json_t *status, enum scope sco
 	else if (fsd_status_application_is_down(status))
 		warn(line, "the application is down");
 	if (scope == OF_APPLICATION && has_failed_archiver(status))
-		warn(line, "an archiver has stopped or fails: see 'dqlitefs status'");
+		warn(line, "an archiver has stopped or fails: run this command without --check");
 	return code;
 }
 

@@ -49,6 +49,17 @@ static bool seems_tiebreaker(const char *path)
 			 : fsd_data_disk_find_tiebreaker(path, data);
 }
 
+bool fsd_client_refuses_data_directory(const char *path)
+{
+	struct fsd_mountinfo mount;
+
+	if (!fsd_data_disk_has_node(path))
+		return false;
+	fsd_complain("%s is the data directory of a node: give %s instead", path,
+		     fsd_mountinfo_of_data(path, &mount) ? "its mount point" : mount.mountpoint);
+	return true;
+}
+
 static void complain_of_none(const char *path, const char *advice)
 {
 	const pid_t pid = fsd_programs_mounting(path);
@@ -148,7 +159,7 @@ int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 	else if (access(path, F_OK) && errno == ENOENT)
 		fsd_complain("no such directory: %s: %s", mountpoint,
 			     advice ? advice : "'findmnt -t " FSD_FSTYPE "' lists the mounts");
-	else
+	else if (!fsd_client_refuses_data_directory(path))
 		complain_of_none(path, advice);
 	return -ENOENT;
 }

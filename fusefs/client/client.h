@@ -101,6 +101,9 @@ json_t *fsd_client_refused_by(const json_t *status);
 struct rlog_tls_state;
 int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state *tls);
 
+/* Is the resolved `path` a node's data directory? Then a line on stderr asks for the mount point. */
+bool fsd_client_refuses_data_directory(const char *path);
+
 /* ---- queries ------------------------------------------------------------------------------------ */
 
 /* Read-only requests to the daemon of a mount, for `status`, `wait`, `events` and `run`.

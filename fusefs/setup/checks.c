@@ -49,10 +49,6 @@ static bool check_directory(struct fsd_job *job)
 		return true;
 	if (!fsd_directory_can_be_replaced(job->mountpoint))
 		return false;
-	if (fsd_data_disk_has_node(job->mountpoint))
-		return fsd_setup_fail(
-			"%s is the data directory of a node: give the application's directory",
-			job->mountpoint);
 	if (!job->plan.of[FSD_PLAN_JOIN])
 		return true;
 	if (fsd_job_is_tiebreaker(job))

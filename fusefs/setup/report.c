@@ -5,6 +5,7 @@
 #include <string.h>
 #include "client/client.h"
 #include "client/failover.h"
+#include "client/health.h"
 #include "setup/application.h"
 #include "setup/files.h"
 #include "setup/services.h"
@@ -71,11 +72,13 @@ void fsd_report_result(const struct fsd_job *job)
 			original);
 	if (members > 1 && fsd_job_has_new_options(job))
 		fsd_setup_say(
-			"Only this machine has the new options so far. Setup has not tried them where the application\nruns, unless that is here. Before any drill, run this here for each other machine:\n"
+			"The other machines need the new options too. Before any drill, run this here for each other machine:\n"
 			"  ssh root@MACHINE dqlitefs setup --join - <%s",
 			file);
 	else if (fsd_failover_is_missing(status, why))
 		fsd_setup_say("No failover yet: %s.", why);
+	else if (fsd_status_is_in_maintenance(status, job->mountpoint, why))
+		fsd_setup_say("The cluster is in maintenance: %s.", why);
 	else if (fsd_job_is_single(job))
 		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
 			      fsd_job_command(job, "drill"));

@@ -8,6 +8,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include "client/cli.h"
+#include "client/client.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/checks.h"
@@ -171,7 +172,8 @@ int fsd_setup(const struct fsd_setup_request *request)
 	umask(022);
 	signal(SIGPIPE, SIG_IGN); /* see prepare_process(); the plan is printed before that */
 	job = (struct fsd_job){.request = request};
-	if (!open_job(&job))
+	if (!open_job(&job) ||
+	    (!job.record.of[FSD_PLAN_ID] && fsd_client_refuses_data_directory(job.mountpoint)))
 		return FSD_EXIT_FAILED;
 	code = request->undoes ? undo(&job) : build(&job);
 	fsd_machine_reload();

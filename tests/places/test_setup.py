@@ -104,7 +104,7 @@ def test_dry_run_and_refusals_change_nothing(app):
     m.sh("mkdir -p /srv/node/.dqlitefs && touch /srv/node/.dqlitefs/node")
     for directory, words in [
         ("/var/lib", "belongs to the system"),
-        ("/srv/node", "give the application's directory"),
+        ("/srv/node", "give its mount point"),
         ("/srv/typo", "does not exist"),
         (f"{app.directory}/app.db", "no directory"),
         ("/srv/disk", "mount point of another file system"),

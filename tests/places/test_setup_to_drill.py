@@ -55,6 +55,31 @@ def test_service_passes_a_drill_and_survives_a_power_cut(directory):
         survive(site, [ADDRESS], [site.drill, site.cut_power])
 
 
+def test_status_names_the_commands_that_bring_back_the_address_and_the_archiver(directory):
+    def remedy(machine, beginning):
+        found = re.search(rf"{beginning}.* run: (.*)", machine.sh(f"dqlitefs status {DIRECTORY}"))
+        return found and found[1]
+
+    with machines_with_journals(directory, Borrowed()) as machines:
+        site = Site(machines, "service")
+        site.set_up("--archive", "/srv/archive")
+        leader = site.serving()
+        follower = next(machine for machine in machines if machine is not leader)
+        for machine, unit, beginning in [
+            (follower, "address", "failover NOT READY: this machine cannot take"),
+            (follower, "archive", "to start this node's archiver"),
+            (leader, "address", "address  MISSING"),
+        ]:
+            machine.sh(f"systemctl stop dqlitefs-{unit}@var-lib-app")
+            machine.sh(wait("status warns", lambda: remedy(follower, beginning)))
+            wait("the warning ends", lambda: not remedy(follower, beginning))
+        for command in "status", "setup --undo":
+            result = leader.run(f"dqlitefs {command} /var/lib/dqlitefs/var-lib-app")
+            assert result.code == 1 and f"give {DIRECTORY} instead" in result.err, result
+        leader.sh(f"dqlitefs app stop {DIRECTORY}")
+        assert f"dqlitefs app start {DIRECTORY}" in leader.sh(f"dqlitefs setup {DIRECTORY}")
+
+
 @pytest.mark.soak
 def test_service_with_two_addresses_and_an_archive_survives_all_events(directory):
     with machines_with_journals(directory, Stock("trixie")) as machines:

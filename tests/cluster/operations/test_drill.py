@@ -146,7 +146,7 @@ def test_drill_and_status_check_the_floating_addresses_of_their_machine(workspac
     expected = {first.address: "running", second.address: "standby"}
     until("it knows the states", lambda: expected.items() <= states(first).items())
     result = with_file("drill")
-    assert result.code == 1 and f"{FLOATING[0]} is on no machine: give {second.address} " in result.err, result
+    assert result.code == 1 and f"{FLOATING[0]} is on no machine: on {second.address}, " in result.err, result
     missing = f"no machine has the floating address {FLOATING[0]}: "
     assert f"\naddress  MISSING: {missing}" in with_file("status").out
     result = with_file("status", "--check=application")
