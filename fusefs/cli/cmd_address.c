@@ -11,6 +11,8 @@
 #include "scope.h"
 #include "setup/machine.h"
 
+#define FILE_SIZE (FSD_UNITS_INSTANCE_SIZE + 32)
+
 enum action { HOLD, WAIT, CHECK, CHECK_UNUSED };
 
 struct given {
@@ -125,15 +127,19 @@ static size_t place_file(const char *path, struct fsd_floating out[FSD_ADDRESSES
 	return g.count;
 }
 
+static bool find_file(const char *mountpoint, char path[FILE_SIZE])
+{
+	snprintf(path, FILE_SIZE, FSD_UNITS_ETC "/address/%s.conf", FSD_UNITS_INSTANCE(mountpoint));
+	return !access(path, F_OK);
+}
+
 bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
 			    size_t *count, char why[FSD_SHOWN_SIZE])
 {
-	char path[FSD_UNITS_INSTANCE_SIZE + 32];
+	char path[FILE_SIZE];
 
-	snprintf(path, sizeof(path), FSD_UNITS_ETC "/address/%s.conf",
-		 FSD_UNITS_INSTANCE(mountpoint));
 	*count = 0;
-	if (access(path, F_OK))
+	if (!find_file(mountpoint, path))
 		return true;
 	*count = place_file(path, out);
 	if (!*count)
@@ -142,33 +148,34 @@ bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_
 	return *count;
 }
 
-void fsd_addresses_advise(const char *mountpoint, const struct fsd_floating *addresses,
-			  size_t count, const char *machine, char why[FSD_SHOWN_SIZE])
+/* This machine's addresses may be the outdated ones, so the command names none. */
+void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[FSD_SHOWN_SIZE])
 {
-	char options[FSD_ADDRESSES_MAX * (sizeof(" --address ") + sizeof(addresses->text))] = "";
 	const size_t used = strlen(why);
 
-	for (size_t i = 0, len = 0; i < count; i++)
-		len += (size_t)snprintf(options + len, sizeof(options) - len, " --address %s",
-					addresses[i].text);
 	if (fsd_units_is_set_up(mountpoint))
-		snprintf(why + used, FSD_SHOWN_SIZE - used, "on %s, run: dqlitefs setup %.4000s%s",
-			 machine, FSD_SHELL_WORD(mountpoint), options);
+		snprintf(
+			why + used, FSD_SHOWN_SIZE - used,
+			"if you gave --address on only one machine, repeat 'setup --join' on the "
+			"others with its invitation; otherwise, on %s, run: dqlitefs setup %.4000s",
+			machine, FSD_SHELL_WORD(mountpoint));
 	else
 		snprintf(why + used, FSD_SHOWN_SIZE - used,
 			 "on %s, configure and start the unit dqlitefs-address@", machine);
 }
 
-static bool is_unit_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE])
+bool fsd_addresses_unit_is_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE])
 {
-	AUTO_FREE char *word = fsd_units_enabled("dqlitefs-address", mountpoint);
-	char unit[FSD_UNITS_INSTANCE_SIZE + 32];
+	char path[FILE_SIZE], unit[FILE_SIZE];
 
 	snprintf(unit, sizeof(unit), "dqlitefs-address@%s.service", FSD_UNITS_INSTANCE(mountpoint));
-	if (!word || !fsd_machine_has_systemd() || fsd_machine_unit_is_on(unit))
+	if (!find_file(mountpoint, path) || !fsd_machine_has_systemd() ||
+	    !fsd_machine_unit_has_stopped(unit))
 		return false;
-	snprintf(why, FSD_SHOWN_SIZE,
-		 "this machine cannot take the floating address; run: systemctl start %s", word);
+	snprintf(
+		why, FSD_SHOWN_SIZE,
+		"this machine cannot take the floating address; run: systemctl enable --now %.4000s",
+		FSD_SHELL_WORD(unit));
 	return true;
 }
 
@@ -193,12 +200,11 @@ enum fsd_addresses_state fsd_addresses_await(const char *mountpoint, uint64_t pa
 		} else if (rlog_clock_ms() >= until_ms) {
 			snprintf(why, FSD_SHOWN_SIZE,
 				 "no machine has the floating address %s: ", a->text);
-			fsd_addresses_advise(mountpoint, addresses, count, "the leader", why);
+			fsd_addresses_advise(mountpoint, "the leader", why);
 			return FSD_ADDRESSES_MISSING;
 		}
 	}
-	return count && is_unit_stopped(mountpoint, why) ? FSD_ADDRESSES_UNIT_STOPPED
-							 : FSD_ADDRESSES_HELD;
+	return FSD_ADDRESSES_HELD;
 }
 
 static bool parse(int argc, char **argv, struct given *g)

@@ -15,16 +15,14 @@
 bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
 			    size_t *count, char why[FSD_SHOWN_SIZE]);
 
-/* Appends to `why` the command that gives `machine`, such as "the leader", all `count` addresses. */
-void fsd_addresses_advise(const char *mountpoint, const struct fsd_floating *addresses,
-			  size_t count, const char *machine, char why[FSD_SHOWN_SIZE]);
+/* Appends to `why` the remedy for an address that `machine`, such as "the leader", lacks. */
+void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[FSD_SHOWN_SIZE]);
 
-enum fsd_addresses_state {
-	FSD_ADDRESSES_HELD,
-	FSD_ADDRESSES_UNIT_STOPPED, /* they are held, but this machine could not take them */
-	FSD_ADDRESSES_MISSING,
-	FSD_ADDRESSES_UNKNOWN,
-};
+/* Does this machine have that file, while systemd reports its unit as stopped? Then `why` gets that and the remedy. It flushes
+ * stdout, and keeps a little memory. */
+bool fsd_addresses_unit_is_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE]);
+
+enum fsd_addresses_state { FSD_ADDRESSES_HELD, FSD_ADDRESSES_MISSING, FSD_ADDRESSES_UNKNOWN };
 
 /* Does some machine have each address of that file? Waits up to `patience_ms` for that, and a second for the segment's answer.
  * Except for FSD_ADDRESSES_HELD, `why` gets the cause and the remedy, as a clause. */

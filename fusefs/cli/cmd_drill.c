@@ -428,8 +428,7 @@ static bool await_address(struct drill *d, const struct fsd_floating *a)
 	} while (!is_last);
 	explain(d, "the floating address %s is on %s: ", a->text,
 		holder == FSD_HELD_NOWHERE ? "no machine" : "the wrong machine");
-	fsd_addresses_advise(d->query.mount.mountpoint, d->addresses, d->address_count,
-			     text_of(d->to, "address"), d->reason);
+	fsd_addresses_advise(d->query.mount.mountpoint, text_of(d->to, "address"), d->reason);
 	return false;
 }
 

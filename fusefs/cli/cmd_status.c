@@ -123,7 +123,7 @@ static void print_archive(json_t *archive, json_t *archiver, const char *mountpo
 	if (fsd_client_flag(archive, "running"))
 		return;
 	if (unit)
-		printf("         to start this node's archiver, run: systemctl start %s\n", unit);
+		printf("         to start this node's archiver, run: systemctl restart %s\n", unit);
 	if (json_is_string(json_object_get(archiver, "address")))
 		printf("         another archiver runs on %s; start this node's, or if it has moved, "
 		       "run 'dqlitefs archive MOUNTPOINT DIR --forget' here\n",
@@ -707,17 +707,6 @@ static bool can_check_addresses(json_t *status)
 	       !json_is_object(json_object_get(status, "maintenance"));
 }
 
-static void print_addresses(const char *mountpoint)
-{
-	char why[FSD_SHOWN_SIZE];
-	const enum fsd_addresses_state state = fsd_addresses_await(mountpoint, 0, why);
-
-	if (state == FSD_ADDRESSES_MISSING)
-		printf("address  MISSING: %s\n", why);
-	else if (state == FSD_ADDRESSES_UNIT_STOPPED)
-		printf("failover NOT READY: %s\n", why);
-}
-
 static void print_application(json_t *status, const char *mountpoint)
 {
 	const json_t *nodes = json_object_get(status, "application");
@@ -750,8 +739,9 @@ static void print_application(json_t *status, const char *mountpoint)
 	if (json_is_string(json_object_get(status, "application_state")) &&
 	    fsd_failover_is_missing(status, text))
 		printf("failover NOT READY: %s\n", text);
-	if (can_check_addresses(status))
-		print_addresses(mountpoint);
+	if (can_check_addresses(status) &&
+	    fsd_addresses_await(mountpoint, 0, text) == FSD_ADDRESSES_MISSING)
+		printf("address  MISSING: %s\n", text);
 }
 
 static void print(json_t *status, const char *mountpoint)
@@ -929,16 +919,20 @@ static bool has_failed_archiver(json_t *status)
 	return false;
 }
 
-/* Maintenance may begin during the wait, so a missing address counts only after a second look. */
-static enum fsd_addresses_state check_addresses(struct fsd_query *q, char why[FSD_SHOWN_SIZE])
+/* Maintenance or a failover may begin during the wait, so a missing address counts only after a second look. */
+static enum fsd_addresses_state check_addresses(struct fsd_query *q, json_t *before,
+						char why[FSD_SHOWN_SIZE])
 {
 	const enum fsd_addresses_state state =
 		fsd_addresses_await(q->mount.mountpoint, ADDRESS_PATIENCE_MS, why);
-	json_auto_t *status = state == FSD_ADDRESSES_MISSING ? ask_briefly(q) : NULL;
+	json_auto_t *after = state == FSD_ADDRESSES_MISSING ? ask_briefly(q) : NULL;
 
-	return fsd_status_is_in_maintenance(status, q->mount.mountpoint, why)
-		       ? FSD_ADDRESSES_UNKNOWN
-		       : state;
+	if (!after || (can_check_addresses(after) &&
+		       fsd_client_number(after, "term") == fsd_client_number(before, "term")))
+		return state;
+	snprintf(why, FSD_SHOWN_SIZE,
+		 "the application moved or stopped during the check of its floating address");
+	return FSD_ADDRESSES_UNKNOWN;
 }
 
 /* The narrower checks only warn, because an application that waits for one could otherwise never start. `line` holds the
@@ -956,7 +950,7 @@ static int check_application(struct fsd_query *q, json_t *status, enum scope sco
 		return fail_application(code, line, "runs on no node",
 					fsd_status_application_remedy(status));
 	if (scope == OF_APPLICATION && can_check_addresses(status))
-		addresses = check_addresses(q, text);
+		addresses = check_addresses(q, status, text);
 	if (may_fail && addresses == FSD_ADDRESSES_MISSING)
 		return fail_application(code, line, "is unreachable", text);
 	if (addresses != FSD_ADDRESSES_HELD ||
@@ -964,6 +958,8 @@ static int check_application(struct fsd_query *q, json_t *status, enum scope sco
 		warn(line, text);
 	else if (fsd_status_application_is_down(status))
 		warn(line, "the application is down");
+	if (scope == OF_APPLICATION && fsd_addresses_unit_is_stopped(q->mount.mountpoint, text))
+		warn(line, text);
 	if (scope == OF_APPLICATION && has_failed_archiver(status))
 		warn(line, "an archiver has stopped or fails: run this command without --check");
 	return code;
@@ -1025,6 +1021,7 @@ static int watch(struct fsd_query *q, bool as_json)
 static int print_once(struct fsd_query *q, bool as_json)
 {
 	json_auto_t *status = ask(q);
+	char why[FSD_SHOWN_SIZE];
 
 	if (!status)
 		return FSD_EXIT_FAILED;
@@ -1034,6 +1031,8 @@ static int print_once(struct fsd_query *q, bool as_json)
 		print(status, q->mount.mountpoint);
 	if (!as_json)
 		print_secret_conflict(q, status);
+	if (!as_json && fsd_addresses_unit_is_stopped(q->mount.mountpoint, why))
+		printf("\nfailover NOT READY: %s\n", why);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 

@@ -350,15 +350,15 @@ bool fsd_status_is_in_maintenance(json_t *status, const char *mountpoint, char l
 	gmtime_r(&since, &tm);
 	strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", &tm);
 	snprintf(
-		line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s 'dqlitefs app start %.4000s%s",
+		line, FSD_SHOWN_SIZE, "%s%s at %s on %.300s%s: dqlitefs app start %.4000s%s",
 		may_be_outdated ? "as far as this node knows, " : "",
 		is_restore ? "a restore began" : "an operator stopped the application", when,
 		fsd_client_text(maintenance, "node", node),
 		is_restore
 			? ", and the application stays stopped until it finishes; if it was "
 			  "interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it with"
-			: ";",
-		FSD_SHELL_WORD(mountpoint), is_restore ? " --force'" : "' resumes it");
+			: "; to resume it, run",
+		FSD_SHELL_WORD(mountpoint), is_restore ? " --force" : "");
 	return true;
 }
 

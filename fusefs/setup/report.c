@@ -77,8 +77,6 @@ void fsd_report_result(const struct fsd_job *job)
 			file);
 	else if (fsd_failover_is_missing(status, why))
 		fsd_setup_say("No failover yet: %s.", why);
-	else if (fsd_status_is_in_maintenance(status, job->mountpoint, why))
-		fsd_setup_say("The cluster is in maintenance: %s.", why);
 	else if (fsd_job_is_single(job))
 		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
 			      fsd_job_command(job, "drill"));
@@ -94,6 +92,8 @@ void fsd_report_result(const struct fsd_job *job)
 			      "A small machine without the application will do too:\n"
 			      "  ssh root@MACHINE dqlitefs setup --role=tiebreaker --join - <%s",
 			      file, file);
+	if (fsd_status_is_in_maintenance(status, job->mountpoint, why))
+		fsd_setup_say("The cluster is in maintenance: %s", why);
 }
 
 const char *fsd_report_ways_out(const struct fsd_job *job)

@@ -376,8 +376,8 @@ static bool dissolve(struct fsd_job *job)
 		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS])
 		fsd_setup_say(
-			"This machine no longer has the floating address %s. Clients can reach it only at "
-			"its own address.",
+			"This machine no longer has the floating address %s. If clients should use "
+			"this machine, give them its own address.",
 			job->plan.of[FSD_PLAN_ADDRESS]);
 	if (original && fsd_setup_exists(original))
 		fsd_setup_say("The files from before setup are still in %s.", original);
