@@ -143,6 +143,9 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
 		fsd_complain("%s is the broadcast address of its network: choose another", a->text);
 		return -ENETUNREACH;
 	}
+	/* A holder may have added the address since the caller looked. */
+	if (fsd_client_says(route, "type", "local") && !fsd_iproute_find(a, device) && device[0])
+		return 0;
 	copy_device(route, "dev", device);
 	if (device[0] && !json_object_get(route, "gateway") && !json_object_get(route, "via"))
 		return 0;

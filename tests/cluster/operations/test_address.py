@@ -184,3 +184,14 @@ def test_missing_capability_is_named(segment, capability):
     result = run([*segment.prefixes()[1], "setpriv", f"--bounding-set=-{capability}", PROGRAM, "address", V4])
     assert result.code == 1 and f"CAP_{capability.upper()}" in result.err, result
     assert V4 not in segment.addresses(1)
+
+
+@pytest.mark.parametrize("address", FLOATING)
+def test_check_passes_while_a_holder_adds_the_address(segment, hold, tmp_path, address):
+    """The first look misses the address, and the route to it is then a local one."""
+    hold(0)
+    ip = tmp_path / "ip"
+    ip.write_text('#!/bin/sh\n[ -e "$0.asked" ] && exec /sbin/ip "$@"\n: >"$0.asked"; echo []\n')
+    ip.chmod(0o755)
+    result = segment.run(0, "env", f"PATH={tmp_path}", PROGRAM, "address", address, "--check")
+    assert result.code == 0 and (tmp_path / "ip.asked").exists(), result
