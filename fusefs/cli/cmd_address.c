@@ -166,8 +166,12 @@ void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[
 
 bool fsd_addresses_unit_is_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE])
 {
+	AUTO_FREE char *enabled = fsd_units_enabled("dqlitefs-address", mountpoint);
 	char path[FILE_SIZE], unit[FILE_SIZE];
 
+	/* An operator's own unit may use the file. */
+	if (!enabled && !fsd_units_is_set_up(mountpoint))
+		return false;
 	snprintf(unit, sizeof(unit), "dqlitefs-address@%s.service", FSD_UNITS_INSTANCE(mountpoint));
 	if (!find_file(mountpoint, path) || !fsd_machine_has_systemd() ||
 	    !fsd_machine_unit_has_stopped(unit))

@@ -115,16 +115,22 @@ bool fsd_machine_unit_is_on(const char *unit)
 	return strstr(states_of(unit), "ActiveState=active\n") && is_enabled(unit);
 }
 
-bool fsd_machine_unit_has_stopped(const char *unit)
+bool fsd_machine_unit_is_off(const char *unit)
 {
 	const char *states = states_of(unit);
 
-	return strstr(states, "ActiveState=inactive\n") || strstr(states, "ActiveState=failed\n");
+	return (strstr(states, "ActiveState=inactive\n") ||
+		strstr(states, "ActiveState=failed\n")) &&
+	       !is_enabled(unit);
 }
 
-bool fsd_machine_unit_is_off(const char *unit)
+bool fsd_machine_unit_has_stopped(const char *unit)
 {
-	return fsd_machine_unit_has_stopped(unit) && !is_enabled(unit);
+	const char *text;
+
+	run(FSD_WORDS("systemctl", "show", "--property=SubState", "--", unit), &text);
+	return strstr(text, "SubState=dead") || strstr(text, "SubState=failed") ||
+	       strstr(text, "SubState=auto-restart");
 }
 
 bool fsd_machine_unit_is_starting(const char *unit)

@@ -77,7 +77,7 @@ void fsd_report_result(const struct fsd_job *job)
 			file);
 	else if (fsd_failover_is_missing(status, why))
 		fsd_setup_say("No failover yet: %s.", why);
-	else if (fsd_job_is_single(job))
+	else if (fsd_job_is_single(job) && !json_is_object(json_object_get(status, "maintenance")))
 		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
 			      fsd_job_command(job, "drill"));
 	else

@@ -77,7 +77,8 @@ def test_status_names_the_commands_that_bring_back_the_address_and_the_archiver(
             result = leader.run(f"dqlitefs {command} /var/lib/dqlitefs/var-lib-app")
             assert result.code == 1 and f"give {DIRECTORY} instead" in result.err, result
         leader.sh(f"dqlitefs app stop {DIRECTORY}")
-        assert f"dqlitefs app start {DIRECTORY}" in leader.sh(f"dqlitefs setup {DIRECTORY}")
+        said = leader.sh(f"dqlitefs setup {DIRECTORY}")
+        assert f"dqlitefs app start {DIRECTORY}" in said and "drill" not in said
 
 
 @pytest.mark.soak
