@@ -72,6 +72,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         mount -t tmpfs x /srv/disk; mount -t tmpfs x /srv/nested/disk; mount -t tmpfs -o size=1m x /srv/small""")
     m.write("/etc/systemd/system/containerd.service", "[Service]\nExecStart=/bin/true\n")
     m.sh("mkdir /srv/sealed; head -c 8192 /dev/urandom >/srv/sealed/app.db; touch /srv/sealed/app.db-wal")
+    m.sh("mkdir -p /srv/node/.dqlitefs && touch /srv/node/.dqlitefs/node")
     before = app.machine_state()
     service = f"--service {app.name}"
     planned = app.must(f"{service} --dry-run --archive /srv/archive --health '[\"true\"]'")
@@ -101,7 +102,6 @@ def test_dry_run_and_refusals_change_nothing(app):
         ("--undo", "has not set up", 1),
     ]:
         refused(app.setup(options), words, code)
-    m.sh("mkdir -p /srv/node/.dqlitefs && touch /srv/node/.dqlitefs/node")
     for directory, words in [
         ("/var/lib", "belongs to the system"),
         ("/srv/node", "give its mount point"),
