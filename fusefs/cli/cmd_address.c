@@ -1,4 +1,4 @@
-/* dqlitefs address ADDRESS...: the command line. The folder address/ does the work. */
+/* dqlitefs address ADDRESS...: the command line, and the checks of cmd_address.h. The folder address/ does the work. */
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>

@@ -1,4 +1,4 @@
-/* The file of `dqlitefs address --config`, for other commands. [main thread] */
+/* Checks the floating addresses in this machine's file, for `status` and `drill`. [main thread] */
 #ifndef FUSEFS_CLI_CMD_ADDRESS_H
 #define FUSEFS_CLI_CMD_ADDRESS_H
 
@@ -18,8 +18,8 @@ bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_
 /* Appends to `why` the remedy for an address that `machine`, such as "the leader", lacks. */
 void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[FSD_SHOWN_SIZE]);
 
-/* Does this machine have that file, while systemd reports its unit as stopped? Then `why` gets that and the remedy. It flushes
- * stdout, and keeps a little memory. */
+/* Does this machine have that file, while systemd reports its unit as stopped? Then `why` gets that and the remedy. A disabled unit
+ * counts only where `setup` manages the mount point. It flushes stdout, and keeps a little memory. */
 bool fsd_addresses_unit_is_stopped(const char *mountpoint, char why[FSD_SHOWN_SIZE]);
 
 enum fsd_addresses_state { FSD_ADDRESSES_HELD, FSD_ADDRESSES_MISSING, FSD_ADDRESSES_UNKNOWN };
