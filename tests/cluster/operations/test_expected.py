@@ -88,7 +88,8 @@ def test_maintenance_fails_no_check_and_the_page_warns_of_it_and_of_a_voter_with
     wait_state(cluster.nodes, "maintenance")
     assert node.status()["maintenance"].items() >= {"reason": "operator", "node": other.address}.items()
     text = node.text_status()
-    assert re.search(r"^app      MAINTENANCE: .*: dqlitefs app start /\S+$", text, re.M) and "DOWN" not in text
+    remedy = re.escape(f"dqlitefs app start {node.mnt}")
+    assert re.search(rf"^app      MAINTENANCE: .*: {remedy}$", text, re.M) and "DOWN" not in text
     assert metric(node, "maintenance") == ["1", "0"] and metric(node, "maintenance_since_seconds") != ["0"]
     wait_page(node, "warn", "an operator stopped the application", "dqlitefs app start")
     code, line = check(node, "application")
