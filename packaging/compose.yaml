@@ -7,7 +7,7 @@
 name: dqlitefs
 
 x-node: &node
-  image: localhost/dqlitefs:0.5.0
+  image: localhost/dqlitefs:0.6.0
   entrypoint:
     - dqlitefs-node
     - --secret=/run/secrets/secret
