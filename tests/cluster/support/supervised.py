@@ -1,4 +1,4 @@
-"""guestbook.py on every node of a cluster, as an ordinary user, with the command line of docs/reference/setup.md."""
+"""guestbook.py on every node of a cluster, as an ordinary user, with the command line of docs/reference/by-hand.md."""
 
 import http.client
 import json
@@ -17,7 +17,7 @@ PATIENCE = 90  # seconds; the default health check needs 30 to find a hang
 
 
 def options_of_the_manual():
-    text = (TOP / "docs/reference/setup.md").read_text().replace("\\\n", "")
+    text = (TOP / "docs/reference/by-hand.md").read_text().replace("\\\n", "")
     return re.search(r"^ExecStart=/usr/sbin/dqlitefs run /var/lib/app (.*) -- /usr/bin/app$", text, re.M)[1]
 
 
