@@ -64,13 +64,13 @@ void fsd_find_too_few_voters(struct fsd_inquiry *q)
 		return;
 	if (v.members < 3 && v.tiebreakers == v.members) {
 		message = "the cluster has no server, and needs two";
-		remedy = "add them with 'dqlitefs setup --join'";
+		remedy = "add them with 'dqlitefs setup' and --machine or --join";
 	} else if (v.members == 2 && v.tiebreakers) {
 		message = "a tiebreaker cannot run the application";
-		remedy = "add a second server with 'dqlitefs setup --join'";
+		remedy = "add a second server with 'dqlitefs setup' and --machine or --join";
 	} else if (v.members == 1) {
 		message = "the cluster has one machine, and needs three";
-		remedy = "add two with 'dqlitefs setup --join'";
+		remedy = "add two with 'dqlitefs setup' and --machine or --join";
 	} else if (v.members == 2) {
 		message = "the cluster has two machines, and stops if either fails";
 		remedy = "add a third (a small one can join with --role=tiebreaker)";

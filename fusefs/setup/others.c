@@ -212,13 +212,25 @@ static void reach(struct other *o)
 	o->state = o->ssh.is_open ? REACHED : UNREACHED;
 }
 
-static bool join(struct other *o, const char *invitation, bool is_dry_run)
+/* A machine that is named beside --data gets that option too, since it may choose an encrypted disk. */
+static bool join(const struct fsd_job *job, struct other *o, const char *invitation,
+		 bool is_dry_run)
 {
-	return fsd_ssh_run(&o->ssh,
-			   fsd_setup_text("setup --join -%s%s", is_dry_run ? " --dry-run" : "",
-					  o->list == FSD_PLAN_TIEBREAKER ? " --role=tiebreaker"
-									 : ""),
-			   invitation, is_dry_run ? NULL : show_step);
+	const char *data = job->request->given.of[FSD_PLAN_DATA], *arguments = "setup --join -";
+
+	if (is_dry_run)
+		append(&arguments, " ", "--dry-run");
+	if (o->list == FSD_PLAN_TIEBREAKER)
+		append(&arguments, " ", "--role=tiebreaker");
+	if (data && is_named(o))
+		append(&arguments, " --data ", fsd_setup_word(data));
+	return fsd_ssh_run(&o->ssh, arguments, invitation, is_dry_run ? NULL : show_step);
+}
+
+/* Does its dry run show that it is no member yet? */
+static bool is_new(const struct other *o)
+{
+	return strstr(o->ssh.output, "\n- write the cluster's secret");
 }
 
 /* The invitation as it will be, but without the secret. */
@@ -243,7 +255,7 @@ static const char *identify(struct other *o)
 
 	if (!address)
 		return "its setup has printed no address: install the same release there";
-	if (!is_named(o) && (same != o || strstr(o->ssh.output, "\n- write the cluster's secret")))
+	if (!is_named(o) && (same != o || is_new(o)))
 		return fsd_setup_text(
 			"this is not the member %s: name that machine with --machine or --tiebreaker",
 			o->address);
@@ -265,10 +277,22 @@ static void check(struct fsd_job *job, struct other *o)
 		o->state = DONE;
 		return;
 	}
-	if (join(o, draft(job), true))
+	if (join(job, o, draft(job), true))
 		o->ssh.errors = identify(o);
 	o->state = o->ssh.errors ? REFUSING : CHECKED;
 	take_warnings(job, o);
+}
+
+static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
+{
+	const char *data = job->plan.of[FSD_PLAN_DATA];
+
+	if (data && !job->request->given.of[FSD_PLAN_DATA] && o->state == CHECKED && is_new(o))
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"%s gets the default data directory, but this machine has %s. For the same one, undo the setup there, and repeat this command with --data.",
+				o->name, data));
 }
 
 /* ---- the steps ---------------------------------------------------------------------------------- */
@@ -321,8 +345,10 @@ bool fsd_others_check(struct fsd_job *job)
 		stand_in = fsd_addr_listen("listen", job->plan.of[FSD_PLAN_LISTEN], false, actual,
 					   errmsg);
 	(void)stand_in; /* if it has failed, their checks say so */
-	for (struct other *o = others; o; o = o->next)
+	for (struct other *o = others; o; o = o->next) {
 		check(job, o);
+		warn_of_default_disk(job, o);
+	}
 	add_remembered(job);
 	/* The members also need to hear of a new machine. */
 	for (struct other *o = others; o; o = o->next)
@@ -344,7 +370,7 @@ static void invite(struct fsd_job *job, struct other *o)
 	if (job->request->is_dry_run) /* the check was one */
 		for (char *rest = fsd_setup_text("%s", o->ssh.output); rest;)
 			show_step(&o->ssh, strsep(&rest, "\n"));
-	else if (!join(o, invitation ? invitation : "", false))
+	else if (!join(job, o, invitation ? invitation : "", false))
 		o->state = REFUSING;
 	job->has_changed |= strstr(o->ssh.output, "\n- ") != NULL;
 	take_warnings(job, o);
@@ -439,7 +465,7 @@ bool fsd_others_undo(struct fsd_job *job)
 		return false;
 	for (struct other *o = others; o; o = o->next) {
 		reach(o);
-		if (o->state == REACHED && !join(o, draft(job), true) &&
+		if (o->state == REACHED && !join(job, o, draft(job), true) &&
 		    strstr(o->ssh.errors, "another cluster than the invitation"))
 			return fsd_setup_fail(
 				"%s belongs to another cluster, so nothing was changed: check its name",

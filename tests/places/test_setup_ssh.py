@@ -69,6 +69,33 @@ def test_one_command_sets_up_changes_and_undoes_all(apps):
     assert not first.machine.sh("find /run -name 'dqlitefs-ssh.*'")
 
 
+def test_named_machines_get_the_data_directory(apps):
+    first, _, third = apps
+    data = f"/srv/{first.name} disk/data"
+    for app in apps:
+        app.machine.sh(f"mkdir '/srv/{first.name} disk'")
+    assert "default data directory" not in first.set_up(f"--data '{data}' --machine m2")
+    assert "m3 gets the default data directory" in first.must("--machine m3")
+    third.must("--undo")
+    first.must(f"--data '{data}' --machine m3")
+    for app in apps:
+        assert app.machine.sh(f"find '{data}' -name app.db")
+
+
+def test_one_command_adds_the_other_survivors_after_a_recovery(apps):
+    first, second, third = apps
+    first.set_up("--machine m2,m3")
+    data = f"/var/lib/dqlitefs/{first.instance}"
+    for app in apps:
+        app.machine.sh(f"systemctl stop {app.unit()}")
+    second.machine.sh(f"dqlitefs recover --data {data} --yes; systemctl start {second.unit()}")
+    for app in (first, third):
+        app.machine.sh(f"mv {data} {data}.old")
+    assert "Any one machine may fail now" in second.must("--machine 10.0.0.1 --machine 10.0.0.3")
+    second.machine.sh(f"dqlitefs drill {second.quoted} --to {first.status()['address']}")
+    first.assert_serves(is_mounted=True)
+
+
 def test_directory_that_a_drill_has_left_behind_keeps_its_files(apps):
     first, second, _ = apps
     forgotten = f"/srv/{first.name}-reports"
