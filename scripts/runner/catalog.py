@@ -93,6 +93,10 @@ THREAD_TESTS = """
 # The subjects that the soak repeats without passthrough and io_uring.
 FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
 
+# Files of tests/places that need a long preparation, each with the module whose build() caches it.
+PLACES_BUILD = {"test_kernels": "arm64", "test_mailman": "test_mailman", "test_setup_upgrade": "old_package"}
+PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman")
+
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
 LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
 COMPAT_PLACES: dict[str, list[str]] = {"compat": [], "compat-locks": ["--locks=cluster", "--cluster"]}
@@ -421,14 +425,14 @@ class Catalog:
     def places(self) -> Iterator[Suite]:
         for suite in self.pytest_folder("places", 60):
             suite.slots = self.core
-            if suite.name == "places/test_setup_upgrade" and self.soak and not self.options.k:
-                suite.needs = [self.former()]
-            if suite.name == "places/test_kernels":
-                if not self.soak:
-                    continue
-                suite.slots = 2 * CORE  # for an emulated machine
-                if not self.options.k:  # with -k, the test builds it if it runs
-                    command = [*PYTHON, "-c", "import arm64; arm64.build()"]
-                    path = "tests/places:tests/cluster/support"
-                    suite.needs = [self.step("build/arm64", command, 300, PYTHONPATH=path)]
+            name = suite.name.removeprefix("places/")
+            if name == "test_kernels" and not self.soak:
+                continue
+            if name in PLACES_ON_TWO_CORES:
+                suite.slots = 2 * self.core
+            if name in PLACES_BUILD and self.soak and not self.options.k:  # with -k, the test builds it if it runs
+                module = PLACES_BUILD[name]
+                command = [*PYTHON, "-c", f"import {module}; {module}.build()"]
+                path = "tests/places:tests/cluster/support"
+                suite.needs = [self.step(f"build/{module}", command, 300, PYTHONPATH=path)]
             yield suite

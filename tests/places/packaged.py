@@ -12,6 +12,7 @@ import debian
 from debian import output
 from failovers import wait
 from harness import run
+from lan import booted_machines
 from sshd import allow_ssh
 
 INSTALL_S = 900
@@ -52,6 +53,27 @@ class Packages:
     def install(self, machine):
         shutil.copytree(self.top, machine.root / "root/packages")
         slowly(machine, f"{APT} /root/packages/*.deb")
+
+
+class Preinstalled:
+    """A system for lan.py that has the Packages already, as machines do that are clones of one image."""
+
+    def __init__(self, packages):
+        self.packages = packages
+        self.top = debian.cached(f"machine-with-{packages.top.name}", self.install)
+        self.layers = [*packages.system.layers, self.top / "usr"]
+
+    def install(self, top, scratch):
+        with booted_machines(scratch, self.packages.system, 1) as (machine,):
+            self.packages.install(machine)
+            machine.sh("rm /etc/systemd/system/default.target /etc/systemd/system/*.wants/host0.service")
+            machine.power_off()
+        shutil.rmtree(machine.root / "var/log/journal")
+        output("mv", machine.root, machine.directory / "usr", top)
+
+    def copy_to(self, root):
+        root.parent.mkdir(parents=True)
+        output("cp", "-a", self.top / "root", root)
 
 
 class Application:
@@ -152,10 +174,11 @@ class Life:
         assert not [machine for machine in self.machines[1:] if self.app.runs(machine)]
 
 
-def live(machines, application):
+def live(machines, application, events=(Life.drill, Life.cut_power, Life.upgrade, Life.restore)):
+    """The `events` happen between the setup and its undo."""
     life = Life(machines, application)
     before = life.checksums()
     assert all(before)
-    for step in (life.set_up, life.drill, life.cut_power, life.upgrade, life.restore, life.undo):
-        step()
+    for step in (Life.set_up, *events, Life.undo):
+        step(life)
         assert life.checksums() == before, f"{step.__name__} has edited a file"

@@ -5,7 +5,7 @@ import re
 import lan
 import pytest
 import systems
-from packaged import Application, Packages, live, slowly
+from packaged import Application, Life, Packages, Preinstalled, live, slowly
 
 pytestmark = pytest.mark.soak
 
@@ -48,12 +48,18 @@ class Mailman(Application):
         return machine.run(f"systemctl is-active {UNITS}").code == 0
 
 
-def test_mailman_loses_nothing(module_directory):
-    system = systems.Stock("trixie")
-    packages = Packages(system, "postfix", "dbconfig-sqlite3", *UNITS.split())
-    with lan.booted_machines(module_directory, system) as machines:
+def build():
+    """The machines' system. The first call takes some minutes."""
+    return Preinstalled(Packages(systems.Stock("trixie"), "postfix", "dbconfig-sqlite3", *UNITS.split()))
+
+
+# Each start of Mailman keeps two cores busy for a long time, so one test cannot have all events.
+@pytest.mark.parametrize(
+    "events", [(Life.drill, Life.cut_power, Life.restore), (Life.upgrade,)], ids=["failover", "upgrade"]
+)
+def test_mailman_loses_nothing(directory, events):
+    with lan.booted_machines(directory, build()) as machines:
         for machine in machines:
-            packages.install(machine)
             machine.sh("systemctl disable --now cron")  # setup refuses to begin while a job has a database open
         slowly(machines[0], f"systemctl start {UNITS}")
-        live(machines, Mailman())
+        live(machines, Mailman(), events)

@@ -2,17 +2,15 @@
 
 import shlex
 
-import former
+import old_package
 import pytest
-from booted import install
-from debian import output
-from lan import booted_machines
+from lan import booted_machines, package
 from notifiers import appends_to, messages_in, names_in
 from small_app import USER, App, refused, wait
+from sshd import allow_ssh
 from systems import Borrowed
 
 pytestmark = pytest.mark.soak
-LEVEL = 9
 ADDRESS = "10.0.0.100"
 WRITER = """while sleep 0.1; do
     read -r row </proc/sys/kernel/random/uuid
@@ -24,13 +22,11 @@ done | sqlite3 -bail -cmd '.timeout 60000' "$(cat "$0.directory")/app.db" >>/srv
 @pytest.fixture
 def apps(module_directory):
     """Three servers of the old release, of which the first leads. Each has both releases in /root."""
-    program = former.program(LEVEL)
-    former.unpack(module_directory / "source", former.RELEASES[LEVEL])
-    install(module_directory / "old", program, module_directory / "source/packaging")
-    install(module_directory / "new")
+    packages = {"old": old_package.build(), "new": package()}
     with booted_machines(module_directory, Borrowed()) as machines:
         for machine in machines:
-            output("cp", "-a", module_directory / "old", module_directory / "new", machine.root / "root")
+            for release, file in packages.items():
+                machine.sh(f"cd /root; mv {machine.copy(file, '/srv')} {release}.deb; dpkg -x {release}.deb {release}")
             machine.sh(f"""echo app:x:{USER}:{USER}::/:/bin/sh >>/etc/passwd; echo app:x:{USER}: >>/etc/group
                 install -o app /dev/null /srv/acknowledged""")
             install_release(machine, "old")
@@ -44,9 +40,7 @@ def apps(module_directory):
 
 
 def install_release(machine, release):
-    """Replaces the program and the units as a package does."""
-    machine.sh(f"""rm -f /usr/lib/systemd/system/dqlitefs*
-        cp -a --remove-destination /root/{release}/. /usr; systemctl daemon-reload""")
+    machine.sh(f"dpkg --force-unsafe-io --install /root/{release}.deb")
 
 
 def pass_on(invitation, apps):
@@ -60,7 +54,7 @@ def restart(app, release):
         systemctl restart {app.unit("dqlitefs*")}
         dqlitefs wait {app.quoted} --timeout 1h""")
     for unit in ("dqlitefs", "dqlitefs-run", "dqlitefs-address", "dqlitefs-archive"):
-        compare = f"cmp /proc/$(systemctl show -P MainPID {app.unit(unit)})/exe /root/{release}/sbin/dqlitefs"
+        compare = f"cmp /proc/$(systemctl show -P MainPID {app.unit(unit)})/exe /root/{release}/usr/sbin/dqlitefs"
         passes(app, compare)
 
 
@@ -133,10 +127,11 @@ def roll_back_and_upgrade(apps):
 
 def add_features(apps):
     first, second, _ = apps
+    allow_ssh([app.machine for app in apps])
+    first.must("--machine m2 --machine m3")
     for option in (f"--notify {shlex.quote(appends_to('/root/inbox'))}", "--directory /srv/media"):
         lead(first, apps)
         first.must(option)
-        pass_on(first.invitation(), apps[1:])
     lead(second, apps)
     assert second.machine.sh("cat /srv/media/film") == "film"
     second.machine.sh(f"dqlitefs notify {second.quoted} --test")
@@ -158,7 +153,7 @@ def assert_old_release_refuses_new_features(inviting, joining):
         app = App(inviting).start_with_data()
         app.set_up(options)
         (invitation,) = app.file("setup").glob(f"*{app.name}.invitation")
-        refused(joining.run("/root/old/sbin/dqlitefs setup --join -", invitation.read_text()), "same release here")
+        refused(joining.run("/root/old/usr/sbin/dqlitefs setup --join -", invitation.read_text()), "same release here")
 
 
 def test_upgrade_rollback_and_new_features(apps):
