@@ -2,20 +2,19 @@
 
 import os
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import peers
 from cluster_locks import locks
-from django_site import Author, DjangoSite
 from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
 from idle import idle
 from places import DISK
-from sites import Instance, serve
+from site_load import load_site, start_sites
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
 from unchanged import chown, reads, tree
+from usual import archive, usual, usual_site
 from vacuum import vacuum
 
 FLOOR, TLS, LEADER = "the FUSE floor", "three nodes with TLS", "the leader of three"
@@ -242,53 +241,16 @@ def large_file(stage):
             sheet.compare(words, run.get(place, "worst"), run.get(DISK, "worst"), "us", at_most=1)
 
 
-def requests_per_second(authors, seconds):
-    """Each author posts a note with an upload, opens its page and downloads the upload, without a pause."""
-
-    def work(author):
-        requests = 0
-        while time.monotonic() < begun + seconds:
-            author.step += 1
-            _, check = author.post()
-            check()
-            requests += 3
-        return requests
-
-    begun = time.monotonic()
-    with ThreadPoolExecutor(len(authors)) as pool:
-        return sum(pool.map(work, authors)) / (time.monotonic() - begun)
-
-
-def busy_us():
-    """The processor time of the whole machine so far."""
-    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
-    return (user + nice + system + irq + softirq) * 1e6 / os.sysconf("SC_CLK_TCK")
-
-
-def load_site(authors, seconds):
-    begun, before = time.monotonic(), busy_us()
-    rate = requests_per_second(authors, seconds)
-    busy = (busy_us() - before) / (time.monotonic() - begun)
-    return {"rate": rate, "cpu": busy / rate, "idle": max(0, 100 - busy / 1e4 / os.cpu_count())}
-
-
 def django(stage):
     """Three Gunicorn servers behind HAProxy. On three nodes there is one on each, or all are on the leader."""
-    DjangoSite.fetch()
-    site, sheet = DjangoSite(stage.workspace), stage.sheet
+    sheet = stage.sheet
     folders = {DISK: [stage.disk] * 3, ONE: [stage.one_node()] * 3}
     folders[LEADER] = [stage.three_nodes().wait_follows().mnt] * 3
     folders[FLOOR] = [stage.floor()] * 3
     for mode in ("node", "cluster"):
         cluster = stage.three_nodes(mode, [f"--locks={mode}"])
         folders[f"{THREE} with --locks={mode}"] = [node.mnt for node in cluster.nodes]
-    authors = {}
-    for i, (place, tops) in enumerate(folders.items()):
-        instances = [Instance(site, f"web{i}{j}", top) for j, top in enumerate(tops)]
-        site.install(instances[0])
-        port = serve(stage.workspace, f"haproxy{i}", instances).port
-        authors[place] = [Author(f"author{j}", port) for j in range(6)]
-        requests_per_second(authors[place], stage.scaled(0.1, 0.5))
+    authors = start_sites(stage, folders)
     for _ in stage.runs:
         run = figures_of("django", {at: load_site(its, stage.scaled(0.2, 3)) for at, its in authors.items()})
         for place in folders:
@@ -302,5 +264,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday, import_slope, vacuum, idle)
+PARTS += (everyday, import_slope, vacuum, idle, usual, usual_site, archive)
 COSTS = {part.__name__: part for part in PARTS}

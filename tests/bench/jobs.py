@@ -91,6 +91,30 @@ def commit_and_read(database: str, path: str, count: str) -> None:
     say(**means)
 
 
+def scan(top: str, items: str) -> None:
+    """The mean for an item of a media library: a lookup, a thumbnail of 20 KB, and a commit with NORMAL."""
+    db = create(f"{top}/library.db")
+    db.executescript("PRAGMA synchronous=NORMAL; CREATE INDEX IF NOT EXISTS paths ON t(b)")
+    os.makedirs(f"{top}/thumbnails", exist_ok=True)
+
+    def add(name: str) -> None:
+        assert not db.execute("SELECT a FROM t WHERE b = ?", [name]).fetchall()
+        with open(f"{top}/thumbnails/{name}.jpg", "wb") as file:
+            file.write(os.urandom(20_000))
+        db.execute("INSERT INTO t(b) VALUES(?)", [name])
+
+    say(item=statistics.mean(timed(add, os.urandom(16).hex()) for _ in range(int(items))))
+
+
+def steady(database: str, per_second: str, seconds: str) -> None:
+    """Commits rows of 100 random bytes at that rate."""
+    db, begun = create(database), time.monotonic()
+    for number in range(1, 1 + int(per_second) * int(seconds)):
+        commit(db)
+        time.sleep(max(0, begun + number / int(per_second) - time.monotonic()))
+    say(seconds=time.monotonic() - begun)
+
+
 def copy_command(source, target):
     return ["dd", f"if={source}", f"of={target}", "bs=1M", "conv=fsync", "status=none"]
 
@@ -225,5 +249,5 @@ def rename_tenth(top: str) -> None:
 if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
     JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database)}
-    JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read)}
+    JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read, scan, steady)}
     JOBS[sys.argv[1]](*sys.argv[2:])
