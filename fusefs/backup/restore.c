@@ -1186,6 +1186,30 @@ static int record_origin(const struct restore *r)
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
 }
 
+/* Warns if the source and the mount both have databases, but none in common, and returns whether it did. */
+static bool warn_of_foreign_source(const struct restore *r)
+{
+	json_auto_t *status = NULL;
+	json_t *own;
+	char name[FSD_SHOWN_SIZE];
+	bool has_database = false;
+
+	for (size_t i = 0; i < r->count; i++) {
+		if (r->members[i].is_database && !r->members[i].is_new)
+			return false;
+		has_database |= r->members[i].is_database;
+	}
+	if (has_database)
+		status = fsd_client_ask(r->mount.source, json_pack("{s:s}", "command", "status"));
+	own = json_array_get(json_object_get(status, "databases"), 0);
+	if (own)
+		fsd_complain(
+			"warning: %s may belong to another application, because it has none of "
+			"the mount's databases, such as %s: these are not restored",
+			r->source, fsd_client_text(own, "name", name));
+	return own;
+}
+
 /* Returns 0, or -errno after a line. */
 static int set_top(const struct restore *r)
 {
@@ -1194,7 +1218,10 @@ static int set_top(const struct restore *r)
 
 	top.uid = fsd_id_to_local(&r->owners.users, top.uid);
 	top.gid = fsd_id_to_local(&r->owners.groups, top.gid);
-	return r->only ? 0 : fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force);
+	if (r->only)
+		return 0;
+	return fsd_saved_top_apply(&top, &r->mount, r->mount_fd,
+				   r->force && !warn_of_foreign_source(r));
 }
 
 /* Repeats the flaws that `backup` has reported. Returns whether there are any. */

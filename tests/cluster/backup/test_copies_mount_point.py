@@ -90,6 +90,19 @@ def test_restore_gives_the_mount_point_its_owner(workspace, node):
         assert [top_of(path) for path in (new, existing)] == [APPS, (0, 0, 0o700)], command
 
 
+def test_backup_of_another_application_gets_a_warning_and_leaves_the_owner(workspace, node):
+    backup = workspace.base / "other.tar"
+    sql(node, "other.db", "CREATE TABLE t(x)")
+    give(node.mnt, OTHERS)
+    succeeds("backup", node.mnt, backup)
+    empty(node.mnt)
+    sql(node, "app.db", "CREATE TABLE t(x)")
+    give(node.mnt, APPS)
+    result = dqlitefs("restore", backup, node.mnt, "--force")
+    assert result.code == 0 and "another application" in result.err and "such as app.db" in result.err, result
+    assert top_of(node.mnt) == APPS
+
+
 def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
     node = Node(workspace, "held")
     node.hold_level(8)
