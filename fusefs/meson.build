@@ -257,6 +257,7 @@ fusefs_sources = files(
   'setup/bystanders.c',
   'setup/checks.c',
   'setup/choices.c',
+  'setup/closed_databases.c',
   'setup/companions.c',
   'setup/directory.c',
   'setup/editors.c',

@@ -15,6 +15,7 @@
 #include "setup/bound.h"
 #include "setup/bystanders.h"
 #include "setup/choices.h"
+#include "setup/closed_databases.h"
 #include "setup/companions.h"
 #include "setup/directory.h"
 #include "setup/editors.h"
@@ -79,7 +80,7 @@ static bool check_content(struct fsd_job *job)
 			job,
 			fsd_setup_text(
 				"the new cluster begins without a database, because setup found none in %s.\n"
-				"If the data is in another directory or on another machine, undo this, and begin there.",
+				"If the data is in another directory, add that with --directory. If it is on another machine, undo this, and begin there.",
 				fsd_places_name(job)));
 	return true;
 }
@@ -304,6 +305,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_bound_check,
 		fsd_setup_application_find,
 		fsd_choices_check_changes,
+		fsd_closed_databases_find,
 		fsd_setup_state_check,
 		fsd_setup_volumes_check,
 		fsd_setup_owners_fill,

@@ -89,6 +89,18 @@ static const char *directory_of(const struct search *s, const json_t *unit)
 	return found;
 }
 
+/* The timers of a web application come from another package than the web server. */
+static bool is_timer_named_alike(const struct search *s, const char *id)
+{
+	for (const char *const *path = fsd_places_replicated(s->job); *path; path++) {
+		const char *prefix = fsd_setup_text("%s-", strrchr(*path, '/') + 1);
+
+		if (!strncmp(id, prefix, strlen(prefix)) && strstr(id, ".timer"))
+			return true;
+	}
+	return false;
+}
+
 /* NULL: it is no companion. In the mode `all`, every machine can use the directory. */
 static const char *reason_for(const struct search *s, const json_t *unit)
 {
@@ -103,8 +115,10 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 		return NULL;
 	if (directory)
 		return fsd_setup_text("uses %s, where only the leader can write", directory);
-	return is_packaged(s, fsd_unit_property(unit, "FragmentPath"))
-		       ? "comes from the application's package"
+	if (is_packaged(s, fsd_unit_property(unit, "FragmentPath")))
+		return "comes from the application's package";
+	return is_timer_named_alike(s, fsd_unit_property(unit, "Id"))
+		       ? "is named after the directory"
 		       : NULL;
 }
 

@@ -73,11 +73,17 @@ static bool check_application(const struct fsd_job *job, const struct fsd_plan *
 
 	if (key == FSD_PLAN_KEYS || !fsd_job_sets(job, key) || other->of[FSD_PLAN_ROLE])
 		return true;
-	for (const char *const *name = fsd_places_split(job->plan.of[key]); *name; name++)
-		if (fsd_places_has(other->of[key], *name))
+	for (const char *const *name = fsd_places_split(job->plan.of[key]); *name; name++) {
+		if (!fsd_places_has(other->of[key], *name))
+			continue;
+		if (has_left(other))
 			return fsd_setup_fail(
-				"%s is already set up with %s, and can follow only one cluster: keep all of its data in that directory, or undo that setup first",
-				*name, other->of[FSD_PLAN_DIRECTORY]);
+				"an undone setup still keeps %s from starting on this machine. To end that, run on it: dqlitefs setup %s --undo --force",
+				*name, fsd_setup_word(other->of[FSD_PLAN_DIRECTORY]));
+		return fsd_setup_fail(
+			"%s is already set up with %s, and can follow only one cluster: add a directory to that setup with --directory, or undo it first",
+			*name, other->of[FSD_PLAN_DIRECTORY]);
+	}
 	return true;
 }
 

@@ -283,6 +283,29 @@ static void check(struct fsd_job *job, struct other *o)
 	take_warnings(job, o);
 }
 
+/* A new health command needs the running application. The dry run of an invitation executes nothing, but a typed option is tried. */
+static void try_health_on_leader(const struct fsd_job *job, const json_t *status)
+{
+	struct other *o = find(fsd_text_at(status, "leader.address"));
+	const char *arguments =
+		fsd_setup_text("setup %s --dry-run --machine ''", fsd_setup_word(job->mountpoint));
+	const char *timeout = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT];
+	struct fsd_ssh trial; /* a copy, so that the output of the check stays */
+
+	if (!o || o->state != CHECKED || !job->plan.of[FSD_PLAN_HEALTH] ||
+	    (!fsd_job_sets(job, FSD_PLAN_HEALTH) && !fsd_job_sets(job, FSD_PLAN_HEALTH_TIMEOUT)))
+		return;
+	append(&arguments, " --health=", fsd_setup_word(job->plan.of[FSD_PLAN_HEALTH]));
+	if (timeout)
+		append(&arguments, " --health-timeout=", fsd_setup_word(timeout));
+	trial = o->ssh;
+	if (!fsd_ssh_run(&trial, arguments, "", NULL) &&
+	    strstr(trial.errors, "command of --health")) {
+		o->ssh.errors = trial.errors;
+		o->state = REFUSING;
+	}
+}
+
 static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
 {
 	const char *data = job->plan.of[FSD_PLAN_DATA];
@@ -355,6 +378,7 @@ bool fsd_others_check(struct fsd_job *job)
 		if (needs_invitation(job, status, o) ||
 		    (has_named && member_at(status, o->address)))
 			check(job, o);
+	try_health_on_leader(job, status);
 	write_lists(job);
 	/* In the middle of the move, the application is down until this machine has finished. */
 	return job->stage == FSD_STAGE_MOVING || job->plan.of[FSD_PLAN_PAUSED] ||

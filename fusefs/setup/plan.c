@@ -44,6 +44,7 @@ static const char *const names[FSD_PLAN_KEYS] = {
 	[FSD_PLAN_ROLE] = "role",
 	[FSD_PLAN_ID_MAP] = "id-map",
 	[FSD_PLAN_JOIN] = "join",
+	[FSD_PLAN_DATABASES] = "databases",
 	[FSD_PLAN_STAGE] = "stage",
 	[FSD_PLAN_MACHINE] = "machine",
 	[FSD_PLAN_TIEBREAKER] = "tiebreaker",
@@ -103,7 +104,7 @@ static bool is_valid(enum fsd_plan_key key, const char *value)
 	     (key == FSD_PLAN_MOUNT_OPTION || key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LINK ||
 	      key == FSD_PLAN_LEAVE || (key >= FSD_PLAN_BOUND && key <= FSD_PLAN_IMPORTED) ||
 	      key == FSD_PLAN_OWNERS || key == FSD_PLAN_ID_MAP || key == FSD_PLAN_SERVICE ||
-	      key == FSD_PLAN_CONTAINER || key == FSD_PLAN_TRAITS) &&
+	      key == FSD_PLAN_CONTAINER || key == FSD_PLAN_TRAITS || key == FSD_PLAN_DATABASES) &&
 	     (end = strchr(copy, '\n'));)
 		*end = ' ';
 	return fsd_plan_is_text(copy);

@@ -118,6 +118,10 @@ void fsd_report_result(const struct fsd_job *job)
 			setup, file);
 	else if (fsd_await_lacks_failover(job, status, why))
 		fsd_setup_say("No failover yet: %s.", why);
+	else if (fsd_setup_state_is_undecided(job, status))
+		fsd_setup_say(
+			"A failover would leave some of the application's data behind. '%s' names it.",
+			fsd_job_command(job, "status"));
 	else if (fsd_job_is_single(job) && !json_is_object(json_object_get(status, "maintenance")))
 		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
 			      fsd_job_command(job, "drill"));

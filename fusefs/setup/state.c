@@ -53,6 +53,9 @@ json_t *fsd_setup_state_find(struct fsd_job *job)
 	json_auto_t *earlier = reported(job);
 	json_auto_t *state = json_object();
 
+	for (const char *const *path = fsd_places_split(job->plan.of[FSD_PLAN_DATABASES]); *path;
+	     path++)
+		fsd_words_insert(earlier, *path);
 	return fsd_state_find(&job->application, earlier, state) ? NULL : json_incref(state);
 }
 
@@ -311,6 +314,12 @@ bool fsd_setup_state_check(struct fsd_job *job)
 				"on each machine, repeat this command with one option of each line:%s",
 				options_for(job, places)));
 	return true;
+}
+
+bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *status)
+{
+	return has_undecided ||
+	       (job->request->invitation && fsd_conditions_find(status, "state-undecided", NULL));
 }
 
 bool fsd_setup_state_renew(struct fsd_job *job)

@@ -128,11 +128,12 @@ json_t *fsd_state_undecided(struct fsd_workload *w, json_t *earlier)
 		json_sprintf("%s\n%s\n%s", w->mountpoint, fsd_engine_text(record, "directories"),
 			     fsd_engine_text(record, "leave"));
 	json_auto_t *choices = fsd_words_of(lines ? json_string_value(lines) : "", "\n");
+	json_auto_t *known = fsd_words_of(fsd_engine_text(record, "databases"), "\n");
 	json_auto_t *state = json_object();
 	json_t *names, *place;
 	const char *path;
 
-	if (record && fsd_state_find(w, earlier, state))
+	if (record && fsd_state_find(w, fsd_words_and(known, earlier), state))
 		return json_incref(earlier);
 	names = json_array();
 	json_object_foreach(state, path, place)

@@ -14,6 +14,7 @@ install -d -o admin /srv/admin /srv/admin/.ssh
 printf '%s required pam_unix.so\n' auth account session >/etc/pam.d/sudo
 printf '%s\n' 'Defaults secure_path=/usr/sbin:/usr/bin' 'admin ALL=(ALL) ALL' >/etc/sudoers
 """
+WEB_SERVER = "[Service]\nExecStart=setpriv --reuid=other sleep infinity\n"
 TYPIST = r"""import os, pty, sys
 def read(terminal):
     shown = os.read(terminal, 4096)
@@ -51,6 +52,10 @@ def test_one_command_sets_up_changes_and_undoes_all(apps):
     assert "need the new options" not in second.must("--health 'true one'")
     assert have(apps, "true one") == [True] * 3
 
+    standby = next(app for app in apps if not app.pid())
+    refused(standby.setup("--health false"), "nothing was changed on any machine")
+    assert have(apps, "true one") == [True] * 3
+
     second.machine.sh("systemctl stop test-sshd")
     refused(first.setup("--health 'true two'"), "is set up, but not m2")
     assert have(apps, "true two") == [True, False, True]
@@ -67,6 +72,31 @@ def test_one_command_sets_up_changes_and_undoes_all(apps):
     first.must("--undo --machine m2,m3")
     first.assert_serves(is_mounted=False)
     assert not first.machine.sh("find /run -name 'dqlitefs-ssh.*'")
+
+
+def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
+    first, second, third = apps
+    m, wrong, database = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}/site"
+    m.sh(f"""mkdir -p {wrong} /opt/{first.name}; sqlite3 {database} 'CREATE TABLE t(x)'; chown other {database}
+        cd /etc/systemd/system; printf '[Timer]\\nOnActiveSec=1d\\n' >{first.name}-gc.timer
+        printf '[Service]\\nExecStart=true\\n' >{first.name}-gc.service; systemctl start {first.name}-gc.timer""")
+    for app in apps:
+        app.machine.write(f"/etc/systemd/system/{first.name}.service", WEB_SERVER)
+    m.sh(f"systemctl daemon-reload; systemctl restart {first.name}")
+    wait("it has given up root", lambda: m.run("pgrep -u other sleep").code == 0)
+    setup = f"dqlitefs setup --service {first.name} --machine m2,m3"
+    printed = m.sh(f"{setup} {wrong}")
+    assert f"--directory /opt/{first.name}  or  --leave {database}" in printed and f"{first.name}-gc.timer" in printed
+    assert "Any one machine may fail" not in printed
+    assert "WITHOUT some of its data" in m.sh(f"dqlitefs drill {wrong}")
+    strict = third.machine.run(f"dqlitefs status {wrong} --check=strict")
+    assert strict.code == 1 and database in strict.out, strict
+
+    m.sh(f"dqlitefs setup {wrong} --undo --machine m2,m3")
+    remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
+    for app in (second, third):
+        app.machine.sh(remedy)
+    assert "Any one machine may fail now" in m.sh(f"{setup} /opt/{first.name}")
 
 
 def test_named_machines_get_the_data_directory(apps):

@@ -1,0 +1,81 @@
+/* See closed_databases.h. */
+#include "setup/closed_databases.h"
+
+#include <glob.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include "scope.h"
+#include "setup/directory.h"
+#include "setup/files.h"
+#include "setup/places.h"
+#include "supervise/state.h"
+#include "supervise/step.h"
+
+#define FIND                                                                                  \
+	"find -H /var/lib /var/www /srv /opt -maxdepth 6 -xdev ( -path /var/lib/dqlitefs -o " \
+	"-path /var/lib/docker -o -path /var/lib/containers -o -name *.before-* ) -prune -o " \
+	"-type f -size +0 -uid %s -printf %%s%%p\\n"
+#define SMALLEST_PAGE_BYTES 512
+#define FOUND_MAX 8 /* they only have to point to the right directory */
+
+static bool is_of_application(struct fsd_job *job, const char *process)
+{
+	const char *groups = fsd_setup_file_read(fsd_setup_text("%s/cgroup", process));
+
+	FSD_EACH_MEMBER(member, &job->application)
+		if (groups && strstr(groups, fsd_setup_text("/%s", member->service)))
+			return true;
+	return false;
+}
+
+/* A new array of decimal IDs. */
+static json_t *users_of(struct fsd_job *job)
+{
+	json_t *users = json_array();
+	glob_t processes = {0};
+	struct stat st;
+
+	glob("/proc/[0-9]*", GLOB_NOSORT, NULL, &processes);
+	for (size_t i = 0; i < processes.gl_pathc; i++)
+		if (!stat(processes.gl_pathv[i], &st) && st.st_uid &&
+		    is_of_application(job, processes.gl_pathv[i]))
+			fsd_words_insert(users, fsd_setup_text("%u", st.st_uid));
+	globfree(&processes);
+	return users;
+}
+
+static void search(struct fsd_job *job, const char *user, json_t *state)
+{
+	const struct fsd_call call = {.words = fsd_words_of(fsd_setup_text(FIND, user), " ")};
+	AUTO_FREE char *text = NULL;
+	char *path;
+
+	fsd_step_ask(&job->application, call,
+		     &text); /* it also fails if one of the places is missing */
+	for (char *rest = text; rest && json_object_size(state) < FOUND_MAX;)
+		if (strtoull(strsep(&rest, "\n"), &path, 10) % SMALLEST_PAGE_BYTES == 0)
+			fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, user);
+}
+
+bool fsd_closed_databases_find(struct fsd_job *job)
+{
+	const char **of = job->plan.of, *path;
+	json_auto_t *state = json_object();
+	json_auto_t *users = NULL;
+	json_t *unused;
+
+	if (job->stage != FSD_STAGE_PLANNED || of[FSD_PLAN_JOIN] || !of[FSD_PLAN_SERVICE] ||
+	    fsd_directory_has_database(fsd_places_lines(job)))
+		return true;
+	users = users_of(job);
+	for (size_t i = 0; i < json_array_size(users); i++)
+		search(job, fsd_word(users, i), state);
+	json_object_foreach(state, path, unused)
+	{
+		if (fsd_plan_is_text(path))
+			of[FSD_PLAN_DATABASES] =
+				fsd_places_join(of[FSD_PLAN_DATABASES], fsd_setup_text("%s", path));
+	}
+	return true;
+}
