@@ -25,9 +25,11 @@
 #include "client/health.h"
 #include "client/layout.h"
 #include "client/maintenance.h"
+#include "conditions/inquiry.h"
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
+#include "node/escape.h"
 #include "node/identity.h"
 #include "node/owners.h"
 #include "node/paths.h"
@@ -1186,28 +1188,39 @@ static int record_origin(const struct restore *r)
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
 }
 
-/* Warns if the source and the mount both have databases, but none in common, and returns whether it did. */
-static bool warn_of_foreign_source(const struct restore *r)
+/* Has the source only databases that the mount lacks, or would it give the mount point to another user? */
+static bool looks_foreign(const struct restore *r, const struct fsd_saved_top *top)
 {
-	json_auto_t *status = NULL;
-	json_t *own;
-	char name[FSD_SHOWN_SIZE];
-	bool has_database = false;
+	bool has_new = false, has_common = false;
+	struct stat st;
 
 	for (size_t i = 0; i < r->count; i++) {
-		if (r->members[i].is_database && !r->members[i].is_new)
-			return false;
-		has_database |= r->members[i].is_database;
+		const struct member *m = &r->members[i];
+
+		has_new |= m->is_database && m->is_new;
+		has_common |= m->is_database && !m->is_new;
 	}
-	if (has_database)
-		status = fsd_client_ask(r->mount.source, json_pack("{s:s}", "command", "status"));
-	own = json_array_get(json_object_get(status, "databases"), 0);
-	if (own)
+	return (has_new && !has_common) ||
+	       (top->uid && !fstat(r->mount_fd, &st) && st.st_uid && st.st_uid != top->uid);
+}
+
+/* Warns if the mount has a database that the source lacks, and returns whether it did. */
+static bool warn_of_other_database(const struct restore *r)
+{
+	json_auto_t *status =
+		fsd_client_ask(r->mount.source, json_pack("{s:s}", "command", "status"));
+	char name[FSD_SHOWN_SIZE];
+
+	FSD_EACH(database, json_object_get(status, "databases")) {
+		snprintf(name, sizeof(name), "%s", fsd_text_at(database, "name"));
+		if (fsd_unescape(name) || find_member(r, name))
+			continue;
 		fsd_complain(
-			"warning: %s may belong to another application, because it has none of "
-			"the mount's databases, such as %s: these are not restored",
-			r->source, fsd_client_text(own, "name", name));
-	return own;
+			"warning: %s may belong to another application: it lacks the mount's database %s, which stays as it is",
+			r->source, name);
+		return true;
+	}
+	return false;
 }
 
 /* Returns 0, or -errno after a line. */
@@ -1215,13 +1228,14 @@ static int set_top(const struct restore *r)
 {
 	struct fsd_saved_top top =
 		r->tar ? fsd_saved_top_of_list(fsd_tar_list(r->tar)) : r->restored->top;
+	bool is_foreign;
 
 	top.uid = fsd_id_to_local(&r->owners.users, top.uid);
 	top.gid = fsd_id_to_local(&r->owners.groups, top.gid);
-	if (r->only)
+	if (r->only || !top.is_known)
 		return 0;
-	return fsd_saved_top_apply(&top, &r->mount, r->mount_fd,
-				   r->force && !warn_of_foreign_source(r));
+	is_foreign = r->marker_fd < 0 && looks_foreign(r, &top) && warn_of_other_database(r);
+	return fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force && !is_foreign);
 }
 
 /* Repeats the flaws that `backup` has reported. Returns whether there are any. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "mount/mountinfo.h"
 #include "scope.h"
 #include "setup/directory.h"
 #include "setup/files.h"
@@ -12,9 +13,12 @@
 #include "supervise/state.h"
 #include "supervise/step.h"
 
-#define FIND                                                                                  \
-	"find -H /var/lib /var/www /srv /opt -maxdepth 6 -xdev ( -path /var/lib/dqlitefs -o " \
-	"-path /var/lib/docker -o -path /var/lib/containers -o -name *.before-* ) -prune -o " \
+#define SKIPPED                                                                             \
+	"-path /var/lib/dqlitefs -o -path /var/lib/docker -o -path /var/lib/containers -o " \
+	"-name *.before-* -o -fstype " FSD_FSTYPE                                           \
+	" -o -fstype nfs -o -fstype nfs4 -o -fstype cifs"
+#define FIND                                                                                 \
+	"find -H /var/lib /var/www /opt /srv -maxdepth 6 -type d ( " SKIPPED " ) -prune -o " \
 	"-type f -size +0 -uid %s -printf %%s%%p\\n"
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */
@@ -51,8 +55,8 @@ static void search(struct fsd_job *job, const char *user, json_t *state)
 	AUTO_FREE char *text = NULL;
 	char *path;
 
-	fsd_step_ask(&job->application, call,
-		     &text); /* it also fails if one of the places is missing */
+	/* It also fails if one of the places is missing. */
+	fsd_step_ask(&job->application, call, &text);
 	for (char *rest = text; rest && json_object_size(state) < FOUND_MAX;)
 		if (strtoull(strsep(&rest, "\n"), &path, 10) % SMALLEST_PAGE_BYTES == 0)
 			fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, user);

@@ -64,6 +64,11 @@ static struct other *add(enum fsd_plan_key list, const char *name, const char *a
 	return *end;
 }
 
+static bool names_machines(const struct fsd_plan *plan)
+{
+	return plan->of[FSD_PLAN_MACHINE] || plan->of[FSD_PLAN_TIEBREAKER];
+}
+
 static void add_named(const struct fsd_plan *plan)
 {
 	for (enum fsd_plan_key key = FSD_PLAN_MACHINE; key <= FSD_PLAN_TIEBREAKER; key++)
@@ -212,11 +217,18 @@ static void reach(struct other *o)
 	o->state = o->ssh.is_open ? REACHED : UNREACHED;
 }
 
-/* A machine that is named beside --data gets that option too, since it may choose an encrypted disk. */
+/* The --data for the named machines, or NULL. It may choose an encrypted disk, so a command that only finishes an earlier one passes it on too. */
+static const char *data_for_named(const struct fsd_job *job)
+{
+	const struct fsd_plan *given = &job->request->given;
+
+	return (names_machines(given) ? given : &job->plan)->of[FSD_PLAN_DATA];
+}
+
 static bool join(const struct fsd_job *job, struct other *o, const char *invitation,
 		 bool is_dry_run)
 {
-	const char *data = job->request->given.of[FSD_PLAN_DATA], *arguments = "setup --join -";
+	const char *data = data_for_named(job), *arguments = "setup --join -";
 
 	if (is_dry_run)
 		append(&arguments, " ", "--dry-run");
@@ -310,7 +322,7 @@ static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
 {
 	const char *data = job->plan.of[FSD_PLAN_DATA];
 
-	if (data && !job->request->given.of[FSD_PLAN_DATA] && o->state == CHECKED && is_new(o))
+	if (data && !data_for_named(job) && o->state == CHECKED && is_new(o))
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
@@ -344,8 +356,7 @@ bool fsd_others_reach(struct fsd_job *job)
 		return true;
 	if (fsd_plan_says(given, FSD_PLAN_MACHINE, ""))
 		job->plan.of[FSD_PLAN_MACHINES] = NULL;
-	add_named(given->of[FSD_PLAN_MACHINE] || given->of[FSD_PLAN_TIEBREAKER] ? given
-										: &job->plan);
+	add_named(names_machines(given) ? given : &job->plan);
 	for (struct other *o = others; o; o = o->next) {
 		reach(o);
 		if (o->ssh.host && !o->ssh.is_this_machine)

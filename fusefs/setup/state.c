@@ -318,8 +318,13 @@ bool fsd_setup_state_check(struct fsd_job *job)
 
 bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *status)
 {
+	/* The status may not show this run's decision yet. */
+	const bool has_decided =
+		job->record.of[FSD_PLAN_ID] &&
+		(fsd_job_sets(job, FSD_PLAN_LEAVE) || fsd_job_sets(job, FSD_PLAN_DIRECTORIES));
+
 	return has_undecided ||
-	       (job->request->invitation && fsd_conditions_find(status, "state-undecided", NULL));
+	       (!has_decided && fsd_conditions_find(status, "state-undecided", NULL));
 }
 
 bool fsd_setup_state_renew(struct fsd_job *job)

@@ -17,7 +17,7 @@ fsd_step_fn fsd_setup_state_check;
 /* Prints what that check has found, as lines of the plan. */
 void fsd_setup_state_show(void);
 
-/* Would a failover leave data behind? A joining machine has made no such check, so `status`, which may be NULL, answers for it. */
+/* Would a failover leave data behind, by that check or by any member's report? `status` may be NULL. */
 bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *status);
 
 /* Has `run` look again, so that the status agrees with what setup has said. */

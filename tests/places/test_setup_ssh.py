@@ -91,6 +91,8 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     assert "WITHOUT some of its data" in m.sh(f"dqlitefs drill {wrong}")
     strict = third.machine.run(f"dqlitefs status {wrong} --check=strict")
     assert strict.code == 1 and database in strict.out, strict
+    third.machine.sh(f"test ! -e {database}")
+    assert "leave some of the application's data behind" in third.machine.sh(f"dqlitefs setup {wrong}")
 
     m.sh(f"dqlitefs setup {wrong} --undo --machine m2,m3")
     remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
@@ -107,7 +109,10 @@ def test_named_machines_get_the_data_directory(apps):
     assert "default data directory" not in first.set_up(f"--data '{data}' --machine m2")
     assert "m3 gets the default data directory" in first.must("--machine m3")
     third.must("--undo")
-    first.must(f"--data '{data}' --machine m3")
+    third.machine.sh("systemctl stop test-sshd")
+    refused(first.setup(f"--data '{data}' --machine m3"), "is set up, but not m3")
+    third.machine.sh("systemctl start test-sshd")
+    first.must()
     for app in apps:
         assert app.machine.sh(f"find '{data}' -name app.db")
 

@@ -98,9 +98,10 @@ def test_backup_of_another_application_gets_a_warning_and_leaves_the_owner(works
     empty(node.mnt)
     sql(node, "app.db", "CREATE TABLE t(x)")
     give(node.mnt, APPS)
-    result = dqlitefs("restore", backup, node.mnt, "--force")
-    assert result.code == 0 and "another application" in result.err and "such as app.db" in result.err, result
-    assert top_of(node.mnt) == APPS
+    for options in ([], ["--force"]):
+        result = dqlitefs("restore", backup, node.mnt, *options)
+        assert result.code == 0 and "another application" in result.err and "database app.db" in result.err, result
+        assert top_of(node.mnt) == APPS
 
 
 def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
