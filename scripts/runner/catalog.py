@@ -90,6 +90,9 @@ THREAD_TESTS = """
     streamed_transactions without_journal
 """.split()
 
+# Files of cluster tests that hardly wait in the soak, so each occupies a core there.
+BUSY_IN_SOAK = ("test_copies_targets", "test_durable_points", "test_power_loss")
+
 # The subjects that the soak repeats without passthrough and io_uring.
 FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
 
@@ -344,6 +347,7 @@ class Catalog:
                     suite = self.pytest(f"{folder}/{name}-{number}", files, share)
                 suite.guess, suite.needs = guess / count, needs
                 suite.env |= env
+                suite.slots = self.core if folder == "cluster" and name in BUSY_IN_SOAK else 1
                 yield suite
 
     def cluster(self) -> Iterator[Suite]:

@@ -290,7 +290,7 @@ def test_memory_stays_within_its_bound(workspace, db):
     assert resident_mib(node) < 128 + mib // 256
     node.stop()
     node.start()
-    assert total(node, db).splitlines()[1] == "ok"
+    assert sql(node, db, "PRAGMA integrity_check", timeout=60) == "ok"
     assert resident_mib(node) < 128 + mib // 256
     # restart time follows the log, not the database: 2 GiB is not read
     node.kill9()

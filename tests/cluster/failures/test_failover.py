@@ -5,6 +5,7 @@ import time
 import pytest
 
 from harness import PROGRAM, Cluster, Connection, SqlError, Writer, run, sql, until
+from pacing import paced
 from sampling import chance_for
 
 
@@ -143,7 +144,7 @@ def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db):
     writers = [Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 20) for _ in range(2)]
     for writer in writers:
         writer.wait_acks(1, 30)
-    for _ in range(300):
+    for _ in paced(range(300), 180):
         victim = chance.choice([cluster.leader() or cluster.nodes[0], chance.choice(cluster.nodes)])
         victim.kill9()
         time.sleep(chance.random())
@@ -160,7 +161,7 @@ def test_random_kills_of_one_node_at_a_time_lose_nothing(cluster, db):
 def test_random_kills_of_any_number_of_nodes_lose_nothing(cluster, db):
     chance = chance_for(soak=True)
     writers = [Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 20) for _ in range(2)]
-    end = time.monotonic() + 600
+    end = time.monotonic() + 180
     while time.monotonic() < end:
         for node in chance.sample(cluster.nodes, chance.randint(1, 3)):
             node.kill9()

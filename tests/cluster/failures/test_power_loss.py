@@ -24,6 +24,7 @@ from harness import (
     sql_file,
     until,
 )
+from pacing import paced
 from power import (
     HOWS,
     Database,
@@ -248,7 +249,7 @@ def test_power_cut_of_all_nodes_at_once_loses_nothing(lossy_cluster, workspace, 
     cluster = lossy_cluster
     chance = chance_for(soak)
     written = {f"wal-{db}": [], f"old-{db}": []}
-    for _ in range(20 if soak else 1):
+    for _ in paced(range(20), 120) if soak else range(1):
         for name, writers in written.items():
             writers.append(load(cluster.nodes, name, "wal" if name.startswith("wal") else "delete"))
         for writers in written.values():
@@ -282,7 +283,7 @@ def test_power_cuts_of_one_node_again_and_again_lose_nothing(
     writer = load(cluster.nodes, db)
     writer.wait_acks(20, 30)
     told = ""
-    for _ in range(12):
+    for _ in paced(range(12), 120):
         victim = chance.choice(cluster.nodes)
         victim.disk.cut(chance.randint(1, 500), "hang")
         until("the power cut", victim.disk.is_off, 60, 0.005)

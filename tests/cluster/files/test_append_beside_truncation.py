@@ -182,7 +182,10 @@ def test_appends_go_to_the_end_after_changes_were_taken_back(workspace):
     for follower in cluster.followers():
         follower.kill9()
     until("the changes are taken back", lambda: node.log_text().count("are rolled back name=") == 2)
+    node.pause()  # their outcome may be unknown, and then only another leader drops them
     cluster.restart_dead()
+    cluster.wait_leader(other_than=node)
+    node.resume()
     cluster.have_lead(node)
     writer.do("pwritev(grown, [b'new'], 0, RWF_APPEND); write(cut, b'new')")
     assert [node.path(name).read_bytes() for name in ("grown", "cut")] == [b"kept,new"] * 2
