@@ -721,8 +721,13 @@ def test_archive_continues_after_the_loss_of_the_leader(machines, app, kind):
         machine.sh(f"mkdir {store}; mount -t ramfs x {store}")
     app.set_up(f"--archive {store}" if kind == "share" else f"--archive-command 'cp \"$1\" {store}'")
     others = [joined(machine, app)[0] for machine in machines[1:]]
+    for copy in others:
+        wait("the archive has a base", lambda copy=copy: copy.status()["archives"][0]["until"])
+    # Only the first machine archives the commits from before the others' bases.
+    app.sql("CREATE TABLE after_the_bases(x)")
+    shared_from = app.status()["commit_index"]
+    wait("its archive reaches their bases", lambda: app.status()["archives"][0]["index"] >= shared_from)
     app.sql("INSERT INTO t VALUES('before')")
-    wait("the archive has a base", lambda: app.status()["archives"][0]["until"])
     stored = [app.machine.sh(f"tar -c -C {store} . | base64")]
     app.machine.cut_power()
     try:

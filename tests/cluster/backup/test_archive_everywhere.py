@@ -19,6 +19,8 @@ def test_no_moment_is_lost_with_the_leader_and_its_archiver(workspace, cluster, 
     leader = cluster.wait_leader()
     sql(leader, "a.db", "CREATE TABLE t(x)")
     archivers = {n: Archiver(workspace, n, workspace.base / f"spool-{n.name}", *options) for n in cluster.nodes}
+    for node in cluster.nodes:
+        wait_uploaded(node, 0)  # no moment before a first base can be restored
     moments = []
 
     def commit(is_awaited=True):
