@@ -1,11 +1,11 @@
 /* See closed_databases.h. */
 #include "setup/closed_databases.h"
 
+#include <errno.h>
 #include <glob.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "mount/mountinfo.h"
 #include "scope.h"
 #include "setup/directory.h"
 #include "setup/files.h"
@@ -15,10 +15,9 @@
 
 #define SKIPPED                                                                             \
 	"-path /var/lib/dqlitefs -o -path /var/lib/docker -o -path /var/lib/containers -o " \
-	"-name *.before-* -o -fstype " FSD_FSTYPE                                           \
-	" -o -fstype nfs -o -fstype nfs4 -o -fstype cifs"
-#define FIND                                                                                 \
-	"find -H /var/lib /var/www /opt /srv -maxdepth 6 -type d ( " SKIPPED " ) -prune -o " \
+	"-name *.before-*"
+#define FIND                                                                        \
+	"find -H /var/lib /var/www /opt /srv -maxdepth 6 -type d ( %s ) -prune -o " \
 	"-type f -size +0 -uid %s -printf %%s%%p\\n"
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */
@@ -49,14 +48,30 @@ static json_t *users_of(struct fsd_job *job)
 	return users;
 }
 
+/* An expression of find(1). */
+static const char *skipped_directories(void)
+{
+	json_auto_t *types = fsd_words_of(FSD_SHARED_FILE_SYSTEMS, " ");
+	const char *expression = SKIPPED;
+
+	for (size_t i = 0; i < json_array_size(types); i++)
+		expression = fsd_setup_text("%s -o -fstype %s", expression, fsd_word(types, i));
+	return expression;
+}
+
 static void search(struct fsd_job *job, const char *user, json_t *state)
 {
-	const struct fsd_call call = {.words = fsd_words_of(fsd_setup_text(FIND, user), " ")};
+	const char *command = fsd_setup_text(FIND, skipped_directories(), user);
+	const struct fsd_call call = {.words = fsd_words_of(command, " ")};
 	AUTO_FREE char *text = NULL;
 	char *path;
 
 	/* It also fails if one of the places is missing. */
-	fsd_step_ask(&job->application, call, &text);
+	if (fsd_step_ask(&job->application, call, &text) == -ETIMEDOUT)
+		fsd_job_warn(
+			job,
+			"the search for the application's databases took too long, and was stopped.\n"
+			"Look up their directory in the application's configuration");
 	for (char *rest = text; rest && json_object_size(state) < FOUND_MAX;)
 		if (strtoull(strsep(&rest, "\n"), &path, 10) % SMALLEST_PAGE_BYTES == 0)
 			fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, user);

@@ -15,9 +15,7 @@
 #define SYSTEM_PATHS                                                                              \
 	"/dev /proc /sys /run /var/run /tmp /usr/lib/modules /usr/share/zoneinfo /etc/localtime " \
 	"/etc/timezone /etc/machine-id /etc/hosts /etc/resolv.conf /etc/ssl/certs"
-#define OTHER_FILE_SYSTEMS                                                                 \
-	"tmpfs ramfs autofs nfs nfs4 cifs smb3 ceph afs lustre gfs2 ocfs2 fuse.glusterfs " \
-	"fuse.ceph-fuse fuse.sshfs fuse.rclone fuse.s3fs fuse.juicefs " FSD_FSTYPE
+#define OTHER_FILE_SYSTEMS "tmpfs ramfs " FSD_SHARED_FILE_SYSTEMS
 #define SQLITE_MAGIC "SQLite format 3"
 
 /* ---- what counts -------------------------------------------------------------------------------- */

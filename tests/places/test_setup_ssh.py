@@ -101,6 +101,16 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     assert "Any one machine may fail now" in m.sh(f"{setup} /opt/{first.name}")
 
 
+def test_search_for_closed_databases_that_gives_up_says_so(apps):
+    first = apps[0]
+    m, wrong, slow = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}"
+    m.sh(f"mkdir -p {wrong} {slow}")
+    m.write(f"{slow}/find", f'#!/bin/sh\necho "$*" >{slow}/words; exec sleep 100\n')
+    printed = m.sh(f"chmod +x {slow}/find; PATH={slow}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
+    assert "took too long" in printed
+    assert "-fstype fuse.sshfs" in m.sh(f"cat {slow}/words")
+
+
 def test_named_machines_get_the_data_directory(apps):
     first, _, third = apps
     data = f"/srv/{first.name} disk/data"
