@@ -194,8 +194,8 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 {
 	const struct wrep_op *op = a->commit ? a->commit->op : a->work.op;
 
-	wrep_logf(db->w, 'W', "the last writes were not committed, and are rolled back name=%s",
-		  db->name);
+	wrep_logf(db->w, 'W', "the last writes %s, and are rolled back name=%s",
+		  a->commit ? "are not known to be committed" : "were not committed", db->name);
 	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
 	db->sender.may_return |= a->commit != NULL;
 	if (db->writing)
