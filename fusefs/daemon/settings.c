@@ -50,8 +50,8 @@ const char *fsd_setting_strerror(int rv)
 	case -ENOSPC:
 		return "the leader's disk is full, so nothing has changed: free some space";
 	case -EIO:
-		return "no majority answered in time, and the change may still take effect: see "
-		       "'dqlitefs status', and repeat the command";
+		return "no majority answered in time, or this node is catching up, and the change may "
+		       "still take effect: see 'dqlitefs status', and repeat the command";
 	default:
 		return strerror(-rv);
 	}

@@ -22,6 +22,7 @@ struct sim_daemon {
 	unsigned whole_life; /* the last life in which it served, and reached all members */
 	unsigned
 		outrun_life; /* the last in which it then fell behind the leader's whole Raft log */
+	uint64_t installed_ns; /* when it last installed a snapshot; SIM_NEVER while it does */
 	struct sim_timer restart;
 };
 

@@ -27,6 +27,7 @@
 #define SETTERS 2
 #define HEAD_BYTES 16 /* of the room, for each name */
 #define LOOK_NS (100 * SIM_MS)
+#define COMMIT_TIMEOUT_NS (10 * SIM_S - SIM_MS) /* of a gentle run, less the clock's rounding */
 #define AGREEMENT_NS (30 * SIM_S)
 
 static const char *const names[NAMES] = {"a", "ab", "b", "top.mode", "top.owner", "maintenance"};
@@ -38,6 +39,8 @@ struct change {
 	char value[WREP_SETTING_SIZE]; /* empty: a removal */
 	int result;		       /* WREP_PENDING until it is answered */
 	bool is_committed, took_effect;
+	uint64_t follows; /* once it is committed: the index of the entry before it */
+	uint64_t submitted_ns;
 };
 
 struct revision {
@@ -56,6 +59,7 @@ static struct host {
 	uint64_t id;
 	unsigned life;
 	size_t revision_of[NAMES]; /* the earliest that explains it */
+	uint64_t delivered;	   /* its node's last entry */
 } hosts[SIM_NODES_MAX];
 
 /* ---- the model ---- */
@@ -98,6 +102,7 @@ static struct change *find_open(const char *name, const void *value, size_t len)
 
 void sim_settings_committed(uint64_t index, const struct rlog_buf *buf)
 {
+	const uint64_t previous = last_index;
 	struct revision next;
 	struct wrep_entry e;
 	struct change *c;
@@ -115,6 +120,7 @@ void sim_settings_committed(uint64_t index, const struct rlog_buf *buf)
 	next.index = index;
 	next.values[c->name] = c->value;
 	c->is_committed = true;
+	c->follows = previous;
 	c->took_effect = fits(&next);
 	if (c->took_effect)
 		add_revision(&next);
@@ -147,6 +153,7 @@ void sim_settings_delivered(struct wrep *w, uint64_t index)
 {
 	size_t due = revision_count - 1;
 
+	hosts[sim_machine()->node->index].delivered = index;
 	if (!revisions)
 		return;
 	while (revisions[due].index > index)
@@ -209,15 +216,26 @@ static void answered(struct wrep_op *op, int result)
 	sim_wake(op);
 }
 
+/* The limit in cluster_settings.h: the node has got a snapshot, or has waited in vain for the entries before the change. */
+static bool has_lagged(const struct sim_node *node, const struct change *c)
+{
+	const struct sim_daemon *d = &sim_daemons[node->index];
+
+	return d->installed_ns >= c->submitted_ns ||
+	       (hosts[node->index].delivered < c->follows &&
+		sim_now() - c->submitted_ns >= COMMIT_TIMEOUT_NS);
+}
+
 static void check_answer(const struct sim_node *node, const struct change *c)
 {
 	const bool lacked_room = c->result == -ENOSPC && c->is_committed;
+	const bool missed_outcome = c->result == -EIO && has_lagged(node, c);
 
 	sim_trace("the setting %s=\"%.8s\": %s", names[c->name], c->value, strerror(-c->result));
 	if (c->took_effect ? is_refused(c) : !c->result)
 		sim_finding("a change of the setting %s has %s effect, but its answer is: %s",
 			    names[c->name], c->took_effect ? "taken" : "no", strerror(-c->result));
-	if (c->result && !lacked_room && sim_node_is_undisturbed(node))
+	if (c->result && !lacked_room && !missed_outcome && sim_node_is_undisturbed(node))
 		sim_finding("a setting cannot be changed on a node that has a majority: %s",
 			    strerror(-c->result));
 	sim_count(c->result ? "settings: changes that failed" : "settings: changes acknowledged");
@@ -234,6 +252,7 @@ static void submit(struct sim_node *node, void *arg)
 	/* Removals look alike, so the model could not tell two open ones apart. */
 	if (find_open(names[c->name], c->value, strlen(c->value)))
 		return;
+	c->submitted_ns = sim_now();
 	c->older = last_change;
 	last_change = c;
 	rv = wrep_setting_set(node->wrep, names[c->name], c->value, &c->op);

@@ -153,6 +153,7 @@ int __wrap_rlog_open(struct rlog **out, const struct rlog_config *config,
 	const unsigned node = sim_machine()->node->index;
 	struct rlog_config watched = *config;
 
+	sim_daemons[node].installed_ns = 0;
 	of_node[node].product = config->cb;
 	of_node[node].may_jump = true;
 	if (!has_left)
@@ -184,10 +185,13 @@ int __wrap_rlog_log_set_contradicted(struct rlog_log *l, bool is_contradicted)
 SIM_WRAPS(rlog_install);
 int __wrap_rlog_install(struct rlog *log, struct rlog_buf *image, struct rlog_buf *payload)
 {
+	const unsigned node = sim_machine()->node->index;
 	int rv;
 
-	of_node[sim_machine()->node->index].may_jump = true;
+	of_node[node].may_jump = true;
+	sim_daemons[node].installed_ns = SIM_NEVER;
 	rv = __real_rlog_install(log, image, payload);
+	sim_daemons[node].installed_ns = sim_now();
 	if (!rv)
 		sim_count("raft: snapshots installed");
 	return rv;
