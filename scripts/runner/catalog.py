@@ -90,8 +90,13 @@ THREAD_TESTS = """
     streamed_transactions without_journal
 """.split()
 
-# Files of cluster tests that hardly wait in the soak, so each occupies a core there.
-BUSY_IN_SOAK = ("test_copies_targets", "test_durable_points", "test_power_loss")
+# Files of cluster tests that hardly wait in the soak, with the cores that each occupies there.
+CORES_IN_SOAK = {
+    "test_copies_targets": 1,
+    "test_durable_points": 2,
+    "test_open_during_transfer": 2,
+    "test_power_loss": 1,
+}
 
 # The subjects that the soak repeats without passthrough and io_uring.
 FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
@@ -347,7 +352,8 @@ class Catalog:
                     suite = self.pytest(f"{folder}/{name}-{number}", files, share)
                 suite.guess, suite.needs = guess / count, needs
                 suite.env |= env
-                suite.slots = self.core if folder == "cluster" and name in BUSY_IN_SOAK else 1
+                if self.soak and folder == "cluster" and name in CORES_IN_SOAK:
+                    suite.slots = CORE * CORES_IN_SOAK[name]
                 yield suite
 
     def cluster(self) -> Iterator[Suite]:

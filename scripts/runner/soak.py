@@ -16,6 +16,7 @@ from typing import Optional
 
 from .catalog import SEED, SWITCHES
 from .ledger import PRODUCT, Entry, Ledger, digest_of
+from .load import Load
 from .results import Result, count_pytest, reports_beside, sanitizer_reports
 from .run import Run
 from .suite import INTERRUPTED, TOP, Suite
@@ -42,6 +43,7 @@ class Soak(Run):
     def __init__(self, suites: list[Suite], jobs: int, ledger: Ledger, minutes: Optional[float], again: bool) -> None:
         super().__init__(suites, jobs)
         self.ledger = ledger
+        self.load = Load()
         self.deadline = time.monotonic() + 60 * minutes if minutes else math.inf
         self.suites = [suite for suite in suites if not suite.is_step]
         self.commands = {suite: suite.command for suite in self.suites}
@@ -73,6 +75,10 @@ class Soak(Run):
         due = [suite for suite in self.suites if not self.is_current(suite) and self.fits(suite)]
         due.sort(key=lambda suite: (not self.entry(suite).has_failed, self.entry(suite).passed_at, suite.slots))
         self.waiting = list(dict.fromkeys(each for suite in due for each in (*suite.needs, suite)))
+
+    def next(self) -> Optional[Suite]:
+        """Many long variants never wait. Several of them on one core would miss their time limits."""
+        return super().next() if self.load.has_room() or len(self.running) < len(self.load.processors) else None
 
     def start(self, suite: Suite, scratch: Path) -> None:
         if self.failed.intersection(suite.needs) or not self.fits(suite):  # a failed build leaves an old program
