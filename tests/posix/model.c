@@ -728,6 +728,8 @@ static bool lock_file(struct step *s, struct posix_file *f)
 		if (!is_node_wide)
 			sync_file(s, f);
 		f->lock = 0;
+		if (follows_store(s, f->inode) && is_refused_change(s, f->inode))
+			return returns(s, EIO);
 		return returns(s, 0);
 	}
 	if (is_locked_against(s, f, lock))
