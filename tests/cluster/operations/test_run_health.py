@@ -94,7 +94,7 @@ def test_page_shows_an_application_that_keeps_failing(alone, start):
         return page
 
     page = until("the page shows the failure", look)
-    assert ">Application</th>" in page and ">failed, " in page and "'dqlitefs run'</div>" in page
+    assert ">Application</th>" in page and ">failed, " in page and "'dqlitefs run' there" in page
 
 
 def test_only_failed_checks_in_a_row_count(alone, start, lines):
