@@ -59,22 +59,21 @@ static const char *skipped_directories(void)
 	return expression;
 }
 
-static void search(struct fsd_job *job, const char *user, json_t *state)
+/* Returns false if it took too long. */
+static bool search(struct fsd_job *job, const char *user, json_t *state)
 {
 	const char *command = fsd_setup_text(FIND, skipped_directories(), user);
 	const struct fsd_call call = {.words = fsd_words_of(command, " ")};
 	AUTO_FREE char *text = NULL;
 	char *path;
+	int rv;
 
 	/* It also fails if one of the places is missing. */
-	if (fsd_step_ask(&job->application, call, &text) == -ETIMEDOUT)
-		fsd_job_warn(
-			job,
-			"the search for the application's databases took too long, and was stopped.\n"
-			"Look up their directory in the application's configuration");
+	rv = fsd_step_ask(&job->application, call, &text);
 	for (char *rest = text; rest && json_object_size(state) < FOUND_MAX;)
 		if (strtoull(strsep(&rest, "\n"), &path, 10) % SMALLEST_PAGE_BYTES == 0)
 			fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, user);
+	return rv != -ETIMEDOUT;
 }
 
 bool fsd_closed_databases_find(struct fsd_job *job)
@@ -82,14 +81,20 @@ bool fsd_closed_databases_find(struct fsd_job *job)
 	const char **of = job->plan.of, *path;
 	json_auto_t *state = json_object();
 	json_auto_t *users = NULL;
+	bool is_in_time = true;
 	json_t *unused;
 
 	if (job->stage != FSD_STAGE_PLANNED || of[FSD_PLAN_JOIN] || !of[FSD_PLAN_SERVICE] ||
 	    fsd_directory_has_database(fsd_places_lines(job)))
 		return true;
 	users = users_of(job);
-	for (size_t i = 0; i < json_array_size(users); i++)
-		search(job, fsd_word(users, i), state);
+	for (size_t i = 0; is_in_time && i < json_array_size(users); i++)
+		is_in_time = search(job, fsd_word(users, i), state);
+	if (!is_in_time)
+		fsd_job_warn(
+			job,
+			"the search for the application's databases took too long, and was stopped.\n"
+			"Look up their directory in the application's configuration");
 	json_object_foreach(state, path, unused)
 	{
 		if (fsd_plan_is_text(path))

@@ -18,7 +18,7 @@
 #include "supervise/workload.h"
 
 /* The types of the file systems that machines share, separated by spaces. */
-#define FSD_SHARED_FILE_SYSTEMS \
+#define FSD_SHARED_FILE_SYSTEMS                                                \
 	"autofs nfs nfs4 cifs smb3 ceph afs lustre gfs2 ocfs2 fuse.glusterfs " \
 	"fuse.ceph-fuse fuse.sshfs fuse.rclone fuse.s3fs fuse.juicefs " FSD_FSTYPE
 
