@@ -115,8 +115,8 @@ static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 		set_rename_is_unknown(m->renamed, true);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(m->w, 'W',
-			  "outcome unknown: no majority answered in time; the "
-			  "application got EIO");
+			  "outcome unknown: no majority answered in time, or this node is "
+			  "catching up; the application got EIO");
 	m->op->done(m->op, outcome == RLOG_REFUSED && !req->error
 				   ? -EROFS
 				   : wrep_request_error(req, outcome));
