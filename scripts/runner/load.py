@@ -17,7 +17,7 @@ class Load:
         """The idle ones, with those that waited for I/O, and all. See proc_stat(5)."""
         rows = [line.split() for line in self.stat.read_text().splitlines()]
         own = [[int(word) for word in row[1:9]] for row in rows if row[0] in self.processors]
-        return sum(row[3] + row[4] for row in own), sum(map(sum, own))
+        return sum(row[3] + row[4] for row in own), sum(sum(row) for row in own)
 
     def has_room(self) -> bool:
         """Judges the time since its last verdict, and returns False until that is long enough."""

@@ -723,12 +723,14 @@ static bool lock_file(struct step *s, struct posix_file *f)
 	const bool is_node_wide = inode_at(s, f->inode)->has_held_database;
 
 	if (!lock) {
+		const bool was_held = f->lock;
+
 		if (f->written && has_lost_writes(s, f->inode))
 			return false;
 		if (!is_node_wide)
 			sync_file(s, f);
 		f->lock = 0;
-		if (follows_store(s, f->inode) && is_refused_change(s, f->inode))
+		if (was_held && follows_store(s, f->inode) && is_refused_change(s, f->inode))
 			return returns(s, EIO);
 		return returns(s, 0);
 	}

@@ -920,6 +920,10 @@ static void refused_store_fails_other_descriptors_of_that_database_only(void **s
 	assert_calmly_wrong();
 	ON(1, CALL_FSYNC, .file = same, .error = EIO);
 	assert_calmly_needs(WHOLE_DATABASES);
+	ON(1, CALL_FLOCK, .file = same, .flags = LOCK_UN, .error = EIO);
+	assert_calmly_wrong();
+	ON(1, CALL_FLOCK, .file = same, .flags = LOCK_EX);
+	ON(1, CALL_FLOCK, .file = other, .flags = LOCK_EX);
 	ON(1, CALL_FLOCK, .file = other, .flags = LOCK_UN, .error = EIO);
 	assert_calmly_wrong();
 	ON(1, CALL_FLOCK, .file = same, .flags = LOCK_UN, .error = EIO);

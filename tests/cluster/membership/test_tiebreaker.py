@@ -304,7 +304,7 @@ def test_archiver_does_not_back_off_from_a_node_that_has_yet_to_catch_up(workspa
     with open(log, "w") as stderr:
         command = [*confined(), PROGRAM, "archive", tiebreaker.mnt, archive]
         workspace.children.append(subprocess.Popen(command, stderr=stderr))
-    until("it is refused", lambda: "cannot archive all files now" in log.read_text())
+    until("it is refused", lambda: "has no leader, or is catching up" in log.read_text())
     time.sleep(3)  # for further attempts, of which the log says nothing
     server.start()
     until("the archive has a base", lambda: "all files are archived" in log.read_text(), 20)

@@ -186,12 +186,13 @@ SIM_WRAPS(rlog_install);
 int __wrap_rlog_install(struct rlog *log, struct rlog_buf *image, struct rlog_buf *payload)
 {
 	const unsigned node = sim_machine()->node->index;
+	const uint64_t before_ns = sim_daemons[node].installed_ns;
 	int rv;
 
 	of_node[node].may_jump = true;
 	sim_daemons[node].installed_ns = SIM_NEVER;
 	rv = __real_rlog_install(log, image, payload);
-	sim_daemons[node].installed_ns = sim_now();
+	sim_daemons[node].installed_ns = rv ? before_ns : sim_now();
 	if (!rv)
 		sim_count("raft: snapshots installed");
 	return rv;
