@@ -290,7 +290,7 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 {
 	const struct fsd_application_report leader = report_of(fs, status->view.leader_id);
 
-	if (!m->is_self && m->profile.format_reads < RLOG_FORMAT_NAMES)
+	if (m->profile.format_reads && m->profile.format_reads < RLOG_FORMAT_NAMES)
 		return false; /* releases before 0.4.0 do not report their `run` */
 	return leader.failover && leader.state == FSD_APP_RUNNING && m->role == RLOG_VOTER &&
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
