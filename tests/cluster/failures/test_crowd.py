@@ -53,7 +53,7 @@ class Crowd:
 def test_commits_that_wait_stop_nothing_else(workspace, transport, soak):
     options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     # It leads all the time: a writer who comes when it does not any more is told so at once.
     options += ["--commit-timeout", "200", "--election-timeout", "60000"]
     cluster = Cluster(workspace, 2, options=options).start()

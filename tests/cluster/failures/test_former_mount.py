@@ -30,7 +30,7 @@ IN_A_JOURNAL = {
 def node(workspace, request):
     options = ["--fuse-uring=off"] if request.param == "dev_fuse" else over_io_uring()
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node

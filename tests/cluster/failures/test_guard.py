@@ -90,7 +90,7 @@ def make_it_wait_for_itself(cluster, db):
 @pytest.mark.parametrize("uring", [pytest.param("on", marks=pytest.mark.soak), "off"])
 def test_daemon_killed_while_it_waits_for_itself_ends(workspace, db, uring):
     if uring == "on" and not over_io_uring():
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     cluster = Cluster(workspace, 3, options=[f"--fuse-uring={uring}"]).start()
     node, holder, application = make_it_wait_for_itself(cluster, db)
     guard = guard_of(node)

@@ -37,7 +37,7 @@ def transport(request):
         return ["--fuse-uring=off"]
     options = over_io_uring()
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     return options
 
 

@@ -51,7 +51,7 @@ def three(request):
     locks, transport, sight = request.param.split()
     options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     with Workspace() as workspace:
         cluster = Cluster(workspace, options=[f"--locks={locks}", *options])
         for node in cluster.nodes if sight == "unseen" else []:

@@ -87,7 +87,7 @@ def test_wait_ends_with_a_signal_and_leaves_nothing(three, agents, name):
 def test_wait_outside_the_pid_namespace_of_the_daemon_ends_with_a_signal(workspace, agents, transport):
     options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     base = workspace.base / "n1"
     base.mkdir()
     assert run(["mount", "--bind", base, base]).code == 0

@@ -53,7 +53,7 @@ assert seen == set(range(int(sys.argv[2]))), sorted(seen)
 @pytest.mark.parametrize("options", [["--fuse-uring=off"], over_io_uring()], ids=["dev_fuse", "io_uring"])
 def test_wal_that_grows_keeps_what_is_written(workspace, options, soak):
     if not options:
-        pytest.skip("this kernel has no FUSE over io_uring")
+        pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     node = Node(workspace, "n1", options=options).start()
     count, seed = 1000 if soak else 25, seed_for(soak)
     path = node.path("w.db")
