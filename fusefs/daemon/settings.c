@@ -51,7 +51,7 @@ const char *fsd_setting_strerror(int rv)
 		return "the leader's disk is full, so nothing has changed: free some space";
 	case -EIO:
 		return "no majority answered in time, or this node is catching up, and the change may "
-		       "still take effect: see 'dqlitefs status', and repeat the command on the leader";
+		       "still take effect: see 'dqlitefs status', and repeat the command when that is over";
 	default:
 		return strerror(-rv);
 	}
