@@ -64,7 +64,7 @@ bool fsd_application_can_start_on(const struct rlog_status *status,
 				  const struct rlog_member *member);
 bool fsd_application_has_standby(const struct rlog_status *status);
 
-/* Does the application run on the leader with --failover-after, while this connected voter has no `run`? */
+/* Does the application run on the leader with --failover-after, while this connected voter is known to have no `run`? */
 bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status *status,
 				  const struct rlog_member *member);
 
