@@ -16,8 +16,9 @@
 #define SKIPPED                                                                             \
 	"-path /var/lib/dqlitefs -o -path /var/lib/docker -o -path /var/lib/containers -o " \
 	"-name *.before-*"
-#define FIND                                                                        \
-	"find -H /var/lib /var/www /opt /srv -maxdepth 6 -type d ( %s ) -prune -o " \
+/* With stdbuf, a search that is stopped has printed what it found. */
+#define FIND                                                                                   \
+	"stdbuf -oL find -H /var/lib /var/www /opt /srv -maxdepth 6 -type d ( %s ) -prune -o " \
 	"-type f -size +0 -uid %s -printf %%s%%p\\n"
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */

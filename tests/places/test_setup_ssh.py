@@ -104,10 +104,11 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
 def test_search_for_closed_databases_that_gives_up_says_so(apps):
     first = apps[0]
     m, wrong, slow = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}"
-    m.sh(f"mkdir -p {wrong} {slow}")
-    m.write(f"{slow}/find", f'#!/bin/sh\necho "$*" >{slow}/words; exec sleep 100\n')
+    m.sh(f"mkdir -p {wrong} {slow}; sqlite3 {slow}/site 'CREATE TABLE t(x)'")
+    buffered_hit = f"(echo 8192{slow}/site; sleep 100) | cut -c 1-"
+    m.write(f"{slow}/find", f'#!/bin/sh\necho "$*" >{slow}/words; {buffered_hit}\n')
     printed = m.sh(f"chmod +x {slow}/find; PATH={slow}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
-    assert "took too long" in printed
+    assert "took too long" in printed and f"--leave {slow}/site" in printed
     assert "-fstype fuse.sshfs" in m.sh(f"cat {slow}/words")
 
 
