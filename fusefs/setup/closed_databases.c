@@ -91,11 +91,13 @@ bool fsd_closed_databases_find(struct fsd_job *job)
 	users = users_of(job);
 	for (size_t i = 0; is_in_time && i < json_array_size(users); i++)
 		is_in_time = search(job, fsd_word(users, i), state);
-	if (!is_in_time)
+	if (!is_in_time || json_object_size(state) == FOUND_MAX)
 		fsd_job_warn(
 			job,
-			"the search for the application's databases took too long, and was stopped.\n"
-			"Look up their directory in the application's configuration");
+			fsd_setup_text(
+				"the search for the application's databases %s, and was stopped.\n"
+				"Look up their directory in the application's configuration",
+				is_in_time ? "found too many" : "took too long"));
 	json_object_foreach(state, path, unused)
 	{
 		if (fsd_plan_is_text(path))

@@ -32,11 +32,10 @@ static const char *shown(const char *text)
 
 /* ---- the places --------------------------------------------------------------------------------- */
 
-/* The names that this machine's `run` reports, as a new array. */
-static json_t *reported(const struct fsd_job *job)
+/* The names that this member's `run` reports, as a new array. */
+static json_t *reported_by(const json_t *status, const json_t *member)
 {
-	json_auto_t *status = job->stage == FSD_STAGE_MOVED ? fsd_job_status(job) : NULL;
-	const json_t *names = fsd_at(fsd_member_facts(status, status, "application"), "undecided");
+	const json_t *names = fsd_at(fsd_member_facts(status, member, "application"), "undecided");
 	json_t *plain = json_array();
 
 	for (size_t i = 0; i < json_array_size(names); i++) {
@@ -46,6 +45,14 @@ static json_t *reported(const struct fsd_job *job)
 			fsd_words_insert(plain, name);
 	}
 	return plain;
+}
+
+/* The same for this machine. */
+static json_t *reported(const struct fsd_job *job)
+{
+	json_auto_t *status = job->stage == FSD_STAGE_MOVED ? fsd_job_status(job) : NULL;
+
+	return reported_by(status, status);
 }
 
 json_t *fsd_setup_state_find(struct fsd_job *job)
@@ -316,6 +323,24 @@ bool fsd_setup_state_check(struct fsd_job *job)
 	return true;
 }
 
+/* A database may exist on one machine only. Volumes are the same on all, so this machine's check covers them. */
+static bool omits_reported_path(const struct fsd_job *job, const json_t *status)
+{
+	FSD_EACH(member, fsd_at(status, "members")) {
+		json_auto_t *names = reported_by(status, member);
+
+		if (fsd_flag_at(fsd_member_facts(status, member, "application"), "more_undecided"))
+			return true;
+		for (size_t i = 0; i < json_array_size(names); i++) {
+			json_auto_t *place = json_pack("{s:O}", "path", json_array_get(names, i));
+
+			if (fsd_word(names, i)[0] == '/' && fate_of(job, place) == UNDECIDED)
+				return true;
+		}
+	}
+	return false;
+}
+
 bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *status)
 {
 	/* The status may not show this run's decision yet. */
@@ -323,8 +348,8 @@ bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *statu
 		job->record.of[FSD_PLAN_ID] &&
 		(fsd_job_sets(job, FSD_PLAN_LEAVE) || fsd_job_sets(job, FSD_PLAN_DIRECTORIES));
 
-	return has_undecided ||
-	       (!has_decided && fsd_conditions_find(status, "state-undecided", NULL));
+	return has_undecided || (fsd_conditions_find(status, "state-undecided", NULL) &&
+				 (!has_decided || omits_reported_path(job, status)));
 }
 
 bool fsd_setup_state_renew(struct fsd_job *job)

@@ -93,6 +93,9 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     assert strict.code == 1 and database in strict.out, strict
     third.machine.sh(f"test ! -e {database}")
     assert "leave some of the application's data behind" in third.machine.sh(f"dqlitefs setup {wrong}")
+    decide = f"dqlitefs setup {wrong} --machine 10.0.0.1,10.0.0.2 --leave"
+    assert "leave some of the application's data behind" in third.machine.sh(f"{decide} /opt/unrelated")
+    assert "Any one machine may fail now" in third.machine.sh(f"{decide} {database}")
 
     m.sh(f"dqlitefs setup {wrong} --undo --machine m2,m3")
     remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
@@ -110,6 +113,15 @@ def test_search_for_closed_databases_that_gives_up_says_so(apps):
     printed = m.sh(f"chmod +x {slow}/find; PATH={slow}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
     assert "took too long" in printed and f"--leave {slow}/site" in printed
     assert "-fstype fuse.sshfs" in m.sh(f"cat {slow}/words")
+
+
+def test_search_for_closed_databases_that_finds_too_many_says_so(apps):
+    first = apps[0]
+    m, wrong, many = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}"
+    m.sh(f"mkdir -p {wrong} {many}; for n in $(seq 9); do sqlite3 {many}/site$n 'CREATE TABLE t(x)'; done")
+    m.write(f"{many}/find", f"#!/bin/sh\nstat -c %s%n {many}/site*\n")
+    printed = m.sh(f"chmod +x {many}/find; PATH={many}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
+    assert "found too many" in printed
 
 
 def test_named_machines_get_the_data_directory(apps):
