@@ -1188,19 +1188,15 @@ static int record_origin(const struct restore *r)
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
 }
 
-/* Has the source only databases that the mount lacks, or would it give the mount point to another user? */
+/* Has the source none of the mount's databases, or would it give the mount point to another user? */
 static bool looks_foreign(const struct restore *r, const struct fsd_saved_top *top)
 {
-	bool has_new = false, has_common = false;
+	bool has_common = false;
 	struct stat st;
 
-	for (size_t i = 0; i < r->count; i++) {
-		const struct member *m = &r->members[i];
-
-		has_new |= m->is_database && m->is_new;
-		has_common |= m->is_database && !m->is_new;
-	}
-	return (has_new && !has_common) ||
+	for (size_t i = 0; i < r->count; i++)
+		has_common |= r->members[i].is_database && !r->members[i].is_new;
+	return !has_common ||
 	       (top->uid && !fstat(r->mount_fd, &st) && st.st_uid && st.st_uid != top->uid);
 }
 

@@ -104,6 +104,16 @@ def test_backup_of_another_application_gets_a_warning_and_leaves_the_owner(works
         assert top_of(node.mnt) == APPS
 
 
+def test_backup_without_any_database_gets_a_warning(workspace, node):
+    backup = workspace.base / "files.tar"
+    (node.mnt / "page.html").write_text("text")
+    give(node.mnt, APPS)
+    succeeds("backup", node.mnt, backup)
+    sql(node, "app.db", "CREATE TABLE t(x)")
+    result = dqlitefs("restore", backup, node.mnt, "--force")
+    assert result.code == 0 and "lacks the mount's database app.db" in result.err, result
+
+
 def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
     node = Node(workspace, "held")
     node.hold_level(8)
