@@ -117,6 +117,16 @@ static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 	return rc;
 }
 
+/* SQLite may have reported success, so only the log can tell. */
+static void log_unjournaled_loss(struct wrep_db *db)
+{
+	wrep_logf(db->w, 'W',
+		  "lost: writes without a journal and without fsync are not committed; "
+		  "applications that have the database open get I/O errors, and must reopen "
+		  "it database=%s",
+		  db->name);
+}
+
 static bool revoke_handles(struct wrep_db *db, bool if_shown)
 {
 	struct wrep *w = db->w;
@@ -132,6 +142,10 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 		pthread_mutex_unlock(&db->lock);
 		return false;
 	}
+	if (db->txn.kind == WREP_TXN_UNJOURNALED &&
+	    (db->txn.state == WREP_TXN_WRITING ||
+	     (db->txn.state == WREP_TXN_ABORTING && db->txn.revokes)))
+		log_unjournaled_loss(db);
 	wrep_txn_lose(db);
 	/* A revoked writer that has it open could still fill it with outdated pages, for the next reader to play back. */
 	if (db->files[WREP_JOURNAL])
@@ -207,15 +221,8 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 		note_told(db, op);
 }
 
-static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind, bool revoked)
+static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind)
 {
-	if (kind == WREP_TXN_UNJOURNALED && revoked)
-		wrep_logf(
-			a->work.db->w, 'W',
-			"lost: writes without a journal and without fsync are not committed; "
-			"applications that have the database open get I/O errors, and must reopen "
-			"it database=%s",
-			a->work.db->name);
 	if (kind == WREP_TXN_COPY && !a->commit && !a->work.op)
 		wrep_logf(a->work.db->w, 'W',
 			  "a copy is discarded, because it was not a complete database when it was "
@@ -242,6 +249,8 @@ static void discard(const struct abort_work *a)
 		f = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 		if (kind == WREP_TXN_UNJOURNALED && a->commit && wrep_txn_owner(db))
 			wrep_txn_owner(db)->refused = true;
+		if (kind == WREP_TXN_UNJOURNALED && revokes)
+			log_unjournaled_loss(db);
 		if (kind == WREP_TXN_UNJOURNALED && revokes && db->life == WREP_REMOVED)
 			wrep_txn_removed(db);
 		if (kind == WREP_TXN_PLAIN)
@@ -255,7 +264,7 @@ static void discard(const struct abort_work *a)
 	if (f)
 		db->w->config.host.invalidate(db->w->config.host_ctx, f, 0, 0);
 	wrep_file_unref(f);
-	log_abort(a, kind, revokes);
+	log_abort(a, kind);
 }
 
 static void tell(struct abort_work *a, int result)

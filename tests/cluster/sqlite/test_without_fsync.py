@@ -1,7 +1,9 @@
 """SQLite without a journal and without fsync (synchronous=OFF): a transaction is committed when its
 EXCLUSIVE lock is released, while the connection stays open."""
 
+import contextlib
 import os
+import sqlite3
 import subprocess
 import time
 
@@ -390,6 +392,18 @@ def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     cluster.check_sound(db)
     # its outcome was unknown: all or nothing
     assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") in ("1", "1,2")
+
+
+def test_commit_that_awaits_the_close_and_is_lost_in_a_transfer_is_told_by_the_log(workspace, db):
+    cluster = Cluster(workspace, options=["--mode=single"]).start()
+    leader = cluster.leader()
+    sql(leader, db, "CREATE TABLE t(i); INSERT INTO t VALUES(1);")
+    cluster.wait_equal()
+    with contextlib.closing(sqlite3.connect(f"file:{leader.path(db)}?nolock=1", uri=True)) as c:
+        c.executescript("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF; INSERT INTO t VALUES(2);")
+        cluster.have_lead(cluster.followers()[0])
+        until("a line", lambda: "lost: writes without a journal" in leader.log_text())
+    assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") == "1"
 
 
 def test_lock_calls_are_told_only_while_somebody_writes_so(shared_cluster, db):
