@@ -46,7 +46,7 @@ world_wraps += [
   'wrep_claims_release',
   'wrep_claims_step',
   'wrep_claims_verdict',
-  'wrep_commit_end',
+  'wrep_commit_error',
   'wrep_db_new',
   'wrep_delegation_open_waits',
   'wrep_exclusive_released',

@@ -15,6 +15,7 @@
 #include "txn/exclusive.h"
 #include "txn/lost.h"
 #include "txn/proposal.h"
+#include "txn/sender.h"
 #include "world/world.h"
 
 const struct sim_plant clients_plants[] = {
@@ -86,11 +87,12 @@ int __wrap_wrep_file_sync(struct wrep_file *f, struct wrep_op *op)
 	return sim_planted("fsync-without-commit") ? 0 : __real_wrep_file_sync(f, op);
 }
 
-WRAP(wrep_commit_end);
-void __wrap_wrep_commit_end(struct wrep_commit *c, int result)
+WRAP(wrep_commit_error);
+int __wrap_wrep_commit_error(const struct rlog_request *req, enum rlog_outcome outcome)
 {
-	__real_wrep_commit_end(c, result == -EIO && sim_planted("unknown-as-refused") ? -ENOSPC
-										      : result);
+	if (outcome == RLOG_UNKNOWN && sim_planted("unknown-as-refused"))
+		return -ENOSPC;
+	return __real_wrep_commit_error(req, outcome);
 }
 
 WRAP(wrep_shm_spoil);
