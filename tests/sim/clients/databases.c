@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/databases.h"
+#include "world/node.h"
 
 #define DATABASES_MAX 3
 #define MODE(mode) (1u << (mode))
@@ -305,8 +306,15 @@ static void last_write_main(void *arg)
 		database_create(c->databases[0]);
 	}
 	if (!connection_open(c) && !connection_write(c) && c->written) {
-		version_confirm(c->written);
+		const struct rlog_view *view = &sim_daemons[process_node()->index].view;
+		const uint64_t term = view->term;
+
 		process_sleep(SIM_S);
+		/* An unsynced commit with unseen locks waits for the close (docs/reference/sqlite.md). */
+		if (c->written->is_early && process_locks() == LOCKS_HIDDEN && view->term != term)
+			c->written = NULL;
+		else
+			version_confirm(c->written);
 		if (w->dies)
 			process_die();
 	}

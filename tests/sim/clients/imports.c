@@ -147,6 +147,7 @@ static void importer_main(void *arg)
 		return;
 	snprintf(path, sizeof(path), "import%u.db", import_count++);
 	database_init(&imports[i], path);
+	imports[i].is_imported = true;
 	if (import(&imports[i], sim_one_in(2)))
 		return;
 	is_complete[i] = true;

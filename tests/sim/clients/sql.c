@@ -52,6 +52,13 @@ static bool is_revoked_by_undoing(struct connection *c)
 	return false;
 }
 
+/* Another node's first open of an import revokes read-only connections, and reaches a stale node late (docs/reference/sqlite.md). */
+static bool is_revoked_by_import(struct connection *c)
+{
+	return c->databases[0]->is_imported && sqlite3_db_readonly(c->db, "main") == 1 &&
+	       !sim_node_reads_fresh(process_node()) && has_moved(c, 0);
+}
+
 static int judge(struct connection *c, const char *sql, int rc)
 {
 	if (rc == SQLITE_OK || rc == SQLITE_ROW || rc == SQLITE_DONE)
@@ -69,7 +76,8 @@ static int judge(struct connection *c, const char *sql, int rc)
 	 * transaction may be refused after several changes of leader. */
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
-	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c))
+	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
+	    !is_revoked_by_import(c))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }

@@ -24,6 +24,7 @@ struct database {
 	struct timeline timeline;
 	unsigned modes; /* a bit for each enum journal_mode that its applications use */
 	bool is_replaced;
+	bool is_imported; /* with a side file */
 	unsigned page_bytes, auto_vacuum;
 	uint32_t row_bytes_max;
 	/* On each node, the connections that were opened before this moment may be stale: see note_revocation(). */

@@ -27,6 +27,7 @@
 struct use {
 	bool goes_on;
 	uint64_t ended_at;
+	uint64_t wrote_at; /* a lock outlasts each call that is shorter than its limit */
 };
 
 static struct use transaction, lock;
@@ -41,7 +42,7 @@ static uint64_t ms_since(uint64_t at)
 static void note_use(struct use *use, bool goes_on)
 {
 	if (process_node() == sim_sickness()->node && (goes_on || use->goes_on))
-		*use = (struct use){goes_on, sim_now()};
+		*use = (struct use){goes_on, sim_now(), use->wrote_at};
 }
 
 /* A program on a slow disk holds its right for longer, as it would on one machine. */
@@ -59,6 +60,7 @@ static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 		return;
 	if (s->is_slow && (use->goes_on || use->ended_at > since))
 		since = use->goes_on ? sim_now() : use->ended_at;
+	since = MAX(since, use->wrote_at);
 	/* A node that a backup has paused neither writes nor hands a delegation over. */
 	if (sim_now() > since + bound_ns + sys_quiesced_ns(since, s->node))
 		sim_finding("%s on healthy node %u has waited %" PRIu64 " ms for sick node %u",
@@ -149,8 +151,9 @@ static void locker_main(void *arg)
 			  ms_since(began_at));
 		check_wait("a locker", began_at, LEASE_NS, &lock);
 		note_use(&lock, !rv);
-		if (!rv)
-			sys_pwrite(fd, &began_at, sizeof began_at, 0);
+		if (!rv && sys_pwrite(fd, &began_at, sizeof began_at, 0) > 0 &&
+		    process_node() == sim_sickness()->node)
+			lock.wrote_at = sim_now();
 		sys_flock(fd, LOCK_UN);
 		note_use(&lock, false);
 		process_sleep(sim_below(SIM_S));
