@@ -85,6 +85,11 @@ def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
     assert status == 0, output
 
 
+def test_write_succeeds_if_a_removal_overtakes_its_commit():
+    status, output = simulate("--seed", 1218883553)
+    assert status == 0, output
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output

@@ -139,6 +139,15 @@ static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_
 	return 1;
 }
 
+/* If a removal has overtaken the commit of a regular file, its holders keep what they wrote (txn/abort.c). */
+static bool discards_writes(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	const bool keeps = db->life == WREP_REMOVED && db->txn.kind == WREP_TXN_PLAIN &&
+			   !db->names.has_late_writes;
+
+	return db->txn.state == WREP_TXN_ABORTING && !keeps;
+}
+
 /* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for it. */
 int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 		       int (*change)(struct wrep_db *db, const struct wrep_write *w))
@@ -150,7 +159,7 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	if (op->notes.has_written) {
 		const bool is_lost = wrep_txn_reports_loss(db, w->file, op, true);
 
-		return is_lost || db->txn.state == WREP_TXN_ABORTING || w->file->revoked ? -EIO : 0;
+		return is_lost || discards_writes(db) || w->file->revoked ? -EIO : 0;
 	}
 	rc = change(db, w);
 	wrep_fate_watch(db);
