@@ -34,6 +34,16 @@ void wrep_txn_lose(struct wrep_db *db)
 	struct wrep_file *journal = db->files[WREP_JOURNAL];
 	struct wrep_handle *writer;
 
+	/* SQLite may have reported success, so only the log can tell. */
+	if (db->txn.kind == WREP_TXN_UNJOURNALED &&
+	    (db->txn.state == WREP_TXN_WRITING ||
+	     (db->txn.state == WREP_TXN_ABORTING && db->txn.revokes)))
+		wrep_logf(
+			db->w, 'W',
+			"lost: writes without a journal and without fsync are not committed; "
+			"applications that have the database open get I/O errors, and must reopen "
+			"it database=%s",
+			db->name);
 	LIST_FOREACH(writer, &db->txn.writers, writers)
 		writer->lost = true;
 	db->sender.loss_bars_rename |=
@@ -117,16 +127,6 @@ static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 	return rc;
 }
 
-/* SQLite may have reported success, so only the log can tell. */
-static void log_unjournaled_loss(struct wrep_db *db)
-{
-	wrep_logf(db->w, 'W',
-		  "lost: writes without a journal and without fsync are not committed; "
-		  "applications that have the database open get I/O errors, and must reopen "
-		  "it database=%s",
-		  db->name);
-}
-
 static bool revoke_handles(struct wrep_db *db, bool if_shown)
 {
 	struct wrep *w = db->w;
@@ -142,10 +142,6 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 		pthread_mutex_unlock(&db->lock);
 		return false;
 	}
-	if (db->txn.kind == WREP_TXN_UNJOURNALED &&
-	    (db->txn.state == WREP_TXN_WRITING ||
-	     (db->txn.state == WREP_TXN_ABORTING && db->txn.revokes)))
-		log_unjournaled_loss(db);
 	wrep_txn_lose(db);
 	/* A revoked writer that has it open could still fill it with outdated pages, for the next reader to play back. */
 	if (db->files[WREP_JOURNAL])
@@ -249,8 +245,6 @@ static void discard(const struct abort_work *a)
 		f = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 		if (kind == WREP_TXN_UNJOURNALED && a->commit && wrep_txn_owner(db))
 			wrep_txn_owner(db)->refused = true;
-		if (kind == WREP_TXN_UNJOURNALED && revokes)
-			log_unjournaled_loss(db);
 		if (kind == WREP_TXN_UNJOURNALED && revokes && db->life == WREP_REMOVED)
 			wrep_txn_removed(db);
 		if (kind == WREP_TXN_PLAIN)
