@@ -311,7 +311,7 @@ static void last_write_main(void *arg)
 
 		process_sleep(SIM_S);
 		/* An unsynced commit with unseen locks waits for the close (docs/reference/sqlite.md). */
-		if (c->written->is_early && process_locks() == LOCKS_HIDDEN && view->term != term)
+		if (c->written->is_early && process_locks_are_unseen() && view->term != term)
 			c->written = NULL;
 		else
 			version_confirm(c->written);

@@ -56,6 +56,11 @@ enum lock_style process_locks(void)
 	return process_self()->program.locks;
 }
 
+bool process_locks_are_unseen(void)
+{
+	return process_locks() == LOCKS_HIDDEN && !process_self()->mount->can_trace;
+}
+
 bool process_is_running(const struct process *p)
 {
 	return !p->is_killed && !p->has_ended;

@@ -40,6 +40,7 @@ bool process_run(struct sim_node *node, const struct program *program);
 struct process *process_self(void); /* NULL in a thread of the daemon */
 struct sim_node *process_node(void);
 enum lock_style process_locks(void);
+bool process_locks_are_unseen(void); /* they are hidden, and its daemon cannot trace them */
 bool process_is_running(const struct process *p); /* it has neither ended nor been killed */
 bool process_has_ended(const struct process *p);  /* none of its calls is under way */
 /* A number that no other process has, and one for the calling thread's own use. */
