@@ -606,8 +606,8 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	wrep_watcher_failed(db->w, req, outcome);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(db->w, 'W',
-			  "commit outcome unknown: no majority answered in time; the "
-			  "application got EIO database=%s base_version=%llu",
+			  "commit outcome unknown: no majority answered in time, or this node is "
+			  "catching up; the application got EIO database=%s base_version=%llu",
 			  db->name, (unsigned long long)c->base_version);
 	else if (req->error == -ENOTSUP)
 		wrep_logf(
@@ -956,8 +956,8 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 	wrep_watcher_failed(g->w, req, outcome);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(g->w, 'W',
-			  "commit outcome unknown: no majority answered in time; the application "
-			  "got EIO databases=%u first=%s",
+			  "commit outcome unknown: no majority answered in time, or this node is "
+			  "catching up; the application got EIO databases=%u first=%s",
 			  g->count, g->members[0]->db->name);
 	else if (wrep_commit_error(req, outcome) == -EIO)
 		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
