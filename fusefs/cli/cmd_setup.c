@@ -243,6 +243,9 @@ static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 			name, value);
 		return false;
 	}
+	if (s->key == FSD_PLAN_DATA)
+		given->of[FSD_PLAN_THEIR_DATA] =
+			text[0] == '/' && fsd_plan_is_text(text) ? text : value;
 	before = given->of[s->key];
 	given->of[s->key] = s->separator && before && before[0] && value[0]
 				    ? fsd_setup_text("%s%s%s", before, s->separator, value)

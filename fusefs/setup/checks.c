@@ -88,7 +88,7 @@ static bool check_content(struct fsd_job *job)
 static bool check_data(struct fsd_job *job)
 {
 	static struct fsd_data_note note;
-	const char *data = fsd_job_data(job);
+	const char *data = fsd_job_data(job), *parent = dirname(fsd_setup_text("%s", data));
 
 	if (!is_new(job))
 		return true;
@@ -96,6 +96,12 @@ static bool check_data(struct fsd_job *job)
 		return fsd_setup_fail("the data directory %s and %s must not lie in each other: "
 				      "give --data another directory",
 				      data, job->mountpoint);
+	/* Setup makes the parents of the mount point, and the node those of its default. */
+	if (job->plan.of[FSD_PLAN_DATA] && !fsd_setup_exists(parent) &&
+	    !fsd_path_within(job->mountpoint, parent))
+		return fsd_setup_fail("--data %s needs the directory %s: make it with mkdir -p, or "
+				      "mount the disk that holds it",
+				      data, parent);
 	fsd_data_disk_recall(job->mountpoint, &note);
 	if (note.data[0])
 		return fsd_setup_fail("%s is the mount point of a node that setup has not made: "

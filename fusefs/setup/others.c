@@ -217,18 +217,10 @@ static void reach(struct other *o)
 	o->state = o->ssh.is_open ? REACHED : UNREACHED;
 }
 
-/* The --data for the named machines, or NULL. It may choose an encrypted disk, so a command that only finishes an earlier one passes it on too. */
-static const char *data_for_named(const struct fsd_job *job)
-{
-	const struct fsd_plan *given = &job->request->given;
-
-	return (names_machines(given) ? given : &job->plan)->of[FSD_PLAN_DATA];
-}
-
 static bool join(const struct fsd_job *job, struct other *o, const char *invitation,
 		 bool is_dry_run)
 {
-	const char *data = data_for_named(job), *arguments = "setup --join -";
+	const char *data = job->plan.of[FSD_PLAN_THEIR_DATA], *arguments = "setup --join -";
 
 	if (is_dry_run)
 		append(&arguments, " ", "--dry-run");
@@ -322,7 +314,7 @@ static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
 {
 	const char *data = job->plan.of[FSD_PLAN_DATA];
 
-	if (data && !data_for_named(job) && o->state == CHECKED && is_new(o))
+	if (data && !job->plan.of[FSD_PLAN_THEIR_DATA] && o->state == CHECKED && is_new(o))
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
@@ -356,6 +348,8 @@ bool fsd_others_reach(struct fsd_job *job)
 		return true;
 	if (fsd_plan_says(given, FSD_PLAN_MACHINE, ""))
 		job->plan.of[FSD_PLAN_MACHINES] = NULL;
+	if (names_machines(given))
+		job->plan.of[FSD_PLAN_THEIR_DATA] = given->of[FSD_PLAN_THEIR_DATA];
 	add_named(names_machines(given) ? given : &job->plan);
 	for (struct other *o = others; o; o = o->next) {
 		reach(o);

@@ -48,6 +48,7 @@ static const char *const names[FSD_PLAN_KEYS] = {
 	[FSD_PLAN_STAGE] = "stage",
 	[FSD_PLAN_MACHINE] = "machine",
 	[FSD_PLAN_TIEBREAKER] = "tiebreaker",
+	[FSD_PLAN_THEIR_DATA] = "their-data",
 	[FSD_PLAN_APPLYING] = "applying",
 	[FSD_PLAN_WAS_RUNNING] = "was-running",
 	[FSD_PLAN_WAS_RETIRED] = "was-retired",

@@ -54,6 +54,7 @@ enum fsd_plan_key {
 	FSD_PLAN_STAGE,
 	FSD_PLAN_MACHINE, /* the servers that are yet to be set up from here, with commas between */
 	FSD_PLAN_TIEBREAKER,  /* the same for tiebreakers */
+	FSD_PLAN_THEIR_DATA,  /* the --data for both lists; each machine follows its own links */
 	FSD_PLAN_APPLYING,    /* set until new shared options work here: revision.h */
 	FSD_PLAN_WAS_RUNNING, /* set if the application ran before setup */
 	FSD_PLAN_WAS_RETIRED, /* set if the machine had left an earlier cluster, and still held it */

@@ -140,6 +140,28 @@ def test_named_machines_get_the_data_directory(apps):
         assert app.machine.sh(f"find '{data}' -name app.db")
 
 
+def test_each_machine_follows_its_own_link_to_the_data_directory(apps):
+    first, link = apps[0], f"/srv/{apps[0].name}-secure"
+    for app in apps:
+        refused(first.setup(f"--service {first.name} --data {link}/data --machine m2,m3"), "mount the disk")
+        assert not first.is_mounted()
+        app.machine.sh(f"mkdir {link}-{app.machine}; ln -s {link}-{app.machine} {link}")
+    first.set_up(f"--data {link}/data --machine m2,m3")
+    for app in apps:
+        assert app.machine.sh(f"find {link}-{app.machine} -name app.db")
+
+
+def test_finishing_passes_on_no_data_directory_that_the_command_lacked(apps):
+    first, _, third = apps
+    first.set_up(f"--data /srv/{first.name}-data --machine m2")
+    first.must("--machine m3")
+    third.machine.sh("systemctl stop test-sshd")
+    refused(first.setup("--health 'true new' --machine m3"), "is set up, but not m3")
+    third.machine.sh("systemctl start test-sshd")
+    first.must()
+    assert have(apps, "true new") == [True] * 3
+
+
 def test_one_command_adds_the_other_survivors_after_a_recovery(apps):
     first, second, third = apps
     first.set_up("--machine m2,m3")
