@@ -322,8 +322,8 @@ int fsd_cmd_setup(int argc, char **argv)
 		else if (c == FSD_OPT_KEEP_OPTIONS)
 			r.keeps_options = true;
 		else if (c == FSD_OPT_DROP)
-			r.dropped =
-				r.dropped ? fsd_setup_text("%s\n%s", r.dropped, optarg) : optarg;
+			r.dropped = r.dropped ? fsd_setup_text("%s\n%s", r.dropped, optarg)
+					      : fsd_setup_text("%s", optarg);
 		else if (c == FSD_OPT_FORCE)
 			r.is_forced = true;
 		else if (c == FSD_OPT_BIND)
