@@ -1,6 +1,7 @@
 /* The predicates about the application: does it run, and could another node take it over? */
 #include <time.h>
 #include "conditions/predicates.h"
+#include "node/application.h"
 
 static size_t count_in_state(const json_t *status, const char *state)
 {
@@ -24,6 +25,15 @@ static bool is_down(const json_t *status)
 	return json_array_size(fsd_at(status, "application")) && !count_in_state(status, "running");
 }
 
+static void advise_start_if_stopped(struct fsd_inquiry *q, json_t *entry, const json_t *report)
+{
+	if (fsd_says_at(report, "state", "failed") &&
+	    fsd_says_at(report, "last_failure", FSD_APP_CAUSE_OPERATOR))
+		fsd_found_remedy(q, entry,
+				 "when the work is done, start it with 'dqlitefs app start {dir}'",
+				 "dqlitefs app start {dir}");
+}
+
 void fsd_find_application_down(struct fsd_inquiry *q)
 {
 	const json_t *s = q->status;
@@ -32,6 +42,8 @@ void fsd_find_application_down(struct fsd_inquiry *q)
 	if (!is_down(s))
 		return;
 	entry = fsd_found(q, NULL, "%s", q->row->summary);
+	FSD_EACH(report, fsd_at(s, "application"))
+		advise_start_if_stopped(q, entry, report);
 	if (count_in_state(s, "starting"))
 		fsd_found_remedy(
 			q, entry,
@@ -79,10 +91,14 @@ void fsd_find_restore_unfinished(struct fsd_inquiry *q)
 void fsd_find_application_failed(struct fsd_inquiry *q)
 {
 	FSD_EACH(report, fsd_at(q->status, "application"))
-		if (fsd_says_at(report, "state", "failed"))
-			fsd_found(q, report, "the application has failed on %s (%s)",
-				  fsd_text_at(report, "address"),
-				  fsd_text_at(report, "last_failure"));
+		if (fsd_says_at(report, "state", "failed")) {
+			json_t *entry =
+				fsd_found(q, report, "the application has failed on %s (%s)",
+					  fsd_text_at(report, "address"),
+					  fsd_text_at(report, "last_failure"));
+
+			advise_start_if_stopped(q, entry, report);
+		}
 }
 
 static bool is_voting_server(const json_t *status, const json_t *member)

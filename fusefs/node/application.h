@@ -27,6 +27,7 @@ enum fsd_failover {
 #define FSD_APP_VALID_MS 5000	     /* how long a report counts */
 #define FSD_APP_START_MAX_MS 3600000 /* the default limit of a start that makes progress */
 #define FSD_APP_CAUSE_SIZE 33
+#define FSD_APP_CAUSE_OPERATOR "an operator has stopped it" /* other nodes compare this text */
 
 struct fsd_application_report {
 	enum fsd_application_state state;

@@ -183,7 +183,7 @@ static void report(struct run *r, enum fsd_application_state state)
 		yielded_ms ? (uint32_t)((now_ms - yielded_ms) / 1000) : UINT32_MAX;
 	sent = r->report;
 	if (is_paused(r))
-		snprintf(sent.cause, sizeof(sent.cause), "an operator has stopped it");
+		snprintf(sent.cause, sizeof(sent.cause), FSD_APP_CAUSE_OPERATOR);
 	else if (state == FSD_APP_FAILED && is_barred(r))
 		snprintf(sent.cause, sizeof(sent.cause), "its version may be outdated");
 	fsd_run_report(&r->reporter, &sent, is_stopping ? r->options->grace_ms : 0);

@@ -128,6 +128,9 @@ class Site:
         self.operate("stop")
         assert self.wait_state("failed")["last_failure"] == "an operator has stopped it"
         assert not self.is_running()
+        conditions = json.loads(self.sh(f"dqlitefs status {MOUNT} --json"))["conditions"]
+        commands = {entry["name"]: entry["command"] for entry in conditions}
+        assert commands["application-down"] == commands["application-failed"] == f"dqlitefs app start {MOUNT}"
         self.operate("start")
         assert self.wait_instance(count + 2)["failures"] == 0
         self.operate("stop")
