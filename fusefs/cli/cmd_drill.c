@@ -576,7 +576,9 @@ static void print_pass(const struct drill *d)
 		       FSD_SHELL_WORD(text_of(d->from, "address")));
 	/* The reports of `run` do not tell whether it has a health check. */
 	puts("checked: that it has started, and that its --health command passes, if it has one");
-	if (!d->address_count)
+	if (d->address_count)
+		puts("not checked: that clients reach it there, so try that from another computer");
+	else
 		puts("not checked: that clients find it, as this machine has no floating address");
 }
 
