@@ -46,9 +46,9 @@
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
 #define QUESTION_BYTES 30000 /* the daemon takes no request above 32 KiB */
-#define NO_MOUNT_ADVICE                                                                         \
-	"a backup goes into a mount, so run 'dqlitefs mount' first; to look at its files, run " \
-	"'mkdir -p DIR' and 'tar -xf FILE -C DIR'"
+#define NO_MOUNT_ADVICE                                                                     \
+	"a backup goes into a mount, so check the path, or run 'dqlitefs mount' first; to " \
+	"look at its files, run 'mkdir -p DIR' and 'tar -xf FILE -C DIR'"
 
 /* What the first pass keeps of an entry. */
 struct member {

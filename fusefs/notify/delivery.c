@@ -11,6 +11,7 @@
 
 #define LOOK_MS 20
 #define EXIT_NOT_RUN 126
+#define EXIT_NOT_FOUND 127
 
 static const char *part(const json_t *message, const char *key)
 {
@@ -71,6 +72,7 @@ bool fsd_notify_deliver(const char *command, const json_t *message, uint64_t tim
 	else if (WIFSIGNALED(status))
 		snprintf(error, FSD_NOTIFY_ERROR_SIZE, "was killed by signal %d", WTERMSIG(status));
 	else if (WEXITSTATUS(status))
-		snprintf(error, FSD_NOTIFY_ERROR_SIZE, "exited with %d", WEXITSTATUS(status));
+		snprintf(error, FSD_NOTIFY_ERROR_SIZE, "exited with %d%s", WEXITSTATUS(status),
+			 WEXITSTATUS(status) == EXIT_NOT_FOUND ? " (command not found)" : "");
 	return !error[0];
 }

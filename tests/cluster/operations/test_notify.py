@@ -46,10 +46,10 @@ def test_dead_leader_and_its_return_are_told(cluster, tmp_path, soak):
 def test_failed_command_is_a_condition_and_another_machine_sends(cluster, tmp_path):
     inbox, (first, second, third) = tmp_path / "inbox", cluster.nodes
     third.kill9()
-    start_notifier(first, f"test -e {tmp_path}/mended", "--delay=1")
+    start_notifier(first, f"test -e {tmp_path}/mended || no-such-mailer", "--delay=1")
     seen_everywhere([first, second], "notify-failed", "notifier-stopped")
     result = send_test(first)
-    assert (result.code, "exited with 1" in result.err) == (1, True), result
+    assert (result.code, "exited with 127 (command not found)" in result.err) == (1, True), result
     start_notifier(second, appends_to(inbox), "--delay=1")
     wait_message(inbox, lambda message: {"member-gone", "notify-failed"} <= names_in(message))
     (tmp_path / "mended").touch()
