@@ -32,7 +32,10 @@ bool fsd_bare_fits(const struct fsd_job *job)
 
 	if (fsd_job_is_single(job))
 		return fsd_setup_fail(
-			"check the path %s, or name the application that uses it with --service, --container or --compose; on a further machine, give --join; for only the mount, give --mode=all",
+			"%sname the application that uses %s with --service, --container or --compose; on a further machine, give --join; for only the mount, give --mode=all",
+			fsd_setup_exists(job->mountpoint)
+				? ""
+				: "no such directory: correct the path, or ",
 			job->mountpoint);
 	for (size_t i = 0; i < sizeof(unused) / sizeof(unused[0]); i++)
 		if (job->plan.of[unused[i]])

@@ -97,7 +97,7 @@ static bool check_data(struct fsd_job *job)
 				      "give --data another directory",
 				      data, job->mountpoint);
 	/* Setup makes the parents of the mount point, and the node those of its default. */
-	if (job->plan.of[FSD_PLAN_DATA] && !fsd_setup_exists(parent) &&
+	if (job->plan.of[FSD_PLAN_DATA] && access(parent, F_OK) &&
 	    !fsd_path_within(job->mountpoint, parent))
 		return fsd_setup_fail("--data %s needs the directory %s: make it with mkdir -p, or "
 				      "mount the disk that holds it",

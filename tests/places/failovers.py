@@ -87,7 +87,7 @@ class Site:
     # ---- Events. Each is given the machine that serves.
 
     def drill(self, leader):
-        assert "not checked: that clients" in leader.sh(f"dqlitefs drill {DIRECTORY}")
+        assert "not checked: that clients reach it" in leader.sh(f"dqlitefs drill {DIRECTORY}")
         assert not users_of_fossil(leader)
 
     def kill_daemon(self, leader):

@@ -143,12 +143,21 @@ def test_named_machines_get_the_data_directory(apps):
 def test_each_machine_follows_its_own_link_to_the_data_directory(apps):
     first, link = apps[0], f"/srv/{apps[0].name}-secure"
     for app in apps:
+        app.machine.sh(f"ln -s {link}-{app.machine} {link}")
+    for app in apps:
         refused(first.setup(f"--service {first.name} --data {link}/data --machine m2,m3"), "mount the disk")
         assert not first.is_mounted()
-        app.machine.sh(f"mkdir {link}-{app.machine}; ln -s {link}-{app.machine} {link}")
+        app.machine.sh(f"mkdir {link}-{app.machine}")
     first.set_up(f"--data {link}/data --machine m2,m3")
     for app in apps:
         assert app.machine.sh(f"find {link}-{app.machine} -name app.db")
+
+
+def test_data_directory_may_lie_beside_a_mount_point_that_setup_makes(machines, apps):
+    machines[0].sh("mkdir -p /srv/new/app")
+    machines[0].sh("dqlitefs setup /srv/new/app --mode=all --data /srv/new/data --machine m2,m3")
+    assert machines[2].sh("findmnt -no SOURCE /srv/new/app") == "/srv/new/data"
+    assert "no such directory" in machines[0].run("dqlitefs setup /srv/new/ap --archive-keep 3").err
 
 
 def test_finishing_passes_on_no_data_directory_that_the_command_lacked(apps):
