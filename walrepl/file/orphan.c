@@ -52,8 +52,15 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	}
 	if (!internal && wrep_orphan_expire(f))
 		return -ESTALE; /* in a copy of the directory, it would undo later commits */
-	if (!wrep_local_name(f, name) || !sqlite_opens_orphan(f, name, flags, op->tid))
+	if (!wrep_local_name(f, name))
 		return wrep_local_open(f, flags, internal);
+	if (!sqlite_opens_orphan(f, name, flags, op->tid)) {
+		const int rc = !internal && wrep_orphan_is_left(f)
+				       ? wrep_undecided_admit_wal(f->w, name, flags)
+				       : 0;
+
+		return rc ? rc : wrep_local_open(f, flags, internal);
+	}
 	if (flags & O_TRUNC)
 		wrep_local_unlink(f, NULL);
 	else

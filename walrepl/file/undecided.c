@@ -322,8 +322,9 @@ int wrep_undecided_admit_wal(struct wrep *w, const char *name, int flags)
 	    wrep_name_is_for_local(w, name) || !may_be_database(w, base))
 		return 0;
 	/* With --files=local, other programs may use such a name for a file of their own. */
-	is_orphan =
-		wrep_local_find(w, base, &f) ? !w->config.all_local : wrep_local_is_undecided(f);
+	is_orphan = wrep_local_find(w, base, &f)
+			    ? !w->config.all_local || wrep_previous_is_open(w, base)
+			    : wrep_local_is_undecided(f);
 	wrep_file_unref(f);
 	if (!is_orphan)
 		return 0;

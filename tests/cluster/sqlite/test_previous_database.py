@@ -126,6 +126,32 @@ def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(worksp
     assert outcomes == ["unable to open database file"]
 
 
+@pytest.mark.parametrize("files", ["replicate", "local"])
+@pytest.mark.parametrize("change", ["removed", "renamed"])
+def test_new_connection_commits_nothing_into_the_wal_that_its_database_has_left(workspace, gate, change, files):
+    """The change falls between SQLite's look at the file and its open of the -wal."""
+    node = Cluster(workspace, 1, options=(f"--files={files}",)).start().wait_follows()
+    sql(node, "a.db", "PRAGMA journal_mode=WAL;" + TWO_TABLES)
+    script = """
+        old.execute("UPDATE u SET v = 2")
+        writer = threading.Thread(target=attempt, args=(connect(), "PRAGMA user_version=7"))
+        writer.start()
+        with open(os.environ["KILL_WAITS"], "w"):
+            pause()
+        writer.join()
+        """
+    process = start_until_pause(node, script, {**gate, "KILL_SUFFIX": "-wal", "KILL_N": "2"})
+    assert "a.db-wal" in os.listdir(node.mnt)
+    if change == "removed":
+        os.unlink(node.path("a.db"))
+    else:
+        os.rename(node.path("a.db"), node.path("b.db"))
+
+    assert finish(process) == ["unable to open database file"]
+    sql(node, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE fresh(x)")
+    assert sql(node, "a.db", "SELECT name FROM sqlite_schema") == "fresh"
+
+
 @pytest.mark.soak(unless=["node-removed", "cluster-replaced"])
 @pytest.mark.parametrize("change", ["removed", "replaced"])
 @pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
