@@ -83,6 +83,13 @@ def test_full_disk_of_the_leader_makes_no_other_node_stale():
 def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
     status, output = simulate("--seed", 7501486)
     assert status == 0, output
+    status, output = simulate("--seed", 1218887192, "--set", "cluster-locks=1")  # the attempt fails
+    assert status == 0, output
+
+
+def test_first_rename_may_report_a_write_that_a_restart_has_lost():
+    status, output = simulate("--seed", 1218886087)
+    assert status == 0, output
 
 
 def test_write_succeeds_if_a_removal_overtakes_its_commit():

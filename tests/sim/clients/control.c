@@ -8,7 +8,7 @@
 
 #define TRANSFER_MS 300
 
-/* The time for which a backup has paused the databases of a mount. */
+/* The time for which a backup has paused the databases of a mount, or has tried to. */
 struct pause {
 	struct pause *older;
 	const struct mount *mount;
@@ -17,12 +17,13 @@ struct pause {
 
 static struct pause *last_pause;
 
-static void note_pause(uint64_t ticket, uint64_t ns)
+static struct pause *note_pause(uint64_t ticket, uint64_t ns)
 {
 	struct pause *p = sim_alloc(sizeof(*p));
 
 	*p = (struct pause){last_pause, process_self()->mount, ticket, sim_now(), sim_now() + ns};
 	last_pause = p;
+	return p;
 }
 
 static bool was_paused(uint64_t at, const struct sim_node *ignored)
@@ -50,10 +51,13 @@ static struct wrep *control(void)
 
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
 {
+	struct wrep *w = control();
+	struct pause *attempt = note_pause(0, patience_ms * SIM_MS);
 	struct wrep_quiesced quiesced = {0};
 	int rv;
 
-	rv = wrep_quiesce(control(), patience_ms, lasts_ms, &quiesced);
+	rv = wrep_quiesce(w, patience_ms, lasts_ms, &quiesced);
+	attempt->until = MIN(attempt->until, sim_now());
 	sim_trace("quiesce for %u ms: %d", lasts_ms, rv);
 	*ticket = quiesced.ticket;
 	if (!rv)

@@ -40,6 +40,8 @@ struct tree {
 	struct change last, proposed;	 /* that led to `now`, and to `next` */
 	const struct sim_node *proposer; /* of `next` */
 	unsigned proposer_life;
+	bool is_renaming; /* the proposed change is a rename */
+	unsigned unfinished_writes[SIM_NODES_MAX];
 };
 
 static struct tree trees[TREES_MAX];
@@ -200,9 +202,21 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
+	t->is_renaming = false;
 	t->proposer = process_node();
 	t->proposer_life = t->proposer->life;
 	change_begin(&t->proposed);
+}
+
+/* The first rename of a file fails if a restart has lost its writes (docs/reference/differences.md). */
+static bool reports_lost_write(struct tree *t, int rv)
+{
+	unsigned *lost = &t->unfinished_writes[process_node()->index];
+
+	if (rv != -EIO || !t->is_renaming || !*lost || process_node()->life < 2)
+		return false;
+	--*lost;
+	return true;
 }
 
 static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
@@ -210,7 +224,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 	struct entry found;
 
 	t->is_undecided = outcome_of_errno(rv) == OUTCOME_UNKNOWN;
-	if (t->is_undecided || rv == -EROFS)
+	if ((t->is_undecided || rv == -EROFS) && !reports_lost_write(t, rv))
 		expect_no_error(t->paths[name], strerror(-rv));
 	if (rv)
 		return rv;
@@ -227,10 +241,18 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 	return 0;
 }
 
+static void propose_write(struct tree *t, unsigned name)
+{
+	t->next.entries[name].has_any_content = true;
+	t->unfinished_writes[process_node()->index]++;
+	propose(t, true);
+}
+
 /* A write that fails may leave any part of itself. */
 static int conclude_write(struct tree *t, unsigned name, int rv)
 {
 	t->next.entries[name].has_any_content = rv != 0;
+	t->unfinished_writes[process_node()->index] -= !rv;
 	rv = conclude(t, name, true, rv);
 	t->is_undecided = rv != 0;
 	return rv;
@@ -259,8 +281,7 @@ static int write_file(struct tree *t, unsigned name)
 	if (!e->kind)
 		*e = (struct entry){.kind = KIND_FILE, .mode = 0644};
 	e->content = random_content();
-	e->has_any_content = true;
-	propose(t, true);
+	propose_write(t, name);
 	return conclude_write(t, name, copy_file(t->paths[name], e->content, NULL));
 }
 
@@ -288,8 +309,7 @@ static int patch_file(struct tree *t, unsigned name)
 	part = bytes_pattern(sim_random(), 1 + random_size());
 	e->content = resized(e->content, MAX(e->content.len, off + part.len));
 	memcpy(e->content.data + off, part.data, part.len);
-	e->has_any_content = true;
-	propose(t, true);
+	propose_write(t, name);
 	rv = write_all(fd, part, off);
 	if (!rv && sim_one_in(4)) {
 		e->content = resized(e->content, sim_below(e->content.len + 100));
@@ -361,6 +381,7 @@ static int rename_name(struct tree *t, unsigned from)
 		t->next.entries[from + i] = (struct entry){0};
 	}
 	propose(t, is_valid);
+	t->is_renaming = true;
 	return conclude(t, to, is_valid, sys_rename(t->paths[from], t->paths[to], flags));
 }
 
