@@ -427,6 +427,7 @@ static bool await_application(struct drill *d)
 	char timeout[FSD_QUANTITY_SIZE], line[FSD_SHOWN_SIZE];
 	bool has_left =
 		false; /* the first leader's report says "running" until its `run` has noticed */
+	bool tells_of_wait = !d->prints_json;
 
 	if (!d->has_timeout)
 		d->timeout_ms += elapsed_ms(d);
@@ -464,6 +465,12 @@ static bool await_application(struct drill *d)
 					   : "the application was not healthy on %s within %s",
 				text_of(d->down_ms ? d->from : d->to, "address"), timeout);
 			return false;
+		}
+		if (tells_of_wait && !d->down_ms &&
+		    elapsed_ms(d) >= fsd_number_of(d->handover_ms) + SLOW_FROM_MS) {
+			puts("waiting for the application to start, and for its --health command");
+			fflush(stdout);
+			tells_of_wait = false;
 		}
 		usleep((elapsed_ms(d) < SLOW_FROM_MS ? LOOK_MS : SLOW_LOOK_MS) * 1000);
 	}
@@ -520,14 +527,32 @@ static void explain_way_back(struct drill *d)
 		FSD_SHELL_WORD(text_of(d->from, "address")));
 }
 
+static void renew_proofs(struct drill *d)
+{
+	json_decref(fsd_query_ask(&d->query, json_pack("{s:s}", "command", "prove")));
+}
+
+/* Only a running instance shows which databases its configuration names. */
+static bool check_state_of_new_instance(struct drill *d)
+{
+	if (d->left_behind)
+		return true;
+	renew_proofs(d);
+	if (!refresh(d, true))
+		return false;
+	fsd_conditions_judge(d->status, d->query.mount.mountpoint);
+	warn_of_undecided_state(d);
+	return true;
+}
+
 static enum result perform(struct drill *d)
 {
 	if (d->query.uses_control) /* before the choice, and not as part of the downtime */
-		json_decref(fsd_query_ask(&d->query, json_pack("{s:s}", "command", "prove")));
+		renew_proofs(d);
 	if (!prepare(d))
 		return REFUSED;
 	if (transfer(d)) {
-		if (await_application(d) && await_addresses(d))
+		if (await_application(d) && await_addresses(d) && check_state_of_new_instance(d))
 			return PASSED;
 	} else {
 		json_decref(d->status);
@@ -571,7 +596,7 @@ static void print_pass(const struct drill *d)
 	for (size_t i = 0; i < d->address_count; i++)
 		printf("the floating address %s has moved too\n", d->addresses[i].text);
 	if (d->left_behind)
-		printf("to move back to that data, run: dqlitefs transfer %s --to %s\n",
+		printf("to move back, run: dqlitefs transfer %s --to %s\n",
 		       FSD_SHELL_WORD(d->query.mount.mountpoint),
 		       FSD_SHELL_WORD(text_of(d->from, "address")));
 	/* The reports of `run` do not tell whether it has a health check. */

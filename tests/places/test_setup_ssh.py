@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from small_app import App, machines_for_setup, refused, stop_all, wait
+from small_app import DATA, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
@@ -122,6 +122,15 @@ def test_search_for_closed_databases_that_finds_too_many_says_so(apps):
     m.write(f"{many}/find", f"#!/bin/sh\nstat -c %s%n {many}/site*\n")
     printed = m.sh(f"chmod +x {many}/find; PATH={many}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
     assert "found too many" in printed
+
+
+def test_drill_notices_a_standby_that_is_configured_for_another_database(apps):
+    first, second, _ = apps
+    local = f"/srv/{first.name}-local"
+    first.set_up("--machine m2,m3 --health 'ls -l /proc/$(pgrep -n sqlite3)/fd | grep -q app.db-wal'")
+    second.machine.sh(f"mkdir {local}; cd {local}\n{DATA}echo {local} >/srv/{first.name}.sh.directory")
+    drill = first.machine.run(f"dqlitefs drill {first.quoted} --to {second.status()['address']}")
+    assert "WITHOUT some of its data" in drill.out and f"{local}/app.db" in drill.err, drill
 
 
 def test_named_machines_get_the_data_directory(apps):
