@@ -11,6 +11,7 @@
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/permission.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -42,6 +43,17 @@ static bool sqlite_opens_orphan(struct wrep_file *f, const char *name, int flags
 	return is_user;
 }
 
+/* A connection to a removed database would commit into this local file. 0 or -EISDIR. */
+static int admit_beside_previous(struct wrep *w, const char *name, int flags)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	if (!wrep_names_split(name, &kind, base) || !wrep_previous_is_open(w, base))
+		return 0;
+	return wrep_undecided_admit_wal(w, name, flags);
+}
+
 int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
 	char name[WREP_PATH_MAX + 1];
@@ -55,9 +67,7 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	if (!wrep_local_name(f, name))
 		return wrep_local_open(f, flags, internal);
 	if (!sqlite_opens_orphan(f, name, flags, op->tid)) {
-		const int rc = !internal && wrep_orphan_is_left(f)
-				       ? wrep_undecided_admit_wal(f->w, name, flags)
-				       : 0;
+		const int rc = internal ? 0 : admit_beside_previous(f->w, name, flags);
 
 		return rc ? rc : wrep_local_open(f, flags, internal);
 	}

@@ -836,13 +836,6 @@ bool wrep_orphan_is_played(struct wrep_file *f)
 	return is_in(f->local, WREP_ORPHAN_PLAYED) && !f->local->is_gone;
 }
 
-bool wrep_orphan_is_left(struct wrep_file *f)
-{
-	LOCK_SCOPE(f->w->locals->lock);
-
-	return is_in(f->local, WREP_ORPHAN_LEFT);
-}
-
 uint64_t wrep_orphan_played_index(struct wrep_file *f)
 {
 	LOCK_SCOPE(f->w->locals->lock);

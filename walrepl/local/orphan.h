@@ -89,8 +89,6 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
 /* Entry `index` has committed that. Returns 0, or -EIO if a restart may find them orphaned again. */
 int wrep_orphans_played(struct wrep_db *db, uint64_t index) REQUIRES(db->lock);
 bool wrep_orphan_is_played(struct wrep_file *f);
-/* Has a removed or renamed database left it? */
-bool wrep_orphan_is_left(struct wrep_file *f);
 /* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
 /* The same for the side file that waits beside the name `db`. */
