@@ -40,8 +40,8 @@ struct tree {
 	struct change last, proposed;	 /* that led to `now`, and to `next` */
 	const struct sim_node *proposer; /* of `next` */
 	unsigned proposer_life;
-	bool is_renaming; /* the proposed change is a rename */
-	unsigned unfinished_writes[SIM_NODES_MAX];
+	unsigned unfinished_in[SIM_NODES_MAX]
+			      [NAMES]; /* the life in which a write began, until it succeeds */
 };
 
 static struct tree trees[TREES_MAX];
@@ -202,21 +202,9 @@ static void propose(struct tree *t, bool is_valid)
 	if (!is_valid)
 		t->next = t->now;
 	t->is_undecided = true;
-	t->is_renaming = false;
 	t->proposer = process_node();
 	t->proposer_life = t->proposer->life;
 	change_begin(&t->proposed);
-}
-
-/* The first rename of a file fails if a restart has lost its writes (docs/reference/differences.md). */
-static bool reports_lost_write(struct tree *t, int rv)
-{
-	unsigned *lost = &t->unfinished_writes[process_node()->index];
-
-	if (rv != -EIO || !t->is_renaming || !*lost || process_node()->life < 2)
-		return false;
-	--*lost;
-	return true;
 }
 
 static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
@@ -224,7 +212,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 	struct entry found;
 
 	t->is_undecided = outcome_of_errno(rv) == OUTCOME_UNKNOWN;
-	if ((t->is_undecided || rv == -EROFS) && !reports_lost_write(t, rv))
+	if (t->is_undecided || rv == -EROFS)
 		expect_no_error(t->paths[name], strerror(-rv));
 	if (rv)
 		return rv;
@@ -244,7 +232,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 static void propose_write(struct tree *t, unsigned name)
 {
 	t->next.entries[name].has_any_content = true;
-	t->unfinished_writes[process_node()->index]++;
+	t->unfinished_in[process_node()->index][name] = process_node()->life;
 	propose(t, true);
 }
 
@@ -252,7 +240,8 @@ static void propose_write(struct tree *t, unsigned name)
 static int conclude_write(struct tree *t, unsigned name, int rv)
 {
 	t->next.entries[name].has_any_content = rv != 0;
-	t->unfinished_writes[process_node()->index] -= !rv;
+	for (unsigned node = 0; !rv && node < SIM_NODES_MAX; node++)
+		t->unfinished_in[node][name] = 0;
 	rv = conclude(t, name, true, rv);
 	t->is_undecided = rv != 0;
 	return rv;
@@ -365,6 +354,20 @@ static int make_link(struct tree *t, unsigned name)
 	return conclude(t, name, is_valid, sys_symlink(target, t->paths[name]));
 }
 
+/* The first rename of a file fails if a restart has lost its writes (docs/reference/differences.md). */
+static bool take_lost_writes(struct tree *t, unsigned first, unsigned count)
+{
+	unsigned *lives = t->unfinished_in[process_node()->index];
+	bool has_any = false;
+
+	for (unsigned name = first; name < first + count; name++)
+		if (lives[name] && lives[name] < process_node()->life) {
+			lives[name] = 0;
+			has_any = true;
+		}
+	return has_any;
+}
+
 static int rename_name(struct tree *t, unsigned from)
 {
 	const bool is_dir = t->now.entries[from].kind == KIND_DIR;
@@ -373,6 +376,7 @@ static int rename_name(struct tree *t, unsigned from)
 	const enum kind victim = t->now.entries[to].kind;
 	const bool is_valid = can_exist(&t->now, to) && !has_children(&t->now, to) &&
 			      (!victim || (!flags && is_dir == (victim == KIND_DIR)));
+	int rv;
 
 	if (from == to || !t->now.entries[from].kind)
 		return -EINVAL;
@@ -381,8 +385,10 @@ static int rename_name(struct tree *t, unsigned from)
 		t->next.entries[from + i] = (struct entry){0};
 	}
 	propose(t, is_valid);
-	t->is_renaming = true;
-	return conclude(t, to, is_valid, sys_rename(t->paths[from], t->paths[to], flags));
+	rv = sys_rename(t->paths[from], t->paths[to], flags);
+	if (rv == -EIO && take_lost_writes(t, from, is_dir ? GROUP : 1))
+		return rv;
+	return conclude(t, to, is_valid, rv);
 }
 
 /* Each mode differs from the recent ones: a node that already shows a mode reports success without a commit. */
