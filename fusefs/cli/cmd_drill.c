@@ -124,11 +124,16 @@ static json_t *ask(struct drill *d, json_t *request)
 	return NULL;
 }
 
+static json_t *ask_status(struct drill *d, bool asks_members)
+{
+	return ask(d, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1, "ask",
+				(int)asks_members));
+}
+
 static bool refresh(struct drill *d, bool asks_members)
 {
 	json_decref(d->status);
-	d->status = ask(d, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1, "ask",
-				     (int)asks_members));
+	d->status = ask_status(d, asks_members);
 	return d->status;
 }
 
@@ -303,14 +308,14 @@ static json_t *await_choice(struct drill *d)
 	}
 }
 
-static void warn_of_undecided_state(struct drill *d)
+static void warn_of_undecided_state(struct drill *d, const json_t *status)
 {
-	const json_t *entry = fsd_conditions_find(d->status, "state-undecided", NULL);
+	const json_t *entry = fsd_conditions_find(status, "state-undecided", NULL);
 	char line[FSD_SHOWN_SIZE];
 
 	d->left_behind = json_incref(json_object_get(entry, "message"));
 	if (entry)
-		fsd_complain("warning: %s", fsd_condition_line(d->status, entry, line));
+		fsd_complain("warning: %s", fsd_condition_line(status, entry, line));
 }
 
 static bool prepare(struct drill *d)
@@ -338,7 +343,7 @@ static bool prepare(struct drill *d)
 						fsd_conditions_failure(d->status,
 								       FSD_CHECK_CLUSTER),
 						line));
-	warn_of_undecided_state(d);
+	warn_of_undecided_state(d, d->status);
 	d->failures = fsd_client_number(report_of(d, d->to), "failures");
 	return true;
 }
@@ -533,16 +538,21 @@ static void renew_proofs(struct drill *d)
 }
 
 /* Only a running instance shows which databases its configuration names. */
-static bool check_state_of_new_instance(struct drill *d)
+static void check_state_of_new_instance(struct drill *d)
 {
+	json_auto_t *status = NULL;
+
 	if (d->left_behind)
-		return true;
+		return;
 	renew_proofs(d);
-	if (!refresh(d, true))
-		return false;
-	fsd_conditions_judge(d->status, d->query.mount.mountpoint);
-	warn_of_undecided_state(d);
-	return true;
+	status = ask_status(d, true);
+	if (!status) {
+		fsd_complain("warning: the new instance's databases are not checked: %s",
+			     d->reason);
+		return;
+	}
+	fsd_conditions_judge(status, d->query.mount.mountpoint);
+	warn_of_undecided_state(d, status);
 }
 
 static enum result perform(struct drill *d)
@@ -552,8 +562,10 @@ static enum result perform(struct drill *d)
 	if (!prepare(d))
 		return REFUSED;
 	if (transfer(d)) {
-		if (await_application(d) && await_addresses(d) && check_state_of_new_instance(d))
+		if (await_application(d) && await_addresses(d)) {
+			check_state_of_new_instance(d);
 			return PASSED;
+		}
 	} else {
 		json_decref(d->status);
 		d->status = fsd_query_ask(&d->query, fsd_client_brief_status());
