@@ -451,7 +451,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary =
 		 "the application has a volume, directory or database that is not replicated, and nobody has chosen to leave it",
 	 .remedy =
-		 "run setup on the machine with the current data, which asks whether to replicate or leave each; in a script, add --volume, --directory or --leave",
+		 "run setup on the machine with the current data, which asks whether to replicate or leave each; in a script, add --volume, --directory or --leave; if a wrong configuration has made a stray database, correct that, and move the file away",
 	 .command = "dqlitefs setup {dir}"},
 	{.name = "unit-disabled",
 	 .find = fsd_find_unit_disabled,
