@@ -157,7 +157,7 @@ class Soak(Run):
 
     def summary(self) -> str:
         """Lines that end with "N of M suites are current"."""
-        current = [suite for suite in self.suites if self.is_current(suite)]
+        current = [suite for suite in self.suites if self.ledger.path and self.is_current(suite)]
         worked = sum(self.entry(suite).processor_seconds for suite in current)
         lines = [f"the current suites took {worked:.0f} s of processor time"]
         if skipping := [suite.name for suite in current if self.entry(suite).skipped]:

@@ -96,7 +96,7 @@ def test_failed_build_a_part_or_other_switches_make_no_suite_current(tree):
     write(tree, "tests/compat/programs.py", "raise SystemExit(1)")
     assert soak(tree) == (1, "0 of 1", [])
     write(tree, "tests/compat/programs.py", "")
-    assert soak(tree, "-k", "a1")[2] == ["a1"]
+    assert soak(tree, "-k", "a1") == (0, "0 of 1", ["a1"])
     assert soak(tree, "--locks=cluster")[2] == ["a1", "a2"]
     assert soak(tree) == (0, "1 of 1", ["a1", "a2"])
 
