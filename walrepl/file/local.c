@@ -6,6 +6,7 @@
 #include "apply/fence.h"
 #include "base/phase.h"
 #include "base/report.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "file/ops.h"
 #include "kind/role.h"
@@ -224,6 +225,19 @@ static const struct wrep_file_ops placeholder_ops = {
 
 /* ---- an orphaned side file: its close may play it into its database (orphan.c) ----------------- */
 
+static int orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+{
+	char name[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+	int rc = wrep_orphan_admit_open(f, flags, internal, op);
+
+	/* A connection to a removed database would commit into this local file. */
+	if (!rc && !internal && wrep_local_name(f, name) && wrep_names_split(name, &kind, base) &&
+	    wrep_previous_is_open(f->w, base))
+		rc = wrep_undecided_admit_wal(f->w, name, flags);
+	return rc ? rc : wrep_local_open(f, flags, internal);
+}
+
 /* The kernel does not know the size of a file that looks empty. */
 static int orphan_write(const struct wrep_write *w)
 {
@@ -233,7 +247,7 @@ static int orphan_write(const struct wrep_write *w)
 }
 
 static const struct wrep_file_ops orphan_ops = {
-	.open = wrep_orphan_open,
+	.open = orphan_open,
 	.write = orphan_write,
 	.truncate = local_truncate,
 	.setattr = local_setattr,

@@ -11,7 +11,6 @@
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/permission.h"
-#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/file.h"
@@ -43,18 +42,7 @@ static bool sqlite_opens_orphan(struct wrep_file *f, const char *name, int flags
 	return is_user;
 }
 
-/* A connection to a removed database would commit into this local file. 0 or -EISDIR. */
-static int admit_beside_previous(struct wrep *w, const char *name, int flags)
-{
-	char base[WREP_PATH_MAX + 1];
-	enum wrep_kind kind;
-
-	if (!wrep_names_split(name, &kind, base) || !wrep_previous_is_open(w, base))
-		return 0;
-	return wrep_undecided_admit_wal(w, name, flags);
-}
-
-int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
+int wrep_orphan_admit_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
 	char name[WREP_PATH_MAX + 1];
 
@@ -64,13 +52,8 @@ int wrep_orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_
 	}
 	if (!internal && wrep_orphan_expire(f))
 		return -ESTALE; /* in a copy of the directory, it would undo later commits */
-	if (!wrep_local_name(f, name))
-		return wrep_local_open(f, flags, internal);
-	if (!sqlite_opens_orphan(f, name, flags, op->tid)) {
-		const int rc = internal ? 0 : admit_beside_previous(f->w, name, flags);
-
-		return rc ? rc : wrep_local_open(f, flags, internal);
-	}
+	if (!wrep_local_name(f, name) || !sqlite_opens_orphan(f, name, flags, op->tid))
+		return 0;
 	if (flags & O_TRUNC)
 		wrep_local_unlink(f, NULL);
 	else
