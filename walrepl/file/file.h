@@ -135,7 +135,7 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
 
-/* As wrep_file_open(). -ESTALE: the file is played, and a program that may be SQLite must not see it. */
+/* May `f` be opened? 0; -ESTALE: the file is played, and a program that may be SQLite must not see it. */
 int wrep_orphan_admit_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
 /* As wrep_file_flush(). */
 int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
