@@ -326,6 +326,10 @@ int fsd_cmd_setup(int argc, char **argv)
 					      : fsd_setup_text("%s", optarg);
 		else if (c == FSD_OPT_FORCE)
 			r.is_forced = true;
+		else if (c == FSD_OPT_VERBOSE)
+			r.is_verbose = true;
+		else if (c == FSD_OPT_JSON)
+			r.is_json = true;
 		else if (c == FSD_OPT_BIND)
 			only_binds = true;
 		else if (c == FSD_OPT_DIRECTORY ? !take_directory(&r, optarg)
