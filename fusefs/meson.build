@@ -17,6 +17,7 @@ fusefs_sources = files(
   'backup/destination.c',
   'backup/expiry.c',
   'backup/hard_links.c',
+  'backup/holes.c',
   'backup/import_export.c',
   'backup/inventory.c',
   'backup/lines.c',

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include "backup/holes.h"
 #include "backup/room.h"
 #include "client/cli.h"
 #include "copies.h"
@@ -140,22 +141,31 @@ int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool creat
 
 int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
 {
+	/* A mount recognizes a database and its side files by the way in which `cp` writes them. */
+	bool is_dense = e->path && wrep_is_transient_file(e->path);
 	const void *bytes;
 	uint64_t done = 0;
-	ssize_t len;
+	bool ends_with_hole = false;
+	ssize_t got;
 
 	assert(e->read); /* the entry is open */
-	while ((len = e->read(e, &bytes)) > 0) {
-		int rv = fsd_room_admit(fd, (uint64_t)len);
+	while ((got = e->read(e, &bytes)) > 0) {
+		const size_t len = (size_t)got;
+		size_t data_bytes;
+		int rv;
 
-		if (!rv)
-			rv = rlog_stream_write(fd, bytes, (size_t)len);
+		is_dense |= !done && fsd_bytes_are_database(bytes, got);
+		data_bytes = is_dense ? len : fsd_holes_data_bytes(bytes, len, done);
+		rv = data_bytes ? fsd_room_admit(fd, data_bytes) : 0;
+		if (!rv && data_bytes)
+			rv = (is_dense ? rlog_write_all : fsd_holes_write)(fd, bytes, len, done);
 		if (rv)
 			return rv;
-		done += (uint64_t)len;
+		ends_with_hole = data_bytes < len && !((const char *)bytes)[len - 1];
+		done += len;
 		fsd_progress_show(progress, done);
 	}
-	return (int)len;
+	return !got && ends_with_hole && ftruncate(fd, (off_t)done) ? -errno : (int)got;
 }
 
 /* A mount rolls back what it refused at the close, a moment later. If the outcome was unknown, the commit may still succeed,

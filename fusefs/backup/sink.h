@@ -38,7 +38,8 @@ int fsd_sink_time(const struct fsd_sink *to, struct timespec mtime);
 /* Opens a directory. A missing one is made with the owner and the mode in `st`. Returns a descriptor, or -errno. */
 int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
 
-/* Writes the rest of an open file to `fd`. `progress` may be NULL. 0 or -errno. */
+/* Writes an open file into the empty regular file `fd`, whose position stays. Blocks of zeros become holes, except in a database
+ * and its side files. `progress` may be NULL. 0 or -errno. */
 int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress);
 
 /* Gives the stored entry its extended attributes; with `overwrites`, it loses its others. A failure only gets a line. */
