@@ -22,6 +22,8 @@
 /* Cloned machines share the first ID, and containers may share the second. */
 #define IDENTITY "cat /etc/machine-id /proc/sys/kernel/random/boot_id | tr -dc 0-9a-f"
 #define GREET "sh -c 'echo " GREETING " $(id -u) $(" IDENTITY ") $SSH_CONNECTION'"
+#define IS_INSTALLED \
+	"sh -c 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin command -v dqlitefs'"
 
 bool fsd_ssh_is_destination(const char *text)
 {
@@ -108,13 +110,23 @@ static int call(struct fsd_ssh *ssh, const char *option, const char *command, co
 	return WIFEXITED(status) ? WEXITSTATUS(status) : SSH_FAILED;
 }
 
+static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *input,
+			fsd_ssh_line_fn *on_line)
+{
+	return !call(ssh, "-oControlMaster=no", fsd_setup_text("%s%s", ssh->sudo, command),
+		     ssh->password ? fsd_setup_text("%s\n%s", ssh->password, input) : input,
+		     on_line);
+}
+
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input,
 		 fsd_ssh_line_fn *on_line)
 {
-	return !call(ssh, "-oControlMaster=no",
-		     fsd_setup_text("%sdqlitefs %s", ssh->sudo, arguments),
-		     ssh->password ? fsd_setup_text("%s\n%s", ssh->password, input) : input,
-		     on_line);
+	return run_as_root(ssh, fsd_setup_text("dqlitefs %s", arguments), input, on_line);
+}
+
+bool fsd_ssh_read(struct fsd_ssh *ssh, const char *path)
+{
+	return run_as_root(ssh, fsd_setup_text("cat -- %s", fsd_setup_word(path)), "", NULL);
 }
 
 void fsd_ssh_close(struct fsd_ssh *ssh)
@@ -186,23 +198,46 @@ static bool log_in(struct fsd_ssh *ssh)
 	return false;
 }
 
-static bool find_program(struct fsd_ssh *ssh)
+/* Runs `command` as the user who has logged in. */
+static bool succeeds(const struct fsd_ssh *ssh, const char *command)
 {
-	for (unsigned asked = 0; !fsd_ssh_run(ssh, "--version", "", NULL); asked++) {
+	struct fsd_ssh trial = *ssh; /* a copy, so that the last errors stay */
+
+	return !call(&trial, "-oControlMaster=no", command, "", NULL);
+}
+
+/* Asks for sudo's password until `command` succeeds. Each sudo words its refusals differently, so any failure counts. */
+static bool become_root(struct fsd_ssh *ssh, const char *command)
+{
+	for (unsigned asked = 0; !run_as_root(ssh, command, "", NULL); asked++) {
 		const char *typed;
 
-		if (!ssh->sudo[0] || strstr(ssh->errors, "dqlitefs: command not found"))
-			return advise(ssh, "install the dqlitefs package there");
-		if (!strstr(ssh->errors, "password") || !isatty(STDIN_FILENO) ||
-		    asked == PASSWORD_ATTEMPTS)
-			return advise(
-				ssh,
-				"cannot become root: log in as root, or as a user who may use sudo; setup asks for a password only at a terminal");
+		if (!isatty(STDIN_FILENO) || asked == PASSWORD_ATTEMPTS ||
+		    !succeeds(ssh, "sh -c 'command -v sudo'"))
+			return false;
+		if (asked)
+			fputs(ssh->errors, stderr);
 		typed = getpass(fsd_setup_text("Password for sudo on %s: ", ssh->destination));
-		ssh->password = fsd_setup_text("%s", typed ? typed : "");
+		if (!typed || !typed[0])
+			return false;
+		ssh->password = fsd_setup_text("%s", typed);
 		ssh->sudo = "env LC_ALL=C sudo -k -S -p '' ";
 	}
 	return true;
+}
+
+static bool find_program(struct fsd_ssh *ssh)
+{
+	if (fsd_ssh_run(ssh, "--version", "", NULL))
+		return true;
+	/* sudo may allow no other program than ours. Where ours seems to be missing, its failure says nothing about sudo. */
+	if (ssh->sudo[0] &&
+	    !become_root(ssh, succeeds(ssh, IS_INSTALLED) ? "dqlitefs --version" : "true"))
+		return advise(
+			ssh,
+			"cannot become root: log in as root, or as a user who may use sudo; setup asks for a password only at a terminal");
+	return fsd_ssh_run(ssh, "--version", "", NULL) ||
+	       advise(ssh, "install the dqlitefs package there");
 }
 
 bool fsd_ssh_open(struct fsd_ssh *ssh)

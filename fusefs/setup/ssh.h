@@ -34,6 +34,9 @@ typedef void fsd_ssh_line_fn(const struct fsd_ssh *ssh, const char *line);
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input,
 		 fsd_ssh_line_fn *on_line);
 
+/* Reads the whole lines of a text file as root, into `output`. On failure, `errors` has the cause. */
+bool fsd_ssh_read(struct fsd_ssh *ssh, const char *path);
+
 /* Ends the connection, if there is one. */
 void fsd_ssh_close(struct fsd_ssh *ssh);
 
