@@ -54,6 +54,7 @@ walrepl_sources = files(
   'base/alarm.c',
   'base/array.c',
   'base/attr.c',
+  'base/holes.c',
   'base/io.c',
   'base/map.c',
   'base/phase.c',

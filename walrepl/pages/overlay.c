@@ -29,6 +29,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 #include "base/array.h"
+#include "base/holes.h"
 #include "pages/pagesum.h"
 
 #define UNIT_BYTES 512u
@@ -36,6 +37,7 @@
 #define COPY_BYTES (256u << 10)
 #define MEMORY_BYTES (64u << 10) /* more is on the disk */
 #define HASHED_BYTES 4096u	 /* the page size of regular files, and SQLite's default */
+#define PAGE_UNITS (HASHED_BYTES / UNIT_BYTES)
 #define RUN_PAGES_MIN 16u	 /* a shorter run gives way to a new one */
 
 struct wrep_overlay {
@@ -48,6 +50,9 @@ struct wrep_overlay {
 	uint64_t *written; /* a bit per unit */
 	size_t word_count;
 	uint64_t unit_count; /* of those that are written */
+	uint64_t page_count; /* of those of HASHED_BYTES with a written unit */
+	_Atomic uint64_t *claims; /* or NULL */
+	uint64_t claimed_bytes;	  /* its share of them */
 	bool is_shared;		   /* the temporary file must not change any more */
 	bool has_failed_read;
 	wrep_overlay_check *check; /* or NULL */
@@ -106,6 +111,23 @@ static int reserve_units(struct wrep_overlay *o, uint64_t units)
 	return 0;
 }
 
+/* How many pages have a written unit in this word of the bitmap. A page is one byte of it. */
+static uint64_t pages_in(uint64_t word)
+{
+	_Static_assert(PAGE_UNITS == 8, "a byte for each page");
+	word |= word >> 4;
+	word |= word >> 2;
+	word |= word >> 1;
+	return (uint64_t)__builtin_popcountll(word & UINT64_C(0x0101010101010101));
+}
+
+static void set_word(struct wrep_overlay *o, uint64_t word, uint64_t bits)
+{
+	o->unit_count += (uint64_t)(__builtin_popcountll(bits) - __builtin_popcountll(o->written[word]));
+	o->page_count += pages_in(bits) - pages_in(o->written[word]);
+	o->written[word] = bits;
+}
+
 static void mark_units(struct wrep_overlay *o, uint64_t first, uint64_t end)
 {
 	for (uint64_t unit = first; unit < end;) {
@@ -113,9 +135,7 @@ static void mark_units(struct wrep_overlay *o, uint64_t first, uint64_t end)
 		uint64_t count = WORD_BITS - bit < end - unit ? WORD_BITS - bit : end - unit;
 		uint64_t mask = count == WORD_BITS ? UINT64_MAX : (UINT64_C(1) << count) - 1;
 
-		mask = mask << bit & ~o->written[unit / WORD_BITS];
-		o->unit_count += (uint64_t)__builtin_popcountll(mask);
-		o->written[unit / WORD_BITS] |= mask;
+		set_word(o, unit / WORD_BITS, o->written[unit / WORD_BITS] | mask << bit);
 		unit += count;
 	}
 }
@@ -125,8 +145,8 @@ static void clear_units_from(struct wrep_overlay *o, uint64_t first)
 	uint64_t mask = ~((UINT64_C(1) << first % WORD_BITS) - 1);
 
 	for (uint64_t word = first / WORD_BITS; word < o->word_count; word++) {
-		o->unit_count -= (uint64_t)__builtin_popcountll(o->written[word] & mask);
-		o->written[word] &= ~mask;
+		if (o->written[word] & mask)
+			set_word(o, word, o->written[word] & ~mask);
 		mask = UINT64_MAX;
 	}
 }
@@ -265,6 +285,8 @@ void wrep_overlay_close(struct wrep_overlay *o)
 {
 	if (o == NULL)
 		return;
+	if (o->claims)
+		wrep_overlay_claim(o, o->claims, 0);
 	close(o->fd);
 	free(o->written);
 	free(o->run.hashes);
@@ -309,6 +331,34 @@ uint64_t wrep_overlay_bytes_with(const struct wrep_overlay *o, size_t len, uint6
 		units += unit - free_from;
 	}
 	return units * UNIT_BYTES;
+}
+
+bool wrep_overlay_holds_page(const struct wrep_overlay *o, uint64_t off)
+{
+	const uint64_t first = off / HASHED_BYTES * PAGE_UNITS;
+
+	return next_unit(o, first, first + PAGE_UNITS, true) < first + PAGE_UNITS;
+}
+
+uint64_t wrep_overlay_page_bytes_with(const struct wrep_overlay *o, size_t len, uint64_t off)
+{
+	uint64_t pages = o->page_count;
+
+	for (uint64_t at = off - off % HASHED_BYTES; len && at < off + len; at += HASHED_BYTES)
+		pages += !wrep_overlay_holds_page(o, at);
+	return pages * HASHED_BYTES;
+}
+
+void wrep_overlay_claim(struct wrep_overlay *o, _Atomic uint64_t *total, uint64_t bytes)
+{
+	atomic_fetch_add(total, bytes - o->claimed_bytes);
+	o->claims = total;
+	o->claimed_bytes = bytes;
+}
+
+uint64_t wrep_overlay_claimed_bytes(const struct wrep_overlay *o)
+{
+	return o->claimed_bytes;
 }
 
 /* Before a write of `len` bytes at `off`: does it still fit into memory? */
@@ -458,39 +508,21 @@ uint32_t wrep_overlay_next(const struct wrep_overlay *o, uint32_t page_size, uin
 
 	if (start >= o->size)
 		return 0;
+	if (start >= o->visible && start < cut_end && start / page_size < UINT32_MAX)
+		return (uint32_t)(start / page_size) + 1;
 	unit = next_unit(o, start / UNIT_BYTES, end_unit, true);
 	found = unit < end_unit ? unit * UNIT_BYTES : UINT64_MAX;
 	/* Cut off by a shrink and back by a growth: zeros where the database file has content. */
-	if (start < cut_end && o->visible < cut_end) {
-		uint64_t cut = start > o->visible ? start : o->visible;
-
-		if (cut < found)
-			found = cut;
-	}
+	if (start < o->visible && o->visible < cut_end && o->visible < found)
+		found = o->visible;
 	if (found == UINT64_MAX || found / page_size >= UINT32_MAX)
 		return 0;
 	return (uint32_t)(found / page_size) + 1;
 }
 
-/* Make [off, stop) of the database file zeros; a hole stays one. */
-static int zero_base(int base_fd, uint8_t *bytes, size_t room, uint64_t off, uint64_t stop)
-{
-	int rc = 0;
-
-	for (size_t part; off < stop && !rc; off += part) {
-		part = stop - off < room ? (size_t)(stop - off) : room;
-		rc = read_all(base_fd, bytes, part, off);
-		if (rc || (!bytes[0] && !memcmp(bytes, bytes + 1, part - 1)))
-			continue;
-		memset(bytes, 0, part);
-		rc = rlog_write_all(base_fd, bytes, part, off);
-	}
-	return rc;
-}
-
-/* Give the database file its new size, and zeros where it was cut and not written again. It is never cut to `visible`:
+/* Give the database file its new size, and holes where it was cut and not written again. It is never cut to `visible`:
  * a page that came back unchanged is not in the log, so a crash must find it in the file. */
-static int resize_base(const struct wrep_overlay *o, int base_fd, uint8_t *bytes, size_t room)
+static int resize_base(const struct wrep_overlay *o, int base_fd)
 {
 	const uint64_t end = o->base_size < o->size ? o->base_size : o->size;
 	const uint64_t end_unit = (end + UNIT_BYTES - 1) / UNIT_BYTES;
@@ -499,8 +531,7 @@ static int resize_base(const struct wrep_overlay *o, int base_fd, uint8_t *bytes
 	for (uint64_t off = o->visible; off < end && !rc;) {
 		const uint64_t written = next_unit(o, off / UNIT_BYTES, end_unit, true);
 
-		rc = zero_base(base_fd, bytes, room, off,
-			       written < end_unit ? written * UNIT_BYTES : end);
+		rc = wrep_holes_punch(base_fd, off, written < end_unit ? written * UNIT_BYTES : end);
 		off = next_unit(o, written, end_unit, false) * UNIT_BYTES;
 	}
 	return rc;
@@ -535,7 +566,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 {
 	/* What malloc() maps, and unmaps again, costs a small transaction as much as the rest. */
 	const uint64_t written = o->unit_count * UNIT_BYTES;
-	const bool small = written > 0 && written < COPY_BYTES && o->visible == o->base_size;
+	const bool small = written > 0 && written < COPY_BYTES;
 	const size_t room = small ? (size_t)written : COPY_BYTES;
 	uint8_t *bytes;
 	int rc;
@@ -545,7 +576,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	bytes = malloc(room);
 	if (bytes == NULL)
 		return -ENOMEM;
-	rc = resize_base(o, base_fd, bytes, room);
+	rc = resize_base(o, base_fd);
 	if (rc == 0)
 		rc = copy_written(o, base_fd, bytes, room);
 	free(bytes);

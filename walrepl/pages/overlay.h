@@ -9,6 +9,7 @@
 #ifndef WALREPL_PAGES_OVERLAY_H
 #define WALREPL_PAGES_OVERLAY_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -33,6 +34,14 @@ void wrep_overlay_touch(struct wrep_overlay *o);
 bool wrep_overlay_holds(const struct wrep_overlay *o, uint64_t off);
 /* Bytes that the temporary file would hold after a write of `len` bytes at `off`. */
 uint64_t wrep_overlay_bytes_with(const struct wrep_overlay *o, size_t len, uint64_t off);
+
+/* The same two for pages of 4 KiB, which a commit of a regular file sends whole. */
+bool wrep_overlay_holds_page(const struct wrep_overlay *o, uint64_t off);
+uint64_t wrep_overlay_page_bytes_with(const struct wrep_overlay *o, size_t len, uint64_t off);
+
+/* Makes `bytes` this overlay's share of `*total`, until the next such call or its close. `total` is the same in each call. */
+void wrep_overlay_claim(struct wrep_overlay *o, _Atomic uint64_t *total, uint64_t bytes);
+uint64_t wrep_overlay_claimed_bytes(const struct wrep_overlay *o);
 
 /* `base_fd` is needed for the rest of a 512-byte unit that is written in part. 0 or -errno. */
 int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, size_t len,

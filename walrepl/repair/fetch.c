@@ -38,6 +38,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
@@ -48,6 +49,7 @@
 #include "apply/catch_up.h"
 #include "apply/fence.h"
 #include "base/attr.h"
+#include "base/holes.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -455,6 +457,34 @@ static uint32_t read_pages(struct wrep_fetch *f, const struct file *file, uint32
 	return (uint32_t)(((size_t)got + rest) / page_size);
 }
 
+static bool was_written(const struct theirs *theirs, uint32_t i)
+{
+	return rlog_get64(theirs->hashes + (size_t)i * 8) != 0;
+}
+
+/* The end of the run of pages from the `i`-th on that were never written. It is at most `end`. */
+static uint32_t hole_end(const struct theirs *theirs, uint32_t i, uint32_t end)
+{
+	while (i < end && !was_written(theirs, i))
+		i++;
+	return i;
+}
+
+/* Gives a regular file the leader's holes, whatever it has there. Behind its end there are holes already. */
+static int punch_holes(const struct file *file, const struct theirs *theirs)
+{
+	int rc = 0;
+
+	for (uint32_t i = 0, end; i < theirs->count && !rc; i = end + 1) {
+		const uint64_t before = theirs->first - 1;
+
+		end = hole_end(theirs, i, theirs->count);
+		rc = wrep_holes_punch(file->fd, (before + i) * WREP_PLAIN_PAGE_BYTES,
+				      MIN((before + end) * WREP_PLAIN_PAGE_BYTES, file->size));
+	}
+	return rc;
+}
+
 /* Hashes these pages of the file, and notes in f->question those that differ. Fetches them whenever they fill an answer;
  * the rest are the caller's to fetch. */
 static int compare_pages(struct wrep_fetch *f, struct file *file, const struct theirs *theirs)
@@ -471,9 +501,12 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 	file->hash = hash;
 	if (file->difference)
 		rc = wrep_difference_resize(file->difference, d->page_size, UINT32_MAX);
+	else if (d->plain)
+		rc = punch_holes(file, theirs);
 	for (uint32_t at = 0; at < theirs->count && !rc; at += per_read) {
 		const uint32_t n = theirs->count - at < per_read ? theirs->count - at : per_read;
-		const uint32_t there = read_pages(f, file, theirs->first + at, n);
+		const bool is_needed = file->difference || hole_end(theirs, at, at + n) < at + n;
+		const uint32_t there = is_needed ? read_pages(f, file, theirs->first + at, n) : 0;
 
 		for (uint32_t i = 0; i < n && !rc; i++) {
 			const uint32_t pgno = theirs->first + at + i;
@@ -485,9 +518,8 @@ static int compare_pages(struct wrep_fetch *f, struct file *file, const struct t
 
 			hash[pgno - 1] = 0;
 			/* Never written: what is there does not matter to SQLite, but a hole reads as zeros. */
-			if (!their && d->plain &&
-			    (!file->difference || i >= there ||
-			     memcmp(page, zeros, sizeof zeros) != 0))
+			if (!their && d->plain && file->difference &&
+			    (i >= there || memcmp(page, zeros, sizeof zeros) != 0))
 				rc = write_at(file, zeros, sizeof zeros,
 					      (uint64_t)(pgno - 1) * sizeof zeros);
 			if (their && is_there)

@@ -156,6 +156,14 @@ static bool changes_kind(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->state.sum.page_count && db->state.plain != writes_plain(db);
 }
 
+/* Was the page of a regular file a hole before it was cut off, and has it come back as one? */
+static bool stays_hole(const struct wrep_db *db, uint32_t page_size, uint32_t pgno)
+	REQUIRES(db->lock)
+{
+	return db->state.plain && !is_counted(db, page_size, pgno) &&
+	       !wrep_overlay_holds_page(db->overlay, (uint64_t)(pgno - 1) * page_size);
+}
+
 /* The lowest page >= `pgno` that the overlay may have changed; 0: none. The last one of a regular file or a copy always may: a cut
  * within it writes nothing, and what was behind counts as zeros then. When the file changes its kind, so may every page that the
  * checksum does not count yet. */
@@ -167,6 +175,8 @@ static uint32_t next_page(struct wrep_db *db, uint32_t page_size, uint32_t page_
 	if (changes_kind(db) && (pgno == 1 || !is_counted(db, page_size, pgno)))
 		return pgno;
 	next = wrep_overlay_next(db->overlay, page_size, pgno);
+	while (writes_plain(db) && next && next < page_count && stays_hole(db, page_size, next))
+		next = wrep_overlay_next(db->overlay, page_size, next + 1);
 	if ((writes_plain(db) || db->txn.kind == WREP_TXN_COPY) && pgno <= page_count && (!next || next > page_count))
 		next = page_count;
 	if (!changes_kind(db))
