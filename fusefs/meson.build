@@ -144,6 +144,7 @@ fusefs_sources = files(
   'daemon/daemon.c',
   'daemon/data_disk.c',
   'daemon/deposed.c',
+  'daemon/disks.c',
   'daemon/drift.c',
   'daemon/encryption.c',
   'daemon/facts.c',

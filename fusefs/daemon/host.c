@@ -22,6 +22,7 @@
 #include "daemon/archivers.h"
 #include "daemon/daemon.h"
 #include "daemon/deposed.h"
+#include "daemon/disks.h"
 #include "daemon/facts.h"
 #include "daemon/fitness.h"
 #include "daemon/follow.h"
@@ -459,6 +460,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_facts_told(from, &note, bytes);
 	else if (note.kind == FSD_NOTE_PROVE)
 		fsd_fitness_order(note.a);
+	else if (note.kind == FSD_NOTE_DISK)
+		fsd_disks_told(from, &note);
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }

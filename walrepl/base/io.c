@@ -9,8 +9,6 @@
 #include <unistd.h>
 #include "raftlog.h"
 
-#define LEFT (4u << 20) /* free bytes, at the least */
-
 int wrep_move_slice(int from_fd, int to_fd, uint64_t to_off, uint64_t *left)
 {
 	const uint64_t start = (*left - 1) / WREP_SLICE_BYTES * WREP_SLICE_BYTES;
@@ -77,7 +75,7 @@ const char *wrep_remedy(int rc)
 
 int wrep_ask_room(int fd, uint64_t bytes)
 {
-	return rlog_free_bytes(fd) < bytes + LEFT ? -ENOSPC : 0;
+	return rlog_free_bytes(fd) < bytes + WREP_LEFT_BYTES ? -ENOSPC : 0;
 }
 
 int wrep_ask_to_grow(int fd, uint64_t size, uint64_t more)

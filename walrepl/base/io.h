@@ -25,6 +25,7 @@ void wrep_remove_tree(int at_fd, const char *name);
 bool wrep_is_shortage(int rc);
 /* What the operator has to do about the error of a file operation, such as "free some space". */
 const char *wrep_remedy(int rc);
+#define WREP_LEFT_BYTES (4u << 20) /* stay free, at the least */
 /* Would its disk take `bytes` more, and leave what it takes to make the databases durable? That cuts the log, which gives space
  * back. 0 or -ENOSPC. */
 int wrep_ask_room(int fd, uint64_t bytes);

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <sys/queue.h>
 #include "base/phase.h"
+#include "base/room.h"
 #include "delays.h"
 #include "guarded.h"
 #include "map.h"
@@ -119,6 +120,7 @@ struct wrep {
 	struct wrep_phase phase;
 	struct wrep_standing standing;
 	struct wrep_transfer transfer;
+	struct wrep_room room;
 	struct {
 		/* Both are set before the first delivery. Entries up to `made_until` may be delivered for the second
 		 * time, and find their files. */

@@ -63,6 +63,7 @@
 #include "sqlite/formats.h"
 #include "state/multi_list.h"
 #include "state/state.h"
+#include "txn/admission.h"
 #include "txn/encrypted.h"
 #include "txn/inside.h"
 #include "txn/lost.h"
@@ -203,6 +204,7 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	assert(count > 0);
 	if (rc < 0)
 		return rc;
+	wrep_admission_sending(c->db, (uint64_t)(c->sending.unsent_count - from) * c->page_size);
 	*out = wrep_outgoing_part(c->db, c->sending.out, buf);
 	if (!*out)
 		return -ENOMEM;
@@ -322,26 +324,80 @@ void wrep_commit_end(struct wrep_commit *c, int result)
 
 /* ---- space --------------------------------------------------------------------------------------- */
 
-/* What is committed in rollback mode must find room in the database file. 0 or -ENOSPC. db->lock held. */
-static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
+/* Allocates the bytes [off, end) of the file, and keeps its size. 0 or -ENOSPC. A failure may have allocated a part. */
+static int allocate(struct wrep_commit *c, uint64_t off, uint64_t end) REQUIRES(c->db->lock)
 {
-	uint64_t size = (uint64_t)c->page_count * c->page_size;
-	int fd = c->db->files[WREP_DB]->fd;
-	/* Padding behind the last page is a hole. */
+	int rc;
+
+	if (off >= end)
+		return 0;
+	rc = fallocate(c->db->files[WREP_DB]->fd, FALLOC_FL_KEEP_SIZE, (off_t)off,
+		       (off_t)(end - off));
+	if (rc && errno != ENOSPC && errno != EDQUOT)
+		return 0;
+	c->reserved = true;
+	return rc ? wrep_space_asked(c->db->w, -ENOSPC) : 0;
+}
+
+/* Does the `i`-th changed page fill a hole of the file, or lie behind its end? */
+static bool is_new_page(const struct wrep_commit *c, uint32_t i) REQUIRES(c->db->lock)
+{
+	const struct wrep_pagesum *sum = &c->db->state.sum;
+	const uint64_t old = (c->changes[i].pgno - 1ULL) * c->page_size;
+
+	return old >= (uint64_t)sum->page_count * sum->page_size ||
+	       !sum->hash[old / sum->page_size];
+}
+
+/* A regular file needs room only for the pages that were written, so that its holes stay holes. */
+static int reserve_pages(struct wrep_commit *c) REQUIRES(c->db->lock)
+{
+	int rc = 0;
+
+	for (uint32_t first = 0, end; first < c->change_count && !rc; first = end) {
+		end = first + 1;
+		if (!is_new_page(c, first))
+			continue;
+		while (end < c->change_count && is_new_page(c, end) &&
+		       c->changes[end].pgno == c->changes[end - 1].pgno + 1)
+			end++;
+		rc = allocate(c, (c->changes[first].pgno - 1ULL) * c->page_size,
+			      (uint64_t)c->changes[end - 1].pgno * c->page_size);
+	}
+	return rc;
+}
+
+/* A database needs room for all pages behind its end. Padding behind the last page is a hole. */
+static int reserve_growth(struct wrep_commit *c) REQUIRES(c->db->lock)
+{
 	uint64_t end = (uint64_t)c->db->state.sum.page_count * c->db->state.sum.page_size;
 	struct stat st;
 
-	if (fstat(fd, &st) == 0 && (uint64_t)st.st_size < end)
+	if (fstat(c->db->files[WREP_DB]->fd, &st) == 0 && (uint64_t)st.st_size < end)
 		end = (uint64_t)st.st_size;
-	if (end >= size)
-		return 0;
-	c->reserved = fallocate(fd, FALLOC_FL_KEEP_SIZE, (off_t)end, (off_t)(size - end)) == 0;
-	if (c->reserved || (errno != ENOSPC && errno != EDQUOT))
-		return 0;
-	return wrep_space_asked(c->db->w, -ENOSPC);
+	return allocate(c, end, (uint64_t)c->page_count * c->page_size);
 }
 
-/* It will not be. db->lock held. */
+/* A commit from the overlay must find room in the file. 0 or -ENOSPC. */
+static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
+{
+	const uint64_t bytes = (uint64_t)c->change_count * c->page_size;
+	uint64_t new_bytes = 0;
+	int rc;
+
+	if (!wrep_txn_is_plain(c->db))
+		return reserve_growth(c);
+	for (uint32_t i = 0; i < c->change_count; i++)
+		new_bytes += is_new_page(c, i) ? c->page_size : 0;
+	rc = wrep_admission_commit(c->db, bytes, new_bytes);
+	if (!rc)
+		rc = c->mode == WREP_COMMIT_PLAIN ? reserve_pages(c) : reserve_growth(c);
+	if (!rc)
+		wrep_admission_sending(c->db, bytes);
+	return rc;
+}
+
+/* The commit has failed: releases the space behind the end of the file that reserve() allocated. */
 static void unreserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	struct wrep_file *f = c->db->files[WREP_DB];

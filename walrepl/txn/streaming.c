@@ -108,6 +108,11 @@ static void stop(struct wrep_db *db, struct wrep_streaming *a) REQUIRES(db->lock
 	a->sent_bytes = 0;
 }
 
+uint64_t wrep_streaming_sent_bytes(const struct wrep_db *db)
+{
+	return db->extra->streaming ? db->extra->streaming->sent_bytes : 0;
+}
+
 void wrep_streaming_stop(struct wrep_db *db)
 {
 	if (db->extra->streaming)

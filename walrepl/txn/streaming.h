@@ -10,6 +10,8 @@
 void wrep_streaming_wrote_wal(struct wrep_db *db) REQUIRES(db->lock);
 /* One is in the overlay, where there was nothing yet: due. */
 void wrep_streaming_wrote_overlay(struct wrep_db *db, size_t len, uint64_t off) REQUIRES(db->lock);
+/* Bytes of the open transaction that have gone to the Raft log, and that its commit will probably not send again. */
+uint64_t wrep_streaming_sent_bytes(const struct wrep_db *db) REQUIRES(db->lock);
 /* A complete transaction. */
 struct wrep_complete {
 	enum wrep_commit_mode mode;

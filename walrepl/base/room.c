@@ -1,0 +1,168 @@
+/* See room.h. */
+#include "base/room.h"
+
+#include <errno.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include "base/io.h"
+#include "base/report.h"
+#include "base/wrep.h"
+#include "peer_disks.h"
+
+#define FLOOR_BYTES_MAX (32U << 20)
+#define RESERVE_BYTES_MAX (256U << 20)
+#define PEER_MS 5000 /* for which a peer's figures count */
+#define LINES_A_MINUTE 5
+
+static uint64_t floor_bytes(uint64_t size_bytes)
+{
+	return MIN(size_bytes / 10, FLOOR_BYTES_MAX);
+}
+
+/* The bytes that the demand must leave free on a disk of that size. */
+static uint64_t left_bytes(const struct wrep_demand *demand, uint64_t size_bytes)
+{
+	const uint64_t reserve = MIN(size_bytes / 5, RESERVE_BYTES_MAX);
+
+	if (demand->leaves == WREP_LEAVES_LITTLE)
+		return WREP_LEFT_BYTES;
+	if (demand->leaves == WREP_LEAVES_HALF_FLOOR)
+		return WREP_LEFT_BYTES + floor_bytes(size_bytes) / 2;
+	return WREP_LEFT_BYTES + MIN(floor_bytes(size_bytes) + demand->extra_bytes, reserve);
+}
+
+static bool may_log(struct rlog_allowance *lines)
+{
+	return rlog_allowance_take(lines, wrep_now_ms(), LINES_A_MINUTE, RLOG_MINUTE_MS);
+}
+
+/* ---- this node ---------------------------------------------------------------------------------- */
+
+static int admit_here(struct wrep *w, const struct wrep_demand *demand)
+{
+	const uint64_t free_bytes = rlog_free_bytes(w->config.data_fd);
+	uint64_t size_bytes, needed_bytes;
+	struct statvfs about;
+
+	if (free_bytes >= demand->bytes + WREP_LEFT_BYTES + RESERVE_BYTES_MAX ||
+	    fstatvfs(w->config.data_fd, &about))
+		return 0;
+	size_bytes = (uint64_t)about.f_blocks * about.f_frsize;
+	needed_bytes = demand->bytes + left_bytes(demand, size_bytes);
+	if (free_bytes >= needed_bytes)
+		return 0;
+	if (may_log(&w->room.room_lines))
+		wrep_logf(
+			w, 'W',
+			"write refused: the disk of the data directory lacks room for the file, its "
+			"copies and a reserve; free some space there name=%s disk_of=%s "
+			"free_bytes=%llu needed_bytes=%llu",
+			demand->name, w->config.log.dir ? w->config.log.dir : "",
+			(unsigned long long)free_bytes, (unsigned long long)needed_bytes);
+	/* No large file takes a disk that far. */
+	if (demand->leaves == WREP_LEAVES_LITTLE ||
+	    free_bytes < MAX(floor_bytes(size_bytes) / 2, WREP_LEFT_BYTES))
+		return wrep_space_asked(w, -ENOSPC);
+	return -ENOSPC;
+}
+
+/* ---- other nodes -------------------------------------------------------------------------------- */
+
+void wrep_disk_told(struct wrep *w, uint64_t node_id, const struct wrep_disk *disk)
+{
+	struct wrep_peer_disk *slot = w->room.peers;
+
+	for (struct wrep_peer_disk *p = w->room.peers; p < w->room.peers + RLOG_MEMBERS_MAX; p++)
+		if (slot->node_id != node_id &&
+		    (p->node_id == node_id || p->heard_ms < slot->heard_ms))
+			slot = p;
+	slot->node_id = node_id;
+	slot->free_bytes = disk->free_bytes;
+	slot->size_bytes = disk->size_bytes;
+	slot->heard_ms = wrep_now_ms();
+}
+
+/* The disk of that node, or of any node for ID 0, if it lacks room for the demand. Otherwise NULL. */
+static const struct wrep_peer_disk *short_peer(const struct wrep *w, uint64_t node_id,
+					       const struct wrep_demand *demand)
+{
+	for (const struct wrep_peer_disk *p = w->room.peers; p < w->room.peers + RLOG_MEMBERS_MAX;
+	     p++)
+		if (p->node_id && (!node_id || p->node_id == node_id) &&
+		    p->free_bytes < demand->peer_bytes + left_bytes(demand, p->size_bytes) &&
+		    p->heard_ms + PEER_MS > wrep_now_ms())
+			return p;
+	return NULL;
+}
+
+/* A minority that runs full falls behind, and holds nobody up. But a voter that is away cannot stand in for a full one. */
+static int admit_elsewhere(struct wrep *w, const struct wrep_demand *demand)
+{
+	const struct wrep_peer_disk *culprit = NULL;
+	unsigned voters = 0, able = 0;
+	struct rlog_status status;
+
+	if (!demand->peer_bytes || !short_peer(w, 0, demand))
+		return 0;
+	rlog_status(w->log, &status);
+	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
+	     m++) {
+		const struct wrep_peer_disk *p = short_peer(w, m->id, demand);
+
+		if (m->role != RLOG_VOTER)
+			continue;
+		voters++;
+		able += !p && (m->connected || m->id == w->node_id);
+		if (p && (!culprit || m->id == status.view.leader_id))
+			culprit = p;
+	}
+	if (!culprit || (able > voters / 2 && culprit->node_id != status.view.leader_id))
+		return 0;
+	if (may_log(&w->room.room_lines))
+		wrep_logf(
+			w, 'W',
+			"write refused: the disk of another node lacks room for the file, its copy "
+			"and a reserve; free some space there name=%s node=%08llx free_bytes=%llu "
+			"needed_bytes=%llu",
+			demand->name, (unsigned long long)culprit->node_id,
+			(unsigned long long)culprit->free_bytes,
+			(unsigned long long)demand->peer_bytes +
+				left_bytes(demand, culprit->size_bytes));
+	return -ENOSPC;
+}
+
+/* ---- public ------------------------------------------------------------------------------------- */
+
+int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand)
+{
+	const int rc = admit_here(w, demand);
+
+	return rc ? rc : admit_elsewhere(w, demand);
+}
+
+int wrep_room_admit_unreplicated(struct wrep *w, const char *name, int fd, size_t len, uint64_t off)
+{
+	const uint64_t end = off + len;
+	struct stat st;
+
+	if (end <= WREP_LARGE_BYTES ||
+	    (!wrep_space_is_short(w, len) && off / WREP_LARGE_BYTES == end / WREP_LARGE_BYTES))
+		return 0;
+	if (fstat(fd, &st) || (uint64_t)st.st_blocks * 512 >= end) /* it overwrites */
+		return 0;
+	return admit_here(w, &(struct wrep_demand){.name = name,
+						   .bytes = len + w->room.claimed_bytes,
+						   .leaves = WREP_LEAVES_FLOOR,
+						   .extra_bytes = (uint64_t)st.st_blocks * 512});
+}
+
+int wrep_room_refuse_size(struct wrep *w, const char *name)
+{
+	if (may_log(&w->room.size_lines))
+		wrep_logf(w, 'W',
+			  "write refused: the file would be larger than --max-file; mount with a "
+			  "larger one name=%s max_file_bytes=%llu",
+			  name, (unsigned long long)w->config.max_file_bytes);
+	return -EFBIG;
+}

@@ -1,0 +1,62 @@
+/* The disk space that regular and local files must leave free, so that a large file fails alone.
+ *
+ * A disk that runs full fails every commit, and makes the leader hand over. So a write is refused earlier, while the Raft log and
+ * the databases can still grow. The larger the write is, the more it leaves:
+ *
+ *   free bytes   0 ---- 4 MiB -------------- floor --------------- reserve -------------->
+ *   refused:            any new page         growth of a           a large transaction,
+ *                                            large file            with all its copies
+ *
+ * The floor is a tenth of the disk, at most 32 MiB. The reserve is a fifth, at most 256 MiB. A transaction leaves the floor plus its
+ * own size, up to the reserve. So a modest file still fits beside an upload that was just refused. [any thread, any lock]
+ */
+#ifndef WALREPL_BASE_ROOM_H
+#define WALREPL_BASE_ROOM_H
+
+#include <stdatomic.h>
+#include <stddef.h>
+#include <stdint.h>
+#include "allowance.h"
+#include "raftlog.h"
+
+struct wrep;
+
+/* A file or a transaction of more bytes is large. Its room is checked once for each further such amount. */
+#define WREP_LARGE_BYTES (1U << 20)
+
+struct wrep_room {
+	/* What the admitted transactions of this node will still take from its disk (wrep_overlay_claim()). */
+	_Atomic uint64_t claimed_bytes;
+	struct rlog_allowance room_lines, size_lines;
+	/* What other nodes have told of their disks. Only the Raft loop writes it. */
+	struct wrep_peer_disk {
+		_Atomic uint64_t node_id, free_bytes, size_bytes, heard_ms;
+	} peers[RLOG_MEMBERS_MAX];
+};
+
+/* What the writer of the file `name` is about to take. */
+struct wrep_demand {
+	const char *name;
+	uint64_t bytes;	     /* on this node's disk */
+	uint64_t peer_bytes; /* on each other node's disk */
+	enum {
+		WREP_LEAVES_LITTLE,	/* a small file */
+		WREP_LEAVES_HALF_FLOOR, /* the commit of writes that were admitted with more to spare */
+		WREP_LEAVES_FLOOR,	/* a large file, and `extra_bytes` up to the reserve */
+	} leaves;
+	uint64_t extra_bytes;
+};
+
+/* Does the demand fit on this node? With `peer_bytes` it must also fit on the leader and on a majority of the voters; a node that
+ * has not told of its disk counts as having room. Returns 0, or -ENOSPC with a log line that names the disk. Only a disk that is
+ * full without this demand counts against the node (wrep_space_asked()). */
+int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand);
+
+/* The same for a write of `len` bytes at `off` that goes straight into the file `fd`, and that no other node gets. */
+int wrep_room_admit_unreplicated(struct wrep *w, const char *name, int fd, size_t len,
+				 uint64_t off);
+
+/* Logs that the file `name` would exceed --max-file, and returns -EFBIG. */
+int wrep_room_refuse_size(struct wrep *w, const char *name);
+
+#endif

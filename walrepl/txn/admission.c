@@ -1,0 +1,95 @@
+/* See admission.h. */
+#include "txn/admission.h"
+
+#include <sys/param.h>
+#include <sys/stat.h>
+#include "base/report.h"
+#include "base/room.h"
+#include "pages/overlay.h"
+#include "record/entry.h"
+#include "txn/streaming.h"
+
+/* How much of `bytes` has not gone to the Raft log ahead of the commit. */
+static uint64_t unsent(const struct wrep_db *db, uint64_t bytes) REQUIRES(db->lock)
+{
+	return bytes - MIN(bytes, wrep_streaming_sent_bytes(db));
+}
+
+/* How many of `bytes` may need new blocks in a file that will have `size` bytes. The others replace its content. */
+static uint64_t growth(const struct wrep_db *db, uint64_t bytes, uint64_t size) REQUIRES(db->lock)
+{
+	struct stat st;
+
+	if (fstat(db->files[WREP_DB]->fd, &st))
+		return bytes;
+	return MIN(bytes, size - MIN(size, (uint64_t)st.st_blocks * 512));
+}
+
+/* The transaction may grow to `bytes`, of which the overlay has `held_bytes`. The write ends at byte `end`. */
+static int admit_large(struct wrep_db *db, uint64_t bytes, uint64_t held_bytes, uint64_t end)
+	REQUIRES(db->lock)
+{
+	struct wrep_room *room = &db->w->room;
+	const uint64_t size = MAX(wrep_overlay_size(db->overlay), end + WREP_LARGE_BYTES);
+	const uint64_t others = room->claimed_bytes - wrep_overlay_claimed_bytes(db->overlay);
+	const uint64_t claim = unsent(db, bytes) + growth(db, bytes, size);
+	const struct wrep_demand demand = {
+		.name = db->name,
+		.bytes = others + claim + bytes - held_bytes,
+		/* Another node has no overlay, but keeps the pages in a temporary file until the commit. */
+		.peer_bytes = others + unsent(db, bytes) + bytes,
+		.leaves = WREP_LEAVES_FLOOR,
+		.extra_bytes = bytes,
+	};
+	const int rc = wrep_room_admit(db->w, &demand);
+
+	if (!rc)
+		wrep_overlay_claim(db->overlay, &room->claimed_bytes, claim);
+	return rc;
+}
+
+/* Does the file have the last page of the write, so that the write takes space only until the next snapshot? */
+static bool overwrites(const struct wrep_db *db, uint64_t end) REQUIRES(db->lock)
+{
+	const struct wrep_pagesum *sum = &db->state.sum;
+
+	return end <= (uint64_t)sum->page_count * sum->page_size &&
+	       sum->hash[(end - 1) / sum->page_size];
+}
+
+int wrep_admission_write(struct wrep_db *db, size_t len, uint64_t off)
+{
+	const uint64_t before = wrep_overlay_page_bytes_with(db->overlay, 0, 0);
+	const uint64_t after = wrep_overlay_page_bytes_with(db->overlay, len, off);
+	const uint64_t step_end = roundup(after, WREP_LARGE_BYTES);
+	const bool is_short = wrep_space_is_short(db->w, len);
+	const bool is_large = off + len > WREP_LARGE_BYTES;
+
+	if (after > WREP_LARGE_BYTES)
+		return before > step_end - WREP_LARGE_BYTES
+			       ? 0
+			       : admit_large(db, step_end, before, off + len);
+	if (!is_short || after == before || overwrites(db, off + len))
+		return 0;
+	return wrep_room_admit(db->w,
+			       &(struct wrep_demand){
+				       .name = db->name,
+				       .bytes = 3 * after - before,
+				       .leaves = is_large ? WREP_LEAVES_FLOOR : WREP_LEAVES_LITTLE,
+			       });
+}
+
+int wrep_admission_commit(struct wrep_db *db, uint64_t bytes, uint64_t new_bytes)
+{
+	if (bytes <= WREP_LARGE_BYTES)
+		return 0;
+	return wrep_room_admit(db->w, &(struct wrep_demand){.name = db->name,
+							    .bytes = unsent(db, bytes) + new_bytes,
+							    .leaves = WREP_LEAVES_HALF_FLOOR});
+}
+
+void wrep_admission_sending(struct wrep_db *db, uint64_t bytes)
+{
+	if (db->overlay && bytes < wrep_overlay_claimed_bytes(db->overlay))
+		wrep_overlay_claim(db->overlay, &db->w->room.claimed_bytes, bytes);
+}
