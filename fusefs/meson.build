@@ -248,6 +248,7 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
+  'ops/seek.c',
   'ops/strict.c',
   'ops/xattr.c',
   'setup/application.c',

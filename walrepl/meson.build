@@ -116,6 +116,7 @@ walrepl_sources = files(
   'file/regular.c',
   'file/rename.c',
   'file/replicated.c',
+  'file/seek.c',
   'file/settings.c',
   'file/shared_name.c',
   'file/shm.c',

@@ -18,8 +18,8 @@
  * all. Where fsyncdir has nothing to do (dir.c) it answers ENOSYS, and the kernel asks no more. The same goes for
  * extended attributes, unless they are wanted (xattr.c).
  *
- * For the missing operations the kernel has a fallback or an error: lseek finds no holes, copy_file_range reads and
- * writes, poll is always ready, ioctl gives ENOTTY and O_TMPFILE gives EOPNOTSUPP. It sends no syncfs.
+ * For the missing operations the kernel has a fallback or an error: copy_file_range reads and writes,
+ * poll is always ready, ioctl gives ENOTTY and O_TMPFILE gives EOPNOTSUPP. It sends no syncfs.
  */
 #include "ops/ops.h"
 
@@ -114,6 +114,7 @@ const struct fuse_lowlevel_ops fsd_ops = {
 	.read = fsd_op_locked_read,
 	.write = fsd_op_write,
 	.fallocate = fsd_op_announced_fallocate,
+	.lseek = fsd_op_lseek,
 	.flush = fsd_op_locked_flush,
 	.fsync = fsd_op_locked_fsync,
 	.release = fsd_op_locked_release,
