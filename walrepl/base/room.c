@@ -141,20 +141,38 @@ int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand)
 	return rc ? rc : admit_elsewhere(w, demand);
 }
 
+/* The file grows by at most `bytes`, and then has content up to byte `end`. */
+static int admit_growth(struct wrep *w, const char *name, int fd, uint64_t bytes, uint64_t end)
+{
+	struct stat st;
+	uint64_t has_bytes;
+
+	if (fstat(fd, &st))
+		return 0;
+	has_bytes = (uint64_t)st.st_blocks * 512;
+	if (has_bytes >= end)
+		return 0;
+	bytes = MIN(bytes, end - has_bytes);
+	return admit_here(w, &(struct wrep_demand){.name = name,
+						   .bytes = bytes + w->room.claimed_bytes,
+						   .leaves = WREP_LEAVES_FLOOR,
+						   .extra_bytes = has_bytes + bytes});
+}
+
 int wrep_room_admit_unreplicated(struct wrep *w, const char *name, int fd, size_t len, uint64_t off)
 {
 	const uint64_t end = off + len;
-	struct stat st;
 
 	if (end <= WREP_LARGE_BYTES ||
 	    (!wrep_space_is_short(w, len) && off / WREP_LARGE_BYTES == end / WREP_LARGE_BYTES))
 		return 0;
-	if (fstat(fd, &st) || (uint64_t)st.st_blocks * 512 >= end) /* it overwrites */
-		return 0;
-	return admit_here(w, &(struct wrep_demand){.name = name,
-						   .bytes = len + w->room.claimed_bytes,
-						   .leaves = WREP_LEAVES_FLOOR,
-						   .extra_bytes = (uint64_t)st.st_blocks * 512});
+	return admit_growth(w, name, fd, len, end);
+}
+
+int wrep_room_admit_allocation(struct wrep *w, const char *name, int fd, uint64_t end)
+{
+	return end <= WREP_LARGE_BYTES ? wrep_ask_to_grow(fd, end, 0)
+				       : admit_growth(w, name, fd, end, end);
 }
 
 int wrep_room_refuse_size(struct wrep *w, const char *name)

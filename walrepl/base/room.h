@@ -56,6 +56,9 @@ int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand);
 int wrep_room_admit_unreplicated(struct wrep *w, const char *name, int fd, size_t len,
 				 uint64_t off);
 
+/* The same before fallocate(2) gives that file blocks up to byte `end`. */
+int wrep_room_admit_allocation(struct wrep *w, const char *name, int fd, uint64_t end);
+
 /* Logs that the file `name` would exceed --max-file, and returns -EFBIG. */
 int wrep_room_refuse_size(struct wrep *w, const char *name);
 

@@ -26,7 +26,8 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 		return;
 	st->st_mtim = set.valid && set.mtime.tv_nsec != UTIME_OMIT ? set.mtime : db->writing->mtime;
 	st->st_ctim = db->writing->mtime;
-	st->st_blocks += (blkcnt_t)(wrep_overlay_page_bytes_with(db->overlay, 0, 0) / 512); /* at most */
+	/* At most: a page may be both in the file and in the overlay. */
+	st->st_blocks += (blkcnt_t)(wrep_overlay_page_bytes_with(db->overlay, 0, 0) / 512);
 	if (st->st_blocks > (st->st_size + 511) / 512)
 		st->st_blocks = (st->st_size + 511) / 512;
 	wrep_kept_attr_show(db, st);
