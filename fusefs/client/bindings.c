@@ -8,8 +8,10 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mount.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include "client/layout.h"
+#include "client/sources.h"
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "node/instance.h"
@@ -48,21 +50,32 @@ static bool is_ours(const char *path, struct fsd_mountinfo *out)
 
 /* ---- one bind ----------------------------------------------------------------------------------- */
 
+static const char *parent_of(const char *path, char out[PATH_MAX])
+{
+	snprintf(out, PATH_MAX, "%.*s", MAX((int)(strrchr(path, '/') - path), 1), path);
+	return out;
+}
+
+static int unmount_exactly(const char *path, int flags)
+{
+	AUTO_CLOSE const int above = open_exactly(parent_of(path, (char[PATH_MAX]){0}), PLACE);
+	char name[NAME_MAX + 32];
+
+	if (above < 0)
+		return above;
+	snprintf(name, sizeof(name), "/proc/self/fd/%d/%s", above, basename(path));
+	return umount2(name, flags | UMOUNT_NOFOLLOW) ? -errno : 0;
+}
+
 static int unbind(const struct fsd_binding *b, int flags)
 {
 	struct fsd_mountinfo top;
+	int rv = 0;
 
-	while (b->is_ready &&
+	while (!rv && b->is_ready &&
 	       (b->is_left ? !fsd_mountinfo_at(b->path, &top) : is_ours(b->path, &top)))
-		if (umount2(b->path, flags | UMOUNT_NOFOLLOW))
-			return -errno;
-	return 0;
-}
-
-static const char *parent_of(const char *path, char out[PATH_MAX])
-{
-	snprintf(out, PATH_MAX, "%.*s", (int)(strrchr(path, '/') - path), path);
-	return out;
+		rv = unmount_exactly(b->path, flags);
+	return rv;
 }
 
 /* Creates a missing `path` in one step, with the owner and mode of `model`, or else of its parent. */
@@ -80,6 +93,9 @@ static int make_like(const char *path, const char *model)
 	    (mkdirat(above, FSD_LAYOUT_DRAFT, 0700) && errno != EEXIST))
 		return -errno;
 	fd = openat(above, FSD_LAYOUT_DRAFT, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	/* The owner of the parent can give that name to a directory of root, to get its files. */
+	if (fd >= 0 && fsd_beneath_names(fd, (char[NAME_MAX]){0}, NAME_MAX))
+		return -EEXIST;
 	if (fd < 0 || fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & ALLPERMS) ||
 	    renameat(above, FSD_LAYOUT_DRAFT, above, basename(path)))
 		return -errno;
@@ -88,9 +104,11 @@ static int make_like(const char *path, const char *model)
 
 static int make_both_ends(const struct fsd_binding *left)
 {
-	const int rv = make_like(left->path, left->source);
+	const char *folder = parent_of(left->source, (char[PATH_MAX]){0});
+	AUTO_CLOSE const int above = open_exactly(parent_of(folder, (char[PATH_MAX]){0}), PLACE);
+	const int rv = above < 0 ? above : make_like(left->path, left->source);
 
-	mkdir(parent_of(left->source, (char[PATH_MAX]){0}), 0700);
+	mkdirat(above, basename(folder), 0700);
 	return rv ? rv : make_like(left->source, left->path);
 }
 
@@ -130,7 +148,7 @@ static int attach(const struct fsd_binding *b, int source_fd)
 static int bind_one(const struct fsd_binding *b)
 {
 	int rv = b->is_left ? make_both_ends(b) : 0;
-	AUTO_CLOSE const int source_fd = rv ? rv : open_exactly(b->source, PLACE);
+	AUTO_CLOSE const int source_fd = rv ? rv : fsd_sources_open(b);
 
 	if (source_fd < 0)
 		return source_fd;
@@ -145,6 +163,14 @@ static int explain(const struct fsd_binding *b, int rv, char error[FSD_ERRMSG_SI
 	const bool is_passing = fsd_path_error_is_dead(-rv) || rv == -EAGAIN || rv == -EIO ||
 				rv == -ETIMEDOUT || rv == -EROFS;
 
+	if (rv == FSD_SOURCES_REFUSED)
+		return fsd_fail(error, -EXDEV, FSD_SOURCES_REFUSAL,
+				parent_of(b->source, (char[PATH_MAX]){0}), b->path);
+	if (rv == -EEXIST)
+		return fsd_fail(error, -EXDEV,
+				"cannot create %s, because a folder " FSD_LAYOUT_DRAFT
+				" beside it has files: move that away",
+				b->path);
 	if (rv == -ENOTEMPTY)
 		return fsd_fail(
 			error, -EXDEV,
@@ -198,7 +224,7 @@ int fsd_bindings_check_known(const char *mountpoint, char error[FSD_ERRMSG_SIZE]
 	if (!is_ours(mountpoint, &whole))
 		return 0;
 	snprintf(path, sizeof(path), "%s/%s", whole.source, fsd_layout_folder(mountpoint));
-	folder = opendir(path);
+	folder = fdopendir(open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
 	for (const struct dirent *entry; folder && (entry = readdir(folder));)
 		if (!is_known(all, entry->d_name))
 			return fsd_fail(

@@ -5,7 +5,8 @@
  *                              MOUNT/.bound-by-dqlitefs/var-cache-app   if MOUNT is a directory of the application itself
  *   /var/cache/app/tmp/big     /var/cache/app.local/tmp-big             a *left* folder, which stays on each machine
  *
- * Only root may enter the folder of the sources, because the old paths may have had private parents. A source gets its name when
+ * Only root may enter the folder of the sources (sources.h), because the old paths may have had private parents.
+ * A source gets its name when
  * its import is complete. Paths are absolute and resolved. Only root can read a record. [main thread]
  */
 #ifndef FUSEFS_CLIENT_LAYOUT_H
@@ -14,9 +15,9 @@
 #include <jansson.h>
 #include <limits.h>
 #include <stdbool.h>
+#include "node/bound_folder.h"
 
 #define FSD_COMMON_MOUNTS "/var/lib/dqlitefs.mounts"
-#define FSD_LAYOUT_HIDDEN ".bound-by-dqlitefs"
 #define FSD_LAYOUT_DRAFT ".setup-draft" /* ends the name of an incomplete source */
 
 struct fsd_binding {

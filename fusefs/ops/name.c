@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include "core/admission.h"
 #include "core/inode.h"
@@ -14,6 +15,7 @@
 #include "core/request.h"
 #include "core/settle.h"
 #include "mount/status_socket.h"
+#include "node/bound_folder.h"
 #include "node/owners.h"
 #include "ops/lookup.h"
 
@@ -372,12 +374,23 @@ static void reply_rename(struct fsd_pend *pend, int result)
 	reply_removal(pend, result);
 }
 
+/* Nothing is renamed to or from this name. The owner of the mount point could otherwise choose what root binds elsewhere.
+ * Root gets no exception, because the request does not tell its caller. */
+static bool is_bound_folder(fuse_ino_t parent, const char *name)
+{
+	return parent == FUSE_ROOT_ID && !strcmp(name, FSD_LAYOUT_HIDDEN);
+}
+
 void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,
 		   const char *newname, unsigned int flags)
 {
 	static const struct fsd_request_kind kind = {.start_at = start_rename,
 						     .reply = reply_rename};
 
+	if (is_bound_folder(parent, name) || is_bound_folder(newparent, newname)) {
+		fuse_reply_err(req, EPERM);
+		return;
+	}
 	fsd_request_begin(req, &kind,
 			  &(struct fsd_pend){.parent = parent,
 					     .name = name,

@@ -3,65 +3,35 @@
 
 #include <fcntl.h>
 #include <libgen.h>
-#include <signal.h>
-#include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
-#include "backup/backup.h"
 #include "client/bindings.h"
-#include "client/client.h"
+#include "client/cli.h"
 #include "client/maintenance.h"
 #include "mount/beneath.h"
+#include "node/paths.h"
 #include "scope.h"
 #include "setup/application.h"
+#include "setup/copy.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/places.h"
-
-static bool make_directory(const char *path, mode_t mode)
-{
-	return !mkdir(path, mode) || errno == EEXIST ||
-	       fsd_setup_fail("cannot create %s: %s", path, strerror(errno));
-}
+#include "setup/removal.h"
 
 static bool make_folder_of(const struct fsd_binding *b)
 {
-	return make_directory(dirname(fsd_setup_text("%s", b->source)), 0700);
-}
-
-/* In a child, because a copy may change its mount namespace. */
-static bool copy_part(const struct fsd_job *job, const char *below, const char *plain, bool imports)
-{
-	const struct fsd_part part = {fsd_setup_text("%s%s", below, below[0] ? "/" : ""), true};
-	struct fsd_mountinfo mount;
-	char path[PATH_MAX];
-	int status;
-	pid_t pid;
-
-	if (fsd_client_find(job->mountpoint, path, &mount))
-		return false;
-	fflush(stdout);
-	pid = fork();
-	if (!pid) {
-		prctl(PR_SET_PDEATHSIG, SIGKILL);
-		signal(SIGINT, SIG_DFL);
-		_exit(imports ? fsd_import(plain, &mount, part) : fsd_export(&mount, plain, part));
-	}
-	if (pid < 0 || TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) < 0)
-		return fsd_setup_fail("cannot copy the files of %s: %s", plain, strerror(errno));
-	return !status;
+	return fsd_setup_make_directory(dirname(fsd_setup_text("%s", b->source)), 0700) &&
+	       fsd_bound_check_folder(b);
 }
 
 bool fsd_bound_export_part(const struct fsd_job *job, const char *below, const char *draft)
 {
 	const char *source = fsd_setup_text("%s/%s", job->mountpoint, below);
 
-	fsd_directory_remove_sockets(source);
+	fsd_removal_of_sockets(source);
 	/* An earlier attempt may have files that the application has removed since. */
-	return fsd_directory_remove(draft) && make_directory(draft, 0700) &&
-	       copy_part(job, below, draft, false) && fsd_directory_make_like(draft, source);
+	return fsd_removal_of_tree(draft) && fsd_setup_make_directory(draft, 0700) &&
+	       fsd_setup_copy(job, below, draft, false) && fsd_directory_make_like(draft, source);
 }
 
 /* ---- the application of a cluster that runs already --------------------------------------------- */
@@ -107,10 +77,10 @@ static bool make_placeholder(struct fsd_job *job, const char *path)
 	AUTO_CLOSE int fd = -1;
 	int rv;
 
-	if (!make_directory(path, 0555))
+	if (!fsd_setup_make_directory(path, 0555))
 		return false;
-	fd = fsd_beneath_open(path);
-	rv = fd < 0 ? fd : fsd_beneath_protect(fd);
+	fd = fsd_path_open(path, O_RDONLY | O_DIRECTORY);
+	rv = fd < 0 ? -errno : fsd_beneath_protect(fd);
 	if (rv && rv != -EALREADY)
 		fsd_job_warn(
 			job,
@@ -168,11 +138,12 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 	if ((job->stage == FSD_STAGE_MOVED && fsd_places_is_in_cluster(job, b)) ||
 	    !fsd_job_announce(job, "import %s", aside))
 		return true;
-	if (job->stage == FSD_STAGE_MOVING && !fsd_directory_remove(b->source))
+	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
-	fsd_directory_remove_sockets(aside);
-	return make_folder_of(b) && fsd_directory_remove(draft) && make_directory(draft, 0700) &&
-	       copy_part(job, draft + strlen(job->mountpoint) + 1, aside, true) &&
+	fsd_removal_of_sockets(aside);
+	return make_folder_of(b) && fsd_removal_of_tree(draft) &&
+	       fsd_setup_make_directory(draft, 0700) &&
+	       fsd_setup_copy(job, draft + strlen(job->mountpoint) + 1, aside, true) &&
 	       fsd_directory_make_like(draft, aside) && fsd_setup_rename(draft, b->source);
 }
 
@@ -191,7 +162,7 @@ static bool take_out_of_mount(struct fsd_job *job, const struct fsd_binding *b)
 	    !(make_folder_of(b) && fsd_bound_export_part(job, below, draft) &&
 	      fsd_setup_rename(draft, b->source)))
 		return false;
-	return fsd_directory_empty(folder);
+	return fsd_removal_of_content(folder);
 }
 
 bool fsd_bound_import(struct fsd_job *job)

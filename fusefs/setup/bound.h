@@ -11,10 +11,14 @@
 #ifndef FUSEFS_SETUP_BOUND_H
 #define FUSEFS_SETUP_BOUND_H
 
+#include "client/layout.h"
 #include "setup/job.h"
 
 /* bound_checks.c: refuses paths that cannot be moved, and decides whether their data comes from this machine. */
 fsd_step_fn fsd_bound_check;
+
+/* Refuses an existing folder for the source of `b` in which another user than root could replace that. False after a line. */
+bool fsd_bound_check_folder(const struct fsd_binding *b);
 
 /* bound.c, in this order. The first and the last do nothing in a machine's first setup. */
 fsd_step_fn fsd_bound_pause, fsd_bound_move_aside, fsd_bound_import, fsd_bound_finish_move,

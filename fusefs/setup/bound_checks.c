@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "client/sources.h"
 #include "client/units.h"
 #include "node/paths.h"
 #include "setup/bound.h"
@@ -42,6 +43,23 @@ static bool check_path(const struct fsd_job *job, const struct fsd_binding *b)
 				other->path, b->source);
 	}
 	return true;
+}
+
+bool fsd_bound_check_folder(const struct fsd_binding *b)
+{
+	const char *folder = dirname(fsd_setup_text("%s", b->source));
+	struct stat st;
+
+	return lstat(folder, &st) || fsd_sources_are_roots(&st) ||
+	       fsd_setup_fail(
+		       "%s is to hold the files of %s, but is no directory that only root can change: remove it, or if setup has made it, give it the owner root and the mode 700",
+		       folder, b->path);
+}
+
+/* A machine that follows an invitation only binds what the inviting one has checked. */
+static bool check_source(const struct fsd_job *job, const struct fsd_binding *b)
+{
+	return (!b->is_left && job->request->invitation) || fsd_bound_check_folder(b);
 }
 
 static bool check_directory(const struct fsd_job *job, const struct fsd_binding *b)
@@ -293,7 +311,7 @@ bool fsd_bound_check(struct fsd_job *job)
 	if (!check_lists(job) || !check_links(job))
 		return false;
 	FSD_EACH_BINDING(b, job)
-		if ((!b->is_ready && !check_path(job, b)) ||
+		if ((!b->is_ready && !(check_path(job, b) && check_source(job, b))) ||
 		    !(b->is_left ? check_left_folder(job, b) : check_directory(job, b)) ||
 		    !choose_origin(job, b) || !check_other_copies(job, b))
 			return false;

@@ -1,8 +1,10 @@
 /* The ways back of bound.h. Each export lies beside its directory, so one rename puts it in place on any file system. */
+#include <fcntl.h>
 #include <libgen.h>
 #include <string.h>
 #include "client/bindings.h"
 #include "client/cli.h"
+#include "client/sources.h"
 #include "mount/beneath.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -11,10 +13,22 @@
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/places.h"
+#include "setup/removal.h"
 
 static const char *export_of(const struct fsd_binding *b)
 {
 	return fsd_setup_text("%s" FSD_EXPORT_SUFFIX, b->path);
+}
+
+/* The export takes the place of the bind, so it needs the same trust. */
+static bool check_source(const struct fsd_binding *b)
+{
+	AUTO_CLOSE const int fd = fsd_sources_open(b);
+	const char *folder = dirname(fsd_setup_text("%s", b->source));
+
+	if (fd == FSD_SOURCES_REFUSED || fd == -ELOOP || fd == -ENOTDIR)
+		return fsd_setup_fail(FSD_SOURCES_REFUSAL, folder, b->path);
+	return true;
 }
 
 bool fsd_bound_check_export(struct fsd_job *job)
@@ -26,7 +40,8 @@ bool fsd_bound_check_export(struct fsd_job *job)
 		return false;
 	}
 	FSD_EACH_BINDING(b, job)
-		if (!b->is_left && !fsd_directory_can_be_copied(b->source, NULL, export_of(b), 0))
+		if (!b->is_left && !(check_source(b) &&
+				     fsd_directory_can_be_copied(b->source, NULL, export_of(b), 0)))
 			return false;
 	return true;
 }
@@ -43,13 +58,21 @@ bool fsd_bound_export(struct fsd_job *job)
 /* `files` may be NULL, or in place already. */
 static bool return_directory(struct fsd_job *job, const char *path, const char *files)
 {
-	AUTO_CLOSE const int fd = job->request->is_dry_run ? -1 : fsd_beneath_open(path);
+	AUTO_CLOSE const int fd =
+		job->request->is_dry_run ? -1 : fsd_path_open(path, O_RDONLY | O_DIRECTORY);
 
 	if (fd >= 0)
 		fsd_beneath_unprotect(fd);
 	return !files || (!fsd_setup_exists(files) && !job->request->is_dry_run) ||
 	       !fsd_job_announce(job, "move %s to %s", files, path) ||
 	       fsd_setup_rename(files, path);
+}
+
+static bool is_without_links(const char *path)
+{
+	char real[PATH_MAX];
+
+	return !fsd_path_resolve(path, real) && !strcmp(real, path);
 }
 
 /* The cluster has files there too if a machine ran without the bind, or an older backup was restored. */
@@ -61,7 +84,8 @@ static bool return_left_folder(struct fsd_job *job, const struct fsd_binding *b)
 					? fsd_path_is_empty(b->path)
 					: fsd_setup_exists(dirname(fsd_setup_text("%s", b->path))));
 
-	if (fsd_setup_exists(b->source) && (is_closed || !has_place))
+	if (fsd_setup_exists(b->source) &&
+	    (is_closed || !has_place || !is_without_links(b->path) || !is_without_links(b->source)))
 		fsd_setup_say("This machine's files of %s stay in %s.", b->path, b->source);
 	else if (!return_directory(job, b->path, b->source))
 		return false;
@@ -134,7 +158,7 @@ bool fsd_bound_take_back(struct fsd_job *job)
 				 : return_directory(job, b->path, fsd_places_aside(job, b->path))))
 			return false;
 		if (!job->request->is_dry_run) /* a draft that stays only takes room */
-			fsd_directory_remove(fsd_setup_text("%s" FSD_LAYOUT_DRAFT, b->source));
+			fsd_removal_of_tree(fsd_setup_text("%s" FSD_LAYOUT_DRAFT, b->source));
 		forget(job, b);
 	}
 	return fsd_job_save(job) && (fsd_bound_resume(job) || job->request->is_forced);

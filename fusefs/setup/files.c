@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <xxhash.h>
+#include "client/safe_path.h"
 #include "durable.h"
 #include "node/text.h"
 #include "scope.h"
@@ -24,21 +25,60 @@ const char *fsd_setup_file_read(const char *path)
 	return rv ? NULL : fsd_setup_text("%s", text);
 }
 
+/* With its slash, or ".". */
+static const char *parent_of(const char *path)
+{
+	return strchr(path, '/') ? fsd_setup_text("%.*s", (int)(basename(path) - path), path) : ".";
+}
+
+int fsd_setup_parent_open(const char *path)
+{
+	const int fd = fsd_safe_path_open(parent_of(path), NULL);
+
+	if (fd < 0)
+		fsd_setup_fail("cannot use the directory %s: %s", parent_of(path), strerror(-fd));
+	return fd < 0 ? -1 : fd;
+}
+
+/* Creates the directory `name` in `*fd`, and replaces `*fd` with it. 0 or -errno. */
+static int make_and_enter(int *fd, const char *name)
+{
+	AUTO_CLOSE const int above = TAKE_FD(*fd);
+
+	if ((mkdirat(above, name, 0755) && errno != EEXIST) || fsync(above))
+		return -errno;
+	*fd = openat(above, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	return *fd < 0 ? -errno : 0;
+}
+
 bool fsd_setup_make_parents(const char *path)
 {
-	char *parent = fsd_setup_text("%s", path);
+	char missing[PATH_MAX], *rest = missing;
+	AUTO_CLOSE int fd = -1;
+	int rv;
 
-	for (char *slash = parent; (slash = strchr(slash + 1, '/')); *slash = '/') {
-		int rv;
+	if (fsd_setup_exists(parent_of(path)))
+		return true;
+	fd = fsd_safe_path_open(parent_of(path), missing);
+	rv = fd < 0 ? fd : 0;
+	for (const char *name; !rv && (name = strsep(&rest, "/"));)
+		if (name[0])
+			rv = make_and_enter(&fd, name);
+	return !rv || fsd_setup_fail("cannot create %s: %s", parent_of(path), strerror(-rv));
+}
 
-		*slash = '\0';
-		if (fsd_setup_exists(parent))
-			continue;
-		rv = mkdir(parent, 0755) ? -errno : rlog_sync_parent(AT_FDCWD, parent);
-		if (rv)
-			return fsd_setup_fail("cannot create %s: %s", parent, strerror(-rv));
-	}
-	return true;
+bool fsd_setup_make_directory(const char *path, mode_t mode)
+{
+	AUTO_CLOSE const int above = fsd_setup_parent_open(path);
+	struct stat st;
+
+	if (above < 0)
+		return false;
+	if ((mkdirat(above, basename(path), mode) && errno != EEXIST) ||
+	    fstatat(above, basename(path), &st, AT_SYMLINK_NOFOLLOW))
+		return fsd_setup_fail("cannot create %s: %s", path, strerror(errno));
+	return S_ISDIR(st.st_mode) ||
+	       fsd_setup_fail("%s is a symbolic link or a file: move it away", path);
 }
 
 bool fsd_setup_file_write(const char *path, const char *text)
@@ -63,9 +103,13 @@ bool fsd_setup_file_remove(const char *path)
 
 bool fsd_setup_rename(const char *from, const char *to)
 {
-	const int rv = rename(from, to) ? -errno : rlog_sync_parent(AT_FDCWD, to);
+	AUTO_CLOSE const int from_fd = fsd_setup_parent_open(from);
+	AUTO_CLOSE const int to_fd = from_fd < 0 ? -1 : fsd_setup_parent_open(to);
 
-	return !rv || fsd_setup_fail("cannot rename %s to %s: %s", from, to, strerror(-rv));
+	if (to_fd < 0)
+		return false;
+	return (!renameat(from_fd, basename(from), to_fd, basename(to)) && !fsync(to_fd)) ||
+	       fsd_setup_fail("cannot rename %s to %s: %s", from, to, strerror(errno));
 }
 
 bool fsd_setup_exists(const char *path)

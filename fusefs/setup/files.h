@@ -15,7 +15,15 @@ const char *fsd_setup_file_read(const char *path);
 /* These return false after a line. Writing creates the missing directories above the file. */
 bool fsd_setup_file_write(const char *path, const char *text);
 bool fsd_setup_file_remove(const char *path);
+
+/* Opens the directory that has `path`, for the *at() calls. The application's user may own directories on the way, so the rule of
+ * client/safe_path.h applies. Returns the descriptor, or -1 after a line. */
+int fsd_setup_parent_open(const char *path);
+
+/* These reach their paths in the same way, and return false after a line. */
 bool fsd_setup_make_parents(const char *path);
+/* The directory may exist, but not as a symbolic link. */
+bool fsd_setup_make_directory(const char *path, mode_t mode);
 /* Never replaces anything but an empty directory. */
 bool fsd_setup_rename(const char *from, const char *to);
 
