@@ -11,6 +11,7 @@
 #include "scope.h"
 #include "setup/machine.h"
 #include "setup/owners.h"
+#include "setup/result.h"
 #include "supervise/binds.h"
 #include "supervise/engine.h"
 #include "supervise/group.h"
@@ -323,11 +324,14 @@ bool fsd_setup_application_is_healthy(const struct fsd_job *job)
 	const char *words[HEALTH_WORDS_MAX + 7] = {"env", "-i",	  "bash",
 						   "-c",  script, health_timeout(job),
 						   "sh",  "-c",	  health};
+	bool is_healthy;
 
 	if (count <= HEALTH_WORDS_MAX && json_is_string(json_array_get(list, 0)))
 		for (size_t i = 0; i <= count; i++)
 			words[6 + i] = json_string_value(json_array_get(list, i));
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words);
+	is_healthy = fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words);
+	fsd_result_blame(is_healthy ? NULL : FSD_REASON_HEALTH);
+	return is_healthy;
 }
 
 static bool change(struct fsd_job *job, int (*how)(struct fsd_workload *w))

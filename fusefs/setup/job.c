@@ -2,8 +2,6 @@
 #include "setup/job.h"
 
 #include <fcntl.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 #include "client/client.h"
 #include "client/units.h"
@@ -12,6 +10,8 @@
 #include "scope.h"
 #include "setup/files.h"
 #include "setup/machine.h"
+#include "setup/result.h"
+#include "setup/warnings.h"
 
 #define INSTANCE_MAX 220 /* the name of a unit, or of a draft, has at most 255 bytes */
 
@@ -28,14 +28,9 @@ bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps)
 
 bool fsd_job_announce(struct fsd_job *job, const char *format, ...)
 {
-	va_list args;
-
-	fputs("- ", stdout);
-	va_start(args, format);
-	vprintf(format, args);
-	va_end(args);
-	putchar('\n');
-	fflush(stdout);
+	FSD_SETUP_FORMAT_INTO(job->step, format);
+	fsd_setup_detail("- %s", job->step);
+	fsd_result_add("steps", job->step);
 	job->has_changed = true;
 	return !job->request->is_dry_run;
 }
@@ -43,6 +38,7 @@ bool fsd_job_announce(struct fsd_job *job, const char *format, ...)
 void fsd_job_warn(struct fsd_job *job, const char *text)
 {
 	job->warnings = fsd_setup_text("%sWarning: %s\n", job->warnings ? job->warnings : "", text);
+	fsd_warnings_add(NULL, text);
 }
 
 bool fsd_job_sets(const struct fsd_job *job, enum fsd_plan_key key)
@@ -142,6 +138,13 @@ bool fsd_job_is_tiebreaker(const struct fsd_job *job)
 bool fsd_job_is_single(const struct fsd_job *job)
 {
 	return fsd_plan_says(&job->plan, FSD_PLAN_MODE, "single");
+}
+
+const char *fsd_job_address(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+
+	return of[of[FSD_PLAN_ADVERTISE] ? FSD_PLAN_ADVERTISE : FSD_PLAN_LISTEN];
 }
 
 const char *fsd_job_data(const struct fsd_job *job)

@@ -42,12 +42,14 @@ struct fsd_job {
 	enum fsd_stage stage;
 	struct fsd_invitation invitation; /* all NULL without --join */
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
-	const char *warnings; /* lines, or NULL; shown before the steps and after them */
-	bool has_changed;     /* or would have, in a dry run */
-	bool has_published;   /* this run has made its options the current ones */
-	bool is_outdated;     /* it has ended with others than those */
-	bool is_done_here;    /* only other machines are left to set up */
-	bool has_told_all;    /* all members have got the invitation from this run */
+	const char *warnings;		  /* this machine's, as lines; or NULL */
+	const char *step;		  /* the one that was announced last, or NULL */
+	const char *downtime;		  /* of the import, in words; or NULL */
+	bool has_changed;		  /* or would have, in a dry run */
+	bool has_published;		  /* this run has made its options the current ones */
+	bool is_outdated;		  /* it has ended with others than those */
+	bool is_done_here;		  /* only other machines are left to set up */
+	bool has_told_all;		  /* all members have got the invitation from this run */
 };
 
 /* Looks whether its result is there, and otherwise announces and makes it. Returns false after a line on stderr. */
@@ -56,10 +58,10 @@ typedef bool fsd_step_fn(struct fsd_job *job);
 /* Runs the steps up to NULL, or up to the first that fails. */
 bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps);
 
-/* Prints what a step is about to do. Returns whether to do it, which is false in a dry run. */
+/* Notes what a step is about to do, as a detail. Returns whether to do it, which is false in a dry run. */
 bool fsd_job_announce(struct fsd_job *job, const char *format, ...) FSD_SETUP_FORMAT(2);
 
-/* Adds a line to the warnings. */
+/* Adds a warning, unless the job has it already. warnings.h prints it. */
 void fsd_job_warn(struct fsd_job *job, const char *text);
 
 /* Does this run give `key` a value that the machine did not have? */
@@ -83,6 +85,9 @@ const char *fsd_job_command(const struct fsd_job *job, const char *command);
 
 bool fsd_job_is_tiebreaker(const struct fsd_job *job);
 bool fsd_job_is_single(const struct fsd_job *job);
+
+/* The address at which the other members reach this node. NULL before it is chosen. */
+const char *fsd_job_address(const struct fsd_job *job);
 
 /* The node's data directory, also after an operator has moved it. */
 const char *fsd_job_data(const struct fsd_job *job);

@@ -66,9 +66,9 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 	const char *text;
 	const bool is_good = capture(words, output == FSD_OUTPUT_SHOWN, &text);
 
-	if (output == FSD_OUTPUT_SHOWN)
-		fputs(text, stdout);
-	fflush(stdout);
+	if (output == FSD_OUTPUT_SHOWN && text[0])
+		fsd_setup_detail("%.*s", (int)strlen(text) - (text[strlen(text) - 1] == '\n'),
+				 text);
 	if (!is_good && (output == FSD_OUTPUT_ON_FAILURE || output == FSD_OUTPUT_WARNINGS))
 		fputs(text, stderr);
 	else if (output == FSD_OUTPUT_WARNINGS)

@@ -8,7 +8,7 @@
 #define FSD_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
 enum fsd_machine_output {
-	FSD_OUTPUT_SHOWN,
+	FSD_OUTPUT_SHOWN,      /* its errors as they come, and its output as a detail */
 	FSD_OUTPUT_ON_FAILURE, /* on stderr */
 	FSD_OUTPUT_WARNINGS,   /* the same, and after a success the warnings of dqlitefs */
 	FSD_OUTPUT_DROPPED,

@@ -11,19 +11,21 @@
 #include "setup/files.h"
 #include "setup/network.h"
 #include "setup/places.h"
-#include "setup/ssh.h"
+#include "setup/remote_setup.h"
+#include "setup/result.h"
 #include "setup/steps.h"
+#include "setup/warnings.h"
 
 #define NEWEST_REVISION "9000000000000000000"
-#define WARNING "Warning: "
 
 static struct other {
 	struct other *next;
-	struct fsd_ssh ssh;
+	struct fsd_remote_setup remote;
 	const char *name;	/* the destination as typed, here or on another machine */
 	const char *address;	/* of its node; NULL until a named machine has told it */
 	enum fsd_plan_key list; /* the option that names it, or FSD_PLAN_MACHINES */
 	enum { UNTRIED, UNREACHED, REACHED, REFUSING, CHECKED, DONE } state;
+	bool is_new; /* its dry run has shown that it is no member yet */
 } * others;
 
 /* ---- the list ----------------------------------------------------------------------------------- */
@@ -31,12 +33,6 @@ static struct other {
 static bool is_named(const struct other *o)
 {
 	return o->list != FSD_PLAN_MACHINES;
-}
-
-static const char *own_address(const struct fsd_job *job)
-{
-	return job->plan
-		.of[job->plan.of[FSD_PLAN_ADVERTISE] ? FSD_PLAN_ADVERTISE : FSD_PLAN_LISTEN];
 }
 
 static struct other *find(const char *address)
@@ -57,7 +53,7 @@ static struct other *add(enum fsd_plan_key list, const char *name, const char *a
 	*end = malloc(sizeof(**end));
 	if (!*end)
 		abort();
-	**end = (struct other){.ssh.destination = name,
+	**end = (struct other){.remote.ssh.destination = name,
 			       .name = name,
 			       .address = address,
 			       .list = list};
@@ -103,11 +99,11 @@ static void add_remembered(const struct fsd_job *job)
 		if (!find(address))
 			add(FSD_PLAN_MACHINES, name, address);
 	}
-	if (others && !find(own_address(job)))
-		add(FSD_PLAN_MACHINES, destination_at(own_address(job), others->name),
-		    own_address(job));
+	if (others && !find(fsd_job_address(job)))
+		add(FSD_PLAN_MACHINES, destination_at(fsd_job_address(job), others->name),
+		    fsd_job_address(job));
 	if (others)
-		find(own_address(job))->state = DONE;
+		find(fsd_job_address(job))->state = DONE;
 }
 
 static void append(const char **list, const char *separator, const char *item)
@@ -160,67 +156,55 @@ static bool needs_invitation(const struct fsd_job *job, const json_t *status, co
 
 static void show_errors(const struct other *o)
 {
-	char *rest = fsd_setup_text("%s",
-				    o->ssh.errors ? o->ssh.errors : "not tried after that failure");
+	char *rest = fsd_setup_text("%s", o->remote.ssh.errors ? o->remote.ssh.errors
+							       : "not tried after that failure");
 
 	for (const char *line; (line = strsep(&rest, "\n"));)
 		if (line[0])
 			fprintf(stderr, "  %s: %s\n", o->name, line);
 }
 
-/* The rest of its output is the plan again, and advice for a setup by hand. */
-static void show_step(const struct fsd_ssh *ssh, const char *line)
+static bool answers(const struct other *o, const char *key, const char *value)
 {
-	if (!strncmp(line, "- ", 2) || strstr(line, "This machine's own files"))
-		fsd_setup_say("  %s: %s", ssh->destination, line + strspn(line, "- "));
+	return fsd_client_says(o->remote.result, key, value);
 }
 
-static void show_line(const struct fsd_ssh *ssh, const char *line)
+static void show_steps(const struct other *o)
 {
-	if (line[0])
-		fsd_setup_say("  %s: %s", ssh->destination, line);
+	for (const char *const *step = fsd_remote_setup_texts(&o->remote, "steps"); *step; step++)
+		fsd_setup_detail("  %s: %s", o->name, *step);
 }
 
-static void take_warnings(struct fsd_job *job, const struct other *o)
+static void take_warnings(const struct other *o)
 {
-	for (const char *at = o->ssh.output; (at = strstr(at, "\n" WARNING));) {
-		const char *end = at += strlen("\n" WARNING), *text;
-
-		while (end[0] && strcmp(end, "\n") != 0 && strncmp(end, "\n\n", 2) != 0 &&
-		       strncmp(end, "\n" WARNING, strlen("\n" WARNING)) != 0)
-			end++;
-		text = fsd_setup_text("on %s: %.*s", o->name, (int)(end - at), at);
-		if (!job->warnings || !strstr(job->warnings, text))
-			fsd_job_warn(job, text);
-	}
+	for (const char *const *text = fsd_remote_setup_texts(&o->remote, "warnings"); *text;
+	     text++)
+		fsd_warnings_add(o->name, *text);
 }
 
-/* A value of the plan that the machine has printed, or NULL. */
-static const char *planned(const struct other *o, enum fsd_plan_key key)
+/* Adds the machine to the result of --json. */
+static void note_outcome(const struct other *o, const char *outcome)
 {
-	const char *label = fsd_setup_text("\n%-16s ", fsd_plan_name(key));
-	const char *at = strstr(o->ssh.output, label);
-
-	if (!at)
-		return NULL;
-	at += strlen(label);
-	return fsd_setup_text("%.*s", (int)strcspn(at, "\n"), at);
+	json_array_append_new(json_object_get(fsd_result(), "machines"),
+			      json_pack("{s:s, s:s?, s:s}", "name", o->name, "address", o->address,
+					"outcome", outcome));
 }
 
 static void reach(struct other *o)
 {
 	/* A remembered name may be an alias that only another machine knows. */
-	if (!fsd_ssh_open(&o->ssh) && !is_named(o) && strstr(o->ssh.errors, "resolve hostname")) {
-		o->ssh.destination = destination_at(o->address, o->name);
-		fsd_ssh_open(&o->ssh);
+	if (!fsd_ssh_open(&o->remote.ssh) && !is_named(o) &&
+	    strstr(o->remote.ssh.errors, "resolve hostname")) {
+		o->remote.ssh.destination = destination_at(o->address, o->name);
+		fsd_ssh_open(&o->remote.ssh);
 	}
-	o->state = o->ssh.is_open ? REACHED : UNREACHED;
+	o->state = o->remote.ssh.is_open ? REACHED : UNREACHED;
 }
 
 static bool join(const struct fsd_job *job, struct other *o, const char *invitation,
 		 bool is_dry_run)
 {
-	const char *data = job->plan.of[FSD_PLAN_THEIR_DATA], *arguments = "setup --join -";
+	const char *data = job->plan.of[FSD_PLAN_THEIR_DATA], *arguments = "--join -";
 
 	if (is_dry_run)
 		append(&arguments, " ", "--dry-run");
@@ -228,13 +212,7 @@ static bool join(const struct fsd_job *job, struct other *o, const char *invitat
 		append(&arguments, " ", "--role=tiebreaker");
 	if (data && is_named(o))
 		append(&arguments, " --data ", fsd_setup_word(data));
-	return fsd_ssh_run(&o->ssh, arguments, invitation, is_dry_run ? NULL : show_step);
-}
-
-/* Does its dry run show that it is no member yet? */
-static bool is_new(const struct other *o)
-{
-	return strstr(o->ssh.output, "\n- write the cluster's secret");
+	return fsd_remote_setup_run(&o->remote, arguments, invitation);
 }
 
 /* The invitation as it will be, but without the secret. */
@@ -242,7 +220,7 @@ static const char *draft(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
 	struct fsd_invitation invitation = {job->plan,
-					    status ? fsd_job_members(status) : own_address(job),
+					    status ? fsd_job_members(status) : fsd_job_address(job),
 					    ""};
 
 	if (job->plan.of[FSD_PLAN_APPLYING])
@@ -253,13 +231,14 @@ static const char *draft(const struct fsd_job *job)
 /* Takes the address from the machine's dry run. Returns what is wrong with it, or NULL. */
 static const char *identify(struct other *o)
 {
-	const char *address =
-		planned(o, planned(o, FSD_PLAN_ADVERTISE) ? FSD_PLAN_ADVERTISE : FSD_PLAN_LISTEN);
+	const char *told = fsd_text_at(o->remote.result, "address");
+	const char *address = told[0] && fsd_plan_is_text(told) ? fsd_setup_text("%s", told) : NULL;
 	const struct other *same = address ? find(address) : NULL;
 
+	o->is_new = answers(o, "state", "plain") || answers(o, "state", "left");
 	if (!address)
 		return "its setup has printed no address: install the same release there";
-	if (!is_named(o) && (same != o || is_new(o)))
+	if (!is_named(o) && (same != o || o->is_new))
 		return fsd_setup_text(
 			"this is not the member %s: name that machine with --machine or --tiebreaker",
 			o->address);
@@ -276,15 +255,15 @@ static void check(struct fsd_job *job, struct other *o)
 		reach(o);
 	if (o->state != REACHED)
 		return;
-	if (o->ssh.is_this_machine && o->list == FSD_PLAN_MACHINE) {
-		o->address = own_address(job);
+	if (o->remote.ssh.is_this_machine && o->list == FSD_PLAN_MACHINE) {
+		o->address = fsd_job_address(job);
 		o->state = DONE;
 		return;
 	}
 	if (join(job, o, draft(job), true))
-		o->ssh.errors = identify(o);
-	o->state = o->ssh.errors ? REFUSING : CHECKED;
-	take_warnings(job, o);
+		o->remote.ssh.errors = identify(o);
+	o->state = o->remote.ssh.errors ? REFUSING : CHECKED;
+	take_warnings(o);
 }
 
 /* A new health command needs the running application. The dry run of an invitation executes nothing, but a typed option is tried. */
@@ -292,9 +271,9 @@ static void try_health_on_leader(const struct fsd_job *job, const json_t *status
 {
 	struct other *o = find(fsd_text_at(status, "leader.address"));
 	const char *arguments =
-		fsd_setup_text("setup %s --dry-run --machine ''", fsd_setup_word(job->mountpoint));
+		fsd_setup_text("%s --dry-run --machine ''", fsd_setup_word(job->mountpoint));
 	const char *timeout = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT];
-	struct fsd_ssh trial; /* a copy, so that the output of the check stays */
+	struct fsd_remote_setup trial; /* a copy, so that the result of the check stays */
 
 	if (!o || o->state != CHECKED || !job->plan.of[FSD_PLAN_HEALTH] ||
 	    (!fsd_job_sets(job, FSD_PLAN_HEALTH) && !fsd_job_sets(job, FSD_PLAN_HEALTH_TIMEOUT)))
@@ -302,19 +281,21 @@ static void try_health_on_leader(const struct fsd_job *job, const json_t *status
 	append(&arguments, " --health=", fsd_setup_word(job->plan.of[FSD_PLAN_HEALTH]));
 	if (timeout)
 		append(&arguments, " --health-timeout=", fsd_setup_word(timeout));
-	trial = o->ssh;
-	if (!fsd_ssh_run(&trial, arguments, "", NULL) &&
-	    strstr(trial.errors, "command of --health")) {
-		o->ssh.errors = trial.errors;
+	trial = o->remote;
+	trial.result = NULL;
+	if (!fsd_remote_setup_run(&trial, arguments, "") &&
+	    fsd_client_says(trial.result, "reason", FSD_REASON_HEALTH)) {
+		o->remote.ssh.errors = trial.ssh.errors;
 		o->state = REFUSING;
 	}
+	json_decref(trial.result);
 }
 
 static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
 {
 	const char *data = job->plan.of[FSD_PLAN_DATA];
 
-	if (data && !job->plan.of[FSD_PLAN_THEIR_DATA] && o->state == CHECKED && is_new(o))
+	if (data && !job->plan.of[FSD_PLAN_THEIR_DATA] && o->state == CHECKED && o->is_new)
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
@@ -353,8 +334,8 @@ bool fsd_others_reach(struct fsd_job *job)
 	add_named(names_machines(given) ? given : &job->plan);
 	for (struct other *o = others; o; o = o->next) {
 		reach(o);
-		if (o->ssh.host && !o->ssh.is_this_machine)
-			fsd_network_face(o->ssh.host);
+		if (o->remote.ssh.host && !o->remote.ssh.is_this_machine)
+			fsd_network_face(o->remote.ssh.host);
 	}
 	return job->stage != FSD_STAGE_PLANNED || none_is(UNREACHED, "cannot run setup on");
 }
@@ -390,19 +371,39 @@ bool fsd_others_check(struct fsd_job *job)
 	       none_is(REFUSING, "the checks have failed on");
 }
 
+static void report_invited(const struct other *o)
+{
+	const bool has_changed = fsd_client_flag(o->remote.result, "changed");
+	const char *line = o->is_new	 ? fsd_setup_text("has joined as %s.", o->address)
+			   : has_changed ? "is up to date now."
+					 : "needed no change.";
+
+	for (const char *const *path = fsd_remote_setup_texts(&o->remote, "unused_files"); *path;
+	     path++)
+		line = fsd_setup_text("%s Its own files are in %s, and not in the cluster.", line,
+				      *path);
+	fsd_setup_say("%s %s", o->name, line);
+}
+
 static void invite(struct fsd_job *job, struct other *o)
 {
 	const char *invitation = fsd_setup_file_read(fsd_job_file(job, "invitation"));
+	const bool is_dry_run = job->request->is_dry_run; /* the check was one */
+	bool has_changed;
 
-	fsd_setup_say("- pass the invitation to %s", o->name);
-	o->state = DONE;
-	if (job->request->is_dry_run) /* the check was one */
-		for (char *rest = fsd_setup_text("%s", o->ssh.output); rest;)
-			show_step(&o->ssh, strsep(&rest, "\n"));
-	else if (!join(job, o, invitation ? invitation : "", false))
-		o->state = REFUSING;
-	job->has_changed |= strstr(o->ssh.output, "\n- ") != NULL;
-	take_warnings(job, o);
+	job->step = fsd_setup_text("pass the invitation to %s", o->name);
+	fsd_setup_detail("- %s", job->step);
+	o->state =
+		is_dry_run || join(job, o, invitation ? invitation : "", false) ? DONE : REFUSING;
+	has_changed = fsd_client_flag(o->remote.result, "changed");
+	job->has_changed |= has_changed;
+	show_steps(o);
+	take_warnings(o);
+	if (o->state != DONE)
+		return;
+	note_outcome(o, o->is_new ? "joined" : has_changed ? "changed" : "unchanged");
+	if (!is_dry_run)
+		report_invited(o);
 }
 
 static bool has_reached_all(const json_t *status)
@@ -434,6 +435,7 @@ bool fsd_others_invite(struct fsd_job *job)
 		}
 		if (o->state == REFUSING || needs_invitation(job, status, o)) {
 			show_errors(o);
+			note_outcome(o, "failed");
 			append(&missed, ", ", o->name);
 		}
 	}
@@ -452,15 +454,25 @@ bool fsd_others_invite(struct fsd_job *job)
 
 static bool undo(const struct fsd_job *job, struct other *o)
 {
-	const char *arguments = fsd_setup_text("setup %s --undo%s", fsd_setup_word(job->mountpoint),
+	const char *arguments = fsd_setup_text("%s --undo%s", fsd_setup_word(job->mountpoint),
 					       job->request->is_dry_run ? " --dry-run" : "");
+	bool is_undone;
 
-	fsd_setup_say("- undo the setup on %s", o->name);
-	if (fsd_ssh_run(&o->ssh, arguments, "", show_line))
-		return !strstr(o->ssh.output, "The unfinished change has ended") ||
-		       job->request->is_dry_run ||
-		       fsd_setup_fail("%s is still a member: repeat this command", o->name);
-	if (strstr(o->ssh.errors, "setup has not set up"))
+	fsd_setup_detail("- undo the setup on %s", o->name);
+	is_undone = fsd_remote_setup_run(&o->remote, arguments, "");
+	show_steps(o);
+	take_warnings(o);
+	for (const char *const *text = fsd_remote_setup_texts(&o->remote, "messages"); *text;
+	     text++)
+		for (const char *const *line = fsd_places_split(*text); *line; line++)
+			fsd_setup_say("  %s: %s", o->name, *line);
+	if (is_undone && answers(o, "state", "member") && !job->request->is_dry_run) {
+		note_outcome(o, "failed");
+		return fsd_setup_fail("%s is still a member: repeat this command", o->name);
+	}
+	is_undone |= answers(o, "reason", FSD_REASON_NOT_SET_UP);
+	note_outcome(o, is_undone ? "undone" : "failed");
+	if (is_undone)
 		return true;
 	show_errors(o);
 	return fsd_setup_fail(
@@ -495,7 +507,7 @@ bool fsd_others_undo(struct fsd_job *job)
 	for (struct other *o = others; o; o = o->next) {
 		reach(o);
 		if (o->state == REACHED && !join(job, o, draft(job), true) &&
-		    strstr(o->ssh.errors, "another cluster than the invitation"))
+		    answers(o, "reason", FSD_REASON_OTHER_CLUSTER))
 			return fsd_setup_fail(
 				"%s belongs to another cluster, so nothing was changed: check its name",
 				o->name);
@@ -503,7 +515,7 @@ bool fsd_others_undo(struct fsd_job *job)
 	if (!none_is(UNREACHED, "cannot run setup on"))
 		return false;
 	for (struct other *o = others; o; o = o->next)
-		if (!o->ssh.is_this_machine && !undo(job, o))
+		if (!o->remote.ssh.is_this_machine && !undo(job, o))
 			return false;
 	if (others && job->request->is_dry_run)
 		fsd_job_warn(
@@ -518,6 +530,6 @@ void fsd_others_close(void)
 		AUTO_FREE struct other *o = others;
 
 		others = o->next;
-		fsd_ssh_close(&o->ssh);
+		fsd_remote_setup_close(&o->remote);
 	}
 }

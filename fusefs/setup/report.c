@@ -14,8 +14,18 @@
 #include "setup/members.h"
 #include "setup/owners.h"
 #include "setup/places.h"
+#include "setup/result.h"
 #include "setup/services.h"
 #include "setup/state.h"
+#include "setup/warnings.h"
+
+/* The machines get lines of their own, and these two defaults need no check by the operator. */
+static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
+{
+	return key == FSD_PLAN_MACHINE || key == FSD_PLAN_TIEBREAKER ||
+	       (key == FSD_PLAN_MODE && fsd_job_is_single(job)) ||
+	       (key == FSD_PLAN_ELECTION_TIMEOUT && !job->request->given.of[key]);
+}
 
 void fsd_report_plan(const struct fsd_job *job)
 {
@@ -62,19 +72,16 @@ void fsd_report_plan(const struct fsd_job *job)
 
 		if (is_tiebreaker && shown[i] == FSD_PLAN_HEALTH)
 			break;
+		if (is_detail(job, shown[i]) && !fsd_setup_is_verbose())
+			continue;
 		while (rest)
 			fsd_setup_say("%-16s %s", fsd_plan_name(shown[i]), strsep(&rest, "\n"));
 	}
 	fsd_archive_space_report(job);
-	fsd_report_warnings(job);
+	if (job->downtime)
+		fsd_setup_say("%-16s %s", "downtime", job->downtime);
+	fsd_warnings_print(false);
 	fsd_setup_say("%s", "");
-}
-
-void fsd_report_warnings(const struct fsd_job *job)
-{
-	if (job->warnings)
-		printf("\n%s", job->warnings);
-	fflush(stdout);
 }
 
 static void report_original(const struct fsd_job *job, const char *directory)
@@ -88,9 +95,11 @@ static void report_original(const struct fsd_job *job, const char *directory)
 		    : !job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("The original files are in %s: delete them when all works.",
 			      original);
-	else if (!fsd_directory_is_empty(original))
+	else if (!fsd_directory_is_empty(original)) {
 		fsd_setup_say("This machine's own files are in %s, and not in the cluster.",
 			      original);
+		fsd_result_add("unused_files", original);
+	}
 }
 
 void fsd_report_result(const struct fsd_job *job)
@@ -101,8 +110,8 @@ void fsd_report_result(const struct fsd_job *job)
 	const size_t members = json_array_size(json_object_get(status, "members"));
 	char why[FSD_SHOWN_SIZE];
 
-	fsd_setup_say("%s%s %s set up%s.", job->has_changed ? "\n" : "", fsd_places_name(job),
-		      job->plan.of[FSD_PLAN_DIRECTORIES] ? "are" : "is",
+	fsd_setup_say("%s%s %s set up%s.", job->has_changed && fsd_setup_is_verbose() ? "\n" : "",
+		      fsd_places_name(job), job->plan.of[FSD_PLAN_DIRECTORIES] ? "are" : "is",
 		      job->has_changed ? "" : ", and nothing needed a change");
 	for (const char *const *path = fsd_places_replicated(job); *path; path++)
 		report_original(job, *path);
@@ -146,6 +155,33 @@ void fsd_report_result(const struct fsd_job *job)
 			file);
 	if (fsd_status_is_in_maintenance(status, job->mountpoint, why))
 		fsd_setup_say("The cluster is in maintenance: %s", why);
+}
+
+/* The record on the disk counts, because a dry run and an undo leave the job's stage behind. */
+static const char *state_of(const struct fsd_job *job)
+{
+	struct fsd_job now = {.request = job->request};
+
+	if (!fsd_job_open(&now, job->mountpoint) || now.stage == FSD_STAGE_PLANNED)
+		return "plain";
+	if (now.stage == FSD_STAGE_RETIRED)
+		return "left";
+	return now.stage == FSD_STAGE_MOVED ? "member" : "unfinished";
+}
+
+void fsd_report_state(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+	char why[FSD_SHOWN_SIZE];
+
+	fsd_result_set("changed", json_boolean(job->has_changed));
+	fsd_result_set("state", json_string(state_of(job)));
+	fsd_result_set("mountpoint", json_string(job->mountpoint));
+	for (const char *const *path = fsd_places_replicated(job); *path; path++)
+		fsd_result_add("directories", *path);
+	fsd_result_set("address", json_string(fsd_job_address(job)));
+	fsd_result_set("failover_ready",
+		       json_boolean(status && !fsd_await_lacks_failover(job, status, why)));
 }
 
 const char *fsd_report_ways_out(const struct fsd_job *job)

@@ -5,28 +5,37 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <syslog.h>
 #include <termios.h>
 #include <unistd.h>
 #include "node/escape.h"
 #include "node/text.h"
+#include "setup/result.h"
 
 static struct kept {
 	struct kept *next;
 	char *text;
 } * all_kept;
 
-char *fsd_setup_text(const char *format, ...)
+static bool prints_details, has_journal;
+
+char *fsd_setup_vtext(const char *format, va_list args)
 {
 	struct kept *kept = malloc(sizeof(*kept));
-	va_list args;
 
-	va_start(args, format);
 	if (!kept || vasprintf(&kept->text, format, args) < 0)
 		abort();
-	va_end(args);
 	kept->next = all_kept;
 	all_kept = kept;
 	return kept->text;
+}
+
+char *fsd_setup_text(const char *format, ...)
+{
+	char *text;
+
+	FSD_SETUP_FORMAT_INTO(text, format);
+	return text;
 }
 
 void *fsd_setup_memory(size_t bytes)
@@ -39,26 +48,50 @@ const char *fsd_setup_word(const char *word)
 	return fsd_setup_text("%s", FSD_SHELL_WORD(word));
 }
 
+void fsd_setup_begin_output(bool is_verbose, bool is_journaled)
+{
+	prints_details = is_verbose;
+	has_journal = is_journaled;
+	if (is_journaled)
+		openlog("dqlitefs-setup", LOG_PID, LOG_DAEMON);
+}
+
+bool fsd_setup_is_verbose(void)
+{
+	return prints_details;
+}
+
 void fsd_setup_say(const char *format, ...)
 {
-	va_list args;
+	const char *line;
 
-	va_start(args, format);
-	vprintf(format, args);
-	va_end(args);
-	putchar('\n');
+	FSD_SETUP_FORMAT_INTO(line, format);
+	puts(line);
+	fflush(stdout);
+	if (line[strspn(line, "\n")])
+		fsd_result_add("messages", line + strspn(line, "\n"));
+}
+
+void fsd_setup_detail(const char *format, ...)
+{
+	const char *line;
+
+	FSD_SETUP_FORMAT_INTO(line, format);
+	if (has_journal)
+		syslog(LOG_INFO, "%s", line);
+	if (prints_details)
+		puts(line);
 	fflush(stdout);
 }
 
 bool fsd_setup_fail(const char *format, ...)
 {
-	va_list args;
+	const char *line;
 
-	fputs("dqlitefs: ", stderr);
-	va_start(args, format);
-	vfprintf(stderr, format, args);
-	va_end(args);
-	fputc('\n', stderr);
+	FSD_SETUP_FORMAT_INTO(line, format);
+	fprintf(stderr, "dqlitefs: %s\n", line);
+	if (has_journal)
+		syslog(LOG_ERR, "%s", line);
 	return false;
 }
 

@@ -6,6 +6,7 @@
 #ifndef FUSEFS_SETUP_SAY_H
 #define FUSEFS_SETUP_SAY_H
 
+#include <stdarg.h>
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -13,6 +14,16 @@
 
 /* A new text, which lasts as long as the process. Aborts if memory has run out. */
 char *fsd_setup_text(const char *format, ...) FSD_SETUP_FORMAT(1);
+char *fsd_setup_vtext(const char *format, va_list args) __attribute__((format(printf, 1, 0)));
+
+/* In a function whose last named parameter is `format`: sets `text` to such a text of its arguments. */
+#define FSD_SETUP_FORMAT_INTO(text, format)                  \
+	do {                                                 \
+		va_list arguments;                           \
+		va_start(arguments, format);                 \
+		(text) = fsd_setup_vtext(format, arguments); \
+		va_end(arguments);                           \
+	} while (0)
 
 /* Zeroed memory that lasts as long. */
 void *fsd_setup_memory(size_t bytes);
@@ -20,10 +31,17 @@ void *fsd_setup_memory(size_t bytes);
 /* `word` as a shell reads it back, as such a text. */
 const char *fsd_setup_word(const char *word);
 
-/* A line on stdout. */
+/* Begins the output of a run. With `is_verbose`, details are printed. With `is_journaled`, steps and failures also go to the journal. */
+void fsd_setup_begin_output(bool is_verbose, bool is_journaled);
+bool fsd_setup_is_verbose(void);
+
+/* A line on stdout, and in the result's "messages". */
 void fsd_setup_say(const char *format, ...) FSD_SETUP_FORMAT(1);
 
-/* A line on stderr. Returns false. */
+/* A line in the journal, and on stdout if the output is verbose. */
+void fsd_setup_detail(const char *format, ...) FSD_SETUP_FORMAT(1);
+
+/* A line on stderr, and in the journal. Returns false. */
 bool fsd_setup_fail(const char *format, ...) FSD_SETUP_FORMAT(1);
 
 /* Asks at the terminal that is standard input. Returns the answer without blanks; "" at the end of the input. */

@@ -19,9 +19,11 @@
 #include "setup/places.h"
 #include "setup/report.h"
 #include "setup/request.h"
+#include "setup/result.h"
 #include "setup/revision.h"
 #include "setup/steps.h"
 #include "setup/undo.h"
+#include "setup/warnings.h"
 
 #define LOCK "/run/dqlitefs-setup.lock"
 
@@ -105,6 +107,9 @@ static int build(struct fsd_job *job)
 {
 	const int code = may_build(job) ? fsd_choices_merge(job) : FSD_EXIT_FAILED;
 
+	if (code && job->request->invitation && job->record.of[FSD_PLAN_ID] &&
+	    !fsd_plan_says(&job->record, FSD_PLAN_ID, job->invitation.plan.of[FSD_PLAN_ID]))
+		fsd_result_blame(FSD_REASON_OTHER_CLUSTER);
 	if (code)
 		return code;
 	fsd_neighbours_read(job);
@@ -138,6 +143,7 @@ static int build(struct fsd_job *job)
 static int undo(struct fsd_job *job)
 {
 	if (!job->record.of[FSD_PLAN_ID]) {
+		fsd_result_blame(FSD_REASON_NOT_SET_UP);
 		fsd_setup_fail(
 			"setup has not set up %s on this machine, or has undone that already",
 			job->mountpoint);
@@ -159,15 +165,16 @@ static int take_lock(void)
 
 	if (fd >= 0 && !flock(fd, LOCK_EX | LOCK_NB))
 		return TAKE_FD(fd);
-	if (errno == EWOULDBLOCK)
-		fsd_setup_fail(
-			"another 'dqlitefs setup' runs on this machine: wait until it has ended");
-	else
+	if (errno != EWOULDBLOCK) {
 		fsd_setup_fail("cannot lock " LOCK ": %s", strerror(errno));
+		return -1;
+	}
+	fsd_result_blame(FSD_REASON_BUSY);
+	fsd_setup_fail("another 'dqlitefs setup' runs on this machine: wait until it has ended");
 	return -1;
 }
 
-int fsd_setup(struct fsd_setup_request *request)
+static int run(struct fsd_setup_request *request)
 {
 	static struct fsd_job job;
 	AUTO_CLOSE int lock_fd = -1;
@@ -194,8 +201,10 @@ int fsd_setup(struct fsd_setup_request *request)
 	code = request->undoes ? undo(&job) : build(&job);
 	fsd_others_close();
 	fsd_machine_reload();
-	if (job.has_changed) /* the steps have scrolled them away */
-		fsd_report_warnings(&job);
+	if (job.has_changed || !code)
+		fsd_warnings_print(request->is_verbose); /* the steps have scrolled them away */
+	if (request->is_json)
+		fsd_report_state(&job);
 	if (code && fsd_report_ways_out(&job))
 		fputs(fsd_report_ways_out(&job), stderr);
 	if (!code && request->is_dry_run)
@@ -203,4 +212,26 @@ int fsd_setup(struct fsd_setup_request *request)
 	if (job.application.kind)
 		fsd_workload_close(&job.application);
 	return code;
+}
+
+/* Release 0.6.0 pipes an invitation to the other machines, and reads their steps. */
+static bool shows_steps(const struct fsd_setup_request *r)
+{
+	return r->is_verbose || r->is_dry_run ||
+	       (r->invitation && !strcmp(r->invitation, "-") && !isatty(STDIN_FILENO));
+}
+
+int fsd_setup(struct fsd_setup_request *request)
+{
+	int rv = request->is_json ? fsd_result_take_stdout() : 0, code = FSD_EXIT_FAILED;
+
+	fsd_setup_begin_output(shows_steps(request), !request->is_dry_run);
+	fsd_result_set("dry_run", json_boolean(request->is_dry_run));
+	if (!rv)
+		code = run(request);
+	if (!rv && request->is_json)
+		rv = fsd_result_print(code);
+	if (rv)
+		fsd_setup_fail("cannot print the result: %s", strerror(-rv));
+	return rv ? FSD_EXIT_FAILED : code;
 }

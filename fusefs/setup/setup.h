@@ -24,7 +24,7 @@ struct fsd_setup_request {
 	bool is_json;	 /* print one JSON object on stdout, and nothing else */
 };
 
-/* Prints each step on stdout, and the cause of a failure on stderr. Completes `request`. Returns the exit code. */
+/* Prints the plan and the result on stdout, and the cause of a failure on stderr. Completes `request`. Returns the exit code. */
 int fsd_setup(struct fsd_setup_request *request);
 
 #endif

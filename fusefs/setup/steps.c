@@ -15,11 +15,13 @@
 #include "setup/bound.h"
 #include "setup/bystanders.h"
 #include "setup/checks.h"
+#include "setup/copy.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/machine.h"
 #include "setup/members.h"
 #include "setup/places.h"
+#include "setup/removal.h"
 #include "setup/revision.h"
 #include "setup/services.h"
 #include "setup/state.h"
@@ -153,9 +155,8 @@ static bool import_original(struct fsd_job *job)
 
 	if (!is_moved(job) && original && !job->plan.of[FSD_PLAN_JOIN] &&
 	    fsd_job_announce(job, "import %s", original)) {
-		fsd_directory_remove_sockets(original);
-		if (!fsd_machine_run(FSD_OUTPUT_SHOWN,
-				     FSD_WORDS("dqlitefs", "import", original, job->mountpoint)) ||
+		fsd_removal_of_sockets(original);
+		if (!fsd_setup_copy(job, "", original, true) ||
 		    !fsd_directory_make_like(job->mountpoint, original))
 			return false;
 	}

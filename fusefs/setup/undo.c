@@ -77,9 +77,13 @@ static bool move_data_aside(struct fsd_job *job)
 			      data);
 		return true;
 	}
-	return !fsd_job_announce(job, "move the data directory aside to %s, for you to delete",
-				 aside) ||
-	       fsd_setup_rename(data, aside);
+	if (!fsd_job_announce(job, "move the data directory aside to %s, for you to delete", aside))
+		return true;
+	if (!fsd_setup_rename(data, aside))
+		return false;
+	if (!fsd_setup_is_verbose())
+		fsd_setup_say("The data directory is now %s, for you to delete.", aside);
+	return true;
 }
 
 static bool free_mountpoint(struct fsd_job *job)
@@ -122,7 +126,8 @@ static bool remove_record(struct fsd_job *job)
 
 static void conclude(const struct fsd_job *job, const char *text)
 {
-	fsd_setup_say("\n%s%s", job->request->is_dry_run ? "Afterwards: " : "", text);
+	fsd_setup_say("%s%s%s", fsd_setup_is_verbose() ? "\n" : "",
+		      job->request->is_dry_run ? "Afterwards: " : "", text);
 }
 
 /* Beside another cluster's files, it would make `restore` ask for a line of history. */

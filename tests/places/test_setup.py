@@ -118,7 +118,7 @@ def test_odd_names_stay_text_through_setup_changes_and_undo(machines):
     wait("run checks the health", lambda: m.run("test -e /run/checked").code == 0)
     assert m.sh(f"cat {app.quoted}.before-setup/uploads/one") == "picture"
     assert m.sh(f"cat {said.rpartition(' - ')[2].splitlines()[0]}") == app.invitation().strip()
-    assert m.sh(f"{said.rpartition('type: ')[2]}; pwd") == app.directory
+    assert m.sh(f"{said.rpartition('type: ')[2].splitlines()[0]}; pwd") == app.directory
     assert app.file("setup/{}.invitation").stat().st_mode & 0o077 == 0
     assert app.status()["application_expected"]
 
@@ -310,7 +310,7 @@ def test_programs_that_lose_no_writes_get_at_most_a_warning(app):
     beside(app, "neighbour", f"-p BindPaths={d}-other:/run/bound")
     said = m.sh(f"cd {d}; dqlitefs setup . --service {app.name} | cat")
     assert {line.split()[1] for line in said.splitlines() if line.startswith("Warning")} == {*warned, "your"}
-    assert all(f"systemctl restart {unit}" in said for unit in warned) and said.endswith(f"type: cd {d}")
+    assert all(f"systemctl restart {unit}" in said for unit in warned) and said.count(f"type: cd {d}\n") == 1
     assert m.run(f"systemctl is-active {part}").code
     m.sh(f"nsenter -m -t $(systemctl show -P MainPID {sandbox}) touch {d}/new; test -e {d}/new")
 
@@ -770,7 +770,7 @@ def test_terminal_is_asked_and_ctrl_c_names_the_ways_out(machines, app):
         return machine.sh(f"python3 -c {shlex.quote(TYPIST)} dqlitefs setup {arguments}", json.dumps(parts))
 
     app.machine.sh("ip address add 192.0.2.1/24 dev host0")
-    said = typed(app.machine, f"{app.quoted} --service {app.name}", ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
+    said = typed(app.machine, f"{app.quoted} --service {app.name} --verbose", ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
     app.machine.sh("ip address del 192.0.2.1/24 dev host0")
     assert "--undo' to go back" in said and said.endswith("exit -2")
     app.must("--health true")

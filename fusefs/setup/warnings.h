@@ -1,0 +1,13 @@
+/* The warnings of all machines. Each is printed once, with the names of the machines that it concerns. [main thread] */
+#ifndef FUSEFS_SETUP_WARNINGS_H
+#define FUSEFS_SETUP_WARNINGS_H
+
+#include <stdbool.h>
+
+/* `machine` is NULL for this one. Both texts must last as long as the process. A repetition is ignored. */
+void fsd_warnings_add(const char *machine, const char *text);
+
+/* Prints those that are new since the last call, and adds them to the result. With `repeats`, it prints the earlier ones too. */
+void fsd_warnings_print(bool repeats);
+
+#endif

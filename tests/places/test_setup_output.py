@@ -1,0 +1,80 @@
+"""What `dqlitefs setup` prints: little for people, JSON for programs, and the sentences that release 0.6.0 reads."""
+
+import json
+
+import pytest
+from small_app import App, machines_for_setup, refused, stop_all
+from sshd import allow_ssh
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        yield machines
+
+
+@pytest.fixture
+def app(machines):
+    yield App(machines[0]).start_with_data()
+    stop_all(machines)
+
+
+def test_steps_are_in_the_journal_and_json_has_the_result(app):
+    m, d = app.machine, app.directory
+    refusal = app.setup("--undo --json")
+    assert (refusal.code, json.loads(refusal.out)["reason"]) == (1, "not-set-up")
+    planned = json.loads(app.set_up("--json --dry-run"))
+    assert (planned["ok"], planned["dry_run"], planned["state"]) == (True, True, "plain")
+    unhealthy = json.loads(app.setup(f"--service {app.name} --health false --json").out)
+    assert (unhealthy["ok"], unhealthy["reason"], unhealthy["changed"]) == (False, "health", False)
+
+    said = m.sh(f"cd {d}; dqlitefs setup . --service {app.name} 2>&1; true")
+    step = f"move {d} aside to {d}.before-setup"
+    assert "\n- " not in said and said.count("Warning: your shell") == 1
+    assert step in planned["steps"] and step in m.sh("journalctl --sync; journalctl -t dqlitefs-setup")
+    assert "\n- restart dqlitefs-run@" in app.must("--failover-after 5 --verbose")
+
+    result = json.loads(app.must("--json"))
+    expected = {"ok": True, "reason": None, "changed": False, "state": "member", "failover_ready": False}
+    assert result.items() >= (expected | {"directories": [d], "address": "10.0.0.1:7000", "steps": []}).items()
+    assert json.loads(app.must("--undo --json"))["state"] == "plain"
+
+
+def test_sentences_that_release_0_6_0_matches_stay(machines, app):
+    """Its `setup --machine` runs these commands on the other machines, and searches their output."""
+    app.set_up()
+    second, stranger = App(machines[1], like=app), app.invitation()
+    second.machine.sh(f"mkdir {app.quoted}; touch {app.quoted}/own")
+    refused(second.setup("--undo"), "setup has not set up")
+    planned = second.join(app, "--dry-run --advertise 10.0.0.2:7000", f"cd {app.quoted}; sh -c '\"$@\"; true' -").out
+    for text in "\nlisten           10.0.0.2:7000\n", "\nadvertise        10.0.0.2:7000\n", "\nWarning: your shell":
+        assert text in planned
+    assert "\n- write the cluster's secret" in planned
+    joined = second.join(app).out
+    assert "\n- " in joined and "This machine's own files" in joined
+    assert "\n- " not in second.join(app, "--dry-run").out
+    refused(app.setup("--dry-run --machine '' --health=false"), "command of --health")
+
+    record = second.file("setup/{}.json")
+    record.write_text(json.dumps(json.loads(record.read_text()) | {"paused": "yes"}))
+    assert "The unfinished change has ended" in second.must("--undo")
+    second.must("--undo")
+    app.must("--undo")
+    app.set_up()
+    refused(app.machine.run("dqlitefs setup --join - --dry-run", stranger), "another cluster than the invitation")
+
+
+@pytest.mark.soak
+def test_command_of_the_guide_prints_at_most_25_lines(machines, app):
+    allow_ssh(machines)
+    for machine in machines[1:]:
+        App(machine, like=app).machine.sh(f"mkdir {app.quoted}; touch {app.quoted}/own")
+    options = "--health true --address 10.0.0.100 --archive /srv/archive --archive-keep 30"
+    said = app.set_up(f"--machine m2 --machine m3 {options} 2>&1")
+    print(said)
+    assert len(said.splitlines()) <= 25 and "Any one machine may fail now" in said
+    assert f"m3 has joined as 10.0.0.3:7000. Its own files are in {app.directory}.before-setup" in said
+    changed = json.loads(app.must("--archive-keep 20 --json"))
+    assert [(m["name"], m["outcome"]) for m in changed["machines"]] == [("m2", "changed"), ("m3", "changed")]
+    print(app.must("--undo --machine m2,m3"))
+    app.assert_serves(False)
