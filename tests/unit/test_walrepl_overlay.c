@@ -384,6 +384,27 @@ static void shared_overlay_moves_in_slices_and_shows_the_same_all_the_time(void 
 	free(bytes);
 }
 
+static void scattered_writes_count_as_whole_pages_and_a_close_ends_the_claim(void **state)
+{
+	_Atomic uint64_t total = 7;
+	struct wrep_overlay *o;
+
+	(void)state;
+	assert_int_equal(wrep_overlay_open(&o, dir_fd, 0), 0);
+	for (uint64_t off = 100; off < 10 * 8192; off += 8192)
+		assert_int_equal(wrep_overlay_write(o, base_fd, "x", 1, off), 0);
+	assert_int_equal(wrep_overlay_write(o, base_fd, "x", 1, 4000), 0);
+	assert_int_equal(wrep_overlay_page_bytes_with(o, 0, 0), 10 * 4096);
+	assert_int_equal(wrep_overlay_page_bytes_with(o, 2, 4095), 11 * 4096);
+	assert_int_equal(wrep_overlay_truncate(o, 8192 + 101), 0);
+	assert_int_equal(wrep_overlay_page_bytes_with(o, 0, 0), 2 * 4096);
+	wrep_overlay_claim(o, &total, 100);
+	wrep_overlay_claim(o, &total, 30);
+	assert_int_equal(total, 37);
+	wrep_overlay_close(o);
+	assert_int_equal(total, 7);
+}
+
 static int group_setup(void **state)
 {
 	(void)state;
@@ -412,6 +433,9 @@ int main(void)
 			shared_overlay_moves_in_slices_and_shows_the_same_all_the_time, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			hashes_of_a_sequential_write_are_known_and_never_stale, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			scattered_writes_count_as_whole_pages_and_a_close_ends_the_claim, setup,
+			teardown),
 		cmocka_unit_test_setup_teardown(pages_far_apart_are_found, setup, teardown),
 		cmocka_unit_test_setup_teardown(random_operations_match_a_byte_array, setup,
 						teardown),

@@ -6,13 +6,19 @@
 #include "base/report.h"
 #include "base/room.h"
 #include "pages/overlay.h"
-#include "record/entry.h"
 #include "txn/streaming.h"
 
 /* How much of `bytes` has not gone to the Raft log ahead of the commit. */
 static uint64_t unsent(const struct wrep_db *db, uint64_t bytes) REQUIRES(db->lock)
 {
 	return bytes - MIN(bytes, wrep_streaming_sent_bytes(db));
+}
+
+/* The space that `bytes` take on their way: in the Raft log, and in the spool. The overlay serves as the spool if the commit
+ * `is_whole`, with every page of the file (wrep_plain_lend_pages()). */
+static uint64_t sending(uint64_t bytes, bool is_whole)
+{
+	return is_whole ? bytes : 2 * bytes;
 }
 
 /* How many of `bytes` may need new blocks in a file that will have `size` bytes. The others replace its content. */
@@ -32,12 +38,14 @@ static int admit_large(struct wrep_db *db, uint64_t bytes, uint64_t held_bytes, 
 	struct wrep_room *room = &db->w->room;
 	const uint64_t size = MAX(wrep_overlay_size(db->overlay), end + WREP_LARGE_BYTES);
 	const uint64_t others = room->claimed_bytes - wrep_overlay_claimed_bytes(db->overlay);
-	const uint64_t claim = unsent(db, bytes) + growth(db, bytes, size);
+	const bool is_whole =
+		!db->state.sum.page_count && held_bytes >= wrep_overlay_size(db->overlay);
+	const uint64_t claim = sending(unsent(db, bytes), is_whole) + growth(db, bytes, size);
 	const struct wrep_demand demand = {
 		.name = db->name,
 		.bytes = others + claim + bytes - held_bytes,
-		/* Another node has no overlay, but keeps the pages in a temporary file until the commit. */
-		.peer_bytes = others + unsent(db, bytes) + bytes,
+		/* Another node begins to apply a commit only if all its pages fit once more. */
+		.peer_bytes = others + sending(unsent(db, bytes), false) + bytes,
 		.leaves = WREP_LEAVES_FLOOR,
 		.extra_bytes = bytes,
 	};
@@ -79,17 +87,24 @@ int wrep_admission_write(struct wrep_db *db, size_t len, uint64_t off)
 			       });
 }
 
-int wrep_admission_commit(struct wrep_db *db, uint64_t bytes, uint64_t new_bytes)
+int wrep_admission_commit(const struct wrep_commit *c, uint64_t new_bytes)
 {
-	if (bytes <= WREP_LARGE_BYTES)
-		return 0;
-	return wrep_room_admit(db->w, &(struct wrep_demand){.name = db->name,
-							    .bytes = unsent(db, bytes) + new_bytes,
-							    .leaves = WREP_LEAVES_HALF_FLOOR});
+	const uint64_t bytes = (uint64_t)c->change_count * c->page_size;
+	const struct wrep_demand demand = {
+		.name = c->db->name,
+		.bytes =
+			sending(unsent(c->db, bytes), c->change_count == c->page_count) + new_bytes,
+		.leaves = WREP_LEAVES_HALF_FLOOR,
+	};
+
+	return bytes > WREP_LARGE_BYTES ? wrep_room_admit(c->db->w, &demand) : 0;
 }
 
-void wrep_admission_sending(struct wrep_db *db, uint64_t bytes)
+void wrep_admission_sending(const struct wrep_commit *c, uint32_t pages)
 {
-	if (db->overlay && bytes < wrep_overlay_claimed_bytes(db->overlay))
-		wrep_overlay_claim(db->overlay, &db->w->room.claimed_bytes, bytes);
+	const uint64_t bytes =
+		sending((uint64_t)pages * c->page_size, c->change_count == c->page_count);
+
+	if (c->db->overlay && bytes < wrep_overlay_claimed_bytes(c->db->overlay))
+		wrep_overlay_claim(c->db->overlay, &c->db->w->room.claimed_bytes, bytes);
 }

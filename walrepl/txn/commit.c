@@ -204,7 +204,7 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	assert(count > 0);
 	if (rc < 0)
 		return rc;
-	wrep_admission_sending(c->db, (uint64_t)(c->sending.unsent_count - from) * c->page_size);
+	wrep_admission_sending(c, c->sending.unsent_count - from);
 	*out = wrep_outgoing_part(c->db, c->sending.out, buf);
 	if (!*out)
 		return -ENOMEM;
@@ -381,7 +381,6 @@ static int reserve_growth(struct wrep_commit *c) REQUIRES(c->db->lock)
 /* A commit from the overlay must find room in the file. 0 or -ENOSPC. */
 static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
-	const uint64_t bytes = (uint64_t)c->change_count * c->page_size;
 	uint64_t new_bytes = 0;
 	int rc;
 
@@ -389,11 +388,11 @@ static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 		return reserve_growth(c);
 	for (uint32_t i = 0; i < c->change_count; i++)
 		new_bytes += is_new_page(c, i) ? c->page_size : 0;
-	rc = wrep_admission_commit(c->db, bytes, new_bytes);
+	rc = wrep_admission_commit(c, new_bytes);
 	if (!rc)
 		rc = c->mode == WREP_COMMIT_PLAIN ? reserve_pages(c) : reserve_growth(c);
 	if (!rc)
-		wrep_admission_sending(c->db, bytes);
+		wrep_admission_sending(c, c->change_count);
 	return rc;
 }
 
