@@ -36,6 +36,7 @@
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/deposed.h"
+#include "daemon/disks.h"
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
@@ -164,6 +165,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move);
 	fsd_archivers_start(fs);
+	fsd_disks_start(fs);
 	fsd_rounds_start(fs);
 	fsd_shared_options_start(fs);
 	start_servers(fs, s);
@@ -182,6 +184,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_facts_stop();
 	fsd_deposed_stop();
 	fsd_archivers_stop();
+	fsd_disks_stop();
 	fsd_shared_options_stop();
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
