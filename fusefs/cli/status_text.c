@@ -88,7 +88,9 @@ static void print_archive(json_t *archive, json_t *archiver)
 	printf("archive  %s: ", fsd_client_text(archive, "directory", text));
 	if (!fsd_client_flag(archive, "running"))
 		printf("STOPPED, ");
-	if (fsd_client_number(archive, "until"))
+	if (fsd_client_flag(archive, "damaged"))
+		printf("DAMAGED, the last commits cannot be restored");
+	else if (fsd_client_number(archive, "until"))
 		printf("complete until %" PRIu64 " s ago, log index %" PRIu64, lag,
 		       fsd_client_number(archive, "index"));
 	else

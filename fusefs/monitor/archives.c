@@ -31,7 +31,7 @@ struct archive {
 	uint64_t until, base_at;     /* Unix times, or 0 */
 	uint64_t index, interval_seconds, unsent_files, other_lines;
 	char line[9];
-	bool is_disk_low;
+	bool is_disk_low, is_damaged, has_lost_history;
 	uint64_t complete_ms; /* `until`, or else `since`, on the monotonic clock; it may wrap */
 	uint64_t heard_ms;    /* of the last report of a running archiver, or 0 */
 	bool was_expected;    /* by the cluster (daemon/archivers.h) */
@@ -89,6 +89,8 @@ static void take(struct archive *a, const json_t *report)
 	snprintf(a->line, sizeof(a->line), "%s", line ? line : "");
 	a->other_lines = number_of(report, "other_lines");
 	a->is_disk_low = json_is_true(json_object_get(report, "disk_low"));
+	a->is_damaged = json_is_true(json_object_get(report, "damaged"));
+	a->has_lost_history = json_is_true(json_object_get(report, "lost_history"));
 	a->base_at = number_of(report, "base_at");
 	a->interval_seconds = number_of(report, "interval_seconds");
 	a->unsent_files = number_of(report, "unsent_files");
@@ -154,9 +156,10 @@ static json_t *archive_json(const struct archive *a, bool is_for_file)
 	const bool runs = is_running(a);
 
 	return json_pack(
-		"{s:o, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*, s:o*}",
+		"{s:o, s:b, s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*, s:o*}",
 		"directory", json_deep_copy(a->directory), "running", (int)runs, "disk_low",
-		(int)a->is_disk_low, "lag_seconds", fsd_number_json(lag_ms / 1000), "until",
+		(int)a->is_disk_low, "damaged", (int)a->is_damaged, "lost_history",
+		(int)a->has_lost_history, "lag_seconds", fsd_number_json(lag_ms / 1000), "until",
 		time_json(a->until), "index", fsd_number_json(a->index), "base_at",
 		time_json(a->base_at), "interval_seconds", fsd_number_json(a->interval_seconds),
 		"unsent_files", fsd_number_json(a->unsent_files), "problem",
