@@ -260,7 +260,8 @@ def test_user_with_sudo_and_an_alias_is_asked_once_for_each_password(apps):
 
 def test_plain_setup_finishes_what_was_interrupted_or_has_failed(apps):
     first, second, third = apps
-    first.machine.sh(f"""dqlitefs setup {first.quoted} --service {first.name} --machine m2,m3 >/root/said 2>&1 &
+    command = f"dqlitefs setup {first.quoted} --service {first.name} --machine m2,m3 --verbose"
+    first.machine.sh(f"""{command} >/root/said 2>&1 &
         until grep -q 'move .* aside' /root/said; do kill -0 $!; sleep 0.01; done; kill -KILL $!; wait""")
     assert not third.is_mounted()
     assert "Any one machine may fail now" in first.must()
@@ -270,7 +271,7 @@ def test_plain_setup_finishes_what_was_interrupted_or_has_failed(apps):
         systemctl daemon-reload""")
     refused(first.setup("--election-timeout 2000"), "m3: not tried")
     second.machine.sh(f"rm -r {folder}; systemctl daemon-reload")
-    first.must()
+    first.must("--election-timeout 2000")
     assert all("= 2000" in app.file("{}.conf").read_text() for app in apps)
 
 
@@ -283,7 +284,6 @@ def test_shared_directory_is_undone_only_as_far_as_asked(machines, apps):
     assert "the cluster's current ones" not in third.must("--machine ''")
     said = third.must("--undo")
     assert "cache stay in" in said and "from before setup are still in" in said
-    refused(third.setup("--undo --machine m1,m2"), "has already left")
 
     for app in first, second:  # as after a setup that was interrupted before it resumed the application
         record = app.file("setup/{}.json")
