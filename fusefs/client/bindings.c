@@ -10,10 +10,12 @@
 #include <sys/mount.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include "client/layout.h"
 #include "client/sources.h"
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
+#include "mount/syscalls.h"
 #include "node/instance.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -122,27 +124,53 @@ static bool leads_to(const char *path, int source_fd)
 	       is.stx_dev_minor == wanted.stx_dev_minor;
 }
 
+/* The bind of a directory needs a peer group of its own: then it passes its left folders to sandboxes, but not to the mount. It has
+ * to leave the mount's group before it is attached, because running sandboxes get their copies at that moment. -ENOSYS before
+ * Linux 5.12, and -EPERM under some filters of system calls. */
+static int attach_privately(int source_fd, int fd)
+{
+	const uint64_t attributes[4] = {
+		[2] = MS_PRIVATE}; /* struct mount_attr, with `propagation` */
+	AUTO_CLOSE const int tree =
+		open_tree(source_fd, "", OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH);
+
+	if (tree < 0 ||
+	    syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, attributes, sizeof(attributes)))
+		return -errno;
+	return move_mount(tree, "", fd, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH)
+		       ? -errno
+		       : 0;
+}
+
+static int attach_plainly(int source_fd, int fd)
+{
+	char from[32], to[32];
+
+	snprintf(from, sizeof(from), "/proc/self/fd/%d", source_fd);
+	snprintf(to, sizeof(to), "/proc/self/fd/%d", fd);
+	return mount(from, to, NULL, MS_BIND, NULL) ? -errno : 0;
+}
+
 static int attach(const struct fsd_binding *b, int source_fd)
 {
 	AUTO_CLOSE const int fd =
 		open_exactly(b->path, b->is_left ? PLACE : O_RDONLY | O_DIRECTORY);
-	char from[32], to[32];
+	int rv;
 
 	if (fd < 0)
 		return fd;
-	if (!b->is_left && !fsd_path_is_empty(b->path))
+	if (b->is_left)
+		return attach_plainly(source_fd, fd);
+	if (!fsd_path_is_empty(b->path))
 		return -ENOTEMPTY;
-	if (!b->is_left)
-		fsd_beneath_protect(fd);
-	snprintf(from, sizeof(from), "/proc/self/fd/%d", source_fd);
-	snprintf(to, sizeof(to), "/proc/self/fd/%d", fd);
-	if (mount(from, to, NULL, MS_BIND, NULL))
-		return -errno;
-	/* In a peer group of its own, it passes its left folders to sandboxes, but not to the mount. */
-	if (!b->is_left && (mount(NULL, b->path, NULL, MS_PRIVATE, NULL) ||
-			    mount(NULL, b->path, NULL, MS_SHARED, NULL)))
-		return -errno;
-	return 0;
+	fsd_beneath_protect(fd);
+	rv = attach_privately(source_fd, fd);
+	if (rv == -ENOSYS || rv == -EPERM) {
+		rv = attach_plainly(source_fd, fd);
+		if (!rv && mount(NULL, b->path, NULL, MS_PRIVATE, NULL))
+			rv = -errno;
+	}
+	return !rv && mount(NULL, b->path, NULL, MS_SHARED, NULL) ? -errno : rv;
 }
 
 static int bind_one(const struct fsd_binding *b)
