@@ -283,6 +283,7 @@ fusefs_sources = files(
   'setup/removal.c',
   'setup/report.c',
   'setup/request.c',
+  'setup/restored.c',
   'setup/result.c',
   'setup/revision.c',
   'setup/say.c',

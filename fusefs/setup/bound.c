@@ -17,6 +17,7 @@
 #include "setup/files.h"
 #include "setup/places.h"
 #include "setup/removal.h"
+#include "setup/restored.h"
 
 static bool make_folder_of(const struct fsd_binding *b)
 {
@@ -129,22 +130,36 @@ bool fsd_bound_move_aside(struct fsd_job *job)
 
 /* ---- the cluster's files ------------------------------------------------------------------------ */
 
+/* The path of a descriptor still leads to the restored files if their user swaps a folder on the way. */
+static bool fill_draft(const struct fsd_job *job, const char *draft, const char *files,
+		       bool are_restored)
+{
+	AUTO_CLOSE const int fd = are_restored ? fsd_restored_open(files) : -1;
+
+	if (are_restored && fd < 0)
+		return false;
+	if (are_restored)
+		files = fsd_setup_text("/proc/self/fd/%d", fd);
+	return fsd_setup_copy(job, draft + strlen(job->mountpoint) + 1, files, true) &&
+	       fsd_directory_make_like(draft, files);
+}
+
 /* A first setup always imports again: the original is current until its end, and an operator may have used that. */
 static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const char *draft = fsd_setup_text("%s" FSD_LAYOUT_DRAFT, b->source);
-	const char *aside = fsd_places_aside(job, b->path);
+	const char *restored = fsd_restored_find(job, b->path);
+	const char *files = restored ? restored : fsd_places_aside(job, b->path);
 
 	if ((job->stage == FSD_STAGE_MOVED && fsd_places_is_in_cluster(job, b)) ||
-	    !fsd_job_announce(job, "import %s", aside))
+	    !fsd_job_announce(job, "import %s", files))
 		return true;
 	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
-	fsd_removal_of_sockets(aside);
+	fsd_removal_of_sockets(files);
 	return make_folder_of(b) && fsd_removal_of_tree(draft) &&
-	       fsd_setup_make_directory(draft, 0700) &&
-	       fsd_setup_copy(job, draft + strlen(job->mountpoint) + 1, aside, true) &&
-	       fsd_directory_make_like(draft, aside) && fsd_setup_rename(draft, b->source);
+	       fsd_setup_make_directory(draft, 0700) && fill_draft(job, draft, files, restored) &&
+	       fsd_setup_rename(draft, b->source);
 }
 
 /* The folder itself stays, because the other machines bind theirs onto it. */

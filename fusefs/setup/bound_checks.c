@@ -11,6 +11,7 @@
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/places.h"
+#include "setup/restored.h"
 
 #define PATH_BYTES_MAX 220 /* with a suffix, it becomes one name */
 
@@ -120,6 +121,7 @@ static bool check_left_folder(const struct fsd_job *job, const struct fsd_bindin
 		return true;
 	if (lstat(b->path, &st))
 		return job->request->invitation ||
+		       fsd_restored_find(job, fsd_places_around(job, b->path)) ||
 		       fsd_setup_exists(dirname(fsd_setup_text("%s", b->path))) ||
 		       fsd_setup_fail("%s does not exist: correct --leave, or create that folder",
 				      b->path);
@@ -226,7 +228,7 @@ static bool choose_origin(struct fsd_job *job, const struct fsd_binding *b)
 			return fsd_setup_fail(
 				"setup has not finished: run '%s' first, and add %s afterwards",
 				fsd_job_command(job, "setup"), b->path);
-		if (!b->is_left && !fsd_setup_exists(b->path))
+		if (!b->is_left && !fsd_setup_exists(b->path) && !fsd_restored_find(job, b->path))
 			return fsd_setup_fail(
 				"%s does not exist: give a directory with the application's data, or create it",
 				b->path);
@@ -308,7 +310,7 @@ bool fsd_bound_check(struct fsd_job *job)
 
 	while (*option)
 		warn_of_local_folders(job, *option++);
-	if (!check_lists(job) || !check_links(job))
+	if (!check_lists(job) || !check_links(job) || !fsd_restored_check(job))
 		return false;
 	FSD_EACH_BINDING(b, job)
 		if ((!b->is_ready && !(check_path(job, b) && check_source(job, b))) ||

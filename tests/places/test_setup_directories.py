@@ -176,6 +176,36 @@ def test_directory_and_left_folder_are_added_later(machines, app):
     assert "dqlitefs" not in m.sh(f"ls -A {app.quoted}")
 
 
+@pytest.mark.parametrize("is_added", [False, True], ids=["together", "added"])
+def test_rebuilt_cluster_gets_all_directories(app, is_added):
+    m = app.machine
+    if is_added:
+        app.set_up()
+    app.set_up(app.options)
+    m.sh(f"dqlitefs backup {app.quoted} /root/{app.name}.tar")
+    app.must("--undo")
+    app.clear()
+    m.sh(f"""systemctl stop {app.name}; rm -r {app.quoted} {app.second}; install -d -o {USER} -m 750 {app.quoted}
+        tar -xf /root/{app.name}.tar -C {app.quoted} --numeric-owner""")
+    refused(app.setup(f"--service {app.name}"), "add its path")
+    m.sh(f"mkdir -p {app.second}/tmp; touch {app.second}/tmp/newer")
+    refused(app.setup(f"{app.options} --service {app.name}"), "files of its own")
+    m.sh(f"rm -r {app.second}; cd {app.quoted}; find . -maxdepth 1 -uid 0 -type d -exec chmod o+w {{}} +")
+    refused(app.setup(f"{app.options} --service {app.name}"), "only root can replace")
+    m.sh(f"cd {app.quoted}; find . -maxdepth 1 -uid 0 -type d -exec chmod o-w {{}} +")
+    app.set_up(app.options)
+    app.assert_whole(True, cache="")
+
+
+def test_sandbox_that_is_older_than_the_binds_sees_a_left_folder(app):
+    m = app.machine
+    m.sh(f"systemd-run --unit {app.name}-old -p Type=exec -p PrivateTmp=yes sleep 999")
+    app.set_up(app.options)
+    inside = f"nsenter --mount -t $(systemctl show -P MainPID {app.name}-old)"
+    assert m.sh(f"{inside} ls {app.second}/tmp/cache") == "part"
+    assert not m.sh(f"ls /var/lib/dqlitefs.mounts/{app.name}/directories/mnt*/tmp/cache")
+
+
 @soak
 def test_backup_of_one_directory_is_not_restored_out_of_sight(app):
     app.set_up()
