@@ -20,6 +20,7 @@
 #include "conditions/inquiry.h"
 #include "node/identity.h"
 #include "node/outdated.h"
+#include "supervise/replicated_volumes.h"
 
 #define LOOK_US 50000
 #define CLAIM_MS 5000 /* it is renewed each second */
@@ -343,6 +344,7 @@ static int work(struct exec *e, char *const *command)
 	if (!count_version(e, e->before, "outdated"))
 		return FSD_EXIT_FAILED;
 	fsd_complain("maintenance is on, and this node is the leader: running %s", command[0]);
+	fsd_replicated_volumes_unfill(e->query.mount.mountpoint);
 	code = run(e, command);
 	has_led = led_term(e) == e->term;
 	is_recorded = record_version(e);

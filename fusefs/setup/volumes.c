@@ -8,6 +8,7 @@
 #include "setup/application.h"
 #include "setup/places.h"
 #include "setup/state.h"
+#include "supervise/replicated_volumes.h"
 #include "supervise/state.h"
 #include "supervise/volumes.h"
 
@@ -101,5 +102,10 @@ bool fsd_setup_volumes_create(struct fsd_job *job)
 			return false;
 		}
 	}
-	return true;
+	fsd_places_bindings(job); /* so that the layout has the plan's directories */
+	if (!job->application.kind || !job->request->invitation ||
+	    !fsd_replicated_volumes_create(&job->application))
+		return true;
+	fsd_complain("%s", job->application.error);
+	return false;
 }

@@ -10,7 +10,7 @@ const char *fsd_setup_volume_path(const struct fsd_job *job, json_t *state, cons
 /* With an invitation: refuses an engine that keeps a replicated volume at another path. */
 fsd_step_fn fsd_setup_volumes_check;
 
-/* Creates those that this check has seen, and that the engine lacks. */
+/* Creates the replicated volumes that the engine lacks. */
 fsd_step_fn fsd_setup_volumes_create;
 
 #endif

@@ -1,6 +1,8 @@
 /* Could the engine start an existing container? A container keeps its image and its volumes, but not its networks. See proof.h. */
 #include <errno.h>
 #include <string.h>
+#include "node/text.h"
+#include "scope.h"
 #include "supervise/engine.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
@@ -9,6 +11,18 @@ void fsd_container_add_image(struct fsd_fingerprint *f, const char *service, con
 {
 	fsd_fingerprint_add_version(f, "%s%simage %.12s", service, service[0] ? " " : "",
 				    strchr(id, ':') ? strchr(id, ':') + 1 : id);
+}
+
+/* Docker then appends UID.GID to its directory. */
+void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
+{
+	json_t *words = fsd_words(w->engine, "info",
+				  "--format={{.SecurityOptions}} {{.DockerRootDir}}", NULL);
+	AUTO_FREE char *text = NULL;
+
+	if (!fsd_step_ask(w, (struct fsd_call){.words = words}, &text) &&
+	    strstr(text, "name=userns"))
+		fsd_fingerprint_add_version(f, "userns-remap to %s", basename(fsd_text_trim(text)));
 }
 
 int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)

@@ -67,6 +67,10 @@ int fsd_compose_prove_ports(struct fsd_workload *w, const json_t *ports);
 int fsd_container_prove_object(struct fsd_workload *w, const char *type, const char *id,
 			       const char *name);
 
+/* Adds to the version the host's IDs that Docker's userns-remap gives a container's root, if it is on. The replicated files keep
+ * those numbers on every machine. */
+void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f);
+
 /* Adds an image's ID to the version. `service` may be empty. */
 void fsd_container_add_image(struct fsd_fingerprint *f, const char *service, const char *id);
 

@@ -3,6 +3,7 @@
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/proof.h"
+#include "supervise/replicated_volumes.h"
 #include "supervise/step.h"
 #include "supervise/unit_state.h"
 
@@ -22,6 +23,12 @@ static int need_image(struct fsd_workload *w, const char *image, struct fsd_fing
 	return rv;
 }
 
+static int need_source(struct fsd_workload *w, const char *source)
+{
+	return source[0] == '/' ? fsd_proof_need_path(w, "bind source", source)
+				: fsd_replicated_volumes_prove(w, source);
+}
+
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f)
 {
 	AUTO_FREE char *text = NULL;
@@ -39,7 +46,7 @@ int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_
 		if (!strcmp(key, "Image"))
 			image = value;
 		else if (!strcmp(key, "Volume") && strchr(value, ':'))
-			rv = fsd_proof_need_path(w, "bind source", strsep(&value, ":"));
+			rv = need_source(w, strsep(&value, ":"));
 		else if (!strcmp(key, "EnvironmentFile"))
 			rv = fsd_proof_need_path(w, "environment file", value);
 	}

@@ -1,8 +1,12 @@
 #include "supervise/workload.h"
 
 #include <errno.h>
+#include <string.h>
 #include "client/bindings.h"
+#include "supervise/dynamic_user.h"
 #include "supervise/group.h"
+#include "supervise/proof.h"
+#include "supervise/replicated_volumes.h"
 
 int fsd_workload_find(struct fsd_workload *w)
 {
@@ -32,14 +36,27 @@ int fsd_workload_check(struct fsd_workload *w)
 
 int fsd_workload_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
+	const bool is_docker = w->engine && !strcmp(w->engine, "docker");
+	int rv;
+
 	/* Other conditions tell of a node that is down. */
 	if (!w->is_in_setup && fsd_bindings_ensure(w->mountpoint, w->error) == -EXDEV)
 		return -EXDEV;
-	return w->kind->prove(w, f);
+	if (is_docker && !w->is_in_setup)
+		fsd_replicated_volumes_fill(w->mountpoint);
+	rv = w->kind->prove(w, f);
+	if (!rv && is_docker)
+		fsd_container_add_id_map(w, f);
+	return rv;
 }
 
 int fsd_workload_start(struct fsd_workload *w)
 {
+	if (!w->is_in_setup) {
+		fsd_replicated_volumes_unfill(w->mountpoint);
+		if (fsd_replicated_volumes_create(w) || fsd_dynamic_user_prepare(w))
+			return -EIO;
+	}
 	return w->kind->start(w);
 }
 

@@ -1,4 +1,4 @@
-"""A Quadlet and two containers go through setup, a drill and the undo, with the Podman of Debian 13."""
+"""Quadlets, containers and a dynamic user go through setup, a drill and the undo, on Debian 13."""
 
 import json
 
@@ -72,6 +72,48 @@ def test_quadlet_fails_over(machines):
         m.sh("dqlitefs setup /srv/quad --undo")
     await_starts(m2, "/srv/quad", 5)
     m2.sh("systemctl stop quad")
+
+
+def test_quadlet_keeps_the_owner_of_its_volume(machines):
+    m1, m2 = machines
+    data = "/var/lib/containers/storage/volumes/own/_data"
+    for m in machines:
+        m.write("/etc/containers/systemd/own.container", QUADLET.replace("/srv/quad:/data", "own:/data\nUser=1000"))
+        m.sh("systemctl daemon-reload")
+    m1.sh("systemctl start own; dqlitefs setup --service own --listen 10.0.0.1")
+    m2.sh("dqlitefs setup --join -", m1.sh("cat /etc/dqlitefs/setup/*own*.invitation"))
+    assert m2.sh("podman volume ls -q") == "own"
+    m1.sh(f"dqlitefs drill {data}")
+    await_starts(m2, data, 3)
+    assert m2.sh(f"stat -c %u {data}") == "1000"
+
+    # An earlier release has created no volume. Without the mount, Podman forgets it and deletes nothing.
+    m1.sh(f"unshare --mount sh -ec 'mount -t tmpfs none {data}/../..; podman volume rm own'")
+    m2.sh(f"dqlitefs drill {data}")
+    await_starts(m1, data, 4)
+    assert m1.sh(f"stat -c %u {data}") == "1000"
+    for m in (m2, m1):
+        m.sh(f"dqlitefs setup {data} --undo")
+    m1.sh("systemctl stop own")
+
+
+def test_dynamic_user_writes_its_left_folder_on_each_machine(machines):
+    m1, m2 = machines
+    data = "/var/lib/private/dyn"
+    script = "cd /var/lib/dyn; mkdir -p cache; echo start >>cache/starts; echo start >>starts"
+    unit = f"[Service]\nDynamicUser=yes\nStateDirectory=dyn\nExecStartPre=sh -ec '{script}'\nExecStart=sleep 9999\n"
+    for m in machines:
+        m.write("/etc/systemd/system/dyn.service", unit)
+    m1.sh(f"systemctl start dyn; dqlitefs setup /var/lib/dyn --service dyn --leave {data}/cache --listen 10.0.0.1")
+    m2.sh("mkdir -pm 700 /var/lib/private /var/lib/private/dyn; ln -s private/dyn /var/lib/dyn")
+    m2.sh("dqlitefs setup --join -", m1.sh("cat /etc/dqlitefs/setup/*dyn.invitation"))
+    for m in machines:
+        m.sh(f"dqlitefs drill {data}")
+    await_starts(m1, data, 4)
+    assert [m.sh(f"wc -l <{data}/cache/starts") for m in machines] == ["3", "1"]
+    for m in (m2, m1):
+        m.sh(f"dqlitefs setup {data} --undo")
+    await_starts(m1, data, 5)
 
 
 def test_containers_move_together_although_only_one_binds_the_directory(machines):

@@ -86,6 +86,38 @@ def test_every_writable_mount_is_listed_and_needs_a_choice(machines, name):
     assert name not in m.run("findmnt -t fuse.dqlitefs").out
 
 
+def test_standby_can_create_a_container_with_an_empty_volume(machines, name):
+    first, second = machines
+    spool = f"/var/lib/docker/volumes/{name}_spool/_data"
+    write_project(machines, name, ["data:/data", "spool:/tmp"], data={}, spool={})
+    first.sh(f"cd /srv/{name}; docker-compose up -d; docker-compose exec -T web busybox touch /data/a")
+    first.sh(f"dqlitefs setup --compose /srv/{name}")
+    assert join(machines, name).code == 0
+    second.sh(f"cd /srv/{name}; docker-compose up --no-start")
+    assert not first.sh(f"ls -A {spool}")
+    first.sh(f"dqlitefs drill {spool}")
+    assert not second.sh(f"ls -A {spool}")
+
+
+def test_other_subordinate_ids_are_noticed(machines, name):
+    configure = "cat >/etc/docker/daemon.json; systemctl reset-failed docker; systemctl restart docker"
+    usual = machines[0].run("cat /etc/docker/daemon.json").out or "{}"
+    machines[0].sh(f"docker save -o /srv/box.tar {BOX['image']}")
+    try:
+        for m in machines:
+            m.sh(f"useradd {name}; echo {name}:{m.number}00000:65536 | tee /etc/subuid >/etc/subgid")
+            m.sh(configure, json.dumps({**json.loads(usual), "userns-remap": name}))
+            m.sh(f"""docker load -i {m.copy(machines[0].root / "srv/box.tar")}; mkdir /srv/{name}
+                docker create --init --network none --name {name} -v /srv/{name}:/data {BOX["image"]}""")
+        machines[0].sh(f"docker start {name}; dqlitefs setup /srv/{name} --container {name}")
+        join(machines, name)
+        told = machines[0].sh(f"dqlitefs status /srv/{name} --json")
+        assert "standby-differs" in told and "userns-remap to 200000.200000" in told, told
+    finally:
+        for m in machines:
+            m.sh(f"systemctl stop 'dqlitefs-run@*{name}*'; {configure}", usual)
+
+
 def test_joining_machine_gets_the_volumes_unless_it_keeps_them_elsewhere(machines, name):
     first, second = machines
     volumes = {"data": {"labels": {"kept": "yes"}}, "media": {"name": f"{name}-own"}}

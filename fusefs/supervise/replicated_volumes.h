@@ -1,0 +1,25 @@
+/* Keeps an engine from harming a replicated volume, or from failing on it, when it first uses that volume on a machine.
+ *
+ * Such a volume is a replicated directory of the form ROOT/volumes/NAME/_data. [main thread]
+ */
+#ifndef FUSEFS_SUPERVISE_REPLICATED_VOLUMES_H
+#define FUSEFS_SUPERVISE_REPLICATED_VOLUMES_H
+
+#include "supervise/workload.h"
+
+/* A unit creates its container at each start. An engine that lacks the volume would then create it too, and give the directory to
+ * root. So this creates the missing ones, and keeps their owners and modes. In setup, it skips those that are mounted already.
+ * 0, or -errno with a line in the workload's `error`. */
+int fsd_replicated_volumes_create(struct fsd_workload *w);
+
+/* Does Podman keep the volume `name` in the replicated directory that has this name, if there is one? Returns as above. */
+int fsd_replicated_volumes_prove(struct fsd_workload *w, const char *name);
+
+/* When Docker creates a container, it copies the image's files into an empty volume, which a follower refuses. So on such a node,
+ * this puts a socket into each empty volume. No other node sees a socket. Best effort. */
+void fsd_replicated_volumes_fill(const char *mountpoint);
+
+/* Removes those sockets, before the application runs here. Best effort. */
+void fsd_replicated_volumes_unfill(const char *mountpoint);
+
+#endif
