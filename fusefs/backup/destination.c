@@ -7,6 +7,7 @@
 #include <sys/sysmacros.h>
 #include "client/bindings.h"
 #include "client/cli.h"
+#include "client/safe_path.h"
 #include "node/identity.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -110,7 +111,6 @@ int fsd_parent_open(const char *path, char name[NAME_MAX + 1])
 	char parent[PATH_MAX];
 	size_t len = strlen(path);
 	char *slash;
-	int fd;
 
 	while (len > 1 && path[len - 1] == '/')
 		len--;
@@ -122,8 +122,7 @@ int fsd_parent_open(const char *path, char name[NAME_MAX + 1])
 		return -ENAMETOOLONG;
 	if (slash)
 		slash[1] = '\0';
-	fd = open(slash ? parent : ".", DIRECTORY);
-	return fd < 0 ? -errno : fd;
+	return fsd_safe_path_open(slash ? parent : ".", NULL);
 }
 
 int fsd_nearest_directory_open(const char *path, char missing[PATH_MAX])
@@ -163,11 +162,23 @@ static int make_directories(int dir_fd, char *missing, mode_t mode)
 	return fd;
 }
 
+/* Like fsd_nearest_directory_open(), but refuses the links that fsd_safe_path_open() refuses. A dangling link gives -ENOENT. */
+static int open_nearest_safely(const char *path, char missing[PATH_MAX])
+{
+	AUTO_CLOSE const int safe_fd = fsd_safe_path_open(path, missing);
+	AUTO_CLOSE int fd = safe_fd < 0 ? safe_fd : fsd_nearest_directory_open(path, missing);
+	struct stat safe;
+
+	if (fd < 0)
+		return fd;
+	return !fstat(safe_fd, &safe) && is_that(fd, &safe) ? TAKE_FD(fd) : -ENOENT;
+}
+
 /* A descriptor, or -errno after a line. */
 static int create_directory(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
 	char missing[PATH_MAX];
-	AUTO_CLOSE const int parent = fsd_nearest_directory_open(path, missing);
+	AUTO_CLOSE const int parent = open_nearest_safely(path, missing);
 	int fd;
 
 	if (parent >= 0 && fsd_destination_check(parent, path, source))
@@ -181,12 +192,11 @@ static int create_directory(const char *path, mode_t mode, const struct fsd_moun
 
 int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
-	AUTO_CLOSE int fd = open(path, DIRECTORY);
+	AUTO_CLOSE int fd = fsd_safe_path_open(path, NULL);
 
-	if (fd < 0 && errno == ENOENT) {
+	if (fd == -ENOENT) {
 		fd = create_directory(path, mode, source);
 	} else if (fd < 0) {
-		fd = -errno;
 		fsd_complain("cannot use the directory %s: %s: give another path", path,
 			     strerror(-fd));
 	}

@@ -2,7 +2,7 @@
  *
  * A file that appears in a data directory behind the daemon's back damages a database, and a copy into the mount that is
  * being copied reads its own output. Both are refused. The checks work on descriptors, so they hold for the directory that
- * is then written to, by whatever name it was reached.
+ * is then written to, by whatever name it was reached. Another user's link cannot redirect root (client/safe_path.h).
  */
 #ifndef FUSEFS_DESTINATION_H
 #define FUSEFS_DESTINATION_H
