@@ -11,10 +11,13 @@
 #include <string.h>
 #include <sys/file.h>
 #include "backup/access.h"
+#include "backup/acl.h"
 #include "backup/backup.h"
 #include "backup/batch.h"
 #include "backup/destination.h"
 #include "backup/hard_links.h"
+#include "backup/holes.h"
+#include "backup/importable.h"
 #include "backup/output.h"
 #include "backup/room.h"
 #include "backup/sink.h"
@@ -26,6 +29,7 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "client/layout.h"
+#include "client/safe_path.h"
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
@@ -35,7 +39,8 @@
 #include "scope.h"
 #include "whole.h"
 
-#define SHOWN 10 /* lines about local files */
+#define SHOWN 10		      /* lines about local files, and about access control lists */
+#define BATCHED_HOLE_BYTES (64 << 10) /* a batch fills holes, so it takes only smaller ones */
 #define WRITER_ADVICE "check whether a program is writing to it"
 
 struct copy {
@@ -59,7 +64,7 @@ struct copy {
 	int to_fds[PATH_MAX / 2 + 1]; /* the destination's open directories, by depth */
 	struct fsd_progress progress;
 
-	unsigned databases, files, present, left_out, local_files;
+	unsigned databases, files, present, left_out, local_files, lists;
 	unsigned unsound; /* of the databases */
 	uint64_t bytes;	  /* copied */
 };
@@ -99,13 +104,31 @@ static int open_part(const struct copy *c, int root_fd)
 	return fd;
 }
 
-/* Some names at the top are not the application's: the state of a node whose data directory this was, the list of an unpacked
- * backup, and the lost+found of the file system that is imported. */
-static bool is_skipped(const struct copy *c, const char *path)
+/* An export skips what a backup does: sockets and pipes hold nothing, and exist on one node only. */
+static bool is_skipped(const struct copy *c, const struct fsd_entry *e)
 {
-	return !strcmp(path, FSD_STATE_DIR) || !strcmp(path, FSD_TAR_LIST) ||
-	       (c->part.is_for_setup && !strcmp(in_mount(c, path), FSD_LAYOUT_HIDDEN)) ||
-	       (c->own_data && !strcmp(path, "lost+found"));
+	if (c->own_data)
+		return fsd_importable_is_skipped(e, c->part.is_for_setup);
+	return S_ISSOCK(e->st.st_mode) || S_ISFIFO(e->st.st_mode) ||
+	       !strcmp(e->path, FSD_STATE_DIR) || !strcmp(e->path, FSD_TAR_LIST) ||
+	       (c->part.is_for_setup && !strcmp(in_mount(c, e->path), FSD_LAYOUT_HIDDEN));
+}
+
+/* Narrows `st`, which describes the entry, for an imported copy: see acl.h. 0 or -errno. */
+static int drop_acl(struct copy *c, const struct fsd_entry *e, struct stat *st)
+{
+	const int rv = c->own_data ? fsd_acl_narrow(e, st) : 0;
+
+	/* Setup has warned already. */
+	if (rv < 0 || !c->own_data || c->part.is_for_setup)
+		return rv < 0 ? rv : 0;
+	if ((rv || fsd_acl_is_inherited(e)) && c->lists++ < SHOWN)
+		fsd_complain("%s loses its access control list, and gets the mode %03o: give its "
+			     "users access with chown or chmod%s",
+			     e->path, st->st_mode & ACCESSPERMS,
+			     fsd_acl_is_inherited(e) ? "; the umask decides about its new files"
+						     : "");
+	return 0;
 }
 
 /* A directory does not tell whether its app.pid is meant for all nodes. So an import leaves such a file local, and says so. */
@@ -122,36 +145,22 @@ static void tell_if_local(struct copy *c, const char *path)
 static void tell_if_unfit(const struct copy *c, const struct fsd_entry *e)
 {
 	if (c->own_data && wrep_is_unfit_encrypted_at(e->dir_fd, e->name))
-		fsd_complain("%s looks like an encrypted database that lacks a plaintext header or "
-			     "WAL mode, so commits to its copy will probably fail: if a program "
-			     "writes to it, remove the copy and its side files, convert it as "
-			     "docs/encryption.md describes, and import again",
+		fsd_complain("%s " FSD_UNFIT_ENCRYPTED ", so commits to its copy will probably "
+			     "fail: if a program writes to it, remove the copy and its side files, "
+			     "convert it as docs/encryption.md describes, and import again",
 			     e->path);
-}
-
-/* Is `name` that of a side file of a database in `dir_fd`? */
-static bool is_side_file_in(int dir_fd, const char *name)
-{
-	char database[NAME_MAX + 1];
-	struct stat st;
-	size_t length;
-
-	if (!wrep_is_side_file(name, &length))
-		return false;
-	snprintf(database, sizeof(database), "%.*s", (int)length, name);
-	return !fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
-	       wrep_is_database_at(dir_fd, database);
 }
 
 static bool is_side_file_of_database(const struct fsd_entry *e)
 {
-	return is_side_file_in(e->dir_fd, e->name);
+	return fsd_importable_is_side_file(e->dir_fd, e->name);
 }
 
 /* A side file that has lost its database, as when a move is interrupted. SQLite would play it into the one at the destination. */
 static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
 {
-	return S_ISREG(e->st.st_mode) && is_side_file_in(c->to_fds[e->depth], e->name) &&
+	return S_ISREG(e->st.st_mode) &&
+	       fsd_importable_is_side_file(c->to_fds[e->depth], e->name) &&
 	       !is_side_file_of_database(e);
 }
 
@@ -168,13 +177,15 @@ static bool is_own_data(const struct copy *c, const struct stat *st)
 static const char *enter(struct copy *c, const struct fsd_entry *e)
 {
 	AUTO_CLOSE int fd = -1;
-	struct stat to;
+	struct stat st = e->st, to;
+	int rv;
 
 	if (e->st.st_dev != c->device)
 		return "another file system is mounted there";
 	if (is_own_data(c, &e->st))
 		return "it is the data directory of this mount";
-	fd = fsd_sink_directory(&c->place, &e->st);
+	rv = drop_acl(c, e, &st);
+	fd = rv ? rv : fsd_sink_directory(&c->place, &st);
 	if (fd < 0 || fstat(fd, &to))
 		return strerror(fd < 0 ? -fd : errno);
 	if (to.st_dev == c->device)
@@ -306,7 +317,11 @@ static void set_place(struct copy *c, const struct fsd_entry *e)
 /* False: the entry has to be copied alone. */
 static bool add_to_batch(struct copy *c, struct fsd_entry *e)
 {
-	return fsd_batch_takes(c->batch, e) && !fsd_entry_open(e) && !is_imported_database(c, e) &&
+	struct stat narrowed = e->st;
+
+	return fsd_batch_takes(c->batch, e) &&
+	       (uint64_t)e->st.st_size - fsd_holes_stored_bytes(&e->st) < BATCHED_HOLE_BYTES &&
+	       !fsd_entry_open(e) && !fsd_acl_narrow(e, &narrowed) && !is_imported_database(c, e) &&
 	       !fsd_batch_add(c->batch, e);
 }
 
@@ -315,8 +330,13 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 	struct copy *c = copy;
 	const char *why;
 
-	if (is_skipped(c, e->path))
+	if (is_skipped(c, e))
 		return FSD_WALK_SKIP;
+	why = c->own_data ? fsd_importable_obstacle(e, c->device, !c->part.below[0]) : NULL;
+	if (why) {
+		leave_out(c, e->path, "%s", why);
+		return FSD_WALK_SKIP;
+	}
 	if (is_stray_side_file(c, e)) {
 		leave_out(c, e->path,
 			  "its database is missing beside it, and it would damage the one in %s: "
@@ -332,7 +352,7 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 	set_place(c, e);
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return copy_name(c, e);
-	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device, a socket or a pipe";
+	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device";
 	if (why)
 		leave_out(c, e->path, "%s", why);
 	return why ? FSD_WALK_SKIP : 0;
@@ -342,7 +362,7 @@ static void fail(void *copy, const char *path, int error)
 {
 	struct copy *c = copy;
 
-	if (!is_skipped(c, path))
+	if (!is_skipped(c, &(struct fsd_entry){.path = path}))
 		leave_out(c, path[0] ? path : c->from, "%s",
 			  error == ESTALE	  ? "it is replaced faster than it can be copied"
 			  : error == ENAMETOOLONG ? "a path in it is too long"
@@ -409,7 +429,9 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 {
 	c->from_fd = from_fd;
 	c->to_fds[0] = to_fd;
-	fsd_progress_init(&c->progress, false);
+	fsd_progress_init(&c->progress, c->part.is_for_setup);
+	if (c->part.is_for_setup)
+		fsd_progress_defer(&c->progress, c->own_data ? "importing" : "exporting");
 	if (c->progress.shows)
 		fsd_walk(&(struct fsd_walk){add_size, .fail = ignore, .ctx = &c->progress.total},
 			 from_fd);
@@ -420,11 +442,15 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 	fsd_progress_clear(&c->progress);
 	if (c->local_files > SHOWN)
 		fsd_complain("%u more files were imported as local files", c->local_files - SHOWN);
+	if (c->lists > SHOWN)
+		fsd_complain("%u more files have lost an access control list", c->lists - SHOWN);
 	printf("%s %u database%s and %u other file%s, %" PRIu64
 	       " MiB; %u were there already, %u left out\n",
 	       c->own_data ? "imported" : "exported", c->databases, c->databases == 1 ? "" : "s",
 	       c->files, c->files == 1 ? "" : "s", c->bytes >> 20, c->present, c->left_out);
-	return c->left_out || c->unsound || fflush(stdout) ? FSD_EXIT_FAILED : 0;
+	return fflush(stdout) || c->left_out || (c->unsound && !c->part.is_for_setup)
+		       ? FSD_EXIT_FAILED
+		       : 0;
 }
 
 /* ---- export ------------------------------------------------------------------------------------- */
@@ -564,10 +590,49 @@ static int needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 	return is_regular < 0 ? is_regular : !is_regular;
 }
 
+/* The source of a regular file, which may grow faster than it is copied. */
+struct growing {
+	off_t done, end;
+	bool has_moved_end;
+};
+
+/* The end moves once, because the content may have been replaced since the file was opened. */
+static ssize_t read_growing(struct fsd_entry *e, const void **bytes)
+{
+	struct growing *file = e->source;
+	struct stat st;
+	ssize_t len;
+
+	if (file->done >= file->end) {
+		if (file->has_moved_end)
+			return 0;
+		if (fstat(e->fd, &st))
+			return -errno;
+		file->end = st.st_size;
+		file->has_moved_end = true;
+	}
+	len = fsd_entry_read_fd(e, bytes);
+	file->done += len > 0 ? len : 0;
+	return len;
+}
+
+static int copy_bytes(struct copy *c, const struct fsd_entry *e, int fd)
+{
+	struct growing file = {.end = e->st.st_size};
+	struct fsd_entry bounded = *e;
+
+	bounded.read = read_growing;
+	bounded.source = &file;
+	return fsd_sink_content(fd, &bounded, &c->progress);
+}
+
+enum content { REGULAR, DATABASE, DAMAGED_DATABASE };
+
 /* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
-static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
+static int write_copy(struct copy *c, struct fsd_entry *e, enum content content,
 		      char problem[WREP_PROBLEM_SIZE])
 {
+	const bool is_database = content == DATABASE;
 	const int dir_fd = c->place.dir_fd;
 	struct stat copied = {0}, source = e->st;
 	int fd, rv;
@@ -580,11 +645,11 @@ static int write_copy(struct copy *c, struct fsd_entry *e, bool is_database,
 		return -errno;
 	rv = is_database ? fsd_room_admit(fd, size_with_wal(e)) : 0;
 	if (!rv)
-		rv = is_database ? copy_database(c, e, problem)
-				 : fsd_sink_content(fd, e, &c->progress);
+		rv = is_database ? copy_database(c, e, problem) : copy_bytes(c, e, fd);
 	if (!rv && is_database)
 		rv = copy_trailer(e, fd);
-	if (!rv && !is_database && needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
+	if (!rv && content == REGULAR &&
+	    needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;
 	if (!rv)
 		rv = fsd_sink_metadata(fd, &source);
@@ -609,7 +674,15 @@ static int export_file(struct copy *c, struct fsd_entry *e)
 		rv = need;
 	if (!rv && may_replace(c, e, is_database)) {
 		fsd_remove_on_signal(c->place.dir_fd, DRAFT);
-		rv = write_copy(c, e, is_database, problem);
+		rv = write_copy(c, e, is_database ? DATABASE : REGULAR, problem);
+		/* Setup has stopped the application, so without a -wal the bytes are all there is. */
+		if (rv == -EUCLEAN && c->part.is_for_setup &&
+		    size_with_wal(e) == (uint64_t)e->st.st_size) {
+			fsd_complain("%s is copied unchanged, but SQLite reports a problem: %s",
+				     e->path, problem);
+			problem[0] = '\0';
+			rv = write_copy(c, e, DAMAGED_DATABASE, problem);
+		}
 		fsd_remove_on_signal(-1, NULL);
 	}
 	if (rv == -EUCLEAN && problem[0])
@@ -692,10 +765,13 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 	if (to_fd < 0)
 		return FSD_EXIT_FAILED;
 	/* Before the files, because the repetition of an interrupted export finds the directory there. */
-	if (is_new && !fstat(from_fd, &st))
+	if (is_new && !fsd_each_name(to_fd, is_any_name, NULL) && !fstat(from_fd, &st))
 		fsd_saved_top_give(&(struct fsd_saved_top){true, st.st_uid, st.st_gid,
 							   st.st_mode & ALLPERMS},
 				   to_fd);
+	if (part.is_for_setup)
+		fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = to_fd, .name = "."},
+				&(struct fsd_entry){.path = dir, .dir_fd = from_fd, .name = "."});
 	fsd_client_node(c.data, c.node);
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
@@ -787,7 +863,11 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 		return;
 	}
 	c->bytes += wrep_image_size(image);
-	if (wrep_image_is_database(image)) {
+	if (wrep_image_is_cut(image)) {
+		c->files++;
+		fsd_complain("%s was copied unchanged, but it is damaged: its end is missing",
+			     path);
+	} else if (wrep_image_is_database(image)) {
 		c->databases++;
 		c->unsound += !fsd_sink_check_database(&c->place, path, "copied");
 	} else {
@@ -812,6 +892,7 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 {
 	struct image_reader reader = {.image = image};
 	struct fsd_entry opened = {.path = e->path, .read = read_image, .source = &reader};
+	const bool is_refused = wrep_image_is_cut(image) && !c->part.is_for_setup;
 	struct stat there;
 	int rv;
 
@@ -825,13 +906,15 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 				  rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
-	rv = wrep_image_is_cut(image) ? -EIO : wrep_image_stat(image, &opened.st);
+	rv = is_refused ? -EIO : wrep_image_stat(image, &opened.st);
+	if (!rv)
+		rv = drop_acl(c, e, &opened.st);
 	if (!rv)
 		rv = fsd_sink_store(&c->place, &opened);
 	if (!rv &&
 	    wrep_image_is_database(image)) /* each node has given it the time of the commit */
 		rv = fsd_sink_time(&c->place, opened.st.st_mtim);
-	if (rv == -EIO && wrep_image_is_cut(image))
+	if (is_refused)
 		leave_out(c, e->path,
 			  "it is damaged, its end is missing: restore it from a backup, "
 			  "or try the .recover command of sqlite3; if it is encrypted, that of "
@@ -844,7 +927,6 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 
 static int import_file(struct copy *c, struct fsd_entry *e)
 {
-	const char *path = e->path;
 	struct wrep_image *image;
 	pid_t user;
 	const int rv = wrep_image_open(&image, e->dir_fd, e->name, c->temp_fd, &user);
@@ -852,25 +934,10 @@ static int import_file(struct copy *c, struct fsd_entry *e)
 	if (!rv) {
 		import_image(c, e, image);
 		wrep_image_close(image);
-	} else if (rv == -EBUSY && user) {
-		leave_out(c, path,
-			  "process %d has it open: stop that program, and import "
-			  "again",
-			  user);
-	} else if (rv == -EBUSY) {
-		leave_out(c, path,
-			  "a program has it open: stop that program, and import "
-			  "again");
-	} else if (rv == -EXDEV || rv == -EBADMSG) {
-		leave_out(c, path,
-			  "its -journal or -wal %s: open it with sqlite3 once, and import "
-			  "again",
-			  rv == -EXDEV ? "is part of a transaction over several databases"
-				       : "belongs to another database");
 	} else if (!fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
 		return -ESTALE;
 	} else {
-		leave_out(c, path, "%s", strerror(-rv));
+		leave_out(c, e->path, "%s", fsd_importable_why_unreadable(rv, user));
 	}
 	return 0;
 }
@@ -897,8 +964,7 @@ static int open_source(const char *dir, const char *mountpoint)
 				     "files away, mount again and import them from there",
 				     mountpoint);
 	} else {
-		fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-		fd = fd < 0 ? -errno : fd;
+		fd = fsd_safe_path_open(dir, NULL);
 	}
 	if (fd < 0 && fd != -ENOTUNIQ)
 		fsd_complain(
@@ -924,16 +990,21 @@ static bool is_applications_directory(int fd, const struct stat *st)
 	       !fsd_each_name(fd, is_of_another_user, &fd);
 }
 
-/* An application's directory that moves into a new mount keeps its owner and mode. 0, or -errno after a line. */
-static int import_top(const struct fsd_mountinfo *mount, int from_fd, int to_fd)
+/* An application's directory that moves into a new mount or folder keeps its attributes. Setup gives a folder its owner and mode.
+ * 0, or -errno after a line. */
+static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
-	struct stat st;
+	struct fsd_entry top = {.path = c->from, .dir_fd = from_fd, .name = "."};
 
-	if (fstat(from_fd, &st) || fsd_each_name(to_fd, is_any_name, NULL) ||
-	    !is_applications_directory(from_fd, &st))
+	if (fstat(from_fd, &top.st) || fsd_each_name(to_fd, is_any_name, NULL))
 		return 0;
-	return fsd_saved_top_apply(&(struct fsd_saved_top){true, st.st_uid, st.st_gid,
-							   st.st_mode & ALLPERMS},
+	if (c->part.below[0]) /* the top of a mount has none */
+		fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = to_fd, .name = "."}, &top);
+	if (c->part.below[0] || !is_applications_directory(from_fd, &top.st) ||
+	    drop_acl(c, &top, &top.st))
+		return 0;
+	return fsd_saved_top_apply(&(struct fsd_saved_top){true, top.st.st_uid, top.st.st_gid,
+							   top.st.st_mode & ALLPERMS},
 				   mount, to_fd, false);
 }
 
@@ -948,8 +1019,7 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	    (!c->part.is_for_setup && fsd_each_name(from_fd, is_any_name, NULL) &&
 	     fsd_access_begin(&access)))
 		return FSD_EXIT_FAILED;
-	code = !c->part.below[0] && import_top(mount, from_fd, to_fd) ? FSD_EXIT_FAILED
-								      : copy_all(c, from_fd, to_fd);
+	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
 	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED
 										   : code;
 }

@@ -41,6 +41,14 @@ void fsd_progress_begin(struct fsd_progress *p, const char *doing, uint64_t tota
 	fsd_progress_set(p, doing, unit, 0, total);
 }
 
+void fsd_progress_defer(struct fsd_progress *p, const char *doing)
+{
+	if (!p)
+		return;
+	p->doing = doing;
+	p->shown_ms = rlog_clock_ms();
+}
+
 void fsd_progress_clear(const struct fsd_progress *p)
 {
 	if (p && p->is_terminal)

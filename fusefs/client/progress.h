@@ -27,6 +27,9 @@ void fsd_progress_init(struct fsd_progress *p, bool is_requested);
 void fsd_progress_begin(struct fsd_progress *p, const char *doing, uint64_t total,
 			const char *unit);
 
+/* Names the phase of a caller that sets `total` itself. A phase that ends before the next output is due prints nothing. */
+void fsd_progress_defer(struct fsd_progress *p, const char *doing);
+
 /* `passed` and `more` units are done. Cheap: it prints only a few times a second. */
 void fsd_progress_show(struct fsd_progress *p, uint64_t more);
 

@@ -51,7 +51,7 @@ bool wrep_is_side_file(const char *name, size_t *length)
 
 /* As SQLite does for EXCLUSIVE: PENDING, RESERVED and the range of SHARED, which are side by side. `type`: F_RDLCK where
  * the file cannot be written, which keeps out who writes with a rollback journal. Who has it open in WAL mode is found
- * in both cases. */
+ * in both cases. F_UNLCK only looks for the locks of others. */
 static int keep_out(int fd, short type, pid_t *user)
 {
 	const struct flock all = {.l_type = F_WRLCK,
@@ -84,7 +84,7 @@ static int play(struct wrep_image *image, int dir_fd, const char *name, enum wre
 	int fd, rv;
 
 	wrep_names_file(name, kind, side);
-	fd = openat(dir_fd, side, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	fd = openat(dir_fd, side, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
 	rv = kind == WREP_WAL ? wrep_playback_wal_holds(fd) : wrep_playback_journal_holds(fd);
@@ -133,12 +133,16 @@ bool wrep_is_database_at(int dir_fd, const char *name)
 	return fd < 0 || has_header(fd) || has_hot_journal(dir_fd, name);
 }
 
+/* Without `user`, it takes no lock. */
 static int open_database(struct wrep_image *image, int dir_fd, const char *name, int temp_fd,
 			 pid_t *user)
 {
-	int rv, fd = openat(dir_fd, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	int rv, fd = user ? openat(dir_fd, name, O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK) : -1;
+	pid_t unused;
 
-	if (fd >= 0) {
+	if (!user) {
+		rv = keep_out(image->fd, F_UNLCK, &unused);
+	} else if (fd >= 0) {
 		close(image->fd);
 		image->fd = fd;
 		rv = keep_out(fd, F_WRLCK, user);
@@ -152,6 +156,8 @@ static int open_database(struct wrep_image *image, int dir_fd, const char *name,
 		rv = play(image, dir_fd, name, WREP_JOURNAL, temp_fd);
 	if (!rv)
 		rv = play(image, dir_fd, name, WREP_WAL, temp_fd);
+	if (rv && !user && keep_out(image->fd, F_UNLCK, &unused) == -EBUSY)
+		return -EBUSY; /* a program has begun to write the side files */
 	if (!rv && image->overlay)
 		image->size = wrep_overlay_size(image->overlay);
 	return rv;
@@ -215,13 +221,13 @@ bool wrep_is_unfit_encrypted_at(int dir_fd, const char *name)
 	       begins_with_ciphertext(fd, (uint64_t)st.st_size, start);
 }
 
-int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd, pid_t *user)
+static int open_image(struct wrep_image **out, int dir_fd, const char *name, int temp_fd,
+		      pid_t *user)
 {
 	struct wrep_image *image = calloc(1, sizeof(*image));
 	struct stat st;
 	int rv = 0;
 
-	*user = 0;
 	if (!image)
 		return -ENOMEM;
 	image->fd = openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
@@ -240,6 +246,17 @@ int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int t
 	}
 	*out = image;
 	return 0;
+}
+
+int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd, pid_t *user)
+{
+	*user = 0;
+	return open_image(out, dir_fd, name, temp_fd, user);
+}
+
+int wrep_image_peek(struct wrep_image **out, int dir_fd, const char *name, int temp_fd)
+{
+	return open_image(out, dir_fd, name, temp_fd, NULL);
 }
 
 bool wrep_image_is_database(const struct wrep_image *image)

@@ -22,6 +22,9 @@ struct wrep_image;
  * several databases; -EBADMSG: its -wal or -journal does not fit; -errno. */
 int wrep_image_open(struct wrep_image **out, int dir_fd, const char *name, int temp_fd,
 		    pid_t *user);
+/* The same while the database's application may run: it takes no lock, so the content may change. It gives -EBUSY for a
+ * database that a program has locked, which includes every connection in WAL mode. */
+int wrep_image_peek(struct wrep_image **out, int dir_fd, const char *name, int temp_fd);
 bool wrep_image_is_database(const struct wrep_image *image);
 uint64_t wrep_image_size(const struct wrep_image *image);
 /* The attributes of the file that was opened. 0 or -errno. */
