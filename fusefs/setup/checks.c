@@ -20,17 +20,19 @@
 #include "setup/directory.h"
 #include "setup/editors.h"
 #include "setup/files.h"
+#include "setup/import_survey.h"
 #include "setup/machine.h"
 #include "setup/neighbours.h"
 #include "setup/network.h"
 #include "setup/owners.h"
+#include "setup/php_sessions.h"
 #include "setup/places.h"
 #include "setup/services.h"
+#include "setup/shared_units.h"
 #include "setup/state.h"
 #include "setup/volumes.h"
 
 #define HEALTH_ATTEMPTS 3
-#define LOG_BYTES (64u << 20) /* the default of --log-size */
 #define RIVALS_ADVICE \
 	"a restore may ask which history to take: better give --archive a new directory."
 
@@ -111,9 +113,7 @@ static bool check_data(struct fsd_job *job)
 		return fsd_setup_fail("the data directory %s is not empty: move it away, or give "
 				      "--data another directory",
 				      data);
-	return job->plan.of[FSD_PLAN_JOIN] ||
-	       fsd_directory_can_be_copied(fsd_places_lines(job), job->plan.of[FSD_PLAN_LEAVE],
-					   data, LOG_BYTES);
+	return true;
 }
 
 static bool check_services(struct fsd_job *job)
@@ -313,6 +313,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_choices_check_changes,
 		fsd_closed_databases_find,
 		fsd_setup_state_check,
+		fsd_php_sessions_offer,
 		fsd_setup_volumes_check,
 		fsd_setup_owners_fill,
 		fsd_setup_application_check,
@@ -321,13 +322,15 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_service_check_daemon,
 		fsd_checks_unused_since_move,
 		fsd_neighbours_check,
-		check_services,
 		check_data,
+		fsd_import_survey_check,
+		check_services,
 		check_archive,
 		check_kernel,
 		check_network,
 		check_address,
 		check_health,
+		fsd_shared_units_check,
 		fsd_companions_check,
 		fsd_bystanders_check,
 		NULL,

@@ -2,14 +2,13 @@
 #include "setup/closed_databases.h"
 
 #include <errno.h>
-#include <glob.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "scope.h"
 #include "setup/directory.h"
-#include "setup/files.h"
 #include "setup/places.h"
+#include "setup/processes.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
 
@@ -23,29 +22,15 @@
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */
 
-static bool is_of_application(struct fsd_job *job, const char *process)
-{
-	const char *groups = fsd_setup_file_read(fsd_setup_text("%s/cgroup", process));
-
-	FSD_EACH_MEMBER(member, &job->application)
-		if (groups && strstr(groups, fsd_setup_text("/%s", member->service)))
-			return true;
-	return false;
-}
-
 /* A new array of decimal IDs. */
 static json_t *users_of(struct fsd_job *job)
 {
 	json_t *users = json_array();
-	glob_t processes = {0};
 	struct stat st;
 
-	glob("/proc/[0-9]*", GLOB_NOSORT, NULL, &processes);
-	for (size_t i = 0; i < processes.gl_pathc; i++)
-		if (!stat(processes.gl_pathv[i], &st) && st.st_uid &&
-		    is_of_application(job, processes.gl_pathv[i]))
+	for (const char *const *process = fsd_processes_of(&job->application); *process; process++)
+		if (!stat(*process, &st) && st.st_uid)
 			fsd_words_insert(users, fsd_setup_text("%u", st.st_uid));
-	globfree(&processes);
 	return users;
 }
 

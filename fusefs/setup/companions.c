@@ -8,63 +8,25 @@
 #include "setup/files.h"
 #include "setup/members.h"
 #include "setup/places.h"
-#include "supervise/proof.h"
+#include "setup/shared_units.h"
+#include "setup/ties.h"
 #include "supervise/step.h"
 #include "supervise/unit.h"
 
-#define PATH_PROPERTIES \
-	"ExecStartPre,ExecStart,WorkingDirectory,ReadWritePaths,BindPaths,Environment,Listen,Paths"
 #define PROPERTIES                                                                                \
 	"Id,ActiveState,FragmentPath,WantedBy,RequiredBy,TriggeredBy,Requires,Requisite,BindsTo," \
-	"PartOf,StateDirectory," PATH_PROPERTIES
+	"PartOf," FSD_TIES_PROPERTIES
 #define CRON_FILES "{/etc/crontab,/etc/cron.*/*,/var/spool/cron/crontabs/*}"
 #define CRON_GUARD "dqlitefs leads"
 
 struct search {
 	struct fsd_job *job;
-	json_t *units;	    /* the properties of all loaded ones */
-	json_t *taken;	    /* the names of the application's units, and of the companions so far */
-	json_t *packaged;   /* the paths in the packages of the application's units */
+	json_t *units; /* the properties of all loaded ones */
+	json_t *taken; /* the names of the application's units, and of the companions so far */
+	json_t *packaged; /* the files in the packages of the directories, and of the application's own units */
 	const char *names;  /* of the companions; lines */
 	const char *listed; /* the same with the reasons, for people */
 };
-
-/* The replicated directory that `text` names, or NULL. */
-static const char *directory_in(const struct fsd_job *job, const char *text)
-{
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		for (const char *at = text; (at = strstr(at, *path)); at++)
-			if ((at == text || strchr(" \t\n\"'=:/<>-!", at[-1])) &&
-			    strchr(" \t\n\"':/;)", at[strlen(*path)]))
-				return *path;
-	return NULL;
-}
-
-static void read_package(struct search *s, const char *file)
-{
-	struct fsd_workload *w = &s->job->application;
-	json_auto_t *package = NULL;
-	json_auto_t *paths = NULL;
-	AUTO_FREE char *text = NULL;
-
-	if (fsd_unit_find_package(w, file, &package) || !package ||
-	    fsd_step_ask(w,
-			 (struct fsd_call){.words = fsd_words("dpkg-query", "--listfiles",
-							      fsd_word(package, 0), NULL)},
-			 &text))
-		return;
-	paths = fsd_words_of(text, "\n");
-	fsd_words_and(s->packaged, paths);
-}
-
-/* dpkg may know /usr/lib as /lib, or the reverse. */
-static bool is_packaged(const struct search *s, const char *path)
-{
-	const char *bare = strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
-
-	return path[0] && (fsd_words_have(s->packaged, bare) ||
-			   fsd_words_have(s->packaged, fsd_setup_text("/usr%s", bare)));
-}
 
 /* ---- units -------------------------------------------------------------------------------------- */
 
@@ -76,36 +38,12 @@ static bool is_in_use(const json_t *unit)
 	       !strcmp(fsd_unit_property(unit, "ActiveState"), "active");
 }
 
-static const char *directory_of(const struct search *s, const json_t *unit)
-{
-	json_auto_t *properties = fsd_words_of(PATH_PROPERTIES, ",");
-	json_auto_t *states = fsd_unit_names(unit, "StateDirectory");
-	const char *found = NULL;
-
-	for (size_t i = 0; !found && i < json_array_size(properties); i++)
-		found = directory_in(s->job, fsd_unit_property(unit, fsd_word(properties, i)));
-	for (size_t i = 0; !found && i < json_array_size(states); i++)
-		found = directory_in(s->job, fsd_setup_text("/var/lib/%s", fsd_word(states, i)));
-	return found;
-}
-
-/* The timers of a web application come from another package than the web server. */
-static bool is_timer_named_alike(const struct search *s, const char *id)
-{
-	for (const char *const *path = fsd_places_replicated(s->job); *path; path++) {
-		const char *prefix = fsd_setup_text("%s-", strrchr(*path, '/') + 1);
-
-		if (!strncmp(id, prefix, strlen(prefix)) && strstr(id, ".timer"))
-			return true;
-	}
-	return false;
-}
-
 /* NULL: it is no companion. In the mode `all`, every machine can use the directory. */
 static const char *reason_for(const struct search *s, const json_t *unit)
 {
 	json_auto_t *needed = fsd_unit_related(unit, "Requires Requisite BindsTo PartOf");
-	const char *directory = directory_of(s, unit);
+	const char *directory = fsd_ties_directory_of(s->job, unit);
+	const char *id = fsd_unit_property(unit, "Id");
 
 	for (size_t i = 0; i < json_array_size(needed); i++)
 		if (fsd_words_have(s->taken, fsd_word(needed, i)))
@@ -115,9 +53,9 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 		return NULL;
 	if (directory)
 		return fsd_setup_text("uses %s, where only the leader can write", directory);
-	if (is_packaged(s, fsd_unit_property(unit, "FragmentPath")))
+	if (fsd_ties_has_file(s->packaged, fsd_unit_property(unit, "FragmentPath")))
 		return "comes from the application's package";
-	return is_timer_named_alike(s, fsd_unit_property(unit, "Id"))
+	return fsd_unit_is(id, ".timer") && fsd_ties_is_named_alike(s->job, id)
 		       ? "is named after the directory"
 		       : NULL;
 }
@@ -169,9 +107,23 @@ static void warn_of_units(struct search *s)
 
 /* ---- cron --------------------------------------------------------------------------------------- */
 
+/* Debian's cron files look for /run/systemd/system, to leave a job to its timer. */
 static bool is_guarded(const char *text)
 {
-	return strstr(text, "dqlitefs ") || strstr(text, "systemctl is-active");
+	return strstr(text, "dqlitefs ") || strstr(text, "systemctl is-active") ||
+	       strstr(text, "/run/systemd/system");
+}
+
+/* Cron ignores a file in /etc with a dot in its name, such as app.dpkg-old. A user's crontab is named after that user. */
+static bool is_related_cron_file(const struct search *s, const char *path, const char *text)
+{
+	const char *name = strrchr(path, '/') + 1;
+	const bool is_in_etc = !strncmp(path, "/etc/", strlen("/etc/"));
+
+	if ((is_in_etc && strchr(name, '.')) || is_guarded(text))
+		return false;
+	return fsd_ties_has_file(s->packaged, path) || fsd_ties_directory_in(s->job, text) ||
+	       (is_in_etc && fsd_ties_is_named_alike(s->job, name));
 }
 
 static void warn_of_cron(const struct search *s)
@@ -183,8 +135,7 @@ static void warn_of_cron(const struct search *s)
 	for (size_t i = 0; i < found.gl_pathc; i++) {
 		const char *path = found.gl_pathv[i], *text = fsd_setup_file_read(path);
 
-		if (text && fsd_plan_is_text(path) && !is_guarded(text) &&
-		    (is_packaged(s, path) || directory_in(s->job, text)))
+		if (text && fsd_plan_is_text(path) && is_related_cron_file(s, path, text))
 			listed = fsd_setup_text("%s  %s\n", listed, path);
 	}
 	globfree(&found);
@@ -210,6 +161,17 @@ static json_t *loaded_units(struct fsd_job *job)
 	return NULL;
 }
 
+static void read_package(const struct search *s, const struct fsd_workload *member)
+{
+	for (size_t i = 0; i < json_array_size(s->units); i++) {
+		const json_t *unit = json_array_get(s->units, i);
+
+		if (fsd_words_have(fsd_unit_with_triggers(member), fsd_unit_property(unit, "Id")))
+			fsd_ties_add_package(s->job, fsd_unit_property(unit, "FragmentPath"),
+					     s->packaged);
+	}
+}
+
 bool fsd_companions_check(struct fsd_job *job)
 {
 	json_auto_t *taken = json_array();
@@ -220,13 +182,14 @@ bool fsd_companions_check(struct fsd_job *job)
 	if (!job->application.kind ||
 	    fsd_setup_application_key(&job->request->given) == FSD_PLAN_KEYS)
 		return true;
-	s.units = units = loaded_units(job);
-	FSD_EACH_MEMBER(member, &job->application)
+	units = loaded_units(job);
+	s.units = units;
+	fsd_words_and(packaged, fsd_ties_files_of_directories(job));
+	FSD_EACH_MEMBER(member, &job->application) {
 		fsd_words_and(taken, fsd_unit_with_triggers(member));
-	for (size_t i = 0; i < json_array_size(units); i++)
-		if (fsd_words_have(taken, fsd_unit_property(json_array_get(units, i), "Id")))
-			read_package(&s,
-				     fsd_unit_property(json_array_get(units, i), "FragmentPath"));
+		if (!fsd_shared_unit_is(job, member))
+			read_package(&s, member);
+	}
 	warn_of_units(&s);
 	if (fsd_job_is_single(job))
 		warn_of_cron(&s);

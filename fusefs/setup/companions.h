@@ -1,6 +1,7 @@
 /* Units and cron files that seem to belong to the application, but would not move with it.
  *
- * They depend on one of its units, name one of its directories, or come from its package. This reads their configuration;
+ * They depend on one of its units, or are tied to its directories (ties.h), or come from the package of its unit. The package
+ * of a shared web server does not count. This reads their configuration;
  * bystanders.h finds the processes that use the directory at the moment.
  */
 #ifndef FUSEFS_SETUP_COMPANIONS_H

@@ -8,19 +8,21 @@
 #include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include "backup/acl.h"
+#include "backup/holes.h"
 #include "client/cli.h"
+#include "client/safe_path.h"
 #include "copies.h"
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
 #include "scope.h"
-#include "setup/files.h"
 #include "setup/places.h"
 #include "setup/say.h"
 
-#define BLOCK_BYTES 4096u
 #define ZFS_MAGIC 0x2fc12fc1u
 #define BCACHEFS_MAGIC 0xca451a4eu
 
@@ -113,7 +115,6 @@ bool fsd_directory_is_on_own_disk(const char *path)
 struct survey {
 	dev_t device;
 	uint64_t bytes;
-	bool is_for_import;
 };
 
 static bool survey_entry(const FTSENT *entry, void *ctx)
@@ -126,27 +127,26 @@ static bool survey_entry(const FTSENT *entry, void *ctx)
 		return fsd_setup_fail("another file system is mounted at %s: unmount it, and move "
 				      "its files in or keep them outside",
 				      fsd_shown(entry->fts_path, shown));
-	if (S_ISFIFO(st->st_mode) || S_ISCHR(st->st_mode) || S_ISBLK(st->st_mode))
-		return fsd_setup_fail(
-			"%s is a named pipe or a device, which cannot be copied: move "
-			"it out of the directory",
-			fsd_shown(entry->fts_path, shown));
-	if (survey->is_for_import && S_ISREG(st->st_mode) &&
-	    wrep_is_unfit_encrypted_at(AT_FDCWD, entry->fts_path))
-		return fsd_setup_fail(
-			"%s looks like an encrypted database that lacks a plaintext header or WAL "
-			"mode: convert it as docs/encryption.md describes, or move it out of the directory",
-			fsd_shown(entry->fts_path, shown));
-	survey->bytes += ((uint64_t)st->st_size + BLOCK_BYTES - 1) / BLOCK_BYTES * BLOCK_BYTES /
+	survey->bytes += roundup(fsd_holes_stored_bytes(st), FSD_DIRECTORY_BLOCK_BYTES) /
 			 (S_ISREG(st->st_mode) && st->st_nlink ? st->st_nlink : 1);
 	return true;
+}
+
+bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *alternative)
+{
+	const struct statfs disk = disk_of(path);
+	const uint64_t free_bytes = (uint64_t)disk.f_bfree * disk.f_frsize;
+
+	return !disk.f_blocks || free_bytes >= bytes ||
+	       fsd_setup_fail("the disk of %s has %" PRIu64 " MiB free, but %" PRIu64
+			      " MiB are needed: make room%s",
+			      path, free_bytes >> 20, (bytes >> 20) + 1, alternative);
 }
 
 bool fsd_directory_can_be_copied(const char *paths, const char *skipped, const char *destination,
 				 uint64_t spare_bytes)
 {
-	const struct statfs disk = disk_of(destination);
-	struct survey survey = {.bytes = spare_bytes, .is_for_import = spare_bytes};
+	struct survey survey = {.bytes = spare_bytes};
 	struct stat st;
 
 	for (const char *const *path = fsd_places_split(paths); *path; path++) {
@@ -156,12 +156,7 @@ bool fsd_directory_can_be_copied(const char *paths, const char *skipped, const c
 		if (!walk(*path, skipped, survey_entry, &survey))
 			return false;
 	}
-	return !disk.f_blocks || (uint64_t)disk.f_bfree * disk.f_frsize >= survey.bytes ||
-	       fsd_setup_fail("the disk of %s has %" PRIu64 " MiB free, but %" PRIu64
-			      " MiB are needed: make room%s",
-			      destination, (uint64_t)disk.f_bfree * disk.f_frsize >> 20,
-			      (survey.bytes >> 20) + 1,
-			      spare_bytes ? ", or give --data a directory on another disk" : "");
+	return fsd_directory_has_room(destination, survey.bytes, "");
 }
 
 static bool is_no_database(const FTSENT *entry, void *ctx)
@@ -179,52 +174,18 @@ bool fsd_directory_has_database(const char *paths)
 	return *path;
 }
 
-static bool remove_socket(const FTSENT *entry, void *ctx)
-{
-	if (S_ISSOCK(entry->fts_statp->st_mode))
-		unlink(entry->fts_path);
-	return true;
-}
-
-void fsd_directory_remove_sockets(const char *path)
-{
-	walk(path, NULL, remove_socket, NULL);
-}
-
 bool fsd_directory_make_like(const char *path, const char *model)
 {
-	AUTO_CLOSE const int fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	AUTO_CLOSE const int fd = fsd_path_open(path, FSD_OPEN_DIRECTORY);
+	AUTO_CLOSE const int model_fd = fd < 0 ? -errno : fsd_safe_path_open(model, NULL);
+	const struct fsd_entry top = {.dir_fd = model_fd, .name = "."};
 	struct stat st;
 
-	if (fd < 0 || stat(model, &st) || fchown(fd, st.st_uid, st.st_gid) ||
-	    fchmod(fd, st.st_mode & ALLPERMS) || fsync(fd))
+	if (model_fd < 0 || fstat(model_fd, &st) || fsd_acl_narrow(&top, &st) < 0 ||
+	    fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & ALLPERMS) || fsync(fd))
 		return fsd_setup_fail("cannot give %s the owner and mode of %s: %s", path, model,
-				      strerror(errno));
+				      strerror(model_fd < 0 ? -model_fd : errno));
 	return true;
-}
-
-static bool remove_entry(const FTSENT *entry, void *ctx)
-{
-	char shown[FSD_SHOWN_SIZE];
-
-	return !remove(entry->fts_path) ||
-	       fsd_setup_fail("cannot remove %s: %s", fsd_shown(entry->fts_path, shown),
-			      strerror(errno));
-}
-
-bool fsd_directory_remove(const char *path)
-{
-	return !fsd_setup_exists(path) || walk(path, NULL, remove_entry, NULL);
-}
-
-static bool remove_below_top(const FTSENT *entry, void *ctx)
-{
-	return !entry->fts_level || remove_entry(entry, ctx);
-}
-
-bool fsd_directory_empty(const char *path)
-{
-	return walk(path, NULL, remove_below_top, NULL);
 }
 
 bool fsd_directory_is_empty(const char *path)

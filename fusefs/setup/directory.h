@@ -6,15 +6,19 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define FSD_DIRECTORY_BLOCK_BYTES 4096U /* what the smallest file takes on a disk */
+
 /* Is it one such as /etc or /var/lib? Prints nothing. */
 bool fsd_directory_is_of_system(const char *path);
 
 /* Refuses a directory of the system, a file, and the mount point of another file system. It may be missing. */
 bool fsd_directory_can_be_replaced(const char *path);
 
-/* Refuses a tree that `import` or `export` would not copy whole, or whose copy has no room at `destination`, which need not
- * exist. `spare_bytes` must fit there too; an import has some, and an export none. `paths` are lines, and so are the folders
- * `skipped`, which may be NULL. */
+/* Refuses if the disk of `path`, which need not exist, lacks `bytes`. The line ends with `alternative`. */
+bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *alternative);
+
+/* Refuses a tree that `export` would not copy whole, or whose copy and `spare_bytes` have no room at `destination`. `paths` are
+ * lines, and so are the folders `skipped`, which may be NULL. */
 bool fsd_directory_can_be_copied(const char *paths, const char *skipped, const char *destination,
 				 uint64_t spare_bytes);
 
@@ -27,16 +31,7 @@ bool fsd_directory_is_empty(const char *path);
 /* Is there a SQLite database in one of these trees, which are lines? Links do not count. */
 bool fsd_directory_has_database(const char *paths);
 
-/* Removes the sockets that a stopped application has left. They hold nothing, and no copy can have them. */
-void fsd_directory_remove_sockets(const char *path);
-
-/* Gives `path` the owner and the mode of `model`. */
+/* Gives `path` the owner and the mode of `model`, narrowed if that has an access control list. */
 bool fsd_directory_make_like(const char *path, const char *model);
-
-/* Removes a tree that setup has made. It may be missing. */
-bool fsd_directory_remove(const char *path);
-
-/* Removes all that is in it. */
-bool fsd_directory_empty(const char *path);
 
 #endif

@@ -1,0 +1,12 @@
+/* Tries the import's own checks (backup/importable.h) on the directories that are yet to be imported, while the application still
+ * runs. It takes no lock, and changes no file. */
+#ifndef FUSEFS_SETUP_IMPORT_SURVEY_H
+#define FUSEFS_SETUP_IMPORT_SURVEY_H
+
+#include "setup/job.h"
+
+/* Refuses what the import would leave out, or has no room for. Adds the mount options that the files need to the plan, unless the
+ * operator has set them. Sets the job's `downtime`. */
+fsd_step_fn fsd_import_survey_check;
+
+#endif

@@ -1,0 +1,101 @@
+/* See php_sessions.h. All sites of a machine share Debian's directory, and only the leader could write to a replicated one. So it
+ * is offered only for a unit that all sites move with. The application's own unit gets the advice to use another directory. */
+#include "setup/php_sessions.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "scope.h"
+#include "setup/bound.h"
+#include "setup/files.h"
+#include "setup/machine.h"
+#include "setup/places.h"
+#include "setup/processes.h"
+#include "setup/shared_units.h"
+#include "supervise/step.h"
+
+#define SETTING "session.save_path"
+
+/* Does the process map PHP's program, or Apache's module of it? */
+static bool has_php(const char *process)
+{
+	FILE *maps = fopen(fsd_setup_text("%s/maps", process), "re");
+	AUTO_FREE char *line = NULL;
+	bool is_found = false;
+	size_t room = 0;
+
+	while (maps && !is_found && getline(&line, &room, maps) > 0)
+		is_found = strstr(line, "bin/php-") || strstr(line, "/libphp");
+	if (maps)
+		fclose(maps);
+	return is_found;
+}
+
+static bool runs_php(struct fsd_workload *member)
+{
+	const char *const *process = fsd_processes_of(member);
+
+	return member->kind == &fsd_kind_unit && *process && has_php(*process);
+}
+
+/* Looks at the unit's command, and at the files under /etc that the command names. */
+static bool sets_own_path(const struct fsd_workload *member)
+{
+	const char *command =
+		fsd_machine_ask(FSD_WORDS("systemctl", "show", "--value", "--property=ExecStart",
+					  "--", member->service));
+	json_auto_t *words = fsd_words_of(command, " =\n");
+
+	for (size_t i = 0; i < json_array_size(words); i++) {
+		const char *word = fsd_word(words, i);
+		const char *text = strncmp(word, "/etc/", 5) ? word : fsd_setup_file_read(word);
+
+		if (text && strstr(text, SETTING))
+			return true;
+	}
+	return false;
+}
+
+static bool offer_directory(struct fsd_job *job)
+{
+	const char **of = job->plan.of, *answer = "";
+
+	if (!job->request->is_dry_run && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+		answer = fsd_setup_ask("Replicate PHP's sessions in " FSD_PHP_SESSIONS
+				       ", so that a failover logs nobody out? [y/N]");
+	if (answer[0] && !strncasecmp(answer, "yes", strlen(answer))) {
+		of[FSD_PLAN_DIRECTORIES] =
+			fsd_places_join(of[FSD_PLAN_DIRECTORIES], FSD_PHP_SESSIONS);
+		return fsd_bound_check(job);
+	}
+	if (!answer[0])
+		fsd_job_warn(
+			job,
+			"a failover ends PHP's sessions, which logs their users out. To replicate them, add: --directory " FSD_PHP_SESSIONS);
+	return true;
+}
+
+bool fsd_php_sessions_offer(struct fsd_job *job)
+{
+	if (!job->request->given.of[FSD_PLAN_SERVICE] || !job->application.kind ||
+	    job->request->invitation || job->stage == FSD_STAGE_MOVING ||
+	    !fsd_setup_exists(FSD_PHP_SESSIONS) || fsd_places_around(job, FSD_PHP_SESSIONS) ||
+	    fsd_places_has(job->plan.of[FSD_PLAN_LEAVE], FSD_PHP_SESSIONS))
+		return true;
+	FSD_EACH_MEMBER(member, &job->application) {
+		if (!runs_php(member) || sets_own_path(member))
+			continue;
+		if (fsd_shared_unit_is(job, member))
+			return offer_directory(job);
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"a failover ends PHP's sessions, which logs their users out. To replicate them, set " SETTING
+				"\nof %s to a folder in %s.",
+				member->service, *fsd_places_replicated(job)));
+		break;
+	}
+	return true;
+}

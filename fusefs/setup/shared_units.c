@@ -1,0 +1,59 @@
+/* See shared_units.h. */
+#include "setup/shared_units.h"
+
+#include <string.h>
+#include <sys/stat.h>
+#include "setup/places.h"
+#include "setup/ties.h"
+#include "supervise/step.h"
+#include "supervise/unit.h"
+
+#define PROPERTIES "FragmentPath," FSD_TIES_PROPERTIES
+
+/* A web server starts as root, even if the files belong to its workers. */
+static bool runs_as_owner(const struct fsd_job *job, const struct fsd_workload *member)
+{
+	struct stat st;
+
+	for (const char *const *path = fsd_places_replicated(job); *path; path++)
+		if (member->user && !stat(*path, &st) && st.st_uid == member->user)
+			return true;
+	return false;
+}
+
+bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member)
+{
+	json_auto_t *names = fsd_words(member->service, NULL);
+	json_auto_t *units = NULL;
+	const json_t *unit;
+
+	if (member->kind != &fsd_kind_unit || fsd_ties_is_named_alike(job, member->service) ||
+	    runs_as_owner(job, member) ||
+	    fsd_unit_show(&job->application, PROPERTIES, names, &units))
+		return false;
+	unit = json_array_get(units, 0);
+	return !fsd_ties_directory_of(job, unit) &&
+	       !strstr(fsd_unit_property(unit, "Environment"), "PODMAN_SYSTEMD_UNIT=") &&
+	       !fsd_ties_has_file(fsd_ties_files_of_directories(job),
+				  fsd_unit_property(unit, "FragmentPath"));
+}
+
+bool fsd_shared_units_check(struct fsd_job *job)
+{
+	if (!job->application.kind || !fsd_job_is_single(job))
+		return true;
+	FSD_EACH_MEMBER(member, &job->application) {
+		if ((job->stage != FSD_STAGE_PLANNED &&
+		     (!fsd_job_sets(job, FSD_PLAN_SERVICE) ||
+		      fsd_places_has(job->record.of[FSD_PLAN_SERVICE], member->id))) ||
+		    !fsd_shared_unit_is(job, member) || fsd_workload_is_running(member) <= 0)
+			continue;
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"%s will run only on the leader. If it also serves something else, such as another site, that stops\n"
+				"on all other machines. Then give the application a unit of its own: see \"A PHP application\" in docs/failover.md.",
+				member->service));
+	}
+	return true;
+}
