@@ -3,6 +3,7 @@
 
 #include <libgen.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include "supervise/traits.h"
 
@@ -27,26 +28,50 @@ static const char *open_part(const char *file)
 	return NULL;
 }
 
+/* The same, also for where its links lead. */
+static const char *open_part_or_target(const char *file)
+{
+	const char *part = open_part(file);
+	char target[PATH_MAX];
+
+	return !part && realpath(file, target) ? open_part(target) : part;
+}
+
+/* Only the first word of a shell command is sure to be run. */
+static void check_command(struct fsd_job *job, enum fsd_plan_key key)
+{
+	const char *command = fsd_job_sets(job, key) ? job->plan.of[key] : "";
+	const char *program = fsd_setup_text("%.*s", (int)strcspn(command, " \t;|&"), command);
+	const char *part = program[0] == '/' ? open_part_or_target(program) : NULL;
+
+	if (part)
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"a user other than root can change %s, and root runs %s for --%s. Move that program to /usr/local/sbin.",
+				part, program, fsd_plan_name(key)));
+}
+
 bool fsd_editors_check(struct fsd_job *job)
 {
+	static const enum fsd_plan_key commands[] = {FSD_PLAN_HEALTH, FSD_PLAN_NOTIFY,
+						     FSD_PLAN_ARCHIVE_COMMAND,
+						     FSD_PLAN_ARCHIVE_LIST,
+						     FSD_PLAN_ARCHIVE_DELETE};
 	const json_t *traits = job->application.traits;
 	const char *directory = fsd_trait(traits, FSD_TRAIT_DIRECTORY), *part = NULL;
 	json_auto_t *files = json_array();
-	char target[PATH_MAX];
 
+	for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++)
+		check_command(job, commands[i]);
 	if (!job->application.kind || !job->plan.of[FSD_PLAN_COMPOSE])
 		return true;
 	json_array_extend(files, json_object_get(traits, FSD_TRAIT_FILE));
 	if (json_array_extend(files, json_object_get(traits, FSD_TRAIT_ENV_FILE)) && directory)
 		json_array_append_new(files, json_sprintf("%s/.env", directory));
 	json_array_append_new(files, json_string(job->plan.of[FSD_PLAN_COMPOSE]));
-	for (size_t i = 0; !part && i < json_array_size(files); i++) {
-		const char *file = json_string_value(json_array_get(files, i));
-
-		part = open_part(file);
-		if (!part && realpath(file, target))
-			part = open_part(target);
-	}
+	for (size_t i = 0; !part && i < json_array_size(files); i++)
+		part = open_part_or_target(json_string_value(json_array_get(files, i)));
 	if (part)
 		fsd_job_warn(
 			job,

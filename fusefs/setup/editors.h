@@ -1,4 +1,4 @@
-/* Root runs a Compose project's files at a failover, so a user who can change one of them can become root. */
+/* Root runs a Compose project's files, and commands such as that of --health. A user who can change one of them can become root. */
 #ifndef FUSEFS_SETUP_EDITORS_H
 #define FUSEFS_SETUP_EDITORS_H
 

@@ -79,3 +79,9 @@ def test_way_to_a_left_folder_gives_the_user_nothing(app):
     assert "stay in" in app.must("--undo")
     assert m.sh(f"ls {path}") == "hook"
     assert m.sh(f"ls {app.quoted}.local/tmp-cache") == "own"
+
+
+def test_health_command_that_the_user_can_replace_gets_a_warning(app):
+    app.machine.sh(f"cp /usr/bin/true {app.quoted}/check")
+    assert f"can change {app.directory}," in app.set_up(f"--health {app.quoted}/check --dry-run")
+    assert "can change" not in app.set_up("--health /usr/bin/true --dry-run")
