@@ -29,7 +29,6 @@ bool fsd_bound_export_part(const struct fsd_job *job, const char *below, const c
 {
 	const char *source = fsd_setup_text("%s/%s", job->mountpoint, below);
 
-	fsd_removal_of_sockets(source);
 	/* An earlier attempt may have files that the application has removed since. */
 	return fsd_removal_of_tree(draft) && fsd_setup_make_directory(draft, 0700) &&
 	       fsd_setup_copy(job, below, draft, false) && fsd_directory_make_like(draft, source);
@@ -156,7 +155,6 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 		return true;
 	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
-	fsd_removal_of_sockets(files);
 	return make_folder_of(b) && fsd_removal_of_tree(draft) &&
 	       fsd_setup_make_directory(draft, 0700) && fill_draft(job, draft, files, restored) &&
 	       fsd_setup_rename(draft, b->source);

@@ -237,9 +237,7 @@ static bool choose_origin(struct fsd_job *job, const struct fsd_binding *b)
 	}
 	if (job->stage != FSD_STAGE_MOVED || !fsd_places_imports(job, b))
 		return true;
-	return check_cluster(job, b) &&
-	       (b->is_left || fsd_directory_can_be_copied(b->path, job->plan.of[FSD_PLAN_LEAVE],
-							  fsd_job_data(job), 1));
+	return check_cluster(job, b);
 }
 
 static bool check_lists(const struct fsd_job *job)

@@ -195,6 +195,7 @@ def test_rebuilt_cluster_gets_all_directories(app, is_added):
     m.sh(f"cd {app.quoted}; find . -maxdepth 1 -uid 0 -type d -exec chmod o-w {{}} +")
     app.set_up(app.options)
     app.assert_whole(True, cache="")
+    assert not m.sh(f"find {app.quoted} -name film")
 
 
 def test_sandbox_that_is_older_than_the_binds_sees_a_left_folder(app):

@@ -93,7 +93,7 @@ def test_standby_can_create_a_container_with_an_empty_volume(machines, name):
     first.sh(f"cd /srv/{name}; docker-compose up -d; docker-compose exec -T web busybox touch /data/a")
     first.sh(f"dqlitefs setup --compose /srv/{name}")
     assert join(machines, name).code == 0
-    second.sh(f"cd /srv/{name}; docker-compose up --no-start")
+    second.sh(f"cd /srv/{name}; docker-compose up --no-start; dqlitefs verify {spool}; dqlitefs backup {spool} b.tar")
     assert not first.sh(f"ls -A {spool}")
     first.sh(f"dqlitefs drill {spool}")
     assert not second.sh(f"ls -A {spool}")
