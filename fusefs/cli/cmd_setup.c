@@ -286,6 +286,45 @@ static bool take_directory(struct fsd_setup_request *r, const char *typed)
 	return take_setting(&r->given, FSD_OPT_DIRECTORY, typed);
 }
 
+/* In `--machine m2 m3`, the `word` after the value would count as a directory. Returns the complaint about that, or NULL. */
+static const char *loose_machine(int option, const char *value, const char *word)
+{
+	if ((option != FSD_OPT_MACHINE && option != FSD_OPT_TIEBREAKER) || !value[0] || !word ||
+	    !fsd_ssh_is_destination(word) || strchr(word, '/') || !access(word, F_OK))
+		return NULL;
+	return fsd_setup_text("there is no directory %s: for several machines, write --%s %s,%s",
+			      word, option == FSD_OPT_MACHINE ? "machine" : "tiebreaker", value,
+			      word);
+}
+
+static bool take_option(struct fsd_setup_request *r, int option, const char *value)
+{
+	if (option == FSD_OPT_JOIN)
+		r->invitation = value;
+	else if (option == FSD_OPT_VOLUME)
+		r->volumes = fsd_places_join(r->volumes, value[0] ? value : "''");
+	else if (option == FSD_OPT_DRY_RUN)
+		r->is_dry_run = true;
+	else if (option == FSD_OPT_UNDO)
+		r->undoes = true;
+	else if (option == FSD_OPT_KEEP_OPTIONS)
+		r->keeps_options = true;
+	else if (option == FSD_OPT_DROP)
+		r->dropped = r->dropped ? fsd_setup_text("%s\n%s", r->dropped, value)
+					: fsd_setup_text("%s", value);
+	else if (option == FSD_OPT_FORCE)
+		r->is_forced = true;
+	else if (option == FSD_OPT_VERBOSE)
+		r->is_verbose = true;
+	else if (option == FSD_OPT_JSON)
+		r->is_json = true;
+	else if (option == FSD_OPT_DIRECTORY)
+		return take_directory(r, value);
+	else
+		return take_setting(&r->given, option, value);
+	return true;
+}
+
 /* The node's unit waits for this, and must also start without a leader. */
 static int bind_again(const char *directory)
 {
@@ -307,34 +346,22 @@ static int bind_again(const char *directory)
 int fsd_cmd_setup(int argc, char **argv)
 {
 	struct fsd_setup_request r = {0};
+	const char *loose = NULL;
 	bool only_binds = false;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == FSD_OPT_JOIN)
-			r.invitation = optarg;
-		else if (c == FSD_OPT_VOLUME)
-			r.volumes = fsd_places_join(r.volumes, optarg[0] ? optarg : "''");
-		else if (c == FSD_OPT_DRY_RUN)
-			r.is_dry_run = true;
-		else if (c == FSD_OPT_UNDO)
-			r.undoes = true;
-		else if (c == FSD_OPT_KEEP_OPTIONS)
-			r.keeps_options = true;
-		else if (c == FSD_OPT_DROP)
-			r.dropped = r.dropped ? fsd_setup_text("%s\n%s", r.dropped, optarg)
-					      : fsd_setup_text("%s", optarg);
-		else if (c == FSD_OPT_FORCE)
-			r.is_forced = true;
-		else if (c == FSD_OPT_VERBOSE)
-			r.is_verbose = true;
-		else if (c == FSD_OPT_JSON)
-			r.is_json = true;
-		else if (c == FSD_OPT_BIND)
+		if (c == FSD_OPT_BIND)
 			only_binds = true;
-		else if (c == FSD_OPT_DIRECTORY ? !take_directory(&r, optarg)
-						: !take_setting(&r.given, c, optarg))
+		else if (!take_option(&r, c, optarg))
 			return FSD_EXIT_USAGE;
+		if (!loose)
+			loose = loose_machine(c, optarg, argv[optind]);
+	}
+	/* Without an application, setup creates its one directory. */
+	if (loose && (argc - optind > 1 || fsd_setup_application_key(&r.given) != FSD_PLAN_KEYS)) {
+		fsd_complain("%s", loose);
+		return FSD_EXIT_USAGE;
 	}
 	if (only_binds && argc == 3 && optind == 2)
 		return bind_again(argv[optind]);
