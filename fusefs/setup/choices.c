@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include "client/cli.h"
 #include "daemon/data_disk.h"
 #include "node/identity.h"
@@ -75,11 +76,87 @@ static void take_options(struct fsd_job *job)
 	of[FSD_PLAN_LEAVE] = fsd_places_join(left, given->of[FSD_PLAN_LEAVE]);
 }
 
+/* Do the lines `options` set the mount option of `option`, which is NAME or NAME=VALUE? */
+static bool sets_mount_option(const char *options, const char *option)
+{
+	const size_t length = strcspn(option, "=");
+
+	for (const char *const *each = fsd_places_split(options); *each; each++)
+		if (strcspn(*each, "=") == length && !strncmp(*each, option, length))
+			return true;
+	return false;
+}
+
 static bool has_election_mount_option(const struct fsd_job *job)
 {
-	const char *options = job->plan.of[FSD_PLAN_MOUNT_OPTION];
+	return sets_mount_option(job->plan.of[FSD_PLAN_MOUNT_OPTION], "election-timeout");
+}
 
-	return options && strstr(fsd_setup_text("\n%s", options), "\nelection-timeout=");
+/* These mount options may be repeated. A new value of any other option replaces the old value. */
+static bool takes_several_values(const char *option)
+{
+	return sets_mount_option("local\nmatch\nmap-user\nmap-group", option);
+}
+
+/* Setup may have added these itself, and the replicated files need them. */
+static bool is_needed_by_files(const char *option)
+{
+	return sets_mount_option("max-file\nxattrs", option);
+}
+
+static const char *as_mount_options(const char *options)
+{
+	const char *words = "";
+
+	for (const char *const *each = fsd_places_split(options); *each; each++)
+		words = fsd_setup_text("%s --mount-option %s", words, fsd_setup_word(*each));
+	return words;
+}
+
+static bool user_keeps(const struct fsd_job *job, const char *dropped)
+{
+	const char *answer;
+
+	if (job->request->is_dry_run || job->request->is_json || !isatty(STDIN_FILENO) ||
+	    !isatty(STDERR_FILENO))
+		return false;
+	answer = fsd_setup_ask(fsd_setup_text(
+		"An earlier setup gave%s.\nKeep that beside the new mount options? [Y/n]",
+		as_mount_options(dropped)));
+	return answer[0] != 'n' && answer[0] != 'N';
+}
+
+/* For a script, the given mount options replace the recorded ones, as in every release, but with a warning. A terminal is asked. */
+static void keep_mount_options(struct fsd_job *job)
+{
+	const char *given = job->request->given.of[FSD_PLAN_MOUNT_OPTION];
+	const char *all = NULL, *kept = NULL, *dropped = NULL;
+
+	if (!given || !given[0])
+		return;
+	for (const char *const *each = fsd_places_split(job->record.of[FSD_PLAN_MOUNT_OPTION]);
+	     *each; each++) {
+		const bool is_given = fsd_places_has(given, *each);
+
+		if (!is_given && !takes_several_values(*each) && sets_mount_option(given, *each))
+			continue;
+		all = fsd_places_join(all, *each);
+		if (is_given || is_needed_by_files(*each))
+			kept = fsd_places_join(kept, *each);
+		else
+			dropped = fsd_places_join(dropped, *each);
+	}
+	if (dropped && user_keeps(job, dropped))
+		kept = all;
+	else if (dropped)
+		fsd_job_warn(job,
+			     fsd_setup_text(
+				     "the new mount options replace%s.\nTo have both, run: %s%s%s",
+				     as_mount_options(dropped), fsd_job_command(job, "setup"),
+				     as_mount_options(dropped), as_mount_options(given)));
+	/* The earlier ones keep their order, because another order would count as a change. */
+	if (strcmp(fsd_places_join(given, kept), given) != 0)
+		job->plan.of[FSD_PLAN_MOUNT_OPTION] = fsd_places_join(kept, given);
 }
 
 static void take_defaults(struct fsd_job *job)
@@ -151,6 +228,7 @@ int fsd_choices_merge(struct fsd_job *job)
 	if (job->request->invitation && !take_invitation(job))
 		return FSD_EXIT_FAILED;
 	take_options(job);
+	keep_mount_options(job);
 	fsd_places_take(job);
 	take_defaults(job);
 	return fsd_members_merge(job) && fits_together(job) ? 0 : FSD_EXIT_USAGE;
