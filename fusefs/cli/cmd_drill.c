@@ -16,7 +16,9 @@
 #include "cli/command.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "client/members.h"
 #include "client/units.h"
+#include "conditions/labels.h"
 #include "node/application.h"
 #include "scope.h"
 
@@ -151,7 +153,7 @@ static void explain_whereabouts(struct drill *d)
 		    fsd_client_says(r, "state", "stopped"))
 			continue;
 		explain(d, "%s %s on %s", is_anywhere ? "," : "; the application is now",
-			text_of(r, "state"), text_of(r, "address"));
+			text_of(r, "state"), FSD_MEMBER_LABEL(d->status, r));
 		if (!fsd_client_says(r, "state", "running") &&
 		    json_is_string(json_object_get(r, "last_failure")))
 			explain(d, " (last failure: %s)",
@@ -194,7 +196,7 @@ static bool may_begin(struct drill *d)
 			"'dqlitefs transfer'; if a scheduler starts it, let that scheduler move it");
 	} else if (!is_in_state(d, leader_of(d), "running")) {
 		explain(d, "the application is not healthy on the leader, %s",
-			text_of(leader_of(d), "address"));
+			FSD_MEMBER_LABEL(d->status, leader_of(d)));
 		explain_whereabouts(d);
 		explain_output(d);
 	} else {
@@ -249,6 +251,8 @@ static bool choose(struct drill *d, const json_t *quorum)
 {
 	const json_t *members = json_object_get(d->status, "members");
 	const size_t count = json_array_size(members);
+	char error[FSD_ERRMSG_SIZE];
+	const json_t *wanted = d->wanted ? fsd_members_find(d->status, d->wanted, error) : NULL;
 	size_t leader = 0, unfit = 0;
 
 	while (leader < count && !is_same_node(json_array_get(members, leader), leader_of(d)))
@@ -259,9 +263,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 		json_t *member = json_array_get(members, (leader + step) % count);
 		const char *why = obstacle(d, quorum, member);
 
-		if (d->wanted ? !fsd_client_says(member, "node", d->wanted) &&
-					!fsd_client_says(member, "address", d->wanted)
-			      : is_same_node(member, d->from))
+		if (d->wanted ? member != wanted : is_same_node(member, d->from))
 			continue;
 		if (!why) {
 			d->reason[0] = '\0';
@@ -270,7 +272,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 		}
 		if (!d->wanted)
 			explain(d, "%s", unfit ? "; " : "no other node could take over: ");
-		explain(d, "%s %s", text_of(member, "address"), why);
+		explain(d, "%s %s", FSD_MEMBER_LABEL(d->status, member), why);
 		if (why == unfit_text)
 			explain(d, " (%s: %s)", text_of(disability(d, member), "message"),
 				text_of(disability(d, member), "remedy"));
@@ -279,7 +281,7 @@ static bool choose(struct drill *d, const json_t *quorum)
 		unfit++;
 	}
 	if (!unfit && d->wanted)
-		explain(d, "no member %s: name one that 'dqlitefs status' lists", d->wanted);
+		explain(d, "%s", error);
 	else if (!unfit)
 		explain(d, "no other node could take over: the cluster has only this one");
 	return false;
@@ -377,14 +379,13 @@ static void on_interrupt(int number)
 
 static bool transfer(struct drill *d)
 {
-	char from[FSD_SHOWN_SIZE], to[FSD_SHOWN_SIZE], timeout[FSD_QUANTITY_SIZE];
+	char timeout[FSD_QUANTITY_SIZE];
 	json_auto_t *answer = NULL;
 
 	has_begun = true;
 	if (!d->prints_json) {
 		printf("moving the application from %s to %s\n",
-		       fsd_client_text(d->from, "address", from),
-		       fsd_client_text(d->to, "address", to));
+		       FSD_MEMBER_SHOWN(d->status, d->from), FSD_MEMBER_SHOWN(d->status, d->to));
 		fflush(stdout);
 	}
 	d->begun_ms = rlog_clock_ms();
@@ -399,7 +400,7 @@ static bool transfer(struct drill *d)
 		if (d->has_timeout && elapsed_ms(d) >= d->timeout_ms) {
 			explain(d,
 				"the previous instance on %s did not end within %s, and the next one starts there too",
-				text_of(d->from, "address"),
+				FSD_MEMBER_LABEL(d->status, d->from),
 				fsd_duration_text(d->timeout_ms, timeout));
 			return false;
 		}
@@ -442,7 +443,8 @@ static bool await_application(struct drill *d)
 
 		has_left |= !is_in_state(d, d->from, "running") || new_failures(d);
 		if (runs && !is_same_node(leader_of(d), d->to) && (!is_back || has_left)) {
-			explain(d, "leadership did not stay on %s", text_of(d->to, "address"));
+			explain(d, "leadership did not stay on %s",
+				FSD_MEMBER_LABEL(d->status, d->to));
 			return false;
 		}
 		if (!runs || is_back) {
@@ -468,7 +470,7 @@ static bool await_application(struct drill *d)
 			explain(d,
 				d->down_ms ? "the previous instance on %s did not end within %s"
 					   : "the application was not healthy on %s within %s",
-				text_of(d->down_ms ? d->from : d->to, "address"), timeout);
+				FSD_MEMBER_LABEL(d->status, d->down_ms ? d->from : d->to), timeout);
 			return false;
 		}
 		if (tells_of_wait && !d->down_ms &&
@@ -585,13 +587,15 @@ static void print_json(const struct drill *d, enum result result)
 {
 	static const char *const results[] = {"passed", "refused", "failed"};
 	json_auto_t *all =
-		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?}", "result",
+		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?}", "result",
 			  results[result], "reason",
 			  result == PASSED ? NULL : fsd_bytes_json(d->reason), "from",
 			  json_object_get(d->from, "address"), "to",
 			  json_object_get(d->to, "address"), "handover_ms", d->handover_ms,
 			  "down_ms", d->down_ms, "failures", fsd_number_json(new_failures(d)),
-			  "left_behind", d->left_behind);
+			  "left_behind", d->left_behind, "from_machine",
+			  fsd_label_name(d->status, text_of(d->from, "address")), "to_machine",
+			  fsd_label_name(d->status, text_of(d->to, "address")));
 
 	json_dumpf(all, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
 	putchar('\n');
@@ -599,12 +603,9 @@ static void print_json(const struct drill *d, enum result result)
 
 static void print_pass(const struct drill *d)
 {
-	char text[FSD_SHOWN_SIZE];
-
 	printf("%s: the application runs on %s, and was down for %.2f s (handover: %.2f s)\n",
 	       d->left_behind ? "moved, but WITHOUT some of its data" : "passed",
-	       fsd_client_text(d->to, "address", text), seconds(d->down_ms),
-	       seconds(d->handover_ms));
+	       FSD_MEMBER_SHOWN(d->status, d->to), seconds(d->down_ms), seconds(d->handover_ms));
 	for (size_t i = 0; i < d->address_count; i++)
 		printf("the floating address %s has moved too\n", d->addresses[i].text);
 	if (d->left_behind)

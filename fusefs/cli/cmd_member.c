@@ -8,19 +8,21 @@
 #include "cli/side.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/members.h"
+#include "node/addr.h"
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60
 #define NUMBER_SIZE 24
 
-static bool has_zones(json_t *members)
+static bool any_has(json_t *members, const char *key)
 {
 	json_t *member;
 	bool has = false;
 	size_t i;
 
 	json_array_foreach(members, i, member) has =
-		has || json_string_length(json_object_get(member, "zone"));
+		has || json_string_length(json_object_get(member, key));
 	return has;
 }
 
@@ -59,13 +61,18 @@ void fsd_print_members(json_t *status)
 {
 	char node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
 	char number[NUMBER_SIZE];
-	const bool zones = has_zones(json_object_get(status, "members"));
+	const bool zones = any_has(json_object_get(status, "members"), "zone");
+	const bool names = any_has(json_object_get(status, "members"), "machine");
+	const int zone_width = names ? 12 : 0; /* the names come last, so that no column moves */
 	const int width = role_width(json_object_get(status, "members"));
 	json_t *member;
 	size_t i;
 
-	printf("%-10s %-24s %-*s %-9s %12s  %-8s %6s%s\n", "MEMBER", "ADDRESS", width, "ROLE",
-	       "CONNECTED", "MATCH INDEX", "VERSION", "FORMAT", zones ? "  ZONE" : "");
+	printf("%-10s %-24s %-*s %-9s %12s  %-8s %6s", "MEMBER", "ADDRESS", width, "ROLE",
+	       "CONNECTED", "MATCH INDEX", "VERSION", "FORMAT");
+	if (zones)
+		printf("  %-*s", zone_width, "ZONE");
+	puts(names ? "  MACHINE" : "");
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
 		printf("%-10s %-24s %-*s %-9s %12s  ", fsd_client_text(member, "node", node),
@@ -74,8 +81,11 @@ void fsd_print_members(json_t *status)
 		       connected_word(member), number_text(member, "match_index", number));
 		printf("%-8s %6s", fsd_client_text(member, "program_version", text),
 		       number_text(member, "format_reads", number));
-		printf("%s%s\n", zones ? "  " : "",
-		       zones ? fsd_client_text(member, "zone", text) : "");
+		if (zones)
+			printf("  %-*s", zone_width, fsd_client_text(member, "zone", text));
+		if (names)
+			printf("  %s", fsd_client_text(member, "machine", text));
+		putchar('\n');
 	}
 }
 
@@ -99,8 +109,11 @@ static int list(const char *data, bool as_json)
 
 static int remove_member(const char *data, const char *mountpoint, const char *name)
 {
-	json_t *answer = fsd_client_call(data, json_pack("{s:s, s:o}", "command", "remove", "to",
-							 fsd_bytes_json(name)));
+	json_auto_t *status = NULL;
+	json_auto_t *member = fsd_members_ask(data, name, &status);
+	json_t *answer = member ? fsd_client_call(data, json_pack("{s:s, s:O}", "command", "remove",
+								  "to", member))
+				: NULL;
 	char node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE];
 	json_t *removed;
 
@@ -108,7 +121,7 @@ static int remove_member(const char *data, const char *mountpoint, const char *n
 		return FSD_EXIT_FAILED;
 	removed = json_object_get(answer, "removed");
 	printf("removed %s at %s; ", fsd_client_text(removed, "node", node),
-	       fsd_client_text(removed, "address", address));
+	       FSD_MEMBER_SHOWN(status, removed));
 	if (json_object_get(answer, "rejoin"))
 		printf("it remains a cluster of its own until you run there:\n"
 		       "  dqlitefs member rejoin %s %s\n",
@@ -118,6 +131,24 @@ static int remove_member(const char *data, const char *mountpoint, const char *n
 		puts("if it still runs, unmount it: programs there get I/O errors");
 	json_decref(answer);
 	return 0;
+}
+
+/* The other side of a split need not be a member here, so an address with a port counts as it is. */
+static int rejoin(const struct fsd_mountinfo *node, const char *name)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], error[FSD_ERRMSG_SIZE];
+	json_auto_t *status = NULL;
+	const json_t *member;
+
+	if (!fsd_addr_split(name, host, port))
+		return fsd_side_rejoin(node, name);
+	status = fsd_client_call(node->source, fsd_client_brief_status());
+	member = status ? fsd_members_find(status, name, error) : NULL;
+	if (member)
+		return fsd_side_rejoin(node, json_string_value(json_object_get(member, "address")));
+	if (status)
+		fsd_complain("%s, or the other side's HOST:PORT", error);
+	return FSD_EXIT_FAILED;
 }
 
 static bool has_role(const char *data, const char *role)
@@ -292,7 +323,7 @@ int fsd_cmd_member(int argc, char **argv)
 	       : what == REMOVE	 ? remove_member(mount.source, mount.mountpoint, argv[2])
 	       : what == VOTERS	 ? want_voters(mount.source, argv[2])
 	       : what == CLOSE	 ? close_joining(mount.source)
-	       : what == REJOIN	 ? fsd_side_rejoin(&mount, argv[2])
+	       : what == REJOIN	 ? rejoin(&mount, argv[2])
 	       : what == SECEDE	 ? fsd_side_secede(&mount)
 	       : what == PROMOTE ? take_role(mount.source, "voter")
 	       : what == DEMOTE	 ? take_role(mount.source, "standby")

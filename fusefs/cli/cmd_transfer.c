@@ -1,9 +1,10 @@
-/* dqlitefs transfer MOUNTPOINT [--to NODE|HOST:PORT] [--keep SECONDS]: hand leadership to another node. */
+/* dqlitefs transfer MOUNTPOINT [--to NODE] [--keep SECONDS]: hand leadership to another node. */
 #include <stdio.h>
 #include <stdlib.h>
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "client/members.h"
 #include "client/move.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
@@ -14,8 +15,9 @@ static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_
 int fsd_cmd_transfer(int argc, char **argv)
 {
 	const char *mountpoint, *to = NULL;
-	char path[PATH_MAX], node[FSD_SHOWN_SIZE], address[FSD_SHOWN_SIZE];
+	char path[PATH_MAX], node[FSD_SHOWN_SIZE];
 	struct fsd_mountinfo mount;
+	json_auto_t *status = NULL, *member = NULL;
 	json_t *answer, *leader;
 	uint64_t keep_ms = KEEP_MS;
 	int c;
@@ -32,15 +34,19 @@ int fsd_cmd_transfer(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (fsd_client_find_node(mountpoint, path, &mount))
 		return FSD_EXIT_FAILED;
+	if (to && !(member = fsd_members_ask(mount.source, to, &status)))
+		return FSD_EXIT_FAILED;
 	answer = fsd_client_move(mount.source,
-				 json_pack("{s:s, s:i, s:o*}", "command", "transfer", "keep_ms",
-					   (int)keep_ms, "to", to ? fsd_bytes_json(to) : NULL));
+				 json_pack("{s:s, s:i, s:O*}", "command", "transfer", "keep_ms",
+					   (int)keep_ms, "to", member));
 	if (!answer)
 		return FSD_EXIT_FAILED;
+	if (!status)
+		status = fsd_client_ask(mount.source, fsd_client_brief_status());
 	leader = json_object_get(answer, "leader");
 	if (json_is_object(leader))
 		printf("leader %s at %s\n", fsd_client_text(leader, "node", node),
-		       fsd_client_text(leader, "address", address));
+		       FSD_MEMBER_SHOWN(status, leader));
 	else
 		printf("handed over; the leader is not known yet: see 'dqlitefs status'\n");
 	json_decref(answer);

@@ -3,6 +3,7 @@
 #include <time.h>
 #include "cli/status.h"
 #include "client/health.h"
+#include "client/members.h"
 #include "node/version.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
@@ -79,7 +80,7 @@ static json_t *same_directory(json_t *list, json_t *other)
 }
 
 /* `archiver`: what the cluster knows of that directory, or NULL. */
-static void print_archive(json_t *archive, json_t *archiver)
+static void print_archive(json_t *status, json_t *archive, json_t *archiver)
 {
 	const uint64_t lag = fsd_client_number(archive, "lag_seconds");
 	const uint64_t unsent = fsd_client_number(archive, "unsent_files");
@@ -104,19 +105,19 @@ static void print_archive(json_t *archive, json_t *archiver)
 		return;
 	if (json_is_string(json_object_get(archiver, "address")))
 		printf("         another archiver runs on %s\n",
-		       fsd_client_text(archiver, "address", text));
+		       FSD_MEMBER_SHOWN(status, archiver));
 }
 
-static void print_archiver(json_t *archiver)
+static void print_archiver(json_t *status, json_t *archiver)
 {
 	char text[FSD_SHOWN_SIZE];
 
 	printf("archive  %s: ", fsd_client_text(archiver, "directory", text));
 	if (fsd_client_says(archiver, "state", "running"))
-		printf("its archiver runs on %s\n", fsd_client_text(archiver, "address", text));
+		printf("its archiver runs on %s\n", FSD_MEMBER_SHOWN(status, archiver));
 	else if (fsd_client_says(archiver, "state", "failing"))
 		printf("FAILING or behind: run 'dqlitefs status' on %s\n",
-		       fsd_client_text(archiver, "address", text));
+		       FSD_MEMBER_SHOWN(status, archiver));
 	else if (fsd_client_says(archiver, "state", "stopped"))
 		puts("STOPPED, its archiver runs on no connected node");
 	else
@@ -132,7 +133,7 @@ static void print_archives(json_t *status)
 
 	json_array_foreach(own, i, entry)
 	{
-		print_archive(entry, same_directory(expected, entry));
+		print_archive(status, entry, same_directory(expected, entry));
 	}
 	json_array_foreach(expected, i, entry)
 	{
@@ -141,7 +142,7 @@ static void print_archives(json_t *status)
 		/* For an ordinary user, all directories look the same. */
 		if (!archive || (fsd_client_flag(archive, "running") &&
 				 fsd_client_says(entry, "state", "stopped")))
-			print_archiver(entry);
+			print_archiver(status, entry);
 	}
 }
 
@@ -384,7 +385,7 @@ static void print_node(json_t *status)
 	char a[FSD_SHOWN_SIZE], b[FSD_SHOWN_SIZE];
 
 	printf("node     %s at %s\n", fsd_client_text(status, "node", a),
-	       fsd_client_text(status, "address", b));
+	       FSD_MEMBER_SHOWN(status, status));
 	print_tls(json_object_get(status, "tls"));
 	print_network(json_object_get(status, "network"));
 	print_setup(status);
@@ -392,7 +393,7 @@ static void print_node(json_t *status)
 	       fsd_client_number(status, "term"));
 	if (json_is_object(leader))
 		printf("leader   %s at %s\n", fsd_client_text(leader, "node", a),
-		       fsd_client_text(leader, "address", b));
+		       FSD_MEMBER_SHOWN(status, leader));
 	else
 		printf("leader   none known\n");
 	fsd_status_print_split(status);
@@ -530,7 +531,7 @@ static void print_application(json_t *status)
 		const uint64_t failures = fsd_client_number(node, "failures");
 
 		printf("app      %s on %s", fsd_client_text(node, "state", state),
-		       fsd_client_text(node, "address", text));
+		       FSD_MEMBER_SHOWN(status, node));
 		if (failures)
 			printf("; %" PRIu64 " %s: %s", failures,
 			       failures == 1 ? "failure" : "failures, the last",

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <time.h>
 #include "client/client.h"
+#include "client/members.h"
+#include "conditions/labels.h"
 
 #define SOON_SECONDS (30 * 24 * 3600)
 
@@ -60,10 +62,11 @@ const char *fsd_condition_line(const json_t *status, const json_t *entry, char l
 {
 	const bool is_told =
 		fsd_says_at(entry, "scope", "node") && !fsd_condition_is_own(status, entry);
+	json_auto_t *where = fsd_label_addresses(status, fsd_text_at(entry, "address"));
 	char text[FSD_SHOWN_SIZE];
 
 	snprintf(text, sizeof(text), "%s%s%s%s: %s", is_told ? "on " : "",
-		 is_told ? fsd_text_at(entry, "address") : "", is_told ? ": " : "",
+		 is_told && where ? json_string_value(where) : "", is_told ? ": " : "",
 		 fsd_text_at(entry, "message"), fsd_text_at(entry, "remedy"));
 	fsd_unescape(text);
 	return fsd_shown(text, line);
@@ -90,8 +93,7 @@ void fsd_condition_print(const json_t *status, json_t *entry)
 	printf("%s %s", fsd_says_at(entry, "severity", "critical") ? "CRITICAL" : "WARNING ",
 	       fsd_client_text(entry, "name", text));
 	if (fsd_text_at(entry, "node")[0])
-		printf(" on %s",
-		       is_elsewhere ? fsd_client_text(entry, "address", text) : "this node");
+		printf(" on %s", is_elsewhere ? FSD_MEMBER_SHOWN(status, entry) : "this node");
 	if (fsd_number_at(entry, "since"))
 		print_age(fsd_number_at(entry, "since"));
 	printf("\n         %s", fsd_client_text(entry, "message", text));

@@ -3,7 +3,8 @@
  * table.c has a row for each. Every view only filters and prints the list. An entry is
  *
  *   {"name": "disk-low", "severity": "warning", "scope": "node", "node": ID or null, "address": TEXT or null,
- *    "since": UNIX_SECONDS or null, "message": CLAUSE, "remedy": CLAUSE, "command": TEXT or null, "blocks_failover": BOOL}
+ *    "machine": TEXT or null, "since": UNIX_SECONDS or null, "message": CLAUSE, "remedy": CLAUSE, "command": TEXT or null,
+ *    "blocks_failover": BOOL}
  *
  * "node" is the member that it is about. Nothing here waits, prints or reads a clock. [any thread]
  */

@@ -1,6 +1,7 @@
 /* See conditions.h. Runs each row's predicate, adds what the other members tell of themselves, and sums it up. */
 #include <string.h>
 #include "conditions/inquiry.h"
+#include "conditions/labels.h"
 
 #define NAME_BYTES 64
 
@@ -119,6 +120,17 @@ static json_t *readiness(const json_t *status)
 	return fsd_text_at(status, "unknown_because")[0] ? json_null() : json_true();
 }
 
+/* A node passes the messages of its own conditions to the other members, so those stay as they are. */
+static void add_names(const json_t *status, json_t *entry)
+{
+	json_t *name = fsd_label_name(status, fsd_text_at(entry, "address"));
+
+	json_object_set(entry, "machine", name ? name : json_null());
+	if (!fsd_says_at(entry, "scope", "node"))
+		json_object_set_new(entry, "message",
+				    fsd_label_addresses(status, fsd_text_at(entry, "message")));
+}
+
 void fsd_conditions_judge(json_t *status, const char *mountpoint)
 {
 	json_auto_t *found = json_array(), *disabling = json_array();
@@ -139,6 +151,7 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint)
 
 		if (before)
 			json_object_set(entry, "since", fsd_at(before, "since"));
+		add_names(status, entry);
 	}
 	json_object_set_new(status, "conditions", sorted(found));
 	json_object_set_new(status, "unknown_because", why_unknown(status));

@@ -20,6 +20,7 @@
 #include "daemon/hasty.h"
 #include "daemon/host.h"
 #include "daemon/lock_mode.h"
+#include "daemon/machine_names.h"
 #include "daemon/maintenance.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
@@ -58,6 +59,7 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->paths = fsd_paths_in_use(fs);
 	r->facts = fsd_facts_json(&r->raft);
 	fsd_shared_options_add_current(fs, &r->raft, r->facts);
+	r->machines = fsd_machine_names_json(&r->raft, r->facts);
 	r->locks = fsd_lock_mode_json(fs);
 }
 

@@ -82,7 +82,7 @@ int fsd_facts_put(const char *topic, const json_t *value, uint64_t valid_ms)
 	return rv < 0 ? rv : 0;
 }
 
-static json_t *last_heard(const char *topic)
+json_t *fsd_facts_last_heard(const char *topic)
 {
 	json_t *all = json_object();
 	LOCK_SCOPE(lock);
@@ -105,7 +105,7 @@ json_t *fsd_facts_answer(const json_t *request)
 	const uint64_t valid_ms = fsd_number_of(json_object_get(request, "valid_ms"));
 
 	if (topic && !value)
-		return json_pack("{s:o}", "last", last_heard(topic));
+		return json_pack("{s:o}", "last", fsd_facts_last_heard(topic));
 	if (!topic || valid_ms > FSD_DAY_MS || !(json_is_object(value) || json_is_null(value)))
 		return json_pack("{s:s}", "error", "not a request");
 	if (fsd_facts_put(topic, json_is_null(value) ? NULL : value, valid_ms))
@@ -248,7 +248,7 @@ static void ask_if_unknown(struct rlog *log, const struct rlog_member *m)
 	free(text);
 }
 
-/* The member may return with another release, which would never replace its facts. They stay for last_heard(). */
+/* The member may return with another release, which would never replace its facts. They stay for fsd_facts_last_heard(). */
 static void expire(uint64_t node)
 {
 	LOCK_SCOPE(lock);

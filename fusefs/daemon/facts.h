@@ -29,6 +29,9 @@ json_t *fsd_facts_of(const struct rlog_member *member);
 /* The value of the status' "facts": fsd_facts_of() for each member that has some, by node ID. */
 json_t *fsd_facts_json(const struct rlog_status *status);
 
+/* The last value of `topic` that each other node has sent, connected or not, as a new object by node ID. */
+json_t *fsd_facts_last_heard(const char *topic);
+
 /* Answers root's request {"command": "facts", "topic": TEXT, "value": OBJECT or null, "valid_ms": N} with {} or an error.
  * Without "value", the answer is {"last": {NODE_ID: OBJECT}}: what each other node has sent last, even if it is gone now. */
 json_t *fsd_facts_answer(const json_t *request);

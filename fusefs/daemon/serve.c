@@ -42,6 +42,7 @@
 #include "daemon/handover.h"
 #include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
+#include "daemon/machine_names.h"
 #include "daemon/move.h"
 #include "daemon/questions.h"
 #include "daemon/rounds.h"
@@ -161,6 +162,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_questions_start(fs->daemon->questions, fsd_move);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
 	fsd_deposed_start(fs, fsd_runs_have_moving_command);
+	fsd_machine_names_start();
 	fsd_facts_start(fs);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move);
@@ -186,6 +188,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_archivers_stop();
 	fsd_disks_stop();
 	fsd_shared_options_stop();
+	fsd_machine_names_stop();
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");

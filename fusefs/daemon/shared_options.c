@@ -8,6 +8,7 @@
 #include <sys/param.h>
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
+#include "daemon/machine_names.h"
 #include "daemon/settings.h"
 #include "guarded.h"
 #include "node/parse.h"
@@ -93,6 +94,7 @@ static json_t *report(const struct fsd *fs)
 				  "finished", !json_object_get(record, "applying"), "notifies",
 				  json_object_get(record, "notify") != NULL);
 	json_object_set_new(topic, "reaches", reached_members(record));
+	fsd_machine_names_take(json_string_value(json_object_get(record, "machines")));
 	fsd_facts_put(NAME, topic, FSD_DAY_MS);
 	return topic;
 }

@@ -106,6 +106,7 @@ static json_t *members_json(const struct fsd_readings *r)
 	for (unsigned i = 0; i < r->raft.member_count; i++) {
 		json_t *member = fsd_status_member(&r->raft.members[i]);
 
+		json_object_update(member, json_array_get(r->machines, i));
 		if (r->asks_members)
 			json_object_update_new(member,
 					       json_pack("{s:b, s:b, s:o}", "disk_full",

@@ -45,6 +45,8 @@ static void print_condition(FILE *out, json_t *c)
 	fprintf(out, "\n* %s: %s", SHOWN(c, "severity"), SHOWN(c, "name"));
 	if (json_is_string(json_object_get(c, "address")))
 		fprintf(out, " on %s", SHOWN(c, "address"));
+	if (json_is_string(json_object_get(c, "machine")))
+		fprintf(out, " (%s)", SHOWN(c, "machine"));
 	fprintf(out, "\n  %s\n  %s\n", SHOWN(c, "message"), SHOWN(c, "remedy"));
 	if (json_is_string(json_object_get(c, "command")))
 		print_command(out, SHOWN(c, "command"));

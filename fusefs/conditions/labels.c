@@ -1,0 +1,71 @@
+/* See labels.h. */
+#include "conditions/labels.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include "node/addr.h"
+#include "scope.h"
+
+static const char *text_of(const json_t *member, const char *key)
+{
+	const char *text = json_string_value(json_object_get(member, key));
+
+	return text ? text : "";
+}
+
+json_t *fsd_label_name(const json_t *status, const char *address)
+{
+	const json_t *members = json_object_get(status, "members");
+
+	for (size_t i = 0; i < json_array_size(members); i++) {
+		const json_t *member = json_array_get(members, i);
+
+		if (!strcmp(text_of(member, "address"), address) && text_of(member, "machine")[0])
+			return json_object_get(member, "machine");
+	}
+	return NULL;
+}
+
+/* Is `name` the host of `address`, or the first labels of that host? */
+static bool is_in_address(const char *name, const char *address)
+{
+	const size_t length = strlen(name);
+
+	return !strncmp(address, name, length) && address[length] && strchr(".:", address[length]);
+}
+
+static void print_word(FILE *out, const json_t *status, const char *word, size_t length)
+{
+	const size_t bare = length - (length && strchr(",;:", word[length - 1]));
+	char address[FSD_ADDRESS_SIZE] = "";
+	const char *name;
+
+	if (bare < sizeof(address))
+		memcpy(address, word, bare);
+	name = address[0] ? json_string_value(fsd_label_name(status, address)) : NULL;
+	fwrite(word, 1, bare, out);
+	if (name && !is_in_address(name, address))
+		fprintf(out, " (%s)", name);
+	fwrite(word + bare, 1, length - bare, out);
+}
+
+json_t *fsd_label_addresses(const json_t *status, const char *text)
+{
+	AUTO_FREE char *labelled = NULL;
+	size_t size;
+	FILE *out = open_memstream(&labelled, &size);
+
+	if (!out)
+		return NULL;
+	while (*text) {
+		const size_t length = strcspn(text, " ");
+
+		print_word(out, status, text, length);
+		text += length;
+		if (*text)
+			fputc(*text++, out);
+	}
+	return fclose(out) ? NULL : json_string(labelled);
+}
