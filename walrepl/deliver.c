@@ -54,6 +54,7 @@
 #include "txn/plain.h"
 #include "txn/proposal.h"
 #include "txn/recast.h"
+#include "txn/retry.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
 #include "unnamed.h"
@@ -305,6 +306,7 @@ static void deliver_end_own(struct wrep_commit *c, int result)
 
 	pthread_mutex_lock(&db->lock);
 	assert(db->pending == c);
+	wrep_retry_after_failure(c, result);
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL)
 		wrep_capture_refused(db->capture);

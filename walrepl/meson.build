@@ -235,6 +235,7 @@ walrepl_sources = files(
   'txn/plain.c',
   'txn/proposal.c',
   'txn/recast.c',
+  'txn/retry.c',
   'txn/sender.c',
   'txn/shape.c',
   'txn/side_files.c',

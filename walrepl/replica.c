@@ -379,6 +379,8 @@ static struct wrep *make(const struct wrep_config *config)
 		w->config.max_file_bytes = WREP_FILE_BYTES_DEFAULT;
 	if (!w->config.reader_limit_ms)
 		w->config.reader_limit_ms = WREP_READER_LIMIT_DEFAULT_MS;
+	if (!w->config.commit_interval_ms)
+		w->config.commit_interval_ms = WREP_COMMIT_INTERVAL_DEFAULT_MS;
 	w->node_id = config->log.id;
 	pthread_rwlock_init(&w->paths, NULL);
 	pthread_mutex_init(&w->lock, NULL);

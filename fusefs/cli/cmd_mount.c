@@ -529,6 +529,8 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_use(name, text, &o->raft.io_uring);
 	case FSD_OPT_COMPRESS:
 		return parse_use(name, text, &o->raft.compress);
+	case FSD_OPT_COMMIT_INTERVAL:
+		return parse_timeout(name, text, FSD_SECOND_MS, &o->replica.commit_interval_ms);
 	case FSD_OPT_COMMIT_TIMEOUT:
 		return parse_timeout(name, text, FSD_SECOND_MS, &o->raft.commit_timeout_ms);
 	case FSD_OPT_ELECTION_TIMEOUT:

@@ -413,6 +413,7 @@ static int open_replica(struct fsd_start *st)
 		.scrub_rate = st->options->replica.scrub_rate,
 		.scrub_period_ms = st->options->replica.scrub_period_ms,
 		.reader_limit_ms = st->options->replica.reader_limit_ms,
+		.commit_interval_ms = st->options->replica.commit_interval_ms,
 		.eventual_reads = st->options->replica.eventual_reads,
 		.strict_reads = fs->strict_reads,
 		.cluster_locks = fs->cluster_locks,

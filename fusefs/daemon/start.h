@@ -52,6 +52,7 @@ struct fsd_replica_options {
 	enum fsd_files files;
 	bool eventual_reads, strict_reads, cluster_locks;
 	uint64_t log_bytes, scrub_rate, scrub_period_ms, reader_limit_ms; /* 0: walrepl's default */
+	unsigned commit_interval_ms;					  /* the same */
 	uint64_t max_transaction_bytes, max_file_bytes;			  /* 0: walrepl's default */
 };
 

@@ -126,6 +126,13 @@ struct wrep_kept_attr {
 	bool is_due; /* their entry has not been submitted yet */
 };
 
+/* The failed commits of a regular file whose writes are kept: txn/retry.h. */
+struct wrep_stall {
+	int error;	   /* -errno of the last one; 0: none has failed */
+	bool is_in_doubt;  /* one of them may still take effect, */
+	uint64_t checksum; /* and leads to this checksum */
+};
+
 /* The bulky part of a transaction. It exists while that is not IDLE, and may outlast it: `kept` can still be due. */
 struct wrep_writing {
 	/* COPY, PLAIN: set meanwhile, and to be set again after the commit */
@@ -135,6 +142,8 @@ struct wrep_writing {
 	uint64_t piece_ms, delayed_ms;
 	uint64_t known_end; /* PLAIN: its writes have raised the kernel's size to at least this */
 	struct wrep_kept_attr kept;
+	struct wrep_stall stall; /* PLAIN */
+	bool is_lent;		 /* PLAIN: a spool shares the overlay, which takes no more writes */
 	/* UNJOURNALED: where the last write has ended if it was part of a commit, else 0; see txn/fate.h */
 	uint64_t commit_end;
 	/* UNJOURNALED: where the first write has ended, or 0; whether another one has ended there. See txn/outdated.h. */

@@ -1,8 +1,8 @@
 /* A replicated regular file. The writes of all programs gather in one transaction (txn/plain.h).
  *
  * The close of any descriptor that may write commits that transaction, and so does fsync. The call returns when a majority has
- * the content, with the attributes that were set meanwhile. If the commit is refused or its outcome is unknown, the call fails
- * and the writes are taken back. The other writers get EIO from their next close or fsync. A reader's close commits nothing.
+ * the content, with the attributes that were set meanwhile. If the commit is refused or its outcome is unknown, the call fails.
+ * The writes then stay for a retry, or are rolled back (txn/retry.h). A reader's close commits nothing.
  * Content that is a complete database is committed as one (kind/kind.h). A handle whose close the kernel will not report
  * commits at each write instead (unseen_close.c).
  */
@@ -60,6 +60,7 @@ static int regular_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 		return 0;
 	if (!wrep_txn_is_plain(db)) /* nothing is written, or the file is changing its kind */
 		return wrep_unjournaled_flush(db, op);
+	op->notes.closes = true;
 	return may_write ? wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op) : 0;
 }
 

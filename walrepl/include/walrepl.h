@@ -55,6 +55,7 @@ enum wrep_kind { WREP_DB, WREP_WAL, WREP_SHM, WREP_JOURNAL, WREP_SUPER, WREP_STR
 
 #define WREP_TRANSACTION_BYTES_DEFAULT (4ull << 30)
 #define WREP_FILE_BYTES_DEFAULT (4ull << 30)
+#define WREP_COMMIT_INTERVAL_DEFAULT_MS 5000u
 #define WREP_READER_LIMIT_DEFAULT_MS 300000u
 #define WREP_NEVER UINT64_MAX
 
@@ -80,6 +81,8 @@ struct wrep_config {
 	/* An application that keeps what the log says out of a database for so long loses it; 0: after 5 minutes;
 	 * WREP_NEVER: never, as long as another node leads. */
 	uint64_t reader_limit_ms;
+	/* Writes to a regular file that stays open are committed after this time; 0: WREP_COMMIT_INTERVAL_DEFAULT_MS. */
+	unsigned commit_interval_ms;
 	bool follow_writer; /* applications may write here while another node leads, and elsewhere while this one does */
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes */
@@ -200,6 +203,7 @@ struct wrep_handle {
 	uint64_t journal_end; /* of its writes to a -journal, in bytes */
 	bool refused;	/* its fsync was refused, and it has written nothing new since */
 	bool lost;	/* its writes were discarded, which fsync and close must report */
+	bool is_broken;	/* they were writes to a regular file, so each later write and fsync fails */
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
 	const char *_Atomic unchecked_path; /* which the file may have lost before the open, or NULL */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
@@ -235,6 +239,9 @@ struct wrep_op_notes {
 	bool has_caught_up;    /* before it joins a database with its copied side files */
 	bool has_asked_leader; /* to join them */
 	bool lacks_read_index; /* it has waited for one in vain */
+	bool has_retried;      /* the commit of a stalled transaction (txn/retry.h) */
+	bool closes;	       /* it is a close */
+	bool keeps_writes;     /* it has no handle, and its failed commit need not discard them */
 	bool is_plain;	       /* it writes without SQLite's locks */
 };
 

@@ -206,7 +206,7 @@ static void start_commit(struct batch *b, struct wrep_db *db)
 		b->error = -ENOMEM;
 		return;
 	}
-	*c = (struct commit){{.done = committed}, b};
+	*c = (struct commit){{.done = committed, .notes.keeps_writes = true}, b};
 	b->awaited++;
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);

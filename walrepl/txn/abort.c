@@ -23,6 +23,7 @@
 #include "record/entry.h"
 #include "sqlite/formats.h"
 #include "txn/lost.h"
+#include "txn/retry.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
@@ -44,8 +45,11 @@ void wrep_txn_lose(struct wrep_db *db)
 			"applications that have the database open get I/O errors, and must reopen "
 			"it database=%s",
 			db->name);
-	LIST_FOREACH(writer, &db->txn.writers, writers)
+	LIST_FOREACH(writer, &db->txn.writers, writers) {
 		writer->lost = true;
+		/* Each write through a handle with an unseen close has reported its own commit. */
+		writer->is_broken |= db->txn.kind == WREP_TXN_PLAIN && !writer->closes_unseen;
+	}
 	db->sender.loss_bars_rename |=
 		db->txn.kind == WREP_TXN_PLAIN && !LIST_EMPTY(&db->txn.writers);
 	if (db->txn.kind == WREP_TXN_PLAIN)
@@ -82,7 +86,7 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 		note_told(db, op);
 	lost |= db->sender.unreported_loss;
 	db->sender.unreported_loss = false;
-	return lost;
+	return lost || (syncs && op->handle->is_broken);
 }
 
 bool wrep_txn_bars_rename(struct wrep_db *db)
@@ -204,7 +208,8 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 {
 	const struct wrep_op *op = a->commit ? a->commit->op : a->work.op;
 
-	wrep_logf(db->w, 'W', "the last writes %s, and are rolled back name=%s",
+	wrep_logf(db->w, 'W',
+		  "the last writes %s, and are rolled back; their writers must reopen the file name=%s",
 		  a->commit ? "are not known to be committed" : "were not committed", db->name);
 	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
 	db->sender.may_return |= a->commit != NULL;
@@ -366,6 +371,8 @@ void wrep_txn_abort_plain(struct wrep_db *db)
 	bool is_plain;
 
 	pthread_mutex_lock(&db->lock);
+	if (wrep_retry_is_committed(db))
+		wrep_txn_drop(db, WREP_TXN_IDLE);
 	is_plain = db->txn.kind == WREP_TXN_PLAIN && !db->pending;
 	if (is_plain)
 		wrep_txn_enter(db, WREP_TXN_ABORTING);

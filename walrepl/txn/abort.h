@@ -18,14 +18,16 @@ int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, 
 	REQUIRES(db->lock);
 /* The same, as `refused` of struct wrep_commit. */
 void wrep_txn_abort_refused(struct wrep_commit *c, int result);
-/* The same at once, for the writes to a regular file, unless they are COMMITTING. No lock held. [applier] */
+/* The same at once, for the writes to a regular file, unless they are COMMITTING. Their writers lose nothing if a
+ * late commit has just brought the same content. No lock held. [applier] */
 void wrep_txn_abort_plain(struct wrep_db *db);
 /* SQLite will not play the journal back, so the applier revokes all handles. Then `op` gets -EIO. Returns WREP_PENDING.
  * wrep_txn_unlock() is to follow. */
 int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* Ends the transaction, whose writers may be alive and have been refused nothing. Each request by which they would commit
- * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. */
+ * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal.
+ * A writer of a regular file can never write or sync through its handle again: that would leave a gap before later writes. */
 void wrep_txn_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* Must this fsync (`syncs`) or close of `f` report lost writes? */
 bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,

@@ -67,6 +67,7 @@
 #include "txn/encrypted.h"
 #include "txn/inside.h"
 #include "txn/lost.h"
+#include "txn/retry.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/streaming.h"
@@ -428,6 +429,7 @@ void wrep_commit_detach(struct wrep_db *db)
 static void end_refused(struct wrep_db *db, struct wrep_commit *c, int result) REQUIRES(db->lock)
 {
 	assert(db->pending == c);
+	wrep_retry_after_failure(c, result);
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL) {
 		wrep_capture_refused(db->capture);

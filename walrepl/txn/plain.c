@@ -26,6 +26,7 @@
 #include "txn/inside.h"
 #include "txn/joined.h"
 #include "txn/proposal.h"
+#include "txn/retry.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -287,15 +288,15 @@ static int begin(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_txn_begin(db, WREP_TXN_PLAIN);
 }
 
-/* Would the change leave a database with pages missing? Writers of other files learn of a loss at fsync or close. */
-static bool continues_lost_upload(const struct wrep_db *db, const struct wrep_write *w)
-	REQUIRES(db->lock)
+/* Would the change follow writes that are lost, or be lost itself? */
+static bool follows_loss(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	return handle && (handle->lost || db->txn.state == WREP_TXN_ABORTING) &&
-	       (wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w)) &&
-	       (w->len || w->off);
+	if (db->txn.state == WREP_TXN_ABORTING || (handle && handle->is_broken))
+		return true;
+	return handle && handle->lost && (w->len || w->off) &&
+	       (wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w));
 }
 
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
@@ -306,7 +307,7 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	bool is_unnoted;
 	int rc;
 
-	if (!db->up->flock_admits_write(db, w->op) || continues_lost_upload(db, w))
+	if (!db->up->flock_admits_write(db, w->op) || follows_loss(db, w))
 		return -EIO;
 	if (db->pending || (db->txn.kind && !begun))
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
@@ -317,8 +318,9 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 	if ((!begun || db->txn.tid != w->op->tid) &&
 	    (db->state.sum.page_count || db->txn.has_header) && holds_sqlites_lock(db->w, w))
 		return wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
-	if (begun && begins_database(db, w))
-		return commit_first(db, w->op);
+	rc = wrep_retry_is_stalled(db) ? wrep_retry_admit(db, w) : begun && begins_database(db, w);
+	if (rc)
+		return rc < 0 ? rc : commit_first(db, w->op);
 	if (begun && !db->txn.is_unnoted)
 		return 0;
 	rc = wrep_space_asked(db->w, wrep_unsynced_add(db));
@@ -519,8 +521,10 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 		return;
 	if (c && c->mode == WREP_COMMIT_PLAIN && !c->sending.guessed &&
 	    c->change_count == c->page_count &&
-	    wrep_spool_is_of(spool, db->w->origin, c->sending.out->sequence))
+	    wrep_spool_is_of(spool, db->w->origin, c->sending.out->sequence)) {
 		wrep_spool_borrow(spool, wrep_overlay_share(db->overlay));
+		db->writing->is_lent = true;
+	}
 }
 
 /* What nobody waits for. */
@@ -561,12 +565,27 @@ bool wrep_plain_settle(struct wrep_db *db)
 		return false;
 	}
 	pthread_mutex_lock(&db->lock);
-	is_written = wrep_txn_is_plain(db);
+	is_written = wrep_txn_is_plain(db) && !wrep_retry_must_wait(db);
 	is_due = is_written && !awaits_piece(db);
 	pthread_mutex_unlock(&db->lock);
 	if (is_due)
 		commit(db);
 	return is_written;
+}
+
+/* Each commit stops the writer, so an upload that has gathered this much keeps the default interval. */
+#define BULK_BYTES (16U << 20)
+
+/* Is the timer's commit due? */
+static bool is_late(struct wrep_db *db, uint64_t now_ms) REQUIRES(db->lock)
+{
+	uint64_t interval_ms = db->w->config.commit_interval_ms;
+
+	if (interval_ms < WREP_COMMIT_INTERVAL_DEFAULT_MS && db->overlay &&
+	    wrep_overlay_bytes_with(db->overlay, 0, 0) > BULK_BYTES)
+		interval_ms = WREP_COMMIT_INTERVAL_DEFAULT_MS;
+	return db->txn.since_ms + interval_ms <= now_ms && !awaits_piece(db) &&
+	       !wrep_retry_must_wait(db);
 }
 
 void wrep_plain_tick(struct wrep *w)
@@ -582,8 +601,7 @@ void wrep_plain_tick(struct wrep *w)
 
 		pthread_mutex_lock(&db->lock);
 		is_written = db->txn.kind == WREP_TXN_PLAIN;
-		is_due = !db->opens ||
-			 (db->txn.since_ms + WREP_PLAIN_LATE_MS <= now && !awaits_piece(db));
+		is_due = !db->opens || (is_written && is_late(db, now));
 		pthread_mutex_unlock(&db->lock);
 		if (is_written && is_due)
 			commit(db);

@@ -7,12 +7,12 @@
  *
  *  - What is written gathers in the overlay, as under a journal. All of that is one transaction up to the next fsync, or
  *    the next close of a descriptor that could write: these wait for Raft. So what a program was told to be on the disk is
- *    on those of a majority. What nobody syncs nor closes (a log that stays open) is committed WREP_PLAIN_LATE_MS after it
- *    was written.
+ *    on those of a majority. What nobody syncs nor closes (a log that stays open) is committed when the commit interval
+ *    has passed.
  *  - While a transaction is on its way nothing is written: who comes then waits for its end. So each commit holds all
  *    that was written before it, and no other node ever shows a later write without an earlier one.
- *  - A refused or unknown one is EIO for who waits for it. Its writes are taken back, out of the kernel's cache as well:
- *    the file shows what is committed. Every other writer learns that from its next fsync or close.
+ *  - A refused or unknown commit fails the calls that wait for it. While a writer has the file open, the writes stay for a
+ *    retry (retry.h). Otherwise they are rolled back, in the kernel's cache too, and their handles fail for good.
  *  - Where each file has a delegation, a write waits until this node holds it and has applied the previous holder's commits.
  *    So the holder knows the end of the file, and chooses the offset of an append. A recall commits what has gathered.
  *  - On the other nodes the pages go into the file beneath those who read it. As with a local write(2) they may see some
@@ -51,8 +51,6 @@ void wrep_kept_attr_submit(struct wrep_db *db);
 void wrep_kept_attr_end(struct wrep_db *db);
 
 /* ---- content ------------------------------------------------------------------------------------ */
-
-#define WREP_PLAIN_LATE_MS 5000
 
 /* wrep_kind_decide() for the first change of an empty file. Adds the content and the writer's lock to `facts`. */
 enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wrep_write *change,

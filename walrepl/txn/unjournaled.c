@@ -46,6 +46,7 @@
 #include "txn/exclusive.h"
 #include "txn/fate.h"
 #include "txn/outdated.h"
+#include "txn/retry.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -142,7 +143,9 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	rc = wrep_commit_overlay(db, c);
 	if (rc == 0 && copies) /* the same as before */
 		return wrep_copy_committed(db, db->local.index, strays);
-	return rc < 0 ? wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc) : rc;
+	if (rc >= 0 || wrep_retry_after_refusal(db, op, rc))
+		return rc;
+	return wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc);
 }
 
 int wrep_unjournaled_submit(struct wrep_db *db, struct wrep_op *op)

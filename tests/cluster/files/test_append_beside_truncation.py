@@ -181,7 +181,7 @@ def test_appends_go_to_the_end_after_changes_were_taken_back(workspace):
     writer.do("write(grown, b'lost'); ftruncate(cut, 1)")
     for follower in cluster.followers():
         follower.kill9()
-    until("the changes are taken back", lambda: node.log_text().count("are rolled back name=") == 2)
+    until("the changes are taken back", lambda: node.log_text().count("are rolled back;") == 2)
     node.pause()  # their outcome may be unknown, and then only another leader drops them
     cluster.restart_dead()
     cluster.wait_leader(other_than=node)

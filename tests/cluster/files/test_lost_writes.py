@@ -105,7 +105,6 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
         for name in names:
             node.path(name).write_text("old")
         writer.do(f"from fcntl import *; lock, fd = (open(name, O_RDWR) for name in {names}); flock(lock, LOCK_EX)")
-    together(others, "fd = open('bc'[me], O_RDWR)")
     unlocked, ranged = Program(node), Program(node)
     together([unlocked, ranged], "from fcntl import *; fd = open('b', O_RDWR)")
     together([*writers, unlocked, ranged], "write(fd, b'new')")
@@ -113,14 +112,15 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     for follower in followers:
         follower.pause()
     writers[0].send("flock(lock, LOCK_UN)")
-    assert together(others, "fsync(fd)") == ["EIO"] * 2
+    assert together(others, "truncate('bc'[me], 3)") == ["EIO"] * 2  # which gives the writes up
     first = writers[0].receive()
     for follower in followers:
         follower.resume()
     assert [first, *together(writers[1:], "flock(lock, LOCK_UN)")] == ["EIO"] * 3
     # A commit with an unknown outcome that arrives late rolls back a write that has begun before it.
     until("those commits have arrived", lambda: all(node.path(name).read_text() == "new" for name in "abc"))
-    assert together(writers, "flock(lock, LOCK_EX); write(fd, b'next'); flock(lock, LOCK_UN)") == [None] * 3
+    again = "flock(lock, LOCK_EX); write(open('abc'[me], O_WRONLY), b'next'); flock(lock, LOCK_UN)"
+    assert together(writers, again) == [None] * 3
     assert [unlocked.value("flock(fd, LOCK_EX) or flock(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
     if locks == "cluster":
         assert [ranged.value("lockf(fd, LOCK_EX) or lockf(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]

@@ -537,7 +537,8 @@ def test_writer_hears_of_the_refusal_that_its_child_got(strict):
     script = """
     for _ in range(2):
         subprocess.run(["true"])  # closes the descriptor
-    assert fails(os.fsync)
+    assert fails(os.fsync) and fails(lambda fd: os.pwrite(fd, b"gap", 0))
+    fd = os.open("notes", os.O_WRONLY)
     os.pwrite(fd, b"new", 0)
     os.fsync(fd)
     print(open("notes").read())

@@ -3,6 +3,9 @@
  * A record is acknowledged by the next fsync or close of its writer. The file must consist of whole records, each at most once.
  * It must not have a refused one, and a record follows all that were acknowledged before it began. A reader finds the
  * acknowledged records where freshness.h promises that, and in the end on every node.
+ *
+ * A fault takes a writer's records only from their end: a record is never there without those that its descriptor had accepted
+ * before it, whether or not they were acknowledged.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -18,12 +21,14 @@
 static struct record {
 	enum outcome outcome;
 	uint64_t began_at;
+	unsigned previous; /* 1 + the last record that its descriptor had accepted, or 0 */
 	struct change change;
 } records[RECORDS_MAX];
 static unsigned record_count;
 
 struct batch {
 	unsigned count, records[BATCH_MAX];
+	unsigned last; /* 1 + the last accepted record, also of an earlier batch, or 0 */
 };
 
 static int append_record(int fd, struct batch *batch)
@@ -34,8 +39,9 @@ static int append_record(int fd, struct batch *batch)
 
 	if (record == RECORDS_MAX)
 		return -EFBIG;
-	records[record_count++] =
-		(struct record){.outcome = OUTCOME_UNKNOWN, .began_at = history_now()};
+	records[record_count++] = (struct record){.outcome = OUTCOME_UNKNOWN,
+						  .began_at = history_now(),
+						  .previous = batch->last};
 	change_begin(&records[record].change);
 	content = bytes_pattern(record, RECORD_BYTES);
 	sim_trace("appends record %u", record);
@@ -43,6 +49,7 @@ static int append_record(int fd, struct batch *batch)
 	free(content.data);
 	if (!rv) {
 		batch->records[batch->count++] = record;
+		batch->last = record + 1;
 		return 0;
 	}
 	expect_no_error(JOURNAL, strerror(-rv));
@@ -117,6 +124,9 @@ static void parse(struct bytes journal, bool is_there[RECORDS_MAX])
 				    is_there[record] ? "twice" : "but was refused");
 		if (r->outcome == OUTCOME_ACKNOWLEDGED && r->change.acknowledged_at < latest_begin)
 			sim_finding("record %u of " JOURNAL " follows a later one", record);
+		if (r->previous && !is_there[r->previous - 1])
+			sim_finding("record %u of " JOURNAL " lacks its writer's earlier record %u",
+				    record, r->previous - 1);
 		is_there[record] = true;
 		if (r->began_at > latest_begin)
 			latest_begin = r->began_at;
