@@ -3,6 +3,9 @@
  *
  * Each step may wait for a request, and fsync waits for the delegation. So each call has a thread of its own,
  * unless no regular file is open with O_RDWR. A mapping that can be written needs such a handle, and keeps it open.
+ *
+ * During a rename the kernel holds the lock that fsync needs. So the daemon invalidates the file's pages instead, which makes the
+ * kernel write the dirty ones back. That needs no /proc, and finds the mappings of every process.
  */
 #include "core/mapped.h"
 
@@ -17,8 +20,10 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/settle.h"
 #include "guarded.h"
 #include "mount/place.h"
+#include "mount/session.h"
 
 #define HANDLES_MAX 1024 /* with more, a thread is faster than a look at each */
 
@@ -29,8 +34,11 @@ static bool is_stopped GUARDED_BY(lock);
 
 struct job {
 	struct fsd_pend *pend;
-	pid_t process;
+	int (*run)(const struct job *job); /* 0 or -errno */
 	void (*next)(struct fsd_pend *pend, int result);
+	pid_t process;	   /* whose mappings an unlock commits */
+	uint64_t *numbers; /* owned: the files that a rename writes back */
+	size_t count;
 };
 
 static bool is_regular(const struct fsd_pend *pend, uint64_t number)
@@ -124,7 +132,8 @@ static void *job_main(void *arg)
 	struct job *job = arg;
 
 	prctl(PR_SET_NAME, "fsd-mapped");
-	job->next(job->pend, commit_all(job));
+	job->next(job->pend, job->run(job));
+	free(job->numbers);
 	free(job);
 	pthread_mutex_lock(&lock);
 	assert(running > 0);
@@ -134,20 +143,15 @@ static void *job_main(void *arg)
 	return NULL;
 }
 
-void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
-		       void (*next)(struct fsd_pend *pend, int result))
+/* Runs a copy of the job in a thread. Calls its `next` in any case. */
+static void start(const struct job *like)
 {
-	struct job *job;
+	struct job *job = malloc(sizeof(*job));
 	pthread_t thread;
 	int rv = -ENOMEM;
 
-	if (!may_have_dirty_pages(pend)) {
-		next(pend, 0);
-		return;
-	}
-	job = malloc(sizeof(*job));
 	if (job) {
-		*job = (struct job){pend, process, next};
+		*job = *like;
 		pthread_mutex_lock(&lock);
 		rv = is_stopped ? -ENOTCONN : -pthread_create(&thread, NULL, job_main, job);
 		running += !rv;
@@ -158,7 +162,143 @@ void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 		return;
 	}
 	free(job);
-	next(pend, rv);
+	free(like->numbers);
+	like->next(like->pend, rv);
+}
+
+void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
+		       void (*next)(struct fsd_pend *pend, int result))
+{
+	if (may_have_dirty_pages(pend))
+		start(&(struct job){.pend = pend, .run = commit_all, .next = next, .process = process});
+	else
+		next(pend, 0);
+}
+
+/* ---- before a rename ----------------------------------------------------------------------------- */
+
+/* Adds the file if it may have a writable mapping. 0 or -ENOMEM. */
+static int add_file(struct job *job, struct fsd_inode *inode)
+{
+	uint64_t *numbers;
+
+	if (!inode->opens[true] || !fsd_cache_has_pages(inode) || !wrep_file_is_ordinary(inode->file))
+		return 0;
+	numbers = reallocarray(job->numbers, job->count + 1, sizeof(*numbers));
+	if (!numbers)
+		return -ENOMEM;
+	job->numbers = numbers;
+	job->numbers[job->count++] = inode->id;
+	return 0;
+}
+
+static int add_files_below(struct job *job, const char *directory)
+{
+	struct fsd *fs = job->pend->fs;
+	const size_t len = strlen(directory);
+	struct fsd_open_handle handle;
+	uint64_t cursor = 0;
+	int rv = 0;
+
+	while (!rv && fsd_handles_next(fs, &cursor, &handle)) {
+		struct fsd_inode *inode;
+		const char *path;
+
+		if (!handle.is_writable || !handle.is_readable ||
+		    !(inode = fsd_inode_find(fs, handle.inode)))
+			continue;
+		path = wrep_file_name(inode->file);
+		if (!strncmp(path, directory, len) && path[len] == '/')
+			rv = add_file(job, inode);
+		fsd_inode_unref(fs, inode);
+	}
+	return rv;
+}
+
+/* Adds the file or directory `name`. If that does not exist, the rename itself says so. Needs wrep_paths_hold(). */
+static int add_name(struct job *job, uint64_t parent, const char *name)
+{
+	struct fsd *fs = job->pend->fs;
+	char path[FSD_PATH_SIZE];
+	struct fsd_inode *inode;
+	struct wrep_file *file;
+	struct wrep_dir *dir;
+	int rv;
+
+	if (fsd_path(fs, parent, name, path))
+		return 0;
+	if (!wrep_dir_lookup(fs->wrep, path, &dir)) {
+		wrep_dir_unref(dir);
+		return add_files_below(job, path);
+	}
+	if (wrep_lookup(fs->wrep, path, &file))
+		return 0;
+	inode = fsd_inode_find(fs, fsd_inode_number(fs, file));
+	wrep_file_unref(file);
+	if (!inode)
+		return 0;
+	rv = add_file(job, inode);
+	fsd_inode_unref(fs, inode);
+	return rv;
+}
+
+/* The write-back may wait for the applier, which must not wait for the kernel's lock of this file meanwhile (settle.h). */
+static void note_locked(struct fsd *fs, uint64_t parent, const char *name)
+{
+	char path[FSD_PATH_SIZE];
+
+	if (!fsd_path(fs, parent, name, path))
+		fsd_settle_heard_path(fs, path);
+}
+
+/* 0, or the first error. */
+static int write_back_all(const struct job *job)
+{
+	struct fsd *fs = job->pend->fs;
+	int rv = 0;
+
+	for (size_t i = 0; i < job->count && !rv; i++) {
+		struct fsd_inode *inode;
+
+		rv = fsd_session_invalidate(fs->session, job->numbers[i], 0, 0);
+		if (rv == -ENOENT) /* the kernel has no page of it */
+			rv = 0;
+		if (rv || !fsd_enter_as(fs, job->pend->req, false))
+			return -EIO;
+		inode = fsd_inode_find(fs, job->numbers[i]);
+		if (inode && atomic_exchange(&inode->has_lost_stores, false))
+			rv = -EIO;
+		if (inode)
+			fsd_inode_unref(fs, inode);
+		fsd_leave(fs);
+	}
+	return rv;
+}
+
+void fsd_mapped_write_back(struct fsd_pend *rename, void (*next)(struct fsd_pend *pend, int result))
+{
+	struct job job = {.pend = rename, .run = write_back_all, .next = next};
+	struct fsd *fs = rename->fs;
+	int rv = 0;
+
+	if (fsd_enter_as(fs, rename->req, false)) {
+		wrep_paths_hold(fs->wrep);
+		rv = add_name(&job, rename->parent, rename->name);
+		if (!rv && (rename->flags & RENAME_EXCHANGE))
+			rv = add_name(&job, rename->new_parent, rename->new_name);
+		if (job.count) {
+			note_locked(fs, rename->parent, rename->name);
+			note_locked(fs, rename->new_parent, rename->new_name);
+		}
+		wrep_paths_let_go(fs->wrep);
+		fsd_leave(fs);
+	}
+	if (job.count && !rv) {
+		start(&job);
+		return;
+	}
+	free(job.numbers);
+	next(rename, rv);
 }
 
 void fsd_mapped_stop(void)

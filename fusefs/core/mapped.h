@@ -1,4 +1,5 @@
-/* What a program has stored into shared mappings is committed before its lock across the cluster ends. */
+/* What a program has stored into shared mappings is committed before its lock across the cluster ends, and before a rename
+ * publishes the file. */
 #ifndef FUSEFS_CORE_MAPPED_H
 #define FUSEFS_CORE_MAPPED_H
 
@@ -10,7 +11,11 @@
 void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 		       void (*next)(struct fsd_pend *pend, int result));
 
-/* Waits for the commits of shared mappings that unlocks have begun; later ones fail. The session must still answer
+/* Has the kernel write back the dirty pages of the files that `rename` moves, also of those below a directory. The rename then
+ * commits them like any other write. Calls `next` as above; with -EIO if stores into such a file were lost, now or earlier. */
+void fsd_mapped_write_back(struct fsd_pend *rename, void (*next)(struct fsd_pend *pend, int result));
+
+/* Waits for the work that unlocks and renames have begun; later ones fail. The session must still answer
  * requests. [main thread] */
 void fsd_mapped_stop(void);
 

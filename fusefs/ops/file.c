@@ -105,6 +105,7 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 	(void)ino;
 	(void)datasync;
 	handle->wrep.was_synced = true;
+	handle->inode->has_lost_stores = false; /* the kernel reports them to this or an earlier fsync */
 	fsd_settle_heard(fsd_of(req), handle->inode);
 	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
@@ -245,7 +246,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	op->forget_file |= pend->write.cached && op->offset != pend->off;
 	op->forget_file |= result && op->spoiled.off;
 	if (result && pend->write.from_mapping)
-		pend->write.written_back = true;
+		inode->has_lost_stores = pend->write.written_back = true;
 	if (is_stale || op->forget_file)
 		fsd_refusals_push(pend, -result);
 	else if (result)

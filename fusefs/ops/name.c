@@ -10,12 +10,14 @@
 #include <sys/stat.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/mapped.h"
 #include "core/own_change.h"
 #include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "mount/status_socket.h"
 #include "node/bound_folder.h"
+#include "node/log.h"
 #include "node/owners.h"
 #include "ops/lookup.h"
 
@@ -374,6 +376,21 @@ static void reply_rename(struct fsd_pend *pend, int result)
 	reply_removal(pend, result);
 }
 
+static void resume_rename(struct fsd_pend *pend, int result)
+{
+	static const struct fsd_request_kind kind = {.start_at = start_rename,
+						     .reply = reply_rename};
+
+	if (!result) {
+		fsd_request_run(pend, &kind);
+		return;
+	}
+	fsd_log('W', "refused a rename: stores through a mapping were lost; write the file again name=%s",
+		pend->name);
+	fuse_reply_err(pend->req, -result);
+	fsd_pend_unref(pend);
+}
+
 /* Nothing is renamed to or from this name. The owner of the mount point could otherwise choose what root binds elsewhere.
  * Root gets no exception, because the request does not tell its caller. */
 static bool is_bound_folder(fuse_ino_t parent, const char *name)
@@ -384,17 +401,19 @@ static bool is_bound_folder(fuse_ino_t parent, const char *name)
 void fsd_op_rename(fuse_req_t req, fuse_ino_t parent, const char *name, fuse_ino_t newparent,
 		   const char *newname, unsigned int flags)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_rename,
-						     .reply = reply_rename};
+	struct fsd_pend *pend;
 
 	if (is_bound_folder(parent, name) || is_bound_folder(newparent, newname)) {
 		fuse_reply_err(req, EPERM);
 		return;
 	}
-	fsd_request_begin(req, &kind,
-			  &(struct fsd_pend){.parent = parent,
-					     .name = name,
-					     .new_parent = newparent,
-					     .new_name = newname,
-					     .flags = (int)flags});
+	pend = fsd_pend_new(req, &(struct fsd_pend){.parent = parent,
+						    .name = name,
+						    .new_parent = newparent,
+						    .new_name = newname,
+						    .flags = (int)flags});
+	if (pend)
+		fsd_mapped_write_back(pend, resume_rename);
+	else
+		fuse_reply_err(req, ENOMEM);
 }
