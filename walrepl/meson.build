@@ -148,6 +148,7 @@ walrepl_sources = files(
   'inspect/history.c',
   'kind/kind.c',
   'kind/role.c',
+  'local/abandoned.c',
   'local/file.c',
   'local/inodes.c',
   'local/label.c',

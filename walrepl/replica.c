@@ -37,6 +37,7 @@
 #include "file/pair.h"
 #include "file/unqueried.h"
 #include "fresh/fresh.h"
+#include "local/abandoned.h"
 #include "local/local.h"
 #include "lock/lock.h"
 #include "record/entry.h"
@@ -317,6 +318,7 @@ static void end(struct wrep *w)
 
 	if (wrep_applier_runs(w))
 		stop(w);
+	wrep_abandoned_note_stop(w);
 	wrep_applier_end_rest(w);
 	wrep_waits_end_rest(w);
 	wrep_locks_clear(w);
@@ -485,6 +487,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		release(w);
 		return rc;
 	}
+	wrep_abandoned_move_aside(w);
 	rc = wrep_applier_start(w);
 	if (rc) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot start a thread: %s", strerror(-rc));

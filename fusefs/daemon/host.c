@@ -387,6 +387,11 @@ static bool is_killed(void *ctx, pid_t tid)
 	return fsd_process_is_killed(tid);
 }
 
+static bool is_younger(void *ctx, pid_t tid)
+{
+	return fsd_process_is_younger(tid);
+}
+
 static bool has_ended(void *ctx, pid_t pid)
 {
 	return kill(pid, 0) && errno == ESRCH;
@@ -523,6 +528,7 @@ const struct wrep_host fsd_host_calls = {
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
 	.is_detached = is_detached,
+	.is_younger = is_younger,
 	.has_ended = has_ended,
 	.watch_process = fsd_fate_watch,
 	.fate_of = fsd_fate_of,

@@ -33,6 +33,7 @@
 #include "daemon/notice.h"
 #include "daemon/policy_request.h"
 #include "daemon/revoked.h"
+#include "mount/former.h"
 #include "mount/beneath.h"
 #include "mount/lost_commits.h"
 #include "mount/numbers.h"
@@ -414,6 +415,7 @@ static int open_replica(struct fsd_start *st)
 		.scrub_period_ms = st->options->replica.scrub_period_ms,
 		.reader_limit_ms = st->options->replica.reader_limit_ms,
 		.commit_interval_ms = st->options->replica.commit_interval_ms,
+		.is_first_since_boot = !fsd_former_last(fs->daemon->state_fd, &(uint64_t){0}),
 		.eventual_reads = st->options->replica.eventual_reads,
 		.strict_reads = fs->strict_reads,
 		.cluster_locks = fs->cluster_locks,

@@ -135,6 +135,34 @@ int fsd_process_ends(pid_t tid, int *status)
 	return at ? (flags & exiting) != 0 : -ESRCH;
 }
 
+/* When the process of /proc/NAME started, in clock ticks since the boot; 0 if that cannot be told. */
+static unsigned long long start_ticks(const char *name)
+{
+	char path[64], text[1024];
+	const char *at;
+	FILE *file;
+
+	snprintf(path, sizeof(path), "/proc/%s/stat", name);
+	file = fopen(path, "re");
+	if (!file)
+		return 0;
+	text[fread(text, 1, sizeof(text) - 1, file)] = '\0';
+	fclose(file);
+	at = strrchr(text, ')');
+	for (int field = 3; at && field <= 22; field++)
+		at = strchr(at + 1, ' ');
+	return at ? strtoull(at, NULL, 10) : 0;
+}
+
+bool fsd_process_is_younger(pid_t tid)
+{
+	const unsigned long long own = start_ticks("self");
+	char name[16];
+
+	snprintf(name, sizeof(name), "%d", (int)fsd_process_of(tid));
+	return tid && own && start_ticks(name) > own;
+}
+
 bool fsd_process_is_killed(pid_t tid)
 {
 	int status;

@@ -14,6 +14,8 @@ pid_t fsd_process_of(pid_t tid);
 pid_t fsd_process_parent(pid_t pid);
 /* Its name, as ps tells it; "" if that cannot be told. */
 void fsd_process_name(pid_t pid, char *out, size_t size);
+/* Has the process of that thread started after this one? In doubt it has not. */
+bool fsd_process_is_younger(pid_t tid);
 /* Is it ending because of a signal? */
 bool fsd_process_is_killed(pid_t tid);
 /* 1: that thread is ending, with `*status` as of wait(2); 0: it is not; -ESRCH: /proc does not tell. */

@@ -192,6 +192,17 @@ bool wrep_opened(struct wrep *w)
 	return is;
 }
 
+bool wrep_phase_has_failed(struct wrep *w)
+{
+	struct wrep_phase *p = &w->phase;
+	bool has;
+
+	pthread_mutex_lock(&p->lock);
+	has = has_failed(p);
+	pthread_mutex_unlock(&p->lock);
+	return has;
+}
+
 bool wrep_fetching(struct wrep *w)
 {
 	struct wrep_phase *p = &w->phase;

@@ -57,6 +57,7 @@ void wrep_phase_close(struct wrep *w);
 
 /* (Has it caught up? wrep_is_ready().) */
 bool wrep_opened(struct wrep *w);
+bool wrep_phase_has_failed(struct wrep *w);
 bool wrep_fetching(struct wrep *w); /* a fetch is due, or goes on: what is queued comes again */
 bool wrep_closing(struct wrep *w);
 bool wrep_stopping(struct wrep *w); /* it is closing, or has failed */

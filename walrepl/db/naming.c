@@ -314,6 +314,15 @@ bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name)
 	       !matches(builtin + LOCK_GLOBS, last) && !matches(w->config.local_names, last);
 }
 
+bool wrep_name_is_process_file(const struct wrep *w, const char *name)
+{
+	static const char *const globs[] = {"*.lock", "*.lck", "*.pid", ".~lock.*", NULL};
+	const char *slash = strrchr(name, '/');
+
+	return matches(globs, slash ? slash + 1 : name) && !wrep_name_is_content_lock(name) &&
+	       !wrep_name_is_for_database(w->config.match, name);
+}
+
 bool wrep_name_is_local(struct wrep *w, const char *name)
 {
 	return wrep_name_may_be_local(w, name) &&

@@ -83,6 +83,7 @@ struct wrep_config {
 	uint64_t reader_limit_ms;
 	/* Writes to a regular file that stays open are committed after this time; 0: WREP_COMMIT_INTERVAL_DEFAULT_MS. */
 	unsigned commit_interval_ms;
+	bool is_first_since_boot; /* no program of an earlier mount of this data directory is alive */
 	bool follow_writer; /* applications may write here while another node leads, and elsewhere while this one does */
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes */

@@ -137,6 +137,8 @@ struct wrep_host {
 	void (*wait_lock_calls)(void *ctx, int timeout_ms);
 	/* Does a signal end that thread, or has it? [as process_of] */
 	bool (*is_killed)(void *ctx, pid_t tid);
+	/* Has the process of thread `tid` started after this daemon? False in doubt. `tid` may be 0. May be NULL. [as process_of] */
+	bool (*is_younger)(void *ctx, pid_t tid);
 	/* Is there no such process any more? [as process_of] */
 	bool (*has_ended)(void *ctx, pid_t pid);
 	/* Has `umount -l` detached the mount? Unlike wrep_unmounted(), it is never late. May be NULL. [as process_of] */

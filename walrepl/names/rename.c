@@ -244,7 +244,7 @@ int wrep_commit_data_first(struct wrep_db *db, struct wrep_dir *dir, struct wrep
 	db = wrep_links_follow(db);
 	if (op->notes.committed_id == id)
 		return 0;
-	if (wrep_unsynced_bars_rename(w, db, dir ? wrep_dir_path(dir) : NULL))
+	if (wrep_unsynced_bars_rename(w, db, dir ? wrep_dir_path(dir) : NULL, op->tid))
 		return -EIO;
 	b = calloc(1, sizeof *b);
 	if (!b)

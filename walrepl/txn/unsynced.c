@@ -77,7 +77,13 @@ static bool is_written_since(struct wrep_db *db, uint64_t version)
 	return db->state.version > version || db->txn.kind;
 }
 
-bool wrep_unsynced_bars_rename(struct wrep *w, const struct wrep_db *db, const char *path)
+static bool may_be_writer(struct wrep *w, pid_t tid)
+{
+	return !w->config.host.is_younger || !w->config.host.is_younger(w->config.host_ctx, tid);
+}
+
+bool wrep_unsynced_bars_rename(struct wrep *w, const struct wrep_db *db, const char *path,
+			       pid_t tid)
 {
 	struct wrep_unsynced *u = w->txns->unsynced;
 	bool bars = false;
@@ -91,7 +97,8 @@ bool wrep_unsynced_bars_rename(struct wrep *w, const struct wrep_db *db, const c
 			continue;
 		noted = wrep_db_by_id(w, note.id);
 		ends = noted ? is_written_since(noted, note.version) : !wrep_fetching(w);
-		if (noted && !ends && (db ? noted == db : wrep_path_is_below(noted->name, path))) {
+		if (noted && !ends && (db ? noted == db : wrep_path_is_below(noted->name, path)) &&
+		    may_be_writer(w, tid)) {
 			wrep_logf(w, 'W',
 				  "refused a rename: the last writes to the file were lost when "
 				  "the daemon ended; write it again, or repeat the rename name=%s",
@@ -105,7 +112,7 @@ bool wrep_unsynced_bars_rename(struct wrep *w, const struct wrep_db *db, const c
 	return bars;
 }
 
-/* The notes keep their slots, so a start writes nothing. */
+/* The notes keep their slots, so a start needs no room. */
 int wrep_unsynced_new(struct wrep *w) UNCHECKED /* no other thread knows it yet */
 {
 	struct wrep_unsynced *u = w->txns->unsynced = calloc(1, sizeof *u);
@@ -118,7 +125,7 @@ int wrep_unsynced_new(struct wrep *w) UNCHECKED /* no other thread knows it yet 
 	u->fd = openat(w->config.state_fd, FILE_NAME, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (u->fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	if (fstat(u->fd, &st) < 0)
+	if ((w->config.is_first_since_boot && ftruncate(u->fd, 0) < 0) || fstat(u->fd, &st) < 0)
 		return -errno;
 	u->earlier_count = (size_t)st.st_size / sizeof *u->earlier;
 	u->earlier = calloc(u->earlier_count + 1, sizeof *u->earlier);

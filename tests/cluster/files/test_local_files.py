@@ -122,16 +122,16 @@ def test_sqlite_keeps_its_temporary_files_in_the_mount(node):
 
 @pytest.mark.parametrize("uring", ["off", pytest.param("on", marks=pytest.mark.soak)])
 def test_local_files_survive_a_restart_and_hide_from_no_one(node):
-    python(node, "open('a.pid', 'w').write('1'); import os; os.mkdir('d'); open('d/b.lock', 'w').write('2')")
+    python(node, "open('.~a', 'w').write('1'); import os; os.mkdir('d'); open('d/.~b', 'w').write('2')")
     assert run(["rmdir", node.path("d")]).code != 0
     node.kill9()
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    assert names(node) == ["a.pid", "d"] and names(node, "d") == ["b.lock"]
-    assert run(["cat", node.path("d/b.lock")]).out == "2"
+    assert names(node) == [".~a", "d"] and names(node, "d") == [".~b"]
+    assert run(["cat", node.path("d/.~b")]).out == "2"
     # by another --match its name may be a database's: the file is not lost
     node.stop()
-    options, node.options = node.options, [*node.options, "--match", "*.pid"]
+    options, node.options = node.options, [*node.options, "--match", ".~a"]
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     assert names(node) == ["d"]
@@ -139,7 +139,7 @@ def test_local_files_survive_a_restart_and_hide_from_no_one(node):
     node.options = options
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    assert run(["cat", node.path("a.pid")]).out == "1"
+    assert run(["cat", node.path(".~a")]).out == "1"
 
 
 @pytest.mark.parametrize("uring", [pytest.param("off", marks=pytest.mark.soak), "on"])
@@ -188,7 +188,7 @@ def test_each_node_has_its_own(workspace):
     assert names(follower, "d") == []
 
 
-@pytest.mark.parametrize("path", ["z/a.pid", "z/below/a.pid"])
+@pytest.mark.parametrize("path", ["z/.~a", "z/below/.~a"])
 def test_crash_keeps_the_local_files_of_a_directory_that_was_made_again(workspace, path):
     node = Node(workspace, "n1").start()
     until("the node leads", lambda: node.status()["role"] == "leader")

@@ -141,6 +141,12 @@ static void file_moved(void *ctx, struct wrep_file *file)
 
 /* ---- processes and their locks ---- */
 
+/* All processes vanish with their daemon. */
+static bool is_younger(void *ctx, pid_t tid)
+{
+	return tid != 0;
+}
+
 static pid_t process_of(void *ctx, pid_t tid)
 {
 	const struct process *p = process_find(ctx, tid);
@@ -348,6 +354,7 @@ const struct wrep_host mount_host = {
 	.read_lock_calls = read_lock_calls,
 	.wait_lock_calls = wait_lock_calls,
 	.is_killed = is_killed,
+	.is_younger = is_younger,
 	.has_ended = has_ended,
 	.watch_process = watch_process,
 	.fate_of = fate_of,

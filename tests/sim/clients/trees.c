@@ -40,8 +40,6 @@ struct tree {
 	struct change last, proposed;	 /* that led to `now`, and to `next` */
 	const struct sim_node *proposer; /* of `next` */
 	unsigned proposer_life;
-	unsigned unfinished_in[SIM_NODES_MAX]
-			      [NAMES]; /* the life in which a write began, until it succeeds */
 };
 
 static struct tree trees[TREES_MAX];
@@ -232,7 +230,6 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 static void propose_write(struct tree *t, unsigned name)
 {
 	t->next.entries[name].has_any_content = true;
-	t->unfinished_in[process_node()->index][name] = process_node()->life;
 	propose(t, true);
 }
 
@@ -240,8 +237,6 @@ static void propose_write(struct tree *t, unsigned name)
 static int conclude_write(struct tree *t, unsigned name, int rv)
 {
 	t->next.entries[name].has_any_content = rv != 0;
-	for (unsigned node = 0; !rv && node < SIM_NODES_MAX; node++)
-		t->unfinished_in[node][name] = 0;
 	rv = conclude(t, name, true, rv);
 	t->is_undecided = rv != 0;
 	return rv;
@@ -354,20 +349,6 @@ static int make_link(struct tree *t, unsigned name)
 	return conclude(t, name, is_valid, sys_symlink(target, t->paths[name]));
 }
 
-/* The first rename of a file fails if a restart has lost its writes (docs/reference/differences.md). */
-static bool take_lost_writes(struct tree *t, unsigned first, unsigned count)
-{
-	unsigned *lives = t->unfinished_in[process_node()->index];
-	bool has_any = false;
-
-	for (unsigned name = first; name < first + count; name++)
-		if (lives[name] && lives[name] < process_node()->life) {
-			lives[name] = 0;
-			has_any = true;
-		}
-	return has_any;
-}
-
 static int rename_name(struct tree *t, unsigned from)
 {
 	const bool is_dir = t->now.entries[from].kind == KIND_DIR;
@@ -386,8 +367,6 @@ static int rename_name(struct tree *t, unsigned from)
 	}
 	propose(t, is_valid);
 	rv = sys_rename(t->paths[from], t->paths[to], flags);
-	if (rv == -EIO && take_lost_writes(t, from, is_dir ? GROUP : 1))
-		return rv;
 	return conclude(t, to, is_valid, rv);
 }
 

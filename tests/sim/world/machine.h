@@ -46,6 +46,7 @@ enum sim_call {
 struct sim_machine {
 	struct sim_node *node;
 	bool has_power;
+	bool has_mounted; /* since it got power */
 	uint64_t monotonic_offset, realtime_offset;
 	struct sim_file *files[SIM_FD_COUNT];
 

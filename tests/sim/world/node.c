@@ -182,6 +182,7 @@ static void configure(struct life *l)
 	c->log_bytes = cluster.log_bytes;
 	c->scrub_rate = cluster.scrub_rate;
 	c->scrub_period_ms = 20000;
+	c->is_first_since_boot = !sim_machine()->has_mounted;
 	c->log = (struct rlog_config){
 		.dir = SIM_RAFT_DIR,
 		.id = l->node->id,
@@ -283,6 +284,7 @@ static void serve(struct life *l)
 	}
 	if (sim_node_is_tiebreaker(node))
 		wrep_leads_last(w, true);
+	sim_machine()->has_mounted = true;
 	node->wrep = w;
 	clients_node_up(node);
 	l->daemon->state = SIM_UP;
@@ -317,6 +319,7 @@ static void start(struct sim_timer *timer)
 
 	if (!m->has_power) {
 		m->has_power = true;
+		m->has_mounted = false;
 		m->monotonic_offset = sim_between(SIM_S, 100000 * SIM_S) - sim_now();
 		m->realtime_offset = sim_below(10 * SIM_S);
 	}

@@ -1,0 +1,120 @@
+/* See abandoned.h. */
+#include "local/abandoned.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "base/io.h"
+#include "base/phase.h"
+#include "base/report.h"
+#include "base/wrep.h"
+#include "db/naming.h"
+#include "db/table.h"
+#include "local/tree.h"
+#include "scope.h"
+
+#define MARKER "running"
+#define DIRECTORY "abandoned"
+#define NEWEST DIRECTORY "/1"
+
+struct sweep {
+	struct wrep *w;
+	bool has_rotated;
+	char path[WREP_PATH_MAX + 1];
+};
+
+/* Frees the directory NEWEST, at the cost of the oldest one. A failed rename only mixes two crashes in one directory. */
+static void rotate(int state_fd)
+{
+	wrep_remove_tree(state_fd, DIRECTORY "/3");
+	(void)renameat(state_fd, DIRECTORY "/2", state_fd, DIRECTORY "/3");
+	(void)renameat(state_fd, NEWEST, state_fd, DIRECTORY "/2");
+}
+
+/* Makes the directories above `path`. The rename into them reports a failure. */
+static void make_parents(int at_fd, char *path)
+{
+	for (char *slash = strchr(path, '/'); slash; slash = strchr(slash + 1, '/')) {
+		*slash = '\0';
+		(void)mkdirat(at_fd, path, 0700);
+		*slash = '/';
+	}
+}
+
+static void move_aside(struct sweep *s)
+{
+	const int state_fd = s->w->config.state_fd;
+	char to[sizeof NEWEST + sizeof s->path];
+
+	if (!s->has_rotated)
+		rotate(state_fd);
+	s->has_rotated = true;
+	(void)snprintf(to, sizeof to, NEWEST "/%s", s->path);
+	make_parents(state_fd, to);
+	if (renameat(wrep_locals_fd(s->w), s->path, state_fd, to))
+		wrep_logf(s->w, 'W',
+			  "cannot move aside a local file that a crash has left; remove it unless "
+			  "a program uses it name=%s error=\"%s\"",
+			  s->path, strerror(errno));
+	else
+		wrep_logf(s->w, 'I',
+			  "a crash has left a local file; it is now in .dqlitefs/" NEWEST
+			  " of the data directory name=%s",
+			  s->path);
+}
+
+/* `s->path` holds a directory and its slash, `len` bytes. */
+static void sweep_directory(struct sweep *s, size_t len)
+{
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(wrep_locals_fd(s->w), len ? s->path : ".");
+	const struct dirent *entry;
+	struct stat st;
+
+	while (dir && (entry = readdir(dir))) {
+		const size_t end = len + strlen(entry->d_name);
+
+		if (end >= WREP_PATH_MAX || !strcmp(entry->d_name, ".") ||
+		    !strcmp(entry->d_name, "..") ||
+		    fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+			continue;
+		memcpy(s->path + len, entry->d_name, end - len + 1);
+		if (S_ISDIR(st.st_mode)) {
+			memcpy(s->path + end, "/", 2);
+			sweep_directory(s, end + 1);
+		} else if (S_ISSOCK(st.st_mode) || wrep_name_is_process_file(s->w, s->path)) {
+			move_aside(s);
+		}
+	}
+}
+
+void wrep_abandoned_move_aside(struct wrep *w)
+{
+	struct sweep s = {.w = w};
+	/* A node must start on a full disk too. It then misses its next crash. */
+	AUTO_CLOSE const int fd =
+		openat(w->config.state_fd, MARKER, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+	if (fd < 0 && errno == EEXIST)
+		sweep_directory(&s, 0);
+}
+
+static bool is_open(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->opens > 0;
+}
+
+void wrep_abandoned_note_stop(struct wrep *w)
+{
+	bool is_clean = !wrep_phase_has_failed(w);
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w)
+		is_clean = is_clean && !is_open(db);
+	if (is_clean)
+		(void)unlinkat(w->config.state_fd, MARKER, 0);
+}

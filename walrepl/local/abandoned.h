@@ -1,0 +1,21 @@
+/* Moves aside the lock files, PID files and sockets that a crash has left on this node.
+ *
+ * They are local, so the application runs without them on the next node. Nobody would notice them until it returns here, perhaps
+ * months later, and finds its directory locked by a process that is long dead.
+ *
+ * The file "running" of the state directory exists from a start to a clean stop. A start that finds it moves such files to
+ * abandoned/1/PATH. The files of two earlier crashes stay in abandoned/2 and abandoned/3.
+ */
+#ifndef WALREPL_LOCAL_ABANDONED_H
+#define WALREPL_LOCAL_ABANDONED_H
+
+struct wrep;
+
+/* The node starts, and no local file is open yet. A file that cannot be moved stays, with a log line. [wrep_open()] */
+void wrep_abandoned_move_aside(struct wrep *w);
+
+/* The node has stopped. That is a clean stop unless it has failed, or a program still has a replicated file open: such a program
+ * can no longer remove its files. No lock held. */
+void wrep_abandoned_note_stop(struct wrep *w);
+
+#endif
