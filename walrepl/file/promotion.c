@@ -22,6 +22,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/holes.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "db/db.h"
@@ -299,12 +300,13 @@ static void written(struct wrep_op *op, int result)
 
 static int copy_slice(struct wrep_promotion *p)
 {
-	const uint64_t left = (uint64_t)p->st.st_size - p->copied_bytes;
-	const size_t len = left < SLICE_BYTES ? (size_t)left : SLICE_BYTES;
 	int rc = wrep_local_open(p->local, 0, true);
+	size_t len;
 
 	if (rc)
 		return rc;
+	len = wrep_holes_next_piece(p->local->fd, (uint64_t)p->st.st_size, &p->copied_bytes,
+				    SLICE_BYTES);
 	rc = rlog_read_exact(p->local->fd, p->content, len, p->copied_bytes);
 	wrep_file_release(p->local, NULL, true);
 	if (!rc)

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include "apply/fence.h"
 #include "base/io.h"
+#include "base/room.h"
 #include "db/permission.h"
 #include "db/table.h"
 #include "file/ops.h"
@@ -44,7 +45,7 @@ static int regular_allocate(struct wrep_db *db, const struct wrep_write *w, bool
 	int rc;
 
 	if (w->off > db->w->config.max_file_bytes)
-		return -EFBIG;
+		return wrep_room_refuse_size(db->w, db->name);
 	rc = wrep_ask_to_grow(w->file->fd, w->off, 0);
 	return rc || keeps_size ? rc : wrep_unseen_change(db, w, wrep_plain_truncate);
 }

@@ -10,6 +10,7 @@
 #include "base/attr.h"
 #include "base/io.h"
 #include "base/report.h"
+#include "base/room.h"
 #include "local/inside.h"
 #include "locals.h"
 #include "scope.h"
@@ -357,8 +358,13 @@ int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, u
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		     struct wrep_op *op)
 {
-	int rc = begin_write(f, off);
+	int rc = wrep_room_admit_unreplicated(f->w, f->name, f->fd, len, off);
 
+	if (rc) {
+		wrep_local_write_failed(f);
+		return rc;
+	}
+	rc = begin_write(f, off);
 	if (!rc)
 		rc = end_write(f, wrep_local_write_backing(f, buf, len, off, op));
 	if (rc && rc != WREP_APPEND_UNKNOWN)
@@ -369,7 +375,7 @@ int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 /* The file shares its disk with the Raft log, which must keep some room. */
 int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size)
 {
-	int rc = wrep_ask_to_grow(f->fd, end, 0);
+	int rc = wrep_room_admit_allocation(f->w, f->name, f->fd, end);
 
 	if (rc || keeps_size)
 		return rc;

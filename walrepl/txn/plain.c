@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "base/room.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -21,6 +22,7 @@
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
+#include "txn/admission.h"
 #include "txn/commit.h"
 #include "txn/encrypted.h"
 #include "txn/inside.h"
@@ -348,6 +350,8 @@ static int write_removed(const struct wrep_db *db, const struct wrep_write *w) R
 		return -errno;
 	if (!w->bytes)
 		return ftruncate(fd, (off_t)size_after(w, (uint64_t)st.st_size)) < 0 ? -errno : 0;
+	if (wrep_room_admit_unreplicated(db->w, db->name, fd, w->len, w->off))
+		return -ENOSPC;
 	return rlog_write_all(fd, w->bytes, w->len, offset_of(db, w, (uint64_t)st.st_size));
 }
 
@@ -361,7 +365,7 @@ static int admit_size(struct wrep_db *db, const struct wrep_write *w, uint64_t e
 		return 0;
 	if (writes_header(w) || wrep_overlay_has_magic(db))
 		return end > config->max_transaction_bytes ? wrep_refuse_large(db) : 0;
-	return end > config->max_file_bytes ? -EFBIG : 0;
+	return end > config->max_file_bytes ? wrep_room_refuse_size(db->w, db->name) : 0;
 }
 
 /* A database is sent while it is copied. As long as that goes on, no commit is late. */
@@ -382,7 +386,10 @@ static int write_overlay(struct wrep_db *db, const struct wrep_write *w) REQUIRE
 	int rc = admit_size(db, w, off + w->len);
 
 	if (!rc)
-		rc = wrep_overlay_write(db->overlay, w->file->fd, w->bytes, w->len, off);
+		rc = wrep_admission_write(db, w->len, off);
+	if (!rc)
+		rc = wrep_space_asked(db->w, wrep_overlay_write(db->overlay, w->file->fd, w->bytes,
+								w->len, off));
 	if (!rc)
 		stream(db, w, off, is_again);
 	/* A mapping has no thread. Its write can overtake an append that has its offset. */
@@ -421,11 +428,12 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	if (w->bytes)
 		rc = write_overlay(db, w);
 	else
-		rc = wrep_overlay_truncate(db->overlay,
-					   size_after(w, wrep_overlay_size(db->overlay)));
+		rc = wrep_space_asked(
+			db->w, wrep_overlay_truncate(db->overlay,
+						     size_after(w, wrep_overlay_size(db->overlay))));
 	db->writing->piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
-		return wrep_space_asked(db->w, rc);
+		return rc;
 	wrep_overlay_touch(db->overlay); /* a size that stays here may have changed elsewhere */
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	db->writing->times.valid = 0; /* what was set before is outdated */
