@@ -77,7 +77,8 @@ static int judge(struct connection *c, const char *sql, int rc)
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
 	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
-	    !is_revoked_by_import(c))
+	    !is_revoked_by_import(c) &&
+	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }
@@ -401,15 +402,21 @@ static int change_rows(struct connection *c, unsigned i, struct version *v)
 	return rc;
 }
 
-/* Writes rows, and rolls back to a savepoint before them. */
-static int change_and_undo(struct connection *c, unsigned i, const struct version *v)
+/* Writes rows, and rolls back to a savepoint before them. With MEMORY, the daemon may refuse that rollback if another connection has
+ * made the last commit (docs/reference/sqlite.md). */
+static int change_and_undo(struct connection *c, unsigned i, const struct version *v,
+			   enum journal_mode mode)
 {
 	struct version scratch = *v;
 	int rc = run(c, "SAVEPOINT s");
 
 	if (!rc)
 		rc = change_rows(c, i, &scratch);
-	return rc ? rc : run(c, "ROLLBACK TO s; RELEASE s");
+	c->may_seem_outdated = mode == JOURNAL_MEMORY && v->parent != c->committed[i];
+	if (!rc)
+		rc = run(c, "ROLLBACK TO s; RELEASE s");
+	c->may_seem_outdated = false;
+	return rc;
 }
 
 /* Sets `*mode` to the journal mode in effect, which another connection may have chosen. */
@@ -426,7 +433,7 @@ static int write_version(struct connection *c, unsigned i, struct version *v,
 	if (!rc)
 		rc = change_rows(c, i, v);
 	if (!rc && c->mode != JOURNAL_OFF && sim_one_in(8))
-		rc = change_and_undo(c, i, v);
+		rc = change_and_undo(c, i, v, *mode);
 	if (!rc && c->databases[i]->row_bytes_max > HUGE_BYTES) {
 		v->rows[0] = (struct row){v->id, c->databases[i]->row_bytes_max};
 		rc = put_row(c, i, 0, &v->rows[0]);
@@ -506,6 +513,8 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 	for (unsigned i = 0; i < 2 && v[i]; i++)
 		if (modes[i] == JOURNAL_WAL && (!rc || v[1]))
 			note_revocation(c, i);
+	for (unsigned i = 0; i < 2 && !rc; i++)
+		c->committed[i] = v[i];
 	c->written = rc ? NULL : v[0];
 	return rc;
 }

@@ -49,6 +49,8 @@ struct connection {
 	uint64_t opened_at;
 	/* The results of the last transaction, in the first database; or NULL. */
 	struct version *seen, *written;
+	struct version *committed[2]; /* its last commit to each database; or NULL */
+	bool may_seem_outdated;	      /* during a ROLLBACK TO; see change_and_undo() */
 };
 
 /* The next functions return an SQLite result code. An error that no fault explains is a finding, such as SQLITE_CORRUPT. */
