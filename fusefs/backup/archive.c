@@ -430,6 +430,13 @@ bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp)
 	return true;
 }
 
+uint64_t fsd_stamp_gap_index(int dir_fd, uint32_t cluster)
+{
+	struct fsd_stamp gap = {.cluster = cluster, .kind = FSD_STAMP_GAP};
+
+	return fsd_stamp_read(dir_fd, &gap) ? gap.mark.index : 0;
+}
+
 void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];

@@ -89,6 +89,8 @@ int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp);
 bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
 /* The `seen_ms` of a written stamp; 0 unless it is of this machine since its last boot. */
 uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp);
+/* The index in the gap stamp of that cluster; 0 if there is no such stamp, or it has none. */
+uint64_t fsd_stamp_gap_index(int dir_fd, uint32_t cluster);
 /* Errors are ignored. */
 void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp);
 

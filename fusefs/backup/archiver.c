@@ -9,6 +9,7 @@
  * - If the log was compacted before the next entry was archived, the archiver warns and takes a new base. The names then have a
  *   gap, which no restore crosses.
  * - A base gets its name after the files with the entries that complete it.
+ * - The upkeep checks the files again and again (upkeep.h). If they no longer lead to the last entry, a new base is due.
  * - A restore applies the log as a node does after a restart. Each database must then have the checksum of its last entry.
  */
 #include <assert.h>
@@ -34,6 +35,7 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "durable.h"
 #include "feed.h"
 #include "node/identity.h"
 #include "node/log.h"
@@ -57,6 +59,12 @@
 #define ORIGIN_MS 60000		/* between two questions to the other members */
 #define UPKEEP_MS 60000u	/* between two looks at the whole archive, at most */
 #define LAST_MS 30000		/* for the command, at the end */
+/* Between a base and one that repairs the archive, at least. For ten seconds the node would give the same snapshot again, which may
+ * need the lost files. The time doubles with each repair that did not help, as when a store drops its uploads. */
+#define REPAIR_MS UINT64_C(11000)
+#define REPAIR_DOUBLINGS 11
+#define LOSS_SHOWN_MS \
+	180000 /* after a repair: notifications and alerts wait until a condition has lasted */
 
 /* The result of a write that would use up a reserve (room.h). */
 #define NO_ROOM (-EXFULL)
@@ -126,6 +134,9 @@ struct archive {
 	uint64_t awaited_bytes, awaited_until_ms;
 	struct fsd_archived last_base; /* like `base`, but it outlasts a gap */
 	unsigned base_failures; /* in a row, of those for which the node may have kept the log */
+	unsigned repairs;	/* bases since the archive was last intact */
+	uint64_t repair_not_before_ms;
+	uint64_t loss_shown_until_ms;
 	sigset_t signals;
 	bool is_to_end;
 };
@@ -195,6 +206,9 @@ static void report(struct archive *a, bool is_last)
 	a->report.line = a->cluster;
 	a->report.rivals = a->upkeep.rivals + a->upkeep.is_reset;
 	a->report.base_at_ms = a->base.at_ms;
+	a->report.is_damaged = a->upkeep.is_damaged;
+	a->report.is_unchecked = a->upkeep.is_unchecked;
+	a->report.has_lost_history = a->upkeep.has_hole || rlog_clock_ms() < a->loss_shown_until_ms;
 	a->report.problem = a->upkeep.is_reset ? FSD_RESET_TEXT : NULL;
 	for (int trouble = 0; trouble < TROUBLES; trouble++)
 		if (a->told[trouble])
@@ -520,8 +534,9 @@ static int look(struct archive *a, unsigned wait_ms)
 /* While the log continues an earlier base, the log is worth more than another base. */
 static uint64_t room_for_base(const struct archive *a)
 {
-	return fsd_room_spare_bytes(a->dir_fd,
-				    a->base.at_ms ? FSD_RESERVE_ARCHIVE : FSD_RESERVE_COMMITS);
+	return fsd_room_spare_bytes(a->dir_fd, a->base.at_ms && !a->upkeep.is_damaged
+						       ? FSD_RESERVE_ARCHIVE
+						       : FSD_RESERVE_COMMITS);
 }
 
 /* An entry must follow the last base: elections change no file. The time of day also counts the time without an archiver. If it
@@ -530,7 +545,9 @@ static bool base_is_due(const struct archive *a)
 {
 	if (rlog_clock_ms() < a->awaited_until_ms && room_for_base(a) < a->awaited_bytes)
 		return false;
-	if (!a->next || !a->base.at_ms)
+	if (!a->next || !a->base.at_ms ||
+	    (fsd_upkeep_needs_base(&a->upkeep, &a->base) &&
+	     rlog_clock_ms() >= a->repair_not_before_ms))
 		return rlog_clock_ms() >= a->base_not_before_ms;
 	return a->seam.last > a->base.last && rlog_clock_ms() >= a->base_not_before_ms &&
 	       (fsd_upkeep_base_age_ms(&a->upkeep) >= a->base_every_ms ||
@@ -673,7 +690,8 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 		assert(a->next > file.last && !a->part.bytes); /* its entries are in files */
 		a->base = a->last_base = file;
 		a->seam.floor = file.first;
-		fsd_stamp_remove(a->dir_fd, &gap); /* if it stays, it costs a base */
+		if (fsd_stamp_gap_index(a->dir_fd, a->cluster) <= file.first)
+			fsd_stamp_remove(a->dir_fd, &gap); /* if it stays, it costs a base */
 	}
 	return rv;
 }
@@ -707,6 +725,13 @@ static int take_base(struct archive *a)
 			a->courier.command ? "a base backup is written, and waits for its upload"
 					   : "all files are archived",
 			fsd_archived_name(&a->base, name));
+		a->repair_not_before_ms =
+			rlog_clock_ms() + (REPAIR_MS << MIN(a->repairs, REPAIR_DOUBLINGS));
+		if (a->upkeep.is_damaged) { /* the origin stamp may be lost too */
+			a->repairs++;
+			a->has_origin_stamp = false;
+			a->recorded = (struct fsd_origin){0};
+		}
 		write_origin(a);
 		if (a->feed)
 			save_seam(a);
@@ -774,6 +799,7 @@ static int find_position(struct archive *a)
 		if (c.stamps[i].cluster == a->cluster)
 			recall_stamp(a, &c.stamps[i]);
 	a->is_inherited = !a->has_origin_stamp && fsd_catalog_base(&c, a->cluster, UINT64_MAX);
+	a->upkeep.is_damaged = a->has_origin_stamp && !a->last_base.at_ms; /* it follows a base */
 	fsd_catalog_clear(&c);
 	load_seam(a);
 	/* Without a last entry, nothing tells whether the log is that of the base. */
@@ -849,6 +875,48 @@ static int look_for_membership(struct archive *a)
 	return tell_why(a, TROUBLE_MEMBER, why ? -ESTALE : 0, why);
 }
 
+/* Continues in a new directory if the archive's was removed or replaced. If the path leads to another file system now, its disk is
+ * not mounted, and the archive stays damaged. */
+static void renew_directory(const struct archive *a)
+{
+	char name[NAME_MAX + 1];
+	AUTO_CLOSE const int parent_fd = fsd_parent_open(a->upkeep.dir, name);
+	AUTO_CLOSE int fd = -1;
+	struct stat own, st;
+
+	if (parent_fd < 0 || fstat(a->dir_fd, &own) || fstat(parent_fd, &st) ||
+	    st.st_dev != own.st_dev || (mkdirat(parent_fd, name, 0700) && errno != EEXIST))
+		return;
+	fd = openat(parent_fd, name, FSD_OPEN_DIRECTORY);
+	if (fd < 0 || fstat(fd, &st) || st.st_dev != own.st_dev || flock(fd, LOCK_EX | LOCK_NB))
+		return; /* also if it is the same directory, whose lock this process holds */
+	if (!rlog_sync_parent(AT_FDCWD, a->upkeep.dir) && dup3(fd, a->dir_fd, O_CLOEXEC) >= 0)
+		fsd_log('W', "the archive's directory was removed or replaced; using the new one");
+}
+
+/* Gives the upkeep its turn, and follows its findings. */
+static void keep_up(struct archive *a)
+{
+	const bool was_damaged = a->upkeep.is_damaged;
+
+	/* After a gap, only expiry may make room for the next base. */
+	if (a->base.at_ms || (a->last_base.at_ms && a->told[TROUBLE_BASE] == NO_ROOM))
+		fsd_upkeep_turn(&a->upkeep, &a->last_base, a->base.at_ms ? last_written(a) : 0,
+				fsd_courier_has_place(&a->courier));
+	if (a->upkeep.is_damaged || a->told[TROUBLE_DISK] == -ENOENT)
+		renew_directory(a);
+	if (was_damaged == a->upkeep.is_damaged)
+		return;
+	a->awaited_until_ms = 0; /* the reserve for a base has changed */
+	if (!was_damaged)
+		return;
+	if (a->repairs)
+		a->loss_shown_until_ms = rlog_clock_ms() + LOSS_SHOWN_MS;
+	a->repairs = 0;
+	a->repair_not_before_ms = MIN(a->repair_not_before_ms, rlog_clock_ms() + REPAIR_MS);
+	tell(a, TROUBLE_BASE, 0); /* if the files came back, no base is due any more */
+}
+
 static void follow(struct archive *a)
 {
 	while (!a->is_to_end) {
@@ -869,10 +937,7 @@ static void follow(struct archive *a)
 		write_origin(a);
 		write_idle_mark(a);
 		fsd_courier_turn(&a->courier);
-		/* After a gap, only expiry may make room for the next base. */
-		if (a->base.at_ms || (a->last_base.at_ms && a->told[TROUBLE_BASE] == NO_ROOM))
-			fsd_upkeep_turn(&a->upkeep, &a->last_base,
-					fsd_courier_has_place(&a->courier));
+		keep_up(a);
 		report(a, false);
 		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
 			       : rv || !a->next	     ? RETRY_MS
@@ -938,8 +1003,10 @@ static bool end(struct archive *a)
 			unsent);
 	else if (!oldest)
 		fsd_log('W', "files may not be uploaded yet: cannot list the archive's directory");
+	if (a->upkeep.is_damaged)
+		fsd_log('W', FSD_DAMAGED_TEXT "; the next start checks the archive again");
 	report(a, true);
-	return !rv && is_current && oldest == UINT64_MAX;
+	return !rv && is_current && !a->upkeep.is_damaged && oldest == UINT64_MAX;
 }
 
 static int run(struct archive *a)
@@ -1006,6 +1073,7 @@ int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_moun
 		 .courier = {.command = o->command,
 			     .dir = dir,
 			     .dir_fd = dir_fd,
+			     .notes_gaps = !o->list,
 			     .idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
 		 .report = {.data = mount->source, .dir = dir, .interval_ms = o->interval_ms}};
 	int code;

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include "backup/walk.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
@@ -161,4 +162,37 @@ const struct fsd_archived *fsd_catalog_whole_base(const struct fsd_catalog *c, u
 		    fsd_catalog_reach(c, cluster, c->files[i].first) >= c->files[i].last)
 			return &c->files[i];
 	return NULL;
+}
+
+bool fsd_catalog_restores(const struct fsd_catalog *c, uint32_t cluster, uint64_t index)
+{
+	const struct fsd_archived *base = fsd_catalog_whole_base(c, cluster, UINT64_MAX);
+
+	return base && fsd_catalog_reach(c, cluster, base->first) >= index;
+}
+
+bool fsd_catalog_misses(const struct fsd_catalog *c, const struct fsd_archived *lost)
+{
+	for (size_t i = 0; !lost->is_base && i < c->file_count; i++) {
+		const struct fsd_archived *oldest = &c->files[i];
+
+		if (oldest->is_base && oldest->cluster == lost->cluster)
+			return oldest->first < lost->last &&
+			       fsd_catalog_reach(c, lost->cluster,
+						 MAX(lost->first - 1, oldest->first)) < lost->last;
+	}
+	return false;
+}
+
+uint64_t fsd_catalog_upload_position(const struct fsd_catalog *spool, uint32_t cluster)
+{
+	uint64_t index = 0;
+
+	for (size_t i = 0; i < spool->file_count; i++) {
+		const struct fsd_archived *a = &spool->files[i];
+
+		if (a->cluster == cluster && (a->is_base || a->is_sent))
+			index = MAX(index, a->is_base ? a->first : a->last);
+	}
+	return index;
 }

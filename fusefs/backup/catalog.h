@@ -36,4 +36,13 @@ uint64_t fsd_catalog_reach(const struct fsd_catalog *c, uint32_t cluster, uint64
 const struct fsd_archived *fsd_catalog_whole_base(const struct fsd_catalog *c, uint32_t cluster,
 						  uint64_t index);
 
+/* Does the log lead from the newest whole base up to entry `index`, or further? */
+bool fsd_catalog_restores(const struct fsd_catalog *c, uint32_t cluster, uint64_t index);
+/* Does the absence of the file `lost` leave a hole? It does if the file is a part of the log that follows a base of the catalog,
+ * and no other parts have its entries. */
+bool fsd_catalog_misses(const struct fsd_catalog *c, const struct fsd_archived *lost);
+/* For the directory of an archiver that uploads: the entry after which the next upload must continue the log. That is the end of the
+ * last uploaded part, or the index of the newest base if that is later. 0: there is neither. */
+uint64_t fsd_catalog_upload_position(const struct fsd_catalog *spool, uint32_t cluster);
+
 #endif

@@ -33,6 +33,12 @@ pid_t fsd_remote_fork(void)
 	return 0;
 }
 
+static _Noreturn void shell_exec(const char *command, const char *first, const char *second)
+{
+	execl("/bin/sh", "sh", "-c", command, "sh", first, second, (char *)NULL);
+	_exit(127);
+}
+
 /* Starts `sh -c command` with the parameters $1 and $2; a NULL ends them. They are never parsed as shell code. The standard
  * output goes to `output_fd`. Returns the pid, or -errno. */
 static pid_t shell_start(const char *command, const char *first, const char *second, int output_fd)
@@ -42,7 +48,7 @@ static pid_t shell_start(const char *command, const char *first, const char *sec
 	if (child)
 		return child;
 	if (output_fd == STDOUT_FILENO || dup2(output_fd, STDOUT_FILENO) >= 0)
-		execl("/bin/sh", "sh", "-c", command, "sh", first, second, (char *)NULL);
+		shell_exec(command, first, second);
 	_exit(127);
 }
 
@@ -72,6 +78,7 @@ int fsd_remote_delete(const char *command, const char *name, char why[FSD_FAILUR
 #define RETRY_MS 1000 /* after the first failure; then twice as long each time, up to */
 #define RETRY_MAX_MS 60000
 #define LOOK_MS 1000
+#define NOT_READ_BACK 125 /* the exit code of a child that did not run the command */
 #define EMPTY "empty" FSD_ARCHIVE_PART
 
 /* Empties an uploaded file. Only the newest base and the newest part of the log keep their names. */
@@ -149,7 +156,13 @@ static void end_upload(struct fsd_courier *c)
 		return;
 	c->child = 0;
 	if (shell_has_failed(status, why)) {
-		upload_failed(c, why);
+		if (!WIFEXITED(status) || WEXITSTATUS(status) == NOT_READ_BACK)
+			c->version = (struct fsd_file_version){0};
+		/* A file that is gone, or was damaged, is no failure of the command. The upkeep reports the loss. */
+		if (c->carries_stamp ||
+		    !faccessat(c->dir_fd, fsd_archived_name(&c->carries, name), F_OK, 0) ||
+		    errno != ENOENT)
+			upload_failed(c, why);
 		return;
 	}
 	c->has_uploaded = true;
@@ -173,7 +186,7 @@ static void end_upload(struct fsd_courier *c)
 	c->not_before_ms = 0;
 }
 
-static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp)
+static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp, bool reads_back)
 {
 	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE];
 	pid_t child;
@@ -182,7 +195,11 @@ static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp)
 	snprintf(path, sizeof(path), "%s/%s", c->dir, name);
 	c->carries_stamp = is_stamp;
 	c->not_before_ms = 0;
-	child = shell_start(c->command, path, NULL, STDOUT_FILENO);
+	child = fsd_remote_fork();
+	if (!child && reads_back && fsd_read_back(c->dir_fd, &c->carries, &c->version))
+		_exit(NOT_READ_BACK);
+	if (!child)
+		shell_exec(c->command, path, NULL);
 	c->child = child < 0 ? 0 : child;
 	if (child < 0)
 		upload_failed(c, strerror(-child));
@@ -193,14 +210,46 @@ static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
 	char name[FSD_ARCHIVED_NAME_SIZE];
 
 	c->stamp = *stamp;
-	start_upload(c, fsd_stamp_name(stamp, name), true);
+	start_upload(c, fsd_stamp_name(stamp, name), true, false);
+}
+
+/* The upload of a part removes the name of the previous one, which would hide that a part between them is missing. */
+static int note_gap(const struct fsd_courier *c, const struct fsd_catalog *spool,
+		    const struct fsd_archived *file)
+{
+	const uint64_t position = fsd_catalog_upload_position(spool, file->cluster);
+
+	if (!c->notes_gaps || file->is_base || !position || file->first <= position + 1)
+		return 0;
+	return fsd_stamp_write(c->dir_fd, &(struct fsd_stamp){.cluster = file->cluster,
+							      .kind = FSD_STAMP_GAP,
+							      .mark.index = file->first - 1});
+}
+
+/* While the store is away, an unchanged file is not read again for each attempt. */
+static void start_file(struct fsd_courier *c, const struct fsd_catalog *spool,
+		       const struct fsd_archived *file)
+{
+	const int rv = note_gap(c, spool, file);
+	bool is_read = !fsd_archived_compare(file, &c->carries);
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	struct stat st = {0};
+
+	is_read &= !fstatat(c->dir_fd, fsd_archived_name(file, name), &st, 0) &&
+		   fsd_file_version_equals(c->version, fsd_file_version_of(&st));
+	c->carries = *file;
+	c->carries_stamp = false;
+	c->version = rv ? (struct fsd_file_version){0} : fsd_file_version_of(&st);
+	if (rv)
+		upload_failed(c, strerror(-rv));
+	else
+		start_upload(c, name, false, !is_read);
 }
 
 /* Returns false if nothing is due. */
 static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
 {
 	const uint64_t now = rlog_clock_ms();
-	char name[FSD_ARCHIVED_NAME_SIZE];
 
 	for (size_t i = 0; now >= c->stamp_not_before_ms && i < spool->stamp_count; i++) {
 		if (spool->stamps[i].kind > FSD_STAMP_ORIGIN || spool->stamps[i].is_sent)
@@ -211,8 +260,7 @@ static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
 	for (size_t i = 0; i < spool->file_count; i++) {
 		if (spool->files[i].is_sent)
 			continue;
-		c->carries = spool->files[i];
-		start_upload(c, fsd_archived_name(&c->carries, name), false);
+		start_file(c, spool, &spool->files[i]);
 		return true;
 	}
 	if (!c->has_idle_mark || now < c->idle_not_before_ms)

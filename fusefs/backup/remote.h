@@ -5,6 +5,7 @@
 #include <limits.h>
 #include <sys/types.h>
 #include "backup/catalog.h"
+#include "backup/read_back.h"
 #include "backup/staging.h"
 #include "client/progress.h"
 
@@ -12,15 +13,19 @@
 
 /* The courier uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
  * file becomes empty, and its name tells a later start where the archive ends. Stamps of steps and origins go first. When no
- * file waits, the courier uploads the idle mark now and then. The failure of a stamp delays no other file. */
+ * file waits, the courier uploads the idle mark now and then. The failure of a stamp delays no other file.
+ *
+ * Each file is read back before its upload, so a damaged one never reaches the store. */
 struct fsd_courier {
 	const char *command; /* for sh, with the file as $1; NULL: nothing is uploaded */
 	const char *dir;     /* absolute */
 	int dir_fd;
 	uint64_t idle_every_ms;
+	bool notes_gaps; /* nothing lists the store, so a file that is lost before its upload gets a gap stamp */
 	/* private; zeros at first */
 	pid_t child;
 	struct fsd_archived carries;
+	struct fsd_file_version version; /* of that file, at its last attempt */
 	unsigned failures;
 	uint64_t not_before_ms;
 	char problem[128];

@@ -37,10 +37,15 @@ void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_cour
 
 	if (!is_last && rlog_clock_ms() < r->due_ms)
 		return;
+	if (!problem && r->is_damaged)
+		problem = FSD_DAMAGED_TEXT;
 	if (!problem && r->rivals)
 		problem = FSD_RIVALS_TEXT;
+	if (!problem && r->is_unchecked)
+		problem = FSD_UNCHECKED_TEXT;
 	unsent = fsd_courier_backlog(courier, &oldest_unsent);
-	advance(r, oldest_unsent);
+	if (!r->is_damaged)
+		advance(r, oldest_unsent);
 	json = json_pack("{s:s, s:o, s:b, s:o*}", "command", "archive", "directory",
 			 fsd_bytes_json(r->dir), "running", (int)!is_last, "problem",
 			 problem ? fsd_bytes_json(problem) : NULL);
@@ -54,6 +59,8 @@ void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_cour
 	json_object_set_new(json, "line", json_sprintf("%08" PRIx32, r->line));
 	json_object_set_new(json, "other_lines", fsd_number_json(r->rivals));
 	json_object_set_new(json, "disk_low", json_boolean(is_disk_low(r->dir)));
+	json_object_set_new(json, "damaged", json_boolean(r->is_damaged));
+	json_object_set_new(json, "lost_history", json_boolean(r->has_lost_history));
 	json_decref(fsd_client_ask(r->data, json));
 	r->due_ms = rlog_clock_ms() + REPORT_MS;
 }

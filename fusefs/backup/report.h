@@ -21,6 +21,9 @@ struct fsd_archive_report {
 	struct fsd_coverage written; /* by the files in `dir`; the archiver advances it */
 	int64_t base_at_ms;	     /* 0: there is no usable base */
 	const char *problem;	     /* or NULL */
+	bool is_damaged;	     /* the last commits cannot be restored */
+	bool has_lost_history;	     /* some earlier moments cannot */
+	bool is_unchecked;	     /* neither is known */
 	uint32_t line;
 	unsigned rivals; /* of that line (lines.h) */
 

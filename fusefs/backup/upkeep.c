@@ -5,8 +5,10 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/param.h>
 #include <sys/wait.h>
+#include "backup/ledger.h"
 #include "backup/lines.h"
 #include "backup/remote.h"
 #include "client/client.h"
@@ -18,9 +20,19 @@
 #define QUICK_MS 5000	/* a look that takes longer delays the next one, */
 #define PAUSE_FACTOR 50 /* by this multiple of the excess, up to */
 #define PAUSE_MAX_MS 3600000u
+#define LOCAL_PAUSE_MAX_MS 20000u /* without a store */
+#define READ_MS 20000		  /* for reading files back, in one look */
 
-/* The child's exit code is the number of rivals, with these bits. */
-enum { RIVALS_MAX = 31, HAS_COUNTED = 32, HAS_FAILED = 64, IS_RESET = 128 };
+/* Can the last archived entry be restored? UNPROVEN: the names say so, but files wait to be read back or a base to be uploaded. */
+enum verdict { NO_VERDICT, INTACT, UNPROVEN, DAMAGED };
+
+/* The child's results. The parent reads them after the child has exited. */
+struct fsd_findings {
+	enum verdict verdict;
+	bool has_hole, has_unread; /* see ledger.h */
+	bool has_audited, has_counted, is_reset;
+	unsigned rivals;
+};
 
 /* ---- the ages ----------------------------------------------------------------------------------- */
 
@@ -63,7 +75,10 @@ uint64_t fsd_upkeep_base_age_ms(const struct fsd_upkeep *u)
 
 struct look {
 	const struct fsd_upkeep *u;
-	int dir_fd;
+	int dir_fd;	  /* or -errno */
+	uint64_t written; /* see fsd_upkeep_turn() */
+	struct fsd_catalog local, uploaded;
+	struct fsd_ledger ledger;
 	char why[FSD_FAILURE_SIZE];
 };
 
@@ -71,6 +86,7 @@ static int remove_expired(void *look, const char *name)
 {
 	struct look *l = look;
 
+	fsd_ledger_forget(&l->ledger, name);
 	if (l->u->delete)
 		return fsd_remote_delete(l->u->delete, name, l->why);
 	if (!unlinkat(l->dir_fd, name, 0) || errno == ENOENT)
@@ -79,24 +95,22 @@ static int remove_expired(void *look, const char *name)
 	return -EIO;
 }
 
-/* Returns the exit code. The cluster's own origin counts before its upload. */
-static int count_rivals(const struct fsd_upkeep *u, struct fsd_catalog *place,
-			const struct fsd_catalog *local)
+/* The cluster's own origin counts before its upload. */
+static void count_rivals(const struct fsd_upkeep *u, struct fsd_catalog *place,
+			 const struct fsd_catalog *local, struct fsd_findings *found)
 {
 	const struct fsd_stamp *origin = fsd_catalog_stamp(local, u->cluster, FSD_STAMP_ORIGIN);
 	const struct fsd_line *own = NULL;
 	struct fsd_lines lines;
-	int code = 0;
 
 	if (origin && place != local && fsd_catalog_add_stamp(place, origin))
-		return 0;
+		return;
 	fsd_catalog_sort(place);
 	if (!fsd_lines_find(place, fsd_time_now_ms(), &lines))
 		own = fsd_lines_get(&lines, u->cluster);
-	if (own)
-		code = HAS_COUNTED | (int)MIN(fsd_line_rivals(&lines, own), RIVALS_MAX);
+	found->has_counted = own;
+	found->rivals = own ? (unsigned)fsd_line_rivals(&lines, own) : 0;
 	free(lines.all);
-	return code;
 }
 
 static uint64_t last_entry(const struct fsd_catalog *c, uint32_t cluster)
@@ -147,54 +161,186 @@ static bool find_reset(const struct look *l, const struct fsd_catalog *place,
 	return true;
 }
 
-/* Only the listing of the place decides, so the base that stays is really there. */
-static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon)
+/* Lists the directory first, so that a file which is uploaded meanwhile is in at least one listing. A directory that was
+ * removed counts as empty. */
+static int list(struct look *l)
 {
-	struct fsd_catalog local = {0}, uploaded = {0}, *place = u->list ? &uploaded : &local;
-	struct look l = {.u = u, .why = "the listing failed"};
-	int code = 0, rv;
+	int rv = l->dir_fd == -ENOENT ? 0
+		 : l->dir_fd < 0      ? l->dir_fd
+				      : fsd_catalog_add_directory(&l->local, l->dir_fd);
+
+	fsd_catalog_sort(&l->local);
+	if (!rv && l->u->list)
+		rv = fsd_remote_list(l->u->list, &l->uploaded);
+	fsd_catalog_sort(&l->uploaded);
+	return rv;
+}
+
+/* Without a listing of the store, the directory shows only whether a file was lost before its upload. */
+static bool spool_restores(const struct look *l)
+{
+	const uint32_t cluster = l->u->cluster;
+	const struct fsd_archived *base = fsd_catalog_base(&l->local, cluster, UINT64_MAX);
+	const uint64_t position = fsd_catalog_upload_position(&l->local, cluster);
+
+	return base && fsd_stamp_gap_index(l->dir_fd, cluster) <= base->first &&
+	       fsd_catalog_reach(&l->local, cluster, position) >= l->written;
+}
+
+/* The files that wait for their upload count too. 1, 0 or -ENOMEM. */
+static int store_restores(const struct look *l)
+{
+	const struct fsd_catalog *const both[] = {&l->uploaded, &l->local};
+	struct fsd_catalog all = {0};
+	int rv = 0;
+
+	for (size_t k = 0; k < 2; k++)
+		for (size_t i = 0; !rv && i < both[k]->file_count; i++)
+			if (!both[k]->files[i].is_sent)
+				rv = fsd_archive_append(&all.files, &all.file_count,
+							&both[k]->files[i]);
+	fsd_catalog_sort(&all);
+	if (!rv)
+		rv = fsd_catalog_restores(&all, l->u->cluster, l->written);
+	fsd_catalog_clear(&all);
+	return rv;
+}
+
+static enum verdict judge(const struct look *l)
+{
+	const struct fsd_archived *base = fsd_catalog_base(&l->local, l->u->cluster, UINT64_MAX);
+	int rv;
+
+	if (!l->written)
+		return NO_VERDICT;
+	if (!l->u->is_uploaded)
+		return !fsd_catalog_restores(&l->local, l->u->cluster, l->written) ? DAMAGED
+		       : l->ledger.has_unread					   ? UNPROVEN
+										   : INTACT;
+	rv = l->u->list ? store_restores(l) : spool_restores(l);
+	if (rv <= 0)
+		return rv ? NO_VERDICT : DAMAGED;
+	return base && !base->is_sent ? UNPROVEN : INTACT;
+}
+
+/* A listing can miss a file that an upload or another archiver's expiry moves meanwhile, so a second one must confirm a loss. */
+static int audit(struct look *l, struct fsd_catalog *place, struct fsd_findings *found)
+{
+	int rv = list(l);
+
+	if (!rv && l->u->is_uploaded && judge(l) == DAMAGED) {
+		fsd_catalog_clear(&l->local);
+		fsd_catalog_clear(&l->uploaded);
+		rv = list(l);
+	}
+	if (!rv && (l->u->list || !l->u->is_uploaded))
+		rv = fsd_ledger_compare(&l->ledger, place, READ_MS);
+	if (rv)
+		return rv;
+	found->has_audited = true;
+	found->verdict = judge(l);
+	found->has_hole = l->ledger.has_hole;
+	found->has_unread = l->ledger.has_unread;
+	return 0;
+}
+
+/* Only the listing of the place decides an expiry, and only when its files have been read back. So the base that stays is really
+ * there, and intact. */
+static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon, uint64_t written)
+{
+	struct look l = {.u = u, .written = written, .why = "the listing failed"};
+	struct fsd_catalog *place = u->list ? &l.uploaded : &l.local;
+	struct fsd_findings *found = u->findings;
+	int rv;
 
 	closefrom(STDERR_FILENO + 1); /* the archive's lock, and the feed that holds the Raft log */
 	l.dir_fd = open(u->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	rv = fsd_catalog_add_directory(&local, l.dir_fd);
-	fsd_catalog_sort(&local);
-	if (!rv && u->list)
-		rv = fsd_remote_list(u->list, &uploaded);
+	if (l.dir_fd < 0)
+		l.dir_fd = -errno;
+	l.ledger = (struct fsd_ledger){.dir_fd = l.dir_fd,
+				       .cluster = u->cluster,
+				       .is_remote = u->is_uploaded};
+	rv = audit(&l, place, found);
 	if (!rv)
-		code = count_rivals(u, place, &local);
-	if (code && find_reset(&l, place, &local))
-		code |= IS_RESET;
-	else if (code && (u->delete || !u->is_uploaded))
+		count_rivals(u, place, &l.local, found);
+	found->is_reset = found->has_counted && find_reset(&l, place, &l.local);
+	if (found->has_counted && !found->is_reset && !found->has_unread &&
+	    (u->delete || !u->is_uploaded))
 		rv = fsd_expire(place, u->cluster, horizon, remove_expired, &l);
+	fsd_ledger_close(&l.ledger);
 	if (rv && !u->has_failed)
 		fsd_log('W', "cannot %s; trying again error=\"%s\"",
-			u->keep_ms ? "delete the expired files" : "look for other lines of history",
+			found->has_counted ? "delete the expired files"
+					   : "check the archive's files",
 			l.why);
-	_exit(rv ? code | HAS_FAILED : code);
+	_exit(rv ? EXIT_FAILURE : EXIT_SUCCESS);
 }
 
 /* ---- the parent --------------------------------------------------------------------------------- */
 
-static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
+static void take_verdict(struct fsd_upkeep *u, const struct fsd_findings *found)
 {
-	const unsigned code = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
-	const uint64_t excess_ms = MAX(now - u->begun_ms, QUICK_MS) - QUICK_MS;
-
-	if (code & HAS_COUNTED) {
-		if ((code & RIVALS_MAX) > u->rivals)
-			fsd_log('W', FSD_RIVALS_TEXT " own_line=%08" PRIx32, u->cluster);
-		if ((code & IS_RESET) && !u->is_reset)
-			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
-		u->rivals = code & RIVALS_MAX;
-		u->is_reset = code & IS_RESET;
-	}
-	u->has_failed = code & HAS_FAILED;
-	u->child = 0;
-	if (u->due_ms)
-		u->due_ms = now + u->every_ms + MIN(excess_ms * PAUSE_FACTOR, PAUSE_MAX_MS);
+	if (found->verdict == NO_VERDICT)
+		return;
+	if (found->verdict == DAMAGED && !u->is_damaged)
+		fsd_log('W', FSD_DAMAGED_TEXT "; a new base backup follows");
+	if (found->verdict == INTACT && u->is_damaged)
+		fsd_log('I', "the last commits can be restored again");
+	if (found->verdict != UNPROVEN)
+		u->is_damaged = found->verdict == DAMAGED;
+	u->failed_base_ms = found->verdict == DAMAGED ? u->looked_base_ms : 0;
+	u->has_hole = found->has_hole;
 }
 
-void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, bool may_list)
+static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
+{
+	const struct fsd_findings *found = u->findings;
+	const uint64_t excess_ms = MAX(now - u->begun_ms, QUICK_MS) - QUICK_MS;
+	const uint64_t pause_ms =
+		MIN(excess_ms * PAUSE_FACTOR, u->list ? PAUSE_MAX_MS : LOCAL_PAUSE_MAX_MS);
+
+	if (WIFEXITED(status))
+		take_verdict(u, found);
+	if (WIFEXITED(status) && found->has_counted) {
+		if (found->rivals > u->rivals)
+			fsd_log('W', FSD_RIVALS_TEXT " own_line=%08" PRIx32, u->cluster);
+		if (found->is_reset && !u->is_reset)
+			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
+		u->rivals = found->rivals;
+		u->is_reset = found->is_reset;
+	}
+	u->is_unchecked = u->was_blind && !found->has_audited;
+	u->was_blind = !found->has_audited;
+	u->has_failed = status;
+	u->child = 0;
+	if (u->due_ms)
+		u->due_ms = now + u->every_ms + pause_ms;
+}
+
+/* After a failure, the next period tries again. */
+static void start_child(struct fsd_upkeep *u, uint64_t horizon, uint64_t written)
+{
+	void *shared = u->findings ? u->findings
+				   : mmap(NULL, sizeof(*u->findings), PROT_READ | PROT_WRITE,
+					  MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+
+	if (shared == MAP_FAILED)
+		return;
+	u->findings = shared;
+	*u->findings = (struct fsd_findings){0};
+	u->looked_base_ms = u->base_ms;
+	u->child = fsd_remote_fork();
+	if (!u->child)
+		look(u, horizon, written);
+}
+
+bool fsd_upkeep_needs_base(const struct fsd_upkeep *u, const struct fsd_archived *base)
+{
+	return u->is_damaged && u->failed_base_ms == base->at_ms;
+}
+
+void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint64_t written,
+		     bool may_list)
 {
 	uint64_t now, horizon;
 	int status;
@@ -207,8 +353,10 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, bool
 	now = rlog_clock_ms();
 	fsd_ages_advance(&u->ages, now - u->aged_ms);
 	u->aged_ms = now;
-	if (fsd_ages_add(&u->ages, base->last))
+	fsd_ages_add(&u->ages, base->last);
+	if (u->base_ms != base->at_ms)
 		u->due_ms = 0;
+	u->base_ms = base->at_ms;
 	horizon = u->keep_ms ? fsd_ages_horizon(&u->ages, u->keep_ms) : 0;
 	if (now >= u->save_ms)
 		save_ages(u);
@@ -218,9 +366,7 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, bool
 		return;
 	u->begun_ms = now;
 	u->due_ms = now + u->every_ms;
-	u->child = fsd_remote_fork();
-	if (!u->child)
-		look(u, horizon);
+	start_child(u, horizon, written);
 }
 
 void fsd_upkeep_stop(struct fsd_upkeep *u)

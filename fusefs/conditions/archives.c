@@ -21,6 +21,26 @@ static void add_stopped(struct fsd_inquiry *q, const json_t *archive, const char
 	json_object_set_new(entry, "remedy", fsd_bytes_json(remedy));
 }
 
+void fsd_find_archive_damaged(struct fsd_inquiry *q)
+{
+	FSD_EACH(archive, fsd_at(q->status, "archives"))
+		if (fsd_flag_at(archive, "running") && fsd_flag_at(archive, "damaged"))
+			fsd_found(q, NULL, "the archive %s is damaged: %s",
+				  fsd_text_at(archive, "directory"),
+				  fsd_text_at(archive, "problem"));
+}
+
+void fsd_find_archive_lost_history(struct fsd_inquiry *q)
+{
+	FSD_EACH(archive, fsd_at(q->status, "archives"))
+		if (fsd_flag_at(archive, "running") && fsd_flag_at(archive, "lost_history") &&
+		    !fsd_flag_at(archive, "damaged"))
+			fsd_found(q, NULL,
+				  "the archive %s has lost files, so some earlier moments cannot "
+				  "be restored",
+				  fsd_text_at(archive, "directory"));
+}
+
 void fsd_find_archiver_stopped(struct fsd_inquiry *q)
 {
 	FSD_EACH(archive, fsd_at(q->status, "archives"))
@@ -31,7 +51,8 @@ void fsd_find_archiver_stopped(struct fsd_inquiry *q)
 void fsd_find_archiver_failing(struct fsd_inquiry *q)
 {
 	FSD_EACH(archive, fsd_at(q->status, "archives"))
-		if (fsd_flag_at(archive, "running") && fsd_text_at(archive, "problem")[0])
+		if (fsd_flag_at(archive, "running") && fsd_text_at(archive, "problem")[0] &&
+		    !fsd_flag_at(archive, "damaged"))
 			fsd_found(q, NULL, "the archiver of %s is failing: %s",
 				  fsd_text_at(archive, "directory"),
 				  fsd_text_at(archive, "problem"));

@@ -20,6 +20,8 @@ void fsd_find_run_missing(struct fsd_inquiry *q);
 void fsd_find_no_standby(struct fsd_inquiry *q);
 
 /* archives.c */
+void fsd_find_archive_damaged(struct fsd_inquiry *q);
+void fsd_find_archive_lost_history(struct fsd_inquiry *q);
 void fsd_find_archiver_stopped(struct fsd_inquiry *q);
 void fsd_find_archiver_failing(struct fsd_inquiry *q);
 void fsd_find_archive_behind(struct fsd_inquiry *q);

@@ -276,6 +276,24 @@ const struct fsd_condition fsd_conditions[] = {
 	 .remedy = "make them equal"},
 
 	/* Archives. */
+	{.name = "archive-damaged",
+	 .find = fsd_find_archive_damaged,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_CRITICAL,
+	 .is_private = true,
+	 .summary = "an archive has lost files, and cannot restore the last commits",
+	 .remedy =
+		 "the archiver writes a new base backup; if this lasts, free some space, or check its upload and list commands",
+	 .command = "journalctl -n 50 -u dqlitefs-archive@{instance}"},
+	{.name = "archive-lost-history",
+	 .find = fsd_find_archive_lost_history,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_WARNING,
+	 .is_private = true,
+	 .summary = "an archive has lost files, and cannot restore some earlier moments",
+	 .remedy =
+		 "find out what removed them; copy them back, or delete the base backups before them to end this warning",
+	 .command = "journalctl -n 50 -u dqlitefs-archive@{instance}"},
 	{.name = "archiver-stopped",
 	 .find = fsd_find_archiver_stopped,
 	 .scope = FSD_OF_NODE,
