@@ -90,6 +90,7 @@ struct fsd_restore_options {
 	struct fsd_restore_request request; /* `from.dir` is also the FILE of a backup */
 	const char *target; /* a mount point or a directory; NULL with --check and --spans */
 	enum fsd_restore_mode mode;
+	bool is_exact; /* with FSD_RESTORE_FORCE: also remove what the source lacks */
 	bool if_exists, wants_progress;
 };
 

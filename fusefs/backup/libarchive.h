@@ -7,6 +7,7 @@
 #include "node/dl.h"
 
 #define FSD_LIBARCHIVE_FUNCTIONS(X)              \
+	X(archive_entry_acl_types)               \
 	X(archive_entry_copy_gname)              \
 	X(archive_entry_copy_hardlink)           \
 	X(archive_entry_copy_pathname)           \
@@ -20,6 +21,7 @@
 	X(archive_entry_set_mtime)               \
 	X(archive_entry_set_size)                \
 	X(archive_entry_set_uid)                 \
+	X(archive_entry_sparse_add_entry)        \
 	X(archive_entry_stat)                    \
 	X(archive_entry_symlink)                 \
 	X(archive_entry_xattr_add_entry)         \

@@ -2,7 +2,8 @@
  *
  * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
  * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
- * stores the entries, each database as one transaction, and small new files in batches (batch.h).
+ * stores the entries, each database as one transaction, and small new files in batches (batch.h). It skips those that the mount
+ * has already (fingerprint.h). With --exact, what the source lacks is removed last (surplus.h).
  */
 #include <assert.h>
 #include <fcntl.h>
@@ -15,10 +16,13 @@
 #include "backup/archive.h"
 #include "backup/batch.h"
 #include "backup/destination.h"
+#include "backup/fingerprint.h"
 #include "backup/hard_links.h"
 #include "backup/point_in_time.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
+#include "backup/staleness.h"
+#include "backup/surplus.h"
 #include "backup/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -46,21 +50,22 @@
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
 #define MARKER_US 200000
 #define QUESTION_BYTES 30000 /* the daemon takes no request above 32 KiB */
-#define NO_MOUNT_ADVICE                                                                     \
-	"a backup goes into a mount, so check the path, or run 'dqlitefs mount' first; to " \
-	"look at its files, run 'mkdir -p DIR' and 'tar -xf FILE -C DIR'"
+#define TOP_INODE 1	     /* a bind mount of a subdirectory has another */
 
 /* What the first pass keeps of an entry. */
 struct member {
 	char *path;
 	char *first_name; /* of a hard link, which is otherwise described as that member; or NULL */
 	uint64_t bytes;
+	uint64_t stored_bytes; /* without the holes */
 	struct timespec mtime;
-	uint32_t position; /* in the source */
+	struct fsd_fingerprint fingerprint; /* with --force */
+	uint32_t position;		    /* in the source */
 	uint16_t type;
-	bool has_header : 1, is_database : 1, lacks_target : 1;
+	bool has_header : 1, is_database : 1, lacks_target : 1, has_access_list : 1;
 	bool is_torn : 1;   /* it begins like a database, but its size does not fit its header */
 	bool is_new : 1;    /* the mount has nothing at its path */
+	bool is_equal : 1;  /* the mount has it already */
 	bool is_done : 1;   /* by the interrupted restore */
 	bool is_paired : 1; /* it begins like a database, and has side files */
 	bool is_side : 1;   /* of such a member */
@@ -72,10 +77,11 @@ struct restore {
 	char node[FSD_SHOWN_SIZE];
 	struct fsd_owners owners; /* of that node */
 	int mount_fd;
-	bool force;
+	bool force, is_exact;
 	bool is_early; /* the application has not been stopped yet, so an open database is no obstacle */
-	const char *only; /* or NULL */
-	int marker_fd;	  /* with --if-empty; else -1 */
+	const char *only;      /* or NULL */
+	const char *directory; /* the destination, if that is no mount */
+	int marker_fd;	       /* with --if-empty; else -1 */
 	bool defers;	  /* with that option: the node may not write, and has not got the marker */
 	bool resumes;	  /* an interrupted restore with that option */
 	bool has_stopped; /* the application, with that option */
@@ -90,11 +96,16 @@ struct restore {
 	size_t count, room;
 	json_t *firsts; /* of a tree: hard_links.h */
 	struct fsd_batch *batch;
-	int pairs_fd; /* with --check: a temporary directory for databases with side files */
+	bool is_rescue_copy; /* set by a restore into a directory */
+	int pairs_fd;	     /* with --check: a temporary directory for databases with side files */
+	int data_fd; /* the data directory, while members are compared with the mount; else -1 */
+	json_t *unsettled; /* meanwhile: the paths that the daemon lists as databases, as damaged or as behind */
+	struct fsd_surplus surplus;
 	size_t asked_end, admitted_end; /* of the members in the last question to the daemon */
 
 	unsigned present, obstacles, busy_looks;
-	uint64_t new_bytes, replaced_bytes;
+	uint64_t source_bytes;		    /* for the progress */
+	uint64_t new_bytes, replaced_bytes; /* on the disk */
 	unsigned databases, files, unsound, local_files;
 };
 
@@ -140,12 +151,39 @@ static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit
 {
 	if (r->tar)
 		return fsd_tar_walk(r->tar, doing, visit, r);
-	if (r->new_bytes) /* the first pass reads too little to show */
-		fsd_progress_begin(r->progress, doing, r->new_bytes, NULL);
+	if (r->source_bytes) /* the first pass reads too little to show */
+		fsd_progress_begin(r->progress, doing, r->source_bytes, NULL);
 	return fsd_walk(&(struct fsd_walk){visit, .ctx = r, .root = r->source}, r->source_fd);
 }
 
 /* ---- the first pass ------------------------------------------------------------------------------ */
+
+/* Sets what only the content shows. `bytes` has the first `got` bytes of the entry. 0 or -errno. */
+static int read_content(const struct restore *r, struct member *m, struct fsd_entry *e,
+			const void *bytes, ssize_t got)
+{
+	struct fsd_entry local = *e;
+	EVP_MD_CTX *digest;
+
+	if (m->has_header) {
+		m->stored_bytes = m->bytes;
+		return 0;
+	}
+	if (!r->tar && !r->force) {
+		m->stored_bytes = m->bytes ? fsd_holes_stored_bytes(&e->st) : 0;
+		return 0;
+	}
+	fsd_owners_to_local(&r->owners, &local.st);
+	digest = r->force ? fsd_fingerprint_begin(&local) : NULL;
+	for (uint64_t at = 0; got > 0; got = e->read(e, &bytes)) {
+		m->stored_bytes += fsd_holes_data_bytes(bytes, (size_t)got, at);
+		at += (uint64_t)got;
+		if (digest)
+			EVP_DigestUpdate(digest, bytes, (size_t)got);
+	}
+	m->fingerprint = fsd_fingerprint_end(digest);
+	return (int)got;
+}
 
 /* Only the list at the end of a tar file tells whether it is a backup. So the entries are collected first, and judged then. */
 static int note_member(void *restore, struct fsd_entry *e)
@@ -186,10 +224,11 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.is_torn = fsd_bytes_are_database(bytes, got) &&
 			   !wrep_is_whole_database(bytes, (size_t)got, (uint64_t)e->st.st_size),
 		.begins_with_zero = got > 0 && bytes && !*(const uint8_t *)bytes,
+		.has_access_list = r->tar && fsd_tar_has_access_list(r->tar),
 		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
 	};
 	r->count++;
-	return 0;
+	return read_content(r, &more[r->count - 1], e, bytes, got);
 }
 
 /* Takes the backup's time and its true names from its list. 0 or -errno. */
@@ -277,6 +316,17 @@ static void resolve_hard_link(const struct restore *r, struct member *m)
 	m->first_name = link.first_name;
 }
 
+/* Has the member nothing to do with SQLite? */
+static bool is_plain(const struct member *m)
+{
+	return !m->has_header && !m->is_side;
+}
+
+static bool holds_bound_directories(const struct restore *r, const struct member *m)
+{
+	return !strcmp(m->path, fsd_layout_folder(r->mount.mountpoint));
+}
+
 /* Is the member restored as a hard link? With --only it is alone, and gets the content of its first name. */
 static bool is_linked(const struct restore *r, const struct member *m)
 {
@@ -302,6 +352,8 @@ static const char *contradiction(const struct restore *r, const struct member *m
 	if (!S_ISREG(m->type) && !S_ISDIR(m->type) && !S_ISLNK(m->type))
 		return m->first_name ? "it is a hard link to no earlier file of the backup"
 				     : "it is a device or a pipe, which no backup has";
+	if (m->has_access_list)
+		return "it has an access control list, which a restore would drop: unpack it with 'tar --acls -xf'";
 	if (m->lacks_target)
 		return "it is a symbolic link without a target";
 	if (m > r->members && !by_path(m, m - 1))
@@ -444,13 +496,60 @@ static void query_replaced(const struct restore *r)
 	}
 }
 
+/* Opening a directory of a mount costs more than the lookup of a name, so the members of one directory share that. */
+struct cursor {
+	struct fsd_sink place; /* `dir_fd` may be -errno */
+	const char *path;      /* of the last member; NULL at first */
+};
+
+/* Like look_up(). Afterwards, c->place is the member's. */
+static int look_up_next(const struct restore *r, struct cursor *c, const struct member *m,
+			struct stat *st)
+{
+	const char *name = basename(m->path);
+	const size_t len = (size_t)(name - m->path);
+
+	if (c->path && c->place.dir_fd >= 0 && basename(c->path) == c->path + len &&
+	    !strncmp(c->path, m->path, len) && name[0] && strlen(name) <= NAME_MAX) {
+		snprintf(c->place.name, sizeof(c->place.name), "%s", name);
+	} else {
+		if (c->place.dir_fd >= 0)
+			close(c->place.dir_fd);
+		fsd_sink_find(&c->place, r->mount_fd, m->path, false);
+	}
+	c->path = m->path;
+	if (c->place.dir_fd < 0)
+		return c->place.dir_fd;
+	return fstatat(c->place.dir_fd, c->place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+}
+
+/* A database is always written, because its -wal can hold newer pages. So is a file with further names, which the source may lack. */
+static bool is_equal(const struct restore *r, const struct member *m, const struct fsd_sink *place,
+		     const struct stat *st)
+{
+	const struct fsd_entry e = {.path = m->path,
+				    .st = *st,
+				    .dir_fd = place->dir_fd,
+				    .name = place->name,
+				    .fd = -1};
+
+	if (r->data_fd < 0 || !is_plain(m) || m->first_name || (st->st_mode & S_IFMT) != m->type ||
+	    json_object_get(r->unsettled, m->path) || (!S_ISDIR(m->type) && st->st_nlink != 1) ||
+	    (S_ISREG(m->type) && (uint64_t)st->st_size != m->bytes))
+		return false;
+	return fsd_fingerprint_matches(&m->fingerprint, e, r->data_fd);
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
-static const char *obstacle(struct restore *r, struct member *m)
+static const char *obstacle(struct restore *r, struct cursor *c, struct member *m)
 {
 	struct stat st = {0}, source;
-	const int rv = is_in_new_directory(r, m) ? -ENOENT : look_up(r, m, &st);
+	int rv = is_in_new_directory(r, m) ? -ENOENT : look_up_next(r, c, m, &st);
 
+	if (r->is_exact && (rv == -ENOTDIR || (!rv && S_ISDIR(st.st_mode) != S_ISDIR(m->type))))
+		rv = -ENOENT; /* that is surplus, and is removed first */
 	m->is_new = rv == -ENOENT;
+	m->is_equal = !rv && is_equal(r, m, &c->place, &st);
 	if (m->is_new && fsd_path_within(r->mount.mountpoint, FSD_COMMON_MOUNTS) &&
 	    !find_member(r, fsd_layout_folder(r->mount.mountpoint)))
 		return "the backup is of a cluster that began with one directory: set up that one first, and add the others with --directory";
@@ -458,8 +557,12 @@ static const char *obstacle(struct restore *r, struct member *m)
 		return "the backup is of a cluster that began with several directories: undo this setup, and give all of them to one setup command";
 	if (rv && rv != -ENOENT)
 		return fsd_sink_why_not(rv, m->is_database);
+	/* The restore would give it to root, and the binds would then trust what that user has put into it. */
+	if (!rv && st.st_uid && holds_bound_directories(r, m))
+		return "that folder must belong to root, but another user controls it: check its content, and give it to root";
 	note_sides(r, m);
-	r->new_bytes += is_linked(r, m) ? 0 : m->bytes;
+	r->source_bytes += is_linked(r, m) ? 0 : m->bytes;
+	r->new_bytes += is_linked(r, m) ? 0 : m->stored_bytes;
 	if (rv)
 		return refusal(r, m);
 	if (S_ISDIR(m->type))
@@ -469,7 +572,7 @@ static const char *obstacle(struct restore *r, struct member *m)
 	if (!fstat(r->source_fd, &source) && source.st_dev == st.st_dev &&
 	    source.st_ino == st.st_ino)
 		return "that file is the backup itself: copy it out of the mount first";
-	r->replaced_bytes += (uint64_t)st.st_size / (st.st_nlink ? st.st_nlink : 1);
+	r->replaced_bytes += fsd_holes_stored_bytes(&st) / (st.st_nlink ? st.st_nlink : 1);
 	m->is_done = r->resumes;
 	if (r->resumes && ((st.st_mode & S_IFMT) != m->type ||
 			   (S_ISREG(m->type) && (uint64_t)st.st_size != m->bytes)))
@@ -533,22 +636,26 @@ static int select_members(struct restore *r)
 
 static void find_obstacles(struct restore *r, bool has_mount)
 {
+	struct cursor c = {.place.dir_fd = -1};
+
 	for (size_t i = 0; i < r->count; i++) {
 		const char *why = contradiction(r, &r->members[i]);
 
 		if (!has_mount)
-			r->new_bytes += r->members[i].bytes;
+			r->source_bytes += r->members[i].bytes;
 		else if (!why)
-			why = obstacle(r, &r->members[i]);
+			why = obstacle(r, &c, &r->members[i]);
 		if (why && r->obstacles++ < SHOWN)
 			fsd_complain("cannot restore %s: %s", r->members[i].path, why);
 	}
+	if (c.place.dir_fd >= 0)
+		close(c.place.dir_fd);
 }
 
 static int judge(struct restore *r)
 {
 	r->asked_end = r->admitted_end = 0;
-	r->new_bytes = r->replaced_bytes = 0;
+	r->source_bytes = r->new_bytes = r->replaced_bytes = 0;
 	fsd_client_node(r->mount.source, r->node);
 	find_obstacles(r, true);
 	check_room(r);
@@ -560,6 +667,143 @@ static int judge(struct restore *r)
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
 	return r->present || r->obstacles ? -ECANCELED : 0;
+}
+
+/* ---- what the mount has besides, or already ------------------------------------------------------ */
+
+/* A backup lacks the member of a directory that appeared while it was taken. */
+static bool has_member_below(const struct restore *r, const char *path)
+{
+	char prefix[PATH_MAX + 1];
+	const size_t len = (size_t)snprintf(prefix, sizeof(prefix), "%s/", path);
+	size_t low = 0, high = r->count;
+
+	while (low < high) {
+		const size_t middle = low + (high - low) / 2;
+		const int order = strncmp(r->members[middle].path, prefix, len);
+
+		if (!order)
+			return true;
+		if (order < 0)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return false;
+}
+
+static enum fsd_in_source in_source(const void *restore, const char *path)
+{
+	const struct member *m = find_member(restore, path);
+
+	if (m)
+		return S_ISDIR(m->type) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_HAS_FILE;
+	return has_member_below(restore, path) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_LACKS;
+}
+
+/* Could the source be a backup of named databases? That lacks the mount point's owner, as do all backups before 0.5.0. */
+static bool may_be_partial(const struct restore *r)
+{
+	if (!r->tar || fsd_saved_top_of_list(fsd_tar_list(r->tar)).is_known)
+		return false;
+	for (size_t i = 0; i < r->count; i++)
+		if (S_ISLNK(r->members[i].type) ||
+		    (r->members[i].bytes && !r->members[i].has_header))
+			return false;
+	return true;
+}
+
+/* Elsewhere, the daemon knows the files by other paths. */
+static bool is_at_top(const struct restore *r)
+{
+	struct stat st;
+
+	return !fstat(r->mount_fd, &st) && st.st_ino == TOP_INODE;
+}
+
+/* --exact needs a source that has everything. True after a line. */
+static bool refuses_exact(const struct restore *r)
+{
+	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
+	const char *why = NULL;
+
+	if (may_be_partial(r))
+		why = "the backup may have only the databases that were named";
+	if (fsd_client_flag(list, FSD_TAR_INCOMPLETE) ||
+	    fsd_client_flag(list, FSD_TAR_HALF_RESTORED))
+		why = "the backup may lack files";
+	if (!is_at_top(r))
+		why = "the destination is only a folder of the mount";
+	if (why)
+		fsd_complain(
+			"nothing was changed: --exact removes nothing here, because %s; --force restores without removing",
+			why);
+	return why;
+}
+
+/* Sets r->unsettled. False if the daemon does not answer. */
+static bool ask_unsettled(struct restore *r)
+{
+	json_auto_t *status =
+		fsd_client_ask(r->mount.source, json_pack("{s:s}", "command", "status"));
+	bool is_complete = json_is_array(json_object_get(status, "databases"));
+
+	r->unsettled = json_object();
+	FSD_EACH(item, json_object_get(status, "databases")) {
+		AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
+
+		is_complete &=
+			name && !json_object_set_new_nocheck(r->unsettled, name, json_true());
+	}
+	return is_complete;
+}
+
+/* Like judge(), once the application has stopped. Also finds the equal members and the surplus. Both need the application's last
+ * commits, which it may have made on another node. */
+static int judge_finally(struct restore *r)
+{
+	const bool is_current =
+		r->force && is_at_top(r) && !fsd_staleness_ask(r->mount.source).is_stale;
+	AUTO_CLOSE const int data_fd =
+		is_current && ask_unsettled(r) ? open(r->mount.source, O_PATH | O_CLOEXEC) : -1;
+	int rv;
+
+	r->data_fd = data_fd;
+	rv = judge(r);
+	r->data_fd = -1;
+	json_decref(TAKE_POINTER(r->unsettled));
+	/* Without --exact the surplus is only named, so an error in its search stops nothing. */
+	if (!rv && !r->is_exact && !r->only && !may_be_partial(r) && is_at_top(r))
+		fsd_surplus_find(&r->surplus, false);
+	if (rv || !r->is_exact)
+		return rv;
+	if (!is_current)
+		fsd_complain(
+			"this node lags, or does not reach a majority: repeat the command on the leader");
+	rv = is_current ? fsd_surplus_find(&r->surplus, true) : -EAGAIN;
+	if (rv)
+		fsd_complain("nothing was changed");
+	return rv;
+}
+
+/* After the members are stored. A source with a damaged database may be worth less than the surplus. 0, or -errno after a line. */
+static int remove_surplus(struct restore *r)
+{
+	if (!r->is_exact || !r->unsound)
+		return r->is_exact ? fsd_surplus_remove(&r->surplus) : 0;
+	fsd_complain(
+		"the source has a damaged database, so the files that it lacks were not removed");
+	return 0;
+}
+
+/* Follows the summary. Returns the exit code. */
+static int print_surplus(struct restore *r)
+{
+	if (r->is_exact)
+		fsd_surplus_print_removed(&r->surplus);
+	else
+		fsd_surplus_print_remaining(&r->surplus);
+	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
 /* ---- drafts -------------------------------------------------------------------------------------- */
@@ -604,11 +848,15 @@ static int begin_draft(const struct restore *r, const char *path, const struct f
 		return 0;
 	if (mkdirat(r->mount_fd, draft->name, 0700))
 		return -errno;
-	const int fd = openat(r->mount_fd, draft->name, FSD_OPEN_DIRECTORY);
+	AUTO_CLOSE int fd = openat(r->mount_fd, draft->name, FSD_OPEN_DIRECTORY);
+	struct stat st;
 
-	if (fd < 0)
+	if (fd < 0 || fstat(fd, &st))
 		return -errno;
-	draft->dir_fd = fd;
+	/* The mount point's owner may have put another directory in its place. */
+	if (st.st_uid != geteuid() || (st.st_mode & 077))
+		return -EEXIST;
+	draft->dir_fd = TAKE_FD(fd);
 	return 0;
 }
 
@@ -658,8 +906,9 @@ static int remove_draft(void *restore, const char *name)
 	return 0;
 }
 
-/* A file with one name is overwritten in place, so that the mount protects a database, and open files continue. */
-static bool needs_draft(const struct restore *r, const struct member *m)
+/* A file with one name is overwritten in place, so that the mount protects a database, and open files continue.
+ * Another user's regular file is not, because that user may be among those who have it open. */
+static bool needs_draft(const struct restore *r, const struct member *m, const struct fsd_entry *e)
 {
 	struct stat st;
 
@@ -668,7 +917,8 @@ static bool needs_draft(const struct restore *r, const struct member *m)
 	if (!r->force || look_up(r, m, &st))
 		return m->bytes > 0 &&
 		       !(m->is_side && m->begins_with_zero); /* only its name tells what that is */
-	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1;
+	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1 ||
+	       (is_plain(m) && fsd_sink_is_foreign(&st, &e->st));
 }
 
 static int store_via_draft(const struct restore *r, const struct member *m,
@@ -924,8 +1174,11 @@ static int open_for_mount(const struct restore *r, struct fsd_entry *e)
 static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
 	bool is_database = m->is_database;
-	const bool uses_draft = needs_draft(r, m);
-	struct fsd_sink to = {.overwrites = r->force, .progress = r->tar ? NULL : r->progress};
+	const bool uses_draft = needs_draft(r, m, e);
+	struct fsd_sink to = {.overwrites = r->force,
+			      .checks_owner = S_ISDIR(m->type) ? holds_bound_directories(r, m)
+							       : is_plain(m),
+			      .progress = r->tar ? NULL : r->progress};
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
 	int rv;
 
@@ -1020,6 +1273,11 @@ static int store_member(void *restore, struct fsd_entry *e)
 
 	if (!m)
 		return 0;
+	if (m->is_equal) {
+		r->files += !S_ISDIR(m->type);
+		r->progress->passed += r->tar ? 0 : m->bytes;
+		return 0;
+	}
 	is_batched = m->is_new && !m->has_header && !m->first_name && fsd_batch_takes(r->batch, e);
 	rv = open_for_mount(r, e);
 	if (!rv && is_batched)
@@ -1045,6 +1303,14 @@ static int store_members(struct restore *r)
 	return rv;
 }
 
+static bool has_time(const struct fsd_sink *place, struct timespec mtime)
+{
+	struct stat st;
+
+	return !fstatat(place->dir_fd, place->name, &st, AT_SYMLINK_NOFOLLOW) &&
+	       !memcmp(&st.st_mtim, &mtime, sizeof(mtime));
+}
+
 /* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
  * directory is not as it was, and keeps its time. 0, or -errno after a line. */
 static int set_times(const struct restore *r)
@@ -1055,7 +1321,10 @@ static int set_times(const struct restore *r)
 		struct fsd_sink to;
 		AUTO_CLOSE const int dir_fd =
 			is_due ? fsd_sink_find(&to, r->mount_fd, m->path, false) : -1;
-		const int rv = dir_fd < 0 ? dir_fd : fsd_sink_time(&to, m->mtime);
+		const int rv = dir_fd < 0 ? dir_fd
+			       : m->is_equal && has_time(&to, m->mtime)
+				       ? 0
+				       : fsd_sink_time(&to, m->mtime);
 
 		if (is_due && rv && !fsd_has_vanished(-rv)) {
 			fsd_complain("cannot set the time of %s: %s", m->path,
@@ -1212,8 +1481,8 @@ static bool warn_of_other_database(const struct restore *r)
 		if (fsd_unescape(name) || find_member(r, name))
 			continue;
 		fsd_complain(
-			"warning: %s may belong to another application: it lacks the mount's database %s, which stays as it is",
-			r->source, name);
+			"warning: %s may belong to another application: it lacks the mount's database %s, which %s",
+			r->source, name, r->is_exact ? "--exact removes" : "stays as it is");
 		return true;
 	}
 	return false;
@@ -1289,10 +1558,11 @@ static int store_source(struct restore *r)
 
 	fsd_each_name(r->mount_fd, remove_draft, r);
 	query_replaced(r);
-	if (set_top(r) || store_members(r) || set_times(r) || record_origin(r)) {
+	if (set_top(r) || fsd_surplus_remove_obstacles(&r->surplus) || store_members(r) ||
+	    remove_surplus(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
-			is_marked ? "" : " with --force");
+			is_marked || r->is_exact ? "" : " with --force");
 		return FSD_EXIT_FAILED;
 	}
 	fsd_progress_clear(r->progress);
@@ -1307,7 +1577,7 @@ static int store_source(struct restore *r)
 		return FSD_EXIT_FAILED;
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
-	       r->unsound;
+	       print_surplus(r) || r->unsound;
 }
 
 /* The application starts after this command, so the data must not be half of another restore. */
@@ -1337,7 +1607,7 @@ static int restore_source(struct restore *r)
 	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
 	enum fsd_access_outcome outcome = FSD_ACCESS_UNCHANGED;
 
-	if (refuses_flaws(r))
+	if (refuses_flaws(r) || (r->is_exact && refuses_exact(r)))
 		return FSD_EXIT_FAILED;
 	if (r->marker_fd >= 0 || r->defers)
 		return restore_marked(r);
@@ -1348,8 +1618,9 @@ static int restore_source(struct restore *r)
 	fsd_progress_clear(r->progress);
 	if (fsd_access_begin(&access))
 		return FSD_EXIT_FAILED;
-	if (!judge(r))
+	if (!judge_finally(r))
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
+	fsd_surplus_clear(&r->surplus);
 	if (outcome == FSD_ACCESS_DONE && !r->only && fsd_restore_abandon_marked(r->mount_fd))
 		outcome = FSD_ACCESS_FAILED;
 	return fsd_access_end(&access, outcome) || outcome != FSD_ACCESS_DONE ? FSD_EXIT_FAILED : 0;
@@ -1461,29 +1732,94 @@ static bool remembers_node(const char *dir)
 	return fd >= 0 && !fsd_beneath_read_note(fd, note, sizeof(note)) && note[0];
 }
 
-static int restore_into_directory(const struct fsd_restore_options *a)
+/* Stores a member of a backup in the private directory r->mount_fd. */
+static int unpack_member(void *restore, struct fsd_entry *e)
+{
+	struct restore *r = restore;
+	const struct member *m = member_from(r, e);
+	struct fsd_sink to = {0}, first;
+	int rv;
+
+	if (!m)
+		return 0;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
+	AUTO_CLOSE const int first_fd =
+		is_linked(r, m) ? fsd_sink_find(&first, r->mount_fd, m->first_name, false) : -1;
+
+	if (dir_fd < 0)
+		rv = dir_fd;
+	else if (is_linked(r, m))
+		rv = first_fd < 0 ? first_fd : fsd_hard_link_store(&to, &first);
+	else if (!(rv = fsd_sink_store(&to, e)))
+		fsd_sink_xattrs(&to, e);
+	if (rv < 0) {
+		fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
+		return FSD_WALK_STOP;
+	}
+	if (!S_ISDIR(m->type))
+		*(m->is_database && !is_linked(r, m) ? &r->databases : &r->files) += 1;
+	return 0;
+}
+
+/* Fills r->directory with all members of a backup, or leaves it empty. Returns 0, or something else after a line. */
+static int unpack_backup(struct restore *r)
+{
+	struct fsd_staging staging;
+	int rv;
+
+	find_obstacles(r, false);
+	if (r->obstacles || fsd_staging_begin(&staging, r->directory))
+		return FSD_EXIT_FAILED;
+	r->mount_fd = staging.fd;
+	staging.top = fsd_saved_top_of_list(fsd_tar_list(r->tar));
+	fsd_saved_top_give(&staging.top, staging.fd); /* for the directories that have no member */
+	rv = read_source(r, "restoring", unpack_member) || set_times(r);
+	if (rv)
+		fsd_complain("nothing was restored");
+	if (fsd_staging_end(&staging, !rv) || rv)
+		return FSD_EXIT_FAILED;
+	warn_of_flaws(r);
+	r->is_rescue_copy = fsd_client_flag(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED);
+	return 0;
+}
+
+/* The same for an archive. */
+static int unpack_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
-	char taken[FSD_SHOWN_SIZE];
 
+	if (fsd_restore_moment(request, r->directory, &restored))
+		return FSD_EXIT_FAILED;
+	fsd_progress_clear(r->progress);
+	r->is_rescue_copy = is_half_restored(&restored);
+	r->databases = (unsigned)restored.databases;
+	r->files = (unsigned)restored.files;
+	moment_text(&restored, r->taken);
+	return 0;
+}
+
+static int restore_into_directory(struct restore *r, const struct fsd_restore_options *a,
+				  bool is_archive)
+{
 	if (remembers_node(a->target)) {
 		fsd_complain("%s is the mount point of a node that is not mounted: mount it with "
 			     "'dqlitefs mount' first, or give another directory",
 			     a->target);
 		return FSD_EXIT_FAILED;
 	}
-	if (fsd_restore_moment(&a->request, a->target, &restored))
+	r->directory = a->target;
+	r->force = false; /* the directory is empty */
+	if (is_archive ? unpack_archive(r, &a->request)
+		       : use_backup(r, a->request.from.dir, unpack_backup))
 		return FSD_EXIT_FAILED;
-	fsd_progress_clear(a->request.progress);
-	if (is_half_restored(&restored)) {
+	if (r->is_rescue_copy) {
 		fsd_complain("%s has those files, but only as a rescue copy", a->target);
 		return FSD_EXIT_FAILED;
 	}
 	if (a->mode == FSD_RESTORE_FORCE)
 		fsd_complain("%s is not a dqlitefs mount, so no cluster has got these files",
 			     a->target);
-	return print_summary("restored", restored.databases, restored.files,
-			     moment_text(&restored, taken));
+	return print_summary("restored", r->databases, r->files, r->taken);
 }
 
 static bool is_directory(const char *path)
@@ -1557,19 +1893,32 @@ static bool ask_owners(struct restore *r)
 	return status;
 }
 
+/* Zeros if the source has no file. */
+static struct stat stat_source(const char *file)
+{
+	struct stat st;
+
+	if (!file || (strcmp(file, "-") != 0 ? stat(file, &st) : fstat(STDIN_FILENO, &st)))
+		return (struct stat){0};
+	return st;
+}
+
 static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, bool is_archive)
 {
 	const bool if_empty = a->mode == FSD_RESTORE_IF_EMPTY;
 	AUTO_CLOSE int mount_fd = -1;
 	char path[PATH_MAX];
 
-	if (fsd_client_find_or(a->target, if_empty ? NULL : NO_MOUNT_ADVICE, path, &r->mount) ||
+	if (fsd_client_find(a->target, path, &r->mount) ||
 	    (!if_empty && fsd_access_check(&r->mount, "restore")))
 		return FSD_EXIT_FAILED;
 	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
 	if (mount_fd < 0 || !ask_owners(r))
 		return FSD_EXIT_FAILED;
 	a->request.target_data = r->mount.source;
+	r->surplus = (struct fsd_surplus){&r->mount, mount_fd,
+					  r->node,   in_source,
+					  r,	     .source = stat_source(a->request.from.dir)};
 	if (if_empty)
 		return release(r, restore_if_empty(r, a));
 	return is_archive ? restore_archive(r, &a->request)
@@ -1581,7 +1930,10 @@ int fsd_restore(struct fsd_restore_options a)
 	const char *file = a.request.from.dir;
 	const bool is_archive = !file || is_directory(file);
 	struct fsd_progress progress;
-	struct restore r = {.marker_fd = -1, .progress = &progress};
+	struct restore r = {.marker_fd = -1,
+			    .data_fd = -1,
+			    .is_exact = a.is_exact,
+			    .progress = &progress};
 	int code;
 
 	fsd_progress_init(&progress, a.wants_progress);
@@ -1608,7 +1960,7 @@ int fsd_restore(struct fsd_restore_options a)
 	if (a.mode == FSD_RESTORE_CHECK)
 		return check_backup(&r, file);
 	assert(a.target);
-	if (is_archive && !is_mount(a.target))
-		return restore_into_directory(&a);
+	if (!is_mount(a.target))
+		return restore_into_directory(&r, &a, is_archive);
 	return restore_into_mount(&r, &a, is_archive);
 }

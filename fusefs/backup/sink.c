@@ -88,8 +88,11 @@ static int open_directory(const struct fsd_sink *to, const struct stat *st, bool
 	const bool is_new = !mkdirat(to->dir_fd, to->name, 0700);
 	AUTO_CLOSE int fd =
 		is_new || errno == EEXIST ? openat(to->dir_fd, to->name, FSD_OPEN_DIRECTORY) : -1;
+	struct stat there;
 
 	assert(S_ISDIR(st->st_mode));
+	if (fd >= 0 && to->checks_owner && (fstat(fd, &there) || fsd_sink_is_foreign(&there, st)))
+		return -EEXIST;
 	if (fd < 0 || ((is_new || resets) && set_owner_and_mode(fd, st)))
 		return -errno;
 	return TAKE_FD(fd);
@@ -201,6 +204,11 @@ static int open_empty(const struct fsd_sink *to, mode_t mode, bool *is_new)
 	return fd < 0 ? -errno : fd;
 }
 
+bool fsd_sink_is_foreign(const struct stat *there, const struct stat *wanted)
+{
+	return there->st_uid && there->st_uid != wanted->st_uid;
+}
+
 static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 {
 	struct stat st = e->st, before;
@@ -216,7 +224,11 @@ static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 		return fd;
 	if (!is_new)
 		st.st_mode = mode_for_reused(fd, e);
-	rv = fsd_sink_content(fd, e, to->progress);
+	if (!is_new && to->checks_owner &&
+	    (fstat(fd, &before) || fsd_sink_is_foreign(&before, &e->st)))
+		rv = -EEXIST;
+	else
+		rv = fsd_sink_content(fd, e, to->progress);
 	if (rv && (is_new || was_empty) && ftruncate(fd, 0)) /* the close would commit that part */
 		fsd_complain("%s may be incomplete; remove it", to->name);
 	/* In a mount the close commits, so the attributes are set before it and share that commit. */
@@ -242,7 +254,15 @@ static int store_link(const struct fsd_sink *to, const struct fsd_entry *e)
 			return -EEXIST;
 		return strcmp(there, e->target) ? -EEXIST : 0;
 	}
-	if (fchownat(to->dir_fd, to->name, e->st.st_uid, e->st.st_gid, AT_SYMLINK_NOFOLLOW))
+	/* The directory's owner may have put one of root's files in the place of the link. */
+	AUTO_CLOSE const int fd = openat(to->dir_fd, to->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st;
+
+	if (fd < 0 || fstat(fd, &st))
+		return -errno;
+	if (!S_ISLNK(st.st_mode))
+		return -EEXIST;
+	if (fchownat(fd, "", e->st.st_uid, e->st.st_gid, AT_EMPTY_PATH))
 		return -errno;
 	return fsd_sink_time(to, e->st.st_mtim);
 }

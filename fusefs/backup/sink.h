@@ -13,7 +13,8 @@
 struct fsd_sink {
 	int dir_fd;
 	char name[NAME_MAX + 1];
-	bool overwrites;	       /* also a link and a damaged file */
+	bool overwrites;   /* also a link and a damaged file */
+	bool checks_owner; /* an entry for which fsd_sink_is_foreign() holds gives -EEXIST */
 	bool keeps_directory_time;     /* of `dir_fd`; in a mount that would cost a commit */
 	struct fsd_progress *progress; /* gets the position in a file; or NULL */
 };
@@ -28,6 +29,10 @@ int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool creat
  * A directory gets its time only with `keeps_directory_time`; else call fsd_sink_time() when it is filled.
  * Returns 0 or -errno. After an error a new file is removed, unless it got content. */
 int fsd_sink_store(const struct fsd_sink *to, struct fsd_entry *e);
+
+/* Does the file `there` belong to a user other than root and the owner in `wanted`? That user could keep it open, and so read and
+ * change what is written into it. */
+bool fsd_sink_is_foreign(const struct stat *there, const struct stat *wanted);
 
 /* Gives an open file or directory the owner, mode and times in `st`. 0 or -errno. */
 int fsd_sink_metadata(int fd, const struct stat *st);

@@ -19,6 +19,8 @@
 #define OWN_SUM "list_sha256"	    /* a key of the list; releases before 0.3.0 do not know it */
 #define METADATA_SUM "metadata_sum" /* another key, which older backups lack */
 #define BLOCK (64u << 10)
+#define USTAR_NAME_BYTES 100
+#define USTAR_PREFIX_BYTES 155
 #define LIST_MAX (1u << 30)
 #define DIGEST_SIZE (2 * EVP_MAX_MD_SIZE + 1)
 
@@ -363,7 +365,23 @@ static int take_xattr(void *summed, const char *name, const void *value, size_t 
 	return sum_item(s, name, value, size);
 }
 
+/* libarchive cuts the name of a sparse member unless it is ASCII, and fits the two fields of a ustar header. */
+static bool suits_sparse_member(const char *path)
+{
+	const char *name = basename(path);
+
+	for (const char *at = path; *at; at++)
+		if (!isascii(*at))
+			return false;
+	return strlen(name) < USTAR_NAME_BYTES && name - path < USTAR_PREFIX_BYTES;
+}
+
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
+{
+	return fsd_tar_add_sparse(t, e, &(struct fsd_data_map){0});
+}
+
+int fsd_tar_add_sparse(struct fsd_tar *t, const struct fsd_entry *e, const struct fsd_data_map *map)
 {
 	const struct stat *st = &e->st;
 	const bool has_content = S_ISREG(st->st_mode) && !e->first_name;
@@ -383,6 +401,9 @@ int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e)
 	fsd_la.archive_entry_set_mtime(t->entry, st->st_mtim.tv_sec, st->st_mtim.tv_nsec);
 	fsd_la.archive_entry_copy_pathname(t->entry, e->path);
 	fsd_la.archive_entry_set_size(t->entry, has_content ? st->st_size : 0);
+	for (size_t i = 0; i < map->count && suits_sparse_member(e->path); i++)
+		fsd_la.archive_entry_sparse_add_entry(t->entry, (la_int64_t)map->extents[i].offset,
+						      (la_int64_t)map->extents[i].len);
 	t->has_hard_links |= e->first_name != NULL;
 	if (e->first_name)
 		fsd_la.archive_entry_copy_hardlink(t->entry, e->first_name);
@@ -463,6 +484,20 @@ json_t *fsd_tar_list(const struct fsd_tar *t)
 {
 	assert(t->list);
 	return t->list;
+}
+
+bool fsd_tar_has_access_list(const struct fsd_tar *t)
+{
+	static const char prefix[] = "system.posix_acl_";
+	const char *name;
+	const void *value;
+	size_t size;
+
+	fsd_la.archive_entry_xattr_reset(t->entry);
+	while (fsd_la.archive_entry_xattr_next(t->entry, &name, &value, &size) == ARCHIVE_OK)
+		if (!strncmp(name, prefix, strlen(prefix)))
+			return true;
+	return fsd_la.archive_entry_acl_types(t->entry);
 }
 
 static int begin_reading(struct fsd_tar *t, const char *doing)

@@ -9,6 +9,7 @@
 #define FUSEFS_TAR_H
 
 #include <jansson.h>
+#include "backup/holes.h"
 #include "backup/walk.h"
 #include "client/progress.h"
 
@@ -29,6 +30,10 @@ void fsd_tar_free(struct fsd_tar *t); /* accepts NULL */
 struct fsd_tar *fsd_tar_write(int fd, const char *name);
 /* Begins a member, with the entry's attributes. For a file without `first_name`, st_size bytes must follow. */
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e);
+/* Like fsd_tar_add(), for a sparse file. The bytes that follow include its holes, as zeros, which the tar file leaves out
+ * unless the path is long or not ASCII. */
+int fsd_tar_add_sparse(struct fsd_tar *t, const struct fsd_entry *e,
+		       const struct fsd_data_map *map);
 int fsd_tar_put(struct fsd_tar *t, const void *bytes, size_t len);
 /* Writes the list, with the keys of `about`, and the end. Consumes `about`. */
 int fsd_tar_finish(struct fsd_tar *t, json_t *about);
@@ -45,6 +50,9 @@ void fsd_tar_name_source(struct fsd_tar *t, const char *source);
  * unchecked data, unless an earlier walk has succeeded. A path is relative and has no "..", and a hard link has no type. `visit`
  * may be NULL; any result of it other than 0 ends the walk, and is returned. */
 int fsd_tar_walk(struct fsd_tar *t, const char *doing, fsd_visit_fn *visit, void *ctx);
+
+/* During a visit: has the member an access control list? `backup` writes none, but another tar may have packed it again. */
+bool fsd_tar_has_access_list(const struct fsd_tar *t);
 
 /* The list, perhaps without the sums of the files, after a walk that succeeded. It lasts until the next walk. */
 json_t *fsd_tar_list(const struct fsd_tar *t);

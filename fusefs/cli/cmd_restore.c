@@ -28,7 +28,8 @@ static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
-		const enum fsd_restore_mode mode = c == FSD_OPT_FORCE	   ? FSD_RESTORE_FORCE
+		const enum fsd_restore_mode mode = c == FSD_OPT_FORCE || c == FSD_OPT_EXACT
+							   ? FSD_RESTORE_FORCE
 						   : c == FSD_OPT_IF_EMPTY ? FSD_RESTORE_IF_EMPTY
 						   : c == FSD_OPT_CHECK	   ? FSD_RESTORE_CHECK
 						   : c == FSD_OPT_SPANS	   ? FSD_RESTORE_SPANS
@@ -39,8 +40,10 @@ static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 		    (c == FSD_OPT_LINE && !fsd_moment_parse_line(optarg, &a->request.moment)) ||
 		    (c == FSD_OPT_ONLY && !parse_only(a, optarg)))
 			return false;
+		a->is_exact |= c == FSD_OPT_EXACT;
 		if (a->mode && a->mode != mode) {
-			fsd_complain("give only one of --force, --if-empty, --check and --spans");
+			fsd_complain("give only one of --force, --if-empty, --check and --spans%s",
+				     a->is_exact ? "; --exact includes --force" : "");
 			return false;
 		}
 		a->mode = mode;
@@ -56,6 +59,8 @@ static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 			"--fetch, a command that copies the file named $1 to the path $2");
 	else if (a->if_exists && a->mode != FSD_RESTORE_IF_EMPTY)
 		fsd_complain("--if-exists needs --if-empty");
+	else if (a->request.only && a->is_exact)
+		fsd_complain("--exact is for a whole restore: give --force with --only");
 	else if (a->request.only && a->mode && a->mode != FSD_RESTORE_FORCE)
 		fsd_complain("--only cannot be combined with --if-empty, --check or --spans");
 	else if (a->mode == FSD_RESTORE_SPANS && a->request.moment.kind != FSD_MOMENT_LAST)

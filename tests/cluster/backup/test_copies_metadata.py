@@ -100,12 +100,16 @@ def test_second_export_updates_directories_and_links(workspace, node):
     assert metadata(out) == wanted
 
 
-def test_file_that_had_another_owner_gets_no_set_id_bits(workspace, node):
+def test_file_that_is_overwritten_in_place_gets_no_new_set_id_bits(workspace, node):
     file = workspace.base / "backup.tar"
     fill(node)
     succeeds("backup", node.mnt, file)
     succeeds("restore", file, node.mnt, "--force")
+    was = node.path("d/e/text").stat()
     os.chown(node.path("d/e/text"), 7, 7)
+    succeeds("restore", file, node.mnt, "--force")  # as a new file, which that user cannot have open
+    assert node.path("d/e/text").stat().st_mode == was.st_mode
+    os.chown(node.path("d/e/text"), -1, 7)
     result = dqlitefs("restore", file, node.mnt, "--force")
     assert result.code == 0 and "d/e/text has lost its set-ID bits" in result.err, result
     assert node.path("d/e/text").stat().st_mode & 0o7777 == 0o750

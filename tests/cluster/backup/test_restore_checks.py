@@ -101,8 +101,7 @@ def test_what_the_daemon_would_refuse_is_found_first(workspace, node):
 
 
 def test_backup_that_does_not_fit_changes_nothing(workspace, node):
-    with open(node.path("z"), "wb") as file:
-        file.truncate(50 << 20)
+    node.path("z").write_bytes(b"z" * (50 << 20))
     node.path("a").write_text("first")
     succeeds("backup", node.mnt, workspace.base / "backup.tar.lz4")
     small = Node(workspace, "small", options=["--log-size", "4M"])

@@ -22,7 +22,8 @@ def test_missing_directory_is_created_or_the_remedy_is_named(workspace, node):
     fails("is in the mount", "export", node.mnt, node.path("new/a"))
     fails("inside a dqlitefs mount", "restore", archive, node.path("new/a"))
     fails("data directory", "restore", archive, node.data / "new/a")
-    assert "tar -xf" in fails("run 'dqlitefs mount' first", "restore", file, base / "new/a").err
+    fails("inside a dqlitefs mount", "restore", file, node.path("new/a"))
+    fails("data directory", "restore", file, node.data / "new/a")
     fails("lists the mounts", "import", base / "exported", base / "new")
     fails("lists the mounts", "export", base / "new", base / "exported")
     fails("give the directory that holds", "import", base / "new", node.mnt)
@@ -40,10 +41,13 @@ def test_archiver_does_not_begin_anew_where_its_disk_is_not_mounted(workspace, n
 def test_restore_that_misses_the_mount_says_so(workspace, node):
     sql(node, "a.db", "CREATE TABLE t(x)")
     archive = archive_of(workspace, node)
-    typo = dqlitefs("restore", archive, workspace.base / "typo", "--force")
-    assert typo.code == 0 and "is not a dqlitefs mount" in typo.err, typo
+    file = workspace.base / "backup.tar"
+    succeeds("backup", node.mnt, file)
     node.stop()
-    fails("not mounted", "restore", archive, node.mnt, "--force")
+    for source in archive, file:
+        typo = dqlitefs("restore", source, workspace.base / f"typo-{source.name}", "--force")
+        assert typo.code == 0 and "is not a dqlitefs mount" in typo.err, typo
+        fails("not mounted", "restore", source, node.mnt, "--force")
     assert not os.listdir(node.mnt)
 
 

@@ -1,0 +1,318 @@
+/* One walk lists the surplus, and the removal follows that list.
+ *
+ * The application's user owns the directories, and can change them at any time. So each name is reached from the top of the mount
+ * without following a link, and is removed by itself, never with its content.
+ */
+#include "backup/surplus.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include "backup/backup.h"
+#include "backup/sink.h"
+#include "backup/tar.h"
+#include "client/cli.h"
+#include "client/client.h"
+#include "client/layout.h"
+#include "copies.h"
+#include "node/paths.h"
+#include "scope.h"
+
+#define SHOWN 10
+#define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
+#define BUSY_US 50000
+
+struct fsd_surplus_entry {
+	char *path;
+	uint64_t bytes;
+	bool is_directory;
+	bool is_side_file; /* of a database in the list, with which it usually goes */
+	bool is_obstacle;  /* the source has another kind of entry at this path, or at one above */
+	bool is_removed;
+};
+
+/* ---- the search ---------------------------------------------------------------------------------- */
+
+struct search {
+	struct fsd_surplus *surplus;
+	bool for_removal;
+	struct fsd_binding *layout;
+	json_t *listed; /* the paths of the listed files, as a set */
+	/* For the entered directories, by depth + 1. */
+	struct {
+		bool is_obstacle;
+		bool stays; /* it holds something that is no surplus */
+	} levels[PATH_MAX / 2 + 2];
+	unsigned refusals, busy_looks;
+};
+
+/* Is `path`, in the mount, the place of a left folder? In a bound directory, the mount shows no mount point there. */
+static bool is_left_folder(const struct search *f, const char *path)
+{
+	char whole[2 * PATH_MAX], seen[3 * PATH_MAX];
+
+	snprintf(whole, sizeof(whole), "%s/%s", f->surplus->mount->mountpoint, path);
+	snprintf(seen, sizeof(seen), "%s", whole);
+	for (const struct fsd_binding *b = f->layout; b->path[0]; b++) {
+		if (!b->is_left && fsd_path_within(whole, b->source))
+			snprintf(seen, sizeof(seen), "%s%s", b->path, whole + strlen(b->source));
+		if (b->is_left && !strcmp(seen, b->path))
+			return true;
+	}
+	return false;
+}
+
+static bool is_bound_directory(const struct search *f, const struct fsd_entry *e)
+{
+	return S_ISDIR(e->st.st_mode) && e->depth == 1 &&
+	       fsd_path_within(e->path, fsd_layout_folder(f->surplus->mount->mountpoint));
+}
+
+/* Why an entry stays with all its content, whatever the daemon knows of it; NULL: no reason. */
+static const char *protection(const struct search *f, const struct fsd_entry *e)
+{
+	const struct stat *source = &f->surplus->source;
+	struct statx about;
+
+	if (e->st.st_dev == source->st_dev && e->st.st_ino == source->st_ino)
+		return "the source of this restore";
+	if (S_ISDIR(e->st.st_mode) && is_left_folder(f, e->path))
+		return "a left folder";
+	if (!statx(e->dir_fd, e->name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, 0, &about) &&
+	    (about.stx_attributes & STATX_ATTR_MOUNT_ROOT))
+		return "a mount point";
+	return NULL;
+}
+
+static bool is_obstacle(const struct search *f, const struct fsd_entry *e,
+			enum fsd_in_source wanted)
+{
+	return f->levels[e->depth].is_obstacle ||
+	       wanted == (S_ISDIR(e->st.st_mode) ? FSD_SOURCE_HAS_FILE : FSD_SOURCE_HAS_DIRECTORY);
+}
+
+/* Notes that the entry stays, because it is `what`. Returns FSD_WALK_SKIP. */
+static int keep(struct search *f, const struct fsd_entry *e, enum fsd_in_source wanted,
+		const char *what)
+{
+	f->levels[e->depth].stays = true;
+	if (f->for_removal && is_obstacle(f, e, wanted) && f->refusals++ < SHOWN)
+		fsd_complain("%s is %s, and is in the way of the source's files: move it aside",
+			     e->path, what);
+	return FSD_WALK_SKIP;
+}
+
+static void list(struct search *f, const struct fsd_entry *e, bool is_in_the_way, bool is_side_file)
+{
+	struct fsd_surplus *s = f->surplus;
+	const size_t room = s->count < s->room ? s->room : 2 * s->room + 64;
+	struct fsd_surplus_entry *more = reallocarray(s->entries, room, sizeof(*more));
+	char *path = more ? strdup(e->path) : NULL;
+
+	if (more) {
+		s->entries = more;
+		s->room = room;
+	}
+	if (path)
+		more[s->count++] =
+			(struct fsd_surplus_entry){.path = path,
+						   .bytes = S_ISREG(e->st.st_mode)
+								    ? (uint64_t)e->st.st_size
+								    : 0,
+						   .is_directory = S_ISDIR(e->st.st_mode),
+						   .is_side_file = is_side_file,
+						   .is_obstacle = is_in_the_way};
+	else if (!f->refusals++)
+		fsd_complain("out of memory");
+}
+
+static bool is_beside_listed_file(const struct search *f, const char *path)
+{
+	char database[PATH_MAX];
+	size_t length;
+
+	if (!wrep_is_side_file(path, &length))
+		return false;
+	snprintf(database, sizeof(database), "%.*s", (int)length, path);
+	return json_object_get(f->listed, database);
+}
+
+static bool is_open_database(struct search *f, const char *path)
+{
+	for (;; usleep(BUSY_US)) {
+		json_auto_t *answer =
+			fsd_client_ask(f->surplus->mount->source,
+				       json_pack("{s:s, s:o, s:b}", "command", "admits", "to",
+						 fsd_bytes_json(path), "database", true));
+
+		if (json_integer_value(json_object_get(answer, "refusal")) != EBUSY)
+			return false;
+		if (f->busy_looks++ >= BUSY_LOOKS)
+			return true;
+	}
+}
+
+/* Only the daemon can tell a local file from a replicated one. Returns as a visit. */
+static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_source wanted)
+{
+	const char *data = f->surplus->mount->source, *node = f->surplus->node;
+	const bool is_local = (!S_ISREG(e->st.st_mode) && !S_ISLNK(e->st.st_mode)) ||
+			      fsd_client_is_unreplicated(data, node, e->path);
+	const int is_regular = is_local ? 0 : fsd_client_is_regular(data, node, e->path);
+
+	if (is_regular < 0)
+		return is_regular;
+	if (is_local && !(S_ISREG(e->st.st_mode) && is_beside_listed_file(f, e->path)))
+		return keep(f, e, wanted, "a local file");
+	if (!is_local && !is_regular) {
+		json_object_set_new_nocheck(f->listed, e->path, json_true());
+		if (f->for_removal && is_open_database(f, e->path) && f->refusals++ < SHOWN)
+			fsd_complain("cannot remove %s: %s", e->path,
+				     fsd_sink_why_not(-EBUSY, true));
+	}
+	list(f, e, is_obstacle(f, e, wanted), is_local);
+	return 0;
+}
+
+static int visit(void *search, struct fsd_entry *e)
+{
+	struct search *f = search;
+	const enum fsd_in_source wanted = f->surplus->in_source(f->surplus->ctx, e->path);
+	const char *what;
+
+	if (!S_ISDIR(e->st.st_mode) && wanted == FSD_SOURCE_HAS_FILE)
+		return 0;
+	/* A backup leaves out these names, and a restore removes its own marker and drafts. */
+	if (!strcmp(e->path, FSD_TAR_LIST) ||
+	    !strncmp(e->path, FSD_RESTORE_MARKER, strlen(FSD_RESTORE_MARKER)))
+		return FSD_WALK_SKIP;
+	if (!S_ISDIR(e->st.st_mode) && fstatat(e->dir_fd, e->name, &e->st, AT_SYMLINK_NOFOLLOW))
+		return errno == ENOENT ? 0 : -errno;
+	what = protection(f, e);
+	if (what)
+		return keep(f, e, wanted, what);
+	if (is_bound_directory(f, e) && wanted != FSD_SOURCE_HAS_DIRECTORY) {
+		if (f->for_removal)
+			fsd_complain(
+				"%s stays as it is: the source is older than this directory of the cluster",
+				e->path);
+		return keep(f, e, wanted, "a directory of the cluster");
+	}
+	if (!S_ISDIR(e->st.st_mode))
+		return visit_file(f, e, wanted);
+	f->levels[e->depth + 1].is_obstacle = is_obstacle(f, e, wanted);
+	f->levels[e->depth + 1].stays = wanted == FSD_SOURCE_HAS_DIRECTORY;
+	return 0;
+}
+
+static void leave(void *search, const struct fsd_entry *e)
+{
+	struct search *f = search;
+
+	if (f->levels[e->depth + 1].stays)
+		f->levels[e->depth].stays = true;
+	else
+		list(f, e, f->levels[e->depth + 1].is_obstacle, false);
+}
+
+int fsd_surplus_find(struct fsd_surplus *s, bool for_removal)
+{
+	AUTO_FREE struct fsd_binding *layout = fsd_layout_read(s->mount->mountpoint);
+	json_auto_t *listed = json_object();
+	struct search f = {.surplus = s,
+			   .for_removal = for_removal,
+			   .layout = layout,
+			   .listed = listed};
+	const struct fsd_walk walk = {visit, leave, .ctx = &f, .root = s->mount->mountpoint,
+				      .is_brief = true};
+
+	if (layout && listed)
+		return fsd_walk(&walk, s->mount_fd) || f.refusals ? -ECANCELED : 0;
+	fsd_complain("out of memory");
+	return -ENOMEM;
+}
+
+void fsd_surplus_clear(struct fsd_surplus *s)
+{
+	while (s->count)
+		free(s->entries[--s->count].path);
+	free(s->entries);
+	s->entries = NULL;
+	s->room = 0;
+}
+
+/* ---- the removal --------------------------------------------------------------------------------- */
+
+static int remove_entry(struct fsd_surplus *s, struct fsd_surplus_entry *entry)
+{
+	struct fsd_sink place;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, s->mount_fd, entry->path, false);
+	int rv = dir_fd < 0 ? dir_fd : 0;
+
+	if (!rv && unlinkat(dir_fd, place.name, entry->is_directory ? AT_REMOVEDIR : 0))
+		rv = -errno;
+	if (rv && rv != -ENOENT) {
+		fsd_complain("cannot remove %s: %s", entry->path,
+			     rv == -ENOTEMPTY
+				     ? "a program has created a file in it: stop that program"
+			     : rv == -EPERM ? strerror(EPERM)
+					    : fsd_sink_why_not(rv, false));
+		return rv;
+	}
+	entry->is_removed = true;
+	if (!rv && !entry->is_side_file) {
+		*(entry->is_directory ? &s->removed_directories : &s->removed_files) += 1;
+		s->removed_bytes += entry->bytes;
+	}
+	return 0;
+}
+
+static int remove_entries(struct fsd_surplus *s, bool only_obstacles)
+{
+	int rv = 0;
+
+	for (size_t i = 0; i < s->count && !rv; i++)
+		if (!s->entries[i].is_removed && (s->entries[i].is_obstacle || !only_obstacles))
+			rv = remove_entry(s, &s->entries[i]);
+	return rv;
+}
+
+int fsd_surplus_remove_obstacles(struct fsd_surplus *s)
+{
+	return remove_entries(s, true);
+}
+
+int fsd_surplus_remove(struct fsd_surplus *s)
+{
+	return remove_entries(s, false);
+}
+
+/* ---- the report ---------------------------------------------------------------------------------- */
+
+void fsd_surplus_print_removed(const struct fsd_surplus *s)
+{
+	printf("removed %zu file%s (%ju bytes) and %zu director%s that the source lacks\n",
+	       s->removed_files, s->removed_files == 1 ? "" : "s", (uintmax_t)s->removed_bytes,
+	       s->removed_directories, s->removed_directories == 1 ? "y" : "ies");
+}
+
+void fsd_surplus_print_remaining(const struct fsd_surplus *s)
+{
+	char shown[FSD_SHOWN_SIZE];
+	size_t count = 0;
+
+	for (size_t i = 0; i < s->count; i++) {
+		const struct fsd_surplus_entry *entry = &s->entries[i];
+
+		/* The restore of a database has removed its copied side files. */
+		if (entry->is_directory || entry->is_side_file ||
+		    faccessat(s->mount_fd, entry->path, F_OK, AT_SYMLINK_NOFOLLOW))
+			continue;
+		if (!count)
+			printf("these files are not in the source, and stay; 'restore --exact' removes them:\n");
+		if (count++ < SHOWN)
+			printf("  %s\n", fsd_shown(entry->path, shown));
+	}
+	if (count > SHOWN)
+		printf("  and %zu more\n", count - SHOWN);
+}

@@ -1,0 +1,48 @@
+/* The surplus of a mount: the replicated files and the directories that the source of a restore lacks.
+ *
+ * `restore --exact` removes the surplus, and any other whole restore names it. These are never surplus, nor are the directories
+ * that hold them: local files, left folders, other mounts, the cluster's bound directories (client/layout.h), and the source itself.
+ * Functions that return int give 0, or -errno after a line on stderr. One thread.
+ */
+#ifndef FUSEFS_BACKUP_SURPLUS_H
+#define FUSEFS_BACKUP_SURPLUS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <sys/stat.h>
+#include "mount/mountinfo.h"
+
+enum fsd_in_source { FSD_SOURCE_LACKS, FSD_SOURCE_HAS_DIRECTORY, FSD_SOURCE_HAS_FILE };
+
+struct fsd_surplus {
+	const struct fsd_mountinfo *mount;
+	int mount_fd;	  /* the top of the mount */
+	const char *node; /* the ID of its node */
+	enum fsd_in_source (*in_source)(const void *ctx,
+					const char *path); /* a link counts as a file */
+	const void *ctx;
+	struct stat source; /* the file or directory that the user has named; or zeros */
+
+	/* private; zeros at first */
+	struct fsd_surplus_entry *entries; /* a directory follows its content */
+	size_t count, room;
+	size_t removed_files, removed_directories;
+	uint64_t removed_bytes;
+};
+
+/* Lists the surplus, and changes nothing. With `for_removal`, it fails if a database in it is open, or if something that must stay
+ * has a name that the source needs for another kind of entry. Call fsd_surplus_clear() in any case. */
+int fsd_surplus_find(struct fsd_surplus *s, bool for_removal);
+void fsd_surplus_clear(struct fsd_surplus *s);
+
+/* Removes only what is in the way: a directory where the source has a file, and the reverse. */
+int fsd_surplus_remove_obstacles(struct fsd_surplus *s);
+/* Removes the rest. */
+int fsd_surplus_remove(struct fsd_surplus *s);
+
+/* These print to stdout: how much was removed; and the files that stay, if there are any. */
+void fsd_surplus_print_removed(const struct fsd_surplus *s);
+void fsd_surplus_print_remaining(const struct fsd_surplus *s);
+
+#endif
