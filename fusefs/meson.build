@@ -18,6 +18,7 @@ fusefs_sources = files(
   'backup/destination.c',
   'backup/expiry.c',
   'backup/fingerprint.c',
+  'backup/growth.c',
   'backup/hard_links.c',
   'backup/holes.c',
   'backup/import_export.c',

@@ -1,6 +1,6 @@
 /* The daemon pauses the writers of all databases for some milliseconds (wrep_quiesce()). Meanwhile this command begins a read
  * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow, and
- * each that existed then has to be unchanged (inventory.h). So a file that a row names is in the backup.
+ * each that existed then has to be unchanged (inventory.h), or only longer (growth.h). So a file that a row names is in the backup.
  *
  * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
  * does not end, a file changes before the walk reads it. The backup then starts over by another way, which depends on no
@@ -19,17 +19,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
 #include "backup/access.h"
 #include "backup/destination.h"
+#include "backup/growth.h"
 #include "backup/hard_links.h"
 #include "backup/inventory.h"
 #include "backup/output.h"
 #include "backup/point_in_time.h"
 #include "backup/room.h"
+#include "backup/sink.h"
 #include "backup/staleness.h"
 #include "backup/tar.h"
 #include "backup/top.h"
@@ -38,15 +41,19 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "client/progress.h"
+#include "conditions/inquiry.h"
 #include "copies.h"
+#include "node/identity.h"
 #include "node/owners.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "whole.h"
 
 #define BEGINS_MS 1000		/* an SQLite writes the first pages of a database */
 #define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
 #define SQLITE_PATH_MAX 504
 #define KEY_SIZE 24
+#define PIECE_BYTES (1u << 20)
 #define ATTEMPTS 20   /* databases come and go */
 #define LASTS_MS 2000 /* and one for each database */
 /* Besides those for the databases; the daemon keeps up to 128 from applications. */
@@ -59,6 +66,7 @@
 struct backup_database {
 	char *name;
 	struct wrep_view *view;
+	int dir_fd; /* of its directory, while `view` is open; -1 at the top of the mount */
 	struct stat st;
 	bool listed; /* it existed during the pause */
 };
@@ -80,7 +88,10 @@ struct backup {
 	json_t *directories; /* those that are written: a set of paths */
 	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
 	json_t *owed;
-	json_t *inventory;	/* the files of the moment that are not written yet */
+	json_t *inventory; /* the files of the moment that are not written yet */
+	struct fsd_growth *growth;
+	struct fsd_growing
+		*growing;	/* the file that is being written, if it has grown; else NULL */
 	json_t *firsts;		/* hard_links.h */
 	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
@@ -88,8 +99,11 @@ struct backup {
 	bool is_incomplete;	/* it lacks a file of the moment, and could not start over */
 	int result;		/* for which a walk was stopped */
 	json_t *local;		/* the patterns of local files */
-	uint64_t index, rate, begun_ms;
+	uint64_t index, rate;
+	uint64_t begun_ms, paced_bytes;	     /* of the phase that keeps to the rate */
 	uint64_t file_bytes, database_bytes; /* at the start */
+	uint64_t hole_bytes; /* a part of `file_bytes`; counted only when room is short */
+	bool has_counted_holes;
 	size_t databases_written, files;
 	struct fsd_progress progress;
 };
@@ -114,10 +128,18 @@ static struct backup_database *find_database(const struct backup *b, const char 
 	return b->count ? bsearch(&key, b->databases, b->count, sizeof(key), by_name) : NULL;
 }
 
+static void close_view(struct backup_database *d)
+{
+	wrep_view_close(d->view);
+	if (d->view && d->dir_fd >= 0)
+		close(d->dir_fd);
+	d->view = NULL;
+}
+
 static void close_databases(struct backup *b)
 {
 	for (size_t i = 0; i < b->count; i++) {
-		wrep_view_close(b->databases[i].view);
+		close_view(&b->databases[i]);
 		free(b->databases[i].name);
 	}
 	free(b->databases);
@@ -151,19 +173,30 @@ static int cannot_read(struct backup *b, const char *name, const char *problem)
 	return fd;
 }
 
-/* 1: it is open; 0: not now; DISTURBED; -EBADMSG after a line. */
+/* SQLite reaches the database through the descriptor of its directory, whose owner could replace that with a link.
+ * 1: it is open; 0: not now; DISTURBED; -EBADMSG after a line. */
 static int open_database(struct backup *b, const char *name, struct backup_database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
-	int rv;
+	AUTO_CLOSE int dir_fd = -1;
+	struct fsd_sink place;
+	int rv = 0;
 
 	if (snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name) > SQLITE_PATH_MAX)
 		return disturbed(b, "a database has a path that is too long for SQLite: %s", name);
-	rv = lstat(path, &out->st) ? -errno : 0;
+	if (strchr(name, '/'))
+		rv = dir_fd = fsd_sink_find(&place, b->root_fd, name, false);
+	if (rv >= 0)
+		rv = lstat(fsd_name_path(dir_fd < 0 ? b->root_fd : dir_fd, basename(name), path),
+			   &out->st)
+			     ? -errno
+			     : 0;
 	if (!rv)
 		rv = wrep_view_open(&out->view, path, problem);
-	if (!rv)
+	if (!rv) {
+		out->dir_fd = TAKE_FD(dir_fd);
 		return 1;
+	}
 	rv = cannot_read(b, name, problem[0] ? problem : strerror(-rv));
 	return rv == DISTURBED ? 0 : rv;
 }
@@ -217,6 +250,7 @@ static int take_list(struct backup *b, const json_t *listed)
 		known = now[n].name ? find_database(b, now[n].name) : NULL;
 		if (known && known->view) {
 			now[n].view = known->view;
+			now[n].dir_fd = known->dir_fd;
 			now[n].st = known->st;
 			known->view = NULL;
 			rv = 1;
@@ -361,7 +395,7 @@ static int check_descriptors(const struct backup *b, const json_t *listed)
 
 		if (!is_database_item(b, item))
 			continue;
-		own += is_wal ? 4 : 2;
+		own += (is_wal ? 4 : 2) + !!strchr(fsd_text_at(item, "name"), '/');
 		daemons += is_wal ? 9 : 3; /* with the write fence */
 	}
 	if (limit && !has_descriptors("the daemon", daemons, limit))
@@ -392,20 +426,39 @@ static int begin_reading(struct backup *b, const json_t *listed)
 /* The base, and the files that are made of it. */
 static uint64_t room_for_copy(const struct backup *b)
 {
-	return 2 * (b->file_bytes + b->database_bytes) + SPARE_BYTES;
+	return 2 * (b->file_bytes - MIN(b->hole_bytes, b->file_bytes) + b->database_bytes) +
+	       SPARE_BYTES;
 }
 
-static bool lacks_room_for_copy(const struct backup *b)
+static int count_holes(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+
+	if (S_ISREG(e->st.st_mode) && e->st.st_nlink)
+		b->hole_bytes +=
+			((uint64_t)e->st.st_size - fsd_holes_stored_bytes(&e->st)) / e->st.st_nlink;
+	return strcmp(e->path, FSD_STATE_DIR) ? 0 : FSD_WALK_SKIP;
+}
+
+static bool lacks_room_for_copy(struct backup *b)
 {
 	AUTO_CLOSE const int fd = open(fsd_temporary_directory(), O_PATH | O_CLOEXEC);
+	AUTO_CLOSE const int data_fd = open(b->data, O_PATH | O_CLOEXEC);
+	uint64_t free_bytes;
 	struct statvfs fs;
 
-	return fd >= 0 && !fstatvfs(fd, &fs) &&
-	       ((uint64_t)fs.f_bavail * fs.f_frsize < room_for_copy(b) ||
-		fsd_room_spare_bytes(fd, FSD_RESERVE_COMMITS) < room_for_copy(b));
+	if (fd < 0 || fstatvfs(fd, &fs))
+		return false;
+	free_bytes = MIN((uint64_t)fs.f_bavail * fs.f_frsize,
+			 fsd_room_spare_bytes(fd, FSD_RESERVE_COMMITS));
+	if (free_bytes < room_for_copy(b) && !b->has_counted_holes) {
+		b->has_counted_holes = true;
+		fsd_walk(&(struct fsd_walk){count_holes, .ctx = b, .root = b->data}, data_fd);
+	}
+	return free_bytes < room_for_copy(b);
 }
 
-static bool can_start_over(const struct backup *b)
+static bool can_start_over(struct backup *b)
 {
 	return fsd_output_can_rewind(&b->output) && !lacks_room_for_copy(b) &&
 	       !access(fsd_temporary_directory(), W_OK);
@@ -426,10 +479,12 @@ static int lose_file(struct backup *b, const char *path, const char *how)
 static int check_unchanged(struct backup *b, const struct fsd_entry *e)
 {
 	struct stat now = e->st;
-	const bool is_torn = e->read && e->st.st_size &&
+	const bool is_torn = !b->growing && e->read && e->st.st_size &&
 			     (fstat(e->fd, &now) || now.st_size != e->st.st_size ||
 			      memcmp(&now.st_mtim, &e->st.st_mtim, sizeof(now.st_mtim)) != 0);
-	const bool is_same = !is_torn && fsd_inventory_matches(b->inventory, e->path, &now);
+	const bool is_same =
+		b->growing ? e->first_name || fsd_growing_is_intact(b->growing)
+			   : !is_torn && fsd_inventory_matches(b->inventory, e->path, &now);
 
 	if (!json_object_del(b->inventory, e->path))
 		return is_same ? 0 : lose_file(b, e->path, "changed or replaced");
@@ -450,6 +505,22 @@ static bool leads_to_wanted(const struct backup *b, const char *path)
 	return *wanted || !*b->wanted;
 }
 
+static void begin_pacing(struct backup *b)
+{
+	b->begun_ms = rlog_clock_ms();
+	b->paced_bytes = 0;
+}
+
+/* Keeps to --rate, after `len` bytes were read. */
+static void pace(void *backup, size_t len)
+{
+	struct backup *b = backup;
+
+	b->paced_bytes += len;
+	while (b->rate && rlog_clock_ms() < b->begun_ms + b->paced_bytes * 1000 / b->rate)
+		usleep(10000);
+}
+
 /* Shows the progress, and keeps to --rate. */
 static void has_read(void *backup, size_t len)
 {
@@ -457,8 +528,7 @@ static void has_read(void *backup, size_t len)
 
 	b->progress.passed += len;
 	fsd_progress_show(&b->progress, 0);
-	while (b->rate && rlog_clock_ms() < b->begun_ms + b->progress.passed * 1000 / b->rate)
-		usleep(10000);
+	pace(b, len);
 }
 
 static int put(struct backup *b, const void *bytes, size_t len)
@@ -504,7 +574,7 @@ static void take_time_from_start(const struct backup *b, struct fsd_entry *e)
 }
 
 /* Begins a member. */
-static int add(struct backup *b, const struct fsd_entry *e)
+static int add(struct backup *b, const struct fsd_entry *e, const struct fsd_data_map *map)
 {
 	struct fsd_entry member = *e;
 	char key[KEY_SIZE];
@@ -521,7 +591,7 @@ static int add(struct backup *b, const struct fsd_entry *e)
 		fsd_complain("out of memory");
 		return -ENOMEM;
 	}
-	return fsd_tar_add(b->tar, &member);
+	return map ? fsd_tar_add_sparse(b->tar, &member, map) : fsd_tar_add(b->tar, &member);
 }
 
 static int put_database(struct backup *b, struct backup_database *d)
@@ -539,7 +609,7 @@ static int put_database(struct backup *b, struct backup_database *d)
 		json_object_set_new_nocheck(b->directories, path, json_true());
 	}
 	e.st.st_size = (off_t)wrep_view_size(d->view);
-	rv = add(b, &e);
+	rv = add(b, &e, NULL);
 	*(e.st.st_size ? &b->databases_written : &b->files) += 1;
 	while (!rv && len) {
 		rv = wrep_view_next(d->view, &page, &len, problem);
@@ -548,8 +618,7 @@ static int put_database(struct backup *b, struct backup_database *d)
 		else if (len)
 			rv = put(b, page, len);
 	}
-	wrep_view_close(d->view);
-	d->view = NULL;
+	close_view(d);
 	return rv;
 }
 
@@ -566,30 +635,53 @@ static int put_databases(struct backup *b)
 	return rv;
 }
 
-/* Writes as many bytes as the member's header says, whatever becomes of the file. */
-static int put_content(struct backup *b, struct fsd_entry *e)
+/* `error` is the -errno of a read. Returns DISTURBED, or -EIO after a line. */
+static int cannot_read_file(struct backup *b, const char *path, int error)
 {
-	static const char zeros[1 << 16];
+	if (error == -ESTALE)
+		return disturbed(b, "%s was overwritten", path);
+	fsd_complain("cannot read %s: %s", path, strerror(-error));
+	return -EIO;
+}
+
+/* Writes the bytes from `at` to `end`. They are zeros in a hole, and where the file was truncated meanwhile. */
+static int put_range(struct backup *b, const struct fsd_entry *e, uint64_t at, uint64_t end,
+		     bool is_hole)
+{
+	static char piece[PIECE_BYTES];
 	int rv = 0;
 
-	for (off_t left = e->st.st_size, len; left && !rv; left -= len) {
-		const void *bytes;
+	for (size_t len; at < end && !rv; at += len) {
+		len = MIN(sizeof(piece), end - at);
+		const ssize_t got = is_hole ? 0 : rlog_read_some(e->fd, piece, len, at);
 
-		len = e->read(e, &bytes);
-		if (len == -ESTALE)
-			return disturbed(b, "%s was overwritten", e->path);
-		if (len < 0) {
-			fsd_complain("cannot read %s: %s", e->path, strerror((int)-len));
-			return -EIO;
-		}
-		if (!len) { /* it was truncated meanwhile */
-			bytes = zeros;
-			len = sizeof(zeros);
-		}
-		len = len < left ? len : left;
-		rv = put(b, bytes, (size_t)len);
+		if (got < 0)
+			return cannot_read_file(b, e->path, (int)got);
+		memset(piece + got, 0, len - (size_t)got);
+		fsd_growing_add(b->growing, piece, len);
+		rv = put(b, piece, len);
 	}
 	return rv;
+}
+
+/* Writes the member of an open file, with as many bytes as e->st says, whatever becomes of the file. */
+static int put_regular(struct backup *b, const struct fsd_entry *e)
+{
+	struct fsd_data_map map;
+	uint64_t at = 0;
+	int rv = fsd_holes_map(e->fd, &e->st, &map);
+
+	rv = rv ? cannot_read_file(b, e->path, rv) : add(b, e, &map);
+	for (size_t i = 0; i < map.count && !rv; i++) {
+		const struct fsd_extent data = map.extents[i];
+
+		rv = put_range(b, e, at, data.offset, true);
+		at = data.offset + data.len;
+		if (!rv)
+			rv = put_range(b, e, data.offset, at, false);
+	}
+	free(map.extents);
+	return rv ? rv : put_range(b, e, at, (uint64_t)e->st.st_size, false);
 }
 
 /* Also waits for a database that is being created. SQLite makes the -journal before it writes the first page, which others may
@@ -659,9 +751,8 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 		count = rv ? count : &b->databases_written;
 	}
 	*count += 1;
-	rv = add(b, e);
-	if (!rv && e->read)
-		rv = put_content(b, e);
+	b->growing = fsd_growth_rewind(b->growth, e->path, &e->st);
+	rv = e->read ? put_regular(b, e) : add(b, e, NULL);
 	return stop_unless_ok(b, rv ? rv : check_unchanged(b, e));
 }
 
@@ -712,7 +803,7 @@ static int put_directory(void *backup, struct fsd_entry *e)
 	if (json_object_get(b->directories, e->path))
 		return 0;
 	json_object_set_new_nocheck(b->directories, e->path, json_true());
-	return stop_unless_ok(b, add(b, e));
+	return stop_unless_ok(b, add(b, e, NULL));
 }
 
 /* All that is not written yet. */
@@ -742,7 +833,7 @@ static int begin_tar(struct backup *b, uint64_t bytes)
 	assert(!b->tar && !b->files && !b->databases_written); /* nothing of an earlier attempt */
 	b->directories = json_object();
 	b->tar = fsd_tar_write(b->output.fd, b->output.shown);
-	b->begun_ms = rlog_clock_ms();
+	begin_pacing(b);
 	fsd_progress_begin(&b->progress, "backing up", bytes, NULL);
 	return b->tar ? 0 : -EIO;
 }
@@ -782,9 +873,25 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	if (wrep_is_transient_file(e->path) &&
 	    fsd_client_is_unreplicated(b->data, b->node, e->path))
 		return 0;
+	if (S_ISREG(e->st.st_mode))
+		fsd_growth_offer(b->growth, e->path, &e->st);
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return fsd_inventory_add(b->inventory, e->path, &e->st);
 	return 0;
+}
+
+/* Before the moment. Returns as walk(). */
+static int list_files(struct backup *b)
+{
+	int rv;
+
+	b->growth = fsd_growth_new(b->root_fd, pace, b);
+	rv = walk(b, note_owed, false);
+	begin_pacing(b);
+	/* The second round is short, so that little is appended between it and the moment. */
+	for (int round = 0; round < 2 && !rv; round++)
+		fsd_growth_read(b->growth, b->inventory);
+	return rv;
 }
 
 /* Right after the moment. `walked`: the Raft log index before note_owed(). 0 or DISTURBED. */
@@ -851,7 +958,7 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 
 	b->owed = json_object();
 	b->inventory = json_object();
-	rv = is_all ? walk(b, note_owed, false) : 0;
+	rv = is_all ? list_files(b) : 0;
 	if (!rv)
 		rv = begin_reading(b, listed);
 	if (!rv && is_all)
@@ -859,6 +966,8 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 	if (rv)
 		return rv;
 	taken = time(NULL);
+	begin_pacing(b);
+	fsd_growth_read(b->growth, b->inventory);
 	for (size_t i = 0; i < b->count; i++)
 		bytes += wrep_view_size(b->databases[i].view);
 	rv = begin_tar(b, bytes);
@@ -888,7 +997,7 @@ static int make_copy(struct backup *b, const struct fsd_staging *copy, struct fs
 
 	if (rv)
 		return rv;
-	b->begun_ms = rlog_clock_ms();
+	begin_pacing(b);
 	fsd_progress_begin(&b->progress, "copying", b->file_bytes + b->database_bytes, NULL);
 	rv = fsd_archiver_once(b->data, archive.fd, has_read, b);
 	if (!rv)
@@ -979,6 +1088,7 @@ static void clear(struct backup *b)
 	json_decref(b->firsts);
 	json_decref(b->regular);
 	fsd_tar_free(b->tar);
+	fsd_growth_free(TAKE_POINTER(b->growth));
 	b->regular = b->firsts = b->local = b->directories = b->owed = b->inventory = NULL;
 	b->tar = NULL;
 	b->databases_written = b->files = 0;
@@ -1034,8 +1144,13 @@ static void open_copied(struct backup *b)
 	for (char **name = b->wanted; *name; name++) {
 		if (name == b->wanted)
 			fsd_client_node(b->data, b->node);
-		if (fsd_client_is_regular(b->data, b->node, *name) > 0)
-			fsd_mimic_query(b->root_fd, *name, O_RDWR);
+		if (fsd_client_is_regular(b->data, b->node, *name) <= 0)
+			continue;
+		struct fsd_sink place;
+		AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, b->root_fd, *name, false);
+
+		if (dir_fd >= 0)
+			fsd_mimic_query(dir_fd, place.name, O_RDWR);
 	}
 }
 

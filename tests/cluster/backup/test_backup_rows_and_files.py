@@ -1,13 +1,15 @@
 """A backup holds the files that its rows name, as they were; or it names those that it does not, and fails."""
 
 import os
+import select
 import signal
+import stat
 import subprocess
 import tarfile
 
 import pytest
 
-from copies import dqlitefs, fails
+from copies import dqlitefs, fails, succeeds
 from harness import PROGRAM, Cluster, sql, sql_file, until
 from preloads import preloaded
 
@@ -88,6 +90,59 @@ def test_file_that_changes_after_the_capture_starts_the_backup_over(workspace, n
     printed, out = backup.finish()
     assert [path.read_text() for path in out.glob("photo")] == sql_file(out / "a.db", "SELECT * FROM t").split()
     assert "via a temporary copy, because photo was" in printed
+
+
+def append(path, text):
+    with path.open("a") as file:
+        file.write(text)
+
+
+def test_file_that_grows_and_is_rewritten_starts_the_backup_over(workspace, node, stops):
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("table").write_text("old rows")
+    backup = Backup(workspace, node, stops)
+    backup.capture()
+    rewrite(node.path("table"))
+    append(node.path("table"), ", and more")
+    assert "via a temporary copy, because table was" in backup.finish()[0]
+
+
+def test_file_that_grows_has_all_that_preceded_the_capture(workspace, node, stops):
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("log").write_text("1")
+    node.path("empty").touch()
+    os.link(node.path("log"), node.path("same"))
+    backup = Backup(workspace, node, stops)
+    append(node.path("log"), "2")
+    append(node.path("empty"), "2")
+    backup.capture()
+    printed, out = backup.finish()
+    assert [(out / name).read_text() for name in ("log", "same", "empty")] == ["12", "12", "2"]
+    assert len(printed.splitlines()) == 1, printed
+
+
+def test_stream_succeeds_beside_a_socket_and_growing_logs(workspace, node, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(workspace.base / "missing"))
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("large").write_bytes(os.urandom(2 << 20))
+    os.mknod(node.path("socket"), stat.S_IFSOCK | 0o600)
+    node.path("reopened.log").write_text("before\n")
+    with node.path("open.log").open("ab", buffering=0) as log:
+        log.write(b"before\n")
+        command = [PROGRAM, "backup", node.mnt, "-", "--rate", "4M"]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        workspace.children.append(process)
+        while not select.select([process.stdout], [], [], 0.01)[0]:
+            log.write(b"meanwhile\n")
+            append(node.path("reopened.log"), "meanwhile\n")
+        stream, errors = process.communicate(timeout=60)
+    assert process.returncode == 0 and len(errors.splitlines()) == 1, errors
+    (workspace.base / "stream").write_bytes(stream)
+    succeeds("restore", workspace.base / "stream", workspace.base / "out")
+    assert sorted(os.listdir(workspace.base / "out")) == ["a.db", "large", "open.log", "reopened.log"]
+    for name in "open.log", "reopened.log":
+        stored, whole = (workspace.base / "out" / name).read_text(), node.path(name).read_text()
+        assert stored.startswith("before\n") and whole.startswith(stored) and stored != whole
 
 
 def test_new_and_local_files_do_not_start_the_backup_over(workspace, node, stops):
