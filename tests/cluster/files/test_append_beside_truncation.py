@@ -178,14 +178,14 @@ def test_appends_go_to_the_end_after_changes_were_taken_back(workspace):
     writer = Program(node)
     writer.do("grown = open('grown', O_WRONLY | O_CREAT); cut = open('cut', O_WRONLY | O_CREAT | O_APPEND)")
     writer.do("for fd in grown, cut: write(fd, b'kept,'); fsync(fd)")
-    writer.do("write(grown, b'lost'); ftruncate(cut, 1)")
+    writer.do("write(open('grown', O_WRONLY | O_APPEND), b'lost'); ftruncate(open('cut', O_WRONLY), 1)")
     for follower in cluster.followers():
         follower.kill9()
-    until("the changes are taken back", lambda: node.log_text().count("are rolled back;") == 2)
     node.pause()  # their outcome may be unknown, and then only another leader drops them
     cluster.restart_dead()
     cluster.wait_leader(other_than=node)
     node.resume()
+    until("the changes are taken back", lambda: node.log_text().count("are rolled back;") == 2)
     cluster.have_lead(node)
     writer.do("pwritev(grown, [b'new'], 0, RWF_APPEND); write(cut, b'new')")
     assert [node.path(name).read_bytes() for name in ("grown", "cut")] == [b"kept,new"] * 2

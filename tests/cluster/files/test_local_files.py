@@ -219,7 +219,7 @@ def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(w
     node.kill9()
     left = node.data / ".dqlitefs/local/z"  # as if the crash had come before their removal
     left.mkdir()
-    (left / "a.pid").write_text("left")
+    (left / ".~a").write_text("left")
     node.start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     python(node, "import os; os.mkdir('z')")
@@ -229,7 +229,7 @@ def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(w
 def test_replayed_rmdir_removes_its_own_local_files_although_the_directory_is_made_again(workspace):
     node = Node(workspace, "n1").start()
     until("the node leads", lambda: node.status()["role"] == "leader")
-    python(node, "import os; os.mkdir('z'); open('z/a.pid', 'w').write('left')")
+    python(node, "import os; os.mkdir('z'); open('z/.~a', 'w').write('left')")
     tree, aside = node.data / ".dqlitefs/local/z", node.dir / "aside"
     tree.rename(aside)
     python(node, "import os; os.rmdir('z'); os.mkdir('z')")

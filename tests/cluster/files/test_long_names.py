@@ -82,7 +82,7 @@ def test_longest_names_survive_rename_transfer_and_restart(workspace):
     wanted = fill(writer.mnt, workspace.base)
     check(leader.mnt, wanted)
     with inside(writer.mnt):
-        Path(f"{DEEP}/{'p' * 50}.pid").write_bytes(b"local")
+        Path(f"{DEEP}/.~{'p' * 52}").write_bytes(b"local")
         os.rename("d" * 255, "short")
         os.mkdir("a")
         too_long(os.rename, "short", "a/" + "d" * 254)
@@ -97,7 +97,7 @@ def test_longest_names_survive_rename_transfer_and_restart(workspace):
     cluster.wait_equal()
     for node in cluster.nodes:
         check(node.mnt, wanted)
-    check(writer.mnt, {f"{DEEP}/{'p' * 50}.pid": b"local"})
+    check(writer.mnt, {f"{DEEP}/.~{'p' * 52}": b"local"})
     succeeds("verify", leader.mnt)
     with inside(writer.mnt):
         for path in wanted:
@@ -144,7 +144,7 @@ def test_every_call_refuses_one_byte_more(shared_node, db):
 def test_local_file_outlasts_a_move_beyond_the_limit(node):
     """The Raft log decides a rename, and knows no local files."""
     wait_level([node], LEVEL)
-    name = f"run/{'p' * 200}.pid"
+    name = f"run/.~{'p' * 202}"
     with inside(node.mnt):
         os.makedirs(DEEP)
         os.mkdir("run")

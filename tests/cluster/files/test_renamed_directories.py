@@ -100,7 +100,7 @@ def test_refusals_are_those_of_a_local_disk(shared_node, workspace):
 INHABITANT = """
 import json, os, sys
 os.chdir("p/in")
-directory, lock = os.open(".", os.O_RDONLY), open("this.lock", "a+")
+directory, lock = os.open(".", os.O_RDONLY), open(".~this", "a+")
 for line in sys.stdin:
     lock.write(json.loads(line)[0])
     lock.flush()
@@ -177,7 +177,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     names += ["young/q/in/deep/y.db", "young/q/in/notes.txt", "young/q/in/x.db", "young/q/z.db"]
 
     def seen(node):
-        return sorted(name for name in listing(node) if not name.endswith(".lock"))
+        return sorted(name for name in listing(node) if "/.~" not in name)
 
     for node in cluster.nodes:
         until(f"{node} has it", lambda: seen(node) == names)
@@ -185,12 +185,12 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     wanted = {"young/q/in/x.db": "1", "young/q/in/deep/y.db": "2", "young/q/z.db": "3"}
     check_values(cluster.nodes, wanted)
     for node, one in inhabitants.items():
-        files = ["deep", "notes.txt", "this.lock", "x.db"]
+        files = [".~this", "deep", "notes.txt", "x.db"]
         by_descriptor, by_path, content, same, there, above = one.ask("b")
         assert [f for f in by_descriptor if "-" not in f] == files, by_descriptor
         assert [f for f in by_path if "-" not in f] == files, by_path
         assert (content, same, there, above) == ("ab", True, True, ["q"]), node
-        assert ok("cat", "young/q/in/this.lock", node=node) == "ab"
+        assert ok("cat", "young/q/in/.~this", node=node) == "ab"
         one.end()
     assert author.ask("2") == 2
     author.end()
@@ -252,7 +252,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
 
     # one that was away has to fetch, and finds its own files where they belong
     away = cluster.followers()[0]
-    ok("sh", "-c", f"echo mine >{now}/in/of.lock", node=away)
+    ok("sh", "-c", f"echo mine >{now}/in/.~of", node=away)
     ok("sh", "-c", "echo 1 >file; mkdir folder; echo 2 >folder/file", node=leader)
     cluster.wait_equal()
     away.kill9()
@@ -267,7 +267,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     fetches.wait()
     wanted = {"far/r" + name[1:]: value for name, value in wanted.items()}
     check_values(cluster.nodes, wanted)
-    assert ok("cat", "far/r/in/of.lock", node=away) == "mine\n"
+    assert ok("cat", "far/r/in/.~of", node=away) == "mine\n"
     assert ok("ls", "-A", now, node=away) == ""
     assert ok("cat", "file/x", "folder", node=away) == "3\n4\n"
     for node in cluster.nodes:
@@ -347,7 +347,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
             if about[0] == "d":
                 found[path] = ""
             else:
-                found[path] = ok("cat", path, node=node) if path.endswith(".lock") else values(node, path)
+                found[path] = ok("cat", path, node=node) if path.endswith(".~w") else values(node, path)
         return found
 
     for name in ("a", "a/b", "c", "d"):
@@ -355,7 +355,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
     make(node, "a/b/x.db", 1)
     make(node, "a/y.db", 2, "DELETE")
     make(node, "d/z.db", 3)
-    ok("sh", "-c", "echo 4 >a/b/w.lock", node=node)
+    ok("sh", "-c", "echo 4 >a/b/.~w", node=node)
     sync_tree(node.data / ".dqlitefs" / "local")
     steps, first = [(0, 0, content())], node.disk.ops()
     for command in (
@@ -374,7 +374,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
         steps.append((began, node.disk.ops(), content()))
     assert steps[-1][2] == {
         **dict.fromkeys(("a", "a/d", "a/d/e"), ""),
-        **{"a/d/e/w.lock": "4\n", "a/d/e/x.db": "1,11", "a/d/z.db": "3", "a/y.db": "2"},
+        **{"a/d/e/.~w": "4\n", "a/d/e/x.db": "1,11", "a/d/z.db": "3", "a/y.db": "2"},
     }
     last = node.disk.ops()
     node.lose_power()
