@@ -540,12 +540,26 @@ static bool is_equal(const struct restore *r, const struct member *m, const stru
 	return fsd_fingerprint_matches(&m->fingerprint, e, r->data_fd);
 }
 
+/* A lookup in the mount is most of what an equal file costs. So the early judgement takes `st` from the data directory, if that
+ * has a regular file of the member's size. The final one always asks the mount. */
+static bool has_backing_file(const struct restore *r, const struct member *m, struct stat *st)
+{
+	char path[2 * PATH_MAX];
+
+	if (!r->is_early || !r->force || !S_ISREG(m->type) || !is_plain(m))
+		return false;
+	snprintf(path, sizeof(path), "%s/%s", r->mount.source, m->path);
+	return !lstat(path, st) && S_ISREG(st->st_mode) && (uint64_t)st->st_size == m->bytes;
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
 static const char *obstacle(struct restore *r, struct cursor *c, struct member *m)
 {
 	struct stat st = {0}, source;
-	int rv = is_in_new_directory(r, m) ? -ENOENT : look_up_next(r, c, m, &st);
+	int rv = is_in_new_directory(r, m) ? -ENOENT : 0;
 
+	if (!rv && !has_backing_file(r, m, &st))
+		rv = look_up_next(r, c, m, &st);
 	if (r->is_exact && (rv == -ENOTDIR || (!rv && S_ISDIR(st.st_mode) != S_ISDIR(m->type))))
 		rv = -ENOENT; /* that is surplus, and is removed first */
 	m->is_new = rv == -ENOENT;
