@@ -203,8 +203,9 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 "%s, or start the application on the files as they are with "
 		 "'dqlitefs app start %s --force'\n",
 		 a->is_whole_restore ? "a restore" : "a restore or an import",
-		 a->is_whole_restore ? "remove the cause, and repeat the restore with --force"
-				     : "repeat that command",
+		 a->is_whole_restore
+			 ? "remove the cause, and repeat the restore with --force or --exact"
+			 : "repeat that command",
 		 fsd_shown(FSD_SHELL_WORD(a->mount->mountpoint), shown));
 }
 

@@ -17,6 +17,7 @@
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/places.h"
+#include "setup/restored.h"
 #include "walrepl.h"
 
 #define LOG_BYTES (64U << 20)	/* the default of --log-size */
@@ -41,7 +42,8 @@ struct limit {
 struct survey {
 	struct fsd_job *job;
 	int temp_fd;
-	const char *top; /* that is being walked */
+	const char *place; /* the replicated directory that is being surveyed */
+	const char *top;   /* where its files are */
 	dev_t device;
 	bool is_refused;
 
@@ -77,7 +79,7 @@ static int add_xattr(void *bytes, const char *name, const void *value, size_t si
 
 static int survey_attributes(struct survey *s, const struct fsd_entry *e)
 {
-	const bool is_mount_point = !e->path[0] && !strcmp(s->top, s->job->mountpoint);
+	const bool is_mount_point = !e->path[0] && !strcmp(s->place, s->job->mountpoint);
 	size_t bytes = 0;
 
 	fsd_entry_each_xattr(e, add_xattr, &bytes);
@@ -150,7 +152,7 @@ static bool is_left(const struct survey *s, const struct fsd_entry *e)
 
 	if (!S_ISDIR(e->st.st_mode) || !s->job->plan.of[FSD_PLAN_LEAVE])
 		return false;
-	snprintf(whole, sizeof(whole), "%s/%s", s->top, e->path);
+	snprintf(whole, sizeof(whole), "%s/%s", s->place, e->path);
 	return fsd_places_has(s->job->plan.of[FSD_PLAN_LEAVE], whole);
 }
 
@@ -164,7 +166,7 @@ static int survey_entry(void *survey, struct fsd_entry *e)
 		return FSD_WALK_STOP;
 	if (fsd_importable_is_skipped(e, true) || is_left(s, e))
 		return FSD_WALK_SKIP;
-	why = fsd_importable_obstacle(e, s->device, !strcmp(s->top, s->job->mountpoint));
+	why = fsd_importable_obstacle(e, s->device, !strcmp(s->place, s->job->mountpoint));
 	if (why)
 		return refuse(s, e->path, why);
 	if (S_ISREG(e->st.st_mode) && fsd_importable_is_side_file(e->dir_fd, e->name))
@@ -184,14 +186,17 @@ static void fail(void *survey, const char *path, int error)
 }
 
 /* The directory may be missing. False after a line. */
-static bool survey_tree(struct survey *s, const char *path)
+static bool survey_tree(struct survey *s, const char *place)
 {
+	const char *restored = fsd_restored_find(s->job, place),
+		   *path = restored ? restored : place;
 	AUTO_CLOSE const int fd = fsd_path_open(path, O_RDONLY | O_DIRECTORY);
 	struct fsd_entry top = {.path = "", .dir_fd = fd, .name = "."};
 
 	if (fd < 0 || fstat(fd, &top.st))
 		return errno == ENOENT ||
 		       fsd_setup_fail("cannot read %s: %s", path, strerror(errno));
+	s->place = place;
 	s->top = path;
 	s->device = top.st.st_dev;
 	if (!survey_attributes(s, &top))

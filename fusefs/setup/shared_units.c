@@ -40,6 +40,8 @@ bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member)
 
 bool fsd_shared_units_check(struct fsd_job *job)
 {
+	const char *names = NULL;
+
 	if (!job->application.kind || !fsd_job_is_single(job))
 		return true;
 	FSD_EACH_MEMBER(member, &job->application) {
@@ -48,12 +50,15 @@ bool fsd_shared_units_check(struct fsd_job *job)
 		      fsd_places_has(job->record.of[FSD_PLAN_SERVICE], member->id))) ||
 		    !fsd_shared_unit_is(job, member) || fsd_workload_is_running(member) <= 0)
 			continue;
+		names = names ? fsd_setup_text("%s and %s", names, member->service)
+			      : member->service;
+	}
+	if (names)
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
-				"%s will run only on the leader. If it also serves something else, such as another site, that stops\n"
-				"on all other machines. Then give the application a unit of its own: see \"A PHP application\" in docs/failover.md.",
-				member->service));
-	}
+				"%s will run only on the leader. Any other site or service of %s\n"
+				"stops on the other machines. To avoid that, give the application a unit of its own: see \"A PHP application\" in docs/failover.md.",
+				names, strchr(names, ' ') ? "these units" : "this unit"));
 	return true;
 }

@@ -4,7 +4,8 @@ import os
 
 import pytest
 from access_lists import set_list
-from small_app import USER, App, machines_for_setup, refused, stop_all
+from small_app import USER, App, joined, machines_for_setup, refused, stop_all, wait
+from typist import typed
 
 OLD = "sqlite3 old 'CREATE TABLE t(x); INSERT INTO t SELECT randomblob(900) FROM generate_series(1, 99)'"
 ZEROS = "dd if=/dev/zero conv=notrunc status=none"
@@ -36,7 +37,7 @@ def refused_while_it_runs(app, words, options=""):
     assert app.machine_state() == before
 
 
-def test_damaged_databases_and_attributes_are_carried_there_and_back(app):
+def test_damaged_databases_and_attributes_are_carried_there_and_back(machines, app):
     app.machine.sh(f"""cd {app.quoted}; {OLD}; head -c 40960 old >cut.bak; cp old pages.bak; mv old schema.bak
         {ZEROS} of=pages.bak bs=4096 seek=5 count=2; {ZEROS} of=schema.bak bs=100 seek=1 count=20
         python3 -c 'import socket; socket.socket(socket.AF_UNIX).bind("app.sock")'""")
@@ -49,11 +50,16 @@ def test_damaged_databases_and_attributes_are_carried_there_and_back(app):
     planned = app.set_up("--dry-run")
     assert f"{app.directory} loses extended attributes" in planned
     assert "xattrs" in planned and "downtime" in planned and "in 5 files" in planned
-    result = app.setup(f"--service {app.name}")
+    result = app.setup(f"--service {app.name} --archive /srv/{app.name}-archive")
     assert result.code == 0, result
     assert all(f"{name}.bak was copied unchanged" in result.err for name in ("cut", "pages", "schema")), result
     app.assert_serves(True)
     assert app.machine.sh(look) == before
+    other, _ = joined(machines[1], app)
+    assert other.machine.sh(look) == before
+    wait("the copies agree", lambda: app.machine.sh(f"dqlitefs verify {app.quoted}"))
+    app.machine.sh(f"dqlitefs backup {app.quoted} /srv/{app.name}.tar")
+    other.must("--undo")
     app.sql("INSERT INTO t VALUES('new')")
     app.must("--undo")
     app.assert_serves(False, ("old", "new"))
@@ -81,9 +87,10 @@ def test_limit_is_raised_for_a_large_file(app):
 
 
 @pytest.mark.soak
-def test_file_beyond_the_default_limit_is_imported(app):
+def test_file_beyond_the_default_limit_is_imported_with_progress(app):
     app.machine.sh(f"cd {app.quoted}; truncate -s 5G disk.img; echo end >>disk.img")
-    app.set_up()
+    said = typed(app.machine, f"{app.quoted} --service {app.name}", ("is set up", "\n"))
+    assert "importing: [#" in said and said.endswith("exit 0")
     assert app.machine.sh(f"tail -c 4 {app.quoted}/disk.img") == "end"
 
 
@@ -109,6 +116,22 @@ def test_access_list_is_refused_only_while_the_application_needs_it(app):
     assert "no access control lists" in app.set_up()
     app.assert_serves(True)
     assert app.machine.sh(f"stat -c %a {app.quoted}/uploads") == "700"
+
+
+def test_sessions_of_php_are_offered(app):
+    m, sessions = app.machine, "/var/lib/php/sessions"
+    m.sh(f"cp /usr/bin/sleep /usr/sbin/php-fpm; install -d -m 1733 {sessions}; echo visitor >{sessions}/sess_1")
+    for name in "fpm", f"{app.name}-fpm":
+        m.write(f"/etc/systemd/system/{name}.service", DAEMON.replace("bin/sleep", "sbin/php-fpm"))
+        m.sh(f"systemctl start {name}")
+    assert "sessions" not in app.set_up("--dry-run")
+    assert "set session.save_path" in app.set_up(f"--service {app.name}-fpm --dry-run")
+    assert f"--directory {sessions}" in app.set_up("--service fpm --dry-run")
+    assert "logs their users out" not in app.set_up(f"--service fpm --leave {sessions} --dry-run")
+    said = typed(m, f"{app.quoted} --service {app.name} --service fpm", ("[y/N]", "y\n"))
+    assert said.endswith("exit 0"), said
+    look = f"findmnt -n -o FSTYPE {sessions}; stat -c %a {sessions}; cat {sessions}/sess_1"
+    assert m.sh(look).split() == ["fuse.dqlitefs", "1733", "visitor"]
 
 
 def add_package(machine, name, *paths):
