@@ -292,7 +292,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .is_private = true,
 	 .summary = "an archive has lost files, and cannot restore some earlier moments",
 	 .remedy =
-		 "find out what removed them; copy them back, or delete the base backups before them to end this warning",
+		 "find out what removed them, and copy them back if you can; 'dqlitefs restore --spans' shows what remains",
 	 .command = "journalctl -n 50 -u dqlitefs-archive@{instance}"},
 	{.name = "archiver-stopped",
 	 .find = fsd_find_archiver_stopped,
