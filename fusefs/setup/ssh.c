@@ -18,6 +18,8 @@
 #define SSH_FAILED 255
 #define LOOK_US 20000
 #define PASSWORD_ATTEMPTS 3
+/* sudo-rs reads 8 KiB to get the password, and discards the rest of those. So this many blanks separate it from the input. */
+#define PADDING_BYTES 32768
 #define GREETING "dqlitefs-login"
 /* Cloned machines share the first ID, and containers may share the second. */
 #define IDENTITY "cat /etc/machine-id /proc/sys/kernel/random/boot_id | tr -dc 0-9a-f"
@@ -113,8 +115,10 @@ static int call(struct fsd_ssh *ssh, const char *option, const char *command, co
 static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *input,
 			fsd_ssh_line_fn *on_line)
 {
-	return !call(ssh, "-oControlMaster=no", fsd_setup_text("%s%s", ssh->sudo, command),
-		     ssh->password ? fsd_setup_text("%s\n%s", ssh->password, input) : input,
+	if (ssh->password)
+		input = fsd_setup_text("%s\n%*s%s", ssh->password, input[0] ? PADDING_BYTES : 0, "",
+				       input);
+	return !call(ssh, "-oControlMaster=no", fsd_setup_text("%s%s", ssh->sudo, command), input,
 		     on_line);
 }
 

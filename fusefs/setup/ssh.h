@@ -30,7 +30,7 @@ bool fsd_ssh_open(struct fsd_ssh *ssh);
 typedef void fsd_ssh_line_fn(const struct fsd_ssh *ssh, const char *line);
 
 /* Runs dqlitefs with `arguments`, which a shell reads. `on_line` gets each line of the output as it arrives, and may be NULL.
- * Returns whether it has exited with 0. */
+ * The command may get blanks before its `input`. Returns whether it has exited with 0. */
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input,
 		 fsd_ssh_line_fn *on_line);
 

@@ -2,6 +2,7 @@
 
 import json
 
+import debian
 import pytest
 from small_app import App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
@@ -13,13 +14,13 @@ echo "admin:$(openssl passwd -6 sesame):20000::::::" >>/etc/shadow
 install -d -o admin /srv/admin /srv/admin/.ssh; cp /root/key.pub /srv/admin/.ssh/authorized_keys
 printf '%s required pam_unix.so\n' auth account session >/etc/pam.d/sudo
 printf '%s\n' 'Defaults secure_path=/usr/sbin:/usr/bin' 'admin ALL=(ALL) ALL' >/etc/sudoers
-mv /usr/bin/sudo /usr/bin/sudo.real
+rm /usr/bin/sudo
 """
-# The real sudo, with the words of sudo-rs.
-SUDO = """#!/bin/bash
-{ sudo.real "$@" 2>&1 >&3 | sed 's/.*password.*/sudo-rs: interactive authentication is required/' >&2
-  exit ${PIPESTATUS[0]}; } 3>&1
-"""
+
+
+def unpack_sudo_rs(root, scratch):
+    apt = debian.Apt(scratch, debian.output("dpkg", "--print-architecture").strip(), "trixie")
+    debian.unpack(apt.download(["sudo-rs"]), root)
 
 
 @pytest.fixture(scope="module")
@@ -90,16 +91,16 @@ def test_name_of_setup_moves_the_application_and_outlasts_its_machine(machines, 
 
 
 @soak
-def test_password_is_asked_for_whatever_sudo_says(machines, app):
+def test_sudo_rs_gets_the_password_and_leaves_the_invitation(machines, app):
     allow_ssh(machines)
     other = App(machines[1], like=app).machine
     other.sh(ADMIN)
     words = f"{app.quoted} --service {app.name} --machine admin@m2 --dry-run"
     assert "cannot become root" in (said := typed(app.machine, words, ("Password", "\n"))) and "Password" not in said
 
-    other.write("/root/sudo", SUDO)
-    other.sh("install /root/sudo /usr/bin/sudo")
-    refused(app.machine.run(f"dqlitefs setup {words}"), "interactive authentication is required")
+    other.copy(debian.cached("sudo-rs", unpack_sudo_rs) / "usr/lib/cargo/bin/sudo")
+    other.sh("install -m 4755 /root/sudo /usr/bin/sudo")
+    refused(app.machine.run(f"dqlitefs setup {words}"), "only at a terminal")
     assert "cannot become root" in typed(app.machine, words, ("Password for sudo", "\n"))
     assert typed(app.machine, words, ("Password for sudo", "sesame\n")).endswith("exit 0")
 
