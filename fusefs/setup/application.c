@@ -9,6 +9,8 @@
 #include "node/parse.h"
 #include "node/paths.h"
 #include "scope.h"
+#include "setup/directory.h"
+#include "setup/files.h"
 #include "setup/machine.h"
 #include "setup/owners.h"
 #include "setup/result.h"
@@ -287,6 +289,27 @@ bool fsd_setup_application_check(struct fsd_job *job)
 bool fsd_setup_application_runs(struct fsd_job *job)
 {
 	return job->application.kind && fsd_workload_is_running(&job->application) > 0;
+}
+
+bool fsd_setup_application_check_tiebreaker(struct fsd_job *job)
+{
+	static struct fsd_job server;
+	bool runs;
+
+	if (job->stage != FSD_STAGE_PLANNED || !fsd_job_is_tiebreaker(job) ||
+	    !fsd_setup_exists(job->mountpoint) || fsd_directory_is_empty(job->mountpoint))
+		return true;
+	server = (struct fsd_job){.request = job->request,
+				  .mountpoint = job->mountpoint,
+				  .plan = job->plan};
+	server.plan.of[FSD_PLAN_ROLE] = NULL;
+	runs = !find(&server) && fsd_setup_application_runs(&server);
+	if (server.application.kind)
+		fsd_workload_close(&server.application);
+	return !runs ||
+	       fsd_setup_fail(
+		       "%s runs here on the files in %s, and a tiebreaker runs no application: stop it, and keep it from starting at boot",
+		       fsd_setup_application_name(&job->plan), job->mountpoint);
 }
 
 const char *fsd_setup_application_early_end(struct fsd_job *job)

@@ -19,6 +19,9 @@ fsd_step_fn fsd_setup_application_find_if_any;
  * machine, and containers that would get other data than the directory's. */
 fsd_step_fn fsd_setup_application_check;
 
+/* A new tiebreaker moves the directory's files aside. Refuses that while the application runs on them. */
+fsd_step_fn fsd_setup_application_check_tiebreaker;
+
 /* Prints how its containers run, as lines of the plan. */
 void fsd_setup_application_show(const struct fsd_job *job);
 

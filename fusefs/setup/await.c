@@ -13,6 +13,7 @@
 #include "setup/application.h"
 #include "setup/bare.h"
 #include "setup/files.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/services.h"
 
@@ -38,6 +39,12 @@ static json_t *entry_of(const json_t *status, const char *name, const char *key,
 	return NULL;
 }
 
+/* The condition of each wait. */
+static bool goes_on(uint64_t until_ms)
+{
+	return !fsd_interrupt_is_pending() && rlog_clock_ms() < until_ms;
+}
+
 bool fsd_await_node(struct fsd_job *job)
 {
 	uint64_t led_ms = rlog_clock_ms(), told_ms = led_ms;
@@ -48,7 +55,7 @@ bool fsd_await_node(struct fsd_job *job)
 				 job->plan.of[FSD_PLAN_JOIN]);
 	if (job->request->is_dry_run)
 		return true;
-	for (; rlog_clock_ms() < led_ms + LEADER_MS; usleep(LOOK_US)) {
+	for (; goes_on(led_ms + LEADER_MS); usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		const enum fsd_health health = status ? fsd_health_of(status, line) : FSD_NO_LEADER;
 
@@ -67,7 +74,8 @@ bool fsd_await_node(struct fsd_job *job)
 			told_ms = led_ms;
 		}
 	}
-	return fsd_setup_fail("the node does not get ready: %s", line);
+	return !fsd_interrupt_is_pending() &&
+	       fsd_setup_fail("the node does not get ready: %s", line);
 }
 
 /* The sentence of the status that says so, if a member of the invitation rejects this node; or NULL. */
@@ -91,7 +99,7 @@ bool fsd_await_contact(struct fsd_job *job)
 	const uint64_t until_ms = rlog_clock_ms() + CONTACT_MS;
 	const char *data = fsd_job_data(job);
 
-	for (; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+	for (; goes_on(until_ms); usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		const char *rejection =
 			job->request->invitation ? find_rejection(job, status) : NULL;
@@ -130,6 +138,18 @@ static const char *awaited_state(const struct fsd_job *job)
 	return job->plan.of[FSD_PLAN_HEALTH] ? "is healthy" : "runs";
 }
 
+/* A change that leaves the node and `run` alone can neither start nor stop the application. After an unfinished run, those two may
+ * still have options that have never worked. */
+static bool changes_only_others(const struct fsd_job *job)
+{
+	const char *const *recorded = job->record.of;
+
+	return job->plan.of[FSD_PLAN_APPLYING] &&
+	       (!recorded[FSD_PLAN_APPLYING] || fsd_job_has_new_options(job)) &&
+	       fsd_plan_says(&job->plan, FSD_PLAN_NODE_SUM, recorded[FSD_PLAN_NODE_SUM]) &&
+	       fsd_plan_says(&job->plan, FSD_PLAN_RUN_SUM, recorded[FSD_PLAN_RUN_SUM]);
+}
+
 bool fsd_await_application(struct fsd_job *job)
 {
 	const uint64_t latest_ms = rlog_clock_ms() + FSD_APP_START_MAX_MS;
@@ -142,9 +162,17 @@ bool fsd_await_application(struct fsd_job *job)
 
 	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job) || fsd_setup_is_bare(job))
 		return true;
+	if (job->was_down && changes_only_others(job)) {
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"%s was down before this change, so setup has not waited for it. See '%s'.",
+				name, fsd_job_command(job, "status")));
+		return true;
+	}
 	if (job->has_changed)
 		fsd_job_announce(job, "wait until %s %s", name, awaited_state(job));
-	for (unsigned steady = 0; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+	for (unsigned steady = 0; goes_on(until_ms); usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		json_t *own =
 			entry_of(status, "application", "node", json_object_get(status, "node"));
@@ -167,6 +195,8 @@ bool fsd_await_application(struct fsd_job *job)
 			break;
 		}
 	}
+	if (fsd_interrupt_is_pending())
+		return false;
 	fsd_machine_show_journal(fsd_service_unit(job, FSD_UNIT_RUN));
 	if (has_health) /* for its output */
 		fsd_setup_application_is_healthy(job);
@@ -183,7 +213,7 @@ bool fsd_await_archive(struct fsd_job *job)
 
 	if (job->request->is_dry_run || !directory)
 		return true;
-	for (; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+	for (; goes_on(until_ms); usleep(LOOK_US)) {
 		json_auto_t *status = fsd_job_status(job);
 		json_t *own = entry_of(status, "archives", "directory", name);
 
@@ -197,6 +227,8 @@ bool fsd_await_archive(struct fsd_job *job)
 		if (runs && fsd_client_number(own, "until"))
 			return true;
 	}
+	if (fsd_interrupt_is_pending())
+		return false;
 	if (runs) {
 		fsd_setup_say(
 			"The archive's first backup is not complete yet: '%s' shows when it is.",
@@ -204,8 +236,7 @@ bool fsd_await_archive(struct fsd_job *job)
 		return true;
 	}
 	fsd_machine_show_journal(fsd_service_unit(job, FSD_UNIT_ARCHIVE));
-	return fsd_setup_fail("everything else is set up, but the archive in %s does not work: %s",
-			      directory, problem);
+	return fsd_setup_fail("the archive in %s does not work: %s", directory, problem);
 }
 
 bool fsd_await_lacks_failover(const struct fsd_job *job, json_t *status, char *why)
@@ -226,7 +257,7 @@ bool fsd_await_failover(struct fsd_job *job)
 	const uint64_t until_ms = rlog_clock_ms() + FAILOVER_MS;
 	char why[FSD_SHOWN_SIZE];
 
-	while (!job->request->is_dry_run && job->has_changed && rlog_clock_ms() < until_ms) {
+	while (!job->request->is_dry_run && job->has_changed && goes_on(until_ms)) {
 		json_auto_t *status = fsd_job_status(job);
 
 		if (json_array_size(json_object_get(status, "members")) < 3 ||

@@ -1,4 +1,5 @@
-/* The steps that wait until the node's status shows what setup has started. They do nothing in a dry run. */
+/* The steps that wait until the node's status shows what setup has started. They do nothing in a dry run. An interrupt
+ * (interrupt.h) ends each wait without a line. */
 #ifndef FUSEFS_SETUP_AWAIT_H
 #define FUSEFS_SETUP_AWAIT_H
 
@@ -10,7 +11,8 @@ fsd_step_fn fsd_await_node;
 /* For a node that has data already: fails if it was removed, or if it has no leader and the invitation's members reject it. */
 fsd_step_fn fsd_await_contact;
 
-/* Fails unless the application runs here, or stands by for another node or for maintenance. */
+/* Fails unless the application runs here, or stands by for another node or for maintenance. It only warns if the
+ * application was down before a change that does not concern it. */
 fsd_step_fn fsd_await_application;
 
 /* Fails if the archiver does. It does not wait for the end of a long first backup, and says so. */

@@ -9,6 +9,7 @@
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/files.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/result.h"
 #include "setup/warnings.h"
@@ -21,7 +22,7 @@ static const char *const stages[FSD_STAGES] = {"planned",   "moving",	 "moved",
 
 bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps)
 {
-	while (*steps && (*steps)(job))
+	while (*steps && !fsd_interrupt_is_pending() && (*steps)(job))
 		steps++;
 	return !*steps;
 }
@@ -99,19 +100,21 @@ bool fsd_job_open(struct fsd_job *job, const char *directory)
 	return read_record(job);
 }
 
-bool fsd_job_save(struct fsd_job *job)
+bool fsd_job_write_plan(const char *path, const struct fsd_plan *plan)
 {
-	json_auto_t *object = NULL;
-	AUTO_FREE char *text = NULL;
+	json_auto_t *object = fsd_plan_json(plan, FSD_PLAN_KEYS);
+	AUTO_FREE char *text = json_dumps(object, JSON_INDENT(2));
 
-	job->plan.of[FSD_PLAN_STAGE] = stages[job->stage];
-	if (job->request->is_dry_run)
-		return true;
-	object = fsd_plan_json(&job->plan, FSD_PLAN_KEYS);
-	text = json_dumps(object, JSON_INDENT(2));
 	if (!text)
 		abort();
-	return fsd_setup_file_write(fsd_job_file(job, "json"), fsd_setup_text("%s\n", text));
+	return fsd_setup_file_write(path, fsd_setup_text("%s\n", text));
+}
+
+bool fsd_job_save(struct fsd_job *job)
+{
+	job->plan.of[FSD_PLAN_STAGE] = stages[job->stage];
+	return job->request->is_dry_run ||
+	       fsd_job_write_plan(fsd_job_file(job, "json"), &job->plan);
 }
 
 bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage)

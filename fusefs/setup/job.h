@@ -50,12 +50,16 @@ struct fsd_job {
 	bool is_outdated;		  /* it has ended with others than those */
 	bool is_done_here;		  /* only other machines are left to set up */
 	bool has_told_all;		  /* all members have got the invitation from this run */
+	/* rollback.h */
+	bool was_down;		/* the cluster did not serve the application before this run */
+	bool is_all_or_nothing; /* a failure on any machine undoes the setup */
+	bool is_rolling_back, is_rolled_back;
 };
 
 /* Looks whether its result is there, and otherwise announces and makes it. Returns false after a line on stderr. */
 typedef bool fsd_step_fn(struct fsd_job *job);
 
-/* Runs the steps up to NULL, or up to the first that fails. */
+/* Runs the steps up to NULL, or up to the first that fails, or up to an interrupt (interrupt.h). */
 bool fsd_job_walk(struct fsd_job *job, fsd_step_fn *const *steps);
 
 /* Notes what a step is about to do, as a detail. Returns whether to do it, which is false in a dry run. */
@@ -73,11 +77,14 @@ bool fsd_job_has_new_options(const struct fsd_job *job);
 /* Sets the mount point and the instance, and reads the record into `record` and `stage`. False after a line. */
 bool fsd_job_open(struct fsd_job *job, const char *directory);
 
+/* Writes a plan as JSON. False after a line. */
+bool fsd_job_write_plan(const char *path, const struct fsd_plan *plan);
+
 /* Write the plan as the record, except in a dry run. False after a line. */
 bool fsd_job_save(struct fsd_job *job);
 bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage);
 
-/* A file of this instance in /etc/dqlitefs/setup: "json" for the record, "secret" or "invitation". */
+/* A file of this instance in /etc/dqlitefs/setup: "json" for the record, "secret", "invitation" or "undone". */
 const char *fsd_job_file(const struct fsd_job *job, const char *extension);
 
 /* "dqlitefs COMMAND MOUNTPOINT", for a message. */

@@ -2,6 +2,7 @@
 #include "setup/members.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include "setup/application.h"
 #include "setup/machine.h"
 #include "setup/places.h"
@@ -58,6 +59,19 @@ bool fsd_members_merge(struct fsd_job *job)
 			      fsd_job_command(job, "setup"));
 }
 
+/* A workload of the plan's kind, which is not found yet. */
+static struct fsd_workload workload_of(const struct fsd_job *job, const char *names)
+{
+	return (struct fsd_workload){.kind = key_of(&job->plan) == FSD_PLAN_SERVICE
+						     ? &fsd_kind_unit
+						     : &fsd_kind_container,
+				     .name = names,
+				     .engine = job->application.engine,
+				     .announce = job->application.announce,
+				     .is_dry_run = job->request->is_dry_run,
+				     .skips_missing = true};
+}
+
 static int stop_and_release(struct fsd_workload *w)
 {
 	int rv = fsd_workload_find(w);
@@ -72,13 +86,7 @@ bool fsd_members_release_dropped(struct fsd_job *job)
 {
 	const enum fsd_plan_key key = key_of(&job->plan);
 	const char *unit = fsd_service_unit(job, FSD_UNIT_RUN);
-	struct fsd_workload w = {.kind = key == FSD_PLAN_SERVICE ? &fsd_kind_unit
-								 : &fsd_kind_container,
-				 .name = without(job->record.of[key], job->plan.of[key]),
-				 .engine = job->application.engine,
-				 .announce = job->application.announce,
-				 .is_dry_run = job->request->is_dry_run,
-				 .skips_missing = true};
+	struct fsd_workload w = workload_of(job, without(job->record.of[key], job->plan.of[key]));
 	int rv;
 
 	if (!w.name || !job->application.kind)
@@ -90,6 +98,35 @@ bool fsd_members_release_dropped(struct fsd_job *job)
 	rv = stop_and_release(&w);
 	fsd_workload_close(&w);
 	return !rv || fsd_setup_fail("%s", w.error);
+}
+
+const char *fsd_members_added_and_running(const struct fsd_job *job)
+{
+	const enum fsd_plan_key key = key_of(&job->plan);
+	const char *added = without(job->plan.of[key], job->record.of[key]), *running = NULL;
+
+	for (const char *const *name = fsd_places_split(added); *name; name++) {
+		struct fsd_workload w = workload_of(job, *name);
+
+		if (job->application.kind && !fsd_workload_find(&w) &&
+		    fsd_workload_is_running(&w) > 0)
+			running = fsd_places_join(running, *name);
+		fsd_workload_close(&w);
+	}
+	return running;
+}
+
+bool fsd_members_start(const struct fsd_job *job, const char *lines)
+{
+	struct fsd_workload w = workload_of(job, lines);
+	bool is_started;
+
+	if (!lines)
+		return true;
+	snprintf(w.mountpoint, sizeof(w.mountpoint), "%s", job->mountpoint);
+	is_started = !fsd_workload_find(&w) && !fsd_workload_start(&w);
+	fsd_workload_close(&w);
+	return is_started || fsd_setup_fail("%s", w.error);
 }
 
 const char *fsd_members_options(enum fsd_plan_key key, const char *lines)

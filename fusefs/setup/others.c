@@ -3,12 +3,15 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "node/addr.h"
 #include "scope.h"
 #include "setup/await.h"
 #include "setup/files.h"
+#include "setup/interrupt.h"
+#include "setup/machine.h"
 #include "setup/network.h"
 #include "setup/places.h"
 #include "setup/remote_setup.h"
@@ -16,6 +19,7 @@
 #include "setup/steps.h"
 #include "setup/warnings.h"
 
+#define BUSY_S 3600 /* a machine may be copying the data */
 #define NEWEST_REVISION "9000000000000000000"
 
 static struct other {
@@ -25,7 +29,9 @@ static struct other {
 	const char *address;	/* of its node; NULL until a named machine has told it */
 	enum fsd_plan_key list; /* the option that names it, or FSD_PLAN_MACHINES */
 	enum { UNTRIED, UNREACHED, REACHED, REFUSING, CHECKED, DONE } state;
-	bool is_new; /* its dry run has shown that it is no member yet */
+	bool is_new;	  /* its dry run has shown that it is no member yet */
+	bool was_retired; /* and that it still holds the application, after it left a cluster */
+	bool is_invited;  /* this run has let it change */
 } * others;
 
 /* ---- the list ----------------------------------------------------------------------------------- */
@@ -83,9 +89,18 @@ static const char *destination_at(const char *address, const char *like)
 	return fsd_setup_text("%.*s%s", at ? (int)(at + 1 - like) : 0, like, host);
 }
 
+/* The destination of a machine whose address has changed. It stays, unless it is the previous address itself. */
+static const char *renamed(const char *name, const char *previous, const char *address)
+{
+	return strcmp(name, destination_at(previous, name)) ? name : destination_at(address, name);
+}
+
 static void add_remembered(const struct fsd_job *job)
 {
 	const char *words = job->plan.of[FSD_PLAN_MACHINES];
+	const char *const *recorded = job->record.of;
+	const char *own =
+		recorded[recorded[FSD_PLAN_ADVERTISE] ? FSD_PLAN_ADVERTISE : FSD_PLAN_LISTEN];
 	char *rest = words ? fsd_setup_text("%s", words) : NULL;
 
 	for (char *name; (name = strsep(&rest, " "));) {
@@ -93,6 +108,10 @@ static void add_remembered(const struct fsd_job *job)
 
 		if (!name || !fsd_ssh_is_destination(name))
 			continue;
+		if (own && !strcmp(address, own) && strcmp(own, fsd_job_address(job)) != 0) {
+			name = fsd_setup_text("%s", renamed(name, own, fsd_job_address(job)));
+			address = fsd_job_address(job);
+		}
 		for (struct other *o = others; o; o = o->next)
 			if (!o->address && !strcmp(o->name, name))
 				o->address = address;
@@ -182,12 +201,16 @@ static void take_warnings(const struct other *o)
 		fsd_warnings_add(o->name, *text);
 }
 
-/* Adds the machine to the result of --json. */
+/* Adds the machine to the result of --json, or replaces its entry. */
 static void note_outcome(const struct other *o, const char *outcome)
 {
-	json_array_append_new(json_object_get(fsd_result(), "machines"),
-			      json_pack("{s:s, s:s?, s:s}", "name", o->name, "address", o->address,
-					"outcome", outcome));
+	json_t *machines = json_object_get(fsd_result(), "machines");
+
+	for (size_t i = 0; i < json_array_size(machines); i++)
+		if (fsd_client_says(json_array_get(machines, i), "name", o->name))
+			json_array_remove(machines, i);
+	json_array_append_new(machines, json_pack("{s:s, s:s?, s:s}", "name", o->name, "address",
+						  o->address, "outcome", outcome));
 }
 
 static void reach(struct other *o)
@@ -235,7 +258,8 @@ static const char *identify(struct other *o)
 	const char *address = told[0] && fsd_plan_is_text(told) ? fsd_setup_text("%s", told) : NULL;
 	const struct other *same = address ? find(address) : NULL;
 
-	o->is_new = answers(o, "state", "plain") || answers(o, "state", "left");
+	o->was_retired = answers(o, "state", "left");
+	o->is_new = o->was_retired || answers(o, "state", "plain");
 	if (!address)
 		return "its setup has printed no address: install the same release there";
 	if (!is_named(o) && (same != o || o->is_new))
@@ -264,6 +288,41 @@ static void check(struct fsd_job *job, struct other *o)
 		o->remote.ssh.errors = identify(o);
 	o->state = o->remote.ssh.errors ? REFUSING : CHECKED;
 	take_warnings(o);
+}
+
+/* Is the machine that `lost` was at now the member at `address`? Then it becomes that one's entry. */
+static bool has_moved_to(struct fsd_job *job, struct other *lost, const char *address)
+{
+	const struct other kept = *lost;
+
+	lost->name = lost->remote.ssh.destination = renamed(kept.name, kept.address, address);
+	lost->address = address;
+	reach(lost);
+	if (lost->state == REACHED) {
+		join(job, lost, draft(job), true);
+		if (answers(lost, "state", "member") && answers(lost, "address", address))
+			return true;
+	}
+	fsd_remote_setup_close(&lost->remote);
+	*lost = kept;
+	return false;
+}
+
+/* After `setup --listen` on another machine, its entry has an address that is no member's, and its new one has no entry. But so it is
+ * after one machine has left and another has joined by hand. So only the machine itself can tell. */
+static void find_renumbered(struct fsd_job *job, const json_t *status)
+{
+	FSD_EACH(member, json_object_get(status, "members")) {
+		const char *address = fsd_setup_text("%s", fsd_text_at(member, "address"));
+		const struct other unknown = {.address = address, .list = FSD_PLAN_MACHINES};
+
+		if (!fsd_plan_is_text(address) || !needs_invitation(job, status, &unknown) ||
+		    fsd_is_same_node(member, status))
+			continue;
+		for (struct other *o = others; o && !find(address); o = o->next)
+			if (!is_named(o) && o->state == UNTRIED && !member_at(status, o->address))
+				has_moved_to(job, o, address);
+	}
 }
 
 /* A new health command needs the running application. The dry run of an invitation executes nothing, but a typed option is tried. */
@@ -359,6 +418,7 @@ bool fsd_others_check(struct fsd_job *job)
 		warn_of_default_disk(job, o);
 	}
 	add_remembered(job);
+	find_renumbered(job, status);
 	/* The members also need to hear of a new machine. */
 	for (struct other *o = others; o; o = o->next)
 		if (needs_invitation(job, status, o) ||
@@ -369,6 +429,16 @@ bool fsd_others_check(struct fsd_job *job)
 	/* In the middle of the move, the application is down until this machine has finished. */
 	return job->stage == FSD_STAGE_MOVING || job->plan.of[FSD_PLAN_PAUSED] ||
 	       none_is(REFUSING, "the checks have failed on");
+}
+
+/* A machine whose join has failed half way cannot remove itself from the members. */
+static void remove_leftover(const struct fsd_job *job, const struct other *o)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	if (member_at(status, o->address) && json_is_object(json_object_get(status, "leader")))
+		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "member", "remove",
+								 job->mountpoint, o->address));
 }
 
 static void report_invited(const struct other *o)
@@ -393,12 +463,15 @@ static void invite(struct fsd_job *job, struct other *o)
 
 	job->step = fsd_setup_text("pass the invitation to %s", o->name);
 	fsd_setup_detail("- %s", job->step);
+	o->is_invited = !is_dry_run;
 	o->state =
 		is_dry_run || join(job, o, invitation ? invitation : "", false) ? DONE : REFUSING;
 	has_changed = fsd_client_flag(o->remote.result, "changed");
 	job->has_changed |= has_changed;
 	show_steps(o);
 	take_warnings(o);
+	if (fsd_client_flag(o->remote.result, "rolled_back") && o->is_new)
+		remove_leftover(job, o);
 	if (o->state != DONE)
 		return;
 	note_outcome(o, o->is_new ? "joined" : has_changed ? "changed" : "unchanged");
@@ -418,20 +491,23 @@ static bool has_reached_all(const json_t *status)
 bool fsd_others_invite(struct fsd_job *job)
 {
 	json_auto_t *status = others ? fsd_job_status(job) : NULL;
-	const char *missed = NULL;
+	const char *missed = NULL, *last_step;
 	bool has_harmed = false; /* options that stop one member must not stop the majority */
 
 	if (!others)
 		return true;
 	job->is_done_here = true;
 	for (struct other *o = others; o; o = o->next) {
+		if (fsd_interrupt_is_pending())
+			return false;
 		if (job->is_outdated && !is_named(o))
 			continue;
 		if (needs_invitation(job, status, o))
 			check(job, o);
 		if (o->state == CHECKED && !has_harmed) {
 			invite(job, o);
-			has_harmed = o->state != DONE && member_at(status, o->address);
+			has_harmed = o->state != DONE &&
+				     (job->is_all_or_nothing || member_at(status, o->address));
 		}
 		if (o->state == REFUSING || needs_invitation(job, status, o)) {
 			show_errors(o);
@@ -440,8 +516,14 @@ bool fsd_others_invite(struct fsd_job *job)
 		}
 	}
 	write_lists(job);
+	last_step = job->step;
 	if (!job->request->is_dry_run && (!fsd_job_save(job) || !fsd_steps_write_invitation(job)))
 		return false;
+	job->step = last_step;
+	if (missed && !job->request->is_dry_run && has_harmed && !job->was_down)
+		return fsd_setup_fail(
+			"setup has not succeeded on %s: remove the cause above, and repeat this command",
+			missed);
 	if (missed)
 		return fsd_setup_fail(
 			"this machine %s set up, but not %s. Remove the cause above, and repeat this command.\n"
@@ -450,6 +532,117 @@ bool fsd_others_invite(struct fsd_job *job)
 			fsd_job_file(job, "invitation"));
 	job->has_told_all = has_reached_all(status);
 	return !job->has_told_all || fsd_await_failover(job);
+}
+
+bool fsd_others_have_failed(void)
+{
+	for (const struct other *o = others; o; o = o->next)
+		if (o->is_invited && o->state != DONE && !o->is_new)
+			return true;
+	return false;
+}
+
+/* ---- the ways back ------------------------------------------------------------------------------ */
+
+/* An interrupt ends only this side of ssh, and the setup there continues. */
+static bool run_when_free(struct other *o, const char *arguments, const char *input)
+{
+	for (unsigned tries = 0; !fsd_remote_setup_run(&o->remote, arguments, input); tries++) {
+		if (!answers(o, "reason", FSD_REASON_BUSY) || tries == BUSY_S)
+			return false;
+		if (!tries)
+			fsd_setup_say("Waiting until the setup on %s has ended.", o->name);
+		sleep(1);
+	}
+	show_steps(o);
+	take_warnings(o);
+	return true;
+}
+
+static bool run_undo(const struct fsd_job *job, struct other *o, const char *options)
+{
+	return run_when_free(o,
+			     fsd_setup_text("%s --undo%s", fsd_setup_word(job->mountpoint),
+					    options),
+			     "") ||
+	       answers(o, "reason", FSD_REASON_NOT_SET_UP);
+}
+
+/* The second undo releases an application that the first has left held. */
+static bool roll_back(const struct fsd_job *job, struct other *o)
+{
+	const bool is_back = run_undo(job, o, "") && !answers(o, "state", "member") &&
+			     (o->was_retired || run_undo(job, o, " --force"));
+	json_auto_t *status = fsd_job_status(job);
+
+	if (is_back || !fsd_client_flag(member_at(status, o->address), "connected"))
+		remove_leftover(job, o);
+	note_outcome(o, is_back ? "undone" : "failed");
+	if (is_back) {
+		fsd_setup_say("The setup on %s is undone.", o->name);
+		return true;
+	}
+	show_errors(o);
+	return fsd_setup_fail("the setup on %s is not undone: run '%s --undo' there", o->name,
+			      fsd_job_command(job, "setup"));
+}
+
+/* The last one first: it is the one that has failed, and each machine can leave only while all others answer. */
+bool fsd_others_roll_back(struct fsd_job *job)
+{
+	bool are_back = true;
+
+	for (;;) {
+		struct other *last = NULL;
+
+		for (struct other *o = others; o; o = o->next)
+			last = o->is_invited ? o : last;
+		if (!last)
+			return are_back;
+		last->is_invited = false;
+		are_back &= roll_back(job, last);
+	}
+}
+
+bool fsd_others_revert(struct fsd_job *job)
+{
+	const char *invitation = fsd_setup_file_read(fsd_job_file(job, "invitation"));
+	bool are_back = true;
+
+	for (struct other *o = others; o; o = o->next) {
+		if (!o->is_invited || (o->is_new && o->state != DONE))
+			continue;
+		if (run_when_free(o, "--join -", invitation ? invitation : "")) {
+			note_outcome(o, "undone");
+			continue;
+		}
+		show_errors(o);
+		note_outcome(o, "failed");
+		are_back = fsd_setup_fail(
+			"%s may still have the new options: remove the cause above, and run '%s'",
+			o->name, fsd_job_command(job, "setup"));
+	}
+	return are_back;
+}
+
+const char *fsd_others_names(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+	const char *words = job->plan.of[FSD_PLAN_MACHINES], *names = NULL;
+
+	FSD_EACH(member, json_object_get(status, "members")) {
+		const char *address = fsd_text_at(member, "address");
+		const char *key = fsd_setup_text(" %s=", address);
+		const char *at = words ? strstr(fsd_setup_text(" %s", words), key) : NULL;
+		const char *name = at ? fsd_setup_text("%.*s", (int)strcspn(at + strlen(key), " "),
+						       at + strlen(key))
+				      : destination_at(address, "");
+
+		if (!fsd_is_same_node(member, status) && fsd_plan_is_text(name) &&
+		    fsd_ssh_is_destination(name))
+			append(&names, ",", name);
+	}
+	return names;
 }
 
 static bool undo(const struct fsd_job *job, struct other *o)
@@ -495,11 +688,7 @@ static bool can_keep_application(const struct fsd_job *job)
 
 bool fsd_others_undo(struct fsd_job *job)
 {
-	job->plan = job->record;
 	add_named(&job->request->given);
-	if (others && job->stage == FSD_STAGE_RETIRED)
-		return fsd_setup_fail(
-			"this machine has already left the cluster, so nothing was changed: run this command on the machine that is to keep the data");
 	if (job->stage != FSD_STAGE_MOVED || fsd_places_is_adding(job))
 		return true;
 	if (others && !can_keep_application(job))

@@ -24,6 +24,16 @@ fsd_step_fn fsd_others_invite;
 /* Before this machine's undo: undoes the setup of the machines on the command line. */
 fsd_step_fn fsd_others_undo;
 
+/* After a failure of fsd_others_invite(): have the options failed on a member? */
+bool fsd_others_have_failed(void);
+
+/* For rollback.h. On the machines that this run has invited, the first undoes the setup, and the second applies the current
+ * invitation. Both try every machine, and fail if one is left. */
+fsd_step_fn fsd_others_roll_back, fsd_others_revert;
+
+/* The other members as a value for --machine. NULL if there are none, or the node does not answer. */
+const char *fsd_others_names(const struct fsd_job *job);
+
 /* Ends the connections. */
 void fsd_others_close(void);
 

@@ -71,7 +71,8 @@ static const char *state_in(const char *output)
 	if (strstr(output, "This machine has left the cluster") ||
 	    strstr(output, "This machine has already left"))
 		return "left";
-	if (strstr(output, " as before setup.") || strstr(output, " may start here again"))
+	if (!output[0] || strstr(output, " as before setup.") ||
+	    strstr(output, " may start here again"))
 		return "plain";
 	return strstr(output, "\n- write the cluster's secret") && !strstr(output, " set up.\n")
 		       ? "plain"

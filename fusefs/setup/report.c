@@ -189,7 +189,8 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 	const char *setup = fsd_job_command(job, "setup");
 	const char *name = fsd_setup_application_name(&job->plan);
 
-	if (job->request->is_dry_run || !job->has_changed || job->is_done_here)
+	if (job->request->is_dry_run || !job->has_changed || job->is_rolled_back ||
+	    job->is_done_here)
 		return NULL;
 	switch (job->stage) {
 	case FSD_STAGE_PLANNED:

@@ -13,6 +13,7 @@
 #include "scope.h"
 #include "setup/checks.h"
 #include "setup/choices.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/neighbours.h"
 #include "setup/others.h"
@@ -20,18 +21,23 @@
 #include "setup/report.h"
 #include "setup/request.h"
 #include "setup/result.h"
+#include "setup/retry.h"
 #include "setup/revision.h"
+#include "setup/rollback.h"
 #include "setup/steps.h"
 #include "setup/undo.h"
+#include "setup/undo_scope.h"
 #include "setup/warnings.h"
 
 #define LOCK "/run/dqlitefs-setup.lock"
 
-static const char *interrupted;
-
-static void on_interrupt(int number)
+/* An undo has no way back. */
+static void on_interrupted_undo(int number)
 {
-	const ssize_t written = write(STDERR_FILENO, interrupted, strlen(interrupted));
+	static const char text[] =
+		"\nInterrupted. Nothing is lost, but the application may be stopped here.\n"
+		"Run the command again to finish.\n";
+	const ssize_t written = write(STDERR_FILENO, text, sizeof(text) - 1);
 
 	(void)written;
 	signal(number, SIG_DFL);
@@ -41,19 +47,15 @@ static void on_interrupt(int number)
 /* A lost connection does not stop the steps, because the application would stay down. */
 static void prepare_process(const struct fsd_job *job)
 {
-	const char *setup = fsd_job_command(job, "setup");
-
-	interrupted =
-		fsd_setup_text("\nInterrupted. Nothing is lost, but the application may be "
-			       "stopped here.\nRun the command again to finish%s.\n",
-			       job->request->undoes
-				       ? ""
-				       : fsd_setup_text(", or '%s --undo' to go back", setup));
 	if (chdir("/") || job->request->is_dry_run) /* the working directory may be the mount */
 		return;
-	signal(SIGINT, on_interrupt);
-	signal(SIGTERM, on_interrupt);
 	signal(SIGHUP, SIG_IGN);
+	if (!job->request->undoes) {
+		fsd_interrupt_catch();
+		return;
+	}
+	signal(SIGINT, on_interrupted_undo);
+	signal(SIGTERM, on_interrupted_undo);
 }
 
 static bool open_job(struct fsd_job *job)
@@ -132,16 +134,24 @@ static int build(struct fsd_job *job)
 	fsd_report_plan(job);
 	if (!is_accepted(job) || !fsd_checks_invited_health(job))
 		return FSD_EXIT_FAILED;
+	fsd_rollback_prepare(job);
+	fsd_retry_forget(job);
 	prepare_process(job);
-	if (!fsd_steps_build(job) || !fsd_others_invite(job))
+	if (!fsd_steps_build(job) || !fsd_others_invite(job)) {
+		fsd_rollback(job);
 		return FSD_EXIT_FAILED;
+	}
 	if (!job->request->is_dry_run)
 		fsd_report_result(job);
 	return 0;
 }
 
-static int undo(struct fsd_job *job)
+static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 {
+	if (!job->record.of[FSD_PLAN_ID] && fsd_retry_forget(job)) {
+		fsd_setup_say("The setup is undone already, so all is as before setup.");
+		return 0;
+	}
 	if (!job->record.of[FSD_PLAN_ID]) {
 		fsd_result_blame(FSD_REASON_NOT_SET_UP);
 		fsd_setup_fail(
@@ -154,6 +164,14 @@ static int undo(struct fsd_job *job)
 			       "as usual");
 		return FSD_EXIT_FAILED;
 	}
+	job->plan = job->record;
+	if (fsd_undo_scope_needs_rejoin(job)) { /* only in a dry run */
+		fsd_setup_say(
+			"Then the named machines leave, and this one gets the plain directory.");
+		return 0;
+	}
+	if (!fsd_undo_scope_ask(job, request))
+		return FSD_EXIT_FAILED;
 	prepare_process(job);
 	return fsd_others_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
 }
@@ -174,6 +192,15 @@ static int take_lock(void)
 	return -1;
 }
 
+static bool rejoin(struct fsd_job *job, int *lock_fd)
+{
+	if (*lock_fd < 0)
+		return fsd_undo_scope_rejoin(job);
+	close(*lock_fd);
+	*lock_fd = fsd_undo_scope_rejoin(job) ? take_lock() : -1;
+	return *lock_fd >= 0;
+}
+
 static int run(struct fsd_setup_request *request)
 {
 	static struct fsd_job job;
@@ -191,6 +218,7 @@ static int run(struct fsd_setup_request *request)
 	}
 	umask(022);
 	signal(SIGPIPE, SIG_IGN); /* see prepare_process(); the plan is printed before that */
+	fsd_retry_complete(request);
 	code = fsd_request_complete(request);
 	if (code)
 		return code;
@@ -198,7 +226,9 @@ static int run(struct fsd_setup_request *request)
 	if (!open_job(&job) ||
 	    (!job.record.of[FSD_PLAN_ID] && fsd_client_refuses_data_directory(job.mountpoint)))
 		return FSD_EXIT_FAILED;
-	code = request->undoes ? undo(&job) : build(&job);
+	if (fsd_undo_scope_needs_rejoin(&job) && !rejoin(&job, &lock_fd))
+		return FSD_EXIT_FAILED;
+	code = request->undoes ? undo(&job, request) : build(&job);
 	fsd_others_close();
 	fsd_machine_reload();
 	if (job.has_changed || !code)
@@ -233,5 +263,7 @@ int fsd_setup(struct fsd_setup_request *request)
 		rv = fsd_result_print(code);
 	if (rv)
 		fsd_setup_fail("cannot print the result: %s", strerror(-rv));
+	if (code)
+		fsd_interrupt_deliver();
 	return rv ? FSD_EXIT_FAILED : code;
 }

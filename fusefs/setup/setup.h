@@ -2,7 +2,8 @@
  *
  * Setup is a client. It writes the configuration files that the manual describes, enables the packaged units, and calls the other
  * commands. It first checks everything that it can without a change. Then it walks a table of steps, each of which looks whether
- * its result is there, so a second run continues an interrupted one. It deletes no data, and overwrites only its own files.
+ * its result is there, so a second run continues one that was killed. After a failure, it takes its changes back
+ * (rollback.h). It deletes no data, and overwrites only its own files.
  *
  * [main thread]
  */

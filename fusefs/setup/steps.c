@@ -18,6 +18,7 @@
 #include "setup/copy.h"
 #include "setup/directory.h"
 #include "setup/files.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/members.h"
 #include "setup/places.h"
@@ -98,6 +99,9 @@ static bool record_if_new(struct fsd_job *job)
 
 static bool stop_application(struct fsd_job *job)
 {
+	/* A first machine that joins again has no files of its own on which an undo could start the application. */
+	if (is_moved(job) && job->plan.of[FSD_PLAN_JOIN] && !job->record.of[FSD_PLAN_JOIN])
+		job->plan.of[FSD_PLAN_WAS_RUNNING] = NULL;
 	if (is_moved(job))
 		return true;
 	if (job->stage == FSD_STAGE_PLANNED) {
@@ -131,6 +135,8 @@ static bool move_original_aside(struct fsd_job *job)
 
 static bool explain_silent_node(const struct fsd_job *job)
 {
+	if (fsd_interrupt_is_pending())
+		return false;
 	if (is_moved(job))
 		return !fsd_data_disk_has_node(fsd_job_data(job)) &&
 		       fsd_setup_fail(

@@ -19,8 +19,12 @@
 #include "setup/files.h"
 #include "setup/machine.h"
 #include "setup/network.h"
+#include "setup/others.h"
 #include "setup/places.h"
+#include "setup/removal.h"
+#include "setup/retry.h"
 #include "setup/services.h"
+#include "setup/unchanged.h"
 #include "supervise/kind.h"
 
 #define SETTLE_MS 10000 /* for an election, and for the members' reports */
@@ -249,6 +253,40 @@ static void tell_release_by_hand(const struct fsd_job *job)
 			      fsd_unit_release_command(&job->application, command));
 }
 
+/* Is the machine as before setup once it has left? Imported directories stay empty, and an earlier undo may have held it. After --force,
+ * a restore may be next. */
+static bool returns_to_own_files(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+
+	return !job->request->is_forced && of[FSD_PLAN_JOIN] && !of[FSD_PLAN_IMPORTED] &&
+	       !of[FSD_PLAN_WAS_RETIRED] &&
+	       (job->is_rolling_back ? !fsd_setup_is_bare(job) : of[FSD_PLAN_WAS_RUNNING] != NULL);
+}
+
+static bool resume_own_application(struct fsd_job *job)
+{
+	const bool has_run = job->plan.of[FSD_PLAN_WAS_RUNNING] && job->application.kind;
+
+	if (!fsd_setup_application_release(job) || !remove_record(job))
+		return false;
+	if (!job->request->is_dry_run)
+		fsd_retry_save(job, &job->plan);
+	conclude(
+		job,
+		"This machine has left the cluster, and has its own files from before setup again.");
+	mention_archive(job);
+	if (has_run && !fsd_setup_application_start(job))
+		warn_of_early_end(job, "it has not started");
+	else if (has_run) {
+		fsd_setup_say(
+			"%s ran here before setup, so it is started again. It does not have the cluster's data.",
+			name_of(job));
+		warn_of_early_end(job, fsd_setup_application_early_end(job));
+	}
+	return true;
+}
+
 static bool leave(struct fsd_job *job)
 {
 	static fsd_step_fn *const as_member[] = {hand_over, stop_services, forget_own_archive,
@@ -258,6 +296,7 @@ static bool leave(struct fsd_job *job)
 						  return_own_files, fsd_bound_return,
 						  remove_files,	    NULL};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
+	const char *others = fsd_others_names(job);
 
 	if (!fsd_bystanders_check_leaving(job))
 		return false;
@@ -265,12 +304,19 @@ static bool leave(struct fsd_job *job)
 	    !(fsd_job_enter(job, FSD_STAGE_LEAVING) && fsd_job_walk(job, as_member) &&
 	      fsd_job_enter(job, FSD_STAGE_LEFT)))
 		return false;
-	if (!fsd_job_walk(job, afterwards) ||
-	    !(is_tiebreaker ? remove_record(job) : fsd_job_enter(job, FSD_STAGE_RETIRED)))
+	if (!fsd_job_walk(job, afterwards))
+		return false;
+	if (returns_to_own_files(job))
+		return resume_own_application(job);
+	if (!(is_tiebreaker ? remove_record(job) : fsd_job_enter(job, FSD_STAGE_RETIRED)))
 		return false;
 	conclude(job, "This machine has left the cluster. The application and its data are on the "
 		      "other machines;\nthe last one on which you run --undo gets the plain "
 		      "directory.");
+	if (others && !job->plan.of[FSD_PLAN_JOIN])
+		fsd_setup_say(
+			"If you meant to end the cluster, and to keep the data on this machine:\n  %s --undo --machine %s",
+			fsd_job_command(job, "setup"), fsd_setup_word(others));
 	mention_archive(job);
 	if (!is_tiebreaker && fsd_setup_is_bare(job))
 		fsd_setup_say("To make %s an ordinary, empty directory here:\n  %s --undo --force",
@@ -319,17 +365,39 @@ static bool is_unused(const struct fsd_job *job)
 	return !users.with_files.count;
 }
 
-static bool export_files(struct fsd_job *job)
+static const char *export_of_mountpoint(struct fsd_job *job)
 {
 	const char **export = &job->plan.of[FSD_PLAN_EXPORT];
 
-	if (fsd_places_is_common(job))
-		return true;
 	if (!*export)
 		*export = fsd_setup_free_name(job->mountpoint, FSD_EXPORT_SUFFIX);
-	if (!fsd_job_announce(job, "export the files to %s", *export))
-		return true;
-	return fsd_job_save(job) && fsd_bound_export_part(job, "", *export);
+	return *export;
+}
+
+static bool export_files(struct fsd_job *job)
+{
+	return fsd_places_is_common(job) ||
+	       !fsd_job_announce(job, "export the files to %s", export_of_mountpoint(job)) ||
+	       (fsd_job_save(job) && fsd_bound_export_part(job, "", export_of_mountpoint(job)));
+}
+
+/* The originals take the places of the exports. Until the next stage, the mount is current, and has the same files. */
+static bool use_originals(struct fsd_job *job)
+{
+	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
+		const char *original = fsd_places_aside(job, *path);
+		const char *export = strcmp(*path, job->mountpoint)
+					     ? fsd_setup_text("%s" FSD_EXPORT_SUFFIX, *path)
+					     : export_of_mountpoint(job);
+
+		fsd_job_announce(job, "take %s, because nothing has changed since its import",
+				 original);
+		if (!fsd_job_save(job) || !fsd_removal_of_tree(export) ||
+		    !fsd_setup_rename(original, export))
+			return false;
+	}
+	fsd_setup_say("Nothing has changed since the import, so the original files return.");
+	return true;
 }
 
 /* Nothing may be committed between the start of the export and the end of the node. */
@@ -337,9 +405,12 @@ static bool export_and_stop(struct fsd_job *job)
 {
 	json_auto_t *before = fsd_job_status(job);
 	json_auto_t *after = NULL;
+	bool is_unchanged;
 
-	if (!(job->request->is_dry_run || is_unused(job)) || !export_files(job) ||
-	    !fsd_bound_export(job))
+	if (!job->request->is_dry_run && !is_unused(job))
+		return false;
+	is_unchanged = !job->request->is_dry_run && fsd_setup_is_unchanged(job);
+	if (!is_unchanged && !(export_files(job) && fsd_bound_export(job)))
 		return false;
 	if (job->request->is_dry_run)
 		return stop_node(job);
@@ -350,7 +421,7 @@ static bool export_and_stop(struct fsd_job *job)
 		return fsd_setup_fail("%s has changed during the export: stop the programs that "
 				      "write there, such as scheduled jobs",
 				      job->mountpoint);
-	return is_unused(job) && stop_node(job);
+	return is_unused(job) && stop_node(job) && (!is_unchanged || use_originals(job));
 }
 
 static bool put_export_in_place(struct fsd_job *job)
@@ -358,18 +429,24 @@ static bool put_export_in_place(struct fsd_job *job)
 	return put_in_place(job, job->plan.of[FSD_PLAN_EXPORT]);
 }
 
+/* A rollback starts only what ran before. */
+static bool starts_application(const struct fsd_job *job)
+{
+	return job->application.kind &&
+	       (!job->is_rolling_back || job->plan.of[FSD_PLAN_WAS_RUNNING]);
+}
+
+static bool start_application(struct fsd_job *job)
+{
+	return !starts_application(job) || fsd_setup_application_start(job);
+}
+
 static bool dissolve(struct fsd_job *job)
 {
 	static fsd_step_fn *const afterwards[] = {
-		move_data_aside,
-		free_mountpoint,
-		put_export_in_place,
-		fsd_bound_return,
-		remove_files,
-		fsd_setup_application_release,
-		fsd_setup_application_start,
-		remove_record,
-		NULL,
+		move_data_aside,   free_mountpoint, put_export_in_place,
+		fsd_bound_return,  remove_files,    fsd_setup_application_release,
+		start_application, remove_record,   NULL,
 	};
 	const char *early_end;
 
@@ -379,18 +456,18 @@ static bool dissolve(struct fsd_job *job)
 		return false;
 	if (!fsd_job_walk(job, afterwards))
 		return false;
-	early_end = fsd_setup_application_early_end(job);
+	early_end = starts_application(job) ? fsd_setup_application_early_end(job) : NULL;
 	conclude(job,
 		 fsd_setup_text("%s %s with the current data%s.", fsd_places_name(job),
 				job->plan.of[FSD_PLAN_DIRECTORIES] ? "are plain directories"
 								   : "is a plain directory",
-				job->application.kind && !early_end
+				starts_application(job) && !early_end
 					? fsd_setup_text(", and %s is started on it", name_of(job))
 					: ""));
 	warn_of_early_end(job, early_end);
 	if (job->application.kind && job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("Check that it also starts at boot on this machine.");
-	if (job->plan.of[FSD_PLAN_ADDRESS])
+	if (job->plan.of[FSD_PLAN_ADDRESS] && !job->is_rolling_back)
 		fsd_setup_say(
 			"This machine no longer has the floating address %s. If clients should use "
 			"this machine, give them its own address.",
@@ -427,6 +504,8 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 			       ? "this tiebreaker has the last copy of the data: "
 				 "let a server join first"
 			       : NULL;
+	if (job->is_rolling_back && !job->plan.of[FSD_PLAN_JOIN])
+		return "other machines are still members, so the application stays in the cluster";
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		json_t *member = json_array_get(members, i);
 
@@ -489,7 +568,8 @@ static bool may_dissolve(struct fsd_job *job)
 		return true;
 	if (!fsd_bound_check_export(job))
 		return false;
-	return fsd_places_is_common(job) ||
+	/* A rollback may need no room at all, so it tries. */
+	return fsd_places_is_common(job) || job->is_rolling_back ||
 	       fsd_directory_can_be_copied(job->mountpoint,
 					   fsd_places_join(fsd_setup_text("%s/" FSD_LAYOUT_HIDDEN,
 									  job->mountpoint),

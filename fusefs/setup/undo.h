@@ -1,8 +1,8 @@
 /* `setup --undo`: takes one machine back to plain directories.
  *
- * There is never a second live copy. While other machines remain, this one leaves the cluster, and its application stays stopped
- * and held. The last machine exports the files, and runs the application on them. A machine on which the application has never
- * used the mount gets its original back.
+ * The cluster's data never has a second live copy. While other machines remain, this one leaves the cluster. Its application stays
+ * stopped and held, unless it ran here before setup, on files that were not imported. The last machine exports the files, and runs
+ * the application on them. If nothing was written to the mount, the original returns instead.
  */
 #ifndef FUSEFS_SETUP_UNDO_H
 #define FUSEFS_SETUP_UNDO_H

@@ -3,25 +3,25 @@
 
 #include <stdio.h>
 #include <string.h>
-#include "setup/places.h"
 #include "setup/result.h"
 #include "setup/say.h"
 
 static struct warning {
 	struct warning *next;
 	const char *text;
-	const char *machines; /* the other ones, as lines; or NULL */
+	const char *machines; /* the other ones, each after a blank and before a comma; or NULL */
 	bool is_here, is_printed;
 } * warnings;
 
 void fsd_warnings_add(const char *machine, const char *text)
 {
+	const char *entry = fsd_setup_text(" %s,", machine ? machine : "");
 	struct warning **at = &warnings;
 
 	for (; *at; at = &(*at)->next) {
 		if (strcmp((*at)->text, text) != 0)
 			continue;
-		if (machine ? fsd_places_has((*at)->machines, machine) : (*at)->is_here)
+		if (machine ? (*at)->machines && strstr((*at)->machines, entry) : (*at)->is_here)
 			return;
 		if (!(*at)->is_printed)
 			break;
@@ -30,18 +30,17 @@ void fsd_warnings_add(const char *machine, const char *text)
 		*at = fsd_setup_memory(sizeof(**at));
 	(*at)->text = text;
 	(*at)->is_here |= !machine;
-	(*at)->machines = fsd_places_join((*at)->machines, machine);
+	if (machine)
+		(*at)->machines =
+			fsd_setup_text("%s%s", (*at)->machines ? (*at)->machines : "", entry);
 }
 
 static const char *with_machines(const struct warning *w)
 {
-	const char *where = w->is_here ? "here and on" : "on";
-
 	if (!w->machines)
 		return w->text;
-	for (const char *const *name = fsd_places_split(w->machines); *name; name++)
-		where = fsd_setup_text("%s %s%c", where, *name, name[1] ? ',' : ':');
-	return fsd_setup_text("%s %s", where, w->text);
+	return fsd_setup_text("%s%.*s: %s", w->is_here ? "here and on" : "on",
+			      (int)strlen(w->machines) - 1, w->machines, w->text);
 }
 
 void fsd_warnings_print(bool repeats)

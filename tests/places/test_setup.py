@@ -89,7 +89,7 @@ def test_dry_run_and_refusals_change_nothing(app):
         ("/srv/typo", "does not exist"),
         (f"{app.directory}/app.db", "no directory"),
         ("/srv/disk", "mount point of another file system"),
-        ("/srv/nested", "is mounted at /srv/nested/disk"),
+        ("/srv/nested", "/srv/nested/disk: another file system is mounted"),
         ("/srv/piped", "named pipe"),
         ("/srv/sealed", "encrypted database"),
     ]:
@@ -198,35 +198,24 @@ def test_wait_outlasts_a_queued_start_but_not_a_stopped_unit(app):
 
 
 @soak
-def test_failed_import_loses_nothing_and_undo_returns_the_original(app):
-    app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
-    result = app.setup(f"--service {app.name}")
-    refused(result, "left out cut.db")
-    assert "--undo" in result.err
-    app.machine.sh(f"systemctl start {app.name}")
-    assert not app.pid(), "nothing may start it on half of its files"
+def test_unfinished_setup_keeps_the_application_from_half_of_its_files(app):
+    moved = f"{killed_at('fsync', 1)} -P /var/lib"
+    assert was_killed(app.setup(f"--service {app.name}", moved))
+    app.machine.write(f"/srv/{app.name}.sh", "exec sleep 999\n")
     permit = f"/run/systemd/system/{app.name}.service.d/zz.conf"  # no container needs one
     app.machine.sh(f"""mkdir -p $(dirname {permit}); printf '[Unit]\\nConditionPathExists=\\n' >{permit}
         systemctl daemon-reload; systemctl start {app.name}""")
     for options in ("", "--undo"):
         refused(app.setup(options), "started by hand")
     app.machine.sh(f"systemctl stop {app.name}; rm {permit}")
-    assert "as before setup" in app.must("--undo")
-    app.assert_serves(False)
-    app.machine.sh(f"test -s {app.quoted}/cut.db")
+    app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
+    said = app.must("--undo")
+    assert "as before setup" in said and "it exited with code 7" in said
     app.assert_nothing_is_left()
 
 
-@soak
-def test_undo_of_a_failed_setup_warns_of_an_application_that_ends(app):
-    app.machine.sh(f"cd {app.quoted}; head -c 5000 app.db >cut.db")
-    refused(app.setup(f"--service {app.name}"), "left out cut.db")
-    app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
-    assert "it exited with code 7" in app.must("--undo")
-
-
 def test_setup_that_was_killed_after_the_move_is_undone(app):
-    moved = f"strace -o /dev/null -P {app.directory}/ -P {app.directory} -e inject=mkdir,mkdirat:signal=KILL"
+    moved = f"{killed_at('fsync', 1)} -P /var/lib"
     assert was_killed(app.setup(f"--service {app.name}", moved))
     app.machine.sh(f"test ! -e {app.quoted}; systemctl start {app.name}")
     assert not app.pid()
@@ -410,9 +399,9 @@ def test_undo_without_a_data_directory_promises_no_data(app):
 @soak
 def test_application_that_never_gets_healthy_is_no_success(app):
     app.machine.write(f"/srv/{app.name}.sh", "exit 7\n")
-    refused(app.setup(f"--service {app.name}"), "does not run on the mount")
-    said = app.must("--undo")
-    assert "it exited with code 7" in said and "is started" not in said
+    result = app.setup(f"--service {app.name}")
+    refused(result, "does not run on the mount")
+    assert "it exited with code 7" in result.out and "is started" not in result.out
 
 
 # Before each program that setup starts, and before and after each of its files gets its name; in four parts each.
@@ -504,7 +493,6 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
 
     second = App(m2, like=app)
     m2.sh(f"systemctl daemon-reload; echo own >{app.quoted}/own; ip route add prohibit 10.0.0.1")
-    refused(second.join(app, "--role=tiebreaker --listen 10.0.0.2"), "has files")
     result = second.join(app, "--listen 10.0.0.2")
     m2.sh("ip route del prohibit 10.0.0.1")
     refused(result, "firewall")
@@ -695,7 +683,7 @@ def test_machines_that_return_after_a_recovery_wait_for_a_choice(machines, app, 
 @soak
 def test_failing_upload_is_no_success(app):
     refused(app.setup(f"--service {app.name} --archive-command false"), "the archive")
-    app.assert_serves(True)
+    app.assert_serves(False)
     app.must("--archive-command true")
     app.must("--archive ''")
     assert not app.status()["archivers"]
@@ -754,25 +742,25 @@ def test_join_through_a_firewall_that_is_open_one_way_is_no_success(machines, ap
     app.machine.sh(f"ip rule add {rule}")
     try:
         result = second.join(app)
-        undone = second.must("--undo")
     finally:
         app.machine.sh(f"ip rule del {rule}")
     refused(result, "firewall")
-    assert "as before setup" in undone and "remove it there" in undone
+    assert "as before setup" in result.out and "remove it there" in result.out
     app.sql("INSERT INTO t VALUES('new')")
     assert second.join(app).code == 0
     assert second.sql("SELECT x FROM t") == ["old", "new"]
 
 
 @soak
-def test_terminal_is_asked_and_ctrl_c_names_the_ways_out(machines, app):
+def test_terminal_is_asked_and_ctrl_c_undoes_the_setup(machines, app):
     def typed(machine, arguments, *parts):
         return machine.sh(f"python3 -c {shlex.quote(TYPIST)} dqlitefs setup {arguments}", json.dumps(parts))
 
     app.machine.sh("ip address add 192.0.2.1/24 dev host0")
     said = typed(app.machine, f"{app.quoted} --service {app.name} --verbose", ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
     app.machine.sh("ip address del 192.0.2.1/24 dev host0")
-    assert "--undo' to go back" in said and said.endswith("exit -2")
+    assert "interrupted at the step: wait until" in said and said.endswith("exit -2")
+    app.assert_serves(False)
     app.must("--health true")
 
     second, paste = App(machines[1], like=app), ("Paste", app.invitation().replace("\n", "\r\n"))

@@ -96,6 +96,9 @@ def test_failed_option_does_not_become_current_and_a_change_needs_a_leader(machi
     app.set_up()
     second, _ = joined(machines[1], app)
     refused(second.setup("--archive-command false"), "does not work")
+    expect((app, second))
+    second.machine.sh(f"""dqlitefs setup {app.quoted} --archive-command false --verbose >/root/said 2>&1 &
+        until grep -q 'wait until' /root/said; do kill -0 $!; sleep 0.01; done; kill -KILL $!; wait""")
     second.machine.sh(f"systemctl restart {app.unit()}")
     expect((app, second), m2="setup-unfinished")
     assert second.join(app).code == 0
@@ -116,6 +119,7 @@ def test_archive_whose_archiver_never_started_is_changed_or_undone(app):
     app.must(f"--archive /srv/{app.name}-archive")
     expect([app])
     refused(app.setup("--archive /srv/full/archive"), "does not work")
+    expect([app])
     app.must("--undo")
     app.assert_serves(False)
 

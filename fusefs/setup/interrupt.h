@@ -1,0 +1,28 @@
+/* SIGINT and SIGTERM while setup builds. They end the current step, so that setup can take its changes back (rollback.h).
+ * [main thread]
+ */
+#ifndef FUSEFS_SETUP_INTERRUPT_H
+#define FUSEFS_SETUP_INTERRUPT_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+/* From now on, those signals are only noted. */
+void fsd_interrupt_catch(void);
+
+/* Has one arrived? False again after fsd_interrupt_ignore(). */
+bool fsd_interrupt_is_pending(void);
+
+/* From now on, this process and its children ignore them. */
+void fsd_interrupt_ignore(void);
+
+/* A caught signal also ends this child. Call it with 0 when the child has been reaped. */
+void fsd_interrupt_watch(pid_t child);
+
+/* In a child that executes no program: lets the signals end it, unless they are ignored. */
+void fsd_interrupt_in_child(void);
+
+/* Ends the process by the signal that was caught, if any. So a calling script stops too. */
+void fsd_interrupt_deliver(void);
+
+#endif

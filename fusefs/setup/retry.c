@@ -1,0 +1,99 @@
+/* See retry.h. */
+#include "setup/retry.h"
+
+#include <glob.h>
+#include <string.h>
+#include "node/paths.h"
+#include "setup/application.h"
+#include "setup/files.h"
+#include "setup/places.h"
+
+bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan)
+{
+	return fsd_job_write_plan(fsd_job_file(job, "undone"), plan);
+}
+
+/* Returns the file that has `directory`, and its plan in `out`; or NULL. */
+static const char *find(const char *directory, struct fsd_plan *out)
+{
+	const char *found = NULL;
+	glob_t files = {0};
+
+	glob(FSD_SETUP_ETC "/setup/*.undone", 0, NULL, &files);
+	for (size_t i = 0; !found && i < files.gl_pathc; i++) {
+		json_auto_t *object = json_load_file(files.gl_pathv[i], 0, NULL);
+
+		if (fsd_plan_of_json(object, FSD_PLAN_KEYS, out) &&
+		    (fsd_plan_says(out, FSD_PLAN_DIRECTORY, directory) ||
+		     fsd_places_has(out->of[FSD_PLAN_DIRECTORIES], directory)))
+			found = fsd_setup_text("%s", files.gl_pathv[i]);
+	}
+	globfree(&files);
+	return found;
+}
+
+/* Does a typed option make the earlier value of `key` wrong? */
+static bool is_superseded(const struct fsd_plan *given, enum fsd_plan_key key)
+{
+	const char *mount_options = given->of[FSD_PLAN_MOUNT_OPTION];
+
+	if (key > FSD_PLAN_HEALTH && key <= FSD_PLAN_HEALTH_START_PERIOD)
+		return fsd_plan_says(given, FSD_PLAN_HEALTH, "");
+	if (key > FSD_PLAN_ARCHIVE && key <= FSD_PLAN_ARCHIVE_KEEP)
+		return fsd_plan_says(given, FSD_PLAN_ARCHIVE, "");
+	if (key == FSD_PLAN_ELECTION_TIMEOUT)
+		return mount_options && strstr(mount_options, "election-timeout=");
+	if (key == FSD_PLAN_MACHINE || key == FSD_PLAN_TIEBREAKER)
+		return given->of[FSD_PLAN_MACHINE] || given->of[FSD_PLAN_TIEBREAKER];
+	return key == FSD_PLAN_HTTP && given->of[FSD_PLAN_LISTEN];
+}
+
+static bool is_option(enum fsd_plan_key key)
+{
+	return (key >= FSD_PLAN_SERVICE && key <= FSD_PLAN_ENGINE) ||
+	       (key >= FSD_PLAN_MODE && key < FSD_PLAN_REVISION) ||
+	       (key >= FSD_PLAN_LISTEN && key <= FSD_PLAN_DATA) ||
+	       (key >= FSD_PLAN_MACHINE && key <= FSD_PLAN_THEIR_DATA);
+}
+
+void fsd_retry_complete(struct fsd_setup_request *r)
+{
+	const struct fsd_plan typed = r->given;
+	struct fsd_plan failed;
+	char path[PATH_MAX];
+
+	if (r->invitation || !r->directory || fsd_path_resolve(r->directory, path) ||
+	    !find(path, &failed))
+		return;
+	if (r->undoes) {
+		r->directory = failed.of[FSD_PLAN_DIRECTORY];
+		return;
+	}
+	if (typed.of[FSD_PLAN_MODE] || fsd_setup_application_key(&typed) != FSD_PLAN_KEYS ||
+	    failed.of[FSD_PLAN_JOIN])
+		return;
+	for (enum fsd_plan_key key = 0; key < FSD_PLAN_KEYS; key++)
+		if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE)
+			r->given.of[key] = fsd_places_join(failed.of[key], typed.of[key]);
+		else if (is_option(key) && !typed.of[key] && !is_superseded(&typed, key))
+			r->given.of[key] = failed.of[key];
+	r->further = fsd_places_join(failed.of[FSD_PLAN_LINK], r->further);
+	if (failed.of[FSD_PLAN_DIRECTORIES]) /* the first one names the common mount point */
+		r->directory = *fsd_places_split(failed.of[FSD_PLAN_DIRECTORIES]);
+}
+
+bool fsd_retry_forget(const struct fsd_job *job)
+{
+	const char *lines = fsd_places_join(job->mountpoint, job->plan.of[FSD_PLAN_DIRECTORIES]);
+	struct fsd_plan failed;
+	bool has_found = false;
+
+	for (const char *const *path = fsd_places_split(lines); *path; path++) {
+		const char *file = find(*path, &failed);
+
+		has_found |= file != NULL;
+		if (file && !job->request->is_dry_run)
+			fsd_setup_file_remove(file);
+	}
+	return has_found;
+}

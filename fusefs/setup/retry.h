@@ -1,0 +1,21 @@
+/* The plan of a setup that has left no record, in /etc/dqlitefs/setup/INSTANCE.undone: it was rolled back, or the machine has left
+ * and runs its own application again.
+ *
+ * With that file, `setup DIR --undo` succeeds, and on a first machine `setup DIR` tries the same options again. Either command removes it.
+ */
+#ifndef FUSEFS_SETUP_RETRY_H
+#define FUSEFS_SETUP_RETRY_H
+
+#include "setup/job.h"
+
+/* Writes the file. False after a line. */
+bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan);
+
+/* Completes a request that names neither an application nor a mode from the file of its directory, if there is one. Typed options
+ * stay. */
+void fsd_retry_complete(struct fsd_setup_request *request);
+
+/* Removes the files that concern the job's directories, except in a dry run. Returns whether there was one. */
+bool fsd_retry_forget(const struct fsd_job *job);
+
+#endif

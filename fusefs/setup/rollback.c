@@ -1,0 +1,207 @@
+/* See rollback.h. */
+#include "setup/rollback.h"
+
+#include "client/client.h"
+#include "conditions/inquiry.h"
+#include "setup/application.h"
+#include "setup/bare.h"
+#include "setup/bound.h"
+#include "setup/files.h"
+#include "setup/interrupt.h"
+#include "setup/machine.h"
+#include "setup/members.h"
+#include "setup/others.h"
+#include "setup/places.h"
+#include "setup/result.h"
+#include "setup/retry.h"
+#include "setup/services.h"
+#include "setup/steps.h"
+#include "setup/undo.h"
+
+static struct {
+	struct fsd_plan plan; /* before the steps have added their progress */
+	bool is_untouched;    /* the machine had no unfinished setup */
+	bool is_first;	      /* no earlier run has ended with the application on the mount */
+	bool can_revert;
+	const char *running; /* the units or containers that the run adds, and that ran; lines */
+} before;
+
+static bool serves(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	if (!json_is_object(json_object_get(status, "leader")))
+		return false;
+	FSD_EACH(report, json_object_get(status, "application"))
+		if (fsd_client_says(report, "state", "running"))
+			return true;
+	return fsd_setup_is_bare(job) || json_is_object(json_object_get(status, "maintenance"));
+}
+
+void fsd_rollback_prepare(struct fsd_job *job)
+{
+	const char *const *recorded = job->record.of;
+
+	before.plan = job->plan;
+	before.is_untouched = job->stage == FSD_STAGE_PLANNED;
+	before.is_first = job->stage < FSD_STAGE_MOVED ||
+			  (!recorded[FSD_PLAN_REVISION] && recorded[FSD_PLAN_APPLYING] &&
+			   !recorded[FSD_PLAN_JOIN]);
+	job->is_all_or_nothing = before.is_untouched;
+	if (before.is_first || job->request->is_dry_run)
+		return;
+	job->was_down = !serves(job);
+	/* After an operator has moved the node, the record's address no longer works. */
+	before.can_revert = !job->was_down && !fsd_job_edited_listen(job);
+	before.running = fsd_members_added_and_running(job);
+}
+
+static void forget_application(struct fsd_job *job)
+{
+	if (job->application.kind)
+		fsd_workload_close(&job->application);
+	job->application = (struct fsd_workload){0};
+}
+
+/* ---- a first setup ------------------------------------------------------------------------------ */
+
+static bool undo_here(struct fsd_job *job)
+{
+	static struct fsd_setup_request request;
+
+	request = *job->request;
+	request.undoes = true;
+	job->request = &request;
+	forget_application(job);
+	return fsd_job_open(job, job->mountpoint) && fsd_undo(job);
+}
+
+/* Of two members, this one has every commit, and the other can commit nothing alone. So the other may be given up. */
+static bool outlive_second_member(struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	if (json_array_size(json_object_get(status, "members")) != 2 ||
+	    json_is_object(json_object_get(status, "leader")))
+		return true;
+	fsd_setup_say(
+		"The second machine is lost, so this one continues alone. Its undo will need --force.");
+	return fsd_service_stop(job, FSD_UNIT_RUN) && fsd_service_stop(job, FSD_UNIT_NODE) &&
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "recover", "--data",
+								fsd_job_data(job), "--yes"));
+}
+
+static bool undo_all(struct fsd_job *job)
+{
+	const bool was_retired = job->plan.of[FSD_PLAN_WAS_RETIRED];
+	const bool are_others_back = fsd_others_roll_back(job);
+
+	if (job->stage == FSD_STAGE_PLANNED &&
+	    (was_retired || !fsd_setup_exists(fsd_job_file(job, "json"))))
+		return true;
+	job->is_done_here = false;
+	if (!(are_others_back || outlive_second_member(job)) || !undo_here(job))
+		return false;
+	job->is_done_here = true;
+	if (!was_retired && fsd_retry_save(job, &before.plan) && !before.plan.of[FSD_PLAN_JOIN])
+		fsd_setup_say(
+			"To try again with the same options, or with some changed:\n  dqlitefs setup %s",
+			fsd_setup_word(*fsd_places_replicated(job)));
+	return are_others_back;
+}
+
+/* ---- a change of options ------------------------------------------------------------------------ */
+
+/* A directory whose files have moved into the cluster stays there. */
+static bool is_revertible(enum fsd_plan_key key)
+{
+	if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE || key == FSD_PLAN_LINK)
+		return false;
+	return key < FSD_PLAN_REVISION || (key >= FSD_PLAN_LISTEN && key <= FSD_PLAN_ID_MAP);
+}
+
+static bool has_changed_options(const struct fsd_job *job)
+{
+	for (enum fsd_plan_key key = 0; key <= FSD_PLAN_ID_MAP; key++)
+		if (key != FSD_PLAN_REVISION && key != FSD_PLAN_MACHINES &&
+		    !fsd_plan_says(&job->plan, key, job->record.of[key]))
+			return true;
+	return false;
+}
+
+/* Makes the failed plan the record, and the previous options the plan. Options that the cluster has recorded meanwhile can only be
+ * replaced by a further revision. */
+static void swap_options(struct fsd_job *job)
+{
+	const struct fsd_plan previous = job->record;
+	const char **of = job->plan.of;
+
+	job->record = job->plan;
+	for (enum fsd_plan_key key = 0; key < FSD_PLAN_KEYS; key++)
+		if (is_revertible(key) || (key >= FSD_PLAN_MACHINE && key <= FSD_PLAN_APPLYING))
+			of[key] = previous.of[key];
+	if (job->has_published)
+		of[FSD_PLAN_APPLYING] = before.plan.of[FSD_PLAN_APPLYING];
+	else
+		of[FSD_PLAN_REVISION] = previous.of[FSD_PLAN_REVISION];
+}
+
+static bool revert(struct fsd_job *job)
+{
+	const char *added = job->record.of[FSD_PLAN_DIRECTORIES];
+
+	/* If that is refused, the steps finish the addition, which also resumes the application. */
+	if (fsd_places_is_adding(job))
+		fsd_bound_take_back(job);
+	added = fsd_plan_says(&job->plan, FSD_PLAN_DIRECTORIES, added) ? NULL
+								       : fsd_places_name(job);
+	swap_options(job);
+	forget_application(job);
+	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++) /* systemd limits repeated starts */
+		fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--",
+							      fsd_service_unit(job, id)));
+	job->is_done_here = false;
+	if (!fsd_setup_application_find(job) || !fsd_steps_build(job) ||
+	    !fsd_members_start(job, before.running))
+		return false;
+	job->is_done_here = true;
+	if (!fsd_others_revert(job))
+		return false;
+	fsd_setup_say("The previous options are in effect again.");
+	if (added)
+		fsd_setup_say(
+			"The cluster keeps replicating %s. '%s' shows which machines lack a directory.",
+			added, fsd_job_command(job, "status"));
+	return true;
+}
+
+/* ---- the choice --------------------------------------------------------------------------------- */
+
+static bool goes_back(const struct fsd_job *job)
+{
+	if (job->request->is_dry_run || !job->has_changed)
+		return false;
+	if (before.is_first)
+		return before.is_untouched || !job->is_done_here;
+	return before.can_revert && has_changed_options(job) &&
+	       (!job->is_done_here || fsd_interrupt_is_pending() || fsd_others_have_failed());
+}
+
+void fsd_rollback(struct fsd_job *job)
+{
+	const bool is_interrupted = fsd_interrupt_is_pending(), is_wanted = goes_back(job);
+
+	fsd_interrupt_ignore();
+	if (is_interrupted || is_wanted)
+		fsd_setup_fail("setup %s%s%s%s", is_interrupted ? "was interrupted" : "has failed",
+			       job->step ? " at the step: " : "", job->step ? job->step : "",
+			       is_wanted ? "\nIt takes its changes back now." : "");
+	if (is_wanted) {
+		job->is_rolling_back = true;
+		job->is_rolled_back = before.is_first ? undo_all(job) : revert(job);
+		if (!job->is_rolled_back)
+			fsd_setup_fail("setup could not take all of its changes back");
+	}
+	fsd_result_blame(is_interrupted ? FSD_REASON_INTERRUPTED : NULL);
+	fsd_result_set("rolled_back", json_boolean(job->is_rolled_back));
+}
