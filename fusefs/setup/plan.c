@@ -42,6 +42,7 @@ static const char *const names[FSD_PLAN_KEYS] = {
 	[FSD_PLAN_HTTP] = "http",
 	[FSD_PLAN_DATA] = "data",
 	[FSD_PLAN_ROLE] = "role",
+	[FSD_PLAN_COMMIT_INTERVAL] = "commit-interval",
 	[FSD_PLAN_ID_MAP] = "id-map",
 	[FSD_PLAN_JOIN] = "join",
 	[FSD_PLAN_DATABASES] = "databases",

@@ -47,9 +47,10 @@ enum fsd_plan_key {
 	FSD_PLAN_HTTP,
 	FSD_PLAN_DATA,
 	FSD_PLAN_ROLE,
-	FSD_PLAN_ID_MAP,    /* map-user=CLUSTER:LOCAL, or map-group; a line for each */
-	FSD_PLAN_JOIN,	    /* the members that it has joined; none on the first machine */
-	FSD_PLAN_DATABASES, /* outside of the cluster: closed_databases.h; a line for each */
+	FSD_PLAN_COMMIT_INTERVAL, /* not shared, because release 0.6.0 lacks that mount option */
+	FSD_PLAN_ID_MAP,	  /* map-user=CLUSTER:LOCAL, or map-group; a line for each */
+	FSD_PLAN_JOIN,		  /* the members that it has joined; none on the first machine */
+	FSD_PLAN_DATABASES,	  /* outside of the cluster: closed_databases.h; a line for each */
 	/* Progress. */
 	FSD_PLAN_STAGE,
 	FSD_PLAN_MACHINE, /* the servers that are yet to be set up from here, with commas between */
