@@ -54,17 +54,7 @@ static bool check_directory(struct fsd_job *job)
 		return fsd_setup_fail(
 			"systemd would expand the $ in %s: rename the directory, and make the old name a symbolic link to it",
 			job->mountpoint);
-	if (!fsd_directory_can_be_replaced(job->mountpoint))
-		return false;
-	if (!job->plan.of[FSD_PLAN_JOIN])
-		return true;
-	if (fsd_job_is_tiebreaker(job))
-		return !fsd_setup_exists(job->mountpoint) ||
-		       fsd_directory_is_empty(job->mountpoint) ||
-		       fsd_setup_fail(
-			       "%s has files, and a tiebreaker runs no application: stop the one that uses them, and move them away",
-			       job->mountpoint);
-	return true;
+	return fsd_directory_can_be_replaced(job->mountpoint);
 }
 
 /* A new application has no data yet, so a wrong directory or a wrong machine gets only a warning. */
@@ -308,6 +298,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 	static fsd_step_fn *const checks[] = {
 		fsd_choices_addresses,
 		check_directory,
+		fsd_setup_application_check_tiebreaker,
 		fsd_bound_check,
 		fsd_setup_application_find,
 		fsd_choices_check_changes,
