@@ -757,7 +757,8 @@ def test_terminal_is_asked_and_ctrl_c_undoes_the_setup(machines, app):
         return machine.sh(f"python3 -c {shlex.quote(TYPIST)} dqlitefs setup {arguments}", json.dumps(parts))
 
     app.machine.sh("ip address add 192.0.2.1/24 dev host0")
-    said = typed(app.machine, f"{app.quoted} --service {app.name} --verbose", ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
+    verbosely = f"{app.quoted} --service {app.name} --verbose"
+    said = typed(app.machine, verbosely, ("reach (", "10.0.0.1\n"), ("- wait", "\3"))
     app.machine.sh("ip address del 192.0.2.1/24 dev host0")
     assert "interrupted at the step: wait until" in said and said.endswith("exit -2")
     app.assert_serves(False)

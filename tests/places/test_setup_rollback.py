@@ -52,7 +52,8 @@ def disturbed_runs(app, options, fault, back):
         prefix = f"NTH={number} FAULT='{FAULTS.get(fault)}' PATH=/root/bin:$PATH"
         if fault == "rename":
             calls = "?rename,renameat,renameat2"
-            prefix = f"strace -qq -o /run/calls -e signal=none -e trace={calls} -e inject={calls}:error=EIO:when={number}"
+            prefix = f"strace -qq -o /run/calls -e signal=none -e trace={calls}"
+            prefix += f" -e inject={calls}:error=EIO:when={number}"
         app.machine.sh("rm -f /run/calls; systemctl reset-failed")  # systemd counts the starts
         result = app.setup(f"{options} --json", prefix)
         if int(app.machine.sh("wc -l </run/calls")) < number:
@@ -115,7 +116,8 @@ def test_each_step_of_a_change_is_taken_back(app, fault):
     for _ in disturbed_runs(app, f"--service {worker} --election-timeout 2000 --notify true", fault, back):
         assert configuration() == before
         wait("it serves", lambda: app.assert_serves(True) is None)
-        app.machine.sh(f"systemctl is-active {worker}; test ! -e /etc/systemd/system/{worker}.service.d/zz-dqlitefs.conf")
+        app.machine.sh(f"systemctl is-active {worker}")
+        app.machine.sh(f"test ! -e /etc/systemd/system/{worker}.service.d/zz-dqlitefs.conf")
         assert "setup-unfinished" not in json.dumps(app.status()["conditions"])
 
 
@@ -256,7 +258,8 @@ def test_loss_of_the_second_machine_does_not_keep_the_application_down(apps):
     m, log = first.machine, "/root/lost"
     m.sh(f"""systemd-run --unit lost -p StandardOutput=file:{log} \
         dqlitefs setup {first.quoted} --service {first.name} --machine m2,m3""")
-    wait("both vote", lambda: second.machine.run("test -e /run/waits").code == 0 and first.status()["members"][1]["role"] == "voter")
+    wait("the second machine is busy", lambda: second.machine.run("test -e /run/waits").code == 0)
+    wait("both vote", lambda: first.status()["members"][1]["role"] == "voter")
     first.sql("INSERT INTO t VALUES('new')")
     second.machine.cut_power()
     try:
@@ -278,5 +281,6 @@ def test_option_that_fails_on_the_last_machine_is_taken_back_everywhere(apps):
     assert "previous options are in effect" in result.out
     for app in apps:
         assert not app.file("notify/{}.conf").exists() and "failover-after = 3" in app.file("run/{}.conf").read_text()
-    wait("all agree", lambda: not {c["name"] for c in first.status()["conditions"]} & {"options-differ", "setup-unfinished"})
+    differences = {"options-differ", "setup-unfinished"}
+    wait("all agree", lambda: not {c["name"] for c in first.status()["conditions"]} & differences)
     wait("it runs", lambda: any(app.pid() for app in apps))
