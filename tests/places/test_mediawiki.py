@@ -97,6 +97,7 @@ def test_shared_server_gets_warnings_and_its_sessions_can_follow(machines):
     assert shops(machines) == [True, False, False]
     drill(machines, m2)
     use_wiki(m2, pages, "Drill")
-    slowly(m2, f"dqlitefs setup {DIRECTORY} --undo --machine m1,m3")
-    use_wiki(m2, pages, "Undo")
+    # An undo elsewhere would keep Apache stopped on the first machine, whose own files are an old state of the wiki.
+    slowly(m1, f"dqlitefs setup {DIRECTORY} --undo --machine m2,m3")
+    use_wiki(m1, pages, "Undo")
     assert all(shops(machines))
