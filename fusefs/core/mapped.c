@@ -170,7 +170,10 @@ void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 		       void (*next)(struct fsd_pend *pend, int result))
 {
 	if (may_have_dirty_pages(pend))
-		start(&(struct job){.pend = pend, .run = commit_all, .next = next, .process = process});
+		start(&(struct job){.pend = pend,
+				    .run = commit_all,
+				    .next = next,
+				    .process = process});
 	else
 		next(pend, 0);
 }
@@ -182,7 +185,8 @@ static int add_file(struct job *job, struct fsd_inode *inode)
 {
 	uint64_t *numbers;
 
-	if (!inode->opens[true] || !fsd_cache_has_pages(inode) || !wrep_file_is_ordinary(inode->file))
+	if (!inode->opens[true] || !fsd_cache_has_pages(inode) ||
+	    !wrep_file_is_ordinary(inode->file))
 		return 0;
 	numbers = reallocarray(job->numbers, job->count + 1, sizeof(*numbers));
 	if (!numbers)

@@ -13,7 +13,8 @@ void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 
 /* Has the kernel write back the dirty pages of the files that `rename` moves, also of those below a directory. The rename then
  * commits them like any other write. Calls `next` as above; with -EIO if stores into such a file were lost, now or earlier. */
-void fsd_mapped_write_back(struct fsd_pend *rename, void (*next)(struct fsd_pend *pend, int result));
+void fsd_mapped_write_back(struct fsd_pend *rename,
+			   void (*next)(struct fsd_pend *pend, int result));
 
 /* Waits for the work that unlocks and renames have begun; later ones fail. The session must still answer
  * requests. [main thread] */

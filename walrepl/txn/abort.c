@@ -208,9 +208,10 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 {
 	const struct wrep_op *op = a->commit ? a->commit->op : a->work.op;
 
-	wrep_logf(db->w, 'W',
-		  "the last writes %s, and are rolled back; their writers must reopen the file name=%s",
-		  a->commit ? "are not known to be committed" : "were not committed", db->name);
+	wrep_logf(
+		db->w, 'W',
+		"the last writes %s, and are rolled back; their writers must reopen the file name=%s",
+		a->commit ? "are not known to be committed" : "were not committed", db->name);
 	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
 	db->sender.may_return |= a->commit != NULL;
 	if (db->writing)

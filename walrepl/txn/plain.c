@@ -428,9 +428,10 @@ int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w)
 	if (w->bytes)
 		rc = write_overlay(db, w);
 	else
-		rc = wrep_space_asked(
-			db->w, wrep_overlay_truncate(db->overlay,
-						     size_after(w, wrep_overlay_size(db->overlay))));
+		rc = wrep_space_asked(db->w,
+				      wrep_overlay_truncate(db->overlay,
+							    size_after(w, wrep_overlay_size(
+										  db->overlay))));
 	db->writing->piece_ms = !rc && w->op->is_piece ? wrep_now_ms() : 0;
 	if (rc)
 		return rc;

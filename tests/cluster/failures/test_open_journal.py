@@ -96,7 +96,7 @@ def test_journal_outlasts_a_full_disk(workspace, disks):  # noqa: F811
 
 
 def test_discarded_writes_end_their_handles(workspace):
-    """With --mode=single, the next leader's application owns the file. The previous writer must not continue behind its gap."""
+    """The next leader's application owns the file. The previous writer must not continue behind its gap."""
     cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=1", "--commit-interval=3600"]).start()
     node = cluster.wait_follows()
     writer = start_journals(node)
