@@ -61,6 +61,7 @@ struct member {
 	struct timespec mtime;
 	struct fsd_fingerprint fingerprint; /* with --force */
 	uint32_t position;		    /* in the source */
+	uid_t owner;			    /* the cluster's ID */
 	uint16_t type;
 	bool has_header : 1, is_database : 1, lacks_target : 1, has_access_list : 1;
 	bool is_torn : 1;   /* it begins like a database, but its size does not fit its header */
@@ -216,6 +217,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.path = path,
 		.first_name = first_name,
 		.position = (uint32_t)r->count,
+		.owner = e->st.st_uid,
 		.type = e->st.st_mode & S_IFMT,
 		.bytes = S_ISREG(e->st.st_mode) ? (uint64_t)e->st.st_size : 0,
 		.mtime = e->st.st_mtim,
@@ -571,8 +573,9 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 		return "the backup is of a cluster that began with several directories: undo this setup, and give all of them to one setup command";
 	if (rv && rv != -ENOENT)
 		return fsd_sink_why_not(rv, m->is_database);
-	/* The restore would give it to root, and the binds would then trust what that user has put into it. */
-	if (!rv && st.st_uid && holds_bound_directories(r, m))
+	/* If the restore gave it to root, the binds would trust what its present owner has put into it. */
+	if (!rv && st.st_uid && st.st_uid != fsd_id_to_local(&r->owners.users, m->owner) &&
+	    holds_bound_directories(r, m))
 		return "that folder must belong to root, but another user controls it: check its content, and give it to root";
 	note_sides(r, m);
 	r->source_bytes += is_linked(r, m) ? 0 : m->bytes;
@@ -1483,7 +1486,7 @@ static bool looks_foreign(const struct restore *r, const struct fsd_saved_top *t
 	       (top->uid && !fstat(r->mount_fd, &st) && st.st_uid && st.st_uid != top->uid);
 }
 
-/* Warns if the mount has a database that the source lacks, and returns whether it did. */
+/* Prints a line if the mount has a database that the source lacks, and returns whether it did. */
 static bool warn_of_other_database(const struct restore *r)
 {
 	json_auto_t *status =
@@ -1495,25 +1498,45 @@ static bool warn_of_other_database(const struct restore *r)
 		if (fsd_unescape(name) || find_member(r, name))
 			continue;
 		fsd_complain(
-			"warning: %s may belong to another application: it lacks the mount's database %s, which %s",
-			r->source, name, r->is_exact ? "--exact removes" : "stays as it is");
+			"%s%s may belong to another application: it lacks the mount's database %s%s",
+			r->is_exact ? "" : "warning: ", r->source, name,
+			r->is_exact ? ", so nothing was changed: if the source is right, remove "
+				      "the mount's databases first"
+				    : ", which stays as it is");
 		return true;
 	}
 	return false;
 }
 
-/* Returns 0, or -errno after a line. */
-static int set_top(const struct restore *r)
+/* The source's owner and mode of the mount point, with this node's IDs. */
+static struct fsd_saved_top source_top(const struct restore *r)
 {
 	struct fsd_saved_top top =
 		r->tar ? fsd_saved_top_of_list(fsd_tar_list(r->tar)) : r->restored->top;
-	bool is_foreign;
 
 	top.uid = fsd_id_to_local(&r->owners.users, top.uid);
 	top.gid = fsd_id_to_local(&r->owners.groups, top.gid);
+	return top;
+}
+
+/* With another application's backup, --exact would remove all data. True after a line. Needs judge(). */
+static bool refuses_foreign(const struct restore *r)
+{
+	const struct fsd_saved_top top = source_top(r);
+
+	return r->is_exact && looks_foreign(r, &top) && warn_of_other_database(r);
+}
+
+/* Returns 0, or -errno after a line. */
+static int set_top(const struct restore *r)
+{
+	const struct fsd_saved_top top = source_top(r);
+	bool is_foreign;
+
 	if (r->only || !top.is_known)
 		return 0;
-	is_foreign = r->marker_fd < 0 && looks_foreign(r, &top) && warn_of_other_database(r);
+	is_foreign = r->marker_fd < 0 && !r->is_exact && looks_foreign(r, &top) &&
+		     warn_of_other_database(r);
 	return fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force && !is_foreign);
 }
 
@@ -1626,7 +1649,7 @@ static int restore_source(struct restore *r)
 	if (r->marker_fd >= 0 || r->defers)
 		return restore_marked(r);
 	r->is_early = true;
-	if (judge(r))
+	if (judge(r) || refuses_foreign(r))
 		return FSD_EXIT_FAILED;
 	r->is_early = false;
 	fsd_progress_clear(r->progress);
@@ -1767,9 +1790,13 @@ static int unpack_member(void *restore, struct fsd_entry *e)
 	else if (!(rv = fsd_sink_store(&to, e)))
 		fsd_sink_xattrs(&to, e);
 	if (rv < 0) {
-		fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
+		fsd_complain("cannot restore %s: %s%s", m->path, strerror(-rv),
+			     rv == -EPERM && geteuid() ? ": run this as root, or use 'tar -xf'"
+						       : "");
 		return FSD_WALK_STOP;
 	}
+	if (m->is_database && !is_linked(r, m))
+		r->unsound += !fsd_sink_check_database(&to, m->path, "restored");
 	if (!S_ISDIR(m->type))
 		*(m->is_database && !is_linked(r, m) ? &r->databases : &r->files) += 1;
 	return 0;
@@ -1821,6 +1848,13 @@ static int restore_into_directory(struct restore *r, const struct fsd_restore_op
 			     a->target);
 		return FSD_EXIT_FAILED;
 	}
+	/* A mistyped mount point must not pass for a restored cluster. Earlier releases accept an archive with --force. */
+	if (a->is_exact || (a->mode == FSD_RESTORE_FORCE && !is_archive)) {
+		fsd_complain("%s is not a dqlitefs mount: give the mount point, or leave out %s to "
+			     "restore into an empty directory",
+			     a->target, a->is_exact ? "--exact" : "--force");
+		return FSD_EXIT_FAILED;
+	}
 	r->directory = a->target;
 	r->force = false; /* the directory is empty */
 	if (is_archive ? unpack_archive(r, &a->request)
@@ -1833,7 +1867,7 @@ static int restore_into_directory(struct restore *r, const struct fsd_restore_op
 	if (a->mode == FSD_RESTORE_FORCE)
 		fsd_complain("%s is not a dqlitefs mount, so no cluster has got these files",
 			     a->target);
-	return print_summary("restored", r->databases, r->files, r->taken);
+	return print_summary("restored", r->databases, r->files, r->taken) || r->unsound;
 }
 
 static bool is_directory(const char *path)

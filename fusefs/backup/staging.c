@@ -221,6 +221,14 @@ static int move_out(void *staging, const char *name)
 	return renameat(s->fd, name, s->parent_fd, name) ? -errno : 0;
 }
 
+/* Is the directory as mkdir or mkfs leaves it? Any other owner or mode is the operator's choice. */
+static bool is_untouched(int dir_fd)
+{
+	struct stat st;
+
+	return !fstat(dir_fd, &st) && !st.st_uid && !st.st_gid && (st.st_mode & ALLPERMS) == 0755;
+}
+
 int fsd_staging_end(struct fsd_staging *s, bool keep)
 {
 	int rv;
@@ -231,7 +239,7 @@ int fsd_staging_end(struct fsd_staging *s, bool keep)
 	/* The mark goes when all else is on the disk. */
 	if (keep && !rv)
 		rv = syncfs(s->parent_fd) ? -errno : fsd_tree_remove(s->parent_fd, s->name);
-	if (keep && !rv && s->is_new)
+	if (keep && !rv && (s->is_new || is_untouched(s->parent_fd)))
 		fsd_saved_top_give(&s->top, s->parent_fd);
 	if (keep && !rv && fsync(s->parent_fd))
 		rv = -errno;

@@ -15,7 +15,7 @@
 struct fsd_staging {
 	int fd;	       /* the empty directory to be filled */
 	char path[32]; /* leads to it through that descriptor */
-	/* The caller may set it. A destination that was missing gets it when the tree is in place. */
+	/* The caller may set it. A destination that was missing, or is root's with the mode 0755, gets it when the tree is in place. */
 	struct fsd_saved_top top;
 
 	/* private */

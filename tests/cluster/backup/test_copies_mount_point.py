@@ -98,6 +98,9 @@ def test_backup_of_another_application_gets_a_warning_and_leaves_the_owner(works
     empty(node.mnt)
     sql(node, "app.db", "CREATE TABLE t(x)")
     give(node.mnt, APPS)
+    result = dqlitefs("restore", backup, node.mnt, "--exact")
+    assert result.code == 1 and "another application" in result.err, result
+    assert node.path("app.db").exists() and not node.path("other.db").exists()
     for options in ([], ["--force"]):
         result = dqlitefs("restore", backup, node.mnt, *options)
         assert result.code == 0 and "another application" in result.err and "database app.db" in result.err, result

@@ -6,7 +6,7 @@ import tarfile
 
 from backups import pack
 from copies import describe, fails, grow, succeeds
-from harness import Node, sql
+from harness import Node, sql, sql_file
 
 USER = 4711
 
@@ -27,7 +27,15 @@ def test_backup_restores_into_a_plain_directory(workspace):
     assert (out / "second").samefile(out / "folder/first") and (out / "folder").stat().st_mtime == 1000
     assert describe(out) == describe(node.mnt)
     assert (out.stat().st_uid, out.stat().st_mode & 0o777) == (USER, 0o750)
-    fails("not an empty directory", "restore", file, out, "--exact")
+    fails("not an empty directory", "restore", file, out)
+    for option in "--exact", "--force":
+        fails("is not a dqlitefs mount", "restore", file, workspace.base / "typo/app", option)
+    assert not (workspace.base / "typo").exists()
+    disk = workspace.base / "disk"
+    disk.mkdir()
+    disk.chmod(0o755)
+    succeeds("restore", file, disk)
+    assert (disk.stat().st_uid, disk.stat().st_mode & 0o777) == (USER, 0o750)
     succeeds("restore", file, workspace.base / "one", "--only", "second")
     assert [path.read_text() for path in (workspace.base / "one").iterdir()] == ["text"]
     file.write_bytes(file.read_bytes()[:-3000])
@@ -71,6 +79,16 @@ def test_folder_of_bound_directories_is_not_taken_over_from_a_user(workspace, no
     os.chown(folder, USER, USER)
     fails("another user controls it", "restore", file, node.mnt, "--force")
     assert folder.stat().st_uid == USER
+    succeeds("backup", node.mnt, file)  # as after `chown -R`: this backup gives root nothing
+    succeeds("restore", file, node.mnt, "--force")
+
+
+def test_damaged_database_fails_a_restore_into_a_directory(workspace):
+    source, out = workspace.base / "a.db", workspace.base / "out"
+    sql_file(source, "CREATE TABLE t AS SELECT zeroblob(100)")
+    damaged = source.read_bytes()[:4096] + b"\xff" * 4096
+    fails("a.db", "restore", pack(workspace.base / "bad.tar", {"a.db": damaged, "file": b"text"}), out)
+    assert [(out / name).read_bytes() for name in ("a.db", "file")] == [damaged, b"text"]
 
 
 def test_access_control_list_is_refused_rather_than_dropped(workspace, node):

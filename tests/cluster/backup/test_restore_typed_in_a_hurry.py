@@ -46,7 +46,7 @@ def test_restore_that_misses_the_mount_says_so(workspace, node):
     node.stop()
     for source in archive, file:
         typo = dqlitefs("restore", source, workspace.base / f"typo-{source.name}", "--force")
-        assert typo.code == 0 and "is not a dqlitefs mount" in typo.err, typo
+        assert typo.code == (source == file) and "is not a dqlitefs mount" in typo.err, typo
         fails("not mounted", "restore", source, node.mnt, "--force")
     assert not os.listdir(node.mnt)
 
