@@ -90,6 +90,8 @@ struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 {
 	fi->fh = handle->number;
+	if (handle->opener != FSD_BY_READER)
+		handle->store_losses = handle->inode->store_losses;
 	/* This publishes the record to fsd_handle_of(): C knows nothing of the order that the kernel keeps. */
 	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
 	if (handle->opener == FSD_BY_READER)
@@ -147,6 +149,23 @@ bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *
 						.stale_for = h->stale_for};
 	}
 	return true;
+}
+
+bool fsd_handles_may_map(struct fsd *fs, uint64_t inode)
+{
+	struct fsd_open_handle handle;
+	uint64_t cursor = 0;
+
+	while (fsd_handles_next(fs, &cursor, &handle))
+		if (handle.inode == inode && handle.is_writable && handle.is_readable)
+			return true;
+	return false;
+}
+
+bool fsd_handle_has_lost_stores(const struct fsd_handle *handle)
+{
+	return (handle->wrep.flags & O_ACCMODE) == O_RDWR &&
+	       handle->store_losses != handle->inode->store_losses;
 }
 
 bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)

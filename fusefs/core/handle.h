@@ -35,6 +35,7 @@ struct fsd_handle {
 	enum fsd_io io;
 	bool drops_cache;	 /* the kernel's pages may be outdated at the open: cache.h */
 	struct fsd_inode *inode; /* a reference; NULL at first, and for the top directory */
+	unsigned store_losses;	 /* that of `inode` at the open */
 	/* walrepl counts it as an open of `inode->file`. */
 	bool is_open;
 	/* size.c's alone: its open(2) sets the kernel's size, and may not have returned */
@@ -76,6 +77,12 @@ struct fsd_open_handle {
 	pid_t stale_for;
 };
 bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);
+/* May the file have a shared mapping that can be written? That needs a handle with O_RDWR, and keeps it open. [any thread] */
+bool fsd_handles_may_map(struct fsd *fs, uint64_t inode);
+
+/* May this handle have a mapping from which a page was lost? The kernel drops a page whose write-back fails, although the program's
+ * store has long succeeded. Later writes and syncs through the handle must then fail, or the file would have a gap. [any thread] */
+bool fsd_handle_has_lost_stores(const struct fsd_handle *handle);
 
 /* The number of files that applications have open, or are opening. The first one wakes the main loop if a writer could be
  * refused. [any thread] */

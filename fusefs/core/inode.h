@@ -36,8 +36,8 @@ struct fsd_inode {
 	_Atomic bool misleads_unseen; /* moved.c's alone */
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
 	_Atomic bool has_had_flock; /* so its closes are to be reported (ops/open.c) */
-	_Atomic bool
-		has_lost_stores; /* a write from a mapping has failed, and no fsync or rename has reported it */
+	/* How often a write from a mapping has failed, and how often when a rename last reported that. */
+	_Atomic unsigned store_losses, reported_store_losses;
 	_Atomic uint16_t opens[2]; /* by applications, read-only and writable; they wrap around */
 	_Atomic uid_t owner;	   /* in the answer to its last lookup */
 	/* The process whose read, write or stat has failed last, or FSD_SOME_HOLDER. daemon/revoked.c resets it to 0. */

@@ -24,6 +24,7 @@
 #include "guarded.h"
 #include "mount/place.h"
 #include "mount/session.h"
+#include "node/log.h"
 
 #define HANDLES_MAX 1024 /* with more, a thread is faster than a look at each */
 
@@ -186,7 +187,7 @@ static int add_file(struct job *job, struct fsd_inode *inode)
 	uint64_t *numbers;
 
 	if (!inode->opens[true] || !fsd_cache_has_pages(inode) ||
-	    !wrep_file_is_ordinary(inode->file))
+	    !wrep_file_is_ordinary(inode->file) || !fsd_handles_may_map(job->pend->fs, inode->id))
 		return 0;
 	numbers = reallocarray(job->numbers, job->count + 1, sizeof(*numbers));
 	if (!numbers)
@@ -255,6 +256,19 @@ static void note_locked(struct fsd *fs, uint64_t parent, const char *name)
 		fsd_settle_heard_path(fs, path);
 }
 
+/* True once for each loss, so that a program which keeps the file open does not block its rotation for good. */
+static bool reports_lost_stores(struct fsd_inode *inode)
+{
+	const unsigned losses = inode->store_losses;
+
+	if (atomic_exchange(&inode->reported_store_losses, losses) == losses)
+		return false;
+	fsd_log('W',
+		"refused a rename: stores through a mapping were lost; write the file again name=%s",
+		wrep_file_name(inode->file));
+	return true;
+}
+
 /* 0, or the first error. */
 static int write_back_all(const struct job *job)
 {
@@ -270,7 +284,7 @@ static int write_back_all(const struct job *job)
 		if (rv || !fsd_enter_as(fs, job->pend->req, false))
 			return -EIO;
 		inode = fsd_inode_find(fs, job->numbers[i]);
-		if (inode && atomic_exchange(&inode->has_lost_stores, false))
+		if (inode && reports_lost_stores(inode))
 			rv = -EIO;
 		if (inode)
 			fsd_inode_unref(fs, inode);

@@ -22,6 +22,7 @@ struct fsd_request_kind;
 struct fsd_write {
 	bool cached;	     /* the kernel has put the bytes into its cache */
 	bool from_mapping;   /* they are of a dirty page of a mapping */
+	bool is_regular;     /* they are of a mapping of a regular file */
 	bool written_back;   /* it is refused, and comes from a mapping */
 	bool is_write_back;  /* cache.h counts it among those from a mapping */
 	bool holds_pages;    /* cache.h counts it */

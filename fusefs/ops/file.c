@@ -105,9 +105,10 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 	(void)ino;
 	(void)datasync;
 	handle->wrep.was_synced = true;
-	handle->inode->has_lost_stores = false; /* the kernel reports them to this or an earlier fsync */
 	fsd_settle_heard(fsd_of(req), handle->inode);
-	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
+	if (fsd_handle_has_lost_stores(handle))
+		fuse_reply_err(req, EIO);
+	else if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
 	else
 		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});
@@ -217,6 +218,18 @@ static void note_size(const struct fsd_pend *pend, struct fsd_inode *inode, int 
 		fsd_size_changing(inode);
 }
 
+/* A handle that has lost stores already adds no loss: its failures must not end the handles that were opened since. */
+static void note_lost_store(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	pend->write.written_back = true;
+	if (!pend->write.is_regular || fsd_handle_has_lost_stores(pend->handle))
+		return;
+	inode->store_losses++;
+	fsd_log('W',
+		"a page of a shared mapping is lost; its writers must reopen the file name=%s",
+		wrep_file_name(inode->file));
+}
+
 static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
@@ -246,7 +259,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	op->forget_file |= pend->write.cached && op->offset != pend->off;
 	op->forget_file |= result && op->spoiled.off;
 	if (result && pend->write.from_mapping)
-		inode->has_lost_stores = pend->write.written_back = true;
+		note_lost_store(pend, inode);
 	if (is_stale || op->forget_file)
 		fsd_refusals_push(pend, -result);
 	else if (result)
@@ -416,6 +429,10 @@ static int write_file(struct fsd_pend *pend)
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_file *file = inode->file;
 
+	pend->write.is_regular = pend->write.from_mapping && wrep_file_is_regular(file);
+	pend->op.is_write_back = pend->write.from_mapping;
+	if (fsd_handle_has_lost_stores(pend->handle))
+		return -EIO;
 	if (pend->write.from_mapping && !wrep_file_is_ordinary(file) &&
 	    !wrep_handle_still_uploads(file, pend->op.handle))
 		return refuse_mapped(pend, file);

@@ -17,7 +17,6 @@
 #include "core/settle.h"
 #include "mount/status_socket.h"
 #include "node/bound_folder.h"
-#include "node/log.h"
 #include "node/owners.h"
 #include "ops/lookup.h"
 
@@ -385,8 +384,6 @@ static void resume_rename(struct fsd_pend *pend, int result)
 		fsd_request_run(pend, &kind);
 		return;
 	}
-	fsd_log('W', "refused a rename: stores through a mapping were lost; write the file again name=%s",
-		pend->name);
 	fuse_reply_err(pend->req, -result);
 	fsd_pend_unref(pend);
 }

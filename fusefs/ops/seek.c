@@ -9,20 +9,7 @@
 #include "core/request.h"
 #include "seek.h"
 
-/* The kernel writes no dirty page back before it asks, so a mapping may have filled any hole. A mapping that can be written needs a
- * handle with O_RDWR, and keeps it open. */
-static bool may_have_dirty_pages(struct fsd *fs, uint64_t inode)
-{
-	struct fsd_open_handle handle;
-	uint64_t number = 0;
-
-	while (fsd_handles_next(fs, &number, &handle))
-		if (handle.inode == inode && handle.is_writable && handle.is_readable)
-			return true;
-	return false;
-}
-
-/* The offset, or -errno. */
+/* The offset, or -errno. The kernel writes no dirty page back before it asks, so a mapping may have filled any hole. */
 static int64_t seek(struct fsd *fs, struct fsd_inode *inode, off_t off, bool finds_data)
 {
 	struct stat st;
@@ -34,7 +21,7 @@ static int64_t seek(struct fsd *fs, struct fsd_inode *inode, off_t off, bool fin
 	if (off < 0 || off >= st.st_size)
 		return -ENXIO;
 	found = (off_t)wrep_file_seek(inode->file, (uint64_t)off, (uint64_t)st.st_size, finds_data);
-	if (found != (finds_data ? off : st.st_size) && may_have_dirty_pages(fs, inode->id))
+	if (found != (finds_data ? off : st.st_size) && fsd_handles_may_map(fs, inode->id))
 		return finds_data ? off : st.st_size;
 	return finds_data && found == st.st_size ? -ENXIO : found;
 }

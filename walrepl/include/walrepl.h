@@ -256,6 +256,7 @@ struct wrep_op {
 	pid_t tid; /* in: the thread that asks; 0: not known */
 	bool in_vain; /* in: its thread has just waited in vain, and does not wait for a leader once more */
 	bool never_waits; /* in, of a write: it is refused rather than wait until others close the file */
+	bool is_write_back; /* in, of a write: it is a page of a mapping, whose store has succeeded long ago */
 	/* in, of a write: O_APPEND; the rest of the system call may follow in another write */
 	bool appends, is_piece;
 	/* in, of a write: the kernel has cached pages that lack it. If the file grows, `hides_growth` is set, and its size

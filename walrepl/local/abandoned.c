@@ -13,6 +13,7 @@
 #include "base/wrep.h"
 #include "db/naming.h"
 #include "db/table.h"
+#include "local/inside.h"
 #include "local/tree.h"
 #include "scope.h"
 
@@ -108,9 +109,20 @@ static bool is_open(struct wrep_db *db)
 	return db->opens > 0;
 }
 
+static bool has_open_file(struct wrep_locals *l)
+{
+	const struct wrep_local *one;
+	LOCK_SCOPE(l->lock);
+
+	LIST_FOREACH(one, &l->others, link)
+		if (one->opens)
+			return true;
+	return false;
+}
+
 void wrep_abandoned_note_stop(struct wrep *w)
 {
-	bool is_clean = !wrep_phase_has_failed(w);
+	bool is_clean = !wrep_phase_has_failed(w) && !has_open_file(w->locals);
 	struct wrep_db *db;
 
 	WREP_EACH_DB(db, w)

@@ -14,7 +14,7 @@ struct wrep;
 /* The node starts, and no local file is open yet. A file that cannot be moved stays, with a log line. [wrep_open()] */
 void wrep_abandoned_move_aside(struct wrep *w);
 
-/* The node has stopped. That is a clean stop unless it has failed, or a program still has a replicated file open: such a program
+/* The node has stopped. That is a clean stop unless it has failed, or a program still has a file open: such a program
  * can no longer remove its files. No lock held. */
 void wrep_abandoned_note_stop(struct wrep *w);
 

@@ -211,7 +211,9 @@ static void lose_plain(struct wrep_db *db, const struct abort_work *a) REQUIRES(
 	wrep_logf(
 		db->w, 'W',
 		"the last writes %s, and are rolled back; their writers must reopen the file name=%s",
-		a->commit ? "are not known to be committed" : "were not committed", db->name);
+		a->commit || db->writing->stall.is_in_doubt ? "are not known to be committed"
+							    : "were not committed",
+		db->name);
 	db->sender.unreported_loss |= !op && !wrep_txn_owner(db);
 	db->sender.may_return |= a->commit != NULL;
 	if (db->writing)

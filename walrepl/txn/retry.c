@@ -120,7 +120,8 @@ int wrep_retry_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	const struct wrep_stall *s = &db->writing->stall;
 
-	if (!w->bytes && !s->is_in_doubt) /* a truncation must be able to free a full disk */
+	/* A truncation must be able to free a full disk, and the kernel drops a mapped page that is refused. */
+	if ((!w->bytes || w->op->is_write_back) && !s->is_in_doubt)
 		return 0;
 	if (w->op->notes.has_retried)
 		return s->error;

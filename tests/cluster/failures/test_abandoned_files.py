@@ -3,6 +3,8 @@
 import os
 import socket
 
+import pytest
+
 from interpreters import Program
 
 LEFT = ["app.pid", "repo/refs/main.lock", "x.lck", ".~lock.report.odt#"]
@@ -42,12 +44,13 @@ def test_files_of_the_last_three_crashes_are_kept(node):
     assert [(folder / "app.pid").read_text() for folder in kept] == ["d", "c", "b"]
 
 
-def test_clean_stop_keeps_them_unless_it_cuts_a_program_off(node):
+@pytest.mark.parametrize("held", ["data", "app.pid"])
+def test_clean_stop_keeps_them_unless_it_cuts_a_program_off(node, held):
     leave_files(node, "4711")
     node.stop()
     node.start()
     assert all(node.path(name).exists() for name in LEFT)
-    Program(node).do("fd = open('data', O_WRONLY | O_CREAT); write(fd, b'x'); fsync(fd)")
+    Program(node).do(f"fd = open('{held}', O_WRONLY | O_CREAT); write(fd, b'x'); fsync(fd)")
     node.process.terminate()
     node.wait_ended()
     node.start()

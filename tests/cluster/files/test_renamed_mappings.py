@@ -41,3 +41,9 @@ def test_rename_fails_if_the_mapped_content_is_refused(workspace):
     cluster.have_lead(node)
     assert writer.value("rename('index.new', 'index')") == "EIO"
     assert node.path("index").read_text() == "old"
+    for _ in range(2):  # a later store would follow a gap
+        writer.do("mapping[5000:5003] = b'gap'")
+        assert writer.value("mapping.flush()") == "EIO"
+    writer.do("mapping.close(); fd = open('index.new', O_RDWR); pwrite(fd, b'end', 0); fsync(fd)")
+    writer.do("rename('index.new', 'index')")
+    assert node.path("index").read_bytes() == b"end" + b"new" * 1999
