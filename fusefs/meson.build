@@ -26,6 +26,7 @@ fusefs_sources = files(
   'backup/inventory.c',
   'backup/ledger.c',
   'backup/lines.c',
+  'backup/name_digest.c',
   'backup/output.c',
   'backup/libarchive.c',
   'backup/pax.c',

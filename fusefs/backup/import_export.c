@@ -18,6 +18,7 @@
 #include "backup/hard_links.h"
 #include "backup/holes.h"
 #include "backup/importable.h"
+#include "backup/name_digest.h"
 #include "backup/output.h"
 #include "backup/room.h"
 #include "backup/sink.h"
@@ -748,6 +749,20 @@ static int export_all(struct copy *c, int from_fd, int to_fd)
 	return FSD_EXIT_FAILED;
 }
 
+/* An export reads each file when it reaches it, so it can have a name without the file that this refers to. Setup makes sure itself
+ * that nothing writes. */
+static int export_and_compare(struct copy *c, int from_fd, int to_fd)
+{
+	const uint64_t names = c->part.is_for_setup ? 0 : fsd_name_digest(from_fd);
+	const int code = export_all(c, from_fd, to_fd);
+
+	if (!code && !c->part.is_for_setup && fsd_name_digest(from_fd) != names)
+		fsd_complain(
+			"warning: files were created, removed or replaced during the export, so "
+			"its files may not match each other: 'dqlitefs backup' takes one moment");
+	return code;
+}
+
 int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_part part)
 {
 	struct copy c = {.from = mount->mountpoint,
@@ -776,7 +791,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 	/* Two exports would write one DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)
 		return check_roots(&c, from_fd, to_fd) ? FSD_EXIT_FAILED
-						       : export_all(&c, from_fd, to_fd);
+						       : export_and_compare(&c, from_fd, to_fd);
 	fsd_complain("another command writes to %s: wait until it has ended, or give another "
 		     "directory",
 		     dir);

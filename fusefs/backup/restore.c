@@ -33,6 +33,7 @@
 #include "copies.h"
 #include "durable.h"
 #include "mount/beneath.h"
+#include "mount/users.h"
 #include "node/escape.h"
 #include "node/identity.h"
 #include "node/owners.h"
@@ -679,7 +680,7 @@ static int judge(struct restore *r)
 	if (r->present)
 		fsd_complain(
 			"%u file%s would be replaced, and nothing was changed: move %s aside, or "
-			"use --force",
+			"use --force; --exact also removes newer files",
 			r->present, r->present == 1 ? "" : "s", r->present == 1 ? "it" : "them");
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
@@ -1638,6 +1639,17 @@ static int restore_marked(struct restore *r)
 	return store_source(r);
 }
 
+/* `run` restarts its application, but any other program would continue in files that are removed or replaced. */
+static void warn_of_users(const struct restore *r)
+{
+	struct fsd_users users = {0};
+
+	fsd_users_find(r->mount.device, &users);
+	if (users.with_files.count)
+		fsd_complain("warning: restart %s, or what it writes to removed files is lost",
+			     users.with_files.names);
+}
+
 /* The mount is judged twice: a refusal should not stop the application, but the application changes the mount until it stops. */
 static int restore_source(struct restore *r)
 {
@@ -1655,6 +1667,8 @@ static int restore_source(struct restore *r)
 	fsd_progress_clear(r->progress);
 	if (fsd_access_begin(&access))
 		return FSD_EXIT_FAILED;
+	if (r->is_exact)
+		warn_of_users(r);
 	if (!judge_finally(r))
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
 	fsd_surplus_clear(&r->surplus);

@@ -21,6 +21,11 @@ int fsd_cmd_export(int argc, char **argv)
 	if (fsd_next_option(argc, argv) != -1 ||
 	    !fsd_two_arguments(argc, argv, "MOUNTPOINT and a DIR", arguments))
 		return FSD_EXIT_USAGE;
+	if (!strcmp(arguments[1], "-")) {
+		fsd_complain(
+			"export writes a directory: for standard output, use 'dqlitefs backup'");
+		return FSD_EXIT_USAGE;
+	}
 	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
 	fsd_warn_of_hidden_xattrs(mount.source);

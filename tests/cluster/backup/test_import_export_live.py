@@ -2,6 +2,7 @@
 
 import filecmp
 import os
+import signal
 import socket
 import stat
 import subprocess
@@ -10,7 +11,7 @@ import sys
 import pytest
 from access_lists import set_list
 from copies import dqlitefs, fails, succeeds
-from harness import Cluster, sql_file, until
+from harness import PROGRAM, Cluster, run, sql_file, until
 from users import ALICE, BOB, STAFF
 
 MIB = 1 << 20
@@ -119,3 +120,20 @@ def test_pipe_in_the_place_of_a_wal_does_not_stall_the_import(node, source):
     sql_file(source / "app.db", "CREATE TABLE t(x)")
     os.mkfifo(source / "app.db-wal")
     fails("left out app.db-wal: it is a named pipe", "import", source, node.mnt)
+
+
+def test_export_says_that_it_is_no_moment_if_a_name_changes(node, workspace, tmp_path):
+    """strace stops the export at its first rename, which is in the destination."""
+    node.path("file").write_text("text")
+    inject = ["--trace=renameat,renameat2", "--inject=renameat,renameat2:signal=STOP:when=1"]
+    export = subprocess.Popen(
+        ["strace", "-Do", tmp_path / "trace", *inject, PROGRAM, "export", node.mnt, workspace.base / "out"],
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+    workspace.children.append(export)
+    until("it has stopped", lambda: "stopped by" in run(["cat", tmp_path / "trace"]).out)
+    node.path("later").write_text("text")
+    export.send_signal(signal.SIGCONT)
+    assert "may not match each other" in export.communicate(timeout=60)[1] and export.returncode == 0
+    assert dqlitefs("export", node.mnt, "-", cwd=tmp_path).code == 2 and not (tmp_path / "-").exists()

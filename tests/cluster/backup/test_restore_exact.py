@@ -172,3 +172,13 @@ def test_exact_restore_of_a_random_tree(workspace):
     grow(node.mnt, rng, 30)
     succeeds("restore", file, node.mnt, "--exact")
     assert describe(node.mnt) == before
+
+
+def test_program_with_an_open_file_is_named(workspace, node):
+    file = workspace.base / "backup.tar"
+    node.path("old").write_text("text")
+    succeeds("backup", node.mnt, file)
+    node.path("journal").write_text("newer")
+    with node.path("journal").open("a"):
+        result = dqlitefs("restore", file, node.mnt, "--exact")
+    assert result.code == 0 and f"(pid {os.getpid()}), or what it writes" in result.err, result
