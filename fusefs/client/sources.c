@@ -6,6 +6,7 @@
 #include <libgen.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "node/paths.h"
 #include "scope.h"
 
@@ -29,7 +30,7 @@ static bool has_displaced(const char *top, const char *name)
 		snprintf(path, sizeof(path), "%s/%s", entry->d_name, name);
 		if (entry->d_type != DT_REG && strcmp(entry->d_name, "..") != 0 &&
 		    !fstatat(dirfd(list), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) &&
-		    st.st_mode == (S_IFDIR | 0700) && !st.st_uid &&
+		    (st.st_mode & ~S_ISGID) == (S_IFDIR | 0700) && !st.st_uid &&
 		    !fstatat(dirfd(list), path, &st, AT_SYMLINK_NOFOLLOW))
 			return true;
 	}
@@ -42,6 +43,15 @@ static bool adds_no_right(const struct stat *folder, const struct stat *source)
 	return (!folder->st_uid || folder->st_uid == source->st_uid) &&
 	       !(folder->st_mode & OTHERS_WRITE & ~source->st_mode) &&
 	       (!(folder->st_mode & S_IWGRP) || folder->st_gid == source->st_gid);
+}
+
+/* Gives the folder to root again, before its source gets another owner. A node that cannot write leaves that to the leader. */
+static void take_back(int folder_fd)
+{
+	AUTO_CLOSE const int fd = openat(folder_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd >= 0 && !fchown(fd, 0, 0))
+		(void)fchmod(fd, 0700);
 }
 
 int fsd_sources_open(const struct fsd_binding *b)
@@ -59,10 +69,12 @@ int fsd_sources_open(const struct fsd_binding *b)
 		return -errno;
 	if (fsd_sources_are_roots(&folder))
 		return TAKE_FD(fd);
-	if (!b->is_left)
-		return adds_no_right(&folder, &source) && !has_displaced(dirname(path), name)
-			       ? TAKE_FD(fd)
-			       : FSD_SOURCES_REFUSED;
+	if (!b->is_left) {
+		if (!adds_no_right(&folder, &source) || has_displaced(dirname(path), name))
+			return FSD_SOURCES_REFUSED;
+		take_back(folder_fd);
+		return TAKE_FD(fd);
+	}
 	/* DIR.local lies beside DIR, and the owner of their parent controls both anyway. */
 	if (fstatat(folder_fd, "..", &above, 0))
 		return -errno;

@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <signal.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
@@ -31,6 +32,7 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
+#include "node/bound_folder.h"
 #include "node/file_time.h"
 #include "node/owners.h"
 #include "node/process.h"
@@ -381,6 +383,18 @@ static int change_attributes(struct fsd_pend *pend)
 	return rv == WREP_PENDING ? rv : setattr_rest(pend, rv);
 }
 
+/* The folder from which root binds directories stays root's. A `chown -R` or `chmod -R` passes it by without an error, because many
+ * images run one at each start. */
+static void keep_bound_folder(const struct fsd_inode *inode, struct wrep_attr *attr)
+{
+	if (!inode->dir || strcmp(wrep_dir_path(inode->dir), FSD_LAYOUT_HIDDEN) != 0)
+		return;
+	if (attr->uid)
+		attr->valid &= ~WREP_ATTR_UID;
+	if (attr->mode & (S_IWGRP | S_IWOTH))
+		attr->valid &= ~WREP_ATTR_MODE;
+}
+
 static int start_setattr(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = pend->inode;
@@ -390,6 +404,7 @@ static int start_setattr(struct fsd_pend *pend)
 	fsd_settle_heard(pend->fs, inode);
 	if (pend->handle)
 		fsd_size_heard_handle(pend->handle);
+	keep_bound_folder(inode, &pend->asked);
 	pend->setattr.rest = pend->asked;
 	if (fsd_inode_attr(inode, &pend->setattr.before))
 		pend->setattr.before.st_mode = 0;

@@ -8,6 +8,7 @@
 #include "client/bindings.h"
 #include "client/cli.h"
 #include "client/maintenance.h"
+#include "client/sources.h"
 #include "mount/beneath.h"
 #include "node/paths.h"
 #include "scope.h"
@@ -143,6 +144,19 @@ static bool fill_draft(const struct fsd_job *job, const char *draft, const char 
 	       fsd_directory_make_like(draft, files);
 }
 
+/* The mount point's owner can replace the folder of the sources while it is empty, but no longer once the draft is in it. */
+static bool is_in_roots_folder(const char *draft)
+{
+	const char *folder = dirname(fsd_setup_text("%s", draft));
+	AUTO_CLOSE const int fd = fsd_path_open(folder, O_PATH | O_DIRECTORY | O_NOFOLLOW);
+	struct stat st;
+
+	return (fd >= 0 && !fstat(fd, &st) && fsd_sources_are_roots(&st) &&
+		!fstatat(fd, strrchr(draft, '/') + 1, &st, AT_SYMLINK_NOFOLLOW)) ||
+	       fsd_setup_fail("another user has replaced %s: remove it, and repeat this command",
+			      folder);
+}
+
 /* A first setup always imports again: the original is current until its end, and an operator may have used that. */
 static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 {
@@ -156,8 +170,8 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
 	return make_folder_of(b) && fsd_removal_of_tree(draft) &&
-	       fsd_setup_make_directory(draft, 0700) && fill_draft(job, draft, files, restored) &&
-	       fsd_setup_rename(draft, b->source);
+	       fsd_setup_make_directory(draft, 0700) && is_in_roots_folder(draft) &&
+	       fill_draft(job, draft, files, restored) && fsd_setup_rename(draft, b->source);
 }
 
 /* The folder itself stays, because the other machines bind theirs onto it. */

@@ -46,12 +46,17 @@ def test_user_cannot_replace_an_added_directory(machines, app):
     for command in ("--bind", "--undo"):
         refused(app.setup(command), "a user other than root controls")
     assert m.sh(f"cat {path}/hook") == "root"
-    m.sh(f"cd {app.quoted}; rm -r {FOLDER}; install -d -o {USER} {FOLDER}; mv old/* {FOLDER}")
+    m.sh(f"rm -r {app.quoted}/{FOLDER}")
+    assert not as_user(app, f"mkdir {FOLDER}").code
+    m.sh(f"cd {app.quoted}; mv old/* {FOLDER}")
     refused(app.setup("--bind"), "a user other than root controls")
 
     m.sh(f"chown -R {USER} {app.quoted}")  # as many entry points of images do
     other, _ = joined(machines[1], app)
     assert other.machine.sh(f"cat {path}/hook") == "root"
+    app.must("--bind")  # takes the folder back
+    m.sh(f"chown -R {USER} {app.quoted}; chmod -R g+w {app.quoted}")
+    assert m.sh(f"stat -c %u:%a {app.quoted}/{FOLDER}") == "0:700"
 
 
 def test_link_beside_the_directory_is_not_followed(machines):

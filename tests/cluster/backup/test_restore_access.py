@@ -6,7 +6,7 @@ import tarfile
 
 from backups import pack
 from copies import describe, fails, grow, succeeds
-from harness import Node, sql, sql_file
+from harness import Node, run, sql, sql_file
 
 USER = 4711
 
@@ -76,7 +76,10 @@ def test_folder_of_bound_directories_is_not_taken_over_from_a_user(workspace, no
     file, folder = workspace.base / "backup.tar", node.path(".bound-by-dqlitefs")
     folder.mkdir(0o700)
     succeeds("backup", node.mnt, file)
-    os.chown(folder, USER, USER)
+    folder.rmdir()
+    os.chown(node.mnt, USER, USER)
+    as_user = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups"]
+    assert run([*as_user, "mkdir", folder.name], cwd=node.mnt).code == 0
     fails("another user controls it", "restore", file, node.mnt, "--force")
     assert folder.stat().st_uid == USER
     succeeds("backup", node.mnt, file)  # as after `chown -R`: this backup gives root nothing
