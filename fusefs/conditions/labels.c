@@ -28,8 +28,7 @@ json_t *fsd_label_name(const json_t *status, const char *address)
 	return NULL;
 }
 
-/* Is `name` the host of `address`, or the first labels of that host? */
-static bool is_in_address(const char *name, const char *address)
+bool fsd_label_is_in_address(const char *name, const char *address)
 {
 	const size_t length = strlen(name);
 
@@ -46,7 +45,7 @@ static void print_word(FILE *out, const json_t *status, const char *word, size_t
 		memcpy(address, word, bare);
 	name = address[0] ? json_string_value(fsd_label_name(status, address)) : NULL;
 	fwrite(word, 1, bare, out);
-	if (name && !is_in_address(name, address))
+	if (name && !fsd_label_is_in_address(name, address))
 		fprintf(out, " (%s)", name);
 	fwrite(word + bare, 1, length - bare, out);
 }

@@ -7,9 +7,13 @@
 #define FUSEFS_CONDITIONS_LABELS_H
 
 #include <jansson.h>
+#include <stdbool.h>
 
 /* The name of the machine of the member at `address`, borrowed; or NULL. */
 json_t *fsd_label_name(const json_t *status, const char *address);
+
+/* Is `name` the host of `address`, or the first labels of that host? */
+bool fsd_label_is_in_address(const char *name, const char *address);
 
 /* A new string: `text`, with the name after each word that is a member's address. Not for a text with a command. NULL without
  * memory. */

@@ -61,6 +61,16 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 				  "%s has another version of %s (%s) than the leader (%s)", address,
 				  fsd_text_at(its, "name"), fsd_text_at(its, "version"),
 				  fsd_text_at(leader, "version"));
+		else if (differ(its, leader, "id_map"))
+			fsd_found_remedy(
+				q,
+				fsd_found(
+					q, member,
+					"Docker's userns-remap on %s (%s) differs from the leader's (%s)",
+					address, fsd_text_at(its, "id_map"),
+					fsd_text_at(leader, "id_map")),
+				"give both the same userns-remap, /etc/subuid and /etc/subgid",
+				NULL);
 		else if (differ(its, leader, "checksum") &&
 			 differ(its, leader, "nameless_checksum"))
 			fsd_found_remedy(

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 #include "client/client.h"
+#include "conditions/inquiry.h"
+#include "conditions/labels.h"
 #include "scope.h"
 
 #define CONDITIONS_BYTES 16000 /* Linux limits an environment variable to 128 KiB */
@@ -45,7 +47,8 @@ static void print_condition(FILE *out, json_t *c)
 	fprintf(out, "\n* %s: %s", SHOWN(c, "severity"), SHOWN(c, "name"));
 	if (json_is_string(json_object_get(c, "address")))
 		fprintf(out, " on %s", SHOWN(c, "address"));
-	if (json_is_string(json_object_get(c, "machine")))
+	if (json_is_string(json_object_get(c, "machine")) &&
+	    !fsd_label_is_in_address(fsd_text_at(c, "machine"), fsd_text_at(c, "address")))
 		fprintf(out, " (%s)", SHOWN(c, "machine"));
 	fprintf(out, "\n  %s\n  %s\n", SHOWN(c, "message"), SHOWN(c, "remedy"));
 	if (json_is_string(json_object_get(c, "command")))

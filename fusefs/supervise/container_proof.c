@@ -1,5 +1,6 @@
 /* Could the engine start an existing container? A container keeps its image and its volumes, but not its networks. See proof.h. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include "node/text.h"
 #include "scope.h"
@@ -20,9 +21,9 @@ void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
 				  "--format={{.SecurityOptions}} {{.DockerRootDir}}", NULL);
 	AUTO_FREE char *text = NULL;
 
-	if (!fsd_step_ask(w, (struct fsd_call){.words = words}, &text) &&
-	    strstr(text, "name=userns"))
-		fsd_fingerprint_add_version(f, "userns-remap to %s", basename(fsd_text_trim(text)));
+	if (!fsd_step_ask(w, (struct fsd_call){.words = words}, &text))
+		snprintf(f->id_map, sizeof(f->id_map), "%s",
+			 strstr(text, "name=userns") ? basename(fsd_text_trim(text)) : "none");
 }
 
 int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)

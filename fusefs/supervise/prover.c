@@ -152,13 +152,14 @@ static json_t *fact_of(const struct fsd_workload *w, const char *error,
 	struct utsname system = {0};
 
 	uname(&system);
-	return json_pack("{s:o, s:b, s:o?, s:o?, s:s, s:o?, s:o?, s:o}", "name",
+	return json_pack("{s:o, s:b, s:o?, s:o?, s:s, s:o?, s:o?, s:o*, s:o}", "name",
 			 fsd_bytes_json(name_of(w)), "checked", f || error[0], "missing",
 			 error[0] ? public_text(error) : NULL, "version",
 			 f && f->version[0] ? fsd_bytes_json(f->version) : NULL, "platform",
 			 system.machine, "checksum", f ? fsd_hex_json(4, f->checksum) : NULL,
 			 "nameless_checksum", f ? fsd_hex_json(4, f->nameless_checksum) : NULL,
-			 "disabled", disabled_units(w->mountpoint));
+			 "id_map", f && f->id_map[0] ? fsd_bytes_json(f->id_map) : NULL, "disabled",
+			 disabled_units(w->mountpoint));
 }
 
 static bool is_outdated(const struct fsd_prover *p)

@@ -112,7 +112,7 @@ def test_other_subordinate_ids_are_noticed(machines, name):
         machines[0].sh(f"docker start {name}; dqlitefs setup /srv/{name} --container {name}")
         join(machines, name)
         told = machines[0].sh(f"dqlitefs status /srv/{name} --json")
-        assert "standby-differs" in told and "userns-remap to 200000.200000" in told, told
+        assert "standby-differs" in told and "(200000.200000) differs" in told, told
     finally:
         for m in machines:
             m.sh(f"systemctl stop 'dqlitefs-run@*{name}*'; {configure}", usual)
