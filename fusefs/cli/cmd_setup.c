@@ -259,8 +259,9 @@ static bool fits_together(const struct fsd_setup_request *r)
 
 	if (!!of[FSD_PLAN_SERVICE] + !!of[FSD_PLAN_CONTAINER] + !!of[FSD_PLAN_COMPOSE] > 1)
 		return fsd_setup_fail("give only one of --service, --container and --compose");
-	if (r->is_forced && !r->undoes)
-		return fsd_setup_fail("--force belongs to --undo: remove it");
+	if ((r->is_forced || r->restarts) && !r->undoes)
+		return fsd_setup_fail("--%s belongs to --undo: remove it",
+				      r->is_forced ? "force" : "restart");
 	if (r->keeps_options && r->invitation)
 		return fsd_setup_fail("--keep-options takes the directory instead of --join");
 	if ((of[FSD_PLAN_MACHINE] || of[FSD_PLAN_TIEBREAKER]) && (r->invitation || r->is_forced))
@@ -314,6 +315,8 @@ static bool take_option(struct fsd_setup_request *r, int option, const char *val
 					: fsd_setup_text("%s", value);
 	else if (option == FSD_OPT_FORCE)
 		r->is_forced = true;
+	else if (option == FSD_OPT_RESTART)
+		r->restarts = true;
 	else if (option == FSD_OPT_VERBOSE)
 		r->is_verbose = true;
 	else if (option == FSD_OPT_JSON)

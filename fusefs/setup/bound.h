@@ -34,7 +34,7 @@ fsd_step_fn fsd_bound_take_back;
 	".undo-draft" /* a later attempt removes it, so no operator may think of it */
 
 /* On the last machine, while its node runs. */
-fsd_step_fn fsd_bound_check_export, fsd_bound_export;
+fsd_step_fn fsd_bound_check_export, fsd_bound_check_room, fsd_bound_export;
 
 /* After the node has ended, and the mount point has its files: puts the exports or the originals in place, as the stage says. */
 fsd_step_fn fsd_bound_return;

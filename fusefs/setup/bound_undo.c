@@ -40,8 +40,15 @@ bool fsd_bound_check_export(struct fsd_job *job)
 		return false;
 	}
 	FSD_EACH_BINDING(b, job)
-		if (!b->is_left && !(check_source(b) &&
-				     fsd_directory_can_be_copied(b->source, NULL, export_of(b), 0)))
+		if (!b->is_left && !check_source(b))
+			return false;
+	return true;
+}
+
+bool fsd_bound_check_room(struct fsd_job *job)
+{
+	FSD_EACH_BINDING(b, job)
+		if (!b->is_left && !fsd_directory_can_be_copied(b->source, NULL, export_of(b), 0))
 			return false;
 	return true;
 }

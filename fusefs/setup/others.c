@@ -568,10 +568,12 @@ static bool run_undo(const struct fsd_job *job, struct other *o, const char *opt
 	       answers(o, "reason", FSD_REASON_NOT_SET_UP);
 }
 
-/* The second undo releases an application that the first has left held. */
+/* The second undo releases an application that the first has left held. Release 0.6.0 has no --restart. */
 static bool roll_back(const struct fsd_job *job, struct other *o)
 {
-	const bool is_back = run_undo(job, o, "") && !answers(o, "state", "member") &&
+	const bool is_old = o->remote.answers == FSD_REMOTE_PROSE;
+	const bool is_back = run_undo(job, o, is_old ? "" : " --restart") &&
+			     !answers(o, "state", "member") &&
 			     (o->was_retired || run_undo(job, o, " --force"));
 	json_auto_t *status = fsd_job_status(job);
 
@@ -579,7 +581,9 @@ static bool roll_back(const struct fsd_job *job, struct other *o)
 		remove_leftover(job, o);
 	note_outcome(o, is_back ? "undone" : "failed");
 	if (is_back) {
-		fsd_setup_say("The setup on %s is undone.", o->name);
+		fsd_setup_say("The setup on %s is undone.%s", o->name,
+			      is_old ? " If the application ran there before, start it again."
+				     : "");
 		return true;
 	}
 	show_errors(o);

@@ -12,7 +12,11 @@
 struct fsd_remote_setup {
 	struct fsd_ssh ssh; /* the caller opens it; `errors` has those of the last command */
 	json_t *result;	    /* of the last command; may be NULL */
-	enum { FSD_REMOTE_UNKNOWN, FSD_REMOTE_JSON, FSD_REMOTE_PROSE } answers; /* private */
+	enum {
+		FSD_REMOTE_UNKNOWN,
+		FSD_REMOTE_JSON,
+		FSD_REMOTE_PROSE
+	} answers; /* how it prints results */
 };
 
 /* `arguments` follow "setup", and a shell reads them. The first command must be a dry run, because it may run twice. Returns whether

@@ -82,6 +82,13 @@ void fsd_retry_complete(struct fsd_setup_request *r)
 		r->directory = *fsd_places_split(failed.of[FSD_PLAN_DIRECTORIES]);
 }
 
+bool fsd_retry_was_member(const struct fsd_job *job)
+{
+	struct fsd_plan undone;
+
+	return find(job->mountpoint, &undone) && undone.of[FSD_PLAN_JOIN];
+}
+
 bool fsd_retry_forget(const struct fsd_job *job)
 {
 	const char *lines = fsd_places_join(job->mountpoint, job->plan.of[FSD_PLAN_DIRECTORIES]);

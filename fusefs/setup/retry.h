@@ -18,4 +18,7 @@ void fsd_retry_complete(struct fsd_setup_request *request);
 /* Removes the files that concern the job's directories, except in a dry run. Returns whether there was one. */
 bool fsd_retry_forget(const struct fsd_job *job);
 
+/* Had this machine joined a cluster before it went back to its own files? That cluster may still run. */
+bool fsd_retry_was_member(const struct fsd_job *job);
+
 #endif

@@ -44,9 +44,10 @@ void fsd_rollback_prepare(struct fsd_job *job)
 
 	before.plan = job->plan;
 	before.is_untouched = job->stage == FSD_STAGE_PLANNED;
-	before.is_first = job->stage < FSD_STAGE_MOVED ||
-			  (!recorded[FSD_PLAN_REVISION] && recorded[FSD_PLAN_APPLYING] &&
-			   !recorded[FSD_PLAN_JOIN]);
+	before.is_first =
+		job->stage < FSD_STAGE_MOVED ||
+		(!recorded[FSD_PLAN_REVISION] && recorded[FSD_PLAN_APPLYING] &&
+		 !recorded[FSD_PLAN_JOIN] && !fsd_setup_exists(fsd_job_file(job, "invitation")));
 	job->is_all_or_nothing = before.is_untouched;
 	if (before.is_first || job->request->is_dry_run)
 		return;
@@ -65,15 +66,31 @@ static void forget_application(struct fsd_job *job)
 
 /* ---- a first setup ------------------------------------------------------------------------------ */
 
+/* The undo has stopped the application, and could not export its writes. The mount is still current. */
+static void resume_on_mount(struct fsd_job *job)
+{
+	fsd_setup_fail(
+		"the files stay in the cluster, so setup starts the application there again");
+	job->is_rolling_back = false;
+	if (fsd_job_enter(job, FSD_STAGE_MOVED))
+		fsd_steps_build(job);
+}
+
 static bool undo_here(struct fsd_job *job)
 {
+	const struct fsd_setup_request *typed = job->request;
 	static struct fsd_setup_request request;
 
-	request = *job->request;
+	request = *typed;
 	request.undoes = true;
 	job->request = &request;
 	forget_application(job);
-	return fsd_job_open(job, job->mountpoint) && fsd_undo(job);
+	if (fsd_job_open(job, job->mountpoint) && fsd_undo(job))
+		return true;
+	job->request = typed;
+	if (job->stage == FSD_STAGE_EXPORTING)
+		resume_on_mount(job);
+	return false;
 }
 
 /* Of two members, this one has every commit, and the other can commit nothing alone. So the other may be given up. */
@@ -156,6 +173,9 @@ static bool revert(struct fsd_job *job)
 	added = fsd_plan_says(&job->plan, FSD_PLAN_DIRECTORIES, added) ? NULL
 								       : fsd_places_name(job);
 	swap_options(job);
+	if (added &&
+	    !job->request->given.of[FSD_PLAN_MOUNT_OPTION]) /* its files have needed them */
+		job->plan.of[FSD_PLAN_MOUNT_OPTION] = job->record.of[FSD_PLAN_MOUNT_OPTION];
 	forget_application(job);
 	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++) /* systemd limits repeated starts */
 		fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--",

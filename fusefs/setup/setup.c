@@ -148,6 +148,13 @@ static int build(struct fsd_job *job)
 
 static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 {
+	if (!job->record.of[FSD_PLAN_ID] && fsd_retry_was_member(job) &&
+	    (request->given.of[FSD_PLAN_MACHINE] || request->given.of[FSD_PLAN_TIEBREAKER])) {
+		fsd_setup_fail(
+			"this machine has left the cluster, and lacks its data, so nothing was changed: "
+			"run this command on a member, or first let this machine join again");
+		return FSD_EXIT_FAILED;
+	}
 	if (!job->record.of[FSD_PLAN_ID] && fsd_retry_forget(job)) {
 		fsd_setup_say("The setup is undone already, so all is as before setup.");
 		return 0;

@@ -21,6 +21,7 @@ struct fsd_setup_request {
 	const char *dropped;	/* the values of --drop, a line for each; or NULL */
 	struct fsd_plan given;	/* the options; "" removes one that an earlier run gave */
 	bool is_dry_run, undoes, is_forced, keeps_options;
+	bool restarts;	 /* an undo starts the application again on the files from before setup */
 	bool is_verbose; /* print every step */
 	bool is_json;	 /* print one JSON object on stdout, and nothing else */
 };

@@ -24,6 +24,7 @@
 #include "setup/removal.h"
 #include "setup/retry.h"
 #include "setup/services.h"
+#include "setup/shared_units.h"
 #include "setup/unchanged.h"
 #include "supervise/kind.h"
 
@@ -253,15 +254,29 @@ static void tell_release_by_hand(const struct fsd_job *job)
 			      fsd_unit_release_command(&job->application, command));
 }
 
-/* Is the machine as before setup once it has left? Imported directories stay empty, and an earlier undo may have held it. After --force,
- * a restore may be next. */
-static bool returns_to_own_files(const struct fsd_job *job)
+static bool has_shared_unit(struct fsd_job *job)
+{
+	if (!job->application.kind)
+		return false;
+	FSD_EACH_MEMBER(member, &job->application)
+		if (fsd_shared_unit_is(job, member))
+			return true;
+	return false;
+}
+
+/* Is the machine as before setup once it has left? That starts a second instance on old files, so it needs a reason: a rollback,
+ * --restart, or a unit that also serves something else. Imported directories stay empty, and an earlier undo may have held the
+ * application. After --force, a restore may be next. */
+static bool returns_to_own_files(struct fsd_job *job)
 {
 	const char *const *of = job->plan.of;
 
-	return !job->request->is_forced && of[FSD_PLAN_JOIN] && !of[FSD_PLAN_IMPORTED] &&
-	       !of[FSD_PLAN_WAS_RETIRED] &&
-	       (job->is_rolling_back ? !fsd_setup_is_bare(job) : of[FSD_PLAN_WAS_RUNNING] != NULL);
+	if (job->request->is_forced || !of[FSD_PLAN_JOIN] || of[FSD_PLAN_IMPORTED] ||
+	    of[FSD_PLAN_WAS_RETIRED])
+		return false;
+	if (job->is_rolling_back)
+		return !fsd_setup_is_bare(job);
+	return of[FSD_PLAN_WAS_RUNNING] && (job->request->restarts || has_shared_unit(job));
 }
 
 static bool resume_own_application(struct fsd_job *job)
@@ -400,6 +415,18 @@ static bool use_originals(struct fsd_job *job)
 	return true;
 }
 
+static bool has_room_for_export(struct fsd_job *job)
+{
+	const char *hidden = fsd_setup_text("%s/" FSD_LAYOUT_HIDDEN, job->mountpoint);
+
+	return fsd_bound_check_room(job) &&
+	       (fsd_places_is_common(job) ||
+		fsd_directory_can_be_copied(job->mountpoint,
+					    fsd_places_join(hidden, job->plan.of[FSD_PLAN_LEAVE]),
+					    fsd_setup_text("%s" FSD_EXPORT_SUFFIX, job->mountpoint),
+					    0));
+}
+
 /* Nothing may be committed between the start of the export and the end of the node. */
 static bool export_and_stop(struct fsd_job *job)
 {
@@ -410,6 +437,8 @@ static bool export_and_stop(struct fsd_job *job)
 	if (!job->request->is_dry_run && !is_unused(job))
 		return false;
 	is_unchanged = !job->request->is_dry_run && fsd_setup_is_unchanged(job);
+	if (!is_unchanged && job->is_rolling_back && !has_room_for_export(job))
+		return false;
 	if (!is_unchanged && !(export_files(job) && fsd_bound_export(job)))
 		return false;
 	if (job->request->is_dry_run)
@@ -566,16 +595,8 @@ static bool may_dissolve(struct fsd_job *job)
 				      fsd_job_command(job, "app start"));
 	if (job->stage == FSD_STAGE_EXPORTING)
 		return true;
-	if (!fsd_bound_check_export(job))
-		return false;
-	/* A rollback may need no room at all, so it tries. */
-	return fsd_places_is_common(job) || job->is_rolling_back ||
-	       fsd_directory_can_be_copied(job->mountpoint,
-					   fsd_places_join(fsd_setup_text("%s/" FSD_LAYOUT_HIDDEN,
-									  job->mountpoint),
-							   job->plan.of[FSD_PLAN_LEAVE]),
-					   fsd_setup_text("%s" FSD_EXPORT_SUFFIX, job->mountpoint),
-					   0);
+	/* A rollback may need no room at all, which it knows only after the application has stopped. */
+	return fsd_bound_check_export(job) && (job->is_rolling_back || has_room_for_export(job));
 }
 
 static bool leave_or_dissolve(struct fsd_job *job)

@@ -135,7 +135,6 @@ class Life:
         for machine in self.machines:
             machine.install()
         allow_ssh(self.machines)
-        self.ran_before = [machine for machine in others if self.app.runs(machine)]
         print(slowly(first, f"dqlitefs setup {self.app.options} --machine {','.join(map(str, others))}"))
         self.check_and_add(self.serving(), "setup")
         self.await_health()
@@ -172,8 +171,7 @@ class Life:
             machine.sh(f"dqlitefs setup {self.directory} --undo")
             assert not machine.run("findmnt -n -t fuse.dqlitefs").out
         self.check_and_add(self.machines[0], "undo")
-        others = self.machines[1:]
-        wait("what ran before runs again", lambda: list(filter(self.app.runs, others)) == self.ran_before)
+        assert not [machine for machine in self.machines[1:] if self.app.runs(machine)]
 
 
 def live(machines, application, events=(Life.drill, Life.cut_power, Life.upgrade, Life.restore)):

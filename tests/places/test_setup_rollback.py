@@ -145,6 +145,19 @@ def test_application_that_fails_on_the_mount_runs_again(app, writes):
     assert ("kept" in app.machine.run(f"cat {app.quoted}/log").out) == writes
 
 
+def test_application_stays_on_the_mount_if_its_writes_have_no_room_outside(machines):
+    m = machines[0]
+    m.sh("mkdir /srv/small; mount -t tmpfs -o size=40M none /srv/small")
+    app = App(m, "/srv/small/app").start_with_data()
+    try:
+        app.machine.sh(f"head -c 25M /dev/urandom >{app.quoted}/film")
+        break_unit(app, "dqlitefs-notify")
+        refused(app.setup(f"--service {app.name} --notify true"), "starts the application there again")
+        wait("it serves", lambda: app.assert_serves(True) is None)
+    finally:
+        stop_all(machines)
+
+
 def test_undo_returns_the_original_only_if_nothing_has_changed(app):
     m, picture = app.machine, f"{app.machine.root}{app.directory}/uploads/unused"
     run_script(app, "exec sleep 999")  # the database keeps its -wal

@@ -26,7 +26,7 @@ def apps(machines, app):
     return app, *(App(machine, like=app) for machine in machines[1:])
 
 
-def test_machine_that_leaves_starts_what_ran_there_and_may_return_as_a_tiebreaker(machines, app):
+def test_machine_that_leaves_starts_what_ran_there_on_request_and_may_return_as_a_tiebreaker(machines, app):
     app.set_up()
     second = App(machines[1], like=app).start_with_data()
     second.sql("INSERT INTO t VALUES('own')")
@@ -35,7 +35,13 @@ def test_machine_that_leaves_starts_what_ran_there_and_may_return_as_a_tiebreake
     said = typed(second.machine, undo, ("end or leave:", "\n"))
     assert said.endswith("exit 1") and "on 10.0.0.1" in said and second.is_mounted()
     assert typed(second.machine, undo, ("end or leave:", "leave\n")).endswith("exit 0")
+    assert not second.pid(), "it would be a second instance, on old files"
+    second.must("--undo --force")
+    second.machine.sh(f"systemctl start {app.name}")
+    assert second.join(app).code == 0
+    second.must("--undo --restart")
     second.assert_serves(False, ["old", "own"])
+    refused(second.setup("--undo --machine m1"), "has left the cluster")
     second.must("--undo --force")  # as a script that was written for the held application
     second.assert_nothing_is_left()
 
@@ -58,7 +64,7 @@ def test_answer_at_a_terminal_ends_the_whole_cluster(apps):
     print(said)
     assert f"{first.name}.service runs on this machine" in said and said.endswith("exit 0")
     first.assert_serves(False, ["old", "new"])
-    second.assert_serves(False)
+    assert not second.pid()
     third.assert_nothing_is_left()
 
 
