@@ -90,7 +90,7 @@ struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 {
 	fi->fh = handle->number;
-	if (handle->opener != FSD_BY_READER)
+	if (handle->opener == FSD_BY_APPLICATION)
 		handle->store_losses = handle->inode->store_losses;
 	/* This publishes the record to fsd_handle_of(): C knows nothing of the order that the kernel keeps. */
 	atomic_store_explicit(&handle->number, fi->fh, memory_order_release);
@@ -164,7 +164,7 @@ bool fsd_handles_may_map(struct fsd *fs, uint64_t inode)
 
 bool fsd_handle_has_lost_stores(const struct fsd_handle *handle)
 {
-	return (handle->wrep.flags & O_ACCMODE) == O_RDWR &&
+	return handle->opener == FSD_BY_APPLICATION && (handle->wrep.flags & O_ACCMODE) == O_RDWR &&
 	       handle->store_losses != handle->inode->store_losses;
 }
 

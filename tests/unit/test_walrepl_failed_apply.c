@@ -97,7 +97,7 @@ static struct rlog_buf *late_commit(struct wrep_file *f)
 	struct rlog_buf *commit;
 
 	assert_int_equal(write_file(f, text, sizeof text, 0, &o.op), 0);
-	assert_int_equal(sync_file(f, &o.op), WREP_PENDING);
+	assert_int_equal(flush_file(f, &o.op), WREP_PENDING);
 	req = take();
 	commit = rlog_buf_ref(req->buf);
 	end(req, RLOG_UNKNOWN);

@@ -14,7 +14,7 @@
 
 static uint8_t content[FILE_BYTES], found[FILE_BYTES + 1];
 
-/* Writes the file from `offset` on, syncs it, and delivers the parts. The COMMIT is next. */
+/* Writes the file from `offset` on, commits it as its last close does, and delivers the parts. The COMMIT is next. */
 static struct wrep_file *send_parts(size_t offset, struct op *sync)
 {
 	struct op write = {.op.done = op_done, .result = 1};
@@ -28,7 +28,7 @@ static struct wrep_file *send_parts(size_t offset, struct op *sync)
 	assert_int_equal(write_file(f, content + offset, FILE_BYTES - offset, offset, &write.op),
 			 0);
 	*sync = (struct op){.op.done = op_done, .result = 1};
-	assert_int_equal(sync_file(f, &sync->op), WREP_PENDING);
+	assert_int_equal(flush_file(f, &sync->op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	assert_int_equal(deliver(true), WREP_ENTRY_PAGES);
 	return f;

@@ -152,7 +152,7 @@ static void refused_session_is_not_committed_before_it_is_taken_back(void **stat
 	lead();
 	file = create_file("a.db", O_RDWR);
 	assert_int_equal(write_file(file, "text", 4, 0, &first.op), 0);
-	assert_int_equal(sync_file(file, &first.op), WREP_PENDING);
+	assert_int_equal(flush_file(file, &first.op), WREP_PENDING); /* a failed fsync keeps it */
 	applier_is_held = true;
 	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
 	end(take(), RLOG_REFUSED);
