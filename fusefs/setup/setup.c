@@ -238,8 +238,8 @@ static int run(struct fsd_setup_request *request)
 	code = request->undoes ? undo(&job, request) : build(&job);
 	fsd_others_close();
 	fsd_machine_reload();
-	if (job.has_changed || !code)
-		fsd_warnings_print(request->is_verbose); /* the steps have scrolled them away */
+	if (job.has_changed || !code) /* the steps have scrolled them away */
+		fsd_warnings_print(request->is_verbose && !job.is_rolled_back);
 	if (request->is_json)
 		fsd_report_state(&job);
 	if (code && fsd_report_ways_out(&job))

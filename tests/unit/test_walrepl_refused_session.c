@@ -307,12 +307,11 @@ static void upload_does_not_continue_behind_lost_pages(void **state)
 	expect_failed_upload();
 }
 
-/* The first page waits for the commit of the truncation, and is repeated before and after the rollback. */
+/* The first page waits for the commit of the truncation, and retries it once. It fails before and after the rollback. */
 static void upload_does_not_begin_behind_a_failed_truncation(void **state)
 {
 	struct op o = {.op = {.done = op_done, .tid = SQLITE}, .result = 1};
 	uint8_t page[PAGE];
-	int rc;
 
 	open_for_upload();
 	pthread_mutex_lock(&file->db->lock);
@@ -323,12 +322,11 @@ static void upload_does_not_begin_behind_a_failed_truncation(void **state)
 	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), WREP_AGAIN);
 	struct rlog_request *truncation = take();
 
-	hold_applier();
 	end(truncation, RLOG_UNKNOWN);
-	rc = write_page(1, 1, &o);
+	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), WREP_AGAIN);
+	end(take(), RLOG_UNKNOWN);
+	assert_int_equal(write_file(file, page, PAGE, 0, &o.op), -EIO);
 	wrep_txn_abort_plain(file->db);
-	applier_is_held = false;
-	assert_int_equal(rc, -EIO);
 	assert_int_equal(write_page(1, 1, &o), -EIO);
 	expect_failed_upload();
 }

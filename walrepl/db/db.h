@@ -129,8 +129,9 @@ struct wrep_kept_attr {
 /* The failed commits of a regular file whose writes are kept: txn/retry.h. */
 struct wrep_stall {
 	int error;	   /* -errno of the last one; 0: none has failed */
-	bool is_in_doubt;  /* one of them may still take effect, */
-	uint64_t checksum; /* and leads to this checksum */
+	/* One of them may still take effect. It builds on `base_version`, and leads to `checksum`. */
+	bool is_in_doubt;
+	uint64_t base_version, checksum;
 };
 
 /* The bulky part of a transaction. It exists while that is not IDLE, and may outlast it: `kept` can still be due. */

@@ -104,6 +104,7 @@ void wrep_retry_after_failure(struct wrep_commit *c, int error)
 		return;
 	if (error != -ENOSPC) { /* only that refusal is always certain */
 		db->writing->stall.is_in_doubt = true;
+		db->writing->stall.base_version = c->base_version;
 		db->writing->stall.checksum = c->checksum;
 		db->sender.may_return = true;
 	}
@@ -135,6 +136,7 @@ bool wrep_retry_is_committed(const struct wrep_db *db)
 	const uint32_t unused_bytes = db->state.tail ? sum->page_size - db->state.tail : 0;
 
 	return wrep_retry_is_stalled(db) && db->writing->stall.is_in_doubt &&
+	       db->state.version > db->writing->stall.base_version &&
 	       db->writing->stall.checksum == sum->sum &&
 	       wrep_overlay_size(db->overlay) ==
 		       (uint64_t)sum->page_count * sum->page_size - unused_bytes;

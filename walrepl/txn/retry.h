@@ -35,7 +35,7 @@ bool wrep_retry_after_refusal(struct wrep_db *db, const struct wrep_op *op, int 
  * repeat the request after that. -errno: the retry has failed. */
 int wrep_retry_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 
-/* Does the replicated state have exactly the content of the stalled transaction? */
+/* Has a commit given the replicated state exactly the content of the stalled transaction? */
 bool wrep_retry_is_committed(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* Must a stalled transaction wait with its next commit, because the node knows no leader or its writers pause? */
