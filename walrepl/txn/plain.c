@@ -295,10 +295,13 @@ static bool follows_loss(const struct wrep_db *db, const struct wrep_write *w) R
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	if (db->txn.state == WREP_TXN_ABORTING || (handle && handle->is_broken))
+	if (db->txn.state == WREP_TXN_ABORTING)
 		return true;
-	return handle && handle->lost && (w->len || w->off) &&
-	       (wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w));
+	if (!handle || (!w->len && !w->off)) /* emptying the file leaves no gap */
+		return false;
+	return handle->is_broken ||
+	       (handle->lost &&
+		(wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w)));
 }
 
 static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
