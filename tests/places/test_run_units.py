@@ -293,7 +293,7 @@ def test_compose_project_is_adopted_and_stops_without_its_directory(site):
     site.sh(f"docker create; mkdir '{project}'; touch '{project}/compose.yaml'")
     site.supervise(f"compose = {project}\nengine = docker", None)
     assert site.wait_instance(1)["failures"] == 0
-    assert site.sh("cat /srv/engine/policy") == "no"
+    wait("the new container is held", lambda: site.sh("cat /srv/engine/policy") == "no")
     site.make_exit(3)
     assert site.wait_instance(2)["last_failure"] == "it exited with code 3"
     site.sh(f"mv '{project}' /srv/away; dqlitefs app stop {MOUNT}")
