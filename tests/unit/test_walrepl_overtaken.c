@@ -166,6 +166,34 @@ static void refused_session_is_not_committed_before_it_is_taken_back(void **stat
 	close_database(file);
 }
 
+static void write_succeeds_while_a_removal_ends_the_commit_before_it(void **state)
+{
+	static const struct wrep_work_ops ops = {.name = "still", .run = stand_still};
+	struct op sync = {.op.done = op_done, .result = 1}, write = sync;
+	struct wrep_file *file;
+	struct rlog_buf *removal;
+	int rc;
+
+	(void)state;
+	w->config.max_file_bytes = PAGE;
+	lead();
+	file = create_file("a.db", O_RDWR);
+	assert_int_equal(write_file(file, "text", 4, 0, &sync.op), 0);
+	assert_int_equal(sync_file(file, &sync.op), WREP_PENDING);
+	applier_is_held = true;
+	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+	removal = wrep_entry_encode(
+		&(struct wrep_entry){.type = WREP_ENTRY_UNLINK, .db_id = file->db->id});
+	deliver_buf(removal, NULL);
+	rlog_buf_unref(removal);
+	deliver(true);
+	rc = write_file(file, "more", 4, 4, &write.op);
+	applier_is_held = false;
+	assert_int_equal(wait_op(&sync), 0);
+	assert_int_equal(rc, 0);
+	close_database(file);
+}
+
 /* The next reader would play that journal back over newer commits. */
 static void revoked_writer_cannot_begin_the_journal_that_it_has_open(void **state)
 {
@@ -213,6 +241,8 @@ static void unseen_program_commits_no_journal_that_is_still_open(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(
+			write_succeeds_while_a_removal_ends_the_commit_before_it, setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			unseen_program_commits_no_journal_that_is_still_open, setup, teardown),
 		cmocka_unit_test_setup_teardown(

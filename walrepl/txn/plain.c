@@ -295,7 +295,8 @@ static bool follows_loss(const struct wrep_db *db, const struct wrep_write *w) R
 {
 	const struct wrep_handle *handle = w->op->handle;
 
-	if (db->txn.state == WREP_TXN_ABORTING)
+	/* If a removal has overtaken the commit, the file's holders keep what they write (abort.c). */
+	if (db->txn.state == WREP_TXN_ABORTING && db->life == WREP_LIVE)
 		return true;
 	if (!handle || (!w->len && !w->off)) /* emptying the file leaves no gap */
 		return false;

@@ -49,7 +49,8 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
         file = workspace.base / f"{i}.tar"
         result = dqlitefs("backup", node.mnt, file)
         assert result.code == 0, result
-        succeeds("export", node.mnt, workspace.base / f"export{i}")
+        result = dqlitefs("export", node.mnt, workspace.base / f"export{i}")
+        assert result.code == 0 and all("may not match" in line for line in result.err.splitlines()), result
         succeeds("verify", node.mnt)
     assert all(program.poll() is None for program in programs)
     for program in programs:
