@@ -152,7 +152,8 @@ def test_directories_that_come_and_go_fail_no_copy(node, out, soak):
     with repeating(tenant):
         for i in rounds:
             succeeds("backup", node.mnt, out / f"{i}.tar")
-            succeeds("export", node.mnt, out / str(i))
+            result = dqlitefs("export", node.mnt, out / str(i))
+            assert result.code == 0 and all("may not match" in line for line in result.err.splitlines()), result
     for i in rounds:
         succeeds("restore", out / f"{i}.tar", node.mnt, "--force")
 
