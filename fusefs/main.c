@@ -39,13 +39,13 @@ static bool help(const char *about)
 	return true;
 }
 
-/* Is there "--help" among the options? It is no value of one: those would need a better name. */
-static bool asks_for_help(int argc, char **argv)
+/* Returns the first "--help" or "-h" among the options, or NULL. Neither can be the value of an option. */
+static const char *find_help_option(int argc, char **argv)
 {
 	for (int i = 0; i < argc && strcmp(argv[i], "--"); i++)
 		if (is_help_option(argv[i]))
-			return true;
-	return false;
+			return argv[i];
+	return NULL;
 }
 
 int main(int argc, char **argv)
@@ -68,11 +68,16 @@ int main(int argc, char **argv)
 		return 0;
 	}
 	for (size_t i = 0; i < sizeof(runners) / sizeof(runners[0]); i++) {
+		const char *option = find_help_option(argc - 2, argv + 2);
+
 		if (strcmp(command, runners[i].name))
 			continue;
-		if (!asks_for_help(argc - 2, argv + 2))
+		if (!option)
 			return runners[i].run(argc - 1, argv + 1);
-		help(command);
+		if (strcmp(option, "-h"))
+			help(command);
+		else
+			print_lines(fsd_command_find(command)->brief, stdout);
 		return 0;
 	}
 	return fsd_command_unknown(command);

@@ -22,6 +22,7 @@ struct fsd_command {
 	const char *short_options;
 	const char *const *subcommands; /* "NAME ARGUMENTS" each, then NULL */
 	const char *const *help;	/* lines, then NULL */
+	const char *const *brief;	/* the same for -h: at most a screen */
 	const int *single;		/* the options that take only one value, then 0 */
 };
 

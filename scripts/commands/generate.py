@@ -53,12 +53,13 @@ def c_source(sections: list[Section]) -> list[str]:
         lines.append("\t{0}};")
         lines.append(f"static const char *const subcommands{number}[] = {c_strings(section.subcommands)};")
         lines.append(f"static const char *const help{number}[] = {c_strings(render.help_text(section, sections))};")
+        lines.append(f"static const char *const brief{number}[] = {c_strings(render.brief_help(section, sections))};")
         single = [option_id(o.flag[2:]) for o in section.options if o.flag[2:] and o.value and not o.repeats]
         lines.append(f"static const int single{number}[] = {{{', '.join([*single, '0'])}}};")
         short = "".join(flag[1] + ":" * bool(value) for flag, value, *_ in section.options if len(flag) == 2)
         rows.append(
             f'\t{{"{section.name}", {int(not section.task)}, options{number} + {len(abbreviations)}, options{number}, '
-            f'":{short}", subcommands{number}, help{number}, single{number}}},'
+            f'":{short}", subcommands{number}, help{number}, brief{number}, single{number}}},'
         )
     lines.append(f"const char *const fsd_overview[] = {c_strings(render.overview(sections))};")
     return [*lines, "const struct fsd_command fsd_commands[] = {", *rows, "\t{0}};"]

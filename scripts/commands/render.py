@@ -10,6 +10,7 @@ from typing import Iterator
 from table import SUMMARY_MAX, Block, Section, by_task
 
 WIDTH = 80
+HEIGHT = 23  # the prompt takes the last line of a screen
 LINK = re.compile(r"\[([^\]]+)\]\(([^)]+)\)")
 NO_DEFAULT = "-"
 NO_BREAK = "\N{NO-BREAK SPACE}"
@@ -60,7 +61,8 @@ def wrap(markdown: str, first: str = "", indent: int = 0) -> list[str]:
 
 def overview(sections: list[Section]) -> list[str]:
     lines = ["dqlitefs replicates a directory of SQLite databases and files across machines."]
-    lines += ["Usage: dqlitefs COMMAND [ARGUMENTS] [OPTIONS]", ""]
+    lines += ["Usage: dqlitefs COMMAND [ARGUMENTS] [OPTIONS]"]
+    lines += ["Try first, which changes nothing: dqlitefs setup --service UNIT --dry-run"]
     for task, commands in by_task(sections).items():
         cells = [f"  {command.name:<9}{command.summary:<{SUMMARY_MAX + 1}}" for command in commands]
         lines += [f"{task}:", *("".join(cells[start : start + 2]).rstrip() for start in range(0, len(cells), 2))]
@@ -95,6 +97,32 @@ def help_text(section: Section, sections: list[Section]) -> list[str]:
     return [line for part in parts for line in ("", *part)][1:]
 
 
+def first_sentence(markdown: str) -> str:
+    return re.split(r"(?<=\.) (?=[A-Z`\[])", markdown)[0]
+
+
+def brief_rows(section: Section) -> list[list[str]]:
+    """The subcommands and options that -h shows, as rows of options: each has the first sentence of its text."""
+    rows = [row for block in section.blocks if block.kind in ("subcommand", "option") for row in block.rows]
+    rows = [[row[0].removeprefix(f"dqlitefs {section.name} "), NO_DEFAULT, first_sentence(row[-1])] for row in rows]
+    return [row for row in rows if not section.brief or re.split(r"[ =\[]", row[0])[0] in section.brief]
+
+
+def brief_help(section: Section, sections: list[Section]) -> list[str]:
+    """What -h prints: the whole help if it fits a screen, else an extract. Raises ValueError if neither fits."""
+    whole = help_text(section, sections)
+    if len(whole) <= HEIGHT or not section.task:
+        return whole
+    lines = [f"dqlitefs {section.name}: {section.summary}", "", *whole[: whole.index("")]]
+    lines += ["Example:", f"  $ {section.examples[0]}", ""]
+    if rows := brief_rows(section):
+        lines += [*help_block(Block("option", rows)), ""]
+    lines.append(f"More: dqlitefs {section.name} --help")
+    if len(lines) > HEIGHT:
+        raise ValueError(f"command {section.name}: -h has {len(lines)} lines; name fewer options in its @brief")
+    return lines
+
+
 def markdown_table(rows: list[list[str]]) -> str:
     lines = ["| " + " | ".join(re.sub(r"(?<!\\)\|", r"\\|", cell) for cell in row) + " |" for row in rows]
     return "\n".join([lines[0], "|---" * len(rows[0]) + "|", *lines[1:]]).replace("|  |", "| |")
@@ -121,7 +149,8 @@ def markdown(sections: list[Section]) -> str:
         "<!-- Generated from fusefs/cli/commands.txt by: python3 -B scripts/commands/generate.py reference -->",
         "# Commands",
         "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page, and\n"
-        "`dqlitefs help --all` prints every section. `dqlitefs --version` prints the version.\n"
+        "`dqlitefs COMMAND -h` one screen of it. `dqlitefs help --all` prints every section.\n"
+        "`dqlitefs --version` prints the version.\n"
         "`status`, `wait`, `events` and `run` work [without root](../monitoring.md#without-root). The other\n"
         "commands that talk to a node need root.",
         markdown_table([["Task", "Commands"], *tasks]),

@@ -10,7 +10,8 @@ from typing import NamedTuple
 TOP = Path(__file__).resolve().parents[2]
 TABLE = TOP / "fusefs" / "cli" / "commands.txt"
 SUMMARY_MAX = 28  # two summaries share a line of 80 columns
-CELLS = {"task": 1, "topic": 1, "command": 2, "usage": 1, "subcommand": 2, "option": 3, "example": 1, "released": 2}
+CELLS = {"command": 2, "subcommand": 2, "option": 3, "released": 2}
+CELLS |= dict.fromkeys(["task", "topic", "usage", "example", "brief"], 1)
 OPTION_FORM = re.compile(r"(--[a-z][a-z-]+|-[a-z])(?:[ =](\S+)|\[=(\S+)\])?")
 
 
@@ -39,6 +40,7 @@ class Section:
     examples: list[str] = field(default_factory=list)
     subcommands: list[str] = field(default_factory=list)  # each with its arguments
     options: list[Option] = field(default_factory=list)
+    brief: list[str] = field(default_factory=list)  # the options and subcommands that -h shows; empty: all
     releases: list[list[str]] = field(default_factory=list)  # the long options of each, oldest release first
     blocks: list[Block] = field(default_factory=list)
 
@@ -70,6 +72,8 @@ def add_row(section: Section, kind: str, cells: list[str], continues: bool) -> N
 def add_directive(section: Section, kind: str, cells: list[str]) -> None:
     if kind == "released":
         section.releases.append(cells[1].split())
+    elif kind == "brief":
+        section.brief = cells[0].split()
     elif kind == "option":
         form = OPTION_FORM.fullmatch(cells[0])
         if not form:
@@ -87,10 +91,12 @@ def add_directive(section: Section, kind: str, cells: list[str]) -> None:
 
 def check(command: Section) -> None:
     names = command.long_names
+    terms = [option.flag for option in command.options] + [form.split()[0] for form in command.subcommands]
     problems = [
         *([] if command.examples else ["it has no @example"]),
         *([] if command.usages or command.subcommands else ["it has no @usage and no @subcommand"]),
         *([] if len(command.summary) <= SUMMARY_MAX else [f"its summary is longer than {SUMMARY_MAX} characters"]),
+        *(f"@brief names {term}, which it lacks" for term in command.brief if term not in terms),
         *(f"--{name} is listed twice" for name in names if names.count(name) > 1),
         *(f"--{name} was released and must stay" for old in command.releases for name in old if name not in names),
         *(f"--{old} meant --{name} in a release" for old, name in command.abbreviations().items() if old in names),

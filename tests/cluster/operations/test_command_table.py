@@ -41,6 +41,19 @@ def test_overview_fits_one_screen_and_names_every_command():
     assert [command.name for command in COMMANDS if f"  {command.name} " not in text] == []
 
 
+def test_overview_names_a_first_command_that_changes_nothing():
+    assert re.search(r"^Try first.*: dqlitefs setup .*--dry-run$", run([PROGRAM, "--help"]).out, re.M)
+
+
+@each_command
+def test_short_help_fits_one_screen_and_leads_to_the_rest(command):
+    short, whole = (run([PROGRAM, command.name, flag]).out for flag in ("-h", "--help"))
+    assert len(short.splitlines()) < 24 and max(map(len, short.splitlines())) <= 80
+    assert f"  $ {command.examples[0]}\n" in short
+    assert short == whole or short.endswith(f"More: dqlitefs {command.name} --help\n")
+    assert whole == run([PROGRAM, "help", command.name]).out
+
+
 def test_help_is_plain_text_of_80_columns():
     lines = run([PROGRAM, "help", "--all"]).out.splitlines()
     assert len(lines) > len(SECTIONS)
