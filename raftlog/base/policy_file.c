@@ -21,7 +21,7 @@
 
 #define LINE_BYTES 128
 
-/* The clock orders decisions on nodes that have not heard of each other's. */
+/* The hold's serial is the time, which orders the decisions of nodes that have not heard of each other's. */
 struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned level)
 {
 	const uint64_t now = (uint64_t)time(NULL);
@@ -32,7 +32,7 @@ struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned lev
 	return policy;
 }
 
-/* When two decisions are simultaneous, the stricter one wins, because only that one can be taken back. */
+/* Does the hold of `a` win over that of `b`? The newer wins. In a tie the stricter wins, because only it can be taken back. */
 static bool overrides(struct rlog_policy a, struct rlog_policy b)
 {
 	if (a.hold_serial != b.hold_serial)
@@ -70,7 +70,7 @@ static uint64_t number_after(const char *text, const char *key)
 	return at != NULL ? strtoull(at + strlen(key), NULL, 10) : 0;
 }
 
-/* A line is sound if it is exactly what print() makes of its values. */
+/* Reads the line of a policy file. Returns -EBADMSG unless it is exactly what print() makes of its values. */
 static int parse(const char *text, struct rlog_policy *out)
 {
 	const struct rlog_policy policy = {

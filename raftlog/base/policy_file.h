@@ -17,11 +17,11 @@ struct rlog_policy {
 
 /* Returns `policy` with a newer decision about the hold. */
 struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned level);
-/* The result does not depend on the order in which a node hears of policies. */
+/* Combines two policies. The result does not depend on the order in which a node hears of them. */
 struct rlog_policy rlog_policy_merge(struct rlog_policy a, struct rlog_policy b);
 bool rlog_policy_equal(struct rlog_policy a, struct rlog_policy b);
 
-/* A missing file reads as all zeros. Returns 0, -EBADMSG (damaged), or -errno. */
+/* Reads the policy file. A missing file reads as all zeros. Returns 0, -EBADMSG (damaged), or -errno. */
 int rlog_policy_read(const char *path, struct rlog_policy *out);
 /* Replaces the file atomically. It is durable when this returns 0. Returns -errno otherwise. */
 int rlog_policy_write(const char *path, struct rlog_policy policy);

@@ -16,11 +16,11 @@
 int rlog_replace_file(int dir_fd, const char *draft, const char *name, const void *bytes,
 		      size_t len);
 
-/* The same in two steps, for a caller that writes the content or sets the attributes itself.
+/* Replaces a file in two steps, for a caller that writes the content or sets the attributes itself.
  *
  * rlog_draft_open() returns a descriptor for writing the empty draft, or -errno. It follows no symbolic link in the last
- * component. rlog_draft_finish() closes `fd`, which may also be a draft that the caller has created. If `result` is an
- * error, it removes the draft and returns that error. */
+ * component. rlog_draft_finish() closes `fd`, which may also be a draft that the caller has created, and renames the draft
+ * as rlog_replace_file() does. If `result` is an error, it removes the draft and returns that error. */
 int rlog_draft_open(int dir_fd, const char *draft);
 int rlog_draft_finish(int dir_fd, const char *draft, const char *name, int fd, int result);
 

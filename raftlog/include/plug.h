@@ -8,7 +8,7 @@ struct rlog;
 /* This thread's next rlog_submit() does not wake the loop. The one after it does, and so does rlog_unplug(), which must follow.
  * In between, the thread must not wait for an entry. The order of entries is unchanged. [any thread] */
 void rlog_plug(void);
-/* The same for the next `count` calls. */
+/* Like rlog_plug(), but for this thread's next `count` calls of rlog_submit(). */
 void rlog_plug_many(unsigned count);
 void rlog_unplug(struct rlog *log);
 

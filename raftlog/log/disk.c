@@ -113,9 +113,8 @@ static int64_t real_pwritev(struct rlog_disk *d, int handle, const struct iovec 
 	return done;
 }
 
-/* A commit that comes meanwhile waits until the disk has done what it is at. So this goes in small pieces, as long as these
- * are quick. A disk that takes long for each, however small, gets larger ones: else it would have no new segment in
- * time. */
+/* Writes zeros in small pieces, because a commit that comes meanwhile waits for the piece in progress. The pieces grow on a
+ * disk that is slow however small they are; otherwise the next segment would be late. */
 static int real_write_zeros(struct rlog_disk *d, int handle, uint64_t bytes)
 {
 	static _Alignas(RLOG_BLOCK) uint8_t zeros[32u << 10];
@@ -154,9 +153,8 @@ static int real_allocate(struct rlog_disk *d, int handle, uint64_t bytes)
 	return rv < 0 || fdatasync(handle) < 0 ? -errno : 0;
 }
 
-/* A direct write of io_uring outlives the process that began it: that is gone, and the lock on its directory free, while the
- * disk is still at it. Before it allocates blocks, even where all are there, the kernel waits for all direct I/O of a
- * file. The write's own flush may come later still. */
+/* Waits for a dead process's writes to the file, and syncs it. A direct write of io_uring outlives its process, and so the
+ * lock on the directory. fallocate() waits for all direct I/O of a file, even if every block exists. */
 static int real_settle(struct rlog_disk *d, int handle)
 {
 	int rv;
@@ -199,8 +197,8 @@ static int real_sync_dir(struct rlog_disk *d)
 
 #define EXT4_KEEPS 4096 /* blocks, or a fiftieth of all if that is less: nobody gets them */
 
-/* The reserve for the superuser counts: the daemon is one. What ext4 keeps to itself does not, though it says that it is free; it
- * is left out of what others may have, too. A file system without blocks (tmpfs with size=0) has no end. */
+/* Counts the superuser's reserve, because the daemon is root. Does not count what ext4 keeps for itself, although ext4
+ * reports that as free. A file system without blocks (tmpfs with size=0) has no limit. */
 uint64_t rlog_free_bytes(int fd)
 {
 	struct statvfs about;

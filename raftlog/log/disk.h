@@ -37,9 +37,9 @@ struct rlog_disk {
 
 #define RLOG_BLOCK 4096
 
-/* The real thing: the directory `path`. */
+/* Opens the directory `path` as the log's disk. */
 int rlog_disk_open(struct rlog_disk **out, const char *path);
-/* The same, where every call that would change something returns -EROFS. */
+/* Like rlog_disk_open(), but every call that would change something returns -EROFS. */
 int rlog_disk_open_read_only(struct rlog_disk **out, const char *path);
 void rlog_disk_close(struct rlog_disk *d);
 

@@ -117,13 +117,13 @@ struct rlog_log {
 	} spares;
 };
 
-/* A full disk is the one failure that may pass by itself. */
+/* Does `err` mean a full disk? That is the only failure that may pass by itself. */
 static bool is_no_space(int err)
 {
 	return err == -ENOSPC || err == -EDQUOT;
 }
 
-/* See the diagram at the top. */
+/* Asserts the order of the log's indexes, as the diagram at the top shows it. */
 static void assert_order(const struct rlog_log *l)
 {
 	assert(l->index.first - 1 <= l->durable && l->durable <= l->placed);
@@ -148,13 +148,13 @@ __attribute__((format(printf, 3, 4))) static void log_line(const struct rlog_log
 
 /* ---- payloads in memory ---- */
 
-/* the memory that it takes */
+/* The bytes of memory that a cached payload takes. */
 static size_t cache_cost(const struct rlog_buf *buf)
 {
 	return sizeof(*buf) + buf->len;
 }
 
-/* Room for `count` more. 0 or -ENOMEM. */
+/* Makes room in the cache for `count` more payloads. Returns 0 or -ENOMEM. */
 static int cache_reserve(struct rlog_log *l, size_t count)
 {
 	size_t need = (size_t)(l->index.last + 1 - l->cache.first) + count, room = l->cache.room;
@@ -176,7 +176,7 @@ static int cache_reserve(struct rlog_log *l, size_t count)
 	return 0;
 }
 
-/* Where the payload of `index`, which is in memory, is held. */
+/* The cache's slot for the payload of entry `index`, which must be in memory. */
 static struct rlog_buf **cache_at(struct rlog_log *l, uint64_t index)
 {
 	assert(index >= l->cache.first && index <= l->index.last);
@@ -206,8 +206,7 @@ static size_t kept_from(const struct rlog_log *l, uint64_t index)
 	return index > l->spread || most < SPREAD_BYTES ? most : SPREAD_BYTES;
 }
 
-/* Drop those that are on disk and delivered, oldest first, while there are more than cache_bytes; and sooner, if no
- * member lacks them. */
+/* Drops payloads that are durable and delivered from the cache, oldest first, until it is within kept_from(). */
 static void cache_trim(struct rlog_log *l)
 {
 	uint64_t limit = l->delivered < l->durable ? l->delivered : l->durable;
@@ -246,7 +245,7 @@ static bool has_space(struct rlog_disk *d, uint64_t bytes)
 	return d->space == NULL || d->space(d) >= bytes + LEFT_BYTES;
 }
 
-/* Zeros from `from` to `to`, durable on return. */
+/* Writes zeros from offset `from` to `to`. They are durable on return. */
 static int write_zeros(struct rlog_disk *d, int handle, uint64_t from, uint64_t to)
 {
 	static _Alignas(RLOG_BLOCK) uint8_t zeros[64u << 10];
@@ -270,8 +269,9 @@ static int write_zeros(struct rlog_disk *d, int handle, uint64_t from, uint64_t 
 	return 0;
 }
 
-/* The first write to an allocated extent has to record in the file system's journal that it is no longer empty. So small
- * commits need written zeros. A large transaction outruns the reuse of segments, and would write every byte twice. */
+/* Gives a new segment file its size: by writing zeros, or by allocation for a bulk segment. The first write to an allocated
+ * extent also writes the file system's journal, so small commits need the zeros. A large transaction outruns the reuse of
+ * segments, and would write every byte twice. */
 static int fill(struct rlog_disk *d, int handle, const struct rlog_log_spare *s)
 {
 	const int err = s->is_bulk && d->allocate ? d->allocate(d, handle, s->bytes) : -EOPNOTSUPP;
@@ -530,7 +530,7 @@ static int segments_reserve(struct rlog_log *l)
 	return 0;
 }
 
-/* Note a file at the end of l->segments. 0 or -ENOMEM. */
+/* Appends a segment to l->segments. Returns 0 or -ENOMEM. */
 static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes)
 {
 	if (segments_reserve(l) < 0)
@@ -1003,7 +1003,7 @@ bool rlog_log_owes_meta(const struct rlog_log *l)
 	return l->meta_owed > 0;
 }
 
-/* Store `next`, which then counts, in so many slots. */
+/* Makes `next` the log's term and vote, and writes it to that number of slots. */
 static int store_meta(struct rlog_log *l, const struct rlog_meta *next, unsigned slots)
 {
 	if (l->failed)
@@ -1650,7 +1650,7 @@ static int open_record(void *arg, const struct rlog_record_header *r, const uint
 	return 0;
 }
 
-/* Read the block in which the log ends, and make what is left behind it zeros. */
+/* Opens the last segment for appending: reads the block in which the log ends, and overwrites what follows with zeros. */
 static int open_tail(struct rlog_log *l, const struct rlog_scan_end *end)
 {
 	uint64_t base = end->offset / RLOG_BLOCK * RLOG_BLOCK, at, to;
@@ -1785,8 +1785,8 @@ static int settle_file(struct rlog_log *l, const char *name)
 	return err;
 }
 
-/* A killed process may have left names, a term and a vote that are visible but not durable. It may also have left a write on
- * its way to the last segment, which could overwrite what this process writes there and acknowledges. */
+/* Makes durable what a killed process has left visible: names, the term and the vote. Also waits for its last write to the
+ * last segment, which could otherwise overwrite what this process writes there and acknowledges. */
 static int settle_previous(struct rlog_log *l)
 {
 	char name[RLOG_SEGMENT_NAME_SIZE];

@@ -63,19 +63,20 @@ int rlog_log_flush(struct rlog_log *l);
 bool rlog_log_owes_meta(const struct rlog_log *l);
 void rlog_log_meta(const struct rlog_log *l, uint64_t *term, uint64_t *voted_for);
 int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for);
-/* The mark of server/contradiction.c. It is stored with the term, and with the same errors. */
+/* Read and set the mark that another node's log contradicts this one (server/contradiction.c). The mark is stored with the
+ * term, and with the same errors. */
 bool rlog_log_is_contradicted(const struct rlog_log *l);
 int rlog_log_set_contradicted(struct rlog_log *l, bool is_contradicted);
 
 /* The entries up to `index` are committed. That costs no write: the records of later entries carry it. */
 void rlog_log_note_committed(struct rlog_log *l, uint64_t index);
-/* The highest such index that was noted, or found when the log was opened; 0: none. */
+/* The highest index that rlog_log_note_committed() has noted, or that was found when the log was opened; 0: none. */
 uint64_t rlog_log_committed(const struct rlog_log *l);
 
 /* The format level that a reader of this log has to know (format.h); 1 or more. */
 unsigned rlog_log_format(const struct rlog_log *l);
-/* Raises that level before the first entry of it; a lower level changes nothing. Durable on return, in both slots.
- * Returns 0, -ENOSPC (as above) or -errno. */
+/* Raises the log's format level, before the first entry of that level; a lower level changes nothing. It is durable on
+ * return, in both slots. Returns 0, -ENOSPC (see rlog_log_owes_meta()) or -errno. */
 int rlog_log_raise_format(struct rlog_log *l, unsigned level);
 
 uint64_t rlog_log_first(const struct rlog_log *l);   /* 1 until the first compaction */
@@ -103,9 +104,9 @@ struct rlog_log_write {
 	size_t bytes;
 };
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w);
-/* `result` is w->bytes or -errno. After -ENOSPC or -EDQUOT the write counts as still in flight, and
- * rlog_log_write_begin() hands out the same bytes again. After any other error the log accepts no more
- * writes (the state of the disk is unknown); the owner stops the node. */
+/* Completes the write that rlog_log_write_begin() has handed out. `result` is its byte count or -errno. After -ENOSPC or
+ * -EDQUOT the write is still in flight, and rlog_log_write_begin() hands out the same bytes again. After any other error the
+ * state of the disk is unknown: the log accepts no more writes, and the owner stops the node. */
 void rlog_log_write_end(struct rlog_log *l, int64_t result);
 /* Has a write, a restart of the log, or the term and vote, found the disk full and not succeeded since? */
 bool rlog_log_is_stalled(const struct rlog_log *l);
@@ -205,7 +206,7 @@ int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog
 
 /* ---- the snapshot, and compaction ---- */
 
-/* NULL when there is none. */
+/* The log's newest snapshot, or NULL. */
 const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l);
 /* `image` has been stored (rlog_snapshot_store()) and is the snapshot from now on; a reference is taken.
  * 0, or -errno when it is not one of this cluster. */

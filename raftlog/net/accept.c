@@ -28,7 +28,7 @@
  * operator may have named the node's host to this one. And for a while after its setup, a node lets in any node that
  * asks. */
 
-/* JOIN has come on `c`. Returns the address of the other node that has already used its token, or NULL. */
+/* Returns the address of another node that has already joined with the token of this JOIN, or NULL. */
 static const char *admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_self *self = &c->net->config.self;
@@ -43,7 +43,7 @@ static const char *admission_token_user(const struct rlog_conn *c, const struct 
 	return strcmp(address, m->join.address) == 0 ? NULL : address;
 }
 
-/* NULL, or any other reason why the node that asks may not become a member. */
+/* Returns why the sender of a JOIN is not admitted without TLS, or NULL if it is. A used token is not checked here. */
 static const char *admission_refusal(const struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_self *self = &c->net->config.self;
@@ -84,7 +84,7 @@ static void answer(struct rlog_conn *c, enum rlog_answer what, const char *addre
 	c->last = true;
 }
 
-/* JOIN has come. */
+/* Handles a JOIN: asks the owner to add the sender, or answers why not. */
 static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_net_owner *owner = &c->net->config.owner;
@@ -167,7 +167,7 @@ void rlog_join_look(struct rlog_conn *c)
 
 /* ---- greeting ----------------------------------------------------------------------------- */
 
-/* A follower may not have heard yet that a node was added; the leader has added it. */
+/* Is this node the leader? Only its list of members is surely current: a follower may not have heard of a new one. */
 static bool knows_members(const struct rlog_net *net)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;
@@ -238,7 +238,7 @@ static void take_address(struct rlog_net *net, const struct rlog_message *m)
 	owner->listens(owner->ctx, m->hello.from, m->hello.address);
 }
 
-/* The connection that the member already has, which says HELLO on `c`; or NULL. */
+/* Returns another open connection of the member that says HELLO on `c`, or NULL. */
 static struct rlog_conn *older_of(const struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_conn *o;
@@ -249,10 +249,10 @@ static struct rlog_conn *older_of(const struct rlog_conn *c, const struct rlog_m
 	return NULL;
 }
 
-/* A node dials again when its connection has broken, which this one may not know if it was cut off. So the kernel
- * probes the older connection. If that is dead, its end lets the new one in a moment later. Otherwise another program
- * uses the name of a connected member. With TLS the new connection replaces the old one at once. Returns true if the
- * greeting has to wait. */
+/* Handles the HELLO of a member that is already connected. Returns true if the greeting has to wait.
+ *
+ * The older connection may have broken unnoticed, so the kernel probes it. If it is dead, the new one gets in a moment
+ * later. Otherwise another program is using the member's name. With TLS the new connection replaces the old one at once. */
 static bool has_doubts(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_conn *older = NULL;
@@ -389,7 +389,7 @@ static void accepted_partial(struct rlog_conn *c)
 		owner->hears(owner->ctx, c->from, c->address);
 }
 
-/* The answer to STREAM is sent, and nothing is being received. */
+/* Gives the socket of a STREAM to the owner. The answer must be sent, and no receive be in progress. */
 static void hand_over(struct rlog_conn *c)
 {
 	const struct rlog_net_owner *owner = &c->net->config.owner;
@@ -481,7 +481,7 @@ static void make_place(struct rlog_net *net)
 	rlog_conn_close(oldest);
 }
 
-/* Is it a program of another user of this machine? That matters only for a plain connection. */
+/* Does a program of another user of this machine, other than root, make this connection? False if the node admits only TLS. */
 static bool is_strange_user(const struct rlog_net *net, int fd, bool here)
 {
 	uid_t uid;

@@ -26,7 +26,7 @@ bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines)
 	return rlog_allowance_take(lines, net->now, 1, RLOG_MINUTE_MS);
 }
 
-/* Where the other end of `fd` is; it may be the signal of a handshake, which knows no host. */
+/* The IP address of the other end of `fd`; "?" if there is none, as for the signal socket of a handshake. */
 static const char *host_of(int fd, char host[INET6_ADDRSTRLEN])
 {
 	struct sockaddr_storage peer = {0};

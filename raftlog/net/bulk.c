@@ -141,7 +141,7 @@ bool rlog_slice_begins(const uint8_t *bytes)
 	return memcmp(bytes, magic, sizeof magic) == 0;
 }
 
-/* The buffer grows as the bytes come, so that a length alone costs nothing. */
+/* The buffer grows as the bytes arrive, so that a claimed length allocates nothing. */
 int rlog_slices_add(struct rlog_slices *s, const uint8_t *at, size_t have, size_t *need)
 {
 	struct reader r = {.at = at + sizeof magic, .left = RLOG_SLICE_HEADER - sizeof magic};

@@ -33,13 +33,13 @@ struct rlog_bulk {
 	size_t taken;	/* bytes since the last measurement */
 };
 
-/* Takes `f`. */
+/* Queues the frame `f`, and takes it over. */
 void rlog_bulk_push(struct rlog_bulk *b, struct rlog_frame *f);
 /* Keeps the quantum in step with the TCP socket `fd`. */
 void rlog_bulk_measure(struct rlog_bulk *b, int fd);
-/* What is to be sent next, behind `unsent` bytes; NULL: nothing yet, or out of memory. That is a whole frame or a slice.
- * A slice points into its frame, so the last one has that frame as its `next`, with no bytes. The caller frees both, in
- * their order. `*growth` is what that has added to the bytes that wait, as rlog_conn.out.bytes counts them. */
+/* Returns the next frame or slice to send, when `unsent` bytes are still queued before it; NULL: nothing yet, or out of
+ * memory. A slice points into its frame, so the last slice has that frame as its `next`, with no bytes. The caller frees
+ * both, in that order. `*growth` is the change in the number of waiting bytes, as rlog_conn.out.bytes counts them. */
 struct rlog_frame *rlog_bulk_take(struct rlog_bulk *b, size_t unsent, ssize_t *growth);
 void rlog_bulk_clear(struct rlog_bulk *b);
 

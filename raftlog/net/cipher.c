@@ -54,7 +54,8 @@ static int bio_read(BIO *bio, char *bytes, size_t len, size_t *done)
 	return 1;
 }
 
-/* Only a peer that provokes replies without reading them can fill the buffer. That ends its session. */
+/* OpenSSL's write callback: appends to the output buffer. Only a peer that provokes replies without reading them can fill
+ * the buffer, and that ends its session. */
 static int bio_write(BIO *bio, const char *bytes, size_t len, size_t *done)
 {
 	struct rlog_cipher *c = BIO_get_data(bio);

@@ -27,7 +27,7 @@ bool rlog_cipher_sent(struct rlog_cipher *c, size_t bytes);
 /* Sends the closure alert on the socket `fd`, if the socket has room. No send may be in progress. */
 void rlog_cipher_end_output(struct rlog_cipher *c, int fd);
 
-/* Where to receive encrypted bytes, and how many have been received there. */
+/* rlog_cipher_input() returns the buffer for encrypted input. rlog_cipher_received() says how many bytes have arrived in it. */
 struct iovec rlog_cipher_input(struct rlog_cipher *c);
 void rlog_cipher_received(struct rlog_cipher *c, size_t bytes);
 /* Decrypts up to `len` bytes, at least 1. Returns their number, 0 if more input is needed, or -ECONNRESET if the peer
@@ -37,7 +37,7 @@ int rlog_cipher_read(struct rlog_cipher *c, void *out, size_t len);
 /* Both are false for NULL. */
 /* Has only a part of a record been received? */
 bool rlog_cipher_is_within_record(const struct rlog_cipher *c);
-/* As rlog_session_is_revoked(). */
+/* Has the secret that authenticated the peer been retired? Never blocks. */
 bool rlog_cipher_is_revoked(struct rlog_cipher *c);
 
 /* Frees the cipher and continues its session in a relay (relay.h), which takes over the TCP socket `fd`. All output

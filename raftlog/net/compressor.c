@@ -15,7 +15,8 @@
 /* LZ4 halves text at about 500 MB/s, which saves time on links of up to half that rate. */
 #define FAST_BYTES_PER_SECOND 250000000u
 
-/* By the kernel's latest measurement. After small messages it may be wrong, but the first large one corrects it. */
+/* Is the link faster than FAST_BYTES_PER_SECOND, by the kernel's latest measurement? That may be wrong after small messages,
+ * but the first large one corrects it. */
 static bool is_fast(int fd)
 {
 	struct tcp_info info = {0};
@@ -34,7 +35,8 @@ static bool is_wanted(const struct rlog_compressor *z, const struct rlog_conn *c
 	return !c->here && c->cipher == NULL && (bytes < LARGE_BYTES || !is_fast(c->fd));
 }
 
-/* Payloads never change, and a recent frame keeps its own alive, so equal addresses mean equal bytes. */
+/* Do two frames have the same bytes? Payloads are compared by address: they never change, and a recent frame keeps its own
+ * alive. */
 static bool is_same(const struct rlog_frame *a, const struct rlog_frame *b)
 {
 	return a->iov_count == b->iov_count && a->iov[0].iov_len == b->iov[0].iov_len &&

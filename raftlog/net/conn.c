@@ -269,8 +269,8 @@ static int resize(struct rlog_conn *c, size_t size)
 	return 0;
 }
 
-/* Both read the message at `at`, of which `have` bytes are there, and set `*need` to its size.
- * 0, -EAGAIN if more bytes are needed, or another -errno. */
+/* Decodes the plain frame at `at`, of which `have` bytes are there, and sets `*need` to its size. Returns 0, -EAGAIN if more
+ * bytes are needed, or another -errno. */
 static int read_frame(const struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
 		      struct rlog_message *m)
 {
@@ -297,6 +297,7 @@ static int read_envelope(const uint8_t *at, size_t have, size_t *need, struct rl
 	return have < *need ? -EAGAIN : rlog_envelope_read(at, m);
 }
 
+/* Like read_frame(), for a frame that may be compressed. */
 static int read_whole(const struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
 		      struct rlog_message *m)
 {
@@ -304,7 +305,8 @@ static int read_whole(const struct rlog_conn *c, const uint8_t *at, size_t have,
 						      : read_frame(c, at, have, need, m);
 }
 
-/* The same for a slice. -EINPROGRESS: it is taken, and was not the last. */
+/* Collects the slice at `at`, and decodes the message after its last slice. Returns as read_frame() does, or -EINPROGRESS if
+ * more slices follow. */
 static int read_slice(struct rlog_conn *c, const uint8_t *at, size_t have, size_t *need,
 		      struct rlog_message *m)
 {
@@ -405,7 +407,7 @@ static int take_input(struct rlog_conn *c, size_t bytes)
 	return rv;
 }
 
-/* The signal of the handshake has come. The TCP socket takes its place. */
+/* Ends a TLS handshake: the TCP socket replaces the handshake's signal socket. Closes the connection if it has failed. */
 static void end_handshake(struct rlog_conn *c)
 {
 	const int fd = rlog_handshake_result(c->handshake, &c->cipher);

@@ -116,34 +116,34 @@ struct rlog_conn {
 /* A connection of the socket `fd`, at the front of `conns`; NULL: out of memory, and `fd` stays the caller's. */
 struct rlog_conn *rlog_conn_new(struct rlog_conns *conns, struct rlog_ring *ring, int fd,
 				const struct rlog_conn_ops *ops);
-/* Have the kernel find out within some seconds when the other side of `fd` is gone, though nothing is sent, and what is
- * sent is not acknowledged for `timeout_ms`. */
+/* Makes the kernel notice a dead peer of `fd`: within seconds on an idle connection, and after `timeout_ms` without an
+ * acknowledgement on a busy one. */
 void rlog_conn_watch(int fd, unsigned timeout_ms);
-/* Have it find out at once. The other side reads nothing. */
+/* Makes the kernel test at once whether the peer still knows the connection. The peer's program reads nothing. */
 void rlog_conn_probe(const struct rlog_conn *c);
 /* Has the kernel had no answer to what it sent, so that it waits ever longer between its attempts? */
 bool rlog_conn_backs_off(const struct rlog_conn *c);
-/* Connect it to `to`. */
+/* Begins to connect the socket of `c` to `to`. */
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len);
-/* It is connected, and nothing has been received or sent. Begins the handshake, for which all messages wait. `tls` may
- * be NULL. `accepted`: the other side dialled. False: it had to be closed. */
+/* Begins the TLS handshake on a connected socket that has sent and received nothing. All messages wait for it. Does nothing
+ * if `tls` is NULL. `accepted`: the other side dialled. Returns false if the connection had to be closed. */
 bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted);
-/* It is connected: begin to receive. False: it had to be closed. */
+/* Begins to receive on a connected socket. Returns false if the connection had to be closed. */
 bool rlog_conn_receive(struct rlog_conn *c);
-/* Queue a message on a connection; rlog_conn_flush() sends it. It is lost when the connection is closing, or
- * there is no memory: so the greeting's time runs out. Returns false then. */
+/* Queues a message; rlog_conn_flush() sends it. Returns false, and drops it, if the connection is closing or memory is
+ * short. A lost greeting ends in its timeout. */
 bool rlog_conn_send(struct rlog_conn *c, const struct rlog_message *m);
-/* The same for a frame, which it takes over. NULL stands for a lack of memory. */
+/* Like rlog_conn_send() for a frame, which it takes over. `f` is NULL if its allocation has failed. */
 bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f);
-/* The same for a frame that the others may overtake (bulk.h). Such frames keep their order. */
+/* Queues a frame that other frames may overtake (bulk.h), and takes it over. Such frames keep their order. */
 void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
 /* Everything has been sent: tell the other side that nothing follows. */
 void rlog_conn_end_output(struct rlog_conn *c);
 void rlog_conn_close(struct rlog_conn *c);
-/* Close the connection, while its socket lives on as the descriptor that is returned (negative: it could not be
- * duplicated). With TLS that is the plain end of a relay. Nothing is being sent or received. */
+/* Closes the connection, and returns a duplicate of its socket; negative on failure. With TLS it returns the plain end of a
+ * relay. Nothing may be in the course of being sent or received. */
 int rlog_conn_detach(struct rlog_conn *c);
 
 #endif

@@ -227,7 +227,7 @@ static bool check_access(const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
 	return true;
 }
 
-/* OpenSSL would prompt on the terminal. */
+/* OpenSSL's passphrase callback: refuses, and sets `*asked`. The default would prompt on the terminal. */
 static int no_passphrase(char *buf, int size, int writing, void *asked)
 {
 	*(bool *)asked = true;
@@ -324,7 +324,7 @@ static SSL *trial_end(SSL_CTX *ctx, BIO *bio, void (*set_side)(SSL *ssl))
 	return ssl;
 }
 
-/* The server is the last to finish. */
+/* Runs a handshake in memory. Returns whether the server, which finishes last, has finished. */
 static bool shake_hands(SSL *client, SSL *server)
 {
 	for (int i = 0; i < TRIAL_STEPS && !SSL_is_init_finished(server); i++) {
@@ -547,7 +547,7 @@ int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_c
 	return 0;
 }
 
-/* No other thread knows it any more. */
+/* Needs no lock, because no other thread knows `c` any more. */
 UNCHECKED void rlog_credentials_free(struct rlog_credentials *c)
 {
 	if (c == NULL)

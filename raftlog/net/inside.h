@@ -117,19 +117,20 @@ void rlog_net_line(const struct rlog_net *net, char level, const char *format, .
 	__attribute__((format(printf, 3, 4)));
 /* Allows one line a minute. */
 bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines);
-/* The connection `fd`, of node `id` by its own word (0: it said none), is closed for what it did. That is counted;
- * one line a minute says how often, and tells of the last. */
+/* Counts that the connection `fd` is closed for the reason `why`, and logs at most one line a minute. `id` is the node that
+ * it claimed to be, or 0. */
 void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why);
-/* The same for what conn.h's `closed` says. 0: nothing is refused. */
+/* Like rlog_net_refuse() for the `error` of the callback `closed` in conn.h. Does nothing if that is 0. */
 void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int error);
 
 /* Put this node's levels into a message of its own. */
 void rlog_net_stamp(const struct rlog_net *net, struct rlog_message *m);
-/* Does the sender of a greeting read what this node's log needs? */
+/* Can the sender of a greeting read the format level of this node's log? */
 bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message *m);
-/* Log that the node at `address` reads too little, and that it has refused this node for that reason. */
+/* Logs that the node at `address` is too old for this node's log. */
 void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 			 const struct rlog_message *m);
+/* Logs that the node at `address` has refused this node as too old. */
 void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,
 			   const struct rlog_message *m);
 
@@ -142,15 +143,15 @@ int rlog_origin_user(int fd, uid_t *uid);
 
 /* ---- links.c ---- */
 
-/* Dial what is due, free what is dropped and used no more. */
+/* Dials the links that are due, and frees the dropped ones that nothing uses. */
 void rlog_links_tick(struct rlog_net *net);
 uint64_t rlog_links_deadline(const struct rlog_net *net);
-/* As rlog_net_set_members(), as far as this node's own connections go. */
+/* Keeps a link to each other member and to `leader`, and drops the rest. */
 void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *members, unsigned count,
 			    uint64_t leader);
 /* Asks which nodes listen at the addresses, a list that ends with NULL. The list may be NULL. */
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
-/* Is it the host of one of those addresses, as far as they were dialled? */
+/* Is `address` on a host that rlog_links_ask_at() has named, and that has been dialled? */
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
 /* Node `id` listens there, whatever the members' list says. */
 void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
@@ -158,8 +159,9 @@ void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
 /* Member `id` has reconnected, perhaps after a reboot. Checks the link to it, or dials it, at once. */
 void rlog_links_revive(struct rlog_net *net, uint64_t id);
-/* Node `id` has greeted this node; all connections that it made are closed. */
+/* Node `id` has greeted this node, so its link no longer counts as lost. */
 void rlog_links_lives(struct rlog_net *net, uint64_t id);
+/* Reports that all connections which node `id` has made are closed. */
 void rlog_links_silent(struct rlog_net *net, uint64_t id);
 void rlog_links_drop_all(struct rlog_net *net);
 void rlog_links_free(struct rlog_net *net);
@@ -169,11 +171,11 @@ void rlog_links_free(struct rlog_net *net);
 /* Sends this node's profile on a connection that it made, if the other side takes notes. Call it before anything
  * else is sent after the greeting. Closes the connection when out of memory. */
 void rlog_profiles_send(struct rlog_conn *c);
-/* The same on all of them, after a change. */
+/* Sends this node's profile, after a change, on every connection that it has made. */
 void rlog_profiles_spread(struct rlog_net *net);
-/* A member has greeted on a connection that it made. */
+/* Notes the greeting of a member on a connection that the member made: its profile is due, unless it is too old to have one. */
 void rlog_profiles_greeted(struct rlog_conn *c);
-/* A message has come on such a connection. Returns true if it was a profile, which nobody else needs. */
+/* Handles a message on a connection that a member made. Returns true if it was a profile, which nobody else needs. */
 bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m);
 void rlog_profiles_members_changed(struct rlog_net *net);
 
@@ -199,7 +201,7 @@ void rlog_join_look(struct rlog_conn *c);
 
 void rlog_accept_start(struct rlog_net *net);
 void rlog_accept_stop(struct rlog_net *net);
-/* Accept again, after there were no descriptors. */
+/* Resumes accepting connections, if the pause after a lack of descriptors has ended. */
 void rlog_accept_tick(struct rlog_net *net);
 /* Disconnects nodes that are no longer members. They learn why when they greet again. */
 void rlog_accept_members_changed(struct rlog_net *net);

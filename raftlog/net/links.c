@@ -38,8 +38,8 @@ static const char *place_of(const struct rlog_link *link)
 	return link->listens[0] != 0 ? link->listens : link->address;
 }
 
-/* A connection to or from the link's node has opened or closed. The opposite one follows soon, unless a port is closed. After a
- * loss of power, each connection times out by itself. */
+/* Notes that a connection to or from the link's node has opened or closed, and sets when the link may count as one-way. The
+ * opposite connection follows soon, unless a port is closed. After a loss of power, each one times out by itself. */
 static void turned(struct rlog_link *link, bool has_opened)
 {
 	struct rlog_net *net = link->net;
@@ -123,7 +123,7 @@ static void link_connected(struct rlog_conn *c, int result)
 	rlog_conn_send(c, &m);
 }
 
-/* It is the node that was expected; but one of the two is too old for the other. */
+/* If the welcome shows that one of the two nodes is too old for the other, logs that, closes `c` and returns true. */
 static bool one_is_older(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_link *link = c->link;
@@ -140,8 +140,8 @@ static bool one_is_older(struct rlog_conn *c, const struct rlog_message *m)
 	return true;
 }
 
-/* The leader says that this node is none of the members. Once that may be because it is about to be taken in again
- * (server/members.c). */
+/* If the welcome says that this node is no member, closes `c` and returns true. Only a second such answer marks the node as
+ * removed, because the leader may be about to add it again (server/members.c). */
 static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_net *net = c->net;
@@ -162,7 +162,8 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 	return true;
 }
 
-/* A node has answered at an address that this node was given. */
+/* Handles the welcome from an address of rlog_links_ask_at(): notes which node of this cluster listens there, and closes
+ * `c`. */
 static void found(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_link *link = c->link;
@@ -248,7 +249,8 @@ static void link_sent(struct rlog_conn *c)
 	}
 }
 
-/* A greeting gets no answer if only one side uses TLS, or if the handshake fails. */
+/* Counts a connection that closed before the answer to its greeting, and logs if that repeats. It happens if only one side
+ * uses TLS, or if the handshake fails. */
 static void count_hang_up(struct rlog_conn *c)
 {
 	struct rlog_net *net = c->net;
@@ -421,7 +423,7 @@ static struct rlog_link *link_find(const struct rlog_net *net, uint64_t id)
 	return NULL;
 }
 
-/* Dialled at the next tick. NULL: there is no memory, or no such address. */
+/* Adds a link, which the next tick dials. Returns NULL when out of memory, or if the address is too long. */
 static struct rlog_link *link_new(struct rlog_net *net, uint64_t id, const char *address)
 {
 	struct rlog_link *link =
@@ -438,7 +440,8 @@ static struct rlog_link *link_new(struct rlog_net *net, uint64_t id, const char 
 	return link;
 }
 
-/* A follower may lag behind with the members: it answers nodes that it does not know yet, but not any number. */
+/* May there be a link to node `id`? To a member always, and to a limited number of others, because a follower may not have
+ * heard of a new member yet. */
 static bool may_link(const struct rlog_net *net, uint64_t id)
 {
 	const struct rlog_link *link;
@@ -451,7 +454,7 @@ static bool may_link(const struct rlog_net *net, uint64_t id)
 	return others < LINKS_TO_OTHERS;
 }
 
-/* The link to node `id`, which is at `address` as far as is known when it is new. */
+/* Returns the link to node `id`, and adds one to `address` if there is none. NULL if it cannot be added. */
 static struct rlog_link *link_get(struct rlog_net *net, uint64_t id, const char *address)
 {
 	struct rlog_link *link = link_find(net, id);
@@ -461,7 +464,7 @@ static struct rlog_link *link_get(struct rlog_net *net, uint64_t id, const char 
 	return may_link(net, id) ? link_new(net, id, address) : NULL;
 }
 
-/* The node does not answer at its old address. If it has a connection to this node, that names the new one. */
+/* Before a dial, moves the link to the address that its node names on an incoming connection, if that is another. */
 static void follow(struct rlog_link *link)
 {
 	const struct rlog_net_owner *owner = &link->net->config.owner;
@@ -536,8 +539,8 @@ int64_t rlog_net_room(struct rlog_net *net, uint64_t id, const char *address)
 	return QUEUE_BYTES - (int64_t)link->conn->out.bytes;
 }
 
-/* Entries, and what would be wrong or useless before the entries that were sent earlier. A heartbeat is among these,
- * because it names the previous entry. The receiver takes any byte from the leader for one. */
+/* Must a message of this type stay behind the entries that were sent before it? A heartbeat must, because it names the
+ * previous entry; the receiver takes any byte from the leader as a sign of life. */
 static bool follows_entries(enum rlog_message_type type)
 {
 	return type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD || type == RLOG_MSG_COMMITTED ||
@@ -593,7 +596,7 @@ void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *
 		 status->is_refused && net->expiry.is_invalid ? net->expiry.warning : "");
 }
 
-/* A leader keeps connections of members only. */
+/* Is this node the leader, or connected to it? Then it is a member, because a leader keeps only members' connections. */
 static bool is_member_again(const struct rlog_net *net)
 {
 	const char *address;
@@ -683,7 +686,7 @@ uint64_t rlog_links_deadline(const struct rlog_net *net)
 	return at;
 }
 
-/* A closing connection still points to its link, but only looks when it is open. */
+/* Does a name lookup, or an operation of a connection, still refer to the link? */
 static bool is_used(const struct rlog_link *link)
 {
 	const struct rlog_conn *c;

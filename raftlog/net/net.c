@@ -74,7 +74,7 @@ void rlog_net_now(struct rlog_net *net, uint64_t now_ms)
 	net->now = now_ms;
 }
 
-/* Is there something that it has to do by greet_until_ms? */
+/* Must the connection finish its greeting by greet_until_ms? */
 static bool is_timed(const struct rlog_conn *c)
 {
 	return !c->closing && c->state != CONN_SENDING && c->state != CONN_MEMBER;

@@ -82,9 +82,9 @@ struct rlog_net_config {
 	struct rlog_helper *helper; /* resolves names */
 };
 
-/* NULL: out of memory. */
+/* Creates the network of a node. Returns NULL when out of memory. */
 struct rlog_net *rlog_net_new(const struct rlog_net_config *config);
-/* The kernel and the helper have nothing of it any more. NULL is allowed. */
+/* Frees the network, once neither the kernel nor the helper thread has an operation of it. NULL is allowed. */
 void rlog_net_free(struct rlog_net *net);
 
 void rlog_net_start(struct rlog_net *net, uint64_t now_ms);
@@ -92,19 +92,19 @@ void rlog_net_start(struct rlog_net *net, uint64_t now_ms);
 void rlog_net_stop(struct rlog_net *net);
 bool rlog_net_idle(const struct rlog_net *net); /* nothing in the kernel any more */
 
-/* The time, from a clock that never goes back. */
+/* Sets the current time, from a clock that never goes back. */
 void rlog_net_now(struct rlog_net *net, uint64_t now_ms);
 /* When rlog_net_tick() wants to be called next. */
 uint64_t rlog_net_deadline(const struct rlog_net *net);
 void rlog_net_tick(struct rlog_net *net);
 /* Put what is queued anywhere into the ring. */
 void rlog_net_flush(struct rlog_net *net);
-/* Answer the nodes that ask to join, as far as it is known what became of them. */
+/* Answers the nodes that ask to join, if the outcome of their membership change is known. */
 void rlog_net_answer_joiners(struct rlog_net *net);
 
 /* ---- links to other nodes ---- */
 
-/* Links lead to the members, and to whom this node follows when that is none yet (0: nobody). */
+/* Sets the nodes to which this one connects: the members, and `leader`, which a new node knows before any member (0: none). */
 void rlog_net_set_members(struct rlog_net *net, const struct rlog_member *members, unsigned count,
 			  uint64_t leader);
 /* As io.room, io.send and io.connected of struct rlog_server_io. */
@@ -117,7 +117,7 @@ void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *
 /* Takes the leader and `is_contradicted` from `status`, tells the members of a change, and sets `awaits_operator` and
  * `predecessor`. Call it whenever the status may have changed. */
 void rlog_net_review_split(struct rlog_net *net, struct rlog_status *status);
-/* As in struct rlog_status, and as rlog_continue(). */
+/* The first returns `awaits_operator` of struct rlog_status. The second ends that wait, as rlog_continue() does. */
 bool rlog_net_awaits_operator(const struct rlog_net *net);
 void rlog_net_continue(struct rlog_net *net);
 /* Has a leader said that this node is no member, and has the node followed no leader since? */
@@ -127,7 +127,7 @@ uint64_t rlog_net_refused(const struct rlog_net *net);
 
 /* ---- profiles and the policy ---- */
 
-/* As rlog_hold_format() and rlog_close_joining(). */
+/* The loop's parts of rlog_hold_format() and rlog_close_joining(), with their results. */
 int rlog_net_hold_format(struct rlog_net *net, unsigned level);
 int rlog_net_close_joining(struct rlog_net *net);
 /* Adds the policy and the members' profiles to a status that lists the members. */

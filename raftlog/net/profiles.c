@@ -22,7 +22,7 @@ static bool takes_part(const struct rlog_net *net)
 
 /* ---- what is known ------------------------------------------------------------------------- */
 
-/* Returns the number of places if none has that node. */
+/* Returns the index of the profile of node `id`, or PROFILES_MAX if there is none. */
 static size_t place_of(const struct rlog_net *net, uint64_t id)
 {
 	size_t i = 0;
@@ -32,8 +32,8 @@ static size_t place_of(const struct rlog_net *net, uint64_t id)
 	return i;
 }
 
-/* There are more places than members. A node that is no member may be one whose entry has not arrived yet, so the
- * one that was heard longest ago makes room. */
+/* Returns the slot for the profile of node `id`. A new node replaces the non-member that was heard longest ago, because a
+ * recent one may be a member whose entry has not arrived yet. There are more slots than members. */
 static struct rlog_heard *make_place(struct rlog_net *net, uint64_t id)
 {
 	struct rlog_heard *oldest = NULL;
@@ -154,7 +154,8 @@ static void adopt(struct rlog_net *net, struct rlog_policy policy, bool is_store
 	tell_owner(net);
 }
 
-/* A policy of another member applies even if this node cannot store it. The next profile repeats the attempt. */
+/* Merges another member's policy into this node's, and stores it. It applies even if it cannot be stored; the next profile
+ * repeats the attempt. */
 static void merge(struct rlog_net *net, struct rlog_policy theirs)
 {
 	const struct rlog_policy merged = rlog_policy_merge(net->policy, theirs);

@@ -37,7 +37,7 @@ static bool only_waits(struct relay *r, int result)
 	return events != 0;
 }
 
-/* recv() and send(), or what is the same for who speaks TLS: bytes, 0 at the end, -EAGAIN, -errno. */
+/* Receives from the network, through TLS if the session has it. Returns the byte count, 0 at the end, -EAGAIN or -errno. */
 static ssize_t receive(struct relay *r, void *bytes, size_t len)
 {
 	ssize_t n;
@@ -59,6 +59,7 @@ static ssize_t receive(struct relay *r, void *bytes, size_t len)
 	return 0;
 }
 
+/* Sends to the network, through TLS if the session has it. Returns the byte count, -EAGAIN or -errno. */
 static ssize_t transmit(struct relay *r, const void *bytes, size_t len)
 {
 	ssize_t n;
@@ -76,7 +77,7 @@ static ssize_t transmit(struct relay *r, const void *bytes, size_t len)
 	return only_waits(r, (int)n) ? -EAGAIN : -EPIPE;
 }
 
-/* From the plain side to the network. 1: something moved; 0: nothing did; -1: it is over. */
+/* Moves bytes from the plain side to the network. Returns 1 after progress, 0 without, and -1 when the relay must end. */
 static int carry_out(struct relay *r)
 {
 	struct flow *f = &r->out;
@@ -109,7 +110,7 @@ static int carry_out(struct relay *r)
 	return 1;
 }
 
-/* The other way. What nobody wants any more does not go on. */
+/* Moves bytes from the network to the plain side, or drops them if that is closed. Returns 1 after progress, else 0. */
 static int carry_in(struct relay *r)
 {
 	struct flow *f = &r->in;
@@ -142,7 +143,8 @@ static int carry_in(struct relay *r)
 	return 1;
 }
 
-/* Until both sides have closed, or the plain one is gone and all that it left is sent, or the secret is revoked. */
+/* Relays in both directions until both sides have closed, or the plain one is gone and its bytes are sent, or the secret is
+ * revoked. */
 static void carry(struct relay *r)
 {
 	while (!r->out.shut || !(r->in.shut || r->gone)) {

@@ -171,7 +171,7 @@ bool rlog_secrets_still_have(struct rlog_secrets *s, struct rlog_keyring *ring)
 
 /* ---- the handshake ------------------------------------------------------------------------- */
 
-/* OpenSSL takes an external pre-shared key in the form of a session to resume. */
+/* Wraps a pre-shared key in a new session to resume, which is how OpenSSL takes it. Returns NULL on failure. */
 static SSL_SESSION *session_of(SSL *ssl, const struct rlog_key *key)
 {
 	const SSL_CIPHER *cipher = SSL_CIPHER_find(ssl, cipher_suite_id);
@@ -198,7 +198,8 @@ static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **name,
 	return *session != NULL;
 }
 
-/* Without a session the handshake continues with certificates, if this node has any. */
+/* OpenSSL's callback that finds the pre-shared key which a peer names. Without one, the handshake continues with
+ * certificates, if this node has any. */
 static int accept_key(SSL *ssl, const unsigned char *name, size_t name_bytes, SSL_SESSION **session)
 {
 	struct rlog_keyring *ring = SSL_get_app_data(ssl);

@@ -233,7 +233,7 @@ static enum outcome shake_hands(struct rlog_session *s, uint64_t until_ms)
 	return s->by_secret || s->tls->credentials != NULL ? AUTHENTICATED : REJECTED;
 }
 
-/* For a node with secrets alone, OpenSSL would speak of missing signature algorithms. */
+/* Logs why a handshake has failed. For a node with only secrets, OpenSSL's own reason would be missing signature algorithms. */
 static void log_handshake_failure(struct rlog_session *s)
 {
 	if (s->tls->credentials == NULL)
@@ -283,7 +283,8 @@ static bool dial_again(struct rlog_session *s, uint64_t until_ms)
 	       getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 && error == 0;
 }
 
-/* A handshake offers one secret, so each older secret takes a connection of its own. Plain TCP comes last. */
+/* Authenticates a connection that this node has dialled, and returns whether it can be used. A handshake offers one secret,
+ * so each older secret takes a new connection. Plain TCP comes last. */
 static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
 {
 	enum outcome outcome = shake_hands(s, until_ms);

@@ -50,7 +50,7 @@ int rlog_session_write(struct rlog_session *s, const void *bytes, int len);
 bool rlog_session_is_revoked(struct rlog_session *s);
 
 /* `result` is what the last failed call of OpenSSL on this thread returned. */
-/* POLLIN or POLLOUT if that call only has to be repeated, else 0. */
+/* Takes the `result` of a failed call of OpenSSL. Returns POLLIN or POLLOUT if the call only has to be repeated, else 0. */
 short rlog_session_awaits(const struct rlog_session *s, int result);
 /* Logs why SSL_read() failed, unless the peer has only disconnected. In TLS 1.3 the dialling side learns only here
  * that its certificate was rejected. */

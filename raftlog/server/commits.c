@@ -51,7 +51,7 @@ uint64_t rlog_server_read_index(const struct rlog_server *s)
 	return higher(higher(s->raft.commit_index, s->lead.barrier_index), s->commits.offered);
 }
 
-/* How much of this node's log counts for `p` as stored by the rest of a majority; 0: none. */
+/* Returns how far this leader has stored its log, if it and the voter `p` are a majority by themselves; else 0. */
 static uint64_t stored_for(const struct rlog_server *s, const struct peer *p)
 {
 	const struct raft *r = &s->raft;
@@ -93,7 +93,7 @@ static void tell_waiting_members(struct rlog_server *s)
 
 /* ---- a follower ---------------------------------------------------------------------------- */
 
-/* An entry of the current term shows that the log matches the leader's up to there. */
+/* On a follower: commits up to `index` if that entry is of the current term, which shows that the log matches the leader's. */
 static void commit_up_to(struct rlog_server *s, uint64_t index)
 {
 	if (index > s->raft.commit_index && rlog_server_term_of(s, index) == s->raft.current_term)

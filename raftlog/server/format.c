@@ -114,7 +114,7 @@ bool rlog_server_format_may_send(const struct rlog_server *s, const struct peer 
 	return rlog_format_or_first(p->reads) >= rlog_server_needs(s);
 }
 
-/* A follower's log needs the same level as its leader's. */
+/* Does the message come from a current leader? A follower's log then needs the level that it names. */
 static bool is_of_a_leader(const struct rlog_server *s, const struct rlog_message *m)
 {
 	return (m->type == RLOG_MSG_APPEND && m->append.term >= s->raft.current_term) ||

@@ -255,8 +255,8 @@ void rlog_server_guests_free(struct rlog_server *s)
 
 /* ---- streams ------------------------------------------------------------------------------- */
 
-/* Returns NULL if a new stream finds no place. Forgetting an old one could append an entry twice, so a full table
- * takes a new term. */
+/* Finds or adds the stream of a forwarded entry. Returns NULL if there is no room. Forgetting an old stream could append an
+ * entry twice, so a full table hands leadership over, which begins a new term. */
 static struct stream *stream_of(struct rlog_server *s, const struct guest *g)
 {
 	struct stream *streams = s->guests.streams;

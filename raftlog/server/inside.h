@@ -275,7 +275,7 @@ bool rlog_server_ready(const struct rlog_server *s); /* leads, and has delivered
 uint64_t rlog_server_term_of(const struct rlog_server *s, uint64_t index); /* 0: no such entry */
 /* The hash of a payload, never 0. It is part of the protocol. */
 uint32_t rlog_server_hash(const struct rlog_buf *buf);
-/* The same of the entry with that index and term; 0 if the log lacks it, or cannot be read. */
+/* The hash of the payload of the entry with that index and term; 0 if the log lacks it, or cannot be read. */
 uint32_t rlog_server_hash_of(struct rlog_server *s, uint64_t index, uint64_t term);
 /* Must this node stay out of elections? See `abstains` in struct rlog_server_io. */
 bool rlog_server_abstains(const struct rlog_server *s);
@@ -286,7 +286,7 @@ bool rlog_server_abstains(const struct rlog_server *s);
 struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *address);
 /* Returns the peer `id`, or NULL. */
 const struct peer *rlog_server_find(const struct rlog_server *s, uint64_t id);
-/* The same, but only if it is a member. */
+/* Returns the peer `id` if it is a member, else NULL. */
 struct peer *rlog_server_member(struct rlog_server *s, uint64_t id);
 /* Returns the leader that this node follows, if that reads RLOG_FORMAT_DELEGATIONS; else NULL. */
 const struct peer *rlog_server_followed(const struct rlog_server *s);
@@ -309,7 +309,7 @@ void rlog_server_forget_leader(struct rlog_server *s);
 void rlog_server_members_changed(struct rlog_server *s);
 /* Returns the first entry that this node's files lacked a moment ago; 0 if the owner does not report it. */
 uint64_t rlog_server_missing(struct rlog_server *s);
-/* The same for a member. Without a report, returns the first entry that its log lacks. */
+/* Returns the first entry that the files of member `id` lack. Without a report, returns the first that its log lacks. */
 uint64_t rlog_server_missing_of(const struct rlog_server *s, uint64_t id);
 /* Asks the callback `suits_as_leader`. */
 bool rlog_server_suits_as_leader(const struct rlog_server *s, uint64_t id);
@@ -355,7 +355,7 @@ void rlog_server_keepalive(struct rlog_server *s, uint64_t from, const char *add
 void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_message *m);
 /* Sends the entries that thrifty replication has held back from `p`, if any. */
 void rlog_server_send_held(struct rlog_server *s, struct peer *p);
-/* The same for all peers whose batch is due. */
+/* Sends the held-back entries of every peer whose batch is due. */
 void rlog_server_send_turn(struct rlog_server *s);
 /* A program on `p` waits for entries, so none are held back from it for a while. */
 void rlog_server_thrift_exempt(struct rlog_server *s, struct peer *p);

@@ -95,7 +95,8 @@ void rlog_server_probed(struct rlog_server *s)
 
 #define HOLD_BEHIND 256 /* entries a transfer's target may lack when submissions stop */
 
-/* How far the member's files are. One that serves and suits the owner gets a head start. */
+/* Ranks a member as the next leader: the first entry that its files lack, with a head start if it serves and suits the
+ * owner. */
 static uint64_t weighted_missing(const struct rlog_server *s, uint64_t id)
 {
 	const uint64_t missing = rlog_server_missing_of(s, id);
@@ -272,7 +273,8 @@ void rlog_server_transfer_turn(struct rlog_server *s)
  * with a shorter log takes over that slot, since a busy leader leaves some logs short (send.c).
  */
 
-/* Short enough for every voter, even one whose files lag, to ask before the election timers run out. */
+/* The time between the turns of two voters in a campaign. It is short enough for every voter, even one whose files lag, to
+ * ask before the election timers run out. */
 static unsigned slot_ms(const struct rlog_server *s)
 {
 	const unsigned third = s->timing.election_timeout_ms / (3 * s->raft.configuration.n);
@@ -427,7 +429,7 @@ static bool is_majority_heard(const struct rlog_server *s)
 	return heard > voters / 2;
 }
 
-/* This node, a candidate, gets the votes of its term once more. */
+/* Makes this candidate the leader of the term that it has already won, by replaying the votes to libraft. */
 static void count_votes(struct rlog_server *s)
 {
 	struct raft *r = &s->raft;
@@ -523,7 +525,8 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 	rlog_server_transfer(s, to, TIMEOUT_MS);
 }
 
-/* A tiebreaker may have been elected because it alone had the last entries. Its barrier follows those. */
+/* Hands a tiebreaker's leadership to a server that has its barrier, and so all earlier entries. A tiebreaker is elected when
+ * it alone has the last entries. */
 static void leave_to_server(struct rlog_server *s)
 {
 	const uint64_t to =

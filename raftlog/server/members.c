@@ -61,7 +61,7 @@ static bool is_gone(const struct rlog_server *s, const struct raft_server *membe
 	       s->members.replace_after_ms != 0 && s->now - heard >= s->members.replace_after_ms;
 }
 
-/* A spare is sent nothing, so it may say nothing but its greeting. */
+/* Was this member heard, or is it connected? A spare is sent nothing, so it may say nothing but its greeting. */
 static bool is_back(const struct rlog_server *s, uint64_t id)
 {
 	return rlog_server_heard(s, id) ||
@@ -92,7 +92,8 @@ static struct tally count(const struct rlog_server *s)
 	return t;
 }
 
-/* The substitutes that are no longer needed all give up their votes, or none does. */
+/* May a substitute give up its vote? Those that are no longer needed all do, if an odd number of voters remains, or none
+ * does. */
 static bool may_stand_by_again(const struct tally *t)
 {
 	return t->waiting == 0 && t->substitutes > t->missing &&
@@ -150,7 +151,7 @@ static uint64_t one_too_many(const struct rlog_server *s)
 	return found;
 }
 
-/* There is place for one more voter: is another one that could take it in an emptier zone? */
+/* Should this member leave a free vote to another standby that could take it in an emptier zone? */
 static bool comes_after_another(const struct rlog_server *s, uint64_t id)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -165,8 +166,9 @@ static bool comes_after_another(const struct rlog_server *s, uint64_t id)
 	return false;
 }
 
-/* No place is free, but some voter has more others in its zone than this member would. The member then gets a vote, and
- * one_too_many() picks a voter of the fullest zone. Each such change evens the zones out, so the changes end. */
+/* Would a vote for this member spread the voters better, although no vote is free? That holds if a voter has more others in
+ * its zone than this member would. one_too_many() then picks a voter of the fullest zone. Each such change evens the zones
+ * out, so the changes end. */
 static bool spreads(const struct rlog_server *s, uint64_t id)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -219,7 +221,8 @@ static int due_by_number(const struct rlog_server *s, const struct raft_server *
 		       : RAFT_VOTER;
 }
 
-/* A new leader does not know yet which members answer. But a cluster that has just begun need not wait. */
+/* Returns a member's role under a leader that does not know yet which members answer. Only a promotion to a free vote is due
+ * then, so that a new cluster need not wait. */
 static int due_at_first(const struct rlog_server *s, const struct raft_server *member,
 			const struct tally *t)
 {
@@ -492,7 +495,7 @@ void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address
 	s->members.review_ms = s->now;
 }
 
-/* If this returns 0, the membership has changed and `server` is invalid. */
+/* Changes a member's listed address to the one that it reports. If this returns 0, `server` is invalid. */
 static int follow_address(struct rlog_server *s, const struct raft_server *server)
 {
 	const uint64_t id = server->id;
@@ -519,7 +522,7 @@ static void mark_end(struct rlog_server *s)
 	s->members.mark_ms = s->now;
 }
 
-/* If this returns true, the membership has changed and `member` is invalid. */
+/* Changes a member's role, if that is safe now. If this returns true, `member` is invalid. */
 static bool give_role(struct rlog_server *s, const struct raft_server *member, int role)
 {
 	const char *what = role == RAFT_VOTER ? "promoting to voter"

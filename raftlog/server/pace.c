@@ -56,13 +56,15 @@ static bool is_slower(uint64_t own_ms, uint64_t others_ms, uint64_t least_ms)
 	return own_ms >= least_ms && own_ms >= FACTOR * others_ms;
 }
 
-/* A short election timeout makes no disk slow. */
+/* The time by which slowness is judged: the election timeout, but at least the default, so that a short one makes no disk
+ * slow. */
 static uint64_t timeout_ms(const struct rlog_server *s)
 {
 	return MAX(s->timing.election_timeout_ms, RLOG_ELECTION_TIMEOUT_MS);
 }
 
-/* A period is slow if its mean is, or if the times fill most of it. An outlier or two are not enough. */
+/* Adds a sample of this leader's time and the others', and at the end of a period counts the consecutive slow periods. A
+ * period is slow if its mean is, or if the times fill most of it. An outlier or two are not enough. */
 static void compare(const struct rlog_server *s, struct comparison *c, uint64_t own_ms,
 		    uint64_t others_ms, unsigned part)
 {
@@ -83,7 +85,7 @@ static void compare(const struct rlog_server *s, struct comparison *c, uint64_t 
 
 /* ---- the other voters ---- */
 
-/* Stores those that this node knows, and returns their number. `*majority` counts all voters. */
+/* Stores the other voters that this node knows, and returns their number. `*majority` is that of all voters. */
 static unsigned other_voters(struct rlog_server *s, struct peer *out[RLOG_MEMBERS_MAX],
 			     unsigned *majority)
 {
@@ -142,7 +144,7 @@ static const struct peer *fastest(struct rlog_server *s, bool by_links)
 
 /* ---- questions and answers ---- */
 
-/* As of this node's last pings; or UNKNOWN. */
+/* The round trip within which this node reaches a majority, by its last pings; or UNKNOWN. */
 static uint32_t majority_trip_ms(struct rlog_server *s)
 {
 	struct peer *voters[RLOG_MEMBERS_MAX];
@@ -161,7 +163,7 @@ static uint32_t majority_trip_ms(struct rlog_server *s)
 	return best_ms;
 }
 
-/* At least 1. */
+/* Returns the duration of the longest write to the Raft log since the last call, at least 1. */
 static uint32_t take_longest_write_ms(struct rlog_server *s)
 {
 	const uint64_t open_ms = s->disk.writing ? s->now - s->disk.write_ms : 0;
@@ -260,14 +262,17 @@ static uint64_t reported_write_ms(struct rlog_server *s)
 	return best_ms;
 }
 
-/* A slow disk can make a leader step down, and regain its term afterwards. */
+/* Does this node measure its pace? A leader does, and so does one that may regain its term after a slow disk made it step
+ * down. */
 static bool is_timed(const struct rlog_server *s)
 {
 	return (rlog_server_leads(s) || s->regain.term != 0) &&
 	       rlog_server_needs(s) >= RLOG_FORMAT_NAMES;
 }
 
-/* One write counts for at most a timeout, so a single stall is not enough. Voters that lack the entries may have had less to write. */
+/* Compares this leader's write time with the other voters', and adds up the time that it has cost. One write counts for at
+ * most a timeout, so a single stall is not enough. It counts only if the others have the entries: else they had less to
+ * write. */
 static void judge_write(struct rlog_server *s, uint64_t others_ms)
 {
 	const uint64_t least_ms = timeout_ms(s) / DISK_PART;

@@ -11,7 +11,7 @@
 
 /* Notes between owners. They touch neither the log nor libraft. */
 
-/* A new node knows its leader before it knows any member, and for as long as a snapshot transfer takes. */
+/* Is `id` a member, or this node's leader? A new node knows only its leader until a snapshot transfer has ended. */
 static bool is_known(const struct rlog_server *s, uint64_t id)
 {
 	return rlog_configuration_find(&s->raft.configuration, id) != NULL ||
@@ -41,7 +41,7 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 	return 0;
 }
 
-/* One has come. */
+/* Handles a note: those about the pace here, and the others, from known nodes, in the owner's callback. */
 static void take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
 {
 	if (!rlog_server_pace_told(s, from, note) && s->cb.told != NULL && is_known(s, from))
@@ -98,9 +98,9 @@ static void receive_part(struct rlog_server *s, struct raft_message message,
 		raft_free(token);
 }
 
-/* The part of an AppendEntries message that is behind the snapshot, when it begins in front of the log. Its
- * leader is in the term in which the snapshot was taken or a later one, so it has the snapshot's entries:
- * an empty message that says so stands for one that ends in front of it. */
+/* Cuts off the part of an AppendEntries message that the snapshot covers, if the message begins before the log. Its leader
+ * is in the snapshot's term or a later one, so it has the snapshot's entries. If nothing remains, the message becomes a
+ * heartbeat at the snapshot's index. */
 static void step_over(const struct rlog_server *s, struct rlog_message *m)
 {
 	const struct rlog_snapshot *snapshot = rlog_log_snapshot(s->log);
@@ -174,8 +174,7 @@ static void receive_append(struct rlog_server *s, uint64_t from_id, const char *
 	}
 }
 
-/* The leader is silent, or is the one that asks for the vote: a standby, which has no election timer
- * that would do this, forgets it. */
+/* Makes a standby forget a leader that is silent, or that is itself the `candidate`. A voter's election timer does that. */
 static void forget_silent_leader(struct rlog_server *s, uint64_t candidate)
 {
 	const uint64_t leader = s->raft.follower_state.current_leader.id;
@@ -201,7 +200,7 @@ static int step_vote(struct rlog_server *s, struct raft_event *event, uint64_t c
 	return rv;
 }
 
-/* Returns false for a message that libraft does not get as it is. */
+/* Converts a message for libraft. Returns false for a type that libraft does not get as it is. */
 static bool from_wire(const struct rlog_message *m, struct raft_message *message)
 {
 	switch (m->type) {
@@ -269,7 +268,7 @@ static bool is_ahead(const struct rlog_server *s, const struct rlog_message *m)
 	}
 }
 
-/* A message that libraft does not see. It changes no term. */
+/* Handles a message that libraft does not see. It changes no term. */
 static void receive_beside_raft(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_NOTE) {

@@ -57,7 +57,7 @@ bool rlog_server_term_can_be(const struct rlog_server *s, uint64_t term)
 	return term <= s->raft.current_term || term - s->refusals.first_term < missed;
 }
 
-/* A node without a log knows no term yet, and takes that of its cluster. */
+/* Is this node's log empty? It then knows no term yet, and takes `term` as the first of its cluster. */
 static bool is_first(struct rlog_server *s, uint64_t term)
 {
 	if (rlog_log_last(s->log) != 0 || term >= UINT64_MAX / 2)

@@ -96,7 +96,7 @@ static bool is_readable(const struct rlog_server *s, const struct rlog_request *
 	return rlog_server_format_allowed(s, rlog_format_or_first(req->format));
 }
 
-/* An entry that is larger than a segment gets one of its own, if it comes `alone`. */
+/* Does the log have room for `bytes`? An entry that is larger than a segment gets one of its own, if it comes `alone`. */
 static bool fits(const struct rlog_log_room *room, uint64_t bytes, bool alone)
 {
 	return bytes <= room->bytes || room->beyond == 0 || (alone && room->idle && room->spare);
@@ -131,7 +131,7 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 	return count;
 }
 
-/* Even a full log has room for a barrier (rlog_log_room()). */
+/* Appends a barrier. Even a full log has room for it (rlog_log_room()). */
 static void submit_barrier(struct rlog_server *s)
 {
 	struct rlog_buf *buf = rlog_buf_new(8);
@@ -227,7 +227,7 @@ static bool submit_some(struct rlog_server *s)
 	return true;
 }
 
-/* The barrier is the first entry of the new level, and carries it to every member. */
+/* Raises the log's format level, and appends a barrier as its first entry, which carries the level to every member. */
 static void raise_format(struct rlog_server *s)
 {
 	if (rlog_server_format_raise(s, rlog_server_format(s)))
@@ -264,7 +264,7 @@ void rlog_server_submit_waiting(struct rlog_server *s)
 	}
 }
 
-/* Deadlines never fall along either queue: all requests have the same timeout. */
+/* Ends the requests of `q` whose deadline has passed. They are at its front, because all requests have the same timeout. */
 static void expire(struct rlog_server *s, struct queue *q, enum rlog_outcome outcome)
 {
 	while (!TAILQ_EMPTY(q) && TAILQ_FIRST(q)->deadline_ms <= s->now)
@@ -330,7 +330,7 @@ void rlog_server_put_back(struct rlog_server *s, struct rlog_request *behind,
 		TAILQ_INSERT_AFTER(&s->requests.in_flight, behind, req, entry);
 }
 
-/* Its entry will never commit. */
+/* Handles a request whose entry will never commit: queues it again in its order if it may be forwarded, or else refuses it. */
 static void lose(struct rlog_server *s, struct rlog_request *req)
 {
 	struct rlog_request *later;

@@ -20,8 +20,8 @@
 
 /* ---- from libraft to the wire ---- */
 
-/* Returns false for an AppendEntries, which send_append() handles. Of a snapshot, the receiver learns only that it
- * needs one (snapshot.c). */
+/* Converts a message of libraft's for the network. Returns false for an AppendEntries, which send_append() handles. Of a
+ * snapshot, the receiver learns only that it needs one (snapshot.c). */
 static bool to_wire(const struct raft_message *message, struct rlog_message *m)
 {
 	switch (message->type) {
@@ -121,7 +121,8 @@ static bool is_small_tail(const struct rlog_server *s, const struct peer *p)
 	return bytes < BATCH_BYTES;
 }
 
-/* Below the level of delegations, leadership follows the writers, and any member may need the whole log at any moment. */
+/* May entries be held back from a member now? Not during a transfer or a membership change. Nor below the level of
+ * delegations, where leadership follows the writers, and any member may need the whole log at any moment. */
 static bool is_calm(const struct rlog_server *s)
 {
 	return rlog_server_ready(s) && !s->transfer.is_on && s->members.uncommitted == 0 &&

@@ -78,7 +78,7 @@ void rlog_server_fail(struct rlog_server *s, const char *fmt, ...)
 
 /* ---- events ------------------------------------------------------------------------------- */
 
-/* The time, from a clock that never goes back. */
+/* Sets the current time, from a clock that never goes back. */
 void rlog_server_now(struct rlog_server *s, uint64_t now_ms);
 /* When rlog_server_tick() wants to be called next; may be now. */
 uint64_t rlog_server_deadline(const struct rlog_server *s);
@@ -91,12 +91,11 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 /* Bytes of a message of node `from` have come, but not all: so it lives. Without this a large entry
  * on a slow network would cost its leader the leadership, on both sides. */
 void rlog_server_hears(struct rlog_server *s, uint64_t from, const char *address);
-/* The process of node `id` has ended: it will say nothing more, nor has it heard what it did not answer. Who is
- * told wrongly does no harm. */
+/* Reports that the process of node `id` has ended. If it led, a campaign begins at once. A wrong report does no harm. */
 void rlog_server_gone(struct rlog_server *s, uint64_t id);
 /* The write given to io.write has ended: its byte count or -errno. */
 void rlog_server_written(struct rlog_server *s, int64_t result);
-/* What io.probe wanted has been read, or could not be. */
+/* Reports that the read which io.probe began has ended, with or without success. */
 void rlog_server_probed(struct rlog_server *s);
 void rlog_server_extended(struct rlog_server *s);
 /* A greeting of node `id`, at `address`, said up to which level it reads. */
@@ -105,7 +104,7 @@ void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, 
 void rlog_server_limit_format(struct rlog_server *s, unsigned level);
 /* Member `id` says where it listens: the leader has the members' list follow. */
 void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address);
-/* Node `id` can be sent more, or can be sent to at all. */
+/* Reports that the connection to node `id` has opened or has room again, so that waiting entries are sent. */
 void rlog_server_room(struct rlog_server *s, uint64_t id);
 
 void rlog_server_submit(struct rlog_server *s, struct rlog_request *req);
@@ -113,7 +112,7 @@ void rlog_server_submit(struct rlog_server *s, struct rlog_request *req);
 void rlog_server_forward(struct rlog_server *s, bool on);
 /* As rlog_sync() says, but `done` is always called. */
 void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync);
-/* Until that time, or the next event, a sync has nothing to wait for. 0: it has. */
+/* Returns the time until which rlog_sync() has nothing to wait for, unless an event comes first; 0 if it must wait now. */
 uint64_t rlog_server_synced_until(const struct rlog_server *s);
 bool rlog_server_may_have_successor(
 	const struct rlog_server *s);				 /* see rlog_may_have_successor() */
@@ -132,7 +131,8 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
  * ends when the view says that another node leads, when the target falls silent, or after timeout_ms.
  * Submissions wait for it for an election timeout at a time, and at most half of the time. */
 int rlog_server_transfer(struct rlog_server *s, uint64_t id, unsigned timeout_ms);
-/* 0: it is under way, or this node leads no more; -EHOSTUNREACH, -ETIMEDOUT: what ended the last one. */
+/* Returns what has ended the last transfer of leadership: -EHOSTUNREACH or -ETIMEDOUT. 0 if it is under way, or has
+ * succeeded. */
 int rlog_server_transfer_result(const struct rlog_server *s);
 
 /* Make node `id` at `address` a standby (it is promoted by itself later), or change the address of
@@ -154,7 +154,8 @@ int rlog_server_want_voters(struct rlog_server *s, unsigned voters, uint64_t *in
  * to rlog_server_snapshot(). 0, -EINVAL (not delivered yet, or in front of the newest), -errno. */
 int rlog_server_image(struct rlog_server *s, uint64_t index, const struct rlog_buf *payload,
 		      struct rlog_buf **image);
-/* It has been stored, and no other since. 0 or -errno. */
+/* Makes `image` the log's snapshot, and compacts the log down to `keep_bytes`. The image must be the last that was stored.
+ * Returns 0 or -errno. */
 int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t keep_bytes);
 /* What rlog_install() says. Not while rlog_server_writing(), nor while a spare segment is being made.
  * Stores the snapshot itself. */
@@ -168,8 +169,8 @@ void rlog_server_deliver(struct rlog_server *s);
 
 bool rlog_server_has_deliveries(const struct rlog_server *s);
 bool rlog_server_writing(const struct rlog_server *s);
-/* Two numbers that change when what rlog_server_status() says has changed (but for who is connected, and how far
- * behind): one with the indexes, and one with all the rest. */
+/* Two hashes that change with rlog_server_status(): the first with its indexes, and the second with the rest. Neither covers
+ * which members are connected, or how far behind they are. */
 uint64_t rlog_server_advanced(const struct rlog_server *s);
 uint64_t rlog_server_moved(const struct rlog_server *s);
 void rlog_server_status(struct rlog_server *s, struct rlog_status *out);
@@ -182,7 +183,8 @@ int rlog_server_outcome_of(const struct rlog_server *s, uint64_t index, uint64_t
 uint64_t rlog_server_leader(const struct rlog_server *s, const char **address);
 /* The level that the log needs: whoever reads less must not become a member, nor be connected to. */
 unsigned rlog_server_needs(const struct rlog_server *s);
-/* rlog_format_level() and rlog_format_of(). */
+/* The first returns the format level that the cluster may write, as rlog_format_level() does. The second returns the level
+ * that node `id` reads, as rlog_format_of() does. */
 unsigned rlog_server_format(const struct rlog_server *s);
 unsigned rlog_server_format_of(const struct rlog_server *s, uint64_t id);
 

@@ -82,7 +82,7 @@ int rlog_server_image(struct rlog_server *s, uint64_t index, const struct rlog_b
 	return rv;
 }
 
-/* Tell libraft, which lets go of what it knows of the entries that the log has let go of. */
+/* Tells libraft of the log's snapshot, so that it forgets the entries that the log has dropped. */
 static void step_snapshot(struct rlog_server *s)
 {
 	const struct rlog_snapshot *snapshot = rlog_log_snapshot(s->log);
@@ -122,7 +122,7 @@ int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t
 
 /* ---- getting one -------------------------------------------------------------------------- */
 
-/* What this server knew from before does not hold any more. */
+/* Restarts libraft from the log, and ends all requests, after a snapshot has replaced the term or the entries. */
 static int start_again(struct rlog_server *s)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
@@ -191,8 +191,8 @@ static int holds(struct rlog_server *s, const struct rlog_snapshot *of)
 	return term == of->term && of->index <= rlog_log_durable(s->log);
 }
 
-/* The snapshot is stored: term and log come after it, as they would when the log is opened. What a full disk refuses,
- * write.c stores before the next entry. */
+/* Brings the term and the log in line with a stored snapshot, as opening the log would. What a full disk refuses, write.c
+ * stores before the next entry. */
 static int follow_snapshot(struct rlog_server *s, const struct rlog_snapshot *of, bool has_it)
 {
 	const bool later = of->taken_term > s->raft.current_term;

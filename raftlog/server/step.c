@@ -196,7 +196,8 @@ static bool follows_patiently(const struct rlog_server *s)
 	       s->raft.follower_state.current_leader.id != 0;
 }
 
-/* A tiebreaker does not know the servers' mode. It is ready to vote before a patient server asks. */
+/* Gives a patient follower its fixed election timer. A tiebreaker does not know the servers' mode, so its timer ends before
+ * a patient server asks for its vote. */
 static void set_follower_timer(struct rlog_server *s)
 {
 	struct raft *r = &s->raft;
@@ -315,7 +316,8 @@ static bool machine_answers(const struct rlog_server *s, uint64_t id)
 	       s->io.machine_answers(s->io.ctx, id, s->timing.election_timeout_ms / 2);
 }
 
-/* A former leader that asks for votes is not silent. */
+/* Is the leader silent although its kernel answers? It then gets RLOG_HELD_UP_MS more. A former leader that asks for votes
+ * is not silent. */
 static bool is_leader_held_up(const struct rlog_server *s)
 {
 	const struct peer *leader = rlog_server_followed(s);

@@ -29,7 +29,7 @@ bool rlog_server_may_have_successor(const struct rlog_server *s)
 	return s->raft.state == RAFT_LEADER && (s->transfer.fired || is_doubted(s, s->now));
 }
 
-/* Until when this node takes itself for the only leader; 0: it does not. */
+/* Returns the time until which this node is sure to be the only leader; 0 if it is not. */
 static uint64_t lease_ms(const struct rlog_server *s)
 {
 	uint64_t best;
