@@ -1,0 +1,59 @@
+/* See takeover.h. */
+#include "conditions/takeover.h"
+
+#include "conditions/inquiry.h"
+
+static const json_t *disability(const json_t *status, const json_t *member,
+				enum fsd_takeover purpose)
+{
+	FSD_EACH(entry, fsd_at(status, "conditions")) {
+		const struct fsd_condition *row = fsd_condition_row(entry);
+
+		if (purpose == FSD_TAKEOVER_RETRY && fsd_says_at(entry, "name", "standby-failed"))
+			continue;
+		if (row && row->effect == FSD_DISABLES_NODE && fsd_is_same_node(entry, member))
+			return entry;
+	}
+	return NULL;
+}
+
+/* A planned move asks more than a failover, in which any server with a `run` is better than none. */
+static const char *why_not_now(const json_t *member, const json_t *report)
+{
+	if (fsd_flag_at(member, "drained"))
+		return "is drained ('dqlitefs drain --undo' there ends that)";
+	if (fsd_says_at(report, "state", "failed"))
+		return "rests after the application has failed there (wait, or restart its 'dqlitefs run')";
+	if (report && !fsd_says_at(report, "state", "standby") &&
+	    !fsd_says_at(report, "state", "stopped"))
+		return "has an instance already (it is still ending, or its 'dqlitefs run' lacks --on-leader)";
+	return NULL;
+}
+
+struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *member,
+					  enum fsd_takeover purpose)
+{
+	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
+	const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
+	const bool is_planned = purpose != FSD_TAKEOVER_FAILOVER;
+	const bool lacks_run = !report || fsd_says_at(report, "state", "stopped");
+	struct fsd_obstacle o = {.may_end_soon = lacks_run && !fsd_flag_at(member, "tiebreaker")};
+
+	if (fsd_is_same_node(member, fsd_at(status, "leader")))
+		o.why = "is the leader already";
+	else if (!fsd_says_at(member, "role", "voter"))
+		o.why = "is not a voter";
+	else if (is_planned && unhealthy)
+		o.why = fsd_text_at(unhealthy, "why");
+	else if (fsd_flag_at(member, "tiebreaker"))
+		o.why = "is a tiebreaker";
+	else if (is_planned && why_not_now(member, report))
+		o.why = why_not_now(member, report);
+	else if (lacks_run)
+		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
+	else if (disability(status, member, purpose))
+		o = (struct fsd_obstacle){.why = "is not ready",
+					  .condition = disability(status, member, purpose),
+					  .may_end_soon = true};
+	return o;
+}
