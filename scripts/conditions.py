@@ -43,7 +43,7 @@ def section(row: dict[str, str], codes: dict[str, str]) -> str:
         facts.append(EFFECTS[row["effect"]])
     if "code" in row:
         facts.append(f"`{CHECKS.get(row.get('check', ''), '--check')}` exits with {codes[row['code']]}.")
-    remedy = sentence(row["remedy"].format(dir="/var/lib/app"))
+    remedy = sentence(row["remedy"].format(dir="/var/lib/app", instance="var-lib-app"))
     if "command" in row:
         remedy += f" Command: `{row['command'].format(dir='/var/lib/app', instance='var-lib-app', node='NODE')}`"
     return f"\n## {row['name']}\n\n{' '.join(facts)}\n\n{remedy}\n"

@@ -88,4 +88,8 @@ void fsd_find_unit_disabled(struct fsd_inquiry *q);
 /* state.c */
 void fsd_find_state_undecided(struct fsd_inquiry *q);
 
+/* tours.c */
+void fsd_find_tour_failed(struct fsd_inquiry *q);
+void fsd_find_tour_overdue(struct fsd_inquiry *q);
+
 #endif

@@ -419,6 +419,16 @@ const struct fsd_condition fsd_conditions[] = {
 	 .remedy =
 		 "if it was interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it",
 	 .command = "dqlitefs app start {dir} --force"},
+	/* An election may choose that machine, and it would not hand over if its application only cannot be reached. */
+	{.name = "tour-failed",
+	 .find = fsd_find_tour_failed,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_WARNING,
+	 .effect = FSD_BLOCKS_FAILOVER,
+	 .check = FSD_CHECK_APPLICATION,
+	 .summary = "a machine has failed its last visit of a tour, or the last tour has failed",
+	 .remedy = "repair the cause, and repeat the tour with 'dqlitefs drill {dir} --all'",
+	 .command = "dqlitefs drill {dir} --all"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
 	 .scope = FSD_OF_CLUSTER,
@@ -471,6 +481,14 @@ const struct fsd_condition fsd_conditions[] = {
 	 .remedy =
 		 "run setup on the machine with the current data, which asks whether to replicate or leave each; in a script, add --volume, --directory or --leave; if a wrong configuration has made a stray database, correct that, and move the file away",
 	 .command = "dqlitefs setup {dir}"},
+	{.name = "tour-overdue",
+	 .find = fsd_find_tour_overdue,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_WARNING,
+	 .summary = "the scheduled tour has not taken place",
+	 .remedy =
+		 "make one with 'dqlitefs drill {dir} --all'; on the leader, 'journalctl -u dqlitefs-drill@{instance}' shows why the timer has made none",
+	 .command = "dqlitefs drill {dir} --all"},
 	{.name = "unit-disabled",
 	 .find = fsd_find_unit_disabled,
 	 .scope = FSD_OF_CLUSTER,

@@ -26,6 +26,7 @@
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
 #include "daemon/shared_options.h"
+#include "daemon/tours.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -60,6 +61,7 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->facts = fsd_facts_json(&r->raft);
 	fsd_shared_options_add_current(fs, &r->raft, r->facts);
 	r->machines = fsd_machine_names_json(&r->raft, r->facts);
+	r->tour = fsd_tours_json(fs, &r->raft, r->facts);
 	r->locks = fsd_lock_mode_json(fs);
 }
 
@@ -112,8 +114,8 @@ struct fsd *fsd_new(void)
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
-	    fs->caught_up && fs->settling && d->host && d->wish && d->follow &&
-	    d->questions && d->events && fsd_monitor_init(&d->monitor))
+	    fs->caught_up && fs->settling && d->host && d->wish && d->follow && d->questions &&
+	    d->events && fsd_monitor_init(&d->monitor))
 		return fs;
 	return NULL; /* and with it the process ends */
 }

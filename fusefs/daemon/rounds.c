@@ -6,6 +6,7 @@
 #include "conditions/inquiry.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
+#include "daemon/run_history.h"
 #include "monitor/verdict.h"
 #include "node/task.h"
 
@@ -62,6 +63,8 @@ static int go_round(void *arg)
 
 	if (!fsd_at(status, "conditions"))
 		return ROUND_MS;
+	if (!fsd_flag_at(status, "partial"))
+		fsd_run_history_review(m->fs);
 	settling_looks = is_settling(status) ? settling_looks + 1 : 0;
 	if (settling_looks % (ROUND_MS / SETTLE_MS))
 		return SETTLE_MS;

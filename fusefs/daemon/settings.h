@@ -6,6 +6,8 @@
  *   start                  changes with each `app start`: daemon/maintenance.h
  *   outdated               the application's versions that must not start: daemon/outdated.h
  *   options                which options of setup are current: daemon/shared_options.h
+ *   ran                    when the application last ran on each server: daemon/run_history.h
+ *   tour                   the last tour, and the failed visits: daemon/tours.h
  *   archiver.0 ... .7      the directories of the expected archivers: daemon/archivers.h
  */
 #ifndef FUSEFS_DAEMON_SETTINGS_H

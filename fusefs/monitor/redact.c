@@ -74,6 +74,7 @@ static const char *const public_keys[] = {
 	"term",
 	"tiebreaker",
 	"tls",
+	"tour",
 	"unlisted",
 	"unmounted",
 	"voters_wanted",

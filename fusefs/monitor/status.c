@@ -437,6 +437,7 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	if (!r->lists_databases)
 		json_object_set_new(status, "unlisted", fsd_monitor_unlisted(m));
 	json_object_set_new(status, "facts", json_incref(r->facts));
+	json_object_set_new(status, "tour", json_incref(r->tour));
 	json_object_set_new(status, "archives", json_incref(r->archives));
 	if (r->lists_databases)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",

@@ -1,0 +1,25 @@
+/* The predicates about tours. They read the status' "tour": daemon/tours.h. */
+#include "conditions/predicates.h"
+
+void fsd_find_tour_failed(struct fsd_inquiry *q)
+{
+	const char *cause = fsd_text_at(q->status, "tour.last.cause");
+
+	FSD_EACH(machine, fsd_at(q->status, "tour.machines"))
+		if (json_is_object(fsd_at(machine, "failed_visit")))
+			fsd_found(q, machine, "the last tour has failed on %s (%s)",
+				  fsd_text_at(machine, "address"),
+				  fsd_text_at(machine, "failed_visit.cause"));
+	if (cause[0])
+		fsd_found(q, NULL, "the last tour has failed (%s)", cause);
+}
+
+/* A failed tour has the same remedy, and has been reported already. */
+void fsd_find_tour_overdue(struct fsd_inquiry *q)
+{
+	FSD_EACH(entry, q->found)
+		if (fsd_says_at(entry, "name", "tour-failed"))
+			return;
+	fsd_found_if(q, fsd_flag_at(q->status, "tour.overdue") &&
+				fsd_text_at(q->status, "application_state")[0]);
+}
