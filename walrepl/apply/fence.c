@@ -77,7 +77,7 @@ static int lock(int fd)
 	return fcntl(fd, F_OFD_SETLK, &lock) < 0 ? -errno : 0;
 }
 
-/* Hold RESERVED on it. 0; -errno: an application has it, for example. */
+/* Takes RESERVED on the local file, through the mount. 0, or -errno, for example if an application has it. */
 static int take(struct wrep_file *f)
 {
 	struct wrep_host *host = &f->w->config.host;
@@ -112,7 +112,7 @@ static void let_go(struct wrep_file *f)
 		close(fd);
 }
 
-/* 0, or as take(). */
+/* Takes or releases RESERVED on the local file, as the right to write requires. 0, or as take(). */
 static int settle_reserved(struct wrep_file *f)
 {
 	bool wants = !wrep_writers_may_begin(f->w) && wrep_local_wants_fence(f);
@@ -123,7 +123,7 @@ static int settle_reserved(struct wrep_file *f)
 	return wants && !has ? take(f) : 0;
 }
 
-/* Brings all locks to where they belong. True: one could not be taken yet. */
+/* Takes or releases RESERVED on all local files that an SQLite has open. True: one could not be taken yet. */
 static bool settle_all_reserved(struct wrep *w)
 {
 	struct wrep_file **all = wrep_locals_by_sqlite(w);
@@ -228,11 +228,11 @@ static bool end_journal(struct wrep_db *db) REQUIRES(db->lock)
 	return true;
 }
 
-/* With the writers' lock in hand, or while nobody has the database open, no application is in a
- * transaction: a journal that lies there, and the overlay beneath it, belong to one that died or
- * was refused. The committed state is the database file. A journal without an overlay must go, too:
- * its writer died before it wrote a page, and once what is applied now has changed the database, a
- * rollback of it would bring former pages back, as a transaction that all nodes take. */
+/* Discards the journal and the overlay that a dead or refused writer has left. While the daemon has
+ * the writers' lock, or nobody has the database open, no application is in a transaction, and the
+ * database file is the committed state. A journal without an overlay goes too: its writer died
+ * before it wrote a page. After the next applied change, its rollback would bring former pages
+ * back, as a transaction that all nodes take. */
 static void discard_overlay(struct wrep_db *db)
 {
 	char super[WREP_SUPER_PATH_MAX];
@@ -275,7 +275,7 @@ static bool has_overlay(struct wrep_db *db)
 	return has;
 }
 
-/* wrep_conn_fence_close(). Where writers pause, the one who has the lock is waited for. */
+/* As wrep_conn_fence_close(), but waits for the lock's holder until `fences_await_until_ns`, if that is set. */
 static int take_writers_lock(struct wrep_db *db, bool wal_mode)
 {
 	const uint64_t until = db->w->applier->fences_await_until_ns;
@@ -288,8 +288,8 @@ static int take_writers_lock(struct wrep_db *db, bool wal_mode)
 	return rc ? rc : wrep_conn_fence_close(db->conn, wal_mode);
 }
 
-/* A transaction without a journal may begin, and even be acknowledged, until the fence is closed. One that can still commit
- * must not be discarded. db->lock held. */
+/* Can the present transaction still commit, so that it must not be discarded? One without a journal
+ * may begin, and even be acknowledged, until the fence is closed. */
 static bool can_still_commit(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !wrep_db_lags(db) && wrep_db_may_go_on(db) && !wrep_db_may_begin(db);
@@ -356,8 +356,8 @@ static int close_fence(struct wrep_db *db)
 	return 0;
 }
 
-/* Nobody here has had the database open for a while: its connection goes. Opens of a database whose fence
- * is not closed come through this thread. */
+/* Closes the daemon's idle connection, unless the database is in use again. Opens of a database
+ * whose fence is not closed come through this thread. */
 static void drop_idle_conn(struct wrep_db *db)
 {
 	bool idle;
@@ -392,7 +392,7 @@ unsigned wrep_fences_trim(struct wrep *w, unsigned max)
 	return dropped;
 }
 
-/* The last application closed a database that has a fence: its connection may go. */
+/* A job that lists the connection of a fenced database as idle, after the last application has closed it. */
 struct idle_work {
 	struct wrep_work work;	     /* first */
 	struct wrep_idle_conn *idle; /* for the list */
@@ -411,7 +411,7 @@ static void run_idle(struct wrep *w, struct wrep_work *work)
 		wrep_fences_trim(w, IDLE_CONNS);
 }
 
-/* Descriptors may be what is waited for. */
+/* It overtakes other jobs, which may be waiting for its descriptors. */
 static bool idle_overtakes(const struct wrep_work *work)
 {
 	(void)work;
@@ -445,7 +445,7 @@ void wrep_fence_idle(struct wrep_db *db)
 	wrep_txn_push_later(db, &i->work);
 }
 
-/* close_fence(), and where descriptors are short, again without the connections that nobody needs. */
+/* As close_fence(). If descriptors are short, closes the idle connections and tries again. */
 static int close_with_descriptors(struct wrep_db *db)
 {
 	int rc = close_fence(db);
@@ -465,8 +465,8 @@ int wrep_fence_close(struct wrep_db *db)
 	return is_needless ? 0 : close_with_descriptors(db);
 }
 
-/* Does somebody write there who may go on, although this node does not lead just now? Then the fence is not to be
- * closed: the writer waits for Raft, and keeps its locks. */
+/* Must the fence stay open for a writer that may go on, although no new one may begin? That writer
+ * waits for Raft, and keeps its locks. */
 static bool fence_waits(struct wrep_db *db)
 {
 	bool writes;
@@ -514,7 +514,7 @@ static void run_prepare(struct wrep *w, struct wrep_work *work)
 	end_prepare(w, work);
 }
 
-/* It is in no lane: a transaction that it stood behind might wait for the lock of the SQLite that asks. */
+/* The job is in no lane: a transaction ahead of it might wait for the lock of the SQLite that asks. */
 int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op)
 {
 	static const struct wrep_work_ops ops = {.name = "fence",
@@ -541,7 +541,7 @@ int wrep_fence_wal_goes(struct wrep_db *db)
 	return 0;
 }
 
-/* Frames of the -wal that have to stay, 0 if all have been copied to the database file; -1: not known. db->lock held. */
+/* Frames of the -wal that have to stay, 0 if all have been copied to the database file; -1: not known. */
 static int64_t frames_in_use(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_file *shm = db->capture ? wrep_db_file(db, WREP_SHM) : NULL;
@@ -574,7 +574,6 @@ uint32_t wrep_fence_wal_frames(struct wrep_db *db)
 	return frames > 0 ? (uint32_t)frames : 0;
 }
 
-/* db->lock held. */
 static bool has_content(const struct wrep_file *wal) REQUIRES(wal->db->lock)
 {
 	int dir_fd = wrep_dir_fd(wal->db->w, WREP_WAL), rc;
@@ -617,7 +616,7 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 	return 0;
 }
 
-/* Writers pause, and one commits in WAL mode: its lock is free as soon as it has its answer, which needs no applier. */
+/* Is a WAL commit worth waiting for while writers pause? Its lock is free once it has its answer, which needs no applier. */
 static bool is_awaited(struct wrep_db *db)
 {
 	bool commits;
@@ -628,7 +627,7 @@ static bool is_awaited(struct wrep_db *db)
 	return commits && db->w->applier->fences_await_until_ns;
 }
 
-/* Where writers pause: the writer's next commit is the time to try again. */
+/* While writers pause, notes whether this one outlasts the pause. Its next commit is then the time to try again. */
 static void note_outlasting(struct wrep_db *db, bool is)
 {
 	if (!db->w->applier->fences_await_until_ns)
@@ -638,7 +637,7 @@ static void note_outlasting(struct wrep_db *db, bool is)
 	pthread_mutex_unlock(&db->lock);
 }
 
-/* A recall does not wait for ever for a journal whose writer may be dead. Closing the fence fails while it holds its lock. */
+/* May the journal's writer be dead? A recall then stops waiting for it. Closing the fence fails while it holds its lock. */
 static bool may_be_abandoned(struct wrep_db *db)
 {
 	bool may;
@@ -650,7 +649,7 @@ static bool may_be_abandoned(struct wrep_db *db)
 	return may && wrep_delegating(db->w);
 }
 
-/* True: it is still open. */
+/* Closes the fence unless a writer may go on. True: it is still open, so try again later. */
 static bool try_to_close(struct wrep_db *db)
 {
 	struct wrep *w = db->w;

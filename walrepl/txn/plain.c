@@ -88,7 +88,8 @@ struct attr_op {
 	struct wrep_db *db; /* a reference */
 };
 
-/* If it was refused, so is the content, unless this node has come to lead again in between. */
+/* Ends the entry of the deferred attributes. A failure counts as lost writes. The content is then
+ * refused too, unless this node has come to lead again in between. */
 static void attr_done(struct wrep_op *op, int result)
 {
 	struct wrep_db *db = ((struct attr_op *)op)->db;
@@ -140,14 +141,14 @@ bool wrep_plain_begins_side_file(struct wrep *w, const struct wrep_write *change
 	       wrep_first_bytes(change->bytes, change->len, change->off) == WREP_CONTENT_SIDE_FILE;
 }
 
-/* It has no content, and no SQLite is about to give it some. `w` may be NULL. */
+/* Is the file empty and without a transaction, so that it may become a regular file? `w` may be NULL. */
 static bool is_open_to_all(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	return !db->state.sum.page_count && !db->txn.kind && !db->pending &&
 	       (wrep_db_replicates_bytes(db) || (w && wrep_plain_begins_side_file(db->w, w)));
 }
 
-/* It was removed, and is its holders' alone. db->lock held. */
+/* Was the file removed, so that only its open handles reach it? */
 static bool is_removed(const struct wrep_file *f) REQUIRES(f->db->lock)
 {
 	return f->db->files[WREP_DB] != f && f->db->life == WREP_REMOVED;
@@ -160,7 +161,7 @@ static bool may_hide_commit(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->sender.may_return || (db->w->config.eventual_reads && wrep_delegating(db->w));
 }
 
-/* A lock of the whole file covers SQLite's bytes too, but does not count. */
+/* Does the writer hold SQLite's exclusive lock? A lock of the whole file does not count. */
 static bool holds_sqlites_lock(struct wrep *w, const struct wrep_write *change)
 {
 	const struct wrep_op *op = change->op;
@@ -232,9 +233,9 @@ static bool awaits_piece(struct wrep_db *db) REQUIRES(db->lock)
 	return now < t->delayed_ms + PIECES_MS;
 }
 
-/* The kernel appends at the size that it learned last. That may be wrong after a commit of another node, a transfer, or a loss
- * of writes. None of these happens during a transaction, so no such offset lies before the end of one of its writes.
- * Returns as `op->check_append`. */
+/* Is the write an append whose offset must be chosen here? Returns as `op->check_append`. The kernel appends at the
+ * size that it learned last, which may be wrong after another node's commit, a transfer, or a loss of writes. None of
+ * these happens during a transaction, so no such offset lies before the end of one of its writes. */
 static int check_append(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool may_be_outdated =
@@ -255,7 +256,8 @@ static bool is_at_end(const struct wrep_db *db, const struct wrep_write *w) REQU
 	return !fstat(w->file->fd, &st) && w->off == (uint64_t)st.st_size;
 }
 
-/* An offset that cannot be outdated stands even with O_APPEND: it may be that of a write with RWF_NOAPPEND. */
+/* The offset at which `w` writes: `size` for an append. An offset that cannot be outdated stands
+ * even with O_APPEND, because it may be that of a write with RWF_NOAPPEND. */
 static uint64_t offset_of(const struct wrep_db *db, const struct wrep_write *w, uint64_t size)
 	REQUIRES(db->lock)
 {
@@ -319,8 +321,8 @@ static int admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lo
 		return db->pending ? wrep_wait_decided(w->op, db) : -EIO;
 	if (!(goes_on ? wrep_db_may_go_on(db) : wrep_db_may_begin(db)) || wrep_db_lags(db))
 		return wrep_delegation_ask(db);
-	/* An SQLite takes the file for its database, which its header does not say: it is encrypted. Of its transactions nothing
-	 * would be known, so half of one could be committed. */
+	/* SQLite's lock on a file without a database header means an encrypted database. Its
+	 * transactions cannot be seen, so half of one could be committed. */
 	if ((!begun || db->txn.tid != w->op->tid) &&
 	    (db->state.sum.page_count || db->txn.has_header) && holds_sqlites_lock(db->w, w))
 		return wrep_encrypted_refuse(db, WREP_CIPHER_HIDES_HEADER);
@@ -372,7 +374,7 @@ static int admit_size(struct wrep_db *db, const struct wrep_write *w, uint64_t e
 	return end > config->max_file_bytes ? wrep_room_refuse_size(db->w, db->name) : 0;
 }
 
-/* A database is sent while it is copied. As long as that goes on, no commit is late. */
+/* Streams a database's pages while it is copied. Each new page restarts the commit interval. */
 static void stream(struct wrep_db *db, const struct wrep_write *w, uint64_t off, bool is_again)
 	REQUIRES(db->lock)
 {
@@ -464,7 +466,8 @@ static bool keeps_size(const struct wrep_db *db, const struct wrep_write *w) REQ
 	       size_after(w, (uint64_t)st.st_size) == (uint64_t)st.st_size;
 }
 
-/* Without its note, no rename would learn that a truncation was lost. So the call waits for the commit. */
+/* Truncates the file. Without a note (unsynced.h), no rename would learn that the truncation was
+ * lost, so the call then waits for the commit. */
 static int cut(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const int rc = wrep_plain_write(db, w);
@@ -540,7 +543,7 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 	}
 }
 
-/* What nobody waits for. */
+/* Commits the file's writes and deferred attributes, with no request waiting. No lock held. */
 static void commit(struct wrep_db *db)
 {
 	wrep_kept_attr_submit(db);

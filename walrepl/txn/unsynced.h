@@ -14,9 +14,9 @@
 int wrep_unsynced_new(struct wrep *w);
 void wrep_unsynced_free(struct wrep *w); /* no other thread is left */
 
-/* The open file is about to get uncommitted writes. 0 or -errno. */
+/* Notes that the open file is about to get uncommitted writes. 0 or -errno. */
 int wrep_unsynced_add(struct wrep_db *db) REQUIRES(db->lock);
-/* They are committed. */
+/* Erases the file's note, when its writes are committed. */
 void wrep_unsynced_remove(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Did an earlier daemon lose the last writes to `db`, or, if that is NULL, to a file below the directory `path`, and may the
