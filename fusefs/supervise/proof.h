@@ -13,6 +13,7 @@
 /* Begins as all zeros. Several workloads can add to one. */
 struct fsd_fingerprint {
 	char version[512]; /* "vnstat 2.10-2", "image 0123456789ab"; may be empty */
+	char release[512]; /* as `version`, but with images by their content, and with the directory's package */
 	char id_map[32];   /* "UID.GID" of Docker's userns-remap, "none", or "" if not known */
 	uint16_t checksum; /* of the settings, in any order */
 	uint16_t nameless_checksum; /* the same without this machine's host name */
