@@ -81,7 +81,7 @@ int fsd_access_check(const struct fsd_mountinfo *mount, const char *what)
 
 /* ---- leadership ---------------------------------------------------------------------------------- */
 
-/* A longer pin, which an operator has set, stays. */
+/* For how long to pin leadership: 0 if an operator has set a longer pin, which must stay. */
 static int pin_ms_for(const json_t *status)
 {
 	const json_t *follow = json_object_get(status, "follow_writer");
@@ -89,7 +89,8 @@ static int pin_ms_for(const json_t *status)
 	return fsd_client_number(follow, "pinned_ms") > PIN_MS ? 0 : PIN_MS;
 }
 
-/* Leadership that an election or an operator has moved is not fetched again. */
+/* The thread that renews the pin while this node leads. It does not fetch back leadership that an election or an operator
+ * has moved. */
 static void *keep_leadership(void *access)
 {
 	struct fsd_access *a = access;
@@ -122,7 +123,7 @@ static int wait_until_leading(const struct fsd_access *a)
 	return -ETIMEDOUT;
 }
 
-/* 0, or -errno after a line. return_leadership() follows in any case. */
+/* Makes this node the leader, if only the leader may write. 0, or -errno after a line. Call return_leadership() in any case. */
 static int take_leadership(struct fsd_access *a)
 {
 	json_auto_t *status = fsd_client_call(a->mount->source, fsd_client_brief_status());
@@ -148,7 +149,7 @@ static int take_leadership(struct fsd_access *a)
 	return rv ? rv : wait_until_leading(a);
 }
 
-/* The application may be able to run only where it ran before. */
+/* Gives leadership back to the previous leader, because the application may be able to run only there. */
 static void return_leadership(struct fsd_access *a)
 {
 	json_auto_t *answer = NULL;
@@ -184,7 +185,7 @@ static void end_by_signal(int number)
 	raise(number);
 }
 
-/* A signal that the caller ignores, as under nohup, stays ignored. */
+/* Sets the handler of SIGINT, SIGTERM and SIGHUP. A signal that the caller ignores, as under nohup, stays ignored. */
 static void handle_signals(sighandler_t handler)
 {
 	static const int numbers[] = {SIGINT, SIGTERM, SIGHUP};
@@ -209,7 +210,8 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 fsd_shown(FSD_SHELL_WORD(a->mount->mountpoint), shown));
 }
 
-/* 0, also if the cluster has no maintenance; or -errno after a line. resume_application() follows in any case. */
+/* Stops the application by turning maintenance on. 0, also if the cluster has no maintenance; or -errno after a line. Call
+ * resume_application() in any case. */
 static int stop_application(struct fsd_access *a)
 {
 	unsigned previous = 0;
@@ -254,7 +256,7 @@ static int resume_application(const struct fsd_access *a, enum fsd_access_outcom
 	return rv;
 }
 
-/* For a command that has needed no maintenance. */
+/* Prints a line if an earlier, unfinished restore keeps the application stopped. */
 static void tell_if_unfinished(const struct fsd_access *a)
 {
 	unsigned reasons = 0;

@@ -36,7 +36,8 @@ enum fsd_access_outcome {
 /* Does this node know of a leader? `what` is the command's name. 0, or -errno after a line. */
 int fsd_access_check_leader(const struct fsd_mountinfo *mount, const char *what);
 
-/* Could this node write, if necessary as the leader? Changes nothing. Arguments and results as above. */
+/* Could this node write, if necessary as the leader? Changes nothing. `what` is the command's name. 0, or -errno after a
+ * line. */
 int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
 
 /* Waits while a restore or an import has the application stopped, also one that was killed. 0, or -errno after a line. */
@@ -48,8 +49,8 @@ bool fsd_mount_is_dead(const struct fsd_mountinfo *mount);
 /* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
 int fsd_access_begin(struct fsd_access *a);
 
-/* May also be called alone, by a command that has nothing to write. Prints a line if the application stays stopped.
- * 0, or -errno after a line. */
+/* Undoes the steps of fsd_access_begin(). A command that has nothing to write may also call it alone. Prints a line if the
+ * application stays stopped. 0, or -errno after a line. */
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome);
 
 #endif

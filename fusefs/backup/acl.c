@@ -17,7 +17,7 @@ struct list {
 	size_t count;
 };
 
-/* 0, also without a list; or -errno. */
+/* Reads the entry's access control list. 0, also without a list; or -errno. */
 static int read_list(const struct fsd_entry *e, struct list *out)
 {
 	static struct {
@@ -57,7 +57,8 @@ static unsigned allowed_at(const struct list *l, size_t i, const struct stat *st
 	return le16toh(l->entries[i].e_perm) & (st->st_mode >> 3) & ALL;
 }
 
-/* Without the list, a named user counts as the group or as the others, and a member of a named group as the others. */
+/* The mode that gives nobody more access than the list does. Without the list, a named user counts as the group or as the
+ * others, and a member of a named group as the others. */
 static mode_t narrowed(const struct list *l, const struct stat *st)
 {
 	unsigned group = (st->st_mode >> 3) & ALL, others = st->st_mode & ALL;
@@ -98,7 +99,7 @@ static bool is_member(const struct fsd_acl_user *user, gid_t group)
 	return false;
 }
 
-/* For a user who is not the owner. */
+/* The permission bits that the list gives to a user who is not the owner. */
 static unsigned allowed_by_list(const struct list *l, const struct stat *st,
 				const struct fsd_acl_user *user)
 {

@@ -9,8 +9,8 @@
 
 #include "backup/walk.h"
 
-/* Narrows the mode in `st`, which describes the entry, for such a copy. Returns 1 if the entry has a list, 0 if it has none, or
- * -errno if the list cannot be read. */
+/* Narrows the mode in `st`, which describes the entry, so that a copy without its access control list allows nobody more.
+ * Returns 1 if the entry has a list, 0 if it has none, or -errno if the list cannot be read. */
 int fsd_acl_narrow(const struct fsd_entry *e, struct stat *st);
 
 /* Does the directory pass a list on to its new files? */

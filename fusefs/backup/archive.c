@@ -19,7 +19,7 @@
 
 /* ---- times --------------------------------------------------------------------------------------- */
 
-/* `dense`: for names of files. */
+/* Formats a time of day; with `dense`, as the names of files have it. */
 static void print_time(int64_t ms, bool dense, char out[FSD_TIME_SIZE])
 {
 	const time_t seconds = (time_t)(ms / 1000);
@@ -168,7 +168,7 @@ int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count)
 
 /* ---- files --------------------------------------------------------------------------------------- */
 
-/* There is one writer (archiver.c), so it overwrites what an earlier one left. */
+/* The name of a file while it is written. There is one writer (archiver.c), so it overwrites what an earlier one left. */
 static const char *part_name(const struct fsd_archived *a)
 {
 	return a->is_base ? "base.tar.zst" FSD_ARCHIVE_PART : "log.tar.zst" FSD_ARCHIVE_PART;

@@ -34,24 +34,25 @@ struct fsd_archived {
 	int64_t at_ms;	      /* since 1970 */
 };
 
-/* CLUSTER and HASH of the names. */
+/* The first returns the field CLUSTER of the archive's file names, and the second their field HASH. */
 uint32_t fsd_archive_cluster(uint64_t cluster_id);
 uint32_t fsd_archive_hash(const struct rlog_kept *entry);
-/* Without .sent. Returns `name`. */
+/* Writes the name of an archived file, without .sent. Returns `name`. */
 const char *fsd_archived_name(const struct fsd_archived *a, char name[FSD_ARCHIVED_NAME_SIZE]);
-/* The reverse, also with .sent. False if `text` is no such name. */
+/* Parses the name of an archived file, with or without .sent. False if `text` is no such name. */
 bool fsd_archived_parse(const char *text, struct fsd_archived *out);
 
 /* The files of a directory, in the order of their last entries; malloc'd. 0 or -errno. */
 int fsd_archive_list(int dir_fd, struct fsd_archived **out, size_t *count);
 /* Adds a file to an array that is empty, or that only these two functions have filled. 0 or -ENOMEM. */
 int fsd_archive_append(struct fsd_archived **all, size_t *count, const struct fsd_archived *file);
-/* That order, for qsort(). Only files with the same name are equal. */
+/* Orders archived files by their last entries, for qsort(). Only files with the same name are equal. */
 int fsd_archived_compare(const void *left, const void *right);
 
 /* Begins a file; only a->is_base matters yet. Returns a descriptor, or -errno. */
 int fsd_archive_begin(int dir_fd, const struct fsd_archived *a);
-/* Closes it, and gives it its name. If `result` is an error, it removes the file instead. 0 or -errno. */
+/* Closes the file of fsd_archive_begin(), and gives it its name. If `result` is an error, it removes the file instead. 0 or
+ * -errno. */
 int fsd_archive_end(int dir_fd, const struct fsd_archived *a, int fd, int result);
 
 /* ---- a part of the log --------------------------------------------------------------------------- */
@@ -64,7 +65,7 @@ struct fsd_log_part {
 };
 
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
-/* Checks all of it. 0 or -errno, after a line. `part` is empty, or that of another call. */
+/* Reads a part of the log, and checks all of it. `part` is empty, or that of another call. 0, or -errno after a line. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
 /* Both append a copy, and return 0 or -ENOMEM. A mark of the same run as the last one, and no later index, only extends that. */
 int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
@@ -83,7 +84,7 @@ int fsd_archive_write_json(int dir_fd, const char *name, const json_t *json, boo
 /* Returns a new value, or NULL if the file cannot be read. */
 json_t *fsd_archive_read_json(int dir_fd, const char *name);
 
-/* An idle mark is not synced, because an older one is true as well. 0 or -errno. */
+/* Writes a stamp into the archive. An idle mark is not synced, because an older one is true as well. 0 or -errno. */
 int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp);
 /* Completes a stamp whose values are inside its file. False if that cannot be read. */
 bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
@@ -91,14 +92,14 @@ bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
 uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp);
 /* The index in the gap stamp of that cluster; 0 if there is no such stamp, or it has none. */
 uint64_t fsd_stamp_gap_index(int dir_fd, uint32_t cluster);
-/* Errors are ignored. */
+/* Removes a stamp from the archive, and ignores errors. */
 void fsd_stamp_remove(int dir_fd, const struct fsd_stamp *stamp);
 
 /* ---- times --------------------------------------------------------------------------------------- */
 
 #define FSD_TIME_SIZE 40
 int64_t fsd_time_now_ms(void); /* since 1970 */
-/* 2026-12-23T21:04:05.678Z. Returns `out`. */
+/* Formats milliseconds since 1970 as 2026-12-23T21:04:05.678Z. Returns `out`. */
 const char *fsd_time_text(int64_t ms, char out[FSD_TIME_SIZE]);
 
 #endif

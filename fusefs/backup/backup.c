@@ -159,7 +159,8 @@ static __attribute__((format(printf, 2, 3))) int disturbed(struct backup *b, con
 	return DISTURBED;
 }
 
-/* The second way reads every database that is not damaged. Returns DISTURBED, or -EBADMSG after a line. */
+/* Handles a database that SQLite could not read. Returns DISTURBED, because a backup from a temporary copy can read it; or
+ * -EBADMSG after a line if it is damaged. */
 static int cannot_read(struct backup *b, const char *name, const char *problem)
 {
 	struct stat st;
@@ -173,8 +174,8 @@ static int cannot_read(struct backup *b, const char *name, const char *problem)
 	return fd;
 }
 
-/* SQLite reaches the database through the descriptor of its directory, whose owner could replace that with a link.
- * 1: it is open; 0: not now; DISTURBED; -EBADMSG after a line. */
+/* Opens a database through the descriptor of its directory, whose owner could replace that with a link. Returns 1 if it is
+ * open; 0: not now; DISTURBED; or -EBADMSG after a line. */
 static int open_database(struct backup *b, const char *name, struct backup_database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
@@ -215,7 +216,6 @@ static bool is_database_item(const struct backup *b, const json_t *item)
 	       (!name || is_wanted(b, name)); /* without memory it fails later */
 }
 
-/* Returns -ENOENT after a line. */
 static int no_such_database(const struct backup *b, const char *name)
 {
 	fsd_complain("there is no database %s: 'dqlitefs status %s' lists the databases", name,
@@ -223,7 +223,7 @@ static int no_such_database(const struct backup *b, const char *name)
 	return -ENOENT;
 }
 
-/* Are those there that were asked for? 0; -ENOENT after a line. */
+/* Checks that each database that the user has named is open. 0, or -ENOENT after a line. */
 static int find_wanted(const struct backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++)
@@ -270,7 +270,7 @@ static int take_list(struct backup *b, const json_t *listed)
 	return rv < 0 ? rv : 0;
 }
 
-/* Are all of those open? */
+/* Is every wanted database of the daemon's list open? Also marks which of the open ones are listed. */
 static bool is_all_open(struct backup *b, const json_t *listed)
 {
 	json_t *item;
@@ -307,8 +307,8 @@ static int each_listed(struct backup *b, step_fn *step)
 	return rv;
 }
 
-/* A name that leads to the same inode before the open and after the moment has led to it at the moment: a database gets a new
- * inode number with each name. */
+/* Checks that each database still has its name. 0 or DISTURBED. A name with the same inode before the open and after the
+ * moment had it at the moment too, because a database gets a new inode number with each name. */
 static int check_names(struct backup *b)
 {
 	for (const struct backup_database *d = b->databases; d < b->databases + b->count; d++)
@@ -317,7 +317,8 @@ static int check_names(struct backup *b)
 	return 0;
 }
 
-/* Consumes the request. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE after a line, if it was 0. */
+/* Sends `request` to the daemon, and consumes it. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE
+ * after a line, if it was 0. */
 static json_t *call(struct backup *b, json_t *request, const char *refusal, int *rv)
 {
 	json_t *answer = fsd_client_ask(b->data, request);
@@ -335,8 +336,9 @@ static json_t *call(struct backup *b, json_t *request, const char *refusal, int 
 	return NULL;
 }
 
-/* 1: all are in their transactions, as of b->index; 0: others are there now, and open; DISTURBED; -errno after a line. While
- * the databases stand still none can be opened, nor closed. */
+/* Pauses the node's writers, and begins a read transaction in each database. Returns 1 if all have begun, as of b->index; 0
+ * if new databases have appeared, which are open now; DISTURBED; or -errno after a line. No database can be opened or closed
+ * during the pause. */
 static int try_to_begin(struct backup *b)
 {
 	int rv = 0;
@@ -380,7 +382,8 @@ static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
 	return needed <= limit;
 }
 
-/* Refuses before the daemon runs out of them, which would fail its applications too. 0; -EMFILE after a line. */
+/* Refuses a backup for which the daemon has too few descriptors, because its applications would fail too. 0, or -EMFILE
+ * after a line. */
 static int check_descriptors(const struct backup *b, const json_t *listed)
 {
 	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
@@ -423,7 +426,7 @@ static int begin_reading(struct backup *b, const json_t *listed)
 
 /* ---- files that change --------------------------------------------------------------------------- */
 
-/* The base, and the files that are made of it. */
+/* The free bytes that a temporary copy needs: for the base, and for the files that are made of it. */
 static uint64_t room_for_copy(const struct backup *b)
 {
 	return 2 * (b->file_bytes - MIN(b->hole_bytes, b->file_bytes) + b->database_bytes) +
@@ -475,7 +478,7 @@ static int lose_file(struct backup *b, const char *path, const char *how)
 	return 0;
 }
 
-/* After a file or a link is written. 0 or DISTURBED. */
+/* Checks that a file or a link, which has just been written, is still as it was at the backup's moment. 0 or DISTURBED. */
 static int check_unchanged(struct backup *b, const struct fsd_entry *e)
 {
 	struct stat now = e->st;
@@ -541,15 +544,15 @@ static int put(struct backup *b, const void *bytes, size_t len)
 	return rv ? rv : fsd_output_flow(&b->output);
 }
 
-/* No path begins with a slash. A regular file and a directory keep their inode number through a rename. */
+/* Makes a key of an inode number, which a rename does not change. It begins with a slash, and so equals no path. */
 static const char *inode_key(const struct stat *st, char key[KEY_SIZE])
 {
 	snprintf(key, KEY_SIZE, "/%jx", (uintmax_t)st->st_ino);
 	return key;
 }
 
-/* The Raft log has no times for directories and databases, so the copy has lost some. The data directory has them, and a look
- * there waits for nothing. */
+/* Gives a directory or a database of the temporary copy its time from the data directory, because the Raft log has none for
+ * them. */
 static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
 {
 	AUTO_CLOSE int data_fd = -1;
@@ -562,7 +565,7 @@ static void take_time_from_node(const struct backup *b, struct fsd_entry *e)
 		e->st.st_mtim = st.st_mtim;
 }
 
-/* This command changes the time of a directory itself, when it opens a database in WAL mode. */
+/* Gives a directory the time that it had when the backup began. This command changes it, by opening a database in WAL mode. */
 static void take_time_from_start(const struct backup *b, struct fsd_entry *e)
 {
 	char key[KEY_SIZE];
@@ -622,7 +625,7 @@ static int put_database(struct backup *b, struct backup_database *d)
 	return rv;
 }
 
-/* Begins with the databases whose writers wait while they are read. */
+/* Writes all databases; first those whose writers wait while they are read. */
 static int put_databases(struct backup *b)
 {
 	int rv = 0;
@@ -635,7 +638,7 @@ static int put_databases(struct backup *b)
 	return rv;
 }
 
-/* `error` is the -errno of a read. Returns DISTURBED, or -EIO after a line. */
+/* Handles the -errno `error` of a file's read. Returns DISTURBED, or -EIO after a line. */
 static int cannot_read_file(struct backup *b, const char *path, int error)
 {
 	if (error == -ESTALE)
@@ -684,8 +687,8 @@ static int put_regular(struct backup *b, const struct fsd_entry *e)
 	return rv ? rv : put_range(b, e, at, (uint64_t)e->st.st_size, false);
 }
 
-/* Also waits for a database that is being created. SQLite makes the -journal before it writes the first page, which others may
- * not see before the commit. So a file without a -journal has its header by now, or is no database. */
+/* Is the open file a database? Waits for one that is being created. SQLite makes the -journal before it writes the first
+ * page, which others may not see before the commit. So a file without a -journal has its header by now, or is no database. */
 static bool is_database(const struct fsd_entry *e)
 {
 	const uint64_t until_ms = rlog_clock_ms() + BEGINS_MS;
@@ -703,7 +706,7 @@ static bool is_database(const struct fsd_entry *e)
 	}
 }
 
-/* Makes the result of a function that has printed its line that of a visit (walk.h). */
+/* Stores `rv` as the backup's result, and returns FSD_WALK_STOP unless it is 0. */
 static int stop_unless_ok(struct backup *b, int rv)
 {
 	b->result = rv;
@@ -733,7 +736,7 @@ static int note_if_regular(struct backup *b, const struct fsd_entry *e)
 	return -ENOMEM;
 }
 
-/* A regular file or a link. */
+/* Writes the member of a regular file or a link. */
 static int put_file(struct backup *b, struct fsd_entry *e)
 {
 	size_t *count = &b->files;
@@ -756,7 +759,7 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	return stop_unless_ok(b, rv ? rv : check_unchanged(b, e));
 }
 
-/* A replicated file can have the suffix of a side file, but not beside a database. */
+/* Is `path` a side file of a database? A replicated file can have the suffix of one, but not beside a database. */
 static bool is_side_file(const struct backup *b, const char *path)
 {
 	char database[PATH_MAX];
@@ -771,7 +774,8 @@ static bool is_side_file(const struct backup *b, const char *path)
 	       fsd_client_is_unreplicated(b->data, b->node, path);
 }
 
-/* Databases, side files and local files are not among the other files. A replicated file can have the name of a local one. */
+/* Does the walk skip this file? It skips databases, side files and local files. A replicated file can have the name of a
+ * local one. */
 static bool is_left_out(const struct backup *b, const char *path, const char *name)
 {
 	size_t i;
@@ -790,8 +794,8 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 	return false;
 }
 
-/* Each directory is written once, by the first walk that meets it. A name is of one kind in the backup, whatever it has
- * become meanwhile. */
+/* Writes a directory's member, unless an earlier walk has. A name is of one kind in the backup, whatever it has become
+ * meanwhile. */
 static int put_directory(void *backup, struct fsd_entry *e)
 {
 	struct backup *b = backup;
@@ -806,7 +810,7 @@ static int put_directory(void *backup, struct fsd_entry *e)
 	return stop_unless_ok(b, add(b, e, NULL));
 }
 
-/* All that is not written yet. */
+/* The visit that writes each directory, regular file and link that is not written yet. */
 static int put_rest(void *backup, struct fsd_entry *e)
 {
 	struct backup *b = backup;
@@ -818,7 +822,7 @@ static int put_rest(void *backup, struct fsd_entry *e)
 	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
-/* `is_brief` as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
+/* Walks the mount with `visit`; `is_brief` is as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
 static int walk(struct backup *b, fsd_visit_fn *visit, bool is_brief)
 {
 	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
@@ -880,7 +884,7 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	return 0;
 }
 
-/* Before the moment. Returns as walk(). */
+/* Lists the files that the backup owes, before its moment. Returns as walk(). */
 static int list_files(struct backup *b)
 {
 	int rv;
@@ -894,7 +898,8 @@ static int list_files(struct backup *b)
 	return rv;
 }
 
-/* Right after the moment. `walked`: the Raft log index before note_owed(). 0 or DISTURBED. */
+/* Adds the files that were created during list_files() to the inventory, right after the moment. `walked` is the Raft log
+ * index from before that list. 0 or DISTURBED. */
 static int complete_inventory(struct backup *b, uint64_t walked)
 {
 	const int rv = fsd_inventory_complete(b->inventory, b->data, b->root_fd, walked, b->index);
@@ -921,7 +926,7 @@ static int complete_inventory(struct backup *b, uint64_t walked)
 	return 0;
 }
 
-/* When all is written. 0 or DISTURBED. */
+/* When all is written, reports the files of the inventory that no walk has met. 0 or DISTURBED. */
 static int find_removed(struct backup *b)
 {
 	const char *path;
@@ -935,8 +940,8 @@ static int find_removed(struct backup *b)
 	return 0;
 }
 
-/* A name or a file that is there before and after the backup has to be in it. The databases are complete even so, and are not
- * given up if the backup cannot start over. */
+/* The last visit: reports a name or a file that is there before and after the backup, but not in it. The databases are
+ * complete even so, and are not given up if the backup cannot start over. */
 static int find_missed(void *backup, struct fsd_entry *e)
 {
 	struct backup *b = backup;
@@ -1168,7 +1173,7 @@ static void summarize(const struct backup *b, struct fsd_backed_up *out)
 #define NOT_A_DATABASE \
 	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
 
-/* A user who gives a database's name expects a database. 0, or -EEXIST after a line. */
+/* Refuses a backup file that is a database, or is named like one: its user expects a database. 0, or -EEXIST after a line. */
 static int check_name(const char *file)
 {
 	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
@@ -1197,7 +1202,7 @@ static bool has_content(const char *file)
 	return S_ISREG(st.st_mode) ? st.st_size > 0 : S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode);
 }
 
-/* The file may be the very backup that the unfinished restore needs. 0, or -EEXIST after a line. */
+/* Refuses to replace `file` during an unfinished restore, which may need that very backup. 0, or -EEXIST after a line. */
 static int spare_earlier_backup(const struct backup *b, const char *file, bool would_replace)
 {
 	if (!b->is_half_restored || !would_replace)
@@ -1209,7 +1214,8 @@ static int spare_earlier_backup(const struct backup *b, const char *file, bool w
 	return -EEXIST;
 }
 
-/* A flawed backup is kept, because it may be the best that there is. 0, or -EUCLEAN after a line for each flaw. */
+/* Reports the backup's flaws. It is kept, because it may be the best that there is. 0, or -EUCLEAN after a line for each
+ * flaw. */
 static int report_flaws(const struct backup *b)
 {
 	if (b->is_half_restored)

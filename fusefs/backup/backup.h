@@ -63,9 +63,10 @@ struct fsd_source_place {
 	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
 };
 
-/* An index, or a time as node/parse.h takes it. A line shows what a relative time means. False after a line. */
+/* Parses the value of --to: an index, or a time as node/parse.h takes it. A line shows what a relative time means. False
+ * after a line. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
-/* The same for the name of a line of history. */
+/* Parses the name of a line of history. False after a line on stderr. */
 bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
 
 struct fsd_restore_request {

@@ -19,11 +19,12 @@ struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
 /* Puts `below`, which must last and ends with a slash, before the path of each file in the mount. */
 void fsd_batch_store_below(struct fsd_batch *b, const char *below);
 
-/* Is the entry a small regular file with one name, without extended attributes, and not named like a side file? */
+/* Can a batch take the entry? It must be a small regular file with one name, without extended attributes, and not named like
+ * a side file. */
 bool fsd_batch_takes(const struct fsd_batch *b, const struct fsd_entry *e);
 
-/* Reads such an entry, which is open, into the batch. A full batch is flushed first. Returns 0; FSD_WALK_STOP; -ESTALE if the
- * file's size has changed; or -errno. */
+/* Reads an open entry that fsd_batch_takes() accepts into the batch. A full batch is flushed first. Returns 0;
+ * FSD_WALK_STOP; -ESTALE if the file's size has changed; or -errno. */
 int fsd_batch_add(struct fsd_batch *b, struct fsd_entry *e);
 
 /* Stores and finishes all files. Returns 0 or FSD_WALK_STOP. */

@@ -58,7 +58,7 @@ static int compare_stamps(const void *left, const void *right)
 	return strcmp(fsd_stamp_name(a, one), fsd_stamp_name(b, other));
 }
 
-/* Returns the new count. */
+/* Sorts the array and drops duplicates. Returns the new count. */
 static size_t sort_unique(void *array, size_t count, size_t size,
 			  int (*compare)(const void *, const void *))
 {

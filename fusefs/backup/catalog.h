@@ -15,7 +15,7 @@ struct fsd_catalog {
 int fsd_catalog_add(struct fsd_catalog *c, const char *name);
 int fsd_catalog_add_stamp(struct fsd_catalog *c, const struct fsd_stamp *stamp);
 int fsd_catalog_add_directory(struct fsd_catalog *c, int dir_fd);
-/* Also drops repeated names. */
+/* Sorts the catalog, and drops repeated names. */
 void fsd_catalog_sort(struct fsd_catalog *c);
 /* Forgets all names of one line. */
 void fsd_catalog_drop(struct fsd_catalog *c, uint32_t cluster);

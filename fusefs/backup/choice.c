@@ -105,7 +105,8 @@ static int name_lines(struct fsd_choice *c)
 
 /* ---- an entry ----------------------------------------------------------------------------------- */
 
-/* A gap mark can outlive its gap, after a crash or in a copy of the directory. */
+/* Does the chosen line end with a gap after its base? A gap mark alone proves none: it can outlive its gap, after a crash or
+ * in a copy of the directory. */
 static bool ends_with_gap(const struct fsd_choice *c)
 {
 	const struct fsd_stamp *gap = fsd_catalog_stamp(c->catalog, c->line->id, FSD_STAMP_GAP);
@@ -227,7 +228,7 @@ static int refuse_both(struct fsd_choice *c, const struct fsd_time_search *s)
 	return -ENOENT;
 }
 
-/* The time is before the oldest line, or after the end of a line. */
+/* Handles a time that is before the oldest line, or after the end of a line: refuses it, with advice. */
 static int refuse_outside(struct fsd_choice *c, int64_t ms)
 {
 	const struct fsd_line *child = NULL;
@@ -243,7 +244,7 @@ static int refuse_outside(struct fsd_choice *c, int64_t ms)
 	return advise(c, c->line->id, MIN(child->origin.fork, c->line->end), "the state before it");
 }
 
-/* A line that was named comes before its ancestors, which may have lived on beside it. */
+/* Chooses the entry for a time. A line that was named comes before its ancestors, which may have lived on beside it. */
 static int choose_time(struct fsd_choice *c, const struct fsd_moment *moment,
 		       const struct fsd_part_reader *reader)
 {

@@ -21,11 +21,12 @@ struct fsd_choice {
 	char refusal[512];
 };
 
-/* Returns 0; -ENOENT with a refusal; or, with an empty one, -ENOMEM or the reader's error. */
+/* Chooses the base and the last entry that restore `moment`. Returns 0; -ENOENT with a refusal; or, with an empty one,
+ * -ENOMEM or the reader's error. */
 int fsd_choose(struct fsd_choice *c, const struct fsd_moment *moment,
 	       const struct fsd_part_reader *reader);
 
-/* The same from a given base up to entry `index`, or with 0 up to the end of the base's line. */
+/* Like fsd_choose(), from a given base up to entry `index`, or with 0 up to the end of the base's line. */
 int fsd_choose_from(struct fsd_choice *c, const struct fsd_archived *base, uint64_t index);
 
 #endif

@@ -42,7 +42,8 @@ uint64_t fsd_ages_horizon(struct fsd_ages *ages, uint64_t keep_ms)
 	return ages->count && ages->all[0].ms >= keep_ms ? ages->all[0].index : 0;
 }
 
-/* A line that has no base of its own yet needs the state from which it began. */
+/* Lowers `horizon` to the fork of each child line that has no base of its own yet, and so needs the state from which it
+ * began. */
 static uint64_t needed_from(const struct fsd_catalog *c, uint32_t cluster, uint64_t horizon)
 {
 	for (size_t i = 0; i < c->stamp_count; i++) {
@@ -55,8 +56,8 @@ static uint64_t needed_from(const struct fsd_catalog *c, uint32_t cluster, uint6
 	return horizon;
 }
 
-/* The part after an idle mark begins with that mark. The newest two stay: a listing that runs while one is added and one is
- * removed can miss both of those. */
+/* Removes the idle marks that others supersede. The part after an idle mark begins with that mark. The newest two stay: a
+ * listing that runs while one is added and one is removed can miss both of those. */
 static int expire_idle_marks(const struct fsd_catalog *c, uint32_t cluster, uint64_t first,
 			     fsd_remove_fn *remove, void *ctx)
 {

@@ -5,7 +5,7 @@
 #include <string.h>
 #include "scope.h"
 
-/* The order of extended attributes is not kept, so their digests are combined with XOR. */
+/* Adds an extended attribute to a fingerprint. Their order is not kept, so their digests are combined with XOR. */
 static int add_xattr(void *sum, const char *name, const void *value, size_t size)
 {
 	EVP_MD_CTX *digest = EVP_MD_CTX_new();
@@ -52,8 +52,8 @@ struct fsd_fingerprint fsd_fingerprint_end(EVP_MD_CTX *digest)
 	return result;
 }
 
-/* False if the backing file is not what the mount shows. A local file has none at that path, and writes that are not committed
- * yet have given the mount's file another time. */
+/* Adds a file's content to `digest`, from the data directory. False if the backing file is not what the mount shows: a local
+ * file has none at that path, and uncommitted writes give the mount's file another time. */
 static bool add_backing_file(EVP_MD_CTX *digest, const struct fsd_entry *e, int data_fd)
 {
 	struct stat st;

@@ -17,7 +17,7 @@ struct fsd_fingerprint {
  * it to fsd_fingerprint_end(). NULL: out of memory, or the attributes cannot be read. */
 EVP_MD_CTX *fsd_fingerprint_begin(const struct fsd_entry *e);
 
-/* Frees `digest`. After NULL, the fingerprint is one that no entry has. */
+/* Returns the fingerprint, and frees `digest`. After NULL, the fingerprint is one that no entry has. */
 struct fsd_fingerprint fsd_fingerprint_end(EVP_MD_CTX *digest);
 
 /* Does an entry of a mount have this fingerprint? False also after an error. `e` is not open, and has `path`, `st`, `dir_fd` and

@@ -62,7 +62,7 @@ void fsd_growth_free(struct fsd_growth *g)
 	free(g);
 }
 
-/* NULL: out of memory. */
+/* Begins a digest. NULL: out of memory. */
 static EVP_MD_CTX *new_digest(void)
 {
 	EVP_MD_CTX *digest = EVP_MD_CTX_new();
@@ -92,7 +92,7 @@ static struct fsd_growing *place_for(struct fsd_growth *g, const struct stat *st
 	return is_older(&oldest->offered, st) ? oldest : NULL;
 }
 
-/* A file that is mostly holes has its size in advance, and is written in place. */
+/* Can the file be one that grows at its end? One that is mostly holes has its size in advance, and is written in place. */
 static bool is_worth_reading(const struct stat *st)
 {
 	return st->st_size < LARGE_BYTES ||
@@ -117,7 +117,7 @@ static bool is_same_file(const struct stat *a, const struct stat *b)
 	return a->st_dev == b->st_dev && a->st_ino == b->st_ino;
 }
 
-/* False: the file cannot be tracked any longer. */
+/* Reads what a tracked file has gained. False: it cannot be tracked any longer. */
 static bool read_end(struct fsd_growth *g, struct fsd_growing *file)
 {
 	struct stat st;

@@ -62,7 +62,7 @@ uint64_t fsd_holes_stored_bytes(const struct stat *st)
 	return MIN((uint64_t)st->st_size, (uint64_t)st->st_blocks * S_BLKSIZE);
 }
 
-/* 0 or -ENOMEM. */
+/* Adds a range of data to the map. 0 or -ENOMEM. */
 static int add_data(struct fsd_data_map *map, uint64_t offset, uint64_t len)
 {
 	struct fsd_extent *last = map->count ? &map->extents[map->count - 1] : NULL, *more;

@@ -95,7 +95,7 @@ static const char *in_mount(const struct copy *c, const char *path)
 	return whole;
 }
 
-/* The top of the part, or a negative number after a line. */
+/* Opens the directory of the mount that is copied. Returns a descriptor, or a negative number after a line. */
 static int open_part(const struct copy *c, int root_fd)
 {
 	const int fd = root_fd < 0 ? -1 : openat(root_fd, in_mount(c, "."), FSD_OPEN_DIRECTORY);
@@ -105,7 +105,8 @@ static int open_part(const struct copy *c, int root_fd)
 	return fd;
 }
 
-/* An export skips what a backup does: sockets and pipes hold nothing, and exist on one node only. */
+/* Does the copy skip this entry? An export skips what a backup does: sockets and pipes hold nothing, and exist on one node
+ * only. */
 static bool is_skipped(const struct copy *c, const struct fsd_entry *e)
 {
 	if (c->own_data)
@@ -132,7 +133,7 @@ static int drop_acl(struct copy *c, const struct fsd_entry *e, struct stat *st)
 	return 0;
 }
 
-/* A directory does not tell whether its app.pid is meant for all nodes. So an import leaves such a file local, and says so. */
+/* Prints a line if an imported file has become local. A directory does not tell whether its app.pid is meant for all nodes. */
 static void tell_if_local(struct copy *c, const char *path)
 {
 	if (c->own_data && fsd_client_is_unreplicated(c->own_data, c->node, in_mount(c, path)) &&
@@ -142,7 +143,8 @@ static void tell_if_local(struct copy *c, const char *path)
 			     path);
 }
 
-/* Such a database can still be read, and it may be any file of random bytes. So it is copied like any other. */
+/* Warns of an encrypted database to which the mount probably cannot commit. It is copied like any other file, because it can
+ * still be read, and may be any file of random bytes. */
 static void tell_if_unfit(const struct copy *c, const struct fsd_entry *e)
 {
 	if (c->own_data && wrep_is_unfit_encrypted_at(e->dir_fd, e->name))
@@ -157,7 +159,8 @@ static bool is_side_file_of_database(const struct fsd_entry *e)
 	return fsd_importable_is_side_file(e->dir_fd, e->name);
 }
 
-/* A side file that has lost its database, as when a move is interrupted. SQLite would play it into the one at the destination. */
+/* Is it a side file without its database, as after an interrupted move? SQLite would play it into the one at the
+ * destination. */
 static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
 {
 	return S_ISREG(e->st.st_mode) &&
@@ -202,7 +205,7 @@ static const char *enter(struct copy *c, const struct fsd_entry *e)
 	return NULL;
 }
 
-/* Outside of a mount, new directories and links are not durable before this. */
+/* Syncs a copied directory. Outside of a mount, new directories and links are not durable before this. */
 static void sync_directory(struct copy *c, int fd, const char *path)
 {
 	if (!c->own_data && fsync(fd) && errno != EINVAL)
@@ -265,7 +268,8 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 	return 0;
 }
 
-/* In a mount, a database with several names is read-only. So an import gives each name its own copy. */
+/* Does an import copy a database here? Each of its names gets its own copy, because in a mount a database with several names
+ * is read-only. */
 static bool is_imported_database(const struct copy *c, const struct fsd_entry *e)
 {
 	return c->own_data && S_ISREG(e->st.st_mode) && wrep_is_database_at(e->dir_fd, e->name);
@@ -293,7 +297,7 @@ static bool copy_hard_link(struct copy *c, struct fsd_entry *e)
 	return true;
 }
 
-/* A regular file or a symbolic link, which may have other names. */
+/* Copies a regular file or a symbolic link, which may have other names. */
 static int copy_name(struct copy *c, struct fsd_entry *e)
 {
 	const bool is_shared =
@@ -315,7 +319,7 @@ static void set_place(struct copy *c, const struct fsd_entry *e)
 	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
 }
 
-/* False: the entry has to be copied alone. */
+/* Adds the entry to the import's batch. False: it has to be copied alone. */
 static bool add_to_batch(struct copy *c, struct fsd_entry *e)
 {
 	struct stat narrowed = e->st;
@@ -401,7 +405,7 @@ static int add_size(void *total, struct fsd_entry *e)
 	return 0;
 }
 
-/* The walk that copies reports the same failure. */
+/* Ignores a failure of the counting walk, because the walk that copies reports the same one. */
 static void ignore(void *ctx, const char *path, int error)
 {
 }
@@ -425,7 +429,7 @@ static int check_roots(struct copy *c, int from_fd, int to_fd)
 	return 0;
 }
 
-/* After check_roots(). Returns the command's exit code: 0 if nothing was left out. */
+/* Copies the tree; call check_roots() first. Returns the command's exit code: 0 if nothing was left out. */
 static int copy_all(struct copy *c, int from_fd, int to_fd)
 {
 	c->from_fd = from_fd;
@@ -465,7 +469,7 @@ static void show_position(void *progress, uint64_t bytes)
 	fsd_progress_show(progress, bytes);
 }
 
-/* An earlier copy may be replaced, unless a program uses it. False after a line. */
+/* May the export replace an earlier copy of the entry? Not if a program uses that. False after a line. */
 static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_database)
 {
 	static const char *const sides[] = {"-wal", "-journal"};
@@ -500,7 +504,7 @@ static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_datab
 	return true;
 }
 
-/* SQLite opens the database by its name. 0; -ESTALE: it may have met another file there; -errno. */
+/* Copies a database through SQLite, which opens it by its name. 0; -ESTALE: it may have met another file there; -errno. */
 static int copy_database(struct copy *c, const struct fsd_entry *e, char problem[WREP_PROBLEM_SIZE])
 {
 	char from[FSD_NAME_PATH_SIZE], to[FSD_NAME_PATH_SIZE];
@@ -517,7 +521,8 @@ static int copy_database(struct copy *c, const struct fsd_entry *e, char problem
 	return rv;
 }
 
-/* The copy has the commits in the -wal too. With the database's own time, rsync would take it for the previous copy. */
+/* Raises `*mtime` to the time of the database's -wal, whose commits the copy has too. With the database's own time, rsync
+ * would take the copy for the previous one. */
 static void take_time_of_wal(const struct fsd_entry *e, struct timespec *mtime)
 {
 	char name[NAME_MAX + 16];
@@ -577,8 +582,8 @@ static bool has_side_file(const struct fsd_entry *e)
 	return false;
 }
 
-/* `fd` has the content of `e`. SQLite would refuse or shorten a regular file that only begins like a database.
- * 1, 0 or -errno. */
+/* Must SQLite copy the file `e`, whose content is in `fd`? It would refuse or shorten a regular file that only begins like a
+ * database. 1, 0 or -errno. */
 static int needs_sqlite(const struct copy *c, const struct fsd_entry *e, int fd)
 {
 	int is_regular;
@@ -597,7 +602,8 @@ struct growing {
 	bool has_moved_end;
 };
 
-/* The end moves once, because the content may have been replaced since the file was opened. */
+/* Reads the next bytes of a file, but does not follow its growth for ever. The end moves once, because the content may have
+ * been replaced since the file was opened. */
 static ssize_t read_growing(struct fsd_entry *e, const void **bytes)
 {
 	struct growing *file = e->source;
@@ -629,7 +635,7 @@ static int copy_bytes(struct copy *c, const struct fsd_entry *e, int fd)
 
 enum content { REGULAR, DATABASE, DAMAGED_DATABASE };
 
-/* 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
+/* Writes the exported copy of a file. 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
 static int write_copy(struct copy *c, struct fsd_entry *e, enum content content,
 		      char problem[WREP_PROBLEM_SIZE])
 {
@@ -722,7 +728,8 @@ static int is_any_name(void *unused, const char *name)
 	return 1;
 }
 
-/* Returns the command's exit code. The earlier copy may be what an unfinished restore or import needs. */
+/* Exports the mount, and returns the command's exit code. Keeps an earlier copy, if an unfinished restore or import may need
+ * it. */
 static int export_all(struct copy *c, int from_fd, int to_fd)
 {
 	const struct fsd_staleness staleness = fsd_staleness_ask(c->data);
@@ -749,8 +756,8 @@ static int export_all(struct copy *c, int from_fd, int to_fd)
 	return FSD_EXIT_FAILED;
 }
 
-/* An export reads each file when it reaches it, so it can have a name without the file that this refers to. Setup makes sure itself
- * that nothing writes. */
+/* Exports the mount, and warns if names have changed meanwhile. An export reads each file when it reaches it, so its files
+ * may not match each other. Setup makes sure itself that nothing writes. */
 static int export_and_compare(struct copy *c, int from_fd, int to_fd)
 {
 	const uint64_t names = c->part.is_for_setup ? 0 : fsd_name_digest(from_fd);
@@ -966,7 +973,7 @@ static int import_hard_link(struct copy *c, struct fsd_entry *e, const struct fs
 	return rv;
 }
 
-/* For the mount point itself, this opens the directory that the mount hides. */
+/* Opens the directory to import. For the mount point itself, that is the directory which the mount hides. */
 static int open_source(const char *dir, const char *mountpoint)
 {
 	char path[PATH_MAX];
@@ -997,16 +1004,16 @@ static int is_of_another_user(void *dir_fd, const char *name)
 	return !fstatat(*(const int *)dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) && st.st_uid;
 }
 
-/* False for a directory that only root may write to and that holds another user's files, as after `tar -x` into a temporary
- * directory. Its mode could lock the application out. */
+/* Should the mount get this directory's owner and mode? Not if only root may write to it and it holds another user's files,
+ * as after `tar -x` into a temporary directory: that mode could lock the application out. */
 static bool is_applications_directory(int fd, const struct stat *st)
 {
 	return st->st_uid || st->st_gid || (st->st_mode & S_IWOTH) ||
 	       !fsd_each_name(fd, is_of_another_user, &fd);
 }
 
-/* An application's directory that moves into a new mount or folder keeps its attributes. Setup gives a folder its owner and mode.
- * 0, or -errno after a line. */
+/* Gives a new mount or folder the attributes of the application's directory. Setup gives a folder its owner and mode. 0, or
+ * -errno after a line. */
 static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
 	struct fsd_entry top = {.path = c->from, .dir_fd = from_fd, .name = "."};
@@ -1023,7 +1030,7 @@ static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int fro
 				   mount, to_fd, false);
 }
 
-/* Returns the command's exit code. */
+/* Imports the directory, and returns the command's exit code. */
 static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
 	struct fsd_access access = {.mount = mount};

@@ -33,7 +33,8 @@ bool fsd_importable_is_side_file(int dir_fd, const char *name)
 	       wrep_is_database_at(dir_fd, database);
 }
 
-/* Root binds what the hidden folder has, so that folder must come from root, as in an export. */
+/* Is the entry's name reserved? The hidden folder is allowed only as root's directory, as an export has it, because root
+ * binds what is in it. */
 static bool has_reserved_name(const struct fsd_entry *e)
 {
 	if (!strcmp(e->path, FSD_LAYOUT_HIDDEN))

@@ -20,7 +20,8 @@ bool fsd_importable_is_side_file(int dir_fd, const char *name);
  * to the top of the mount, and not into a folder. */
 const char *fsd_importable_obstacle(const struct fsd_entry *e, dev_t device, bool is_for_top);
 
-/* The same for a file that wrep_image_open() has refused with `result` and `user`. The text lasts until the next call. */
+/* Why a file cannot be imported that wrep_image_open() has refused with `result` and `user`. The text lasts until the next
+ * call. */
 const char *fsd_importable_why_unreadable(int result, pid_t user);
 
 #endif

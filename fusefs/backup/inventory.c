@@ -128,7 +128,8 @@ static int read_log(const struct late *l, uint64_t next, uint64_t last, entry_fn
 	return 0;
 }
 
-/* A renamed directory may have hidden its files from the walk. It gets a stamp too, which no file matches. */
+/* Adds the files that the Raft log has named to the inventory. A renamed directory may have hidden its files from the walk,
+ * so it gets a stamp too, which no file matches. */
 static int stamp_all(const struct late *l, int root_fd)
 {
 	const char *id;

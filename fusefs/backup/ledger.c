@@ -187,8 +187,8 @@ static int compare_file(struct fsd_ledger *l, const struct fsd_archived *file, u
 	return rv ? rv : -ENOENT;
 }
 
-/* A lost file stays in the ledger while it leaves a hole. Files disappear from a store as they expire, also through other
- * archivers, so only a hole is a loss there. */
+/* Decides which of the ledger's files that the listing lacks are lost. A lost file stays in the ledger while it leaves a
+ * hole. In a store only a hole is a loss, because other archivers expire files there too. */
 static void judge_unseen(struct fsd_ledger *l, const struct fsd_catalog *c)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];

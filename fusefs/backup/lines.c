@@ -16,7 +16,8 @@ struct fsd_line *fsd_lines_get(const struct fsd_lines *lines, uint32_t id)
 	return NULL;
 }
 
-/* A name shows the line `id` at an entry, and at a time unless that is 0. Returns NULL without memory. */
+/* Notes that a name shows the line `id` at an entry, and at a time unless that is 0. Returns the line, or NULL without
+ * memory. */
 static struct fsd_line *note(struct fsd_lines *lines, uint32_t id, uint64_t index, int64_t ms)
 {
 	struct fsd_line *line = fsd_lines_get(lines, id);
@@ -46,7 +47,7 @@ static bool is_of_earlier_release(const struct fsd_catalog *c, const struct fsd_
 		      : !fsd_catalog_stamp(c, line->id, FSD_STAMP_IDLE);
 }
 
-/* Without a record, a history is plain if each line began after the previous one had ended. */
+/* Makes a line of an earlier release, which recorded no origin, continue the last line that had ended before it began. */
 static void presume_origin(const struct fsd_catalog *c, const struct fsd_lines *lines,
 			   struct fsd_line *line)
 {
@@ -64,7 +65,7 @@ static void presume_origin(const struct fsd_catalog *c, const struct fsd_lines *
 	line->origin.serial = previous->serial;
 }
 
-/* Two clusters can have been restored from each other. */
+/* Sets the line's parent from its origin, unless that makes a cycle: two clusters can have been restored from each other. */
 static void link_parent(const struct fsd_lines *lines, struct fsd_line *line)
 {
 	const struct fsd_line *parent = fsd_lines_get(lines, line->origin.parent);

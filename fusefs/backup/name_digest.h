@@ -4,8 +4,8 @@
 
 #include <stdint.h>
 
-/* Covers each path below `root_fd` and its inode number, except for the side files of databases, which come and go with
- * transactions. Reads no content, and skips what it cannot list. */
+/* Returns a digest of each path below `root_fd` and its inode number, except for the side files of databases, which come and
+ * go with transactions. Reads no content, and skips what it cannot list. */
 uint64_t fsd_name_digest(int root_fd);
 
 #endif

@@ -119,7 +119,7 @@ static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 	return cannot_write(out, rv ? -rv : ELOOP);
 }
 
-/* A regular file that is open already, as after a shell's redirection, may be anywhere. */
+/* Checks the place of an output file that is open already, as after a shell's redirection: see fsd_destination_check(). */
 static int check_open_file(const struct fsd_output *out, const struct fsd_mountinfo *source)
 {
 	char link[32], path[PATH_MAX] = "", name[NAME_MAX + 1];
@@ -212,7 +212,7 @@ int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_m
 
 /* ---- starting over ------------------------------------------------------------------------------- */
 
-/* The stream gets what was held back, and takes the number of the memory's descriptor. 0 or -errno. */
+/* Sends the held-back bytes to the stream, and makes out->fd that stream. 0 or -errno. */
 static int release(struct fsd_output *out)
 {
 	char block[BLOCK_BYTES];
@@ -257,7 +257,8 @@ bool fsd_output_rewind(struct fsd_output *out)
 
 /* ---- the end ------------------------------------------------------------------------------------- */
 
-/* link(2) replaces nothing, so a file without a name gets a temporary one first. 0 or -errno. */
+/* Gives the finished file its name. link(2) replaces nothing, so a file without a name gets a temporary one first. 0 or
+ * -errno. */
 static int give_name(struct fsd_output *out)
 {
 	char path[32];

@@ -25,8 +25,8 @@ struct fsd_output {
 	char draft[40];		 /* the temporary name that it has, or "" */
 };
 
-/* `path`, which the caller keeps, is "-" for standard output. `source` is the mount that is read. Waits for the reader of a
- * named pipe. 0, or -errno after a line on stderr. Call fsd_output_close() in both cases. */
+/* Opens the output of a backup. `path`, which the caller keeps, is "-" for standard output. `source` is the mount that is
+ * read. Waits for the reader of a named pipe. 0, or -errno after a line on stderr. Call fsd_output_close() in both cases. */
 int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_mountinfo *source);
 
 /* Call it after writing: it sends what a stream holds back, once that is too much. 0, or -errno after a line on stderr. */
@@ -42,7 +42,7 @@ bool fsd_output_can_rewind(const struct fsd_output *out);
 /* Everything is written: make it durable, and give it its name. 0, or -errno after a line on stderr. */
 int fsd_output_commit(struct fsd_output *out);
 
-/* Discards a regular file that was not committed. */
+/* Closes the output, and discards a regular file that was not committed. */
 void fsd_output_close(struct fsd_output *out);
 
 /* Remove `name` from the directory `dir_fd` if a signal ends this process. One file at a time; NULL: none. The caller keeps

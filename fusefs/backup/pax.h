@@ -11,7 +11,8 @@
 
 struct fsd_pax;
 
-/* The caller keeps `fd`, whose position does not change. Reads nothing yet. NULL without memory. */
+/* Creates a reader of the pax headers in the tar file `fd`. The caller keeps `fd`, whose position does not change. Reads
+ * nothing yet. NULL without memory. */
 struct fsd_pax *fsd_pax_new(int fd);
 void fsd_pax_free(struct fsd_pax *pax); /* accepts NULL */
 

@@ -101,8 +101,8 @@ static const struct fsd_line *line_of_time(const struct plan *p)
 	return line && fsd_line_rivals(&p->lines, line) ? line : NULL;
 }
 
-/* The archiver of an empty cluster begins a line as soon as the restore creates its marker. Such a line, which is related to no
- * other, is no rival. 0 or -ENOMEM. */
+/* Drops the destination cluster's own line if it is related to no other, so that it is no rival. The archiver of an empty
+ * cluster begins such a line as soon as the restore creates its marker. 0 or -ENOMEM. */
 static int drop_empty_line(struct plan *p, const char *data)
 {
 	const struct fsd_line *own = p->lines.count > 1 ? own_line(p, data) : NULL;
@@ -118,7 +118,7 @@ static int drop_empty_line(struct plan *p, const char *data)
 	return fsd_lines_find(&p->source.catalog, fsd_time_now_ms(), &p->lines);
 }
 
-/* Clear the plan also after a failure. */
+/* Opens the archive of the request, and finds its lines. Clear the plan also after a failure. */
 static int open_plan(struct plan *p, const struct fsd_restore_request *request)
 {
 	const struct fsd_moment *moment = &request->moment;
@@ -155,7 +155,7 @@ static void clear_plan(struct plan *p)
 	fsd_source_close(&p->source);
 }
 
-/* Takes the result of a choice, and returns it. */
+/* Prints the refusal of a choice, if it has one. Returns `rv`, the choice's result. */
 static int explain(const struct plan *p, int rv)
 {
 	if (p->choice.refusal[0] || rv == -ENOMEM)
@@ -163,7 +163,7 @@ static int explain(const struct plan *p, int rv)
 	return rv;
 }
 
-/* A script may still name the line of a cluster that has been rebuilt since. */
+/* Warns if another line continues the chosen one: a script may still name the line of a cluster that has been rebuilt since. */
 static void warn_of_successors(const struct plan *p)
 {
 	char text[FSD_LINE_TEXT_SIZE];
@@ -478,7 +478,7 @@ int fsd_restore_moment_in(const struct fsd_restore_request *request,
 	return rv;
 }
 
-/* A directory that will be refused is refused before any download. */
+/* Tries to begin a restore in `dir`, so that a wrong directory is refused before any download. */
 static int try_destination(const char *dir)
 {
 	struct fsd_staging staging;
@@ -563,7 +563,7 @@ static int check_choice(struct plan *p, fsd_inspect_fn *inspect, void *ctx)
 	return rv;
 }
 
-/* Continues after a failure, to show which moments remain. */
+/* Restores and inspects each base of a line with its log. Continues after a failure, to show which moments remain. */
 static int check_line(struct plan *p, const struct fsd_line *line, fsd_inspect_fn *inspect,
 		      void *ctx)
 {
@@ -622,7 +622,8 @@ static int find_span_end(struct plan *p, uint32_t line, uint64_t reach, int64_t 
 	return rv;
 }
 
-/* A base begins a span unless an earlier base reaches the same entry. */
+/* Prints the spans of one line, and counts them in `*spans`. A base begins a span unless an earlier base reaches the same
+ * entry. */
 static int print_spans_of(struct plan *p, const struct fsd_line *line, unsigned *spans)
 {
 	char from[FSD_TIME_SIZE], to[FSD_TIME_SIZE];
@@ -664,8 +665,8 @@ static int tell_hole_at(struct plan *p, uint32_t line, int64_t ms, int64_t *told
 	return 0;
 }
 
-/* An archiver that was away catches up on the commits, but not on their times. Only the marks in the parts show that.
- * An unreadable part ends the search, with a line. */
+/* Prints the times that a line cannot restore, because an archiver that was away has caught up on the commits, but not on
+ * their times. Only the marks in the parts show that. An unreadable part ends the search, with a line. */
 static void tell_holes_of(struct plan *p, uint32_t line)
 {
 	const struct fsd_catalog *c = &p->source.catalog;

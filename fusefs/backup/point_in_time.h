@@ -21,7 +21,7 @@ struct fsd_restored {
 int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
 		       struct fsd_restored *out);
 
-/* The same into a staging directory, which the caller begins and ends. */
+/* Like fsd_restore_moment(), into a staging directory, which the caller begins and ends. */
 int fsd_restore_moment_in(const struct fsd_restore_request *request,
 			  const struct fsd_staging *staging, struct fsd_restored *out);
 

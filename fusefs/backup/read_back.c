@@ -42,8 +42,8 @@ static int walk(int fd)
 	return rv;
 }
 
-/* Returns 0, -EBADMSG for wrong content, or -errno. A failed read says nothing about the content, and libarchive's errors do not
- * tell the two apart. So the content is wrong only if it also fails after a plain read has succeeded. */
+/* Checks the content of an archived file. Returns 0, -EBADMSG for wrong content, or -errno. libarchive's errors do not tell
+ * wrong content from a failed read, so the content is wrong only if it also fails after a plain read has succeeded. */
 static int compare(int fd)
 {
 	int rv;

@@ -16,8 +16,9 @@ struct fsd_file_version {
 struct fsd_file_version fsd_file_version_of(const struct stat *st);
 bool fsd_file_version_equals(struct fsd_file_version a, struct fsd_file_version b);
 
-/* Returns 0 if the file is intact, with the version that was read in `out`. Returns -EBADMSG if it was damaged, and has been
- * renamed; -EAGAIN if it changed meanwhile, as during a copy; or -errno. Logs all errors but -EAGAIN and -ENOENT. */
+/* Reads an archived file back, and checks it. Returns 0 if it is intact, with the version that was read in `out`. Returns
+ * -EBADMSG if it was damaged, and has been renamed; -EAGAIN if it changed meanwhile, as during a copy; or -errno. Logs all
+ * errors but -EAGAIN and -ENOENT. */
 int fsd_read_back(int dir_fd, const struct fsd_archived *file, struct fsd_file_version *out);
 
 #endif

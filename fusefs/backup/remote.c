@@ -213,7 +213,8 @@ static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
 	start_upload(c, fsd_stamp_name(stamp, name), true, false);
 }
 
-/* The upload of a part removes the name of the previous one, which would hide that a part between them is missing. */
+/* Writes a gap stamp if `file` does not continue the uploaded log. Its upload removes the name of the previous part, which
+ * would hide that a part between them is missing. */
 static int note_gap(const struct fsd_courier *c, const struct fsd_catalog *spool,
 		    const struct fsd_archived *file)
 {
@@ -226,7 +227,7 @@ static int note_gap(const struct fsd_courier *c, const struct fsd_catalog *spool
 							      .mark.index = file->first - 1});
 }
 
-/* While the store is away, an unchanged file is not read again for each attempt. */
+/* Begins the upload of a file. While the store is away, an unchanged file is not read back again for each attempt. */
 static void start_file(struct fsd_courier *c, const struct fsd_catalog *spool,
 		       const struct fsd_archived *file)
 {
@@ -246,7 +247,7 @@ static void start_file(struct fsd_courier *c, const struct fsd_catalog *spool,
 		start_upload(c, name, false, !is_read);
 }
 
-/* Returns false if nothing is due. */
+/* Begins the next upload. Returns false if nothing is due. */
 static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
 {
 	const uint64_t now = rlog_clock_ms();
@@ -373,7 +374,8 @@ static int read_listing(char **listing, int fd)
 	return len < 0 ? (int)len : 0;
 }
 
-/* A listing that breaks off could hide the newest files, so only exit code 0 counts. */
+/* Runs the --list command, and returns its output in `*listing`. Only exit code 0 counts, because a listing that breaks off
+ * could hide the newest files. */
 static int run_list(const char *command, char **listing)
 {
 	char why[FSD_FAILURE_SIZE];

@@ -41,11 +41,11 @@ bool fsd_courier_rests(const struct fsd_courier *c);
 /* Makes the next turn act at once, whatever pause it was in. */
 void fsd_courier_hurry(struct fsd_courier *c);
 
-/* The idle mark must not be removed while this is true. */
+/* Is the idle mark being uploaded? It must not be removed then. */
 bool fsd_courier_carries_idle_mark(const struct fsd_courier *c);
 /* The directory has this new idle mark. */
 void fsd_courier_offer_idle_mark(struct fsd_courier *c, const struct fsd_stamp *idle);
-/* True without a command, or after its first success. */
+/* Is it known that the store exists? True without an upload command, or after its first success. */
 bool fsd_courier_has_place(const struct fsd_courier *c);
 
 /* Returns the number of files that wait, and the lowest of their last entries in `*oldest`: UINT64_MAX if none waits, 0 if the
@@ -77,7 +77,7 @@ int fsd_remote_list(const char *command, struct fsd_catalog *catalog);
 int fsd_remote_fetch(struct fsd_remote *r, const struct fsd_archived *files, size_t count,
 		     struct fsd_progress *progress);
 
-/* The same for one stamp. */
+/* Like fsd_remote_fetch() for one stamp. */
 int fsd_remote_fetch_stamp(struct fsd_remote *r, const struct fsd_stamp *stamp);
 
 /* ---- removals ----------------------------------------------------------------------------------- */

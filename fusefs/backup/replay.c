@@ -73,7 +73,7 @@ static const struct wrep_host host = {
 
 /* ---- the node ------------------------------------------------------------------------------------ */
 
-/* Raftlog wants a socket on which others could reach it. Nobody knows this one's name. */
+/* Returns a listening socket whose name nobody knows, because raftlog needs one. */
 static int listen_to_nobody(void)
 {
 	const struct sockaddr any = {.sa_family = AF_UNIX};
@@ -180,8 +180,8 @@ static int is_name(void *wanted, const char *name, mode_t type)
 	return !strcmp(wanted, name);
 }
 
-/* A rename of a local file goes through a replicated staging file in the top directory. No mount lists that file, and the
- * restored moment may lie in the middle of the rename. */
+/* Is `path` the staging file through which a local file is renamed? No mount lists it, but the restored moment may lie in
+ * the middle of the rename. */
 static bool is_hidden(const struct node *n, const char *path)
 {
 	return !strncmp(path, ".~", 2) && !strchr(path, '/') &&
@@ -243,7 +243,7 @@ static int note_chore(struct node *n, enum action action, const struct fsd_entry
 	return chore->path && chore->target ? 0 : -ENOMEM;
 }
 
-/* Of a file, or of a directory. */
+/* Copies the extended attributes of a replayed file or directory to the path `to`. */
 static int give_xattrs(struct wrep_file *file, struct wrep_dir *dir, const char *to)
 {
 	char names[WREP_XATTR_ROOM], value[WREP_XATTR_ROOM];
@@ -307,7 +307,7 @@ static int do_chore(int data_fd, const struct chore *c)
 		       : 0;
 }
 
-/* Frees them, too. */
+/* Creates the links, and sets the attributes, that the replay has collected, unless `rv` is an error. Frees their list. */
 static int do_chores(struct node *n, int rv)
 {
 	for (enum action action = MAKE_LINK; action <= SET_TIME; action++)

@@ -148,7 +148,7 @@ static int open_backup(const char *file, const char *shown)
 	return S_ISREG(st.st_mode) || S_ISBLK(st.st_mode) ? TAKE_FD(fd) : spool(fd, shown);
 }
 
-/* One pass. Returns 0, or something else after a line. */
+/* Visits each entry of the source once. Returns 0, or something else after a line. */
 static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit)
 {
 	if (r->tar)
@@ -187,7 +187,8 @@ static int read_content(const struct restore *r, struct member *m, struct fsd_en
 	return (int)got;
 }
 
-/* Only the list at the end of a tar file tells whether it is a backup. So the entries are collected first, and judged then. */
+/* The visit of the first pass: collects the entry. It is judged later, because only the list at the end of a tar file tells
+ * whether that is a backup. */
 static int note_member(void *restore, struct fsd_entry *e)
 {
 	struct restore *r = restore;
@@ -278,7 +279,7 @@ static bool has_side(const struct restore *r, const struct member *m, int i, cha
 	return find_member(r, path);
 }
 
-/* SQLite must not open a database before its side files are restored too. */
+/* Pairs each database with its side files in the source, because SQLite must not open it before those are restored too. */
 static void find_pairs(const struct restore *r)
 {
 	char path[SIDE_SIZE];
@@ -291,7 +292,8 @@ static void find_pairs(const struct restore *r)
 			}
 }
 
-/* A regular file can begin like a database, as a partial upload does. Only the source can tell that from damage. */
+/* Marks the regular files that only begin like a database, as a partial upload does. Only the source can tell them from
+ * damage. */
 static void find_regular_files(const struct restore *r)
 {
 	const json_t *listed = r->tar ? json_object_get(fsd_tar_list(r->tar), "regular") : NULL;
@@ -381,7 +383,8 @@ static json_t *question_about(const struct member *m)
 			 m->is_database || (m->is_paired && !m->is_torn));
 }
 
-/* Asks about the next members too, so the calls must follow their order. False: this one needs a question of its own. */
+/* Does the daemon admit member `index`, as part of one question about many? The calls must follow the members' order. False:
+ * this one needs a question of its own. */
 static bool is_admitted_with_others(struct restore *r, size_t index)
 {
 	json_auto_t *answer = NULL;
@@ -404,7 +407,7 @@ static bool is_admitted_with_others(struct restore *r, size_t index)
 	return index < r->admitted_end;
 }
 
-/* A daemon that does not know this question refuses the file when it is written. */
+/* Asks the daemon whether it admits the member. One that does not know this question refuses the file when it is written. */
 static int ask_daemon(const struct restore *r, const struct member *m)
 {
 	json_auto_t *answer = fsd_client_ask(r->mount.source, question_about(m));
@@ -436,7 +439,7 @@ static int look_up(const struct restore *r, const struct member *m, struct stat 
 	return fstatat(dir_fd, place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
 }
 
-/* A directory is judged before its content. */
+/* Is the member's directory one that the restore creates? A directory is judged before its content. */
 static bool is_in_new_directory(const struct restore *r, const struct member *m)
 {
 	const char *slash = strrchr(m->path, '/');
@@ -469,7 +472,7 @@ static void note_sides(struct restore *r, const struct member *m)
 			fsd_complain("the mount has %s already", path);
 }
 
-/* `dir_fd` is the member's directory. 0 or -errno. */
+/* Removes the mount's side files of a member, whose directory is `dir_fd`. 0 or -errno. */
 static int remove_sides(const struct restore *r, const struct member *m, int dir_fd)
 {
 	char path[SIDE_SIZE];
@@ -481,7 +484,8 @@ static int remove_sides(const struct restore *r, const struct member *m, int dir
 	return 0;
 }
 
-/* Before any file is stored: afterwards, the side file that an open has applied could be a restored one. */
+/* Mimics a query on each database that will be replaced: see fsd_mimic_query(). Call it before any file is stored, because
+ * the side file that an open applies could otherwise be a restored one. */
 static void query_replaced(const struct restore *r)
 {
 	for (size_t i = 0; i < r->count && r->force; i++) {
@@ -526,7 +530,8 @@ static int look_up_next(const struct restore *r, struct cursor *c, const struct 
 	return fstatat(c->place.dir_fd, c->place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
 }
 
-/* A database is always written, because its -wal can hold newer pages. So is a file with further names, which the source may lack. */
+/* Does the mount already have exactly this member? Never for a database, whose -wal can hold newer pages, or for a file with
+ * further names, which the source may lack. */
 static bool is_equal(const struct restore *r, const struct member *m, const struct fsd_sink *place,
 		     const struct stat *st)
 {
@@ -543,8 +548,8 @@ static bool is_equal(const struct restore *r, const struct member *m, const stru
 	return fsd_fingerprint_matches(&m->fingerprint, e, r->data_fd);
 }
 
-/* A lookup in the mount is most of what an equal file costs. So the early judgement takes `st` from the data directory, if that
- * has a regular file of the member's size. The final one always asks the mount. */
+/* For the early judgement: fills `st` from the data directory, if that has a regular file of the member's size. That saves a
+ * lookup in the mount, which is most of what an equal file costs. The final judgement always asks the mount. */
 static bool has_backing_file(const struct restore *r, const struct member *m, struct stat *st)
 {
 	char path[2 * PATH_MAX];
@@ -604,7 +609,8 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 	return NULL;
 }
 
-/* This is the least that is needed: the Raft log takes more for a while. */
+/* Counts an obstacle if the mount lacks room for the files. That is the least that is needed: the Raft log takes more for a
+ * while. */
 static void check_room(struct restore *r)
 {
 	struct statvfs fs;
@@ -689,7 +695,7 @@ static int judge(struct restore *r)
 
 /* ---- what the mount has besides, or already ------------------------------------------------------ */
 
-/* A backup lacks the member of a directory that appeared while it was taken. */
+/* Has the source a member beneath `path`? A backup lacks the member of a directory that appeared while it was taken. */
 static bool has_member_below(const struct restore *r, const char *path)
 {
 	char prefix[PATH_MAX + 1];
@@ -731,7 +737,7 @@ static bool may_be_partial(const struct restore *r)
 	return true;
 }
 
-/* Elsewhere, the daemon knows the files by other paths. */
+/* Is the destination the top of the mount? Elsewhere, the daemon knows the files by other paths. */
 static bool is_at_top(const struct restore *r)
 {
 	struct stat st;
@@ -739,7 +745,7 @@ static bool is_at_top(const struct restore *r)
 	return !fstat(r->mount_fd, &st) && st.st_ino == TOP_INODE;
 }
 
-/* --exact needs a source that has everything. True after a line. */
+/* Refuses --exact for a source that may not have everything. True after a line. */
 static bool refuses_exact(const struct restore *r)
 {
 	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
@@ -804,7 +810,8 @@ static int judge_finally(struct restore *r)
 	return rv;
 }
 
-/* After the members are stored. A source with a damaged database may be worth less than the surplus. 0, or -errno after a line. */
+/* Removes what the source lacks, after the members are stored. Keeps it if the source has a damaged database, and so may be
+ * worth less. 0, or -errno after a line. */
 static int remove_surplus(struct restore *r)
 {
 	if (!r->is_exact || !r->unsound)
@@ -814,7 +821,7 @@ static int remove_surplus(struct restore *r)
 	return 0;
 }
 
-/* Follows the summary. Returns the exit code. */
+/* Prints, after the summary, which files that the source lacks were removed or remain. Returns the exit code. */
 static int print_surplus(struct restore *r)
 {
 	if (r->is_exact)
@@ -878,7 +885,7 @@ static int begin_draft(const struct restore *r, const char *path, const struct f
 	return 0;
 }
 
-/* 0 or -errno. */
+/* Renames the draft to `to`. 0 or -errno. */
 static int name_draft(const struct fsd_sink *draft, const struct fsd_sink *to)
 {
 	const unsigned flags = to->overwrites ? 0 : RENAME_NOREPLACE;
@@ -924,8 +931,8 @@ static int remove_draft(void *restore, const char *name)
 	return 0;
 }
 
-/* A file with one name is overwritten in place, so that the mount protects a database, and open files continue.
- * Another user's regular file is not, because that user may be among those who have it open. */
+/* Must the member be written under another name first? A file with one name is overwritten in place, so that the mount
+ * protects a database, and open files continue. Another user's regular file is not, because that user may have it open. */
 static bool needs_draft(const struct restore *r, const struct member *m, const struct fsd_entry *e)
 {
 	struct stat st;
@@ -1074,7 +1081,8 @@ static void resume_line(const struct restore *r, struct fsd_moment *moment)
 	moment->line = at ? (uint32_t)strtoul(at + strlen(MARKER_LINE), NULL, 16) : 0;
 }
 
-/* Before the first entry is stored. 0, or -errno after a line. */
+/* Writes the source's moment into the marker, before the first entry is stored. Refuses to continue an interrupted restore
+ * of another moment. 0, or -errno after a line. */
 static int begin_marked(struct restore *r)
 {
 	char line[MARKER_SIZE], begun[MARKER_SIZE] = "";
@@ -1101,7 +1109,8 @@ static int begin_marked(struct restore *r)
 	return rv;
 }
 
-/* `run` does not know the marker. 0, also if the cluster has no maintenance; or -errno after a line. */
+/* Turns maintenance on, because `run` does not know the marker. 0, also if the cluster has no maintenance; or -errno after a
+ * line. */
 static int stop_application(struct restore *r)
 {
 	const int rv = fsd_maintenance_begin(r->mount.mountpoint, FSD_MAINTENANCE_RESTORE, NULL);
@@ -1134,7 +1143,7 @@ int fsd_restore_abandon_marked(int mount_fd)
 	return rv;
 }
 
-/* Returns the command's exit code. */
+/* Removes the marker, unless the restore must be resumed. Returns `code`, or the exit code of a failure. */
 static int release(struct restore *r, int code)
 {
 	AUTO_CLOSE const int fd = TAKE_FD(r->marker_fd);
@@ -1151,8 +1160,8 @@ static int release(struct restore *r, int code)
 
 /* ---- the second pass ----------------------------------------------------------------------------- */
 
-/* A source holds replicated files, but a new file with a name such as deploy.lock is local. A rename to another name replicates
- * it, and it stays replicated when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
+/* Makes a restored file replicated, if its name, such as deploy.lock, has made it local. A rename to another name replicates
+ * it, and it stays so when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {
 	bool stays_local = false;
@@ -1179,7 +1188,7 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 	return 0;
 }
 
-/* The source has the cluster's IDs, and the mount takes the local ones. Returns as fsd_entry_open(). */
+/* Opens an entry, and maps its owner from the cluster's IDs to this node's. Returns as fsd_entry_open(). */
 static int open_for_mount(const struct restore *r, struct fsd_entry *e)
 {
 	const int rv = fsd_entry_open(e);
@@ -1188,7 +1197,8 @@ static int open_for_mount(const struct restore *r, struct fsd_entry *e)
 	return rv;
 }
 
-/* `e` is open. Missing directories are made: a backup lacks the member of one that appeared while it was taken. */
+/* Stores the open entry `e`. Missing directories are made: a backup lacks the member of one that appeared while it was
+ * taken. */
 static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
 	bool is_database = m->is_database;
@@ -1240,7 +1250,8 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 	return 0;
 }
 
-/* Where the mount refuses the link, as below format level 8, the stored first name is copied. */
+/* Stores a member that is a hard link. Where the mount refuses links, as below format level 8, the stored first name is
+ * copied. */
 static int store_hard_link(struct restore *r, const struct member *m)
 {
 	struct fsd_sink first, to = {.overwrites = r->force};
@@ -1310,7 +1321,7 @@ static int store_member(void *restore, struct fsd_entry *e)
 	return is_linked(r, m) ? store_hard_link(r, m) : store_entry(r, m, e);
 }
 
-/* Returns 0, or something else after a line. */
+/* The second pass: stores all members. Returns 0, or something else after a line. */
 static int store_members(struct restore *r)
 {
 	int rv;
@@ -1329,8 +1340,8 @@ static bool has_time(const struct fsd_sink *place, struct timespec mtime)
 	       !memcmp(&st.st_mtim, &mtime, sizeof(mtime));
 }
 
-/* Each entry has changed the time of its directory, and each node has given a database the time of the commit. With --only, a
- * directory is not as it was, and keeps its time. 0, or -errno after a line. */
+/* Restores the times of directories, which each new entry has changed, and of databases, which each node has given the time
+ * of the commit. With --only, a directory is not as it was, and keeps its time. 0, or -errno after a line. */
 static int set_times(const struct restore *r)
 {
 	for (size_t i = r->count; i-- > 0;) {
@@ -1355,7 +1366,7 @@ static int set_times(const struct restore *r)
 
 /* ---- --check ------------------------------------------------------------------------------------- */
 
-/* 0, or FSD_WALK_STOP after a line. */
+/* Copies the entry to `name` in a temporary directory, for SQLite's check. 0, or FSD_WALK_STOP after a line. */
 static int copy_for_check(int dir_fd, const char *name, struct fsd_entry *e)
 {
 	int rv = fsd_entry_open(e);
@@ -1368,7 +1379,7 @@ static int copy_for_check(int dir_fd, const char *name, struct fsd_entry *e)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
-/* The copy is named after the number of its database. */
+/* Copies a paired database or its side file for the check. The copy is named after the number of its database. */
 static int copy_part_of_pair(const struct restore *r, const struct member *m, struct fsd_entry *e)
 {
 	const char *suffix = m->is_paired ? "" : strrchr(m->path, '-');
@@ -1428,7 +1439,7 @@ static int check_member(void *restore, struct fsd_entry *e)
 	return 0;
 }
 
-/* 0, or something else after a line. */
+/* Has SQLite check each database of the source. 0, or something else after a line. */
 static int check_members(struct restore *r)
 {
 	struct fsd_staging pairs;
@@ -1460,7 +1471,7 @@ static int print_skipped(const char *why)
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
-/* Would has_data() see the members? */
+/* Has any member content, so that has_data() would see it? */
 static bool source_has_data(const struct restore *r)
 {
 	for (size_t i = 0; i < r->count; i++)
@@ -1469,7 +1480,7 @@ static bool source_has_data(const struct restore *r)
 	return false;
 }
 
-/* Returns 0, or -errno after a line. */
+/* Records in the data directory from which moment of an archive the cluster continues. Returns 0, or -errno after a line. */
 static int record_origin(const struct restore *r)
 {
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
@@ -1520,7 +1531,8 @@ static struct fsd_saved_top source_top(const struct restore *r)
 	return top;
 }
 
-/* With another application's backup, --exact would remove all data. True after a line. Needs judge(). */
+/* Refuses --exact for what looks like another application's backup, which would remove all data. True after a line. Call
+ * judge() first. */
 static bool refuses_foreign(const struct restore *r)
 {
 	const struct fsd_saved_top top = source_top(r);
@@ -1528,7 +1540,7 @@ static bool refuses_foreign(const struct restore *r)
 	return r->is_exact && looks_foreign(r, &top) && warn_of_other_database(r);
 }
 
-/* Returns 0, or -errno after a line. */
+/* Gives the mount point the source's owner and mode. Returns 0, or -errno after a line. */
 static int set_top(const struct restore *r)
 {
 	const struct fsd_saved_top top = source_top(r);
@@ -1565,7 +1577,8 @@ static bool warn_of_flaws(const struct restore *r)
 	return is_half || is_incomplete || is_stale;
 }
 
-/* An application must not start on half a restore unless the operator has chosen that. True after a line. */
+/* Refuses a backup with flaws unless the operator has chosen it, because an application must not start on half a restore.
+ * True after a line. */
 static bool refuses_flaws(const struct restore *r)
 {
 	if (!warn_of_flaws(r) || r->force || r->only ||
@@ -1575,7 +1588,7 @@ static bool refuses_flaws(const struct restore *r)
 	return true;
 }
 
-/* These functions return the exit code. */
+/* Does `restore --check`, and returns the exit code. */
 static int check_source(struct restore *r)
 {
 	find_obstacles(r, false);
@@ -1618,7 +1631,8 @@ static int store_source(struct restore *r)
 	       print_surplus(r) || r->unsound;
 }
 
-/* The application starts after this command, so the data must not be half of another restore. */
+/* Ends `--if-empty` on a cluster with data, once no other restore is under way: the application starts after this command.
+ * Returns the exit code. */
 static int skip_filled_cluster(const struct restore *r)
 {
 	return fsd_access_await_others(&r->mount) ? FSD_EXIT_FAILED
@@ -1639,7 +1653,8 @@ static int restore_marked(struct restore *r)
 	return store_source(r);
 }
 
-/* `run` restarts its application, but any other program would continue in files that are removed or replaced. */
+/* Warns of programs that have files of the mount open. `run` restarts its application, but any other program would continue
+ * in files that are removed or replaced. */
 static void warn_of_users(const struct restore *r)
 {
 	struct fsd_users users = {0};
@@ -1650,7 +1665,8 @@ static void warn_of_users(const struct restore *r)
 			     users.with_files.names);
 }
 
-/* The mount is judged twice: a refusal should not stop the application, but the application changes the mount until it stops. */
+/* Restores into a mount, and returns the exit code. The mount is judged twice: a refusal should not stop the application,
+ * but the application changes the mount until it stops. */
 static int restore_source(struct restore *r)
 {
 	struct fsd_access access = {.mount = &r->mount, .is_whole_restore = !r->only};
@@ -1742,7 +1758,8 @@ static int check_backup(struct restore *r, const char *file)
 	return code;
 }
 
-/* The archive also records a restore into its cluster, file by file. Prints a line if the moment lies within one. */
+/* Does the restored moment lie within an earlier restore, which the archive has recorded file by file? Then this prints a
+ * line. */
 static bool is_half_restored(const struct fsd_restored *restored)
 {
 	char when[FSD_TIME_SIZE];
@@ -1838,7 +1855,7 @@ static int unpack_backup(struct restore *r)
 	return 0;
 }
 
-/* The same for an archive. */
+/* Fills r->directory with a moment of an archive, or leaves it empty. Returns 0, or something else after a line. */
 static int unpack_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
@@ -1891,7 +1908,7 @@ static bool is_directory(const char *path)
 	return !stat(path, &st) && S_ISDIR(st.st_mode);
 }
 
-/* A tiebreaker's mount point counts, so that it is refused and not filled like a plain directory. */
+/* Is `dir` a mount? A tiebreaker's mount point counts, so that it is refused and not filled like a plain directory. */
 static bool is_mount(const char *dir)
 {
 	struct fsd_mountinfo mount;
@@ -1923,7 +1940,7 @@ static int refuse_source(const struct fsd_restore_options *a)
 	return FSD_EXIT_USAGE;
 }
 
-/* A cluster with data needs no source, so this looks at the source only after the claim. */
+/* Does `restore --if-empty`. A cluster with data needs no source, so this looks at the source only after the claim. */
 static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
 {
 	const char *file = a->request.from.dir;
@@ -1946,7 +1963,7 @@ static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
 					   : use_backup(r, file, restore_source);
 }
 
-/* False after a line. */
+/* Asks the daemon how this node maps user and group IDs. False after a line. */
 static bool ask_owners(struct restore *r)
 {
 	json_auto_t *status = fsd_client_call(r->mount.source, fsd_client_brief_status());
@@ -1955,7 +1972,7 @@ static bool ask_owners(struct restore *r)
 	return status;
 }
 
-/* Zeros if the source has no file. */
+/* The attributes of the source `file`; zeros if there is none. */
 static struct stat stat_source(const char *file)
 {
 	struct stat st;

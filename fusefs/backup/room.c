@@ -24,7 +24,8 @@ static struct {
 	char data[PATH_MAX]; /* or "" */
 } found;
 
-/* Each subvolume of btrfs has a device number of its own. */
+/* Is the data directory `data` on the file system that `device` and `fs` describe? Each subvolume of btrfs has a device
+ * number of its own. */
 static bool shares_space(const char *data, dev_t device, const struct statfs *fs)
 {
 	struct statfs other;

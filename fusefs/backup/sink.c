@@ -65,7 +65,8 @@ int fsd_sink_time(const struct fsd_sink *to, struct timespec mtime)
 	return utimensat(to->dir_fd, to->name, times, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
 }
 
-/* Another user may have a reused file open for writing, and must not get a set-ID program that way. */
+/* The mode for a file that is overwritten in place. It loses its set-ID bits unless it had them, because another user may
+ * have it open for writing. */
 static mode_t mode_for_reused(int fd, const struct fsd_entry *e)
 {
 	const mode_t plain = e->st.st_mode & ~(mode_t)(S_ISUID | S_ISGID);
@@ -82,7 +83,7 @@ static mode_t mode_for_reused(int fd, const struct fsd_entry *e)
 
 /* ---- directories --------------------------------------------------------------------------------- */
 
-/* With `resets`, an existing directory also gets the owner and the mode. */
+/* Opens a directory, and makes it if it is missing. With `resets`, an existing one also gets the owner and the mode in `st`. */
 static int open_directory(const struct fsd_sink *to, const struct stat *st, bool resets)
 {
 	const bool is_new = !mkdirat(to->dir_fd, to->name, 0700);
@@ -171,8 +172,8 @@ int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
 	return !got && ends_with_hole && ftruncate(fd, (off_t)done) ? -errno : (int)got;
 }
 
-/* A mount rolls back what it refused at the close, a moment later. If the outcome was unknown, the commit may still succeed,
- * and an application may use the file by now. So only an empty file is removed. */
+/* Removes a new file whose close has failed, once the mount has rolled it back to empty. If the outcome was unknown, the
+ * commit may still succeed, and an application may use the file by now. */
 static void remove_if_empty(const struct fsd_sink *to)
 {
 	struct stat st;

@@ -49,7 +49,7 @@ int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
 
 /* Gives the stored entry its extended attributes; with `overwrites`, it loses its others. A failure only gets a line. */
 void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
-/* Prints that line; only once for a file system without attributes. `result` is -errno. */
+/* Prints that `path` has lost its extended attributes; only once for a file system that has none. `result` is -errno. */
 void fsd_sink_lost_xattrs(const char *path, int result);
 
 /* Runs SQLite's check on a stored database. False after a line, which says that `path` was `done` ("copied") unchanged;

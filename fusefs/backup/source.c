@@ -35,7 +35,7 @@ static int list_directory(struct fsd_source *s, struct fsd_catalog *c)
 	return rv ? cannot_read(s, rv) : 0;
 }
 
-/* Without a remote, an uploaded file only shows that its entries exist. */
+/* Replaces each uploaded file in the catalog by a stamp. Without a remote, it only shows that its entries exist. */
 static int set_aside_sent(struct fsd_source *s, struct fsd_catalog *c)
 {
 	size_t kept = 0;
@@ -71,8 +71,9 @@ static int list_remote(struct fsd_source *s, struct fsd_catalog *c)
 	return rv;
 }
 
-/* The directory is listed first: a file that the archiver uploads meanwhile is then in at least one listing. A file marked
- * as sent counts if there is a remote, so that a remote which lacks it gives an error instead of an older state. */
+/* Fills the catalog from the directory, and then from the remote: a file that the archiver uploads meanwhile is so in at
+ * least one listing. A file marked as sent counts if there is a remote, so that a remote which lacks it gives an error
+ * instead of an older state. */
 static int list(struct fsd_source *s, struct fsd_catalog *c)
 {
 	int rv = list_directory(s, c);
@@ -103,8 +104,8 @@ static bool has_stamp_ahead(const struct fsd_catalog *c)
 	return false;
 }
 
-/* A running archiver stores an idle mark after the files that it follows. So a mark that is ahead of a listing proves a loss only
- * if it is still ahead of a later listing. */
+/* Lists the files again, and keeps the stamps. A running archiver stores an idle mark after the files that it follows, so a
+ * mark proves a loss only if it is still ahead of a later listing. */
 static int list_files_again(struct fsd_source *s)
 {
 	struct fsd_catalog later = {0}, earlier = s->catalog;
@@ -127,7 +128,8 @@ static bool archiver_runs(const struct fsd_source *s)
 	return false;
 }
 
-/* Times in the future come from a wrong clock, and do not count. */
+/* Does the archive's directory still end before the time `ms`? Times in the future come from a wrong clock, and do not
+ * count. */
 static bool is_before(struct fsd_source *s, int64_t ms)
 {
 	struct fsd_catalog c = {0};
@@ -142,7 +144,7 @@ static bool is_before(struct fsd_source *s, int64_t ms)
 	return !is_past;
 }
 
-/* The archiver writes what it knows of the last seconds within its --interval. */
+/* Waits, for at most AWAIT_MS, until a running archiver has written what it knows of the time `ms`. */
 static void await(struct fsd_source *s, int64_t ms)
 {
 	const uint64_t until_ms = rlog_clock_ms() + AWAIT_MS;

@@ -29,7 +29,7 @@ const char *fsd_temporary_directory(void)
 
 /* ---- removal ------------------------------------------------------------------------------------- */
 
-/* The root of a new file system, with its lost+found, counts as empty. */
+/* Does this name make the destination non-empty? lost+found does not, so that the root of a new file system counts as empty. */
 static int is_in_the_way(void *staging, const char *name)
 {
 	const struct fsd_staging *s = staging;
@@ -44,7 +44,8 @@ static int remove_result(void *staging, const char *name)
 	return 0;
 }
 
-/* The private directory goes last: as long as anything is left, it marks the destination as unfinished. */
+/* The remover process: waits until `fd` ends or delivers a byte, and removes what the command has left. The private
+ * directory goes last, because it marks the destination as unfinished. */
 static _Noreturn void wait_and_remove(struct fsd_staging *s, int fd)
 {
 	char byte;
@@ -95,7 +96,7 @@ static void finish(const struct fsd_staging *s, bool keep)
 
 /* ---- beginning ----------------------------------------------------------------------------------- */
 
-/* The owner of the parent can put another directory in the place of the new one: so the one that was opened is checked.
+/* Makes and opens the private directory. The parent's owner can put another one in its place, so the opened one is checked.
  * 0 or -errno. */
 static int make_private(struct fsd_staging *s)
 {
@@ -115,7 +116,8 @@ static int make_private(struct fsd_staging *s)
 	return 0;
 }
 
-/* `rv`: the result so far, after a line. */
+/* Starts the remover, and makes the private directory, unless `rv`, the result so far, is an error. Cleans up after a
+ * failure. */
 static int begin(struct fsd_staging *s, const char *dir, int rv)
 {
 	if (!rv) {
@@ -135,7 +137,8 @@ static bool has(const struct fsd_staging *s, const char *name)
 	return !faccessat(s->parent_fd, name, F_OK, AT_SYMLINK_NOFOLLOW);
 }
 
-/* The lock is inherited by the remover, so this also waits for the cleanup after a restore that was killed. */
+/* Locks the destination, and checks that it is empty. The remover inherits the lock, so this also waits for the cleanup
+ * after a restore that was killed. */
 static int claim(struct fsd_staging *s, const char *dir)
 {
 	int rv;
@@ -168,7 +171,8 @@ static int claim(struct fsd_staging *s, const char *dir)
 	return rv;
 }
 
-/* A data directory cannot be built in a mount, which takes the databases in it for its own. */
+/* Refuses a directory in a mount, which would take the databases of the staged data directory for its own. 0, or -EINVAL
+ * after a line. */
 static int refuse_mount(int fd, const char *dir, const char *remedy)
 {
 	if (!fsd_directory_is_in_a_mount(fd))
@@ -213,7 +217,7 @@ int fsd_staging_begin_temporary(struct fsd_staging *s)
 
 /* ---- the end ------------------------------------------------------------------------------------- */
 
-/* This replaces an empty lost+found, if the tree has one too. */
+/* Moves one name of the finished tree into the destination. It replaces an empty lost+found, if the tree has one too. */
 static int move_out(void *staging, const char *name)
 {
 	const struct fsd_staging *s = staging;

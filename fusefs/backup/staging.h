@@ -33,8 +33,8 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir);
 /* Begin in the directory for temporary files, for a tree that is not to stay. 0, or -errno after a line on stderr. */
 int fsd_staging_begin_temporary(struct fsd_staging *s);
 
-/* After a begin that returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and made durable.
- * Without it, or when that fails, everything is removed. 0, or -errno after a line on stderr. */
+/* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
+ * made durable. Without it, or when that fails, everything is removed. 0, or -errno after a line on stderr. */
 int fsd_staging_end(struct fsd_staging *s, bool keep);
 
 /* $TMPDIR, or /var/tmp. */

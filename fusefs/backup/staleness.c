@@ -13,7 +13,7 @@
 #define LOOK_US 200000
 #define TIME_SIZE 32
 
-/* Such texts sort as their times do. */
+/* Formats a time in UTC, so that the texts sort as their times do. */
 static const char *time_text(time_t at, char text[TIME_SIZE])
 {
 	strftime(text, TIME_SIZE, "%Y-%m-%dT%H:%M:%SZ", gmtime(&at));
@@ -25,7 +25,8 @@ static json_t *catch_up(const char *data)
 	return fsd_client_ask(data, json_pack("{s:s}", "command", "catch_up"));
 }
 
-/* A daemon of an earlier release, or below format level 6, can only tell that it knows a leader. */
+/* Does the daemon's answer show that the node is current? One of an earlier release, or below format level 6, can only tell
+ * that it knows a leader. */
 static bool has_caught_up(const char *data, const json_t *answer)
 {
 	return answer && !json_is_false(json_object_get(answer, "current")) &&
@@ -83,7 +84,8 @@ static bool refuse(const char *shown)
 	return false;
 }
 
-/* The time counts too, because the indexes of a rebuilt cluster begin again. */
+/* Is the existing backup with this `list` newer than one as of `index`? The time counts too, because the indexes of a
+ * rebuilt cluster begin again. */
 static bool is_better(json_t *list, const struct fsd_staleness *s, uint64_t index)
 {
 	const uint64_t its_index = fsd_client_number(list, "index");
@@ -111,7 +113,8 @@ bool fsd_staleness_may_replace(const struct fsd_staleness *s, uint64_t index, co
 	return may || refuse(file);
 }
 
-/* An export records no index, and copies the modification times. Only the change time tells when it ran. */
+/* Stops the walk at a file that was exported after the node was last current. An export records no index, and copies the
+ * modification times, so only the change time tells when it ran. */
 static int stop_at_newer(void *current_at, struct fsd_entry *e)
 {
 	return !S_ISDIR(e->st.st_mode) && e->st.st_ctime >= *(time_t *)current_at ? FSD_WALK_STOP

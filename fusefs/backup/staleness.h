@@ -16,7 +16,7 @@ struct fsd_staleness {
  * does not answer is stale. Prints nothing. */
 struct fsd_staleness fsd_staleness_ask(const char *data);
 
-/* One such attempt: does the node now have all that the cluster had committed before the call? */
+/* Does the node now have all that the cluster had committed before the call? Asks once. */
 bool fsd_is_current(const char *data);
 
 /* Prints a line on stderr if the node is stale. */

@@ -56,9 +56,9 @@ struct fsd_stamp {
 	int64_t left_ms, reached_ms;
 };
 
-/* Without .sent. Returns `name`. */
+/* Writes the name of a stamp, without .sent. Returns `name`. */
 const char *fsd_stamp_name(const struct fsd_stamp *s, char name[FSD_ARCHIVED_NAME_SIZE]);
-/* The reverse, also with .sent. False if `text` is no such name. */
+/* Parses the name of a stamp, with or without .sent. False if `text` is no such name. */
 bool fsd_stamp_parse(const char *text, struct fsd_stamp *out);
 
 /* The values of an origin stamp. */

@@ -117,7 +117,8 @@ void fsd_tar_free(struct fsd_tar *t)
  * are marked.
  */
 
-/* `*kept` lasts until the process ends: loading a locale costs more than a small file does. */
+/* Makes the locale `name` this thread's, and returns the previous one. `*kept` caches it until the process ends, because
+ * loading a locale costs more than a small file does. */
 static locale_t enter_locale(const char *name, locale_t *kept)
 {
 	if (!*kept)
@@ -153,7 +154,8 @@ static int write_header(struct fsd_tar *t, const char *path, const char *target)
 	return result;
 }
 
-/* libarchive writes the name of an extended attribute with %HH for most bytes, and reads it without undoing that. */
+/* Decodes the name of an extended attribute. libarchive writes it with %HH for most bytes, and reads it without undoing
+ * that. */
 static void decode_xattr_name(const char *text, char out[XATTR_NAME_MAX + 2])
 {
 	size_t len = 0;
@@ -262,7 +264,8 @@ static int sum_item(void *summed, const char *text, const void *bytes, size_t le
 	return 0;
 }
 
-/* A time before 1970 counts as 0: implementations of tar disagree on the sign of its fraction. */
+/* Adds an entry's attributes to its sum. A time before 1970 counts as 0: implementations of tar disagree on the sign of its
+ * fraction. */
 static int sum_metadata(struct summed *s, const struct fsd_entry *e)
 {
 	const struct stat *st = fsd_la.archive_entry_stat(s->tar->entry);
@@ -283,7 +286,7 @@ static int sum_metadata(struct summed *s, const struct fsd_entry *e)
 			sizeof(numbers));
 }
 
-/* Covers the keys of the list that no member confirms, such as the times of an archive. NULL without memory. */
+/* Returns the sum of the list's keys that no member confirms, such as the times of an archive. NULL without memory. */
 static json_t *own_sum(json_t *list)
 {
 	json_auto_t *rest = json_copy(list);
@@ -365,7 +368,7 @@ static int take_xattr(void *summed, const char *name, const void *value, size_t 
 	return sum_item(s, name, value, size);
 }
 
-/* libarchive cuts the name of a sparse member unless it is ASCII, and fits the two fields of a ustar header. */
+/* Can `path` be a sparse member? libarchive cuts its name unless it is ASCII, and fits the two fields of a ustar header. */
 static bool suits_sparse_member(const char *path)
 {
 	const char *name = basename(path);
@@ -547,7 +550,7 @@ static int refuse(const char *why)
 	return -EBADMSG;
 }
 
-/* Nothing is written above, or outside of, where it is unpacked. */
+/* Is the path relative and without "..", so that it stays beneath the directory where it is unpacked? */
 static bool is_harmless(const char *path)
 {
 	for (const char *part = path; *part; part += strcspn(part, "/")) {

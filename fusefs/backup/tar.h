@@ -26,7 +26,8 @@ void fsd_tar_free(struct fsd_tar *t); /* accepts NULL */
 
 /* ---- writing ------------------------------------------------------------------------------------- */
 
-/* `name` selects the compression, and appears in messages. The caller keeps it and the descriptor. */
+/* Begins to write a tar file to `fd`. `name` selects the compression, and appears in messages. The caller keeps it and the
+ * descriptor. */
 struct fsd_tar *fsd_tar_write(int fd, const char *name);
 /* Begins a member, with the entry's attributes. For a file without `first_name`, st_size bytes must follow. */
 int fsd_tar_add(struct fsd_tar *t, const struct fsd_entry *e);
@@ -40,7 +41,7 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about);
 
 /* ---- reading ------------------------------------------------------------------------------------- */
 
-/* The caller keeps `fd`, which must be seekable. `progress` may be NULL. */
+/* Begins to read a tar file. The caller keeps `fd`, which must be seekable. `progress` may be NULL. */
 struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress);
 
 /* A read error then names `source`, which the caller keeps, and a remedy. `t` may be NULL. */

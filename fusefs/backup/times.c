@@ -36,7 +36,8 @@ static bool touches(const struct scan *s, const struct fsd_stamp *step, uint64_t
 	return step->cluster == s->cluster && step->mark.index <= last && step->next >= first;
 }
 
-/* `r` has the times of the names since the previous part. The clock can have left that range only by a step. */
+/* Can this part of the log have a mark of the searched time? `r` has the times of the names since the previous part. The
+ * clock can have left that range only by a step. */
 static bool may_show_time(const struct scan *s, const struct fsd_archived *part, struct range r)
 {
 	bool is_unexplained = part->at_ms < r.low_ms;
@@ -61,7 +62,7 @@ static int by_index_and_run(const void *left, const void *right)
 	return (a->run > b->run) - (a->run < b->run);
 }
 
-/* A name's time belongs to the run of the nearest mark of its state. */
+/* Sorts marks by index and run. A time that comes from a name joins the run of the nearest mark with its index. */
 static void sort_marks(struct fsd_mark *marks, size_t count)
 {
 	if (!count)
@@ -84,7 +85,8 @@ static void sort_marks(struct fsd_mark *marks, size_t count)
 	qsort(marks, count, sizeof(*marks), by_index_and_run);
 }
 
-/* An election takes an index, and changes no file. So all marks before an entry get the index just before it. */
+/* Gives all marks between two entries the index just before the later one, because the elections between them take an index,
+ * but change no file. */
 static void join_elections(struct scan *s, uint64_t previous, const struct fsd_log_part *part)
 {
 	struct rlog_kept entry;
@@ -98,7 +100,8 @@ static void join_elections(struct scan *s, uint64_t previous, const struct fsd_l
 	}
 }
 
-/* Returns 1 if the next part may have the time too, because the archiver was catching up; 0; or -errno. */
+/* Adds the marks of a part of the log. Returns 1 if the next part may have the time too, because the archiver was catching
+ * up; 0; or -errno. */
 static int add_part(struct scan *s, const struct fsd_archived *file)
 {
 	const struct fsd_part_reader *reader = s->search->reader;
@@ -127,7 +130,8 @@ static bool has_watched(const struct scan *s, size_t first)
 	return false;
 }
 
-/* The parts of two archivers overlap. If one did not watch at the time, a part of the other that ends later may know it. */
+/* Adds the marks of each part that may have the searched time. The parts of two archivers overlap: if one did not watch at
+ * the time, a part of the other that ends later may know it. */
 static int add_parts(struct scan *s)
 {
 	struct range since = {INT64_MIN, INT64_MIN};
@@ -161,7 +165,8 @@ static int add_parts(struct scan *s)
 	return MIN(rv, 0);
 }
 
-/* Later entries may have been committed by a base's time. If a part follows the base, its marks know better. */
+/* Adds the times in the names of the bases as marks. Later entries may have been committed by a base's time, so if a part
+ * follows the base, its marks know better. */
 static int add_names(struct scan *s)
 {
 	int rv = 0;

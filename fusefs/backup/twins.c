@@ -18,7 +18,8 @@ static int refuse(const struct fsd_archived *a, const struct fsd_archived *b)
 	return -ENOENT;
 }
 
-/* A part that cannot be read proves nothing. If the restore needs it, that fails later. */
+/* Does the part `outer` have another entry at the index at which `inner` ends? A part that cannot be read proves nothing; if
+ * the restore needs it, that fails later. */
 static bool contradicts(struct fsd_source *s, const struct fsd_archived *outer,
 			const struct fsd_archived *inner)
 {
@@ -54,7 +55,8 @@ static bool is_tip(const struct fsd_choice *choice, const struct fsd_archived *p
 	return true;
 }
 
-/* Two histories never agree again, so it is enough to look for each tip's last entry in the other parts. */
+/* Refuses an archive whose parts come from two histories. Those never agree again, so it is enough to look for the last
+ * entry of each archiver in the other parts. */
 static int check_tips(struct fsd_source *s, const struct fsd_choice *choice)
 {
 	const struct fsd_archived *end = s->catalog.files + s->catalog.file_count;
@@ -120,8 +122,8 @@ static bool leads_to_choice(const struct fsd_choice *choice, uint64_t index)
 	return false;
 }
 
-/* The last entry has the latest time, unless the clock went back or the machines were reset. Earlier releases recorded no steps
- * of the clock, and their archives must still restore. */
+/* Refuses a line whose last entry does not have its latest time, unless a step of the clock explains that. Earlier releases
+ * recorded no steps, and their archives must still restore. */
 static int check_times(const struct fsd_choice *choice)
 {
 	const struct fsd_catalog *c = choice->catalog;

@@ -50,7 +50,7 @@ static void load_ages(struct fsd_upkeep *u)
 	u->aged_ms = rlog_clock_ms();
 }
 
-/* After a failure, the older ages only delay an expiry. */
+/* Stores the ages of the bases. After a failure, the older ages only delay an expiry. */
 static void save_ages(struct fsd_upkeep *u)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
@@ -95,7 +95,7 @@ static int remove_expired(void *look, const char *name)
 	return -EIO;
 }
 
-/* The cluster's own origin counts before its upload. */
+/* Counts the lines in the archive that this cluster's does not continue. Its own origin counts before its upload. */
 static void count_rivals(const struct fsd_upkeep *u, struct fsd_catalog *place,
 			 const struct fsd_catalog *local, struct fsd_findings *found)
 {
@@ -121,7 +121,7 @@ static uint64_t last_entry(const struct fsd_catalog *c, uint32_t cluster)
 	return 0;
 }
 
-/* This node may only be behind that of another archiver. But no majority lacks a committed entry. */
+/* Does a majority of the voters lack entry `index`? Then it was never committed here. This node alone may only be behind. */
 static bool majority_lacks(const char *data, uint64_t index)
 {
 	json_auto_t *quorum = fsd_client_ask(data, json_pack("{s:s, s:o}", "command", "quorum",
@@ -244,8 +244,8 @@ static int audit(struct look *l, struct fsd_catalog *place, struct fsd_findings 
 	return 0;
 }
 
-/* Only the listing of the place decides an expiry, and only when its files have been read back. So the base that stays is really
- * there, and intact. */
+/* The child process: audits the archive, and expires old files. Only the listing of the place decides an expiry, and only
+ * when its files have been read back. So the base that stays is really there, and intact. */
 static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon, uint64_t written)
 {
 	struct look l = {.u = u, .written = written, .why = "the listing failed"};
@@ -317,7 +317,7 @@ static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
 		u->due_ms = now + u->every_ms + pause_ms;
 }
 
-/* After a failure, the next period tries again. */
+/* Forks the child that audits the archive. After a failure, the next period tries again. */
 static void start_child(struct fsd_upkeep *u, uint64_t horizon, uint64_t written)
 {
 	void *shared = u->findings ? u->findings

@@ -127,7 +127,7 @@ static void listing_close(struct listing *l)
 	*l = (struct listing){.fd = -1};
 }
 
-/* `st` gets the directory's attributes. 0 or -errno. Close the listing in both cases. */
+/* Reads the names of a directory; `st` gets its attributes. 0 or -errno. Close the listing in both cases. */
 static int listing_open(struct listing *l, int dir_fd, const char *name, struct stat *st)
 {
 	*l = (struct listing){.fd = openat(dir_fd, name, FSD_OPEN_DIRECTORY)};
@@ -243,7 +243,7 @@ static int visit_once(const struct walker *w, struct step *s)
 	return rv;
 }
 
-/* In a directory that another node has removed, every lookup fails with ESTALE. */
+/* Has the directory been removed? If another node has done that, every lookup in it fails with ESTALE. */
 static bool is_removed(int dir_fd)
 {
 	AUTO_CLOSE const int fd = openat(dir_fd, ".", FSD_OPEN_DIRECTORY);
@@ -251,7 +251,8 @@ static bool is_removed(int dir_fd)
 	return fd < 0 && fsd_has_vanished(errno);
 }
 
-/* The rule of walk.h. Returns the result of the last visit, FSD_WALK_SKIP if the name is gone, or -errno. */
+/* Visits a name, and again if it has changed meanwhile (walk.h). Returns the result of the last visit, FSD_WALK_SKIP if the
+ * name is gone, or -errno. */
 static int visit_name(const struct walker *w, struct step *s)
 {
 	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_MS;
