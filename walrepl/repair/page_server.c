@@ -101,7 +101,7 @@ static uint64_t since_1970_ms(void)
 	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-/* `stream` has received LOG: answer it. 0 or -errno: the connection is to end. */
+/* Answers the LOG question that `stream` has received. 0, or -errno: the connection is to end. */
 static int log_answer(struct wrep *w, struct wrep_wire *stream)
 {
 	struct answer a = {.len = WREP_STREAM_LOG_HEAD};
@@ -162,7 +162,7 @@ static int refuse(struct wrep_page_server *o, const char *why)
 	return -EAGAIN;
 }
 
-/* The newest snapshot, if it is of `oldest` or a later index. -ENOENT, -errno. */
+/* Copies the image of the newest snapshot. 0; -ENOENT if it is older than index `oldest`; -errno. */
 static int copy_image(struct wrep *w, uint64_t oldest, struct rlog_buf **out)
 {
 	struct rlog_buf *payload;
@@ -195,8 +195,8 @@ static bool waits_for_peer(const struct wrep_page_server *o)
 	return false;
 }
 
-/* A leader that has just started catches up only when a majority stores its barrier. A voter whose log ends before the
- * leader's begins cannot, and would wait for the leader in turn. The image alone lets its log go on (fetch.c). */
+/* Sends the image without pages, so that a voter whose log ends before the leader's begins can go on (fetch.c). A leader that
+ * has just started needs that voter to store its barrier, and the two would otherwise wait for each other. */
 static int send_image_only(struct wrep_page_server *o, uint64_t oldest)
 {
 	struct rlog_buf *image;
@@ -221,7 +221,7 @@ static int hold_image(struct wrep_page_server *o, uint64_t oldest, struct rlog_b
 	o->holds = true;
 	if (!rc)
 		rc = copy_image(w, oldest, out);
-	/* What was taken for others, if anything, does not help this one; and a rename takes a moment only. */
+	/* A snapshot that was taken for other peers may be too old; and a rename takes only a moment. */
 	while ((rc == -ENOENT || rc == -EAGAIN) && wrep_is_ready(w) &&
 	       !wrep_current_manifest_has_backlog(w) && wrep_now_ms() < until_ms) {
 		if (rc == -EAGAIN)
@@ -262,8 +262,8 @@ static int send_image(struct wrep_page_server *o)
 	return rc;
 }
 
-/* A database has no file while it is renamed, which takes a moment only. Lets go of the lock meanwhile. 0; -ENOENT: it is gone;
- * -EAGAIN: it is still being renamed. */
+/* Waits until the database has its file, which it lacks for a moment while it is renamed. Releases
+ * the lock meanwhile. 0; -ENOENT: it is gone; -EAGAIN: it is still being renamed. */
 static int await_file(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t until_ms = wrep_now_ms() + MOVES_MS;
@@ -340,7 +340,7 @@ struct wanted {
 	const uint8_t *pgnos; /* 4 bytes each */
 };
 
-/* 0; -EBADMSG: it is not the newest content; -EIO. db->lock held. */
+/* Reads a page, and checks it. 0; -EBADMSG: it is not the newest content; -EIO. */
 static int read_page(struct wrep_db *db, uint32_t pgno, int fd, uint64_t off, uint8_t *out)
 	REQUIRES(db->lock)
 {
@@ -353,8 +353,8 @@ static int read_page(struct wrep_db *db, uint32_t pgno, int fd, uint64_t off, ui
 	return !pgno || wrep_page_is_newest(db, pgno, out) ? 0 : -EBADMSG;
 }
 
-/* Some pages as newly committed as they are: from the -wal where it has them, else from the file.
- * 0, -ESTALE (the page size has changed), -EBADMSG (`*bad` is damaged here), as await_file(), -errno. */
+/* Reads the newest committed pages: from the -wal where it has them, else from the file. 0, -ESTALE
+ * (the page size has changed), -EBADMSG (`*bad` is damaged here), as await_file(), -errno. */
 static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *out, uint32_t *bad)
 {
 	const uint32_t page_size = wanted->page_size, count = wanted->count;
@@ -400,7 +400,7 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	return rc;
 }
 
-/* While applications commit, this may cost them only so much. */
+/* Limits the transfer to BUSY_RATE while applications commit. */
 static void pause_for(struct wrep_page_server *o, size_t bytes)
 {
 	uint64_t delivered = atomic_load(&o->w->delivery.last);
@@ -471,7 +471,7 @@ static int send_end(struct wrep_page_server *o)
 	return rc;
 }
 
-/* A peer may come again at once, and again. */
+/* Logs an interrupted transfer, at a limited rate: a peer may come again at once. */
 static void log_end(struct wrep_page_server *o, int error)
 {
 	struct wrep *w = o->w;
