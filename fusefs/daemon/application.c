@@ -14,6 +14,7 @@
 #include "daemon/maintenance.h"
 #include "daemon/outdated.h"
 #include "daemon/settings.h"
+#include "daemon/tour_lease.h"
 #include "guarded.h"
 #include "node/application.h"
 #include "node/owners.h"
@@ -334,7 +335,7 @@ static uint64_t successor(const struct rlog_status *status,
 	struct source best = {0};
 
 	if (status->view.role != RLOG_LEADER || rlog_clock_ms() < pinned_until_ms ||
-	    is_in_maintenance)
+	    is_in_maintenance || fsd_tour_lease_is_held())
 		return 0;
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];

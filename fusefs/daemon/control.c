@@ -12,7 +12,10 @@
  *   {"command": "application", ...}        see fsd_application_answer()
  *   {"command": "facts", ...}              see fsd_facts_answer()
  *   {"command": "options", ...}            see fsd_shared_options_answer()
- *   {"command": "prove"}                   {}, after fsd_fitness_renew(); "transfer" does that too, unless it has "proved"
+ *   {"command": "prove"}                   {"ticket": N} of fsd_fitness_renew(); "transfer" renews too, unless it has "proved"
+ *   {"command": "call", ...}               see fsd_peer_calls_answer()
+ *   {"command": "record_tour", ...}        see fsd_tours_answer()
+ *   {"command": "last_lines", ...}         see fsd_last_lines_answer()
  *   {"command": "quorum", "index": 17}     see fsd_control_quorum(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
@@ -63,16 +66,20 @@
 #include "daemon/facts.h"
 #include "daemon/fitness.h"
 #include "daemon/follow.h"
+#include "daemon/last_lines.h"
 #include "daemon/leaving.h"
 #include "daemon/maintenance_request.h"
 #include "daemon/move.h"
+#include "daemon/peer_calls.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
 #include "daemon/runs.h"
+#include "daemon/settings.h"
 #include "daemon/shared_options.h"
 #include "daemon/store.h"
 #include "daemon/tiebreaker.h"
+#include "daemon/tours.h"
 #include "node/contact.h"
 #include "node/escape.h"
 #include "node/log.h"
@@ -498,8 +505,8 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 
 static json_t *answer_prove(struct fsd *fs)
 {
-	fsd_fitness_renew(wrep_log(fs->wrep), true);
-	return json_object();
+	return json_pack("{s:o}", "ticket",
+			 fsd_number_json(fsd_fitness_renew(wrep_log(fs->wrep), true)));
 }
 
 /* It stays where a person has moved it, also if it was there already. */
@@ -903,6 +910,16 @@ static bool is_about_application(const json_t *request)
 	       is_command(request, "forget_application");
 }
 
+static json_t *forget_application(struct fsd *fs)
+{
+	json_t *answer = fsd_application_forget(fs);
+	const int rv = json_object_get(answer, "error") ? 0 : fsd_tours_forget(fs);
+
+	if (rv)
+		json_object_set_new(answer, "error", json_string(fsd_setting_strerror(rv)));
+	return answer;
+}
+
 static json_t *answer_application(struct fsd *fs, const json_t *request, uid_t uid)
 {
 	json_t *denial = fsd_application_denial(fs, uid);
@@ -912,7 +929,23 @@ static json_t *answer_application(struct fsd *fs, const json_t *request, uid_t u
 	if (is_command(request, "maintenance"))
 		return fsd_maintenance_answer(fs, request);
 	return is_command(request, "application") ? fsd_application_answer(fs, request)
-						  : fsd_application_forget(fs);
+						  : forget_application(fs);
+}
+
+static bool is_about_drill(const json_t *request)
+{
+	return is_command(request, "prove") || is_command(request, "call") ||
+	       is_command(request, "last_lines") || is_command(request, "record_tour");
+}
+
+static json_t *answer_drill(struct fsd *fs, const json_t *request)
+{
+	if (is_command(request, "prove"))
+		return answer_prove(fs);
+	if (is_command(request, "call"))
+		return fsd_peer_calls_answer(fs, request);
+	return is_command(request, "last_lines") ? fsd_last_lines_answer(request)
+						 : fsd_tours_answer(fs, request);
 }
 
 static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
@@ -930,8 +963,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "pid"))
 		reply = json_pack("{s:i, s:I}", "pid", getpid(), "descriptor_limit",
 				  (json_int_t)sysconf(_SC_OPEN_MAX));
-	else if (!strcmp(command, "prove"))
-		reply = answer_prove(fs);
+	else if (is_about_drill(request))
+		reply = answer_drill(fs, request);
 	else if (!strcmp(command, "transfer"))
 		reply = answer_transfer(fs, request, to, keep_ms);
 	else if (is_about_application(request))

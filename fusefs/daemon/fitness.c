@@ -135,7 +135,7 @@ static bool order_from(struct rlog *log, const struct rlog_member *m, uint32_t t
 	return true;
 }
 
-void fsd_fitness_renew(struct rlog *log, bool with_leader)
+uint32_t fsd_fitness_renew(struct rlog *log, bool with_leader)
 {
 	const uint64_t until_ms = rlog_clock_ms() + RENEW_MS;
 	const uint32_t ticket = fsd_identity_random32();
@@ -150,4 +150,5 @@ void fsd_fitness_renew(struct rlog *log, bool with_leader)
 		if (waits)
 			usleep(RENEW_LOOK_US);
 	}
+	return ticket;
 }

@@ -23,8 +23,8 @@ struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
 void fsd_fitness_take_proof(uint64_t id, const json_t *proof, uint64_t valid_ms);
 
 /* Has the members repeat their proofs, and waits a few seconds for them. If one takes longer, its last proof stands.
- * [any thread that may wait] */
-void fsd_fitness_renew(struct rlog *log, bool with_leader);
+ * Returns the ticket that the new proofs have. [any thread that may wait] */
+uint32_t fsd_fitness_renew(struct rlog *log, bool with_leader);
 
 /* Such an order is a ticket, which this node's `run` gets in the answer to its report, and puts into its next proof. */
 void fsd_fitness_order(uint32_t ticket);

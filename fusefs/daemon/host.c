@@ -27,6 +27,7 @@
 #include "daemon/fitness.h"
 #include "daemon/follow.h"
 #include "daemon/mountless.h"
+#include "daemon/peer_calls.h"
 #include "daemon/questions.h"
 #include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
@@ -467,6 +468,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_fitness_order(note.a);
 	else if (note.kind == FSD_NOTE_DISK)
 		fsd_disks_told(from, &note);
+	else if (note.kind == FSD_NOTE_CALL || note.kind == FSD_NOTE_RETURN)
+		fsd_peer_calls_told(from, &note, bytes);
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }

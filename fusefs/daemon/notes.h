@@ -29,6 +29,8 @@ enum fsd_note_kind {
 	FSD_NOTE_FACTS, /* facts.c; a: the round; b: this piece's offset; c: the whole length, or 0 to ask */
 	FSD_NOTE_PROVE, /* fitness.c; a: the ticket that the next proof is to have */
 	FSD_NOTE_DISK,  /* disks.c; a: the free MiB of its data directory's disk; b: all MiB */
+	FSD_NOTE_CALL,  /* peer_calls.c; a: its number */
+	FSD_NOTE_RETURN, /* a: the call's number; b: this piece's offset; c: the whole length */
 };
 
 #define FSD_NOTE_HEAD 16u /* kind, a, b and c; the text follows */

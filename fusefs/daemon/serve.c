@@ -44,6 +44,7 @@
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/move.h"
+#include "daemon/peer_calls.h"
 #include "daemon/questions.h"
 #include "daemon/rounds.h"
 #include "daemon/runs.h"
@@ -164,6 +165,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_deposed_start(fs, fsd_runs_have_moving_command);
 	fsd_machine_names_start();
 	fsd_facts_start(fs);
+	fsd_peer_calls_start(fs);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move);
 	fsd_archivers_start(fs);
@@ -183,6 +185,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_tiebreaker_stop();
 	fsd_application_stop();
 	fsd_address_facts_stop();
+	fsd_peer_calls_stop();
 	fsd_facts_stop();
 	fsd_deposed_stop();
 	fsd_archivers_stop();

@@ -1,0 +1,18 @@
+/* Passes the application's last lines of output from this node's `run` to a tour on any node.
+ *
+ * The tour orders the lines, and then a proof. The proof sees the order, and delivers them (supervise/last_lines.h). The lines may
+ * hold secrets, so they are no fact: only root's commands get them, and only once. [any thread]
+ */
+#ifndef FUSEFS_DAEMON_LAST_LINES_H
+#define FUSEFS_DAEMON_LAST_LINES_H
+
+#include <jansson.h>
+
+/* Performs the call {"name": "last_lines", "order": B} (peer_calls.h). Returns {"lines": [TEXT, ...]}, or {} if none have been
+ * delivered since the last call. */
+json_t *fsd_last_lines_perform(const json_t *call);
+
+/* Answers root's request {"command": "last_lines"} with {"ordered": B}. With "lines": [TEXT, ...], it delivers them. */
+json_t *fsd_last_lines_answer(const json_t *request);
+
+#endif

@@ -1,0 +1,82 @@
+/* See last_lines.h. */
+#include "supervise/last_lines.h"
+
+#include <stdio.h>
+#include <string.h>
+#include "client/client.h"
+#include "conditions/inquiry.h"
+#include "scope.h"
+#include "supervise/engine.h"
+#include "supervise/step.h"
+
+#define LINES "12"     /* of each unit or container */
+#define LINE_SIZE 300  /* a longer line is cut */
+#define ALL_BYTES 8000 /* no line is added beyond that */
+#define CALL_MS 5000
+/* A container's standard error is that of the engine's client. */
+#define MERGED "exec \"$@\" 2>&1"
+
+/* Appends the output of the program `words`, which is consumed. */
+static void add_output(struct fsd_workload *w, json_t *words, const char *source, json_t *lines)
+{
+	AUTO_FREE char *output = NULL;
+	char line[LINE_SIZE], *rest;
+
+	if (fsd_step_ask(w, (struct fsd_call){.words = words, .limit_ms = CALL_MS}, &output))
+		return;
+	for (const char *text = strtok_r(output, "\r\n", &rest);
+	     text && json_dumpb(lines, NULL, 0, JSON_COMPACT) < ALL_BYTES;
+	     text = strtok_r(NULL, "\r\n", &rest)) {
+		snprintf(line, sizeof(line), "%s%s%s", source, source[0] ? ": " : "", text);
+		json_array_append_new(lines, fsd_bytes_json(line));
+	}
+}
+
+static void add_unit(struct fsd_workload *unit, json_t *lines)
+{
+	const char *name = unit->service[0] ? unit->service : unit->id;
+
+	fsd_step_ask(unit,
+		     (struct fsd_call){.words = fsd_words("journalctl", "--sync", NULL),
+				       .limit_ms = CALL_MS},
+		     NULL);
+	add_output(unit,
+		   fsd_words("journalctl", "--quiet", "--lines=" LINES, "--output=cat", "--unit",
+			     name, NULL),
+		   unit->membership == FSD_ALONE ? "" : name, lines);
+}
+
+static void add_containers(struct fsd_workload *w, json_t *lines)
+{
+	struct fsd_sight unused;
+
+	if (fsd_workload_look(w, &unused))
+		return;
+	FSD_EACH(container, fsd_engine_containers(w))
+		add_output(w,
+			   fsd_words("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
+				     "--tail=" LINES, fsd_engine_text(container, "Id"), NULL),
+			   fsd_engine_name(container), lines);
+}
+
+static bool ask_node(struct fsd_query *q, json_t *lines)
+{
+	json_auto_t *answer =
+		fsd_query_ask(q, json_pack("{s:s, s:O*}", "command", "last_lines", "lines", lines));
+
+	return fsd_flag_at(answer, "ordered");
+}
+
+void fsd_last_lines_deliver(struct fsd_workload *w)
+{
+	json_auto_t *lines = json_array();
+	struct fsd_query q;
+
+	fsd_query_prepare(&q, w->mountpoint, CALL_MS);
+	if (w->is_found && fsd_query_finds_node(&q) && ask_node(&q, NULL)) {
+		FSD_EACH_MEMBER(member, w)
+			(member->kind->is_container ? add_containers : add_unit)(member, lines);
+		ask_node(&q, lines);
+	}
+	fsd_query_close(&q);
+}
