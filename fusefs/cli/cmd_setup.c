@@ -179,62 +179,33 @@ static const char *mount_option(const char *option, char *text)
 	return NULL;
 }
 
-static const struct setting {
-	int option;
-	enum fsd_plan_key key;
-	parser *parse;
-	bool may_be_empty;     /* which removes it */
-	const char *separator; /* if it may be repeated */
-} settings[] = {
-	{FSD_OPT_SERVICE, FSD_PLAN_SERVICE, as_it_is, false, "\n"},
-	{FSD_OPT_CONTAINER, FSD_PLAN_CONTAINER, as_it_is, false, "\n"},
-	{FSD_OPT_COMPOSE, FSD_PLAN_COMPOSE, project, false, NULL},
-	{FSD_OPT_ENGINE, FSD_PLAN_ENGINE, engine, false, NULL},
-	{FSD_OPT_MODE, FSD_PLAN_MODE, mode, false, NULL},
-	{FSD_OPT_HEALTH, FSD_PLAN_HEALTH, as_it_is, true, NULL},
-	{FSD_OPT_HEALTH_INTERVAL, FSD_PLAN_HEALTH_INTERVAL, seconds, true, NULL},
-	{FSD_OPT_HEALTH_TIMEOUT, FSD_PLAN_HEALTH_TIMEOUT, seconds, true, NULL},
-	{FSD_OPT_HEALTH_RETRIES, FSD_PLAN_HEALTH_RETRIES, count, true, NULL},
-	{FSD_OPT_HEALTH_START_PERIOD, FSD_PLAN_HEALTH_START_PERIOD, seconds_or_zero, true, NULL},
-	{FSD_OPT_ELECTION_TIMEOUT, FSD_PLAN_ELECTION_TIMEOUT, milliseconds, false, NULL},
-	{FSD_OPT_FAILOVER_AFTER, FSD_PLAN_FAILOVER_AFTER, count, false, NULL},
-	{FSD_OPT_ADDRESS, FSD_PLAN_ADDRESS, addresses, true, ","},
-	{FSD_OPT_ARCHIVE, FSD_PLAN_ARCHIVE, path, true, NULL},
-	{FSD_OPT_ARCHIVE_COMMAND, FSD_PLAN_ARCHIVE_COMMAND, as_it_is, true, NULL},
-	{FSD_OPT_ARCHIVE_LIST, FSD_PLAN_ARCHIVE_LIST, as_it_is, true, NULL},
-	{FSD_OPT_ARCHIVE_DELETE, FSD_PLAN_ARCHIVE_DELETE, as_it_is, true, NULL},
-	{FSD_OPT_ARCHIVE_KEEP, FSD_PLAN_ARCHIVE_KEEP, days, true, NULL},
-	{FSD_OPT_NOTIFY, FSD_PLAN_NOTIFY, as_it_is, true, NULL},
-	{FSD_OPT_MOUNT_OPTION, FSD_PLAN_MOUNT_OPTION, mount_option, true, "\n"},
-	{FSD_OPT_DIRECTORY, FSD_PLAN_DIRECTORIES, path, false, "\n"},
-	{FSD_OPT_LEAVE, FSD_PLAN_LEAVE, path_or_volume, false, "\n"},
-	{FSD_OPT_MACHINE, FSD_PLAN_MACHINE, machines, true, ","},
-	{FSD_OPT_TIEBREAKER, FSD_PLAN_TIEBREAKER, machines, false, ","},
-	{FSD_OPT_LISTEN, FSD_PLAN_LISTEN, as_it_is, false, NULL},
-	{FSD_OPT_ADVERTISE, FSD_PLAN_ADVERTISE, as_it_is, true, NULL},
-	{FSD_OPT_HTTP, FSD_PLAN_HTTP, as_it_is, true, NULL},
-	{FSD_OPT_DATA, FSD_PLAN_DATA, path, false, NULL},
-	{FSD_OPT_ROLE, FSD_PLAN_ROLE, role, false, NULL},
-	{0},
-};
+#define PARSER(key, name, parse, ...) parse,
+static parser *const parsers[] = {FSD_SETUP_KEYS(PARSER)};
+
+/* The key that the option `name` sets, or FSD_PLAN_KEYS. */
+static enum fsd_plan_key key_of(const char *name)
+{
+	FSD_EACH_KEY(key, FSD_KEY_OPTION)
+		if (!strcmp(name, key == FSD_PLAN_DIRECTORIES ? "directory" : fsd_plan_name(key)))
+			return key;
+	return FSD_PLAN_KEYS;
+}
 
 static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 {
-	const struct setting *s = settings;
-	const char *name, *value, *before;
+	const char *name = fsd_command_option_name(fsd_command_find("setup"), option);
+	const enum fsd_plan_key key = name ? key_of(name) : FSD_PLAN_KEYS;
+	const char *value, *before;
 	char *text;
 
-	while (s->parse && s->option != option)
-		s++;
-	if (!s->parse)
+	if (key == FSD_PLAN_KEYS)
 		return false;
-	name = option == FSD_OPT_DIRECTORY ? "directory" : fsd_plan_name(s->key);
 	text = fsd_text_trim(fsd_setup_text("%s", typed));
-	if (!text[0] && !s->may_be_empty) {
+	if (!text[0] && !fsd_plan_is(key, FSD_KEY_OR_EMPTY)) {
 		fsd_complain("--%s is empty: see 'dqlitefs help setup'", name);
 		return false;
 	}
-	value = text[0] ? s->parse(name, text) : "";
+	value = text[0] ? parsers[key](name, text) : "";
 	if (!value)
 		return false;
 	if (!fsd_plan_is_text(value)) {
@@ -243,13 +214,14 @@ static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 			name, value);
 		return false;
 	}
-	if (s->key == FSD_PLAN_DATA)
+	if (key == FSD_PLAN_DATA)
 		given->of[FSD_PLAN_THEIR_DATA] =
 			text[0] == '/' && fsd_plan_is_text(text) ? text : value;
-	before = given->of[s->key];
-	given->of[s->key] = s->separator && before && before[0] && value[0]
-				    ? fsd_setup_text("%s%s%s", before, s->separator, value)
-				    : value;
+	before = given->of[key];
+	if (fsd_plan_is(key, FSD_KEY_LINES | FSD_KEY_COMMAS) && before && before[0] && value[0])
+		value = fsd_setup_text("%s%c%s", before,
+				       fsd_plan_is(key, FSD_KEY_LINES) ? '\n' : ',', value);
+	given->of[key] = value;
 	return true;
 }
 
@@ -273,8 +245,8 @@ static bool fits_together(const struct fsd_setup_request *r)
 	if (r->undoes && r->invitation)
 		return fsd_setup_fail("--undo takes the directory instead of --join");
 	/* An undo ignores the others, so that it can be added to the command that has set up. */
-	for (unsigned key = 0; r->invitation && key < FSD_PLAN_SHARED; key++)
-		if (of[key] && key != FSD_PLAN_ENGINE)
+	FSD_EACH_KEY(key, FSD_KEY_SHARED)
+		if (r->invitation && of[key] && key != FSD_PLAN_ENGINE)
 			return fsd_setup_fail("--%s comes from the invitation: remove it here, or "
 					      "change it with setup on a member first",
 					      fsd_plan_name(key));

@@ -12,6 +12,7 @@
 #include "daemon/settings.h"
 #include "guarded.h"
 #include "node/parse.h"
+#include "node/setup_keys.h"
 #include "node/task.h"
 #include "node/values.h"
 #include "scope.h"
@@ -19,14 +20,10 @@
 #define NAME "options" /* of the topic and of the setting */
 #define LOOK_MS 5000
 
-static const char *const shared[] = {
-	"address",	  "archive",	     "archive-command",	 "archive-delete",
-	"archive-keep",	  "archive-list",    "election-timeout", "failover-after",
-	"health",	  "health-interval", "health-retries",	 "health-start-period",
-	"health-timeout", "mount-option",    "notify",		 "directories",
-	"leave",
-};
-_Static_assert(sizeof(shared) / sizeof(shared[0]) == FSD_SHARED_OPTIONS, "count them again");
+/* The names of the keys in a digest, with NULL in place of the others. */
+#define IF_COMMON(key, name, parser, ...) \
+	FSD_KEY_TRAITS(__VA_ARGS__) & FSD_KEY_COMMON ? (name) : NULL,
+static const char *const shared[] = {FSD_SETUP_KEYS(IF_COMMON)};
 
 static struct fsd_task task;
 /* Keeps an older reading of the record from replacing a newer one. Taken before the lock of the facts. */
@@ -41,8 +38,8 @@ json_t *fsd_shared_options_digest(const json_t *plan)
 	AUTO_FREE char *text = NULL;
 	uint64_t start = 0;
 
-	for (size_t i = 0; i < FSD_SHARED_OPTIONS; i++)
-		if (json_object_get(plan, shared[i]))
+	for (size_t i = 0; i < sizeof(shared) / sizeof(shared[0]); i++)
+		if (shared[i] && json_object_get(plan, shared[i]))
 			json_object_set(set, shared[i], json_object_get(plan, shared[i]));
 	json_object_set(set, "service", json_object_get(plan, "service"));
 	json_object_set(set, "container", json_object_get(plan, "container"));

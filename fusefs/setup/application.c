@@ -28,7 +28,7 @@ static struct fsd_job *announcing; /* the workload's callback has no argument */
 
 enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan)
 {
-	for (enum fsd_plan_key key = FSD_PLAN_SERVICE; key <= FSD_PLAN_COMPOSE; key++)
+	FSD_EACH_KEY(key, FSD_KEY_APPLICATION)
 		if (plan->of[key])
 			return key;
 	return FSD_PLAN_KEYS;

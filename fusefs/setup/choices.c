@@ -44,8 +44,8 @@ static bool take_invitation(struct fsd_job *job)
 				fsd_job_command(job, "setup")));
 		return true;
 	}
-	memcpy((void *)job->plan.of, (const void *)invited->of,
-	       FSD_PLAN_SHARED * sizeof(invited->of[0]));
+	FSD_EACH_KEY(key, FSD_KEY_SHARED)
+		job->plan.of[key] = invited->of[key];
 	if (job->record.of[FSD_PLAN_ENGINE] && !invited->of[FSD_PLAN_SERVICE])
 		job->plan.of[FSD_PLAN_ENGINE] = job->record.of[FSD_PLAN_ENGINE];
 	return true;
@@ -62,17 +62,12 @@ static void take_options(struct fsd_job *job)
 		if (given->of[FSD_PLAN_SERVICE])
 			of[FSD_PLAN_ENGINE] = NULL;
 	}
-	if (fsd_plan_says(given, FSD_PLAN_ARCHIVE, ""))
-		for (unsigned key = FSD_PLAN_ARCHIVE; key <= FSD_PLAN_ARCHIVE_KEEP; key++)
-			of[key] = NULL;
-	if (fsd_plan_says(given, FSD_PLAN_HEALTH, ""))
-		for (unsigned key = FSD_PLAN_HEALTH; key <= FSD_PLAN_HEALTH_START_PERIOD; key++)
-			of[key] = NULL;
 	if (fsd_plan_says(given, FSD_PLAN_MODE, "all"))
 		of[FSD_PLAN_FAILOVER_AFTER] = NULL;
-	for (unsigned key = 0; key < FSD_PLAN_KEYS; key++)
-		if (given->of[key])
-			of[key] = given->of[key][0] ? given->of[key] : NULL;
+	FSD_EACH_KEY(key, FSD_KEY_ANY) {
+		if (given->of[key] || fsd_plan_removes_group(given, key))
+			of[key] = given->of[key] && given->of[key][0] ? given->of[key] : NULL;
+	}
 	of[FSD_PLAN_DIRECTORIES] = fsd_places_join(directories, given->of[FSD_PLAN_DIRECTORIES]);
 	of[FSD_PLAN_LEAVE] = fsd_places_join(left, given->of[FSD_PLAN_LEAVE]);
 }
@@ -198,7 +193,7 @@ static bool fits_together(const struct fsd_job *job)
 	if (of[FSD_PLAN_FAILOVER_AFTER] && !fsd_job_is_single(job))
 		return fsd_setup_fail("with --mode=all the application runs everywhere: remove "
 				      "--failover-after");
-	for (unsigned key = FSD_PLAN_HEALTH; key <= FSD_PLAN_HEALTH_START_PERIOD; key++)
+	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		if (of[key] && !of[FSD_PLAN_HEALTH])
 			return fsd_setup_fail("--%s has no effect by itself: add --health COMMAND",
 					      fsd_plan_name(key));
@@ -289,18 +284,14 @@ bool fsd_choices_addresses(struct fsd_job *job)
 
 bool fsd_choices_check_changes(struct fsd_job *job)
 {
-	static const enum fsd_plan_key fixed[] = {FSD_PLAN_SERVICE, FSD_PLAN_CONTAINER,
-						  FSD_PLAN_COMPOSE, FSD_PLAN_ENGINE,
-						  FSD_PLAN_MODE,    FSD_PLAN_DATA,
-						  FSD_PLAN_ROLE};
+	if (job->stage == FSD_STAGE_PLANNED)
+		return true;
+	FSD_EACH_KEY(key, FSD_KEY_FIXED) {
+		const char *before = job->record.of[key], *name = fsd_plan_name(key);
+		const bool is_list = fsd_plan_is(key, FSD_KEY_LINES);
 
-	for (size_t i = 0; job->stage != FSD_STAGE_PLANNED && i < sizeof(fixed) / sizeof(fixed[0]);
-	     i++) {
-		const char *before = job->record.of[fixed[i]], *name = fsd_plan_name(fixed[i]);
-		const bool is_list = fixed[i] == FSD_PLAN_SERVICE || fixed[i] == FSD_PLAN_CONTAINER;
-
-		if (is_list ? !before != !job->plan.of[fixed[i]]
-			    : !fsd_plan_says(&job->plan, fixed[i], before))
+		if (is_list ? !before != !job->plan.of[key]
+			    : !fsd_plan_says(&job->plan, key, before))
 			return fsd_setup_fail(
 				"%s is set up %s --%s%s%s, which cannot change: leave "
 				"that as it is, or run '%s --undo' first",

@@ -54,16 +54,12 @@ static void check_command(struct fsd_job *job, enum fsd_plan_key key)
 
 bool fsd_editors_check(struct fsd_job *job)
 {
-	static const enum fsd_plan_key commands[] = {FSD_PLAN_HEALTH, FSD_PLAN_NOTIFY,
-						     FSD_PLAN_ARCHIVE_COMMAND,
-						     FSD_PLAN_ARCHIVE_LIST,
-						     FSD_PLAN_ARCHIVE_DELETE};
 	const json_t *traits = job->application.traits;
 	const char *directory = fsd_trait(traits, FSD_TRAIT_DIRECTORY), *part = NULL;
 	json_auto_t *files = json_array();
 
-	for (size_t i = 0; i < sizeof(commands) / sizeof(commands[0]); i++)
-		check_command(job, commands[i]);
+	FSD_EACH_KEY(key, FSD_KEY_COMMAND)
+		check_command(job, key);
 	if (!job->application.kind || !job->plan.of[FSD_PLAN_COMPOSE])
 		return true;
 	json_array_extend(files, json_object_get(traits, FSD_TRAIT_FILE));

@@ -55,7 +55,7 @@ const char *fsd_invitation_text(const struct fsd_invitation *invitation)
 {
 	json_auto_t *object =
 		json_pack("{s:i, s:o, s:s, s:s*, s:s}", "version", version_of(&invitation->plan),
-			  "plan", fsd_plan_json(&invitation->plan, FSD_PLAN_SHARED), "members",
+			  "plan", fsd_plan_json(&invitation->plan, FSD_KEY_SHARED), "members",
 			  invitation->members, "http", invitation->plan.of[FSD_PLAN_HTTP], "secret",
 			  invitation->secret);
 	AUTO_FREE char *json = json_dumps(object, JSON_COMPACT);
@@ -145,7 +145,7 @@ static bool unpack(json_t *object, struct fsd_invitation *out)
 
 	if (json_unpack(object, "{s:o, s:s, s:s, s?s}", "plan", &plan, "members", &members,
 			"secret", &secret, "http", &http) ||
-	    !fsd_plan_of_json(plan, FSD_PLAN_SHARED, &out->plan) || !fsd_plan_is_text(members) ||
+	    !fsd_plan_of_json(plan, FSD_KEY_SHARED, &out->plan) || !fsd_plan_is_text(members) ||
 	    (http && !fsd_plan_is_text(http)))
 		return false;
 	out->members = fsd_setup_text("%s", members);

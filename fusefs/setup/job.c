@@ -50,8 +50,9 @@ bool fsd_job_sets(const struct fsd_job *job, enum fsd_plan_key key)
 
 bool fsd_job_has_new_options(const struct fsd_job *job)
 {
-	for (unsigned key = 0; job->record.of[FSD_PLAN_ID] && key < FSD_PLAN_REVISION; key++)
-		if (!fsd_plan_says(&job->plan, key, job->record.of[key]))
+	FSD_EACH_KEY(key, FSD_KEY_AGREED)
+		if (job->record.of[FSD_PLAN_ID] &&
+		    !fsd_plan_says(&job->plan, key, job->record.of[key]))
 			return !job->request->invitation;
 	return false;
 }
@@ -70,8 +71,7 @@ static bool read_record(struct fsd_job *job)
 		return errno == ENOENT ||
 		       fsd_setup_fail("cannot read %s: %s", path, strerror(errno));
 	object = json_loads(text, 0, NULL);
-	if (fsd_plan_of_json(object, FSD_PLAN_KEYS, &job->record) &&
-	    job->record.of[FSD_PLAN_LISTEN])
+	if (fsd_plan_of_json(object, FSD_KEY_ANY, &job->record) && job->record.of[FSD_PLAN_LISTEN])
 		for (job->stage = 0; job->stage < FSD_STAGES; job->stage++)
 			if (fsd_plan_says(&job->record, FSD_PLAN_STAGE, stages[job->stage]))
 				return true;
@@ -102,7 +102,7 @@ bool fsd_job_open(struct fsd_job *job, const char *directory)
 
 bool fsd_job_write_plan(const char *path, const struct fsd_plan *plan)
 {
-	json_auto_t *object = fsd_plan_json(plan, FSD_PLAN_KEYS);
+	json_auto_t *object = fsd_plan_json(plan, FSD_KEY_ANY);
 	AUTO_FREE char *text = json_dumps(object, JSON_INDENT(2));
 
 	if (!text)

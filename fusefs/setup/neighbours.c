@@ -24,7 +24,7 @@ void fsd_neighbours_read(const struct fsd_job *job)
 		json_auto_t *object = json_load_file(records.gl_pathv[i], 0, NULL);
 
 		if (strcmp(records.gl_pathv[i], fsd_job_file(job, "json")) != 0 &&
-		    fsd_plan_of_json(object, FSD_PLAN_KEYS, &others[other_count]) &&
+		    fsd_plan_of_json(object, FSD_KEY_ANY, &others[other_count]) &&
 		    !fsd_plan_says(&others[other_count], FSD_PLAN_STAGE, "planned"))
 			other_count++;
 	}
@@ -111,8 +111,9 @@ static bool check_archive(const struct fsd_job *job, const struct fsd_plan *othe
 		return fsd_setup_fail(
 			"the cluster of %s archives to %s, and an archive needs a directory of its own: give --archive one beside it%s",
 			other->of[FSD_PLAN_DIRECTORY], taken, where_to_change(job));
-	for (unsigned key = FSD_PLAN_ARCHIVE_COMMAND; key <= FSD_PLAN_ARCHIVE_DELETE; key++)
-		if (fsd_job_sets(job, key) && fsd_plan_says(other, key, job->plan.of[key]))
+	FSD_EACH_KEY(key, FSD_KEY_OF_ARCHIVE)
+		if (fsd_plan_is(key, FSD_KEY_COMMAND) && fsd_job_sets(job, key) &&
+		    fsd_plan_says(other, key, job->plan.of[key]))
 			return fsd_setup_fail(
 				"the cluster of %s has the same --%s, so the two archives would mix: name another place in that command%s",
 				other->of[FSD_PLAN_DIRECTORY], fsd_plan_name(key),
@@ -162,7 +163,7 @@ static bool check_hosts(const struct fsd_job *job, const struct fsd_plan *plan)
 {
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
 
-	for (unsigned key = FSD_PLAN_LISTEN; key <= FSD_PLAN_HTTP; key++)
+	FSD_EACH_KEY(key, FSD_KEY_ENDPOINT)
 		if (fsd_job_sets(job, key) && !fsd_addr_split(job->plan.of[key], host, port) &&
 		    floats(plan, host))
 			return fsd_setup_fail(

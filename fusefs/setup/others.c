@@ -73,9 +73,9 @@ static bool names_machines(const struct fsd_plan *plan)
 
 static void add_named(const struct fsd_plan *plan)
 {
-	for (enum fsd_plan_key key = FSD_PLAN_MACHINE; key <= FSD_PLAN_TIEBREAKER; key++)
+	FSD_EACH_KEY(key, FSD_KEY_PENDING)
 		for (char *rest = fsd_setup_text("%s", plan->of[key] ? plan->of[key] : "");
-		     rest && *rest;)
+		     fsd_plan_is(key, FSD_KEY_COMMAS) && rest && *rest;)
 			add(key, strsep(&rest, ","), NULL);
 }
 

@@ -164,7 +164,7 @@ const struct fsd_binding *fsd_places_bindings(const struct fsd_job *job)
 	AUTO_FREE struct fsd_binding *all = NULL;
 	size_t bytes = sizeof(*all);
 
-	fsd_layout_assume(job->mountpoint, fsd_plan_json(&job->plan, FSD_PLAN_KEYS));
+	fsd_layout_assume(job->mountpoint, fsd_plan_json(&job->plan, FSD_KEY_ANY));
 	all = fsd_layout_read(job->mountpoint);
 	if (!all)
 		abort(); /* as fsd_setup_text() */

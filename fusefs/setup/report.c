@@ -22,36 +22,13 @@
 /* The machines get lines of their own, and these two defaults need no check by the operator. */
 static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 {
-	return key == FSD_PLAN_MACHINE || key == FSD_PLAN_TIEBREAKER ||
+	return fsd_plan_is(key, FSD_KEY_DETAIL) ||
 	       (key == FSD_PLAN_MODE && fsd_job_is_single(job)) ||
 	       (key == FSD_PLAN_ELECTION_TIMEOUT && !job->request->given.of[key]);
 }
 
 void fsd_report_plan(const struct fsd_job *job)
 {
-	static const enum fsd_plan_key shown[] = {
-		FSD_PLAN_MACHINE,
-		FSD_PLAN_TIEBREAKER,
-		FSD_PLAN_JOIN,
-		FSD_PLAN_LISTEN,
-		FSD_PLAN_ADVERTISE,
-		FSD_PLAN_HTTP,
-		FSD_PLAN_MODE,
-		FSD_PLAN_ELECTION_TIMEOUT,
-		FSD_PLAN_MOUNT_OPTION,
-		FSD_PLAN_NOTIFY,
-		FSD_PLAN_HEALTH,
-		FSD_PLAN_HEALTH_INTERVAL,
-		FSD_PLAN_HEALTH_TIMEOUT,
-		FSD_PLAN_HEALTH_RETRIES,
-		FSD_PLAN_HEALTH_START_PERIOD,
-		FSD_PLAN_ADDRESS,
-		FSD_PLAN_ARCHIVE,
-		FSD_PLAN_ARCHIVE_KEEP,
-		FSD_PLAN_ARCHIVE_COMMAND,
-		FSD_PLAN_ARCHIVE_LIST,
-		FSD_PLAN_ARCHIVE_DELETE,
-	};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
 
 	for (const char *const *path = fsd_places_replicated(job); *path; path++)
@@ -66,16 +43,14 @@ void fsd_report_plan(const struct fsd_job *job)
 	fsd_setup_state_show();
 	fsd_setup_owners_show(job);
 	fsd_setup_say("%-16s %s", "data", fsd_job_data(job));
-	for (size_t i = 0; i < sizeof(shown) / sizeof(shown[0]); i++) {
-		const char *value = job->plan.of[shown[i]];
+	FSD_EACH_KEY(key, FSD_KEY_SHOWN | FSD_KEY_DETAIL | (is_tiebreaker ? 0 : FSD_KEY_SERVERS)) {
+		const char *value = job->plan.of[key];
 		char *rest = value ? fsd_setup_text("%s", value) : NULL;
 
-		if (is_tiebreaker && shown[i] == FSD_PLAN_HEALTH)
-			break;
-		if (is_detail(job, shown[i]) && !fsd_setup_is_verbose())
+		if (is_detail(job, key) && !fsd_setup_is_verbose())
 			continue;
 		while (rest)
-			fsd_setup_say("%-16s %s", fsd_plan_name(shown[i]), strsep(&rest, "\n"));
+			fsd_setup_say("%-16s %s", fsd_plan_name(key), strsep(&rest, "\n"));
 	}
 	fsd_archive_space_report(job);
 	if (job->downtime)
@@ -228,7 +203,7 @@ static void report_application_commands(const struct fsd_job *job)
 	const char *const *of = job->plan.of;
 	const char *directory = fsd_setup_word(job->mountpoint), *health = "";
 
-	for (unsigned key = FSD_PLAN_HEALTH; key <= FSD_PLAN_HEALTH_START_PERIOD; key++)
+	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		health = fsd_setup_text("%s%s", health, option(job, NULL, key));
 	fsd_setup_say(
 		"  # Let your init system keep these running, and run the mount at every boot:");

@@ -40,7 +40,7 @@ static const char *recorded_directory(const struct fsd_plan *plan, bool undoes)
 		json_auto_t *object = json_load_file(files.gl_pathv[i], 0, NULL);
 		struct fsd_plan record;
 
-		if (fsd_plan_of_json(object, FSD_PLAN_KEYS, &record) &&
+		if (fsd_plan_of_json(object, FSD_KEY_ANY, &record) &&
 		    has_application(&record, plan) &&
 		    (!fsd_plan_says(&record, FSD_PLAN_STAGE, "planned") || (undoes && !directory)))
 			directory = record.of[FSD_PLAN_DIRECTORY];
@@ -70,7 +70,7 @@ static bool find_application(struct fsd_job *trial, struct fsd_setup_request *r)
 	if (r->directory && !fsd_job_open(trial, fsd_places_mountpoint(r)))
 		return false;
 	trial->plan = trial->stage == FSD_STAGE_PLANNED ? r->given : trial->record;
-	for (unsigned key = FSD_PLAN_SERVICE; key <= FSD_PLAN_COMPOSE; key++)
+	FSD_EACH_KEY(key, FSD_KEY_APPLICATION)
 		trial->plan.of[key] =
 			fsd_places_join(trial->plan.of[key],
 					key == FSD_PLAN_COMPOSE ? NULL : r->given.of[key]);

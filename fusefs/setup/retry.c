@@ -23,7 +23,7 @@ static const char *find(const char *directory, struct fsd_plan *out)
 	for (size_t i = 0; !found && i < files.gl_pathc; i++) {
 		json_auto_t *object = json_load_file(files.gl_pathv[i], 0, NULL);
 
-		if (fsd_plan_of_json(object, FSD_PLAN_KEYS, out) &&
+		if (fsd_plan_of_json(object, FSD_KEY_ANY, out) &&
 		    (fsd_plan_says(out, FSD_PLAN_DIRECTORY, directory) ||
 		     fsd_places_has(out->of[FSD_PLAN_DIRECTORIES], directory)))
 			found = fsd_setup_text("%s", files.gl_pathv[i]);
@@ -37,23 +37,13 @@ static bool is_superseded(const struct fsd_plan *given, enum fsd_plan_key key)
 {
 	const char *mount_options = given->of[FSD_PLAN_MOUNT_OPTION];
 
-	if (key > FSD_PLAN_HEALTH && key <= FSD_PLAN_HEALTH_START_PERIOD)
-		return fsd_plan_says(given, FSD_PLAN_HEALTH, "");
-	if (key > FSD_PLAN_ARCHIVE && key <= FSD_PLAN_ARCHIVE_KEEP)
-		return fsd_plan_says(given, FSD_PLAN_ARCHIVE, "");
+	if (fsd_plan_removes_group(given, key))
+		return true;
 	if (key == FSD_PLAN_ELECTION_TIMEOUT)
 		return mount_options && strstr(mount_options, "election-timeout=");
 	if (key == FSD_PLAN_MACHINE || key == FSD_PLAN_TIEBREAKER)
 		return given->of[FSD_PLAN_MACHINE] || given->of[FSD_PLAN_TIEBREAKER];
 	return key == FSD_PLAN_HTTP && given->of[FSD_PLAN_LISTEN];
-}
-
-static bool is_option(enum fsd_plan_key key)
-{
-	return (key >= FSD_PLAN_SERVICE && key <= FSD_PLAN_ENGINE) ||
-	       (key >= FSD_PLAN_MODE && key < FSD_PLAN_REVISION) ||
-	       (key >= FSD_PLAN_LISTEN && key <= FSD_PLAN_DATA) ||
-	       (key >= FSD_PLAN_MACHINE && key <= FSD_PLAN_THEIR_DATA);
 }
 
 void fsd_retry_complete(struct fsd_setup_request *r)
@@ -75,7 +65,8 @@ void fsd_retry_complete(struct fsd_setup_request *r)
 	for (enum fsd_plan_key key = 0; key < FSD_PLAN_KEYS; key++)
 		if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE)
 			r->given.of[key] = fsd_places_join(failed.of[key], typed.of[key]);
-		else if (is_option(key) && !typed.of[key] && !is_superseded(&typed, key))
+		else if ((fsd_plan_is(key, FSD_KEY_OPTION) || key == FSD_PLAN_THEIR_DATA) &&
+			 !typed.of[key] && !is_superseded(&typed, key))
 			r->given.of[key] = failed.of[key];
 	r->further = fsd_places_join(failed.of[FSD_PLAN_LINK], r->further);
 	if (failed.of[FSD_PLAN_DIRECTORIES]) /* the first one names the common mount point */

@@ -14,9 +14,6 @@
 #define TYPED "typed" /* the values of FSD_PLAN_APPLYING */
 #define INVITED "invited"
 
-_Static_assert(FSD_PLAN_REVISION - FSD_PLAN_CHANGEABLE == FSD_SHARED_OPTIONS,
-	       "add the new option to daemon/shared_options.c");
-
 static uint64_t revision_of(const struct fsd_plan *plan)
 {
 	return plan->of[FSD_PLAN_REVISION] ? strtoull(plan->of[FSD_PLAN_REVISION], NULL, 10) : 0;
@@ -24,7 +21,7 @@ static uint64_t revision_of(const struct fsd_plan *plan)
 
 static const char *digest_of(const struct fsd_plan *plan)
 {
-	json_auto_t *object = fsd_plan_json(plan, FSD_PLAN_SHARED);
+	json_auto_t *object = fsd_plan_json(plan, FSD_KEY_SHARED);
 	json_auto_t *digest = fsd_shared_options_digest(object);
 
 	if (!digest)
@@ -91,7 +88,7 @@ bool fsd_revision_outranks_invitation(const struct fsd_job *job)
 
 static bool names_shared_option(const struct fsd_setup_request *request)
 {
-	for (unsigned key = FSD_PLAN_CHANGEABLE; key < FSD_PLAN_REVISION; key++)
+	FSD_EACH_KEY(key, FSD_KEY_COMMON)
 		if (request->given.of[key])
 			return true;
 	return request->keeps_options;
@@ -132,7 +129,7 @@ static bool begin_typed(struct fsd_job *job)
 bool fsd_revision_begin(struct fsd_job *job)
 {
 	if (job->request->invitation) {
-		for (unsigned key = 0; key < FSD_PLAN_REVISION; key++)
+		FSD_EACH_KEY(key, FSD_KEY_AGREED)
 			if (changes(job, key))
 				job->plan.of[FSD_PLAN_APPLYING] = INVITED;
 	} else if (job->stage == FSD_STAGE_PLANNED) {

@@ -134,14 +134,13 @@ static bool is_revertible(enum fsd_plan_key key)
 {
 	if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE || key == FSD_PLAN_LINK)
 		return false;
-	return key < FSD_PLAN_REVISION || (key >= FSD_PLAN_LISTEN && key <= FSD_PLAN_ID_MAP);
+	return fsd_plan_is(key, FSD_KEY_AGREED | FSD_KEY_LOCAL | FSD_KEY_PENDING);
 }
 
 static bool has_changed_options(const struct fsd_job *job)
 {
-	for (enum fsd_plan_key key = 0; key <= FSD_PLAN_ID_MAP; key++)
-		if (key != FSD_PLAN_REVISION && key != FSD_PLAN_MACHINES &&
-		    !fsd_plan_says(&job->plan, key, job->record.of[key]))
+	FSD_EACH_KEY(key, FSD_KEY_AGREED | FSD_KEY_LOCAL)
+		if (!fsd_plan_says(&job->plan, key, job->record.of[key]))
 			return true;
 	return false;
 }
@@ -155,7 +154,7 @@ static void swap_options(struct fsd_job *job)
 
 	job->record = job->plan;
 	for (enum fsd_plan_key key = 0; key < FSD_PLAN_KEYS; key++)
-		if (is_revertible(key) || (key >= FSD_PLAN_MACHINE && key <= FSD_PLAN_APPLYING))
+		if (is_revertible(key))
 			of[key] = previous.of[key];
 	if (job->has_published)
 		of[FSD_PLAN_APPLYING] = before.plan.of[FSD_PLAN_APPLYING];

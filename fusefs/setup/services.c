@@ -64,7 +64,7 @@ static const char *health_lines(const struct fsd_job *job)
 {
 	const char *lines = "";
 
-	for (unsigned key = FSD_PLAN_HEALTH; key <= FSD_PLAN_HEALTH_START_PERIOD; key++)
+	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		lines = fsd_setup_text("%s%s", lines, line(job, NULL, key));
 	return lines;
 }

@@ -95,8 +95,9 @@ static bool join(const struct fsd_job *job)
 	if (!fsd_plan_says(&job->record, FSD_PLAN_ID, invitation.plan.of[FSD_PLAN_ID]))
 		return fsd_setup_fail(
 			"the named machines belong to another cluster than the one that this machine has left, so nothing was changed: check their names");
-	for (enum fsd_plan_key key = FSD_PLAN_LISTEN; key <= FSD_PLAN_DATA; key++)
-		if (job->record.of[key])
+	FSD_EACH_KEY(key, FSD_KEY_ANY)
+		if (job->record.of[key] &&
+		    (fsd_plan_is(key, FSD_KEY_ENDPOINT) || key == FSD_PLAN_DATA))
 			words[count++] =
 				fsd_setup_text("--%s=%s", fsd_plan_name(key), job->record.of[key]);
 	return job->request->is_dry_run || fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words) ||
