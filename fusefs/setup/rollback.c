@@ -93,7 +93,8 @@ static bool undo_here(struct fsd_job *job)
 	return false;
 }
 
-/* Of two members, this one has every commit, and the other can commit nothing alone. So the other may be given up. */
+/* If the cluster has two members and no leader, recovers it with this node as its only member. That loses nothing, because each
+ * commit of a cluster of two is on both disks. */
 static bool outlive_second_member(struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
