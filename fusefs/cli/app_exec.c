@@ -4,13 +4,15 @@
  * and a second `app exec`. It lapses if this process is killed, but maintenance stays: the data may be half migrated.
  *
  * This machine's version of the application counts as outdated (daemon/outdated.h) before the command starts. Afterwards, the
- * version that it has then counts as current.
+ * version that it has then counts as current, and each package, image or program that the command has exchanged counts as replaced.
  */
 #include "cli/app_exec.h"
 
 #include <errno.h>
 #include <signal.h>
 #include <spawn.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 #include "client/bindings.h"
@@ -19,7 +21,7 @@
 #include "client/move.h"
 #include "conditions/inquiry.h"
 #include "node/identity.h"
-#include "node/outdated.h"
+#include "supervise/replaced.h"
 #include "supervise/replicated_volumes.h"
 
 #define LOOK_US 50000
@@ -37,6 +39,10 @@ struct exec {
 	json_t *before, *after; /* this machine's proofs; NULL without a unit or container */
 	uint64_t term;		/* in which this node leads */
 	char outdated[FSD_OUTDATED_SIZE]; /* before any change */
+	struct fsd_software software;	  /* likewise */
+	bool was_current; /* this machine had a known version, and the list allowed it */
+	char replaced[FSD_REPLACED_SIZE]; /* after the command */
+	struct fsd_replacement change;
 	bool has_claim, has_run;
 };
 
@@ -146,14 +152,18 @@ static bool count_version(struct exec *e, const json_t *proof, const char *as)
 	return answer;
 }
 
-static bool has_new_version(const struct exec *e)
-{
-	return version_of(e->after)[0] && strcmp(version_of(e->before), version_of(e->after)) != 0;
-}
-
 static bool was_outdated(const struct exec *e, const json_t *proof)
 {
 	return fsd_outdated_has(e->outdated, version_of(proof));
+}
+
+/* Plug-ins do not count. */
+static bool are_alike(const json_t *a, const json_t *b)
+{
+	const char *key = fsd_versions_key(a, b);
+	char mark[FSD_OUTDATED_MARK_LEN + 1];
+
+	return fsd_outdated_has(fsd_outdated_mark(fsd_text_at(a, key), mark), fsd_text_at(b, key));
 }
 
 /* Has this machine had another version than the previous leader, both before and after the command? Versions have no order, so it
@@ -161,53 +171,110 @@ static bool was_outdated(const struct exec *e, const json_t *proof)
 static bool stays_different(const struct exec *e)
 {
 	const json_t *its = previous_leaders_proof(e);
-	char mark[FSD_OUTDATED_MARK_LEN + 1]; /* which ignores plug-ins */
 
-	fsd_outdated_mark(version_of(its), mark);
 	return version_of(its)[0] && !fsd_is_same_node(e->first, fsd_at(e->first, "leader")) &&
 	       fsd_says_at(its, "platform", fsd_text_at(e->after, "platform")) &&
-	       !fsd_outdated_has(mark, version_of(e->before)) &&
-	       !fsd_outdated_has(mark, version_of(e->after));
+	       !are_alike(its, e->before) && !are_alike(its, e->after);
 }
 
-/* Did the command put an outdated version in the place of a current one? */
-static bool has_rolled_back(const struct exec *e)
+static bool has_new_version(const struct exec *e)
 {
-	return version_of(e->before)[0] && !was_outdated(e, e->before) && was_outdated(e, e->after);
+	return version_of(e->after)[0] && strcmp(version_of(e->before), version_of(e->after)) != 0;
 }
 
-/* A repair of an outdated machine does not make its version current. */
+static bool record_replaced(struct exec *e)
+{
+	struct fsd_software now = fsd_software_read(e->after);
+	json_auto_t *answer = NULL;
+
+	snprintf(e->replaced, sizeof(e->replaced), "%s", fsd_outdated_replaced(e->outdated));
+	e->change = fsd_replaced_update(e->replaced, &e->software, &now, e->was_current,
+					was_outdated(e, e->after));
+	fsd_software_close(&now);
+	answer = fsd_query_call(&e->query, json_pack("{s:s, s:s}", "command", "maintenance",
+						     "replaced", e->replaced));
+	return answer;
+}
+
+/* A repair of an outdated machine does not make its version current. A rollback does, and so does an upgrade that only the
+ * release shows, because the replaced parts then bar the other machines. */
+static bool makes_version_current(const struct exec *e)
+{
+	const struct fsd_replacement *c = &e->change;
+
+	return !was_outdated(e, e->after) || c->is_rollback || c->follows_rollback ||
+	       (e->was_current && has_new_version(e)) ||
+	       (version_of(e->before)[0] && !has_new_version(e) && !c->stays_outdated &&
+		!are_alike(e->before, e->after));
+}
+
+/* Without a proof, `run` supervises a plain command, and checks no version. */
 static bool record_version(struct exec *e)
 {
-	return prove(e, &e->after) && ((was_outdated(e, e->after) && !has_rolled_back(e)) ||
-				       count_version(e, e->after, "current"));
+	if (!prove(e, &e->after))
+		return false;
+	return !e->after || (record_replaced(e) &&
+			     (!makes_version_current(e) || count_version(e, e->after, "current")));
 }
 
-static void name_machines_behind(struct exec *e)
+static bool stays_outdated(const struct exec *e)
 {
-	json_auto_t *status = has_new_version(e) ? status_of(e) : NULL;
-	char address[FSD_SHOWN_SIZE], version[FSD_SHOWN_SIZE];
+	return e->change.stays_outdated || !makes_version_current(e);
+}
 
-	FSD_EACH(member, fsd_at(status, "members")) {
-		json_t *proof = fsd_member_facts(status, member, "application");
+/* Says what the command means for another machine. Returns false if only that machine knows, from its packages. */
+static bool describe_machine(const struct exec *e, const char *address, json_t *proof)
+{
+	json_auto_t *parts = fsd_version_parts(proof);
+	const char *key = fsd_versions_key(proof, e->after);
+	char version[FSD_SHOWN_SIZE];
 
-		fsd_client_text(member, "address", address);
-		if (version_of(proof)[0] && !strcmp(version_of(proof), version_of(e->before)))
-			fsd_complain(
-				"%s still has %s, and cannot take over: repeat this command there",
-				address, fsd_client_text(proof, "version", version));
-		else if (!version_of(proof)[0] &&
-			 fsd_entry_about(fsd_at(status, "application"), member))
-			fsd_complain(
-				"warning: %s reports no version, and may start an old one: repeat this command there",
-				address);
-		else if (version_of(proof)[0] &&
-			 !fsd_says_at(proof, "version", version_of(e->after)) &&
-			 !was_outdated(e, proof))
-			fsd_complain(
-				"warning: %s has %s, and may start it: if that is old, repeat this command there",
-				address, fsd_client_text(proof, "version", version));
-	}
+	fsd_client_text(proof, key, version);
+	if (!version_of(proof)[0] && !fsd_at(proof, "release"))
+		fsd_complain(
+			"warning: %s reports no version, and may start an old one: repeat this command there",
+			address);
+	else if (fsd_replaced_find(e->replaced, parts) ||
+		 (has_new_version(e) && !strcmp(version_of(proof), version_of(e->before))))
+		fsd_complain("%s still has %s, and cannot take over: repeat this command there",
+			     address, version);
+	else if (!fsd_at(proof, "release") && !has_new_version(e))
+		fsd_complain(
+			"warning: the older dqlitefs on %s does not see this change, and may start the old version: repeat this command there",
+			address);
+	else if (!fsd_says_at(proof, key, fsd_text_at(e->after, key)) && !was_outdated(e, proof))
+		fsd_complain(
+			"warning: %s has %s, and may start it: if that is old, repeat this command there",
+			address, version);
+	else
+		return !are_alike(e->before, e->after);
+	return true;
+}
+
+static void describe_change(struct exec *e)
+{
+	const char *old = json_object_iter_key(json_object_iter(e->change.old));
+	json_auto_t *status = old || has_new_version(e) ? status_of(e) : NULL;
+	char text[FSD_SHOWN_SIZE];
+	bool is_told = true;
+
+	if (!old && !has_new_version(e))
+		fsd_complain(
+			"%s, so the other machines may still start their version; if you have upgraded the application, do so there too",
+			e->after ? "no package, image or program has changed its version"
+				 : "'dqlitefs run' knows no version of this application");
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (!fsd_is_same_node(status, member) &&
+		    fsd_entry_about(fsd_at(status, "application"), member))
+			is_told &=
+				describe_machine(e, fsd_client_text(member, "address", text),
+						 fsd_member_facts(status, member, "application"));
+	if (old && !is_told)
+		fsd_complain(
+			"a machine that still has %s%s cannot take over: repeat this command there",
+			fsd_shown(old, text),
+			json_object_size(e->change.old) > 1 ? ", or another replaced package,"
+							    : "");
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
@@ -276,13 +343,13 @@ static bool has_directories(const struct exec *e)
 /* Changes nothing but the claim. */
 static bool may_begin(struct exec *e)
 {
-	json_auto_t *role = NULL;
+	json_auto_t *known = NULL;
 	const char *obstacle = NULL;
 
 	e->first = status_of(e);
 	if (!is_alone(e, e->first))
 		return false;
-	role = fsd_query_ask(&e->query, fsd_client_role());
+	known = fsd_query_ask(&e->query, json_pack("{s:s}", "command", "maintenance"));
 	if (geteuid())
 		obstacle = "only root can move leadership: use sudo";
 	else if (getenv(FSD_UNDER_RUN))
@@ -292,13 +359,16 @@ static bool may_begin(struct exec *e)
 	else if (fsd_flag_at(e->first, "follow_writer.drained"))
 		obstacle =
 			"this node is drained, so it cannot lead: first run 'dqlitefs drain --undo'";
-	else if (!fsd_at(role, "outdated"))
+	else if (!fsd_at(known, "outdated"))
 		obstacle = "the daemon is older than this program: restart it first";
 	if (obstacle)
 		fsd_complain("%s", obstacle);
 	if (obstacle || !has_directories(e) || !prove(e, &e->before))
 		return false;
-	snprintf(e->outdated, sizeof(e->outdated), "%s", fsd_text_at(role, "outdated"));
+	snprintf(e->outdated, sizeof(e->outdated), "%s", fsd_text_at(known, "outdated"));
+	e->software = fsd_software_read(e->before);
+	e->was_current = (version_of(e->before)[0] || fsd_at(e->before, "release")) &&
+			 !fsd_replaced_here(e->outdated, e->before);
 	return true;
 }
 
@@ -323,14 +393,13 @@ static bool may_start(struct exec *e, bool has_led)
 	else if (fsd_text_at(e->after, "missing")[0])
 		fsd_complain("the application cannot start here: %s",
 			     fsd_client_text(e->after, "missing", text));
-	else if (has_rolled_back(e) && !json_is_object(fsd_at(e->first, "maintenance")))
+	else if (e->change.is_rollback && !json_is_object(fsd_at(e->first, "maintenance")))
 		fsd_complain(
-			"%s is the earlier version, and may need its earlier data: restore that first",
-			fsd_client_text(e->after, "version", text));
-	else if (!was_outdated(e, e->after) && stays_different(e))
+			"the command has installed an earlier version, which may need its earlier data: restore that first");
+	else if (!stays_outdated(e) && stays_different(e))
 		fsd_complain(
 			"this machine has %s, but the application last ran with another version",
-			fsd_client_text(e->after, "version", text));
+			fsd_client_text(e->after, fsd_versions_key(e->after, e->after), text));
 	else
 		return true;
 	return false;
@@ -355,7 +424,7 @@ static int work(struct exec *e, char *const *command)
 		return code;
 	if (!is_recorded || !may_start(e, has_led))
 		return FSD_EXIT_FAILED;
-	name_machines_behind(e);
+	describe_change(e);
 	return 0;
 }
 
@@ -392,5 +461,7 @@ int fsd_app_exec(const char *mountpoint, char *const *command, bool *resumes)
 	json_decref(e.first);
 	json_decref(e.before);
 	json_decref(e.after);
+	json_decref(e.change.old);
+	fsd_software_close(&e.software);
 	return code;
 }

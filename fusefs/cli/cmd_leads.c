@@ -2,19 +2,20 @@
 #include "cli/command.h"
 #include "client/client.h"
 #include "conditions/inquiry.h"
-#include "node/outdated.h"
+#include "supervise/replaced.h"
 
 /* A job is a part of the application, so it is barred where `run` would not start that. False after a line. */
 static bool has_current_version(struct fsd_query *q, const char *outdated)
 {
 	json_auto_t *status = NULL;
-	const char *version;
+	const json_t *proof;
 
 	if (!outdated[0])
 		return true;
 	status = fsd_query_call(q, fsd_client_brief_status());
-	version = fsd_text_at(fsd_member_facts(status, status, "application"), "version");
-	if (version[0] && !fsd_outdated_has(outdated, version))
+	proof = fsd_member_facts(status, status, "application");
+	if (status && !fsd_replaced_here(outdated, proof) &&
+	    (fsd_text_at(proof, "version")[0] || !fsd_outdated_is_upgrading(outdated)))
 		return true;
 	if (status)
 		fsd_complain(

@@ -62,6 +62,7 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 {
 	const json_t *current = json_object_get(request, "current");
 	const json_t *version = current ? current : json_object_get(request, "outdated");
+	const char *replaced = json_string_value(json_object_get(request, "replaced"));
 	const json_t *ticket = json_object_get(request, "ticket");
 	const bool starts = json_is_false(json_object_get(request, "operator"));
 	json_t *refusal = starts || json_is_true(current) ? start_refusal(fs, json_is_true(current))
@@ -73,7 +74,9 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 		return json_pack("{s:o, s:b}", "error", refusal, "unsupported", 0);
 	if (ticket)
 		fsd_fitness_order((uint32_t)fsd_number_of(ticket));
-	if (version)
+	if (replaced)
+		rv = fsd_outdated_set_replaced(fs, replaced);
+	if (!rv && version)
 		rv = fsd_outdated_set(fs, json_string_value(version), !current);
 	if (!rv && starts)
 		rv = fsd_maintenance_order_start(fs);
@@ -86,6 +89,7 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 	if (rv)
 		return error_answer(rv);
 	answer = ask_members(fs);
+	json_object_set_new(answer, "outdated", fsd_outdated_json(fs));
 	for (enum fsd_reason r = 0; r < FSD_REASONS; r++)
 		json_object_set_new(answer, fsd_maintenance_name(r),
 				    json_boolean(fsd_maintenance_is_set(fs, r)));

@@ -6,12 +6,13 @@
 #include "mount/mount.h"
 
 /* First sets or clears a reason if the request has "operator" or "restore" as a boolean.
- * "outdated" or "current" counts that version as such, and "current": true counts all (outdated.h). "ticket" orders a proof
- * from this node's `run` (fitness.h). The operator's reason stays set while `app exec` runs, or while all versions are outdated.
+ * "outdated" or "current" counts that version as such, and "current": true counts all. "replaced" stores that half of
+ * the list (outdated.h). "ticket" orders a proof from this node's `run` (fitness.h).
+ * The operator's reason stays set while `app exec` runs, or while all versions are outdated.
  * Returns {"error": "...", "unsupported": B}, or
  *
  *   {"operator": B, "restore": B, "has_run": B, "running": [ADDRESS, ...], "silent": [ADDRESS, ...], "absent": [ADDRESS, ...],
- *    "unawaited": [ADDRESS, ...]}
+ *    "unawaited": [ADDRESS, ...], "outdated": LIST}
  *
  * "has_run": any member has a `run`. The lists have the members where a command may still run, those that are connected but have
  * not answered, those that are not connected, and those with another user's command (runs.h).

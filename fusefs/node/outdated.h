@@ -1,38 +1,62 @@
-/* The list of the application's outdated versions (daemon/outdated.h), as the cluster stores it: a mark for each, newest first. */
+/* The versions of the application that must not start, as the cluster stores them (daemon/outdated.h).
+ *
+ * A proof (supervise/prover.h) spells its version twice. "version" is the spelling of release 0.6.0, and never changes. "release" names
+ * images by their content, and adds the packages that own the directories. Both are *parts* with commas between, such as
+ * "nginx 1.22, kanboard 1.2" or "web image 0123456789ab". An installed package, as "NAME VERSION", is a part too.
+ *
+ * A *list* is "UPGRADE" or "UPGRADE|REPLACED". Both halves are marks, newest first:
+ *
+ *   UPGRADE    16 hexadecimal digits and a blank    the hash of a whole "version"; release 0.6.0 shares this half
+ *   REPLACED   8 hexadecimal digits and a letter    the hash of one part: r replaced, w withdrawn; R and W for any other package
+ *
+ * All functions are pure. [any thread]
+ */
 #ifndef FUSEFS_NODE_OUTDATED_H
 #define FUSEFS_NODE_OUTDATED_H
 
+#include <jansson.h>
 #include <stdbool.h>
-#include <stdio.h>
-#include <string.h>
-#include <xxhash.h>
 
-#define FSD_OUTDATED_MARK_LEN 17 /* a hash in hexadecimal, and a blank */
-#define FSD_OUTDATED_SIZE (32 * FSD_OUTDATED_MARK_LEN + 1)
+#define FSD_OUTDATED_MARK_LEN 17
+#define FSD_UPGRADE_SIZE (32 * FSD_OUTDATED_MARK_LEN + 1)
+#define FSD_REPLACED_MARK_LEN 9
+#define FSD_REPLACED_SIZE (80 * FSD_REPLACED_MARK_LEN + 1)
+#define FSD_OUTDATED_SIZE (FSD_UPGRADE_SIZE + FSD_REPLACED_SIZE) /* of a list */
 
-/* Plug-ins, as in "app 1.0 + app-sqlite, user ID 7", do not count. */
-static inline const char *fsd_outdated_mark(const char *version,
-					    char out[FSD_OUTDATED_MARK_LEN + 1])
-{
-	unsigned long long hash = 0;
+enum fsd_standing {
+	FSD_PART_ALLOWED,
+	FSD_PART_REPLACED,  /* by an upgrade */
+	FSD_PART_WITHDRAWN, /* by a rollback */
+};
 
-	for (const char *part = version; *part;) {
-		const char *end = strchrnul(part + 1, ','), *plugins = strstr(part, " + ");
+/* The key under which two proofs can be compared: "release" if both have it, and otherwise "version". */
+const char *fsd_versions_key(const json_t *a, const json_t *b);
 
-		hash = XXH64(part, (size_t)((plugins && plugins < end ? plugins : end) - part),
-			     hash);
-		part = end;
-	}
-	snprintf(out, FSD_OUTDATED_MARK_LEN + 1, "%016llx ", hash);
-	return out;
-}
+/* Do two proofs name different versions? False if one names none, or if they are of different kinds of processor. */
+bool fsd_versions_differ(const json_t *a, const json_t *b);
 
-/* `version` is that of a proof (supervise/prover.h), or NULL. */
-static inline bool fsd_outdated_has(const char *list, const char *version)
-{
-	char mark[FSD_OUTDATED_MARK_LEN + 1];
+/* The parts of a proof's "release", without plug-ins and user IDs, as the keys of a new object. `proof` may be NULL. */
+json_t *fsd_version_parts(const json_t *proof);
 
-	return version && strstr(list, fsd_outdated_mark(version, mark));
-}
+/* The UPGRADE mark of a version. Plug-ins, as in "app 1.0 + app-sqlite, user ID 7", do not count. Returns `out`. */
+const char *fsd_outdated_mark(const char *version, char out[FSD_OUTDATED_MARK_LEN + 1]);
+
+/* Has the half UPGRADE this version, which may be NULL? */
+bool fsd_outdated_has(const char *list, const char *version);
+
+/* Has the half UPGRADE any mark? Then some server may still have the old version. */
+bool fsd_outdated_is_upgrading(const char *list);
+
+/* The half REPLACED of a list, borrowed. The next three functions take that half. */
+const char *fsd_outdated_replaced(const char *list);
+
+enum fsd_standing fsd_replaced_standing(const char *replaced, const char *part);
+
+/* The first key of the object `parts` that is not allowed, borrowed; or NULL. */
+const char *fsd_replaced_find(const char *replaced, json_t *parts);
+
+/* Sets a part's standing. A full list drops its oldest mark; `is_minor` marks go first while they fill half of the list. */
+void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
+		      enum fsd_standing standing, bool is_minor);
 
 #endif

@@ -10,7 +10,7 @@
 #include "client/client.h"
 #include "client/units.h"
 #include "node/escape.h"
-#include "supervise/proof.h"
+#include "supervise/release.h"
 
 const char *fsd_account_kind(const struct fsd_account *a)
 {
@@ -76,6 +76,7 @@ int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fing
 	const bool has_table = !w->is_in_setup && fsd_accounts_ask_node(w->mountpoint, &table);
 	const struct passwd *entry = getpwnam(user);
 	uint32_t id = entry ? fsd_id_to_cluster(&table.users, entry->pw_uid) : FSD_NO_ID;
+	char part[32];
 
 	for (struct fsd_account a; fsd_account_next(&lines, &a);) {
 		const uint32_t shown = fsd_id_to_local(fsd_account_ids(&a, &table), a.cluster);
@@ -89,7 +90,8 @@ int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fing
 		if (id != FSD_NO_ID && !a.is_group && !strcmp(a.name, user))
 			id = a.cluster;
 	}
+	snprintf(part, sizeof(part), "user ID %u", id);
 	if (id != FSD_NO_ID)
-		fsd_fingerprint_add_version(f, "user ID %u", id);
+		fsd_release_add_to_both(f, part);
 	return 0;
 }

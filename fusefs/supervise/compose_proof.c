@@ -8,7 +8,7 @@
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/compose.h"
-#include "supervise/proof.h"
+#include "supervise/release.h"
 #include "supervise/yaml.h"
 
 #define FILE_MAX_BYTES (1 << 20)
@@ -139,13 +139,13 @@ static int need_images(const struct project *p, struct fsd_fingerprint *f)
 	if (rv)
 		return rv == -EIO ? name_missing_image(p) : rv;
 	ids = fsd_words_of(text ? text : "", "\n");
-	for (size_t i = 0, next = 0; i < json_array_size(p->wanted); i++) {
+	for (size_t i = 0, next = 0; !rv && i < json_array_size(p->wanted); i++) {
 		const json_t *c = container_in(p->own, fsd_word(p->wanted, i));
 
-		fsd_container_add_image(f, fsd_word(p->wanted, i),
-					c ? fsd_engine_text(c, "Image") : fsd_word(ids, next++));
+		rv = fsd_release_add_image(p->w, f, fsd_word(p->wanted, i),
+					   c ? fsd_engine_text(c, "Image") : fsd_word(ids, next++));
 	}
-	return 0;
+	return rv;
 }
 
 static bool uses_network(const struct project *p, const char *key)

@@ -5,14 +5,8 @@
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/engine.h"
-#include "supervise/proof.h"
+#include "supervise/release.h"
 #include "supervise/step.h"
-
-void fsd_container_add_image(struct fsd_fingerprint *f, const char *service, const char *id)
-{
-	fsd_fingerprint_add_version(f, "%s%simage %.12s", service, service[0] ? " " : "",
-				    strchr(id, ':') ? strchr(id, ':') + 1 : id);
-}
 
 /* Docker then appends UID.GID to its directory. */
 void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
@@ -121,7 +115,8 @@ int fsd_container_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 		rv = fsd_container_prove_ports(w, container);
 	if (!rv && fsd_engine_is_down(container))
 		rv = need_networks(w, container);
-	fsd_container_add_image(f, "", fsd_engine_text(container, "Image"));
+	if (!rv)
+		rv = fsd_release_add_image(w, f, "", fsd_engine_text(container, "Image"));
 	add_settings(f, container);
 	return rv;
 }

@@ -2,7 +2,7 @@
 #include <string.h>
 #include "node/text.h"
 #include "scope.h"
-#include "supervise/proof.h"
+#include "supervise/release.h"
 #include "supervise/replicated_volumes.h"
 #include "supervise/step.h"
 #include "supervise/unit_state.h"
@@ -18,9 +18,7 @@ static int need_image(struct fsd_workload *w, const char *image, struct fsd_fing
 	if (rv == -EIO)
 		return fsd_fail(w->error, -ENOENT, "the image %s is missing: run 'podman pull %s'",
 				image, image);
-	if (!rv)
-		fsd_container_add_image(f, "", id);
-	return rv;
+	return rv ? rv : fsd_release_add_image(w, f, "", fsd_text_trim(id));
 }
 
 static int need_source(struct fsd_workload *w, const char *source)

@@ -1,12 +1,17 @@
-/* The version of a service: that of its Debian package, or else a checksum of its program. See proof.h. */
+/* The version of a service: that of its Debian package, or else a checksum of its program. See proof.h.
+ *
+ * Its release also has the packages that own the replicated directories, because the unit of a web application belongs to its server.
+ */
 #include <fcntl.h>
 #include <string.h>
 #include <xxhash.h>
+#include "client/layout.h"
 #include "scope.h"
-#include "supervise/proof.h"
+#include "supervise/release.h"
 #include "supervise/step.h"
 
 #define PLUGINS_BYTES 160 /* a fingerprint has little room */
+#define OWNERS_MAX 3	  /* a directory that more packages share is the system's */
 
 /* dpkg may know /usr/lib as /lib, or the reverse. */
 int fsd_unit_find_package(struct fsd_workload *w, const char *path, json_t **name)
@@ -100,6 +105,63 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 	return is_packaged ? add_plugins(w, fsd_word(package, 0), out) : 0;
 }
 
+/* Adds the names of the packages that own `directory` to the sorted array `names`. */
+static int add_owners(struct fsd_workload *w, const char *directory, json_t *names)
+{
+	json_t *words = fsd_words("dpkg-query", "--search", directory, NULL);
+	AUTO_FREE char *text = NULL;
+	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	char *end = rv ? NULL : strstr(text, ": /");
+	json_auto_t *owners = NULL;
+
+	if (!end)
+		return rv == -EIO || rv == -ENOENT ? 0 : rv;
+	*end = '\0';
+	owners = fsd_words_of(text, ", ");
+	for (size_t i = 0; json_array_size(owners) <= OWNERS_MAX && i < json_array_size(owners);
+	     i++)
+		fsd_words_insert(names, fsd_word(owners, i));
+	return 0;
+}
+
+/* Sets `*out` to an array of "NAME VERSION". A removed package may still own a directory, and does not count. */
+static int find_owners(struct fsd_workload *w, json_t **out)
+{
+	AUTO_FREE struct fsd_binding *bindings = fsd_layout_read(w->mountpoint);
+	json_auto_t *names = json_array();
+	AUTO_FREE char *text = NULL;
+	int rv = w->mountpoint[0] ? add_owners(w, w->mountpoint, names) : 0;
+
+	for (const struct fsd_binding *b = bindings; !rv && b && b->path[0] && !b->is_left; b++)
+		rv = add_owners(w, b->path, names);
+	if (!rv && json_array_size(names)) {
+		json_t *words =
+			fsd_words("dpkg-query", "--show",
+				  "--showformat=${db:Status-Status} ${Package} ${Version}\\n",
+				  NULL);
+
+		rv = fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(words, names)},
+				  &text);
+	}
+	*out = json_array();
+	for (char *rest = text, *line; !rv && (line = strsep(&rest, "\n"));)
+		if (strcmp(strsep(&line, " "), "config-files") != 0 && line)
+			fsd_words_insert(*out, line);
+	return rv;
+}
+
+static int prove_owners(struct fsd_workload *w, struct fsd_fingerprint *f)
+{
+	json_auto_t *owners = json_incref(json_object_get(w->answers, "owners"));
+	const int rv = owners ? 0 : find_owners(w, &owners);
+
+	if (!rv)
+		json_object_set(w->answers, "owners", owners);
+	for (size_t i = 0; !rv && i < json_array_size(owners); i++)
+		fsd_release_add(f, fsd_word(owners, i));
+	return rv;
+}
+
 int fsd_unit_prove_version(struct fsd_workload *w, const char *file, const char *program,
 			   struct fsd_fingerprint *f)
 {
@@ -114,6 +176,6 @@ int fsd_unit_prove_version(struct fsd_workload *w, const char *file, const char 
 	if (!rv)
 		json_object_set(w->answers, "version", version ? version : json_null());
 	if (json_is_string(version))
-		fsd_fingerprint_add_version(f, "%s", json_string_value(version));
-	return rv;
+		fsd_release_add_to_both(f, json_string_value(version));
+	return rv ? rv : prove_owners(w, f);
 }

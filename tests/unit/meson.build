@@ -28,6 +28,7 @@ unit_tests = {
   'test_fusefs_pending': [fusefs, threads],
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
+  'test_fusefs_replaced': [fusefs],
   'test_fusefs_stall': [fusefs],
   'test_fusefs_task': [fusefs, threads],
   'test_fusefs_start_period': [fusefs],

@@ -1,0 +1,155 @@
+/* See outdated.h. */
+#include "node/outdated.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+#include <xxhash.h>
+
+#define HASH_LEN (FSD_REPLACED_MARK_LEN - 1)
+#define USER_PART "user ID "
+
+/* ---- versions ----------------------------------------------------------------------------------- */
+
+const char *fsd_versions_key(const json_t *a, const json_t *b)
+{
+	return json_object_get(a, "release") && json_object_get(b, "release") ? "release"
+									      : "version";
+}
+
+static bool differ(const json_t *a, const json_t *b, const char *key)
+{
+	const json_t *of_a = json_object_get(a, key), *of_b = json_object_get(b, key);
+
+	return json_string_length(of_a) && json_string_length(of_b) && !json_equal(of_a, of_b);
+}
+
+bool fsd_versions_differ(const json_t *a, const json_t *b)
+{
+	return differ(a, b, fsd_versions_key(a, b)) && !differ(a, b, "platform");
+}
+
+/* The length of the part that ends at `end`, without its plug-ins. */
+static size_t bare_length(const char *part, const char *end)
+{
+	const char *plugins = strstr(part, " + ");
+
+	return (size_t)((plugins && plugins < end ? plugins : end) - part);
+}
+
+json_t *fsd_version_parts(const json_t *proof)
+{
+	const char *part = json_string_value(json_object_get(proof, "release"));
+	json_t *parts = json_object();
+
+	while (part && *part) {
+		const char *end = strchrnul(part, ',');
+
+		if (strncmp(part, USER_PART, strlen(USER_PART)) != 0)
+			json_object_setn_new_nocheck(parts, part, bare_length(part, end),
+						     json_true());
+		part = end + strspn(end, ", ");
+	}
+	return parts;
+}
+
+/* ---- the half UPGRADE --------------------------------------------------------------------------- */
+
+const char *fsd_outdated_mark(const char *version, char out[FSD_OUTDATED_MARK_LEN + 1])
+{
+	unsigned long long hash = 0;
+
+	for (const char *part = version; *part;) {
+		const char *end = strchrnul(part + 1, ',');
+
+		hash = XXH64(part, bare_length(part, end), hash);
+		part = end;
+	}
+	snprintf(out, FSD_OUTDATED_MARK_LEN + 1, "%016llx ", hash);
+	return out;
+}
+
+bool fsd_outdated_has(const char *list, const char *version)
+{
+	char mark[FSD_OUTDATED_MARK_LEN + 1];
+
+	return version && strstr(list, fsd_outdated_mark(version, mark));
+}
+
+bool fsd_outdated_is_upgrading(const char *list)
+{
+	return list[0] && list[0] != '|';
+}
+
+/* ---- the half REPLACED -------------------------------------------------------------------------- */
+
+const char *fsd_outdated_replaced(const char *list)
+{
+	const char *bar = strchr(list, '|');
+
+	return bar ? bar + 1 : "";
+}
+
+/* Writes the part's hash to `hash`, and returns its mark in `replaced`, or NULL. The letters keep a match from spanning two marks. */
+static char *find_mark(const char *replaced, const char *part, char hash[HASH_LEN + 1])
+{
+	char *mark;
+
+	snprintf(hash, HASH_LEN + 1, "%08x", (unsigned)XXH64(part, strlen(part), 0));
+	mark = strstr(replaced, hash);
+	return mark && mark[HASH_LEN] ? mark : NULL;
+}
+
+enum fsd_standing fsd_replaced_standing(const char *replaced, const char *part)
+{
+	char hash[HASH_LEN + 1];
+	const char *mark = find_mark(replaced, part, hash);
+
+	if (!mark)
+		return FSD_PART_ALLOWED;
+	return strchr("wW", mark[HASH_LEN]) ? FSD_PART_WITHDRAWN : FSD_PART_REPLACED;
+}
+
+const char *fsd_replaced_find(const char *replaced, json_t *parts)
+{
+	for (void *at = json_object_iter(parts); at; at = json_object_iter_next(parts, at))
+		if (fsd_replaced_standing(replaced, json_object_iter_key(at)) != FSD_PART_ALLOWED)
+			return json_object_iter_key(at);
+	return NULL;
+}
+
+static void drop(char *mark)
+{
+	memmove(mark, mark + FSD_REPLACED_MARK_LEN, strlen(mark + FSD_REPLACED_MARK_LEN) + 1);
+}
+
+static void make_room(char replaced[FSD_REPLACED_SIZE])
+{
+	const size_t count = strlen(replaced) / FSD_REPLACED_MARK_LEN;
+	size_t minors = 0, oldest_minor = 0;
+
+	if (strlen(replaced) + FSD_REPLACED_MARK_LEN < FSD_REPLACED_SIZE)
+		return;
+	for (size_t i = 0; i < count; i++)
+		if (isupper((unsigned char)replaced[i * FSD_REPLACED_MARK_LEN + HASH_LEN])) {
+			minors++;
+			oldest_minor = i;
+		}
+	drop(replaced + (2 * minors >= count ? oldest_minor : count - 1) * FSD_REPLACED_MARK_LEN);
+}
+
+void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
+		      enum fsd_standing standing, bool is_minor)
+{
+	char hash[HASH_LEN + 1];
+	char *mark = find_mark(replaced, part, hash);
+
+	if (mark)
+		drop(mark);
+	if (standing == FSD_PART_ALLOWED)
+		return;
+	make_room(replaced);
+	memmove(replaced + FSD_REPLACED_MARK_LEN, replaced, strlen(replaced) + 1);
+	memcpy(replaced, hash, HASH_LEN);
+	replaced[HASH_LEN] = (is_minor ? "RW" : "rw")[standing == FSD_PART_WITHDRAWN];
+}

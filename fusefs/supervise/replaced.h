@@ -1,0 +1,39 @@
+/* Holds this machine's software against the versions that `app exec` has replaced, and notes what a command has replaced.
+ *
+ * node/outdated.h explains lists and parts. A `proof` is this machine's fact "application" (prover.h), or NULL. [main thread]
+ */
+#ifndef FUSEFS_SUPERVISE_REPLACED_H
+#define FUSEFS_SUPERVISE_REPLACED_H
+
+#include "node/outdated.h"
+
+/* What a machine has at one moment. Each field is an object whose keys are parts. */
+struct fsd_software {
+	json_t *parts;	  /* of the proof; empty if that has failed */
+	json_t *packages; /* all that dpkg has installed */
+};
+
+/* The caller releases the result with fsd_software_close(). */
+struct fsd_software fsd_software_read(const json_t *proof);
+void fsd_software_close(struct fsd_software *s);
+
+/* The version or part for which `list` forbids a start on this machine; or NULL. It is valid until the next call. */
+const char *fsd_replaced_here(const char *list, const json_t *proof);
+
+/* What one command has done. */
+struct fsd_replacement {
+	json_t *old;	  /* an object whose keys are the parts that it has exchanged for others */
+	bool is_rollback; /* a current machine has returned to a replaced part */
+	bool follows_rollback; /* the machine has given up a withdrawn part */
+	bool stays_outdated;   /* the machine still has a part that is not allowed */
+};
+
+/* Updates the half `replaced` for a command that has turned `before` into `after`. The caller releases the result's `old`.
+ * `was_current`: the application could have started here before. Only such a machine can begin a rollback, so the repair of an outdated
+ * machine never allows its version again. `is_downgrade`: the caller knows that the new version is an earlier one. */
+struct fsd_replacement fsd_replaced_update(char replaced[FSD_REPLACED_SIZE],
+					   const struct fsd_software *before,
+					   const struct fsd_software *after, bool was_current,
+					   bool is_downgrade);
+
+#endif

@@ -1,0 +1,120 @@
+/* Which parts of an application a command of `app exec` forbids and allows. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "supervise/replaced.h"
+
+static char list[FSD_REPLACED_SIZE];
+
+static json_t *parts_of(const char *release)
+{
+	json_auto_t *proof = json_pack("{s:s}", "release", release);
+
+	return fsd_version_parts(proof);
+}
+
+/* Each machine is its release, and its other packages. */
+static struct fsd_replacement exec(const char *const before[2], const char *const after[2])
+{
+	struct fsd_software a = {parts_of(before[0]), parts_of(before[1])};
+	struct fsd_software b = {parts_of(after[0]), parts_of(after[1])};
+	const bool was_current = before[0][0] && !fsd_replaced_find(list, a.parts) &&
+				 !fsd_replaced_find(list, a.packages);
+	const struct fsd_replacement r = fsd_replaced_update(list, &a, &b, was_current, false);
+
+	json_decref(r.old);
+	fsd_software_close(&a);
+	fsd_software_close(&b);
+	return r;
+}
+
+#define MACHINE(...) ((const char *const[]){__VA_ARGS__})
+#define assert_standing(part, standing) \
+	assert_int_equal(fsd_replaced_standing(list, part), FSD_PART_##standing)
+
+static int clear(void **state)
+{
+	list[0] = '\0';
+	return 0;
+}
+
+static void only_exchanged_parts_are_forbidden(void **state)
+{
+	exec(MACHINE("web 1 + web-php, app 1, user ID 7", "lib 1, libx 1, gone 1"),
+	     MACHINE("web 1, app 2, user ID 8", "lib 2, libx 1, new 1"));
+	assert_standing("app 1", REPLACED);
+	assert_standing("lib 1", REPLACED);
+	assert_int_equal(strlen(list), 2 * FSD_REPLACED_MARK_LEN);
+	exec(MACHINE("web 1, app 2", ""), MACHINE("app 2", ""));
+	exec(MACHINE("app 2", ""), MACHINE("", ""));
+	assert_int_equal(strlen(list), 2 * FSD_REPLACED_MARK_LEN);
+}
+
+static void repair_of_an_old_machine_is_no_rollback(void **state)
+{
+	exec(MACHINE("app 1", ""), MACHINE("app 2", ""));
+	exec(MACHINE("app 2", ""), MACHINE("app 3", ""));
+	assert_true(exec(MACHINE("", ""), MACHINE("app 2", "")).stays_outdated);
+	assert_false(exec(MACHINE("app 1", ""), MACHINE("app 2", "")).is_rollback);
+	assert_standing("app 1", REPLACED);
+	assert_standing("app 2", REPLACED);
+}
+
+static void rollback_can_be_followed_by_a_second_try(void **state)
+{
+	exec(MACHINE("app 1", "lib 5"), MACHINE("app 2", "lib 6"));
+	exec(MACHINE("app 1", "lib 4"), MACHINE("app 2", "lib 6"));
+	assert_true(exec(MACHINE("app 2", "lib 6"), MACHINE("app 1", "lib 5")).is_rollback);
+	assert_false(exec(MACHINE("app 2", "lib 6"), MACHINE("app 1", "lib 4")).stays_outdated);
+	assert_standing("app 2", WITHDRAWN);
+	assert_false(exec(MACHINE("app 1", "lib 5"), MACHINE("app 2", "lib 6")).is_rollback);
+	assert_standing("app 1", REPLACED);
+	assert_standing("app 2", ALLOWED);
+}
+
+static void many_packages_do_not_displace_the_application(void **state)
+{
+	char part[32];
+
+	fsd_replaced_set(list, "app 1", FSD_PART_REPLACED, false);
+	for (int i = 0; i < 500; i++) {
+		snprintf(part, sizeof(part), "lib %d", i);
+		fsd_replaced_set(list, part, FSD_PART_REPLACED, true);
+	}
+	assert_int_equal(strlen(list), FSD_REPLACED_SIZE - 1);
+	assert_standing("app 1", REPLACED);
+	assert_standing("lib 499", REPLACED);
+	assert_standing("lib 0", ALLOWED);
+}
+
+/* Release 0.6.0 reports no "release". */
+static void older_peer_is_compared_by_its_own_spelling(void **state)
+{
+	json_auto_t *old = json_pack("{s:s}", "version", "image a");
+	json_auto_t *classic = json_pack("{s:s, s:s}", "version", "image a", "release", "image x");
+	json_auto_t *containerd =
+		json_pack("{s:s, s:s}", "version", "image b", "release", "image x");
+
+	assert_false(fsd_versions_differ(old, classic));
+	assert_false(fsd_versions_differ(containerd, classic));
+	assert_true(fsd_versions_differ(old, containerd));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup(only_exchanged_parts_are_forbidden, clear),
+		cmocka_unit_test_setup(repair_of_an_old_machine_is_no_rollback, clear),
+		cmocka_unit_test_setup(rollback_can_be_followed_by_a_second_try, clear),
+		cmocka_unit_test_setup(many_packages_do_not_displace_the_application, clear),
+		cmocka_unit_test(older_peer_is_compared_by_its_own_spelling),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
