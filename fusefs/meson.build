@@ -336,6 +336,7 @@ fusefs_sources = files(
   'supervise/compose_call.c',
   'supervise/compose_labels.c',
   'supervise/compose_proof.c',
+  'supervise/compose_pull.c',
   'supervise/compose_survey.c',
   'supervise/compose_volumes.c',
   'supervise/container.c',

@@ -1,7 +1,8 @@
 /* A Compose project. Compose starts and stops it, because it knows the order. The engine tells what runs.
  *
  * A start has three steps: create the missing containers, check the binds, and start. Only an operator's `up` applies a changed
- * file to an existing container, unless that container has lost its network.
+ * file to an existing container, unless that container has lost its network. A start neither pulls nor builds an image, because
+ * that could fail, or bring another version than the proof has found.
  */
 #include "supervise/compose.h"
 
@@ -92,6 +93,13 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 
 /* ---- starting ----------------------------------------------------------------------------------- */
 
+/* The words of an `up` that only creates, from the images that this machine has. `existing` says what becomes of containers. */
+static json_t *creation(struct fsd_workload *w, const char *existing)
+{
+	return fsd_words("up", "--no-start", "--no-build", existing,
+			 fsd_compose_can_forbid_pull(w) ? "--pull=never" : NULL, NULL);
+}
+
 /* Consumes `arguments`, which the services `names` follow. */
 static int act(struct fsd_workload *w, const json_t *how, json_t *arguments, json_t *names)
 {
@@ -100,12 +108,10 @@ static int act(struct fsd_workload *w, const json_t *how, json_t *arguments, jso
 
 static int scale(struct fsd_workload *w, const json_t *how, const char *name, long count)
 {
-	char option[NAME_MAX + 32];
+	json_auto_t *last = json_pack("[s, o, s]", "--no-deps",
+				      json_sprintf("--scale=%s=%ld", name, count), name);
 
-	snprintf(option, sizeof(option), "--scale=%s=%ld", name, count);
-	return act(w, how,
-		   fsd_words("up", "--no-start", "--no-deps", "--no-recreate", option, name, NULL),
-		   NULL);
+	return act(w, how, creation(w, "--no-recreate"), last);
 }
 
 /* Appends to `words`, and returns it. Without these options, `up` removes all containers of a service but any one. */
@@ -131,17 +137,18 @@ static int create(struct fsd_workload *w, const json_t *how, json_t *names, cons
 	json_auto_t *own = fsd_compose_own(w);
 	const char *existing = replaces ? "--force-recreate" : "--no-recreate";
 	struct fsd_sight sight;
-	int rv;
+	int rv = fsd_compose_can_forbid_pull(w) ? 0
+						: fsd_compose_refuse_pull(w, how, names, replaces);
 
+	if (rv)
+		return rv;
 	if (json_is_true(json_object_get(w->memory, "is_version_1"))) {
 		/* Its `up --no-start` waits for dependencies to finish, and its `create` makes no networks. */
 		rv = scale(w, how, any, (long)fsd_compose_count(own, any));
 		if (!rv)
-			rv = act(w, how, fsd_words("create", existing, NULL), names);
+			rv = act(w, how, fsd_words("create", "--no-build", existing, NULL), names);
 	} else {
-		rv = act(w, how,
-			 with_scales(fsd_words("up", "--no-start", existing, NULL), how, names),
-			 names);
+		rv = act(w, how, with_scales(creation(w, existing), how, names), names);
 	}
 	for (size_t i = 0; i < json_array_size(names) && !rv; i++)
 		if (fsd_compose_scale(how, fsd_word(names, i)) > 0)
@@ -178,7 +185,7 @@ static int check_and_start(struct fsd_workload *w, const json_t *how, json_t *na
 
 	if (rv)
 		return rv;
-	/* A pull can outlast the leadership, or the mount. */
+	/* The creation can outlast the leadership, or the mount. */
 	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
 		return fsd_fail(w->error, -ECANCELED, "the start of %s was cancelled", w->id);
 	fsd_engine_begin(w);

@@ -4,6 +4,7 @@
  *   compose_labels.c   reads the containers' labels: which belong to the project, and how Compose was called
  *   compose_call.c     calls Compose, and reads what the project's files define
  *   compose_volumes.c  gives the files' named volumes their names, paths and labels
+ *   compose_pull.c     keeps a start from pulling an image
  *   compose_survey.c   for setup: notes how the project runs, and checks that a machine could run it so
  *   compose_proof.c    for a standby: checks what else a start needs, and takes the fingerprint
  *
@@ -78,6 +79,17 @@ const char *fsd_compose_removal(const struct fsd_workload *w, const json_t *cont
 /* Checks the binds of the containers that the files would make; or of those that exist. */
 int fsd_compose_check_files(struct fsd_workload *w, const json_t *how, json_t *services);
 int fsd_compose_check_containers(struct fsd_workload *w, const json_t *containers);
+
+/* Does `up` accept --pull=never? Compose 1 and podman-compose have no such option. */
+bool fsd_compose_can_forbid_pull(struct fsd_workload *w);
+
+/* For a Compose without that option: fails if the creation of the services `names` would pull an image. NULL names all wanted ones.
+ * `replaces`: the services that have containers are created too. */
+int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *names,
+			    bool replaces);
+
+/* Fails if the service's "pull_policy" would make this Compose pull an image that the machine has. */
+int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service);
 
 /* The kind's survey and check. */
 int fsd_compose_survey(struct fsd_workload *w);

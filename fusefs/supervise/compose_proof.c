@@ -263,6 +263,10 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 	if (need_external(p, "networks", "network") || need_external(p, "volumes", "volume") ||
 	    need_files(p, "secrets") || need_files(p, "configs"))
 		return -ENOENT;
+	for (size_t i = 0; i < json_array_size(p->wanted); i++)
+		if (!container_in(p->own, fsd_word(p->wanted, i)) &&
+		    fsd_compose_check_policy(p->w, service_of(p, fsd_word(p->wanted, i))))
+			return -EINVAL;
 	return need_images(p, f);
 }
 

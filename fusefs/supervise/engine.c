@@ -324,6 +324,7 @@ int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_
 	*out = (struct fsd_sight){.phase = count ? FSD_PHASE_UP : FSD_PHASE_STOPPED,
 				  .is_gone = true,
 				  .is_held = true,
+				  .instance = 1, /* 0 would mean that no start has ended yet */
 				  .cause = "it exited"};
 	for (size_t i = 0; i < count; i++)
 		out->is_gone &= fsd_engine_is_down(json_array_get(containers, i));

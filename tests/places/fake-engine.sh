@@ -48,12 +48,14 @@ compose() {
 	case $* in
 	version) ;;
 	config) printf 'services:\n  app:\n    image: app\n' ;;
-	'up --no-start --force-recreate')
+	'up --pull=never --help') ;;
+	'up --no-start --no-build --force-recreate --pull=never')
 		stop
 		create "$(printf '"com.docker.compose.%s": "%s", ' project app service app project.working_dir "$project" \
 			project.config_files "$project/compose.yaml")\"com.docker.compose.oneoff\": \"False\""
 		;;
 	start) start ;;
+	down) stop && : >labels ;;
 	*) exit 1 ;;
 	esac
 }

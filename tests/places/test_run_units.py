@@ -287,6 +287,16 @@ def test_stop_of_a_container_outlasts_the_events_of_its_engine(site):
     assert site.wait_instance(2)["failures"] == 0
 
 
+def test_app_start_brings_back_a_project_that_an_operator_has_removed(site):
+    site.sh("docker create; mkdir /srv/shop; touch /srv/shop/compose.yaml")
+    site.supervise("compose = /srv/shop\nengine = docker", None)
+    site.wait_instance(1)
+    site.sh("docker compose down")
+    assert site.wait_state("failed")["last_failure"] == "an operator has stopped it"
+    site.sh(f"dqlitefs app start {MOUNT}")
+    assert site.wait_instance(2)["failures"] == 0
+
+
 def test_compose_project_is_adopted_and_stops_without_its_directory(site):
     """The container stems from before the project was moved. Compose's label separates files with commas."""
     project = "/srv/my app, $1"

@@ -1,0 +1,62 @@
+/* Keeps Compose from pulling an image at a start. See compose.h. */
+#include <string.h>
+#include "scope.h"
+#include "supervise/compose.h"
+
+bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
+{
+	json_auto_t *none = json_object();
+	AUTO_FREE char *help = NULL;
+	int rv;
+
+	if (json_is_true(json_object_get(w->memory, "is_version_1")))
+		return false;
+	if (json_object_get(w->memory, "can_forbid_pull"))
+		return true;
+	rv = fsd_compose_ask(w, none, fsd_words("up", "--pull=never", "--help", NULL), &help);
+	if (!rv)
+		json_object_set_new(w->memory, "can_forbid_pull", json_true());
+	return !rv;
+}
+
+/* Compose 1 ignores a policy. */
+int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service)
+{
+	const char *policy = fsd_engine_text(service, "pull_policy");
+
+	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
+	    json_is_true(json_object_get(w->memory, "is_version_1")) ||
+	    fsd_compose_can_forbid_pull(w))
+		return 0;
+	return fsd_fail(
+		w->error, -EINVAL,
+		"this Compose would pull %s at a start: remove 'pull_policy: %s', or create the containers with 'up --no-start'",
+		fsd_engine_text(service, "image"), policy);
+}
+
+int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *names, bool replaces)
+{
+	json_auto_t *own = fsd_compose_own(w);
+	json_auto_t *services = NULL;
+	int rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
+	json_auto_t *wanted = names ? json_incref(names) : fsd_compose_wanted(how, services);
+
+	for (size_t i = 0; !rv && i < json_array_size(wanted); i++) {
+		const json_t *service = json_object_get(services, fsd_word(wanted, i));
+		const char *image = fsd_engine_text(service, "image");
+
+		if (!image[0] || (!replaces && fsd_compose_count(own, fsd_word(wanted, i))))
+			continue;
+		rv = fsd_step_ask(w,
+				  (struct fsd_call){.words = fsd_words(w->engine, "image",
+								       "inspect", image, NULL)},
+				  NULL);
+		if (rv == -EIO)
+			return fsd_fail(
+				w->error, -ENOENT,
+				"the image %s is missing, and a start pulls none: load or pull it",
+				image);
+		rv = rv ? rv : fsd_compose_check_policy(w, service);
+	}
+	return rv;
+}
