@@ -1,4 +1,5 @@
 /* Could a Quadlet start? Podman generates its service from a .container file, and creates the container at each start. See proof.h. */
+#include <stdio.h>
 #include <string.h>
 #include "node/text.h"
 #include "scope.h"
@@ -27,10 +28,23 @@ static int need_source(struct fsd_workload *w, const char *source)
 				: fsd_replicated_volumes_prove(w, source);
 }
 
+/* The hold sets Pull=never in a drop-in (unit.c), which Podman before version 5 ignores. */
+static int need_no_pull(struct fsd_workload *w, const char *source, const char *policy)
+{
+	char drop_in[PATH_MAX];
+
+	snprintf(drop_in, sizeof(drop_in), FSD_QUADLET_DROP_IN, basename(source));
+	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
+	    access(drop_in, F_OK))
+		return 0;
+	return fsd_fail(w->error, -EINVAL, "a start would pull its image: remove Pull=%s from %s",
+			policy, source);
+}
+
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f)
 {
 	AUTO_FREE char *text = NULL;
-	const char *image = "";
+	const char *image = "", *source = "", *policy = "";
 	int rv = fsd_text_read_file(generated, FILE_MAX_BYTES, &text);
 
 	if (rv)
@@ -43,11 +57,17 @@ int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_
 			continue;
 		if (!strcmp(key, "Image"))
 			image = value;
+		else if (!strcmp(key, "SourcePath"))
+			source = value;
+		else if (!strcmp(key, "Pull"))
+			policy = value;
 		else if (!strcmp(key, "Volume") && strchr(value, ':'))
 			rv = need_source(w, strsep(&value, ":"));
 		else if (!strcmp(key, "EnvironmentFile"))
 			rv = fsd_proof_need_path(w, "environment file", value);
 	}
+	if (!rv)
+		rv = need_no_pull(w, source, policy);
 	if (rv || !image[0] || fsd_unit_is(image, ".image") || fsd_unit_is(image, ".build"))
 		return rv;
 	return need_image(w, image, f);

@@ -2,8 +2,9 @@
  *
  * The hold is a drop-in with a condition that only a running supervisor meets. systemd skips such a unit without an error, so a
  * boot and a package's scripts succeed. Masking would fail those scripts, and disabling would not stop them.
+ * A Quadlet gets one more drop-in, so that its start pulls no image.
  *
- * The memory has "units", the names with the service first, and "is_oneshot" for the type of that service.
+ * The memory has "units", the names with the service first, and "is_oneshot" for the type of that service, and a Quadlet's "source".
  * "should_run" is set between our start and our stop, and "operator_stop" has the time of the last stop that no dependency explained.
  */
 #include "supervise/unit.h"
@@ -16,6 +17,7 @@
 #include "supervise/proof.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
+#include "supervise/timers.h"
 
 #define UNITS "/etc/systemd/system"
 #define NOTICE                                                                                   \
@@ -23,7 +25,9 @@
 	"# Without dqlitefs, first check that the application's directory has its data. Then:\n" \
 	"#   %s\n"
 #define FIND_PROPERTIES \
-	"Id,LoadState,ActiveState,Type,User,DynamicUser,Triggers,TriggeredBy,WantedBy,RequiredBy,DropInPaths"
+	"Id,LoadState,ActiveState,Type,User,DynamicUser,Triggers,TriggeredBy,WantedBy,RequiredBy,DropInPaths,SourcePath"
+#define NO_PULL \
+	"# Written by dqlitefs: a failover starts the image that this machine has.\n[Container]\nPull=never\n"
 #define TEXT_SIZE 16384
 #define STOPPED_UNITS_MAX 16 /* dependencies can form a cycle */
 
@@ -42,6 +46,12 @@ static bool is_job(const struct fsd_workload *w)
 {
 	return json_array_size(units_of(w)) > 1 &&
 	       json_is_true(json_object_get(w->memory, "is_oneshot"));
+}
+
+/* Is this a proxy of `run`, between its start and its stop of the units? Only a proxy has a `cancel_fd`. */
+static bool is_supervised(const struct fsd_workload *w)
+{
+	return w->cancel_fd && json_is_true(json_object_get(w->memory, "should_run"));
 }
 
 static json_t *systemctl(const char *verb, json_t *units)
@@ -161,6 +171,8 @@ static int find(struct fsd_workload *w)
 			    fsd_words(id, service == named ? NULL : w->id, NULL));
 	json_object_set_new(w->memory, "is_oneshot",
 			    json_boolean(says(service, "Type", "oneshot")));
+	if (fsd_unit_is(fsd_unit_property(service, "SourcePath"), ".container"))
+		json_object_set(w->memory, "source", json_object_get(service, "SourcePath"));
 	return find_triggers(w, service, w->id);
 }
 
@@ -247,6 +259,8 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 	if (rv)
 		return rv;
 	*out = fsd_unit_judge(found);
+	if (is_supervised(w))
+		fsd_timers_share(w, units_of(w));
 	if (w->membership != FSD_ALONE)
 		judge_member(w, json_array_get(found, 0), out);
 	if (out->phase != FSD_PHASE_STOPPED ||
@@ -263,6 +277,32 @@ static void reset_failed(struct fsd_workload *w)
 			     NULL);
 }
 
+static int reload(struct fsd_workload *w)
+{
+	return fsd_step_run(w, (struct fsd_call){.words = systemctl("daemon-reload", NULL),
+						 .limit_ms = FSD_STEP_NO_LIMIT});
+}
+
+/* The path of a Quadlet's own drop-in; NULL for another unit. */
+static const char *quadlet_drop_in(const struct fsd_workload *w, char out[PATH_MAX])
+{
+	const char *source = json_string_value(json_object_get(w->memory, "source"));
+
+	if (source)
+		snprintf(out, PATH_MAX, FSD_QUADLET_DROP_IN, basename(source));
+	return source ? out : NULL;
+}
+
+/* The hold of an earlier release lacks the Quadlet's drop-in. */
+static int complete_hold(struct fsd_workload *w)
+{
+	char path[PATH_MAX];
+
+	if (!quadlet_drop_in(w, path) || fsd_step_file_has(path, NO_PULL))
+		return 0;
+	return w->kind->hold(w);
+}
+
 static int start(struct fsd_workload *w)
 {
 	json_auto_t *units = json_array();
@@ -273,6 +313,10 @@ static int start(struct fsd_workload *w)
 		json_array_append(units, json_array_get(units_of(w), i));
 	reset_failed(w);
 	json_object_set_new(w->memory, "should_run", json_true());
+	if (is_supervised(w))
+		fsd_timers_adopt(w, units_of(w));
+	if (is_supervised(w) && complete_hold(w))
+		return -EIO;
 	if (!json_array_size(units))
 		return 0;
 	return fsd_step_run(w, (struct fsd_call){.words = systemctl("start", units),
@@ -283,6 +327,7 @@ static int start(struct fsd_workload *w)
 static int stop(struct fsd_workload *w)
 {
 	json_auto_t *units = json_array();
+	const bool was_supervised = is_supervised(w);
 	int rv;
 
 	json_object_del(w->memory, "should_run");
@@ -293,6 +338,8 @@ static int stop(struct fsd_workload *w)
 								       : FSD_STEP_NO_LIMIT});
 	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
 		reset_failed(w);
+	if (was_supervised)
+		fsd_timers_share(w, units_of(w));
 	return rv;
 }
 
@@ -318,22 +365,20 @@ static const char *drop_in(const struct fsd_workload *w, size_t i, char out[PATH
 	return out;
 }
 
-static int reload(struct fsd_workload *w)
-{
-	return fsd_step_run(w, (struct fsd_call){.words = systemctl("daemon-reload", NULL),
-						 .limit_ms = FSD_STEP_NO_LIMIT});
-}
-
 const char *fsd_unit_release_command(const struct fsd_workload *w,
 				     char out[FSD_RELEASE_COMMAND_SIZE])
 {
 	char path[PATH_MAX];
 
 	strcpy(out, "rm");
-	FSD_EACH_MEMBER(member, w)
+	FSD_EACH_MEMBER(member, w) {
 		for (size_t i = 0; i <= json_array_size(units_of(member)); i++)
 			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
 				 FSD_SHELL_WORD(drop_in(member, i, path)));
+		if (quadlet_drop_in(member, path))
+			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
+				 FSD_SHELL_WORD(path));
+	}
 	snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out),
 		 " && systemctl daemon-reload");
 	return out;
@@ -362,6 +407,8 @@ static int hold(struct fsd_workload *w)
 					json_string_value(json_array_get(units_of(w), i)));
 	if (!rv)
 		rv = fsd_step_write(w, drop_in(w, count, path), text);
+	if (!rv && quadlet_drop_in(w, path))
+		rv = fsd_step_write(w, path, NO_PULL);
 	return rv ? rv : reload(w);
 }
 
@@ -372,6 +419,8 @@ static int release(struct fsd_workload *w)
 
 	for (size_t i = 0; i <= json_array_size(units_of(w)) && !rv; i++)
 		rv = fsd_step_remove(w, drop_in(w, i, path));
+	if (!rv && quadlet_drop_in(w, path))
+		rv = fsd_step_remove(w, path);
 	return rv ? rv : reload(w);
 }
 

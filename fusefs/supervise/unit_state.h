@@ -5,6 +5,8 @@
 #include "supervise/kind.h"
 
 #define FSD_UNIT_DROP_IN "zz-dqlitefs.conf" /* the last, so that no other resets its condition */
+/* The format of the path of a Quadlet's own drop-in, for the name of its .container file. */
+#define FSD_QUADLET_DROP_IN "/etc/containers/systemd/%s.d/" FSD_UNIT_DROP_IN
 
 /* The properties that fsd_unit_judge() reads. */
 #define FSD_UNIT_STATE_PROPERTIES                                                                  \
