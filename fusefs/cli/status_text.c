@@ -4,6 +4,7 @@
 #include "cli/status.h"
 #include "client/health.h"
 #include "client/members.h"
+#include "conditions/takeover.h"
 #include "node/version.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
@@ -519,6 +520,37 @@ static void print_databases(json_t *status)
 	}
 }
 
+/* A daemon of release 0.6.0 reports no `machine`. */
+static void print_last_run(const json_t *machine)
+{
+	char age[FSD_QUANTITY_SIZE];
+
+	if (fsd_number_at(machine, "last_ran"))
+		printf("; last ran there %s ago", fsd_age_text(fsd_number_at(machine, "last_ran"), age));
+	else if (fsd_flag_at(machine, "never_ran"))
+		printf("; never ran there");
+	else if (machine)
+		printf("; no run there is recorded");
+}
+
+static void print_tour(json_t *tour)
+{
+	char text[FSD_SHOWN_SIZE];
+
+	if (!tour)
+		return;
+	if (fsd_flag_at(tour, "under_way"))
+		printf("tour     under way");
+	else if (fsd_number_at(tour, "last.at"))
+		printf("tour     %s %s ago", fsd_flag_at(tour, "last.passed") ? "passed" : "failed",
+		       fsd_age_text(fsd_number_at(tour, "last.at"), text));
+	else
+		printf("tour     none yet ('dqlitefs drill --all' tries every standby)");
+	if (fsd_text_at(tour, "schedule")[0])
+		printf("; scheduled for %s", fsd_client_text(tour, "schedule", text));
+	putchar('\n');
+}
+
 static void print_application(json_t *status)
 {
 	const json_t *nodes = json_object_get(status, "application");
@@ -538,8 +570,24 @@ static void print_application(json_t *status)
 			       fsd_client_text(node, "last_failure", text));
 		else if (json_is_string(json_object_get(node, "last_failure")))
 			printf(": %s", fsd_client_text(node, "last_failure", text));
+		if (!fsd_says_at(node, "state", "running"))
+			print_last_run(fsd_entry_about(fsd_at(status, "tour.machines"), node));
 		putchar('\n');
 	}
+	print_tour(fsd_at(status, "tour"));
+}
+
+/* One standby is enough for a failover, but "ready" would contradict the conditions of the others. */
+static void print_readiness(const json_t *status)
+{
+	size_t count = 0;
+
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (!fsd_is_same_node(member, fsd_at(status, "leader")) &&
+		    !fsd_flag_at(member, "tiebreaker") && fsd_takeover_disability(status, member, FSD_TAKEOVER_FAILOVER))
+			printf("%s%s", count++ ? " or " : "failover possible, but not to ",
+			       FSD_MEMBER_SHOWN(status, member));
+	puts(count ? "" : "failover ready");
 }
 
 static void print_conditions(json_t *status)
@@ -547,7 +595,7 @@ static void print_conditions(json_t *status)
 	char text[FSD_SHOWN_SIZE];
 
 	if (fsd_flag_at(status, "failover_ready"))
-		puts("failover ready");
+		print_readiness(status);
 	else if (json_is_false(fsd_at(status, "failover_ready")))
 		printf("failover NOT READY: %s\n",
 		       fsd_condition_line(status, fsd_conditions_blocker(status), text));

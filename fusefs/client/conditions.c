@@ -72,16 +72,19 @@ const char *fsd_condition_line(const json_t *status, const json_t *entry, char l
 	return fsd_shown(text, line);
 }
 
-static void print_age(uint64_t since)
+const char *fsd_age_text(uint64_t since, char out[FSD_QUANTITY_SIZE])
 {
+	static const struct {
+		unsigned seconds;
+		const char *name;
+	} units[] = {{24 * 3600, "days"}, {3600, "h"}, {60, "min"}, {1, "s"}};
 	const uint64_t now = (uint64_t)time(NULL), age_s = now > since ? now - since : 0;
+	size_t i = 0;
 
-	if (age_s < 120)
-		printf(", for %" PRIu64 " s", age_s);
-	else if (age_s < 7200)
-		printf(", for %" PRIu64 " min", age_s / 60);
-	else
-		printf(", for %" PRIu64 " h", age_s / 3600);
+	while (units[i].seconds > 1 && age_s / units[i].seconds < 2)
+		i++;
+	snprintf(out, FSD_QUANTITY_SIZE, "%" PRIu64 " %s", age_s / units[i].seconds, units[i].name);
+	return out;
 }
 
 void fsd_condition_print(const json_t *status, json_t *entry)
@@ -95,7 +98,7 @@ void fsd_condition_print(const json_t *status, json_t *entry)
 	if (fsd_text_at(entry, "node")[0])
 		printf(" on %s", is_elsewhere ? FSD_MEMBER_SHOWN(status, entry) : "this node");
 	if (fsd_number_at(entry, "since"))
-		print_age(fsd_number_at(entry, "since"));
+		printf(", for %s", fsd_age_text(fsd_number_at(entry, "since"), text));
 	printf("\n         %s", fsd_client_text(entry, "message", text));
 	printf(": %s\n", fsd_client_text(entry, "remedy", text));
 	if (fsd_text_at(entry, "command")[0])

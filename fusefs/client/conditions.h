@@ -4,6 +4,7 @@
 
 #include "client/cli.h"
 #include "conditions/inquiry.h"
+#include "node/parse.h"
 
 /* The list of any status, worst first. If an older daemon has not judged the status, this function does. NULL for NULL. */
 json_t *fsd_conditions_of(json_t *status, const char *mountpoint);
@@ -17,6 +18,9 @@ json_t *fsd_conditions_blocker(const json_t *status);
 /* "MESSAGE: REMEDY" for people. "on ADDRESS: " precedes another node's own condition. Returns `line`. */
 const char *fsd_condition_line(const json_t *status, const json_t *entry,
 			       char line[FSD_SHOWN_SIZE]);
+
+/* The time since that Unix time, for people: "35 min". Returns `out`. */
+const char *fsd_age_text(uint64_t since, char out[FSD_QUANTITY_SIZE]);
 
 /* Prints an entry on stdout in a few lines, with its age and its command. */
 void fsd_condition_print(const json_t *status, json_t *entry);

@@ -1,6 +1,7 @@
 /* The predicates about the application: does it run, and could another node take it over? */
 #include <time.h>
 #include "conditions/predicates.h"
+#include "conditions/takeover.h"
 #include "node/application.h"
 
 static size_t count_in_state(const json_t *status, const char *state)
@@ -130,15 +131,13 @@ void fsd_find_no_standby(struct fsd_inquiry *q)
 	size_t runs = 0, standbys = 0;
 
 	FSD_EACH(member, fsd_at(q->status, "members")) {
-		if (!is_voting_server(q->status, member) || !has_run(q->status, member))
-			continue;
-		runs++;
-		standbys += !fsd_entry_about(q->disabling, member) &&
-			    !fsd_is_same_node(fsd_at(q->status, "leader"), member);
+		runs += is_voting_server(q->status, member) && has_run(q->status, member);
+		standbys += !fsd_takeover_obstacle(q->status, member, FSD_TAKEOVER_FAILOVER).why;
 	}
 	if (!has_application(q->status) || (runs >= 2 && standbys))
 		return;
-	FSD_EACH(entry, q->disabling)
-		json_object_set_new(entry, "blocks_failover", json_true());
+	FSD_EACH(entry, q->found)
+		if (fsd_flag_at(entry, "disables_node"))
+			json_object_set_new(entry, "blocks_failover", json_true());
 	fsd_found(q, NULL, "%s", q->row->summary);
 }

@@ -4,7 +4,7 @@
  *
  *   {"name": "disk-low", "severity": "warning", "scope": "node", "node": ID or null, "address": TEXT or null,
  *    "machine": TEXT or null, "since": UNIX_SECONDS or null, "message": CLAUSE, "remedy": CLAUSE, "command": TEXT or null,
- *    "blocks_failover": BOOL}
+ *    "blocks_failover": BOOL, "disables_node": BOOL}
  *
  * "node" is the member that it is about. Nothing here waits, prints or reads a clock. [any thread]
  */

@@ -126,15 +126,14 @@ json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *forma
 	va_end(arguments);
 	if (!member && row->scope == FSD_OF_NODE)
 		member = q->status;
-	entry = json_pack("{s:s, s:s, s:s, s:O?, s:O?, s:n, s:o, s:b}", "name", row->name,
+	entry = json_pack("{s:s, s:s, s:s, s:O?, s:O?, s:n, s:o, s:b, s:b}", "name", row->name,
 			  "severity", row->severity == FSD_CRITICAL ? "critical" : "warning",
 			  "scope", row->scope == FSD_OF_NODE ? "node" : "cluster", "node",
 			  fsd_at(member, "node"), "address", fsd_at(member, "address"), "since",
 			  "message", message ? message : json_string(row->summary),
-			  "blocks_failover", row->effect == FSD_BLOCKS_FAILOVER);
+			  "blocks_failover", row->effect == FSD_BLOCKS_FAILOVER,
+"disables_node", row->effect == FSD_DISABLES_NODE);
 	fsd_found_remedy(q, entry, row->remedy, row->command);
-	if (row->effect == FSD_DISABLES_NODE)
-		json_array_append(q->disabling, entry);
 	return json_array_append_new(q->found, entry) ? NULL : entry;
 }
 

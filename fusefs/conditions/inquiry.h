@@ -12,8 +12,7 @@ struct fsd_inquiry {
 	const json_t *status;
 	const char *mountpoint;
 	const struct fsd_condition *row;
-	json_t *found;	   /* the entries of the rows so far, including other members' */
-	json_t *disabling; /* those of them with FSD_DISABLES_NODE */
+	json_t *found; /* the entries of the rows so far, including other members' */
 };
 
 /* Adds an entry, and returns it, borrowed. `member` has "node" and "address". NULL stands for this node in the scope

@@ -133,24 +133,22 @@ static void add_names(const json_t *status, json_t *entry)
 
 void fsd_conditions_judge(json_t *status, const char *mountpoint)
 {
-	json_auto_t *found = json_array(), *disabling = json_array();
-	struct fsd_inquiry q = {.status = status,
-				.mountpoint = mountpoint,
-				.found = found,
-				.disabling = disabling};
+	json_auto_t *found = json_array(), *before = json_pack("{s:O?}", "conditions", fsd_at(status, "conditions"));
+	struct fsd_inquiry q = {.status = status, .mountpoint = mountpoint, .found = found};
 	const json_t *worst;
 
+	json_object_set(status, "conditions", found); /* the last row reads the others' entries there */
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(status, member))
 			add_told(&q, member);
 	for (q.row = fsd_conditions; q.row->name; q.row++)
 		q.row->find(&q);
 	FSD_EACH(entry, found) {
-		const json_t *before = fsd_conditions_find(status, fsd_text_at(entry, "name"),
+		const json_t *old = fsd_conditions_find(before, fsd_text_at(entry, "name"),
 							   fsd_text_at(entry, "node"));
 
-		if (before)
-			json_object_set(entry, "since", fsd_at(before, "since"));
+		if (old)
+			json_object_set(entry, "since", fsd_at(old, "since"));
 		add_names(status, entry);
 	}
 	json_object_set_new(status, "conditions", sorted(found));

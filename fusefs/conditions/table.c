@@ -463,18 +463,21 @@ const struct fsd_condition fsd_conditions[] = {
 	 .remedy =
 		 "add what is missing there, and 'dqlitefs run' notices that by itself; its log has the details",
 	 .command = "journalctl -n 20 -u dqlitefs-run@{instance}"},
+	/* An election may choose that standby, and it would not hand over. */
 	{.name = "standby-differs",
 	 .find = fsd_find_standby_differs,
 	 .scope = FSD_OF_CLUSTER,
 	 .severity = FSD_WARNING,
+	 .effect = FSD_BLOCKS_FAILOVER,
 	 .summary =
 		 "a standby has another version of the application than the leader, or other settings",
 	 .remedy =
-		 "install the same package or image on both ('docker save' and 'docker load' copy an image), and replace the containers of the old image"},
+		 "install the same version of the application on both, with the same settings"},
 	{.name = "state-undecided",
 	 .find = fsd_find_state_undecided,
 	 .scope = FSD_OF_CLUSTER,
 	 .severity = FSD_WARNING,
+	 .effect = FSD_BLOCKS_FAILOVER,
 	 .check = FSD_CHECK_APPLICATION,
 	 .summary =
 		 "the application has a volume, directory or database that is not replicated, and nobody has chosen to leave it",

@@ -3,7 +3,7 @@
 
 #include "conditions/inquiry.h"
 
-static const json_t *disability(const json_t *status, const json_t *member,
+const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
 				enum fsd_takeover purpose)
 {
 	FSD_EACH(entry, fsd_at(status, "conditions")) {
@@ -51,9 +51,9 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 		o.why = why_not_now(member, report);
 	else if (lacks_run)
 		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
-	else if (disability(status, member, purpose))
+	else if (fsd_takeover_disability(status, member, purpose))
 		o = (struct fsd_obstacle){.why = "is not ready",
-					  .condition = disability(status, member, purpose),
+					  .condition = fsd_takeover_disability(status, member, purpose),
 					  .may_end_soon = true};
 	return o;
 }

@@ -18,6 +18,10 @@ struct fsd_obstacle {
 	bool may_end_soon;	 /* a report that is due within seconds may remove it */
 };
 
+/* The first condition of the judged `status` that disables `member`, or NULL. */
+const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
+				      enum fsd_takeover purpose);
+
 /* The first reason why `member` of the judged `status` could not take over now. The result borrows from `status`. Only a status
  * with "ask" tells of a drained member at once. */
 struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *member,

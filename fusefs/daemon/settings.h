@@ -5,6 +5,8 @@
  *   maintenance, restore   the reasons for which `run` stops its command: daemon/maintenance.h
  *   start                  changes with each `app start`: daemon/maintenance.h
  *   outdated               the application's versions that must not start: daemon/outdated.h
+ *   replaced               the versions that `app exec` has replaced: daemon/outdated.h
+ *   timers                 when each persistent timer last elapsed: daemon/timers.h
  *   options                which options of setup are current: daemon/shared_options.h
  *   ran                    when the application last ran on each server: daemon/run_history.h
  *   tour                   the last tour, and the failed visits: daemon/tours.h

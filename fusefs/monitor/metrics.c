@@ -6,11 +6,13 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#include "conditions/inquiry.h"
 #include "delays.h"
 #include "monitor/internal.h"
 #include "node/escape.h"
 #include "node/values.h"
 #include "node/version.h"
+#include "scope.h"
 
 static void describe(FILE *out, const char *name, const char *type, const char *help)
 {
@@ -455,6 +457,27 @@ static void write_verdict(FILE *out, const char *verdict)
 			!strcmp(verdict ? verdict : "unknown", verdicts[i]));
 }
 
+/* `tour` is that of the status. A time that is unknown has no series. */
+static void write_tour(FILE *out, const json_t *tour)
+{
+	describe(out, "application_last_ran_seconds", "gauge",
+		 "The Unix time at which the application last ran well on that member; 0 if never.");
+	FSD_EACH(machine, fsd_at(tour, "machines")) {
+		AUTO_FREE char *address = fsd_bytes_of(fsd_at(machine, "address"));
+
+		if (!fsd_number_at(machine, "last_ran") && !fsd_flag_at(machine, "never_ran"))
+			continue;
+		fprintf(out, "dqlitefs_application_last_ran_seconds{node=\"%s\",",
+			fsd_text_at(machine, "node"));
+		label(out, "address", address ? address : "");
+		fprintf(out, "} %" PRIu64 "\n", fsd_number_at(machine, "last_ran"));
+	}
+	number(out, "tour_last_seconds", fsd_number_at(tour, "last.at"),
+	       "The Unix time at which the last tour ended; 0 without one.");
+	number(out, "tour_passed", fsd_flag_at(tour, "last.passed"),
+	       "Whether the last tour has passed.");
+}
+
 static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct fsd_readings *r)
 {
 	json_auto_t *status = fsd_status_of(m, r);
@@ -468,6 +491,8 @@ static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct
 		 "Whether another node could take the application over.");
 	if (json_is_boolean(is_ready))
 		fprintf(out, "dqlitefs_failover_ready %d\n", json_is_true(is_ready));
+	if (fsd_text_at(status, "application_state")[0])
+		write_tour(out, fsd_at(status, "tour"));
 }
 
 static void write_program(FILE *out)
