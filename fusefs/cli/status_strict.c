@@ -8,6 +8,8 @@
 
 #define DEADLINE_S 9 /* Nagios' plugins get ten by default */
 #define LOOK_US 5000
+#define TEXT_BYTES 230 /* of the conditions in the line, which is to fit a phone's screen */
+#define COUNT_BYTES sizeof("; and 1000 more: ...")
 
 /* `status` may be NULL. */
 static enum fsd_strict report(json_t *status, enum fsd_strict code, const char *text, bool as_json)
@@ -27,41 +29,102 @@ enum fsd_strict fsd_status_fail_strictly(enum fsd_strict code, bool as_json)
 	return report(NULL, code, fsd_last_complaint(), as_json);
 }
 
-static enum fsd_strict describe(json_t *status, FILE *out)
+/* Appends to `text`. What would go beyond `limit` bytes ends in "...", between two characters. */
+static void append(char text[FSD_SHOWN_SIZE], const char *more, size_t limit)
+{
+	size_t end = limit - strlen("...");
+
+	snprintf(text + strlen(text), FSD_SHOWN_SIZE - strlen(text), "%s", more);
+	if (strlen(text) <= limit)
+		return;
+	while ((text[end] & 0xc0) == 0x80)
+		end--;
+	memcpy(text + end, "...", sizeof("..."));
+}
+
+/* "[NAME]" for an entry. Returns `out`. */
+static const char *tag_of(json_t *entry, char out[FSD_SHOWN_SIZE])
+{
+	char name[FSD_SHOWN_SIZE];
+
+	snprintf(out, FSD_SHOWN_SIZE, "[%.64s]", fsd_client_text(entry, "name", name));
+	return out;
+}
+
+static void append_problem(char text[FSD_SHOWN_SIZE], const json_t *status, json_t *entry)
+{
+	char tag[FSD_SHOWN_SIZE], message[FSD_SHOWN_SIZE], part[FSD_SHOWN_SIZE];
+
+	snprintf(part, sizeof(part), "%s%.80s %.1000s", text[0] ? "; " : "", tag_of(entry, tag),
+		 fsd_condition_message(status, entry, message));
+	append(text, part, TEXT_BYTES - COUNT_BYTES);
+}
+
+/* Scripts look for a "[NAME]" in the line, so it lists the names that `text` lacks, as far as they fit. */
+static void count_others(char rest[FSD_SHOWN_SIZE], const json_t *status, size_t count,
+			 const char *text)
+{
+	const char *separator = ": ";
+	char tag[FSD_SHOWN_SIZE];
+
+	snprintf(rest, FSD_SHOWN_SIZE, "; and %zu more", count);
+	FSD_EACH(entry, fsd_at(status, "conditions")) {
+		if (strstr(text, tag_of(entry, tag)) || strstr(rest, tag))
+			continue;
+		append(rest, separator, TEXT_BYTES);
+		separator = " ";
+		if (strlen(text) + strlen(rest) + strlen(tag) + strlen(" ...") > TEXT_BYTES) {
+			append(rest, "...", TEXT_BYTES);
+			return;
+		}
+		append(rest, tag, TEXT_BYTES);
+	}
+}
+
+/* The worst condition, and then its cause if another condition is that, or else its remedy if that fits. */
+static void sum_up(const json_t *status, char text[FSD_SHOWN_SIZE])
 {
 	const json_t *conditions = fsd_at(status, "conditions");
-	const struct fsd_voters v = fsd_voters_of(status);
-	char name[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
+	json_t *worst = json_array_get(conditions, 0), *cause = fsd_conditions_blocker(status);
+	const struct fsd_condition *row = fsd_condition_row(worst);
+	const bool has_cause = row && row->is_consequence && cause && cause != worst;
+	const size_t others = json_array_size(conditions) - 1 - has_cause;
+	char rest[FSD_SHOWN_SIZE] = "", remedy[FSD_SHOWN_SIZE];
 
-	if (fsd_says_at(status, "verdict", "ok")) {
-		fprintf(out, "%zu of %zu voters healthy; %s", v.healthy, v.count,
-			fsd_flag_at(status, "failover_ready")
-				? "the application runs, and a failover is ready"
-				: "no application is supervised");
-		return FSD_STRICT_OK;
+	append_problem(text, status, worst);
+	if (has_cause)
+		append_problem(text, status, cause);
+	if (others)
+		count_others(rest, status, others, text);
+	fsd_client_text(worst, "remedy", remedy);
+	if (!has_cause &&
+	    strlen(text) + strlen(": ") + strlen(remedy) + strlen(rest) <= TEXT_BYTES) {
+		append(text, ": ", TEXT_BYTES);
+		append(text, remedy, TEXT_BYTES);
 	}
-	if (!json_array_size(conditions)) {
-		fputs(fsd_client_text(status, "unknown_because", text), out);
-		return FSD_STRICT_UNKNOWN;
-	}
-	FSD_EACH(entry, conditions)
-		fprintf(out, "%s[%s] %s", ftell(out) ? "; " : "",
-			fsd_client_text(entry, "name", name),
-			fsd_condition_line(status, entry, text));
-	return fsd_says_at(status, "verdict", "warning") ? FSD_STRICT_WARNING : FSD_STRICT_CRITICAL;
+	append(text, rest, TEXT_BYTES);
 }
 
 static enum fsd_strict report_status(json_t *status, bool as_json)
 {
+	const struct fsd_voters v = fsd_voters_of(status);
 	char text[FSD_SHOWN_SIZE] = "";
-	FILE *out = fmemopen(text, sizeof(text) - 1, "w");
-	enum fsd_strict code;
 
-	if (!out)
-		return report(status, FSD_STRICT_UNKNOWN, "out of memory", as_json);
-	code = describe(status, out);
-	fclose(out);
-	return report(status, code, text, as_json);
+	if (fsd_says_at(status, "verdict", "ok")) {
+		snprintf(text, sizeof(text), "%zu of %zu voters healthy; %s", v.healthy, v.count,
+			 fsd_flag_at(status, "failover_ready")
+				 ? "the application runs, and a failover is ready"
+				 : "no application is supervised");
+		return report(status, FSD_STRICT_OK, text, as_json);
+	}
+	if (!json_array_size(fsd_at(status, "conditions")))
+		return report(status, FSD_STRICT_UNKNOWN,
+			      fsd_client_text(status, "unknown_because", text), as_json);
+	sum_up(status, text);
+	return report(status,
+		      fsd_says_at(status, "verdict", "warning") ? FSD_STRICT_WARNING
+								: FSD_STRICT_CRITICAL,
+		      text, as_json);
 }
 
 struct question {

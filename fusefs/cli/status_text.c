@@ -526,7 +526,8 @@ static void print_last_run(const json_t *machine)
 	char age[FSD_QUANTITY_SIZE];
 
 	if (fsd_number_at(machine, "last_ran"))
-		printf("; last ran there %s ago", fsd_age_text(fsd_number_at(machine, "last_ran"), age));
+		printf("; last ran there %s ago",
+		       fsd_age_text(fsd_number_at(machine, "last_ran"), age));
 	else if (fsd_flag_at(machine, "never_ran"))
 		printf("; never ran there");
 	else if (machine)
@@ -584,7 +585,8 @@ static void print_readiness(const json_t *status)
 
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(member, fsd_at(status, "leader")) &&
-		    !fsd_flag_at(member, "tiebreaker") && fsd_takeover_disability(status, member, FSD_TAKEOVER_FAILOVER))
+		    !fsd_flag_at(member, "tiebreaker") &&
+		    fsd_takeover_disability(status, member, FSD_TAKEOVER_FAILOVER))
 			printf("%s%s", count++ ? " or " : "failover possible, but not to ",
 			       FSD_MEMBER_SHOWN(status, member));
 	puts(count ? "" : "failover ready");

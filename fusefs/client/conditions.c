@@ -2,6 +2,7 @@
 #include "client/conditions.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 #include "client/client.h"
 #include "client/members.h"
@@ -58,18 +59,29 @@ json_t *fsd_conditions_blocker(const json_t *status)
 	return NULL;
 }
 
-const char *fsd_condition_line(const json_t *status, const json_t *entry, char line[FSD_SHOWN_SIZE])
+const char *fsd_condition_message(const json_t *status, const json_t *entry,
+				  char line[FSD_SHOWN_SIZE])
 {
 	const bool is_told =
 		fsd_says_at(entry, "scope", "node") && !fsd_condition_is_own(status, entry);
 	json_auto_t *where = fsd_label_addresses(status, fsd_text_at(entry, "address"));
 	char text[FSD_SHOWN_SIZE];
 
-	snprintf(text, sizeof(text), "%s%s%s%s: %s", is_told ? "on " : "",
+	snprintf(text, sizeof(text), "%s%s%s%s", is_told ? "on " : "",
 		 is_told && where ? json_string_value(where) : "", is_told ? ": " : "",
-		 fsd_text_at(entry, "message"), fsd_text_at(entry, "remedy"));
+		 fsd_text_at(entry, "message"));
 	fsd_unescape(text);
 	return fsd_shown(text, line);
+}
+
+const char *fsd_condition_line(const json_t *status, const json_t *entry, char line[FSD_SHOWN_SIZE])
+{
+	const size_t length = strlen(fsd_condition_message(status, entry, line));
+	char remedy[FSD_SHOWN_SIZE];
+
+	snprintf(line + length, FSD_SHOWN_SIZE - length, ": %s",
+		 fsd_client_text((json_t *)entry, "remedy", remedy));
+	return line;
 }
 
 const char *fsd_age_text(uint64_t since, char out[FSD_QUANTITY_SIZE])

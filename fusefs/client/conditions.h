@@ -15,7 +15,11 @@ json_t *fsd_conditions_failure(const json_t *status, enum fsd_check check);
 /* The entry of a judged status that best explains why a failover would fail, or NULL. */
 json_t *fsd_conditions_blocker(const json_t *status);
 
-/* "MESSAGE: REMEDY" for people. "on ADDRESS: " precedes another node's own condition. Returns `line`. */
+/* The entry's message for people. "on ADDRESS: " precedes another node's own condition. Returns `line`. */
+const char *fsd_condition_message(const json_t *status, const json_t *entry,
+				  char line[FSD_SHOWN_SIZE]);
+
+/* That message, a colon and the remedy. Returns `line`. */
 const char *fsd_condition_line(const json_t *status, const json_t *entry,
 			       char line[FSD_SHOWN_SIZE]);
 

@@ -131,8 +131,8 @@ json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *forma
 			  "scope", row->scope == FSD_OF_NODE ? "node" : "cluster", "node",
 			  fsd_at(member, "node"), "address", fsd_at(member, "address"), "since",
 			  "message", message ? message : json_string(row->summary),
-			  "blocks_failover", row->effect == FSD_BLOCKS_FAILOVER,
-"disables_node", row->effect == FSD_DISABLES_NODE);
+			  "blocks_failover", row->effect == FSD_BLOCKS_FAILOVER, "disables_node",
+			  row->effect == FSD_DISABLES_NODE);
 	fsd_found_remedy(q, entry, row->remedy, row->command);
 	return json_array_append_new(q->found, entry) ? NULL : entry;
 }

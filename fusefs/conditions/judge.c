@@ -133,11 +133,13 @@ static void add_names(const json_t *status, json_t *entry)
 
 void fsd_conditions_judge(json_t *status, const char *mountpoint)
 {
-	json_auto_t *found = json_array(), *before = json_pack("{s:O?}", "conditions", fsd_at(status, "conditions"));
+	json_auto_t *found = json_array(),
+		    *before = json_pack("{s:O?}", "conditions", fsd_at(status, "conditions"));
 	struct fsd_inquiry q = {.status = status, .mountpoint = mountpoint, .found = found};
 	const json_t *worst;
 
-	json_object_set(status, "conditions", found); /* the last row reads the others' entries there */
+	json_object_set(status, "conditions",
+			found); /* the last row reads the others' entries there */
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(status, member))
 			add_told(&q, member);
@@ -145,7 +147,7 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint)
 		q.row->find(&q);
 	FSD_EACH(entry, found) {
 		const json_t *old = fsd_conditions_find(before, fsd_text_at(entry, "name"),
-							   fsd_text_at(entry, "node"));
+							fsd_text_at(entry, "node"));
 
 		if (old)
 			json_object_set(entry, "since", fsd_at(old, "since"));

@@ -4,7 +4,7 @@
 #include "conditions/inquiry.h"
 
 const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
-				enum fsd_takeover purpose)
+				      enum fsd_takeover purpose)
 {
 	FSD_EACH(entry, fsd_at(status, "conditions")) {
 		const struct fsd_condition *row = fsd_condition_row(entry);
@@ -53,7 +53,8 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
 	else if (fsd_takeover_disability(status, member, purpose))
 		o = (struct fsd_obstacle){.why = "is not ready",
-					  .condition = fsd_takeover_disability(status, member, purpose),
+					  .condition =
+						  fsd_takeover_disability(status, member, purpose),
 					  .may_end_soon = true};
 	return o;
 }

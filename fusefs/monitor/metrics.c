@@ -460,8 +460,9 @@ static void write_verdict(FILE *out, const char *verdict)
 /* `tour` is that of the status. A time that is unknown has no series. */
 static void write_tour(FILE *out, const json_t *tour)
 {
-	describe(out, "application_last_ran_seconds", "gauge",
-		 "The Unix time at which the application last ran well on that member; 0 if never.");
+	describe(
+		out, "application_last_ran_seconds", "gauge",
+		"The Unix time at which the application last ran well on that member; 0 if never.");
 	FSD_EACH(machine, fsd_at(tour, "machines")) {
 		AUTO_FREE char *address = fsd_bytes_of(fsd_at(machine, "address"));
 
