@@ -61,6 +61,7 @@ struct fsd_condition {
 	bool warns_every_check; /* even the narrowest mentions it */
 	bool is_consequence;	/* other conditions, such as the absence of any machine, cause it */
 	bool is_private; /* the message may name a file or a process, so other members get the summary */
+	const char *same_problem_as;  /* or NULL: a row that the notifiers treat as one with this */
 	const char *summary, *remedy; /* the remedy may have the placeholders of a command */
 	/* Or NULL. {dir} stands for the mount point, @{instance} for the instance of its units, and {node} for the member's ID. */
 	const char *command;

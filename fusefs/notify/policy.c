@@ -46,9 +46,13 @@ static void note_absences(struct fsd_notify_policy *p, const struct fsd_notify_s
 	}
 	memcpy(p->away, away, sizeof(away));
 	p->away_count = sight->away_count;
+	if (!sight->is_touring)
+		p->tour_until_ms = 0;
+	else if (!p->tour_until_ms)
+		p->tour_until_ms = now_ms + (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms;
 }
 
-/* Does a reboot explain the problem? The ordinary delay begins when this excuse ends. */
+/* Does a reboot or a tour explain the problem? The ordinary delay begins when this excuse ends. */
 static bool is_excused(const struct fsd_notify_policy *p, const struct fsd_notify_problem *problem,
 		       uint64_t now_ms)
 {
@@ -56,7 +60,7 @@ static bool is_excused(const struct fsd_notify_policy *p, const struct fsd_notif
 		if ((problem->follows_absence || problem->node == a->node) &&
 		    now_ms - a->since_ms < (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms)
 			return true;
-	return false;
+	return now_ms < p->tour_until_ms;
 }
 
 static void note_problem(struct fsd_notify_policy *p, const struct fsd_notify_problem *problem,

@@ -52,6 +52,7 @@ struct fsd_notify_sight {
 	unsigned problem_count, away_count;
 	struct fsd_notify_told told;	    /* the latest of all notifiers */
 	enum fsd_notify_level others_level; /* the worst that another notifier sees */
+	bool is_touring;		    /* `drill --all` is under way */
 	bool other_claims;		    /* or sends */
 	bool other_wins;		    /* it sends, or claims with a lower node ID */
 };
@@ -74,6 +75,7 @@ struct fsd_notify_policy {
 	} away[RLOG_MEMBERS_MAX];
 	unsigned track_count, away_count, failures;
 	uint64_t serial, told_ms, retry_ms;
+	uint64_t tour_until_ms; /* the end of the excuse for a tour that is under way, or 0 */
 	enum fsd_notify_level told_level;
 };
 

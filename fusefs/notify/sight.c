@@ -5,6 +5,7 @@
 #include <sys/param.h>
 #include <xxhash.h>
 #include "client/client.h"
+#include "conditions/inquiry.h"
 
 #define FAILED "notify-failed"
 #define UNKNOWN "verdict-unknown"
@@ -83,17 +84,6 @@ enum fsd_notify_level fsd_notify_level(const json_t *conditions)
 	return FSD_NOTIFY_OK;
 }
 
-static bool follows_absence(const json_t *condition)
-{
-	static const char *const names[] = {"majority-at-risk", "too-few-voters", "too-few-servers",
-					    "no-standby", "archive-unattended"};
-
-	for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
-		if (fsd_client_says(condition, "name", names[i]))
-			return true;
-	return false;
-}
-
 /* A rolling upgrade hides the verdict for a while. A failed command gets time to succeed with the next message. */
 static unsigned delays_of(const json_t *status, const json_t *c)
 {
@@ -106,13 +96,16 @@ static unsigned delays_of(const json_t *status, const json_t *c)
 static struct fsd_notify_problem problem_of(const json_t *status, const json_t *c)
 {
 	const uint64_t node = node_of(c);
-	const char *name = node && !facts_of(status, c) ? "" : text_of(c, "name");
+	const struct fsd_condition *row = fsd_condition_row(c);
+	const char *name = row && row->same_problem_as ? row->same_problem_as : text_of(c, "name");
 
+	if (node && !facts_of(status, c))
+		name = "";
 	return (struct fsd_notify_problem){.key = (uint32_t)XXH64(name, strlen(name), node) << 1 |
 						  is_critical(c),
 					   .node = node,
 					   .delays = delays_of(status, c),
-					   .follows_absence = follows_absence(c)};
+					   .follows_absence = row && row->is_consequence};
 }
 
 /* ---- the other notifiers ------------------------------------------------------------------------ */
@@ -169,7 +162,7 @@ void fsd_notify_see(const json_t *status, const json_t *conditions, const json_t
 {
 	const json_t *members = json_object_get(status, "members");
 
-	*out = (struct fsd_notify_sight){0};
+	*out = (struct fsd_notify_sight){.is_touring = fsd_flag_at(status, "tour.under_way")};
 	for (size_t i = 0; i < MIN(json_array_size(conditions), FSD_NOTIFY_PROBLEMS); i++)
 		out->problems[out->problem_count++] =
 			problem_of(status, json_array_get(conditions, i));

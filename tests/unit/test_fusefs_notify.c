@@ -20,13 +20,16 @@ static const struct fsd_notify_problem faults[] = {{.key = 2, .node = 1, .delays
 static struct {
 	struct fsd_notify_policy policies[MACHINES];
 	uint64_t now_ms, away;
+	bool is_touring;
 	unsigned broken, attempts; /* a bit for each machine whose command fails */
 	char messages[256];	   /* Problem, Better or Daily */
 } world;
 
 static struct fsd_notify_sight sight_of(unsigned machine, unsigned present)
 {
-	struct fsd_notify_sight s = {.away = {world.away}, .away_count = world.away != 0};
+	struct fsd_notify_sight s = {.away = {world.away},
+				     .away_count = world.away != 0,
+				     .is_touring = world.is_touring};
 
 	for (unsigned i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
 		if (present & 1u << i)
@@ -130,6 +133,26 @@ static void rolling_reboots_are_silent_until_a_machine_stays_away(void **state)
 	assert_string_equal(pass(70, GONE_1 | AT_RISK), "P");
 }
 
+static void tour_is_told_once_at_its_end_or_when_it_drags_on(void **state)
+{
+	(void)state;
+	world.is_touring = true;
+	pass(3 * MINUTE, AT_RISK);
+	world.is_touring = false;
+	assert_string_equal(pass(HOUR, HEALTHY), "");
+
+	world.is_touring = true;
+	pass(3 * MINUTE, DISK_LOW);
+	pass(3 * MINUTE, DISK_LOW | AT_RISK);
+	world.is_touring = false;
+	assert_string_equal(pass(HOUR, DISK_LOW | AT_RISK), "P");
+	assert_string_equal(pass(HOUR, HEALTHY), "PB");
+
+	world.is_touring = true;
+	assert_string_equal(pass(9 * MINUTE, AT_RISK), "PB");
+	assert_string_equal(pass(70, AT_RISK), "PBP");
+}
+
 static void reboot_does_not_excuse_another_machine(void **state)
 {
 	(void)state;
@@ -190,6 +213,7 @@ int main(void)
 		cmocka_unit_test_setup(recovery_in_stages_gives_one_message, reset),
 		cmocka_unit_test_setup(rolling_reboots_are_silent_until_a_machine_stays_away,
 				       reset),
+		cmocka_unit_test_setup(tour_is_told_once_at_its_end_or_when_it_drags_on, reset),
 		cmocka_unit_test_setup(reboot_does_not_excuse_another_machine, reset),
 		cmocka_unit_test(flapping_neither_floods_nor_stays_silent),
 		cmocka_unit_test_setup(different_faults_in_a_row_do_not_flap, reset),
