@@ -14,12 +14,13 @@ void fsd_find_tour_failed(struct fsd_inquiry *q)
 		fsd_found(q, NULL, "the last tour has failed (%s)", cause);
 }
 
-/* A failed tour has the same remedy, and has been reported already. */
+/* A failed tour has the same remedy, and has been reported already. A node that catches up may lack the last tour. */
 void fsd_find_tour_overdue(struct fsd_inquiry *q)
 {
 	FSD_EACH(entry, q->found)
 		if (fsd_says_at(entry, "name", "tour-failed"))
 			return;
 	fsd_found_if(q, fsd_flag_at(q->status, "tour.overdue") &&
+				fsd_says_at(q->status, "state", "serving") &&
 				fsd_text_at(q->status, "application_state")[0]);
 }

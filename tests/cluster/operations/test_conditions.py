@@ -61,12 +61,15 @@ def test_application_needs_a_standby(three):
     supervise(leader)
     seen_everywhere(three, "no-standby", "run-missing")
     assert [node.status()["failover_ready"] for node in three] == [False] * 3
+    named = r"CRITICAL: \[no-standby\] [^:]+; \[run-missing\] no 'dqlitefs run' .*; and 1 more\n"
+    assert re.fullmatch(named, strict(one.mnt)[1])
     for scope, code in (("node", 0), ("cluster", 0), ("application", 11)):
         assert run([PROGRAM, "status", one.mnt, f"--check={scope}"]).code == code
 
     supervise(one)
     until("one standby suffices", lambda: two.status()["failover_ready"])
     assert not seen_everywhere(three, "run-missing")["blocks_failover"]
+    assert f"\nfailover possible, but not to {two.address}\n" in one.text_status()
     supervise(two)
     wait_ok(three)
 
@@ -130,7 +133,8 @@ def test_archive_of_one_machine_shows_on_all_without_its_path(workspace, three):
 def test_lone_tiebreaker_is_reported(workspace):
     node = Tiebreaker(workspace).start()
     until("it leads", lambda: "[tiebreaker-leads]" in strict(node.data)[1])
-    assert "[too-few-voters] the cluster has no server" in strict(node.data)[1]
+    assert strict(node.data)[1].endswith("; and 1 more: [too-few-voters]\n")
+    assert "the cluster has no server" in run([PROGRAM, "status", node.data]).out
 
 
 @provokes("catching-up")

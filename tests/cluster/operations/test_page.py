@@ -72,7 +72,14 @@ def test_overview_answers_first_and_text_stays_text(node):
     with opened(node.http) as tab:
         for is_ready, word in ((True, "Ready"), (False, "Not ready"), (None, "Unknown")):
             answers = shown_for(tab, status | {"failover_ready": is_ready}, "#overview b")
-            assert answers == [MARKUP, node.address, "10.0.0.100", "5 min old", word]
+            assert answers == [MARKUP, node.address, "10.0.0.100", "5 min old", word, "None"]
+        other = {"node": "0000000b", "address": "10.0.0.2:7000"}
+        wider = status | {"failover_ready": True, "members": [*status["members"], other]}
+        wider["conditions"] = [status["conditions"][0] | other | {"disables_node": True}]
+        for known, words in (({"never_ran": True}, "never"), ({}, "not recorded"), ({"last_ran": 400}, "10 min ago")):
+            tour = {"machines": [other | known], "last": {"at": 700, "passed": True}}
+            assert shown_for(tab, wider | {"now": 1000, "tour": tour}, "#members td:nth-child(6)") == ["now", words]
+        assert tab.evaluate(TEXTS.format("#overview b"))[-2:] == ["Possible", "Passed 5 min ago"]
         assert MARKUP in shown_for(tab, status | {"hasty": [{"pid": 7, "name": MARKUP}]}, "#hasty")[0]
         assert shown_for(tab, status, "img, code") == [MARKUP]
         start, label_width = tab.evaluate(CURVES_START)

@@ -37,7 +37,8 @@ def compare_views(node, name, as_user):
         assert essence(json.loads(get(node.http, "/status")[1])) == essence(status)
         assert re.search(rf'^dqlitefs_condition{{condition="{name}".* 1$', get(node.http, "/metrics")[1], re.M)
     code, line = strict(node.mnt)
-    assert STRICT[code] == status["verdict"] and f"[{name}]" in line, line
+    assert STRICT[code] == status["verdict"] and len(line.encode()) <= 241, line
+    assert f"[{name}]" in line or line.endswith(" ...\n"), line
     return found[0]
 
 

@@ -1,0 +1,151 @@
+"""What the cluster remembers of tours and of the application's runs, and how the views show it.
+
+These tests record a result as `drill --all` does, so that they can choose it.
+"""
+
+import json
+import os
+import re
+import socket
+import time
+
+import pytest
+
+from conditions import provokes, seen_everywhere, strict
+from harness import PROGRAM, Cluster, run, until
+from monitoring import get, with_http
+from notifiers import appends_to, messages_in, names_in, start_notifier
+from run_successors import supervise, wait_states
+
+
+def request(node, **fields):
+    directory = os.open(node.data / ".dqlitefs", os.O_PATH | os.O_DIRECTORY)
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect(f"/proc/self/fd/{directory}/control")
+        os.close(directory)
+        control.sendall(json.dumps(fields).encode() + b"\n")
+        with control.makefile("rb") as stream:
+            assert json.load(stream) == {}
+
+
+def record(node, visits, is_tour=True, cause=None):
+    by_id = {each.status()["node"]: failure for each, failure in visits.items()}
+    request(node, command="record_tour", visits=by_id, is_tour=is_tour, cause=cause)
+
+
+def entry(viewer, node):
+    return next(each for each in viewer.status()["tour"]["machines"] if each["address"] == node.address)
+
+
+def line_about(viewer, node):
+    return re.search(rf"^app +\w+ on {node.address}.*", viewer.text_status(), re.M)[0]
+
+
+def wait_ready(nodes):
+    def is_well(status):
+        assert status["verdict"] == "ok", status["conditions"]
+        return True
+
+    until("all is well", lambda: all(is_well(node.status()) for node in nodes))
+
+
+@pytest.fixture
+def cluster(workspace):
+    cluster = Cluster(workspace, options=["--mode=single"])
+    for node in cluster.nodes:
+        with_http(node)
+    return cluster.start()
+
+
+@pytest.fixture
+def three(cluster):
+    """The leader first."""
+    leader, one, two = nodes = [cluster.wait_leader(), *cluster.followers()]
+    for node in nodes:
+        node.supervisor = supervise(node)
+    wait_states(leader, {one: "standby", two: "standby"})
+    wait_ready(nodes)
+    return nodes
+
+
+def test_last_run_and_failed_visit_outlast_a_restart_of_all_nodes(cluster, three):
+    leader, one, two = three
+    assert line_about(leader, one).endswith("; never ran there")
+    before = int(time.time())
+    assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 0
+    until("all know of the first run", lambda: all(entry(node, leader)["last_ran"] for node in three))
+    assert re.search(r"; last ran there \d+ s ago$", line_about(two, leader))
+    series = re.findall(r'^dqlitefs_application_last_ran_seconds{.*"(.*)"} (\d+)$', get(one.http, "/metrics")[1], re.M)
+    assert {address: int(at) >= before for address, at in series} == {node.address: node != two for node in three}
+    record(two, {one: None, two: "port 80 was not reached"})
+    cluster.wait_caught_up()
+
+    for node in three:
+        node.supervisor.kill()
+        node.kill9()
+    cluster.restart_dead()
+    for viewer in three:
+        until("it has caught up", lambda viewer=viewer: viewer.status()["state"] == "serving")
+        assert entry(viewer, leader)["last_ran"] >= before and entry(viewer, two)["never_ran"]
+        assert entry(viewer, two)["failed_visit"]["cause"] == "port 80 was not reached"
+
+    assert run([PROGRAM, "app", "forget", one.mnt]).code == 0
+    assert entry(one, two)["failed_visit"] is None and one.status()["tour"]["last"] is None
+
+
+def test_start_that_fails_at_once_is_no_run(three):
+    leader, one, _ = three
+    (one.dir / "broken").touch()
+    assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 1
+    assert all(entry(node, one)["never_ran"] for node in three)
+    until("one standby is left", lambda: leader.status()["failover_ready"])
+    assert f"\nfailover possible, but not to {one.address}\n" in leader.text_status()
+
+
+@provokes("tour-failed")
+def test_failed_visit_stays_until_that_machine_passes_or_is_removed(three):
+    leader, one, two = three
+    record(leader, {one: "ä\n" * 2000, two: "no answer " * 400})
+    assert seen_everywhere(three, "tour-failed")["blocks_failover"]
+    assert "\nfailover NOT READY: the last tour has failed" in one.text_status()
+    assert re.fullmatch(r"WARNING: \[tour-failed\] .{100,200}\.\.\.; and 1 more\n", strict(leader.mnt)[1])
+
+    record(leader, {one: None}, is_tour=False)
+    assert [each["address"] for each in leader.status()["conditions"]] == [two.address]
+    assert "\ntour     failed " in leader.text_status()
+    assert run([PROGRAM, "member", "remove", leader.mnt, two.address]).code == 0
+    until("it is forgotten", lambda: "tour-failed" not in names_in(leader.status()))
+
+
+@provokes("tour-overdue")
+def test_tour_is_overdue_only_with_a_schedule(three):
+    leader, one, two = three
+    assert leader.status()["tour"]["due"] is None and "\ntour     none yet" in leader.text_status()
+    drill = {"schedule": "Sun 04:00", "since": int(time.time()) - 7200, "within_s": 3600}
+    request(two, command="facts", topic="options", value={"drill": drill, "finished": True}, valid_ms=600_000)
+    seen_everywhere(three, "tour-overdue")
+    record(one, dict.fromkeys(three))
+    wait_ready(three)
+    assert re.search(r"^tour     passed \d+ s ago; scheduled for Sun 04:00$", leader.text_status(), re.M)
+
+
+def test_failure_of_a_visit_and_its_record_give_one_notification(three, tmp_path):
+    leader, one, _ = three
+    inbox = tmp_path / "inbox"
+    for node in three:
+        start_notifier(node, appends_to(inbox), "--delay=1")
+    (one.dir / "broken").touch()
+    assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 1
+    until("the failure is told", lambda: messages_in(inbox))
+    record(leader, {one: "the application did not start"})
+    assert "tour-failed" in names_in(leader.status())
+    time.sleep(4)  # several delays, in which nothing more may be sent
+    assert [message["reason"] for message in messages_in(inbox)] == ["problem"]
+
+
+@pytest.mark.soak
+def test_idle_cluster_writes_nothing_after_the_first_record(three):
+    time.sleep(30)  # the run begins to count, and the followers' turn to write passes
+    index = three[0].status()["commit_index"]
+    time.sleep(90)
+    assert three[0].status()["commit_index"] == index
