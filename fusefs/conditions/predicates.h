@@ -92,4 +92,9 @@ void fsd_find_state_undecided(struct fsd_inquiry *q);
 void fsd_find_tour_failed(struct fsd_inquiry *q);
 void fsd_find_tour_overdue(struct fsd_inquiry *q);
 
+/* uses.c */
+void fsd_find_standby_port_taken(struct fsd_inquiry *q);
+void fsd_find_standby_lacks_path(struct fsd_inquiry *q);
+void fsd_find_configuration_differs(struct fsd_inquiry *q);
+
 #endif
