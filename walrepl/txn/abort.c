@@ -63,8 +63,8 @@ void wrep_txn_lose(struct wrep_db *db)
 	wrep_txn_drop(db, WREP_TXN_IDLE);
 }
 
-/* The request gets an error. That counts as telling the handle only if it reaches the process that wrote: a child that
- * closes an inherited descriptor heeds no error. db->lock held. */
+/* Clears the loss of the handle of `op`, which gets an error, if that error reaches the process
+ * that wrote. A child that closes an inherited descriptor heeds no error. */
 static void note_told(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = op->handle;
@@ -99,7 +99,8 @@ bool wrep_txn_bars_rename(struct wrep_db *db)
 
 /* ---- revoking ------------------------------------------------------------------------------------ */
 
-/* It goes after the kernel has forgotten the pages: without it a reader would take them for committed. */
+/* Removes a -journal that is marked as lost. 0 or -errno. Call it after the kernel has dropped the
+ * pages: without the journal, a reader would take them for committed. */
 static int remove_lost_journal(struct wrep_db *db)
 {
 	struct wrep_file *journal;
@@ -117,7 +118,7 @@ static int remove_lost_journal(struct wrep_db *db)
 	return rc;
 }
 
-/* Puts a new incarnation in the place of `old`. db->lock held. */
+/* Replaces the database file `old` with a new incarnation, and revokes `old`. 0 or -errno. */
 static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 {
 	int fd = old->fd < 0 ? -1 : fcntl(old->fd, F_DUPFD_CLOEXEC, 0);
@@ -234,7 +235,8 @@ static void log_abort(const struct abort_work *a, enum wrep_txn_kind kind)
 			  a->work.db->name);
 }
 
-/* The transaction may have ended otherwise since the work was queued. No lock held. [applier] */
+/* Discards an ABORTING transaction, and its pages in the kernel's cache. Does nothing if it has
+ * ended since the work was queued. No lock held. [applier] */
 static void discard(const struct abort_work *a)
 {
 	struct wrep_db *db = a->work.db;
@@ -280,7 +282,8 @@ static void tell(struct abort_work *a, int result)
 	wrep_work_end(&a->work, result);
 }
 
-/* Has a removal overtaken the commit of a regular file? Then its holders keep what they wrote, and only late writers have failed. */
+/* Has a removal overtaken the commit of a regular file? Then those who have it open keep what they
+ * wrote, and `a->result` becomes 0, or -ESTALE if there were late writers. */
 static bool keep_for_holders(struct abort_work *a)
 {
 	struct wrep_db *db = a->work.db;
@@ -310,7 +313,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	wrep_waits_look(w);
 }
 
-/* The daemon stops. */
+/* Ends an abort at the daemon's stop: revokes the writer's handles, and answers -EIO. */
 static void cancel(struct wrep *w, struct wrep_work *work)
 {
 	struct abort_work *a = (struct abort_work *)work;
@@ -319,7 +322,7 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 	tell(a, -EIO);
 }
 
-/* A writer waits for it, and that writer's lock may be what other work waits for. */
+/* An abort overtakes other work, which may wait for the lock of the writer that awaits it. */
 static bool overtakes(const struct wrep_work *work)
 {
 	return true;
@@ -441,7 +444,7 @@ void wrep_txns_abort_unjournaled(struct wrep *w)
 	}
 }
 
-/* A transaction without a journal goes on, because what ends it comes through a handle. */
+/* Revokes the writers under a journal. Other transactions end through a handle, and go on. */
 static void run_unmounted(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_db *db;
@@ -465,7 +468,7 @@ static const struct wrep_work_ops unmounted_ops = {
 	.run = run_unmounted,
 };
 
-/* It is called again and again, because a commit that is undecided when the mount goes may be refused later. */
+/* Is called repeatedly, because a commit that is undecided when the mount goes may be refused later. */
 void wrep_txns_abort_unmounted(struct wrep *w)
 {
 	struct wrep_work *work;

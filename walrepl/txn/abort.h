@@ -16,18 +16,18 @@ enum wrep_abort {
  * wrep_txn_unlock() is to follow. */
 int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, int result)
 	REQUIRES(db->lock);
-/* The same, as `refused` of struct wrep_commit. */
+/* As wrep_txn_abort(), for the `refused` callback of a commit. Takes `c`. No lock held. */
 void wrep_txn_abort_refused(struct wrep_commit *c, int result);
-/* The same at once, for the writes to a regular file, unless they are COMMITTING. Their writers lose nothing if a
- * late commit has just brought the same content. No lock held. [applier] */
+/* Discards a regular file's uncommitted writes at once, unless they are COMMITTING. Their writers
+ * lose nothing if a late commit has just brought the same content. No lock held. [applier] */
 void wrep_txn_abort_plain(struct wrep_db *db);
-/* SQLite will not play the journal back, so the applier revokes all handles. Then `op` gets -EIO. Returns WREP_PENDING.
- * wrep_txn_unlock() is to follow. */
+/* Aborts a transaction whose journal SQLite will not play back: the applier revokes all handles,
+ * and then `op` gets -EIO. Returns WREP_PENDING. wrep_txn_unlock() is to follow. */
 int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* Ends the transaction, whose writers may be alive and have been refused nothing. Each request by which they would commit
- * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal.
- * A writer of a regular file can never write or sync through its handle again: that would leave a gap before later writes. */
+/* Discards the transaction, whose writers may be alive and have seen no error. Each request by which they would commit
+ * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. A writer
+ * of a regular file can never write or sync through its handle again: that would leave a gap before later writes. */
 void wrep_txn_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* Must this fsync (`syncs`) or close of `f` report lost writes? */
 bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op,
@@ -35,21 +35,23 @@ bool wrep_txn_reports_loss(struct wrep_db *db, const struct wrep_file *f, struct
 /* Must this rename of a regular file report lost writes? True once for each loss that no handle has reported, so that a
  * program which keeps the file open does not block its rotation for good. */
 bool wrep_txn_bars_rename(struct wrep_db *db) REQUIRES(db->lock);
-/* A handle of the database file is gone; NULL: one that never wrote. wrep_txn_unlock() is to follow. */
+/* Takes a released handle out of the transaction, and ends a copy or an unjournaled transaction
+ * that it leaves behind. `handle` NULL: one that never wrote. wrep_txn_unlock() is to follow. */
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 
 /* Loses the transaction, closes the daemon's connection, and revokes all handles: the name leads to a new incarnation of
  * the database file, without side files. False, and nothing is revoked, while a commit is undecided or when the database
  * was removed. No lock held. [applier] */
 bool wrep_db_revoke(struct wrep_db *db);
-/* The same, also if a removal is delivered but not yet applied. */
+/* As wrep_db_revoke(), but also if a removal is delivered and not yet applied. */
 bool wrep_db_revoke_shown(struct wrep_db *db);
 /* As wrep_db_revoke(), only if there is a transaction. */
 bool wrep_db_revoke_writer(struct wrep_db *db);
 
-/* The daemon stops. Nothing but an abort tells readers that pages without a journal are not committed. No lock held. */
+/* Aborts every unjournaled transaction that is not committing, when the daemon stops. Only an abort
+ * tells readers that such pages are not committed. No lock held. */
 void wrep_txns_abort_unjournaled(struct wrep *w);
-/* If the mount is gone, has the applier revoke the writers under a journal: see wrep_unmounted(). [any thread] */
+/* If the mount is gone, has the applier revoke the handles of journaled transactions: see wrep_unmounted(). [any thread] */
 void wrep_txns_abort_unmounted(struct wrep *w);
 
 #endif

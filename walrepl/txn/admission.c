@@ -31,7 +31,7 @@ static uint64_t growth(const struct wrep_db *db, uint64_t bytes, uint64_t size) 
 	return MIN(bytes, size - MIN(size, (uint64_t)st.st_blocks * 512));
 }
 
-/* The transaction may grow to `bytes`, of which the overlay has `held_bytes`. The write ends at byte `end`. */
+/* Claims room for a transaction of `bytes`, of which the overlay has `held_bytes`, written up to byte `end`. 0 or -ENOSPC. */
 static int admit_large(struct wrep_db *db, uint64_t bytes, uint64_t held_bytes, uint64_t end)
 	REQUIRES(db->lock)
 {

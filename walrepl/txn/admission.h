@@ -10,15 +10,15 @@
 #include "db/db.h"
 #include "txn/commit.h"
 
-/* Call it before `len` bytes go into the overlay at `off`. Returns 0, or -ENOSPC with a log line. A refusal changes nothing, and the
- * earlier writes can still commit. Do not pass it to wrep_space_asked(): it says nothing against this node. */
+/* Checks for room before `len` bytes go into the overlay at `off`. Returns 0, or -ENOSPC with a log line. A refusal changes
+ * nothing, and the earlier writes can still commit. Do not pass it to wrep_space_asked(): it says nothing against this node. */
 int wrep_admission_write(struct wrep_db *db, size_t len, uint64_t off) REQUIRES(db->lock);
 
-/* The same before the commit, of whose pages `new_bytes` have no place in the file yet. It fails if another program has taken the
- * room, or if a truncation has turned much content into zeros, which no write has claimed. */
+/* Checks for room before a commit, of whose pages `new_bytes` have no place in the file yet. 0, or -ENOSPC if another
+ * program has taken the room, or if a truncation has turned much content into zeros, which no write has claimed. */
 int wrep_admission_commit(const struct wrep_commit *c, uint64_t new_bytes) REQUIRES(c->db->lock);
 
-/* The commit has its place in the file, and still has to send so many pages. Lowers the claim to that. */
+/* Lowers the claim to the `pages` that the commit still has to send. Its place in the file is allocated already. */
 void wrep_admission_sending(const struct wrep_commit *c, uint32_t pages) REQUIRES(c->db->lock);
 
 #endif

@@ -12,7 +12,7 @@
 #define FIRST_TRUNK_AT 32 /* in the database header */
 #define LEAVES_AT 8	  /* in a trunk page, after the next trunk and the count of leaves */
 
-/* Bytes beyond the end read as zeros, as they do for SQLite. 0 or -errno. */
+/* Reads the file, with its overlay if `as_written`. Bytes beyond the end read as zeros, as for SQLite. 0 or -errno. */
 static int read_bytes(struct wrep_db *db, bool as_written, uint8_t *out, size_t len, uint64_t off)
 	REQUIRES(db->lock)
 {
@@ -56,7 +56,6 @@ int wrep_base_header(struct wrep_db *db, bool as_written, struct wrep_base_heade
 	return 1;
 }
 
-/* A set of pages from `first` to `last`. */
 struct page_set {
 	uint32_t first, last, count;
 	uint8_t *bits;
@@ -99,7 +98,8 @@ static int are_free(struct wrep_db *db, bool as_written, const struct wrep_base_
 	return !set->count;
 }
 
-/* SQLite journals a page before it writes the page. So the overlay has it only from an earlier transaction without a journal. */
+/* Does the database have these bytes at `off`, or is that page free or beyond its end? SQLite journals a page before it
+ * writes it, so the overlay (`as_written`) has the page only from an earlier transaction without a journal. */
 static int holds_or_frees(struct wrep_db *db, bool as_written, const uint8_t *bytes, size_t len,
 			  uint64_t off) REQUIRES(db->lock)
 {
@@ -124,7 +124,7 @@ int wrep_base_holds(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64
 	const bool has_earlier = db->txn.kind == WREP_TXN_UNJOURNALED;
 	const int rc = holds_or_frees(db, has_earlier, bytes, len, off);
 
-	/* Such a transaction can also have become part of the one under the journal. */
+	/* An earlier unjournaled transaction can also have become part of the journaled one. */
 	return rc || has_earlier || !db->overlay ? rc : holds_or_frees(db, true, bytes, len, off);
 }
 

@@ -79,7 +79,7 @@
 /* The entries of a transaction. Its page images are read from the -wal or the overlay when an entry is due, straight
  * into that entry. commit.c decides when that is. */
 
-/* Where the `i`-th of the pages that are to be sent is among those of the transaction. */
+/* The position of the `i`-th unsent page among all pages of the transaction. */
 static uint32_t position(const struct wrep_commit *c, uint32_t i)
 {
 	assert(i < c->sending.unsent_count);
@@ -116,7 +116,7 @@ static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t
 	return (int)count;
 }
 
-/* Put images [from, from + e->image_count) into their places in the entry. */
+/* Reads the unsent images [from, from + e->image_count) into the entry. 0 or -errno. */
 static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
 	REQUIRES(c->db->lock)
 {
@@ -137,7 +137,7 @@ static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from
 	return 0;
 }
 
-/* Encode them into one entry. */
+/* Encodes `e`, with the unsent images from number `from` on, into a new buffer. 0 or -errno. */
 static int encode_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from,
 			struct rlog_buf **out) REQUIRES(c->db->lock)
 {
@@ -173,7 +173,7 @@ static void commit_count_parts(struct wrep_commit *c)
 		c->sending.parts += (c->sending.unsent_count - 1) / per_entry;
 }
 
-/* Images in the parts in front of that one, but for those that left before the transaction was complete. */
+/* How many images the parts before `part` hold, not counting parts that were streamed ahead. */
 static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
 {
 	uint64_t count = (uint64_t)(part - c->sending.guessed) * images_per_entry(c);
@@ -182,8 +182,7 @@ static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
 	return count < c->sending.unsent_count ? (uint32_t)count : c->sending.unsent_count;
 }
 
-/* Encode the next part, or the COMMIT, into a request for the caller to submit. The request of a COMMIT is `c->request`,
- * and lacks `done`. Both return 0 or -errno. */
+/* Encodes the next PAGES entry into a request for the caller to submit. 0 or -errno. */
 static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	REQUIRES(c->db->lock)
 {
@@ -213,8 +212,8 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 	return 0;
 }
 
-/* The COMMIT of a member whose parts are delivered, and then its images, in the place that was made. The
- * latter from now on cannot be given up any more; -errno when it has been. db->lock held. */
+/* Fills in the fields of the COMMIT entry of `c`, but not its images. For a member of a group,
+ * commit_fill() adds those: it fails if the commit was given up, and rules that out afterwards. */
 static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
 {
 	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
@@ -350,7 +349,7 @@ static bool is_new_page(const struct wrep_commit *c, uint32_t i) REQUIRES(c->db-
 	       !sum->hash[old / sum->page_size];
 }
 
-/* A regular file needs room only for the pages that were written, so that its holes stay holes. */
+/* Allocates only the new pages of a regular file, so that its holes stay holes. 0 or -ENOSPC. */
 static int reserve_pages(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	int rc = 0;
@@ -368,7 +367,7 @@ static int reserve_pages(struct wrep_commit *c) REQUIRES(c->db->lock)
 	return rc;
 }
 
-/* A database needs room for all pages behind its end. Padding behind the last page is a hole. */
+/* Allocates all new pages behind a database's end, where padding is a hole. 0 or -ENOSPC. */
 static int reserve_growth(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	uint64_t end = (uint64_t)c->db->state.sum.page_count * c->db->state.sum.page_size;
@@ -379,7 +378,7 @@ static int reserve_growth(struct wrep_commit *c) REQUIRES(c->db->lock)
 	return allocate(c, end, (uint64_t)c->page_count * c->page_size);
 }
 
-/* A commit from the overlay must find room in the file. 0 or -ENOSPC. */
+/* Allocates the room that a commit from the overlay needs in the file. 0 or -ENOSPC. */
 static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
 	uint64_t new_bytes = 0;
@@ -425,7 +424,7 @@ void wrep_commit_detach(struct wrep_db *db)
 	wrep_waits_look(db->w);
 }
 
-/* The transaction ended without effect; tell_refused() is to follow. db->lock held. */
+/* Detaches a failed commit from its database, and releases its room. tell_refused() follows. */
 static void end_refused(struct wrep_db *db, struct wrep_commit *c, int result) REQUIRES(db->lock)
 {
 	assert(db->pending == c);
@@ -439,7 +438,7 @@ static void end_refused(struct wrep_db *db, struct wrep_commit *c, int result) R
 	wrep_db_settled(db);
 }
 
-/* No lock held. Takes `c`. */
+/* Discards the sent parts of a failed commit, and answers its requests. Takes `c`. No lock held. */
 static void tell_refused(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
@@ -449,8 +448,8 @@ static void tell_refused(struct wrep_commit *c, int result)
 	wrep_commit_end(c, result);
 }
 
-/* It is undecided no more, and took no effect on the files here; `refused`: nor will it, so its parts need
- * not be kept. Frees it. No lock held. */
+/* Frees a commit that is decided, and did not change this node's files. `refused`: it can never
+ * take effect, so its parts need not be kept. No lock held. */
 static void commit_dismiss(struct wrep_commit *c, bool refused)
 {
 	struct wrep_db *db = c->db;
@@ -486,9 +485,9 @@ static bool may_send_again(struct wrep_db *db, struct wrep_commit *c) REQUIRES(d
 	       wrep_now_ms() - c->sending.lost_ms < timeout_ms;
 }
 
-/* Its parts did not all reach the log in one term, so it has taken no effect and never will. Where this node delegates,
- * and the transaction can still take effect, this prepares to send all of it again and returns true; wrep_txn_unlock()
- * is to follow. */
+/* Prepares to send the whole commit again, because its parts did not all reach the log in one term,
+ * so that it can never take effect. False: this node does not delegate, or it is too late for the
+ * transaction. wrep_txn_unlock() is to follow. */
 static bool commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	struct wrep_outgoing *out =
@@ -541,7 +540,7 @@ static unsigned window(struct wrep *w, struct wrep_outgoing *out)
 		       : out->window;
 }
 
-/* As struct wrep_source says. */
+/* Encodes the commit's next entry, or returns NULL if none is due. See struct wrep_source. */
 static struct rlog_request *next(struct wrep_db *db) REQUIRES(db->lock);
 
 static struct rlog_request *next(struct wrep_db *db)
@@ -612,7 +611,7 @@ static void drained(struct wrep_db *db)
 	}
 	if (c->sending.sent || !c->sending.out->failed)
 		return;
-	/* (No space, and the like, say so themselves.) */
+	/* Other errors, such as a full disk, have their own log lines. */
 	if (c->sending.out->failed == -EIO)
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 	end_refused(db, c, c->sending.out->failed);
@@ -654,7 +653,7 @@ void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal ref
 	pthread_mutex_unlock(&db->lock);
 }
 
-/* raftlog: the COMMIT is refused, or unknown. */
+/* Called by raftlog if the COMMIT entry is refused, or its outcome is unknown: fails the commit. */
 static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_commit *c = (struct wrep_commit *)req;
@@ -686,7 +685,7 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 	tell_refused(c, wrep_commit_error(req, outcome));
 }
 
-/* Take over what left before the transaction was complete, if it is of use. db->lock held. */
+/* Takes over the parts that were streamed before the transaction was complete, if they are of use. */
 static void take_streamed(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const struct wrep_complete complete = {
@@ -716,26 +715,26 @@ static void take_streamed(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db
 	c->sending.dropped_count = s.dropped_count;
 }
 
-/* Has this node just committed to another file? db->lock held. */
+/* Has this node just committed to another file? */
 static bool others_are_busy(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return atomic_load(&db->w->delivery.last) > db->state.index + WREP_WINDOW_MAX &&
 	       wrep_now_ms() - atomic_load(&db->w->txns->wrote_ms) < RECENT_MS;
 }
 
-/* Fill in what depends on the replicated state, and make it the undecided transaction. db->lock held. 0:
- * wrep_txn_unlock() is to follow, after which `c` belongs to its requests. */
+/* Makes `c` the undecided commit, and fills in its base version and checksum. 0 or -errno. After 0,
+ * wrep_txn_unlock() is to follow, and `c` then belongs to its requests. */
 static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	assert(c->db == db && !c->sending.out);
-	/* (Who has a regular file open keeps it when it is renamed.) */
+	/* A regular file that is renamed stays valid for those who have it open. */
 	if (db->life != WREP_LIVE ||
 	    (db->names.renames_pending && !wrep_db_keeps_users(db) && !wrep_db_is_uploaded(db)) ||
 	    !wrep_db_is_current(db)) {
 		wrep_commit_log_refused(db, WREP_REFUSED_TOO_LATE);
 		return -EIO; /* built on a state that is no longer the database's */
 	}
-	/* Its writes were counted (file/database.c); a file that grew by truncation was not. */
+	/* file/database.c has checked the size of the writes, but not growth by truncation. */
 	if ((uint64_t)c->change_count * c->page_size > db->w->config.max_transaction_bytes)
 		return wrep_refuse_large(db);
 	take_streamed(db, c);
@@ -804,7 +803,7 @@ int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 	return db->extra->wal_ended;
 }
 
-/* Would the commit lead to what is committed? db->lock held. */
+/* Would the commit leave the database as it is? */
 static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *c)
 	REQUIRES(db->lock)
 {
@@ -813,25 +812,25 @@ static bool changes_nothing(const struct wrep_db *db, const struct wrep_commit *
 	       (c->page_size == db->state.sum.page_size || !c->page_count);
 }
 
-/* Has a transaction been rolled back while newer ones wait to be applied? They wait for the lock of who does so:
- * on a node that no longer leads, mostly a reader, who finds the journal of a commit that was refused.
- * db->lock held. */
+/* Does the overlay hold a complete rollback, while newer commits wait to be applied? They wait for
+ * the lock of the program that rolls back. On a node that no longer leads, that is mostly a reader
+ * that has found the journal of a refused commit. */
 static bool is_older(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !wrep_db_is_current(db) && wrep_overlay_restores(db);
 }
 
-/* The overlay may hold what is committed already. Has a transaction committed all the same, on which its application relies
- * (a lease renewed by UPDATE t SET x=x)? Then it needs a majority like any other. A rollback needs none, and must not, or
- * nobody could read what a dead writer left.
+/* Did the transaction commit, rather than roll back? A commit needs a majority even if it changes nothing, because its
+ * application relies on it (a lease renewed by UPDATE t SET x=x). A rollback needs none, and must not, or nobody could
+ * read what a dead writer left.
  *
- * A commit usually changes the counter in page 1, but with locking_mode=EXCLUSIVE only the first one does. Then the writes
- * tell. A rollback restores pages that differed before, so without a journal it is a commit if none ever did. With a journal,
- * SQLite writes the header before the pages (syncJournal()). A rollback writes no header, and a recovery opens the journal
- * anew. So it is a commit if no page has differed since the header was written.
+ * A commit usually changes the counter in page 1, but with locking_mode=EXCLUSIVE only the first one does. Then the
+ * writes tell. A rollback restores pages that differed before, so without a journal it is a commit if none ever did.
+ * With a journal, SQLite writes the header before the pages (syncJournal()). A rollback writes no header, and a
+ * recovery opens the journal anew. So it is a commit if no page has differed since the header was written.
  *
  * This errs towards a majority if a rolled-back transaction last spilled unchanged pages. It errs the other way only if
- * spilled pages changed back, without a journal or with synchronous=OFF. db->lock held. */
+ * spilled pages changed back, without a journal or with synchronous=OFF. */
 static bool is_commit(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const bool announced = db->extra->journal.announces;
@@ -845,7 +844,7 @@ static bool is_commit(struct wrep_db *db, const struct wrep_commit *c) REQUIRES(
 	return db->txn.kind == WREP_TXN_UNJOURNALED ? !db->txn.differs : announced;
 }
 
-/* A copy keeps what lies behind the end that its header names. */
+/* Extends the commit of a copy to the whole file, also beyond the size that its header names. */
 static void keep_all_bytes(const struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 {
 	const uint64_t size = wrep_overlay_size(db->overlay);
@@ -856,8 +855,8 @@ static void keep_all_bytes(const struct wrep_db *db, struct wrep_commit *c) REQU
 	c->page_count += c->tail != 0;
 }
 
-/* SQLite may have grown the file before its first write, which changed the size at once (SQLITE_FCNTL_SIZE_HINT). Its rollback
- * cuts off those zeros in the overlay alone. They do no harm if the cut fails. */
+/* Cuts off the zeros that a rollback leaves behind the database's end. SQLite may have grown the file itself before its first
+ * write (SQLITE_FCNTL_SIZE_HINT), and its rollback truncates only the overlay. The zeros do no harm if the cut fails. */
 static void cut_padding(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t end = (uint64_t)db->state.sum.page_count * db->state.sum.page_size;
@@ -911,7 +910,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		if (rc < 0)
 			goto fail;
 	}
-	/* Of an empty file that was emptied nobody expects anything. */
+	/* Emptying an empty database needs no commit. */
 	commit = is_commit(db, c) && (c->page_count || c->mode == WREP_COMMIT_PLAIN);
 	if (!commit && (changes_nothing(db, c) || is_older(db))) {
 		/* The database file holds it already. */
@@ -950,8 +949,8 @@ int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, st
 	return wrep_commit_overlay(db, c);
 }
 
-/* Frames are a little longer than pages, so that a transaction of just the limit may be refused in
- * WAL mode; none that is larger is let through. */
+/* Frames are a little longer than pages, so WAL mode may refuse a transaction of exactly the limit.
+ * No larger one passes. */
 int wrep_refuse_large(struct wrep_db *db)
 {
 	wrep_logf(db->w, 'W',
@@ -989,7 +988,7 @@ static void dismiss(struct wrep_multi_commit *g, bool refused, int result)
 
 void wrep_multi_commit_end(struct wrep_multi_commit *g, int result)
 {
-	dismiss(g, false, result); /* what parts there were, the entry has taken */
+	dismiss(g, false, result); /* the entry has consumed any parts */
 }
 
 void wrep_multi_commit_done(struct wrep_multi_commit *g)
@@ -997,7 +996,7 @@ void wrep_multi_commit_done(struct wrep_multi_commit *g)
 	tell_group(g, 0);
 }
 
-/* Its only member has been decided. */
+/* Answers and frees a group of one member, when that member's commit is decided. */
 static void alone_done(struct wrep_op *op, int result)
 {
 	tell_group((struct wrep_multi_commit *)((char *)op -
@@ -1005,7 +1004,7 @@ static void alone_done(struct wrep_op *op, int result)
 		   result);
 }
 
-/* raftlog: refused or unknown. */
+/* Called by raftlog if the GROUP entry is refused, or its outcome is unknown: fails all members. */
 static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	struct wrep_multi_commit *g = (struct wrep_multi_commit *)req;
@@ -1023,7 +1022,7 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
 }
 
-/* All parts are delivered. */
+/* Encodes the GROUP entry into `g->request`, once all parts are delivered. 0 or -errno. */
 static int encode(struct wrep_multi_commit *g)
 {
 	struct wrep_entry *members = calloc(g->count, sizeof *members);
@@ -1077,7 +1076,7 @@ static bool has_lost_parts(const struct wrep_multi_commit *g)
 	return lost;
 }
 
-/* The parts of all members must be of one term, so all begin again. False: one cannot, and the transaction has to end. */
+/* Prepares to resend every member, because all parts must be of one term. False: one cannot, so the group has to end. */
 static bool rewind_all(struct wrep_multi_commit *g)
 {
 	bool again = true;
@@ -1095,7 +1094,7 @@ static bool rewind_all(struct wrep_multi_commit *g)
 
 static void parts_done(struct wrep_commit *c);
 
-/* Have the parts of the next member submitted, or, when all are, the entry. */
+/* Submits the next member's parts, or the GROUP entry after the last. A failure ends the group. */
 static void go_on(struct wrep_multi_commit *g)
 {
 	int rc = g->current ? failure(g->members[g->current - 1]) : 0;
@@ -1143,7 +1142,7 @@ bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
 	return true;
 }
 
-/* Make what the overlay of `db` holds the undecided transaction there. WREP_PENDING, 0 (it holds nothing), -errno. */
+/* Starts the commit of `db` as member `at`. WREP_PENDING, 0 (nothing to commit) or -errno. */
 static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t at)
 {
 	struct wrep_commit *c = calloc(1, sizeof *c);
@@ -1179,7 +1178,7 @@ int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, 
 	if (g) {
 		g->w = w;
 		g->op = op;
-		g->count = (uint32_t)count; /* at most; what fits is reckoned by it */
+		g->count = (uint32_t)count; /* an upper bound, which sizes each member's share */
 	}
 	for (size_t i = 0; i < count && rc >= 0; i++) {
 		assert(!i || dbs[i - 1]->id <= dbs[i]->id);

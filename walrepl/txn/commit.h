@@ -11,7 +11,7 @@
 
 struct wrep_multi_commit;
 
-/* What the application waits for in rollback mode. */
+/* The request that triggers a commit in rollback mode, and waits for it. */
 enum wrep_trigger {
 	WREP_TRIGGER_NONE,
 	WREP_TRIGGER_UNLINK,
@@ -41,7 +41,7 @@ struct wrep_commit_copy {
 struct wrep_commit_member {
 	uint32_t count; /* of all members; 0: it is none */
 	struct wrep_multi_commit *group;
-	/* Its parts are delivered, or have failed. No lock held. [any thread] */
+	/* Called when its parts are delivered, or have failed. No lock held. [any thread] */
 	void (*parts_done)(struct wrep_commit *c);
 	bool started, arrived; /* the submission of its parts has begun, and has ended. db->lock */
 };
@@ -68,7 +68,7 @@ struct wrep_commit {
 	struct wrep_op *sharers; /* more ops, linked by `next`, that end as `op` does */
 
 	/* Set by its maker. */
-	/* It took no effect: tells those who wait, and takes `c`. NULL: wrep_commit_tell(). No lock held. */
+	/* Called if the commit fails: answers its requests, and takes `c`. NULL: wrep_commit_tell(). No lock held. */
 	void (*refused)(struct wrep_commit *c, int result);
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
@@ -83,7 +83,7 @@ struct wrep_commit {
 	uint64_t checksum;
 	uint32_t page_size, page_count;
 	uint16_t tail;		      /* as in struct wrep_entry */
-	int64_t mtime_ns;	      /* and when it was written last */
+	int64_t mtime_ns;	      /* when the file was last written */
 	bool sets_wal_mode, wal_mode; /* page 1 is among the pages, or there is none any more */
 	struct wrep_page_change *changes;
 	uint32_t change_count;
@@ -95,55 +95,56 @@ struct wrep_commit {
 	struct wrep_due due;
 };
 
-/* How long the file is that it leaves. */
+/* The file's size after this commit. */
 static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)
 {
 	return (uint64_t)c->page_count * c->page_size - (c->tail ? c->page_size - c->tail : 0);
 }
 
 void wrep_commit_free(struct wrep_commit *c);
-/* Tell all who wait for it; the caller frees it. No lock held. */
+/* Ends all requests that wait for the commit with `result`. The caller frees `c`. No lock held. */
 void wrep_commit_tell(struct wrep_commit *c, int result);
-/* It is not decided any more (`db->pending` is cleared), and its application's files show the state
- * before, or, with `result` 0, what others made of it. Tells, and frees, at once or later. No lock held. */
+/* Ends a decided commit that did not write this node's files: answers its requests and frees `c`,
+ * at once or later. `db->pending` is already cleared. The files show the state before, or, with
+ * `result` 0, what other commits made of it. No lock held. */
 void wrep_commit_end(struct wrep_commit *c, int result);
 
-/* A write completed `txn`: WREP_PENDING, or -errno. db->lock held; wrep_txn_unlock() is to follow. */
+/* Starts the commit of `txn`, which the write `op` has completed. WREP_PENDING or -errno. wrep_txn_unlock() is to follow. */
 int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct wrep_op *op)
 	REQUIRES(db->lock);
-/* The error of a transaction of the -wal that took no effect, if the write at `off` is the rest of it; else 0.
+/* Returns the error of a failed WAL transaction if the write at `off` continues it, or else 0.
  *
- * Of a write that the kernel split its application was told that the first piece went well, and SQLite goes on
- * behind that. It would complete the transaction a second time, and wait for Raft as long again. So all is refused
- * up to the write that begins another one: with the frame behind the committed end, or a header. That is no other
- * place if Raft commits the former after all; then the end has moved, and the wal-index told the writer. The error
- * is that of the transaction: for SQLite a full disk is none of I/O. db->lock held. */
+ * If the kernel split a write, SQLite was told that the first piece succeeded, and goes on. It
+ * would complete the transaction a second time, and wait for Raft as long again. So all writes fail
+ * until one begins a new transaction, with a header or the frame behind the committed end. That
+ * also holds if Raft commits the failed one after all: the end has then moved, and the wal-index
+ * has told the writer. The error is repeated because SQLite tells a full disk from an I/O error. */
 int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off) REQUIRES(db->lock);
-/* A journal is being removed, truncated or zeroed by the application, or what stands for that without one: agree on
- * what the overlay holds. WREP_PENDING: it is the undecided transaction, submitted by wrep_txn_unlock(), which is to
- * follow. 0: nothing is to be agreed on, and the caller does what was asked; or -errno. Then `c` is freed. db->lock
- * held. */
+/* Starts the commit `c` of the overlay, when the application removes, truncates or zeroes its
+ * journal, or ends a transaction without one. WREP_PENDING: `c` is the undecided commit, and
+ * wrep_txn_unlock(), which is to follow, submits it. 0: there is nothing to commit, and the caller
+ * carries out the request. After 0 or -errno, `c` is freed. */
 int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock);
-/* The same with a new commit, which `op` waits for, of a transaction under a journal. */
+/* As wrep_commit_overlay() under a journal, with a copy of `like` for which `op` waits. */
 int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, struct wrep_op *op)
 	REQUIRES(db->lock);
-/* Its COMMIT was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
+/* Resends a commit whose COMMIT was delivered and refused for lost parts. False: it has none, or cannot. No lock held. */
 bool wrep_commit_send_again(struct wrep_commit *c);
 
-/* `db` has no undecided transaction any more. db->lock held. */
+/* Clears `db->pending`. A transaction that is still COMMITTING becomes WRITING or ABORTING. */
 void wrep_commit_detach(struct wrep_db *db) REQUIRES(db->lock);
 
-/* A commit was refused for certain: a line says why, now and then. */
+/* Why a commit was refused for certain. Each database logs that at most once a second. */
 enum wrep_commit_refusal {
 	WREP_REFUSED_NO_LEADER, /* this node may not write, or no leader took the entry */
 	WREP_REFUSED_TOO_LATE,	/* the database has changed since the transaction began */
 };
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 	REQUIRES(db->lock);
-/* The same, with no lock held. */
+/* As wrep_commit_log_refused(), with no lock held. */
 void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
 
-/* A transaction is larger than it may be: a line that says so. Returns -ENOSPC. */
+/* Logs that a transaction exceeds --max-transaction. Returns -ENOSPC. */
 int wrep_refuse_large(struct wrep_db *db);
 
 /* ---- several databases -------------------------------------------------------------------------- */
@@ -153,26 +154,26 @@ struct wrep_multi_commit {
 	struct wrep *w;
 	struct wrep_op *op;   /* who waits for it */
 	struct wrep_op alone; /* the op of its only member, when it has no other */
-	/* One thread at a time is at it: who started it, then who ended the last part of a member. */
+	/* One thread at a time uses these: the starter, then each that ends a member's last part. */
 	uint32_t current; /* the member whose parts are being submitted, or the next */
 	uint32_t count;
 	struct wrep_commit *members[]; /* in ascending order of the databases' ids */
 };
 
-/* Commit what the overlays of `dbs` hold, by one entry. 0 (there is nothing to be agreed on), WREP_PENDING,
- * -errno. No lock held. */
+/* Commits the overlays of `dbs`, which ascend by ID, in one entry. 0: there is nothing to commit;
+ * WREP_PENDING: `op` gets the outcome; or -errno. No lock held. */
 int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, struct wrep_op *op);
-/* It took no effect on the files here: forget it, and tell the application. No lock held. */
+/* Frees a group that did not change this node's files, and answers with `result`. No lock held. */
 void wrep_multi_commit_end(struct wrep_multi_commit *g, int result);
-/* Its entry was delivered and refused. True: that was for lost parts, and it is being sent again. No lock held. */
+/* Resends a group whose entry was delivered and refused for lost parts. False: it has none, or cannot. No lock held. */
 bool wrep_multi_commit_send_again(struct wrep_multi_commit *g);
-/* It is in the files: tell the application. Its members were freed. No lock held. */
+/* Answers with 0 and frees `g`, once its members are in the files and freed. No lock held. */
 void wrep_multi_commit_done(struct wrep_multi_commit *g);
 
-/* Put into the manifest what it has to say of groups: everything that is delivered. Takes the lock.
- * 0, -ENOMEM, or -EBUSY if the node has failed. */
+/* Records the outcomes of the delivered groups in the manifest. Takes the delivery lock. 0,
+ * -ENOMEM, or -EBUSY if the node has failed. */
 int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m);
-/* The snapshot is at `index` now: those before it need not be known any more. Takes the lock. */
+/* Forgets the groups that the snapshot at `index` covers. Takes the delivery lock. */
 void wrep_multi_commits_forget(struct wrep *w, uint64_t index);
 
 #endif

@@ -22,7 +22,7 @@ const char *wrep_encrypted_refusal(const struct wrep_db *db) REQUIRES(db->lock);
 /* Is the backing file an encrypted database with a plaintext header? Reads its page 1. */
 bool wrep_encrypted_is_stored(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* The overlay has no header of a database. Does it look like ciphertext? */
+/* Does the overlay, which has no database header, begin with what looks like ciphertext? */
 bool wrep_encrypted_hides_header(struct wrep_db *db) REQUIRES(db->lock);
 /* May SQLite commit the overlay, which begins with the parsed `header`? 0, -EIO after a log line, or -ENOMEM. */
 int wrep_encrypted_admit_commit(struct wrep_db *db, const uint8_t *header) REQUIRES(db->lock);

@@ -27,7 +27,7 @@ void wrep_fate_watch(struct wrep_db *db)
 						 db->txn.process);
 }
 
-/* Only for the locking styles whose unlock cannot be traced. */
+/* Tracks commits only for the locking styles whose unlock cannot be traced. */
 void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	const struct wrep_txn *t = &db->txn;
@@ -56,7 +56,7 @@ enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
 			      : WREP_FATE_UNKNOWN;
 }
 
-/* A commit without an fstat after it may be complete only if no fsync is due, and if the VFS closes without that call. */
+/* May the last commit be complete? Without an fstat after it, only if no fsync is due and the VFS closes without one. */
 static bool may_have_committed(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t end = db->writing->commit_end;

@@ -16,18 +16,18 @@
 
 /* Does the transaction belong to a handle that gets no FLUSH? */
 bool wrep_fate_is_unseen(const struct wrep_db *db) REQUIRES(db->lock);
-/* The owner has written. If it is such a handle, the host watches its process until wrep_fate_forget(). */
+/* After a write: has the host watch the owner's process until wrep_fate_forget(), if the owner's handle gets no FLUSH. */
 void wrep_fate_watch(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_fate_forget(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
-/* The owner is about to write `len` bytes at `off`. */
+/* Notes whether the owner's coming write of `len` bytes at `off` belongs to a commit. */
 void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* The thread `tid` asks for the file's attributes. */
+/* Notes a stat of the file by thread `tid`. The writer's own stat ends the writes of its commit. */
 void wrep_fate_note_stat(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Returns the fate of the owner's process. Call it only if wrep_fate_is_unseen(). */
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db) REQUIRES(db->lock);
 
-/* The writer has lost its lock or its handle. Was that in the middle of its work? False unless wrep_fate_is_unseen(). */
+/* Did the writer lose its lock or its handle in the middle of its work? False unless wrep_fate_is_unseen(). */
 bool wrep_fate_is_cut_short(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -39,7 +39,7 @@ void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id)
 	wrep_db_unref(base);
 }
 
-/* An open may still find a removed file. */
+/* A handle that was opened after the join is barred too, if its open found the removed file. */
 bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
 {
 	return handle && db->extra->joined.count &&
@@ -68,7 +68,8 @@ int wrep_joined_refuse_unqueried(const struct wrep_db *db)
 	return -EBUSY;
 }
 
-/* SQLite finds the mark only if the report of its query has failed. The Raft log judges the writer of an empty file. */
+/* May `w` change a file that is marked as unqueried? Only SQLite may, which finds the mark only if
+ * the report of its query has failed. The Raft log judges the writer of an empty file. */
 static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;
@@ -83,7 +84,7 @@ static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) 
 	       wrep_writer_is_sqlite(db, w, WREP_FOR_JOINED);
 }
 
-/* Once SQLite has committed, it would have consumed the side file on a local disk too. */
+/* A join bars no writer after SQLite's next commit: on a local disk too, SQLite would have consumed the side file by then. */
 int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;

@@ -9,16 +9,17 @@
 
 #include "txn/writer.h"
 
-/* Such an entry removes `side`, which is a side file of the file `base_id`, or 0. No lock held. [delivery] */
+/* Bars the present writers of the played side file `side`, which a join's entry removes, and of its
+ * database `base_id` (0: none). No lock held. [delivery] */
 void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id);
 /* Has a join overtaken this handle, which may be NULL? */
 bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock);
-/* Logs the refusal of its write, and returns -EBUSY. */
+/* Logs that a write is refused because a join has overtaken its copy. Returns -EBUSY. */
 int wrep_joined_refuse(const struct wrep_db *db) REQUIRES(db->lock);
-/* The same for a request that would replace an unqueried file (state/unqueried.h). Needs no lock. */
+/* Logs a refusal to replace an unqueried file (state/unqueried.h). Returns -EBUSY. Needs no lock. */
 int wrep_joined_refuse_unqueried(const struct wrep_db *db);
-/* Judges a write or a truncation of a database. 0, or as wrep_joined_refuse(). */
+/* Admits a write or truncation of a database: 0, or -EBUSY with a log line if a join bars it. */
 int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 
 #endif

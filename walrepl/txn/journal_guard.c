@@ -72,8 +72,8 @@ void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handl
 		wrep_db_extra(db)->author.handle = NULL;
 }
 
-/* A process that dies loses its locks before it closes the journal. That close needs the kernel's lock on the file, so the
- * next writer cannot wait for it in a write. */
+/* A dying process loses its locks before it closes the journal, so the next writer waits for that close in
+ * its open. It cannot wait in a write, because the close needs the kernel's lock on the file. */
 int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op)
 {
 	if (!is_in_use(db))
@@ -120,7 +120,7 @@ static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
 	return 0;
 }
 
-/* The magic makes the journal hot. Another node may have committed since the records were written. */
+/* Admits the magic, which makes the journal hot. -EPERM if another node has committed since the records were written. */
 static int admit_magic(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_base_header base;
@@ -133,8 +133,9 @@ static int admit_magic(struct wrep_db *db) REQUIRES(db->lock)
 		       : refuse_outdated(db);
 }
 
-/* SQLite journals a database in WAL mode only to leave that mode. It lets other connections in between removing the -wal and
- * taking the EXCLUSIVE lock, and does not notice if one of them commits through a new -wal. */
+/* Admits bytes of a journaled page only if the database has the same. 0, -EPERM or -errno. SQLite
+ * journals a database in WAL mode only to leave that mode. Between removing the -wal and taking the
+ * EXCLUSIVE lock, it does not notice another connection's commit through a new -wal. */
 static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(db->lock)
 {
@@ -230,8 +231,8 @@ static bool is_other_process(struct wrep_db *db, const struct wrep_op *op) REQUI
 	       !(writer && config->host.has_ended(config->host_ctx, writer));
 }
 
-/* A removal comes without a handle, after its author has closed the journal. A commit has written page 1 by then, unless the
- * connection is leaving locking_mode=EXCLUSIVE. */
+/* Is it the author who ends the journal? A removal comes without a handle, after the author has closed the
+ * journal. A commit has written page 1 by then, unless the connection is leaving locking_mode=EXCLUSIVE. */
 static bool is_authors_end(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (db->txn.is_taken_over || !wrep_txn_owner(db))
@@ -250,7 +251,7 @@ static int is_settled(struct wrep_db *db) REQUIRES(db->lock)
 	return journal && wrep_journal_super(journal->fd, super) ? 1 : wrep_base_is_restored(db);
 }
 
-/* The overlay is neither a transaction nor its rollback, and the journal may never make it one. */
+/* Aborts an overlay that is neither a transaction nor its rollback, and that the journal may never complete. WREP_PENDING. */
 static int discard(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	return refuse(db, "half a transaction, and revoked the file handles",
@@ -284,7 +285,8 @@ static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->
 	return refuse(db, "the end of another connection's journal", -EBUSY);
 }
 
-/* A thread that stood still before its commit, while the daemon was restarted, would take this removal for that commit. */
+/* Does this removal of the -journal come from a writer on a previous mount? A thread that stood
+ * still while the daemon was restarted would take it for its commit. */
 static bool is_of_previous_mount(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
 {
 	const struct wrep_config *config = &db->w->config;

@@ -18,7 +18,7 @@
 
 /* May the -journal be opened for writing? 0; WREP_AGAIN: its author may be dying; `error`. */
 int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op) REQUIRES(db->lock);
-/* May `len` bytes be written to it at `off`, which do not end it? 0, -EPERM or -errno. */
+/* May `len` bytes that do not end the -journal be written at `off`? 0, -EPERM or -errno. */
 int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 			     const struct wrep_op *op) REQUIRES(db->lock);
 /* May the request write or truncate the database file? 0 or -EPERM. */
@@ -32,11 +32,12 @@ int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db-
  * spill proves nothing, because synchronous=OFF may follow; SQLite writes another header after it. */
 bool wrep_journal_author_syncs(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* A descriptor of the handle, which may be of any file of the database, is closed. `flush` NULL: the handle is gone. */
+/* Notes a close of `handle`, which may be of any file of the database: the journal's author then
+ * stops being at work. `flush` NULL: the handle is gone. */
 void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
 			     const struct wrep_op *flush) REQUIRES(db->lock);
-/* A close of the -journal. 0, or -EBUSY with a log line: it is hot, and no record was written as SQLite writes one. Other nodes
- * would read the database without this copy. */
+/* Admits a close of the -journal. 0, or -EBUSY with a log line if it is a copied one: it is hot, and no
+ * record was written as SQLite writes one. Other nodes would read the database without it. */
 int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *handle)
 	REQUIRES(f->db->lock);
 

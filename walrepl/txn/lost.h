@@ -15,23 +15,24 @@
 
 #include "db/db.h"
 
-/* After this request, the writer may remove its -journal without another call on the database. */
+/* Has the host record that the writer may now remove its -journal without another call on the database. */
 void wrep_lost_expect_commit(struct wrep_db *db, struct wrep_handle *writer) REQUIRES(db->lock);
-/* Its commit has arrived, or it is closed. `writer` may be NULL. */
+/* Erases the host's record, when the commit has arrived or `writer` (may be NULL) is closed. */
 void wrep_lost_expect_nothing(struct wrep_db *db, struct wrep_handle *writer) REQUIRES(db->lock);
 
-/* Records the owner of the transaction, which has `journal` open or has just closed it. db->lock held. */
+/* Records that the transaction's owner has lost its pages. It has `journal` open, or has just closed it. */
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal) REQUIRES(db->lock);
-/* The handle is closed. NULL: all are. */
+/* Forgets the losses of a closed handle, or all losses if `handle` is NULL. */
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
-/* May the thread neither create nor open the -journal `name`? If it may, it has begun anew, and its record ends. */
+/* Must the thread's open or creation of the -journal `name` fail? If not, the thread has begun anew, and its record ends. */
 bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
-/* May the thread not remove the -journal `name`? A known thread is refused once: its next removal ends a rollback. */
+/* Must the thread's removal of the -journal `name` fail? A known thread is refused once: its next removal ends a rollback. */
 bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid);
 
-/* The pages of a living writer are dropped. If its -journal names a super-journal of this mount, that can no longer commit. */
+/* Marks the super-journal of this mount that the -journal names, if any, as unable to commit. Call
+ * it when the pages of a living writer are dropped. */
 void wrep_lost_part(struct wrep_db *db) REQUIRES(db->lock);
-/* The same when an application has ended a -journal that names `super`. */
+/* Marks `super` as unable to commit, because an application has ended a -journal that names it. */
 void wrep_lost_rolled_back(struct wrep_file *super);
 /* Must the removal of `super` fail? After a loss it must while it would commit other parts (`has_parts`), and once if the writer
  * may take it for its commit. */

@@ -42,7 +42,8 @@ static bool refuse(const struct wrep_db *db)
 	return true;
 }
 
-/* Another connection's commit ends the doubt, because SQLite discards its cache when it finds a new counter. */
+/* May the owner's page cache hold a transaction that was lost? Another connection's commit ends the
+ * doubt, because SQLite discards its cache when it finds a new counter. */
 static bool has_doubted_cache(struct wrep_db *db, const struct wrep_handle *owner)
 	REQUIRES(db->lock)
 {

@@ -12,11 +12,11 @@
  * It may also abort the transaction. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
-/* The overlay has taken a write that ends at byte `end`. */
+/* Notes a write to the overlay that ends at byte `end`, to detect a rewrite of the first one. */
 void wrep_outdated_note_write(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
 /* Must the transaction be aborted instead of committed? `is_synced`: an fsync asks for the commit. */
 bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced) REQUIRES(db->lock);
-/* A journal is about to take the transaction over, and will commit the owner's earlier writes too. */
+/* Notes the owner's change counter before a journal takes the transaction over, and with it the owner's earlier writes. */
 void wrep_outdated_note_journal(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

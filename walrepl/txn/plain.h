@@ -40,14 +40,14 @@
  * Only a file without a commit gets that. Content that other nodes can read never stays under an outdated mode or owner.
  */
 
-/* True: nobody has to wait for that alone. db->lock held. */
+/* Defers `attr` to the next commit of the content. False: the change needs its own entry. */
 bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
 	REQUIRES(db->lock);
-/* The file is seen with them. db->lock held. */
+/* Overrides the fields of `st` with the deferred attributes. */
 void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st) REQUIRES(db->lock);
-/* The content is about to be committed. No lock held. */
+/* Submits the deferred attributes, just before the content is committed. No lock held. */
 void wrep_kept_attr_submit(struct wrep_db *db);
-/* A later change is about to be submitted, which they must neither overtake nor hide. No lock held. */
+/* Submits and forgets the deferred attributes, so that they neither overtake nor hide a later change. No lock held. */
 void wrep_kept_attr_end(struct wrep_db *db);
 
 /* ---- content ------------------------------------------------------------------------------------ */
@@ -58,12 +58,12 @@ enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wre
 
 /* Is it a regular file, or does the change make it one? */
 bool wrep_plain_takes(const struct wrep_write *w) REQUIRES(w->file->db->lock);
-/* The same for an open that empties it, on which nothing hangs yet. */
+/* Is it a regular file, or an empty and unused one that an open with these `flags` truncates? */
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->lock);
 
-/* A write or a truncation. 0; WREP_AGAIN: a commit is undecided; -EROFS: this node may not write; -EFBIG; -errno. db->lock held. */
+/* Writes or truncates a regular file. 0; WREP_AGAIN: a commit is undecided; -EROFS: this node may not write; -EFBIG; -errno. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* The same for an application's truncation, which also gets -EROFS if it keeps a doubtful size. */
+/* As wrep_plain_write(), for an application's truncation. Also -EROFS if that keeps a doubtful size. */
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* May another node have written the file, although this one believes that it holds the delegation? A commit would find that
  * out. The truncation of an empty file commits nothing, so it has to wait for the read lease. Others that keep the size
@@ -73,13 +73,13 @@ bool wrep_plain_size_is_doubtful(const struct wrep_db *db);
 void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op);
 int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 
-/* `spool` is new. If it is for this node's commit of a whole file, it uses the overlay's pages instead of a copy. */
+/* Lends the overlay's pages to a new `spool`, if that is for this node's commit of a whole file. This saves a copy. */
 void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool) REQUIRES(db->lock);
 
-/* Nobody may begin to write the file here: what is written is committed, or taken back if this node may not write at all.
+/* Commits the file's writes when nobody may begin to write it here, or discards them if this node may not write at all.
  * True: call again, because the commit is on its way or waits for the rest of an append. No lock held. [applier] */
 bool wrep_plain_settle(struct wrep_db *db);
-/* Commit what has waited for long enough. No lock held. */
+/* Commits the regular files that are closed, or whose commit interval has passed. No lock held. */
 void wrep_plain_tick(struct wrep *w);
 
 /* Does `change` begin the copy of a side file? That is replicated under any name and any --files, as a database is. */

@@ -37,7 +37,7 @@ static bool is_image(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_overlay_is_image(db) && !wrep_overlay_keeps_lock_page(db);
 }
 
-/* A verdict on the content counts only if all reads have succeeded. */
+/* Returns `verdict`, or -EIO if a read of the overlay has failed. */
 static int if_read(struct wrep_db *db, int verdict) REQUIRES(db->lock)
 {
 	return wrep_overlay_has_failed_read(db->overlay) ? -EIO : verdict;
@@ -96,7 +96,8 @@ static bool covers_from(struct wrep_db *db, uint64_t end) REQUIRES(db->lock)
 	return true;
 }
 
-/* A database that was copied during a checkpoint can be shorter than its header says. So can half a copy. */
+/* Plays the side files into the overlay. -EBADMSG unless that gives a complete database. One that
+ * was copied during a checkpoint can be shorter than its header says, but so can half a copy. */
 static int play(struct wrep_db *db, const struct wrep_input *journal, const struct wrep_input *wal)
 	REQUIRES(db->lock)
 {

@@ -12,9 +12,9 @@
 /* Is the regular file a complete database? It has no transaction, and this node need not be its writer. 1, 0 or -errno. */
 int wrep_recast_is_image(struct wrep_db *db) REQUIRES(db->lock);
 
-/* The file keeps its bytes and its time. A copy that is under way is committed as far as it has come. */
+/* Commits the file as a regular one, with the same bytes and time. A running copy is committed as far as it has come. */
 int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-/* The reverse, for a regular file that is a complete database and has no transaction. */
+/* Commits a regular file as a database. It must be a complete one, and have no transaction. */
 int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 /* Rolls the journal back and applies the -wal, as SQLite would. Either may be absent. The file stays a regular one.

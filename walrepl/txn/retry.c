@@ -77,7 +77,7 @@ static bool has_remaining_writer(struct wrep_db *db, const struct wrep_op *op,
 	return remains;
 }
 
-/* A failed unlock or truncate(2) gives the writes up. Neither has a handle. */
+/* Does the failure of `op` give the writes up? That of an unlock or truncate(2), which have no handle, does. */
 static bool gives_up(const struct wrep_op *op)
 {
 	return op && !op->handle && !op->notes.keeps_writes;

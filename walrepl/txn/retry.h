@@ -24,10 +24,10 @@
 /* Is there a transaction whose last commit has failed, and that keeps its writes? */
 bool wrep_retry_is_stalled(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* The undecided commit `c` has failed with -errno `error`. Stalls its transaction if the writes can be kept. Otherwise it
- * changes nothing, and wrep_commit_detach() then aborts the transaction. */
+/* Stalls the transaction of `c`, which has failed with -errno `error`, if the writes can be kept.
+ * Otherwise it changes nothing, and wrep_commit_detach() then aborts the transaction. */
 void wrep_retry_after_failure(struct wrep_commit *c, int error) REQUIRES(c->db->lock);
-/* A commit could not be submitted, and `op`, which may be NULL, gets `error`. True: the transaction is stalled. */
+/* Stalls the transaction after a commit could not be submitted. `op` (may be NULL) gets `error`. False: it cannot stall. */
 bool wrep_retry_after_refusal(struct wrep_db *db, const struct wrep_op *op, int error)
 	REQUIRES(db->lock);
 

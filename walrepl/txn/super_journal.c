@@ -88,8 +88,8 @@ static int find_path(struct wrep *w, const char *path, struct wrep_file **out)
 	return 0;
 }
 
-/* Does the -journal of the database name a super-journal, and `super`, if that is not NULL? Fills `path`.
- * 1, 0, or -EIO if the -journal cannot be read. db->lock held. */
+/* Does the database's hot -journal name `super`, or any super-journal if that is NULL? Fills
+ * `path`. 1, 0, or -EIO if the -journal cannot be read. */
 static int names_super(struct wrep_db *db, const struct wrep_file *super,
 		       char path[WREP_SUPER_PATH_MAX]) REQUIRES(db->lock)
 {
@@ -141,8 +141,8 @@ void wrep_super_orphaned(struct wrep *w, const char *path)
 	wrep_file_unref(super);
 }
 
-/* An application that dies before the first -journal names its super-journal leaves that to nobody. An application that lives,
- * and had nothing to write in the end, removes it as soon as it has closed it. */
+/* Removes the super-journals that are idle for ABANDONED_MS, and that no -journal names. An application leaves one if
+ * it dies early. One that lives, and had nothing to write, removes its own right after the close. */
 static void remove_abandoned(struct wrep *w)
 {
 	struct wrep_file **all = wrep_locals_super_journals(w);
@@ -206,8 +206,8 @@ static int by_id(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
-/* A snapshot transfer takes the databases out of their table, and then removes the super-journals. So the phase is read first:
- * if a transfer has ended by then, the file has lost its name. */
+/* Is a snapshot transfer running, or has one removed `super`? A transfer takes the databases out of
+ * their table first. So the phase is read first: if it has ended, the file has lost its name. */
 static bool is_retired(struct wrep_file *super)
 {
 	char name[WREP_PATH_MAX + 1];
@@ -215,8 +215,8 @@ static bool is_retired(struct wrep_file *super)
 	return wrep_fetching(super->w) || !wrep_local_name(super, name);
 }
 
-/* Does the -journal of a database with uncommitted pages name `super`? 1, 0, or -EIO: a journal that cannot be read must not leave
- * its database out of the commit. db->lock held. */
+/* Does the -journal of a database with uncommitted pages name `super`? 1, 0, or -EIO: a journal
+ * that cannot be read must not leave its database out of the commit. */
 static int is_member(struct wrep_db *db, const struct wrep_file *super) REQUIRES(db->lock)
 {
 	char path[WREP_SUPER_PATH_MAX];
@@ -287,7 +287,7 @@ static int find_members(struct wrep_file *super, struct wrep_db ***out, size_t *
 	return 0;
 }
 
-/* The removal of the frozen file `f` is decided. With `result` 0 it takes place. */
+/* Thaws the super-journal `f` when its commit is decided, and removes it if `result` is 0. */
 static void decided(struct wrep_file *f, int result)
 {
 	assert(result != WREP_PENDING);
@@ -313,7 +313,7 @@ static void removal_done(struct wrep_op *op, int result)
 	free(r);
 }
 
-/* Commit what the databases hold whose journals name it. As wrep_super_unlink(). */
+/* Commits the databases whose journals name the super-journal `f`. As wrep_super_unlink(). */
 static int commit_members(struct wrep_file *f, struct wrep_op *op)
 {
 	struct removal *r = calloc(1, sizeof *r);
@@ -441,7 +441,7 @@ int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)
 	wrep_file_unref(inside);
 	if (inside)
 		return 0;
-	/* The undoing of a part that has committed goes through. */
+	/* The rollback of a part that has committed is allowed even on a detached mount. */
 	if (!wrep_playback_journal_is_done(db->files[WREP_JOURNAL]->fd, db->overlay,
 					   db->files[WREP_DB]->fd) &&
 	    wrep_txn_is_detached(db))

@@ -9,33 +9,33 @@
 #include "db/db.h"
 #include "guarded.h"
 
-/* As wrep_create(). `db`: the database that it is called after, or NULL. */
+/* Creates a super-journal, as wrep_create(). `db`: the database it is named after, or NULL. */
 int wrep_super_create(struct wrep *w, struct wrep_db *db, const char *name,
 		      const struct wrep_new_file *as, struct wrep_op *op);
 
-/* An application removes it, which commits its transaction. As wrep_unlink(). */
+/* Removes a super-journal, which commits its transaction. Returns as wrep_unlink(). */
 int wrep_super_unlink(struct wrep_file *f, struct wrep_op *op);
 
-/* The -journal that named `path` is gone, its writer too: so goes the super-journal, if it is of this
- * mount and no other -journal names it. */
+/* Removes the super-journal `path`, if it is of this mount and no -journal names it. Call it when a
+ * -journal that named it is gone, and its writer too. */
 void wrep_super_orphaned(struct wrep *w, const char *path);
 
-/* An application ends the -journal of the database's transaction. 0: that may commit the overlay. WREP_PENDING or -errno: it
+/* Admits an application's end of the transaction's -journal. 0: it may commit the overlay. WREP_PENDING or -errno: it
  * would commit one part of a transaction over several databases, and fails. wrep_txn_unlock() is to follow. */
 int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* An application is about to write `len` bytes at `off` of the -journal. If that begins a transaction, a super-journal's name
- * that a dead writer has left there is removed. 0 or -errno. */
+/* Prepares a write of `len` bytes at `off` of the -journal. If that begins a transaction, removes a
+ * super-journal's name that a dead writer has left there. 0 or -errno. */
 int wrep_super_admit_write(struct wrep_db *db, size_t len, uint64_t off, struct wrep_op *op)
 	REQUIRES(db->lock);
 
-/* These bytes have been written to the -journal. 0 or -errno. If they name a super-journal outside this mount, and no sync will
- * follow that could report a refused commit, they are cut off again with -EIO. */
+/* Checks bytes that were just written to the -journal. 0 or -errno. If they name a super-journal outside this
+ * mount, and no sync will follow that could report a refused commit, they are cut off again with -EIO. */
 int wrep_super_check_written(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 	REQUIRES(db->lock);
 
-/* An application syncs the database file. If its transaction is one whose super-journal lies outside of
- * this mount, it is committed now, for nobody asks later. As wrep_commit_overlay(). */
+/* At a sync of the database, commits a transaction whose super-journal lies outside this mount,
+ * because no later call could report a failure. Returns as wrep_commit_overlay(). */
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
 #endif

@@ -55,7 +55,7 @@ bool wrep_txn_is_detached(struct wrep_db *db)
 	return true;
 }
 
-/* The kind of the file during a transaction of that kind. */
+/* What kind the file is during a transaction of the kind `txn`. */
 static enum wrep_content_kind kind_during(const struct wrep_db *db, enum wrep_txn_kind txn)
 	REQUIRES(db->lock)
 {
@@ -113,7 +113,7 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 	if (t->tid != op->tid) {
 		t->several |= t->tid != 0;
 		t->tid = op->tid;
-		/* A journal commits by itself, so its path does not pay for the question. */
+		/* A journaled transaction needs no process, so it skips the lookup. */
 		t->process = t->kind == WREP_TXN_JOURNALED ? 0 : wrep_users_process_of(db, op->tid);
 	}
 	if (!handle)

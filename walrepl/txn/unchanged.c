@@ -24,7 +24,7 @@ struct comparison {
 	struct wrep_attr attr;
 };
 
-/* False while the file's attributes may differ from those of the last entry that was applied. */
+/* Fills `st`. False while the attributes may differ from those of the last applied entry. */
 static bool stat_settled(struct wrep_db *db, struct stat *st)
 {
 	const struct wrep_file *f;

@@ -86,7 +86,8 @@ void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w)
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 }
 
-/* A program that uploads with SQLite's flags may open the file again for its next chunk. */
+/* Is an upload uncommitted, whose writer lacks SQLite's open flags? A program that uploads with
+ * those flags may open the file again for its next chunk. */
 static bool is_under_way(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const struct wrep_handle *writer = wrep_txn_owner(db);

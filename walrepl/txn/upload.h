@@ -20,11 +20,12 @@
 bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* Is it a copied database without a transaction, which another program than SQLite changes by `w`? */
 bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* The same, and `w` is one of the changes above. */
+/* Does `w` continue an upload? wrep_upload_may_continue() holds, and upload.h lists the change. */
 bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* `w` is about to change a regular file, and may have to wait for the commits of other nodes. */
+/* Gives the handle of `w` the role BYTE_WRITER if it is not SQLite's, before the change of a
+ * regular file may have to wait for the commits of other nodes. */
 void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* The copy with the change `w` is about to be committed as it is, and its handle continues it as an upload. */
+/* Makes the handle of `w` an uploader, before its copy is committed as it is. An incomplete copy becomes a regular file. */
 void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* An open with SQLite's flags waits for the uncommitted beginning of an upload, which SQLite would report as a damaged database.
  * 0, WREP_AGAIN, or -EBUSY if the upload takes too long. */

@@ -73,8 +73,8 @@ static unsigned commit_timeout_ms(const struct wrep *w)
 
 /* ---- threads that have waited in vain --------------------------------------------------------------- */
 
-/* The thread's next request soon after belongs to the same call of the program, and is not to wait as long once more: SQLite
- * opens again, for reading only; a program closes the file that it could not write. */
+/* Records that the request's thread has given up this wait. Its next request belongs to the same call of the program,
+ * and must not wait as long again: SQLite opens again, read-only; a program closes the file that it could not write. */
 static void give_up(struct wrep_waits *all, const struct wrep_request *r, enum wrep_until until)
 {
 	const uint64_t now_ms = wrep_now_ms();
@@ -231,9 +231,9 @@ static int check_woken(struct wrep_request *r, struct round *round)
 
 /* ---- the node catches up ---------------------------------------------------------------------------- */
 
-/* Catching up takes as long as it takes, but a node that hears from no majority never comes to an end. So the wait is given
- * up once the node has made no progress for a while. An open's time counts from its attempt, so that a program on a node that
- * boots before the others waits for them. A name's time counts from the last progress: the kernel keeps the directory
+/* Does the node serve requests? Until then they wait, but a node that hears from no majority never catches up. So the wait is
+ * given up once the node has made no progress for a while. An open's time counts from its attempt, so that a program on a node
+ * that boots before the others waits for them. A name's time counts from the last progress: the kernel keeps the directory
  * locked while it asks for a name that an open with O_CREAT may make, and `ls` would wait with it. */
 
 static bool serves(struct wrep *w)
@@ -315,7 +315,8 @@ int wrep_wait_fresh(struct wrep *w, struct wrep_op *op)
 	return WREP_AGAIN;
 }
 
-/* The request's own age counts too, in case the node is never fresh for long enough. */
+/* Sets the deadline of a strict read, and returns whether it lies ahead. The request's own age
+ * counts too, in case the node is never fresh for long enough. */
 static bool may_await_fresh(struct wrep *w, struct wrep_request *r)
 {
 	const uint64_t awaited_ms = wrep_stale_awaited_ms(w);
@@ -337,13 +338,13 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 /* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
  * the leader writes, and the host asks for leadership. */
 
-/* On the leader, writers only pause: for a backup or a transfer. */
+/* Can this node get the right to write? On the leader, writers only pause, for a backup or a transfer. */
 static bool may_come_to_write(struct wrep *w)
 {
 	return w->config.follow_writer || w->up->leads(w);
 }
 
-/* The time of a pause does not count: the pause has a limit of its own, and is no fault. */
+/* The start of the request's wait, moved by its pauses: those have their own limit, and are no fault. */
 static uint64_t waits_since_ms(const struct wrep_request *r)
 {
 	return r->arrived_ms + r->wait.paused_ms;
@@ -397,7 +398,7 @@ bool wrep_wait_right(struct wrep *w, struct wrep_op *op, unsigned limit_ms)
 	return may_await_right(w, op->request) && note(op, WREP_UNTIL_RIGHT, NULL);
 }
 
-/* The request's own attempt knows the right error, so a wait that is given up ends in one more. */
+/* Ends a wait with one last attempt, because only the attempt knows the right error. */
 static int last_attempt(struct wrep_request *r)
 {
 	r->wait.is_last = true;
@@ -450,7 +451,7 @@ static const struct rule {
 	[WREP_UNTIL_FRESH] = {check_fresh, 10},	 [WREP_UNTIL_CHANGED] = {check_changed, 0},
 };
 
-/* The host reads /proc for signals, so it is not asked in every round. */
+/* Is the next check for signals due? The host reads /proc for it, so not every round checks. */
 static bool is_time_for_signals(struct wrep_request *r, const struct round *round,
 				unsigned every_ms)
 {
@@ -460,7 +461,7 @@ static bool is_time_for_signals(struct wrep_request *r, const struct round *roun
 	return true;
 }
 
-/* A killed process that closes its files has no pending signal any more. */
+/* Has the caller got a signal, or been killed? A killed process that closes its files has no pending signal. */
 static bool is_interrupted(struct wrep_request *r, const struct round *round)
 {
 	const enum wrep_until until = r->wait.until;
@@ -496,7 +497,7 @@ static void unlist(struct wrep_waits *all, struct wrep_request *r) REQUIRES(all-
 	TAILQ_REMOVE(&all->list, r, wait.link);
 }
 
-/* Releases the lock meanwhile. Returns whether the request has its outcome. */
+/* Checks one request, and returns whether it has its outcome. Releases the lock meanwhile. */
 static bool examine(struct wrep_waits *all, struct wrep_request *r, struct round *round)
 	REQUIRES(all->lock)
 {
@@ -524,7 +525,7 @@ static void forget_condition(struct wrep_request *r)
 	r->wait.watched = NULL;
 }
 
-/* Releases the lock meanwhile. */
+/* Checks all requests, and resumes those whose wait has ended. Releases the lock meanwhile. */
 static void make_round(struct wrep_waits *all) REQUIRES(all->lock)
 {
 	struct round round = {.w = all->w, .now_ms = wrep_now_ms()};
@@ -641,7 +642,7 @@ void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
 	pthread_mutex_unlock(&all->lock);
 }
 
-/* A watched op has ended. False: the thread is examining its request just now, and passes the result on. */
+/* Stops watching a request whose op has ended. False: the thread is examining it just now, and passes the result on. */
 static bool unwatch(struct wrep_waits *all, struct wrep_request *r, int result)
 {
 	bool is_examined;
@@ -662,7 +663,7 @@ static bool unwatch(struct wrep_waits *all, struct wrep_request *r, int result)
 	return !is_examined;
 }
 
-/* False: the replica stops. A step refers to its request, so that is parked even then. */
+/* Parks the request. False: the replica stops. One that a step refers to is parked even then. */
 static bool park(struct wrep *w, struct wrep_request *r)
 {
 	struct wrep_waits *all = w->waits;
@@ -729,7 +730,7 @@ bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *resul
 
 /* ---- its life --------------------------------------------------------------------------------------- */
 
-/* No other thread knows it before pthread_create(). */
+/* No other thread knows the queue before pthread_create(). */
 int wrep_waits_new(struct wrep *w) UNCHECKED
 {
 	struct wrep_waits *all = calloc(1, sizeof *all);
@@ -778,7 +779,7 @@ void wrep_waits_end_rest(struct wrep *w)
 	pthread_mutex_unlock(&all->lock);
 }
 
-/* No other thread knows it any more. */
+/* No other thread knows the queue any more. */
 void wrep_waits_free(struct wrep *w) UNCHECKED
 {
 	struct wrep_waits *all = w->waits;

@@ -11,33 +11,33 @@
 
 /* Starts the thread. 0 or -errno. */
 int wrep_waits_new(struct wrep *w);
-/* The replica is closing, and has ended its commits and jobs. Returns when no request is parked. */
+/* Stops the thread, after the replica has ended its commits and jobs. Returns when no request is parked. */
 void wrep_waits_stop(struct wrep *w);
-/* An open that runs beside the stop can still start a step. Resumes such requests, after wrep_applier_end_rest(). */
+/* Resumes the requests that an open has parked during the stop, by starting a step. Call it after wrep_applier_end_rest(). */
 void wrep_waits_end_rest(struct wrep *w);
 void wrep_waits_free(struct wrep *w);
 
 /* Has the request waited long enough for others to close the database? Its first call starts the time. */
 bool wrep_wait_is_late(struct wrep_op *op);
-/* Until only `own_opens` handles of the database are open, or wrep_wait_is_late(). A program that has just closed the
- * database still counts for a moment: close(2) waits for FLUSH, but the kernel sends RELEASE later. WREP_AGAIN. */
+/* Waits until only `own_opens` handles of the database are open, or wrep_wait_is_late(). A program that has just closed
+ * the database still counts for a moment: close(2) waits for FLUSH, but the kernel sends RELEASE later. WREP_AGAIN. */
 int wrep_wait_closed(struct wrep_op *op, struct wrep_db *db, unsigned own_opens);
-/* Until `holds`, which is called with db->lock held. The code that makes it true calls wrep_waits_look(). WREP_AGAIN. */
+/* Waits until `holds`, called with db->lock held, is true. The code that makes it so calls wrep_waits_look(). WREP_AGAIN. */
 int wrep_wait_until(struct wrep_op *op, struct wrep_db *db, bool (*holds)(struct wrep_db *db));
-/* As after -EROFS, for `limit_ms` from the arrival on, but the attempt itself learns when the wait is over. True: it must return
- * WREP_AGAIN. False: the right to write has not come. No lock of a database held. */
+/* Waits for the right to write, as after -EROFS, for `limit_ms` from the request's arrival. True: the attempt
+ * must return WREP_AGAIN. False: the wait is over, and the right has not come. No lock of a database held. */
 bool wrep_wait_right(struct wrep *w, struct wrep_op *op, unsigned limit_ms);
-/* Until the database has no undecided commit. WREP_AGAIN. */
+/* Waits until the database has no undecided commit. WREP_AGAIN. */
 int wrep_wait_decided(struct wrep_op *op, struct wrep_db *db);
 
-/* The attempt is about to start a step, such as an entry, for which the request waits. If the step starts, the attempt must
+/* Makes the request wait for a step, such as an entry, that the attempt is about to start. If the step starts, the attempt must
  * return WREP_AGAIN, and the step must end in wrep_wait_wake() with the pointer that is returned here. That may be NULL. */
 struct wrep_request *wrep_wait_for_step(struct wrep_op *op);
-/* The step has ended. `result` 0: the request is repeated; -errno: that is the attempt's result. */
+/* Wakes a request whose step has ended. `result` 0 repeats it; -errno is the attempt's result. */
 void wrep_wait_wake(struct wrep *w, struct wrep_request *request, int result);
 
-/* `op` is about to be pending, for a time without a bound. If a signal ends its wait, `withdraw` is called with no lock
- * held, perhaps several times. It ends the op with -EINTR, unless that has ended or cannot be withdrawn. */
+/* Watches for signals while `op` is pending without a time limit. After one, `withdraw` is called with no lock held,
+ * perhaps several times. It ends the op with -EINTR, unless that has ended or cannot be withdrawn. */
 void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
 		     void (*withdraw)(struct wrep *w, struct wrep_op *op));
 

@@ -144,13 +144,13 @@ static int refuse_follower(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_delegation_ask(db);
 }
 
-/* A copier takes no lock, so no fence keeps it from beginning. */
+/* May a copy begin? A copier takes no lock, so the write fence itself does not stop it. */
 static bool may_copy(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return wrep_db_may_begin(db) && !wrep_db_is_fenced(db);
 }
 
-/* `own`: how many of the opens are the copier's. */
+/* Begins a copy once only the copier's `own` opens are left. 0, WREP_AGAIN or -errno. */
 static int admit_copy(struct wrep_db *db, unsigned own, struct wrep_op *op) REQUIRES(db->lock)
 {
 	int rc;
@@ -224,7 +224,8 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	return 0;
 }
 
-/* The pages that SQLite spills without a lock look like a copy, until page 1 begins their commit. */
+/* Turns a copy into SQLite's unjournaled transaction when page 1 begins a commit. Until then, pages
+ * that SQLite spills without a lock look like a copy. */
 static void recognize_spills(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
@@ -291,7 +292,7 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 /* ---- a write fails ------------------------------------------------------------------------------- */
 
-/* The writer releases its lock before the applier gets to the abort. */
+/* Drops the overlay now and queues the abort: the writer unlocks before the applier gets to it. */
 static void abort_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
 	wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);

@@ -26,7 +26,7 @@ struct wrep_write {
  *   WREP_AGAIN    an earlier transaction commits first; or it is a copy, and others have the database open
  *   -EBUSY        they have not closed it; -EROFS: this node may not write; WREP_LOCK_UNKNOWN; -errno */
 int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* Gathers the evidence of the change, and has kind/role.h judge it. Gives the handle no role. */
+/* Is the change SQLite's? Gathers the evidence for kind/role.h. Gives the handle no role. */
 bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
 			   enum wrep_purpose purpose) REQUIRES(db->lock);
 /* Looks the lock of a process that hides its descriptors up in the list of all locks. Reading that list can take seconds,
@@ -34,13 +34,13 @@ bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
 void wrep_writer_find_lock(struct wrep_db *db, struct wrep_write *w) EXCLUDES(db->lock);
 /* As wrep_writer_admit() for an open, which begins a copy if `flags` has O_TRUNC. */
 int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
-/* The write has failed with `error`, which is returned; or WREP_AGAIN. May set `forget_file` of its op. */
+/* Updates the transaction after a write has failed. Returns `error` or WREP_AGAIN. May set `forget_file` of its op. */
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
 	REQUIRES(db->lock);
-/* Another request of the handle has failed. Returns as wrep_file_refuse_request(). */
+/* Aborts the handle's unjournaled transaction after a request has failed. Returns as wrep_file_refuse_request(). */
 bool wrep_writer_request_failed(struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock);
-/* The transaction is UNDONE, and the write brings back what the database file holds. */
+/* Notes that a write in an UNDONE transaction restores what the database file holds. */
 void wrep_writer_restored(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 
 #endif
