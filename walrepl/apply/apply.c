@@ -1,16 +1,15 @@
-/* Transactions on their way into the files.
+/* Applies committed transactions to the files.
  *
- * One of another node is applied in one of two ways. Where no application has the database open, the pages go
- * straight into its file, and what the kernel kept of it is dropped. Else they go through the daemon's own SQLite
- * connection (conn.h), as one more writer among the applications: appended to the -wal, or written under the
- * EXCLUSIVE lock in rollback mode. Over several databases: readers are kept out of all of them before the first is
- * written (apply_multi.c).
+ * Another node's transaction takes one of two ways. If no application has the database open, the pages go
+ * straight into its file, and the kernel's cache of it is dropped. Otherwise the daemon's own SQLite
+ * connection (conn.h) writes them, as one more writer: appended to the -wal, or under the EXCLUSIVE lock in
+ * rollback mode. A transaction over several databases first keeps readers out of all of them (apply_multi.c).
  *
- * One of an application here that Raft has committed is installed (install.c): what was held back goes where it belongs.
+ * A transaction of an application on this node is installed instead (install.c): its held writes go into the
+ * files.
  *
- * What is busy (a reader in rollback mode, a writer that has not noticed that it lost) is tried again, and
- * what is behind it in the database's lane waits. wrep_apply_takes() says why nothing gets into the files on top
- * of a gap.
+ * A busy database (a reader in rollback mode, a writer that has not noticed that it lost) is tried again, and
+ * later jobs in its lane wait. wrep_apply_takes() says why nothing gets into the files on top of a gap.
  */
 #include "apply/apply.h"
 
@@ -62,30 +61,30 @@
 
 /* ---- deferring a job ---------------------------------------------------------------------------- */
 
-/* A work that could not be done now, and who is to blame.
+/* A job that cannot run now is deferred. A lack of space or descriptors lasts until somebody makes
+ * room. A *busy* database has a reader in rollback mode, or a writer that has not noticed that it
+ * lost. That ends soon, so it is tried often, and only this database waits.
  *
- * Want of space, or of descriptors, lasts until somebody makes room. A database that is *busy* has a reader in rollback
- * mode, or a writer that has not noticed that it lost: that ends as soon as they do, so it is tried often, and what waits is
- * this database alone. Who keeps it busy for longer than --reader-limit loses it: its files are revoked, reads and writes
- * through them fail, and the database goes on in another incarnation, as after a rename. A leader that does not delegate
- * waits a moment only, since nobody can write the database anywhere meanwhile. So does one whose applications merely have a database open
- * that is to leave WAL mode: they may keep it open for ever. And so does one that has led a moment ago, and still owes
- * the answer to an `rm` or the like: the kernel keeps the directory locked until then, and the reader may need just that
- * directory before it can end.
+ * After --reader-limit its handles are revoked: their reads and writes fail, and the database goes
+ * on in a new incarnation, as after a rename. SHORT_LIMIT_MS applies instead in three cases. The
+ * node is a leader that does not delegate, so nobody can write the database anywhere meanwhile. Or
+ * the database is to leave WAL mode and is merely open, which may last for ever. Or the node has
+ * just led, and still owes the answer to an `rm` or the like: the kernel keeps the directory locked
+ * until then, and the reader may need that directory before it can end.
  */
 
 #define RETRY_MS 2	     /* between attempts at a busy lock, at first */
 #define RETRY_MAX_MS 50	     /* and later */
 #define LATE_MS 250	     /* see wrep_busy_for_ms() */
-#define LOOK_MS 20	     /* before it is asked who holds the lock */
-#define LOOK_MAX_MS 1000     /* and between later questions */
+#define LOOK_MS 20	     /* before the lock's holder is first looked up */
+#define LOOK_MAX_MS 1000     /* at most between later lookups */
 #define BUSY_LOG_MS 5000     /* an attempt that lasts this long is worth a log line */
 #define SHORT_LIMIT_MS 2000  /* see is_overdue() */
-#define LET_IN_AFTER_MS 1000 /* new readers are kept out for so long, then for */
-#define KEEP_OUT_MS 200	     /* so much of each such time */
+#define LET_IN_AFTER_MS 1000 /* new readers are kept out for so long at first */
+#define KEEP_OUT_MS 200	     /* and then for so much of each such period */
 
-/* Does the database leave WAL mode, and nobody reads it? SQLite needs all who have it open to close it first, and refuses the
- * PRAGMA otherwise; on the writer's node, that is. */
+/* Is the database leaving WAL mode while it is open, but has no reader? SQLite refuses that PRAGMA
+ * until all other connections have closed it, but only on the writer's node. */
 static bool is_only_open(struct wrep_db *db)
 {
 	static const struct wrep_bytes readers = {WREP_SHM_READERS,
@@ -106,8 +105,8 @@ static bool is_only_open(struct wrep_db *db)
 	return !reads;
 }
 
-/* Have applications kept the database busy for long enough? That is a moment where nobody could write it anywhere
- * meanwhile, where they do not read, or where a request waits behind `work`. */
+/* Have applications kept the database busy for too long? The limit is short if nobody could write
+ * it anywhere meanwhile, if they do not read, or if a request waits behind `work`. */
 static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_t waited_ms)
 {
 	struct wrep *w = db->w;
@@ -121,7 +120,7 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	blocks_writers &= !wrep_delegating(w) || atomic_load(&w->transfer.keeping);
 	pthread_mutex_lock(&db->lock);
 	moving = db->names.renames_pending >
-		 0; /* who has it open loses it anyway, and all names wait for that */
+		 0; /* the rename revokes its handles anyway, and all names wait */
 	pthread_mutex_unlock(&db->lock);
 	if (moving || waited_ms >= w->config.reader_limit_ms)
 		return true;
@@ -129,9 +128,9 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
 }
 
-/* Others may read it for a moment just then, and be found first. So it is asked again and again, and who was found keeps the
- * blame for as long as it has a lock: that is soon the one that stays, since new readers are kept out at first. In WAL mode
- * each process that has it open has a lock on the -shm, and is to blame only if nobody writes. */
+/* A brief reader may be found first. So the lookup is repeated, and keeps its last answer while that process
+ * has a lock. That is soon the one that stays, because new readers are kept out at first. In WAL mode every
+ * process that has the database open has a lock on the -shm, and counts only if nobody writes. */
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 {
 	static const struct wrep_bytes writers = {WREP_SHM_WRITE, WREP_SHM_READERS - 1},
@@ -175,7 +174,7 @@ static void log_busy(struct wrep_db *db)
 			  db->name, process);
 }
 
-/* Who keeps it busy loses it. (Not one whose transaction waits for Raft, which ends that.) */
+/* Revokes the handles of a database that stays busy, unless a commit is undecided: Raft ends that wait. */
 static void take_away(struct wrep_db *db, uint64_t waited_ms)
 {
 	char process[WREP_PROCESS_SIZE];
@@ -197,8 +196,8 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 			db->name, process, (double)waited_ms / 1000);
 }
 
-/* Where the next attempt came late, the machine or its disk stood still, and the applications with it; or they used the
- * database in between, and happen to do so again. So of that time only a part counts. */
+/* A gap between attempts counts for LATE_MS at most. In a longer one the machine or its disk stood still, and
+ * the applications with it; or they released the database, and happen to use it again. */
 uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms)
 {
 	if (!t->since)
@@ -209,8 +208,8 @@ uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms)
 	return now_ms - t->since;
 }
 
-/* The holder may itself wait for a lock across nodes, and so for the applier. Another of its threads may be about to end the
- * transaction, so a brief one does not count. */
+/* Tells the lock tables which process holds the applier up: it may itself wait for a lock across nodes, and so for the
+ * applier. A brief wait does not count, because another of its threads may be about to end the transaction. */
 static void report_holder(struct wrep_db *db, uint64_t waited_ms)
 {
 	pid_t holder;
@@ -272,10 +271,10 @@ bool wrep_apply_waits(int rc)
 	return rc == -EBUSY || rc == -EAGAIN || wrep_is_shortage(rc);
 }
 
-/* While old readers are waited for SQLite lets no new ones in, so that they come to an end. Where one stays for long the
- * others are not to suffer for it: they are kept out for a part of the time only. For want of space they are not. Nothing is
- * written yet. A node with fresh reads bars the database instead (fresh/reader.h), except for want of space. */
-/* After that `rc`, where nothing has been written yet: others may read it until the next attempt. */
+/* While the applier waits for old readers, SQLite lets no new ones in. If one stays for long, new
+ * readers are kept out for only a part of the time, and never for want of space. A node with fresh
+ * reads bars the database instead (fresh/reader.h), except for want of space. */
+/* Lets readers in until the next attempt, after one that failed with `rc` before it wrote anything. */
 static void let_readers_in(struct wrep_db *db, int rc, const struct wrep_retrying *t)
 {
 	uint64_t waited = t->since ? wrep_now_ms() - t->since : 0;
@@ -300,7 +299,7 @@ static void let_readers_in(struct wrep_db *db, int rc, const struct wrep_retryin
 
 /* ---- files that a snapshot transfer keeps ---- */
 
-/* The difference that takes the database's transactions in the place of its files, or NULL. */
+/* The difference that collects the database's transactions instead of its files, or NULL. */
 static struct wrep_difference *collector(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_difference *d = db->extra->difference;
@@ -370,7 +369,7 @@ int wrep_gather_difference(struct wrep_db *db, struct wrep_gathered *g)
 	return 0;
 }
 
-/* The files, or the difference that stands in for them, have the transaction of entry `index`. */
+/* Advances the version of the files, or of the difference that stands in for them, to the transaction of entry `index`. */
 static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t index)
 	REQUIRES(db->lock)
 {
@@ -394,15 +393,14 @@ static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t 
 
 /* ---- order ------------------------------------------------------------------------------------------ */
 
-/* Is the database where a transaction that was built on `base_version` can be applied to it? A transaction takes
- * effect in the replicated state only on the version before it (state/state.c), and is queued then; so as long as
- * none is passed over, the files are at that version when it comes to the head of the queue. After a restart or
- * a fetch, too: the pages in the files may be newer, but both versions begin at what the manifest says.
+/* No transaction is applied on top of a gap. It takes effect in the replicated state only on the version
+ * before it (state/state.c), and is queued then. So unless one was skipped, the files are at that version
+ * when it reaches the head of the queue. That also holds after a restart or a fetch: the pages may be newer,
+ * but both versions begin at the manifest's.
  *
- * False: it is passed over, and for a reason that holds until the database is gone, so that whatever is behind
- * it is passed over as well. The database is removed, or retired. Or its file is gone, no other node has a copy,
- * and a former one was passed over for want of it (wrep_cannot_apply()): no matter whether somebody has put the file
- * back since. */
+ * The reason for a skip lasts until the database is gone, so all later transactions are skipped too. The
+ * database is removed or retired. Or its file is gone, no other node has a copy, and an earlier one was
+ * skipped for that (wrep_cannot_apply()), even if somebody has put the file back since. */
 bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
 {
 	bool takes;
@@ -534,8 +532,8 @@ static bool is_moving(const struct wrep_gathered *g)
 	return g->spool && g->spool->is_moving;
 }
 
-/* No application has it open, and opens come through this thread: nobody looks. Should it fail half-way, nobody gets it open
- * until it is done. Programs can read a regular file meanwhile, but not after a failure. */
+/* No application has the database open, and opens come through this thread. After a failure half-way, no open succeeds
+ * until the transaction is complete. Programs can read a regular file meanwhile, but not after a failure. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);
@@ -582,7 +580,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	return rc;
 }
 
-/* Append to the -wal. While the manifest counts on it, it is not started over. */
+/* Appends the transaction to the -wal, which is not restarted while the manifest relies on it. 0 or -errno. */
 static int append(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_conn_txn txn = g->txn;
@@ -602,7 +600,7 @@ static int apply_direct(struct wrep_db *db, const struct wrep_gathered *g)
 
 	if (!rc || rc == -EBUSY)
 		return rc;
-	/* The connection still has its EXCLUSIVE lock; should that go, nobody reads the file even so. */
+	/* The connection still has its EXCLUSIVE lock. This keeps readers out even if that ends. */
 	pthread_mutex_lock(&db->lock);
 	db->local.half_applied = true;
 	pthread_mutex_unlock(&db->lock);
@@ -685,7 +683,7 @@ int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g)
 	return rc;
 }
 
-/* May a handle have read a database from the file, as it is until now? SQLite reads none that lacks pages. */
+/* May an open handle have read the file's present content as a database? SQLite reads none that lacks pages. */
 static bool may_be_read_by_sqlite(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const struct wrep_file *f = db->files[WREP_DB];
@@ -701,14 +699,14 @@ static bool may_be_read_by_sqlite(struct wrep_db *db) REQUIRES(db->lock)
 	       (uint64_t)st.st_size + page_size > (uint64_t)page_count * page_size;
 }
 
-/* Do the handles outlast another node's copy? Their uncommitted writes do not. */
+/* Do the open handles stay valid through another node's copy? Not if they have uncommitted writes. */
 static bool outlasts_copy(struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !db->txn.kind && wrep_users_only_write_bytes(db);
 }
 
-/* Nobody waits for a regular file, nor is waited for. But what an application has written here since another node
- * leads is outdated; and who had the file open while it was empty may have taken it for a database to be. */
+/* Prepares a file for a regular file's commit, which waits for no reader. Discards uncommitted writes, which are
+ * outdated, and revokes handles that may have taken the file for a database. WREP_APPLY_TO_FILE, -EBUSY or -errno. */
 static int make_plain_ready(struct wrep_db *db)
 {
 	bool sqlite, has_wal;
@@ -733,10 +731,10 @@ static int make_plain_ready(struct wrep_db *db)
 }
 
 /* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the
- * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody else reads on its node; and
- * SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
- * the next transaction may have again. After a failed first commit, SQLite keeps that commit's counter beside its cache of the
- * empty file, and every first commit has the same counter. db->lock held. */
+ * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody else reads on its node;
+ * and SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
+ * the next transaction may have again. After a failed first commit, SQLite keeps that commit's counter beside its cache
+ * of the empty file, and every first commit has the same counter. */
 static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
@@ -765,8 +763,8 @@ static bool are_all_among(const struct wrep_conn_txn *txn, const uint8_t *pages)
 	return true;
 }
 
-/* SQLite journals no free page that it reuses. So the rollback of a transaction that has spilled leaves such pages changed,
- * and the counter as it was. No reader needs to notice that. In doubt the answer is no. */
+/* Does the transaction write only free pages? No reader needs to notice those. SQLite journals no free page that it reuses, so
+ * the rollback of a spill leaves such pages changed, and the counter as it was. In doubt the answer is no. */
 static bool writes_only_free_pages(struct wrep_db *db, const struct wrep_conn_txn *txn)
 {
 	struct wrep_file *f;
@@ -808,7 +806,7 @@ static void log_unnoticed(struct wrep_db *db)
 		db->name);
 }
 
-/* Can the transaction not be applied beside open handles? One in WAL mode may have been overtaken by a rename. */
+/* Must open handles be revoked first? Yes for a copy, and in WAL mode if a rename has left no room for the -wal's name. */
 static bool needs_revocation(const struct wrep_db *db, const struct wrep_gathered *g)
 {
 	return g->mode == WREP_COMMIT_REPLACE ||
@@ -830,7 +828,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	/* After a failed attempt, the file may have this transaction's own counter. */
 	noticed = !open || db->local.half_applied || g->was_written || is_noticed(db, g);
 	pthread_mutex_unlock(&db->lock);
-	if (undecided) /* it will be refused, being built on what was before */
+	if (undecided) /* that commit will be refused: its base is outdated */
 		return -EBUSY;
 	if (g->mode == WREP_COMMIT_PLAIN)
 		return make_plain_ready(db);
@@ -857,9 +855,9 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	return rc ? rc : WREP_APPLY_THROUGH_SQLITE;
 }
 
-/* Keep the images of a part. 0; -ECANCELED: it is not to be applied any more; -EAGAIN: ask again soon, perhaps it is
- * given up by then; want of space or descriptors. An own transaction that finds no room is given up, as long as its
- * COMMIT is not on its way; one that was given up needs none. `at`: where the Raft log may keep them, or NULL. */
+/* Stores the images of a part in the spool. `at`: where the Raft log may keep them, or NULL. 0; -ECANCELED: it is no
+ * longer to be applied; -EAGAIN: try again soon, it may be given up by then; or a lack of space or descriptors. This
+ * node's own transaction is given up if it finds no room before its COMMIT is sent, and then needs none. */
 static int store_part(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool,
 		      const struct wrep_entry *e, const struct rlog_location *at)
 {
@@ -908,13 +906,13 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	wrep_reader_review(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_reader_unbar(db, false);
-	/* Its lane was behind when this node came to lead, or it is one of ours whose outcome had been unknown. */
+	/* The fence is needless now: the lane lagged when this node came to lead, or this was its own late commit. */
 	if (wrep_db_needs_no_fence(db) && !lags)
 		wrep_db_detach(db);
 }
 
-/* It is passed over, and what is behind it will be: either the node stops, or gets its files from the leader; or
- * the database is removed; or it stays behind for good, since nobody has its file. */
+/* This and all later transactions are skipped: the node stops, or gets its files from the leader;
+ * or the database is removed; or it stays behind for good, because nobody has its file. */
 void wrep_cannot_apply(struct wrep_db *db, int rc)
 {
 	char failure[WREP_CONN_FAILURE_MAX] = "";
@@ -922,7 +920,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 	assert(rc < 0 && !wrep_apply_waits(rc));
 	wrep_reader_unbar(db, true);
 	if (wrep_db_passes_over(db))
-		return; /* its end is queued, or everybody's has come */
+		return; /* its removal is queued, or all databases end */
 	if (rc == -ENOENT) {
 		if (!wrep_db_is_removed(db))
 			wrep_db_missing(db);
@@ -946,7 +944,7 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 
 /* ---- jobs for parts ------------------------------------------------------------------------------------ */
 
-/* A part of a transaction: keep its images. */
+/* A job that stores the images of one part of a transaction. */
 struct part_work {
 	struct wrep_work work; /* first */
 	struct wrep_spool *spool;
@@ -981,8 +979,8 @@ static const struct wrep_work_ops part_ops = {
 	.follows_log = true,
 };
 
-/* The first parts go to the spool's file, so that a modest transaction is applied from the page cache. So do those of a regular
- * file, which moves into place in slices. */
+/* May the part's images stay in the Raft log? The first parts go to the spool's file, so that a modest transaction is
+ * applied from the page cache. So do those of a regular file, which moves into place in slices. */
 static bool may_stay_in_log(const struct wrep *w, const struct wrep_entry *e)
 {
 	return !e->plain && (e->part + 1ULL) * WREP_ENTRY_BYTES > wrep_log_bytes(w) / 32;
@@ -996,12 +994,12 @@ void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, uint64_
 	p->spool = wrep_spool_ref(spool);
 	p->may_stay_in_log = may_stay_in_log(db->w, e) && !rlog_locate(db->w->log, index, &p->at);
 	p->work.buf = rlog_buf_ref(buf);
-	/* Not about the database: who keeps that busy does not keep the parts in memory. */
+	/* In the spool's lane, so that a busy database does not keep the parts in memory. */
 	wrep_work_is_about(&p->work, spool->first_index);
 	wrep_queue_push(db->w->queue, &p->work);
 }
 
-/* The parts of a transaction are not needed any more: their file is closed, which takes a while. */
+/* A job that closes the file of a spool that is no longer needed, which takes a while. */
 struct drop_work {
 	struct wrep_work work; /* first */
 	struct wrep_spool *spool;
@@ -1037,11 +1035,11 @@ void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool)
 
 /* ---- disk space --------------------------------------------------------------------------------- */
 
-#define PLENTY (256u << 20) /* free bytes, behind the transaction: then nobody looks any closer */
+#define PLENTY (256u << 20) /* free bytes beyond the transaction that make a closer look needless */
 
 #define ZFS_MAGIC 0x2fc12fc1
 #define BCACHEFS_MAGIC 0xca451a4e
-#define EXTENTS 64 /* of one question */
+#define EXTENTS 64 /* per FIEMAP call */
 
 /* Does the file share blocks with a copy (`cp --reflink`)? */
 static bool shares_blocks(int fd)
@@ -1084,7 +1082,7 @@ static bool is_copy_on_write(int fd)
 	}
 }
 
-/* For the pages that replace others. No call reserves that space, so another program can still take it first. */
+/* Checks for room to overwrite pages of a copy-on-write file. No call reserves that, so another program can take it first. */
 static int ask_to_overwrite(int fd, const struct wrep_conn_txn *txn)
 {
 	const int rc = wrep_ask_room(fd, (uint64_t)txn->image_count * txn->page_size);
@@ -1092,7 +1090,7 @@ static int ask_to_overwrite(int fd, const struct wrep_conn_txn *txn)
 	return rc && is_copy_on_write(fd) ? rc : 0;
 }
 
-/* For the pages that replace padding, which is a hole. Nothing is reserved: wrep_release_room() could not give it back. */
+/* Checks for room to fill padding, which is a hole. Reserves nothing: wrep_release_room() could not give it back. */
 static int ask_in_padding(int fd, const struct wrep_gathered *g)
 {
 	const int rc = wrep_ask_room(fd, (uint64_t)g->txn.image_count * g->txn.page_size);
@@ -1105,7 +1103,7 @@ static int ask_in_padding(int fd, const struct wrep_gathered *g)
 	return last >= 0 && lseek(fd, last, SEEK_HOLE) == last ? rc : 0;
 }
 
-/* SQLite writes over the frames that have been copied. Those that it writes in vain harm nobody, so nothing is taken. */
+/* Checks that the -wal can grow; SQLite overwrites copied frames. Reserves nothing: frames written in vain do no harm. */
 static int ask_in_wal(struct wrep_db *db, const struct wrep_file *wal,
 		      const struct wrep_conn_txn *txn)
 {
@@ -1169,8 +1167,8 @@ struct image {
 	const void *bytes;
 };
 
-/* A transaction that shrinks the file is left alone: a page that it cuts off must read as zeros if the file grows again. */
-/* Can `next` be merged with the transaction before it? Both have their images in memory. */
+/* Can `next` be merged with the transaction before it? Both have their images in memory. One that
+ * shrinks the file cannot: a page that it cuts off must read as zeros if the file grows again. */
 static bool merge_allows(const struct wrep_gathered *before, const struct wrep_gathered *next)
 {
 	return (next->mode == WREP_COMMIT_WAL || next->mode == WREP_COMMIT_ROLLBACK) &&
@@ -1257,14 +1255,14 @@ struct transaction_work {
 	bool may_starve;     /* the disk was nearly full after its last slice */
 };
 
-/* Once a part of it is in the file, it is kept until all is: no single transaction would leave a consistent file. */
+/* A batch is kept until it is written whole: after a partial write, no single transaction would leave a consistent file. */
 struct batch {
 	struct wrep_gathered merged;
 	unsigned count;
 	struct transaction_work *members[BATCH_MAX];
 };
 
-/* 0, or as wrep_apply_keep(). */
+/* Fills `t->gathered` from the entry, unless that is done. 0, or as wrep_apply_keep(). */
 static int gather_once(struct wrep *w, struct transaction_work *t)
 {
 	struct wrep_entry e;
@@ -1296,7 +1294,7 @@ static bool is_small(const struct transaction_work *t)
 	return t->work.buf && !t->spool && !t->changes_nothing;
 }
 
-/* NULL: nothing can be written together with `first`, or memory is short. */
+/* Merges `first` with the small transactions queued behind it. NULL: there are none, or memory is short. */
 static struct batch *batch_new(struct wrep *w, struct transaction_work *first)
 {
 	const struct wrep_gathered *parts[BATCH_MAX] = {&first->gathered};
@@ -1412,8 +1410,8 @@ static void record_transaction(struct wrep *w, struct wrep_work *work)
 	wrep_queue_lighten(w->queue, work);
 }
 
-/* An open of the regular file waits for its last slice (file/regular.c), but a read through an earlier descriptor cannot: it keeps
- * pages locked that the applier has to drop. And requests stop waiting when the disk is full. */
+/* Is thread `tid` sure to wait for the regular file's last slice? An open does (file/regular.c), but not a read through an
+ * earlier descriptor: it keeps pages locked that the applier has to drop. And requests stop waiting when the disk is full. */
 static bool transaction_keeps_out(const struct wrep_work *work, pid_t tid)
 {
 	struct wrep_db *db = work->db;

@@ -1,5 +1,5 @@
-/* Transactions of other nodes go into the files. raftlog's loop queues them; the applier's thread calls the rest,
- * without a lock held. */
+/* Applies the transactions of other nodes to the files. raftlog's loop queues them; the applier's
+ * thread calls the rest, with no lock held. */
 #ifndef WALREPL_APPLY_APPLY_H
 #define WALREPL_APPLY_APPLY_H
 
@@ -12,35 +12,36 @@
 
 /* ---- deferring a job ---------------------------------------------------------------------------- */
 
-/* What one attempt leaves to the next. Zeroed at first. */
+/* What one attempt of a job leaves to the next. Zeroed at first. */
 struct wrep_retrying {
-	uint64_t since;	    /* somebody keeps the database busy; 0: nobody has */
+	uint64_t since;	    /* since when the database is busy; 0: it is not */
 	uint64_t tried_ms;  /* the last attempt */
-	uint64_t looked_ms; /* after so long it was asked last who that is */
+	uint64_t looked_ms; /* after how long a wait the holder was last looked up */
 	bool logged;
 	uint64_t logged_full;
 };
 
-/* Another attempt ends at `now_ms`, since somebody is busy: for how long has that been so? [any] */
+/* Notes an attempt that found the database busy at `now_ms`, and returns for how long it has been busy. [any] */
 uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms);
-/* Who keeps it busy, for people; "": not to be found out. Slow: no lock held. [any] */
+/* Names the process whose lock keeps the database busy, for people; "" if unknown. Slow: no lock held. [any] */
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE]);
 
-/* Is it worth another attempt: did this one end because somebody is busy, or for want of space or descriptors? */
+/* Is the error `rc` temporary: a busy database, -EAGAIN, or a lack of space or descriptors? */
 bool wrep_apply_waits(int rc);
-/* Then `work`, which runs, is put off; who has kept `db` busy for too long loses it. `needs_locks`: as in wrep_gathered. */
+/* Defers the running `work` after the temporary error `rc`, and revokes the handles of `db` if it
+ * has been busy for too long. `needs_locks`: as in wrep_gathered. */
 void wrep_apply_put_off(struct wrep_work *work, struct wrep_db *db, int rc, bool needs_locks,
 			struct wrep_retrying *t);
 
 /* ---- queueing [raftlog's thread] ---------------------------------------------------------------- */
 
-/* The transaction of entry `index` took effect. Takes `spool`, which may be NULL. No lock held. [raftlog's thread] */
+/* Queues the committed transaction of entry `index`. Takes `spool`, which may be NULL. No lock held. [raftlog's thread] */
 void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 		      struct wrep_spool *spool, bool changes_nothing);
-/* A part of a transaction came in the entry `buf`, which says `e` and is being delivered. */
+/* Queues a job that stores the PAGES entry `buf`, which is being delivered and is decoded as `e`, in `spool`. */
 void wrep_apply_queue_part(struct wrep_db *db, struct wrep_spool *spool, uint64_t index,
 			   struct rlog_buf *buf, const struct wrep_entry *e);
-/* Parts that will not be committed, or are no longer needed; takes them. NULL: nothing. No lock held. */
+/* Has the applier free a spool whose parts are no longer needed. Takes `spool`, which may be NULL. No lock held. */
 void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool);
 
 /* ---- the steps, which apply_multi.c takes too --------------------------------------------------- */
@@ -59,47 +60,47 @@ struct wrep_gathered {
 	bool was_written;     /* completely, by an attempt that failed in another database */
 	bool only_free_pages; /* wrep_apply_make_ready() has found that it writes no other page */
 	bool needs_locks;     /* the last attempt came as far as SQLite's locks on a database */
-	uint64_t file_bytes;  /* how long the database's file is then */
-	int64_t mtime_ns;     /* PLAIN: and when it was written */
+	uint64_t file_bytes;  /* the file's size afterwards */
+	int64_t mtime_ns;     /* PLAIN: when it was written */
 };
 
-/* Is the database where a transaction that was built on `base_version` can be applied to it? False: it is passed
- * over, and so is what is behind it. */
+/* Is the transaction on `base_version` still to be applied? False: the database skips it, and all
+ * later ones. */
 bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version);
-/* Keep the images that came with the COMMIT itself, behind those of its PAGES entries. 0; -ECANCELED: it is not to be
- * applied any more; or wrep_apply_waits(). */
+/* Stores the images of the COMMIT `e` in `spool`, if there is one, behind those of its PAGES entries. 0;
+ * -ECANCELED: it is no longer to be applied; or an error for which wrep_apply_waits(). */
 int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool,
 		    const struct wrep_entry *e);
 int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool,
 		struct wrep_gathered *g); /* 0, -ENOMEM */
-/* The same for the difference of a kept database, which is sealed by this. 0 or -errno. */
+/* Seals the difference of a kept database, and makes `g` the transaction that applies it. 0 or -errno. */
 int wrep_gather_difference(struct wrep_db *db, struct wrep_gathered *g);
 void wrep_gathered_free(struct wrep_gathered *g);
-/* Put the transaction of entry `index`, which was built on `base_version`, into the database's backlog: then `g` goes on
- * from there, and needs neither the entry nor `*spool`, which is dropped. 0, -EINVAL: another comes first; -errno. */
+/* Moves the transaction of entry `index`, built on `base_version`, into the database's backlog. `g` then reads from
+ * there, and needs neither the entry nor `*spool`, which is dropped. 0; -EINVAL: another comes first; -errno. */
 int wrep_gathered_record(struct wrep_db *db, uint64_t base_version, uint64_t index,
 			 struct wrep_gathered *g, struct wrep_spool **spool);
-/* Bring the database to where a transaction can be applied to it, and say how; -EBUSY, -errno. */
+/* wrep_apply_make_ready() prepares the database for a transaction, and returns one of these, -EBUSY or -errno. */
 enum {
 	WREP_APPLY_THROUGH_SQLITE, /* an application has it open, and its fence is closed */
-	WREP_APPLY_TO_FILE,	   /* nobody has */
+	WREP_APPLY_TO_FILE,	   /* no application has it open */
 };
 int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g);
-/* -EINPROGRESS: a slice of a large regular file is written; call again. */
+/* Writes the pages straight into the file. 0 or -errno; -EINPROGRESS: one slice of a large regular file is done, call again. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g);
 int wrep_apply_through_sqlite(struct wrep_db *db, const struct wrep_gathered *g);
-/* The files of `db` show the transaction of entry `index`, which was built on `base_version`; */
+/* Records that the files of `db` show the transaction of entry `index`, which was built on `base_version`. */
 void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_gathered *g,
 		  struct wrep_spool *spool, uint64_t index);
-/* or will not. */
+/* Gives a transaction up after the lasting error `rc`. Stops the node, unless the file is missing or being removed. */
 void wrep_cannot_apply(struct wrep_db *db, int rc);
 
 /* ---- disk space --------------------------------------------------------------------------------- */
 
-/* A full disk is met before anything of a transaction is written: so the files stay as they were, and applications read
- * those until somebody makes room. */
+/* A full disk is found before any page is written. The files then stay as they were, and
+ * applications read them until there is room. */
 
-/* `way`: what wrep_apply_make_ready() said. 0, or as wrep_is_shortage(). [applier] */
+/* Checks or reserves room for `g`. `way`: from wrep_apply_make_ready(). 0, or as wrep_is_shortage(). [applier] */
 int wrep_apply_take_room(struct wrep_db *db, const struct wrep_gathered *g, int way);
 
 #endif

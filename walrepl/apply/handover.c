@@ -33,7 +33,7 @@ struct activity {
 	bool lags;
 };
 
-/* A journal that nobody has open is a dead writer's. */
+/* What the file's writers are doing now. A journal that nobody has open is a dead writer's, and does not count. */
 static struct activity activity_of(struct wrep_db *db)
 {
 	struct activity a;
@@ -101,7 +101,7 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	return is_hot ? 1 : attempts / 8 < AGAIN_MAX_MS ? attempts / 8 + 1 : AGAIN_MAX_MS;
 }
 
-/* One work at a time waits for a file. Returns the former value. */
+/* Sets whether a handover job is queued for the file, so that there is only one. Returns the former value. */
 static bool set_queued(struct wrep_db *db, bool is_queued)
 {
 	bool was;
@@ -170,7 +170,7 @@ void wrep_handover_accept(struct wrep_db *db)
 		wrep_handover_look(db->w, db->id);
 }
 
-/* With a rollback journal the applier itself answers the commit, and the writer unlocks right after that. */
+/* Takes a step right behind a commit. With a rollback journal the applier answers that, and the writer then unlocks. */
 static void run_behind_commit(struct wrep *w, struct wrep_work *work)
 {
 	const uint64_t id = ((struct handover *)work)->id;

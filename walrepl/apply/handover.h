@@ -4,9 +4,9 @@
 
 #include "db/db.h"
 
-/* The claim to file `id` has changed. The file may be gone. No lock held. [any thread] */
+/* Has the applier act on a change of the claim to file `id`, which may be gone. No lock held. [any thread] */
 void wrep_handover_look(struct wrep *w, uint64_t id);
-/* A transaction of this node has been delivered, and what it needs of the applier is queued. [raftlog's thread] */
+/* Queues a step of the handover behind this node's delivered commit to file `id`, if one is due. [raftlog's thread] */
 void wrep_handover_committed(struct wrep *w, uint64_t id);
 /* Opens the fence now if the delegation has been granted. No lock held. [applier] */
 void wrep_handover_accept(struct wrep_db *db);

@@ -50,7 +50,8 @@ static bool is_locked(struct wrep_db *db, enum wrep_kind kind, short type)
 	return fcntl(fd, F_OFD_GETLK, &lock) < 0 || lock.l_type != F_UNLCK;
 }
 
-/* Every transaction holds a reader's lock. In WAL mode that is on the -shm, and idle connections share the database file's. */
+/* Is any connection in a transaction? Each holds a reader's lock. In WAL mode that is on the -shm,
+ * because idle connections share the database file's. */
 static bool is_in_transaction(struct wrep_db *db)
 {
 	bool writes, wal_mode;

@@ -36,7 +36,7 @@ struct wrep_witness {
 
 /* ---- one file ------------------------------------------------------------------------------------ */
 
-/* A large transaction is not in the Raft log before its last part. Any progress is therefore worth waiting for. */
+/* The report for an undecided commit. A large one is not in the Raft log before its last part, so any progress counts. */
 static uint8_t reason_of_commit(const struct wrep_db *db, bool has_advanced) REQUIRES(db->lock)
 {
 	const struct wrep_outgoing *out = db->pending->sending.out;
@@ -46,7 +46,7 @@ static uint8_t reason_of_commit(const struct wrep_db *db, bool has_advanced) REQ
 	return out && out->in_flight && has_advanced ? WREP_REPORT_KEEPS : WREP_REPORT_COMMITS;
 }
 
-/* WREP_REPORT_KEEPS, WREP_REPORT_COMMITS, or 0 if no application is writing. */
+/* Why the node may keep the file: WREP_REPORT_KEEPS, WREP_REPORT_COMMITS, or 0 if no application is writing. */
 static uint8_t reason_of(struct wrep_db *db, bool is_blocked, bool has_advanced) UNCHECKED
 {
 	const struct wrep_config *config = &db->w->config;
@@ -112,7 +112,7 @@ void wrep_witness_applies(struct wrep *w, uint64_t bytes)
 
 /* ---- the thread ---------------------------------------------------------------------------------- */
 
-/* False: the witness stops. */
+/* Waits until a probe is due. False: the witness stops. */
 static bool await_turn(struct wrep_witness *t)
 {
 	bool goes_on;
@@ -128,7 +128,7 @@ static bool await_turn(struct wrep_witness *t)
 	return goes_on;
 }
 
-/* A change that needs no space and no flush. It waits where an application's write would. An error is an answer too. */
+/* Touches the state directory, which needs no space or flush, but waits where a write would. An error is an answer too. */
 static void probe_disk(struct wrep *w)
 {
 	struct wrep_witness *t = w->applier->witness;

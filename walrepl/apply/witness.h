@@ -15,8 +15,8 @@ int wrep_witness_new(struct wrep *w);	/* 0 or -ENOMEM */
 int wrep_witness_start(struct wrep *w); /* 0 or -errno */
 /* Wakes the thread if a right depends on it. No lock held. [raftlog's thread] */
 void wrep_witness_tick(struct wrep *w);
-/* The applier begins to write a transaction of `bytes` in one go; 0: it has finished. Meanwhile idle delegations are renewed
- * too, for as long as a slow disk would need. [applier] */
+/* Notes that the applier begins to write a transaction of `bytes` in one go, or with 0 that it has finished.
+ * Meanwhile idle delegations are renewed too, for as long as a slow disk would need. [applier] */
 void wrep_witness_applies(struct wrep *w, uint64_t bytes);
 /* Both accept a witness that was never started or made. */
 void wrep_witness_stop(struct wrep *w);
