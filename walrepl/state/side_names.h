@@ -16,12 +16,12 @@
 /* The file that `path` would be a side file of, whatever its content; or NULL. */
 const struct wrep_tree_node *wrep_side_names_base(const struct wrep_replicated *s,
 						  const char *path);
-/* Would it break the rule if `e` gave `n` the name `path` instead of its own? `n` is NULL for a new name. */
+/* Would `e` break the rule of side names if it gave `n` the name `path`? `n` is NULL for a new name. */
 bool wrep_side_names_bar_name(const struct wrep_replicated *s, const struct wrep_entry *e,
 			      const struct wrep_tree_node *n, const char *path);
-/* Would this COMMIT break it? */
+/* Would this COMMIT make a database while another file has the name of one of its side files? */
 bool wrep_side_names_bar_commit(const struct wrep_replicated *s, const struct wrep_change *c);
-/* Decides entry `index`, which is no GROUP, from the result of one of these two. 0; -EPERM: it is refused; -ENOMEM. */
+/* Decides entry `index`, which is no GROUP, by `is_barred`; in a replay, by the manifest. 0; -EPERM: it is refused; -ENOMEM. */
 int wrep_side_names_judge(struct wrep_replicated *s, uint64_t index, bool is_barred);
 
 #endif

@@ -13,9 +13,9 @@
 
 #include "state/state.h"
 
-/* Would `e`, which is no transaction, take a name from such a file? */
+/* Would `e`, which is no transaction, remove, rename or replace an unqueried file? */
 bool wrep_unqueried_bars_name(const struct wrep_replicated *s, const struct wrep_entry *e);
-/* Is this COMMIT a copy over one? */
+/* Is this COMMIT a copy over an unqueried file? */
 bool wrep_unqueried_bars_commit(const struct wrep_change *c);
 
 #endif
