@@ -79,7 +79,7 @@
  *   8 (level 9): a CREATE with content, which alone is of this version.
  */
 
-#define ENTRY_VERSION 2	      /* but: */
+#define ENTRY_VERSION 2	      /* unless one of the following applies */
 #define ENTRY_VERSION_PLAIN 3 /* of a regular file, or a symbolic link */
 #define ENTRY_VERSION_XATTR 4
 #define ENTRY_VERSION_CONDITION 5
@@ -160,7 +160,7 @@ uint32_t wrep_entry_group_dropped_max(uint32_t count)
 	return member_room(count) / 4;
 }
 
-/* Zeros up to `zeroed` bytes, with the common part filled in. */
+/* Zeroes the first `zeroed` bytes at `p`, and fills in the header that all entries share. */
 static void put_common(uint8_t *p, const struct wrep_entry *e, size_t zeroed)
 {
 	memset(p, 0, zeroed);
@@ -172,7 +172,7 @@ static void put_common(uint8_t *p, const struct wrep_entry *e, size_t zeroed)
 		   e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR ? 0 : e->db_id);
 }
 
-/* A zeroed buffer up to `zeroed` bytes, with the common part filled in. */
+/* Allocates an entry of `len` bytes, and begins it with put_common(). NULL: out of memory. */
 static struct rlog_buf *new_entry(const struct wrep_entry *e, size_t len, size_t zeroed)
 {
 	struct rlog_buf *buf = rlog_buf_new(len);
@@ -361,7 +361,7 @@ static size_t images_entry_bytes(const struct wrep_entry *e)
 	       ((size_t)e->image_count + e->dropped_count) * 4;
 }
 
-/* All of it at `p` but the images and page numbers, to whose places the pointers in `e` are set. */
+/* Writes the header of a PAGES or COMMIT entry at `p`, and points `e` at the places of its images and page numbers. */
 static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 {
 	size_t head = header_bytes(e);
@@ -454,7 +454,7 @@ void wrep_entry_set_dropped(struct wrep_entry *e, uint32_t i, uint32_t pgno)
 #define ATTR_ALL (WREP_ATTR_MODE | WREP_ATTR_UID | WREP_ATTR_GID | WREP_ATTR_TIMES)
 #define MODE_ALL 0177777u
 
-/* A path from `from` to the end. */
+/* Decodes the path in the bytes [from, len) into `e->name`. 0 or -EBADMSG. */
 static int decode_name(const uint8_t *p, size_t from, size_t len, struct wrep_entry *e)
 {
 	size_t name_len = rlog_get16(p + 2);
@@ -585,7 +585,7 @@ static int decode_discard(const uint8_t *p, size_t len, struct wrep_entry *e)
 	return e->is_query && e->origin ? -EBADMSG : 0;
 }
 
-/* Page numbers: ascending, and within what the entry says of the database. */
+/* Checks that page numbers ascend, skip a database's lock page, and stay within a COMMIT's size. 0 or -EBADMSG. */
 static int check_pgnos(const struct wrep_entry *e, const uint8_t *pgnos, uint32_t count)
 {
 	uint32_t last = 0;
@@ -620,7 +620,7 @@ static int check_commit(const struct wrep_entry *e)
 	return 0;
 }
 
-/* What those of regular files and of copies with a tail say in addition. */
+/* Decodes the extra fields of a regular file's PAGES or COMMIT, or of a COMMIT in version 7. 0 or -EBADMSG. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
 	uint16_t said = rlog_get16(p + 2);
@@ -742,7 +742,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	return -EBADMSG;
 }
 
-/* The member at `*at`, which moves on behind it. */
+/* Decodes the GROUP member at `*at`, and moves `*at` behind it. 0 or -EBADMSG. */
 static int decode_member(const uint8_t *p, size_t len, size_t *at, struct wrep_entry *out)
 {
 	size_t start = *at + MEMBER_BYTES, bytes;

@@ -45,9 +45,9 @@ enum wrep_entry_type {
 /* The level from which on a RENAME may have a condition. */
 #define WREP_CONDITION_LEVEL 6u
 
-/* How the transaction was written, so how it is applied. REPLACE: not by SQLite (`cp` over the database):
- * what applications keep of the former content need not look outdated to them, so they lose the file. PLAIN: what is
- * there afterwards is no database, but a regular file (txn/plain.h). */
+/* How the transaction was written, which decides how it is applied. REPLACE: not by SQLite (`cp`
+ * over the database). Applications might not notice that their cache is outdated, so their handles
+ * are revoked. PLAIN: the result is a regular file, not a database (txn/plain.h). */
 enum wrep_commit_mode {
 	WREP_COMMIT_WAL = 1,
 	WREP_COMMIT_ROLLBACK = 2,
@@ -55,8 +55,8 @@ enum wrep_commit_mode {
 	WREP_COMMIT_PLAIN = 4,
 };
 
-/* A regular file is cut into pages of this size, for its checksum and for the log. What the last one has behind the
- * end of the file counts as zeros. */
+/* A regular file is cut into pages of this size, for its checksum and for the log. The last page is
+ * padded with zeros. */
 #define WREP_PLAIN_PAGE_BYTES 4096u
 
 /* What a conditional RENAME expects of its target (local/lock_file.h). */
@@ -167,7 +167,7 @@ static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 	return e->type == WREP_ENTRY_XATTR ? 5 : e->plain ? 3 : 1;
 }
 
-/* How long the file is that a COMMIT leaves, in bytes. */
+/* The file's size in bytes after this COMMIT. */
 static inline uint64_t wrep_entry_file_bytes(const struct wrep_entry *e)
 {
 	return (uint64_t)e->page_count * e->page_size - (e->tail ? e->page_size - e->tail : 0);
@@ -188,16 +188,16 @@ static inline uint32_t wrep_entry_dropped(const struct wrep_entry *e, uint32_t i
 	return wrep_entry_number(e->dropped, i);
 }
 
-/* Decode and check bounds, enums, page size (a power of two, 512..65536; 0 in a COMMIT that leaves
- * an empty database), page numbers (not 0, ascending, none above page_count in a COMMIT, and but for regular files
- * not the lock page; so those that are dropped), names (wrep_names_path_valid()). 0 or -EBADMSG. */
+/* Decodes an entry. 0 or -EBADMSG. Checks bounds, enums, names (wrep_names_path_valid()), the page size (a
+ * power of two, 512..65536; 0 in a COMMIT that leaves an empty database), and the numbers of present and
+ * dropped pages (not 0, ascending, none above a COMMIT's page_count, and not a database's lock page). */
 int wrep_entry_decode(const struct rlog_buf *buf, struct wrep_entry *out);
 
 /* The attributes that a SETATTR changes. */
 struct wrep_attr wrep_entry_attr(const struct wrep_entry *e);
 
-/* The members of a GROUP that was decoded, each a COMMIT entry, in ascending order of their databases'
- * ids: `*at` is 0 for the first and moves on. False after the last. */
+/* Decodes the next COMMIT of a GROUP that has passed decoding, in ascending order of the databases'
+ * IDs. `*at` is 0 at first, and moves on. False after the last. */
 bool wrep_entry_member(const struct rlog_buf *buf, size_t *at, struct wrep_entry *out);
 
 /* The COMMIT in a decoded CREATE that has content, for the file `id`. */
@@ -206,18 +206,18 @@ void wrep_entry_first_commit(const struct wrep_entry *create, uint64_t id, struc
 /* Encode an entry without images. NULL: out of memory. */
 struct rlog_buf *wrep_entry_encode(const struct wrep_entry *e);
 
-/* Encode a PAGES or COMMIT entry with room for `e->image_count` images, and `e->dropped_count` numbers of
- * dropped pages: the caller fills in these and the images where the pointers in `e` then point (they
- * point into the new buffer; cast away const, they are the caller's until submitted). */
+/* Encodes a PAGES or COMMIT entry with room for `e->image_count` images and `e->dropped_count`
+ * dropped page numbers. The pointers in `e` then point into the new buffer, where the caller casts
+ * away const and fills in images and numbers before it submits the entry. NULL: out of memory. */
 struct rlog_buf *wrep_entry_alloc(struct wrep_entry *e);
 void wrep_entry_set_pgno(struct wrep_entry *e, uint32_t i, uint32_t pgno);
 void wrep_entry_set_dropped(struct wrep_entry *e, uint32_t i, uint32_t pgno);
 
-/* The same for a GROUP of `count` COMMIT entries, at least two, in ascending order of their databases. */
+/* As wrep_entry_alloc(), for a GROUP of `count` COMMIT entries, at least two, in ascending order of their databases. */
 struct rlog_buf *wrep_entry_alloc_group(struct wrep_entry *members, uint32_t count);
 /* How many images each of `count` members may have in a GROUP, maybe none. */
 uint32_t wrep_entry_group_images_max(uint32_t page_size, uint32_t count);
-/* And how many dropped pages, where it has some. */
+/* How many dropped pages each of `count` members may name in a GROUP. */
 uint32_t wrep_entry_group_dropped_max(uint32_t count);
 
 /* How many images of `page_size` bytes fit into one PAGES or COMMIT entry; at least 1. Decoding
