@@ -58,17 +58,17 @@ struct wrep_capture {
 	uint64_t ended; /* the frames up to the commit frame that the last write has ended, or 0 */
 	struct wrep_spoiled spoiled; /* by the last write */
 
-	/* SQLite was seen doing this: the frame (+ 1) whose header it wrote and whose page is next, and
-	 * the lowest frame whose page it overwrote since it last appended a frame with a checksum. */
+	/* The frame (+ 1) whose header SQLite has written and whose page is next; and the lowest
+	 * frame whose page it has overwritten since it last appended a frame with a checksum. */
 	uint64_t appending;
 	uint32_t overwritten;
 
-	/* The open transaction has appended this: without a gap from the committed end up to here. */
+	/* The open transaction has appended everything from the committed end up to here. */
 	uint64_t append_end;
-	uint64_t attempt;	 /* how many have begun to, but for changes of the chain */
-	uint64_t append_changes; /* of the chain: as of which `append_end` is */
+	uint64_t attempt;	 /* counts transactions that have begun to append */
+	uint64_t append_changes; /* chain_changes() for which `append_end` holds */
 
-	/* The last write was judged on this: the header, and how much was committed. */
+	/* The header, and the number of committed frames, before the last write. */
 	bool before_valid;
 	uint8_t before[WREP_WAL_HEADER_BYTES];
 	uint32_t before_committed;
@@ -91,7 +91,7 @@ struct wrep_capture {
 
 /* ---- what is appended ------------------------------------------------------------------------- */
 
-/* How often the chain has changed by itself: then nothing of what it holds now has been seen appended. */
+/* How often the chain was dropped or loaded. After either, none of its frames counts as seen appended. */
 static uint64_t chain_changes(const struct wrep_capture *c)
 {
 	return c->chain.drops + c->chain.loads;
@@ -102,7 +102,7 @@ static uint64_t append_start(const struct wrep_capture *c)
 	return c->chain.header_valid ? wrep_wal_chain_offset(&c->chain, c->chain.committed) : 0;
 }
 
-/* Nothing is seen appended to the chain as it is now. */
+/* Forgets the appended frames if the chain was dropped or loaded since. */
 static void follow_chain(struct wrep_capture *c)
 {
 	if (c->append_changes == chain_changes(c))
@@ -111,7 +111,7 @@ static void follow_chain(struct wrep_capture *c)
 	c->append_end = append_start(c);
 }
 
-/* The frames appended from here on are another transaction's. */
+/* Forgets the appended frames, so that the next ones count as another transaction's. */
 static void begin_appends(struct wrep_capture *c)
 {
 	c->append_changes = chain_changes(c);
@@ -209,9 +209,9 @@ static bool repeats_last(const struct wrep_capture *c, uint32_t commits)
 	return true;
 }
 
-/* The transaction that frames [committed, commits) make: the last image of each page that lies
- * within the database afterwards. When they hold several commit frames, it is one transaction that
- * leads to the last of them: they came into being with one write. */
+/* Builds `c->txn` from the frames [committed, commits): the last image of each page that lies
+ * within the database afterwards. Several commit frames, which came with one write, make one
+ * transaction that leads to the last. 0 or -ENOMEM. */
 static int build_txn(struct wrep_capture *c, uint32_t commits)
 {
 	struct wrep_wal_txn *txn = &c->txn;
@@ -271,7 +271,7 @@ static int hold_back(struct wrep_capture *c, const struct wrep_wal_write *w, uin
 
 /* ---- writes ------------------------------------------------------------------------------------ */
 
-/* The part of a write that lies below the committed end may only repeat what is there. */
+/* Checks that the part of a write below the committed end only repeats what is there. 0, -EPERM or -EIO. */
 static int check_committed(const struct wrep_capture *c, const struct wrep_wal_write *w)
 {
 	uint64_t end = wrep_wal_chain_committed_end(&c->chain) < wrep_wal_write_end(w)
@@ -291,8 +291,8 @@ static int check_committed(const struct wrep_capture *c, const struct wrep_wal_w
 	return 0;
 }
 
-/* A write into the header. 0: go on with the frames, or -EPERM, -EIO. `*restart`: a generation
- * starts. */
+/* Judges a write into the header. 0: go on with the frames; -EPERM; -EIO. Sets `*restart` if a
+ * generation starts. */
 static int write_header(struct wrep_capture *c, const struct wrep_wal_write *w, bool *restart)
 {
 	uint8_t bytes[WREP_WAL_HEADER_BYTES] = {0};
@@ -342,8 +342,8 @@ static bool covers(const struct wrep_wal_write *w, uint64_t off)
 	return w->off <= off && off < wrep_wal_write_end(w);
 }
 
-/* The page of a frame comes behind its header: it is appended. If it was there before, SQLite went back
- * (ROLLBACK TO), and if it is the first, the transaction begins anew or is another one. */
+/* Notes that `frame` is appended, because its page follows its header. If it was there before, SQLite went
+ * back (ROLLBACK TO). If it is the first, the transaction begins anew or is another one. */
 static void follow_append(struct wrep_capture *c, uint64_t frame)
 {
 	uint64_t page = wrep_wal_chain_offset(&c->chain, frame) + WREP_FRAME_HEADER_BYTES;
@@ -389,13 +389,13 @@ static void follow_overwrites(struct wrep_capture *c, const struct wrep_wal_writ
 		c->append_end = wrep_wal_write_end(w);
 }
 
-/* After a cache spill that overwrote a frame, SQLite appends frames without checksums and computes all
- * of them before it is done, from the lowest overwritten frame on. Older versions (3.40 is one)
- * forget, on ROLLBACK TO a savepoint before that frame, that there is nothing left to compute: they go
- * on appending without checksums below the overwritten frame, begin to compute only at it, and leave a
- * transaction that no recovery would ever find.
+/* Returns -EBADMSG if the write completes a commit frame whose transaction will never get its
+ * checksums; else 0 or -EIO.
  *
- * -EBADMSG: this write completes the commit frame of such a transaction. */
+ * After a cache spill that overwrote a frame, SQLite appends frames without checksums, and computes
+ * them at the end, from the lowest overwritten frame on. After a ROLLBACK TO a savepoint before
+ * that frame, older versions (3.40 is one) go on appending without checksums below it, but still
+ * compute only from it on. No recovery would ever find that transaction. */
 static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_wal_write *w)
 {
 	uint64_t bytes = wrep_wal_frame_bytes(c->chain.header.page_size);
@@ -481,7 +481,7 @@ static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	return spoil(c, w, last);
 }
 
-/* The frames in the write, from `from` on. Sets `*commits` when a transaction is complete. */
+/* Follows the uncommitted frames in the write, and raises `*commits` if a transaction is complete. 0 or -errno. */
 static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t old_size,
 			uint32_t *commits)
 {
@@ -506,8 +506,8 @@ static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, 
 	return rc != 0 || *commits > c->chain.committed ? rc : check_checksums_will_come(c, w);
 }
 
-/* All of wrep_capture_write() but its cleanup: on an error the state is no longer to be trusted,
- * except where it is -EPERM. */
+/* Does the work of wrep_capture_write(), without its cleanup. After any error but -EPERM the chain
+ * must be reset. */
 static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 		 const struct wrep_wal_txn **txn)
 {
@@ -634,7 +634,7 @@ uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *he
 	return 0;
 }
 
-/* Behind the end of the file lies the hole that the write leaves. */
+/* Reads `len` bytes at `off`. Those behind the end of the file are zeros, like the hole that the held write leaves. */
 static int read_or_zeros(int fd, uint8_t *bytes, size_t len, uint64_t off)
 {
 	ssize_t n = rlog_read_some(fd, bytes, len, off);
@@ -677,7 +677,7 @@ int wrep_capture_reserve(struct wrep_capture *c)
 	}
 	if (end <= c->reserved || end <= c->size_before)
 		return 0;
-	/* Some more, so that the next ones find it done. A file system that cannot do this is asked
+	/* Reserve ahead, so that the next commits need no call. A file system that cannot is asked
 	 * again each time. */
 	if (fallocate(c->chain.fd, FALLOC_FL_KEEP_SIZE, (off_t)c->held_off,
 		      (off_t)(c->held_len + RESERVE_BYTES)) == 0) {
@@ -770,7 +770,7 @@ int wrep_capture_truncate(struct wrep_capture *c, uint64_t size)
 		c->chain.cached = 0;
 		return 0;
 	}
-	/* Longer: zeros. They may not be what a frame was waiting for, since this call cannot wait. */
+	/* A longer file gets zeros. They must not complete a transaction, because this call cannot wait. */
 	commits = c->chain.committed;
 	rc = wrep_wal_chain_advance(&c->chain, &wrep_wal_write_nothing, &commits);
 	if (rc == 0 && commits > c->chain.committed)
@@ -852,8 +852,8 @@ static int index_frames(struct wrep_capture *c)
 	return 0;
 }
 
-/* Which image of a page is the newest is for the -wal to say, not for the replicated state: where the
- * files lag, that is ahead, and may be back at the content of an older frame. */
+/* The -wal decides which image of a page is the newest. The replicated state cannot: if the files
+ * lag, it is ahead, and may be back at the content of an older frame. */
 bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum)
 {
 	bool copied = true;
@@ -910,7 +910,7 @@ int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint
 	return 0;
 }
 
-/* 1 + a committed frame with that content, or 0. The chain is loaded. */
+/* The number, plus 1, of a committed frame with that content; or 0. The chain is loaded. */
 static uint32_t frame_with(struct wrep_capture *c, uint32_t pgno, uint64_t hash)
 {
 	size_t slot;
@@ -977,7 +977,7 @@ bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count)
 #define STAMP_BYTES 8
 #define RESERVED_AT 20 /* in page 1: SQLite's file format, section 1.3.4 */
 
-/* cksmCompute() is the checksum of the -wal, little-endian. */
+/* Has the page a valid stamp? cksmCompute() is the checksum of the -wal, little-endian. */
 static bool is_stamped(const uint8_t *page, uint32_t page_size)
 {
 	const uint8_t *stamp = page + page_size - STAMP_BYTES;
@@ -987,7 +987,7 @@ static bool is_stamped(const uint8_t *page, uint32_t page_size)
 	return rlog_get32(stamp) == sum[0] && rlog_get32(stamp + 4) == sum[1];
 }
 
-/* 1: the database has stamps, or `txn` makes room for them; 0; -errno. `page` is scratch space. */
+/* Do the pages need stamps: has the database any, or does `txn` make room for them? 1, 0 or -errno. `page` is scratch space. */
 static int wants_stamps(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd,
 			uint8_t *page)
 {

@@ -23,9 +23,9 @@ struct wrep_wal_txn {
 	uint32_t page_count;  /* "database size" of the commit frame */
 	uint64_t end;	      /* offset in the -wal behind the commit frame */
 	uint32_t image_count; /* distinct pages, ascending, none above page_count */
-	/* It is the last committed frame again, once or more. SQLite repeats the commit frame up to the end of
-	 * a sector (psow=0) before it publishes a transaction: then this is padding of that transaction, and may
-	 * be committed at once. Else it is a transaction of its own, whose page changed back, or not at all. */
+	/* The transaction only repeats the last committed frame, once or more. Before SQLite has published
+	 * that commit, this is its padding to the end of a sector (psow=0), and may be committed at once.
+	 * Otherwise it is a transaction of its own, whose page changed back, or not at all. */
 	bool repeats;
 	struct wrep_wal_image {
 		uint32_t pgno;
@@ -34,13 +34,13 @@ struct wrep_wal_txn {
 	} * images;
 };
 
-/* Over the backing -wal `fd` (not owned; must stay open). Nothing is read yet. */
+/* Makes a capture of the backing -wal `fd`, which the caller keeps open. Reads nothing yet. 0 or -ENOMEM. */
 int wrep_capture_open(struct wrep_capture **out, int fd);
 void wrep_capture_close(struct wrep_capture *c);
 
-/* The backing file changed by other hands (applied, restarted, recovered): read it again before the next judgement, from the committed end
- * when the last committed frame is still in its place, else from the start. Everything whose chain is
- * valid through a commit frame counts as committed. Not while a transaction is undecided. */
+/* Has the capture read the backing file again, after something else has changed it (an apply, restart or
+ * recovery). It resumes at the committed end if the last committed frame is still there, else at the start.
+ * Every valid chain through a commit frame counts as committed. Not while a transaction is undecided. */
 void wrep_capture_forget(struct wrep_capture *c);
 
 /* An application is about to write `len` bytes at `off`; the backing file does not hold them yet.
@@ -65,32 +65,32 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
  * file, and would publish frames that no capture can find. */
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
 
-/* wrep_capture_write() has just returned 0. Would SQLite nevertheless publish a transaction after that write? */
+/* Would SQLite publish a transaction after the last write, although wrep_capture_write() has returned 0 for it? */
 bool wrep_capture_misses_commit(const struct wrep_capture *c);
 
-/* The last wrep_capture_write() may have changed bytes behind the write in the backing file, to keep a commit frame invalid
- * until the writer has written it. The kernel's cache needs them too. */
+/* The bytes behind the last write that wrep_capture_write() has changed in the backing file, if any, to keep
+ * a commit frame invalid until the writer has written it. The kernel's cache needs them too. */
 struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c);
 
-/* The caller failed to put an ordinary write at `off` into the backing file, or put only a part of it there: what
- * that part might complete is made invalid. 0; -errno: it could not be (the caller stops the node). */
+/* Invalidates any commit frame that a failed or partial ordinary write at `off` may have completed
+ * in the backing file. 0, or -errno: the caller stops the node. */
 int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off);
 
 /* How much of the -wal would lie behind what is committed after a write of `len` bytes at `off`; 0
  * when the -wal cannot be read. */
 uint64_t wrep_capture_uncommitted(struct wrep_capture *c, size_t len, uint64_t off);
 
-/* The frames that the open transaction has appended so far, as far as they are known: `*count` whole frames from frame
- * `*first` on are in the backing file, or will be when the last ordinary write is. They may be of any
- * content, also without checksums (which SQLite may still have to compute), and the application may
- * overwrite them, or go back and append others in their place. Returns a number that is another one as
- * soon as the frames from `*first` on may be those of another transaction. Reads nothing. */
+/* Reports the frames that the open transaction is known to have appended: `*count` whole frames
+ * from `*first` on, which are in the backing file once the last ordinary write is. They may have
+ * any content, and may lack checksums that SQLite has yet to compute. The application may still
+ * overwrite them, or go back and append others. Returns a number that changes as soon as the frames
+ * from `*first` on may be another transaction's. Reads nothing. */
 uint64_t wrep_capture_appended(const struct wrep_capture *c, uint32_t *first, uint32_t *count,
 			       uint32_t *page_size);
-/* Read `count` of these frames, as they are now: headers and pages, one behind the other. 0 or -errno. */
+/* Reads `count` frames from frame `first` on, with their headers, as the backing file has them now. 0 or -errno. */
 int wrep_capture_read_frames(const struct wrep_capture *c, uint32_t first, uint32_t count,
 			     void *bytes);
-/* The page number in the header of such a frame; 0 when it is none of this generation. */
+/* The page number in a frame header; 0 if the frame is of another generation. */
 uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *header);
 
 /* Read the image of a page of the undecided transaction: from the backing file, or from the write
@@ -100,16 +100,15 @@ int wrep_capture_image(struct wrep_capture *c, const struct wrep_wal_image *imag
 /* Make sure that there will be room for the bytes held back. 0 or -ENOSPC. */
 int wrep_capture_reserve(struct wrep_capture *c);
 
-/* The bytes held back: written into the backing file by this call, and the committed end moves.
- * 0; -ENOSPC (they are still held back: to be called again); -errno (then the backing -wal is unfit: the
- * caller stops the node). */
+/* Writes the held bytes into the backing file, and moves the committed end. 0; -ENOSPC: they are
+ * still held, call again; -errno: the backing -wal is unfit, and the caller stops the node. */
 int wrep_capture_committed(struct wrep_capture *c);
-/* Forget the write: it never happened. */
+/* Drops the held write of a transaction that did not commit. */
 void wrep_capture_refused(struct wrep_capture *c);
 
-/* The application truncates the -wal. 0, or -EPERM when that cuts into what is committed but does not
- * remove all of it (size 0), or when the zeros of a longer file would complete a transaction; -EBUSY.
- * The caller then truncates the backing file; should it fail to, it calls wrep_capture_forget(). */
+/* Admits a truncation of the -wal to `size`. 0; -EBUSY; or -EPERM if it cuts committed frames and
+ * `size` is not 0, or if the zeros of a longer file would complete a transaction. The caller then
+ * truncates the backing file, and calls wrep_capture_forget() if that fails. */
 int wrep_capture_truncate(struct wrep_capture *c, uint64_t size);
 
 /* ---- the committed content ---- */
@@ -140,8 +139,8 @@ bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash
 int wrep_wal_content_read(struct wrep_capture *c, uint32_t pgno, struct wrep_frame_range range,
 			  const struct wrep_pagesum *sum, void *page);
 
-/* Where the newest committed images of some pages are: offset[i] of that of pgno[i], behind its frame
- * header, or 0 when this generation has none of this page size. 0 or -errno. */
+/* Finds the newest committed images: offset[i] is that of page pgno[i], behind its frame header, or
+ * 0 if this generation has none of this page size. 0 or -errno. */
 int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint32_t *pgno,
 			  uint32_t count, uint64_t *offset);
 
@@ -158,9 +157,9 @@ bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count);
  * writes pages that the VFS then rejects. The transaction must therefore not commit.
  */
 
-/* `txn` is the undecided transaction of `c`, and `db_fd` its database file. Returns -ENOTSUP if a page of
- * `txn` lacks a valid stamp, and either page 1 of the file has one or `txn` reserves the 8 bytes.
- * Otherwise 0, -ENOMEM, or the -errno of a read. */
+/* Checks the undecided transaction `txn` of `c`, whose database file is `db_fd`. -ENOTSUP if a page
+ * of `txn` lacks a valid stamp, and either page 1 of the file has one or `txn` reserves the 8
+ * bytes. Otherwise 0, -ENOMEM, or the -errno of a read. */
 int wrep_wal_stamps_check(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd);
 
 #endif

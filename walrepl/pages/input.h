@@ -18,11 +18,11 @@ int wrep_input_expect(struct wrep_input *s, const struct wrep_pagesum *sum, uint
 /* Closes the descriptor, if there is one, and frees the hashes. May be repeated. */
 void wrep_input_close(struct wrep_input *s);
 
-/* Bytes, or -errno. */
+/* The size in bytes, or -errno. */
 int64_t wrep_input_size(const struct wrep_input *s);
 /* As rlog_read_some(). -EILSEQ: the read was bad, or the file is damaged or has changed. */
 ssize_t wrep_input_read(const struct wrep_input *s, void *buf, size_t len, uint64_t off);
-/* The same as 0 or -errno, and -EIO if the file ends early. */
+/* Reads exactly `len` bytes. 0, -EIO if the file ends early, or an error of wrep_input_read(). */
 int wrep_input_read_exact(const struct wrep_input *s, void *buf, size_t len, uint64_t off);
 
 #endif

@@ -46,7 +46,7 @@ uint64_t wrep_pagesum_preview(const struct wrep_pagesum *s, uint32_t page_size, 
 	return sum;
 }
 
-/* Room for a bit per block of `capacity` hashes. */
+/* Grows the dirty bitmap to cover `capacity` hashes. 0 or -ENOMEM. */
 static int dirty_reserve(struct wrep_pagesum *s, uint64_t capacity)
 {
 	uint32_t bytes = (uint32_t)((capacity / WREP_SUM_BLOCK + 1 + 7) / 8);
@@ -70,7 +70,7 @@ void wrep_pagesum_mark(struct wrep_pagesum *s, uint32_t pgno)
 	s->dirty[block / 8] |= (uint8_t)(1u << block % 8);
 }
 
-/* Most files are small and written once, so the first allocation is exact. */
+/* Makes room for `page_count` hashes. Most files are small and written once, so the first allocation is exact. */
 static int hash_reserve(struct wrep_pagesum *s, uint32_t page_count)
 {
 	if (s->hash || !page_count)

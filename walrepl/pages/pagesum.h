@@ -41,11 +41,11 @@ struct wrep_page_change {
  * pages of `page_size` bytes. A changed page size forgets all former pages. */
 uint64_t wrep_pagesum_preview(const struct wrep_pagesum *s, uint32_t page_size, uint32_t page_count,
 			      const struct wrep_page_change *changes, size_t count);
-/* Make it so. 0 or -ENOMEM (then nothing changed). */
+/* Applies `changes` and the new size, as wrep_pagesum_preview() describes. 0, or -ENOMEM: then nothing has changed. */
 int wrep_pagesum_apply(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_count,
 		       const struct wrep_page_change *changes, size_t count);
-/* Take `hash` (of `page_count` pages, malloc'd, the pagesum's from now on; NULL for none) for what is
- * stored, and their sum for the checksum. 0 or -ENOMEM (then `hash` stays the caller's). */
+/* Replaces the hashes with the stored ones in `hash` (`page_count` of them, malloc'd; NULL for
+ * none), and sums them. 0: it takes `hash`; -ENOMEM: that stays the caller's. */
 int wrep_pagesum_load(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_count,
 		      uint64_t *hash);
 /* The sum over the hashes, added up anew. */
@@ -69,15 +69,15 @@ void wrep_pagesum_close(struct wrep_pagesum *s);
  * while a block is copied only. Returns a descriptor for wrep_sumfile_sync(), or -errno: what could not be written is
  * still marked. */
 int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthread_mutex_t *lock);
-/* Makes them durable, and closes `fd`. 0, or -errno: all hashes are marked again. */
+/* Syncs the hashes of wrep_sumfile_write(), and closes `fd`. 0 or -errno; a failed sync marks all hashes again. */
 int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock);
 /* The hashes of `page_count` pages, malloc'd; those that the file lacks are 0. 0, -ENOMEM, -errno. */
 int wrep_sumfile_load(int state_fd, uint64_t id, uint32_t page_count, uint64_t **out);
 int wrep_sumfile_remove(int state_fd, uint64_t id);
-/* Remove those whose database `keep` does not know. */
+/* Removes the hash files of the IDs for which `keep` is false. 0 or -errno. */
 int wrep_sumfile_tidy(int state_fd, bool (*keep)(void *arg, uint64_t id), void *arg);
 
-/* The same for whatever is called `prefix` and the id. */
+/* Removes the files that are named `prefix` and an ID for which `keep` is false. 0 or -errno. */
 int wrep_numbered_tidy(int state_fd, const char *prefix, bool (*keep)(void *arg, uint64_t id),
 		       void *arg);
 

@@ -75,7 +75,7 @@ int wrep_wal_chain_absorb(struct wrep_wal_chain *c, const struct wrep_wal_write 
 	return 0;
 }
 
-/* The bytes of the frame at the scan position, as they are once `w` is written. */
+/* Points `*header` and `*page` at the frame at the scan position, as it is once `w` is written. 0, -EIO, -ENOMEM. */
 static int view_frame(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 		      const uint8_t **header, const uint8_t **page)
 {

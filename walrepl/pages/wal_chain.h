@@ -25,8 +25,8 @@ struct wrep_wal_chain_frame {
 struct wrep_wal_chain {
 	int fd;	     /* not owned */
 	bool loaded; /* the rest agrees with the backing file */
-	/* How often the frames were dropped, the file was read, and all was given up. Code that keeps something
-	 * about the chain compares what it was when that was true. */
+	/* How often the frames were dropped, the file was read, and the chain was reset. Code that
+	 * caches facts about the chain compares these counters. */
 	uint64_t drops, loads, resets;
 
 	/* The generation. Without a valid header there are no frames. */
@@ -75,28 +75,28 @@ static inline uint64_t wrep_wal_chain_committed_end(const struct wrep_wal_chain 
 	return c->committed > 0 ? wrep_wal_chain_offset(c, c->committed) : 0;
 }
 
-/* All zeros but for the descriptor is a chain of which nothing is read yet. */
+/* Frees the chain's memory. A new chain needs no call: it is all zeros but for `fd`. */
 void wrep_wal_chain_close(struct wrep_wal_chain *c);
 
-/* Make the state agree with the backing file, unless it does. Frames that are valid through a commit
- * frame are committed. 0, -EIO, -ENOMEM. */
+/* Reads the backing file, unless the chain is loaded. Frames that are valid through a commit frame
+ * are committed. 0, -EIO, -ENOMEM. */
 int wrep_wal_chain_load(struct wrep_wal_chain *c);
-/* Distrust everything: something failed half way. */
+/* Forgets everything after a failure, so that the next load reads the whole file. */
 void wrep_wal_chain_reset(struct wrep_wal_chain *c);
-/* There is no valid header any more. */
+/* Forgets the header and all frames, when the file has no valid header any more. */
 void wrep_wal_chain_drop_frames(struct wrep_wal_chain *c);
-/* This header is about to be written. */
+/* Drops all frames, and begins the generation of a header that is about to be written. */
 void wrep_wal_chain_start_generation(struct wrep_wal_chain *c,
 				     const uint8_t bytes[WREP_WAL_HEADER_BYTES],
 				     const struct wrep_wal_header *header);
 
-/* Go on from this frame, whose bytes are about to change. */
+/* Moves the scan position to `frame`, which must not be committed. */
 void wrep_wal_chain_set_scan(struct wrep_wal_chain *c, uint32_t frame);
 /* Move the scan over all frames that are valid once `w` is written. `*commits` becomes the number of frames
  * up to and with the last commit frame found, or stays. 0, -EIO, -ENOMEM. */
 int wrep_wal_chain_advance(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 			   uint32_t *commits);
-/* Keep what `w` brings of the frame at the scan position, as long as the kept bytes have no gap. 0, -ENOMEM. */
+/* Caches what `w` writes of the frame at the scan position, unless that leaves a gap in the cache. 0, -ENOMEM. */
 int wrep_wal_chain_absorb(struct wrep_wal_chain *c, const struct wrep_wal_write *w);
 
 /* ---- the order of SQLite's writes ---- */
