@@ -34,7 +34,7 @@ bool wrep_file_is_uploading(struct wrep_file *f);
 
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
 bool wrep_stat_may_wait(struct wrep_file *f);
-/* An attempt of that wait (requests.h). The host answers with the attributes, whatever the result. */
+/* One attempt (requests.h) of a stat that may wait for a commit. The host answers with the attributes, whatever the result. */
 int wrep_stat_wait(struct wrep_file *f, struct wrep_op *op);
 
 #endif

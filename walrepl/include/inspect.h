@@ -4,8 +4,8 @@
 
 #include "walrepl.h"
 
-/* Are the files in the data directory not what the log's snapshot says, because getting them from a leader
- * was not finished? `state_fd` as in wrep_config. */
+/* Is a snapshot transfer unfinished, so that the files in the data directory do not match the log's
+ * snapshot? `state_fd` as in wrep_config. */
 bool wrep_is_unfit(int state_fd);
 
 enum wrep_description_kind {
@@ -72,7 +72,7 @@ struct wrep_description {
 	uint32_t member_count;
 };
 
-/* 0; -EBADMSG: damaged, or of a later version; -ENOMEM. */
+/* Decodes an entry into `out`. 0; -EBADMSG: damaged, or of a later version; -ENOMEM. */
 int wrep_describe(const struct rlog_buf *buf, struct wrep_description *out);
 void wrep_description_clear(struct wrep_description *d);
 
@@ -100,18 +100,18 @@ void wrep_history_free(struct wrep_history *h);
  * of a later version until the entries have been added. 0; -EBADMSG: the payload is damaged or of a later version; -ENOMEM. */
 int wrep_history_start(struct wrep_history *h, uint64_t index, const struct rlog_buf *payload);
 
-/* Up to which entry the log has to reach for the files to be whole: they may hold pages that a leader sent
- * which are newer than the snapshot. 0: no matter. */
+/* The index that the log must reach for the files to be whole, because a leader may have sent pages
+ * that are newer than the snapshot. 0: any. */
 uint64_t wrep_history_wants(const struct wrep_history *h);
 
-/* The next entry, of `term`, in the order of the log, without those that were dropped. Fills in `d->db_id` and
- * `d->name` where they are known (those of a group's members, too). WREP_HISTORY_*, or -ENOMEM. */
+/* wrep_history_add() takes the next entry, of `term`, in the order of the log, without those that were dropped. It fills in
+ * `d->db_id` and `d->name` where they are known, also of a group's members. Returns one of these, or -ENOMEM. */
 enum {
 	/* Every node passes it over: built on another version, an incomplete transaction, a database
 	 * that is gone or is there already. */
 	WREP_HISTORY_PASSED_OVER,
 	WREP_HISTORY_TAKES_EFFECT,
-	WREP_HISTORY_IN_SNAPSHOT, /* what the snapshot says was after it: it does not count again */
+	WREP_HISTORY_IN_SNAPSHOT, /* the snapshot includes it already */
 };
 int wrep_history_add(struct wrep_history *h, uint64_t index, uint64_t term,
 		     struct wrep_description *d);

@@ -14,9 +14,9 @@ mode_t wrep_file_type(struct wrep_file *f);
 
 /* As wrep_lookup(), for the daemon's own SQLite, which must not find an orphaned side file. [any thread] */
 int wrep_lookup_internal(struct wrep *w, const char *name, struct wrep_file **out);
-/* An application looks `f` up, or asks for its attributes. False: it is a hidden side file of the daemon's own. [any thread] */
+/* Notes an application's lookup or stat of `f`. False: it is a hidden side file of the daemon's own. [any thread] */
 bool wrep_file_look(struct wrep_file *f);
-/* The attributes of the data directory, with times that ignore such files. 0 or -errno. [any thread] */
+/* The attributes of the data directory, with times that ignore the daemon's hidden side files. 0 or -errno. [any thread] */
 int wrep_top_stat(struct wrep *w, struct stat *st);
 
 #endif

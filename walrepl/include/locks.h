@@ -13,8 +13,8 @@
 
 /* ---- flock --------------------------------------------------------------------------------------- */
 
-/* From format level 6 on, an flock on a replicated regular file holds across the cluster. With `cluster_locks`, so does one on
- * a database. Any other holds within this node. Has the cluster reached that level? */
+/* Do flocks hold across the cluster? From format level 6 on they do on replicated regular files,
+ * and with `cluster_locks` on databases. Any other holds within this node. */
 bool wrep_flocks_span_nodes(struct wrep *w);
 
 /* flock(2) through op->handle, by the thread op->tid. The lock belongs to the handle, which only serves as a name.
@@ -36,18 +36,18 @@ bool wrep_file_is_local_lock(struct wrep_file *file);
  * need none, on a database or an empty file. */
 bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
 
-/* A descriptor of the handle is being closed. The kernel tells of the last one only after close(2) has returned, so
- * requests with LOCK_NB wait a moment for this lock. */
+/* Notes a close of a descriptor of the handle, so that requests with LOCK_NB wait a moment for its
+ * lock. The kernel tells of the last close only after close(2) has returned. */
 void wrep_flock_closing(struct wrep *w, const struct wrep_handle *handle);
-/* The handle is gone, and its lock ends. */
+/* Ends the flock of a handle that is gone. */
 void wrep_flock_release(struct wrep *w, const struct wrep_handle *handle);
 
 /* Has the handle lost its lock with the lease? Then its I/O must fail. [also under a database's lock] */
 bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
-/* The same, for a caller that then leaves writes uncommitted: the lock will not be regained. */
+/* As wrep_flock_is_lost(), and a lost lock will then not be regained. For a caller that leaves writes uncommitted. */
 bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle);
-/* Comes first in an attempt (requests.h) that a lost lock would fail. WREP_AGAIN while the node tries to regain a lock of
- * op->handle or, with `cluster_locks`, of the caller's process, but for at most the length of a lease. Otherwise 0. */
+/* Delays an attempt (requests.h) that a lost lock would fail; call it first. WREP_AGAIN while the node tries to regain a lock
+ * of op->handle or, with `cluster_locks`, of the caller's process, but for at most the length of a lease. Otherwise 0. */
 int wrep_flock_await(struct wrep *w, struct wrep_op *op);
 /* Calls `each` for the handles that fail until their lock ends. `process` has taken the lock; 0: not known. The handle lasts
  * during the call, which must not block or call walrepl. */
@@ -140,7 +140,7 @@ struct wrep_lock_request {
  *   -EINVAL   the bytes are no range
  * With strict reads, the first lock of a transaction can also fail as wrep_wait_fresh() does. */
 int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
-/* The request is about to be answered, with whatever result. */
+/* Ends a lock request. Call it before the request is answered, with whatever result. */
 void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);
 
 /* A process closes a descriptor; `owner` is the process. The first function comes before wrep_file_flush(), with the
@@ -149,13 +149,13 @@ void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid);
 void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
-/* The handle is gone, and its OFD locks end. */
+/* Ends the OFD locks of a handle that is gone. */
 void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handle *handle);
 /* After wrep_locks_close() and wrep_locks_release(): gives back the file's leases that are no longer needed. Waits for nothing. */
 void wrep_leases_trim(struct wrep *w, uint64_t number);
 /* May the call end or lower a lease? The host then first commits what the caller has stored into shared mappings. */
 bool wrep_lease_may_weaken(struct wrep *w, const struct wrep_lock_request *r);
-/* The same for a close of file `number` by `owner`, which may also end the OFD locks of its handle. */
+/* May a close of file `number` by `owner` end or lower a lease? It may also end the OFD locks of its handle. */
 bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
 
 /* ---- questions about fcntl locks, under any lock ------------------------------------------------ */
@@ -164,9 +164,9 @@ bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_loc
 pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte);
 pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_bytes *bytes,
 			 pid_t known);
-/* That of hold_of, for a process that has the file open: WREP_HOLD_OPEN or more. */
+/* The answer of wrep_host's hold_of, for a process that has the file open: WREP_HOLD_OPEN or more. */
 enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process);
-/* That of has_lock. The processes that the daemon cannot see count as one, which is 0. */
+/* The answer of wrep_host's has_lock. The processes that the daemon cannot see count as one, which is 0. */
 bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
 			 const struct wrep_bytes *bytes, bool or_read);
 /* Stores the numbers of the files on which the process has a lock, as far as there is room, and returns how many. */

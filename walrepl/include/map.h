@@ -22,12 +22,12 @@ struct wrep_map {
 /* Is `key`, as it was given to wrep_map_find(), that of `item`? */
 typedef bool wrep_map_has_key(const void *item, const void *key);
 
-/* NULL: there is none. */
+/* The item with this key, or NULL. */
 void *wrep_map_find(const struct wrep_map *map, const void *key, size_t key_bytes,
 		    wrep_map_has_key *has_key);
-/* Does not look for another item with this key. 0, or -ENOMEM: then nothing has changed. */
+/* Adds an item, without looking for another with this key. 0, or -ENOMEM: then nothing has changed. */
 int wrep_map_add(struct wrep_map *map, const void *key, size_t key_bytes, void *item);
-/* The item must have been added with this key. */
+/* Removes an item, which must have been added with this key. */
 void wrep_map_remove(struct wrep_map *map, const void *key, size_t key_bytes, const void *item);
 /* Forgets all items. */
 void wrep_map_clear(struct wrep_map *map);

@@ -11,7 +11,7 @@ struct wrep_disk {
 	uint64_t free_bytes, size_bytes;
 };
 
-/* Another node has told of its disk. The figures count for five seconds. [the Raft loop] */
+/* Records what another node has reported of its disk. The figures count for five seconds. [the Raft loop] */
 void wrep_disk_told(struct wrep *w, uint64_t node_id, const struct wrep_disk *disk);
 
 #endif

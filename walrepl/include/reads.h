@@ -18,7 +18,7 @@ bool wrep_dir_may_have_moved(struct wrep *w, const char *path);
  * or the applier is stuck. Then the node has declared itself stale, and the host serves what it has. `done` gets 0 or
  * -ETIMEDOUT, on the applier or on raftlog's thread. */
 int wrep_catch_up(struct wrep *w, const char *path, struct wrep_op *op);
-/* The same for a file that a request has reached without a lookup. */
+/* As wrep_catch_up(), for a file that a request has reached without a lookup. */
 int wrep_catch_up_file(struct wrep_file *f, struct wrep_op *op);
 
 /* Has the applier put off a change, for example because of an application's lock? */

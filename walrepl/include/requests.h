@@ -94,7 +94,7 @@ struct wrep_request {
 	/* The wait is over. WREP_AGAIN: make another attempt. Anything else is the result of the last attempt, and goes to
 	 * wrep_request_waits() like any other. [the `waits` thread, holding no lock] */
 	void (*resume)(struct wrep_request *request, int result);
-	/* Has the caller a signal that ends its wait? [the same] */
+	/* Has the caller a signal that ends its wait? [the `waits` thread, holding no lock] */
 	bool (*has_signal)(struct wrep_request *request);
 	pid_t tid;	     /* the thread that asks; 0: not known */
 	uint64_t arrived_ms; /* by rlog_clock_ms() */
@@ -110,25 +110,25 @@ struct wrep_request {
 	bool knows_names; /* this node has the renames that came before the call */
 };
 
-/* An attempt begins, and uses `op`. The host has filled that in, and has kept the `notes` of the previous attempt's. An op
- * that has not been through this function never waits: WREP_AGAIN is its result. [any thread] */
+/* Begins an attempt that uses `op`. The host has filled that in, and has kept the `notes` of the previous attempt's. An
+ * op that has not been through this function never waits: WREP_AGAIN is its result. [any thread] */
 void wrep_request_begin(struct wrep *w, struct wrep_request *request, struct wrep_op *op);
-/* The attempt has ended with `*result`. True: the request waits, and `resume` may be called before this returns. False:
- * `*result` is the answer, and never WREP_AGAIN or WREP_OUTDATED. [any thread, holding no lock of walrepl's; also after
- * wrep_close(), for an attempt that the host has refused] */
+/* Ends an attempt with `*result`, and parks the request if it has to wait. True: the request waits, and `resume` may be
+ * called before this returns. False: `*result` is the answer, and never WREP_AGAIN or WREP_OUTDATED. [any thread,
+ * holding no lock of walrepl's; also after wrep_close(), for an attempt that the host has refused] */
 bool wrep_request_waits(struct wrep *w, struct wrep_request *request, int *result);
 
-/* Each attempt calls these before it changes what it has found by a path. 0; -ESTALE: this node was stale, and the path has
- * changed since the first call. With `waits` a stale node first catches up: WREP_AGAIN; -EROFS or -ENOSPC if it cannot.
- * A fresh node does the same for a database that may be losing its name. [any thread] */
+/* Check that a path still leads to what the request found. Each attempt calls these before it changes that. 0; -ESTALE: this
+ * node was stale, and the path has changed since the first call. With `waits` a stale node first catches up: WREP_AGAIN; -EROFS
+ * or -ENOSPC if it cannot. A fresh node does the same for a database that may be losing its name. [any thread] */
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op);
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op);
 
-/* Until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes it calls
- * wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
+/* Waits until `*counter` differs from `seen`, and for `within_ms` at most. `counter` may be NULL. The code that changes
+ * it calls wrep_waits_look(). The attempts themselves look for signals, and give up. WREP_AGAIN. */
 int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64_t seen,
 		     unsigned within_ms);
-/* A condition may have come true. [any thread] */
+/* Has the parked requests check their conditions, one of which may have come true. [any thread] */
 void wrep_waits_look(struct wrep *w);
 /* 0 if this node has caught up; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);

@@ -8,18 +8,18 @@
 
 #define WREP_UNNAMED_PREFIX ".~dqlitefs-unnamed-"
 
-/* Is `path` the hidden name of such a file? */
+/* Is `path` the hidden name of an O_TMPFILE file? */
 static inline bool wrep_path_is_unnamed(const char *path)
 {
 	return strncmp(path, WREP_UNNAMED_PREFIX, strlen(WREP_UNNAMED_PREFIX)) == 0;
 }
 
-/* As wrep_create(), but never WREP_PENDING. -EOPNOTSUPP: this mount could not link the file later. [any thread] */
+/* Creates an O_TMPFILE file, as wrep_create() but never WREP_PENDING. -EOPNOTSUPP: it could never be linked. [any thread] */
 int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op);
-/* As wrep_hard_link(), also for such a file. */
+/* As wrep_hard_link(), also for an O_TMPFILE file. */
 int wrep_link_any(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
 
-/* Such a file is committed under a hidden name with this prefix, and then renamed. */
+/* An O_TMPFILE file is committed under a hidden name with this prefix, and then renamed. */
 #define WREP_STAGING_PREFIX ".~dqlitefs-staging-"
 
 static inline bool wrep_path_is_staging(const char *path)

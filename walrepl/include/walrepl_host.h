@@ -64,14 +64,14 @@ struct wrep_host {
 	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
 	 * kernel's cache; no read that starts after the return sees what was cached. [applier] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
-	/* `file`, of which `fd` is a descriptor of `mounted_open`, was made longer. When this returns, no answer that
-	 * names a former size can make the kernel take that for the file's any more. 0 or -errno. [applier] */
+	/* Makes the kernel accept that `file` has grown: afterwards no late answer can bring a
+	 * former size back. `fd` is its descriptor from `mounted_open`. 0 or -errno. [applier] */
 	int (*settle)(void *ctx, struct wrep_file *file, int fd);
 	/* With wrep_config.cached_shm only. Copy the first `len` bytes of a -shm out of the kernel's cache; false: it does not
 	 * have them. [any, even under a database's lock] */
 	bool (*read_cached)(void *ctx, struct wrep_file *shm, void *buf, size_t len);
-	/* Do to the kernel's cache of the -shm with that number what wrep_wal_index_spoil() did to the backing file.
-	 * 0 or -errno. [the same] */
+	/* Do to the kernel's cache of the -shm with that number what wrep_wal_index_spoil() did to
+	 * the backing file. 0 or -errno. [as read_cached] */
 	int (*spoil_cached)(void *ctx, uint64_t number);
 	/* These five report changes that no application of this node asked for, so the kernel has not seen them. They wait for
 	 * nothing, and may be NULL. [applier]
@@ -88,7 +88,7 @@ struct wrep_host {
 	/* Asks the kernel to forget a removed file, unless it is in use. False: the kernel cannot, or does not know the file.
 	 * May be NULL. [snapshotter] */
 	bool (*prune)(void *ctx, struct wrep_file *file);
-	/* Has the kernel yet to learn of one of these changes? May be NULL. [any thread] */
+	/* Has the kernel yet to learn of a change of names that was reported above? May be NULL. [any thread] */
 	bool (*expires_names)(void *ctx);
 	/* The watch on a slot has ended (watched.h): the kernel is to forget all that it covered. True: no call that begins from now
 	 * on uses attributes or a listing from that watch, nor `name`. Otherwise the host calls wrep_watches_review() later.
@@ -102,12 +102,12 @@ struct wrep_host {
 	/* The process that holds a write lock on byte `byte` of the mounted file. 0: nobody, or a process of another pid
 	 * namespace. -1: it is an OFD lock, which has no process. Slow. [as process_of] */
 	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
-	/* Has anybody such a lock, in whatever namespace? It concerns this file alone, but may send requests to the mount.
-	 * [witness; no lock held] */
+	/* Has anybody, in whatever namespace, a write lock on that byte? It concerns this file
+	 * alone, but may send requests to the mount. [witness; no lock held] */
 	bool (*is_write_locked)(void *ctx, struct wrep_file *file, uint64_t byte);
-	/* Who has a lock of any kind on one of these bytes of the mounted file, this daemon aside: "4711 (sqlite3)", for people;
-	 * "" where that is not to be found out. Of several it is process `known`, if that is one. Returns the process, or 0.
-	 * [as process_of] */
+	/* Finds a process other than the daemon with any lock on one of these bytes of the mounted
+	 * file, preferably `known`. Returns it, or 0. `out` gets "4711 (sqlite3)", for people, or
+	 * "" if that is unknown. [as process_of] */
 	pid_t (*blocker)(void *ctx, struct wrep_file *file, const struct wrep_bytes *bytes,
 			 pid_t known, char out[WREP_PROCESS_SIZE]);
 	/* What the process of thread `tid`, which is not 0, has of the mounted file. [as process_of] */
@@ -119,21 +119,22 @@ struct wrep_host {
 	/* Does the process of thread `tid`, which is not 0, hold SQLite's EXCLUSIVE lock on a mount whose daemon has ended?
 	 * Slow. May be NULL. [as process_of] */
 	bool (*writes_on_dead_mount)(void *ctx, pid_t tid);
-	/* A writer may next remove the -journal of that path, to commit. Returns the number of a record that outlives the daemon,
-	 * or 0 if none is needed. Both may be NULL. [any, under any lock] */
+	/* Records that a writer may next remove the -journal of that path, to commit. Returns the number of a
+	 * record that outlives the daemon, or 0 if none is needed. Both may be NULL. [any, under any lock] */
 	uint32_t (*record_commit)(void *ctx, const char *journal);
 	void (*erase_commit)(void *ctx, uint32_t record);
-	/* May such a writer of a previous mount still exist? The host then logs a refusal. May be NULL. [the same] */
+	/* May a recorded writer of a previous mount still remove it? Then the host logs a refusal.
+	 * May be NULL. [as record_commit] */
 	bool (*bars_journal)(void *ctx, const char *journal);
 	/* The number by which the kernel knows the file, never another's. [any, even under a database's lock] */
 	uint64_t (*number_of)(void *ctx, struct wrep_file *file);
-	/* Tell wrep_lock_called() of all lock calls that touch byte `byte` of any file of the mount, from now on,
-	 * or no more. 0, or -errno: that is not to be had. This and wait_lock_calls are one thread's. */
+	/* Starts or stops telling wrep_lock_called() of all lock calls that touch byte `byte` of any file of
+	 * the mount. 0, or -errno: tracing is unavailable. One thread calls this and wait_lock_calls. */
 	int (*watch_locks)(void *ctx, uint64_t byte, bool on);
-	/* While they are watched: those that had returned when this was called have been told when it
-	 * returns. [any, even under a database's lock] */
+	/* While lock calls are watched: tells wrep_lock_called() of all that have returned so far.
+	 * [any, even under a database's lock] */
 	void (*read_lock_calls)(void *ctx);
-	/* The same, but waits for one so long. */
+	/* As read_lock_calls, but waits up to `timeout_ms` for a call. */
 	void (*wait_lock_calls)(void *ctx, int timeout_ms);
 	/* Does a signal end that thread, or has it? [as process_of] */
 	bool (*is_killed)(void *ctx, pid_t tid);
@@ -151,7 +152,7 @@ struct wrep_host {
 	void (*fatal)(void *ctx, const char *msg);
 	/* One log line. [any] */
 	void (*log)(void *ctx, char level, const char *line);
-	/* This node's place changed (for status and logs). [raftlog's thread] */
+	/* This node's view of the cluster has changed (for status and logs). [raftlog's thread] */
 	void (*view)(void *ctx, const struct rlog_view *view);
 	/* Another member's host has called rlog_tell(). May be NULL. [raftlog's thread] */
 	void (*told)(void *ctx, uint64_t from, const struct rlog_note *note);
@@ -163,8 +164,8 @@ struct wrep_host {
 	bool (*admits_writers)(void *ctx, const struct rlog_view *view);
 	/* As in struct rlog_callbacks. May be NULL. [raftlog's thread] */
 	bool (*suits_as_leader)(void *ctx, uint64_t id);
-	/* A writer commits, so he is about to let go of his lock, of a database for which the last wrep_pause_writers() has
-	 * waited in vain. May be NULL. [any thread, under a database's lock] */
+	/* A writer for which the last wrep_pause_writers() has waited in vain is committing, and
+	 * will soon release its lock. May be NULL. [any thread, under a database's lock] */
 	void (*latecomer)(void *ctx);
 	/* A request waits for this node to lead. False: that will not happen soon, as with NULL. [the `waits` thread] */
 	bool (*ask_for_leadership)(void *ctx);

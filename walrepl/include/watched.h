@@ -19,7 +19,7 @@
 #define WREP_NO_NAME UINT64_C(0)
 #define WREP_ALL_NAMES ((UINT64_C(1) << 48) - 1)
 
-/* The same on all nodes. The top, which is NULL, has 0. */
+/* A directory's ID, which is the same on all nodes. The top, which is NULL, has 0. */
 uint64_t wrep_dir_id(const struct wrep_dir *d);
 
 static inline unsigned wrep_watch_slot(uint64_t dir_id)
@@ -38,15 +38,15 @@ enum wrep_watch {
 	WREP_WATCHED_CACHED,
 };
 
-/* An application is about to read something in the directory. A few such calls begin a watch, if no other node has changed
- * the directory for `quiet_ms`. */
+/* Notes that an application reads in the directory, and returns whether that is watched. A few such
+ * calls begin a watch, if no other node has changed the directory for `quiet_ms`. */
 enum wrep_watch wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_ms);
 
-/* A recall that the host could not complete at once may be complete by now. */
+/* Checks again the recalls that the host could not complete at once. */
 void wrep_watches_review(struct wrep *w);
-/* The host wants all watches recalled. */
+/* Recalls all watches of this node. */
 void wrep_watches_recall(struct wrep *w);
-/* The host is about to let the kernel use a name that was recalled. The node becomes stale. */
+/* Makes the node stale, because the host is about to let the kernel use a name that was recalled. */
 void wrep_watch_break(struct wrep *w);
 
 /* For how long a path that leads nowhere stays so, unless a request of this node's kernel creates it. */
@@ -61,7 +61,7 @@ enum wrep_absence wrep_absence_of(struct wrep *w, const char *path);
 
 /* Does a watch on its directory cover the file? True for replicated files that are no databases. */
 bool wrep_file_is_watchable(struct wrep_file *f);
-/* The same, and nothing is under way on this node that changes its attributes unknown to the kernel. */
+/* Is the file watchable, with nothing under way on this node that changes its attributes unknown to the kernel? */
 bool wrep_file_is_at_rest(struct wrep_file *f);
 
 #endif
