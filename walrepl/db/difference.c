@@ -56,7 +56,7 @@ static uint32_t pages_of(uint64_t bytes, uint32_t page_size)
 	return (uint32_t)((bytes + page_size - 1) / page_size);
 }
 
-/* What lies beyond the end of the file reads as zeros. 0 or -errno. */
+/* Reads `len` bytes at `off`. Those beyond the end of the file are zeros. 0 or -errno. */
 static int read_padded(int fd, uint8_t *out, size_t len, uint64_t off)
 {
 	const ssize_t got = rlog_read_some(fd, out, len, off);
@@ -69,7 +69,7 @@ static int read_padded(int fd, uint8_t *out, size_t len, uint64_t off)
 
 /* ---- the base ---------------------------------------------------------------------------------- */
 
-/* `*wal`: a reference, or NULL if the database file is all there is. -EIO: a -wal has content and cannot be opened. */
+/* Sets `*wal` to a reference to the -wal, or NULL if there is none. -EIO: a -wal has content and cannot be opened. */
 static int find_wal(struct wrep_db *db, struct wrep_file **wal) REQUIRES(db->lock)
 {
 	char name[WREP_NAME_MAX + 16];
@@ -84,7 +84,7 @@ static int find_wal(struct wrep_db *db, struct wrep_file **wal) REQUIRES(db->loc
 	return S_ISREG(st.st_mode) && st.st_size ? -EIO : 0;
 }
 
-/* The last commit frame knows the size of a database whose -wal has frames. The database is pinned. */
+/* Takes the base's size from the last commit frame, if the -wal has frames. The database is pinned. */
 static int measure_wal(struct wrep_db *db, struct base *base) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_FRAME_HEADER_BYTES];
@@ -107,7 +107,7 @@ static int measure_wal(struct wrep_db *db, struct base *base) REQUIRES(db->lock)
 	return rc;
 }
 
-/* db->state cannot tell: it may be ahead of the files. The database is pinned. */
+/* Reads the base's size and kind from the files, because db->state may be ahead of them. The database is pinned. */
 static int measure_pinned(struct wrep_db *db, struct base *base) REQUIRES(db->lock)
 {
 	const int fd = db->files[WREP_DB]->fd;
@@ -133,7 +133,7 @@ static int measure_pinned(struct wrep_db *db, struct base *base) REQUIRES(db->lo
 	return rc;
 }
 
-/* At most RUN_PAGES. The database is pinned. */
+/* Reads at most RUN_PAGES pages of the base, from the file or its -wal. The database is pinned. */
 static int read_pinned(const struct wrep_difference *d, uint32_t first, uint32_t count,
 		       uint8_t *pages) REQUIRES(d->db->lock)
 {
@@ -157,7 +157,7 @@ static int read_pinned(const struct wrep_difference *d, uint32_t first, uint32_t
 	return rc;
 }
 
-/* At most RUN_PAGES, of the base's page size. 0 or -errno. */
+/* Pins the database, and reads at most RUN_PAGES pages of the base, in its page size. 0 or -errno. */
 static int read_base(const struct wrep_difference *d, uint32_t first, uint32_t count,
 		     uint8_t *pages)
 {
@@ -415,7 +415,7 @@ static bool may_differ(const struct wrep_difference *d, uint32_t pgno)
 	return is_stored(d, pgno) || (d->target.plain && pgno > d->inherited && covers_base);
 }
 
-/* Lists those of these pages that differ. `old` has room for them. A page of the base that cannot be read differs. */
+/* Adds those of these pages that differ from the base, or are unreadable there, to `d->pgnos`. `old` has room for them. */
 static int list_run(struct wrep_difference *d, uint32_t first, uint32_t count, uint8_t *old)
 {
 	const size_t size = d->page_size;
@@ -459,7 +459,7 @@ static int list_pages(struct wrep_difference *d, uint32_t page_count)
 	return rc;
 }
 
-/* As struct wrep_conn_txn wants it. */
+/* The `fetch` of struct wrep_conn_txn: reads `count` of the pages that differ. */
 static int fetch(void *ctx, uint32_t first, uint32_t count, uint32_t *pgnos, const void **images)
 {
 	struct wrep_difference *d = ctx;

@@ -26,7 +26,7 @@ struct wrep_difference_target {
 	uint64_t file_bytes;
 };
 
-/* The transaction that a sealed difference is. */
+/* A sealed difference, as one transaction. */
 struct wrep_difference_txn {
 	struct wrep_conn_txn txn;   /* valid as long as the seal */
 	enum wrep_commit_mode mode; /* REPLACE: open connections cannot go on with it */
@@ -34,15 +34,15 @@ struct wrep_difference_txn {
 	int64_t mtime_ns; /* PLAIN */
 };
 
-/* The database is kept from now on. If it is already, its pages stay, unless they are sealed. 0; -ESTALE: its name no longer
- * leads to its backing file; -errno. */
+/* Keeps the database, and gives it a difference. An existing one keeps its pages, unless it is
+ * sealed. 0; -ESTALE: its name no longer leads to its backing file; -errno. */
 int wrep_difference_begin(struct wrep_db *db);
-/* It is not kept any more, if it was. [also for the last reference] */
+/* Frees the database's difference, if it has one. It is then no longer kept. [also for the last reference] */
 void wrep_difference_end(struct wrep_db *db) REQUIRES(db->lock);
-/* NULL: the database is not kept. Takes its lock. */
+/* The database's difference, or NULL if it is not kept. Takes its lock. */
 struct wrep_difference *wrep_difference_of(struct wrep_db *db);
 struct wrep_difference_target *wrep_difference_target(struct wrep_difference *d);
-/* The base holds nothing of a later entry than this one. */
+/* The index of the last entry that the base may include. */
 uint64_t wrep_difference_base_index(const struct wrep_difference *d);
 /* Can one transaction lead from the base of this kept database to db->state? Takes its lock. */
 bool wrep_difference_can_apply(struct wrep_db *db);
@@ -52,13 +52,13 @@ bool wrep_difference_is_sealed(const struct wrep_difference *d);
 
 /* ---- before the seal ---- */
 
-/* Pages have this size from now on; another size forgets all of them, and those of the base. Pages after the first
- * `page_count` are forgotten, too. 0 or -errno. */
+/* Sets the page size and count. Another page size forgets all pages, also those of the base. Pages
+ * after the first `page_count` are forgotten, too. 0 or -errno. */
 int wrep_difference_resize(struct wrep_difference *d, uint32_t page_size, uint32_t page_count);
 /* Stores `count` consecutive pages. 0, -ENOSPC, -errno; the call can be repeated. */
 int wrep_difference_write(struct wrep_difference *d, uint32_t first, uint32_t count,
 			  const void *pages);
-/* Adds a transaction: its size, and its pages. Returns the same. */
+/* Adds a transaction's size and pages. Returns as wrep_difference_write(). */
 int wrep_difference_add(struct wrep_difference *d, const struct wrep_conn_txn *txn);
 /* Is the page stored, or in the base? */
 bool wrep_difference_has(const struct wrep_difference *d, uint32_t pgno);

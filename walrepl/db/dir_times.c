@@ -52,7 +52,7 @@ static int stat_shown(struct wrep *w, struct wrep_dir *d, struct stat *st)
 	return 0;
 }
 
-/* 0; -ESTALE: a snapshot transfer has taken it away. */
+/* The attributes that a directory had before its removal. 0; -ESTALE: a snapshot transfer has taken it away. */
 static int last_seen(struct wrep_dir *d, struct stat *st)
 {
 	pthread_mutex_lock(&d->w->lock);
@@ -81,7 +81,7 @@ int wrep_top_stat(struct wrep *w, struct stat *st)
 	return stat_shown(w, NULL, st);
 }
 
-/* `*out` gets a reference, or NULL for the top. 0 or -ENOENT. */
+/* Finds the directory that holds `path`. `*out` gets a reference, or NULL for the top. 0 or -ENOENT. */
 static int find_parent(struct wrep *w, const char *path, struct wrep_dir **out)
 {
 	const char *slash = strrchr(path, '/');

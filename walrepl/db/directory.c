@@ -116,7 +116,7 @@ int wrep_dir_check(struct wrep_dir *d)
 	return rc;
 }
 
-/* Lets it be found under its path. w->lock held. */
+/* Adds the directory to the tables, under its path. */
 static void enter(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
 	const char *path = d->path; /* lasts as long as the directory */
@@ -193,7 +193,7 @@ void wrep_dir_leaves(struct wrep_dir *d)
 
 /* ---- paths that change --------------------------------------------------------------------------- */
 
-/* (Who calls these does not see that they are of one lock.) */
+/* UNCHECKED, so that the analysis of a caller does not see the lock. */
 void wrep_paths_hold(struct wrep *w) UNCHECKED
 {
 	pthread_rwlock_rdlock(&w->paths);
@@ -313,7 +313,7 @@ int wrep_dir_apply_attributes(int fd, const struct wrep_entry *e)
 	return wrep_attr_set(fd, &attr);
 }
 
-/* A directory is at `path` then, whatever else was; made with no right for anybody. */
+/* Makes `path` a directory, replacing any file there. A new one has the mode 0700. 0 or -errno. */
 static int ensure(int at_fd, const char *path)
 {
 	struct stat st;
@@ -331,7 +331,6 @@ static int ensure(int at_fd, const char *path)
 	return 0;
 }
 
-/* Make both of them. `e`: what the backing one shall look like, or NULL. */
 int wrep_dir_ensure(struct wrep *w, const char *path, const struct wrep_entry *e)
 {
 	int rc = ensure(w->config.data_fd, path), fd = -1;
@@ -452,7 +451,7 @@ int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attrib
 	return rc;
 }
 
-/* The one that was there before the fetch, with a reference; NULL: a new one. `*moved`: it was called otherwise. */
+/* Takes the retired directory with the ID of `md`, and gives it that path. A reference, or NULL. `*moved`: it had another. */
 static struct wrep_dir *take_retired(struct wrep *w, const struct wrep_manifest_dir *md,
 				     bool *moved)
 {

@@ -57,7 +57,7 @@ struct wrep_late_side {
 	bool is_repeated;		/* it was played into a later copy too */
 };
 
-/* It has parts as struct wrep_db does, and db->lock guards it. */
+/* Grouped by owner, as struct wrep_db is. db->lock guards it. */
 struct wrep_extra {
 	/* ---- changed by db/ ---- */
 	struct wrep_backlog *backlog;	    /* what the files lag behind, on disk; or NULL */
@@ -134,7 +134,7 @@ struct wrep_extra {
 	uint64_t locked_ms; /* when an application's lock last kept a transaction out; 0: never */
 };
 
-/* For a new database, and for one that nobody refers to any more. */
+/* Set `db->extra` up for a new database, and free it after the last reference. */
 void wrep_extra_init(struct wrep_db *db);
 void wrep_extra_free(struct wrep_db *db);
 

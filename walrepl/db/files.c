@@ -404,7 +404,7 @@ static int open_all(struct wrep_db *db, bool may_use_spare) REQUIRES(db->lock)
 	return rc;
 }
 
-/* To the end of the queue of those that are idle and unsynced. */
+/* Appends the database to the queue of idle, unsynced ones, unless it is in it. */
 static void enlist(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
@@ -424,7 +424,6 @@ static void enlist(struct wrep_db *db)
 		w->up->housekeeping_due(w);
 }
 
-/* The first of the queue if it is longer than `max`, else NULL; a reference. */
 struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max)
 {
 	struct wrep_db *db = NULL;
@@ -461,7 +460,7 @@ void wrep_db_close_unpinned(struct wrep_db *db)
 
 /* ---- the databases that are in use ------------------------------------------------------------- */
 
-/* Every use begins with a hold. 0 or -ENOMEM. db->lock held. */
+/* Adds the database to the list of used ones; every use begins with a pin. 0 or -ENOMEM. db->lock held. */
 static int note_use(struct wrep_db *db)
 {
 	int rc;
@@ -478,7 +477,7 @@ static int note_use(struct wrep_db *db)
 	return rc;
 }
 
-/* `in_tables`: only those that wrep_db_all() has too; then w->lock is held. */
+/* Lists the used databases, with references. `in_tables`: only those that wrep_db_all() has too; then w->lock is held. */
 static int list_used(struct wrep *w, bool in_tables, struct wrep_db ***out, size_t *count)
 {
 	struct wrep_db *db;
@@ -505,7 +504,7 @@ int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count)
 	return rc;
 }
 
-/* db->lock held, and a reference besides that of the list. */
+/* Removes the database from the list of used ones. The caller has a reference of its own. */
 static void end_use(struct wrep_db *db) REQUIRES(db->lock)
 {
 	assert(db->listing.is_used && !db->pins);
@@ -516,7 +515,6 @@ static void end_use(struct wrep_db *db) REQUIRES(db->lock)
 	wrep_db_unref(db);
 }
 
-/* db->lock held. */
 static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (db->pins || db->pending)
@@ -677,7 +675,7 @@ bool wrep_file_lingers(const struct wrep_file *f, bool changes)
 	return f->linger && f->db->life == WREP_REMOVED && !(changes && f->linger->is_late);
 }
 
-/* db->lock held, or nobody else can use the file. */
+/* Takes the file off the list of lingering ones. db->lock held, or nobody else can use the file. */
 static void end_lingering(struct wrep_file *f)
 {
 	struct wrep_pins *pins = f->db->w->pins;
@@ -688,7 +686,7 @@ static void end_lingering(struct wrep_file *f)
 	f->linger = NULL;
 }
 
-/* False: it is being freed. */
+/* Takes a reference to the file. False: it is being freed. */
 static bool try_ref(struct wrep_file *f)
 {
 	unsigned refs = atomic_load(&f->refs);
@@ -698,7 +696,7 @@ static bool try_ref(struct wrep_file *f)
 	return refs;
 }
 
-/* A file whose time was over at `now_ms`, with a reference; or NULL. Its time begins again. */
+/* A lingering file whose time was over at `now_ms`, with a reference; or NULL. Its time begins again. */
 static struct wrep_file *next_overdue(struct wrep_pins *pins, uint64_t now_ms)
 {
 	LOCK_SCOPE(pins->lock);

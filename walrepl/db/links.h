@@ -21,17 +21,17 @@ static inline bool wrep_db_is_hard_link(const struct wrep_db *db)
 /* The file of a hard link, which has a reference to it; else `db`, which may be NULL. */
 struct wrep_db *wrep_links_follow(struct wrep_db *db);
 
-/* Is there a hard link to it in the Raft log, or is one still shown? Needs no lock. */
+/* Has the file a hard link in the Raft log, or one that is still shown? Needs no lock. */
 static inline bool wrep_db_has_links(const struct wrep_db *db)
 {
 	return db->listing.link_marks > 0;
 }
 
-/* These four are about the shown hard links to `file`, and take w->lock. */
+/* How many hard links to `file` are shown. This and the next three functions take w->lock. */
 unsigned wrep_links_count(struct wrep_db *file);
-/* Copies the path of the newest one, and returns its id; 0: there is none. */
+/* Copies the path of the newest shown hard link to `file`, and returns its ID; 0: there is none. */
 uint64_t wrep_links_newest(struct wrep_db *file, char path[WREP_PATH_MAX + 1]);
-/* The same for the oldest one after `after_id` that has the suffix of a side file. */
+/* Copies the path of the oldest shown hard link after `after_id` that has a side file's suffix. Returns its ID, or 0. */
 uint64_t wrep_links_next_side(struct wrep_db *file, uint64_t after_id,
 			      char path[WREP_PATH_MAX + 1]);
 bool wrep_links_are_below(struct wrep_db *file, const char *dir);
@@ -42,9 +42,9 @@ int wrep_links_admit_sqlite(struct wrep_db *db);
  * be played into the database. Needs no lock. */
 int wrep_links_admit_side_copy(struct wrep_db *db, const char *name);
 
-/* A lookup of the hard link `db` has found the file `f`. An open does not tell which name it has used. */
+/* Notes that a lookup of the hard link `db` has found the file `f`. An open does not tell which name it has used. */
 void wrep_links_note_lookup(struct wrep_db *db, const struct wrep_file *f) REQUIRES(db->lock);
-/* Is `f`, which may be NULL, what the last such lookup has found? Both need the lock of the file, not that of the link. */
+/* Has the last lookup of the hard link `db` found `f` (may be NULL)? Both functions need the file's lock, not the link's. */
 bool wrep_links_has_led_to(const struct wrep_db *db, const struct wrep_file *f) REQUIRES(db->lock);
 /* Between these two, wrep_db_has_links() stays true for `file`, even if its last hard link goes. */
 void wrep_links_hold(struct wrep_db *file);

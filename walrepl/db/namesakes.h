@@ -20,7 +20,7 @@ void wrep_namesakes_remove(struct wrep *w, const char *path);
 
 /* Does a namesake have this name? */
 bool wrep_is_namesake(struct wrep *w, const char *path);
-/* Does one have the name of the side file `kind` of `db`? False for WREP_DB. */
+/* Does a namesake have the name of the side file `kind` of `db`? False for WREP_DB. */
 bool wrep_side_is_taken(struct wrep *w, const char *db, enum wrep_kind kind);
 /* True if a namesake has the name of the -wal, -shm or -journal of `db`. */
 bool wrep_any_side_is_taken(struct wrep *w, const char *db);

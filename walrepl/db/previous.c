@@ -191,7 +191,7 @@ static uint64_t spoil_backing(struct wrep_previous *all, const struct wrep_db *d
 	return 0;
 }
 
-/* `db` is NULL for all. The host may wait for a page that the kernel is reading, so it is called without a lock. */
+/* Invalidates the revoked wal-indexes of `db` (NULL: all). The host may wait for a page, so it is called without a lock. */
 static void spoil(struct wrep *w, const struct wrep_db *db)
 {
 	uint64_t serial = UINT64_MAX, cached;

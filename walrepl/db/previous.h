@@ -19,9 +19,9 @@
 int wrep_previous_new(struct wrep *w);	 /* 0 or -ENOMEM */
 void wrep_previous_free(struct wrep *w); /* no other thread is left */
 
-/* `f`, which may be NULL, ceases to be the database of its name. db->opens still counts its handles. */
+/* Records `f`, which may be NULL, as a previous database of its name, if it is open. db->opens still counts its handles. */
 void wrep_previous_add(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lock);
-/* An application has closed a handle of `f`, which may be any database file. */
+/* Counts the release of a handle of `f`, which may be any database file. The last one ends a previous database's record. */
 void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 
 /* As wrep_previous_add(), for a revoked `f`. Also invalidates the wal-index in `shm`, which may be NULL, so that SQLite
@@ -39,11 +39,11 @@ void wrep_previous_spoil(const struct wrep_db *db);
 /* Is a previous database of this name still open? */
 bool wrep_previous_is_open(struct wrep *w, const char *name);
 
-/* Is the process of thread `tid` such a writer of a previous database of this one's name? False if the host cannot tell.
- * The process has opened the current database, so its kernel knows of the move. `asks_again`: it need not have, and earlier
- * answers do not count. That is for removals. */
+/* Does the process of thread `tid` hold SQLite's lock as a writer of a previous database of this name? False
+ * if the host cannot tell. The process has opened the current database, so its kernel knows of the move.
+ * `asks_again`, for removals: it need not have, and earlier answers do not count. */
 bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again) REQUIRES(db->lock);
-/* The same for a name that need not be a database now, and without earlier answers. True if the host cannot see the thread. */
+/* As wrep_previous_has_writer() with `asks_again`, for any name. If `tid` is 0: is a previous database of that name open? */
 bool wrep_previous_may_have_writer(struct wrep *w, const char *name, pid_t tid);
 
 #endif

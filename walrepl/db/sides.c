@@ -50,7 +50,7 @@ bool wrep_side_list(struct wrep_file *f)
 	return f->was_shown;
 }
 
-/* Without room for it, the name is lost. */
+/* Creates an empty -journal with the database's owner and mode. Without room for it, the name is lost. */
 static void make_empty_journal(struct wrep_db *db)
 {
 	const int dir_fd = wrep_dir_fd(db->w, WREP_JOURNAL);

@@ -18,7 +18,7 @@ static inline bool wrep_sides_may_exist(const struct wrep_db *db) REQUIRES(db->l
 	return !wrep_db_is_plain(db) || (db->state.plain && db->local.wal_mode);
 }
 
-/* The database becomes a regular file. Its side files hold no transaction, and the daemon has no connection to it. */
+/* Removes the side files of a database that becomes a regular file. They hold no transaction; the daemon has no connection. */
 void wrep_sides_remove(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Does the backing -wal have no content, or not exist? */
@@ -27,17 +27,17 @@ bool wrep_sides_wal_is_empty(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_side_is_known(const struct wrep_file *f);
 /* Does a listing show `f`, which is any file of a database? Then its name stays. */
 bool wrep_side_list(struct wrep_file *f) REQUIRES(f->db->lock);
-/* The database's own side file takes the place of a copied one, which programs know. Takes the locks. [applier] */
+/* Keeps the name of a copied side file visible, when the database's own takes its place. Takes the locks. [applier] */
 void wrep_side_keep_name(struct wrep_db *db, enum wrep_kind kind);
 
-/* An application has opened the side file with these flags of open(2). */
+/* Notes an application's open of the side file with these flags of open(2), after which it may no longer be hidden. */
 void wrep_side_opened(struct wrep_file *f, int flags) REQUIRES(f->db->lock);
-/* SQLite closes the -shm, so the -wal and the -shm may go, as on a local disk. */
+/* Forgets that the -wal and the -shm were shown, when SQLite closes the -shm. They may then go, as on a local disk. */
 void wrep_sides_closing(struct wrep_db *db) REQUIRES(db->lock);
-/* The last application has closed the database, and has left its -wal and -shm to the daemon. */
+/* Marks the -wal and the -shm as the daemon's own, after the last application has closed the database. */
 void wrep_sides_inherit(struct wrep_db *db) REQUIRES(db->lock);
-/* An application opens the database with `flags`. 0; -EBUSY, with a log line: it may be a copier from which a -wal was
- * hidden, and the checkpoint has failed. */
+/* Admits an application's open of the database with `flags`. 0; -EBUSY, with a log line: it may be
+ * a copier from which a -wal was hidden, and the checkpoint has failed. */
 int wrep_sides_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 
 #endif

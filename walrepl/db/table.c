@@ -174,7 +174,7 @@ struct wrep_db *wrep_db_ref(struct wrep_db *db)
 	return db;
 }
 
-/* Those that renames gave it, newest first; or NULL. */
+/* The names that renames gave the database, newest first; or NULL. */
 static struct wrep_name *later_names(const struct wrep_db *db)
 {
 	return db->name == db->first_name ? NULL : name_of(db->name);
@@ -267,7 +267,7 @@ struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position)
 	return wrep_map_next(&w->tables->by_name, position);
 }
 
-/* Put all databases into `all`, if it is there. Returns how many they are. w->lock held. */
+/* Counts all databases, and stores references to them in `all` unless that is NULL. */
 static size_t collect(struct wrep *w, struct wrep_db **all) REQUIRES(w->lock)
 {
 	struct wrep_db *db;

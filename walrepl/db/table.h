@@ -14,7 +14,7 @@ struct wrep_name {
 	char text[];
 };
 
-/* Make `text` the newest of `*names`. What it is now, or NULL: no memory, nothing has changed. */
+/* Adds a copy of `text` as the newest of `*names`, and returns it. NULL: no memory, nothing has changed. */
 const char *wrep_name_add(struct wrep_name **names, const char *text);
 void wrep_names_free(struct wrep_name *names);
 
@@ -28,7 +28,7 @@ void wrep_names_free(struct wrep_name *names);
 
 struct wrep_children; /* a table; NULL: an empty one */
 
-/* What a child is the field `member` of. */
+/* The struct of `type` whose field `member` is `child`. */
 #define WREP_CHILD_OWNER(child, type, member) ((type *)((char *)(child)-offsetof(type, member)))
 
 /* `path` is that of the child, and the same for both calls. Adding aborts without memory, as wrep_work_make() does. */
@@ -45,26 +45,26 @@ void wrep_tables_free(struct wrep *w);
 struct wrep_db *wrep_db_ref(struct wrep_db *db);
 void wrep_db_unref(struct wrep_db *db);
 struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name); /* a reference, or NULL */
-/* The same, but it does not follow a hard link (links.h): what an entry about that name has to name. */
+/* As wrep_db_by_name(), but returns a hard link itself (links.h), which is what an entry about that name needs. */
 struct wrep_db *wrep_db_record(struct wrep *w, const char *name);
 struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id);
 /* Enter a database into the table of ids, or take it out (no entry finds it then). */
 struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id); /* NULL: no memory */
 void wrep_db_remove(struct wrep_db *db);
-/* Let its name be found, or not; as of entry `index`. Nothing where it is so already. [applier] */
+/* Add the database to the names that applications see, or remove it, as of entry `index`. Both may be repeated. [applier] */
 void wrep_db_show(struct wrep_db *db, uint64_t index);
 void wrep_db_hide(struct wrep_db *db, uint64_t index);
-void wrep_db_show_locked(struct wrep_db *db) REQUIRES(db->w->lock); /* w->lock held */
+void wrep_db_show_locked(struct wrep_db *db) REQUIRES(db->w->lock);
 void wrep_db_hide_locked(struct wrep_db *db) REQUIRES(db->w->lock);
-void wrep_names_as_of(struct wrep *w, uint64_t index)
-	REQUIRES(w->lock); /* all that are shown. w->lock held */
-uint64_t wrep_names_index(const struct wrep *w) REQUIRES(w->lock); /* that entry */
+/* Set and get the index of the entry that the shown names are as of. */
+void wrep_names_as_of(struct wrep *w, uint64_t index) REQUIRES(w->lock);
+uint64_t wrep_names_index(const struct wrep *w) REQUIRES(w->lock);
 size_t wrep_db_shown_count(const struct wrep *w) REQUIRES(w->lock);
 /* How many files and directories are shown. `*path_bytes`: the total length of their paths. */
 size_t wrep_names_count(struct wrep *w, size_t *path_bytes);
-/* Give it another name, while it is not shown. w->lock held. 0 or -ENOMEM. [applier] */
+/* Renames a database that is not shown. w->lock held. 0 or -ENOMEM. [applier] */
 int wrep_db_set_name(struct wrep_db *db, const char *name);
-/* Those that are shown, as wrep_map_next() gives them: without a reference. w->lock held throughout. */
+/* Iterates over the shown databases, as wrep_map_next() does, without a reference. Hold w->lock throughout. */
 struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position) REQUIRES(w->lock);
 /* Snapshot of all databases, also of removed ones whose name is still there: references in a malloc'd
  * array. */
@@ -80,25 +80,24 @@ struct wrep_db_walk {
 	size_t count, next;
 };
 struct wrep_db *wrep_db_walk_next(struct wrep_db_walk *walk, struct wrep *w);
-/* Its life is over, in this way; it may have been before. db->lock held. */
+/* Marks the database as REMOVED or RETIRED, which it may be already. */
 void wrep_db_end(struct wrep_db *db, enum wrep_life life) REQUIRES(db->lock);
 bool wrep_db_is_removed(struct wrep_db *db); /* or retired. Takes the lock */
-/* Does the applier pass over what the log says of its content? As soon as it is removed, or retired; but applications
- * can still read a removed regular file. db->lock held. */
+/* Does the applier skip the entries for its content? Yes once it is retired, or removed and not a
+ * regular file that applications can still read. */
 bool wrep_db_is_passed_over(const struct wrep_db *db) REQUIRES(db->lock);
-bool wrep_db_passes_over(struct wrep_db *db); /* the same; takes the lock */
-/* A rename is about to remove it. Takes the lock */
+bool wrep_db_passes_over(struct wrep_db *db); /* as above, and takes the lock */
+/* Notes that a rename is about to replace the file. Takes the lock. */
 void wrep_db_will_be_replaced(struct wrep_db *db);
-/* It is a symbolic link, which leads to these `len` bytes. 0 or -ENOMEM. */
+/* Makes the file a symbolic link to these `len` bytes. 0 or -ENOMEM. */
 int wrep_db_make_link(struct wrep_db *db, const char *target, size_t len);
-/* Its files show this version from now on, which entry `index` led to. */
+/* Records that the files now show `version`, which entry `index` led to. */
 void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wal_mode)
 	REQUIRES(db->lock);
-/* Are there transactions that took effect and are not in its files yet, an application's own here aside? db->lock
- * held. */
+/* Do the files lack committed transactions? False while this node has an undecided commit to the database. */
 bool wrep_db_lags(const struct wrep_db *db) REQUIRES(db->lock);
 uint64_t wrep_db_lag(const struct wrep_db *db) REQUIRES(db->lock); /* how many */
-/* What the log says of it comes again. Does nothing to a kept one. Takes the lock. */
+/* Retires the database for a snapshot transfer, which brings it again. Does nothing to a kept one. Takes the lock. */
 void wrep_db_retire(struct wrep_db *db);
 
 /* As wrep_work_make(), with a reference to `db`. The work is in no lane yet. */

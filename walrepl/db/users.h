@@ -6,23 +6,23 @@
 #include "guarded.h"
 #include "kind/role.h"
 
-/* Are there any who would lose it if it was renamed? Takes the lock. */
+/* Is the database open by applications whose handles a rename would revoke? Takes the lock. */
 bool wrep_users_keep(struct wrep_db *db);
 /* Has a program on this node made or written the regular file, and not closed it yet? */
 bool wrep_users_are_copying(const struct wrep_db *db) REQUIRES(db->lock);
-/* An open of the database file by an application begins, and ends. True: it was the last. */
+/* Count an application's open of the database file, and its release. True: it was the last. */
 void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
 bool wrep_users_remove(struct wrep_db *db) REQUIRES(db->lock);
-/* All lose it: their descriptors are of a former incarnation. */
+/* Forgets all opens, after their handles were revoked. */
 void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
-/* One of them writes page 1. SQLite remembers that page's change counter even if the write or its commit fails. */
+/* Notes an application's write of page 1. SQLite remembers its change counter even if the write or its commit fails. */
 void wrep_users_note_header(struct wrep_db *db) REQUIRES(db->lock);
-/* One of them has looked for the -journal or the -wal of the empty file, as SQLite does before it takes a writer's lock. */
+/* Notes that an application has looked for the empty file's -journal or -wal, as SQLite does before it takes a write lock. */
 void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
 /* Gives the handle a role, or takes it away, and keeps the counts. The handle is not revoked, and may be NULL. */
 void wrep_users_set_role(struct wrep_db *db, struct wrep_handle *handle, enum wrep_role role,
 			 bool has) REQUIRES(db->lock);
-/* The thread has opened the database read-only as `handle`. NULL: the noted handle is gone. */
+/* Notes that thread `tid` has opened the database read-only as `handle`. NULL: the noted handle is gone. */
 void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
 	REQUIRES(db->lock);
 /* Is it open, and only by byte writers? They cache no pages, so they outlast another node's copy. */
@@ -30,31 +30,31 @@ bool wrep_users_only_write_bytes(const struct wrep_db *db) REQUIRES(db->lock);
 /* May another handle than `own`, which may be NULL, be an SQLite connection? */
 bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)
 	REQUIRES(db->lock);
-/* Is it a regular file, or an empty one of which that is not known? Then it gets no write fence, which would block their
- * own locks. */
+/* Is it a regular file, or an empty one that no SQLite is known to use? It then gets no fence,
+ * which would block other locks. */
 bool wrep_users_lack_sqlite(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* The process of that thread; 0 of 0, a thread of another pid namespace. */
+/* The process of thread `tid`. 0 if `tid` is 0, which is a thread of another pid namespace. */
 pid_t wrep_users_process_of(struct wrep_db *db, pid_t tid);
 /* What the process of that thread has of the file. Needs no lock. */
 enum wrep_hold wrep_hold_of(struct wrep *w, pid_t tid, struct wrep_file *file);
 /* Is that thread's process seen to hold a lock on this byte of the database? */
 bool wrep_users_lock_byte(struct wrep_db *db, pid_t tid, uint32_t off) REQUIRES(db->lock);
-/* May it have the database open? With `needs_lock`: is it seen to hold SQLite's SHARED lock too? */
+/* May the thread's process have the database open? With `needs_lock`: is it seen to hold SQLite's SHARED lock too? */
 bool wrep_users_include(struct wrep_db *db, pid_t tid, bool needs_lock) REQUIRES(db->lock);
-/* That thread's process has it open. */
+/* Notes that the process of thread `tid` has the database open. */
 void wrep_users_know(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* Is it certain that the process of that thread has not the database open? SQLite opens a database before it goes by its
- * side files. So this program is none, or has another file open that was called so before: one that was replaced or removed,
- * or of the directory beneath the mount, or of a mount that has ended. */
+/* Is it certain that the thread's process does not have the database open? SQLite opens a database
+ * before its side files. So such a program is not SQLite, or has an earlier file of that name open:
+ * one that was replaced or removed, or lies beneath the mount, or is of a mount that has ended. */
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* May that process write or end the -journal for another database? It is a stranger, or it has reopened the database
  * beside a writer of a previous one (db/previous.h). */
 bool wrep_users_may_mistake(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* The thread was refused the -shm. Its next open of it is a retry, for which the second function returns true. */
+/* The first notes that the thread was refused the -shm. The second returns true once, for that thread's next open of it. */
 void wrep_users_refuse(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 bool wrep_users_retries(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* A line now and then: it was refused `what`. */
+/* Logs, at most every ten seconds, that `what` was refused to a program whose database was replaced. */
 void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) REQUIRES(db->lock);
 
 /* ---- copiers ------------------------------------------------------------------------------------ */
@@ -68,22 +68,22 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) RE
  * that this node does not know yet. That is told once, and the process's next open counts anew.
  */
 
-/* The thread `tid` of an application opens the database, or the regular file, with these flags. `may_lag`: the files
- * may lack a commit. 0 or -ENOMEM. */
+/* Notes the version that thread `tid` finds, if it opens the file read-only and the files may lack
+ * a commit (`may_lag`). Any open ends its process's earlier note. 0 or -ENOMEM. */
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag) REQUIRES(db->lock);
-/* The version that the state has come to is another node's commit. */
+/* Notes that the present version is another node's commit, which makes copies of earlier versions incomplete. */
 void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
-/* The thread `tid` removes it. 0; -EBUSY, with a line. If its process may have copied the file, `*version_below` gets the
- * limit for the precondition of the UNLINK. */
+/* May thread `tid` remove the file? 0; -EBUSY, with a log line: its copy is incomplete. If its process may
+ * have copied the file, `*version_below` gets the limit for the precondition of the UNLINK. */
 int wrep_copiers_admit_removal(struct wrep_db *db, pid_t tid, uint64_t *version_below)
 	REQUIRES(db->lock);
-/* A snapshot transfer has retired the file. Its copiers wait under its ID. These three take w->lock. */
+/* Saves the copiers of a file that a snapshot transfer has retired, under its ID. This and the next two take w->lock. */
 void wrep_copiers_save(struct wrep_db *db);
-/* A snapshot or its CREATE entry has just brought the file, which gets the copiers that wait for it. */
+/* Gives the saved copiers back to a file that a snapshot or its CREATE entry has just brought. */
 void wrep_copiers_inherit(struct wrep_db *db);
-/* The files that were created up to entry `index`, and have not come back, are gone. */
+/* Drops the saved copiers of the files that were created up to entry `index`, and have not come back. */
 void wrep_copiers_drop_saved(struct wrep *w, uint64_t index);
-/* The last reference is gone. */
+/* Frees the file's copiers, after its last reference. */
 void wrep_copiers_free(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif
