@@ -16,7 +16,7 @@
 void wrep_hard_link_order(struct wrep_db *link, struct wrep_work *work);
 /* Must the job wait, because an undecided commit prevents the revocation? */
 bool wrep_hard_link_is_busy(struct wrep_db *link);
-/* Before and after the change of its path, within one run of the job. */
+/* Call these before and after a hard link's path changes, in one run of the job. They revoke connections that came by it. */
 void wrep_hard_link_begin_move(struct wrep_db *link);
 void wrep_hard_link_end_move(struct wrep_db *link, bool has_moved);
 

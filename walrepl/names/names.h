@@ -9,29 +9,29 @@
 
 /* ---- database.c: a file is created, removed, or gets other attributes -------------------------- */
 
-/* Committed entries `buf`: the applier does to the files what they say, and ends the request of the application that
- * asked for it; takes `req`, which may be NULL. [raftlog's thread] */
+/* Queue the applier's job for the committed entry `buf`. It changes the files, and ends the
+ * application's request `req`, which may be NULL and is taken. [raftlog's thread] */
 void wrep_create_queue(struct wrep_db *db, struct rlog_buf *buf, struct rlog_request *req);
 void wrep_unlink_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 		       struct rlog_request *req);
 void wrep_setattr_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 			struct rlog_request *req);
-/* The CREATE entry of a file that the manifest names comes again. If a rename's manifest has named the file before any
+/* Replays the CREATE entry of a file that the manifest names. If a rename's manifest has named the file before any
  * snapshot synced it, its owner and mode are set again. The later SETATTR entries follow. [raftlog's thread] */
 void wrep_create_redo(struct wrep_db *db, struct rlog_buf *buf);
-/* It is removed, as the log says: no entry finds it any more. `is_own`: a call here waits for that. [raftlog's thread] */
+/* Marks the file as removed, so that no entry finds it any more. `is_own`: a call here waits for that. [raftlog's thread] */
 void wrep_db_unlinked(struct wrep_db *db, bool is_own);
-/* `db` has got, changed or lost its name. If it is a hard link, that changes the attributes of its file. No lock held. [applier] */
+/* If `db` is a hard link that has got, changed or lost its name, updates the attributes of its file. No lock held. [applier] */
 void wrep_hard_link_changed(struct wrep_db *db);
 /* Logs that a committed SETATTR of the file or directory `name` has failed with `rc`, if it has. */
 void wrep_attr_report(struct wrep *w, const char *name, int rc);
 
 /* ---- directory.c: the same for a directory ----------------------------------------------------- */
 
-/* Committed entries. [raftlog's thread] */
+/* Delivers a committed MKDIR entry. [raftlog's thread] */
 void wrep_mkdir_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			  struct rlog_buf *buf, struct rlog_request *req);
-/* SETATTR and RMDIR of what is no database. */
+/* Delivers a committed SETATTR or RMDIR entry of a directory. [raftlog's thread] */
 void wrep_dir_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			struct rlog_buf *buf, struct rlog_request *req);
 
@@ -45,8 +45,8 @@ void wrep_dir_delivered(struct wrep *w, uint64_t index, const struct wrep_entry 
  * nothing, which follows the rename in the log and in the applier, and then resolves its name again.
  */
 
-/* `db` was found as `name`. Returns 0 if the log still calls it so; -ENOENT if it has been renamed since; WREP_AGAIN if
- * that has yet to be decided; or -errno. No lock held. */
+/* Confirms that the Raft log still calls `db` by `name`. 0; -ENOENT if it has been renamed since;
+ * WREP_AGAIN if that has yet to be decided; or -errno. No lock held. */
 int wrep_name_confirm(struct wrep_db *db, const char *name, struct wrep_op *op);
 
 /* A name never overtakes its data.
@@ -67,14 +67,14 @@ void wrep_rename_delivered(struct wrep_db *db, uint64_t index, const struct wrep
  * or 0. Returns as wrep_assume_source(). */
 int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned flags,
 		      struct wrep_entry *e);
-/* Submits that entry for `db`, after its writes and when its connections are idle. As wrep_rename(). No lock held. */
+/* Submits the RENAME entry `e` for `db`, after its writes and when its connections are idle. As wrep_rename(). No lock held. */
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op);
 
 /* ---- dir_rename.c: a directory is renamed ------------------------------------------------------ */
 
 /* Give a directory another path, when the connections to its databases are idle. As wrep_rename(). No lock held. */
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op);
-/* A committed RENAME of what is no database, or one that exchanges. [raftlog's thread] */
+/* Delivers a committed RENAME of a directory, or one that exchanges. [raftlog's thread] */
 void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,
 			       struct rlog_buf *buf, struct rlog_request *req);
 
