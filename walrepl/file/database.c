@@ -92,8 +92,8 @@ static bool restores(struct wrep_file *f, const uint8_t *buf, size_t len, uint64
 	return true;
 }
 
-/* A commit needs room in the Raft log, and then in the file. On a nearly full disk each page checks that, because SQLite
- * reports a failed write as a full disk, but a failed end of the journal only as an I/O error. 0 or -ENOSPC. */
+/* Checks for room in the Raft log and in the file. 0 or -ENOSPC. On a nearly full disk each page does that, because
+ * SQLite reports a failed write as a full disk, but a failed end of the journal only as an I/O error. */
 static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) REQUIRES(f->db->lock)
 {
 	const struct wrep_db *db = f->db;
@@ -115,8 +115,8 @@ static int look_for_room(const struct wrep_file *f, size_t len, uint64_t off) RE
 	return wrep_ask_to_grow(f->fd, off + len, WREP_LOG_NEEDS);
 }
 
-/* A write into the overlay, unless the transaction becomes too large by it. Its rollback must always
- * come through: it brings pages back that may not even have been written yet. */
+/* Writes into the overlay, unless the transaction becomes too large or lacks room. A rollback's
+ * writes always pass: they restore pages that may not even have been written yet. */
 static int write_overlay(struct wrep_db *db, struct wrep_file *f, const void *buf, size_t len,
 			 uint64_t off) REQUIRES(db->lock)
 {
@@ -152,7 +152,7 @@ static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 	       off >= (uint64_t)st.st_size && buf[0] == 0 && memcmp(buf, buf + 1, len - 1) == 0;
 }
 
-/* Content of a transaction that is not committed yet. As wrep_writer_admit(). wrep_txn_unlock() is to follow. */
+/* Admits a write of a transaction, and puts it into the overlay. Returns as wrep_writer_admit(). wrep_txn_unlock() follows. */
 static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	int rc = wrep_writer_admit(db, w);
@@ -222,7 +222,7 @@ static int database_refuse_bytes(struct wrep_db *db, const struct wrep_write *w,
 
 /* ---- truncate ---------------------------------------------------------------------------------- */
 
-/* A truncation that is not committed yet. As wrep_writer_admit(). */
+/* Truncates the overlay, and commits that if no later request will. Returns as wrep_writer_admit(), or WREP_PENDING. */
 static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const bool begins = !db->txn.kind;
@@ -244,7 +244,7 @@ static int truncate_uncommitted(struct wrep_db *db, const struct wrep_write *w) 
 	return rc < 0 ? wrep_writer_failed(db, w, rc) : rc;
 }
 
-/* The file has that size already, unless another node has written it. SQLite learns of that when it commits. */
+/* Answers a truncation to the same size: 0; -EROFS: the node may not write, or the size may be old. SQLite learns at commit. */
 static int keep_size(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const struct wrep_handle *handle = w->op->handle;

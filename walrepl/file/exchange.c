@@ -81,7 +81,7 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 	return -EBUSY;
 }
 
-/* As for the target of a rename (local/lock_file.h). `seen` stays unset if the caller holds no lock file of the name. */
+/* Checks a lock file of the name, as for a rename's target (local/lock_file.h). `seen` stays unset if the caller holds none. */
 static int check_lock_file(struct wrep *w, const struct side *s, const struct wrep_op *op,
 			   struct wrep_rename_condition *seen)
 {

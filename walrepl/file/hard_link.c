@@ -51,7 +51,8 @@ static bool repeats_by_descriptor(struct wrep_db *db, pid_t tid)
 	return false;
 }
 
-/* On ESTALE the kernel looks the source up again. Its name then leads to the successor, but a descriptor does not. */
+/* The error for a link to a removed file: -ESTALE if the kernel's next lookup can find a successor,
+ * else -ENOENT. A link by descriptor cannot. */
 static int refuse_removed(struct wrep_db *db, pid_t tid)
 {
 	struct wrep_db *successor = wrep_db_by_name(db->w, db->name);
@@ -75,7 +76,7 @@ static void answered(struct wrep_op *op, int result)
 	free(q);
 }
 
-/* A second name would end the writes of an application there. */
+/* Asks whether other nodes have the database open, because a second name would end their writes. WREP_AGAIN or -ENOMEM. */
 static int ask_other_nodes(struct wrep_db *db, struct wrep_op *op)
 {
 	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;

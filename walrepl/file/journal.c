@@ -17,7 +17,7 @@
 #include "txn/unjournaled.h"
 #include "whole.h"
 
-/* Any program may open a journal that belongs to no transaction. admit_emptying() judges O_TRUNC. */
+/* Admits an open of the -journal. Any program may open one that belongs to no transaction. admit_emptying() judges O_TRUNC. */
 static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
@@ -44,7 +44,7 @@ static int journal_open(struct wrep_file *f, int flags, bool internal, struct wr
 	return wrep_side_open(f, flags, internal, op, &checks);
 }
 
-/* The journal ends as `how` says. 0: there is nothing to commit, and the caller does what was asked; WREP_PENDING; -errno. */
+/* Admits the end of the journal, and starts its commit. 0: no commit, the caller changes the file; WREP_PENDING; -errno. */
 static int end_journal(struct wrep_db *db, const struct wrep_commit *how, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
@@ -64,7 +64,7 @@ static int end_journal(struct wrep_db *db, const struct wrep_commit *how, struct
 	return rc ? rc : wrep_commit_journaled(db, how, op);
 }
 
-/* Returns as end_journal(). With journal_mode=PERSIST, zeros at the start are the commit. */
+/* Admits a write to the -journal. With journal_mode=PERSIST, zeros at the start are the commit. Returns as end_journal(). */
 static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 		       struct wrep_op *op) REQUIRES(db->lock)
 {

@@ -8,11 +8,11 @@
 
 #include "db/db.h"
 
-/* The file is about to be removed. */
+/* Has the daemon's connection let go of a leftover side file that is about to be removed. */
 int wrep_leftover_release(struct wrep *w, const char *name, struct wrep_op *op);
-/* The file is about to be renamed. It becomes an orphaned side file (local/orphan.h). */
+/* Makes a leftover side file an orphaned one (local/orphan.h), before it is renamed. */
 int wrep_leftover_orphan(struct wrep *w, const char *name, struct wrep_op *op);
-/* A copy is about to get the name. The file is removed. */
+/* Removes a leftover side file, before a copy gets its name. */
 int wrep_leftover_remove(struct wrep *w, const char *name, struct wrep_op *op);
 
 #endif

@@ -15,7 +15,7 @@
 #include "file/file.h"
 #include "txn/writer.h"
 
-/* They return as wrep_file_open() and so on in walrepl.h. No lock is held. */
+/* The operations of one kind of file. They return as wrep_file_open() and so on in walrepl.h. No lock is held. */
 struct wrep_file_ops {
 	int (*open)(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
 	int (*write)(const struct wrep_write *w);    /* NULL: -EIO */
@@ -33,7 +33,7 @@ struct wrep_file_ops {
 	int (*admit_unlink)(struct wrep_db *db, struct wrep_op *op);
 };
 
-/* The same for a database or a regular file. db->lock is held, and wrep_txn_unlock() follows. */
+/* The operations on the content of a database or a regular file. db->lock is held, and wrep_txn_unlock() follows. */
 struct wrep_content_ops {
 	int (*open)(struct wrep_db *db); /* 0, or WREP_PENDING: the applier has to prepare it */
 	int (*write)(struct wrep_db *db, const struct wrep_write *w);
@@ -68,7 +68,7 @@ void wrep_side_release(struct wrep_file *f, struct wrep_handle *handle, bool int
  * -EBUSY or -EISDIR; WREP_AGAIN: an application has the database open, perhaps not for long. */
 int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, struct wrep_op *op)
 	REQUIRES(f->db->lock);
-/* Logs the refusal, and returns -EBUSY. */
+/* Logs that a side file that is in use must not be emptied. Returns -EBUSY. */
 int wrep_side_refuse_emptying(const struct wrep_file *f);
 /* May the caller remove the -wal or the -shm? 0 or -EBUSY. */
 int wrep_side_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);

@@ -85,7 +85,7 @@ bool wrep_orphan_watches(struct wrep *w, const char *name)
 	return db;
 }
 
-/* Each first query looks for the side files. Before version 3.31, its open flags do not identify SQLite. */
+/* A lookup of a side file may be SQLite's first query. Before version 3.31, its open flags do not identify SQLite. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 {
 	struct wrep_db *db = watched_base(w, name);
@@ -149,8 +149,8 @@ static bool is_kept_open(struct wrep_db *db, uint64_t played_index)
 	       wrep_copy_is_recent(db, played_index);
 }
 
-/* Nothing has played `f`, so it waits for a copy of its database. None is likely to follow while that is open: then the call
- * fails with -EBUSY if `f` holds a transaction. As wrep_file_flush(). */
+/* Admits the close of an unplayed side file, which waits for a copy of its database. None is likely to follow while
+ * that is open: then the call fails with -EBUSY if `f` holds a transaction. Returns as wrep_file_flush(). */
 static int admit_waiting(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -178,8 +178,8 @@ static int refuse_second(struct wrep *w, const char *name)
 	return -EBUSY;
 }
 
-/* `f`, which is called `name`, is whole. If its database is a closed and complete copy too, `f` is played into it. As
- * wrep_file_flush(). */
+/* Plays the complete side file `f`, called `name`, into its database, if that is a closed and
+ * complete copy too. Returns as wrep_file_flush(). */
 static int pair(struct wrep *w, struct wrep_file *f, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;
@@ -254,7 +254,7 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-/* Does a database have a side file of that name, or may it make one? -EBUSY, with a log line. */
+/* May an orphan get this name? 0; -EBUSY, with a log line: its database has such a file, or is open; WREP_AGAIN; -errno. */
 static int admit_name(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	struct wrep_db *db;

@@ -45,7 +45,7 @@
 #include "txn/waits.h"
 #include "whole.h"
 
-/* After any other error SQLite tries to open the file for reading. */
+/* Turns an open's error into -EISDIR, because after any other SQLite tries to open the file for reading. */
 static int for_sqlite(int rc)
 {
 	return rc == -EBUSY || rc == -EIO || rc == -ETIMEDOUT || rc == -ENOSPC ? -EISDIR : rc;
@@ -71,7 +71,7 @@ static void step_done(struct wrep_op *op, int result)
 	free(s);
 }
 
-/* Aborts without memory, as wrep_work_make() does. */
+/* Makes the op of a step for which `op` waits. Aborts without memory, as wrep_work_make() does. */
 static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep_op *op)
 {
 	const size_t size = strlen(removed) + 1;
@@ -86,7 +86,7 @@ static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep
 	return &s->op;
 }
 
-/* `rc` is the result of the call that got `step`. Returns WREP_AGAIN if the step has started, else `rc`. */
+/* Returns WREP_AGAIN if the call that got `step` has returned WREP_PENDING in `rc`. Otherwise frees it, and returns `rc`. */
 static int step_result(struct wrep_op *step, int rc)
 {
 	if (rc == WREP_PENDING)
@@ -95,7 +95,7 @@ static int step_result(struct wrep_op *step, int rc)
 	return rc;
 }
 
-/* Until this node shows all names, and the content of `db`. WREP_AGAIN. */
+/* Waits until this node shows all names, and the content of `db`. WREP_AGAIN. */
 static int catch_up(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep_op *step = step_new(db->w, "", op);
@@ -119,7 +119,7 @@ static int wait_closed(struct wrep_db *db, const char *why, struct wrep_op *op)
 	return wrep_wait_is_late(op) ? refuse(db, why) : wrep_wait_closed(op, db, 0);
 }
 
-/* For a condition that ends by itself, and wakes nobody. */
+/* Repeats the request in 5 ms, or refuses it if it is late. For a condition that ends by itself, and wakes nobody. */
 static int wait_briefly(struct wrep_db *db, const char *why, struct wrep_op *op)
 {
 	return wrep_wait_is_late(op) ? refuse(db, why) : wrep_wait_change(op, NULL, 0, 5);
@@ -131,7 +131,7 @@ static bool is_settled(const struct wrep_db *db) REQUIRES(db->lock)
 	       !db->names.renames_pending;
 }
 
-/* 0 if this node may commit to the file now. */
+/* 0 if this node may commit to the file now. Otherwise asks for the delegation, and returns -EROFS. */
 static int admit_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (op->request)
@@ -148,7 +148,7 @@ static bool is_damaged(struct wrep_db *db)
 	return db->local.damaged;
 }
 
-/* 0 once this node knows of the queries that have ended on other nodes. */
+/* Waits until this node knows of the queries that have ended on other nodes. 0, WREP_AGAIN or -errno. */
 static int await_queries(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep_op *step;
@@ -168,7 +168,7 @@ static int await_queries(struct wrep_db *db, struct wrep_op *op)
 	return step_result(step, rc);
 }
 
-/* The Raft log decides (state/unqueried.h). This check fails the request before it has changed anything. */
+/* Refuses to replace an unqueried file, before the request has changed anything. The Raft log decides (state/unqueried.h). */
 static int admit_replacement(struct wrep_db *db, struct wrep_op *op)
 {
 	const int rc = await_queries(db, op);
@@ -244,7 +244,7 @@ static int open_content(struct side *s)
 	return rc;
 }
 
-/* 1, 0 or -errno. */
+/* Does the side file hold a transaction? 1, 0, -EPERM if its content is no side file's, or -errno. */
 static int holds_transaction(const struct wrep_input *side, enum wrep_kind kind)
 {
 	uint8_t head[WREP_MAGIC_BYTES] = {0};
@@ -258,7 +258,7 @@ static int holds_transaction(const struct wrep_input *side, enum wrep_kind kind)
 	return kind == WREP_SHM ? 0 : wrep_playback_holds(side, kind == WREP_WAL);
 }
 
-/* 0; -EPERM: no side file has such content; WREP_AGAIN after a bad read; -errno. */
+/* Opens `s->content` if it holds a transaction. 0; -EPERM: it is no side file's content; WREP_AGAIN on a bad read; -errno. */
 static int inspect(struct side *s, enum wrep_kind kind, struct wrep_op *op)
 {
 	int rc = open_content(s);
@@ -276,7 +276,7 @@ static int inspect(struct side *s, enum wrep_kind kind, struct wrep_op *op)
 	return rc == -EBADMSG ? refuse_damaged(s->db) : check_again(s->db, op);
 }
 
-/* 0, WREP_AGAIN or -errno. Close `all` in each case. */
+/* Finds and inspects the replicated side files of `base`. 0, WREP_AGAIN or -errno. Close `all` in each case. */
 static int sides_open(struct sides *all, struct wrep *w, const char *base, struct wrep_op *op)
 {
 	char name[WREP_FILE_NAME_SIZE];
@@ -310,7 +310,7 @@ static void sides_close(struct sides *all)
 	}
 }
 
-/* A copy that another node is making would fail (txn/joined.h). WREP_AGAIN. */
+/* Waits until no other node is copying the side file, because that copy would fail (txn/joined.h). WREP_AGAIN. */
 static int await_other_nodes(struct wrep_db *side, struct wrep_op *op)
 {
 	const uint64_t late_ms = wrep_wait_is_late(op) ? wrep_now_ms() : op->notes.late_ms;
@@ -322,7 +322,7 @@ static int await_other_nodes(struct wrep_db *side, struct wrep_op *op)
 	return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): step_done() frees it
 }
 
-/* 0 if this node has all of their content. */
+/* Waits until the side files are complete, and this node has all their content. 0, WREP_AGAIN or -errno. */
 static int sides_await(const struct sides *all, struct wrep_op *op)
 {
 	for (const struct side *s = all->of; s < all->of + SIDES; s++) {
@@ -343,7 +343,7 @@ static int sides_await(const struct sides *all, struct wrep_op *op)
 	return 0;
 }
 
-/* A join removes the copies on all nodes, so it waits until this node's are sound and at rest. */
+/* Checks that this node's side files are sound and at rest: a join removes them on all nodes. 0, WREP_AGAIN or -errno. */
 static int sides_verify(const struct sides *all, struct wrep_op *op)
 {
 	for (int i = JOURNAL; i <= WAL; i++) {
@@ -372,7 +372,7 @@ static int remove_side(const struct side *s, const char *name, bool is_played, s
 	return step_result(step, wrep_name_remove(s->db, name, &e, step));
 }
 
-/* 0 if none is left. */
+/* Starts the removal of the next side file. 0: none is left; WREP_AGAIN; -errno. */
 static int sides_remove_next(const struct sides *all, bool joins, struct wrep_op *op)
 {
 	char name[WREP_FILE_NAME_SIZE];
@@ -530,7 +530,7 @@ static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)
 
 enum header { HEADER_OTHER, HEADER_DATABASE, HEADER_UNCHECKED };
 
-/* The file is pinned. An overlay checks what it reads from the backing file. */
+/* Does the pinned file begin like a database? The read is checked against the page's hash, or by the overlay. */
 static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t hash = db->state.sum.page_count ? db->state.sum.hash[0] : 0;
@@ -610,7 +610,7 @@ static int admit_other_name(struct wrep_db *db, const struct sides *all, const c
 	return rc;
 }
 
-/* Side files that were made at different times would be played over each other. */
+/* Refuses a join if the file's hard links have different side files, which would be played over each other. */
 static int admit_links(struct wrep_db *db, const struct sides *all, struct wrep_op *op)
 {
 	struct wrep_db *one;
@@ -670,7 +670,7 @@ static int ask_leader(struct wrep_db *db, struct wrep_op *op)
 /* What is due when db->lock has been released. */
 enum sequel { NOTHING, REMOVE_SIDE, ASK_LEADER };
 
-/* Starts step 1 or 3, or sets `*sequel`. */
+/* Starts the commit that plays the side files, or the one that makes the database (pair.h); or sets `*sequel`. */
 static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel *sequel,
 		       struct wrep_op *op) REQUIRES(db->lock)
 {
@@ -712,7 +712,7 @@ static bool lags(struct wrep_db *db)
 	return !db->pending && wrep_db_lags(db);
 }
 
-/* Starts the next step. 0: the file is a database, or cannot become one. */
+/* Starts the next step of a join. 0: the file is a database, or cannot become one. */
 static int join(struct wrep_db *db, struct wrep_op *op)
 {
 	enum sequel sequel = NOTHING;
@@ -746,7 +746,7 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 	return rc;
 }
 
-/* After HEADER_UNCHECKED. WREP_AGAIN or -errno. */
+/* Waits or refuses after a read of the header that could not be checked (HEADER_UNCHECKED). WREP_AGAIN or -errno. */
 static int await_header(struct wrep_db *db, struct wrep_op *op)
 {
 	const int rc = wrep_wait_ready(db->w, op);
@@ -758,7 +758,7 @@ static int await_header(struct wrep_db *db, struct wrep_op *op)
 	return lags(db) ? catch_up(db, op) : check_again(db, op);
 }
 
-/* For an open with SQLite's flags. Without a journal, no other sign of SQLite follows. */
+/* Joins a pair at an open with SQLite's flags. Without a journal, no other sign of SQLite follows. */
 static int join_at_open(struct wrep_db *db, struct wrep_op *op)
 {
 	const int rc = may_join(db);
@@ -793,7 +793,7 @@ bool wrep_pair_told(struct wrep *w, const struct rlog_note *note)
 	return true;
 }
 
-/* SQLite removes the side files of a new database, but overlooks empty ones and the -shm. */
+/* Removes a new database's side files that hold no transaction. SQLite overlooks empty ones and the -shm. */
 static int clear_sides(struct wrep_db *db, struct wrep_op *op)
 {
 	struct sides all;
@@ -835,7 +835,7 @@ static bool sqlite_opens_side(struct wrep_db *db, enum wrep_kind kind, int flags
 	return wrep_users_include(db, tid, is_upload && wrep_opens_as(flags, WREP_UPDATER));
 }
 
-/* SQLite opens a journal that it has found hot without O_CREAT. It gets an empty one. */
+/* Creates an empty -journal in place of a played one, because SQLite opens a journal that it found hot without O_CREAT. */
 static void replace_journal(struct wrep_db *db)
 {
 	char name[WREP_FILE_NAME_SIZE];
@@ -868,7 +868,7 @@ static enum header check_header(struct wrep_db *db)
 	return header;
 }
 
-/* SQLite opens no -wal of an empty database, unless a copier has just truncated that. Other programs lock from byte 0. */
+/* Refuses SQLite's open of the -wal of an empty database, which a copier just truncated. Other programs lock from byte 0. */
 static int admit_truncated(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 {
 	LOCK_SCOPE(db->lock);
@@ -880,7 +880,7 @@ static int admit_truncated(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 	return refuse(db, "wait until its copy has ended");
 }
 
-/* SQLite must never get the replicated file `side`, or it would commit into it. */
+/* Joins the pair when SQLite opens the replicated file `side`, which it must never get: it would commit into it. */
 static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
 				struct wrep_op *op)
 {
@@ -927,8 +927,8 @@ int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid)
 	return 0;
 }
 
-/* An SQLite that may not write, and whose lock the daemon cannot see, has got the replicated -wal. With the -shm it would go on
- * reading that file after the join. */
+/* Keeps the -shm from an SQLite that may not write, whose lock the daemon cannot see, and that has
+ * got the replicated -wal. With the -shm it would go on reading that file after the join. */
 static int admit_unseen_reader(struct wrep_db *db, const char *base, struct wrep_op *op)
 {
 	char name[WREP_FILE_NAME_SIZE];
@@ -948,7 +948,7 @@ static int admit_unseen_reader(struct wrep_db *db, const char *base, struct wrep
 	return rc;
 }
 
-/* `name` is one of the names of `f`. */
+/* Admits an open of `f` as `name`, which is one of its names. If that is a side file that SQLite opens, joins the pair. */
 static int open_side(struct wrep_file *f, const char *name, int flags, struct wrep_op *op)
 {
 	struct wrep *w = f->db->w;
@@ -971,7 +971,7 @@ static int open_side(struct wrep_file *f, const char *name, int flags, struct wr
 	return rc ? rc : wrep_pair_admit_side(w, name, flags, op->tid);
 }
 
-/* An open does not tell which name it has used. And a file with hard links outlasts the join, under another name. */
+/* Admits an open of `f` under each of its names: an open does not tell which it used, and a hard link outlasts the join. */
 static int open_by_any_name(struct wrep_file *f, int flags, struct wrep_op *op)
 {
 	struct wrep_db *db =
@@ -1001,7 +1001,7 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
-/* 1, 0 or WREP_AGAIN. A damaged or unreadable file may. */
+/* May the side file hold a transaction? 1, 0 or WREP_AGAIN. A damaged or unreadable file may. */
 static int may_hold_transaction(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
 {
 	struct side side = {.db = db, .content.fd = -1};
@@ -1012,7 +1012,7 @@ static int may_hold_transaction(struct wrep_db *db, enum wrep_kind kind, struct 
 	return rc == WREP_AGAIN ? rc : may;
 }
 
-/* A copier with SQLite's flags would next open the old database, and so play the new side file into that. */
+/* Refuses a copier with SQLite's flags that overwrites a side file: its next open would play that into the old database. */
 static int admit_overwrite(const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;

@@ -24,14 +24,14 @@
 /* `f` is a side file that only this node has. Does a copier open it, and keep none of its content? Then a replicated file has to
  * take its place. */
 bool wrep_pair_replaces(struct wrep_file *f, int flags);
-/* A copier is about to create a side file of `db`. */
+/* Makes `db` a regular file, before a copier creates a side file of it. */
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
-/* `f`, which may be any file, is about to get the name `to` by a rename or a link. */
+/* Before any file `f` gets the name `to` by a rename or link: if that forms a pair, makes its database a regular file. */
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
-/* A rename is about to take `name` from its file, if it has one. */
+/* Refuses a rename over `name` while its file is unqueried. */
 int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op);
 
-/* An application opens, writes or removes a replicated file, or creates any file. It may be SQLite. */
+/* These refuse what would damage a pair. SQLite's open or write of a replicated file, or its create of any file, joins one. */
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op);
 int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op *op);
@@ -42,7 +42,7 @@ int wrep_pair_before_truncate(const struct wrep_write *w);
  * (db/previous.h): its pages would be played into the next copy. 0; -EISDIR, with a log line. */
 int wrep_pair_admit_side(struct wrep *w, const char *name, int flags, pid_t tid);
 
-/* A node that never writes asks the leader for each step. Returns whether `note` is such a request. [raftlog's thread] */
+/* On the leader, starts the step of a join that a node which never writes asks for. False: another note. [raftlog's thread] */
 bool wrep_pair_told(struct wrep *w, const struct rlog_note *note);
 
 #endif

@@ -58,7 +58,7 @@ static int read_copied(struct wrep_db *db, pid_t tid, const struct wrep_wal_posi
 	return wrep_wal_content_read(db->capture, pgno, range, sum, page);
 }
 
-/* PRAGMA rekey may have encrypted a plain database. Then the checkpoint begins with page 1. */
+/* Is the database encrypted? After PRAGMA rekey of a plain one only page 1 tells, which the checkpoint writes first. */
 static bool is_encrypted(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	return w->off ? wrep_encrypted_is_stored(db)

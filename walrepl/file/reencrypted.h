@@ -13,8 +13,8 @@
 #include "db/db.h"
 #include "txn/writer.h"
 
-/* `w` writes the file of a database in WAL mode, with bytes that are not committed. Returns 0 if it is such a checkpoint's, and
- * the committed page is stored in its place; -EPERM if it is not; or -errno. */
+/* Stores the committed page in place of `w`, if that is a cipher's checkpoint write of uncommitted
+ * bytes to a database in WAL mode. 0; -EPERM if it is not; or -errno. */
 int wrep_reencrypted_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 
 #endif

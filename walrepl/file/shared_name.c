@@ -53,7 +53,7 @@ static void exchanged(struct wrep_op *op, int result)
 	free(x);
 }
 
-/* The entry names both by their ids, so it exchanges nothing but two names of this file. */
+/* Exchanges the file's name with its newest hard link's. The entry names both by ID, so it can exchange nothing else. */
 static int exchange_with_link(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_RENAME, .db_id = db->id, .exchanges = true};

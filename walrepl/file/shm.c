@@ -26,7 +26,7 @@ static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIR
 	return rc;
 }
 
-/* Not while a connection may have it mapped. */
+/* Refuses to empty the -shm while a connection may have it mapped. */
 static int admit_emptying(struct wrep_file *f) REQUIRES(f->db->lock)
 {
 	return f->db->opens || wrep_db_is_fenced(f->db) ? wrep_side_refuse_emptying(f) : 0;
@@ -44,8 +44,8 @@ static int shm_truncate(const struct wrep_write *w)
 	return ftruncate(w->file->fd, (off_t)w->off) < 0 ? -errno : 0;
 }
 
-/* The kernel writes a cached -shm back before it reports a close, so the backing file has what the closing process published.
- * Under the fence only the daemon's SQLite writes, which cannot die without the daemon. */
+/* Does the wal-index lack the last commit of the -wal? The kernel writes a cached -shm back before it reports a close, so the
+ * backing file has what the closer published. Under the fence only the daemon's SQLite writes, which cannot die alone. */
 static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position *at)
 	REQUIRES(f->db->lock)
 {
@@ -59,7 +59,7 @@ static bool commit_is_unpublished(struct wrep_file *f, struct wrep_wal_position 
 	return wrep_wal_index_lags(&head, at->frame_count, at->salt);
 }
 
-/* db->lock held, and released while the host looks for the writer. */
+/* Invalidates the wal-index if a writer died before it published its commit. db->lock held, but released to look for it. */
 static void recover_if_writer_died(struct wrep_file *f, struct wrep_op *op) UNCHECKED
 {
 	struct wrep_db *db = f->db;

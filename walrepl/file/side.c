@@ -43,7 +43,7 @@ int wrep_side_refuse_emptying(const struct wrep_file *f)
 	return -EBUSY;
 }
 
-/* O_TRUNC comes from programs that copy files, and from some programs' own VFS. */
+/* Empties the side file for O_TRUNC, if `checks` allow that. Copiers use that flag, and so do some programs' own VFS. */
 static int empty(struct wrep_file *f, const struct wrep_side_checks *checks) REQUIRES(f->db->lock)
 {
 	struct stat st;
@@ -88,7 +88,7 @@ int wrep_side_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	struct wrep_db *db = f->db;
 	int rc = internal ? 0 : wrep_stale_admit_open(db, f, flags, op);
 
-	/* Then -ESTALE, and the kernel creates it. */
+	/* After the removal the open gets -ESTALE, and the kernel creates the file. */
 	if (!rc && !internal && ((flags & O_TRUNC) || wrep_pair_replaces(f, flags)))
 		rc = wrep_leftover_remove(db->w, f->name, op);
 	if (!rc) {

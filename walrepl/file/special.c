@@ -24,7 +24,7 @@
 
 #define PLACE_PATH_SIZE (WREP_PATH_MAX + NAME_MAX + 2)
 
-/* 0; -EEXIST or -EISDIR: a replicated file or directory has the name; -EPERM: it is that of a side file; -errno. */
+/* May a socket or pipe get this name? 0; -EEXIST or -EISDIR: it is replicated; -EPERM: it is a side file's; -errno. */
 static int admit_name(struct wrep *w, const char *name)
 {
 	struct wrep_dir *dir;
@@ -86,7 +86,7 @@ static int find_place(struct wrep *w, const char *path, struct place *out)
 	return wrep_dir_lookup(w, above, &out->dir) ? WREP_OUTDATED : 0;
 }
 
-/* Has `f` this name? Then the next change of `f` is about it. `path` gets it in any case. */
+/* Has `f` the name `p`? Then the next change of `f` is about that name. `path` gets the path of `p` in any case. */
 static bool choose(struct wrep_file *f, const struct place *p, char path[PLACE_PATH_SIZE])
 {
 	char chosen[WREP_PATH_MAX + 1];
@@ -97,7 +97,7 @@ static bool choose(struct wrep_file *f, const struct place *p, char path[PLACE_P
 	       !strcmp(chosen, path);
 }
 
-/* Step 1. Another hidden local file of that name stays until step 3. */
+/* Gives `f` the second name `to`, durably (step 1). Another hidden local file of that name stays until step 3. */
 static int link_beneath(struct wrep_file *f, const char *to)
 {
 	char path[WREP_PATH_MAX + 1], *slash = NULL;
@@ -114,7 +114,7 @@ static int link_beneath(struct wrep_file *f, const char *to)
 	return rc;
 }
 
-/* Step 3. Returns the request's result, and frees `r`. */
+/* Removes the previous name, or after a refusal the new one (step 3). Returns the request's result, and frees `r`. */
 static int finish(struct replacement *r, int rc, bool is_unknown)
 {
 	char from[PLACE_PATH_SIZE], to[PLACE_PATH_SIZE];

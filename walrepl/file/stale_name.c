@@ -54,7 +54,7 @@ static void release(struct wrep_work *work)
 	wrep_arrivals_count_request(((struct catch_up *)work)->w, -1);
 }
 
-/* Only a second lookup needs the applier. On a full disk that may be waiting for this very truncation. */
+/* Must the call wait for the applier? Only for a second lookup. On a full disk the applier may await this very truncation. */
 static bool needs_applier(struct wrep_db *db, const char *path)
 {
 	LOCK_SCOPE(db->lock);
@@ -79,7 +79,7 @@ static void synced(struct rlog_sync *sync, int result)
 	wrep_work_drop(&c->work);
 }
 
-/* `db` is NULL for a directory. 0, WREP_AGAIN, -EROFS or -ENOSPC. */
+/* Waits until this node knows the renames before the call. `db` is NULL for a directory. 0, WREP_AGAIN, -EROFS or -ENOSPC. */
 static int catch_up(struct wrep *w, struct wrep_db *db, struct wrep_op *op)
 {
 	static const struct wrep_work_ops ops = {.name = "check a name",
@@ -114,7 +114,7 @@ static bool may_miss_renames(struct wrep *w, const struct wrep_op *op)
 	return op->request && wrep_delegating(w) && wrep_stale_now(w);
 }
 
-/* Returns the path that the request has found on a stale node, or NULL. A new path has a new address. */
+/* Notes the path that a request first finds on a stale node, and returns it, or NULL. A new path has a new address. */
 static const char *note(struct wrep *w, enum wrep_subject what, const char *path,
 			struct wrep_op *op)
 {
@@ -138,7 +138,7 @@ static int check_file(struct wrep_db *db, bool waits, struct wrep_op *op)
 	return rc != WREP_AGAIN && found && found != path_unless_removed(db) ? -ESTALE : rc;
 }
 
-/* For a request that has come by the database's own name. */
+/* As check_file(), for a request that came by the database's own name. Also checks one that may be moving on a fresh node. */
 static int check_own_name(struct wrep_file *f, bool waits, struct wrep_op *op)
 {
 	const char **found = op->request ? &op->request->found_as[WREP_SUBJECT_FILE] : NULL;
@@ -186,7 +186,7 @@ int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, st
 	return 0;
 }
 
-/* Neither a checkpoint nor a write that the database refuses anyway can lead to a commit. */
+/* Can a write to `f` lead to a commit? Neither a checkpoint nor a write that the database refuses anyway can. */
 static bool may_commit(struct wrep_file *f)
 {
 	struct wrep_db *db = f->db;

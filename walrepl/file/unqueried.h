@@ -9,15 +9,15 @@
 
 #include "db/db.h"
 
-/* Is the file live, and marked as far as this node knows? */
+/* Is the file live, and marked as unqueried as far as this node knows? */
 bool wrep_db_is_unqueried(struct wrep_db *db);
-/* May a lookup of `name`, which is any path, begin such a query? */
+/* May a lookup of `name`, which is any path, begin the first query of a joined database? */
 bool wrep_unqueried_watches(struct wrep *w, const char *name);
-/* An application looks `name` up. 0 or WREP_AGAIN. */
+/* Reports a first query if the application's lookup of `name` is one, and waits for its entry. 0 or WREP_AGAIN. */
 int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op);
-/* Acts as a query of `db`. WREP_AGAIN; 0: the entry has come, or the wait has given up. */
+/* Reports a query of `db` to the leader. WREP_AGAIN; 0: the entry has come, or the wait has given up. */
 int wrep_unqueried_report(struct wrep_db *db, struct wrep_op *op);
-/* Returns whether `note` is such a report. [raftlog's thread] */
+/* Submits the entry for a reported query. False: `note` is no such report. [raftlog's thread] */
 bool wrep_unqueried_told(struct wrep *w, const struct rlog_note *note);
 
 #endif

@@ -76,15 +76,15 @@ static bool completes_copy(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return w->off + w->len >= bytes && wrep_overlay_bytes_with(db->overlay, 0, 0) >= bytes;
 }
 
-/* Of a transaction's first write. Only a field of the header stands alone; other bytes may be part of a larger change. */
+/* Is this first write of a transaction a patch of one header field? Other bytes may be part of a larger change. */
 static bool is_patch(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	return w->bytes && w->off && w->len <= sizeof(uint32_t) &&
 	       w->off + w->len <= WREP_DB_HEADER_BYTES && wrep_unjournaled_is_whole(db);
 }
 
-/* A new database is a regular file at first if SQLite extends it or spills, with neither a journal nor a visible lock. Page 1 then
- * makes it look complete, but only begins the commit. */
+/* Notes a write of page 1 to a regular file, which may show that SQLite writes. A new database is a regular file at first if
+ * SQLite extends it or spills, with no journal or visible lock. Page 1 makes it look complete, but only begins the commit. */
 static void note_first_page(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	struct wrep_handle *handle = w->op->handle;
@@ -113,7 +113,7 @@ static const char *obstacle(struct wrep_db *db) REQUIRES(db->lock)
 	return NULL;
 }
 
-/* 1: the change `w` has to commit; 0: it may be SQLite's, or a FLUSH will come; -EBUSY. */
+/* Must the change `w` commit at once? 1; 0: it may be SQLite's, or a FLUSH will come; -EBUSY. */
 static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_first)
 	REQUIRES(db->lock)
 {
@@ -139,7 +139,7 @@ static int needs_commit(struct wrep_db *db, const struct wrep_write *w, bool is_
 	return 1;
 }
 
-/* If a removal has overtaken the commit of a regular file, its holders keep what they wrote (txn/abort.c). */
+/* Is the transaction being aborted with a loss of its writes? Those to a removed regular file stay (txn/abort.c). */
 static bool discards_writes(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	const bool keeps = db->life == WREP_REMOVED && db->txn.kind == WREP_TXN_PLAIN &&
@@ -190,8 +190,8 @@ void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
 
 /* ---- fstat --------------------------------------------------------------------------------------- */
 
-/* SQLite asks for the size before it closes a database, and before it reads the first page of a transaction. The kernel has
- * forgotten the size at the last write. So no reader gets the pages of a writer that has died. */
+/* May an fstat have to wait for an unjournaled transaction? SQLite asks for the size before it closes a database, and before a
+ * transaction's first read, and the kernel has forgotten it at the last write. So no reader gets a dead writer's pages. */
 
 static bool may_wait(const struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -215,8 +215,8 @@ static bool has_no_abort(struct wrep_db *db) REQUIRES(db->lock)
 	return !db->sender.aborts;
 }
 
-/* A connection that has a lock is not closing. It must not wait for the applier, which may be waiting for its lock on another
- * database. An unseen one may have a lock, so it waits only for the Raft log. */
+/* Makes the writer's fstat wait for the commit, unless it has a lock. Then it is not closing, and the applier may be
+ * waiting for its lock on another database. An unseen connection may have a lock, so it waits only for the Raft log. */
 static int wait_as_closer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
 	if (!op->tid || !db->files[WREP_DB])

@@ -9,7 +9,7 @@
 int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 		       int (*change)(struct wrep_db *db, const struct wrep_write *w))
 	REQUIRES(db->lock);
-/* The handle of the database file, which may be NULL, is about to be released. */
+/* Ends the transaction that a handle without FLUSH leaves, before it is released. `handle` may be NULL. */
 void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 
 #endif

@@ -27,7 +27,7 @@
 
 /* ---- checkpoints ------------------------------------------------------------------------------- */
 
-/* NULL: there is no -wal. */
+/* The capture of the -wal, which is opened if necessary. NULL: there is no -wal. */
 static struct wrep_capture *capture_of(struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (!db->capture)
@@ -175,7 +175,7 @@ static int check_mode(struct wrep_capture *capture, const struct wrep_wal_txn *t
 	return rc || wrep_page1_is_wal(page) ? rc : -EPROTO;
 }
 
-/* The capture holds `txn` back. 1, or -errno when it has been dropped. */
+/* Refuses the held commit if it leaves WAL mode or breaks cksumvfs's checksums. 1: it may go on; -errno: it is dropped. */
 static int check_pages(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
 	const struct wrep_file *f = db->files[WREP_DB];
@@ -244,7 +244,7 @@ static bool starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 	return memcmp(header + off, buf, part) != 0;
 }
 
-/* 0; WREP_PENDING: the write has to wait until the manifest needs the -wal no more; -errno. */
+/* Admits a write to the -wal. 0; WREP_PENDING: it has to wait until the manifest no longer needs the -wal; -errno. */
 static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(f->db->lock)
 {
@@ -296,8 +296,8 @@ static bool is_unpublished(struct wrep_db *db) REQUIRES(db->lock)
 	return is;
 }
 
-/* A write to the -wal has failed. It may be padding behind a commit frame that was committed. SQLite then never
- * publishes that transaction, and the next writer would overwrite it, so the next reader has to recover the wal-index. */
+/* Invalidates the wal-index after a failed write, if a commit is unpublished. The write may be that
+ * commit's padding. SQLite then never publishes it, and the next writer would overwrite it. */
 static void recover_after_failure(struct wrep_db *db, struct wrep_file *wal) REQUIRES(db->lock)
 {
 	if (!wrep_file_is_unlinked(wal) && db->capture && !wrep_db_is_fenced(db) && !db->pending &&
