@@ -10,7 +10,7 @@
 
 #define BLOCK_BYTES 4096U
 
-/* Writes only the blocks that are not zeros already, so a hole stays one. */
+/* Zeroes [off, end). Writes only the blocks that are not zeros already, so a hole stays one. */
 static int write_zeros(int fd, uint64_t off, uint64_t end)
 {
 	static const uint8_t zeros[BLOCK_BYTES];

@@ -37,7 +37,7 @@ static void append(struct wrep_map *map, uint32_t hash, void *item)
 	map->count++;
 }
 
-/* Leaves room for at least half as many items again. 0 or -ENOMEM. */
+/* Moves the map to a new allocation, with room for at least half as many items again. 0 or -ENOMEM. */
 static int move(struct wrep_map *map)
 {
 	struct wrep_map fresh = {.capacity = CAPACITY_MIN};

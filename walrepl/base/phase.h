@@ -40,22 +40,21 @@ struct wrep_phase {
 void wrep_phase_init(struct wrep_phase *p);
 void wrep_phase_destroy(struct wrep_phase *p);
 
-/* wrep_open() has put everything in its place. */
+/* Moves from OPENING to CATCHING_UP, at the end of wrep_open(). */
 void wrep_phase_opened(struct wrep *w);
 void wrep_phase_wait_opened(struct wrep *w); /* or until the node stops */
-/* It has caught up. False: a fetch is due instead. */
+/* Moves from CATCHING_UP to SERVING. False: a fetch is due instead. */
 bool wrep_phase_serve(struct wrep *w);
-/* Can a fetch become due? Not while one is, nor when the node stops. */
+/* Can a fetch become due? Not while one is due or running, nor when the node stops. */
 bool wrep_phase_can_be_unfit(struct wrep *w);
-bool wrep_phase_unfit(struct wrep *w); /* it is now; false: it cannot */
-bool wrep_phase_fetch(struct wrep *w); /* the applier begins; false: the node stops */
-void wrep_phase_fetched(struct wrep *w, bool is_fit); /* and ends */
-void wrep_phase_wait_fetched(
-	struct wrep *w);	      /* until it does, if it has begun; the node is closing */
-bool wrep_phase_fail(struct wrep *w); /* false: it had failed before */
+bool wrep_phase_unfit(struct wrep *w);		      /* makes a fetch due; false: it cannot */
+bool wrep_phase_fetch(struct wrep *w);		      /* begins the fetch; false: the node stops */
+void wrep_phase_fetched(struct wrep *w, bool is_fit); /* ends the fetch */
+void wrep_phase_wait_fetched(struct wrep *w);	      /* waits for a running fetch to end */
+bool wrep_phase_fail(struct wrep *w);		      /* false: it had failed before */
 void wrep_phase_close(struct wrep *w);
 
-/* (Has it caught up? wrep_is_ready().) */
+/* wrep_is_ready() tells whether the node has caught up. */
 bool wrep_opened(struct wrep *w);
 bool wrep_phase_has_failed(struct wrep *w);
 bool wrep_fetching(struct wrep *w); /* a fetch is due, or goes on: what is queued comes again */
@@ -81,8 +80,8 @@ bool wrep_delivers(
 
 enum wrep_writers {
 	WREP_WRITERS_KEPT_OUT,
-	WREP_WRITERS_GO_ON,   /* who has begun: it may be committed yet. Nobody begins */
-	WREP_WRITERS_WELCOME, /* to begin, too: no fence is closed */
+	WREP_WRITERS_GO_ON,   /* writers that have begun may commit; no new one begins */
+	WREP_WRITERS_WELCOME, /* new writers may begin too: no fence is closed */
 };
 
 void wrep_writers_keep_out(struct wrep *w);

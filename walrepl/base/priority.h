@@ -9,8 +9,8 @@ struct wrep_priority {
 	struct sched_param param;
 };
 
-/* Lets this thread run as soon as it is woken, and returns its former priority. Without the right to that, a busy machine
- * has it wait for a processor, and it may take some more commits until it is the first. */
+/* Gives this thread real-time priority, and returns its former one. Without the privilege it waits
+ * for a processor on a busy machine, and the writer may make some more commits first. */
 static inline struct wrep_priority wrep_priority_raise(void)
 {
 	struct wrep_priority former = {.policy = sched_getscheduler(0)};

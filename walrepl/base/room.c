@@ -96,7 +96,7 @@ static const struct wrep_peer_disk *short_peer(const struct wrep *w, uint64_t no
 	return NULL;
 }
 
-/* A minority that runs full falls behind, and holds nobody up. But a voter that is away cannot stand in for a full one. */
+/* Refuses `demand` if the leader or a majority lacks room. A full minority holds nobody up, but absent voters do not count. */
 static int admit_elsewhere(struct wrep *w, const struct wrep_demand *demand)
 {
 	const struct wrep_peer_disk *culprit = NULL;
@@ -141,7 +141,7 @@ int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand)
 	return rc ? rc : admit_elsewhere(w, demand);
 }
 
-/* The file grows by at most `bytes`, and then has content up to byte `end`. */
+/* Admits growth of the file by at most `bytes`, after which it has content up to byte `end`. 0 or -ENOSPC. */
 static int admit_growth(struct wrep *w, const char *name, int fd, uint64_t bytes, uint64_t end)
 {
 	struct stat st;

@@ -52,11 +52,11 @@ struct wrep_demand {
  * full without this demand counts against the node (wrep_space_asked()). */
 int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand);
 
-/* The same for a write of `len` bytes at `off` that goes straight into the file `fd`, and that no other node gets. */
+/* As wrep_room_admit(), for a write of `len` bytes at `off` that goes straight into `fd`, and that no other node gets. */
 int wrep_room_admit_unreplicated(struct wrep *w, const char *name, int fd, size_t len,
 				 uint64_t off);
 
-/* The same before fallocate(2) gives that file blocks up to byte `end`. */
+/* As wrep_room_admit(), before fallocate(2) gives the unreplicated file `fd` blocks up to byte `end`. */
 int wrep_room_admit_allocation(struct wrep *w, const char *name, int fd, uint64_t end);
 
 /* Logs that the file `name` would exceed --max-file, and returns -EFBIG. */
