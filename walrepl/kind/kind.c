@@ -49,7 +49,7 @@ static enum wrep_content_kind from_undecided(const struct wrep_kind_facts *f)
 	return f->may_be_local ? WREP_IS_LOCAL : WREP_IS_REFUSED;
 }
 
-/* A COPY whose writer turns out to hold the lock begins as SQLite's transaction instead (txn/writer.c). */
+/* The next kind of an empty file. A COPY whose writer holds the lock begins as SQLite's transaction (txn/writer.c). */
 static enum wrep_content_kind from_empty(const struct wrep_kind_facts *f)
 {
 	if (f->event != WREP_ON_WRITE)
@@ -66,7 +66,7 @@ static bool becomes_copy(const struct wrep_kind_facts *f)
 	return f->event == WREP_ON_COMMIT && f->is_image && !f->keeps_lock_page;
 }
 
-/* Content that begins with zeros may be a copy that was given up. */
+/* Does a copy become a regular file at its commit? Not if it begins with zeros, which may be a copy that was given up. */
 static bool becomes_regular(const struct wrep_kind_facts *f)
 {
 	return f->replicates_files && !f->has_failed && f->event == WREP_ON_COMMIT &&

@@ -48,8 +48,8 @@ struct signs {
 	bool may_hold_lock;	/* in any of SQLite's styles */
 };
 
-/* A commit begins with page 1 and the next change counter. An outdated connection's is lower (txn/outdated.h). VACUUM and the
- * backup API write a new page size in pages of the previous one. */
+/* Derives the signs from the evidence. A commit begins with page 1 and the next change counter; an outdated connection's is
+ * lower (txn/outdated.h). VACUUM and the backup API write a new page size in pages of the previous one. */
 static struct signs signs_of(const struct wrep_evidence *e)
 {
 	struct signs s = {.uploads = wrep_has_role(e->handle, WREP_ROLE_UPLOADER),

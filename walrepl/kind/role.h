@@ -59,11 +59,11 @@ enum wrep_purpose {
 	WREP_FOR_FIRST_COMMIT, /* Does it begin the commit that makes a database of such pages? */
 	WREP_FOR_COMMIT,   /* Does it begin the commit of spilled pages that looked like a copy? */
 	WREP_FOR_NEW_COPY, /* It has begun a copy. May it be SQLite's, without locks and a journal? */
-	WREP_FOR_COPY,	   /* The same for a later change of that copy. */
+	WREP_FOR_COPY,	   /* May a later change of that copy be SQLite's? */
 	WREP_FOR_UPLOAD,   /* Is it SQLite's, and so no part of an upload (txn/upload.h)? */
 	WREP_FOR_JOINED,   /* Is it SQLite's, and so may follow a join (txn/joined.h)? */
 	WREP_FOR_ADMISSION, /* Does it belong to a transaction of SQLite's, or to a copy? */
-	WREP_FOR_FORECAST,  /* The same in advance. A handle that appends is ruled out. */
+	WREP_FOR_FORECAST,  /* Will it, judged in advance? Not if the handle appends. */
 };
 
 struct wrep_evidence {
@@ -86,7 +86,7 @@ struct wrep_evidence {
 
 enum wrep_role_verdict { WREP_NOT_SQLITE, WREP_BY_SQLITE, WREP_UP_TO_LOCKS };
 
-/* After WREP_UP_TO_LOCKS, ask again with `knows_locks`. */
+/* Judges whether the change is SQLite's. After WREP_UP_TO_LOCKS, ask again with `knows_locks`. */
 enum wrep_role_verdict wrep_role_judge(enum wrep_purpose purpose, const struct wrep_evidence *e);
 
 #endif
