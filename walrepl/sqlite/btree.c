@@ -130,7 +130,7 @@ static bool hash_rows(struct walk *walk, uint32_t pgno, unsigned depth)
 	return is_leaf || hash_rows(walk, rlog_get_be32(page + head + 8), depth + 1);
 }
 
-/* The rows are compared, not the pages: auto_vacuum moves those without a new cookie. */
+/* Have both states the same schema? Compares rows, not pages: auto_vacuum moves those without a new cookie. */
 static bool have_same_schema(const struct wrep_btree *a, const struct wrep_btree *b,
 			     uint8_t reserved_bytes)
 {
@@ -140,7 +140,7 @@ static bool have_same_schema(const struct wrep_btree *a, const struct wrep_btree
 	return hash_rows(&of_a, 1, 0) && hash_rows(&of_b, 1, 0) && of_a.hash == of_b.hash;
 }
 
-/* A database without a schema has no encoding yet. */
+/* Does the text encoding stay? A database without a schema has none yet. */
 static bool keeps_encoding(const uint8_t *before, const uint8_t *after)
 {
 	const uint32_t encoding = rlog_get_be32(before + ENCODING_AT);

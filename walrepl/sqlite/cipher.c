@@ -40,7 +40,7 @@ bool wrep_cipher_header_has_room(const uint8_t header[WREP_DB_HEADER_BYTES])
 	       wrep_db_header_is_usable(header);
 }
 
-/* SQLite itself leaves zeros in the reserved bytes. */
+/* Do the reserved bytes look like a nonce? SQLite itself leaves zeros there. */
 static bool has_nonce(const uint8_t *reserved)
 {
 	unsigned zeros = 0;
@@ -80,7 +80,7 @@ bool wrep_cipher_file_is_encrypted(int fd)
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
-/* A plain leaf can be full of random or compressed values. Its content begins at its lowest cell. */
+/* Is it a plain leaf page, which can be full of random or compressed values? Its content begins at its lowest cell. */
 static bool is_full_leaf(const uint8_t *page, uint32_t usable)
 {
 	const uint32_t cells = rlog_get_be16(page + 3), content = rlog_get_be16(page + 5);

@@ -28,10 +28,10 @@ bool wrep_cipher_header_has_room(const uint8_t header[WREP_DB_HEADER_BYTES]);
 
 /* Is this page 1 of an encrypted database with a plaintext header? */
 bool wrep_cipher_page1_is_encrypted(const uint8_t *page, uint32_t page_size);
-/* The same for the file `fd`. False also if it cannot be read. */
+/* Is the file `fd` an encrypted database with a plaintext header? False also if it cannot be read. */
 bool wrep_cipher_file_is_encrypted(int fd);
 
-/* Is this a further page of such a database? `reserved_bytes` is from its header, and leaves room for a nonce. */
+/* Is this a page after the first of an encrypted database? `reserved_bytes` is from its header, and leaves room for a nonce. */
 bool wrep_cipher_page_is_encrypted(const uint8_t *page, uint32_t page_size, uint8_t reserved_bytes);
 
 /* SQLite3 Multiple Ciphers encrypts the magic by default, but leaves bytes 16 to 23 of the header. Are those there? */

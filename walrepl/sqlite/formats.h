@@ -40,12 +40,12 @@
 
 /* A power of two from 512 to 65,536. */
 bool wrep_page_size_valid(uint32_t page_size);
-/* As the first 18 bytes of page 1 say, valid or not. */
+/* The page size that the first 18 bytes of page 1 name, valid or not. */
 uint32_t wrep_page1_page_size(const uint8_t *page1);
 /* Does page 1 say WAL? */
 bool wrep_page1_is_wal(const uint8_t *page1);
 uint32_t wrep_db_counter(const uint8_t *page1); /* the change counter */
-/* False: not the header of a database. `*page_count` is 0 where the header does not say it. */
+/* Parses a database header. False: it is none. `*page_count` is 0 where the header has no valid one. */
 bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *page_size,
 			  uint32_t *page_count);
 /* Would SQLite read and write a database with this parsed header? See its file format, 1.3.3 to 1.3.5. */
@@ -55,11 +55,10 @@ bool wrep_db_header_is_usable(const uint8_t bytes[WREP_DB_HEADER_BYTES]);
  * another shape than the given one, it cannot be read, its freelist is malformed, or memory ran out. */
 uint8_t *wrep_db_free_leaves(int fd, uint32_t page_size, uint32_t page_count);
 
-/* The number of the page that is never written. */
+/* The number of the page with the lock bytes, which SQLite never writes. */
 uint32_t wrep_lock_page(uint32_t page_size);
 
-/* The end of the name of a database's file of `kind`, behind that of the database: "" for WREP_DB, "-wal",
- * "-shm" or "-journal". */
+/* The suffix of a database's file of `kind`: "" for WREP_DB, "-wal", "-shm" or "-journal". */
 const char *wrep_kind_suffix(enum wrep_kind kind);
 
 /* ---- the -wal ----------------------------------------------------------------------------------- */
@@ -107,11 +106,11 @@ struct wrep_frame_range {
 /* The checksum of section 4.2 over `len` bytes, a multiple of 8, going on from `sum`. */
 void wrep_wal_checksum(bool big_endian, const void *data, size_t len, uint32_t sum[2]);
 
-/* False: not the header of a log that SQLite would read. */
+/* Parses a WAL header. False: SQLite would not read a -wal with it. */
 bool wrep_wal_header_parse(const uint8_t bytes[WREP_WAL_HEADER_BYTES], struct wrep_wal_header *out);
 
-/* Is it the next frame of the log, after a frame (or header) whose checksum was `before`? The
- * checksum costs some microseconds; it is computed only when all else fits. */
+/* Parses a frame. False unless it is valid after a frame (or header) whose checksum was `before`.
+ * The checksum costs some microseconds, so it is computed only when all else fits. */
 bool wrep_wal_frame_parse(const struct wrep_wal_header *h, const uint32_t before[2],
 			  const uint8_t bytes[WREP_FRAME_HEADER_BYTES], const uint8_t *page,
 			  struct wrep_wal_frame *out);
@@ -159,9 +158,9 @@ static inline uint64_t wrep_wal_frame_offset(uint32_t page_size, uint64_t index)
 /* Are these the first bytes of a journal that holds something to roll back? SQLite ends a transaction by a
  * journal without them: removed, truncated, or zeroed at its start. */
 bool wrep_journal_begins(const void *bytes, size_t len);
-/* Does the journal begin so? Else, or when it cannot be read: no. */
+/* Does the journal begin with the magic, so that it holds something to roll back? False if it cannot be read. */
 bool wrep_journal_fd_is_hot(int fd);
-/* The same as 1 or 0, and -EIO if the journal cannot be read. */
+/* Does the journal begin with the magic? 1, 0, or -EIO if it cannot be read. */
 int wrep_journal_read_hot(int fd);
 
 struct wrep_journal_header {
@@ -179,11 +178,11 @@ uint32_t wrep_journal_checksum(const uint8_t *page, uint32_t page_size, uint32_t
 #define WREP_SUPER_TAIL_BYTES 16u /* follow the path */
 /* Do these last bytes of a -journal name a super-journal? */
 bool wrep_journal_ends_with_super(const uint8_t *bytes, size_t len);
-/* The super-journal that a -journal names, as a path in the eyes of its writer; false: none. */
+/* Reads the path of the super-journal that a -journal names, as its writer sees it. False: none, or unreadable. */
 bool wrep_journal_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
-/* The same as 1 or 0, and -EIO if the journal cannot be read. */
+/* As wrep_journal_super(), but returns 1, 0, or -EIO if the journal cannot be read. */
 int wrep_journal_read_super(int journal_fd, char path[WREP_SUPER_PATH_MAX]);
-/* The same for a name that the write of `bytes` at `off` has just completed, even if old content follows it. */
+/* As wrep_journal_read_super(), for a name that the write of `bytes` at `off` has completed, even if old content follows. */
 int wrep_journal_wrote_super(int journal_fd, const uint8_t *bytes, size_t len, uint64_t off,
 			     char path[WREP_SUPER_PATH_MAX]);
 
@@ -198,7 +197,7 @@ enum wrep_content {
 	WREP_CONTENT_ZEROS,	/* a -journal whose transaction has ended, or anything */
 };
 
-/* Of `len` bytes that are written at `off`, into a file that has none. */
+/* Classifies a file by its first write, of `len` bytes at `off`. */
 enum wrep_content wrep_first_bytes(const void *bytes, size_t len, uint64_t off);
 
 #endif

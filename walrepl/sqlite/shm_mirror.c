@@ -62,7 +62,7 @@ static size_t tables_offset(size_t region)
 	return region ? 0 : HEAD_BYTES;
 }
 
-/* Bytes [from, region_bytes) of a region. */
+/* Reads the bytes [from, region_bytes) of a region into both copies. */
 static int load_region(struct wrep_shm_mirror *m, size_t region, size_t from)
 {
 	const struct region *r = &m->regions[region];
@@ -113,7 +113,7 @@ static int store_range(struct wrep_shm_mirror *m, size_t region, size_t off, siz
 	return rc;
 }
 
-/* One write from the first change to the last: each write is a FUSE request, and the bytes between are ours, too. */
+/* Stores the changed tables in one write, because each is a FUSE request. The bytes between changes are ours, too. */
 static int store_tables(struct wrep_shm_mirror *m, size_t region)
 {
 	const struct region *r = &m->regions[region];
@@ -132,15 +132,15 @@ static int store_tables(struct wrep_shm_mirror *m, size_t region)
 	return store_range(m, region, first, end - first);
 }
 
-/* SQLite has written one copy of the header, and is at the barrier in front of the other. */
+/* Has SQLite written only one copy of the header? It is then at the barrier in front of the other. */
 static bool header_is_half_written(const struct region *r)
 {
 	return differs(r, 0, HEADERS_BYTES) &&
 	       memcmp(r->mine, r->mine + HEADER_BYTES, HEADER_BYTES) != 0;
 }
 
-/* Both copies of the header go in one write. A reader that meets it half-way finds that they differ, or a wrong
- * checksum, and reads again. Each word behind them has a lock of its own, so only changed words are written. */
+/* Stores the header, and those words behind it that have changed, because each has a lock of its own. Both copies of the header
+ * go in one write: a reader that meets it half-way finds that they differ, or a wrong checksum, and reads again. */
 static int store_head(struct wrep_shm_mirror *m)
 {
 	const struct region *r = &m->regions[0];
@@ -165,7 +165,7 @@ int wrep_shm_mirror_store(struct wrep_shm_mirror *m, bool writer)
 	return m->error;
 }
 
-/* The kernel may copy a word in two steps while an application changes it. Two equal reads have no such word. */
+/* Reads the head until two reads are equal: the kernel may copy a word in two steps while an application changes it. */
 static int read_head(int fd, uint8_t head[HEAD_BYTES])
 {
 	uint8_t before[HEAD_BYTES];

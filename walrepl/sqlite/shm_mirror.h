@@ -17,7 +17,7 @@
 
 struct wrep_shm_mirror;
 
-/* `fd` is the mounted -shm and stays the caller's. NULL: out of memory. */
+/* Makes a mirror of the mounted -shm `fd`, which stays the caller's. NULL: out of memory. */
 struct wrep_shm_mirror *wrep_shm_mirror_new(int fd);
 /* NULL is allowed. */
 void wrep_shm_mirror_free(struct wrep_shm_mirror *m);
@@ -32,8 +32,8 @@ int wrep_shm_mirror_store(struct wrep_shm_mirror *m, bool writer);
 /* Read the changes of other processes: after SQLite has taken a lock, and at a barrier. Call store first. */
 int wrep_shm_mirror_load(struct wrep_shm_mirror *m);
 
-/* The WAL write lock was just taken. A writer that rolled back or died has changed the hash tables but not the header,
- * so the next load reads them again. */
+/* Has the next load read the hash tables again. Call it after taking the WAL write lock: a writer
+ * that rolled back or died has changed them, but not the header. */
 void wrep_shm_mirror_reload_tables(struct wrep_shm_mirror *m);
 
 /* The failure since the last call, or 0. Changes that were not stored are dropped. Call between SQLite's transactions. */

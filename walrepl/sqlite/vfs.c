@@ -75,15 +75,15 @@ struct wrep_vfs_file {
 	enum wrep_kind kind; /* WREP_DB or WREP_WAL */
 };
 
-/* Keep which call failed, and with which error (an errno, or 0: it did too little); SQLite is told `code` alone,
- * which returns. */
+/* Records the failed call and its error (an errno, or 0: it did too little). Returns `code`, which
+ * is all that SQLite gets. */
 static inline int wrep_vfs_fails(struct wrep_vfs *v, const char *call, int error, int code)
 {
 	v->failure = (struct wrep_vfs_failure){.call = call, .error = error, .code = code};
 	return code;
 }
 
-/* Keep why an open failed (0: it did not); all that SQLite is told is SQLITE_CANTOPEN. */
+/* Records why an open failed (0: it did not). SQLite gets only SQLITE_CANTOPEN. */
 static inline void wrep_vfs_opened(struct wrep_vfs *v, const char *call, int error)
 {
 	if (error == -ENOENT || error == -ESTALE)
@@ -96,7 +96,7 @@ static inline void wrep_vfs_opened(struct wrep_vfs *v, const char *call, int err
 
 /* ---- reading and writing ---- */
 
-/* Reads and writes of the daemon's own SQLite connections: of the backing files, each of them invalidated. */
+/* SQLite reads and writes the backing files. Each write invalidates the kernel's cache of the mounted file. */
 
 static int vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
@@ -114,18 +114,18 @@ static int vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 #define WAL_GROWTH (1 << 20)
 #define LEARN_TRIES 1000
 
-/* A call that needs room on the disk has failed. `code`: what SQLite is told, unless the disk is full. */
+/* Records a failed call that needs room on the disk. Returns SQLITE_FULL for a full disk, else `code`. */
 static int fails_to_write(struct wrep_vfs_file *f, const char *call, int error, int code)
 {
 	return wrep_vfs_fails(f->v, call, error,
 			      error == ENOSPC || error == EDQUOT ? SQLITE_FULL : code);
 }
 
-/* The -wal of `size` bytes is about to become longer, for a write at `off`.
+/* Invalidates a partial frame at the end of a -wal of `size` bytes, before that grows for a write at `off`.
  *
- * It may end within the commit frame of an application that was refused, or died. If that page ends in zeros, a longer file
- * makes the transaction whole, and a recovery takes it for committed. Our frames would overwrite it, but they may be put off
- * (grow()). So the cut frame loses its page number first: no frame of page 0 is valid. It is not committed, since it is not
+ * The file may end within the commit frame of an application that was refused, or died. If that page ends in zeros, a longer
+ * file makes the transaction whole, and a recovery takes it for committed. Our frames would overwrite it, but they may be put
+ * off (grow()). So the cut frame loses its page number first: no frame of page 0 is valid. It is not committed, since it is not
  * whole; and it is not ours unless it begins in front of `off`, since we hold the write lock and only append. */
 static int spoil_cut_frame(struct wrep_vfs_file *f, uint64_t size, uint64_t off)
 {
@@ -335,7 +335,7 @@ static int byte_lock(int fd, short type, off_t start, off_t len)
 	return 0;
 }
 
-/* The locks go with the descriptor. Where the daemon serves them, it would learn of that only some time after close(2). */
+/* Closes a descriptor. With cluster locks it unlocks first: the daemon would learn of the close only some time later. */
 static void close_locked(const struct wrep_vfs *v, int fd)
 {
 	if (v->host.cluster_locks)
@@ -501,8 +501,8 @@ static int vfs_check_reserved(sqlite3_file *file, int *out)
 
 /* ---- the wal-index ---- */
 
-/* os_unix.c's unixLockSharedMemory(). A process that has the switch exclusively is about to truncate.
- * It is not overtaken, because it may die just before that. */
+/* Takes the dead-man switch, as os_unix.c's unixLockSharedMemory(). Busy while a process has it
+ * exclusively: that one is about to truncate, and may die just before. */
 static int shm_dead_man_switch(struct wrep_vfs *v)
 {
 	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SHM_DMS, .l_len = 1};
@@ -523,7 +523,7 @@ static int shm_dead_man_switch(struct wrep_vfs *v)
 	return lock_rc(v, byte_lock(v->shm_lock_fd, F_RDLCK, SHM_DMS, 1), SQLITE_IOERR_LOCK);
 }
 
-/* A mapping is made of whole pages, which may be larger than a region (os_unix.c, unixShmRegionPerMap()). */
+/* How many regions one mapping holds: it is made of whole pages (os_unix.c, unixShmRegionPerMap()). */
 static int regions_per_map(int region_size)
 {
 	const long page_size = sysconf(_SC_PAGESIZE);
@@ -594,7 +594,7 @@ static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
 	return r ? wrep_vfs_fails(v, "allocate the -shm", r, SQLITE_IOERR_SHMSIZE) : SQLITE_OK;
 }
 
-/* The next region, or all those of the next page. */
+/* Maps the next region, or all those of the next page. */
 static int add_regions(struct wrep_vfs *v)
 {
 	const size_t size = (size_t)v->region_size;
@@ -698,7 +698,7 @@ static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 	return SQLITE_OK;
 }
 
-/* A failure is kept for wrep_vfs_shm_result(), and fails every lock until then. */
+/* Stores the mirror, if there is one. A failure is kept for wrep_vfs_shm_result(), and fails every lock until then. */
 static void store_mirror(struct wrep_vfs *v)
 {
 	if (v->mirror)
@@ -738,7 +738,7 @@ int wrep_vfs_shm_result(struct wrep_vfs *v)
 	return r ? wrep_vfs_fails(v, "use the -shm", -r, SQLITE_IOERR_SHMLOCK) : SQLITE_OK;
 }
 
-/* Never deletes: the last one out is not us, see above. */
+/* Never deletes the -shm: only an application's last close may. */
 static int vfs_shm_unmap(sqlite3_file *file, int delete_it)
 {
 	(void)delete_it;
@@ -831,7 +831,7 @@ static const sqlite3_io_methods wal_methods = {
 	.xDeviceCharacteristics = vfs_characteristics,
 };
 
-/* As openat(). */
+/* Creates the -wal, and tells the host before and after. Returns as openat(). */
 static int wal_create(struct wrep_vfs *v)
 {
 	int fd, error;
@@ -846,9 +846,8 @@ static int wal_create(struct wrep_vfs *v)
 	return fd;
 }
 
-/* An application must be able to open the -wal that we made: it belongs to whom the database
- * belongs to, as os_unix.c's findCreateFileMode() has it. Only root can give it away; without that,
- * the daemon's user owns both. */
+/* Opens the -wal. A new one gets the database's owner and mode, as in os_unix.c's findCreateFileMode(), so
+ * that applications can open it. Only root can give it away; without root, the daemon's user owns both. */
 static int wal_open(struct wrep_vfs *v)
 {
 	int fd = openat(v->host.data_fd, v->wal_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
@@ -919,9 +918,8 @@ static int vfs_delete(sqlite3_vfs *vfs, const char *name, int sync_dir)
 	return SQLITE_IOERR_DELETE;
 }
 
-/* SQLite asks whether there is a journal to roll back and whether there is a -wal. A journal that
- * lies there belongs to an application's transaction; what of it is committed is not decided
- * here. */
+/* Reports the -wal if it exists, but never a journal. That belongs to an application's transaction,
+ * whose outcome is not decided here. */
 static int vfs_access(sqlite3_vfs *vfs, const char *name, int flags, int *out)
 {
 	struct wrep_vfs *v = vfs->pAppData;
@@ -944,9 +942,9 @@ static int vfs_randomness(sqlite3_vfs *vfs, int len, char *out)
 	return (int)getrandom(out, (size_t)len, 0);
 }
 
-/* SQLite sleeps only where a lock that should be free in an instant is not (walTryBeginRead), a
- * hundred times, up to ten seconds in all, and then says SQLITE_PROTOCOL. The applier has other
- * databases to serve and comes back: a tenth of a second is enough. */
+/* Sleeps for 1 ms at most. SQLite sleeps only for a lock that should be free at once
+ * (walTryBeginRead): a hundred times, up to ten seconds in all, before SQLITE_PROTOCOL. The applier
+ * has other databases to serve, and tries again later. */
 static int vfs_sleep(sqlite3_vfs *vfs, int microseconds)
 {
 	struct timespec t = {.tv_nsec = (microseconds < 1000 ? microseconds : 1000) * 1000L};

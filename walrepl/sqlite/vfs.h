@@ -22,15 +22,15 @@ struct wrep_vfs;
 
 /* Opens the backing database and, through the mount, the file to lock. 0 or -errno. */
 int wrep_vfs_open(struct wrep_vfs **out, const char *name, const struct wrep_conn_host *host);
-/* The SQLite connection is closed already. Drops every lock. */
+/* Frees the VFS, and drops every lock. The SQLite connection is closed already. */
 void wrep_vfs_close(struct wrep_vfs *v);
 
 /* For sqlite3_open_v2(): the file name and the name of the VFS that serves this database only. */
 const char *wrep_vfs_filename(const struct wrep_vfs *v);
 const char *wrep_vfs_name(const struct wrep_vfs *v);
 
-/* SQLITE_CANTOPEN, for a reason that passes: there is no descriptor or no space (wrep_is_shortage()), or the file went just then
- * (-EBUSY). Else 0. */
+/* The temporary cause of the last SQLITE_CANTOPEN: no descriptor or no space (wrep_is_shortage()),
+ * or -EBUSY if the file was just removed. Else 0. */
 int wrep_vfs_transient_error(const struct wrep_vfs *v);
 
 /* A call beneath SQLite that failed. */
@@ -40,7 +40,7 @@ struct wrep_vfs_failure {
 	int code;	  /* SQLite was told */
 };
 
-/* The last failure since this was called before. */
+/* Returns the last failure, and clears it. */
 struct wrep_vfs_failure wrep_vfs_take_failure(struct wrep_vfs *v);
 
 /* The backing database; owned by the VFS. */
@@ -63,7 +63,7 @@ int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size);
 /* Take one lock, without waiting. 0 (also when held already), -EBUSY, -errno. WREP_HOLD_WAL_WRITE
  * needs the -shm, see wrep_vfs_in_wal(). */
 int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock);
-/* The same of WREP_HOLD_RESERVED and WREP_HOLD_WAL_WRITE, after waiting for who has it, for so long at most. */
+/* As wrep_vfs_hold() for WREP_HOLD_RESERVED or WREP_HOLD_WAL_WRITE, but waits up to `ns` for the lock. */
 int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns);
 void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks);
 unsigned wrep_vfs_held(const struct wrep_vfs *v);
@@ -71,11 +71,11 @@ unsigned wrep_vfs_held(const struct wrep_vfs *v);
 /* Has SQLite attached to the wal-index? */
 bool wrep_vfs_in_wal(const struct wrep_vfs *v);
 
-/* SQLite ignores the result of an unlock, so it does not know when its changes did not reach a cached -shm. Ask after
- * each call of SQLite's: SQLITE_OK, or the error, once. */
+/* Have SQLite's changes reached a cached -shm? SQLITE_OK, or the error, once. Ask after each call
+ * of SQLite's, because it ignores the result of an unlock. */
 int wrep_vfs_shm_result(struct wrep_vfs *v);
 
-/* From now on SQLite finds the checkpoint lock taken, and so starts no -wal over
+/* With `keep`, SQLite finds the checkpoint lock taken, and so does not restart the -wal
  * (sqlite/0002-*.patch). */
 void wrep_vfs_keep_wal(struct wrep_vfs *v, bool keep);
 
