@@ -76,7 +76,7 @@ int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 	return rc;
 }
 
-/* A manifest with the names as of `names_index` is durable: removes the notes if it makes all of them needless. */
+/* Removes the notes if a durable manifest with the names as of `names_index` makes all of them needless. */
 static void rename_notes_outdate(struct wrep_rename_notes *notes, int state_fd,
 				 uint64_t names_index)
 {
@@ -216,7 +216,7 @@ void wrep_current_manifest_free(struct wrep *w)
 	w->manifest = NULL;
 }
 
-/* (Who calls these does not see the struct that the lock is in, so clang cannot follow it.) */
+/* UNCHECKED: callers do not see the struct that has the lock, so clang cannot follow it. */
 void wrep_current_manifest_lock(struct wrep *w) UNCHECKED;
 void wrep_current_manifest_unlock(struct wrep *w) UNCHECKED;
 bool wrep_current_manifest_try(struct wrep *w) UNCHECKED;
@@ -252,7 +252,7 @@ bool wrep_current_manifest_is_free(struct wrep *w)
 	return is_free;
 }
 
-/* The lock, once no snapshot is being taken. */
+/* Takes the lock, once no snapshot is being taken. */
 static void lock_alone(struct wrep_current_manifest *c) ACQUIRES(c->lock)
 {
 	pthread_mutex_lock(&c->lock);
@@ -352,7 +352,7 @@ void wrep_current_manifest_close(struct wrep *w)
 
 /* ---- another one ----------------------------------------------------------------------------------- */
 
-/* Takes `m`'s content. The lock held. */
+/* Makes `m` the manifest in memory, and takes its content. The lock held. */
 static void replace(struct wrep_current_manifest *c, struct wrep_manifest *m, uint64_t index)
 {
 	bool has = false;
@@ -435,7 +435,7 @@ static int compare_named(const void *a, const void *b)
 	return (x->id > y->id) - (x->id < y->id);
 }
 
-/* Every delivery needs w->lock, so the names are copied and sorted after it. `*list` is the caller's even on failure. */
+/* Lists the shown databases by ID. Every delivery needs w->lock, so it sorts afterwards. Free `*list` even on failure. */
 static int list_names(struct wrep *w, struct wrep_manifest *m, struct named **list, size_t *count)
 {
 	bool is_sorted = true;
@@ -499,7 +499,7 @@ int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_mani
 	return rc ? rc : wrep_dirs_describe(w, m);
 }
 
-/* The path after the move; NULL: out of memory. */
+/* The path after the move, stored in `m`; NULL: out of memory. */
 static const char *keep_moved(struct wrep_manifest *m, const char *path,
 			      const struct wrep_move *move)
 {
@@ -509,7 +509,7 @@ static const char *keep_moved(struct wrep_manifest *m, const char *path,
 	return wrep_manifest_keep(m, moved, strlen(moved));
 }
 
-/* What `m` says of databases, all names being in it: what the last one does, but for those that move. 0 or -ENOMEM. */
+/* Fills in the databases of `m`, which has all names, from the last manifest, and applies the move. 0 or -ENOMEM. */
 static int change_databases(const struct wrep_current_manifest *c, struct wrep_manifest *m,
 			    const struct wrep_move *move, uint64_t replaced)
 {
@@ -522,7 +522,7 @@ static int change_databases(const struct wrep_current_manifest *c, struct wrep_m
 
 		if (d.id == replaced)
 			continue;
-		/* One that came since is as its entry made it: all that is in it comes again. */
+		/* A file that is newer than the last manifest is recorded as empty: the log brings all its content again. */
 		*out = old ? *old : d;
 		out->name = d.name;
 		if (wrep_path_moves(d.name, move)) {
@@ -537,7 +537,7 @@ static int change_databases(const struct wrep_current_manifest *c, struct wrep_m
 	return 0;
 }
 
-/* `*any`: a directory moves. 0 or -ENOMEM. */
+/* Applies the move to the directories of `m`. Sets `*any` if one moves. 0 or -ENOMEM. */
 static int change_directories(struct wrep_manifest *m, const struct wrep_move *move,
 			      uint64_t replaced, bool *any)
 {
@@ -561,8 +561,8 @@ static int change_directories(struct wrep_manifest *m, const struct wrep_move *m
 	return 0;
 }
 
-/* The index before the first entry that made something of what there is. A restart needs that entry too, for the owner, mode
- * and content of a file that nothing has synced. */
+/* The index before the entry that created the oldest file or directory in `m`. A restart needs that
+ * entry too, for the owner, mode and content of a file that nothing has synced. */
 static uint64_t index_before_all(const struct wrep_manifest *m)
 {
 	uint64_t first = UINT64_MAX;

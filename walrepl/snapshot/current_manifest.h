@@ -34,14 +34,14 @@ struct wrep_rename_note {
 	const char *name;
 };
 
-/* The file must durably be moved-ID before, and may get its new name after success. 0 or -errno. */
+/* Notes a rename durably. The file must durably be moved-ID before, and may get its new name after success. 0 or -errno. */
 int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 			  const struct wrep_rename_note *note);
 
 /* After a restart: durably makes each file that was renamed behind `names_index` moved-ID, and discards the notes. It may be
  * interrupted and repeated. 0 or -errno. */
 int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index);
-/* Removes them durably, before a manifest of another node replaces this node's. 0 or -errno. */
+/* Removes the notes of renames durably, before a manifest of another node replaces this node's. 0 or -errno. */
 int wrep_rename_notes_discard(int state_fd);
 
 /* ---- the manifest ------------------------------------------------------------------------------- */
@@ -49,32 +49,32 @@ int wrep_rename_notes_discard(int state_fd);
 int wrep_current_manifest_new(struct wrep *w); /* there is none yet. 0 or -ENOMEM */
 void wrep_current_manifest_free(struct wrep *w);
 
-/* What the manifest says from now on (after a restart, or a fetch). Takes `m`'s content. */
+/* Makes `m` the current manifest without storing it, after a restart or a fetch. Takes `m`'s content. */
 void wrep_current_manifest_adopt(struct wrep *w, struct wrep_manifest *m, uint64_t index);
-/* The databases are about to be replaced: what is being written of them is void. */
+/* Voids any snapshot that is being taken, because the databases are about to be replaced. */
 void wrep_current_manifest_void(struct wrep *w);
 void wrep_current_manifest_close(struct wrep *w); /* none is written any more */
-/* Does it count on backlogs (db/backlog.h)? Then it is nothing for peers. */
+/* Does the manifest rely on backlogs (db/backlog.h)? Then peers cannot use it. */
 bool wrep_current_manifest_has_backlog(const struct wrep *w);
 
-/* Its encoded size, or 0 before this process has written one. [any thread] */
+/* The manifest's encoded size, or 0 before this process has written one. [any thread] */
 size_t wrep_current_manifest_bytes(const struct wrep *w);
 
-/* Between lock and unlock nobody else writes one. The lock comes before all others of walrepl. A snapshot does not hold it
- * while it syncs files. */
+/* Between lock and unlock nobody else writes a manifest. The lock comes before all others of
+ * walrepl. A snapshot does not hold it while it syncs files. */
 void wrep_current_manifest_lock(struct wrep *w);
 void wrep_current_manifest_unlock(struct wrep *w);
 /* Takes the lock for a rename. False: a snapshot is being taken, so try again in a few milliseconds. */
 bool wrep_current_manifest_try(struct wrep *w);
-/* The same without the lock. A rename asks before it takes a database's files away, which would fail the snapshot. */
+/* Is no snapshot being taken? A rename asks before it takes a database's files away, which would fail the snapshot. */
 bool wrep_current_manifest_is_free(struct wrep *w);
 
 /* ---- a snapshot; no lock held ---- */
 
-/* Lets a waiting rename go first. Returns how often the databases were replaced. */
+/* Lets a waiting rename go before the snapshot. Returns the generation: how often the databases were replaced. */
 unsigned wrep_current_manifest_await_turn(struct wrep *w);
-/* Until the counterpart only wrep_current_manifest_release() changes the manifest, and only for a database whose -wal is
- * held. So the snapshotter may read the rest without the lock. False: the databases were replaced since `generation`. */
+/* Begins a snapshot's draft. Until its end only wrep_current_manifest_release() changes the manifest, and only for a database
+ * whose -wal is held, so the rest may be read without the lock. False: the databases were replaced since `generation`. */
 bool wrep_current_manifest_begin_draft(struct wrep *w, unsigned generation);
 void wrep_current_manifest_end_draft(struct wrep *w);
 
@@ -84,28 +84,28 @@ bool wrep_current_manifest_is_closed(const struct wrep *w);
 /* Could a restart find this database in the manifest? If not, the Raft log creates it again. */
 bool wrep_current_manifest_may_name(const struct wrep *w, uint64_t id);
 uint64_t wrep_current_manifest_index(const struct wrep *w); /* of the snapshot; 0: there is none */
-/* What it says of a database, or NULL. */
+/* The manifest's record of a database, or NULL. */
 const struct wrep_manifest_db *wrep_current_manifest_find(const struct wrep *w, uint64_t id);
 /* Make `m` the manifest, at `index`. On success its content is not the caller's any more. 0 or -errno. */
 int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index);
-/* What is being written of the databases is void, as after wrep_current_manifest_void(). */
+/* As wrep_current_manifest_void(), with the lock held. */
 void wrep_current_manifest_void_locked(struct wrep *w);
-/* Notes the new name of a file that is moved-ID. False: it takes wrep_current_manifest_rename(). [applier] */
+/* Notes the new name of a file that is moved-ID. False: call wrep_current_manifest_rename() instead. [applier] */
 bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index);
-/* The next two write one that says what the last one says, if there is one, but for this. 0, -EBUSY (none is written
+/* The next two store a changed copy of the manifest, if there is one. 0, -EBUSY (none is written
  * any more), -errno. */
-/* The database needs no -wal. */
+/* Stores a manifest in which the database relies on no -wal. */
 int wrep_current_manifest_release(struct wrep *w, uint64_t id);
-/* A database, or a directory with all that is in it, has another name. The databases that move need neither a -wal nor a
- * backlog; what had the id `replaced` (0: none) is not there any more, and all other names are as they are now, not before
- * `index`. For names that change at once with the manifest.
- * For a directory it writes the first one, too, if there is none: this node's own files in it are not in the log, so entries
- * before this one must not come again and take them for those of a former directory. [applier] */
+/* Stores a manifest in which a database, or a directory with its content, has another name. The
+ * databases that move need neither a -wal nor a backlog. The ID `replaced` (0: none) is gone, and
+ * all other names are the present ones, not before `index`. For a directory it also writes a first
+ * manifest: its local files are not in the log, so earlier entries must not come again and take
+ * them for those of a former directory. [applier] */
 int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, uint64_t replaced,
 				 uint64_t index);
 
-/* All names, as of one entry, which is not before `index`; `*all`: references of the databases in `m`, in
- * the same order, which is that of their ids. 0 or -errno. */
+/* Fills `m` with all names as of one entry, which is not before `index`. `*all` gets references to
+ * its databases, in the same order, which is that of their IDs. 0 or -errno. */
 int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_manifest *m,
 				struct wrep_db ***all);
 

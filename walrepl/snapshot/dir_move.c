@@ -51,7 +51,7 @@ static bool is_path(const char *path)
 	return wrep_names_path_valid(path, strlen(path));
 }
 
-/* 0; -ENOENT: there is none; -EBADMSG; -errno. */
+/* Reads the note of a move. 0; -ENOENT: there is none; -EBADMSG; -errno. */
 static int read_note(struct wrep *w, struct note *n)
 {
 	int fd = openat(w->config.state_fd, NOTE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
@@ -118,7 +118,7 @@ int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
 	return m->exchanges ? wrep_exchange_files(w, m, plan) : move_files(w, m, index);
 }
 
-/* All directories that `path` is in, so that the way to it lasts. */
+/* Syncs all directories above `path`, so that the way to it lasts. 0 or -errno. */
 static int sync_way(int at_fd, const char *path)
 {
 	char *part = strdup(path), *slash;

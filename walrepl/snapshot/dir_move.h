@@ -11,23 +11,23 @@
  * 0 or -errno. */
 int wrep_dir_move_prepare(struct wrep *w, const struct wrep_move *m,
 			  struct wrep_exchange_plan *plan);
-/* Write down, durably, that entry `index` does that. 0 or -errno. */
+/* Notes durably that entry `index` makes this move. 0 or -errno. */
 int wrep_dir_move_note(struct wrep *w, const struct wrep_move *m,
 		       const struct wrep_exchange_plan *plan, uint64_t index);
-/* Do it on the disk: the databases' directory, that of their -shm, and that of this node's own files. What is empty at the
- * new path goes. Where it was done before nothing happens. 0 or -errno. */
+/* Moves the backing directory, that of the -shm files, and that of the local files. An empty
+ * directory at the new path is replaced. Steps that were done before are skipped. 0 or -errno. */
 int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
 			const struct wrep_exchange_plan *plan, uint64_t index);
-/* That has failed: puts back, durably, what it has moved. 0 or -errno; -ENOTSUP: an exchange has begun. */
+/* Durably puts back what a failed wrep_dir_move_files() has moved. 0 or -errno; -ENOTSUP: an exchange has begun. */
 int wrep_dir_move_undo(struct wrep *w, const struct wrep_move *m,
 		       const struct wrep_exchange_plan *plan);
 /* Make the move durable, and forget the note. 0 or -errno. */
 int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m);
 
-/* After a restart, before anything is taken up: names are as of entry `names_index`. Do what is noted, if they are as that
- * entry left them; else it comes again, and the note goes. 0 or -errno. */
+/* After a restart, before any file is restored: completes the noted move if the names as of `names_index`
+ * include it. Otherwise its entry comes again, and the note is removed. 0 or -errno. */
 int wrep_dir_move_resume(struct wrep *w, uint64_t names_index);
-/* A restart is complete, or a snapshot transfer replaces all names: the note goes. 0 or -errno. */
+/* Removes the note of a move, when a restart is complete or a snapshot transfer replaces all names. 0 or -errno. */
 int wrep_dir_move_finish(struct wrep *w);
 
 #endif

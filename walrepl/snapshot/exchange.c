@@ -12,7 +12,7 @@
 
 enum step { FROM_TO_SPARE, TO_TO_FROM, SPARE_TO_TO, DONE };
 
-/* A letter of the plan, or -errno. */
+/* What is at `path`: 'd', 'f', '-' for nothing, or -errno. */
 static int kind_of(int fd, const char *path)
 {
 	struct stat st;
@@ -28,7 +28,7 @@ static int spare_fd(const struct wrep *w, int fd)
 	return fd == w->config.data_fd ? w->config.state_fd : fd;
 }
 
-/* An enum step, or -errno. */
+/* The step that the exchange needs next in the tree `fd`: an enum step, or -errno. */
 static int next_step(struct wrep *w, int fd, const struct wrep_move *m)
 {
 	int kind = kind_of(spare_fd(w, fd), WREP_SPARE_NAME);
@@ -98,7 +98,7 @@ int wrep_exchange_files(struct wrep *w, const struct wrep_move *m,
 	return !rc && from_is_dir && to_is_dir ? rotate(w, wrep_locals_fd(w), m) : rc;
 }
 
-/* A placeholder of the right kind stays, because the note of an earlier attempt may be in force. */
+/* Makes the spare name an empty file or directory. One of that kind stays: an earlier attempt's note may be in force. */
 static int make_placeholder(int at_fd, int kind)
 {
 	const int present = kind_of(at_fd, WREP_SPARE_NAME);

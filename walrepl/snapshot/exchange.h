@@ -32,8 +32,8 @@ int wrep_exchange_files(struct wrep *w, const struct wrep_move *m,
 /* Is it certain that a prepared exchange has moved nothing yet? */
 bool wrep_exchange_is_untouched(struct wrep *w, const struct wrep_move *m,
 				const struct wrep_exchange_plan *plan);
-/* The Raft log or a snapshot transfer will provide the backing files. Frees the spare names without the loss of a local file.
- * 0 or -errno. */
+/* Gives an exchange up, because the Raft log or a snapshot transfer will provide the backing files.
+ * Frees the spare names without the loss of a local file. 0 or -errno. */
 int wrep_exchange_abandon(struct wrep *w, const struct wrep_move *m);
 
 #endif

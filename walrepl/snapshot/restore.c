@@ -278,8 +278,8 @@ void wrep_wal_aside_remove(struct wrep *w, uint64_t id)
 	unlinkat(w->config.state_fd, name, 0);
 }
 
-/* The file, if it begins with the header of the generation that the manifest means. Else -EBADMSG; or -errno if it cannot
- * be read, which says nothing of its content. */
+/* Opens a -wal of the generation that the manifest names. A descriptor; -EBADMSG: it is missing or
+ * another; or -errno if it cannot be read, which says nothing of its content. */
 static int open_generation(int dir_fd, const char *name, const struct wrep_manifest_db *d,
 			   struct wrep_wal_header *h)
 {
@@ -363,7 +363,7 @@ static int take_frames(struct wrep *w, const struct wrep_manifest_db *d, int db_
 
 /* ---- the databases ----------------------------------------------------------------------------- */
 
-/* Space that was reserved for a commit which a crash has ended. A failure costs nothing but that space. */
+/* Releases space that was reserved for a commit which a crash has ended. A failure costs nothing but that space. */
 static void release_reserved(int fd)
 {
 	const off_t slack = 1 << 20; /* for rounding and the file system's own blocks */
@@ -373,8 +373,8 @@ static void release_reserved(int fd)
 		wrep_release_room(fd);
 }
 
-/* Bring the file to what the manifest says it is, together with what lies beside it. 0 or -errno; what is not there makes
- * the database a lost one. */
+/* Copies the -wal frames and the backlog that the manifest relies on into the file. 0 or -errno. If
+ * they are not there, the database is marked as lost. */
 static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd) REQUIRES(db->lock)
 {
 	int rc = 0;
@@ -395,7 +395,7 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 	return 0;
 }
 
-/* Its replicated state, with the hashes of its pages. */
+/* Restores the database's replicated state, with the hashes of its pages. 0 or -errno. */
 static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d) REQUIRES(db->lock)
 {
 	uint64_t *hash = NULL;
@@ -416,7 +416,7 @@ static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
 	return rc;
 }
 
-/* Its version and its file. After a snapshot transfer other threads can find the database already. */
+/* Restores the database's version and file. Takes the lock: after a snapshot transfer other threads can find it already. */
 static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 {
 	LOCK_SCOPE(db->lock);
@@ -448,7 +448,7 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 	return rc;
 }
 
-/* A snapshot transfer has kept its name and its files. The record describes them together with its difference. */
+/* Restores a database whose name and files a snapshot transfer has kept. `d` describes them together with its difference. */
 static int restore_kept(struct wrep_db *db, const struct wrep_manifest_db *d)
 {
 	const int rc = wrep_state_restore_name(db->w->state, d->id, d->name, false, &db->state);
@@ -499,7 +499,7 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	return rc;
 }
 
-/* (It is not to be found yet: this node has not caught up.) */
+/* Restores a symbolic link's target. No application can find it yet, because this node has not caught up. */
 static int restore_link(struct wrep *w, const struct wrep_manifest_link *l)
 {
 	struct wrep_db *db = wrep_db_by_id(w, l->id);
@@ -513,7 +513,7 @@ static int restore_link(struct wrep *w, const struct wrep_manifest_link *l)
 
 static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data);
 
-/* One name: `path` from the top, `name` in the open directory `dir_fd`. */
+/* Removes one name if it is a leftover: `path` from the top, `name` in the open directory `dir_fd`. */
 static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *name, bool data)
 {
 	struct wrep_dir *d = NULL;
@@ -539,9 +539,8 @@ static int tidy_name(struct wrep *w, int dir_fd, const char *path, const char *n
 	return unlinkat(dir_fd, name, 0) < 0 ? -errno : 0;
 }
 
-/* Remove what is named like a file of a database from the directory `path` ("": the top) and those in it,
- * but the databases that are known; and directories that are not known. `at_fd`: the directory that it is
- * in. Links lead nowhere. */
+/* Removes leftovers in and below the directory `path` ("": the top): files named like those of a
+ * database that is not known, and unknown directories. `at_fd`: its parent. Follows no links. */
 static int tidy_dir(struct wrep *w, int at_fd, const char *path, bool data)
 {
 	const char *slash = strrchr(path, '/');
