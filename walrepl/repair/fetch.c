@@ -161,7 +161,7 @@ static bool implements_syncfs(int dir_fd)
 	}
 }
 
-/* About `files` files in or below the directory `dir_fd` are going to be written. */
+/* Chooses how to sync about `files` files that are going to be written in or below the directory `dir_fd`. */
 static void fetch_sync_begin(struct wrep_fetch_sync *s, int dir_fd, size_t files)
 {
 	*s = (struct wrep_fetch_sync){.file_system_fd = -1};
@@ -185,7 +185,7 @@ static int sync_batch(struct wrep_fetch_sync *s)
 	return rc;
 }
 
-/* The file is complete. Takes `fd`, also on failure. 0 or -errno, which may concern an earlier file. */
+/* Adds a complete file to those to sync. Takes `fd`, also on failure. 0 or -errno, which may concern an earlier file. */
 static int fetch_sync_add(struct wrep_fetch_sync *s, int fd)
 {
 	if (s->file_system_fd >= 0)
@@ -270,7 +270,7 @@ static int receive(struct wrep_fetch *f, enum wrep_wire_type expected)
 	}
 }
 
-/* 0; -ENOENT: it is gone there; -ESTALE: its page size has changed; -EAGAIN: refused; -ECANCELED, -EBADMSG, -errno. */
+/* Asks the leader. 0; -ENOENT: the file is gone; -ESTALE: new page size; -EAGAIN: refused; -ECANCELED, -EBADMSG, -errno. */
 static int fetch_ask(struct wrep_fetch *f, enum wrep_wire_type type, const void *body, size_t len,
 		     enum wrep_wire_type expected)
 {
@@ -288,7 +288,7 @@ static int ask_sums(struct wrep_fetch *f, const struct wrep_manifest_db *d, uint
 	return wrep_wire_queue(&f->stream, WREP_STREAM_SUMS, question, sizeof question);
 }
 
-/* Fills in the shape of the file, and all of `theirs` but `first`. The hashes last until the next answer. */
+/* Receives the leader's hashes into `theirs` (but for `first`), and the file's shape. They last until the next answer. */
 static int receive_sums(struct wrep_fetch *f, struct file *file, struct theirs *theirs)
 {
 	struct wrep_manifest_db *d = file->d;
@@ -571,7 +571,7 @@ static int write_sums(struct wrep_fetch *f, struct file *file)
 	return rc < 0 ? rc : fetch_sync_add(&f->sync, rc);
 }
 
-/* All its pages are here. */
+/* Gives a file that has all its pages its size and attributes, stores its hashes, and hands both to f->sync. */
 static int complete(struct wrep_fetch *f, struct file *file)
 {
 	const uint64_t size = wrep_manifest_file_bytes(file->d);
@@ -624,7 +624,7 @@ static int fetch_content(struct wrep_fetch *f, struct file *file)
 			rc = fetch_pages(f, file);
 		theirs.first += theirs.count;
 	} while (!rc && theirs.first <= d->page_count);
-	/* What the leader's has grown by since, the log brings. */
+	/* The log brings what the leader's file has grown by since. */
 	if (!rc && theirs.first - 1 < d->page_count) {
 		d->page_count = theirs.first - 1;
 		d->tail = 0;
@@ -666,7 +666,7 @@ static bool is_small(const struct wrep_manifest_db *d)
 	       wrep_manifest_file_bytes(d) <= SMALL_BYTES;
 }
 
-/* Keeps an answer that concerns this file alone. Returns any other error. */
+/* Records an error that concerns this file alone as its verdict, and returns 0. Returns any other error. */
 static int judge(struct member *m, int rc)
 {
 	if (rc != -ENOENT && rc != -ESTALE)
@@ -675,7 +675,7 @@ static int judge(struct member *m, int rc)
 	return 0;
 }
 
-/* Takes the answer about its hashes, and asks for the pages that differ. */
+/* Receives the hashes of a group's file, and asks for the pages that differ. */
 static int compare_member(struct wrep_fetch *f, struct member *m)
 {
 	struct theirs theirs = {.first = 1};
@@ -801,7 +801,7 @@ static unsigned voters(const struct rlog_status *status)
 	return n;
 }
 
-/* May it lead in this node's place, as far as this one knows? */
+/* Can the member take leadership over, as far as this node knows? With `any`, every other voter counts. */
 static bool can_lead(const struct wrep *w, const struct rlog_member *m, bool any)
 {
 	return m->role == RLOG_VOTER && m->id != w->node_id &&
@@ -837,8 +837,8 @@ static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)
 
 /* ---- retiring and keeping -------------------------------------------------------------------------- */
 
-/* Nobody sees the files of `db` any more. They stay where they are: what the fetch does not replace goes
- * at its end (snapshot/restore.c). `cause` is for the applications that have it open. */
+/* Hides the database and revokes its handles; `cause` is for the log line. Its files stay where
+ * they are: those that the fetch does not replace are removed at its end (snapshot/restore.c). */
 static void retire(struct wrep_db *db, const char *cause)
 {
 	struct wrep *w = db->w;
@@ -898,7 +898,7 @@ static bool is_worth_keeping(struct wrep_db *db)
 	       !(db->conn && wrep_conn_leaves_wal(db->conn));
 }
 
-/* Undoes what was under way for entries that come again, or never. False: it cannot be kept. */
+/* Keeps an open database through the transfer, and undoes its unfinished entries. False: it cannot be kept. */
 static bool keep(struct wrep_db *db)
 {
 	struct wrep_parts *parts;
@@ -929,7 +929,7 @@ static bool has_journal(struct wrep_db *db)
 	return db->files[WREP_JOURNAL];
 }
 
-/* A super-journal may name a database that is retired. Without it, SQLite would not roll the others back. */
+/* Removes the super-journals, which may name retired databases. SQLite then rolls no journal back, so those are retired too. */
 static void remove_super_journals(struct wrep *w)
 {
 	struct wrep_db *db;
@@ -941,7 +941,7 @@ static void remove_super_journals(struct wrep *w)
 			retire(db, "a transaction over several databases was under way");
 }
 
-/* Its connections may have used a name that belongs to another database after the transfer. */
+/* Has the database hard links? Its connections may have used a name that belongs to another one after the transfer. */
 static bool is_linked_database(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
@@ -949,7 +949,7 @@ static bool is_linked_database(struct wrep_db *db)
 	return wrep_db_has_links(db) && wrep_db_holds_database(db);
 }
 
-/* Only the databases that are kept stay in the tables. */
+/* Keeps the databases that are open and whole, and retires all others. */
 static void retire_or_keep_all(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
@@ -985,9 +985,9 @@ static void retire_or_keep_all(struct wrep_fetch *f)
 	f->lag.may_have_remade = wrep_restore_may_have_remade;
 }
 
-/* Retires the directories and the kept databases that the leader's manifest lacks, or calls otherwise; a regular file may have
- * another name. So it does with those that were closed meanwhile: they need no disk space then. The mark is set, so no restart
- * relies on a -wal. 0 or -errno. */
+/* Retires the directories and the kept databases that the leader's manifest lacks, or calls
+ * otherwise; a regular file may have another name. Also retires those that were closed meanwhile,
+ * which then need no disk space. The mark is set, so no restart relies on a -wal. 0 or -errno. */
 static int retire_departed(struct wrep *w, const struct wrep_manifest *m)
 {
 	AUTO_FREE struct wrep_db **all = NULL;
@@ -1042,7 +1042,7 @@ static bool settle_kept(struct wrep *w, struct wrep_manifest *m)
 	return keeps;
 }
 
-/* A failed attempt leaves its pages to the next one, unless they have filled the disk. */
+/* Frees the pages of all differences, after an attempt has filled the disk. Other failures leave them to the next one. */
 static void discard_differences(struct wrep *w)
 {
 	struct wrep_db *db;
@@ -1121,9 +1121,9 @@ static int copy_image(struct wrep_fetch *f, struct rlog_buf **out)
 	return 0;
 }
 
-/* A leader that has not caught up itself sends an image and no pages. It may need this node's log for a majority, so that
- * goes on from the image. The mark stays, and a later attempt gets the files. Nothing is at risk: this node never counted
- * for the entries that it lacks, so a majority of the others has them. */
+/* Installs only the image, if the leader has not caught up itself and so sends no pages. It may need this node's log
+ * for a majority, which goes on from the image. The mark stays, and a later attempt gets the files. Nothing is at risk:
+ * this node never counted for the entries that it lacks, so a majority of the others has them. */
 static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t index,
 		       struct rlog_buf *manifest)
 {
@@ -1137,8 +1137,8 @@ static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t in
 			     manifest); /* the next attempt repeats a failed one */
 }
 
-/* raftlog has the manifest, whose content this takes. After a shortage the transfer begins again, and finds its pages. On any
- * other failure the node stops. */
+/* Restores the databases from the manifest that raftlog has installed, and takes its content. After a
+ * shortage the transfer begins again, and finds its pages. On any other failure the node stops. */
 static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index)
 {
 	struct wrep *w = f->w;
@@ -1169,7 +1169,7 @@ static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index
 	return 0;
 }
 
-/* With a connection: fetch, and make it what this node has. */
+/* Fetches the leader's snapshot and files over the open stream, and installs them. 0 or -errno. */
 static int fetch_all(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
@@ -1224,7 +1224,7 @@ static int fetch_all(struct wrep_fetch *f)
 	return rc;
 }
 
-/* 0: f->stream leads to the leader, until hang_up(). */
+/* Connects f->stream to the leader, until hang_up(). 0 or -errno. */
 static int call(struct wrep_fetch *f, const struct rlog_status *status, int timeout_ms)
 {
 	struct wrep *w = f->w;
@@ -1260,7 +1260,7 @@ static void hang_up(struct wrep_fetch *f)
 	wrep_wire_clear(&f->stream);
 }
 
-/* One attempt. 0, or -errno: try again. */
+/* Makes one attempt at the transfer, or hands leadership over if this node leads. 0, or -errno: try again. */
 static int attempt(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
@@ -1290,7 +1290,7 @@ static int attempt(struct wrep_fetch *f)
 	return rc;
 }
 
-/* Try until it is done. 0, or -errno: the node stops. */
+/* Repeats the transfer until it succeeds. 0, or -errno: the node stops. */
 static int fetch(struct wrep_fetch *f)
 {
 	struct wrep *w = f->w;
@@ -1366,13 +1366,13 @@ static void queue(struct wrep *w, const struct wrep_work_ops *ops)
 	wrep_queue_push(w->queue, work);
 }
 
-/* The transfer goes behind the jobs of the last delivery, so that none of them meets a kept database afterwards. */
+/* Queues the transfer behind the jobs of the last delivery, so that none of them meets a kept database afterwards. */
 static void run_drain(struct wrep *w, struct wrep_work *work)
 {
 	static const struct wrep_work_ops fetch_ops = {.name = "fetch", .run = run};
 
 	(void)work;
-	/* What raftlog's thread was at is done; now it sees that nothing may be delivered. */
+	/* Waits for a running delivery. The next one sees that nothing may be delivered. */
 	pthread_mutex_lock(&w->delivery.lock);
 	pthread_mutex_unlock(&w->delivery.lock);
 	queue(w, &fetch_ops);
@@ -1382,7 +1382,7 @@ static const struct wrep_work_ops drain_ops = {.name = "drain", .run = run_drain
 
 /* ---- wanting it ------------------------------------------------------------------------------------ */
 
-/* This node leads, and no other could take that over: all of them fetch themselves, or are not there. */
+/* Does this node lead, with no other that could take over, because all of them fetch or are away? */
 static bool is_last(struct wrep *w)
 {
 	struct rlog_status status;
@@ -1396,7 +1396,7 @@ static bool is_last(struct wrep *w)
 	return true;
 }
 
-/* A damaged page is found again at its next use. */
+/* Can the repair wait, because no other node could lead? A damaged page is found again at its next use. */
 static bool can_wait(struct wrep *w, struct wrep_db *db)
 {
 	return db && wrep_is_ready(w) && is_last(w);
@@ -1452,9 +1452,9 @@ struct look {
 	uint64_t leader;
 };
 
-/* The databases go out of service only when the leader has answered: who says that it leads, and is gone, costs
- * nothing then. Meanwhile they are as of before. (Raftlog may not have told yet that another one leads; then the former
- * would answer.) */
+/* Starts the transfer only when the leader has answered, so that a leader that is gone takes no
+ * database out of service. It must still lead: raftlog may not have reported a new leader yet, and
+ * the former one would answer. */
 static void run_look(struct wrep *w, struct wrep_work *work)
 {
 	const uint64_t leader = ((struct look *)work)->leader;

@@ -36,7 +36,7 @@ static const char *other_name(const struct wrep_manifest *m, uint64_t id, const 
 	return d && strcmp(d->name, name) != 0 ? d->name : NULL;
 }
 
-/* 0; -ENOENT: no file is there; -EEXIST: moved-ID exists; -errno. */
+/* Renames the backing file to moved-ID. 0; -ENOENT: no file is there; -EEXIST: moved-ID exists; -errno. */
 static int move_aside(struct wrep *w, uint64_t id, const char *name)
 {
 	char moved[WREP_MOVED_SIZE];
@@ -72,7 +72,7 @@ static bool are_siblings(const char *a, const char *b)
 	return end_a - a == end_b - b && memcmp(a, b, (size_t)(end_a - a)) == 0;
 }
 
-/* A power cut must not bring an old name back as a second link to the file. 0 or -errno. */
+/* Syncs the directories that files have left, so that no power cut brings an old name back as a second link. 0 or -errno. */
 static int sync_old_names(struct wrep *w, const struct wrep_manifest *places,
 			  const struct wrep_manifest *m)
 {
@@ -120,7 +120,7 @@ static void unpin(struct wrep_db *db)
 	wrep_db_unpin(db);
 }
 
-/* After 0 it is pinned, since no name leads to its file. */
+/* Moves a kept file aside, and hides its name. After 0 it is pinned, since no name leads to its file. */
 static int take_name(struct wrep_db *db)
 {
 	int rc = pin(db);

@@ -12,7 +12,7 @@ struct wrep;
 struct wrep_db;
 struct wrep_manifest;
 
-/* Copies `name`. Does nothing without memory. */
+/* Adds the place of a file, with a copy of `name`. Does nothing without memory. */
 void wrep_places_add(struct wrep_manifest *places, uint64_t id, const char *name);
 
 /* Moves the files that `m`, which is sorted, calls otherwise, and updates `places`. A kept file gets its new name, and must be a

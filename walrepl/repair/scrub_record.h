@@ -18,7 +18,7 @@ struct wrep_scrub_record {
 	bool met_damage;
 };
 
-/* False: there is no record, or it is damaged. */
+/* Reads the scrub's record. False: there is none, or it is damaged. */
 bool wrep_scrub_record_read(int state_fd, struct wrep_scrub_record *out);
 int wrep_scrub_record_write(int state_fd, const struct wrep_scrub_record *record); /* 0 or -errno */
 

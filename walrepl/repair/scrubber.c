@@ -49,7 +49,7 @@ struct wrep_scrub {
 	uint64_t recorded_ms; /* when the record was read or made */
 };
 
-/* False: to be stopped. */
+/* Sleeps for `ns`. False: the scrub is to stop. */
 static bool rest(struct wrep_scrub *s, uint64_t ns)
 {
 	const uint64_t until_ns = rlog_clock_ns() + ns;
@@ -152,7 +152,7 @@ static uint64_t age_ms(const struct wrep_scrub *s)
 	return wrep_scrub_age_ms(&s->record, wall_ms(), rlog_clock_ms() - s->recorded_ms);
 }
 
-/* After a failure the next start only repeats some reads. */
+/* Stores the scrub's progress. After a failure the next start only repeats some reads. */
 static void save(struct wrep_scrub *s)
 {
 	s->record.age_ms = age_ms(s);
@@ -167,7 +167,7 @@ static void begin_pass(struct wrep_scrub *s)
 	s->recorded_ms = rlog_clock_ms();
 }
 
-/* False: to be stopped. */
+/* Waits until the node has caught up. False: the scrub is to stop. */
 static bool await_ready(struct wrep_scrub *s)
 {
 	while (!wrep_is_ready(s->w))
@@ -191,7 +191,7 @@ static void log_unchecked(struct wrep_db *db, const char *cause)
 		  db->name, cause);
 }
 
-/* From the record's offset to the end. False: to be stopped. */
+/* Checks the file from the record's offset to its end. False: the scrub is to stop. */
 static bool check_file(struct wrep_scrub *s, struct wrep_db *db, uint8_t *chunk)
 {
 	uint64_t advanced_ms = rlog_clock_ms();
@@ -364,7 +364,7 @@ void wrep_scrub_stop(struct wrep *w)
 #define AGAIN_US 1000 /* between looks at pages that are being written */
 #define DIAL_MS 3000
 
-/* 0, or -errno: the file cannot be opened. */
+/* Checks pages from `v->page` on for up to MOMENT_MS, and updates `v`. 0, or -errno: the file cannot be opened. */
 static int read_pages(struct wrep_db *db, uint8_t *chunk, struct wrep_verified *v,
 		      struct wrep_found *found)
 {
@@ -401,7 +401,7 @@ static int read_pages(struct wrep_db *db, uint8_t *chunk, struct wrep_verified *
 	return 0;
 }
 
-/* 0, -ENOENT: there is no such database, or -errno. Then wrep_found_repair() is due for `*db`, a reference. */
+/* Verifies pages on this node. 0, -ENOENT or -errno. Then wrep_found_repair() is due for `*db`, a reference or NULL. */
 static int verify_here(struct wrep *w, uint64_t id, struct wrep_verified *v, struct wrep_db **db,
 		       struct wrep_found *found)
 {
@@ -487,7 +487,7 @@ void wrep_verifier_hang_up(struct wrep_verifier *by)
 	by->is_connected = false;
 }
 
-/* An empty file may yet become either, so its name decides. db->lock held. */
+/* Does it count as a regular file? An empty file may yet become either, so its name decides. */
 static bool is_regular(struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_kind kind;

@@ -7,8 +7,8 @@
 struct wrep_db;
 struct wrep_wire;
 
-/* SQLite does not take the file of `db` for a database: is its beginning damaged, or the file gone? Then it is repaired.
- * False does not prove it sound. No lock held. [any thread] */
+/* Is the beginning of the file damaged, or the file gone? Then a repair begins. For a file that
+ * SQLite does not take for a database. False does not prove it sound. No lock held. [any thread] */
 bool wrep_scrub_beginning(struct wrep_db *db);
 /* Checks all pages of `db` as a read would get them. 0; -EBADMSG: the file is damaged or gone, and its repair begins;
  * -EAGAIN: it is changing, so some pages are unchecked; -errno. No lock held. [any thread] */
