@@ -59,7 +59,7 @@ static int check_table(struct check *c, const char *table)
 	return rv < 0 ? rv : 0;
 }
 
-/* This SQLite has no extensions. It checks the ordinary tables in which a virtual table keeps its data. */
+/* Counts a virtual table as unchecked: this SQLite has no extensions. It checks the ordinary tables that hold its data. */
 static int note_virtual_table(struct check *c, const char *table)
 {
 	if (!c->unchecked++)
@@ -68,7 +68,7 @@ static int note_virtual_table(struct check *c, const char *table)
 	return 0;
 }
 
-/* The names are read first, because a PRAGMA can end a running statement. */
+/* Calls `each` for the tables that `query` names. It reads all names first, because a PRAGMA can end a running statement. */
 static int each_table(struct check *c, const char *query,
 		      int (*each)(struct check *c, const char *table))
 {
@@ -89,7 +89,7 @@ static bool is_blank(const uint8_t *page, size_t len)
 }
 
 // NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
-/* SQLite may never write a page that one transaction has allocated and freed. Page 2 is the first table's, or a pointer map. */
+/* Checks that all further pages look encrypted. SQLite may leave blank a page that it freed at once, but never page 2. */
 static int check_ciphertext(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
 {
 	AUTO_FREE uint8_t *page = malloc(r->page_size);

@@ -26,7 +26,7 @@ struct placeholder {
 	char text[NAME_SIZE + 16];
 };
 
-/* The connection owns the result. NULL without memory, or if it has that placeholder already. */
+/* Makes a placeholder, which the connection owns. NULL without memory, or if it has that one already. */
 static struct placeholder *add_placeholder(sqlite3 *db, const char *kind, const char *name)
 {
 	struct placeholder made = {.db = db}, *p;
@@ -64,8 +64,8 @@ static void add_collation(void *ctx, sqlite3 *db, int encoding, const char *name
 		sqlite3_create_collation(db, name, encoding, p, compare);
 }
 
-/* SQLite has no callback for a missing function, and names it only in the error. All but the first of these texts are about a
- * built-in function of the same name. Returns whether a placeholder was added. */
+/* Adds a placeholder for the function that the last error names, and returns whether it did. SQLite has no callback for
+ * a missing function. All but the first of these texts are about a built-in function of the same name. */
 static bool add_function(sqlite3 *db)
 {
 	static const char *const errors[] = {
@@ -123,9 +123,9 @@ static int keep_path(sqlite3_vfs *vfs, const char *path, int size, char *out)
 	return snprintf(out, (size_t)size, "%s", path) < size ? SQLITE_OK : SQLITE_CANTOPEN;
 }
 
-/* SQLite resolves the links in a path once, and opens the database and its side files by the result later. That would turn
- * /proc/self/fd/N/NAME into a path whose directories another user can swap. This VFS is the default one without that step;
- * it opens the last part with O_NOFOLLOW, as the default one does. */
+/* Registers a copy of the default VFS that does not resolve the links in a path. SQLite does that once, and
+ * opens the database and its side files by the result later. That would turn /proc/self/fd/N/NAME into a path
+ * whose directories another user can swap. The last part is still opened with O_NOFOLLOW. */
 static void register_vfs(void)
 {
 	static sqlite3_vfs vfs;

@@ -9,7 +9,7 @@
 #include <sqlite3.h>
 #include "copies.h"
 
-/* `flags` are those of sqlite3_open_v2(). Returns 0, or -errno with a line; then `*db` is NULL. Close it with sqlite3_close(). */
+/* Opens a connection, with the `flags` of sqlite3_open_v2(). 0, or -errno with a line and `*db` NULL. Use sqlite3_close(). */
 int wrep_connection_open(const char *path, int flags, sqlite3 **db,
 			 char problem[WREP_PROBLEM_SIZE]);
 

@@ -24,7 +24,7 @@ static int read_at(sqlite3_file *file, void *bytes, size_t len, uint64_t off)
 	return file->pMethods->xRead(file, bytes, (int)len, (sqlite3_int64)off);
 }
 
-/* NULL: the last transaction used none. */
+/* SQLite's handle of the -wal. NULL: the last transaction used none. */
 static sqlite3_file *wal_of(sqlite3 *db, const uint8_t *header)
 {
 	sqlite3_file *side = NULL;
@@ -71,7 +71,7 @@ bool wrep_raw_is_in_wal_mode(const struct wrep_raw *r)
 	return r->wal;
 }
 
-/* SQLITE_BUSY: the wal-index is changing, or has to be recovered. */
+/* Takes the uncopied frames and the page count from the wal-index. SQLITE_BUSY: it is changing, or has to be recovered. */
 static int read_wal_index(struct wrep_raw *r)
 {
 	struct wrep_wal_index_head heads[2];
@@ -90,7 +90,7 @@ static int read_wal_index(struct wrep_raw *r)
 		       : SQLITE_BUSY;
 }
 
-/* Where the wal-index names no size. */
+/* Takes the page count from the header or the file's size, where the wal-index names none. */
 static int count_pages(struct wrep_raw *r, const uint8_t *header)
 {
 	sqlite3_int64 bytes = 0;
@@ -103,7 +103,7 @@ static int count_pages(struct wrep_raw *r, const uint8_t *header)
 	return rc;
 }
 
-/* In the transaction. SQLITE_SCHEMA: the file is no longer the database that was opened. */
+/* Finds the page count and the frames, within the transaction. SQLITE_SCHEMA: it is no longer the database that was opened. */
 static int measure(struct wrep_raw *r)
 {
 	uint8_t header[WREP_DB_HEADER_BYTES];
