@@ -11,11 +11,11 @@
 
 struct wrep;
 
-/* The node starts, and no local file is open yet. A file that cannot be moved stays, with a log line. [wrep_open()] */
+/* After a crash, moves the abandoned local files aside. None is open yet. One that cannot be moved is logged. [wrep_open()] */
 void wrep_abandoned_move_aside(struct wrep *w);
 
-/* The node has stopped. That is a clean stop unless it has failed, or a program still has a file open: such a program
- * can no longer remove its files. No lock held. */
+/* Records a clean stop, unless the node has failed, or a program still has a file open: such a
+ * program can no longer remove its files. No lock held. */
 void wrep_abandoned_note_stop(struct wrep *w);
 
 #endif

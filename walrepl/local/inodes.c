@@ -11,7 +11,7 @@ static bool has_number(const void *one, const void *number)
 	return ((const struct wrep_local *)one)->linked_ino == *(const ino_t *)number;
 }
 
-/* Without a name or a descriptor of the backing file, another file may have got its number. */
+/* Is the inode number still this file's? Without a name or a descriptor of the backing file, another may have got it. */
 static bool owns_number(const struct wrep_local *one)
 {
 	return one->file->refs && !one->is_revoked && !one->file->became &&

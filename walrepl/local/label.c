@@ -36,7 +36,7 @@ int wrep_label_read(struct wrep *w, const char *path, uint64_t *id)
 	return read_label(fd, id);
 }
 
-/* False: it has to be tried again. */
+/* Labels the tree at `path` with the directory ID `id`. False: it has to be tried again. */
 static bool write_label(struct wrep *w, const char *path, uint64_t id)
 {
 	AUTO_CLOSE const int fd = open_tree(w, path);

@@ -11,8 +11,8 @@
 /* Gives the ordinary local file the further name `to`. 0 or -errno. No lock held. */
 int wrep_local_link(struct wrep_file *f, const char *to);
 
-/* `name` is about to be removed, renamed or replaced. If it is one of several names of a local file, it becomes the one on which
- * wrep_local_unlink() and wrep_local_rename() act. The kernel's lock of the inode keeps it so. 0 or -errno. */
+/* If `name` is one of several names of a local file, makes it the one on which wrep_local_unlink() and wrep_local_rename() act.
+ * Call it before `name` is removed, renamed or replaced; the kernel's lock of the inode keeps the choice. 0 or -errno. */
 int wrep_locals_choose_name(struct wrep *w, const char *name);
 
 #endif

@@ -109,7 +109,7 @@ static void drop(struct wrep_lock_files *all, struct lock_file *f) REQUIRES(all-
 	free(f);
 }
 
-/* `dir` NULL: all of them. */
+/* Drops the records of the lock files below `dir`, or all of them for NULL. */
 static void drop_below(struct wrep_lock_files *all, const char *dir)
 {
 	struct lock_file *next;
@@ -173,7 +173,7 @@ static struct shown look(struct wrep *w, const char *name)
 	return shown;
 }
 
-/* Writes or reads the copy. False: it is a symbolic link, the file system has no extended attributes, or there is none. */
+/* Writes or reads `seen` in the lock file's attribute. False: a symbolic link, no extended attributes, or no such one. */
 static bool exchange_copy(struct wrep *w, const char *path, struct seen *seen, bool writes)
 {
 	const int fd = openat(w->locals->fd, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
@@ -343,7 +343,7 @@ void wrep_lock_files_before(struct wrep *w, const struct wrep_entry *e,
 		watch_name(watch, n->path, 0);
 }
 
-/* The name of `f` has led to the file `was`, and leads to `now`. */
+/* Updates a lock file whose NAME has changed from the file `was` to `now`. Another node's change outdates it. */
 static void follow(struct lock_file *f, uint64_t was, const struct seen *now, bool is_own)
 {
 	if (!f || was == ANY_CHANGE)

@@ -26,10 +26,10 @@ void wrep_lock_files_free(struct wrep_lock_files *all);
 
 bool wrep_is_lock_file(const char *path);
 
-/* A local file has got the name `path`, which may be that of a lock file. `creator` is the open that made it with
- * O_EXCL, or NULL. */
+/* If the new local name `path` is a lock file's, records the present state of its NAME. `creator`
+ * is the open that made it with O_EXCL, or NULL. */
 void wrep_lock_file_made(struct wrep *w, const char *path, const struct wrep_op *creator);
-/* No local file has the name `path` any more, or none is below that directory. Any lock may be held. */
+/* Forget the lock file `path`, or those below a directory, when they are gone. Any lock may be held. */
 void wrep_lock_file_gone(struct wrep *w, const char *path);
 void wrep_lock_files_gone_below(struct wrep *w, const char *dir);
 

@@ -72,7 +72,7 @@ static bool is_contained(const struct wrep_local *one, const struct wrep_db *db)
 		!db->state.is_copy && db->state.version == one->orphan.played_version + 1);
 }
 
-/* Another node cannot refuse a copy for the sake of a file that only this one has. So its content outlives its name. */
+/* Saves the file's content as .dqlitefs/overwritten-*, and logs `why`. No other node can refuse a copy for its sake. */
 static void save(struct wrep_locals *l, const struct wrep_local *one, const char *why)
 	REQUIRES(l->lock)
 {
@@ -130,7 +130,7 @@ static bool waits(struct wrep_locals *l, const char *db, enum wrep_kind kind) RE
 
 /* ---- how they come -------------------------------------------------------------------------------- */
 
-/* Its backing file becomes a copy of `from`, which has the attributes `st`. 0 or -errno. */
+/* Makes the orphan's backing file a durable copy of `from`, which has the attributes `st`. 0 or -errno. */
 static int fill(struct wrep_locals *l, struct wrep_local *one, int from, const struct stat *st)
 	REQUIRES(l->lock)
 {
@@ -153,7 +153,7 @@ static int fill(struct wrep_locals *l, struct wrep_local *one, int from, const s
 	return rc;
 }
 
-/* A -shm is on a tmpfs, where applications have it mapped, so it is copied. 0 or -errno. */
+/* Copies a -shm into the orphan. It cannot be renamed: it is on a tmpfs, where applications have it mapped. 0 or -errno. */
 static int copy_shm(struct wrep_locals *l, struct wrep_local *one, const struct stat *st)
 	REQUIRES(l->lock)
 {
@@ -172,7 +172,7 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index)
 		wrep_local_take_out(w->locals, one);
 }
 
-/* The file of its name below `dir_fd` becomes its backing file. 0 or -errno. */
+/* Renames the file of the orphan's name below `dir_fd` to its backing file. 0 or -errno. */
 static int take_from(struct wrep_locals *l, const struct wrep_local *one, int dir_fd)
 	REQUIRES(l->lock)
 {
@@ -180,7 +180,7 @@ static int take_from(struct wrep_locals *l, const struct wrep_local *one, int di
 											   : 0;
 }
 
-/* What was committed to the database was durable, and so is the file that is left. 0 or -errno. */
+/* Makes a removed database's side file the orphan's content, as durable as its commits were. 0 or -errno. */
 static int keep(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind,
 		const struct stat *st) REQUIRES(l->lock)
 {
@@ -254,8 +254,8 @@ void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct sta
 		wrep_local_take_out(l, one);
 }
 
-/* A side file that was copied before its database had the name is an ordinary local file. It becomes an orphaned side file
- * if it has content, and no application has it open. */
+/* Turns an ordinary local file with a side file's name into an orphaned one, if it has content and
+ * no application has it open. It was copied before its database had the name. */
 static void take_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
 	REQUIRES(l->lock)
 {
@@ -291,7 +291,7 @@ static int open_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind k
 	return -1;
 }
 
-/* `db` is about to get the name `to`. If that is in use, its side files belong to what is replaced. */
+/* Turns the ordinary local files beside `to` into orphans for `db`. Not if `to` exists: they then belong to that file. */
 static void take_ordinaries(struct wrep_locals *l, struct wrep_db *db, const char *to)
 {
 	struct wrep_db *replaced = wrep_db_by_name(l->w, to);
@@ -311,7 +311,7 @@ static void take_ordinaries(struct wrep_locals *l, struct wrep_db *db, const cha
 	pthread_mutex_unlock(&l->lock);
 }
 
-/* Such a file stays where it is if its database comes in another way. */
+/* Warns of an ordinary local file with a transaction whose database has come in another way than by a copy. It stays. */
 static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kind kind)
 {
 	AUTO_CLOSE const int fd = open_ordinary(l, db, kind);
@@ -323,7 +323,7 @@ static void report_ordinary(struct wrep_locals *l, const char *db, enum wrep_kin
 			  fsync(fd) || rlog_sync_parent(l->fd, name) ? "no" : ".dqlitefs/local/");
 }
 
-/* The database has come without this file. The close of an unfinished copy fails. */
+/* Removes an orphan whose database has come without it, and saves its transaction. The close of an unfinished copy fails. */
 static void abandon(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
 	REQUIRES(l->lock)
 {
@@ -414,7 +414,7 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 	return fits;
 }
 
-/* A whole copy without a transaction, such as any -shm, has nothing to play. */
+/* Marks a whole copy without a transaction, such as any -shm, as played. */
 static void skip_if_void(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
 	REQUIRES(l->lock)
 {
@@ -626,7 +626,7 @@ static uint64_t sum_of(struct wrep_db *db) REQUIRES(db->lock)
 	return is_read ? sum : 0;
 }
 
-/* The pinned `db` replaces the database that the late file `one` was played into. 0; -EBUSY, with a log line; -errno. */
+/* May the pinned `db` replace the database that the late file `one` was played into? 0; -EBUSY, with a log line; -errno. */
 static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db)
 	REQUIRES(l->lock) REQUIRES(db->lock)
 {
@@ -738,7 +738,7 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	return rc;
 }
 
-/* Its database was copied again. A file that came between the two copies may be of either, so it is not played unasked. */
+/* Makes a late file wait again, because its database was copied again, and it may belong to either copy. */
 static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
 	if (!is_played_late(one))
@@ -844,7 +844,7 @@ uint64_t wrep_orphan_played_index(struct wrep_file *f)
 	return f->local->orphan.played_index;
 }
 
-/* False: the database has no played file of that kind. A late one stays behind the daemon's file. */
+/* Frees the name of a played side file; a late one stays behind the daemon's file. False: there is none of that kind. */
 static bool give_way(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
 {
 	struct wrep_locals *l = db->w->locals;

@@ -39,46 +39,46 @@
 /* Syncs the content of a side file that is about to be left, so that little remains to do under the locks. 0, also without
  * such a file, or -errno. [applier] */
 int wrep_orphan_sync(struct wrep_db *db, enum wrep_kind kind) EXCLUDES(db->lock);
-/* Entry `index` has removed the database. Its side file `kind` is left, unless that is hidden (db/sides.h) or `sync_result`, from
- * wrep_orphan_sync(), is an error. [applier] */
+/* Leaves the side file `kind` of a database that entry `index` has removed, unless it is hidden
+ * (db/sides.h) or `sync_result`, from wrep_orphan_sync(), is an error. [applier] */
 void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result)
 	REQUIRES(db->lock);
-/* A rename of the database has removed its side file, whose attributes were `st`. An empty file is left in its place. [applier] */
+/* Leaves an empty file with the attributes `st`, in place of a side file that the database's rename removed. [applier] */
 void wrep_orphan_trace(struct wrep_db *db, enum wrep_kind kind, const struct stat *st);
-/* Entry `index` gives a database the name `db`, which ends the orphaned side files of that name. If `is_copy`, a program on
- * this node copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */
+/* Ends the orphaned side files of the name `db`, which entry `index` gives to a database. If `is_copy`, a program on this node
+ * copies the database. Then the copied ones stay, and ordinary local files with their names join them. [applier] */
 void wrep_orphans_meet(struct wrep *w, const char *db, uint64_t index, bool is_copy);
-/* Entry `index` gives `name` itself to a replicated file, which replaces the orphaned one. [applier] */
+/* Removes the orphaned file `name`, because entry `index` gives that name to a replicated file. [applier] */
 void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
 /* ---- while they wait ------------------------------------------------------------------------------ */
 
-/* An application closes `f`. 1: it is whole now, and may be played; 0: nothing is left to play; -EIO: a write to it has failed.
- * `is_repeated`: this close has returned 1 before. */
+/* Notes an application's close of `f`. 1: it is whole now, and may be played; 0: nothing is left to
+ * play; -EIO: a write to it has failed. `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
 /* Would SQLite take anything from `f` as a side file of `kind`? True if it cannot be read. */
 bool wrep_orphan_has_transaction(struct wrep_file *f, enum wrep_kind kind);
-/* The same, unless it has been played. */
+/* Is `f` a copy that holds a transaction, and has not been played? */
 bool wrep_orphan_waits(struct wrep_file *f, enum wrep_kind kind);
 /* Removes `f`, which SQLite must not open. A copied transaction is saved, with a log line. */
 void wrep_orphan_withdraw(struct wrep_file *f, enum wrep_kind kind);
 /* Has `f` changed since its last close? Only then does a close follow that commits a write from a mapping. */
 bool wrep_orphan_awaits_close(struct wrep_file *f);
-/* Takes that close back, because it will be repeated from its beginning. */
+/* Undoes wrep_orphan_close(), because the close will be repeated from its beginning. */
 void wrep_orphan_reopen(struct wrep_file *f);
-/* `f` has come after the copy of `db`. Returns false if its content proves that it belongs to another database. */
+/* May `f`, which has come after the copy of `db`, belong to that? Then it is marked as late, if it holds a transaction. */
 bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
 	REQUIRES(db->lock);
 /* Does `f` begin with all of the late side file that `db` contains? Then it can be played on top of that. */
 bool wrep_orphan_extends(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
-/* `db` is about to get the name `to`. 0, and a late side file of that name may wait again; -EBUSY, with a log line; -errno. */
+/* May `db` get the name `to`? 0, and a late side file of that name may wait again; -EBUSY, with a log line; -errno. */
 int wrep_orphans_admit_name(struct wrep_db *db, const char *to) EXCLUDES(db->lock);
-/* An application opens the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
+/* Admits an application's open of the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
 /* Would a database that gets the name `db` meet a side file that waits? */
 bool wrep_orphans_wait(struct wrep *w, const char *db);
-/* The copied side files of the name `from` belong to the database `to`, which is about to get that name. 0 or -errno;
- * -EBUSY: a side file of `to` waits already. */
+/* Moves the copied side files of the name `from` to the name `to`, which their database is about to
+ * get. 0 or -errno; -EBUSY: a side file of `to` waits already. */
 int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
 
 /* ---- played --------------------------------------------------------------------------------------- */
@@ -86,20 +86,20 @@ int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
 /* Plays the database's whole side files into its overlay. `*has_content`: one holds a transaction. 0, or -errno with a log
  * line. */
 int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
-/* Entry `index` has committed that. Returns 0, or -EIO if a restart may find them orphaned again. */
+/* Marks the side files as played, after entry `index` has committed them. 0, or -EIO if a restart may find them orphaned. */
 int wrep_orphans_played(struct wrep_db *db, uint64_t index) REQUIRES(db->lock);
 bool wrep_orphan_is_played(struct wrep_file *f);
 /* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
-/* The same for the side file that waits beside the name `db`. */
+/* As wrep_orphan_played_index(), for the side file that waits beside the name `db`. */
 uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
-/* The file `id` is renamed to `db`. A late side file that has come since wrep_orphans_admit_name() may belong to it, and
- * waits to be copied again or removed. [applier] */
+/* Makes a late side file of `db` wait to be copied again or removed, when the file `id` is renamed
+ * to `db`. It has come since wrep_orphans_admit_name(), and may belong to that file. [applier] */
 void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
-/* `f` lies beside `db`. If it waits only for that reason, and `db` is the version that it was played into, it counts as played
- * again. Returns whether it does. */
+/* Counts a doubted `f` as played again, if `db` is still the version that it was played into.
+ * Returns whether it does. */
 bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
-/* The daemon makes the database's own -wal and -shm, which take the names of the played ones. [applier] */
+/* Frees the names of played side files, for the -wal and -shm that the daemon makes. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
 /* False if this node has no orphaned side file. Takes no lock. */
 bool wrep_orphans_may_exist(struct wrep *w);
@@ -107,14 +107,14 @@ bool wrep_orphans_may_exist(struct wrep *w);
 bool wrep_orphan_exists(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Does a late side file lie beside `db`? */
 bool wrep_orphans_are_late(struct wrep_db *db) REQUIRES(db->lock);
-/* SQLite reads `db`, which ends its late side files. They are saved unless that `is_certain`. */
+/* Ends the late side files of `db`, because SQLite reads it. They are saved unless that `is_certain`. */
 void wrep_orphans_consume(struct wrep_db *db, bool is_certain) REQUIRES(db->lock);
-/* A possible SQLite looks for the -journal or -wal. A late -journal no longer looks hot. A copier would not ask for the name that
- * is missing, so that ends the late file, which is saved. */
+/* Notes that a possible SQLite looks for the -journal or -wal. A late -journal no longer looks hot. A copier
+ * would not ask for the name that is missing, so that ends the late file, which is saved. */
 void wrep_orphans_note_search(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
-/* Played files begin to look empty, and go when SQLite or another node has written their database. No lock held. */
+/* Makes played files look empty after a while, and removes those whose database was written since. No lock held. */
 void wrep_orphans_tidy(struct wrep *w);
-/* The same for `f`, even if it is open. Returns whether it has gone. */
+/* Removes the played `f`, even if it is open, once SQLite or another node has written its database. True: it has gone. */
 bool wrep_orphan_expire(struct wrep_file *f);
 
 #endif

@@ -22,7 +22,7 @@
 
 #define DIRECTORY "local"
 
-/* A side file's name, or the name that rsync gives its copy of one. */
+/* May an orphaned side file have this name: a side file's, or the one that rsync gives its copy of one? */
 static bool is_orphan_name(const struct wrep *w, const char *name)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -45,7 +45,7 @@ const char *wrep_local_parse_number(const char *text, const char *prefix, uint64
 	return end;
 }
 
-/* A crash during a rename can leave two notes with one name. The later note is that of the file that replaces the other. */
+/* Does a later note have this name too? A crash during a rename can leave two, and the later is of the replacing file. */
 static bool is_superseded(struct wrep_locals *l, const char *name, int note_fd) REQUIRES(l->lock)
 {
 	const struct wrep_local *other = wrep_local_entry(l, name);
@@ -81,7 +81,7 @@ static const char *parse_note(const char *text, struct wrep_orphan *o)
 	return rest;
 }
 
-/* 0 or -errno. */
+/* Does the content of orphan `number` exist? 0 or -errno. */
 static int find_content(const struct wrep_locals *l, uint64_t number)
 {
 	char name[NOTE_NAME_SIZE];
@@ -167,8 +167,8 @@ static void remove_unnamed(const struct wrep_locals *l)
 			unlinkat(l->fd, entry->d_name, 0);
 }
 
-/* Below RLOG_FORMAT_NAMES, a file with the suffix of a side file stayed local, and up to version 0.4.0 one such as Cargo.lock.
- * `path` holds a directory and its slash, `len` bytes. */
+/* Warns of files that earlier versions kept local: those with a side file's suffix below RLOG_FORMAT_NAMES,
+ * and up to 0.4.0 those such as Cargo.lock. `path` holds a directory and its slash, `len` bytes. */
 static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1], size_t len)
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->fd, len ? path : ".");

@@ -22,7 +22,7 @@
 #define KEPT_PREFIX WREP_STATE_DIR "-"
 #define KEPT_SIZE 40
 
-/* 1: it is saved, now or earlier; 0: it has no content; -errno. The link keeps the inode number from being used again. */
+/* Links a file into saved/, which also keeps its inode number taken. 1: saved, now or earlier; 0: it has no content; -errno. */
 static int save_file(struct wrep *w, int tree_fd, const char *path, const char *name)
 {
 	const int state_fd = w->config.state_fd;
@@ -47,8 +47,8 @@ static int save_file(struct wrep *w, int tree_fd, const char *path, const char *
 	return 1;
 }
 
-/* The directory of the tree at `path` is unknown. Links each file with content that lies directly in it, durably, as
- * .dqlitefs/saved/INODE-NAME, and logs that. Without hard links it moves them. Only the operator removes those. */
+/* Saves the files of the tree at `path`, whose directory is unknown: links each with content that lies directly in it, durably,
+ * as .dqlitefs/saved/INODE-NAME, and logs that. Without hard links it moves them. Only the operator removes those. */
 static int save_files(struct wrep *w, const char *path)
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(w->locals->fd, path);
@@ -71,7 +71,7 @@ static int save_files(struct wrep *w, const char *path)
 	return rlog_sync_parent(w->config.state_fd, SAVED "/any");
 }
 
-/* Call this for a directory before its parent. 0 or -errno. */
+/* Moves the tree at `path` aside, under its directory's ID. Call it for a directory before its parent. 0 or -errno. */
 static int set_aside(struct wrep *w, uint64_t id, const char *path)
 {
 	struct wrep_locals *l = w->locals;
@@ -107,7 +107,7 @@ static int find_owner(struct wrep *w, const char *path, const struct wrep_dirs_l
 static int keep_trees_in(struct wrep *w, const struct wrep_manifest *m, char *path,
 			 const struct wrep_dirs_lag *lag);
 
-/* `m` NULL: a tree above it goes, so it cannot stay. `path` has room for WREP_PATH_MAX bytes and a NUL. */
+/* Sets the tree at `path` aside unless `m` has its directory there (NULL: a tree above goes). `path` has room for any path. */
 static int keep_tree(struct wrep *w, const struct wrep_manifest *m, char *path,
 		     const struct wrep_dirs_lag *lag)
 {

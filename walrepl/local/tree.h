@@ -22,19 +22,19 @@ int wrep_label_read(struct wrep *w, const char *path, uint64_t *id);
 /* Labels the trees that `path` is in. Only a node that serves knows their directories, so any other does nothing. The next
  * call repeats what has failed. No directory may be renamed meanwhile. Takes w->lock. [any thread] */
 void wrep_label_above(struct wrep *w, const char *path);
-/* The node begins to serve: labels every tree. [applier] */
+/* Labels every tree, when the node begins to serve. [applier] */
 void wrep_label_all(struct wrep *w);
 
 /* Does the directory contain a local file that prevents its removal? */
 bool wrep_locals_are_in(struct wrep *w, const char *path);
 /* False: no local file lies at any depth below the path, which need not be a directory's at present. */
 bool wrep_locals_may_be_below(struct wrep *w, const char *path);
-/* The directory is gone, and its local files go with it. [applier] */
+/* Removes the local files of a directory that is gone. [applier] */
 void wrep_locals_end_in(struct wrep *w, const char *path);
 /* Makes the directories that wrep_locals_move() will need, while a full disk can still put the move off. 0 or -errno. [applier] */
 int wrep_locals_prepare_move(struct wrep *w, const struct wrep_move *m);
-/* The directory has another path, and replaces what was there. Open handles continue. Repeating the call changes nothing.
- * 0 or -errno. [applier, and before it begins] */
+/* Moves the local files of a renamed directory, replacing what was there. Open handles continue.
+ * Repeating the call changes nothing. 0 or -errno. [applier, and before it begins] */
 int wrep_locals_move(struct wrep *w, const struct wrep_move *m);
 /* Where one of two exchanged names lies in between (snapshot/exchange.h). No path of the mount begins like that. */
 #define WREP_SPARE_NAME ".dqlitefs-exchanged"
@@ -52,13 +52,13 @@ struct wrep_dirs_lag {
 	/* May a directory have been made at `path` after that entry? */
 	bool (*may_have_remade)(struct wrep *w, const char *path, uint64_t index);
 };
-/* A snapshot transfer has retired the directories, which may come back under other paths, or not at all. Keeps each tree
- * under its directory's ID, unless it lies where the manifest has that directory. 0 or -errno. [applier] */
+/* Keeps each tree under its directory's ID, unless it lies where the manifest has that directory. A snapshot transfer
+ * has retired the directories, which may come back under other paths, or not at all. 0 or -errno. [applier] */
 int wrep_dirs_keep_locals(struct wrep *w, const struct wrep_manifest *m,
 			  const struct wrep_dirs_lag *lag);
-/* The directory exists again, or for the first time: what was kept returns. 0 or -errno. [applier, and before it begins] */
+/* Moves the tree kept for directory `id` to `path`, where that exists now. 0 or -errno. [applier, and before it begins] */
 int wrep_locals_return(struct wrep *w, uint64_t id, const char *path);
-/* The names are as of entry `names_index`, so what is still kept for older directories is removed. */
+/* Removes the trees that are still kept for directories up to entry `names_index`, which the names are as of. */
 void wrep_locals_drop_kept(struct wrep *w, uint64_t names_index);
 
 #endif
