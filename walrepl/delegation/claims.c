@@ -68,7 +68,7 @@ static uint64_t lesser(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-/* A commit since the last attempt ends the wait. */
+/* Does a writer still wait for the file? A commit since its last attempt ends the wait. */
 static bool is_waiting(const struct turn *t, uint64_t now_ms)
 {
 	return now_ms < t->until_ms && (t->wrote_ms < t->tried_ms || t->held_ms < t->tried_ms);
@@ -89,7 +89,7 @@ static uint64_t next_sleep(unsigned attempt, uint64_t pause)
 	return lesser(pause, SLEEP_MAX_MS);
 }
 
-/* A writer was refused. */
+/* Notes a refused writer, and predicts its next attempt. */
 static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
 {
 	const bool is_new =
@@ -114,8 +114,8 @@ static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
 	t->wrote_ms = lesser(t->wrote_ms, now_ms - 1);
 }
 
-/* A writer's lock call has waited, and is answered. A program that gives up after SQLITE_BUSY must not make other nodes wait,
- * and one that retries must find the delegation here. So the node waits longer with each failure. */
+/* Notes the answer to a writer's lock call that has waited. A program that gives up after SQLITE_BUSY must not make
+ * other nodes wait, and one that retries must find the delegation here. So the node waits longer with each failure. */
 static void turn_answered(struct turn *t, bool fails, uint64_t now_ms)
 {
 	t->until_ms = now_ms + HANDOVER_MS;
@@ -132,14 +132,14 @@ static void turn_answered(struct turn *t, bool fails, uint64_t now_ms)
 	t->wakes_ms = t->slept_ms > LONG_SLEEP_MS ? now_ms + t->slept_ms - EARLY_MS : 0;
 }
 
-/* The last application has closed the file, so no SQLite waits. */
+/* Forgets a waiting SQLite, after the last application has closed the file. */
 static void turn_forget_sqlite(struct turn *t)
 {
 	if (t->wish != WREP_WISH_REQUEST)
 		t->until_ms = t->tried_ms = 0;
 }
 
-/* The node has got the delegation. */
+/* Begins the node's turn, when it has got the delegation. */
 static void turn_begin(struct turn *t, uint64_t now_ms)
 {
 	t->held_ms = t->began_ms = now_ms;
@@ -155,7 +155,7 @@ static void turn_committed(struct turn *t, uint64_t now_ms)
 	t->failures = 0;
 }
 
-/* The leader recalls it for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
+/* Notes a recall for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
 static void turn_recalled(struct turn *t, unsigned wake_ms, unsigned trip_ms, uint64_t now_ms)
 {
 	const uint64_t handover_ms = HANDOVER_MS + (uint64_t)HANDOVER_TRIPS * trip_ms;
@@ -176,7 +176,7 @@ static bool turn_is_wanted(const struct turn *t, uint64_t now_ms)
 	return is_waiting(t, now_ms) && now_ms >= t->wakes_ms;
 }
 
-/* When that answer changes by itself; 0: never. */
+/* When the result of turn_is_wanted() changes by itself; 0: never. */
 static uint64_t turn_next_change(const struct turn *t, uint64_t now_ms)
 {
 	if (!is_waiting(t, now_ms))
@@ -190,7 +190,7 @@ static unsigned turn_waits_ms(const struct turn *t, uint64_t now_ms)
 	return is_waiting(t, now_ms) ? (unsigned)(now_ms - t->since_ms) + 1 : 0;
 }
 
-/* The last writer may still wait for the readers' confirmations, or begin again at once. */
+/* Was the last commit so recent that its writer may still wait for the readers' confirmations, or begin again at once? */
 static bool is_hot(const struct turn *t, uint64_t now_ms)
 {
 	return now_ms <= t->wrote_ms + HOT_MS + 2ull * t->trip_ms;
@@ -201,7 +201,7 @@ static uint64_t quantum_end_ms(const struct turn *t)
 	return t->began_ms + QUANTUM_MS + (uint64_t)QUANTUM_TRIPS * t->trip_ms;
 }
 
-/* A transaction begins that is expected to write. After the quantum, it cannot delay a recall that came before it. */
+/* Notes a transaction that is expected to write. After the quantum, it cannot delay a recall that came before it. */
 static void turn_expect(struct turn *t, bool is_recalled, uint64_t now_ms)
 {
 	const uint64_t asked_ms = t->wrote_ms < t->held_ms ? t->since_ms : now_ms;
@@ -218,7 +218,7 @@ static void turn_ended(struct turn *t, uint64_t now_ms)
 		t->ended_ms = now_ms;
 }
 
-/* The delegation is recalled. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
+/* How long to keep a recalled delegation. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
 static unsigned turn_keeps_ms(const struct turn *t, bool is_writing, uint64_t now_ms)
 {
 	const uint64_t ends_ms = quantum_end_ms(t);
@@ -344,7 +344,7 @@ static bool is_used(const struct wrep_claim *claim)
 	return claim->opening || claim->open;
 }
 
-/* A creator's open is reported in advance, because a second report would confirm the opens of other nodes. */
+/* The claim's WREP_REPORT_* flags. A creator's open is reported early: a second report would confirm other nodes' opens. */
 static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *claim)
 {
 	const bool is_open = (is_used(claim) && (claim->use & WREP_USE_DATABASE)) ||
@@ -361,7 +361,7 @@ static uint8_t flags_of(const struct wrep_claims *c, const struct wrep_claim *cl
 	       (holds ? WREP_REPORT_HOLDS : 0) | (wants && !holds ? WREP_REPORT_WANTS : 0);
 }
 
-/* `renewal`: as for wrep_claims_renew(), or 0. */
+/* Sends the claim's report to the leader. `renewal`: as for wrep_claims_renew(), or 0. */
 static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t renewal)
 {
 	const uint8_t flags = flags_of(c, claim);
@@ -399,7 +399,7 @@ static bool awaits_index(const struct wrep_claim *claim)
 	       (claim->open_until_ms && claim->is_answered);
 }
 
-/* Follows every change. May free the claim. */
+/* Reports the claim if it has changed, and notes its next deadline. Follows every change. May free the claim. */
 static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	const bool is_contested = claim->open && (claim->use & WREP_USE_DATABASE) &&
@@ -446,7 +446,7 @@ static bool is_reachable(const struct wrep_claims *c)
 	return s->heard_ms ? c->now_ms < s->heard_ms + c->timeout_ms : s->leader != 0;
 }
 
-/* A holder has the newest content, and learns of readers anyway. */
+/* Adds `use` to the claim. A new use of a database makes the open wait for the leader, unless this node holds it unrecalled. */
 static void add_use(struct wrep_claims *c, struct wrep_claim *claim, unsigned use)
 {
 	const unsigned news = use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE);
@@ -665,7 +665,7 @@ static void check_index(struct wrep_claims *c, struct wrep_claim *claim)
 	note_change(c, claim);
 }
 
-/* The leader would revoke it after its patience, for each file again. The fence closes when the applier can. */
+/* Gives a recalled delegation up if the node stalls or lags, before the leader must revoke it. The fence closes later. */
 static void forfeit_if_unable(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	const bool is_behind = claim->state == WREP_CLAIM_GRANTED && claim->index > c->delivered;
@@ -720,7 +720,7 @@ void wrep_claims_report_all(struct wrep_claims *c)
 	}
 }
 
-/* Longer than a new leader waits for a silent member, and shorter than an open waits for the leader. */
+/* The delay is longer than a new leader waits for a silent member, and shorter than an open waits for the leader. */
 void wrep_claims_doubt_readers(struct wrep_claims *c)
 {
 	for (struct wrep_claim *claim = c->by_id; claim; claim = claim->hh.next)

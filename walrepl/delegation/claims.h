@@ -83,25 +83,26 @@ void wrep_claims_clear(struct wrep_claims *c);
 
 /* ---- the applications ---------------------------------------------------------------------------- */
 
-/* An open of file `id` begins, with WREP_USE_*. Each is paired with wrep_claims_unuse(). */
+/* Counts an open of file `id` that begins, with WREP_USE_*. Each is paired with wrep_claims_unuse(). */
 void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use);
 void wrep_claims_unuse(struct wrep_claims *c, uint64_t id);
 /* Does an open that has begun still wait for the leader's answer, or for entries that the answer names? */
 bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id);
-/* An open has succeeded. Each that `is_first` of its file is paired with wrep_claims_closed(), at the last close. */
+/* Notes an open that has succeeded. Each that `is_first` of its file is paired with wrep_claims_closed(), at the last close. */
 void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first);
-/* A descriptor of the file's only open is being closed. The kernel reports the last close only after close(2) has
+/* Notes a close of a descriptor of the file's only open. The kernel reports the last close only after close(2) has
  * returned. Until then the holder delays the opens of other nodes, so that the next program counts as alone. */
 void wrep_claims_closing(struct wrep_claims *c, uint64_t id);
 void wrep_claims_closed(struct wrep_claims *c, uint64_t id);
 
-/* This node has created the file. With `expects_commit`, it delays the opens of other nodes until its first commit or last
- * close, or for a short time. SQLite's busy timeout does not cover a `PRAGMA journal_mode` that has read the empty file. */
+/* Makes this node the holder of a file that it has created. With `expects_commit`, it delays the
+ * opens of other nodes until its first commit or last close, or for a short time. SQLite's busy
+ * timeout does not cover a `PRAGMA journal_mode` that has read the empty file. */
 void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit);
 void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish);
-/* A transaction of this node was delivered. True: the delegation is recalled. */
+/* Notes that a commit of this node was delivered. True: the delegation is recalled. */
 bool wrep_claims_committed(struct wrep_claims *c, uint64_t id);
-/* `begins`: a transaction of this node has ended with an unknown outcome. Otherwise the log has decided such a one. */
+/* Counts a commit of this node whose outcome is unknown (`begins`), or one such that the log has now decided. */
 void wrep_claims_doubt(struct wrep_claims *c, uint64_t id, bool begins);
 
 enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id);
@@ -111,14 +112,14 @@ int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[R
 /* ---- the leader, and time ------------------------------------------------------------------------ */
 
 void wrep_claims_verdict(struct wrep_claims *c, const struct wrep_message *m);
-/* At the beginning of a session, and after a change of the settings. */
+/* Reports every claim to the leader again: at the beginning of a session, and after a change of the settings. */
 void wrep_claims_report_all(struct wrep_claims *c);
-/* At the beginning of a session. If leaders change faster than they recover, none tells of new readers, and their opens give
- * up waiting. So the readers of a file soon count as unknown, unless a verdict repeats them. */
+/* Makes the readers of each file count as unknown soon, unless a verdict repeats them. For a new session: if
+ * leaders change faster than they recover, none tells of new readers, and their opens give up waiting. */
 void wrep_claims_doubt_readers(struct wrep_claims *c);
-/* The node has been writing as the only one that may: it holds all files that are in use. */
+/* Takes the delegations of all files that are in use, after the node has been writing as the only one that may. */
 void wrep_claims_adopt(struct wrep_claims *c);
-/* The node holds nothing any more, whatever its writers are doing. */
+/* Gives up all delegations, whatever the node's writers are doing. */
 void wrep_claims_drop(struct wrep_claims *c);
 void wrep_claims_tick(struct wrep_claims *c);
 
@@ -136,10 +137,10 @@ struct wrep_claim_step {
 /* Advances to HELD or RELEASING where that is due. `is_writing`: a transaction is under way. The caller then opens the
  * fence of a file that is HELD, and closes that of any other. */
 struct wrep_claim_step wrep_claims_step(struct wrep_claims *c, uint64_t id, bool is_writing);
-/* The fence is closed and nothing is on its way. Gives a RELEASING delegation back. */
+/* Gives a RELEASING delegation back. The fence is closed, and no commit is on its way. */
 void wrep_claims_release(struct wrep_claims *c, uint64_t id);
 
-/* The applier has just found an application in the way of a recall. */
+/* Notes that the applier has just found an application in the way of a recall. */
 void wrep_claims_blocked(struct wrep_claims *c, uint64_t id);
 
 /* ---- renewals ------------------------------------------------------------------------------------ */
@@ -147,7 +148,7 @@ void wrep_claims_blocked(struct wrep_claims *c, uint64_t id);
 /* The next file whose recall is unanswered for a while; 0: none. Ticks add to these, again and again. `*is_blocked`:
  * wrep_claims_blocked() was called a moment ago. */
 uint64_t wrep_claims_next_unrenewed(struct wrep_claims *c, bool *is_blocked);
-/* Tells the leader why the node still holds it: WREP_REPORT_KEEPS or WREP_REPORT_COMMITS. */
+/* Renews a recalled delegation, and tells the leader why: WREP_REPORT_KEEPS or WREP_REPORT_COMMITS. */
 void wrep_claims_renew(struct wrep_claims *c, uint64_t id, uint8_t reason);
 
 struct wrep_claim_status {
@@ -161,7 +162,7 @@ struct wrep_claim_status {
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
 /* The largest `waits_ms` of all files. */
 unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c);
-/* The same of the files that are `is_behind`. */
+/* The largest `waits_ms` of the files that are `is_behind`. */
 unsigned wrep_claims_behind_wait_ms(const struct wrep_claims *c);
 
 #endif

@@ -86,7 +86,7 @@ static void post(void *ctx, uint64_t to, const struct wrep_message *m)
 	rlog_post(((struct wrep *)ctx)->log, to, &note);
 }
 
-/* No other thread knows it yet. */
+/* No other thread knows the delegations yet. */
 int wrep_delegations_new(struct wrep *w) UNCHECKED
 {
 	const unsigned election_ms = w->config.log.election_timeout_ms
@@ -141,7 +141,7 @@ static void leave_and_tell(struct wrep *w, struct wrep_delegations *d) RELEASES(
 
 /* ---- may this node write? ------------------------------------------------------------------------ */
 
-/* A node that has just joined counts as a voter if it is going to be one. */
+/* Is this node a voter? One that has just joined counts if it is going to be one. */
 static bool votes(struct wrep *w)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -287,8 +287,8 @@ static bool finish_recovery(struct wrep_delegations *d) REQUIRES(d->lock)
 	return true;
 }
 
-/* A lost holder's last commit may be anywhere in the log, up to `last_index`. Returns a member that has failed to
- * answer a recall, or 0. */
+/* Drops lost members, and revokes unanswered recalls. A lost holder's last commit may be anywhere
+ * up to `last_index`. Returns a member that has failed to answer a recall, or 0. */
 static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64_t last_index)
 	REQUIRES(d->lock)
 {
@@ -313,7 +313,7 @@ static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64
 	return revoked ? d->sessions.peers[__builtin_ctz(revoked)].node : 0;
 }
 
-/* A member that has just greeted may have no slot yet, and is noted at the next tick. */
+/* Notes which members can renew delegations. One that has just greeted may have no slot until the next tick. */
 static void note_levels(struct wrep_delegations *d, const struct rlog_status *status)
 	REQUIRES(d->lock)
 {
@@ -323,7 +323,7 @@ static void note_levels(struct wrep_delegations *d, const struct rlog_status *st
 				p->renews = status->members[i].format_reads >= WREP_FORMAT_RENEWALS;
 }
 
-/* A leader that hands over right after its election, as a tiebreaker does, passes its predecessor on. */
+/* The sole writer that this leader deposed, or 0. A leader that hands over at once, like a tiebreaker, passes its own on. */
 static uint64_t deposed_writer(const struct wrep *w, const struct wrep_delegations *d,
 			       uint64_t term) REQUIRES(d->lock)
 {
@@ -335,7 +335,7 @@ static uint64_t deposed_writer(const struct wrep *w, const struct wrep_delegatio
 	return d->exclusive_term + 1 == term ? d->former_leader : 0;
 }
 
-/* `term` 0: this node does not lead. The former leader has been silent since before the election, unless it has voted. */
+/* Resets the leader for `term` (0: not leading). A former leader that has not voted is silent since before the election. */
 static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQUIRES(d->lock)
 {
 	if (term == d->sessions.term)
@@ -505,7 +505,7 @@ static void take_pong(struct wrep_delegations *d, const struct wrep_message *m) 
 	d->lag_since_ms = d->claims.now_ms;
 }
 
-/* True: the leader's answer changes whether this node delegates. */
+/* Processes a message of the leader. True: it changes whether this node delegates. */
 static bool take_as_member(struct wrep_delegations *d, uint64_t from, const struct wrep_message *m)
 	REQUIRES(d->lock)
 {

@@ -20,16 +20,16 @@ void wrep_delegations_free(struct wrep *w);
 
 void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_delegations_tick(struct wrep *w);
-/* False: the note is not about delegations. */
+/* Processes a note of another node. False: it is not about delegations. */
 bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
-/* As `admit` of struct rlog_callbacks. */
+/* May node `from` append this entry? As `admit` of struct rlog_callbacks. */
 int wrep_delegations_admit(struct wrep *w, uint64_t from, const struct rlog_buf *buf,
 			   uint64_t index);
 void wrep_delegations_delivered(struct wrep *w, uint64_t index);
 
 /* ---- the node ------------------------------------------------------------------------------------ */
 
-/* Something has changed that decides whether this node may write. No lock held. */
+/* Decides again whether this node may write, after a change of anything that bears on it. No lock held. */
 void wrep_delegations_review(struct wrep *w);
 /* What w->standing.writers is to be while the node delegates. */
 enum wrep_writers wrep_delegations_standing(const struct wrep *w);
@@ -44,13 +44,13 @@ bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
 void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
 void wrep_delegation_closing(struct wrep *w, uint64_t id);
 void wrep_delegation_closed(struct wrep *w, uint64_t id);
-/* Its CREATE has been delivered. `is_own`: an application here waits for it. `like_sqlite`: that one opens it as SQLite does. */
+/* Notes a delivered CREATE. `is_own`: an application here waits for it. `like_sqlite`: that one opens it as SQLite does. */
 void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own, bool like_sqlite);
 void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish);
 bool wrep_delegation_committed(struct wrep *w, uint64_t id);
 void wrep_delegation_doubt(struct wrep *w, uint64_t id, bool begins);
 enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
-/* Where this node does not know them: all members that it is connected to. */
+/* Stores the file's readers, and returns their number. If they are unknown: all members that this node is connected to. */
 unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
 				    uint64_t out[RLOG_MEMBERS_MAX]);
 struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing);
@@ -63,7 +63,7 @@ struct wrep_rights {
 	bool has_unrenewed; /* wrep_delegation_next_unrenewed() may name a file */
 	bool has_flocks;    /* the node holds or wants locks in a cluster of several members */
 };
-/* The disk has not answered for `stalled_ms`; 0: it does. Returns what depends on that. [raftlog's thread] */
+/* Notes that the disk has not answered for `stalled_ms`; 0: it does. Returns what depends on that. [raftlog's thread] */
 struct wrep_rights wrep_delegations_disk_stalls(struct wrep *w, uint64_t stalled_ms);
 uint64_t wrep_delegation_next_unrenewed(struct wrep *w, bool *is_blocked);
 void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason);
@@ -77,8 +77,8 @@ unsigned wrep_delegation_session_ms(const struct wrep *w);
 unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new);
 /* On the leader: the node for which wrep_sessions_is_lost_writer() holds, or 0. */
 uint64_t wrep_delegation_lost_writer(const struct wrep *w);
-/* The previous leader says that `node` has no read lease. If that leader had just deposed it as the sole writer, its
- * silence counts from before that election. */
+/* Notes the previous leader's word that `node` has no read lease. If that leader had just deposed
+ * it as the sole writer, its silence counts from before that election. */
 void wrep_delegation_lease_expired(struct wrep *w, uint64_t node);
 /* Has the leader told this node the readers of the file? */
 bool wrep_delegation_knows_readers(const struct wrep *w, uint64_t id);
@@ -106,7 +106,7 @@ struct wrep_channel {
 	struct wrep_session *session;
 	struct wrep_sessions *sessions;
 };
-/* Call it once, before the Raft log starts. */
+/* Attaches the lock protocol to the sessions, and returns their channel. Call it once, before the Raft log starts. */
 struct wrep_channel wrep_delegations_carry(struct wrep *w, const struct wrep_flock_hooks *hooks);
 
 /* ---- status -------------------------------------------------------------------------------------- */

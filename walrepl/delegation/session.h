@@ -87,7 +87,7 @@ static inline bool wrep_message_is_for_leader(const struct wrep_message *m)
 }
 
 void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out);
-/* False: the note is not such a message. */
+/* Decodes a note. False: it is no message about delegations or locks. */
 bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out);
 
 /* Where messages go. `send` may lose a message, but keeps the order, and must not call back. */
@@ -172,9 +172,9 @@ uint64_t wrep_sessions_send(struct wrep_sessions *s, unsigned slot, struct wrep_
 /* Takes note of the members and of the time. Returns the slots of those that are lost since the last call. */
 uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms);
-/* The leader itself has not run for a while, so the silence of the members counts only from now on. */
+/* Counts the silence of the members only from now on, because the leader itself has not run for a while. */
 void wrep_sessions_excuse(struct wrep_sessions *s, uint64_t now_ms);
-/* Member `node`, which has no session yet, has been silent since `heard_ms`. */
+/* Backdates the silence of member `node`, which has no session yet, to `heard_ms`. */
 void wrep_sessions_heard(struct wrep_sessions *s, uint64_t node, uint64_t heard_ms);
 
 /* Is `node` the `deposed_writer`, and has it ended or been silent for the timeout? */

@@ -208,7 +208,7 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 	return wrep_sessions_send(t->sessions, (unsigned)slot, &m);
 }
 
-/* `is_new`: this is the grant, which tells the holder of the readers before it can write. */
+/* Sends the holder a verdict, if anything changed. `is_new`: this is the grant, which names the readers before any write. */
 static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool is_new)
 {
 	const uint32_t own = bit(e->holder), readers = e->fresh & ~own;
@@ -244,7 +244,7 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	}
 }
 
-/* A lone opener waits for its grant instead. */
+/* Answers the opens that the holder knows of, and names the holder to waiting nodes. A lone opener awaits its grant instead. */
 static void tell_others(struct wrep_table *t, struct wrep_table_entry *e)
 {
 	const uint32_t known = e->holder == NOBODY ? UINT32_MAX : e->confirmed | ~e->fresh;
@@ -258,7 +258,7 @@ static void tell_others(struct wrep_table *t, struct wrep_table_entry *e)
 	e->informed = e->wants;
 }
 
-/* May free the entry. */
+/* Grants the file if it is free, and sends the verdicts that are due. May free the entry. */
 static void decide(struct wrep_table *t, struct wrep_table_entry *e)
 {
 	const bool is_free = e->holder == NOBODY;
@@ -283,7 +283,7 @@ static void set_bit(uint32_t *slots, int slot, bool on)
 	*slots = on ? *slots | bit(slot) : *slots & ~bit(slot);
 }
 
-/* A node that lags cannot learn the outcome of its commit, which is in the Raft log already. */
+/* Restarts the recall's time after a renewal. COMMITS does not count from a lagging node: its commit is in the log already. */
 static void take_renewal(struct wrep_table *t, struct wrep_table_entry *e,
 			 const struct wrep_message *m)
 {
@@ -355,7 +355,7 @@ void wrep_table_created(struct wrep_table *t, uint64_t id)
 	decide(t, e);
 }
 
-/* NOBODY: the member has no session. */
+/* The slot of the member `node`; NOBODY if it has no session. */
 static int slot_of(const struct wrep_table *t, uint64_t node)
 {
 	for (int slot = 0; slot < RLOG_MEMBERS_MAX; slot++)
@@ -413,7 +413,7 @@ void wrep_table_review(struct wrep_table *t)
 	}
 }
 
-/* The holder's last commit may be anywhere in the log. */
+/* Revokes the delegation. The holder's last commit may be anywhere in the log, up to `last_index`. */
 static void take_away(struct wrep_table *t, struct wrep_table_entry *e, uint64_t last_index)
 {
 	const int slot = e->holder; // NOLINT(bugprone-signed-char-misuse,cert-str34-c): a number

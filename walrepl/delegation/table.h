@@ -33,7 +33,8 @@ struct wrep_table {
 	TAILQ_HEAD(, wrep_table_entry) recalled;
 };
 
-/* With the wait for the former holder's confirmation of the next commit, this stays below three timeouts. */
+/* How long a recalled holder may stay silent. With the wait for its confirmation of the next
+ * commit, it is below three timeouts. */
 static inline unsigned wrep_table_patience_ms(const struct wrep_table *t)
 {
 	return t->sessions->timeout_ms * 5 / 4;
@@ -42,23 +43,23 @@ static inline unsigned wrep_table_patience_ms(const struct wrep_table *t)
 void wrep_table_init(struct wrep_table *t);
 void wrep_table_clear(struct wrep_table *t);
 
-/* A WREP_MSG_REPORT of the member in `slot`. */
+/* Processes a WREP_MSG_REPORT of the member in `slot`. */
 void wrep_table_report(struct wrep_table *t, unsigned slot, const struct wrep_message *m);
-/* The entry that creates file `id` has been delivered. Its creator holds it without a grant, so no other node gets it
- * before the creator has reported that, or the timeout of the sessions has passed. */
+/* Notes the delivered CREATE of file `id`. Its creator holds it without a grant, so no other node
+ * gets it before the creator has reported that, or the timeout of the sessions has passed. */
 void wrep_table_created(struct wrep_table *t, uint64_t id);
 /* May a commit of member `node` to file `id`, or a part of one, enter the Raft log? 0: no other member holds the file.
  * -EROFS: one does, whose transaction it could fail. -EAGAIN: the holder seems idle, and is recalled first. */
 int wrep_table_admit(struct wrep_table *t, uint64_t node, uint64_t id);
-/* It has become entry `index`, which each later holder applies first. */
+/* Notes that an admitted commit to file `id` has become entry `index`, which each later holder applies first. */
 void wrep_table_appended(struct wrep_table *t, uint64_t id, uint64_t index);
-/* These members, a mask of slots, hold and want nothing any more. Call wrep_table_review() afterwards. */
+/* Forgets all that these members, a mask of slots, hold and want. Call wrep_table_review() afterwards. */
 void wrep_table_forget(struct wrep_table *t, uint32_t slots);
 /* Decides about all files. Call it when the sessions may have finished their recovery. */
 void wrep_table_review(struct wrep_table *t);
-/* `last_index`: the end of the Raft log. Returns the slots of the members that have lost a delegation in this call. */
+/* Revokes the overdue recalls, and returns the slots of their holders. `last_index`: the end of the Raft log. */
 uint32_t wrep_table_tick(struct wrep_table *t, uint64_t last_index);
-/* The leader itself has not run for a while, so the holders' time begins again. */
+/* Restarts the time of all recalls, because the leader itself has not run for a while. */
 void wrep_table_excuse(struct wrep_table *t);
 
 /* Node IDs: the holder of file `id`, or 0. Stores those that wait for it, and their number. */
