@@ -42,7 +42,7 @@ static void arrival_free(struct wrep_arrival *a)
 	free(a);
 }
 
-/* A question that fails stays unanswered, so its writer goes on waiting. */
+/* Makes the node stale if a request has failed to catch up. A failed question stays unanswered, so its writer waits on. */
 static void note_result(struct wrep *w, bool is_request, int rc)
 {
 	if (is_request && rc < 0)
@@ -94,7 +94,7 @@ static const struct wrep_work_ops turn_ops = {
 	.is_no_progress = true,
 };
 
-/* WREP_PENDING; -ETIMEDOUT: an earlier arrival has given up on this lane, and its turn has still not come. */
+/* Waits for the applier in `lane`. WREP_PENDING; -ETIMEDOUT: an earlier arrival has given up there, and is still queued. */
 static int wait_in_lane(struct wrep_arrival *a, uint64_t lane)
 {
 	struct wrep_fresh *f = a->w->fresh;
@@ -188,7 +188,7 @@ static int catch_up_file(struct wrep_arrival *a)
 	return waits ? wait_in_lane(a, db->id) : 0;
 }
 
-/* This node's own changes do not count: none is answered before it is carried out. */
+/* Waits for other nodes' name changes, then for the file. This node's own are carried out before they are answered. */
 static int catch_up_names(struct wrep_arrival *a)
 {
 	const uint64_t foreign = atomic_load(&a->w->fresh->foreign_names);

@@ -22,7 +22,7 @@ int wrep_arrival_at_index(struct wrep *w, uint64_t index, uint64_t subject, stru
 
 /* Does a request of an application wait for the node to catch up? [any thread, any lock] */
 bool wrep_arrivals_hold_up_requests(const struct wrep *w);
-/* A request that asks for its own read index begins (1) or ends (-1) to count for that. [any thread, any lock] */
+/* Counts a request that asks for its own read index in (1) or out (-1) of those waiting to catch up. [any thread, any lock] */
 void wrep_arrivals_count_request(struct wrep *w, int change);
 
 /* Gives up on what has waited too long for the applier. No lock held. */

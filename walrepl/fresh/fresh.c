@@ -70,7 +70,7 @@ void wrep_fresh_free(struct wrep *w)
 
 /* ---- raftlog's callbacks --------------------------------------------------------------------------- */
 
-/* Until the replica is opened, w->log may not be set. The next tick comes back here. */
+/* Updates the flags that follow the members and the format level. Before the replica is opened, the next tick does that. */
 void wrep_fresh_opened(struct wrep *w)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -148,7 +148,7 @@ void wrep_fresh_tick(struct wrep *w)
 	wrep_watcher_tick(w);
 }
 
-/* The entry is committed, but it was not urgent: without asking, this node would learn that with the next heartbeat. */
+/* Asks for a read index, to learn now of a commit that was not urgent, instead of with the next heartbeat. */
 static void nudge(struct wrep_fresh *f)
 {
 	if (f->nudges)

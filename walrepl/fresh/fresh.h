@@ -1,7 +1,7 @@
 /* Fresh reads: what has returned on one node shows on every node that is in touch with the leader.
  *
- * There are two ways. What the kernel uses without asking the daemon is *pushed*: the writer's answer waits (gate.h) until
- * the other nodes confirm the change (reader.h, reader.h). That covers open databases, and the names of databases and
+ * There are two ways. What the kernel uses without asking the daemon is *pushed*: the writer's answer waits (gate.h)
+ * until the other nodes confirm the change (reader.h). That covers open databases, and the names of databases and
  * directories. Everything else is *pulled*: the reader's request catches up first (arrival.h). That is needless in a
  * directory that the node watches (watcher.h). A node on which any of this fails is stale (stale.h).
  *

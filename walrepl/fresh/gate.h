@@ -13,21 +13,21 @@
 
 struct wrep_fresh;
 
-/* A transaction that leads to the database's next version is being submitted. Asks the database's readers to confirm
- * it. True: there are readers, so the entry is urgent. */
+/* Asks the database's readers to confirm its next version, whose transaction is being submitted.
+ * True: there are readers, so the entry is urgent. */
 bool wrep_gate_announce(struct wrep_db *db) REQUIRES(db->lock);
 
-/* `op` waits for a transaction that has taken effect and has led to db->state.version. Returns the op to end in its
- * place, which has the same fields. That is `op` itself if no reader is to be waited for, or if it is NULL. */
+/* Delays the answer to `op`, whose commit has led to db->state.version, until the readers confirm that. Returns the op
+ * to end in its place, which has the same fields; or `op` itself if that is NULL, or no reader is to be waited for. */
 struct wrep_op *wrep_gate_commit(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-/* The same for a commit that has made a database a regular file. Any kernel may have kept its name, so all nodes confirm. */
+/* As wrep_gate_commit(), when a database has become a regular file. Any kernel may have kept its name, so all nodes confirm. */
 struct wrep_op *wrep_gate_regular(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 
-/* The entry `e` at `index` is about to be carried out. `db`: the file that it names, or NULL. `op`: where the op of an
- * application of this node is stored, or NULL if the entry is another node's or about content.
+/* Delays the answer to the name entry `e` at `index`, which is about to be carried out. `db`: the file that it names, or NULL.
+ * `op`: where the op of an application of this node is stored, or NULL if the entry is another node's or about content.
  *
- * The kernels of other nodes keep the names of databases and directories, and use them without asking. So a change to
- * one of these waits for all members. No database's lock held. [raftlog's thread] */
+ * The kernels of other nodes keep the names of databases and directories, and use them without asking. So a change to one of
+ * these waits for all members. No database's lock held. [raftlog's thread] */
 void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index, struct wrep_db *db,
 		     struct wrep_op **op);
 

@@ -13,13 +13,13 @@
 
 enum wrep_use_question { WREP_QUESTION_OPEN, WREP_QUESTION_COPYING };
 
-/* Returns WREP_PENDING, -ENOMEM or -ENOTCONN. `op` ends with 0 if no other node has it open. Otherwise there is a log line, and -EPERM
- * (-EBUSY for a copy) if it is still open at `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer.
- * For a copy that ends with 0, or a minority could keep a database closed: the join then fails the copier (txn/joined.h).
- * No lock held. */
+/* Asks `question` of the other nodes. Returns WREP_PENDING, -ENOMEM or -ENOTCONN. `op` ends with 0 if none
+ * uses the file. Otherwise there is a log line, and -EPERM (-EBUSY for a copy) if it is still open at
+ * `late_ms` (of wrep_now_ms()), or -ETIMEDOUT if a node does not answer. For a copy, silence ends with 0, or
+ * a minority could keep a database closed: the join then fails the copier (txn/joined.h). No lock held. */
 int wrep_in_use_ask(struct wrep_db *db, enum wrep_use_question question, uint64_t late_ms,
 		    struct wrep_op *op);
-/* One of the three messages has arrived. [raftlog's thread] */
+/* Processes a WREP_FRESH_ASK_USE, WREP_FRESH_IN_USE or WREP_FRESH_UNUSED. [raftlog's thread] */
 void wrep_in_use_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 /* Repeats the open questions, or gives them up. After wrep_gates_stop() it ends them all. No lock held. */
 void wrep_in_use_tick(struct wrep *w);

@@ -105,7 +105,7 @@ void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */
 
 enum prospect { STAYS, IS_LISTED, IS_UNKNOWN };
 
-/* A node without a lease is stale until it has applied a later read index, so its gap does not count yet. */
+/* May `id` be moving? A gap counts only with a lease: without one the node is stale until it has applied a later read index. */
 static enum prospect prospect_of(struct wrep *w, uint64_t id)
 {
 	struct wrep_fresh *f = w->fresh;

@@ -22,10 +22,10 @@
 
 #include "base/wrep.h"
 
-/* `id` is that of the directory or database, and `number` that of the node's change. Both abort without memory. */
+/* Note an announced or delivered move of directory or database `id`. `number`: of the node's change. Abort without memory. */
 void wrep_moves_announced(struct wrep *w, uint64_t id, uint64_t node, uint64_t number);
 void wrep_moves_delivered(struct wrep *w, uint64_t id, uint64_t index);
-/* The node's changes up to `number` have failed, or are entries up to `index`. */
+/* Notes that the node's changes up to `number` have failed, or are entries up to `index`. */
 void wrep_moves_ended(struct wrep *w, uint64_t node, uint64_t number, uint64_t index);
 
 /* Asks about the announced moves, and forgets those that have ended by the entry `applied`. */

@@ -57,8 +57,8 @@ static void answer(struct wrep_db *db, uint64_t shown) REQUIRES(db->lock)
 		q->node = 0;
 }
 
-/* Writers do not wait for a node that has opened a regular file. Once that is emptied or holds a database, they must.
- * No entry tells that a snapshot transfer has emptied it. */
+/* Reports this node as a reader of an open regular file that has been emptied, or has become a database:
+ * writers must now wait for it. No entry tells that a snapshot transfer has emptied it. */
 static void report_earlier_opens(struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (db->opens && !wrep_users_only_write_bytes(db) && !db->state.plain &&
@@ -155,7 +155,7 @@ void wrep_readers_unbar_all(struct wrep *w)
 	}
 }
 
-/* A transaction over several databases may wait for a reader of another one, and has not come to this one. */
+/* Bars a database that a transaction over several has not reached, because that waits for a reader of another one. */
 static void run_bar(struct wrep *w, struct wrep_work *work)
 {
 	wrep_reader_bar(work->db, WREP_CONFIRM_AGAIN_MS);
@@ -168,7 +168,7 @@ static const struct wrep_work_ops bar_ops = {
 	.is_no_progress = true,
 };
 
-/* In no lane: it is needed because the database's lane is held up. */
+/* Queues run_bar() in no lane: it is needed because the database's lane is held up. */
 static void bar_soon(struct wrep_db *db)
 {
 	wrep_queue_push(db->w->queue, wrep_db_work_make(sizeof(struct wrep_work), &bar_ops, db));
@@ -265,7 +265,7 @@ static bool needs_expiry(const struct question *q)
 	return atomic_load(&q->w->fresh->open_removed) >= q->answer.version;
 }
 
-/* False: the kernel may still have an old name, or the writer may not know yet that this node reads its database. */
+/* Sends the answer, unless the kernel may still have an old name, or the writer may not know yet of this reader. */
 static bool try_answer(struct question *q)
 {
 	const uint64_t subject = q->answer.subject;

@@ -18,31 +18,31 @@
 /* Does a read that begins now see everything that was delivered, or wait until it does? */
 bool wrep_reader_is_current(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* The database's version, or that of its files, has risen. Answers a writer that waits for that. */
+/* Answers a writer that waits for a confirmation, after the version of the database or of its files has risen. */
 void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 
-/* The applier calls these, with no lock held. */
+/* The applier calls the next seven, with no lock held. */
 
-/* Applications see the version after db->local.version already. */
+/* Confirms the version after db->local.version, which applications see already. */
 void wrep_reader_published(struct wrep_db *db);
-/* Another piece of a large transaction is done, so the writer is to go on waiting. */
+/* Tells a waiting writer that another piece of a large transaction is done, so that it goes on waiting. */
 void wrep_reader_progress(struct wrep_db *db);
-/* A transaction has waited `busy_ms` for readers: bar the database, if this node wants fresh reads. */
+/* Bars the database, whose transaction has waited `busy_ms` for readers, if this node wants fresh reads. */
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
-/* An application's lock has just kept a transaction out. */
+/* Notes that an application's lock has just kept a transaction out. */
 void wrep_reader_note_lock(struct wrep_db *db);
 /* End the bar if the files have caught up, or if `gives_up`: they will not do so soon, so the node is stale. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
-/* An open is admitted before a transaction that had to be put off. No writer has waited for a database that was closed. */
+/* Makes the node stale when the first open of a database passes a deferred transaction: no writer has waited for that. */
 void wrep_reader_overtakes(struct wrep_db *db);
-/* The disk is full, and any database may wait behind what has no room: end every bar. */
+/* Ends every bar, because the disk is full, and any database may wait behind what has no room. */
 void wrep_readers_unbar_all(struct wrep *w);
 
 /* Answers a repeated question with WREP_FRESH_LOCKED if that is true of the database that it is about. No lock held. */
 void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
-/* For fresh.c: a WREP_FRESH_CONFIRM of a database's content has arrived. False: its version has not been delivered
- * here. No lock held. [raftlog's thread] */
+/* Answers a WREP_FRESH_CONFIRM of a database's content, now or once the version shows. False: that
+ * version has not been delivered here. No lock held. [raftlog's thread] */
 bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 /* ---- names -------------------------------------------------------------------------------------- */
@@ -56,7 +56,7 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
  * open. If its name does not expire in time, the node declares itself stale before it answers.
  */
 
-/* A WREP_FRESH_CONFIRM with WREP_SUBJECT_NAMES has arrived. No lock held. [raftlog's thread] */
+/* Answers a WREP_FRESH_CONFIRM with WREP_SUBJECT_NAMES, once the change shows. No lock held. [raftlog's thread] */
 void wrep_fresh_names_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 #endif

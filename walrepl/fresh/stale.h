@@ -38,7 +38,7 @@ struct wrep_db;
 int wrep_stale_new(struct wrep *w); /* 0 or -ENOMEM; the node begins stale */
 void wrep_stale_free(struct wrep *w);
 
-/* The node may answer with old data from now on. [any thread; a database's lock may be held] */
+/* Declares the node stale: it may answer with old data from now on. [any thread; a database's lock may be held] */
 void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
 
 /* Does the leader keep this node's lists of readers complete? True where there are no leases. [any thread, any lock] */
@@ -74,7 +74,7 @@ void wrep_stale_end_leaving(struct wrep *w);
 
 void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_stale_tick(struct wrep *w);
-/* WREP_FRESH_RENEW, WREP_FRESH_LEASE, WREP_FRESH_REVOKE, WREP_FRESH_SUSPEND or WREP_FRESH_EXPIRED has arrived. */
+/* Processes a WREP_FRESH_RENEW, WREP_FRESH_LEASE, WREP_FRESH_REVOKE, WREP_FRESH_SUSPEND or WREP_FRESH_EXPIRED. */
 void wrep_stale_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 #endif

@@ -12,16 +12,16 @@
 int wrep_strays_new(struct wrep *w); /* 0 or -ENOMEM; there may be strays at first */
 void wrep_strays_free(struct wrep *w);
 
-/* `term`: in which the entry was last sent. [one thread at a time, any lock] */
+/* Counts a stray, whose entry was last sent in `term`. [one thread at a time, any lock] */
 void wrep_strays_add(struct wrep *w, uint64_t term);
-/* [any thread, any lock] */
+/* Is any stray undecided? [any thread, any lock] */
 bool wrep_strays_may_exist(const struct wrep *w);
 
 /* ---- raftlog's thread ---- */
 
 void wrep_strays_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_strays_tick(struct wrep *w);
-/* `req`, which may be NULL, is being delivered. True: it is the entry without effect. */
+/* Is `req`, which is being delivered and may be NULL, the entry without effect? Then the strays before it are decided. */
 bool wrep_strays_delivered(struct wrep *w, const struct rlog_request *req);
 
 #endif

@@ -85,7 +85,7 @@ static unsigned other_members(struct wrep *w, struct rlog_contact out[RLOG_MEMBE
 	return count;
 }
 
-/* An entry's job is queued before the entry counts as delivered. */
+/* The last entry of the applied prefix; 0: the node is not ready. A job is queued before its entry counts as delivered. */
 static uint64_t last_applied(struct wrep *w)
 {
 	const uint64_t delivered = atomic_load(&w->delivery.last);
@@ -106,7 +106,7 @@ static uint64_t oldest_change(struct wrep_watcher *k) REQUIRES(k->lock)
 	return TAILQ_EMPTY(&k->changes) ? k->next_number : TAILQ_FIRST(&k->changes)->number;
 }
 
-/* No lock held. */
+/* Runs the rules with the node's present view, and asks for a read index if they need one. No lock held. */
 static void advance(struct wrep_watcher *k)
 {
 	struct rlog_contact others[RLOG_MEMBERS_MAX];
@@ -161,7 +161,7 @@ static const char *last_name(const char *path)
 	return slash ? slash + 1 : path;
 }
 
-/* False: this node does not show the directory that `path` is in. */
+/* Finds the ID of the directory that `path` is in. False: this node does not show it. */
 static bool find_parent(struct wrep *w, const char *path, uint64_t *id)
 {
 	const size_t len = (size_t)(last_name(path) - path);
@@ -177,7 +177,7 @@ static bool find_parent(struct wrep *w, const char *path, uint64_t *id)
 	return true;
 }
 
-/* `by_name`: the name of the file is recalled too, and not only its attributes. */
+/* Adds the recall of a file's attributes, and with `by_name` of its name too. */
 static void add_file(const struct scope *s, struct wrep_db *db, bool by_name)
 {
 	const char *path;
@@ -214,7 +214,7 @@ static void add_target(const struct scope *s, const struct wrep_entry *e)
 		add(s, e->precondition.replaced_dir, WREP_NO_NAME);
 }
 
-/* No watch covers a file with several names, so its first name is recalled when it gets another. */
+/* Adds the first name of a file that gets a hard link, because no watch covers a file with several names. */
 static void add_linked_file(const struct scope *s, const struct wrep_entry *e)
 {
 	struct wrep_db *file = e->link_to ? wrep_db_by_id(s->w, e->link_to) : NULL;
@@ -231,7 +231,7 @@ static bool holds_database(struct wrep_db *db)
 	return wrep_db_holds_database(db);
 }
 
-/* SQLite's commits to a database have confirmations of their own. */
+/* Adds the file of a commit. SQLite's commits to a database need no recall: they have confirmations of their own. */
 static void add_commit(const struct scope *s, const struct wrep_entry *e)
 {
 	struct wrep_db *db =
@@ -243,7 +243,7 @@ static void add_commit(const struct scope *s, const struct wrep_entry *e)
 	wrep_db_unref(db);
 }
 
-/* `id`, which may be 0, loses its name in `dir_id`. Other files need no announcement, because their lookups catch up. */
+/* Announces that directory or database `id` (0: none) loses its name in `dir_id`. Lookups of other files catch up anyway. */
 static void add_move(const struct scope *s, uint64_t dir_id, uint64_t id)
 {
 	struct wrep_db *db = id ? wrep_db_by_id(s->w, id) : NULL;
@@ -263,8 +263,8 @@ static uint64_t displaced_id(struct wrep *w, const struct wrep_entry *e)
 	return id;
 }
 
-/* The kernel checks some calls against the owner that a file had at its last lookup, and reads extended attributes without
- * asking for any other. So a change of either recalls the name. */
+/* Adds all subjects that the entry changes. A change of attributes recalls the name too: the kernel checks some calls
+ * against the owner of the last lookup, and reads extended attributes without asking for any other. */
 static void add_all(const struct scope *s, const struct rlog_buf *buf, const struct wrep_entry *e)
 {
 	struct wrep_entry member;
@@ -368,7 +368,7 @@ static void send_off(struct wrep_watcher *k, struct change *c, bool refuses) REQ
 
 static void recall(struct change *c);
 
-/* -ETIMEDOUT: a watcher has not answered, and no leader has said that it is stale. */
+/* Submits the change after its recalls. -ETIMEDOUT (a silent watcher has no waiver) repeats them until the commit timeout. */
 static void recalled(struct wrep_op *op, int result)
 {
 	struct change *c = (struct change *)op;
@@ -389,7 +389,7 @@ static void recalled(struct wrep_op *op, int result)
 	pthread_mutex_unlock(&k->lock);
 }
 
-/* This node's kernel keeps the name of a database, too. The host guards those of directories. */
+/* Announces a database's move on this node too, whose kernel also keeps its name. The host guards those of directories. */
 static void announce_here(const struct change *c, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(c->w, id);
@@ -462,7 +462,7 @@ void wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 	recall(c);
 }
 
-/* A stray would arrive like another node's change, but without a recall or an announcement. */
+/* Ends the change of `req`. An unknown outcome makes it a stray, which would come without a recall, so all watches end. */
 static void end_change(struct wrep_watcher *k, const struct rlog_request *req, bool is_unknown)
 {
 	LOCK_SCOPE(k->lock);
@@ -510,8 +510,8 @@ static void note_own(void *arg, uint64_t subject)
 	wrep_watches_changed_here(k->watches, wrep_recall_slot(subject), wrep_now_ms());
 }
 
-/* A node that writes the moved file may not know of the move yet, and would recall the previous directory. A moved directory
- * lists another parent. */
+/* Ends the watch that this node's own move outdates: on a file's new directory, because its writer
+ * may still recall the previous one; or on a moved directory, which lists another parent. */
 static void note_own_move(struct wrep_watcher *k, uint64_t id, uint64_t new_parent)
 {
 	struct wrep_db *db = wrep_db_by_id(k->w, id);
@@ -566,7 +566,7 @@ static bool give_up(struct wrep *w)
 	return wrep_watches_end_all(k->watches);
 }
 
-/* Until a member's removal is committed, its last changes may be uncommitted too. */
+/* Notes when the list of members is committed. Until a member's removal is, its last changes may be uncommitted too. */
 static void note_members(struct wrep_watcher *k)
 {
 	const uint64_t index = rlog_members_index(k->w->log);

@@ -16,7 +16,7 @@
  * held. */
 void wrep_watcher_submit(struct wrep *w, struct rlog_request *req);
 void wrep_watcher_failed(struct wrep *w, const struct rlog_request *req, enum rlog_outcome outcome);
-/* The entry `e`, decoded from `buf`, is about to be carried out. `req`: its request, or NULL. [raftlog's thread] */
+/* Updates the watches for the entry `e` of `buf`, before it is carried out. `req`: its request, or NULL. [raftlog's thread] */
 void wrep_watcher_delivering(struct wrep *w, const struct rlog_buf *buf, const struct wrep_entry *e,
 			     const struct rlog_request *req);
 
@@ -26,7 +26,7 @@ int wrep_watcher_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_watcher_free(struct wrep *w);
 void wrep_watcher_tick(struct wrep *w);
 void wrep_watcher_greet(struct wrep *w, uint64_t node);
-/* A note about watches, or a greeting, has arrived. `note` is decoded from `bytes`. */
+/* Processes a note about watches or moves, or a greeting. `note` is decoded from `bytes`. */
 void wrep_watcher_told(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note,
 		       const struct rlog_note *bytes);
 

@@ -228,7 +228,7 @@ static void answer_recalls(struct wrep_watches *s)
 
 /* ---- the other members ----------------------------------------------------------------------------- */
 
-/* RLOG_MEMBERS_MAX: there is none. With `id` 0, a free place. */
+/* The index of the peer `id`, or of a free place for 0. RLOG_MEMBERS_MAX: there is none. */
 static unsigned place_of(const struct wrep_watches *s, uint64_t id)
 {
 	unsigned i = 0;
@@ -292,7 +292,7 @@ static bool is_live_member(const struct wrep_watch_view *view, uint64_t id)
 	return false;
 }
 
-/* A node that is not known as a live member gets no answer, because no change would be recalled from it. */
+/* Answers the peer's WATCH when that is due. One that is no live member is forgotten: no change would be recalled from it. */
 static void answer_peer(struct wrep_watches *s, struct peer *p, const struct wrep_watch_view *view)
 {
 	if (!is_live_member(view, p->id)) {

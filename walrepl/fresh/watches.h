@@ -89,14 +89,14 @@ struct wrep_watch_view {
 
 struct wrep_watches;
 
-/* `serial` is a number that no earlier process of this node has used. NULL: out of memory. */
+/* Makes the state of the rules. `serial` is a number that no earlier process of this node has used. NULL: out of memory. */
 struct wrep_watches *wrep_watches_new(uint64_t serial, const struct wrep_watch_effects *effects);
 void wrep_watches_free(struct wrep_watches *s); /* accepts NULL */
 
 /* Does what has become due. Call it after any function below, and every RLOG_TICK_MS. True: the caller is to get a read
  * index, and then call wrep_watches_synced(). */
 bool wrep_watches_advance(struct wrep_watches *s, const struct wrep_watch_view *view);
-/* `delivered`: the last entry by now. */
+/* Takes the outcome of the read index that wrep_watches_advance() has asked for. `delivered`: the last entry by now. */
 void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t delivered);
 
 /* ---- as a watcher ---- */
@@ -104,17 +104,17 @@ void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t d
 /* The view's `gaps` at the beginning of the last complete round. */
 uint64_t wrep_watches_closed_gaps(const struct wrep_watches *s);
 enum wrep_watch wrep_watches_hold(const struct wrep_watches *s, unsigned slot, uint64_t now_ms);
-/* An application looks at a slot. True: that has made it wanted. */
+/* Counts an application's look at a slot. True: that has made it wanted. */
 bool wrep_watches_look(struct wrep_watches *s, unsigned slot, unsigned quiet_ms, uint64_t now_ms);
 /* Ends the watch on a slot. */
 void wrep_watches_end(struct wrep_watches *s, unsigned slot);
 /* Ends all watches. True: the host has forgotten everything. */
 bool wrep_watches_end_all(struct wrep_watches *s);
-/* Another node's change is being delivered. It may have come without a recall, after an unknown outcome. */
+/* Ends the watch that another node's delivered change concerns. It may have come without a recall, after an unknown outcome. */
 void wrep_watches_changed(struct wrep_watches *s, uint64_t subject, uint64_t now_ms);
-/* A change of this node's is being delivered. */
+/* Notes this node's own delivered change, and ends a cached watch if that makes the slot contested. */
 void wrep_watches_changed_here(struct wrep_watches *s, unsigned slot, uint64_t now_ms);
-/* A CONFIRM with WREP_SUBJECT_RECALL has arrived. */
+/* Ends the watch that a CONFIRM with WREP_SUBJECT_RECALL names. It is answered once the host has forgotten the name. */
 void wrep_watches_recalled(struct wrep_watches *s, uint64_t node,
 			   const struct wrep_fresh_note *note, uint64_t now_ms);
 /* Sends a HELLO, and the set unless that is empty. */
@@ -122,7 +122,7 @@ void wrep_watches_greet(struct wrep_watches *s, uint64_t node);
 
 /* ---- as a writer ---- */
 
-/* A HELLO, an EVENTUAL, a WATCHED, or a WATCH with its `set` has arrived. */
+/* Processes a member's HELLO, EVENTUAL, WATCHED, or WATCH with its `set`. */
 void wrep_watches_heard(struct wrep_watches *s, uint64_t node, const struct wrep_fresh_note *note,
 			const struct wrep_watch_set *set);
 /* Does a change in the slot have to be recalled from that member? */
