@@ -79,7 +79,7 @@ static uint64_t waited_ms(const struct attempt *a)
 	return a->op->request ? wrep_now_ms() - a->op->request->arrived_ms : UINT64_MAX;
 }
 
-/* From now on the request hears of changes. */
+/* Puts the request on the waiting list, so that changes of the file's locks wake it. */
 static void enlist(const struct attempt *a, bool is_blocked) REQUIRES(a->w->locks->lock)
 {
 	struct wrep_locks *all = a->w->locks;
@@ -100,7 +100,7 @@ static void unlist(struct wrep_lock_request *r)
 	r->wait.is_listed = false;
 }
 
-/* Parks the request, unless it has to end. */
+/* Parks the request until a change, or for `within_ms`. -EINTR after a signal; -ENOLCK or -EAGAIN if it cannot wait. */
 static int wait_for_change(const struct attempt *a, unsigned within_ms)
 {
 	struct wrep_lock_request *r = a->r;
@@ -137,7 +137,7 @@ static bool deadlocks(struct wrep_locks *all, const struct wrep_lock_request *r,
 	return false;
 }
 
-/* Another application's lock is in the way. WREP_AGAIN: the request is to wait. */
+/* Decides a call that another application's lock blocks. WREP_AGAIN: it is to wait; else -EAGAIN or -EDEADLK. */
 static int meet_application(const struct attempt *a, struct wrep_lock_holder *holder)
 	REQUIRES(a->w->locks->lock)
 {
@@ -159,8 +159,9 @@ static int meet_application(const struct attempt *a, struct wrep_lock_holder *ho
 
 /* ---- calls that meet the daemon ------------------------------------------------------------------ */
 
-/* A reader that recovers the wal-index takes the writers' byte too, but holds no other lock of the -shm then. Neither does a
- * writer of an SQLite with blocking locks. That one blocks or repeats its call, whereas the reader next locks another byte. */
+/* Classifies a lock call on the -shm. A reader that recovers the wal-index takes the writers' byte
+ * too, but holds no other lock of the -shm then, and nor does a writer of an SQLite with blocking
+ * locks. That writer blocks or repeats its call, whereas the reader next locks another byte. */
 static enum intent intent_of_shm(const struct attempt *a)
 {
 	const struct wrep_bytes of_writers = {WREP_WAL_CHECKPOINT_BYTE, SHM_LAST_READER};
@@ -250,8 +251,9 @@ static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->lock
 	return false;
 }
 
-/* A commit over several databases may bar this one until the caller's process has left another. Strict reads never let that
- * process pass. SQLite's busy handler counts only its own sleeps, so a wait here would multiply the time of the deadlock. */
+/* With strict reads: is the database barred while the caller's process blocks the applier on another one? A
+ * commit over both may then wait for that process, which never passes the bar. SQLite's busy handler counts
+ * only its own sleeps, so a wait here would multiply the time of the deadlock. */
 static bool may_deadlock_at_bar(const struct attempt *a)
 {
 	bool is_barred;
@@ -265,7 +267,7 @@ static bool may_deadlock_at_bar(const struct attempt *a)
 	return is_barred && blocks_applier_anywhere(a);
 }
 
-/* Does the call have to wait even if the fence is open? So a writer that never pauses cannot outrun a recall. */
+/* Must a writer wait for the right to write although the fence is open? Else one that never pauses could outrun a recall. */
 static bool lacks_right(const struct attempt *a, enum intent intent)
 {
 	const struct wrep_lock *lock = &a->r->lock;
@@ -296,7 +298,7 @@ static bool gives_up(const struct attempt *a, unsigned limit_ms)
 	return true;
 }
 
-/* A writer has got its lock, so the next one waits in full. */
+/* Lets the next writer wait for the full time again. Call it when a writer has got its lock. */
 static void end_retries(const struct attempt *a)
 {
 	LOCK_SCOPE(a->db->lock);
@@ -339,7 +341,7 @@ static void ask_holder(const struct attempt *a)
 		wrep_locks_ask(a->db, status.holder, WREP_ASK_WRITES, a->r);
 }
 
-/* Only the daemon is in the way. Returns WREP_AGAIN or the answer. */
+/* Decides a call that only the daemon's locks block. WREP_AGAIN: it is parked; else -errno. */
 static int meet_daemon(const struct attempt *a, enum intent intent)
 {
 	const unsigned limit_ms = a->w->config.log.commit_timeout_ms;
@@ -356,8 +358,8 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 	return wait_for_change(a, ASK_MS);
 }
 
-/* SQLite takes EXCLUSIVE on a WAL database to leave that mode, and also tries it at every close. Only a connection that is
- * alone in the cluster gets it, so a reader's close takes the delegation from nobody who needs it. 0: it is alone. */
+/* Asks the other nodes whether they use a WAL database; 0: none does. SQLite takes EXCLUSIVE to leave WAL mode, and tries it at
+ * every close. Only a connection that is alone in the cluster gets it, so a reader's close takes no needed delegation. */
 static int await_answers(const struct attempt *a)
 {
 	struct wrep_lock_wait *wait = &a->r->wait;
@@ -395,8 +397,8 @@ static void report(struct wrep_lock_request *r, const struct wrep_lock_holder *h
 		(struct wrep_lock){range->type, range->bytes, holder->is_ofd ? 0 : holder->process};
 }
 
-/* The daemon is refused a lock. It does without a read mark or a checkpoint of its own, and a writer's lock is released in any
- * case. For the others it waits, and a call that waits for the daemon may be the cause. */
+/* Sets `blocks_applier` on the holders of a lock that the daemon waits for, and wakes the waiting calls, which may be the
+ * cause. The daemon does without a read mark or a checkpoint of its own, and a writer's lock is released in any case. */
 static void note_blockers(const struct attempt *a) REQUIRES(a->w->locks->lock)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -462,9 +464,9 @@ static bool strict_read_skips_pending(struct wrep *w, const struct wrep_lock_req
 	return !wrep_lock_table_meets(own, F_WRLCK, of_readers);
 }
 
-/* Strict reads have admitted the call on a fresh node, which may have been fresh only because it barred readers here. The
- * applier declares the node stale before it gives such a bar up, so this check follows the lock. The process that the applier
- * waits for is refused too: its call may come from another connection, and begin a new transaction. 0 or -EAGAIN. */
+/* With strict reads: releases the read lock just taken, with -EAGAIN, if the database may be out of date; else 0. The node may
+ * have been fresh only because it barred readers here, and the applier declares it stale before it lifts such a bar. The
+ * process that the applier waits for is refused too: its call may begin a new transaction on another connection. */
 static int confirm_strict_read(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -490,7 +492,7 @@ static int confirm_strict_read(const struct attempt *a)
 	return -EAGAIN;
 }
 
-/* A node holds the delegation once the last holder's commits are delivered, which can be before its files show them. */
+/* May this node write `db`, with all commits applied? The delegation can come before the last holder's commits are applied. */
 static bool shows_all_commits(struct wrep_db *db)
 {
 	if (!wrep_db_may_begin(db))

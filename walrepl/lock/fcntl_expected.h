@@ -14,7 +14,7 @@
 
 /* Learns from the call, before the table changes. True: it begins a transaction of an expected writer. */
 bool wrep_expected_observe(struct wrep_db *db, const struct wrep_lock_request *r);
-/* For such a call: takes the turn if it is free. True: the call has to wait, which it never does without `may_wait`. */
+/* Takes the turn for an expected writer's call, if it is free. True: the call has to wait, which needs `may_wait`. */
 bool wrep_expected_awaits_turn(struct wrep_db *db, const struct wrep_lock_request *r,
 			       bool may_wait);
 

@@ -46,7 +46,7 @@ enum { PINS, AWAITS_TRIM, TESTS_EXCLUSIVE, TESTS_SHARED };
 	EACH_LEASE(l, all, (of)->number) \
 		if ((l)->owner.id == (of)->owner.id)
 
-/* No other thread knows them any more. */
+/* Takes no lock, because no other thread uses the leases any more. */
 void wrep_leases_clear(struct wrep *w) UNCHECKED
 {
 	struct wrep_lease *l;
@@ -103,7 +103,7 @@ static void call_ended(struct wrep_op *op, int result)
 		unref(l);
 }
 
-/* The caller has set the state, and has a reference. */
+/* Begins `operation` on the lease; call_ended() follows. The caller has set the state, and has a reference. */
 static void call(struct wrep_lease *l, int operation)
 {
 	const int rc = wrep_range_lease(l->w, &l->name, l->file, operation, &l->op);
@@ -284,7 +284,7 @@ static bool pin(struct wrep_lease *l, struct wrep_lock_request *r, int type)
 	return true;
 }
 
-/* For a call that needs no lease, but may end one: it is then that call which waits for the end, and reports a failure. */
+/* Pins the owner's strongest lease for a call that needs none but may end it. That call then reports a failure of the end. */
 static void pin_best(struct wrep *w, struct wrep_lock_request *r)
 {
 	struct wrep_lease *l = best_held(w, r);
@@ -365,8 +365,8 @@ static struct wrep_lease *next_revoked(struct wrep *w, const struct wrep_lock_re
 	return next;
 }
 
-/* A file gets another number when its handles are revoked, and the table of locks goes by numbers. The holders are not told, so
- * their leases stand for their locks, as they do on other nodes. */
+/* Does a holder of a revoked handle of the file block the request? The lock table goes by numbers, and revoking gives
+ * the file a new one. The holders are not told, so their leases stand for their locks, as they do on other nodes. */
 static bool has_revoked_holder(struct wrep *w, const struct wrep_lock_request *r)
 {
 	struct wrep_lease *l;
@@ -393,7 +393,7 @@ static bool waits_for_owner(struct wrep_leases *all, const struct wrep_lock_requ
 	return false;
 }
 
-/* False: a holder in its way already waits for its owner. On one file, every longer cycle contains such a pair. */
+/* Lists `r` as waiting. False, a deadlock: its blocker waits for its owner. On one file, any longer cycle has such a pair. */
 static bool await_revoked(struct wrep_leases *all, struct wrep_lock_request *r)
 {
 	const struct wrep_lock_request *other;
@@ -456,7 +456,7 @@ static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_o
 	return ask(w, r, op, operation);
 }
 
-/* 0 when the request has pinned a lease that is held. */
+/* Gets and pins a lease for the request. 0 when it is held; else WREP_AGAIN or -errno. */
 static int get_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	int rc = 0;
@@ -471,7 +471,7 @@ static int get_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op
 	return rc == -EAGAIN && r->command == WREP_LOCK_WAIT ? -EDEADLK : rc;
 }
 
-/* No lock of this node is in the way. The leader knows no ranges, and so a lock on another node covers the file. */
+/* F_GETLK on the other nodes, once no local lock conflicts. The leader knows no ranges, so their locks cover the whole file. */
 static int test(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	const bool is_exclusive = r->lease_step == TESTS_EXCLUSIVE;

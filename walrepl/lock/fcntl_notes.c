@@ -53,7 +53,7 @@ static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 				       WREP_BYTE(WREP_SHM_WRITE), before_ms);
 }
 
-/* A "no" matters only to USES, and WRITES gets none. */
+/* Answers another node's question. A "no" is sent only to WREP_ASK_USES. */
 static void answer(struct wrep *w, uint64_t from, const struct rlog_note *question)
 {
 	struct wrep_db *db = wrep_db_by_id(w, rlog_get64(question->bytes + 2));

@@ -65,7 +65,7 @@ void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_
 		h->is_ofd |= h->owner.id != owner->id && h->process == process;
 }
 
-/* True: it had a lock on SQLite's SHARED bytes. */
+/* Ends all locks of the holder. True: it had one on SQLite's SHARED bytes. */
 static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock_holder *holder)
 	REQUIRES(w->locks->lock)
 {
@@ -76,8 +76,8 @@ static bool drop(struct wrep *w, struct wrep_locked_file *file, struct wrep_lock
 	return had_shared;
 }
 
-/* SQLite closes a descriptor only while its process has no lock. So another thread has taken these since (closes.h). They end with
- * the descriptor through which they came. */
+/* Do the locks survive this close, and end with their own descriptor? SQLite closes a descriptor
+ * only while its process has no lock, so another thread has taken these since (closes.h). */
 static bool outlasts_close(const struct wrep_lock_holder *h, const struct wrep_handle *closed)
 {
 	return h->owner.handle != closed && wrep_opens_as(closed->flags, WREP_SQLITE) &&

@@ -33,9 +33,9 @@ static inline bool wrep_lock_covers(const struct wrep_lock *lock, uint64_t byte)
 
 /* The number of the database's file of that kind; 0: no application can have locked it. */
 uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
-/* An owner's locks on the file have changed, or the daemon has tried to change its own. */
+/* Wakes the calls that wait on the file. Call it when an owner's locks have changed, or the daemon has tried a change. */
 void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock);
-/* The lock was set. txn/exclusive.c learns from this where a transaction without a journal ends. No lock held. */
+/* Tells txn/exclusive.c of a lock that was set, which shows where a transaction without a journal ends. No lock held. */
 void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock);
 /* The strongest type among the owner's locks on the file, or with NULL among all applications'; F_UNLCK: there are none. */
 int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
@@ -43,7 +43,7 @@ int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock
 /* As wrep_lease_lock() and wrep_lease_end(), but within this node: they take no lease. */
 int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
-/* The leases let go of their files. */
+/* Frees all range leases, and their references to files. */
 void wrep_leases_clear(struct wrep *w);
 
 enum wrep_lock_question {
@@ -52,7 +52,7 @@ enum wrep_lock_question {
 	WREP_ASK_USES, /* has an application SQLite's SHARED lock? */
 };
 
-/* While the request is listed as waiting, a "yes" sets its `is_refused`, and a "no" to USES counts in `noes`. [any thread] */
+/* Asks `node` about `db`. While `r` is listed, a "yes" sets `is_refused`, and a "no" to USES counts in `noes`. [any thread] */
 void wrep_locks_ask(const struct wrep_db *db, uint64_t node, enum wrep_lock_question kind,
 		    const struct wrep_lock_request *r);
 

@@ -56,9 +56,9 @@ struct wrep_lock_table {
 };
 
 void wrep_lock_table_clear(struct wrep_lock_table *t);
-/* NULL: it has no locks. The functions below accept that. */
+/* The file with that number, or NULL if it has no locks. Every function with a const `file` accepts NULL. */
 struct wrep_locked_file *wrep_lock_table_file(const struct wrep_lock_table *t, uint64_t number);
-/* NULL: that owner has no lock on the file. */
+/* The owner's entry for the file, or NULL if it has no lock on it. */
 struct wrep_lock_holder *wrep_lock_table_holder(const struct wrep_locked_file *file,
 						const struct wrep_lock_owner *owner);
 
@@ -74,7 +74,7 @@ void wrep_lock_table_drop(struct wrep_lock_table *t, struct wrep_locked_file *fi
 const struct wrep_range *wrep_lock_table_meets(const struct wrep_lock_holder *holder, int type,
 					       struct wrep_bytes bytes);
 
-/* Has an application had such a range since `before_ms` or earlier? */
+/* Has an application had a range that conflicts with a lock of `type` on `bytes` since `before_ms` or earlier? */
 bool wrep_lock_table_is_held(const struct wrep_locked_file *file, int type, struct wrep_bytes bytes,
 			     uint64_t before_ms);
 

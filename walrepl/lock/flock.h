@@ -121,7 +121,7 @@ struct wrep_flock_action {
 
 /* ---- scope.c ------------------------------------------------------------------------------------- */
 
-/* The locks on SQLite's side files need no lease, and a lost lock does not bar their names. */
+/* Is it one of SQLite's side files? Locks on those need no lease, and a lost lock does not bar their names. */
 bool wrep_kind_is_side_file(enum wrep_kind kind);
 /* Makes sure that a lock on the file can hold across the cluster, if its name says so. 0, or as wrep_flock(); never
  * WREP_PENDING. */
@@ -129,19 +129,19 @@ int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op);
 /* The id of a replicated regular file, or of an empty one that may become one under any name; with `cluster_locks` also that
  * of a database. Else 0. */
 uint64_t wrep_flock_shared_id(struct wrep_file *file);
-/* All locks on a file are decided in one place, also while the file turns into a database or out of one. */
+/* Makes `l` local or cluster-wide, like all other locks on its file, also while that turns into a database or out of one. */
 void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
-/* A lock that holds within this node may have to hold across the cluster by now. */
+/* Makes a local lock hold across the cluster, if its file allows that by now. */
 void wrep_flock_review_scope(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
 
 /* ---- flock_steps.c, flock_actions.c -------------------------------------------------------------- */
 
-/* Something has happened to the lock. wrep_locks_advance() is to follow. */
+/* Queues a lock whose state has changed. The caller then calls wrep_locks_advance(). */
 void wrep_flock_mark_due(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
 /* Takes the next step of a lock that was due, and names its action in `a`, which is zeroed. */
 void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock);
-/* It is in no list any more. No lock held. */
+/* Frees a lock that is in no list any more. No lock held. */
 void wrep_flock_free(struct wrep_flock *l);
 
 /* ---- flock_written.c ----------------------------------------------------------------------------- */
@@ -155,7 +155,7 @@ bool wrep_flock_needs_audit(const struct wrep_flock *l);
 
 /* ---- flock_calls.c ------------------------------------------------------------------------------- */
 
-/* NULL: the handle has no lock and no call. */
+/* The handle's lock, or NULL if it has no lock and no call. */
 struct wrep_flock *wrep_flock_find(const struct wrep *w, const struct wrep_handle *handle)
 	REQUIRES(*w->flocks->lock);
 pid_t wrep_flock_process_of(struct wrep *w, pid_t tid); /* 0: not known */
@@ -172,7 +172,7 @@ void wrep_flock_withdraw(struct wrep *w, struct wrep_op *op);
 int wrep_range_lease(struct wrep *w, const struct wrep_handle *name, struct wrep_file *file,
 		     int operation, struct wrep_op *op);
 
-/* An unlock also commits what `handle` wrote before the lock. This makes the end of the lock or lease `name` report the loss of that. */
+/* Makes the end of the lock or lease `name` report a loss of what `handle` wrote before it, which an unlock commits too. */
 void wrep_flock_cover_writes(const struct wrep_handle *name, struct wrep_file *file,
 			     struct wrep_handle *handle);
 

@@ -20,7 +20,7 @@ void wrep_flock_free(struct wrep_flock *l)
 	free(l);
 }
 
-/* One of the lock's actions has ended. `l` may be freed afterwards. */
+/* Notes that an action of the lock has ended, and makes the lock due. `l` may be freed afterwards. */
 static void note_end(struct wrep_flock *l, int result)
 {
 	LOCK_SCOPE(*l->w->flocks->lock);
@@ -53,7 +53,7 @@ static void committed(struct wrep_op *op, int result)
 	end_and_advance(c.lock, result || c.follows_loss ? -EIO : 0);
 }
 
-/* `since_ns` 0: no loss counts. */
+/* Have writes to `db` been rolled back since `since_ns`? False if that is 0. */
 static bool has_lost_writes(const struct wrep_db *db, uint64_t since_ns) REQUIRES(db->lock)
 {
 	return since_ns && (db->extra->lost_ns >= since_ns ||
@@ -84,7 +84,7 @@ static void commit(struct wrep_flock *l, struct wrep_db *db, uint64_t since_ns)
 	free(c);
 }
 
-/* NULL: the file is not replicated. */
+/* The locked file's database, or NULL if the file is not replicated. */
 static struct wrep_db *db_of(const struct wrep_flock *l)
 {
 	return wrep_file_now(l->file)->db;
@@ -129,7 +129,7 @@ static void commit_all(struct wrep_flock *l, struct wrep_flock_action *a)
 	note_end(l, 0);
 }
 
-/* A lock on a revoked file is not regained: this node may have given its ranges to others (fcntl_lease.c). */
+/* Audits all written files. A lock on a revoked file stays lost: this node may have given its ranges away (fcntl_lease.c). */
 static void audit_all(struct wrep_flock *l, struct wrep_flock_action *a)
 {
 	visit_files(l, a, audit);
@@ -183,7 +183,7 @@ static void set_late_version(struct wrep_flock *l, uint64_t version)
 	l->late_version = version;
 }
 
-/* A node that may not write does not wait for that right, which a standby may never get. */
+/* Commits the file unchanged if it has no commit after entry `index`, unless the node may not write: a standby may never. */
 static void fence(struct wrep_flock *l, uint64_t index)
 {
 	struct wrep_db *db = db_of(l);
@@ -276,7 +276,7 @@ static void synced(struct rlog_sync *sync, int result)
 		push_barrier(l, AWAIT_NAMES);
 }
 
-/* The read index of the grant saves a second round trip. */
+/* Waits until this node has applied all earlier commits. The `read_index` of the grant, if not 0, saves a round trip. */
 static void catch_up(struct wrep_flock *l, uint64_t read_index)
 {
 	l->sync = (struct rlog_sync){.done = synced};

@@ -61,7 +61,7 @@ static struct wrep_flock *add_lock(const struct request *r) REQUIRES(*r->w->floc
 	return l;
 }
 
-/* Takes `call` if it returns WREP_PENDING. */
+/* Queues `call`, and owns it if the result is WREP_PENDING. Else the call has ended, with 0 or -errno. */
 static int enqueue(const struct request *r, struct wrep_flock_call *call, uint64_t id)
 {
 	LOCK_SCOPE(*r->w->flocks->lock);
@@ -96,7 +96,7 @@ pid_t wrep_flock_process_of(struct wrep *w, pid_t tid)
 	return tid ? w->config.host.process_of(w->config.host_ctx, tid) : 0;
 }
 
-/* True: `op` was that of a call of `l`, and is no longer. */
+/* Withdraws the call of `l` that has `op`, without ending `op`. False: there is none, or it is an unlock. */
 static bool withdraw(struct wrep_flocks *all, struct wrep_flock *l, const struct wrep_op *op)
 	REQUIRES(*all->lock)
 {

@@ -47,7 +47,7 @@ bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle
 	return lost;
 }
 
-/* A program that guards a directory with a lock never writes the locked file, so it would not notice the loss. */
+/* Does a lost exclusive lock bar all writes of its process? A program that never writes the locked file would not notice. */
 static bool bars_process(const struct wrep_flocks *all, const struct wrep_flock *l)
 	REQUIRES(*all->lock)
 {
@@ -55,7 +55,7 @@ static bool bars_process(const struct wrep_flocks *all, const struct wrep_flock 
 	       is_lost(all, l);
 }
 
-/* Any process, if that is 0. */
+/* Does a lost lock bar `process`, or with 0 any process? */
 static bool is_barred(struct wrep *w, pid_t process)
 {
 	bool is = false;
@@ -83,7 +83,7 @@ static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l
 	       (!l->loss || rlog_clock_ms() < l->suspended_ms + all->claims.lease_ms);
 }
 
-/* Any process, if that is 0. */
+/* Is there an awaited lock of `handle` or, with `cluster_locks`, of `process` (0: any)? */
 static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t process)
 {
 	LOCK_SCOPE(*w->flocks->lock);
@@ -97,7 +97,7 @@ static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t proce
 	return false;
 }
 
-/* Spares each request a walk over all locks. */
+/* May any lock be awaited? A quick test, which spares each request a walk over all locks. */
 static bool may_have_awaited(struct wrep_flocks *all)
 {
 	const uint64_t now_ms = rlog_clock_ms();

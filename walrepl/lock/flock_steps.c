@@ -67,7 +67,7 @@ static void ask(struct wrep_flocks *all, struct wrep_flock *l, const struct wrep
 	wrep_flock_claims_ask(&all->claims, &l->claim, rlog_clock_ms());
 }
 
-/* The previous lock, if there was one, has nothing left to commit. `result` is the outcome of that. */
+/* Carries out the first call, once the writes under any previous lock are committed with the outcome `result`. */
 static void proceed(struct wrep_flocks *all, struct wrep_flock *l, int result,
 		    struct wrep_flock_action *a) REQUIRES(*all->lock)
 {
@@ -130,7 +130,7 @@ static void begin(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flo
 	}
 }
 
-/* This node has caught up since the grant, so it has delivered the version on which a late commit is built. */
+/* Begins FENCING. This node has caught up since the grant, so it has delivered the version on which a late commit is built. */
 static void begin_fence(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock)
 {
@@ -160,7 +160,7 @@ static void go_on_catching_up(struct wrep_flock *l, struct wrep_flock_action *a)
 		l->claim.catching_up_ms = rlog_clock_ms();
 }
 
-/* The call has been ASKING; or CATCHING_UP or FENCING, with the outcome l->result. */
+/* Takes the next step of a call that is ASKING, or that has been CATCHING_UP or FENCING with the outcome l->result. */
 static void conclude(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock)
 {
@@ -198,7 +198,7 @@ static void conclude(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_
 	}
 }
 
-/* The action that is under way may never end. True: a call that must not wait for it is answered. */
+/* Answers a LOCK_NB or LOCK_UN call while the lock is behind, because its action may never end. True: it has answered. */
 static bool answer_while_behind(struct wrep_flocks *all, struct wrep_flock *l,
 				struct wrep_flock_action *a) REQUIRES(*all->lock)
 {
@@ -220,7 +220,8 @@ static void begin_audit(struct wrep_flock *l, struct wrep_flock_action *a)
 					.written_ns = l->loss ? l->reported_ns : 0};
 }
 
-/* A call does not wait here, but in wrep_flock_await(). Older leaders may grant before they have committed an entry. */
+/* Takes a step to regain a lost lock, or makes the loss final: if a call is queued (calls wait in
+ * wrep_flock_await()), or if the leader may be older, and grant before it has committed an entry. */
 static void regain(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock)
 {

@@ -29,11 +29,11 @@ struct wrep_history {
 	} last_grants[WREP_HISTORY_BUCKETS];
 };
 
-/* This node leads in `term`. `previous` is the term before it in the Raft log; 0: not known. A repetition changes nothing. */
+/* Notes that this node leads in `term`; may be repeated. `previous` is the term before it in the Raft log; 0: not known. */
 void wrep_history_lead(struct wrep_history *h, uint64_t term, uint64_t previous);
 void wrep_history_grant(struct wrep_history *h, uint64_t file, bool is_exclusive);
 
-/* NULL: this node has not led in that term, or has forgotten it. */
+/* The record of `term`, or NULL if this node has not led in it or has forgotten it. */
 const struct wrep_led_term *wrep_history_term(const struct wrep_history *h, uint64_t term);
 /* Is it certain that this node has granted nothing after `since` that conflicts with such a lock? */
 bool wrep_history_is_clear(const struct wrep_history *h, struct wrep_history_point since,

@@ -20,31 +20,31 @@
 
 #include "db/db.h"
 
-/* After wrep_delegations_new(). 0 or -ENOMEM. */
+/* Allocates the state of all locks. Call it after wrep_delegations_new(). 0 or -ENOMEM. */
 int wrep_locks_new(struct wrep *w);
 /* Ends every call for an flock or a range lease with -EIO. No lock held. */
 void wrep_locks_stop(struct wrep *w);
-/* When the log and the applier have stopped: the locks let go of their files. */
+/* Frees all flocks and range leases, and their references to files. Call it when the log and the applier have stopped. */
 void wrep_locks_clear(struct wrep *w);
 void wrep_locks_free(struct wrep *w);
 
-/* Several times a second. [raftlog's thread, with no lock held] */
+/* Runs the timers of flocks and range leases. Call it several times a second. [raftlog's thread, with no lock held] */
 void wrep_locks_tick(struct wrep *w);
-/* False: the note is not about these locks. [raftlog's thread, with no lock held] */
+/* Handles another node's note about fcntl locks. False: it is about something else. [raftlog's thread, with no lock held] */
 bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
 /* Takes every lock that is due as far as it gets without waiting. Call it after each note. No lock held. */
 void wrep_locks_advance(struct wrep *w);
 
-/* The file `id` may just have taken the place of a local file that is locked on some node. No database's lock held. */
+/* Expects adopted locks on the file `id`, which may just have replaced a locked local file on some node. No db->lock held. */
 void wrep_flocks_expect_adoption(struct wrep *w, uint64_t id);
 /* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call that waits for
  * the applier, if its process or an ancestor has such a lock.
  * All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
 void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
-/* `op` is about to write the regular file `db`. False: its handle has lost its lock, or, with `cluster_locks`, its
- * process has lost an exclusive one; or the file has changed under an unfenced lock. db->lock held. */
+/* May `op` write the regular file `db`? Not if its handle has lost its lock, or, with `cluster_locks`, its
+ * process has lost an exclusive one; nor if the file has changed under an unfenced lock. */
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
-/* May the gathered writes of `db` be committed? Not if they were made under a lock that is lost. db->lock held. */
+/* May the gathered writes of `db` be committed? Not if they were made under a lock that is lost. */
 bool wrep_flocks_admit_commit(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

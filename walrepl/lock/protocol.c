@@ -83,7 +83,7 @@ static struct wrep_message pack(const struct message *m)
 	};
 }
 
-/* False: it is not a message about flock. */
+/* Decodes `m`. False: it is not a message about flock. */
 static bool unpack(const struct wrep_message *m, struct message *out)
 {
 	if ((m->kind != WREP_MSG_FLOCK_REPORT && m->kind != WREP_MSG_FLOCK_VERDICT) ||
@@ -294,8 +294,8 @@ static bool would_deadlock(const struct wrep_flock_file *f, const struct wrep_fl
 	return false;
 }
 
-/* A request, which WAITS, TRIES or RECLAIMS; it may be a repetition. It converts the node's lock with the ticket `replaces`, unless
- * that is 0: that lock ends, and the request gets the first turn. */
+/* Enters a request, which WAITS, TRIES or RECLAIMS; it may be a repetition. It converts the node's lock with
+ * the ticket `replaces`, unless that is 0: that lock ends, and the request gets the first turn. */
 static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *like,
 		      uint64_t replaces)
 {
@@ -322,8 +322,8 @@ static void table_ask(struct wrep_flock_table *t, const struct wrep_flock_row *l
 	settle(t, f);
 }
 
-/* A node says that it HOLDS this lock. A lock that the table does not have is entered if `may_add` and if no other is in
- * the way, and is DROPPED otherwise. A lock that it has may become shared. */
+/* Handles a node's report that it HOLDS a lock. One that the table does not have is entered if `may_add` and
+ * if no other is in the way, and is DROPPED otherwise. A lock that it has may become shared. */
 static void table_claim(struct wrep_flock_table *t, const struct wrep_flock_row *like, bool may_add)
 {
 	struct wrep_flock_file *f = file_of(t, like->key.file);
@@ -367,7 +367,7 @@ static void table_kept(struct wrep_flock_table *t, struct wrep_flock_key key, ui
 			deny(t, f, r);
 }
 
-/* The node begins to report all that it has. */
+/* Marks all rows of a node stale, when it begins to report all that it has. */
 static void table_mark_stale(struct wrep_flock_table *t, uint64_t node)
 {
 	EACH_FILE(f, t)
@@ -447,7 +447,7 @@ static struct wrep_flock_peer *find_peer(struct wrep_flock_leader *l, uint64_t n
 	return NULL;
 }
 
-/* A node without a session reports all again before it hears anything more. */
+/* Sends `m` if the node has a session. A node without one reports everything again before it hears anything more. */
 static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p,
 		    const struct message *m)
 {
@@ -521,7 +521,7 @@ static void inquire(struct wrep_flock_leader *l, const struct wrep_flock_row *r)
 			send_to(l, p, &m);
 }
 
-/* This leader's own history still grows, so it is checked in the same step as the grant. */
+/* Denies, inquires about or grants each reclaim. This leader's history still grows, so its check and the grant are one step. */
 static void review_reclaims(struct wrep_flock_leader *l, struct wrep_flock_file *f)
 {
 	bool has_denied = false;
@@ -563,7 +563,7 @@ static void take_vouch(struct wrep_flock_table *t, const struct message *m)
 
 /* ---- calm buckets -------------------------------------------------------------------------------- */
 
-/* A voter that has sent nothing is all zero. Returns their number. */
+/* Fills `voters`, and returns their number. A voter that has sent nothing is all zero. */
 static unsigned list_voters(struct wrep_flock_leader *l,
 			    const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX])
 {
@@ -622,7 +622,7 @@ static void take_editions(struct wrep_flock_leader *l)
 	table_announce(&l->table, buckets & ~l->calm.buckets);
 }
 
-/* The file has an exclusive lock or request. */
+/* Notes that the file has an exclusive lock or request, so its bucket is not calm. */
 static void mark_busy(struct wrep_flock_leader *l, uint64_t file, uint64_t now_ms)
 {
 	l->buckets[file % WREP_FLOCK_BUCKETS].busy_until_ms = now_ms + BUSY_MS;
@@ -706,7 +706,7 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
-/* Every later leader uses higher numbers. */
+/* Raises `doubt`. It begins with the term, so every later leader uses higher numbers. */
 static void raise_doubt(struct wrep_flock_leader *l)
 {
 	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
@@ -745,7 +745,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 	table_thaw(&l->table);
 }
 
-/* A daemon that shuts down may hand over and report its locks, and then end before its programs unlock. */
+/* Is `node` the deposed writer, and gone? A daemon may hand over and report its locks, and end before its programs unlock. */
 static bool is_ended_writer(const struct wrep_flock_leader *l, uint64_t node)
 {
 	for (unsigned i = 0; i < l->member_count; i++)
@@ -780,7 +780,7 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 
 /* ---- messages ------------------------------------------------------------------------------------ */
 
-/* A member may have another slot by now, and a slot may pass from a removed member to a new one. */
+/* The peer of the session in `slot`. A member may have moved to another slot, and a slot may pass to a new member. */
 static struct wrep_flock_peer *peer_in(struct wrep_flock_leader *l, unsigned slot)
 {
 	const uint64_t node = l->sessions->peers[slot].node;
@@ -902,7 +902,7 @@ static bool is_listed(const struct wrep_flock_claim *c)
 	return c->state != WREP_FLOCK_NONE && c->state != WREP_FLOCK_LOST;
 }
 
-/* `state` is NONE or LOST. */
+/* Takes the claim off the list, into `state`, which is NONE or LOST. */
 static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 		  enum wrep_flock_state state)
 {
@@ -925,7 +925,7 @@ static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t tic
 	return c;
 }
 
-/* A holder whose disk stalls lets its lease run down, because its Raft loop may soon be unable to send a release. */
+/* Does this node hold a lock while its disk stalls? It lets its lease run down: its Raft loop may soon send no release. */
 static bool keeps_silent(const struct wrep_flock_claims *all)
 {
 	if (all->session->stalled_ms < all->lease_ms / 10)
@@ -936,13 +936,13 @@ static bool keeps_silent(const struct wrep_flock_claims *all)
 	return false;
 }
 
-/* A report always does: a new leader has no other measure of the lease that its predecessor gave. */
+/* May the message extend the lease? A report always does: a new leader has no other measure of its predecessor's lease. */
 static bool extends_lease(const struct wrep_flock_claims *all, enum type type)
 {
 	return (type != MSG_ASK && type != MSG_RELEASE && type != MSG_KEPT) || !keeps_silent(all);
 }
 
-/* `c` may be NULL. */
+/* Sends a message about the claim `c`, which may be NULL. */
 static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 			   const struct wrep_flock_claim *c, uint64_t value)
 {
@@ -1011,7 +1011,7 @@ static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int 
 	all->changed(all->ctx, c, error);
 }
 
-/* Before any renewal: a lease that has had a gap does not revive a lock. */
+/* Makes the locks LOST whose lease has ended. Call it before any renewal: a lease that has had a gap must not revive a lock. */
 static void expire(struct wrep_flock_claims *all)
 {
 	if (all->now_ms < all->until_ms)
@@ -1021,7 +1021,7 @@ static void expire(struct wrep_flock_claims *all)
 			fail(all, c, -EIO);
 }
 
-/* The rest of an old lease would not last until its renewal. */
+/* Makes a granted claim HELD, if it is local or over half a lease is left. A shorter rest would not last until its renewal. */
 static void hold_if_leased(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
 {
 	if (c->state != WREP_FLOCK_UNLEASED ||
@@ -1249,7 +1249,7 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 	all->calm.buckets = 0; /* a leader below format level 8 announces nothing */
 }
 
-/* Once the leader has seen every CLAIM, its table has each HELD lock: a DROPPED would have come before this message. */
+/* Takes a LEASE. Once the leader has seen every CLAIM, it confirms each HELD lock: a DROPPED would have come before it. */
 static void renew(struct wrep_flock_claims *all, const struct message *m)
 {
 	const bool confirms = all->session->acked >= all->claimed_seq;
@@ -1272,7 +1272,7 @@ static void echo(struct wrep_flock_claims *all, const struct message *m)
 	send_to_leader(all, MSG_ECHO, &(struct wrep_flock_claim){.ticket = m->value}, m->time_ms);
 }
 
-/* The question comes in a later term, so this node's history of that term is complete. */
+/* Answers an INQUIRY about a term that this node led. It comes in a later term, so the history of that term is complete. */
 static void vouch(struct wrep_flock_claims *all, const struct message *m)
 {
 	const struct wrep_history_point since = {m->term, m->value};
@@ -1339,7 +1339,7 @@ static struct wrep_flock_claim *next_stuck(struct wrep_flock_claims *all)
 	return NULL;
 }
 
-/* The node's other requests for the file end too. Each would get its turn, and keep the other nodes waiting for as long. */
+/* Ends a stuck lock and the node's other requests for its file. Each would keep the other nodes waiting for as long. */
 static void give_up(struct wrep_flock_claims *all, struct wrep_flock_claim *stuck)
 {
 	const uint64_t file = stuck->file;
@@ -1352,7 +1352,7 @@ static void give_up(struct wrep_flock_claims *all, struct wrep_flock_claim *stuc
 			fail(all, c, -ENOLCK);
 }
 
-/* A reclaim waits for a leader without a limit. */
+/* Has a try or a reclaim waited too long for a verdict? A reclaim waits without a limit while no leader is heard. */
 static bool is_overdue(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c)
 {
 	const uint64_t due_ms = c->asked_ms + all->lease_ms + TRY_PATIENCE_MS;

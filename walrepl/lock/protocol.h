@@ -129,7 +129,7 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  * is down or was restarted does not answer, and the lock stays lost.
  */
 
-/* T, which is long enough for an election. */
+/* The length T of a lease, which is long enough for an election. */
 static inline unsigned wrep_flock_lease_ms(unsigned election_timeout_ms)
 {
 	return election_timeout_ms > 1250 ? 4 * election_timeout_ms : 5000;
@@ -187,12 +187,12 @@ struct wrep_flock_leader {
 /* Forgets everything but the history and the expected adoptions. Call it whenever `sessions` begins again or ends, and before the
  * struct is freed. */
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
-/* Some node may be about to adopt locks on the file `id`. Call it also while this node does not lead. */
+/* Notes that some node may be about to adopt locks on the file `id`. Call it also while this node does not lead. */
 void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id, uint64_t now_ms);
-/* A message of the session in `slot`. Ignores those that are not about flock. */
+/* Handles a message of the session in `slot`. Ignores those that are not about flock. */
 void wrep_flock_leader_receive(struct wrep_flock_leader *l, unsigned slot,
 			       const struct wrep_message *message, uint64_t now_ms);
-/* Several times a second, while this node leads. */
+/* Runs the leader's timers: leases, probes and reclaims. Call it several times a second, while this node leads. */
 void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms);
 
@@ -300,12 +300,12 @@ void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uin
 bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
 			      uint64_t now_ms);
 
-/* Between wrep_session_begin() and wrep_session_ready(). */
+/* Reports all locks and requests to the leader. Call it between wrep_session_begin() and wrep_session_ready(). */
 void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms);
-/* A message of the session. Ignores those that are not about flock. */
+/* Handles a message from the leader. Ignores those that are not about flock. */
 void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_message *message,
 			       uint64_t now_ms);
-/* Several times a second. */
+/* Ends the claims that have expired or are stuck, and answers probes. Call it several times a second. */
 void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms);
 
 #endif

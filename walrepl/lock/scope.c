@@ -102,7 +102,7 @@ static void flock_widen(struct wrep_flocks *all, const struct wrep_flock *l) REQ
 					rlog_clock_ms());
 }
 
-/* A database gets another number when its handles are revoked. Their locks stay, because their holders are not told. */
+/* Are both locks on one file? A database gets a new number if its handles are revoked; their locks stay, with nobody told. */
 static bool is_same_file(const struct wrep_flock *a, const struct wrep_flock *b)
 {
 	const struct wrep_file *f = wrep_file_now(a->file), *g = wrep_file_now(b->file);
@@ -111,7 +111,7 @@ static bool is_same_file(const struct wrep_flock *a, const struct wrep_flock *b)
 	       (f->kind == WREP_DB && g->kind == WREP_DB && f->db->id == g->db->id);
 }
 
-/* A lost lock that may be regained counts too, or the leader would not learn of its rival. */
+/* Does the claim fix the scope of the file? A lost one that may be regained does, or the leader would miss its rival. */
 static bool sets_scope(const struct wrep_flock_claim *c)
 {
 	return c->state == WREP_FLOCK_LOST ? c->held.serial > 0 : c->state != WREP_FLOCK_NONE;
