@@ -7,12 +7,12 @@
 /* As struct rlog_callbacks' `apply`; `ctx` is a struct wrep. Takes w->delivery. */
 int wrep_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		 struct rlog_request *req);
-/* If this node leads, and everything before its barrier is delivered: what is open of older terms has no
- * COMMIT to come, and a DISCARD is submitted. The other nodes cannot tell before they see an entry of this
- * term. No lock held. */
+/* Submits a DISCARD for each open transaction whose term is older or whose delegation is vacant: no
+ * COMMIT can come. Only a leader that has delivered everything before its barrier does, because
+ * other nodes cannot tell before they see an entry of this term. No lock held. */
 void wrep_deliver_discard_dead(struct wrep *w);
-/* An entry of `term` was delivered: open transactions of older terms have no COMMIT to come. Takes
- * the locks it needs. [any thread] */
+/* Drops the parts of open transactions older than `term`, once an entry of `term` is delivered: no
+ * COMMIT can come. Takes the locks it needs. [any thread] */
 void wrep_parts_drop_dead(struct wrep *w, uint64_t term);
 
 #endif
