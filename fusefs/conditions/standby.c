@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "conditions/predicates.h"
+#include "node/outdated.h"
 
 static const json_t *proof_of(const struct fsd_inquiry *q, const json_t *member)
 {
@@ -47,7 +48,15 @@ static bool differ(const json_t *a, const json_t *b, const char *key)
 	       !fsd_says_at(a, key, fsd_text_at(b, key));
 }
 
-/* One release has other images and programs for another kind of processor. */
+static const char *version_remedy(const char *version)
+{
+	if (!strncmp(version, "image ", strlen("image ")) || strstr(version, " image "))
+		return "copy the image with 'save' and 'load' of Docker or Podman, and replace the containers of the old image";
+	if (!strncmp(version, "program ", strlen("program ")))
+		return "install the same program on both";
+	return "install the same versions of these packages on both";
+}
+
 void fsd_find_standby_differs(struct fsd_inquiry *q)
 {
 	const json_t *leader = proof_of(q, fsd_at(q->status, "leader"));
@@ -55,12 +64,16 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 	FSD_EACH(member, fsd_at(q->status, "members")) {
 		const json_t *its = proof_of(q, member);
 		const char *address = fsd_text_at(member, "address");
+		const char *key = fsd_versions_key(its, leader);
 
-		if (differ(its, leader, "version") && !differ(its, leader, "platform"))
-			fsd_found(q, member,
-				  "%s has another version of %s (%s) than the leader (%s)", address,
-				  fsd_text_at(its, "name"), fsd_text_at(its, "version"),
-				  fsd_text_at(leader, "version"));
+		if (fsd_versions_differ(its, leader))
+			fsd_found_remedy(
+				q,
+				fsd_found(q, member,
+					  "%s has another version of %s (%s) than the leader (%s)",
+					  address, fsd_text_at(its, "name"), fsd_text_at(its, key),
+					  fsd_text_at(leader, key)),
+				version_remedy(fsd_text_at(leader, key)), NULL);
 		else if (differ(its, leader, "id_map"))
 			fsd_found_remedy(
 				q,

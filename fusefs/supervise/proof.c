@@ -31,10 +31,10 @@ void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, 
 		fsd_fingerprint_add(f, "version", text);
 }
 
-static bool names_a_secret(const char *word)
+bool fsd_proof_names_a_secret(const char *text)
 {
-	return strcasestr(word, "pass") || strcasestr(word, "secret") ||
-	       strcasestr(word, "token") || strcasestr(word, "key");
+	return strcasestr(text, "pass") || strcasestr(text, "secret") ||
+	       strcasestr(text, "token") || strcasestr(text, "key");
 }
 
 static uint16_t hash_words(const char *part, const json_t *words, const char *host)
@@ -49,7 +49,7 @@ static uint16_t hash_words(const char *part, const json_t *words, const char *ho
 			word += strlen(host);
 		if (inet_pton(AF_INET, word, &unused) != 1)
 			hash = XXH64(word, strlen(word), hash);
-		if (names_a_secret(word))
+		if (fsd_proof_names_a_secret(word))
 			break;
 	}
 	return (uint16_t)hash;
@@ -86,8 +86,34 @@ bool fsd_proof_covers(const struct fsd_workload *w, const char *path)
 	       !fsd_path_within(path, "/tmp");
 }
 
+void fsd_proof_mention(struct fsd_workload *w, const char *path)
+{
+	char trimmed[PATH_MAX];
+
+	if (!w->mentions || strncmp(path, "/etc/", strlen("/etc/")) != 0)
+		return;
+	snprintf(trimmed, sizeof(trimmed), "%s", path);
+	while (trimmed[strlen(trimmed) - 1] == '/')
+		trimmed[strlen(trimmed) - 1] = '\0';
+	fsd_words_insert(w->mentions->paths, trimmed);
+}
+
+void fsd_proof_note_numbers(const char *text, json_t *numbers)
+{
+	static const char digits[] = "0123456789";
+
+	while (*(text += strcspn(text, digits))) {
+		const size_t len = strspn(text, digits);
+
+		if (len == 4 || len == 5)
+			json_object_setn_new(numbers, text, len, json_true());
+		text += len;
+	}
+}
+
 int fsd_proof_need_path(struct fsd_workload *w, const char *what, const char *path)
 {
+	fsd_proof_mention(w, path);
 	if (!fsd_proof_covers(w, path) || !access(path, F_OK))
 		return 0;
 	return fsd_fail(w->error, -ENOENT,

@@ -13,11 +13,27 @@
 /* Begins as all zeros. Several workloads can add to one. */
 struct fsd_fingerprint {
 	char version[512]; /* "vnstat 2.10-2", "image 0123456789ab"; may be empty */
-	char release[512]; /* as `version`, but with images by their content, and with the directory's package */
+	char release[512]; /* as `version`, but images by content, and the directory's package */
 	char id_map[32];   /* "UID.GID" of Docker's userns-remap, "none", or "" if not known */
 	uint16_t checksum; /* of the settings, in any order */
 	uint16_t nameless_checksum; /* the same without this machine's host name */
 };
+
+/* What a proof has come across, for the comparison with other machines: uses.h. Each is an array. */
+struct fsd_mentions {
+	json_t *paths;	  /* under /etc, which the workload names */
+	json_t *packages; /* configuration.c */
+	json_t *absent;	  /* paths and mount units that a unit names, and this machine lacks */
+};
+
+/* Adds a path to the workload's `mentions` if it is under /etc. */
+void fsd_proof_mention(struct fsd_workload *w, const char *path);
+
+/* Makes each number in `text` that could be a high port a key of `numbers`. */
+void fsd_proof_note_numbers(const char *text, json_t *numbers);
+
+/* Is the text, such as the name of a setting, about a password or the like? */
+bool fsd_proof_names_a_secret(const char *text);
 
 void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, ...)
 	__attribute__((format(printf, 2, 3)));
@@ -30,10 +46,10 @@ void fsd_fingerprint_add_json(struct fsd_fingerprint *f, const char *part, const
 /* Can a standby judge this path? Not if it is relative, replicated, or in a place for files that a start makes. */
 bool fsd_proof_covers(const struct fsd_workload *w, const char *path);
 
-/* Fails if such a path is absent. `what` is a noun, such as "environment file". */
+/* Mentions the path, and fails if a standby can judge it and it is absent. `what` is a noun, such as "environment file". */
 int fsd_proof_need_path(struct fsd_workload *w, const char *what, const char *path);
 
-/* The same for a program. A bare name is searched in PATH. */
+/* Fails if a standby can judge the program, and it is absent. A bare name is searched in PATH. */
 int fsd_proof_need_program(struct fsd_workload *w, const char *what, const char *name);
 
 /* A number that changes with a regular file; 0 if there is none. */
@@ -46,6 +62,12 @@ void fsd_proof_expire(struct fsd_workload *w, uint64_t stamp);
 int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 int fsd_container_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
+
+/* Adds the paths of a `unit` to the `mentions`. `settings` has an array of values for each key of the unit's files. */
+#define FSD_UNIT_PATH_PROPERTIES                                                              \
+	"ReadWritePaths,ReadOnlyPaths,InaccessiblePaths,ExecPaths,NoExecPaths,LogsDirectory," \
+	"ConfigurationDirectory,Environment,ExecStartPreEx,PermissionsStartOnly"
+int fsd_unit_mention_paths(struct fsd_workload *w, const json_t *unit, json_t *settings);
 
 /* For the service of a Quadlet, whose `generated` file repeats the settings of the container. Its version is its image. */
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f);
@@ -72,8 +94,5 @@ int fsd_container_prove_object(struct fsd_workload *w, const char *type, const c
 /* Adds to the version the host's IDs that Docker's userns-remap gives a container's root, if it is on. The replicated files keep
  * those numbers on every machine. */
 void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f);
-
-/* Adds an image's ID to the version. `service` may be empty. */
-void fsd_container_add_image(struct fsd_fingerprint *f, const char *service, const char *id);
 
 #endif

@@ -1,6 +1,7 @@
 /* See prover.h. */
 #include "supervise/prover.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -9,32 +10,44 @@
 #include <sys/stat.h>
 #include <sys/utsname.h>
 #include "client/units.h"
+#include "conditions/inquiry.h"
+#include "mount/mountinfo.h"
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "supervise/group.h"
+#include "supervise/last_lines.h"
 #include "supervise/proof.h"
+#include "supervise/replaced.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
+#include "supervise/uses.h"
 
 #define PERIOD_MS 45000	  /* so that a notification follows a fault within two minutes */
 #define RETRY_MIN_MS 1000 /* while something is missing, so that a remedy soon shows */
 #define RETRY_MAX_MS 15000
+#define RETURN_MS \
+	3000 /* after the node was down: a restarted daemon has forgotten the observation */
 #define LIMIT_MS (FSD_STEP_QUICK_MS + 10000)
 #define FORGET_MS 1800000 /* in case a change has touched no file that the stamp covers */
 #define MISSING_SIZE 512
-#define OUTDATED                                                                                            \
-	"'dqlitefs app exec' has replaced its version of the application, and may have migrated the data: " \
+#define COVERED \
+	"another file system is mounted over %s, and hides the cluster's files: unmount that"
+#define OUTDATED                                                                                                     \
+	"'dqlitefs app exec' has replaced its version of the application (%.100s), and may have migrated the data: " \
 	"install the new version, or allow the old one with 'dqlitefs app start --force'"
 
 struct fsd_prover_board {
 	struct result {
-		bool is_found, needs_sweep;
+		bool is_found, needs_sweep, is_covered;
+		bool is_obstructed; /* by what the observation has found */
+		uint64_t instance;  /* 0: none runs */
 		char error[FSD_ERRMSG_SIZE];
 		struct fsd_fingerprint fingerprint;
 	} result;
 	char undecided[512]; /* a line for each name; kept from one proof to the next */
 	bool has_more_undecided;
+	char memory[1 << 16];  /* of the observations, as JSON */
 	char answers[1 << 20]; /* the workload's, as JSON */
 };
 
@@ -76,34 +89,117 @@ static void note_undecided(struct fsd_workload *w, struct fsd_prover_board *boar
 			board->has_more_undecided = true;
 }
 
+static json_t *load(const char *text)
+{
+	json_t *object = json_loads(text, 0, NULL);
+
+	return object ? object : json_object();
+}
+
+/* Forgets an object that does not fit. */
+static void store(const json_t *object, char *text, size_t size)
+{
+	const size_t len = json_dumpb(object, text, size - 1, JSON_COMPACT);
+
+	text[len < size ? len : 0] = '\0';
+}
+
+static const char *mountpoint_of(const struct fsd_prover *p)
+{
+	return p->options->workload ? p->options->workload->mountpoint : p->mountpoint;
+}
+
+struct cover {
+	const char *mountpoint;
+	unsigned device; /* that the path leads to; 0 for a disk */
+	bool is_mounted, is_visible;
+};
+
+static void find_mount(void *arg, const struct fsd_mountinfo *mount)
+{
+	struct cover *c = arg;
+
+	if (strcmp(mount->mountpoint, c->mountpoint) != 0)
+		return;
+	c->is_mounted = true;
+	c->is_visible |= mount->device == c->device;
+}
+
+/* Does another mount, on the mount point or above it, hide the node's? This asks no daemon. */
+static bool is_covered(const char *mountpoint)
+{
+	struct cover c = {.mountpoint = mountpoint};
+	struct statx about = {0};
+
+	if (statx(AT_FDCWD, mountpoint, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, STATX_INO, &about) &&
+	    errno != ENOENT)
+		return false;
+	c.device = about.stx_dev_major ? 0 : about.stx_dev_minor;
+	fsd_mountinfo_each(find_mount, &c);
+	return c.is_mounted && !c.is_visible;
+}
+
+/* Only a container can start while it is held. A unit that this machine has lost cannot be held. */
+static bool needs_sweep(const struct fsd_workload *w, const struct fsd_sight *sight, bool is_fit)
+{
+	if (w->kind->is_container)
+		return !sight->is_gone || !sight->is_held;
+	return !sight->is_held && (!sight->is_gone || is_fit);
+}
+
 static void prove(const struct fsd_run_options *o, struct fsd_prover_board *board)
 {
 	struct fsd_workload *w = o->workload;
 	struct result *result = &board->result;
 	struct fsd_sight sight;
-	size_t len;
-	int rv;
+	int rv = w->is_found ? 0 : fsd_workload_find(w);
 
-	prctl(PR_SET_NAME, "fsd-prover");
-	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	rv = w->is_found ? 0 : fsd_workload_find(w);
 	result->is_found = !rv;
-	w->answers = json_loads(board->answers, 0, NULL);
-	if (!w->answers)
-		w->answers = json_object();
-	if (!rv && w->kind->is_container) {
-		rv = fsd_workload_look(w, &sight);
-		result->needs_sweep = !rv && (!sight.is_gone || !sight.is_held);
-	}
+	w->answers = load(board->answers);
 	if (!rv)
+		rv = fsd_workload_look(w, &sight);
+	if (!rv) {
 		rv = fsd_workload_prove(w, &result->fingerprint);
+		result->needs_sweep = needs_sweep(w, &sight, !rv);
+		result->instance = sight.is_gone ? 0 : sight.instance | 1;
+	}
 	if (!rv && o->health.argv)
 		rv = need_health_program(w, o->health.argv);
 	snprintf(result->error, sizeof(result->error), "%s", rv ? w->error : "");
 	if (result->is_found)
 		note_undecided(w, board);
-	len = json_dumpb(w->answers, board->answers, sizeof(board->answers) - 1, JSON_COMPACT);
-	board->answers[len < sizeof(board->answers) ? len : 0] = '\0';
+	store(w->answers, board->answers, sizeof(board->answers));
+}
+
+static void prove_and_observe(const struct fsd_prover *p)
+{
+	static struct fsd_mentions mentions; /* the workload refers to it until the child exits */
+	struct fsd_workload *w = p->options->workload;
+	struct result *result = &p->board->result;
+	json_auto_t *memory = load(p->board->memory);
+
+	prctl(PR_SET_NAME, "fsd-prover");
+	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	if (w) {
+		mentions = (struct fsd_mentions){json_array(), json_array(), json_array()};
+		w->mentions = &mentions;
+		prove(p->options, p->board);
+		if (p->is_ordered && result->is_found)
+			fsd_last_lines_deliver(w);
+	}
+	result->is_covered = is_covered(mountpoint_of(p));
+	if (result->is_covered) {
+		snprintf(result->error, sizeof(result->error), COVERED, mountpoint_of(p));
+		return;
+	}
+	result->is_obstructed =
+		fsd_uses_observe(&(struct fsd_observation){.options = p->options,
+							   .mountpoint = mountpoint_of(p),
+							   .runs = result->instance,
+							   .command = w ? 0 : p->command->pid,
+							   .is_proved = w && !result->error[0],
+							   .memory = memory});
+	store(memory, p->board->memory, sizeof(p->board->memory));
 }
 
 /* ---- the fact ----------------------------------------------------------------------------------- */
@@ -142,6 +238,8 @@ static json_t *public_text(const char *error)
 
 static const char *name_of(const struct fsd_workload *w)
 {
+	if (!w)
+		return "the command";
 	return w->is_found ? w->id : strchr(w->name, '\n') ? "the application" : w->name;
 }
 
@@ -162,12 +260,6 @@ static json_t *fact_of(const struct fsd_workload *w, const char *error,
 			 disabled_units(w->mountpoint));
 }
 
-static bool is_outdated(const struct fsd_prover *p)
-{
-	return fsd_outdated_has(p->outdated,
-				json_string_value(json_object_get(p->fact, "version")));
-}
-
 static void add_undecided(json_t *fact, const struct fsd_prover_board *board)
 {
 	json_t *names = fsd_words_of(board->undecided, "\n");
@@ -178,27 +270,51 @@ static void add_undecided(json_t *fact, const struct fsd_prover_board *board)
 	json_object_set_new(fact, "more_undecided", json_boolean(board->has_more_undecided));
 }
 
+/* Sets the fact of a workload. Returns why that could not start, which may be in `barred`; or "". */
+static const char *describe(struct fsd_prover *p, const char *error, char barred[MISSING_SIZE])
+{
+	const struct fsd_workload *w = p->options->workload;
+	const struct fsd_fingerprint *f = error[0] ? NULL : &p->board->result.fingerprint;
+	const char *old;
+
+	p->fact = fact_of(w, error, f);
+	if (f && f->release[0])
+		json_object_set_new(p->fact, "release", fsd_bytes_json(f->release));
+	old = fsd_replaced_here(p->outdated, p->fact);
+	p->was_current = !old && (p->was_current || f);
+	if (old) {
+		snprintf(barred, MISSING_SIZE, OUTDATED, old);
+		error = barred;
+		json_object_set_new(p->fact, "missing", fsd_bytes_json(error));
+	}
+	json_object_set(p->fact, "members", fsd_group_names(w));
+	json_object_set_new(p->fact, "ticket", fsd_number_json(p->ticket));
+	json_object_set_new(p->fact, "has_health", json_boolean(p->options->health.argv));
+	add_undecided(p->fact, p->board);
+	return error;
+}
+
 static void publish(struct fsd_prover *p, const char *error)
 {
 	const struct fsd_workload *w = p->options->workload;
-	json_auto_t *before = p->fact;
+	const struct result *result = &p->board->result;
+	json_auto_t *before = TAKE_POINTER(p->fact);
+	char barred[MISSING_SIZE];
 
-	p->fact = fact_of(w, error, error[0] ? NULL : &p->board->result.fingerprint);
-	if (is_outdated(p)) {
-		error = OUTDATED;
-		json_object_set_new(p->fact, "missing", json_string(error));
-	}
-	p->is_unfit = error[0];
-	json_object_set(p->fact, "members", fsd_group_names(w));
-	json_object_set_new(p->fact, "ticket", fsd_number_json(p->ticket));
-	add_undecided(p->fact, p->board);
-	if (p->is_unfit || json_object_size(json_object_get(p->fact, "disabled"))) {
+	if (w)
+		error = describe(p, error, barred);
+	else if (result->is_covered)
+		p->fact =
+			json_pack("{s:s, s:o}", "name", name_of(w), "missing", public_text(error));
+	p->is_unfit = w ? error[0] : result->is_covered;
+	if (p->is_unfit || result->is_obstructed ||
+	    json_object_size(json_object_get(p->fact, "disabled"))) {
 		p->retry_ms = MIN(MAX(2 * p->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
 		p->next_ms = MIN(p->next_ms, rlog_clock_ms() + p->retry_ms);
 	} else {
 		p->retry_ms = 0;
 	}
-	if (json_equal(json_object_get(before, "missing"), json_object_get(p->fact, "missing")))
+	if (fsd_says_at(before, "missing", fsd_text_at(p->fact, "missing")))
 		return;
 	if (p->is_unfit)
 		fsd_log('W', "dqlitefs: %s cannot start on this machine: %s", name_of(w), error);
@@ -217,6 +333,8 @@ bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options
 			-1, 0);
 	if (p->board == MAP_FAILED)
 		return false;
+	if (!w)
+		return true;
 	p->fact = fact_of(w, "", NULL);
 	json_object_set(p->fact, "members", fsd_group_names(w));
 	json_object_set_new(p->fact, "ticket", json_integer(0));
@@ -235,14 +353,17 @@ void fsd_prover_exclude(struct fsd_prover *p, const char *outdated)
 	if (!strcmp(p->outdated, outdated))
 		return;
 	snprintf(p->outdated, sizeof(p->outdated), "%s", outdated);
+	p->was_current = false;
 	fsd_prover_hurry(p);
 }
 
 bool fsd_prover_forbids_start(const struct fsd_prover *p)
 {
-	return p->board && p->outdated[0] &&
-	       (p->is_unfit || is_outdated(p) ||
-		!json_is_true(json_object_get(p->fact, "checked")));
+	const bool may_try = p->was_current && !fsd_outdated_is_upgrading(p->outdated);
+
+	return p->board && p->options->workload && p->outdated[0] &&
+	       ((p->is_unfit && !may_try) || !json_is_true(json_object_get(p->fact, "checked")) ||
+		fsd_replaced_here(p->outdated, p->fact));
 }
 
 static void begin(struct fsd_prover *p, struct fsd_run_child *child)
@@ -252,18 +373,43 @@ static void begin(struct fsd_prover *p, struct fsd_run_child *child)
 	p->began_ms = rlog_clock_ms();
 	p->next_ms = p->began_ms + PERIOD_MS;
 	p->board->result = (struct result){0};
+	if (!p->options->workload)
+		p->board->result.instance = (uint64_t)p->command->pid;
 	if (p->began_ms >= p->forget_ms) {
 		p->board->answers[0] = '\0';
 		p->forget_ms = p->began_ms + FORGET_MS;
 	}
 	pid = fsd_run_fork(child);
 	if (!pid) {
-		prove(p->options, p->board);
+		prove_and_observe(p);
 		_exit(0);
 	}
 	if (pid < 0)
 		publish(p,
 			"no process can be started: free some memory, or raise the limit on tasks");
+}
+
+/* A new instance opens its ports one by one, so its first observations follow each other quickly. */
+static void follow_instance(struct fsd_prover *p, uint64_t instance)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+
+	if (instance != p->instance)
+		p->instance_ms = now_ms;
+	p->instance = instance;
+	if (instance)
+		p->next_ms =
+			MIN(p->next_ms, now_ms + MAX(2 * (now_ms - p->instance_ms), RETRY_MIN_MS));
+}
+
+/* A node counts as down as soon as a start has found its mount covered. */
+static void follow_node(struct fsd_prover *p, bool is_down)
+{
+	if (is_down && !p->was_down && is_covered(mountpoint_of(p)))
+		fsd_prover_hurry(p);
+	else if (!is_down && p->was_down)
+		p->next_ms = MIN(p->next_ms, rlog_clock_ms() + RETURN_MS);
+	p->was_down = is_down;
 }
 
 /* A child that hangs in the kernel keeps its place, so such children do not pile up. */
@@ -273,10 +419,14 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 	const struct result *result = &p->board->result;
 	const char *error = "its check does not finish: look for a disk or a share that hangs";
 
+	follow_node(p, is_down);
 	if (!child->group) {
+		if (!p->options->workload && (uint64_t)p->command->pid != p->instance)
+			fsd_prover_hurry(p);
 		if (rlog_clock_ms() >= p->next_ms || ticket != p->ticket ||
 		    (p->is_void && !is_down)) {
 			p->is_void = is_down;
+			p->is_ordered = ticket != p->ticket;
 			p->ticket = ticket;
 			begin(p, child);
 		}
@@ -294,7 +444,8 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 	}
 	p->is_found = result->is_found;
 	p->needs_sweep = result->needs_sweep;
-	p->is_void &= error[0] != '\0';
+	follow_instance(p, result->instance);
+	p->is_void &= error[0] != '\0' && !result->is_covered;
 	if (!p->is_void)
 		publish(p, error);
 	return true;

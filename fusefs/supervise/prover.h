@@ -6,12 +6,15 @@
  *   checked                       false until the first proof has ended
  *   missing                       why it could not start, with a remedy; or null
  *   version, platform             what would start, and on which kind of processor; null if that is unknown
+ *   release                       a more exact `version`, which 0.6.0 does not report: node/outdated.h
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
+ *   has_health                    `run` has a health check
  *   ticket                        the last order for a proof that this one fulfils: daemon/fitness.h
  *   undecided, more_undecided     the names of its places that are neither replicated nor left (state.h); true if not all fit
  *   disabled                      the units of dqlitefs that run, and would not start at the next boot: {"dqlitefs-run": true}
  *
- * [main thread]
+ * The same child then observes what the application uses: uses.h. A command has no proof, and has this fact only while another
+ * mount hides the directory. [main thread]
  */
 #ifndef FUSEFS_SUPERVISE_PROVER_H
 #define FUSEFS_SUPERVISE_PROVER_H
@@ -20,18 +23,25 @@
 #include "supervise/process.h"
 #include "supervise/run.h"
 
-/* All zeros: there is no workload. Times are by rlog_clock_ms(). */
+/* Begins as all zeros, except for the first two fields, which only a command needs. Times are by rlog_clock_ms(). */
 struct fsd_prover {
+	const char *mountpoint; /* resolved, by the time of the first proof */
+	const struct fsd_run_child *command;
+
 	const struct fsd_run_options *options;
 	struct fsd_prover_board *board; /* shared with the child */
 	uint64_t began_ms, next_ms, retry_ms, forget_ms;
 	uint32_t ticket; /* when the current proof began */
 	bool is_void;	 /* the node was down during the current proof */
+	bool is_ordered; /* a new ticket has caused the current proof */
+	bool was_down;
+	uint64_t instance, instance_ms; /* the last one that a proof has seen, and since when */
 	char outdated[FSD_OUTDATED_SIZE];
 
 	/* The results of the last proof: */
 	json_t *fact; /* the owner releases it */
 	bool is_unfit, is_found;
+	bool was_current; /* a proof has passed since `outdated` changed, and none has found a version of it */
 	bool needs_sweep; /* the workload runs, or is not held */
 };
 

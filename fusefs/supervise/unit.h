@@ -10,6 +10,9 @@ int fsd_unit_show(struct fsd_workload *w, const char *properties, json_t *names,
 /* The names of a found service and of its triggers, borrowed; NULL for another kind. */
 json_t *fsd_unit_with_triggers(const struct fsd_workload *w);
 
+/* Appends to `pids`, as words, the processes in the control group of a `unit` with the property ControlGroup. */
+void fsd_unit_add_pids(const json_t *unit, json_t *pids);
+
 /* If both have the same service, adds the triggers of `other` to `w`, and returns true. */
 bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other);
 

@@ -10,7 +10,7 @@
 #include "supervise/engine.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
-#include "supervise/unit_state.h"
+#include "supervise/unit.h"
 
 #define PROPERTIES "--property=StateDirectory,DynamicUser,ControlGroup,Environment"
 #define PODMAN_UNIT "PODMAN_SYSTEMD_UNIT="
@@ -50,33 +50,42 @@ static void add_open_files(const char *pid, json_t *paths)
 	}
 }
 
-static void add_group(const char *file, json_t *paths)
+static void add_group(const char *file, json_t *pids)
 {
 	AUTO_FREE char *text = NULL;
-	json_auto_t *pids =
+	json_auto_t *its =
 		fsd_text_read_file(file, PIDS_MAX_BYTES, &text) ? NULL : fsd_words_of(text, "\n");
 
-	for (size_t i = 0; i < json_array_size(pids); i++)
-		add_open_files(fsd_word(pids, i), paths);
+	json_array_extend(pids, its);
 }
 
-static void add_databases(const struct fsd_workload *w, const char *group, json_t *state)
+void fsd_unit_add_pids(const json_t *unit, json_t *pids)
 {
+	const char *group = fsd_unit_property(unit, "ControlGroup");
 	char top[PATH_MAX], *roots[] = {top, NULL};
-	json_auto_t *paths = json_object();
-	const char *path;
-	json_t *unused;
 	FTS *tree;
 
 	snprintf(top, sizeof(top), "/sys/fs/cgroup%s%s",
 		 access("/sys/fs/cgroup/cgroup.procs", F_OK) ? "/systemd" : "", group);
-	tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_NOSTAT, NULL);
+	tree = group[0] ? fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR | FTS_NOSTAT, NULL) : NULL;
 	if (!tree)
 		return;
 	for (const FTSENT *entry; (entry = fts_read(tree));)
 		if (!strcmp(entry->fts_name, "cgroup.procs"))
-			add_group(entry->fts_path, paths);
+			add_group(entry->fts_path, pids);
 	fts_close(tree);
+}
+
+static void add_databases(const struct fsd_workload *w, const json_t *unit, json_t *state)
+{
+	json_auto_t *pids = json_array();
+	json_auto_t *paths = json_object();
+	const char *path;
+	json_t *unused;
+
+	fsd_unit_add_pids(unit, pids);
+	for (size_t i = 0; i < json_array_size(pids); i++)
+		add_open_files(fsd_word(pids, i), paths);
 	json_object_foreach(paths, path, unused)
 	{
 		fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, w->service);
@@ -120,6 +129,6 @@ int fsd_unit_places(struct fsd_workload *w, json_t *state)
 		return 0;
 	if (strstr(fsd_unit_property(unit, "Environment"), PODMAN_UNIT))
 		return add_containers(w, state);
-	add_databases(w, fsd_unit_property(unit, "ControlGroup"), state);
+	add_databases(w, unit, state);
 	return 0;
 }

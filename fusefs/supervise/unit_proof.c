@@ -6,6 +6,7 @@
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/accounts.h"
+#include "supervise/configuration.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
 #include "supervise/unit_state.h"
@@ -14,7 +15,7 @@
 	"Id,LoadState,FragmentPath,SourcePath,DropInPaths,Requires,Requisite,BindsTo,User,Group," \
 	"SupplementaryGroups,DynamicUser,EnvironmentFiles,WorkingDirectory,StateDirectory,"       \
 	"CacheDirectory,RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,ExecStartPre,"        \
-	"ExecStart,ExecStartPost"
+	"ExecStart,ExecStartPost," FSD_UNIT_PATH_PROPERTIES
 #define FILE_MAX_BYTES (1 << 20)
 #define UNITS_MAX 64
 
@@ -163,57 +164,88 @@ static void add_required(const json_t *unit, json_t *names)
 	}
 }
 
-/* Adds the file's settings to the checksum, and the paths of its conditions to `needed`. systemctl does not show those. */
-static void read_file(const char *path, struct fsd_fingerprint *f, json_t *needed)
+static bool is_condition(const char *key)
+{
+	return begins(key, "Condition") || begins(key, "Assert");
+}
+
+/* An empty value takes back the earlier ones, and for a condition those of all conditions. */
+static void add_setting(json_t *settings, const char *key, const char *value)
+{
+	const char *other;
+	json_t *values;
+
+	if (!json_object_get(settings, key))
+		json_object_set_new(settings, key, json_array());
+	json_object_foreach(settings, other, values)
+	{
+		const bool is_same = !strcmp(key, other);
+
+		if (value[0] ? is_same && begins(key, "Standard")
+			     : is_same || (is_condition(key) && is_condition(other)))
+			json_array_clear(values);
+	}
+	if (value[0])
+		json_array_append_new(json_object_get(settings, key), json_string_nocheck(value));
+}
+
+/* Adds the file's lines to the checksum and to `settings`, because systemctl does not show all of them. */
+static void read_file(const char *path, struct fsd_fingerprint *f, json_t *settings)
 {
 	AUTO_FREE char *text = NULL;
 
 	if (fsd_text_read_file(path, FILE_MAX_BYTES, &text))
 		return;
-	for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
+	for (char *rest = text, *line, *key; (line = strsep(&rest, "\n"));) {
 		line = fsd_text_trim(line);
 		if (strchr("#;[", line[0]) || begins(line, "Description="))
 			continue;
 		fsd_fingerprint_add(f, "unit", line);
-		if ((begins(line, "Condition") || begins(line, "Assert")) &&
-		    line[strlen(line) - 1] == '=')
-			json_array_clear(needed);
-		else if ((begins(line, "ConditionPathExists=") ||
-			  begins(line, "AssertPathExists=")) &&
-			 !strchr(line, '%'))
-			fsd_words_insert(needed, strchr(line, '=') + 1);
+		key = fsd_text_trim(strsep(&line, "="));
+		if (line)
+			add_setting(settings, key, fsd_text_trim(line));
 	}
+}
+
+static int need_files(struct fsd_workload *w, const json_t *paths)
+{
+	for (size_t i = 0; i < json_array_size(paths); i++)
+		if (!strchr(fsd_word(paths, i), '%') &&
+		    fsd_proof_need_path(w, "file", fsd_word(paths, i)))
+			return -ENOENT;
+	return 0;
 }
 
 /* Drop-ins for all services, and the limits of `systemctl set-property`, belong to the machine. */
 static int read_files(struct fsd_workload *w, const json_t *unit, struct fsd_fingerprint *f)
 {
 	json_auto_t *drop_ins = fsd_unit_names(unit, "DropInPaths");
-	json_auto_t *needed = json_array();
+	json_auto_t *settings = json_object();
 
-	read_file(file_of(unit), f, needed);
+	read_file(file_of(unit), f, settings);
 	for (size_t i = 0; i < json_array_size(drop_ins); i++) {
 		const char *path = fsd_word(drop_ins, i);
 
 		if (!strstr(path, "/" FSD_UNIT_DROP_IN) && !strstr(path, "/service.d/") &&
 		    !strstr(path, "/system.control/"))
-			read_file(path, f, needed);
+			read_file(path, f, settings);
 	}
-	for (size_t i = 0; i < json_array_size(needed); i++)
-		if (fsd_proof_need_path(w, "file", fsd_word(needed, i)))
-			return -ENOENT;
-	return 0;
+	if (need_files(w, json_object_get(settings, "ConditionPathExists")) ||
+	    need_files(w, json_object_get(settings, "AssertPathExists")))
+		return -ENOENT;
+	return fsd_unit_mention_paths(w, unit, settings);
 }
 
 /* The replicated files belong to a number, so the cluster's ID of the user is part of the version. */
 static int describe(struct fsd_workload *w, const json_t *service, struct fsd_fingerprint *f)
 {
 	char code[PATH_MAX];
-	const int rv =
-		fsd_unit_prove_version(w, file_of(service),
-				       code_of(fsd_unit_property(service, "ExecStart"), code), f);
+	int rv = fsd_unit_prove_version(w, file_of(service),
+					code_of(fsd_unit_property(service, "ExecStart"), code), f);
 	const bool is_dynamic = !strcmp(fsd_unit_property(service, "DynamicUser"), "yes");
 
+	if (!rv)
+		rv = fsd_configuration_mention_packages(w, file_of(service), code);
 	return rv ? rv
 		  : fsd_accounts_prove(w, is_dynamic ? "" : fsd_unit_property(service, "User"), f);
 }
@@ -222,6 +254,7 @@ int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
 	json_auto_t *names = json_copy(json_object_get(w->memory, "units"));
 	const size_t own = json_array_size(names);
+	struct fsd_mentions *const mentions = w->mentions;
 	int rv = 0;
 
 	for (size_t i = 0; !rv && i < json_array_size(names) && i < UNITS_MAX; i++) {
@@ -237,7 +270,9 @@ int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 		found = fsd_unit_parse(text);
 		unit = json_array_get(found, 0);
 		add_required(unit, names);
+		w->mentions = i < own ? mentions : NULL; /* a dependency belongs to its machine */
 		rv = need_parts(w, unit);
+		w->mentions = mentions;
 		if (!rv && i < own)
 			rv = read_files(w, unit, f);
 		if (!rv && !i)

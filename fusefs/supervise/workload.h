@@ -18,6 +18,7 @@
 #define FSD_UNKNOWN_USER ((uid_t)-1)
 
 struct fsd_fingerprint;
+struct fsd_mentions;
 struct fsd_workload_kind;
 extern const struct fsd_workload_kind fsd_kind_unit, fsd_kind_container, fsd_kind_compose;
 
@@ -44,6 +45,7 @@ struct fsd_workload {
 	bool is_dry_run;    /* changes are only announced */
 	uint64_t grace_ms;  /* between the stop signal and SIGKILL; 0: the workload's own */
 	int cancel_fd; /* while it is readable, a unit's start is not waited for; 0: there is none */
+	struct fsd_mentions *mentions; /* a proof adds to it: proof.h; may be NULL */
 
 	/* Set by fsd_workload_find(): */
 	bool is_found;

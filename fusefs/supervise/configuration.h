@@ -1,0 +1,27 @@
+/* The application's configuration files under /etc, as digests that tell nothing without the cluster's secret.
+ *
+ * The files are those that its packages ship, those that its unit or its containers name, and all in its own folder, such as
+ * /etc/NAME. The record of setup can leave any of them. A file has up to three digests, and equals another machine's if any does:
+ *
+ *   1. of its path and content
+ *   2. the same without this machine's host name and addresses
+ *   3. also without secrets and comments, if a package has generated the file, and nobody has changed it since
+ *
+ * [main thread]
+ */
+#ifndef FUSEFS_SUPERVISE_CONFIGURATION_H
+#define FUSEFS_SUPERVISE_CONFIGURATION_H
+
+#include "supervise/proof.h"
+
+/* After a proof that has passed and filled the workload's `mentions`: a new object {"key": TEXT, "files": {PATH: DIGESTS}}, in the
+ * order of the paths. "key" differs with the secret. NULL: there is no setup, whose record and secret this needs.
+ * Adds the files' numbers to `numbers`: listeners.h. */
+json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers);
+
+/* For a service's proof: adds to the `mentions` what the packages of its unit's `file`, its `program` and its directories have under
+ * /etc. Keeps that in the `answers`. 0, or -errno with a line in the `error`. */
+int fsd_configuration_mention_packages(struct fsd_workload *w, const char *file,
+				       const char *program);
+
+#endif

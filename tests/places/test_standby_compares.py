@@ -1,0 +1,162 @@
+"""Between drills, a standby compares itself with what the leader's instance uses: its ports, paths and configuration."""
+
+import json
+
+import pytest
+from conditions import provokes
+from proofs import renew_proofs, uses
+from small_app import App, joined, machines_for_setup, stop_all, wait
+
+LISTENER = """import socket, sys, time
+held = []
+for word in sys.argv[1:]:
+    protocol, address, port = word.split(",")
+    kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
+    held.append(socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind))
+    held[-1].bind((address, int(port)))
+    if protocol == "tcp":
+        held[-1].listen()
+time.sleep(9999)
+"""
+LISTEN = "/usr/bin/python3 /srv/listener.py"
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        for machine in machines:
+            machine.write("/srv/listener.py", LISTENER)
+        yield machines
+
+
+class Cluster:
+    def __init__(self, machines):
+        self.machines = machines
+        self.leader = App(machines[0])
+        self.name, self.directory = self.leader.name, self.leader.directory
+        self.first, self.second = machines[:2]
+
+    def everywhere(self, script):
+        for machine in self.machines:
+            machine.sh(script)
+
+    def set_up(self, settings="", options=""):
+        for machine in self.machines:
+            folder = f"/etc/systemd/system/{self.name}.service.d"
+            machine.sh(f"mkdir {folder}; cat >{folder}/test.conf", f"[Service]\n{settings}\n")
+        self.leader.start_with_data().set_up(f"--listen 10.0.0.1 {options}")
+        self.standbys = [joined(machine, self.leader)[0] for machine in self.machines[1:]]
+
+    def renew(self):
+        renew_proofs(self.first, self.directory)
+
+    def uses(self, app):
+        status = app.status()
+        return uses(status, status["node"])
+
+    def expect(self, name=None, words=""):
+        """Waits until the second machine has just that condition, beside those of a cluster of two."""
+
+        def agrees():
+            self.renew()
+            assert all("configuration" in self.uses(app) for app in (self.leader, *self.standbys))
+            for app in (self.leader, *self.standbys):
+                found = [c for c in app.status()["conditions"] if c["name"].startswith(("standby", "config"))]
+                assert [c["name"] for c in found] == ([name] if name else []), found
+                assert all(words in c["message"] and c["address"].startswith("10.0.0.2:") for c in found), found
+            return True
+
+        wait(f"the only condition is {name}", agrees)
+
+    def suffers(self, fault, name, words, remedy):
+        self.second.sh(fault)
+        self.expect(name, words)
+        self.second.sh(remedy)
+        self.expect()
+
+
+@pytest.fixture
+def cluster(machines):
+    yield Cluster(machines)
+    stop_all(machines)
+
+
+@provokes("standby-port-taken")
+def test_port_of_the_application_is_taken(cluster):
+    socket = f"/etc/systemd/system/{cluster.name}.socket"
+    ports = "tcp,0.0.0.0,80 udp,::,53 tcp,127.0.0.1,81 tcp,0.0.0.0,0 udp,0.0.0.0,0"
+    cluster.everywhere(f"""printf '[Socket]\nListenStream=82\n[Install]\nWantedBy=sockets.target\n' >{socket}
+        systemctl enable {cluster.name}.socket""")
+    cluster.first.sh(f"systemctl start {cluster.name}.socket")
+    cluster.set_up(f"AmbientCapabilities=CAP_NET_BIND_SERVICE\nExecStartPost=/bin/sh -c '{LISTEN} {ports} &'")
+    expected = [["tcp", "0.0.0.0", 80], ["tcp", "127.0.0.1", 81], ["tcp", "::", 82], ["udp", "::", 53]]
+    wait("only the fixed ports are listed", lambda: sorted(cluster.uses(cluster.leader).get("ports", [])) == expected)
+
+    def take(words):
+        return f"systemd-run --unit rival {LISTEN} {words}"
+
+    for words, named in (("tcp,10.0.0.2,80", "TCP port 80"), ("udp,0.0.0.0,53", "UDP port 53"), ("tcp,::,82", "82")):
+        cluster.suffers(take(words), "standby-port-taken", f"{named} by python3", "systemctl stop rival")
+    cluster.second.sh(take("udp,0.0.0.0,80 tcp,10.0.0.2,81 tcp,0.0.0.0,83"))
+    wait("it listens", lambda: cluster.second.sh("ss -Hltn sport = :83"))
+    cluster.expect()
+    cluster.second.sh("systemctl stop rival")
+
+
+@provokes("standby-lacks-path")
+def test_path_of_the_unit_is_missing(cluster):
+    cluster.everywhere("mkdir -p /srv/writable /srv/logs")
+    cluster.set_up("""ReadWritePaths=/srv/writable -/srv/optional /var/log/made
+LogsDirectory=made
+StandardOutput=append:/srv/logs/out
+[Unit]
+AssertFileNotEmpty=/srv/listener.py""")
+    cluster.expect()
+    for path in ("/srv/writable", "/srv/logs", "/srv/listener.py"):
+        cluster.suffers(f"mv {path} /srv/away", "standby-lacks-path", f"({path})", f"mv /srv/away {path}")
+
+
+@provokes("configuration-differs")
+def test_configuration_differs(cluster):
+    folder = f"/etc/{cluster.name}"
+    cluster.everywhere(f"""mkdir {folder}; echo password=swordfish | tee /etc/given.conf /etc/variables >{folder}/main
+        echo "name $(cat /etc/hostname) at $(ip -4 -o address show host0 | grep -o '10[^/]*')" >{folder}/node
+        head -c 9 /dev/urandom | tee {folder}/main~ >{folder}/own""")
+    cluster.set_up(
+        f"EnvironmentFile=-/etc/variables\nExecStart=\nExecStart=/bin/sh /srv/{cluster.name}.sh --config=/etc/given.conf",
+        f"--leave {folder}/own",
+    )
+    cluster.expect()
+    for path in (f"{folder}/main", "/etc/given.conf", "/etc/variables"):
+        cluster.first.sh(f"cp {path} /srv/kept; echo password=marlin >{path}")
+        cluster.expect("configuration-differs", f"({path})")
+        assert "marlin" not in json.dumps(cluster.leader.status())
+        cluster.first.sh(f"cp /srv/kept {path}")
+        cluster.expect()
+    cluster.suffers(f"touch {folder}/new", "configuration-differs", f"({folder}/new)", f"rm {folder}/new")
+    cluster.suffers(f"mv {folder}/main /srv", "configuration-differs", f"({folder}/main)", f"mv /srv/main {folder}")
+    cluster.everywhere(f"cd {folder}; for n in $(seq 1000 1400); do echo $n >z$n; done")
+    cluster.expect()
+    cluster.suffers(f"echo >>{folder}/z1399", "configuration-differs", "further files", f"echo 1399 >{folder}/z1399")
+
+
+def test_reverted_unit_is_held_again(cluster):
+    cluster.set_up()
+    cluster.second.sh(f"rm /etc/systemd/system/{cluster.name}.service.d/zz-*; systemctl daemon-reload")
+    cluster.second.sh(f"echo 'sleep 9999' >/srv/{cluster.name}.sh; systemctl restart {cluster.name}")
+    assert cluster.standbys[0].pid()
+    cluster.renew()
+    wait("the second instance has ended", lambda: not cluster.standbys[0].pid())
+    cluster.second.sh(f"systemctl restart {cluster.name}")
+    assert not cluster.standbys[0].pid()
+
+
+def test_covered_directory_is_reported_and_gets_no_application(cluster):
+    cluster.set_up()
+    address = cluster.standbys[0].status()["address"]
+    cluster.second.sh(f"mount -t tmpfs other {cluster.directory}")
+    refused = cluster.first.run(f"dqlitefs transfer {cluster.directory} --to {address}")
+    assert refused.code == 1 and f"mounted over {cluster.directory}" in refused.err, refused
+    assert "standby-unfit" in [c["name"] for c in cluster.leader.status()["conditions"]]
+    cluster.second.sh(f"umount {cluster.directory}")
+    cluster.expect()
