@@ -164,7 +164,8 @@ static enum fsd_failover failover_of(const struct run *r, enum fsd_application_s
 /* If even SIGKILL does not end the command, the report before its stop expires, and the daemon hands leadership over. */
 static void report(struct run *r, enum fsd_application_state state)
 {
-	const uint64_t now_ms = rlog_clock_ms(), yielded_ms = r->backoff.yielded_ms;
+	const uint64_t now_ms = rlog_clock_ms();
+	uint64_t yielded_ms = r->backoff.yielded_ms;
 	const bool is_stopping = r->processes.command.group && !is_paused(r) &&
 				 (state == FSD_APP_STOPPING || state == FSD_APP_FAILED);
 	struct fsd_application_report sent;
@@ -173,8 +174,9 @@ static void report(struct run *r, enum fsd_application_state state)
 		return;
 	fsd_backoff_observe(&r->backoff, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY,
 			    now_ms);
-	if (state != FSD_APP_RUNNING) /* standing by is no evidence of a repair */
-		r->backoff.yielded_ms = yielded_ms;
+	if (state == FSD_APP_RUNNING) /* only a healthy run proves a repair, standing by does not */
+		r->backoff.declines_until_ms = yielded_ms = 0;
+	r->backoff.yielded_ms = yielded_ms;
 	r->has_failed &= state != FSD_APP_RUNNING;
 	json_object_set_new(r->prover.fact, "has_failed", json_boolean(r->has_failed));
 	r->report.state = state;
