@@ -8,6 +8,7 @@
  *                                           "election_timeout_ms": 500, "maintenance": null, ...}: see runs.h
  *   {"command": "maintenance", ...}        see fsd_maintenance_answer()
  *   {"command": "forget_application"}      see fsd_application_forget()
+ *   {"command": "timers", ...}             see fsd_timers_answer()
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
  *   {"command": "application", ...}        see fsd_application_answer()
  *   {"command": "facts", ...}              see fsd_facts_answer()
@@ -79,6 +80,7 @@
 #include "daemon/shared_options.h"
 #include "daemon/store.h"
 #include "daemon/tiebreaker.h"
+#include "daemon/timers.h"
 #include "daemon/tours.h"
 #include "node/contact.h"
 #include "node/escape.h"
@@ -907,7 +909,7 @@ static bool is_command(const json_t *request, const char *command)
 static bool is_about_application(const json_t *request)
 {
 	return is_command(request, "application") || is_command(request, "maintenance") ||
-	       is_command(request, "forget_application");
+	       is_command(request, "forget_application") || is_command(request, "timers");
 }
 
 static json_t *forget_application(struct fsd *fs)
@@ -926,6 +928,8 @@ static json_t *answer_application(struct fsd *fs, const json_t *request, uid_t u
 
 	if (denial)
 		return denial;
+	if (is_command(request, "timers"))
+		return fsd_timers_answer(fs, request);
 	if (is_command(request, "maintenance"))
 		return fsd_maintenance_answer(fs, request);
 	return is_command(request, "application") ? fsd_application_answer(fs, request)
@@ -1037,7 +1041,7 @@ static bool is_quick(const json_t *request)
 		return json_is_true(json_object_get(request, "brief")) &&
 		       !json_is_true(json_object_get(request, "ask"));
 	return !is_command(request, "quorum") && !is_command(request, "maintenance") &&
-	       !is_command(request, "forget_application");
+	       !is_command(request, "forget_application") && !is_command(request, "timers");
 }
 
 static json_t *answer_user(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
