@@ -8,7 +8,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "conditions/uses.h"
 #include "daemon/daemon.h"
+#include "daemon/facts.h"
 #include "daemon/fitness.h"
 #include "daemon/handover.h"
 #include "daemon/maintenance.h"
@@ -536,6 +538,11 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 	struct source source;
 	bool hands_over;
 
+	/* The mount point's owner may not set facts, so it gets one topic for what its `run` observes: supervise/uses.h. */
+	if (json_is_object(json_object_get(request, "uses"))) {
+		fsd_facts_put("uses-of-owner", json_object_get(request, "uses"), FSD_USES_VALID_MS);
+		return json_object();
+	}
 	if (!parse_request(request, &source))
 		return json_pack("{s:s}", "error", "not a request");
 	if (!store(fs, &source))

@@ -214,7 +214,7 @@ static void sweep_if_due(struct run *r)
 /* A new instance may be a new version. */
 static void prove_if_due(struct run *r)
 {
-	if (!r->board)
+	if (!r->prover.board)
 		return;
 	if (r->report.state == FSD_APP_RUNNING && r->proved_instance != r->instance) {
 		r->proved_instance = r->instance;
@@ -603,14 +603,17 @@ int fsd_run(const struct fsd_run_options *options)
 			.is_service = options->workload || options->health.argv ||
 				      options->failover_after,
 			.handles.query = &r.node.query,
+			.prover = {.mountpoint = r.node.query.mount.mountpoint,
+				   .command = &r.processes.command},
 			.backoff.limit = options->failover_after,
 			.node = {.options = options, .id = id},
 			.reporter = {.query = &r.node.query, .id = id, .proof = &r.prover.fact}};
 	AUTO_FREE char *directory = NULL;
 	int code;
 
-	if (options->workload &&
-	    (!(r.board = fsd_proxy_board_new()) || !fsd_prover_open(&r.prover, options))) {
+	if ((options->workload && !(r.board = fsd_proxy_board_new())) ||
+	    ((options->workload || (r.is_service && options->on_leader && !options->on_change)) &&
+	     !fsd_prover_open(&r.prover, options))) {
 		fsd_complain("out of memory");
 		return FSD_EXIT_FAILED;
 	}

@@ -32,6 +32,7 @@ bool fsd_sweep_is_due(struct fsd_sweeps *s, bool is_container, bool may_run)
 	if (s->looked_ms && now_ms - s->looked_ms < LOOK_MS)
 		return false;
 	s->looked_ms = now_ms;
+	s->repeats = false;
 	if (is_container) {
 		const uint64_t namespaces = hash_namespaces();
 
