@@ -1,0 +1,188 @@
+/* What the files of `dqlitefs drill` share. [main thread]
+ *
+ *   cmd_drill.c      the options, and a single drill
+ *   drill_node.c     asks the node, and reads its answers
+ *   drill_choice.c   decides whether the application may move, and where
+ *   drill_move.c     moves it, and waits until it runs there with its floating addresses
+ *   drill_reach.c    has other machines connect to it
+ *   drill_visit.c    one stop of a tour: a move, and all checks
+ *   drill_tour.c     the order of a tour's visits, and its result
+ *   drill_worker.c   lets a tour outlive its command
+ *   drill_print.c    the output
+ *
+ * A function that returns false or NULL has appended the cause to the move's `reason`, unless its comment says otherwise.
+ * A member, the leader and a report of `run` all have the keys "node" and "address", so each can stand for a `node`.
+ */
+#ifndef FUSEFS_CLI_DRILL_H
+#define FUSEFS_CLI_DRILL_H
+
+#include "address/floating.h"
+#include "client/client.h"
+#include "client/health.h"
+#include "client/members.h"
+#include "conditions/takeover.h"
+#include "node/parse.h"
+
+#define FSD_DRILL_LOOK_MS 100 /* between two looks, where precision matters less than load */
+
+enum fsd_drill_result {
+	FSD_DRILL_PASSED,
+	FSD_DRILL_REFUSED, /* nothing was changed */
+	FSD_DRILL_FAILED,
+	FSD_DRILL_SKIPPED, /* a machine that a tour may not visit, or a scheduled tour that is not due here */
+};
+
+/* One move of the application. It owns its JSON values, which may be NULL. */
+struct fsd_drill_move {
+	json_t *from, *to;	       /* members */
+	uint64_t failures;	       /* of the application on `to`, before the move */
+	uint64_t begun_ms;	       /* by rlog_clock_ms() */
+	json_t *handover_ms, *down_ms; /* durations from `begun_ms`; NULL: it has not come so far */
+	json_t *reached;	       /* a boolean; NULL: not checked */
+	json_t *left_behind;	       /* the message of the condition about that */
+	char reason[FSD_SHOWN_SIZE];
+};
+
+struct fsd_drill {
+	/* The options: */
+	const char *wanted;  /* --to, or NULL */
+	uint64_t timeout_ms; /* of each move */
+	bool has_timeout; /* otherwise `run` alone limits the application's stop and first start */
+	bool prints_json, is_tour, is_scheduled;
+
+	struct fsd_query query;
+	json_t *status; /* the latest, or NULL */
+	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
+	size_t address_count;
+	json_t *targets; /* see fsd_drill_find_targets() */
+	uint32_t lease;	 /* the ID of the tour's lease while it has one, or 0 */
+	uint64_t lease_renewed_ms;
+	bool reports_progress; /* to the notifiers, with each renewal */
+	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
+	struct fsd_drill_move move;
+};
+
+/* The label of a member, for a reason or a complaint. */
+#define FSD_DRILL_LABEL(d, node) FSD_MEMBER_LABEL((d)->status, node)
+
+/* ---- drill_node.c ------------------------------------------------------------------------------- */
+
+/* Appends to the move's reason. */
+void fsd_drill_explain(struct fsd_drill *d, const char *format, ...)
+	__attribute__((format(printf, 2, 3)));
+/* Appends where the application is now. */
+void fsd_drill_explain_whereabouts(struct fsd_drill *d);
+/* Appends where to read the output of `run`, for the node that was just named. */
+void fsd_drill_explain_output(struct fsd_drill *d);
+
+/* Consumes the request, and returns the answer. Also renews a tour's lease. */
+json_t *fsd_drill_ask(struct fsd_drill *d, json_t *request);
+
+/* Sends `call`, which is consumed, to the members (daemon/peer_calls.h). `filter` is "only" or "except", and refers to `node`; both
+ * may be NULL. Returns a new object with the replies by node ID. */
+json_t *fsd_drill_call(struct fsd_drill *d, json_t *call, const char *filter, const json_t *node);
+
+/* These replace `status`. The second one also asks the members, adds the "quorum", and judges the conditions. */
+bool fsd_drill_refresh(struct fsd_drill *d);
+bool fsd_drill_survey(struct fsd_drill *d);
+
+/* Has all members repeat their proofs, and waits for that of `node`, or with NULL for all. Then refreshes the status. */
+bool fsd_drill_renew_proofs(struct fsd_drill *d, const json_t *node);
+
+/* Takes the lease (daemon/tour_lease.h). Returns 0, -EBUSY if another tour has it, or -EIO; both with a reason. */
+int fsd_drill_take_lease(struct fsd_drill *d);
+void fsd_drill_end_lease(struct fsd_drill *d);
+
+/* These read `status`, and return borrowed values or NULL. */
+json_t *fsd_drill_leader(const struct fsd_drill *d);
+json_t *fsd_drill_report(const struct fsd_drill *d, const json_t *node);
+json_t *fsd_drill_proof(const struct fsd_drill *d, const json_t *node);
+bool fsd_drill_is_in_state(const struct fsd_drill *d, const json_t *node, const char *state);
+
+/* How often the application has failed on the move's target since the move began. */
+uint64_t fsd_drill_new_failures(const struct fsd_drill *d);
+
+/* ---- drill_choice.c ----------------------------------------------------------------------------- */
+
+/* Surveys the cluster until a move may begin, or until every missing report is overdue. With `chooses`, it also needs a target,
+ * and aims the move at it. */
+bool fsd_drill_await_start(struct fsd_drill *d, bool chooses);
+
+/* Can this caller move the application and check its addresses? Sets `addresses`. */
+bool fsd_drill_prepare(struct fsd_drill *d);
+
+/* Appends the member's name, and what keeps it from taking over. */
+void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
+				const struct fsd_obstacle *obstacle);
+
+/* ---- drill_move.c ------------------------------------------------------------------------------- */
+
+/* Ends the previous move, and prepares one from the leader to `to`. With NULL it only releases the previous one. */
+void fsd_drill_aim(struct fsd_drill *d, json_t *to);
+
+/* Stops the application, and hands leadership over. */
+bool fsd_drill_transfer(struct fsd_drill *d);
+
+/* Waits until the application runs on the target and nowhere else, and until the floating addresses have followed. In a tour,
+ * the first failure there ends the wait. */
+bool fsd_drill_await_arrival(struct fsd_drill *d);
+
+/* By the latest status: does the application run on the target, without a failure since the move began? */
+bool fsd_drill_still_runs(struct fsd_drill *d);
+
+/* Since the move began. */
+uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
+
+/* ---- drill_reach.c ------------------------------------------------------------------------------ */
+
+/* Before the first move: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
+ * of {"floating": ADDRESS or null, "port": N, "outcome": enum fsd_reach}. It is empty if there are none, and stays NULL if that
+ * could not be found out. */
+bool fsd_drill_find_targets(struct fsd_drill *d);
+
+/* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them. Sets the
+ * move's `reached`, unless there are no targets, or the check itself has failed. Renews the new leader's proof at least once. */
+bool fsd_drill_await_reach(struct fsd_drill *d);
+
+/* ---- drill_visit.c ------------------------------------------------------------------------------ */
+
+/* Moves the application to the standby, unless that would be wrong, and checks it there. Returns the visit as a new object: see
+ * "visits" in docs/reference/formats.md. It also has the member's "node". */
+json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby);
+
+/* The same for a machine on which the application has worked in this tour. It is neither skipped nor cancelled. */
+json_t *fsd_drill_return(struct fsd_drill *d, json_t *member);
+
+/* Adds "last_lines" to a failed visit, if its machine can tell them. */
+void fsd_drill_add_last_lines(struct fsd_drill *d, json_t *visit);
+
+/* ---- drill_tour.c ------------------------------------------------------------------------------- */
+
+/* Makes the tour, and prints its result. Returns the exit code. */
+int fsd_drill_tour(struct fsd_drill *d);
+
+/* ---- drill_worker.c ----------------------------------------------------------------------------- */
+
+/* Calls `work` in a child that outlives this process, and returns its exit code. */
+int fsd_drill_in_worker(int (*work)(struct fsd_drill *), struct fsd_drill *d);
+
+/* In the worker: has the command been interrupted or killed? */
+bool fsd_drill_is_cancelled(void);
+
+/* ---- drill_print.c ------------------------------------------------------------------------------ */
+
+/* Prints a line of progress at once, unless the output is JSON. */
+void fsd_drill_say(const struct fsd_drill *d, const char *format, ...)
+	__attribute__((format(printf, 2, 3)));
+
+/* The current move as a new object, with the keys of `drill --json`. */
+json_t *fsd_drill_move_json(const struct fsd_drill *d, enum fsd_drill_result result);
+
+/* If the drill has passed, the reason says why the application was not reached, or why that was not checked. */
+void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result result);
+void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit);
+/* The tour's reason is that of the move. `home` may be NULL. */
+void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result result,
+			  const json_t *home, json_t *visits);
+
+#endif

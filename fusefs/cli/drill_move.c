@@ -1,0 +1,245 @@
+/* Moves the application (daemon/move.h), and watches the reports of `run` (daemon/application.h) until it has arrived. See drill.h.
+ *
+ * The floating addresses are those in this machine's file for dqlitefs-address@.service.
+ */
+#include <sys/param.h>
+#include <unistd.h>
+#include "address/address.h"
+#include "cli/cmd_address.h"
+#include "cli/drill.h"
+#include "node/application.h"
+#include "scope.h"
+
+#define QUICK_LOOK_MS 10
+#define SLOW_FROM_MS 5000
+/* By then the previous holder has let an address go. */
+#define RELEASED_MS (FSD_ADDRESS_LINGER_MS + 1000)
+#define ADDRESS_MS 10000 /* for the next one to take it */
+
+void fsd_drill_aim(struct fsd_drill *d, json_t *to)
+{
+	struct fsd_drill_move *m = &d->move;
+
+	json_incref(to);
+	json_decref(m->from);
+	json_decref(m->to);
+	json_decref(m->handover_ms);
+	json_decref(m->down_ms);
+	json_decref(m->left_behind);
+	*m = (struct fsd_drill_move){.from = to ? json_incref(fsd_drill_leader(d)) : NULL,
+				     .to = to,
+				     .failures = fsd_number_at(fsd_drill_report(d, to), "failures"),
+				     .begun_ms = rlog_clock_ms()};
+}
+
+uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d)
+{
+	return rlog_clock_ms() - d->move.begun_ms;
+}
+
+bool fsd_drill_transfer(struct fsd_drill *d)
+{
+	struct fsd_drill_move *m = &d->move;
+	char timeout[FSD_QUANTITY_SIZE];
+	json_auto_t *answer = NULL;
+
+	m->begun_ms = rlog_clock_ms();
+	for (bool is_first = true;; is_first = false) {
+		json_auto_t *previous = answer;
+
+		answer = fsd_drill_ask(d, json_pack("{s:s, s:O, s:b, s:b, s:O*}", "command",
+						    "transfer", "to", fsd_at(m->to, "address"),
+						    "repeats", 1, "proved", 1, "stopping",
+						    fsd_at(previous, "stopping")));
+		if (!fsd_at(answer, "stopping"))
+			break;
+		if (d->has_timeout && fsd_drill_elapsed_ms(d) >= d->timeout_ms) {
+			fsd_drill_explain(
+				d,
+				"the previous instance on %s did not end within %s, and the next one starts there too",
+				FSD_DRILL_LABEL(d, m->from),
+				fsd_duration_text(d->timeout_ms, timeout));
+			return false;
+		}
+		if (is_first)
+			fsd_drill_say(d, "waiting for the application to stop");
+	}
+	if (answer)
+		m->handover_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
+	return answer;
+}
+
+/* ---- the application ---------------------------------------------------------------------------- */
+
+static bool explain_failure(struct fsd_drill *d)
+{
+	char cause[FSD_SHOWN_SIZE];
+
+	fsd_drill_explain(d, "the application failed on %s (%s)", FSD_DRILL_LABEL(d, d->move.to),
+			  fsd_client_text(fsd_drill_report(d, d->move.to), "last_failure", cause));
+	return false;
+}
+
+static bool explain_departure(struct fsd_drill *d)
+{
+	fsd_drill_explain(d, "leadership did not stay on %s", FSD_DRILL_LABEL(d, d->move.to));
+	return false;
+}
+
+/* Has an operator ended the wait? */
+static bool is_called_off(struct fsd_drill *d)
+{
+	char line[FSD_SHOWN_SIZE];
+
+	if (d->may_be_cancelled && fsd_drill_is_cancelled())
+		fsd_drill_explain(d, "the tour was interrupted");
+	else if (fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line))
+		fsd_drill_explain(d, "%s", line);
+	else
+		return false;
+	return true;
+}
+
+bool fsd_drill_still_runs(struct fsd_drill *d)
+{
+	if (fsd_drill_new_failures(d) &&
+	    (d->is_tour || !fsd_drill_is_in_state(d, d->move.to, "running")))
+		return explain_failure(d);
+	if (is_called_off(d))
+		return false;
+	if (!fsd_is_same_node(fsd_drill_leader(d), d->move.to))
+		return explain_departure(d);
+	if (fsd_drill_is_in_state(d, d->move.to, "running"))
+		return true;
+	fsd_drill_explain(d, "the application did not keep running on %s",
+			  FSD_DRILL_LABEL(d, d->move.to));
+	return false;
+}
+
+static bool has_instance(const struct fsd_drill *d, const json_t *node)
+{
+	return fsd_drill_is_in_state(d, node, "running") ||
+	       fsd_drill_is_in_state(d, node, "starting") ||
+	       fsd_drill_is_in_state(d, node, "stopping");
+}
+
+/* Without --timeout, a first start extends `*limit_ms` for as long as `run` waits for it. */
+static bool is_overdue(struct fsd_drill *d, uint64_t *limit_ms)
+{
+	const struct fsd_drill_move *m = &d->move;
+	const uint64_t elapsed_ms = fsd_drill_elapsed_ms(d);
+	char limit[FSD_QUANTITY_SIZE];
+
+	if (!d->has_timeout && fsd_drill_is_in_state(d, m->to, "starting") &&
+	    !fsd_drill_new_failures(d) && elapsed_ms < FSD_APP_START_MAX_MS)
+		*limit_ms = MAX(*limit_ms, elapsed_ms + ADDRESS_MS);
+	if (elapsed_ms < *limit_ms)
+		return false;
+	fsd_duration_text(d->has_timeout ? *limit_ms : *limit_ms / FSD_SECOND_MS * FSD_SECOND_MS,
+			  limit);
+	fsd_drill_explain(d,
+			  m->down_ms ? "the previous instance on %s did not end within %s"
+				     : "the application was not healthy on %s within %s",
+			  FSD_DRILL_LABEL(d, m->down_ms ? m->from : m->to), limit);
+	return true;
+}
+
+static bool await_application(struct fsd_drill *d, uint64_t *limit_ms)
+{
+	struct fsd_drill_move *m = &d->move;
+	const bool stays = fsd_is_same_node(m->from, m->to);
+	/* The first leader's report says "running" until its `run` has noticed the move. */
+	bool has_left = false, has_told = false;
+
+	while (fsd_drill_refresh(d)) {
+		const json_t *leader = fsd_drill_leader(d);
+		const bool is_back = !stays && fsd_is_same_node(leader, m->from);
+		const bool runs = fsd_drill_is_in_state(d, leader, "running");
+
+		if (d->is_tour && fsd_drill_new_failures(d))
+			return explain_failure(d);
+		has_left |=
+			!fsd_drill_is_in_state(d, m->from, "running") || fsd_drill_new_failures(d);
+		if (runs && !fsd_is_same_node(leader, m->to) && (!is_back || has_left))
+			return explain_departure(d);
+		if (!runs || is_back)
+			json_decref(TAKE_POINTER(m->down_ms));
+		else if (!m->down_ms)
+			m->down_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
+		if (m->down_ms && (stays || !has_instance(d, m->from)))
+			return true;
+		if (is_called_off(d) || is_overdue(d, limit_ms))
+			return false;
+		if (!has_told && !m->down_ms &&
+		    fsd_drill_elapsed_ms(d) >= fsd_number_of(m->handover_ms) + SLOW_FROM_MS) {
+			fsd_drill_say(
+				d,
+				"waiting for the application to start, and for its --health command");
+			has_told = true;
+		}
+		usleep((fsd_drill_elapsed_ms(d) < SLOW_FROM_MS ? QUICK_LOOK_MS
+							       : FSD_DRILL_LOOK_MS) *
+		       1000);
+	}
+	return false;
+}
+
+/* ---- the floating addresses --------------------------------------------------------------------- */
+
+static bool pause_and_refresh(struct fsd_drill *d)
+{
+	usleep(FSD_DRILL_LOOK_MS * 1000);
+	return fsd_drill_refresh(d);
+}
+
+/* The previous holder may keep the address for a while. A third machine cannot tell it from the next one, unless that reports. */
+static bool is_holder_ambiguous(const struct fsd_drill *d)
+{
+	const struct fsd_drill_move *m = &d->move;
+
+	return !fsd_is_same_node(d->status, m->to) && !fsd_is_same_node(d->status, m->from) &&
+	       !fsd_flag_at(fsd_member_facts(d->status, m->to, "address"), "held") &&
+	       fsd_drill_elapsed_ms(d) < fsd_number_of(m->down_ms) + RELEASED_MS;
+}
+
+static bool await_address(struct fsd_drill *d, const struct fsd_floating *a, uint64_t limit_ms)
+{
+	const uint64_t until_ms = MIN(fsd_number_of(d->move.down_ms) + ADDRESS_MS, limit_ms);
+	const enum fsd_holder wanted =
+		fsd_is_same_node(d->status, d->move.to) ? FSD_HELD_HERE : FSD_HELD_ELSEWHERE;
+	enum fsd_holder holder;
+	bool is_last;
+
+	while (is_holder_ambiguous(d))
+		if (!pause_and_refresh(d))
+			return false;
+	do {
+		is_last = fsd_drill_elapsed_ms(d) >= until_ms;
+		if (fsd_address_locate(a, &holder)) {
+			fsd_drill_explain(d, "the floating address %s could not be checked",
+					  a->text);
+			return false;
+		}
+		if (holder == wanted)
+			return true;
+		if (!pause_and_refresh(d) || (d->is_tour && !fsd_drill_still_runs(d)))
+			return false;
+	} while (!is_last);
+	fsd_drill_explain(d, "the floating address %s is on %s: ", a->text,
+			  holder == FSD_HELD_NOWHERE ? "no machine" : "the wrong machine");
+	fsd_addresses_advise(d->query.mount.mountpoint, fsd_text_at(d->move.to, "address"),
+			     d->move.reason);
+	return false;
+}
+
+bool fsd_drill_await_arrival(struct fsd_drill *d)
+{
+	uint64_t limit_ms = d->timeout_ms + (d->has_timeout ? 0 : fsd_drill_elapsed_ms(d));
+
+	if (!await_application(d, &limit_ms))
+		return false;
+	for (size_t i = 0; i < d->address_count; i++)
+		if (!await_address(d, &d->addresses[i], limit_ms))
+			return false;
+	return true;
+}

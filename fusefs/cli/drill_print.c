@@ -1,0 +1,199 @@
+/* The output of a drill and of a tour, as text or JSON. See drill.h. */
+#include <stdarg.h>
+#include <stdio.h>
+#include "cli/drill.h"
+#include "conditions/labels.h"
+#include "scope.h"
+
+static const char *const results[] = {[FSD_DRILL_PASSED] = "passed",
+				      [FSD_DRILL_REFUSED] = "refused",
+				      [FSD_DRILL_FAILED] = "failed",
+				      [FSD_DRILL_SKIPPED] = "skipped"};
+
+void fsd_drill_say(const struct fsd_drill *d, const char *format, ...)
+{
+	char line[FSD_SHOWN_SIZE], shown[FSD_SHOWN_SIZE];
+	va_list args;
+
+	if (d->prints_json)
+		return;
+	va_start(args, format);
+	vsnprintf(line, sizeof(line), format, args);
+	va_end(args);
+	puts(fsd_shown(line, shown));
+	fflush(stdout);
+}
+
+static double seconds(const json_t *ms)
+{
+	return (double)fsd_number_of(ms) / FSD_SECOND_MS;
+}
+
+static json_t *machine_of(const struct fsd_drill *d, const json_t *member)
+{
+	return fsd_label_name(d->status, fsd_text_at(member, "address"));
+}
+
+static void print_json(const json_t *object)
+{
+	json_dumpf(object, stdout, JSON_INDENT(2) | JSON_ENSURE_ASCII);
+	putchar('\n');
+}
+
+json_t *fsd_drill_move_json(const struct fsd_drill *d, enum fsd_drill_result result)
+{
+	const struct fsd_drill_move *m = &d->move;
+
+	return json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?, s:O?}",
+			 "result", results[result], "reason",
+			 result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(m->reason), "from",
+			 fsd_at(m->from, "address"), "to", fsd_at(m->to, "address"), "handover_ms",
+			 m->handover_ms, "down_ms", m->down_ms, "failures",
+			 fsd_number_json(fsd_drill_new_failures(d)), "left_behind", m->left_behind,
+			 "from_machine", machine_of(d, m->from), "to_machine", machine_of(d, m->to),
+			 "reached", m->reached);
+}
+
+static void say_arrival(const struct fsd_drill *d, const char *verdict)
+{
+	fsd_drill_say(d,
+		      "%s: the application runs on %s, and was down for %.2f s (handover: %.2f s)",
+		      verdict, FSD_DRILL_LABEL(d, d->move.to), seconds(d->move.down_ms),
+		      seconds(d->move.handover_ms));
+}
+
+/* Says what a move or a tour has shown that has passed. */
+static void say_checks(const struct fsd_drill *d, bool is_reached)
+{
+	char ports[FSD_SHOWN_SIZE];
+	size_t used = 0;
+
+	fsd_drill_say(
+		d,
+		"checked: that it has started, and that its --health command passes, if it has one");
+	FSD_EACH(target, d->targets)
+		if (used < sizeof(ports))
+			used += (size_t)snprintf(ports + used, sizeof(ports) - used,
+						 "%sport %" PRIu64 "%s%s", used ? ", " : "",
+						 fsd_number_at(target, "port"),
+						 fsd_text_at(target, "floating")[0] ? " of " : "",
+						 fsd_text_at(target, "floating"));
+	if (is_reached && used)
+		fsd_drill_say(d, "checked: that another machine reaches it at %s", ports);
+	else if (d->targets && !used)
+		fsd_drill_say(
+			d,
+			"not checked: that clients reach it, as no other machine could reach any TCP port of it before");
+	else if (!d->move.reached)
+		fsd_drill_say(d, "not checked: that clients reach it there: %s", d->move.reason);
+	if (!d->address_count)
+		fsd_drill_say(
+			d,
+			"not checked: that clients find it, as this machine has no floating address");
+}
+
+/* ---- a single drill ----------------------------------------------------------------------------- */
+
+static void say_pass(const struct fsd_drill *d)
+{
+	const struct fsd_drill_move *m = &d->move;
+
+	say_arrival(d, m->left_behind		   ? "moved, but WITHOUT some of its data"
+		       : json_is_false(m->reached) ? "moved, but NOT REACHED"
+						   : "passed");
+	for (size_t i = 0; i < d->address_count; i++)
+		fsd_drill_say(d, "the floating address %s has moved too", d->addresses[i].text);
+	if (m->left_behind || json_is_false(m->reached))
+		printf("to move back, run: dqlitefs transfer %s --to %s\n",
+		       FSD_SHELL_WORD(d->query.mount.mountpoint),
+		       FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
+	say_checks(d, json_is_true(m->reached));
+}
+
+void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result result)
+{
+	json_auto_t *all = fsd_drill_move_json(d, result);
+	char text[FSD_SHOWN_SIZE];
+
+	if (result != FSD_DRILL_PASSED)
+		fsd_complain("%s: %s",
+			     result == FSD_DRILL_REFUSED ? "no drill, and nothing was changed"
+							 : "the drill has failed",
+			     d->move.reason);
+	else if (json_is_false(d->move.reached))
+		fsd_complain("warning: %s", d->move.reason);
+	else if (fsd_drill_new_failures(d))
+		fsd_complain(fsd_drill_is_in_state(d, d->move.to, "running")
+				     ? "warning: the application ran only after a restart: %s"
+				     : "warning: the application has failed since it started: %s",
+			     fsd_client_text(fsd_drill_report(d, d->move.to), "last_failure",
+					     text));
+	if (d->prints_json)
+		print_json(all);
+	else if (result == FSD_DRILL_PASSED)
+		say_pass(d);
+}
+
+/* ---- a tour ------------------------------------------------------------------------------------- */
+
+void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit)
+{
+	if (fsd_says_at(visit, "result", "passed"))
+		say_arrival(d, "passed");
+	else
+		fsd_drill_say(d, "%s: %s", fsd_text_at(visit, "result"), d->move.reason);
+}
+
+static void quote_last_lines(const struct fsd_drill *d, const json_t *visit)
+{
+	json_auto_t *member = json_pack("{s:O?}", "address", fsd_at(visit, "to"));
+	char shown[FSD_SHOWN_SIZE];
+
+	if (json_array_size(fsd_at(visit, "last_lines")))
+		fsd_complain("the application's last lines on %s:", FSD_DRILL_LABEL(d, member));
+	else if (fsd_says_at(visit, "result", "failed") && !fsd_drill_is_cancelled())
+		fsd_complain("see the output of the application and of 'dqlitefs run' on %s",
+			     FSD_DRILL_LABEL(d, member));
+	FSD_EACH(line, fsd_at(visit, "last_lines")) {
+		AUTO_FREE char *text = fsd_bytes_of(line);
+
+		fprintf(stderr, "    %s\n", fsd_shown(text ? text : "", shown));
+	}
+}
+
+static void print_tour_json(const struct fsd_drill *d, enum fsd_drill_result result,
+			    const json_t *home, json_t *visits)
+{
+	const json_t *leader = fsd_drill_leader(d);
+	const json_t *end = fsd_drill_is_in_state(d, leader, "running") ? leader : NULL;
+	json_auto_t *all =
+		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:O}", "result", results[result],
+			  "reason",
+			  result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(d->move.reason),
+			  "from", fsd_at(home, "address"), "from_machine", machine_of(d, home),
+			  "ended_on", fsd_at(end, "address"), "ended_on_machine",
+			  machine_of(d, end), "visits", visits);
+
+	print_json(all);
+}
+
+void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result result,
+			  const json_t *home, json_t *visits)
+{
+	if (result == FSD_DRILL_PASSED) {
+		fsd_drill_say(d, "the tour has passed on every standby, and has ended on %s",
+			      FSD_DRILL_LABEL(d, home));
+		say_checks(d, true);
+	} else if (result == FSD_DRILL_SKIPPED) {
+		fsd_drill_say(d, "no tour now: %s", d->move.reason);
+	} else {
+		fsd_complain("%s: %s",
+			     result == FSD_DRILL_REFUSED ? "no tour, and nothing was changed"
+							 : "the tour has failed",
+			     d->move.reason);
+	}
+	FSD_EACH(visit, visits)
+		quote_last_lines(d, visit);
+	if (d->prints_json)
+		print_tour_json(d, result, home, visits);
+}

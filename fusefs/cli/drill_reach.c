@@ -1,0 +1,243 @@
+/* Is the application reached from another machine? What could be reached before a move must be reached after it. See drill.h.
+ *
+ * The daemons of all other members connect (daemon/reach.h), through the floating addresses if there are any. One success is
+ * enough, because a member at another site may have no route.
+ */
+#include <string.h>
+#include <sys/param.h>
+#include <unistd.h>
+#include "cli/drill.h"
+#include "conditions/uses.h"
+#include "node/addr.h"
+#include "node/reach.h"
+#include "scope.h"
+
+#define PORTS_MS 5000	 /* for the first report of an instance's ports */
+#define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
+#define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
+
+/* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
+static const char *host_of(const json_t *target, const json_t *member, char out[FSD_ADDRESS_SIZE])
+{
+	char port[FSD_ADDRESS_SIZE];
+
+	if (json_is_string(fsd_at(target, "floating")))
+		return fsd_text_at(target, "floating");
+	return fsd_addr_split(fsd_text_at(member, "address"), out, port) ? "" : out;
+}
+
+/* Tries the targets from `first` on that fit into one call, and sets their "found". Returns their number, or 0 with a reason. */
+static size_t try_batch(struct fsd_drill *d, json_t *targets, size_t first, const json_t *member)
+{
+	const json_t *model = json_array_get(targets, first);
+	json_auto_t *ports = json_array(), *replies = NULL;
+	char host[FSD_ADDRESS_SIZE];
+
+	for (size_t i = first;
+	     i < first + FSD_REACH_PORTS &&
+	     json_equal(fsd_at(json_array_get(targets, i), "floating"), fsd_at(model, "floating"));
+	     i++)
+		json_array_append(ports, fsd_at(json_array_get(targets, i), "port"));
+	replies = fsd_drill_call(d,
+				 json_pack("{s:s, s:s, s:O}", "name", "reach", "host",
+					   host_of(model, member, host), "ports", ports),
+				 "except", member);
+	for (size_t i = 0; i < json_array_size(ports); i++) {
+		uint64_t best = FSD_REACH_UNTRIED;
+		const char *node;
+		json_t *reply;
+
+		json_object_foreach(replies, node, reply) best =
+			MAX(best, fsd_number_of(json_array_get(fsd_at(reply, "outcomes"), i)));
+		json_object_set_new(json_array_get(targets, first + i), "found",
+				    fsd_number_json(MIN(best, FSD_REACH_OPEN)));
+	}
+	return replies ? json_array_size(ports) : 0;
+}
+
+static bool try_all(struct fsd_drill *d, json_t *targets, const json_t *member)
+{
+	for (size_t first = 0, count; first < json_array_size(targets); first += count) {
+		count = try_batch(d, targets, first, member);
+		if (!count)
+			return false;
+	}
+	return true;
+}
+
+static void explain_no_witness(struct fsd_drill *d, const json_t *member)
+{
+	fsd_drill_explain(
+		d,
+		"no other machine has tried to reach the application on %s: that needs a connected member with this release of dqlitefs",
+		FSD_DRILL_LABEL(d, member));
+}
+
+/* ---- before the move ---------------------------------------------------------------------------- */
+
+static void add_targets(json_t *targets, const json_t *ports, json_t *floating)
+{
+	json_auto_t *seen = json_object();
+
+	FSD_EACH(port, ports) {
+		json_auto_t *key = json_sprintf("%" PRIu64, fsd_number_at(port, "port"));
+
+		if (!fsd_says_at(port, "protocol", "tcp") || fsd_at(seen, json_string_value(key)))
+			continue;
+		json_object_set(seen, json_string_value(key), json_true());
+		json_array_append_new(targets, json_pack("{s:O?, s:O}", "floating", floating,
+							 "port", fsd_at(port, "port")));
+	}
+}
+
+/* Returns a new array, or NULL with a reason. */
+static json_t *await_ports(struct fsd_drill *d, const json_t *member)
+{
+	const uint64_t until_ms = rlog_clock_ms() + (d->is_tour ? PORTS_MS : PORTS_MS / 2);
+	json_t *ports;
+
+	while (!(ports = fsd_uses_ports(d->status, member)) && rlog_clock_ms() < until_ms) {
+		usleep(FSD_DRILL_LOOK_MS * 1000);
+		if (!fsd_drill_refresh(d))
+			return NULL;
+	}
+	if (!ports)
+		fsd_drill_explain(
+			d,
+			"'dqlitefs run' on %s has not reported the application's ports: if it is of an older release, restart it with this one",
+			FSD_DRILL_LABEL(d, member));
+	return ports;
+}
+
+bool fsd_drill_find_targets(struct fsd_drill *d)
+{
+	json_auto_t *leader = json_incref(fsd_drill_leader(d)), *ports = await_ports(d, leader);
+	const json_t *floating =
+		fsd_at(fsd_member_facts(d->status, leader, "address"), "addresses");
+	json_auto_t *all = json_array(), *reached = json_array();
+
+	FSD_EACH(address, floating)
+		add_targets(all, ports, address);
+	if (!json_array_size(floating))
+		add_targets(all, ports, NULL);
+	if (!ports || !try_all(d, all, leader))
+		return false;
+	FSD_EACH(target, all) {
+		if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
+			explain_no_witness(d, leader);
+			return false;
+		}
+		json_object_set(target, "outcome", fsd_at(target, "found"));
+		if (fsd_number_at(target, "found") >= FSD_REACH_HUNG_UP)
+			json_array_append(reached, target);
+	}
+	d->targets = TAKE_POINTER(reached);
+	return true;
+}
+
+/* ---- after the move ----------------------------------------------------------------------------- */
+
+/* How the new instance listens on a port. Of several sockets, the highest counts. */
+enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING };
+
+static enum listener listener_of(const struct fsd_drill *d, const json_t *target)
+{
+	json_auto_t *ports = fsd_uses_ports(d->status, d->move.to);
+	enum listener best = ports ? NOT_LISTENING : UNREPORTED;
+
+	FSD_EACH(port, ports) {
+		const char *address = fsd_text_at(port, "address");
+
+		if (!fsd_says_at(port, "protocol", "tcp") ||
+		    !json_equal(fsd_at(port, "port"), fsd_at(target, "port")))
+			continue;
+		if (!strncmp(address, "127.", 4) || !strncmp(address, "::ffff:127.", 11) ||
+		    !strcmp(address, "::1"))
+			best = MAX(best, ON_LOOPBACK);
+		else
+			best = MAX(best, fsd_flag_at(port, "published") ? PUBLISHED : LISTENING);
+	}
+	return best;
+}
+
+/* An answer does not count while it can only have come from another program. */
+static const json_t *first_missed(const struct fsd_drill *d)
+{
+	FSD_EACH(target, d->targets)
+		if (fsd_number_at(target, "found") < fsd_number_at(target, "outcome") ||
+		    listener_of(d, target) == NOT_LISTENING)
+			return target;
+	return NULL;
+}
+
+/* Clients are shut out meanwhile, so only an application that may still be starting gets much time. */
+static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
+{
+	const enum listener listener = listener_of(d, target);
+
+	if (listener == LISTENING || listener == ON_LOOPBACK ||
+	    fsd_number_at(target, "found") == FSD_REACH_BLOCKED)
+		return NETWORK_MS;
+	return !d->is_tour || fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health")
+		       ? MIN(HEALTHY_MS, d->timeout_ms)
+		       : d->timeout_ms;
+}
+
+static const char *why_missed(const struct fsd_drill *d, const json_t *target)
+{
+	const bool is_blocked = fsd_number_at(target, "found") == FSD_REACH_BLOCKED;
+
+	switch (listener_of(d, target)) {
+	case NOT_LISTENING:
+		return "the application does not listen on it";
+	case ON_LOOPBACK:
+		return "the application listens only on loopback there";
+	case PUBLISHED:
+		return is_blocked ? "check the firewall"
+				  : "check the firewall, and the listener in the container";
+	default:
+		return is_blocked ? "check the firewall"
+				  : "check the firewall, and the address that it listens on";
+	}
+}
+
+static void explain_miss(struct fsd_drill *d, const json_t *target)
+{
+	const char *floating = fsd_text_at(target, "floating");
+
+	if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
+		explain_no_witness(d, d->move.to);
+		return;
+	}
+	d->move.reached = json_false();
+	fsd_drill_explain(d, "port %" PRIu64 " was not reached on %s%s%s: %s",
+			  fsd_number_at(target, "port"), FSD_DRILL_LABEL(d, d->move.to),
+			  floating[0] ? " through " : "", floating, why_missed(d, target));
+}
+
+bool fsd_drill_await_reach(struct fsd_drill *d)
+{
+	uint64_t since_ms = 0, limit_ms = 0; /* the time counts anew when the obstacle changes */
+
+	for (;; usleep(FSD_DRILL_LOOK_MS * 1000)) {
+		const uint64_t tried_ms = rlog_clock_ms();
+		const json_t *missed;
+
+		if (!fsd_drill_renew_proofs(d, d->move.to) || !fsd_drill_still_runs(d) ||
+		    !try_all(d, d->targets, d->move.to))
+			return false;
+		missed = first_missed(d);
+		if (!missed)
+			break;
+		if (!limit_ms || patience_ms(d, missed) != limit_ms) {
+			limit_ms = patience_ms(d, missed);
+			since_ms = tried_ms;
+		} else if (rlog_clock_ms() - since_ms >= limit_ms) {
+			explain_miss(d, missed);
+			return false;
+		}
+	}
+	if (json_array_size(d->targets))
+		d->move.reached = json_true();
+	return true;
+}

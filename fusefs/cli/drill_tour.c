@@ -1,0 +1,298 @@
+/* `drill --all`: visits every standby, and ends where it began. See drill.h.
+ *
+ * The tour keeps a trail of the machines on which the application has worked, with its home at the bottom. After a failed visit it
+ * returns to the top of the trail, and continues. A machine to which a return fails leaves the trail.
+ */
+#include <errno.h>
+#include <string.h>
+#include "cli/drill.h"
+#include "client/conditions.h"
+#include "client/tours.h"
+#include "scope.h"
+
+struct tour {
+	struct fsd_drill *drill;
+	json_t *home, *standbys, *trail; /* members */
+	json_t *visits;
+	json_t *interrupted; /* the visit that a signal has ended, borrowed; or NULL */
+	bool is_on_trail;    /* the application runs on the trail's top */
+};
+
+static json_t *last_of(const json_t *list)
+{
+	return json_array_get(list, json_array_size(list) - 1);
+}
+
+static bool has_result(const json_t *visit, const char *result)
+{
+	return fsd_says_at(visit, "result", result);
+}
+
+/* ---- before the first move ---------------------------------------------------------------------- */
+
+/* A member without a vote cannot become the leader, so no failover goes there. */
+static json_t *standbys_of(const struct fsd_drill *d)
+{
+	json_t *standbys = json_array();
+
+	FSD_EACH(member, fsd_at(d->status, "members"))
+		if (fsd_says_at(member, "role", "voter") && !fsd_flag_at(member, "tiebreaker") &&
+		    !fsd_is_same_node(member, fsd_drill_leader(d)))
+			json_array_append(standbys, member);
+	return standbys;
+}
+
+/* What is wrong with a member of a degraded cluster, or NULL. */
+static const char *defect_of(const struct fsd_drill *d, const json_t *member)
+{
+	const json_t *unhealthy = fsd_entry_about(fsd_at(d->status, "quorum.unhealthy"), member);
+
+	if (!fsd_member_is_present(d->status, member))
+		return "is not connected";
+	if (fsd_flag_at(member, "tiebreaker") ? fsd_member_facts(d->status, member, "drain") != NULL
+					      : fsd_flag_at(member, "drained"))
+		return "is drained";
+	return unhealthy ? fsd_text_at(unhealthy, "why") : NULL;
+}
+
+static bool is_whole(struct fsd_drill *d)
+{
+	const json_t *split = fsd_conditions_find(d->status, "split", NULL);
+
+	FSD_EACH(member, fsd_at(d->status, "members")) {
+		if (!defect_of(d, member))
+			continue;
+		fsd_drill_explain(d, "%s %s", FSD_DRILL_LABEL(d, member), defect_of(d, member));
+		return false;
+	}
+	if (split)
+		fsd_drill_explain(d, "%s", fsd_text_at(split, "message"));
+	return !split;
+}
+
+static bool leads(struct fsd_drill *d)
+{
+	if (!fsd_is_same_node(d->status, fsd_drill_leader(d)))
+		fsd_drill_explain(d, "this node is not the leader");
+	return fsd_is_same_node(d->status, fsd_drill_leader(d));
+}
+
+static bool may_begin(struct fsd_drill *d)
+{
+	return fsd_drill_await_start(d, false) && (!d->is_scheduled || (leads(d) && is_whole(d)));
+}
+
+/* Takes the lease. FSD_DRILL_PASSED: the tour may continue. */
+static enum fsd_drill_result reserve(struct fsd_drill *d)
+{
+	const enum fsd_drill_result declined =
+		d->is_scheduled ? FSD_DRILL_SKIPPED : FSD_DRILL_REFUSED;
+	int rv;
+
+	if (!fsd_drill_prepare(d) || !fsd_drill_refresh(d))
+		return FSD_DRILL_REFUSED;
+	/* All timers fire at once, and a follower's must not keep the lease from the leader's. */
+	if (d->is_scheduled && !leads(d))
+		return declined;
+	rv = fsd_drill_take_lease(d);
+	if (rv)
+		return rv == -EBUSY ? declined : FSD_DRILL_REFUSED;
+	return may_begin(d) ? FSD_DRILL_PASSED : declined;
+}
+
+/* The application must have all its data wherever it goes, and must be able to come back. */
+static bool may_leave_home(struct tour *t)
+{
+	static const char *const obstacles[] = {"state-undecided", "leader-unfit", NULL};
+	struct fsd_drill *d = t->drill;
+
+	for (const char *const *name = obstacles; *name; name++) {
+		const json_t *entry =
+			fsd_conditions_find(d->status, *name, fsd_text_at(t->home, "node"));
+
+		if (!entry)
+			continue;
+		fsd_drill_explain(d, "%s: %s", fsd_text_at(entry, "message"),
+				  fsd_text_at(entry, "remedy"));
+		return false;
+	}
+	return true;
+}
+
+/* FSD_DRILL_PASSED: the tour may continue. */
+static enum fsd_drill_result prepare(struct tour *t)
+{
+	struct fsd_drill *d = t->drill;
+	const enum fsd_drill_result result = reserve(d);
+
+	if (result != FSD_DRILL_PASSED)
+		return result;
+	if (!fsd_drill_renew_proofs(d, NULL) || !may_begin(d))
+		return FSD_DRILL_REFUSED;
+	t->home = json_incref(fsd_drill_leader(d));
+	t->standbys = standbys_of(d);
+	if (!json_array_size(t->standbys)) {
+		fsd_drill_explain(d, "the cluster has no other voting server: add one");
+		return d->is_scheduled ? FSD_DRILL_SKIPPED : FSD_DRILL_REFUSED;
+	}
+	if (fsd_flag_at(fsd_entry_about(fsd_at(d->status, "members"), t->home), "drained")) {
+		fsd_drill_explain(d, "%s is drained, so the application could not return there",
+				  FSD_DRILL_LABEL(d, t->home));
+		return FSD_DRILL_REFUSED;
+	}
+	if (!may_leave_home(t))
+		return FSD_DRILL_FAILED;
+	return fsd_drill_find_targets(d) ? FSD_DRILL_PASSED : FSD_DRILL_REFUSED;
+}
+
+/* ---- the visits --------------------------------------------------------------------------------- */
+
+static bool is_in_maintenance(struct fsd_drill *d)
+{
+	char line[FSD_SHOWN_SIZE];
+
+	return fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line);
+}
+
+/* Tries the machine at `index` of the trail. */
+static void return_to(struct tour *t, size_t index)
+{
+	json_auto_t *member = json_incref(json_array_get(t->trail, index));
+
+	json_array_append_new(t->visits, fsd_drill_return(t->drill, member));
+	t->is_on_trail = has_result(last_of(t->visits), "passed");
+	json_array_remove(t->trail, index);
+	if (t->is_on_trail)
+		json_array_append(t->trail, member);
+}
+
+static void return_to_trail(struct tour *t)
+{
+	while (!t->is_on_trail && json_array_size(t->trail) && !is_in_maintenance(t->drill))
+		return_to(t, json_array_size(t->trail) - 1);
+}
+
+static void visit(struct tour *t, json_t *standby)
+{
+	json_t *visit = fsd_drill_visit(t->drill, standby);
+
+	json_array_append_new(t->visits, visit);
+	if (has_result(visit, "passed"))
+		json_array_append(t->trail, standby);
+	else if (fsd_drill_is_cancelled())
+		t->interrupted = visit;
+	t->is_on_trail = !has_result(visit, "failed");
+}
+
+static void travel(struct tour *t)
+{
+	struct fsd_drill *d = t->drill;
+
+	json_array_append(t->trail, t->home);
+	t->is_on_trail = true;
+	FSD_EACH(standby, t->standbys) {
+		if (fsd_drill_is_cancelled())
+			continue;
+		return_to_trail(t);
+		if (t->is_on_trail && !is_in_maintenance(d))
+			visit(t, standby);
+	}
+	/* After the last visit, the way home is also the shortest way to a machine that works. */
+	if (fsd_is_same_node(json_array_get(t->trail, 0), t->home) && !is_in_maintenance(d) &&
+	    (!t->is_on_trail || json_array_size(t->trail) > 1))
+		return_to(t, 0);
+	return_to_trail(t);
+}
+
+/* ---- the result --------------------------------------------------------------------------------- */
+
+static bool is_complete(const struct tour *t)
+{
+	FSD_EACH(standby, t->standbys)
+		if (!fsd_entry_about(t->visits, standby))
+			return false;
+	return !t->interrupted;
+}
+
+/* Leaves the tour's reason in the move. */
+static enum fsd_drill_result conclude(struct tour *t)
+{
+	struct fsd_drill *d = t->drill;
+
+	FSD_EACH(visit, t->visits)
+		if (has_result(visit, "failed") && visit != t->interrupted)
+			fsd_drill_add_last_lines(d, visit);
+	fsd_drill_refresh(d);
+	fsd_drill_aim(d, NULL);
+	FSD_EACH(visit, t->visits) {
+		AUTO_FREE char *reason = fsd_bytes_of(fsd_at(visit, "reason"));
+
+		if (reason && visit != t->interrupted)
+			fsd_drill_explain(d, "%s%s", d->move.reason[0] ? "; " : "", reason);
+	}
+	if (!is_complete(t))
+		fsd_drill_explain(d, "%s%s", d->move.reason[0] ? "; " : "",
+				  fsd_drill_is_cancelled() ? "it was interrupted"
+							   : "it has not visited every standby");
+	if (!d->move.reason[0] && !(fsd_is_same_node(fsd_drill_leader(d), t->home) &&
+				    fsd_drill_is_in_state(d, t->home, "running")))
+		fsd_drill_explain(d, "the application did not keep running on %s",
+				  FSD_DRILL_LABEL(d, t->home));
+	if (!d->move.reason[0])
+		return FSD_DRILL_PASSED;
+	fsd_drill_explain_whereabouts(d);
+	return FSD_DRILL_FAILED;
+}
+
+/* Of several visits to one machine, the last counts. A tour that an operator has ended is no verdict on the other machines. */
+static void record(struct tour *t, enum fsd_drill_result result)
+{
+	struct fsd_drill *d = t->drill;
+	struct fsd_visit visits[RLOG_MEMBERS_MAX];
+	struct fsd_tour_result all = {.visits = visits,
+				      .is_tour =
+					      !fsd_drill_is_cancelled() && !is_in_maintenance(d)};
+	json_auto_t *counted = json_array();
+	char error[FSD_SHOWN_SIZE];
+	bool has_cause = false;
+
+	for (size_t i = json_array_size(t->visits); i-- && all.visit_count < RLOG_MEMBERS_MAX;) {
+		json_t *visit = json_array_get(t->visits, i);
+		const char *failure = json_string_value(fsd_at(visit, "reason"));
+
+		if (visit == t->interrupted || fsd_entry_about(counted, visit) ||
+		    (failure && is_in_maintenance(d)))
+			continue;
+		json_array_append(counted, visit);
+		visits[all.visit_count++] = (struct fsd_visit){fsd_text_at(visit, "node"), failure};
+		has_cause |= failure != NULL;
+	}
+	if (result == FSD_DRILL_FAILED && !has_cause && all.is_tour)
+		all.failure = d->move.reason;
+	if (!fsd_tours_record(&d->query, &all, error))
+		fsd_complain("warning: the cluster does not remember this tour: %s", error);
+}
+
+int fsd_drill_tour(struct fsd_drill *d)
+{
+	json_auto_t *trail = json_array(), *visits = json_array();
+	struct tour t = {.drill = d, .trail = trail, .visits = visits};
+	enum fsd_drill_result result = prepare(&t);
+
+	if (result == FSD_DRILL_PASSED) {
+		d->reports_progress = true;
+		fsd_tours_report_progress(&d->query);
+		travel(&t);
+		/* If no machine of the trail works, the cluster's own failover may find one. */
+		if (!t.is_on_trail)
+			fsd_drill_end_lease(d);
+		result = conclude(&t);
+	}
+	if (result == FSD_DRILL_PASSED || result == FSD_DRILL_FAILED)
+		record(&t, result);
+	fsd_drill_end_lease(d);
+	fsd_drill_print_tour(d, result, t.home, visits);
+	json_decref(t.home);
+	json_decref(t.standbys);
+	return result == FSD_DRILL_PASSED || result == FSD_DRILL_SKIPPED ? 0 : FSD_EXIT_FAILED;
+}

@@ -1,0 +1,220 @@
+"""`dqlitefs drill --all` on three nodes with a network namespace each, whose `run` supervises a small server."""
+
+import contextlib
+import json
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness import PROGRAM, Cluster, Workspace, run, until
+from segment import Segment
+from supervised import states
+from tiebreakers import Trio as TwoAndTiebreaker
+
+# Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "host" names where it listens.
+SERVER = """import os, socket, sys
+if os.path.exists("broken"):
+    sys.exit(3)
+server = socket.create_server((open("host").read() if os.path.exists("host") else "", 8080))
+with open(sys.argv[1], "a") as starts:
+    print(os.getcwd(), file=starts)
+open("up", "w").close()
+while True:
+    with server.accept()[0] as client:
+        client.recv(1)
+"""
+OPTIONS = ["--on-leader", "--settle=0", "--failover-after=3", "--health-interval=0.2"]
+HEALTH = "--health=[ -e up -a ! -e sick ]"
+
+
+@pytest.fixture(scope="module")
+def network():
+    with Workspace() as workspace:
+        segment = Segment(workspace, 3)
+        yield segment, Cluster(workspace, 3, ["--mode=single"], segment.hosts[:3], segment.prefixes()[:3]).start()
+
+
+class Trio:
+    """The application runs on `home`. A tour visits `first`, and then `second`."""
+
+    def __init__(self, segment, cluster):
+        self.segment, self.cluster, self.log = segment, cluster, cluster.workspace.base / "starts"
+        self.home = cluster.wait_follows()
+        order = [member["address"] for member in self.home.status()["members"]]
+        self.first, self.second = sorted(cluster.followers(), key=lambda node: order.index(node.address))
+        self.supervisors = [self.supervise(node) for node in cluster.nodes]
+
+    def wait_ready(self):
+        self.wait_runs_on(self.home)
+        until("its port is known", lambda: "8080" in json.dumps(self.home.status()["facts"]))
+        self.log.write_text("")
+
+    def supervise(self, node):
+        command = [PROGRAM, "run", node.mnt, *OPTIONS, HEALTH, "--", "/usr/bin/python3", "-Sc", SERVER, self.log]
+        return self.segment.start(self.cluster.nodes.index(node), *command, cwd=node.dir)
+
+    def close(self):
+        for process in self.supervisors:
+            process.terminate()
+        for process in self.supervisors:
+            process.wait(60)
+        for node in self.cluster.nodes:
+            for name in "broken", "sick", "host", "up":
+                (node.dir / name).unlink(missing_ok=True)
+
+    def wait_runs_on(self, leader):
+        expected = {node.address: "running" if node is leader else "standby" for node in self.cluster.nodes}
+        until("all know the states", lambda: all(states(node) == expected for node in self.cluster.nodes))
+
+    def starts(self):
+        return [next(n for n in self.cluster.nodes if str(n.dir) == line) for line in self.log.read_text().splitlines()]
+
+    def start_tour(self):
+        """Returns the command while the tour waits for the health check on `first`."""
+        (self.first.dir / "sick").touch()
+        command = ["env", "--default-signal=INT", PROGRAM, "drill", self.home.mnt, "--all"]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        until("it starts on the first standby", lambda: self.starts() == [self.first])
+        return process
+
+    def failed_visits(self):
+        return {entry["address"] for entry in self.home.status()["conditions"] if entry["name"] == "tour-failed"}
+
+
+@pytest.fixture
+def trio(network):
+    trio = Trio(*network)
+    with contextlib.closing(trio):
+        trio.wait_ready()
+        yield trio
+
+
+def tour(node, *options):
+    result = run([PROGRAM, "drill", node.mnt, "--all", "--json", *options], 150)
+    answer = json.loads(result.out)
+    assert result.code == (0 if answer["result"] in ("passed", "skipped") else 1), result
+    return answer
+
+
+def route(answer):
+    return [(visit["to"], visit["result"]) for visit in answer["visits"]]
+
+
+def test_tour_from_a_standby_reaches_every_machine_and_ends_where_it_began(trio):
+    answer = tour(trio.second)
+    assert (answer["result"], answer["from"], answer["ended_on"]) == ("passed", trio.home.address, trio.home.address)
+    assert trio.starts() == [trio.first, trio.second, trio.home]
+    assert [(visit["reached"], visit["is_return"]) for visit in answer["visits"]] == [(True, False)] * 2 + [(True, True)]
+
+
+def test_failed_visit_returns_the_application_and_stays_a_condition_until_a_tour_passes(trio):
+    (trio.first.dir / "broken").touch()
+    answer = tour(trio.home)
+    others = [(node.address, "passed") for node in (trio.home, trio.second, trio.home)]
+    assert route(answer) == [(trio.first.address, "failed"), *others]
+    assert f"failed on {trio.first.address} (it exited with code 3)" in answer["reason"]
+    until("the cluster remembers it", lambda: trio.failed_visits() == {trio.first.address})
+    (trio.first.dir / "broken").unlink()
+    assert tour(trio.home, "--scheduled")["result"] == "passed"
+    until("the condition ends", lambda: not trio.failed_visits())
+
+
+def test_failed_return_leaves_the_application_where_it_has_last_worked(trio):
+    (trio.home.dir / "broken").touch()
+    answer = tour(trio.home)
+    assert route(answer)[2:] == [(trio.home.address, "failed"), (trio.second.address, "passed")]
+    assert (answer["result"], answer["ended_on"]) == ("failed", trio.second.address)
+
+
+def test_listener_on_loopback_fails_a_tour_and_is_a_warning_of_a_single_drill(trio):
+    (trio.second.dir / "host").write_text("127.0.0.1")
+    answer = tour(trio.home)
+    assert (answer["visits"][1]["reached"], answer["ended_on"]) == (False, trio.home.address)
+    missed = f"port 8080 was not reached on {trio.second.address}: the application listens only on loopback"
+    assert answer["result"] == "failed" and missed in answer["reason"]
+    result = run([PROGRAM, "drill", trio.home.mnt, "--to", trio.second.address], 150)
+    assert result.code == 0 and missed in result.err and "moved, but NOT REACHED" in result.out, result
+    answer = json.loads(run([PROGRAM, "drill", trio.home.mnt, "--json"], 150).out)
+    assert (answer["result"], answer["reached"]) == ("passed", None), "nothing could be reached before"
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["SIGINT", "SIGKILL"])
+def test_killed_tour_takes_the_application_home(trio, number):
+    with trio.start_tour() as process:
+        process.send_signal(number)
+        assert "it was interrupted" in process.communicate(timeout=100)[1] and process.returncode == -number
+    trio.wait_runs_on(trio.home)
+    assert trio.starts() == [trio.first, trio.home] and trio.first.address not in trio.failed_visits()
+
+
+@pytest.mark.soak
+def test_failover_resumes_after_all_processes_of_a_tour_were_killed(trio):
+    with trio.start_tour() as process:
+        worker = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
+        os.kill(worker, signal.SIGKILL)
+        assert "the tour was killed" in process.communicate()[1] and process.returncode == 1
+    (trio.first.dir / "broken").touch()
+    assert run([PROGRAM, "app", "stop", trio.home.mnt]).code == 0
+    assert run([PROGRAM, "app", "start", trio.home.mnt, "--timeout=0"]).code == 0
+    until("it runs elsewhere", lambda: "running" in states(trio.home).values(), 90)
+
+
+def test_second_tour_and_the_timer_of_the_visited_machine_leave_a_tour_alone(trio):
+    with trio.start_tour() as process:
+        for node, options, expected in (trio.second, [], "refused"), (trio.first, ["--scheduled"], "skipped"):
+            answer = tour(node, *options)
+            assert (answer["result"], answer["reason"]) == (expected, "another tour is under way")
+        (trio.first.dir / "sick").unlink()
+        out, err = process.communicate(timeout=100)
+    assert (process.returncode, err) == (0, "") and "another machine reaches it at port 8080" in out
+    assert trio.starts() == [trio.first, trio.second, trio.home]
+
+
+def test_scheduled_tour_leaves_followers_and_an_impaired_cluster_alone(trio):
+    def skipped(node):
+        answer = tour(node, "--scheduled")
+        assert (answer["result"], answer["visits"]) == ("skipped", []), answer
+        return answer["reason"]
+
+    assert skipped(trio.first) == "this node is not the leader"
+    assert run([PROGRAM, "drain", trio.first.mnt]).code == 0
+    assert skipped(trio.home) == f"{trio.first.address} is drained"
+    assert run([PROGRAM, "drain", trio.first.mnt, "--undo"]).code == 0
+    trio.second.kill9()
+    until("it is missed", lambda: not all(member["connected"] for member in trio.home.status()["members"]))
+    assert skipped(trio.home) == f"{trio.second.address} is not connected"
+    trio.second.start()
+    assert run([PROGRAM, "app", "stop", trio.home.mnt]).code == 0
+    assert "dqlitefs app start" in skipped(trio.home)
+    assert trio.starts() == []
+    assert run([PROGRAM, "app", "start", trio.home.mnt]).code == 0
+
+
+def test_standby_that_cannot_be_visited_fails_the_tour(trio):
+    assert run([PROGRAM, "drain", trio.first.mnt]).code == 0
+    answer = tour(trio.home)
+    assert run([PROGRAM, "drain", trio.first.mnt, "--undo"]).code == 0
+    assert (answer["result"], route(answer)[0]) == ("failed", (trio.first.address, "skipped"))
+    assert trio.starts() == [trio.second, trio.home]
+
+
+def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_reached(workspace):
+    cluster = TwoAndTiebreaker(workspace, ["--mode=single"]).start()
+    leader, other = cluster.leader_and_other()
+    for node in cluster.servers:
+        workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, *OPTIONS, "--", "sleep", "1000"]))
+    expected = {leader.address: "running", other.address: "standby"}
+    until("it knows the states", lambda: states(cluster.tiebreaker) == expected)
+    result = run([PROGRAM, "drill", cluster.tiebreaker.mnt, "--all"], 150)
+    assert (result.code, result.err) == (0, "") and "not checked: that clients reach it" in result.out, result
+    assert re.findall(r"passed: the application runs on (\S+),", result.out) == [other.address, leader.address]
+
+
+@pytest.mark.parametrize("options", [["--scheduled"], ["--all", "--to=m2"]], ids=["scheduled", "to"])
+def test_options_that_do_not_fit_are_refused(options):
+    result = run([PROGRAM, "drill", "/nowhere", *options])
+    assert result.code == 2 and "--all" in result.err, result

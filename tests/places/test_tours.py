@@ -1,0 +1,163 @@
+"""A tour finds the faults of a standby that only a real start shows, and leaves the application running.
+
+The application is a web server behind a start script, which reads a configuration, calls a program with a library of its own,
+and needs a cache on its machine.
+"""
+
+import json
+import os
+import subprocess
+
+import booted
+import lan
+import pytest
+import systems
+from small_app import wait
+
+SOAK = os.environ.get("DQLITEFS_SOAK") == "1"
+DIRECTORY, ADDRESS, SECRET = "/var/lib/site", "10.0.0.100", "hunter2"
+
+START = f"""echo "the password is {SECRET}"
+. /srv/site/settings
+/srv/site/tool || exit
+busybox wget -qO /dev/null http://$CACHE:6379/settings || exit
+[ -z "$DATABASE" ] || exec 3<>"$DATABASE"
+exec busybox httpd -f -p $LISTEN -h {DIRECTORY}
+"""
+SETTINGS = "LISTEN=8080\n"
+CACHE = "[Service]\nExecStart=/usr/bin/busybox httpd -f -p 6379 -h /srv/site\n"
+UNIT = "[Service]\nEnvironment=CACHE=127.0.0.1\nExecStart=/bin/sh /srv/site/start\n"
+SERVICE = {
+    "image": "localhost/site",
+    "init": True,
+    "ports": ["8080:8080"],
+    "environment": ["CACHE=host", "PATH=/usr/bin"],
+    "extra_hosts": ["host:host-gateway"],
+    "volumes": [f"{DIRECTORY}:{DIRECTORY}", "/srv/site:/srv/site:ro"],
+}
+FIREWALL = "iptables-nft -t raw {} PREROUTING -i host0 -p tcp --dport 8080 -j DROP"
+RESTORE = f"printf '{SETTINGS}' >/srv/site/settings"
+
+# The fault, its remedy, words of the reason, and words of the last lines.
+FAULTS = {
+    "firewall": (FIREWALL.format("-I"), FIREWALL.format("-D"), "check the firewall", SECRET),
+    "loopback": ("echo LISTEN=127.0.0.1:8080 >/srv/site/settings", RESTORE, "port 8080 was not reached", SECRET),
+    "syntax": ("echo 'LISTEN=(' >/srv/site/settings", RESTORE, "failed on", "yntax error"),
+    "library": ("mv /srv/site/libpart.so /srv", "mv /srv/libpart.so /srv/site", "failed on", "libpart.so"),
+    "dependency": ("systemctl stop cache", "systemctl start cache", "failed on", "Connection refused"),
+}
+
+
+def build_tool(directory):
+    for source, options in (
+        ("int part(void) { return 0; }", "-shared -o libpart.so"),
+        ("int part(void); int main(void) { return part(); }", "-L. -lpart -Wl,-rpath,/srv/site -o tool"),
+    ):
+        subprocess.run(["cc", "-xc", "-", *options.split()], input=source, text=True, cwd=directory, check=True)
+
+
+class Site:
+    def __init__(self, directory, machines, form):
+        self.machines, self.form = machines, form
+        self.home, self.standby = machines[:2]
+        build_tool(directory)
+        for m in machines:
+            m.sh(f"mkdir /srv/site {DIRECTORY}; {RESTORE}; cat >/srv/site/start", START)
+            for name in "tool", "libpart.so":
+                m.copy(directory / name, "/srv/site")
+            m.sh("cat >/etc/systemd/system/cache.service; systemctl start cache", CACHE)
+        self.home.sh(f"cd {DIRECTORY}; echo welcome >index.html; sqlite3 site.db 'CREATE TABLE t(x)'")
+        options = self.start_unit() if form == "unit" else self.start_project()
+        self.home.sh(f"dqlitefs setup {DIRECTORY} {options} --address {ADDRESS} --listen 10.0.0.1")
+        invitation = self.home.sh("cat /etc/dqlitefs/setup/*.invitation") + "\n"
+        for m in machines[1:]:
+            m.sh("dqlitefs setup --join -", invitation)
+        wait("the site answers", self.answers)
+
+    def start_unit(self):
+        for m in self.machines:
+            m.write("/etc/systemd/system/site.service", UNIT)
+        self.home.sh("systemctl start site")
+        return "--service site"
+
+    def start_project(self):
+        command = ["/usr/bin/busybox", "sh", "/srv/site/start"]
+        self.home.import_image("docker", SERVICE["image"], ["/usr/bin/busybox", "/usr/bin/true"], command)
+        self.home.sh(f"docker save -o /srv/site.tar {SERVICE['image']}")
+        for m in self.machines:
+            m.sh(f"systemctl enable --now docker; docker load -i {m.copy(self.home.root / 'srv/site.tar')}")
+            m.sh("mkdir /srv/project; cat >/srv/project/compose.yaml", json.dumps({"services": {"web": SERVICE}}))
+        self.home.sh("cd /srv/project; docker-compose up -d")
+        health = "docker exec $(docker ps -q) busybox wget -qO /dev/null http://127.0.0.1:8080/"
+        return f"--compose /srv/project/compose.yaml --health '{health}' --leave /srv/site"
+
+    def answers(self):
+        return self.home.segment.run(f"busybox timeout 2 busybox wget -qO- http://{ADDRESS}:8080/").out == "welcome\n"
+
+    def tour(self, machine=None):
+        result = (machine or self.home).run(f"dqlitefs drill {DIRECTORY} --all --json")
+        answer = json.loads(result.out)
+        assert result.code == (answer["result"] != "passed"), result
+        assert answer["ended_on_machine"] == self.home.name and self.answers(), result
+        assert all(line in result.err for visit in answer["visits"] for line in visit["last_lines"] if SECRET in line)
+        return answer
+
+
+@pytest.fixture(scope="module", params=["unit", pytest.param("compose", marks=pytest.mark.soak)])
+def site(request, module_directory):
+    directory = module_directory / f"{module_directory.name}-{request.param}"
+    system = systems.Borrowed() if request.param == "unit" else systems.Stock("trixie")
+    booted.install(directory / "program")
+    system.layers.append(directory / "program")
+    with lan.booted_machines(directory, system, 3 if SOAK else 2) as machines:
+        yield Site(directory, machines, request.param)
+
+
+@pytest.mark.parametrize("name", FAULTS)
+def test_fault_of_a_standby_fails_the_tour(site, name):
+    fault, remedy, reason, line = FAULTS[name]
+    site.standby.sh(fault)
+    try:
+        answer = site.tour(site.standby if name == "firewall" else site.home)
+    finally:
+        site.standby.sh(remedy)
+    (visit,) = [visit for visit in answer["visits"] if visit["result"] != "passed"]
+    assert (answer["result"], visit["result"], visit["to_machine"]) == ("failed", "failed", "m2"), answer
+    assert reason in visit["reason"] and line in "\n".join(visit["last_lines"]), visit
+    status = site.home.sh(f"dqlitefs status {DIRECTORY} --json")
+    assert "tour-failed" in status and SECRET not in status + answer["reason"]
+
+
+def test_repaired_standby_passes_through_the_floating_address(site):
+    answer = site.tour()
+    assert answer["result"] == "passed" and [visit["reached"] for visit in answer["visits"]] == [True] * len(site.machines)
+    result = site.standby.run(f"dqlitefs drill {DIRECTORY} --to m2")
+    site.home.sh(f"dqlitefs drill {DIRECTORY} --to m1")
+    assert result.code == 0 and f"another machine reaches it at port 8080 of {ADDRESS}" in result.out, result
+
+
+def test_standby_with_another_version_is_never_started(site):
+    if site.form == "unit":
+        control = "Package: site\nVersion: {}\nArchitecture: all\nMaintainer: none\nDescription: none\n"
+        package = """mkdir -p /srv/p/DEBIAN; cat >/srv/p/DEBIAN/control; cp --parents /etc/systemd/system/site.service /srv/p
+            dpkg-deb --build /srv/p; dpkg -i /srv/p.deb"""
+        for m in site.machines:
+            m.sh(package, control.format(2 if m is site.standby else 1))
+    else:
+        site.standby.import_image("docker", SERVICE["image"], ["/usr/bin/busybox"], ["/usr/bin/busybox", "true"])
+        site.standby.sh("docker container prune -f")
+    visit = site.tour()["visits"][0]
+    if site.form == "unit":
+        site.standby.sh(package, control.format(1))
+    else:
+        site.standby.sh("docker load -i /root/site.tar")
+    assert (visit["result"], visit["handover_ms"]) == ("skipped", None) and "another version" in visit["reason"], visit
+
+
+@pytest.mark.parametrize("site", ["unit"], indirect=True)
+def test_database_outside_of_the_cluster_fails_the_tour(site):
+    stray = "/var/lib/stray.db"
+    site.standby.sh(f"sqlite3 {stray} 'CREATE TABLE t(x)'; echo DATABASE={stray} >>/srv/site/settings")
+    answer = site.tour()
+    site.standby.sh(f"{RESTORE}; rm {stray}")
+    assert answer["result"] == "failed" and stray in answer["visits"][0]["left_behind"], answer
