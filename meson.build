@@ -110,12 +110,14 @@ program = executable('dqlitefs', 'fusefs/main.c', commit,
 foreach helper : ['mount.dqlitefs', 'mount.fuse.dqlitefs']
   install_symlink(helper, pointing_to: 'dqlitefs', install_dir: get_option('sbindir'))
 endforeach
-foreach unit : ['dqlitefs@.service', 'dqlitefs-address@.service', 'dqlitefs-archive@.service', 'dqlitefs-notify@.service', 'dqlitefs-run@.service']
+foreach unit : ['dqlitefs@.service', 'dqlitefs-address@.service', 'dqlitefs-archive@.service', 'dqlitefs-drill@.service',
+                'dqlitefs-notify@.service', 'dqlitefs-run@.service']
   configure_file(input: 'packaging' / unit, output: unit,
     configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
     install: true,
     install_dir: 'lib/systemd/system')
 endforeach
+install_data('packaging/dqlitefs-drill@.timer', install_dir: 'lib/systemd/system')
 install_data('packaging/dqlitefs-generator', install_dir: 'lib/systemd/system-generators')
 
 custom_target('dqlitefs.8',

@@ -296,7 +296,7 @@ static bool take_option(struct fsd_setup_request *r, int option, const char *val
 	else if (option == FSD_OPT_DIRECTORY)
 		return take_directory(r, value);
 	else
-		return take_setting(&r->given, option, value);
+		return take_setting(&r->given, option, option == FSD_OPT_NO_DRILL ? "yes" : value);
 	return true;
 }
 

@@ -76,20 +76,37 @@ static json_t *reached_members(const json_t *record)
 	return addresses;
 }
 
+static json_int_t number_in(const json_t *record, const char *key)
+{
+	const char *text = json_string_value(json_object_get(record, key));
+
+	return text ? strtoll(text, NULL, 10) : 0;
+}
+
+/* The topic's "drill"; JSON's null if this machine has no timer. */
+static json_t *schedule_in(const json_t *record)
+{
+	if (!number_in(record, "drill-within"))
+		return json_null();
+	return json_pack("{s:O?, s:I, s:I}", "schedule", json_object_get(record, "drill"), "since",
+			 number_in(record, "drill-since"), "within_s",
+			 number_in(record, "drill-within"));
+}
+
 /* Returns the reported topic, or NULL on a machine without a record. */
 static json_t *report(const struct fsd *fs)
 {
 	LOCK_SCOPE(reporting);
 	json_auto_t *record = read_record(fs->daemon->config);
-	const char *revision = json_string_value(json_object_get(record, "changed"));
 	json_t *topic = NULL;
 
 	if (record)
 		topic = json_pack("{s:o, s:I, s:b, s:b}", "digest",
 				  fsd_shared_options_digest(record), "revision",
-				  (json_int_t)(revision ? strtoll(revision, NULL, 10) : 0),
-				  "finished", !json_object_get(record, "applying"), "notifies",
+				  number_in(record, "changed"), "finished",
+				  !json_object_get(record, "applying"), "notifies",
 				  json_object_get(record, "notify") != NULL);
+	json_object_set_new(topic, "drill", schedule_in(record));
 	json_object_set_new(topic, "reaches", reached_members(record));
 	fsd_machine_names_take(json_string_value(json_object_get(record, "machines")));
 	fsd_facts_put(NAME, topic, FSD_DAY_MS);

@@ -49,6 +49,7 @@ enum fsd_key_trait {
 	ROW(MACHINE, "machine", machines, PENDING, OR_EMPTY, COMMAS, DETAIL) \
 	ROW(TIEBREAKER, "tiebreaker", machines, PENDING, VALUE, COMMAS, DETAIL) \
 	ROW(THEIR_DATA, "their-data", NULL, PENDING) \
+	ROW(NO_DRILL, "no-drill", as_it_is, PENDING, VALUE) \
 	/* Set until new shared options work here: setup/revision.h. */ \
 	ROW(APPLYING, "applying", NULL, PENDING) \
 	/* The members that this machine has joined; none on the first machine. */ \
@@ -89,6 +90,7 @@ enum fsd_key_trait {
 	ROW(ARCHIVE_DELETE, "archive-delete", as_it_is, COMMON, OR_EMPTY, SERVERS, COMMAND, OF_ARCHIVE) \
 	ROW(ARCHIVE_KEEP, "archive-keep", days, COMMON, OR_EMPTY, SERVERS, OF_ARCHIVE) \
 	ROW(NOTIFY, "notify", as_it_is, COMMON, OR_EMPTY, SHOWN, COMMAND) \
+	ROW(DRILL, "drill", as_it_is, COMMON, OR_EMPTY, SERVERS) \
 	/* The bound directories, without the mount point; the paths and volumes that stay local. */ \
 	ROW(DIRECTORIES, "directories", path, COMMON, VALUE, LINES) \
 	ROW(LEAVE, "leave", path_or_volume, COMMON, VALUE, LINES) \
@@ -111,12 +113,16 @@ enum fsd_key_trait {
 	ROW(IMPORTED, "imported", NULL, PROGRESS, LINES) \
 	/* Set while setup keeps the cluster in maintenance. */ \
 	ROW(PAUSED, "paused", NULL, PROGRESS) \
+	/* When the timer got its schedule, and the longest time between two tours; in seconds. */ \
+	ROW(DRILL_SINCE, "drill-since", NULL, PROGRESS) \
+	ROW(DRILL_WITHIN, "drill-within", NULL, PROGRESS) \
 	/* What each unit was last started with: the archive, and the checksum of its configuration. */ \
 	ROW(ARCHIVED, "archived", NULL, PROGRESS) \
 	ROW(NODE_SUM, "node-checksum", NULL, PROGRESS) \
 	ROW(RUN_SUM, "run-checksum", NULL, PROGRESS) \
 	ROW(ADDRESS_SUM, "address-checksum", NULL, PROGRESS) \
 	ROW(ARCHIVE_SUM, "archive-checksum", NULL, PROGRESS) \
+	ROW(DRILL_SUM, "drill-checksum", NULL, PROGRESS) \
 	ROW(NOTIFY_SUM, "notify-checksum", NULL, PROGRESS)
 // clang-format on
 

@@ -27,6 +27,7 @@
 #include "setup/owners.h"
 #include "setup/php_sessions.h"
 #include "setup/places.h"
+#include "setup/schedule.h"
 #include "setup/services.h"
 #include "setup/shared_units.h"
 #include "setup/state.h"
@@ -111,7 +112,7 @@ static bool check_services(struct fsd_job *job)
 	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++)
 		if (!fsd_service_check(job, id))
 			return false;
-	return true;
+	return fsd_schedule_check(job);
 }
 
 static bool check_kernel(struct fsd_job *job)

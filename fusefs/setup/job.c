@@ -133,6 +133,15 @@ const char *fsd_job_command(const struct fsd_job *job, const char *command)
 	return fsd_setup_text("dqlitefs %s %s", command, fsd_setup_word(job->mountpoint));
 }
 
+bool fsd_job_is_first(const struct fsd_job *job)
+{
+	const char *const *recorded = job->record.of;
+
+	return job->stage < FSD_STAGE_MOVED ||
+	       (!recorded[FSD_PLAN_REVISION] && recorded[FSD_PLAN_APPLYING] &&
+		!recorded[FSD_PLAN_JOIN] && !fsd_setup_exists(fsd_job_file(job, "invitation")));
+}
+
 bool fsd_job_is_tiebreaker(const struct fsd_job *job)
 {
 	return fsd_plan_says(&job->plan, FSD_PLAN_ROLE, "tiebreaker");

@@ -34,12 +34,22 @@ enum fsd_stage {
 	FSD_STAGES,
 };
 
+/* The tour of this run: tour.h. */
+enum fsd_setup_tour {
+	FSD_TOUR_NONE,
+	FSD_TOUR_PLANNED,
+	FSD_TOUR_PASSED,
+	FSD_TOUR_FAILED,
+	FSD_TOUR_INTERRUPTED
+};
+
 struct fsd_job {
 	const struct fsd_setup_request *request;
 	const char *mountpoint, *instance; /* absolute and resolved; as in the units' names */
 	struct fsd_plan plan;		   /* as wanted */
 	struct fsd_plan record;		   /* as found; all NULL on a new machine */
 	enum fsd_stage stage;
+	enum fsd_setup_tour tour;
 	struct fsd_invitation invitation; /* all NULL without --join */
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
 	const char *warnings;		  /* this machine's, as lines; or NULL */
@@ -89,6 +99,9 @@ const char *fsd_job_file(const struct fsd_job *job, const char *extension);
 
 /* "dqlitefs COMMAND MOUNTPOINT", for a message. */
 const char *fsd_job_command(const struct fsd_job *job, const char *command);
+
+/* Before the steps: has no earlier run ended with the application on the mount? */
+bool fsd_job_is_first(const struct fsd_job *job);
 
 bool fsd_job_is_tiebreaker(const struct fsd_job *job);
 bool fsd_job_is_single(const struct fsd_job *job);

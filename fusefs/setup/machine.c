@@ -9,6 +9,7 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include "scope.h"
+#include "setup/interrupt.h"
 #include "setup/say.h"
 
 static bool needs_reload;
@@ -27,32 +28,42 @@ static _Noreturn void execute(const char *const *words, int output_fd, bool show
 	_exit(127);
 }
 
-/* Returns whether the program has exited with 0. `*output` gets the start of what it has printed. A program never gets our own
- * stdout, because it would fail there after a lost connection. */
-static bool capture(const char *const *words, bool shows_errors, const char **output)
+/* Returns whether the program has exited with 0. `*output` gets what it has printed. A program never gets our own stdout, because
+ * it would fail there after a lost connection. */
+static bool capture(const char *const *words, bool shows_errors, bool is_interruptible,
+		    const char **output)
 {
 	AUTO_CLOSE const int fd = memfd_create("output", MFD_CLOEXEC);
-	char text[16384];
 	int status = -1;
-	ssize_t len;
+	size_t size;
 	pid_t child;
+	char *text;
 
 	fflush(stdout);
 	child = fork();
+	if (!child && is_interruptible)
+		setsid(); /* or Ctrl-C would reach it twice: from the terminal, and from setup */
 	if (!child)
 		execute(words, fd, shows_errors);
+	fsd_interrupt_watch(is_interruptible ? child : 0);
 	if (child < 0)
 		fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
 	else
 		TEMP_FAILURE_RETRY(waitpid(child, &status, 0));
-	len = pread(fd, text, sizeof(text), 0);
-	*output = fsd_setup_text("%.*s", len > 0 ? (int)len : 0, text);
-	return !status;
+	fsd_interrupt_watch(0);
+	size = fd < 0 ? 0 : (size_t)lseek(fd, 0, SEEK_END);
+	*output = text = fsd_setup_memory(size + 1);
+	return pread(fd, text, size, 0) >= 0 && !status;
 }
 
-static bool run(const char *const *words, const char **output)
+bool fsd_machine_capture(const char *const *words, const char **output)
 {
-	return capture(words, false, output);
+	return capture(words, false, false, output);
+}
+
+bool fsd_machine_run_interruptibly(const char *const *words, const char **output)
+{
+	return capture(words, true, true, output);
 }
 
 static void show_warnings(const char *text)
@@ -64,7 +75,7 @@ static void show_warnings(const char *text)
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
-	const bool is_good = capture(words, output == FSD_OUTPUT_SHOWN, &text);
+	const bool is_good = capture(words, output == FSD_OUTPUT_SHOWN, false, &text);
 
 	if (output == FSD_OUTPUT_SHOWN && text[0])
 		fsd_setup_detail("%.*s", (int)strlen(text) - (text[strlen(text) - 1] == '\n'),
@@ -80,7 +91,7 @@ const char *fsd_machine_ask(const char *const *words)
 {
 	const char *text;
 
-	return run(words, &text) ? text : "";
+	return fsd_machine_capture(words, &text) ? text : "";
 }
 
 bool fsd_machine_has_systemd(void)
@@ -93,7 +104,9 @@ static const char *states_of(const char *unit)
 {
 	const char *text;
 
-	run(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState", "--", unit), &text);
+	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState", "--",
+				      unit),
+			    &text);
 	return text;
 }
 
@@ -113,7 +126,9 @@ pid_t fsd_machine_unit_pid(const char *unit)
 {
 	const char *text;
 
-	run(FSD_WORDS("systemctl", "show", "--property=MainPID", "--value", "--", unit), &text);
+	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=MainPID", "--value", "--",
+				      unit),
+			    &text);
 	return (pid_t)strtol(text, NULL, 10);
 }
 
@@ -135,7 +150,9 @@ bool fsd_machine_unit_is_starting(const char *unit)
 {
 	const char *text;
 
-	run(FSD_WORDS("systemctl", "show", "--property=ActiveState,Job", "--", unit), &text);
+	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=ActiveState,Job", "--",
+				      unit),
+			    &text);
 	return strstr(text, "ActiveState=activating\n") ||
 	       (strstr(text, "Job=") && !strstr(text, "Job=\n"));
 }
@@ -167,9 +184,10 @@ void fsd_machine_show_journal(const char *unit)
 {
 	const char *text;
 
-	run(FSD_WORDS("journalctl", "--sync"), &text);
-	if (run(FSD_WORDS("journalctl", "--quiet", "--lines=10", "--output=cat", "--unit", unit),
-		&text))
+	fsd_machine_capture(FSD_WORDS("journalctl", "--sync"), &text);
+	if (fsd_machine_capture(FSD_WORDS("journalctl", "--quiet", "--lines=10", "--output=cat",
+					  "--unit", unit),
+				&text))
 		fputs(text, stderr);
 }
 
@@ -185,8 +203,11 @@ bool fsd_machine_unit_turn_on(const char *unit, bool restarts)
 
 bool fsd_machine_unit_turn_off(const char *unit)
 {
-	if (!change_links("disable", unit))
-		return false;
+	return change_links("disable", unit) && fsd_machine_unit_stop(unit);
+}
+
+bool fsd_machine_unit_stop(const char *unit)
+{
 	if (!systemctl("stop", unit))
 		return fsd_setup_fail("cannot stop %s", unit);
 	fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--", unit));

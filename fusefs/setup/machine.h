@@ -17,7 +17,13 @@ enum fsd_machine_output {
 /* Runs `words`, which end with NULL. "dqlitefs" is this very program. Returns whether it has exited with 0. */
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
-/* Runs `words` likewise. Returns the start of its output and errors, which lasts as long as the process; "" if it has failed. */
+/* Runs `words` likewise. `*output` gets its output and errors, which last as long as the process. */
+bool fsd_machine_capture(const char *const *words, const char **output);
+
+/* As fsd_machine_capture(), but its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */
+bool fsd_machine_run_interruptibly(const char *const *words, const char **output);
+
+/* Runs `words` likewise. Returns its output and errors, which lasts as long as the process; "" if it has failed. */
 const char *fsd_machine_ask(const char *const *words);
 
 bool fsd_machine_has_systemd(void);
@@ -36,7 +42,10 @@ bool fsd_machine_unit_turn_on(const char *unit, bool restarts);
 /* Disables and stops it. Returns false after a line. */
 bool fsd_machine_unit_turn_off(const char *unit);
 
-/* Lets systemd see what those two have enabled and disabled, if anything. */
+/* Stops it, and clears its failed state. Returns false after a line. */
+bool fsd_machine_unit_stop(const char *unit);
+
+/* Lets systemd see what has been enabled and disabled, if anything. */
 void fsd_machine_reload(void);
 
 /* Prints the last lines of the unit's journal on stderr. */

@@ -252,7 +252,7 @@ static const char *draft(const struct fsd_job *job)
 }
 
 /* Takes the address from the machine's dry run. Returns what is wrong with it, or NULL. */
-static const char *identify(struct other *o)
+static const char *identify(const struct fsd_job *job, struct other *o)
 {
 	const char *told = fsd_text_at(o->remote.result, "address");
 	const char *address = told[0] && fsd_plan_is_text(told) ? fsd_setup_text("%s", told) : NULL;
@@ -262,6 +262,9 @@ static const char *identify(struct other *o)
 	o->is_new = o->was_retired || answers(o, "state", "plain");
 	if (!address)
 		return "its setup has printed no address: install the same release there";
+	if (o->remote.answers == FSD_REMOTE_PROSE && job->plan.of[FSD_PLAN_DRILL] &&
+	    (o->is_new || fsd_job_sets(job, FSD_PLAN_DRILL)))
+		return "its dqlitefs is older, and has no --drill: install the same release there";
 	if (!is_named(o) && (same != o || o->is_new))
 		return fsd_setup_text(
 			"this is not the member %s: name that machine with --machine or --tiebreaker",
@@ -285,7 +288,7 @@ static void check(struct fsd_job *job, struct other *o)
 		return;
 	}
 	if (join(job, o, draft(job), true))
-		o->remote.ssh.errors = identify(o);
+		o->remote.ssh.errors = identify(job, o);
 	o->state = o->remote.ssh.errors ? REFUSING : CHECKED;
 	take_warnings(o);
 }

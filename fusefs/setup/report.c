@@ -5,6 +5,7 @@
 #include <string.h>
 #include "client/client.h"
 #include "client/health.h"
+#include "conditions/inquiry.h"
 #include "setup/application.h"
 #include "setup/archive_space.h"
 #include "setup/await.h"
@@ -55,6 +56,10 @@ void fsd_report_plan(const struct fsd_job *job)
 	fsd_archive_space_report(job);
 	if (job->downtime)
 		fsd_setup_say("%-16s %s", "downtime", job->downtime);
+	if (job->tour)
+		fsd_setup_say(
+			"%-16s %s", "tour",
+			"at the end, the application moves to each standby and back; --no-drill skips that");
 	fsd_warnings_print(false);
 	fsd_setup_say("%s", "");
 }
@@ -75,6 +80,29 @@ static void report_original(const struct fsd_job *job, const char *directory)
 			      original);
 		fsd_result_add("unused_files", original);
 	}
+}
+
+/* Has the last tour passed, and has every voting server run the application? */
+static bool has_run_everywhere(const json_t *status)
+{
+	FSD_EACH(machine, fsd_at(status, "tour.machines"))
+		if (fsd_flag_at(machine, "never_ran") &&
+		    fsd_client_says(fsd_entry_about(fsd_at(status, "members"), machine), "role",
+				    "voter"))
+			return false;
+	return fsd_flag_at(status, "tour.last.passed");
+}
+
+/* For a cluster in which no check objects to a failover. Only a tour shows that one works. */
+static void report_readiness(const struct fsd_job *job, const json_t *status)
+{
+	if (!fsd_job_is_single(job) || has_run_everywhere(status))
+		fsd_setup_say("%sAny one machine may fail now.",
+			      job->tour ? "The application has run on each standby. " : "");
+	else if (job->tour != FSD_TOUR_INTERRUPTED &&
+		 !json_is_object(json_object_get(status, "maintenance")))
+		fsd_setup_say("The standbys pass their checks. Try a failover to each:\n  %s --all",
+			      fsd_job_command(job, "drill"));
 }
 
 void fsd_report_result(const struct fsd_job *job)
@@ -100,17 +128,16 @@ void fsd_report_result(const struct fsd_job *job)
 			"  %s --machine HOST\n"
 			"Or pass it the invitation by hand:\n  ssh root@MACHINE dqlitefs setup --join - <%s",
 			setup, file);
+	else if (job->tour == FSD_TOUR_FAILED)
+		fsd_setup_say("No failover yet: the tour has failed.");
 	else if (fsd_await_lacks_failover(job, status, why))
 		fsd_setup_say("No failover yet: %s.", why);
 	else if (fsd_setup_state_is_undecided(job, status))
 		fsd_setup_say(
 			"A failover would leave some of the application's data behind. '%s' names it.",
 			fsd_job_command(job, "status"));
-	else if (fsd_job_is_single(job) && !json_is_object(json_object_get(status, "maintenance")))
-		fsd_setup_say("Any one machine may fail now. Try a failover:\n  %s",
-			      fsd_job_command(job, "drill"));
 	else
-		fsd_setup_say("Any one machine may fail now.");
+		report_readiness(job, status);
 	if (job->plan.of[FSD_PLAN_NOTIFY] &&
 	    !fsd_plan_says(&job->record, FSD_PLAN_NOTIFY, job->plan.of[FSD_PLAN_NOTIFY]))
 		fsd_setup_say("Check that this machine's messages arrive:\n  %s --test",
@@ -261,6 +288,10 @@ void fsd_report_commands(const struct fsd_job *job)
 		fsd_setup_say("  dqlitefs import %s %s", original, directory);
 	if (!fsd_job_is_tiebreaker(job))
 		report_application_commands(job);
+	if (of[FSD_PLAN_DRILL] && !fsd_job_is_tiebreaker(job))
+		fsd_setup_say(
+			"  # From cron, at the times of --drill: dqlitefs drill %s --all --scheduled",
+			directory);
 	if (of[FSD_PLAN_NOTIFY])
 		fsd_setup_say("  dqlitefs notify %s%s", directory,
 			      option(job, "command", FSD_PLAN_NOTIFY));

@@ -15,13 +15,12 @@ json_t *fsd_result(void)
 	static json_t *result;
 
 	if (!result)
-		result =
-			json_pack("{s:b, s:n, s:b, s:b, s:b, s:n, s:n, s:[], s:n, s:n, s:[], s:[], "
-				  "s:[], s:[], s:[]}",
-				  "ok", false, "reason", "dry_run", false, "changed", false,
-				  "rolled_back", false, "state", "mountpoint", "directories",
-				  "address", "failover_ready", "machines", "unused_files",
-				  "warnings", "steps", "messages");
+		result = json_pack(
+			"{s:b, s:n, s:b, s:b, s:b, s:n, s:n, s:[], s:n, s:n, s:n, s:[], s:[], "
+			"s:[], s:[], s:[]}",
+			"ok", false, "reason", "dry_run", false, "changed", false, "rolled_back",
+			false, "state", "mountpoint", "directories", "address", "failover_ready",
+			"tour", "machines", "unused_files", "warnings", "steps", "messages");
 	if (!result)
 		abort(); /* as fsd_setup_text() */
 	return result;

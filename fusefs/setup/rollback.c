@@ -40,14 +40,9 @@ static bool serves(const struct fsd_job *job)
 
 void fsd_rollback_prepare(struct fsd_job *job)
 {
-	const char *const *recorded = job->record.of;
-
 	before.plan = job->plan;
 	before.is_untouched = job->stage == FSD_STAGE_PLANNED;
-	before.is_first =
-		job->stage < FSD_STAGE_MOVED ||
-		(!recorded[FSD_PLAN_REVISION] && recorded[FSD_PLAN_APPLYING] &&
-		 !recorded[FSD_PLAN_JOIN] && !fsd_setup_exists(fsd_job_file(job, "invitation")));
+	before.is_first = fsd_job_is_first(job);
 	job->is_all_or_nothing = before.is_untouched;
 	if (before.is_first || job->request->is_dry_run)
 		return;

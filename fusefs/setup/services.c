@@ -130,6 +130,13 @@ static const char *notify_lines(const struct fsd_job *job)
 	return job->plan.of[FSD_PLAN_NOTIFY] ? line(job, "command", FSD_PLAN_NOTIFY) : NULL;
 }
 
+static const char *drill_lines(const struct fsd_job *job)
+{
+	const char *schedule = job->plan.of[FSD_PLAN_DRILL];
+
+	return schedule ? fsd_setup_text("[Timer]\nOnCalendar=%s\n", schedule) : NULL;
+}
+
 static const struct {
 	const char *template, *folder;
 	const char *(*lines)(const struct fsd_job *job);
@@ -140,15 +147,26 @@ static const struct {
 	[FSD_UNIT_RUN] = {"dqlitefs-run", "/run", run_lines, FSD_PLAN_RUN_SUM},
 	[FSD_UNIT_ARCHIVE] = {"dqlitefs-archive", "/archive", archive_lines, FSD_PLAN_ARCHIVE_SUM},
 	[FSD_UNIT_NOTIFY] = {"dqlitefs-notify", "/notify", notify_lines, FSD_PLAN_NOTIFY_SUM},
+	[FSD_UNIT_DRILL] = {"dqlitefs-drill", NULL, drill_lines, FSD_PLAN_DRILL_SUM},
 };
 
 const char *fsd_service_unit(const struct fsd_job *job, enum fsd_service_id id)
+{
+	return id == FSD_UNIT_DRILL
+		       ? fsd_setup_text("%s@%s.timer", services[id].template, job->instance)
+		       : fsd_service_of(job, id);
+}
+
+const char *fsd_service_of(const struct fsd_job *job, enum fsd_service_id id)
 {
 	return fsd_setup_text("%s@%s.service", services[id].template, job->instance);
 }
 
 const char *fsd_service_conf(const struct fsd_job *job, enum fsd_service_id id)
 {
+	if (id == FSD_UNIT_DRILL)
+		return fsd_setup_text("/etc/systemd/system/%s.d/schedule.conf",
+				      fsd_service_unit(job, id));
 	return fsd_setup_text(FSD_SETUP_ETC "%s/%s.conf", services[id].folder, job->instance);
 }
 
@@ -170,7 +188,7 @@ static enum fsd_setup_conf state_of(const struct fsd_job *job, enum fsd_service_
 
 bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
 {
-	const char *path = fsd_service_conf(job, id), *unit = fsd_service_unit(job, id);
+	const char *path = fsd_service_conf(job, id), *unit = fsd_service_of(job, id);
 	const enum fsd_setup_conf state = state_of(job, id);
 	char *plain = fsd_setup_text("%s", path); /* the units find that spelling too */
 
@@ -191,6 +209,20 @@ bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
 			      path);
 }
 
+static bool reload(void)
+{
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+}
+
+/* Removes a drop-in, and its directory if that is empty then. */
+static bool remove_drop_in(const char *path)
+{
+	if (!fsd_setup_file_remove(path))
+		return false;
+	rmdir(dirname(fsd_setup_text("%s", path)));
+	return reload();
+}
+
 bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id)
 {
 	const char *path = fsd_service_conf(job, id), *lines = fsd_service_lines(job, id);
@@ -200,7 +232,7 @@ bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id)
 	if (state != FSD_CONF_MISSING && state != FSD_CONF_OUTDATED)
 		return true;
 	if (fsd_job_announce(job, "write %s", path))
-		return fsd_setup_conf_write(path, lines);
+		return fsd_setup_conf_write(path, lines) && (id != FSD_UNIT_DRILL || reload());
 	rest = fsd_setup_text("%s", lines);
 	while (*rest)
 		fsd_setup_say("      %s", strsep(&rest, "\n"));
@@ -258,7 +290,8 @@ bool fsd_service_remove(struct fsd_job *job, enum fsd_service_id id)
 	switch (state_of(job, id)) {
 	case FSD_CONF_CURRENT:
 	case FSD_CONF_OUTDATED:
-		return !fsd_job_announce(job, "remove %s", path) || fsd_setup_file_remove(path);
+		return !fsd_job_announce(job, "remove %s", path) ||
+		       (id == FSD_UNIT_DRILL ? remove_drop_in(path) : fsd_setup_file_remove(path));
 	case FSD_CONF_CURRENT_EDITED:
 	case FSD_CONF_OUTDATED_EDITED:
 		kept = fsd_setup_free_name(path, ".before-undo");
@@ -336,11 +369,8 @@ static bool set_guard(struct fsd_job *job, bool is_wanted)
 	if ((state != FSD_CONF_MISSING) == is_wanted || state == FSD_CONF_FOREIGN ||
 	    !fsd_job_announce(job, "%s %s", is_wanted ? "write" : "remove", path))
 		return true;
-	if (is_wanted ? !fsd_setup_conf_write(path, guard_lines(job))
-		      : !fsd_setup_file_remove(path))
-		return false;
-	rmdir(dirname(fsd_setup_text("%s", path))); /* if it is empty now */
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+	return is_wanted ? fsd_setup_conf_write(path, guard_lines(job)) && reload()
+			 : remove_drop_in(path);
 }
 
 bool fsd_service_guard_node(struct fsd_job *job)

@@ -10,10 +10,13 @@ enum fsd_service_id {
 	FSD_UNIT_RUN,
 	FSD_UNIT_ARCHIVE,
 	FSD_UNIT_NOTIFY,
+	FSD_UNIT_DRILL, /* a timer, whose configuration file is a drop-in: schedule.h */
 	FSD_UNITS
 };
 
 const char *fsd_service_unit(const struct fsd_job *job, enum fsd_service_id id);
+/* The name of the .service, which for a timer is the one that it starts. */
+const char *fsd_service_of(const struct fsd_job *job, enum fsd_service_id id);
 const char *fsd_service_conf(const struct fsd_job *job, enum fsd_service_id id);
 
 /* The lines of its configuration file, or NULL if the plan does not have that service. */

@@ -25,6 +25,7 @@
 #include "setup/revision.h"
 #include "setup/rollback.h"
 #include "setup/steps.h"
+#include "setup/tour.h"
 #include "setup/undo.h"
 #include "setup/undo_scope.h"
 #include "setup/warnings.h"
@@ -131,6 +132,7 @@ static int build(struct fsd_job *job)
 	if (!fsd_others_reach(job) || !fsd_checks_pass(job) || !fsd_revision_begin(job) ||
 	    !fsd_others_check(job))
 		return FSD_EXIT_FAILED;
+	fsd_setup_tour_plan(job);
 	fsd_report_plan(job);
 	if (!is_accepted(job) || !fsd_checks_invited_health(job))
 		return FSD_EXIT_FAILED;
@@ -141,6 +143,7 @@ static int build(struct fsd_job *job)
 		fsd_rollback(job);
 		return FSD_EXIT_FAILED;
 	}
+	fsd_setup_tour_make(job);
 	if (!job->request->is_dry_run)
 		fsd_report_result(job);
 	return 0;

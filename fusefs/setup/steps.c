@@ -24,6 +24,7 @@
 #include "setup/places.h"
 #include "setup/removal.h"
 #include "setup/revision.h"
+#include "setup/schedule.h"
 #include "setup/services.h"
 #include "setup/state.h"
 #include "setup/volumes.h"
@@ -263,6 +264,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		guard_new_node,
 		fsd_await_application,
 		fsd_await_archive,
+		fsd_schedule_apply,
 		fsd_revision_publish,
 		fsd_steps_write_invitation,
 		fsd_revision_finish,

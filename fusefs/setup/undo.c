@@ -23,6 +23,7 @@
 #include "setup/places.h"
 #include "setup/removal.h"
 #include "setup/retry.h"
+#include "setup/schedule.h"
 #include "setup/services.h"
 #include "setup/shared_units.h"
 #include "setup/unchanged.h"
@@ -59,9 +60,9 @@ static bool start_node(struct fsd_job *job)
 /* The archiver stops after the application, and so gets its last commits. */
 static bool stop_services(struct fsd_job *job)
 {
-	return fsd_service_stop(job, FSD_UNIT_NOTIFY) && fsd_service_stop(job, FSD_UNIT_RUN) &&
-	       fsd_setup_application_stop(job) && fsd_service_stop(job, FSD_UNIT_ADDRESS) &&
-	       fsd_service_stop(job, FSD_UNIT_ARCHIVE);
+	return fsd_schedule_stop(job) && fsd_service_stop(job, FSD_UNIT_NOTIFY) &&
+	       fsd_service_stop(job, FSD_UNIT_RUN) && fsd_setup_application_stop(job) &&
+	       fsd_service_stop(job, FSD_UNIT_ADDRESS) && fsd_service_stop(job, FSD_UNIT_ARCHIVE);
 }
 
 static bool stop_node(struct fsd_job *job)
@@ -304,8 +305,8 @@ static bool resume_own_application(struct fsd_job *job)
 
 static bool leave(struct fsd_job *job)
 {
-	static fsd_step_fn *const as_member[] = {hand_over, stop_services, forget_own_archive,
-						 remove_member, NULL};
+	static fsd_step_fn *const as_member[] = {fsd_schedule_stop,  hand_over,	    stop_services,
+						 forget_own_archive, remove_member, NULL};
 	static fsd_step_fn *const afterwards[] = {stop_services,    stop_node,
 						  move_data_aside,  free_mountpoint,
 						  return_own_files, fsd_bound_return,

@@ -13,6 +13,7 @@ from systems import Borrowed
 
 NUMBERS = itertools.count(1)
 USER = 1000
+UNTRIED = "The standbys pass their checks"  # what setup says before any tour
 SCRIPT = """{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc/hostname)');"; sleep infinity; } |
     sqlite3 -bail "$(cat "$0.directory")/app.db"
 """
@@ -31,7 +32,9 @@ def wait(what, check):
 
 
 class App:
-    """One machine's copy. `like` is that of another machine."""
+    """One machine's copy. `like` is that of another machine. `setup --machine` makes no tour unless `tours` is set."""
+
+    tours = False
 
     def __init__(self, machine, directory=None, like=None, user="app"):
         self.machine = machine
@@ -48,12 +51,16 @@ class App:
         wait("the application has started", self.starts)
         return self
 
+    def command(self, options):
+        declines = "--machine" in options and not self.tours
+        return f"dqlitefs setup {self.quoted} {'--no-drill ' * declines}{options}"
+
     def setup(self, options="", prefix=""):
         """Runs setup on the directory, and returns a harness.Result."""
-        return self.machine.run(f"{prefix} dqlitefs setup {self.quoted} {options}")
+        return self.machine.run(f"{prefix} {self.command(options)}")
 
     def must(self, options=""):
-        return self.machine.sh(f"dqlitefs setup {self.quoted} {options}")
+        return self.machine.sh(self.command(options))
 
     def set_up(self, options=""):
         return self.must(f"--service {self.name} {options}")
@@ -122,7 +129,7 @@ def stop_all(machines):
     """Frees the ports and addresses of all clusters for the next test."""
     for machine in machines:
         machine.sh("""systemctl stop 'dqlitefs-*@*' 'app[0-9]*'; systemctl stop 'dqlitefs@*'
-            rm -f /etc/systemd/system/multi-user.target.wants/dqlitefs* /etc/systemd/system/*.wants/app[0-9]*
+            rm -f /etc/systemd/system/*.wants/dqlitefs* /etc/systemd/system/*.wants/app[0-9]*
             rm -f /etc/dqlitefs/setup/*.json""")
 
 

@@ -41,6 +41,7 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root)
     assert output("dpkg-deb", "--field", made["package"], "Version").strip() == version
     assert (root / "usr/sbin/mount.dqlitefs").resolve() == program.resolve()
     assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
+    assert {path.suffix for path in root.glob("usr/lib/systemd/system/dqlitefs-drill@.*")} == {".service", ".timer"}
     assert (root / "etc/dqlitefs/archive").is_dir()
     assert (root / "usr/share/dqlitefs/haproxy.cfg").is_file()
     assert (root / "usr/lib/systemd/system-generators/dqlitefs-generator").stat().st_mode & 0o777 == 0o755
@@ -69,10 +70,11 @@ def test_purge_removes_the_links_to_the_units_and_no_others(made, directory):
     wants.mkdir(parents=True)
     for unit in ("dqlitefs", "dqlitefs-archive", "other"):
         (wants / f"{unit}@var-lib-app.service").symlink_to(directory / f"{unit}@.service")
+    (wants / "dqlitefs-drill@var-lib-app.timer").symlink_to(directory / "dqlitefs-drill@.timer")
     script = output("dpkg-deb", "--info", made["package"], "postrm")
     script = script.replace("/etc/systemd", str(directory)).replace("/run/systemd", str(directory / "run"))
     output("sh", "-c", script, "postrm", "remove")
-    assert len(list(wants.iterdir())) == 3
+    assert len(list(wants.iterdir())) == 4
     output("sh", "-c", script, "postrm", "purge")
     assert [link.name for link in wants.iterdir()] == ["other@var-lib-app.service"]
 

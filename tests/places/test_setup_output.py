@@ -69,7 +69,8 @@ def test_command_of_the_guide_prints_at_most_25_lines(machines, app):
     allow_ssh(machines)
     for machine in machines[1:]:
         App(machine, like=app).machine.sh(f"mkdir {app.quoted}; touch {app.quoted}/own")
-    options = "--health true --address 10.0.0.100 --archive /srv/archive --archive-keep 30"
+    options = "--health true --address 10.0.0.100 --archive /srv/archive --archive-keep 30 --drill 'Sun 04:00'"
+    app.tours = True
     said = app.set_up(f"--machine m2 --machine m3 {options} 2>&1")
     print(said)
     assert len(said.splitlines()) <= 25 and "Any one machine may fail now" in said

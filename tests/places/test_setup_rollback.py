@@ -8,7 +8,7 @@ import struct
 import pytest
 from booted import PATIENCE
 from harness import until
-from small_app import App, machines_for_setup, refused, stop_all, wait
+from small_app import UNTRIED, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 soak = pytest.mark.soak
@@ -21,7 +21,7 @@ esac
 PATH=/usr/bin exec systemctl "$@"
 """
 FAULTS = {"fails": "exit 1", "interrupted": "kill -INT $PPID"}
-ALL_UNITS = "--address 10.0.0.100 --notify true"
+ALL_UNITS = "--address 10.0.0.100 --notify true --drill yearly"
 # The owner may do all, user 33 may read, and the group nothing.
 ACCESS_LIST = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, 33, 4, 0, -1, 16, 4, -1, 32, 0, -1)
 
@@ -243,7 +243,7 @@ def test_failure_on_the_last_machine_puts_all_back(apps, template):
     third.machine.sh(mend)
     for other in second, third:
         other.assert_nothing_is_left()
-    assert "Any one machine may fail now" in first.must()
+    assert UNTRIED in first.must()  # the retry keeps --no-drill
 
 
 @soak

@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from small_app import DATA, App, machines_for_setup, refused, stop_all, wait
+from small_app import DATA, UNTRIED, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
@@ -45,7 +45,7 @@ def have(apps, text):
 
 def test_one_command_sets_up_changes_and_undoes_all(apps):
     first, second, third = apps
-    assert "Any one machine may fail now" in first.set_up("--machine m2 --machine m3")
+    assert UNTRIED in first.set_up("--machine m2 --machine m3")
     first.machine.sh(f"dqlitefs drill {first.quoted}")
     assert "start" not in first.set_up("--machine m2,m3")
 
@@ -95,7 +95,7 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     assert "leave some of the application's data behind" in third.machine.sh(f"dqlitefs setup {wrong}")
     decide = f"dqlitefs setup {wrong} --machine 10.0.0.1,10.0.0.2 --leave"
     assert "leave some of the application's data behind" in third.machine.sh(f"{decide} /opt/unrelated")
-    assert "Any one machine may fail now" in third.machine.sh(f"{decide} {database}")
+    assert UNTRIED in third.machine.sh(f"{decide} {database}")
 
     m.sh(f"dqlitefs setup {wrong} --undo --machine m2,m3")
     remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
@@ -189,7 +189,7 @@ def test_one_command_adds_the_other_survivors_after_a_recovery(apps):
     second.machine.sh(f"dqlitefs recover --data {data} --yes; systemctl start {second.unit()}")
     for app in (first, third):
         app.machine.sh(f"mv {data} {data}.old")
-    assert "Any one machine may fail now" in second.must("--machine 10.0.0.1 --machine 10.0.0.3")
+    assert UNTRIED in second.must("--machine 10.0.0.1 --machine 10.0.0.3")
     second.machine.sh(f"dqlitefs drill {second.quoted} --to {first.status()['address']}")
     first.assert_serves(is_mounted=True)
 
@@ -229,7 +229,7 @@ def test_all_machines_are_checked_before_anything_changes(apps):
     first.machine.sh("ip address add 192.168.7.1/24 dev host0")
     first.set_up("--machine m1,m2")
     first.machine.sh("ip address del 192.168.7.1/24 dev host0")
-    assert "Any one machine may fail now" in first.must("--tiebreaker m3")
+    assert UNTRIED in first.must("--tiebreaker m3")
     assert [bool(member.get("tiebreaker")) for member in first.status()["members"]] == [False, False, True]
 
 

@@ -1,0 +1,112 @@
+"""The tour with which a first `setup --machine` ends, and the scheduled ones."""
+
+import json
+import shlex
+import time
+
+import pytest
+from harness import until
+from notifiers import appends_to, messages_in, names_in
+from small_app import SCRIPT, UNTRIED, App, machines_for_setup, stop_all, wait
+from sshd import allow_ssh
+
+pytestmark = pytest.mark.soak  # OpenSSH is downloaded
+PROMISE = "Any one machine may fail now"
+LONGER_THAN_THE_DELAY = 80
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        allow_ssh(machines)
+        yield machines
+
+
+@pytest.fixture
+def apps(machines):
+    first = App(machines[0]).start_with_data()
+    first.tours = True
+    yield first, *(App(machine, like=first) for machine in machines[1:])
+    stop_all(machines)
+
+
+def break_start(apps, broken):
+    """Breaks the application on one machine in a way that only a start shows."""
+    check = f"test $(cat /etc/hostname) != {broken.machine} || {{ echo no such library >&2; exit 1; }}"
+    for app in apps:
+        app.machine.write(f"/srv/{app.name}.sh", f"{check}\n{SCRIPT}")
+
+
+def test_only_the_first_setup_tours(apps):
+    first = apps[0]
+    assert json.loads(first.set_up("--machine m2,m3 --dry-run --json"))["tour"] == "planned"
+    assert json.loads(first.set_up("--machine m2,m3 --dry-run --json --no-drill"))["tour"] is None
+    assert PROMISE in first.set_up("--machine m2,m3")
+    starts = first.starts()
+    assert starts[-1] == "m1" and sorted(starts[-3:-1]) == ["m2", "m3"]
+    assert PROMISE in first.set_up("--machine m2,m3 --drill yearly")
+    assert first.starts() == starts
+
+
+def test_machines_that_are_added_later_get_no_tour(apps):
+    first = apps[0]
+    first.set_up()
+    said = first.must("--machine m2,m3")
+    assert UNTRIED in said and PROMISE not in said and set(first.starts()) == {"m1"}
+
+
+def test_two_servers_tour_without_the_promise(apps):
+    result = json.loads(apps[0].set_up("--machine m2 --json"))
+    assert result["tour"] == "passed" and PROMISE not in str(result["messages"])
+
+
+def test_failed_tour_warns_and_undoes_nothing(apps):
+    first, _, third = apps
+    break_start(apps, third)
+    result = first.setup(f"--service {first.name} --machine m2,m3 --json")
+    print(result.out, result.err)
+    answer = json.loads(result.out)
+    assert (result.code, answer["tour"], answer["state"], answer["failover_ready"]) == (0, "failed", "member", False)
+    assert "m3" in answer["warnings"][-1] and "no such library" in result.err and PROMISE not in result.out
+    assert "tour-failed" in names_in(first.status())
+    first.assert_serves(True)
+    assert PROMISE not in first.must()
+
+
+def test_ctrl_c_during_the_tour_undoes_nothing(apps):
+    first, second, third = apps
+    m = first.machine
+    m.sh(f"""systemd-run --unit touring -p StandardOutput=file:/root/said -p RemainAfterExit=yes \\
+        {first.command(f"--service {first.name} --machine m2,m3")}""")
+    wait("the tour has begun", lambda: second.pid() or third.pid())
+    m.sh("kill -INT -$(systemctl show -P MainPID touring)")
+    wait("setup has ended", lambda: m.sh("systemctl show -P MainPID touring") == "0")
+    print(said := m.sh("cat /root/said"))
+    assert "the tour was interrupted" in said and PROMISE not in said
+    assert m.sh("systemctl show -P Result touring") == "success"
+    assert all(app.is_mounted() for app in apps)
+    first.assert_serves(True)
+
+
+def scheduled_tour(apps):
+    """Lets the timers fire once. Returns the tour's result, and the messages up to a while after it."""
+    first = apps[0]
+    first.set_up(f"--machine m2,m3 --no-drill --notify {shlex.quote(appends_to(f'/root/{first.name}'))}")
+    first.must(time.strftime("--drill '%H:%M:%S UTC'", time.gmtime(time.time() + 25)))
+    last = until("a tour has ended", lambda: first.status()["tour"]["last"], 150, 1)
+    time.sleep(LONGER_THAN_THE_DELAY)
+    first.assert_serves(True)
+    return last, [message for app in apps for message in messages_in(app.machine.root / f"root/{first.name}")]
+
+
+def test_scheduled_tour_that_passes_sends_nothing(apps):
+    last, messages = scheduled_tour(apps)
+    assert last["passed"] and messages == []
+    assert sorted(host for host in apps[0].starts() if host != "m1") == ["m2", "m3"]
+
+
+def test_scheduled_tour_that_fails_sends_one_message(apps):
+    break_start(apps, apps[1])
+    last, (message,) = scheduled_tour(apps)
+    print(message["text"])
+    assert not last["passed"] and "tour-failed" in names_in(message)
