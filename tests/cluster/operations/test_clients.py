@@ -163,5 +163,5 @@ def test_haproxy_finds_the_instance_after_each_fault_and_leaves_no_request_hangi
     (tmp_path / "haproxy.cfg").write_text(HAPROXY.replace("10.0.0.", "10.213.7."))
     site.supervise("0.0.0.0")
     site.segment.start(-1, "haproxy", "-db", "-f", tmp_path / "haproxy.cfg", env=packages.environment(balancer.PACKAGE))
-    site.survive(FAULTS, ("127.0.0.1", 80), 30)
+    site.survive(FAULTS, ("127.0.0.1", 7800), 30)
     assert [error for error in site.failed if isinstance(error, TimeoutError)] == []
