@@ -3,6 +3,33 @@
 
 #include "conditions/inquiry.h"
 
+static bool covers(const json_t *facts, const json_t *name)
+{
+	FSD_EACH(own, fsd_at(facts, "application.members"))
+		if (json_equal(own, name))
+			return true;
+	return false;
+}
+
+const char *fsd_takeover_lack(const json_t *facts, const json_t *of_leader)
+{
+	if (json_is_string(fsd_at(facts, "application.missing")))
+		return fsd_text_at(facts, "application.missing");
+	/* Release 0.5.0 has no facts, and runs only one unit or container. */
+	FSD_EACH(name, fsd_at(of_leader, "application.members"))
+		if ((!facts || fsd_at(facts, "application")) && !covers(facts, name))
+			return "it is not set up for all of the leader's units or containers: see 'dqlitefs status'";
+	if (facts && !fsd_at(facts, "address") &&
+	    json_is_boolean(fsd_at(of_leader, "address.held")))
+		return "it is not set up for the floating address: see 'dqlitefs status'";
+	return json_string_value(fsd_at(facts, "address.problem"));
+}
+
+static const json_t *facts_of(const json_t *status, const json_t *member)
+{
+	return json_object_get(fsd_at(status, "facts"), fsd_text_at(member, "node"));
+}
+
 const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
 				      enum fsd_takeover purpose)
 {
@@ -56,5 +83,11 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 					  .condition =
 						  fsd_takeover_disability(status, member, purpose),
 					  .may_end_soon = true};
+	else if (facts_of(status, member) &&
+		 fsd_takeover_lack(facts_of(status, member),
+				   facts_of(status, fsd_at(status, "leader"))))
+		o = (struct fsd_obstacle){
+			.why = "is not set up like the leader (see 'dqlitefs status')",
+			.may_end_soon = true};
 	return o;
 }

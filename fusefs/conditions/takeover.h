@@ -18,6 +18,10 @@ struct fsd_obstacle {
 	bool may_end_soon;	 /* a report that is due within seconds may remove it */
 };
 
+/* What a member lacks by its own facts (daemon/facts.h), as a clause that may borrow from them; or NULL. Either argument may be
+ * NULL. The daemon hands over to no such member. */
+const char *fsd_takeover_lack(const json_t *facts, const json_t *of_leader);
+
 /* The first condition of the judged `status` that disables `member`, or NULL. */
 const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
 				      enum fsd_takeover purpose);

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include "conditions/takeover.h"
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "node/identity.h"
@@ -39,48 +40,18 @@ static json_t *facts_of_leader(const struct rlog_status *status)
 	return TAKE_POINTER(facts);
 }
 
-static bool covers(const json_t *proof, const json_t *name)
-{
-	const json_t *names = json_object_get(proof, "members");
-
-	for (size_t i = 0; i < json_array_size(names); i++)
-		if (json_equal(json_array_get(names, i), name))
-			return true;
-	return false;
-}
-
-/* Does the leader run several units or containers, and this member not all of them? Release 0.5.0 has no facts, and runs only one. */
-static bool lacks_a_part(const json_t *facts, const json_t *of_leader)
-{
-	const json_t *proof = json_object_get(facts, "application");
-	const json_t *names = json_object_get(json_object_get(of_leader, "application"), "members");
-
-	for (size_t i = 0; (proof || !facts) && i < json_array_size(names); i++)
-		if (!covers(proof, json_array_get(names, i)))
-			return true;
-	return false;
-}
-
 struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
 				  const struct rlog_member *member)
 {
 	json_auto_t *facts = fsd_facts_of(member);
 	json_auto_t *of_leader = facts_of_leader(status);
 	const json_t *address = json_object_get(facts, "address");
-	const char *missing = text_of(json_object_get(facts, "application"), "missing");
-	const char *problem = text_of(address, "problem");
-	struct fsd_fitness f = {.has_address = json_is_boolean(json_object_get(address, "held")),
-				.has_address_problem = problem};
+	const char *lack = fsd_takeover_lack(facts, of_leader);
+	struct fsd_fitness f = {.can_take_over = !lack,
+				.has_address = json_is_boolean(json_object_get(address, "held")),
+				.has_address_problem = text_of(address, "problem")};
 
-	if (facts && !address &&
-	    json_is_boolean(json_object_get(json_object_get(of_leader, "address"), "held")))
-		problem = "it is not set up for the floating address: see 'dqlitefs status'";
-	if (!missing && lacks_a_part(facts, of_leader))
-		missing =
-			"it is not set up for all of the leader's units or containers: see 'dqlitefs status'";
-	f.can_take_over = !missing && !problem;
-	if (!f.can_take_over)
-		snprintf(f.obstacle, sizeof(f.obstacle), "%s", missing ? missing : problem);
+	snprintf(f.obstacle, sizeof(f.obstacle), "%s", lack ? lack : "");
 	return f;
 }
 
