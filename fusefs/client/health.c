@@ -168,7 +168,7 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 		else if (fsd_client_flag(member, "connected"))
 			answering++;
 	}
-	needed = voters / 2 + 1;
+	needed = fsd_majority_of(voters);
 	if (fsd_client_flag(status, "removed") || fsd_client_flag(status, "disk_full") || !votes ||
 	    !answering || answering >= needed || answering + 1 < needed)
 		return false;

@@ -88,6 +88,12 @@ struct fsd_voters {
 	size_t count, needed, healthy, healthy_servers;
 };
 
+/* How many of that many voters a commit or an election needs. */
+static inline unsigned fsd_majority_of(size_t voters)
+{
+	return (unsigned)voters / 2 + 1;
+}
+
 /* A voter is healthy if it is connected, and the status' "quorum" has nothing against it. */
 struct fsd_voters fsd_voters_of(const json_t *status);
 

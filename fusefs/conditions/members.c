@@ -28,7 +28,7 @@ struct fsd_voters fsd_voters_of(const json_t *status)
 		v.healthy += is_healthy;
 		v.healthy_servers += is_healthy && !fsd_flag_at(member, "tiebreaker");
 	}
-	v.needed = v.count / 2 + 1;
+	v.needed = fsd_majority_of(v.count);
 	return v;
 }
 

@@ -15,6 +15,7 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "conditions/conditions.h"
 #include "daemon/application.h"
 #include "daemon/daemon.h"
 #include "daemon/runs.h"
@@ -420,7 +421,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(runs.runs_command ? FSD_RUNS_COMMAND : 0) |
 		(fsd_application_runs_here() ? FSD_HAS_RUN | FSD_RUNS_COMMAND : 0) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
-		(reached <= voters / 2 + 1 ? FSD_REACHES_FEW : 0);
+		(reached <= fsd_majority_of(voters) ? FSD_REACHES_FEW : 0);
 }
 
 static void change_members(struct fsd *fs, const struct fsd_member_change *change,
