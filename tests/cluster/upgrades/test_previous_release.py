@@ -151,6 +151,34 @@ def test_application_fails_over_beside_a_member_of_the_release(workspace, releas
 
 
 @pytest.mark.soak
+@pytest.mark.parametrize("level", [9])
+def test_runs_under_the_release_are_unknown_until_an_upgraded_node_sees_one(workspace, release):
+    cluster = Cluster(workspace, options=["--mode=single"])
+    for node in cluster.nodes:
+        node.program = release
+    old, (new, other) = cluster.start().wait_leader(), cluster.followers()
+    for node in cluster.nodes:
+        supervise(node)
+    wait_states(old, {new: "standby", other: "standby"})
+
+    def known():
+        machines = new.status()["tour"]["machines"]
+        return {each["address"]: (bool(each["last_ran"]), each["never_ran"]) for each in machines}
+
+    change(new, PROGRAM)
+    index = old.status()["commit_index"]
+    until("the follower has recorded the leader's run", lambda: old.status()["commit_index"] > index)
+    assert run([PROGRAM, "app", "stop", new.mnt]).code == 0
+    change(new, PROGRAM)
+    expected = {old.address: (True, False), new.address: (False, False), other.address: (False, False)}
+    until("it has read the record", lambda: known() == expected)
+    until("it says so", lambda: f"on {other.address}; no run there is recorded" in new.text_status())
+    assert run([PROGRAM, "app", "start", new.mnt]).code == 0
+    until("no node has a condition", lambda: not any(node.status().get("conditions") for node in cluster.nodes))
+    no_complaints([old, other])
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("level", [7])
 def test_list_of_local_names_that_the_release_misread_hides_no_file(workspace, release):
     cluster = Cluster(workspace, options=["--local=[*.log]"])
