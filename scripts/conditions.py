@@ -13,8 +13,9 @@ HEAD = """# Conditions
 
 <!-- scripts/conditions.py generates this page from fusefs/conditions/table.c. -->
 
-A condition is a problem that `dqlitefs status`, the status page and the metrics report under a stable name. Each one
-fails the [strict check](../monitoring.md#health-checks). Run a command on the machine that the condition names. The
+A condition is a problem that `dqlitefs status`, the status page and the metrics report under a stable name. Each warning
+and each critical condition fails the [strict check](../monitoring.md#health-checks). A notice fails no check: only `status` on
+that node lists it. Run a command on the machine that the condition names. The
 commands here assume the directory `/var/lib/app`. [Troubleshooting](../troubleshooting.md#warnings-in-status) has
 more help for the harder cases.
 """
@@ -38,7 +39,9 @@ def sentence(clause: str) -> str:
 
 
 def section(row: dict[str, str], codes: dict[str, str]) -> str:
-    facts = ["**Critical.**" if row.get("severity") == "FSD_CRITICAL" else "**Warning.**", sentence(row["summary"])]
+    facts = [f"**{row['severity'].removeprefix('FSD_').title()}.**", sentence(row["summary"])]
+    if "find" not in row:
+        facts.append("Only a [notification](../notifications.md) reports it.")
     if row.get("effect") in EFFECTS:
         facts.append(EFFECTS[row["effect"]])
     if "code" in row:

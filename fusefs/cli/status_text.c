@@ -307,15 +307,6 @@ static void print_network(json_t *network)
 		       fsd_client_number(network, "secrets"));
 	else if (fsd_client_number(network, "secrets"))
 		printf("secret   TLS with the cluster's secret\n");
-	if (!fsd_client_flag(network, "insecure"))
-		return;
-	printf("network  INSECURE: plain TCP between machines, and %s; %s (docs/security.md)\n",
-	       !strcmp(json_string_value(json_object_get(network, "joining")), "anybody")
-		       ? "any host that reaches the port can join"
-		       : "joining needs a token",
-	       fsd_client_flag(network, "also_plain")
-		       ? "remove --tls-also-plain when all nodes use TLS"
-		       : "use --secret");
 }
 
 static void print_setup(json_t *status)
@@ -608,6 +599,8 @@ static void print_conditions(json_t *status)
 		fsd_condition_print(status, entry);
 	if (fsd_text_at(status, "unknown_because")[0])
 		printf("UNKNOWN  %s\n", fsd_client_text(status, "unknown_because", text));
+	FSD_EACH(entry, fsd_at(status, "notices"))
+		fsd_condition_print(status, entry);
 }
 
 void fsd_status_print(json_t *status)

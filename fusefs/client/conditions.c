@@ -1,6 +1,7 @@
 /* See conditions.h. */
 #include "client/conditions.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -27,6 +28,11 @@ json_t *fsd_conditions_of(json_t *status, const char *mountpoint)
 	if (status && !fsd_at(status, "conditions")) {
 		add_tls_warning(fsd_at(status, "tls"));
 		fsd_conditions_judge(status, mountpoint);
+	} else if (status && !fsd_at(status, "notices")) { /* release 0.6.0 */
+		json_auto_t *judged = json_copy(status);
+
+		fsd_conditions_judge(judged, mountpoint);
+		json_object_set(status, "notices", fsd_at(judged, "notices"));
 	}
 	return fsd_at(status, "conditions");
 }
@@ -105,8 +111,11 @@ void fsd_condition_print(const json_t *status, json_t *entry)
 		fsd_text_at(entry, "node")[0] && !fsd_condition_is_own(status, entry);
 	char text[FSD_SHOWN_SIZE];
 
-	printf("%s %s", fsd_says_at(entry, "severity", "critical") ? "CRITICAL" : "WARNING ",
-	       fsd_client_text(entry, "name", text));
+	fsd_client_text(entry, "severity", text);
+	for (char *c = text; *c; c++)
+		*c = (char)toupper((unsigned char)*c);
+	printf("%-8s ", text);
+	fputs(fsd_client_text(entry, "name", text), stdout);
 	if (fsd_text_at(entry, "node")[0])
 		printf(" on %s", is_elsewhere ? FSD_MEMBER_SHOWN(status, entry) : "this node");
 	if (fsd_number_at(entry, "since"))

@@ -39,7 +39,8 @@ enum fsd_scope {
 	FSD_OF_CLUSTER, /* every node finds it in its own status */
 };
 
-enum fsd_severity { FSD_WARNING, FSD_CRITICAL };
+/* A notice fails no check and changes no verdict, so its entry is in a list of its own, and no other member hears of it. */
+enum fsd_severity { FSD_WARNING, FSD_CRITICAL, FSD_NOTICE };
 
 enum fsd_effect {
 	FSD_SPARES_FAILOVER,
@@ -51,7 +52,8 @@ struct fsd_inquiry;
 
 struct fsd_condition {
 	const char *name; /* stable */
-	void (*find)(struct fsd_inquiry *q);
+	void (*find)(
+		struct fsd_inquiry *q); /* NULL: no status can show it, and a notifier finds it */
 	enum fsd_scope scope;
 	enum fsd_severity severity;
 	enum fsd_effect effect;
@@ -70,10 +72,13 @@ struct fsd_condition {
 /* Ends with a row without a name. */
 extern const struct fsd_condition fsd_conditions[];
 
+/* The row with that name, or NULL. */
+const struct fsd_condition *fsd_condition_named(const char *name);
+
 /* The row of an entry. NULL: the entry comes from a later release. */
 const struct fsd_condition *fsd_condition_row(const json_t *entry);
 
-/* Sets "conditions" (worst first), "verdict", "unknown_because" and "failover_ready" in `status`, which may be brief, partial,
+/* Sets "conditions" (worst first), "notices", "verdict", "unknown_because" and "failover_ready" in `status`, which may be brief, partial,
  * redacted, or of an older release. An entry keeps the "since" that it had in `status`. */
 void fsd_conditions_judge(json_t *status, const char *mountpoint);
 

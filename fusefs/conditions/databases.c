@@ -3,7 +3,7 @@
 #include "node/values.h"
 
 /* Finds the first database whose `key` is set. The flag `unlisted` tells the same of the databases that a redacted or a brief
- * status leaves out. */
+ * status leaves out; "": none does. */
 static void find_database(struct fsd_inquiry *q, const char *key, const char *unlisted,
 			  const char *what)
 {
@@ -36,6 +36,16 @@ void fsd_find_reader_delays(struct fsd_inquiry *q)
 void fsd_find_encryption_refused(struct fsd_inquiry *q)
 {
 	find_database(q, "encryption_refused", "refused", q->row->summary);
+}
+
+void fsd_find_wal_grows(struct fsd_inquiry *q)
+{
+	find_database(q, "long_wal_bytes", "", q->row->summary);
+}
+
+void fsd_find_writes_uncommitted(struct fsd_inquiry *q)
+{
+	find_database(q, "uncommitted", "", q->row->summary);
 }
 
 void fsd_find_cannot_open(struct fsd_inquiry *q)

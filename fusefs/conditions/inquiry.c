@@ -117,6 +117,7 @@ void fsd_found_remedy(const struct fsd_inquiry *q, json_t *entry, const char *re
 
 json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *format, ...)
 {
+	static const char *const severities[] = {"warning", "critical", "notice"};
 	const struct fsd_condition *row = q->row;
 	json_t *message, *entry;
 	va_list arguments;
@@ -127,8 +128,8 @@ json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *forma
 	if (!member && row->scope == FSD_OF_NODE)
 		member = q->status;
 	entry = json_pack("{s:s, s:s, s:s, s:O?, s:O?, s:n, s:o, s:b, s:b}", "name", row->name,
-			  "severity", row->severity == FSD_CRITICAL ? "critical" : "warning",
-			  "scope", row->scope == FSD_OF_NODE ? "node" : "cluster", "node",
+			  "severity", severities[row->severity], "scope",
+			  row->scope == FSD_OF_NODE ? "node" : "cluster", "node",
 			  fsd_at(member, "node"), "address", fsd_at(member, "address"), "since",
 			  "message", message ? message : json_string(row->summary),
 			  "blocks_failover", row->effect == FSD_BLOCKS_FAILOVER, "disables_node",

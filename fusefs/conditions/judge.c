@@ -5,7 +5,7 @@
 
 #define NAME_BYTES 64
 
-static const struct fsd_condition *row_named(const char *name)
+const struct fsd_condition *fsd_condition_named(const char *name)
 {
 	for (const struct fsd_condition *row = fsd_conditions; row->name; row++)
 		if (!strcmp(row->name, name))
@@ -15,7 +15,7 @@ static const struct fsd_condition *row_named(const char *name)
 
 const struct fsd_condition *fsd_condition_row(const json_t *entry)
 {
-	return row_named(fsd_text_at(entry, "name"));
+	return fsd_condition_named(fsd_text_at(entry, "name"));
 }
 
 json_t *fsd_conditions_find(const json_t *status, const char *name, const char *node)
@@ -55,8 +55,9 @@ static void add_told(const struct fsd_inquiry *q, const json_t *member)
 			 .command = "dqlitefs status {dir}"};
 		struct fsd_inquiry about = *q;
 
-		about.row = row_named(name) ? row_named(name) : &later;
-		if (is_name(name) && about.row->scope == FSD_OF_NODE)
+		about.row = fsd_condition_named(name) ? fsd_condition_named(name) : &later;
+		if (is_name(name) && about.row->scope == FSD_OF_NODE && about.row->find &&
+		    about.row->severity != FSD_NOTICE)
 			fsd_found(&about, member, "%s", message[0] ? message : about.row->summary);
 	}
 }
@@ -133,8 +134,8 @@ static void add_names(const json_t *status, json_t *entry)
 
 void fsd_conditions_judge(json_t *status, const char *mountpoint)
 {
-	json_auto_t *found = json_array(),
-		    *before = json_pack("{s:O?}", "conditions", fsd_at(status, "conditions"));
+	json_auto_t *found = json_array(), *notices = json_array();
+	json_auto_t *before = json_pack("{s:O?}", "conditions", fsd_at(status, "conditions"));
 	struct fsd_inquiry q = {.status = status, .mountpoint = mountpoint, .found = found};
 	const json_t *worst;
 
@@ -143,8 +144,11 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint)
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(status, member))
 			add_told(&q, member);
-	for (q.row = fsd_conditions; q.row->name; q.row++)
-		q.row->find(&q);
+	for (q.row = fsd_conditions; q.row->name; q.row++) {
+		q.found = q.row->severity == FSD_NOTICE ? notices : found;
+		if (q.row->find)
+			q.row->find(&q);
+	}
 	FSD_EACH(entry, found) {
 		const json_t *old = fsd_conditions_find(before, fsd_text_at(entry, "name"),
 							fsd_text_at(entry, "node"));
@@ -154,6 +158,7 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint)
 		add_names(status, entry);
 	}
 	json_object_set_new(status, "conditions", sorted(found));
+	json_object_set(status, "notices", notices);
 	json_object_set_new(status, "unknown_because", why_unknown(status));
 	json_object_set_new(status, "failover_ready", readiness(status));
 	worst = json_array_get(fsd_at(status, "conditions"), 0);

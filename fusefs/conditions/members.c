@@ -146,6 +146,20 @@ void fsd_find_tiebreaker_leads(struct fsd_inquiry *q)
 				fsd_says_at(q->status, "role", "leader"));
 }
 
+void fsd_find_plain_tcp(struct fsd_inquiry *q)
+{
+	json_t *entry;
+
+	if (!fsd_flag_at(q->status, "network.insecure"))
+		return;
+	entry = fsd_found(q, NULL, "INSECURE: plain TCP between machines, and %s",
+			  fsd_says_at(q->status, "network.joining", "anybody")
+				  ? "any host that reaches the port can join"
+				  : "joining needs a token");
+	if (fsd_flag_at(q->status, "network.also_plain"))
+		fsd_found_remedy(q, entry, "remove --tls-also-plain when all nodes use TLS", NULL);
+}
+
 void fsd_find_secrets_conflict(struct fsd_inquiry *q)
 {
 	const json_t *addresses = fsd_at(q->status, "quorum.secret_conflict");

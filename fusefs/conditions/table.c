@@ -175,6 +175,26 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a newer version is installed",
 	 .remedy = "restart this node to run it",
 	 .command = "systemctl restart dqlitefs@{instance}"},
+	{.name = "wal-grows",
+	 .find = fsd_find_wal_grows,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_NOTICE,
+	 .summary = "the -wal file of a database keeps growing",
+	 .remedy =
+		 "end the read transaction that holds it, or let the application run checkpoints"},
+	/* Only a notice, because an ordinary transaction without a journal looks the same while it lasts. */
+	{.name = "writes-uncommitted",
+	 .find = fsd_find_writes_uncommitted,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_NOTICE,
+	 .summary = "a database without a journal file has writes that only this node has",
+	 .remedy = "if that lasts, use synchronous=NORMAL or another journal mode"},
+	{.name = "plain-tcp",
+	 .find = fsd_find_plain_tcp,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_NOTICE,
+	 .summary = "the node accepts plain TCP from other machines",
+	 .remedy = "use --secret, unless you trust every host on that network"},
 
 	/* The members. */
 	{.name = "split",
@@ -391,6 +411,16 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "the command for notifications has failed",
 	 .remedy = "repair it, and send a test message from that machine",
 	 .command = "dqlitefs notify {dir} --test"},
+	{.name = "daemon-silent",
+	 .severity = FSD_CRITICAL,
+	 .summary = "this machine's daemon does not run, or does not answer",
+	 .remedy = "look for the cause there",
+	 .command = "dqlitefs status {dir}"},
+	{.name = "verdict-unknown",
+	 .severity = FSD_WARNING,
+	 .summary = "this machine's daemon cannot tell whether the cluster is healthy",
+	 .remedy = "look for the cause there",
+	 .command = "dqlitefs status {dir}"},
 
 	/* The application. */
 	{.name = "application-down",

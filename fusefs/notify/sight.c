@@ -36,18 +36,6 @@ json_t *fsd_notify_own_fact(const json_t *status, const char *topic)
 
 /* ---- conditions --------------------------------------------------------------------------------- */
 
-static json_t *lack_of_verdict(const json_t *status, const char *mountpoint)
-{
-	char command[FSD_SHELL_WORD_SIZE + 32];
-
-	snprintf(command, sizeof(command), "dqlitefs status %s", FSD_SHELL_WORD(mountpoint));
-	return json_pack("{s:s, s:s, s:s, s:s, s:o}", "name", status ? UNKNOWN : "daemon-silent",
-			 "severity", status ? "warning" : "critical", "message",
-			 status ? "this machine's daemon cannot tell whether the cluster is healthy"
-				: "this machine's daemon does not run, or does not answer",
-			 "remedy", "look for the cause there", "command", fsd_bytes_json(command));
-}
-
 /* This machine's own failure is left out, because a message that arrives has ended it. */
 json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 {
@@ -61,7 +49,11 @@ json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 			json_array_append(list, c);
 	}
 	if (!json_array_size(list) && (!all || fsd_client_says(status, "verdict", "unknown")))
-		json_array_append_new(list, lack_of_verdict(status, mountpoint));
+		fsd_found_if(&(struct fsd_inquiry){.mountpoint = mountpoint,
+						   .row = fsd_condition_named(
+							   status ? UNKNOWN : "daemon-silent"),
+						   .found = list},
+			     true);
 	return list;
 }
 

@@ -58,7 +58,8 @@ CASES = {
 }
 
 TABLE = (TOP / "fusefs/conditions/table.c").read_text()
-ROWS = re.findall(r'\.name = "([a-z-]+)"', TABLE)
+# The rows that can be a metric: neither a notice, nor one that only a notifier finds.
+ROWS = re.findall(r'\.name = "([a-z-]+)",\s+\.find = \w+,\s+\.scope = \w+,\s+\.severity = (?!FSD_NOTICE)', TABLE)
 
 
 def reporting(observers, *conditions):
@@ -143,7 +144,7 @@ def test_exactly_these_alerts_fire(tmp_path):
 
 @needs_promtool
 def test_each_condition_that_three_nodes_report_gives_one_alert(tmp_path):
-    assert len(ROWS) == TABLE.count(".find =") > 0
+    assert len(ROWS) == TABLE.count(".find =") - TABLE.count("FSD_NOTICE") > 0
     assert_passes(map(row_group, ROWS), tmp_path / "test.yml")
 
 

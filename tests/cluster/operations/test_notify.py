@@ -13,7 +13,7 @@ import threading
 from contextlib import contextmanager
 
 import pytest
-from conditions import provokes, seen_everywhere
+from conditions import provokes, request, seen_everywhere
 from harness import PROGRAM, TOP, Node, run, until
 from notifiers import appends_to, messages_in, names_in, start_notifier
 from tiebreakers import Tiebreaker
@@ -57,6 +57,16 @@ def test_failed_command_is_a_condition_and_another_machine_sends(cluster, tmp_pa
     until("both have ended", lambda: not {"notify-failed", "notifier-stopped"} & names_in(second.status()))
 
 
+@pytest.mark.soak
+@provokes("verdict-unknown")
+def test_verdict_that_stays_unknown_is_told(cluster, tmp_path):
+    request(cluster.nodes[0], command="facts", topic="application", value={"checked": False}, valid_ms=600_000)
+    for node in cluster.nodes:
+        start_notifier(node, appends_to(tmp_path / "inbox"), "--delay=1")
+    wait_message(tmp_path / "inbox", lambda message: names_in(message) == {"verdict-unknown"})
+
+
+@provokes("daemon-silent")
 def test_dead_daemon_is_told(node, tmp_path):
     notifier = start_notifier(node, appends_to(tmp_path / "inbox"), "--delay=1")
     node.kill9()

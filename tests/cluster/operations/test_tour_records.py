@@ -3,29 +3,16 @@
 These tests record a result as `drill --all` does, so that they can choose it.
 """
 
-import json
-import os
 import re
-import socket
 import time
 
 import pytest
 
-from conditions import provokes, seen_everywhere, strict
+from conditions import provokes, request, seen_everywhere, strict
 from harness import PROGRAM, Cluster, run, until
 from monitoring import get, with_http
 from notifiers import appends_to, messages_in, names_in, start_notifier
 from run_successors import supervise, wait_states
-
-
-def request(node, **fields):
-    directory = os.open(node.data / ".dqlitefs", os.O_PATH | os.O_DIRECTORY)
-    with socket.socket(socket.AF_UNIX) as control:
-        control.connect(f"/proc/self/fd/{directory}/control")
-        os.close(directory)
-        control.sendall(json.dumps(fields).encode() + b"\n")
-        with control.makefile("rb") as stream:
-            assert json.load(stream) == {}
 
 
 def record(node, visits, is_tour=True, cause=None):

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from conditions import check_notice, provokes
 from harness import PROGRAM, Cluster, Network, Node, run, sql, until
 from members import refused
 
@@ -24,6 +25,7 @@ def token(node, *words):
 
 
 @pytest.mark.parametrize("dual_stack", [False, pytest.param(True, marks=pytest.mark.soak)])
+@provokes("plain-tcp")
 def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace, dual_stack):
     network = Network(workspace, HOSTS)
     cluster = Cluster(workspace, HOSTS - 1, (), network.hosts, network.prefixes()).start()
@@ -32,6 +34,7 @@ def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace, d
     # It was set up just now, so the second came in as it was.
     assert first.status()["network"].items() >= {"insecure": True, "joining": "anybody", "encryption": "none"}.items()
     assert "INSECURE: plain TCP between machines, and any host" in first.text_status()
+    check_notice(first, "plain-tcp")
     assert "--insecure if you trust that network" in first.log_text()
     for node in cluster.nodes:
         node.stop()

@@ -6,6 +6,7 @@ import textwrap
 import pytest
 
 from fetching import LARGE_PAGES
+from conditions import check_notice, provokes
 from harness import PYTHON, Connection, Node, sql, until
 
 ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<4000)"
@@ -17,6 +18,7 @@ def lines(node, text):
 
 @pytest.mark.soak(unless=["without_checkpoints"])
 @pytest.mark.parametrize("reads", [True, False], ids=["beside_a_reader", "without_checkpoints"])
+@provokes("wal-grows")
 def test_wal_that_grows_is_told_of_once_and_by_status(workspace, db, reads):
     node = Node(workspace, "n1", options=["--log-size", "16M"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
@@ -44,6 +46,7 @@ def test_wal_that_grows_is_told_of_once_and_by_status(workspace, db, reads):
         entry = node.database(db)
         assert entry["long_wal_bytes"] > 64 << 20 and entry["held_by"].startswith(holder)
         assert "LONG -WAL of" in node.text_status()
+        check_notice(node, "wal-grows")
         if reads:
             reader.execute("COMMIT")
         writer.execute("PRAGMA wal_checkpoint(RESTART)")

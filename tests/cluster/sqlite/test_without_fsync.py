@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from conditions import check_notice, provokes
 from harness import PYTHON, WORKERS, Cluster, Connection, SqlError, Workspace, over_io_uring, sql, until
 
 NO_JOURNAL = ["MEMORY", "OFF"]
@@ -261,6 +262,7 @@ def test_transaction_written_in_pieces_is_not_split(any_cluster, db, journal):
 @pytest.mark.soak(unless=["told-MEMORY", "not told-OFF"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
 @pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
+@provokes("writes-uncommitted")
 def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(any_cluster, db, journal):
     leader = any_cluster.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
@@ -281,6 +283,7 @@ def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(any_cluste
         assert len(lines()) == 1
         status = leader.text_status()
         assert [line for line in status.splitlines() if db in line and "UNCOMMITTED" in line]
+        check_notice(leader, "writes-uncommitted")
     any_cluster.check_sound(db)
     assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "11"
     assert not leader.database(db)["uncommitted"]

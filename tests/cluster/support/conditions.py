@@ -1,7 +1,9 @@
 """Compares what the views report of a condition."""
 
 import json
+import os
 import re
+import socket
 
 from harness import PROGRAM, run, until
 from monitoring import get
@@ -20,6 +22,24 @@ def strict(*words):
     result = run([PROGRAM, "status", *words, "--check=strict"])
     assert re.fullmatch(rf"{STRICT[result.code].upper()}: [^|\n]+\n", result.out), result
     return result.code, result.out
+
+
+def request(node, **fields):
+    """Sends root's request to the daemon, which must accept it."""
+    directory = os.open(node.data / ".dqlitefs", os.O_PATH | os.O_DIRECTORY)
+    with socket.socket(socket.AF_UNIX) as control:
+        control.connect(f"/proc/self/fd/{directory}/control")
+        os.close(directory)
+        control.sendall(json.dumps(fields).encode() + b"\n")
+        with control.makefile("rb") as stream:
+            assert json.load(stream) == {}
+
+
+def check_notice(node, name):
+    """The status lists that notice apart from the conditions, and the strict check ignores it."""
+    assert name in [each["name"] for each in node.status()["notices"]]
+    assert f"\nNOTICE   {name}\n" in node.text_status().replace(" on this node\n", "\n")
+    assert name not in [each["name"] for each in node.status()["conditions"]] and name not in strict(node.mnt)[1]
 
 
 def essence(status):
