@@ -22,7 +22,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
 /* By node ID, the runs that continue: {"began_ms": N, "failures": N, "seen": TIME, "counts": BOOL}. */
 static json_t *runs GUARDED_BY(lock);
 static json_t *noted GUARDED_BY(lock); /* by node ID, the time that the setting should have */
-static _Atomic bool knows_beginning;   /* this daemon has seen the cluster before its application */
+static _Atomic bool knows_beginning;   /* no member has run the application unseen */
 static _Atomic bool is_writing, has_failed_to_write;
 
 static void note(const char *node, uint64_t at) REQUIRES(lock)
@@ -171,6 +171,17 @@ static void written(struct wrep_op *op, int result)
 	is_writing = false;
 }
 
+/* Every other member will be younger than the history. Only this one may have run the application before. */
+static void begin_alone(const struct rlog_member *self)
+{
+	json_auto_t *id = fsd_hex_json(8, self->id);
+	LOCK_SCOPE(lock);
+
+	if (!atomic_exchange(&knows_beginning, true) &&
+	    !json_object_get(noted, json_string_value(id)))
+		note(json_string_value(id), 0);
+}
+
 void fsd_run_history_review(struct fsd *fs)
 {
 	static struct wrep_op op;
@@ -185,6 +196,12 @@ void fsd_run_history_review(struct fsd *fs)
 	rlog_status(wrep_log(fs->wrep), &status);
 	leads = status.view.role == RLOG_LEADER;
 	stored = load(fs);
+	/* A lone member has no standby, and `setup --undo` there allows no commit during its export. */
+	if (status.member_count == 1) {
+		if (leads && !stored)
+			begin_alone(&status.members[0]);
+		return;
+	}
 	wanted = merge(stored, &status);
 	if (!lacks_a_run(stored, wanted, leads ? 0 : TOLERANCE_S)) {
 		due_ms = 0;

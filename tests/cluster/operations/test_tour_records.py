@@ -9,7 +9,7 @@ import time
 import pytest
 
 from conditions import provokes, request, seen_everywhere, strict
-from harness import PROGRAM, Cluster, run, until
+from harness import PROGRAM, Cluster, Node, run, until
 from monitoring import get, with_http
 from notifiers import appends_to, messages_in, names_in, start_notifier
 from run_successors import supervise, wait_states
@@ -78,6 +78,23 @@ def test_last_run_and_failed_visit_outlast_a_restart_of_all_nodes(cluster, three
 
     assert run([PROGRAM, "app", "forget", one.mnt]).code == 0
     assert entry(one, two)["failed_visit"] is None and one.status()["tour"]["last"] is None
+
+
+def test_lone_member_writes_nothing_and_knows_that_the_next_is_new(workspace):
+    first = Node(workspace, "first", options=["--mode=single"]).start()
+    supervise(first)
+    until("it runs", lambda: first.status()["application_expected"] and entry(first, first)["last_ran"])
+    assert run([PROGRAM, "app", "stop", first.mnt]).code == 0
+    index = first.status()["commit_index"]
+    time.sleep(2)  # two rounds of the daemon
+    assert first.status()["commit_index"] == index
+    first.stop()
+    first.start().wait_settled()
+    time.sleep(1)  # one round
+    second = Node(workspace, "second", options=["--mode=single"]).start(join=first.address)
+    until("it is a member", lambda: len(second.status()["members"]) == 2)
+    until("the new member knows", lambda: entry(second, second)["never_ran"])
+    assert not entry(second, first)["never_ran"]
 
 
 def test_start_that_fails_at_once_is_no_run(three):
