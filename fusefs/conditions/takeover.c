@@ -34,11 +34,9 @@ const json_t *fsd_takeover_disability(const json_t *status, const json_t *member
 				      enum fsd_takeover purpose)
 {
 	FSD_EACH(entry, fsd_at(status, "conditions")) {
-		const struct fsd_condition *row = fsd_condition_row(entry);
-
 		if (purpose == FSD_TAKEOVER_RETRY && fsd_says_at(entry, "name", "standby-failed"))
 			continue;
-		if (row && row->effect == FSD_DISABLES_NODE && fsd_is_same_node(entry, member))
+		if (fsd_flag_at(entry, "disables_node") && fsd_is_same_node(entry, member))
 			return entry;
 	}
 	return NULL;
