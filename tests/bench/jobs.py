@@ -106,6 +106,40 @@ def scan(top: str, items: str) -> None:
     say(item=statistics.mean(timed(add, os.urandom(16).hex()) for _ in range(int(items))))
 
 
+def replace(top: str, name: str, count: str) -> None:
+    """The mean for writing 2 KB under that name, and renaming the file over the previous one."""
+
+    def once() -> None:
+        with open(f"{top}/{name}", "xb") as file:
+            file.write(os.urandom(FILE_BYTES))
+        os.rename(f"{top}/{name}", f"{top}/settings")
+
+    once()
+    say(item=statistics.mean(timed(once) for _ in range(int(count))))
+
+
+def push(top: str, work: str, count: str) -> None:
+    """The mean for a `git push` of one commit, which changes one file, from the clone `work` into a bare repository."""
+
+    def git(*words: str) -> None:
+        settings = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_NOSYSTEM": "1", "PATH": os.environ["PATH"]}
+        author = ["-c", "user.name=Bench", "-c", "user.email=bench@example.org"]
+        subprocess.run(["git", *author, *words], check=True, env=settings)
+
+    def once() -> float:
+        with open(f"{work}/file", "wb") as file:
+            file.write(os.urandom(FILE_BYTES))
+        git("-C", work, "add", "file")
+        git("-C", work, "commit", "-qm", "change")
+        return timed(git, "-C", work, "push", "-q", f"{top}/pushed.git", "main")
+
+    if not os.path.exists(work):
+        git("init", "-q", "--bare", "-b", "main", f"{top}/pushed.git")
+        git("init", "-q", "-b", "main", work)
+        once()
+    say(item=statistics.mean(once() for _ in range(int(count))))
+
+
 def steady(database: str, per_second: str, seconds: str) -> None:
     """Commits rows of 100 random bytes at that rate."""
     db, begun = create(database), time.monotonic()
@@ -249,5 +283,5 @@ def rename_tenth(top: str) -> None:
 if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
     JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database)}
-    JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read, scan, steady)}
+    JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read, scan, replace, push, steady)}
     JOBS[sys.argv[1]](*sys.argv[2:])

@@ -11,21 +11,36 @@ from stage import BASELINE, figures_of, succeed
 
 OPTIONS = ["--mode=single", "--election-timeout=2500"]  # and a secret, which turns on TLS
 SLOWER_AT_MOST = 1.05  # than the baseline
+FILES_AT_MOST = 0.7  # of the time of release 0.6.0
 DAY_S = 86400
 
 
 def start_leader(stage, prefix="n", program=PROGRAM):
     secret = stage.workspace.base / f"{prefix}.secret"
     succeed(program, "secret", secret)
-    nodes = Nodes(stage.workspace, prefix, [*OPTIONS, f"--secret={secret}"])
+    has_interval = "--commit-interval" in succeed(program, "mount", "--help")  # release 0.6.0 lacks it
+    options = [*OPTIONS, *["--commit-interval=0.5"] * has_interval, f"--secret={secret}"]
+    nodes = Nodes(stage.workspace, prefix, options)
     for node in nodes.cluster.nodes:
         node.program = str(program)
     return nodes.start().cluster.wait_follows()
 
 
+def start_leaders(stage):
+    leaders = {THREE: start_leader(stage)}
+    return leaders | ({BASELINE: start_leader(stage, "base", stage.baseline)} if stage.baseline else {})
+
+
+def places_of(stage, leaders):
+    return {DISK: stage.disk} | {place: leader.mnt for place, leader in leaders.items()}
+
+
 def start_places(stage):
-    places = {DISK: stage.disk, THREE: start_leader(stage).mnt}
-    return places | ({BASELINE: start_leader(stage, "base", stage.baseline).mnt} if stage.baseline else {})
+    return places_of(stage, start_leaders(stage))
+
+
+def last_indexes(leaders):
+    return {place: leader.status()["commit_index"] for place, leader in leaders.items()}
 
 
 def by_turns(words, places, turns, measure):
@@ -37,15 +52,15 @@ def by_turns(words, places, turns, measure):
     return figures_of(words, {place: {"median": statistics.median(its)} for place, its in values.items()})
 
 
-def compare(stage, words, run, unit="us"):
-    limit = {"at_most": SLOWER_AT_MOST} if unit == "us" else {"at_least": round(1 / SLOWER_AT_MOST, 3)}
+def compare(stage, words, run, unit="us", at_most=SLOWER_AT_MOST):
+    limit = {"at_most": at_most} if unit == "us" else {"at_least": round(1 / SLOWER_AT_MOST, 3)}
     for other, target in ({DISK: {}} | ({BASELINE: limit} if stage.baseline else {})).items():
         figures = run.get(THREE, "median"), run.get(other, "median")
         stage.sheet.compare(f"after setup, {words}: against {other}", *figures, unit, **target)
 
 
 def usual(stage):
-    places, items = start_places(stage), stage.scaled(5, 100)
+    places = start_places(stage)
     commit = ["commit", "--count", stage.scaled(50, 3000), "--turn", 50]
     select = ["select", "--count", stage.scaled(500, 50000), "--turn", 500]
     works = {
@@ -58,9 +73,30 @@ def usual(stage):
     for _ in stage.runs:
         for words, options in works.items():
             compare(stage, words, stage.measure(options, places))
-    for _ in stage.runs:  # last, because later snapshots have to sync its files
-        run = by_turns("scan", places, stage.scaled(2, 10), lambda top: stage.job("scan", top, items)["item"])
-        compare(stage, "an item of a library scan", run)
+
+
+def usual_files(stage):
+    """Also counts the entries of the Raft log. A program waits for each of them in turn."""
+    leaders = start_leaders(stage)
+    places, items = places_of(stage, leaders), stage.scaled(5, 40)
+    clones = {top: stage.workspace.base / f"clone{i}" for i, top in enumerate(places.values())}
+    works = {
+        "an item of a library scan": lambda top: ("scan", top, items),
+        "replacing a small file by a rename": lambda top: ("replace", top, "settings.new", items),
+        "the same by the rename of a lock file": lambda top: ("replace", top, "settings.lock", items),
+        "a git push of one commit": lambda top: ("push", top, clones[top], items // 10 + 1),
+    }
+    for words, job in works.items():
+        for top in places.values():
+            stage.job(*job(top))  # makes what the others find
+        for _ in stage.runs:
+            before, turns = last_indexes(leaders), stage.scaled(2, 8)
+            run = by_turns(words, places, turns, lambda top, job=job: stage.job(*job(top))["item"])
+            compare(stage, words, run, at_most=FILES_AT_MOST)
+            name, *_, count = job(stage.disk)
+            done = turns * (count + (name == "replace"))  # which begins with one that it does not time
+            for place, index in last_indexes(leaders).items():
+                stage.sheet.record(f"after setup, {words}: log entries on {place}", (index - before[place]) / done)
 
 
 def usual_site(stage):
