@@ -226,6 +226,7 @@ walrepl_sources = files(
   'txn/admission.c',
   'txn/base_pages.c',
   'txn/commit.c',
+  'txn/content.c',
   'txn/encrypted.c',
   'txn/exclusive.c',
   'txn/fate.c',

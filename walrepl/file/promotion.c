@@ -9,6 +9,9 @@
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
  * intact, and the rename can be repeated. For a lock file, step 3 is conditional (local/lock_file.h).
  *
+ * Where only the leader writes, a small file takes steps 1 and 2 by one entry (txn/content.h). If it is a closed lock file whose
+ * target does not exist, that entry creates the target itself, and stands for step 3 too.
+ *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
  * promotion in that slot.
@@ -39,7 +42,9 @@
 #include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
+#include "sqlite/formats.h"
 #include "sqlite/names.h"
+#include "txn/content.h"
 #include "txn/proposal.h"
 #include "txn/recast.h"
 #include "txn/sender.h"
@@ -63,6 +68,7 @@ struct wrep_promotion {
 	char *content;		   /* room for a slice; of a symbolic link its target */
 	uint64_t copied_bytes;
 	bool is_open;		   /* `handle` */
+	bool is_whole;		   /* `content` has all of the file, and one entry can carry that */
 	struct wrep_file *staged;  /* a reference, from step 1 on */
 	struct wrep_handle handle; /* of `staged` */
 	int error;		   /* why it failed, while the staging file is removed */
@@ -388,19 +394,93 @@ static void created(struct wrep_op *op, int result)
 		copy(p);
 }
 
+/* The entry that `op` has waited for has just created `name`, so no other file can have that yet. */
+static int find_created(struct wrep_promotion *p, const char *name)
+{
+	return wrep_lookup(p->w, name, &p->staged) || p->staged->kind != WREP_DB ? -EIO : 0;
+}
+
+static void created_whole(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+
+	if (result)
+		created(op, result);
+	else if (find_created(p, p->staging))
+		fail(p, -EIO);
+	else
+		committed(op, 0);
+}
+
+static void create_whole(struct wrep_promotion *p, const char *name, uint64_t dir_id, step_fn *step)
+{
+	const struct wrep_whole_file file = {name, dir_id, &p->st, p->content};
+
+	proceed(p, wrep_content_propose(p->w, &file, O_EXCL, then(p, step)));
+}
+
 /* Step 1. */
 static void create_staging(struct wrep_promotion *p)
 {
 	const struct wrep_new_file as = {p->st.st_mode & 07777, p->st.st_uid, p->st.st_gid,
 					 O_RDWR | O_EXCL};
 	const struct wrep_link link = {p->staging, p->content, p->st.st_mtim};
-	struct wrep_op *op = then(p, created);
+	struct wrep_op *op;
 
+	if (p->is_whole) {
+		create_whole(p, p->staging, 0, created_whole);
+		return;
+	}
+	op = then(p, created);
 	proceed(p, S_ISLNK(p->st.st_mode) ? wrep_link_create(p->w, &link, &as, op)
 					  : wrep_database_create(p->w, p->staging, &as, false, op));
 }
 
+/* If the name has been taken meanwhile, the usual steps judge that. */
+static void created_target(struct wrep_op *op, int result)
+{
+	struct wrep_promotion *p = (struct wrep_promotion *)op;
+
+	if (result == -EEXIST)
+		create_staging(p);
+	else if (result || find_created(p, p->rename.name))
+		finish(p, result ? result : -EIO);
+	else
+		renamed(op, 0);
+}
+
+static bool target_is_free(struct wrep_promotion *p)
+{
+	struct wrep_file *there = NULL;
+	const int rc = wrep_lookup(p->w, p->rename.name, &there);
+
+	wrep_file_unref(there);
+	return rc == -ENOENT && !p->asked->target.id;
+}
+
 /* ---- the local file ------------------------------------------------------------------------------ */
+
+/* Reads the file into `content` if it is a small regular one without holes, which has nothing to do with a database. */
+static bool read_whole(struct wrep_promotion *p)
+{
+	const struct wrep_config *config = &p->w->config;
+	const size_t size = (size_t)p->st.st_size;
+	const char *to = p->rename.name;
+	int rc;
+
+	if (config->follow_writer || !wrep_content_is_supported(p->w) ||
+	    (p->st.st_mode & ~(mode_t)0777) != S_IFREG || size > WREP_PUBLISH_BYTES_MAX ||
+	    size > config->max_file_bytes || size > config->max_transaction_bytes ||
+	    (size > WREP_PLAIN_PAGE_BYTES && (size_t)p->st.st_blocks * 512 < size))
+		return false;
+	if (wrep_names_is_side(to) || wrep_any_side_is_taken(p->w, to) ||
+	    wrep_orphans_wait(p->w, to) || wrep_space_is_short(p->w, size) ||
+	    wrep_local_open(p->local, 0, true))
+		return false;
+	rc = rlog_read_exact(p->local->fd, p->content, size, 0);
+	wrep_file_release(p->local, NULL, true);
+	return !rc && wrep_first_bytes(p->content, size, 0) != WREP_CONTENT_DATABASE;
+}
 
 static int prepare_content(struct wrep_promotion *p)
 {
@@ -413,12 +493,15 @@ static int prepare_content(struct wrep_promotion *p)
 	p->content = malloc(p->st.st_size > WREP_LINK_MAX ? SLICE_BYTES : WREP_LINK_MAX + 1);
 	if (!p->content)
 		return -ENOMEM;
+	p->is_whole = read_whole(p);
 	return S_ISLNK(p->st.st_mode) ? wrep_local_readlink(p->local, p->content) : 0;
 }
 
 int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op)
 {
+	/* An open file may have a flock, and only a RENAME entry announces that the cluster takes that over (lock/lock.h). */
+	const bool is_closed_lock = wrep_is_lock_file(from) && wrep_local_is_idle(f, 0);
 	struct wrep_rename_condition unused;
 	struct wrep *w = f->w;
 	struct wrep_promotion *p;
@@ -445,6 +528,8 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 		rc = prepare_content(p);
 	if (rc)
 		finish(p, rc);
+	else if (p->is_whole && is_closed_lock && target_is_free(p))
+		create_whole(p, to, p->rename.precondition.target_dir, created_target);
 	else
 		create_staging(p);
 	return WREP_PENDING;

@@ -1,22 +1,19 @@
-/* See publish.h. The entry is a CREATE that carries the file's first COMMIT, so no node needs a staging file or a delegation. */
+/* See publish.h. */
 #include "publish.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
 #include "base/report.h"
 #include "db/naming.h"
 #include "db/permission.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
-#include "pages/pagesum.h"
 #include "record/entry.h"
 #include "sqlite/names.h"
+#include "txn/content.h"
 #include "txn/proposal.h"
 #include "unnamed.h"
-
-#define PAGES_MAX (WREP_PUBLISH_BYTES_MAX / WREP_PLAIN_PAGE_BYTES)
 
 static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
 {
@@ -33,86 +30,15 @@ static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
 	       (!size || wrep_first_bytes(file->content, size, 0) != WREP_CONTENT_DATABASE);
 }
 
-static uint64_t checksum_of(const uint8_t *content, size_t size, uint32_t page_count)
-{
-	struct wrep_page_change changes[PAGES_MAX];
-	uint8_t last[WREP_PLAIN_PAGE_BYTES] = {0};
-
-	for (uint32_t i = 0; i < page_count; i++) {
-		const size_t off = (size_t)i * sizeof last;
-		const uint8_t *page = content + off;
-
-		if (size - off < sizeof last)
-			page = memcpy(last, page, size - off);
-		changes[i] =
-			(struct wrep_page_change){i + 1, wrep_page_hash(i + 1, page, sizeof last)};
-	}
-	return wrep_pagesum_preview(&(struct wrep_pagesum){0}, page_count ? sizeof last : 0,
-				    page_count, changes, page_count);
-}
-
-/* NULL: out of memory. */
-static struct rlog_buf *encode_content(const struct wrep_whole_file *file)
-{
-	const struct timespec mtime = file->st->st_mtim;
-	const size_t size = (size_t)file->st->st_size;
-	const uint32_t pages =
-		(uint32_t)((size + WREP_PLAIN_PAGE_BYTES - 1) / WREP_PLAIN_PAGE_BYTES);
-	struct wrep_entry e = {
-		.type = WREP_ENTRY_COMMIT,
-		.db_id = WREP_CONTENT_ID,
-		.plain = true,
-		.commit_mode = WREP_COMMIT_PLAIN,
-		.mtime_ns = mtime.tv_sec * (int64_t)RLOG_NS_PER_S + mtime.tv_nsec,
-		.page_size = pages ? WREP_PLAIN_PAGE_BYTES : 0,
-		.page_count = pages,
-		.total_pages = pages,
-		.image_count = pages,
-		.tail = (uint16_t)(size % WREP_PLAIN_PAGE_BYTES),
-		.checksum = checksum_of(file->content, size, pages),
-	};
-	struct rlog_buf *buf = wrep_entry_alloc(&e);
-
-	if (!buf || !size)
-		return buf;
-	memset(mempcpy((uint8_t *)e.images, file->content, size), 0,
-	       (size_t)pages * WREP_PLAIN_PAGE_BYTES - size);
-	for (uint32_t i = 0; i < pages; i++)
-		wrep_entry_set_pgno(&e, i, i + 1);
-	return buf;
-}
-
-static int propose(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op)
-{
-	struct wrep_entry e = {.type = WREP_ENTRY_CREATE,
-			       .mode = file->st->st_mode & 0777,
-			       .uid = file->st->st_uid,
-			       .gid = file->st->st_gid};
-	struct rlog_buf *commit;
-	int rc;
-
-	(void)snprintf(e.name, sizeof e.name, "%s", file->path);
-	rc = wrep_assume_target(w, &e);
-	if (rc || e.precondition.target_dir != file->dir_id)
-		return rc ? rc : -ESTALE;
-	commit = encode_content(file);
-	if (!commit)
-		return -ENOMEM;
-	e.content = (struct wrep_entry_content){commit->data, (uint32_t)commit->len};
-	rc = wrep_propose(w, NULL, &e, O_EXCL, op);
-	rlog_buf_unref(commit);
-	return rc;
-}
-
 int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op)
 {
 	struct wrep_file *there;
+	uint64_t dir_id;
 	int rc;
 
 	if (!wrep_writers_may_begin(w))
 		return -EROFS;
-	if (!w->config.replicates_files || rlog_format_needed(w->log) < RLOG_FORMAT_CONTENT ||
-	    !is_ordinary(w, file))
+	if (!wrep_content_is_supported(w) || !is_ordinary(w, file))
 		return -EOPNOTSUPP;
 	/* A committed entry could only wait for room, and would hold up all names. */
 	if (wrep_space_is_short(w, (size_t)file->st->st_size + WREP_PLAIN_PAGE_BYTES))
@@ -122,5 +48,8 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 		wrep_file_unref(there);
 	if (rc != -ENOENT)
 		return rc ? rc : -EEXIST;
-	return propose(w, file, op);
+	rc = wrep_find_parent(w, file->path, &dir_id);
+	if (rc || dir_id != file->dir_id)
+		return rc ? rc : -ESTALE;
+	return wrep_content_propose(w, file, O_EXCL, op);
 }

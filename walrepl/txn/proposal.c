@@ -30,8 +30,7 @@ bool wrep_has_preconditions(struct wrep *w)
 	return rlog_format_needed(w->log) >= RLOG_FORMAT_PRECONDITIONS;
 }
 
-/* `*id` gets the directory that `path` is in; 0 is the top. */
-static int find_parent(struct wrep *w, const char *path, uint64_t *id)
+int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id)
 {
 	const char *slash = strrchr(path, '/');
 	char above[WREP_PATH_MAX + 1];
@@ -57,7 +56,7 @@ int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
 	if (!p->is_set)
 		return 0;
 	snprintf(p->source_name, sizeof p->source_name, "%s", slash ? slash + 1 : path);
-	return find_parent(w, path, &p->source_dir);
+	return wrep_find_parent(w, path, &p->source_dir);
 }
 
 int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
@@ -70,7 +69,7 @@ int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
 	p->has_long_names = p->is_set && wrep_has_long_names(w);
 	if (!p->has_long_names && strlen(e->name) > WREP_SHORT_PATH_MAX)
 		return -ENAMETOOLONG;
-	return p->is_set ? find_parent(w, e->name, &p->target_dir) : 0;
+	return p->is_set ? wrep_find_parent(w, e->name, &p->target_dir) : 0;
 }
 
 /* ---- submitting --------------------------------------------------------------------------------- */

@@ -22,6 +22,9 @@
 /* May entries carry preconditions? Once true, it stays true. */
 bool wrep_has_preconditions(struct wrep *w);
 
+/* `*id` gets the directory that `path` is in; 0 is the top. Returns 0, or WREP_OUTDATED if there is no such directory. */
+int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id);
+
 /* The UNLINK, RMDIR or RENAME `e` is about what is called `path`. Returns 0, or WREP_OUTDATED if the directory of that
  * path has just been removed. */
 int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e);

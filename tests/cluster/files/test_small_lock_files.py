@@ -1,0 +1,43 @@
+"""In the mode single, one entry of the Raft log carries the name and the content of a small local file that is renamed."""
+
+import pytest
+
+from harness import Cluster, Workspace, sql, sql_file, until
+from interpreters import Program
+
+
+@pytest.fixture(scope="module")
+def three():
+    with Workspace() as workspace:
+        cluster = Cluster(workspace, options=["--mode=single"]).start()
+        until("the format level has risen", lambda: cluster.wait_follows().status()["format"]["needed"] >= 9)
+        yield cluster
+
+
+def test_rename_costs_one_entry_and_one_more_to_replace(three):
+    leader, there = three.leader(), three.followers()[0].path("d/f")
+    program = Program(leader)
+    program.do("mkdir('d'); chdir('d')")
+    for text, count in ("old", 1), ("", 2), ("new", 2):
+        program.do(f"fd = open('f.lock', O_WRONLY | O_CREAT | O_EXCL, 0o640); write(fd, b'{text}'); close(fd)")
+        before, modified = leader.status()["commit_index"], program.value("stat('f.lock').st_mtime_ns")
+        program.do("rename('f.lock', 'f')")
+        assert leader.status()["commit_index"] - before == count
+        assert there.read_text() == text and program.value("listdir()") == ["f"]
+        assert (there.stat().st_mode & 0o777, there.stat().st_mtime_ns) == (0o640, modified)
+
+
+def test_open_lock_file_continues_as_its_target(three):
+    program = Program(three.leader())
+    program.do("fd = open('open.lock', O_WRONLY | O_CREAT); write(fd, b'one'); rename('open.lock', 'open')")
+    program.do("write(fd, b' two'); close(fd)")
+    assert three.followers()[0].path("open").read_text() == "one two"
+
+
+def test_small_database_still_becomes_one(three):
+    leader = three.leader()
+    sql_file(leader.workspace.base / "source.db", "CREATE TABLE t AS SELECT 1")
+    leader.path("app.lock").write_bytes((leader.workspace.base / "source.db").read_bytes())
+    leader.path("app.lock").rename(leader.path("app"))
+    sql(leader, "app", "INSERT INTO t VALUES(2)")
+    assert sql(three.followers()[0], "app", "SELECT count(*) FROM t", busy_ms=10000) == "2"
