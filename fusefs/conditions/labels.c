@@ -35,6 +35,14 @@ bool fsd_label_is_in_address(const char *name, const char *address)
 	return !strncmp(address, name, length) && address[length] && strchr(".:", address[length]);
 }
 
+static bool begins_with_label(const char *text, const char *name)
+{
+	const size_t length = strlen(name);
+
+	return !strncmp(text, " (", 2) && !strncmp(text + 2, name, length) &&
+	       text[2 + length] == ')';
+}
+
 static void print_word(FILE *out, const json_t *status, const char *word, size_t length)
 {
 	const size_t bare = length - (length && strchr(",;:", word[length - 1]));
@@ -45,7 +53,8 @@ static void print_word(FILE *out, const json_t *status, const char *word, size_t
 		memcpy(address, word, bare);
 	name = address[0] ? json_string_value(fsd_label_name(status, address)) : NULL;
 	fwrite(word, 1, bare, out);
-	if (name && !fsd_label_is_in_address(name, address))
+	if (name && !fsd_label_is_in_address(name, address) &&
+	    !begins_with_label(word + bare, name))
 		fprintf(out, " (%s)", name);
 	fwrite(word + bare, 1, length - bare, out);
 }

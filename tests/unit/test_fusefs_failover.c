@@ -91,9 +91,26 @@ static void unfinished_proof_promises_no_failover(void **state)
 	assert_non_null(strstr(why, "still checking"));
 }
 
+static void cause_of_a_failed_visit_gets_each_label_once(void **state)
+{
+	json_auto_t *status = status_of("rrr");
+
+	json_object_set_new(json_array_get(fsd_at(status, "members"), 1), "machine",
+			    json_string("two"));
+	json_object_set_new(status, "tour",
+			    json_pack("{s:[{s:i, s:s, s:{s:s}}]}", "machines", "node", 1, "address",
+				      "m1", "failed_visit", "cause", "m1 (two) is silent"));
+	fsd_conditions_judge(status, "/");
+	assert_string_equal(fsd_text_at(fsd_conditions_find(status, "tour-failed", NULL),
+					"message"),
+			    "the last tour has failed on m1 (two) (m1 (two) is silent)");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(each_cluster_gets_its_own_remedy),
+					   cmocka_unit_test(
+						   cause_of_a_failed_visit_gets_each_label_once),
 					   cmocka_unit_test(unfinished_proof_promises_no_failover),
 					   cmocka_unit_test(
 						   silent_member_is_neither_ready_nor_at_fault)};
