@@ -53,7 +53,7 @@ def test_schedule_reaches_a_joining_server_and_ends_with_an_empty_value_or_an_un
         status = each.status()
         assert status["facts"][status["node"]]["options"]["drill"]["within_s"] == 3 * DAY + 3600
     due = app.status()["tour"]["due"]
-    assert not json.loads(app.must("--drill 'Mon..Fri 04:00 UTC' --json"))["steps"]
+    assert ".timer" not in app.must("--drill 'Mon..Fri 04:00 UTC' --verbose")
     assert app.status()["tour"]["due"] == due
 
     app.must("--drill ''")
