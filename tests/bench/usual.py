@@ -60,7 +60,8 @@ def compare(stage, words, run, unit="us", at_most=SLOWER_AT_MOST):
 
 
 def usual(stage):
-    places = start_places(stage)
+    leaders = start_leaders(stage)
+    places = places_of(stage, leaders)
     commit = ["commit", "--count", stage.scaled(50, 3000), "--turn", 50]
     select = ["select", "--count", stage.scaled(500, 50000), "--turn", 500]
     works = {
@@ -73,11 +74,11 @@ def usual(stage):
     for _ in stage.runs:
         for words, options in works.items():
             compare(stage, words, stage.measure(options, places))
+    measure_files(stage, leaders)  # last, because later snapshots have to sync its files
 
 
-def usual_files(stage):
+def measure_files(stage, leaders):
     """Also counts the entries of the Raft log. A program waits for each of them in turn."""
-    leaders = start_leaders(stage)
     places, items = places_of(stage, leaders), stage.scaled(5, 40)
     clones = {top: stage.workspace.base / f"clone{i}" for i, top in enumerate(places.values())}
     works = {
