@@ -80,6 +80,10 @@ def test_full_disk_of_the_leader_makes_no_other_node_stale():
     assert_no_finding(24, cluster, "others=0 turns=1")
 
 
+def test_posix_calls_and_lock_files_outlast_changes_of_the_only_writer():
+    assert_no_finding(12, "nodes=3 mode=2 seconds=4 single-rounds=1", "others=0 posix=1 publish=1")
+
+
 def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
     status, output = simulate("--seed", 7501486)
     assert status == 0, output

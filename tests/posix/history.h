@@ -84,6 +84,7 @@ struct posix_history {
 	unsigned count;
 	unsigned differences; /* those that may explain it: see differences.h */
 	bool has_bystanders;  /* other programs, such as a backup, may have opened its files */
+	bool has_one_writer;  /* only the leader writes */
 	struct posix_call calls[POSIX_CALLS_MAX];
 };
 

@@ -552,12 +552,23 @@ static bool follows_store(const struct step *s, unsigned inode)
 	return got(s, EIO) && (inode_at(s, inode)->stored_on >> s->call->node & 1);
 }
 
+/* The kernel keeps the size of an empty file while its first write waits for a commit, although stat(2) shows the new one. */
+static bool is_beside_first_write(const struct step *s)
+{
+	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
+	const struct posix_call *writer = &s->history->calls[v->call];
+
+	return s->history->has_one_writer && v->age == 1 && writer->verb == CALL_WRITE &&
+	       writer->node == s->call->node && overlaps(s, writer);
+}
+
 static bool end_reading(struct step *s)
 {
 	struct posix_inode *n = inode_at(s, s->progress->at[0]);
 	struct posix_version *newest = version_at(s, n->newest);
 
-	if (!s->call->content.size && !is_readable(s, false) && is_beside_emptying(s) &&
+	if (!s->call->content.size && !is_readable(s, false) &&
+	    (is_beside_emptying(s) || is_beside_first_write(s)) &&
 	    excuse(s, DIFFERENCE(WAITING_WRITE)))
 		return returns(s, 0);
 	/* The kernel shows the bytes of a write until the daemon has refused it. */
@@ -1269,6 +1280,13 @@ static bool is_overtaken(struct step *s)
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 
+/* May the open create its file on its own node alone? Where only the leader writes, any open may while no leader is known. */
+static bool may_create_late(const struct step *s)
+{
+	return (s->call->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR ||
+	       (s->history->has_one_writer && s->call->is_stale);
+}
+
 static bool find_file(struct step *s)
 {
 	const struct posix_call *c = s->call;
@@ -1283,7 +1301,7 @@ static bool find_file(struct step *s)
 
 	if (c->verb == CALL_OPEN && (c->flags & O_TMPFILE))
 		return create_file(s, false);
-	if (creates && (c->flags & (O_ACCMODE | O_APPEND | O_TRUNC | O_EXCL)) == O_RDWR &&
+	if (creates && may_create_late(s) &&
 	    (c->is_stale || (!inode && !is_removed(s, directory))) &&
 	    may(s, DIFFERENCE(LATE_CREATION)))
 		return create_file(s, true);

@@ -305,6 +305,14 @@ void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count,
 	plan_links(r, &random, without);
 }
 
+void posix_round_confine(struct posix_round *r, unsigned leader)
+{
+	r->history.has_one_writer = true;
+	for (unsigned i = 0; i <= r->actor_count; i++)
+		if (i % 3 != 2)
+			r->node_of[i] = leader;
+}
+
 static struct actor actor_of(struct posix_round *r, const struct posix_system *sys, unsigned number,
 			     unsigned node)
 {
@@ -329,7 +337,7 @@ void posix_round_furnish(struct posix_round *r, const struct posix_system *sys)
 			on_path(&a, CALL_MKDIR, parent);
 		}
 	for (unsigned i = 0; i < r->path_count && !a.has_met_fault; i++) {
-		if (one_in(&a, 4))
+		if (one_in(&a, 4) || (r->history.has_one_writer && one_in(&a, 2)))
 			continue;
 		if (below(&a.random, 8) < r->weights[CALL_MKDIR]) {
 			on_path(&a, CALL_MKDIR, r->paths[i]);
@@ -451,9 +459,12 @@ static void use_path(struct actor *a, enum posix_verb verb)
 
 static enum posix_verb any_verb(struct actor *a)
 {
+	static const enum posix_verb looks[] = {CALL_CAT, CALL_STAT, CALL_LIST};
 	const uint8_t *weights = a->round->weights;
 	unsigned sum = 0, verb = 0;
 
+	if (a->round->history.has_one_writer && a->node != a->round->node_of[0])
+		return looks[below(&a->random, COUNT(looks))];
 	for (unsigned i = 0; i < CALL_VERBS; i++)
 		sum += weights[i];
 	for (unsigned n = below(&a->random, sum); n >= weights[verb]; verb++)

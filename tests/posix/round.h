@@ -67,6 +67,10 @@ struct posix_round {
  * program may use; CALL_OPEN and CALL_CLOSE cannot be left out. */
 void posix_round_plan(struct posix_round *r, uint64_t seed, unsigned node_count, uint32_t without);
 
+/* Changes the plan for a cluster in which only the node `leader` writes. Every third actor stays on its own node, and only
+ * looks if that is another one. Fewer files exist at first, so that more calls meet new ones. */
+void posix_round_confine(struct posix_round *r, unsigned leader);
+
 /* Creates the first files and directories. To be called on node_of[0]. */
 void posix_round_furnish(struct posix_round *r, const struct posix_system *sys);
 

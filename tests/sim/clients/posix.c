@@ -1,7 +1,8 @@
 /* Rounds of random calls on all nodes, which the model of tests/posix has to explain.
  *
  * Each round is read back and checked when its programs have ended, and again after the faults. The simulated kernel has no
- * fallocate(), and maps no regular file. No round runs where a node has --follow-writer=off, which promises less.
+ * fallocate(), and maps no regular file. Where only the leader writes, a change of leader fails calls even without a fault.
+ * No round runs where only some nodes have --follow-writer=off.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -236,6 +237,8 @@ static void judge(struct trial *t)
 	h->has_bystanders = workloads_include(&browser_workload);
 	h->differences = t->is_calm ? DIFFERENCES_WITHOUT_FAULTS : DIFFERENCES_ALL;
 	result = posix_check(h, POSIX_STATES_MAX);
+	if (h->has_one_writer)
+		sim_count("rounds of POSIX calls checked where only the leader writes");
 	if (result.verdict == VERDICT_EXPLAINED)
 		return;
 	posix_report(h, stdout);
@@ -268,6 +271,8 @@ static void run_round(void)
 	snprintf(t->directory, sizeof(t->directory), "posix%u", trial_count++);
 	posix_round_plan(&t->round, sim_random(), sim_server_count,
 			 1U << CALL_STORE | 1U << CALL_FALLOCATE | sim_setting("posix-without", 0));
+	if (sim_only_leader_writes())
+		posix_round_confine(&t->round, sim_leader()->index % sim_server_count);
 	t->is_calm = process_run(&sim_nodes[t->round.node_of[0]],
 				 &(struct program){"posix", furnish_main, .arg = t});
 	if (!t->exists)
@@ -279,7 +284,7 @@ static void run_round(void)
 	}
 	while (running_actors)
 		sim_wait(&running_actors, SIM_NEVER);
-	t->is_calm &= lives && lives == calm_lives();
+	t->is_calm &= lives && lives == calm_lives() && !sim_only_leader_writes();
 	for (unsigned i = 0; i < sim_server_count; i++)
 		t->is_calm &= process_run(&sim_nodes[i], &(struct program){"posix", read_back_main,
 									   t, .spared = true});
@@ -296,10 +301,16 @@ static bool has_all_calls(void)
 	return leader && rlog_format_needed(wrep_log(leader->wrep)) >= RLOG_FORMAT_NAMES;
 }
 
+/* Only `--set single-rounds=1` asks for them, so the runs of known seeds stay as they are. */
+static bool has_single_rounds(void)
+{
+	return sim_only_leader_writes() && sim_setting("single-rounds", 0);
+}
+
 static void rounds_main(void *arg)
 {
 	while (!workloads_are_ending() && trial_count < ROUNDS) {
-		if (sim_all_may_write() && has_all_calls())
+		if ((sim_all_may_write() || has_single_rounds()) && has_all_calls())
 			run_round();
 		sim_sleep(sim_below(PAUSE_NS));
 	}

@@ -95,6 +95,11 @@ bool sim_all_may_write(void)
 	return mode == DELEGATING || mode == CHANGE_OVER;
 }
 
+bool sim_only_leader_writes(void)
+{
+	return mode == LEADER_ONLY;
+}
+
 static void end_hold(struct sim_node *node, void *unused)
 {
 	rlog_hold_format(wrep_log(node->wrep), 0);

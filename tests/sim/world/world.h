@@ -176,6 +176,8 @@ bool sim_node_delegates(const struct sim_node *node);
 bool sim_node_reads_fresh(const struct sim_node *node);
 /* Once the faults have stopped, may every node write that is no standby? Otherwise only the leader is sure to. */
 bool sim_all_may_write(void);
+/* Have all nodes --follow-writer=off? */
+bool sim_only_leader_writes(void);
 /* Do the nodes have --locks=cluster, and --reads=strict? All have the same. */
 bool sim_has_cluster_locks(void);
 bool sim_has_strict_reads(void);
