@@ -174,7 +174,7 @@ int fsd_cmd_drill(int argc, char **argv)
 
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_query_open(&d.query, mountpoint))
+	if ((d.is_scheduled ? fsd_query_open_or_wait : fsd_query_open)(&d.query, mountpoint))
 		return FSD_EXIT_FAILED;
 	code = d.is_tour ? fsd_drill_in_worker(fsd_drill_tour, &d) : drill_once(&d);
 	fsd_query_close(&d.query);

@@ -89,11 +89,11 @@ static enum fsd_drill_result reserve(struct fsd_drill *d)
 		d->is_scheduled ? FSD_DRILL_SKIPPED : FSD_DRILL_REFUSED;
 	int rv;
 
-	if (!fsd_drill_prepare(d) || !fsd_drill_refresh(d))
-		return FSD_DRILL_REFUSED;
 	/* All timers fire at once, and a follower's must not keep the lease from the leader's. */
-	if (d->is_scheduled && !leads(d))
+	if (!fsd_drill_refresh(d) || (d->is_scheduled && !leads(d)))
 		return declined;
+	if (!fsd_drill_prepare(d))
+		return FSD_DRILL_REFUSED;
 	rv = fsd_drill_take_lease(d);
 	if (rv)
 		return rv == -EBUSY ? declined : FSD_DRILL_REFUSED;

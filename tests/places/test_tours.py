@@ -1,7 +1,7 @@
 """A tour finds the faults of a standby that only a real start shows, and leaves the application running.
 
-The application is a web server behind a start script, which reads a configuration, calls a program with a library of its own,
-and needs a cache on its machine.
+The application is a web server behind a start script, which reads a configuration, calls a program with a library
+of its own, and needs a cache on its machine.
 """
 
 import json
@@ -130,7 +130,8 @@ def test_fault_of_a_standby_fails_the_tour(site, name):
 
 def test_repaired_standby_passes_through_the_floating_address(site):
     answer = site.tour()
-    assert answer["result"] == "passed" and [visit["reached"] for visit in answer["visits"]] == [True] * len(site.machines)
+    assert answer["result"] == "passed", answer
+    assert [visit["reached"] for visit in answer["visits"]] == [True] * len(site.machines)
     result = site.standby.run(f"dqlitefs drill {DIRECTORY} --to m2")
     site.home.sh(f"dqlitefs drill {DIRECTORY} --to m1")
     assert result.code == 0 and f"another machine reaches it at port 8080 of {ADDRESS}" in result.out, result
@@ -139,8 +140,8 @@ def test_repaired_standby_passes_through_the_floating_address(site):
 def test_standby_with_another_version_is_never_started(site):
     if site.form == "unit":
         control = "Package: site\nVersion: {}\nArchitecture: all\nMaintainer: none\nDescription: none\n"
-        package = """mkdir -p /srv/p/DEBIAN; cat >/srv/p/DEBIAN/control; cp --parents /etc/systemd/system/site.service /srv/p
-            dpkg-deb --build /srv/p; dpkg -i /srv/p.deb"""
+        package = """mkdir -p /srv/p/DEBIAN; cat >/srv/p/DEBIAN/control
+            cp --parents /etc/systemd/system/site.service /srv/p; dpkg-deb --build /srv/p; dpkg -i /srv/p.deb"""
         for m in site.machines:
             m.sh(package, control.format(2 if m is site.standby else 1))
     else:

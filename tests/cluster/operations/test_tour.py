@@ -108,7 +108,8 @@ def test_tour_from_a_standby_reaches_every_machine_and_ends_where_it_began(trio)
     answer = tour(trio.second)
     assert (answer["result"], answer["from"], answer["ended_on"]) == ("passed", trio.home.address, trio.home.address)
     assert trio.starts() == [trio.first, trio.second, trio.home]
-    assert [(visit["reached"], visit["is_return"]) for visit in answer["visits"]] == [(True, False)] * 2 + [(True, True)]
+    assert [visit["reached"] for visit in answer["visits"]] == [True] * 3
+    assert [visit["is_return"] for visit in answer["visits"]] == [False, False, True]
 
 
 def test_failed_visit_returns_the_application_and_stays_a_condition_until_a_tour_passes(trio):
@@ -212,6 +213,11 @@ def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_
     result = run([PROGRAM, "drill", cluster.tiebreaker.mnt, "--all"], 150)
     assert (result.code, result.err) == (0, "") and "not checked: that clients reach it" in result.out, result
     assert re.findall(r"passed: the application runs on (\S+),", result.out) == [other.address, leader.address]
+
+
+def test_timer_of_a_stopped_node_does_nothing(tmp_path):
+    result = run([PROGRAM, "drill", tmp_path, "--all", "--scheduled"])
+    assert (result.code, result.out, result.err) == (0, "no tour now: the node is not mounted\n", "")
 
 
 @pytest.mark.parametrize("options", [["--scheduled"], ["--all", "--to=m2"]], ids=["scheduled", "to"])
