@@ -8,7 +8,7 @@ import peers
 from cluster_locks import locks
 from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
-from idle import idle
+from idle import idle, idle_setup
 from places import DISK
 from site_load import load_site, start_sites
 from spread import ONE, STALL, THREE
@@ -264,5 +264,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday, import_slope, vacuum, idle, usual, usual_site, archive)
+PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_site, archive)
 COSTS = {part.__name__: part for part in PARTS}

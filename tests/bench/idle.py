@@ -1,13 +1,28 @@
-"""The part of scripts/bench --costs about idle clusters: three nodes beside three of etcd, in the same seconds."""
+"""The parts of scripts/bench --costs about idle clusters, each beside three nodes of etcd in the same seconds.
+
+`idle` has three plain nodes. `idle_setup` has three machines after `dqlitefs setup`. There, the cost is all that the
+machines use, less what they used with the application alone. So it includes systemd, the engine and the health checks.
+"""
 
 import re
 import time
 from collections import Counter
+from contextlib import ExitStack
 from pathlib import Path
 
+import booted
+import failovers
 import peers
+from harness import PROGRAM
+from lan import booted_machines
 from spread import THREE
 from stage import BASELINE, figures_of
+from systems import Stock
+
+SETUP = "a whole idle setup with Compose, address, archive and notifier"
+SETUP_OPTIONS = ["--archive", "/srv/archive", "--notify", "cat >>/root/inbox"]
+IMAGE = "localhost/app:1"
+ROUND_S = 180  # each check of `dqlitefs run` that asks the engine has a period that divides this
 
 
 def usage(pid):
@@ -55,3 +70,61 @@ def idle(stage):
                 stage.sheet.compare(f"{words} of three idle nodes, against {other}", *figures, unit, at_most=1)
         stage.sheet.record("disk writes of three idle nodes", run.get(THREE, "written").value, "B/s", at_most=0)
         stage.sheet.record("disk reads of three idle nodes", run.get(THREE, "read").value / 1024, "KiB/s")
+
+
+def start_site(stack, directory, program):
+    """Fossil under Compose on the first of three machines, on which `program` is installed and not yet used."""
+    system = Stock("trixie")
+    booted.install(directory / "program", program)
+    system.layers.append(directory / "program")
+    first, *others = machines = stack.enter_context(booted_machines(directory, system))
+    site = failovers.Site(machines, "compose")
+    first.sh(f"docker save -o /root/image {IMAGE}")  # each import has another ID, of which `status` would warn
+    for machine in others:
+        machine.sh(f"docker load -i {machine.copy(first.root / 'root/image')}")
+    return site
+
+
+def cpu_us(group):
+    """Of all processes that have ever been in that control group, or below it."""
+    return int(re.search(r"^usage_usec (\d+)", (group / "cpu.stat").read_text(), re.M)[1])
+
+
+def machine_rates(sites, etcd, seconds):
+    """{place: microseconds of processor time in a second}, for the machines of each site and for those pids of etcd."""
+
+    def totals():
+        used = {place: sum(cpu_us(machine.group) for machine in site.machines) for place, site in sites.items()}
+        return used | {"etcd": sum(usage(pid)["cpu"] for pid in etcd)}
+
+    before, begun = totals(), time.monotonic()
+    time.sleep(seconds)
+    return {place: (used - before[place]) / (time.monotonic() - begun) for place, used in totals().items()}
+
+
+def idle_setup(stage):
+    assert peers.etcd_program(), "there is no etcd to compare with: add --install-peers"
+    programs = {SETUP: PROGRAM} | ({BASELINE: stage.baseline} if stage.baseline else {})
+    earlier = len(stage.workspace.children)
+    peers.start_etcd(stage.workspace)
+    etcd = [process.pid for process in stage.workspace.children[earlier:]]
+    with ExitStack() as stack:
+        sites = {
+            place: start_site(stack, stage.disk / f"dqlitefs-{stage.workspace.base.name}-{number}", program)
+            for number, (place, program) in enumerate(programs.items())
+        }
+        time.sleep(10)  # for the work that follows a boot
+        without = machine_rates(sites, etcd, stage.scaled(5, 30))
+        for site in sites.values():
+            site.run_setup(*SETUP_OPTIONS)
+            site.serving()
+        time.sleep(stage.scaled(5, 20))  # for the base backup, and the first pass of the scrub
+        for _ in stage.runs:
+            used = machine_rates(sites, etcd, stage.scaled(10, ROUND_S))
+            added = {place: used[place] - without[place] for place in sites} | {"etcd": used["etcd"]}
+            run = figures_of("idle setup", {place: {"cpu": cpu} for place, cpu in added.items()})
+            for other in (place for place in added if place != SETUP):
+                figures = run.get(SETUP, "cpu"), run.get(other, "cpu")
+                stage.sheet.compare(f"CPU of {SETUP}, against {other}", *figures, "us/s", at_most=1)
+        for site in sites.values():
+            site.serving()  # a site that has failed would be cheap

@@ -57,9 +57,13 @@ class Site:
 
     def set_up(self, *options):
         """Installs the package, and runs one `setup` on each machine."""
-        first, *others = self.machines
         for machine in self.machines:
             machine.install()
+        self.run_setup(*options)
+
+    def run_setup(self, *options):
+        """Runs one `setup` on each machine, which has the program already."""
+        first, *others = self.machines
         words = shlex.join(["--health", HEALTH, "--address", ADDRESS, *options])
         first.sh(f"dqlitefs setup {DIRECTORY} {FORMS[self.form].options} {words} 2>&1")
         assert fossil_site.FIRST_PAGES <= wait("the first machine serves the site", self.pages)
