@@ -6,6 +6,7 @@
 #include <string.h>
 #include "loop/loop.h"
 #include "plug.h"
+#include "rest.h"
 
 static _Thread_local unsigned plugged_count; /* submissions that need not wake the loop */
 
@@ -54,6 +55,18 @@ void rlog_resume(struct rlog *l)
 {
 	atomic_store(&l->inbox.resume, true);
 	rlog_loop_wake(l);
+}
+
+void rlog_stay_awake(struct rlog *l, unsigned for_ms)
+{
+	const uint64_t until_ms = rlog_clock_ms() + for_ms;
+	uint64_t earlier_ms = atomic_load(&l->rest.awake_until_ms);
+
+	while (earlier_ms < until_ms &&
+	       !atomic_compare_exchange_weak(&l->rest.awake_until_ms, &earlier_ms, until_ms))
+		;
+	if (atomic_load(&l->rest.is_on))
+		rlog_loop_wake(l);
 }
 
 void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)

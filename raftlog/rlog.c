@@ -13,6 +13,7 @@
 #include "log/snapshot.h"
 #include "loop/loop.h"
 #include "net/dial.h"
+#include "rest.h"
 #include "silence.h"
 
 static int fail(char errmsg[RLOG_ERRMSG_SIZE], int error, const char *what, const char *path)
@@ -50,6 +51,7 @@ static void release(struct rlog *l)
 	if (l->event.fd >= 0)
 		close(l->event.fd);
 	pthread_cond_destroy(&l->has_started);
+	pthread_cond_destroy(&l->rest.has_ended);
 	pthread_mutex_destroy(&l->lock);
 	free(l->policy_file);
 	free(l);
@@ -203,6 +205,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->start.backend = config->backend;
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_cond_init(&l->has_started, NULL);
+	pthread_cond_init(&l->rest.has_ended, NULL);
 	options.ctx = l;
 	l->event.fd = eventfd(0, EFD_CLOEXEC);
 	rv = l->event.fd < 0 ? -errno : 0;
@@ -567,6 +570,18 @@ void rlog_status(struct rlog *l, struct rlog_status *out)
 	pthread_mutex_lock(&l->lock);
 	*out = l->status;
 	pthread_mutex_unlock(&l->lock);
+}
+
+bool rlog_rests_through(struct rlog *l, unsigned timeout_ms)
+{
+	const uint64_t until_ns = rlog_clock_ns() + timeout_ms * RLOG_NS_PER_MS;
+
+	pthread_mutex_lock(&l->lock);
+	while (atomic_load(&l->rest.is_on) && rlog_clock_ns() < until_ns)
+		rlog_cond_wait(&l->rest.has_ended, &l->lock, until_ns);
+	pthread_mutex_unlock(&l->lock);
+	return atomic_load(&l->rest.is_on) &&
+	       rlog_clock_ms() >= atomic_load(&l->rest.awake_until_ms);
 }
 
 bool rlog_is_silent(struct rlog *l)

@@ -25,10 +25,12 @@
 #include "log/log.h"
 #include "log/meta.h"
 #include "net/machine.h"
+#include "rest.h"
 
 #define LOOP_NICE (-10)
 #define STATUS_MS 10 /* between two whole statuses, while only indexes move */
-#define JITTER_MS 5  /* the tick waits so long for the next heartbeat */
+#define JITTER_SHARE 10 /* the tick waits this part of its period for the next heartbeat */
+#define REST_AFTER_MS 1000
 
 void rlog_loop_log(struct rlog *l, char level, const char *fmt, ...)
 {
@@ -318,6 +320,8 @@ static void publish_changes(struct rlog *l)
 		rlog_server_progress(l->server, &l->status);
 		pthread_mutex_unlock(&l->lock);
 	}
+	if (advanced || key != l->published.status_key)
+		l->busy_ms = l->now;
 	l->published.status_key = key;
 	l->published.progress_key = progress;
 	l->published.status_due = false;
@@ -370,8 +374,12 @@ static void take_events(struct rlog *l)
 	if (rlog_net_deadline(l->net) <= l->now)
 		rlog_net_tick(l->net);
 	if (l->cb.tick != NULL && l->now >= l->tick_ms) {
-		l->tick_ms =
-			l->now + RLOG_TICK_MS + (l->tick_ms == l->heartbeat_ms ? JITTER_MS : 0);
+		const bool rests = atomic_load(&l->rest.is_on);
+		const unsigned ms = rests ? rlog_server_rest_period_ms(l->server) : RLOG_TICK_MS;
+
+		if (rests) /* that saves its own periodic wake-up */
+			rlog_net_tick(l->net);
+		l->tick_ms = l->now + ms + (l->tick_ms == l->heartbeat_ms ? ms / JITTER_SHARE : 0);
 		l->cb.tick(l->ctx);
 		rlog_buf_trim();
 	}
@@ -406,6 +414,8 @@ static void sleep_until_event(struct rlog *l)
 	if (atomic_load(&l->inbox.submitted) != NULL || atomic_load(&l->inbox.stop) ||
 	    atomic_load(&l->inbox.resume))
 		until = 0;
+	if (atomic_load(&l->rest.is_on) && l->now < atomic_load(&l->rest.awake_until_ms))
+		until = 0;
 	enter(l, until);
 	atomic_store(&l->inbox.sleeping, false);
 }
@@ -417,6 +427,24 @@ static void publish_synced(struct rlog *l)
 	atomic_store(&l->sync.may_have_successor, rlog_server_may_have_successor(l->server));
 	atomic_store(&l->sync.members_index, rlog_server_members_index(l->server));
 	atomic_store(&l->sync.turn_ms, l->now);
+}
+
+/* Begins or ends the node's rest (rest.h). At its end, the owner's tick is due at once. */
+static void review_rest(struct rlog *l)
+{
+	const bool rests = l->now >= l->busy_ms + REST_AFTER_MS &&
+			   l->now >= atomic_load(&l->rest.awake_until_ms) &&
+			   rlog_server_may_rest(l->server);
+
+	if (rests == atomic_load(&l->rest.is_on))
+		return;
+	rlog_server_rest(l->server, rests);
+	if (!rests)
+		l->tick_ms = l->now;
+	pthread_mutex_lock(&l->lock);
+	atomic_store(&l->rest.is_on, rests);
+	pthread_cond_broadcast(&l->rest.has_ended);
+	pthread_mutex_unlock(&l->lock);
 }
 
 static void turn(struct rlog *l)
@@ -440,6 +468,7 @@ static void turn(struct rlog *l)
 	want_spare(l);
 	publish_changes(l);
 	rlog_calls_late(l->calls);
+	review_rest(l);
 	if (rlog_server_failure(l->server) == NULL)
 		sleep_until_event(l);
 }

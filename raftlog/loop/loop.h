@@ -81,6 +81,7 @@ struct rlog {
 		bool is_out; /* the helper is making one */
 		uint64_t retry_ms;
 	} spare;
+	uint64_t busy_ms; /* when the server last had something to do: rest.h */
 
 	/* any thread's */
 	struct {
@@ -100,6 +101,11 @@ struct rlog {
 		_Atomic uint64_t members_index;
 		_Atomic uint64_t turn_ms; /* the time of the loop's last turn */
 	} sync;
+	struct {
+		_Atomic bool is_on;		 /* only the loop changes it, under `lock` */
+		_Atomic uint64_t awake_until_ms; /* rlog_stay_awake() */
+		pthread_cond_t has_ended;
+	} rest;
 
 	pthread_mutex_t lock;
 	pthread_cond_t has_started;

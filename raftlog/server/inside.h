@@ -83,6 +83,10 @@ struct rlog_server {
 		unsigned seed, heartbeat_ms, election_timeout_ms, commit_timeout_ms;
 		uint64_t raft_rests_until_ms; /* libraft gets no timeout before this */
 	} timing;
+	struct {
+		bool is_on;
+		uint64_t barred_term; /* in which a member has not waited for the slow heartbeat */
+	} rest;
 
 	/* base.c: reused by every step that carries entries */
 	struct {

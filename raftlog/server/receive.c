@@ -335,6 +335,10 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	p->heard_ms = s->now;
 	if (m->type == RLOG_MSG_VOTE_RESULT)
 		p->voted_ms = s->now;
+	/* It has answered the last heartbeat and asks for votes already, so its election timeout is too short for a leader that rests. */
+	if (m->type == RLOG_MSG_VOTE && s->rest.is_on &&
+	    s->now - p->acknowledged_ms < 2ull * rlog_server_rest_period_ms(s))
+		s->rest.barred_term = s->lead.term;
 	if (m->type >= RLOG_MSG_NOTE) {
 		receive_beside_raft(s, p, m);
 		goto out;

@@ -16,6 +16,7 @@
 #include <xxhash.h>
 #include "log/log.h"
 #include "log/snapshot.h"
+#include "rest.h"
 #include "server/inside.h"
 
 #define DEFAULT_HEARTBEAT_MS 50
@@ -39,10 +40,40 @@ static void look_at_members(struct rlog_server *s)
 		s->members.review_ms = s->now + AGAIN_MS;
 }
 
+unsigned rlog_server_rest_period_ms(const struct rlog_server *s)
+{
+	return rlog_rest_period_ms(s->timing.election_timeout_ms);
+}
+
+bool rlog_server_may_rest(const struct rlog_server *s)
+{
+	const struct raft_configuration *conf = &s->raft.configuration;
+
+	if (rlog_server_rest_period_ms(s) <= s->timing.heartbeat_ms)
+		return false;
+	if (!rlog_server_leads(s))
+		return rlog_server_followed(s) != NULL;
+	if (s->transfer.is_on || s->rest.barred_term == s->lead.term)
+		return false;
+	for (const struct raft_server *m = conf->servers; m < conf->servers + conf->n; m++)
+		if (m->id != s->id && rlog_server_heard(s, m->id) &&
+		    rlog_server_match(s, m->id) < rlog_log_last(s->log))
+			return false;
+	return true;
+}
+
+void rlog_server_rest(struct rlog_server *s, bool rests)
+{
+	s->rest.is_on = rests;
+}
+
+/* libraft keeps its short heartbeat, and a leader that rests only asks it later. So the heartbeats to all members leave together. */
 static uint64_t raft_deadline(const struct rlog_server *s)
 {
-	const uint64_t at = raft_timeout(&s->raft);
+	uint64_t at = raft_timeout(&s->raft);
 
+	if (s->rest.is_on && s->raft.state == RAFT_LEADER)
+		at += rlog_server_rest_period_ms(s) - s->timing.heartbeat_ms;
 	return at > s->timing.raft_rests_until_ms ? at : s->timing.raft_rests_until_ms;
 }
 

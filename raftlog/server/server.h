@@ -84,6 +84,13 @@ void rlog_server_now(struct rlog_server *s, uint64_t now_ms);
 uint64_t rlog_server_deadline(const struct rlog_server *s);
 void rlog_server_tick(struct rlog_server *s);
 
+/* rlog_rest_period_ms() for this server's election timeout. */
+unsigned rlog_server_rest_period_ms(const struct rlog_server *s);
+/* False while this server lacks a leader, or leads and has a reason for the short heartbeat. */
+bool rlog_server_may_rest(const struct rlog_server *s);
+/* While it rests, a leader sends its heartbeats only once in that period. Its other timers stay. */
+void rlog_server_rest(struct rlog_server *s, bool rests);
+
 /* A message for members (wire/message.h) from node `from`, which listens at `address`.
  * Consumes what the message owns. */
 void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *address,

@@ -587,6 +587,11 @@ static bool is_void(const struct wrep_confirmations *c, const struct subject *s,
 	return !r->is_connected && now_ms < r->waived_until_ms && r->missed_count > d->is_missed;
 }
 
+bool wrep_confirmations_are_idle(const struct wrep_confirmations *c)
+{
+	return !c->subjects;
+}
+
 void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
 			     unsigned count, uint64_t now_ms)
 {

@@ -256,6 +256,8 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 /* A reader's message has arrived. */
 void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 			      const struct wrep_fresh_note *note, uint64_t now_ms);
+/* True: nothing has been owed for a while, so a tick may be late. */
+bool wrep_confirmations_are_idle(const struct wrep_confirmations *c);
 /* To be called every RLOG_TICK_MS, with all members. */
 void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
 			     unsigned count, uint64_t now_ms);

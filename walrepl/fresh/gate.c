@@ -13,6 +13,7 @@
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"
+#include "rest.h"
 #include "sqlite/names.h"
 
 /* It opens when both the op has ended and the wait is released, in either order. */
@@ -387,7 +388,10 @@ void wrep_gates_heard(struct wrep_fresh *f, uint64_t from, const struct wrep_fre
 void wrep_gates_tick(struct wrep_fresh *f, const struct rlog_contact *members, unsigned count)
 {
 	pthread_mutex_lock(&f->lock);
-	if (f->confirmations)
+	if (f->confirmations) {
 		wrep_confirmations_tick(f->confirmations, members, count, wrep_now_ms());
+		if (!wrep_confirmations_are_idle(f->confirmations))
+			rlog_stay_awake(f->w->log, RLOG_REST_MAX_MS);
+	}
 	unlock_and_answer(f);
 }

@@ -12,9 +12,10 @@
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
 #include "fresh/probes.h"
+#include "rest.h"
 #include "scope.h"
 
-#define RENEW_MS 90U /* every other tick */
+#define RENEW_MS 90U /* every other tick, or every tick of a node that rests */
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
@@ -655,6 +656,17 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 	s->renewed_ms = 0;
 }
 
+/* Is this node catching up, removing a member, or about to lose its read lease? Then it must not rest (rest.h). */
+static bool needs_every_tick(struct wrep_stale *s)
+{
+	const uint64_t soon_ms = wrep_now_ms() + wrep_delegation_session_ms(s->w) / 2;
+	const bool has_leases = wrep_fresh_has_leases(s->w->fresh);
+
+	LOCK_SCOPE(s->lock);
+	return s->step != CAUGHT_UP || s->leaving ||
+	       (has_leases && atomic_load(&s->lease_until_ms) < soon_ms);
+}
+
 void wrep_stale_tick(struct wrep *w)
 {
 	struct wrep_stale *s = w->fresh->stale;
@@ -668,6 +680,8 @@ void wrep_stale_tick(struct wrep *w)
 		renew(s);
 	suspend_leaving(s);
 	catch_up(s);
+	if (needs_every_tick(s))
+		rlog_stay_awake(w->log, RLOG_REST_MAX_MS);
 }
 
 /* ---- beginning and end ----------------------------------------------------------------------------- */

@@ -2,6 +2,7 @@
 #include "delegation/delegation.h"
 #include "lock/fcntl_state.h"
 #include "lock/flock.h"
+#include "rest.h"
 
 /* The `changed` of struct wrep_flock_claims, whose callers hold the lock. */
 static void flock_changed(void *ctx, struct wrep_flock_claim *claim, int result) UNCHECKED
@@ -93,6 +94,7 @@ void wrep_locks_tick(struct wrep *w)
 {
 	if (!w->flocks->count)
 		return;
+	rlog_stay_awake(w->log, RLOG_REST_MAX_MS);
 	pthread_mutex_lock(w->flocks->lock);
 	wrep_flock_claims_tick(&w->flocks->claims, rlog_clock_ms());
 	WREP_EACH_FLOCK(l, w->flocks) {

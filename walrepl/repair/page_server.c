@@ -38,6 +38,7 @@
 #include "repair/page_check.h"
 #include "repair/scrubber.h"
 #include "repair/wire.h"
+#include "rest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/snapshotter.h"
 #include "txn/commit.h"
@@ -51,6 +52,7 @@
  */
 
 #define LOOK_MS 100
+#define REST_MS 1000 /* between two looks of a node that rests */
 
 struct answer {
 	uint8_t *bytes;
@@ -82,12 +84,18 @@ static int put_entry(void *ctx, const struct rlog_kept *entry)
 	return 0;
 }
 
+/* Waits at most `ms` for the delivery of `entry`. A node that rests delivers nothing. */
 static void wait_for(struct wrep *w, uint64_t entry, uint32_t ms)
 {
 	const struct timespec look = {.tv_nsec = LOOK_MS * 1000000L};
+	const uint64_t until_ms = wrep_now_ms() + ms;
 
-	for (uint32_t waited = 0; waited < ms && wrep_goes_on(w); waited += LOOK_MS) {
-		nanosleep(&look, NULL);
+	for (uint64_t now_ms; (now_ms = wrep_now_ms()) < until_ms && wrep_goes_on(w);) {
+		const unsigned left_ms = (unsigned)(until_ms - now_ms);
+
+		if (atomic_load(&w->delivery.last) >= entry ||
+		    !rlog_rests_through(w->log, left_ms < REST_MS ? left_ms : REST_MS))
+			nanosleep(&look, NULL);
 		if (atomic_load(&w->delivery.last) >= entry)
 			return;
 	}
