@@ -205,19 +205,35 @@ static size_t receive_some(void *bytes, size_t room, void *fd)
 	return (size_t)TEMP_FAILURE_RETRY(recv(*(int *)fd, bytes, room, 0));
 }
 
-/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout. */
-static json_t *client_exchange(int fd, const json_t *request)
+static bool send_request(int fd, const json_t *request)
 {
 	char *line = json_dumps(request, JSON_COMPACT);
 	const size_t length = line ? strlen(line) + 1 : 0;
 	bool is_sent;
 
 	if (!line)
-		return NULL;
+		return false;
 	line[length - 1] = '\n';
 	is_sent = send(fd, line, length, MSG_NOSIGNAL) == (ssize_t)length;
 	free(line);
-	return is_sent ? json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL) : NULL;
+	return is_sent;
+}
+
+/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout. */
+static json_t *client_exchange(int fd, const json_t *request)
+{
+	return send_request(fd, request)
+		       ? json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL)
+		       : NULL;
+}
+
+int fsd_client_begin(const char *data, json_t *request)
+{
+	AUTO_CLOSE int fd = dial(data);
+	const bool is_sent = fd >= 0 && send_request(fd, request);
+
+	json_decref(request);
+	return is_sent || fd < 0 ? TAKE_FD(fd) : -EPIPE;
 }
 
 const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE])
@@ -255,11 +271,25 @@ static json_t *exchange(const char *data, json_t *request, int *error)
 	return answer;
 }
 
+static struct fsd_query kept;
+static pid_t keeper; /* the thread that owns `kept`; a forked child makes connections of its own */
+
+void fsd_client_keep_connection(const char *data)
+{
+	fsd_query_prepare(&kept, "", ANSWER_MS);
+	snprintf(kept.mount.source, sizeof(kept.mount.source), "%s", data);
+	kept.uses_control = true;
+	keeper = gettid();
+}
+
 json_t *fsd_client_ask(const char *data, json_t *request)
 {
 	int error;
 
-	return exchange(data, request, &error);
+	if (keeper != gettid() || strcmp(data, kept.mount.source) != 0)
+		return exchange(data, request, &error);
+	json_object_set_new(request, "keep_connection", json_true());
+	return fsd_query_ask(&kept, request);
 }
 
 json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size)

@@ -39,6 +39,12 @@ json_t *fsd_client_call(const char *data, json_t *request);
 /* The same without a line; NULL when there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
 
+/* From now on, this thread's calls of fsd_client_ask() for `data` share one connection. That saves the daemon a thread for each. */
+void fsd_client_keep_connection(const char *data);
+
+/* Sends the request and consumes it. Returns a connection that becomes readable when the daemon answers or ends; or -errno. */
+int fsd_client_begin(const char *data, json_t *request);
+
 /* The request for a status without "databases", "files" and "flocks", whose cost does not grow with those. */
 json_t *fsd_client_brief_status(void);
 /* The request for whether the node serves and leads, also in maintenance. */

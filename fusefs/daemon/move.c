@@ -13,6 +13,7 @@
 #include "node/escape.h"
 #include "node/log.h"
 #include "node/values.h"
+#include "rest.h"
 
 #define LEASE_MS 2000
 
@@ -107,6 +108,7 @@ int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 			return rv;
 	}
 	fsd_runs_order_move(status.view.term, LEASE_MS);
+	rlog_stay_awake(wrep_log(fs->wrep), LEASE_MS); /* that wakes `run` */
 	if (fsd_runs_state().runs_moving_command)
 		return -EINPROGRESS;
 	fsd_runs_order_move(status.view.term, timeout_ms + LEASE_MS);

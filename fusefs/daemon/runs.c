@@ -2,6 +2,7 @@
 #include "daemon/runs.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include "core/activity.h"
@@ -14,11 +15,15 @@
 #include "guarded.h"
 #include "node/application.h"
 #include "node/parse.h"
+#include "node/stop.h"
 #include "node/values.h"
+#include "rest.h"
 #include "scope.h"
 #include "silence.h"
 
 #define RUNS_MAX 256
+#define SLEEPERS_MAX 4 /* each occupies a worker of the control socket */
+#define SLEEPER_LOOK_MS 1000
 
 /* Its slot is free from `until_ms` on. The control socket may end a connection after each request, so there the process counts. */
 struct run {
@@ -186,6 +191,20 @@ static struct orders admit(struct fsd *fs, const json_t *request, const struct f
 	return o;
 }
 
+/* Returns when the node's rest ends, the daemon stops, or the caller hangs up. */
+static json_t *await_waking(struct fsd *fs, const struct fsd_caller *caller)
+{
+	static _Atomic unsigned sleepers;
+	struct pollfd hang_up = {.fd = caller->fd, .events = POLLRDHUP};
+
+	if (++sleepers <= SLEEPERS_MAX && !caller->stays_connected)
+		while (!fsd_stop_is_asked(fs->stop) && !poll(&hang_up, 1, 0) &&
+		       rlog_rests_through(wrep_log(fs->wrep), SLEEPER_LOOK_MS))
+			;
+	sleepers--;
+	return json_object();
+}
+
 json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller)
 {
 	struct rlog_status status;
@@ -194,6 +213,8 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	uint64_t led_term;
 	bool serves, leads;
 
+	if (flag(request, "await_waking"))
+		return await_waking(fs, caller);
 	if (may_hold_address(request) && fsd_application_admits(fs, caller->user.uid))
 		fsd_address_facts_told(request);
 	rlog_status(wrep_log(fs->wrep), &status);
@@ -205,15 +226,15 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	o = admit(fs, request, caller, led_term, leads || (serves && !flag(request, "on_leader")));
 	if (o.is_leaving || (o.maintenance && !flag(request, "of_node")))
 		serves = leads = o.is_moving = false;
-	return json_pack("{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o}",
-			 "single", (int)!fs->follow_writer, "serves", (int)serves, "leads",
-			 (int)(leads && !o.is_moving), "has_leader", status.view.leader_id != 0,
-			 "forwards", (int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)),
-			 "election_timeout_ms", (int)fs->daemon->election_timeout_ms, "leaving",
-			 (int)o.is_leaving, "moving", (int)o.is_moving, "maintenance",
-			 o.maintenance, "start_order",
-			 fsd_number_json(fsd_maintenance_start_order(fs)), "activity",
-			 fsd_number_json(fsd_activity()), "led_term", fsd_number_json(led_term),
-			 "deposed", (int)fsd_deposed_is_awaited(), "outdated",
-			 fsd_outdated_json(fs));
+	return json_pack(
+		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b}",
+		"single", (int)!fs->follow_writer, "serves", (int)serves, "leads",
+		(int)(leads && !o.is_moving), "has_leader", status.view.leader_id != 0, "forwards",
+		(int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)), "election_timeout_ms",
+		(int)fs->daemon->election_timeout_ms, "leaving", (int)o.is_leaving, "moving",
+		(int)o.is_moving, "maintenance", o.maintenance, "start_order",
+		fsd_number_json(fsd_maintenance_start_order(fs)), "activity",
+		fsd_number_json(fsd_activity()), "led_term", fsd_number_json(led_term), "deposed",
+		(int)fsd_deposed_is_awaited(), "outdated", fsd_outdated_json(fs), "rests",
+		(int)rlog_rests_through(wrep_log(fs->wrep), 0));
 }

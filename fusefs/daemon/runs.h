@@ -1,6 +1,6 @@
 /* The `dqlitefs run` commands of this node: what each may do now, and whose command may be running.
  *
- * A `run` sends the request "role" ten times a second. The answer orders its command to stop for maintenance, an unmount or a
+ * A `run` sends the request "role" ten times a second, or once a second while the node rests (rest.h). The answer orders its command to stop for maintenance, an unmount or a
  * planned move, which then wait until the request says that it has. They wait only for root and the mount point's owner, and only
  * while that `run` is connected.
  *
@@ -24,11 +24,12 @@
  *   "busy_ms"    by how much its next request may be late
  *   "ends"       there is no next request
  *   "of_node"    "serves" and "leads" should ignore maintenance
+ *   "await_waking"  on the control socket, instead of all others: the answer is empty, and comes when "rests" ends. It may come early.
  *
  * "maintenance", "leaving" and "moving" in the answer are the orders to stop. They also clear "leads", and the first two clear
  * "serves", so that the `run` of an earlier release obeys them. "start_order" changes with each `app start`, and "activity" while
  * programs write to the mount. "led_term" ignores all orders: it is the term in which this node leads, or 0. "deposed": the node
- * waits until a command of an earlier term is killed (deposed.h). */
+ * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that. */
 json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller);
 
 /* A connection to the status socket ends. */

@@ -149,6 +149,12 @@ const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child)
 	return surely_holds_revoked(h, child, answer) ? "its file handles were revoked" : NULL;
 }
 
+bool fsd_run_handles_are_suspect(const struct fsd_run_handles *h)
+{
+	return json_array_size(json_object_get(h->searched, "inodes")) ||
+	       json_array_size(json_object_get(h->searched, "handles"));
+}
+
 void fsd_run_handles_begin(struct fsd_run_handles *h)
 {
 	json_auto_t *answer = ask_revoked(h);

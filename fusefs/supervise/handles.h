@@ -23,4 +23,7 @@ bool fsd_run_handles_are_of_previous_mount(struct fsd_run_handles *h);
 /* A constant that says why the command `child` has to start again now, or NULL. */
 const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child);
 
+/* Did the last look find revoked files on this node? The next one should then not be late. */
+bool fsd_run_handles_are_suspect(const struct fsd_run_handles *h);
+
 #endif

@@ -46,9 +46,9 @@ uint64_t fsd_run_health_wait_ms(const struct fsd_run_health *h, const struct fsd
 	const uint64_t now_ms = rlog_clock_ms();
 	uint64_t due_ms;
 
-	if (!h->options->argv || p->check.group)
+	if (!h->options->argv)
 		return UINT64_MAX;
-	due_ms = h->last_ms + pause_ms(h, now_ms);
+	due_ms = h->last_ms + (p->check.group ? h->options->timeout_ms : pause_ms(h, now_ms));
 	return due_ms > now_ms ? due_ms - now_ms : 0;
 }
 

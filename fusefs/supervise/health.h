@@ -29,7 +29,7 @@ struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *
 /* `activity` changes while programs write to the mount. In the start period, each change begins that period again. */
 void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity);
 
-/* The time until fsd_run_health_advance() would start a check; UINT64_MAX while one runs, or if there is none. */
+/* The time until fsd_run_health_advance() would start a check, or end one that takes too long; UINT64_MAX without checks. */
 uint64_t fsd_run_health_wait_ms(const struct fsd_run_health *h, const struct fsd_run_processes *p);
 
 /* Starts, times out or judges a check, and never waits. Returns a constant that says why the command is unhealthy, or NULL. */

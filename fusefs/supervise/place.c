@@ -1,16 +1,19 @@
 /* See place.h. */
 #include "supervise/place.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "client/health.h"
 #include "conditions/inquiry.h"
 #include "raftlog.h"
 
 #define SILENT_ELECTIONS 2
 #define SILENT_MIN_MS 2000
-#define SILENT_MS 30000 /* where leadership does not matter */
-#define RESUME_MS 1000	/* for a daemon that was silent, to learn that it leads no longer */
+#define SILENT_MS 30000	    /* where leadership does not matter */
+#define RESUME_MS 1000	    /* for a daemon that was silent, to learn that it leads no longer */
+#define ALARM_PAUSE_MS 1000 /* a daemon with too many alarms sounds each further one at once */
 
 static const char not_serving[] = "this node serves no databases";
 static const char no_network[] = "this machine has no interface for the floating address";
@@ -78,6 +81,7 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	if (!n->query.is_unmounted || fsd_query_is_mounted(&n->query))
 		answer = ask_role(n, activity, false);
 	n->order = order_of(answer);
+	n->rests = n->query.uses_control && fsd_client_flag(answer, "rests");
 	if (fsd_client_flag(answer, "leads") || n->order == FSD_ORDER_MOVE)
 		place = FSD_RUN_LEADER;
 	else if (fsd_client_flag(answer, "serves"))
@@ -103,6 +107,25 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	if (fsd_query_is_overdue(&n->query))
 		n->believe_from_ms = rlog_clock_ms() + RESUME_MS;
 	return rlog_clock_ms() < n->believe_from_ms ? FSD_RUN_DOWN : place;
+}
+
+int fsd_run_node_alarm(struct fsd_run_node *n)
+{
+	struct pollfd alarm = {.fd = n->alarm_fd, .events = POLLIN};
+
+	if (n->alarm_fd && poll(&alarm, 1, 0)) {
+		close(n->alarm_fd);
+		n->alarm_fd = 0;
+		n->alarm_from_ms = rlog_clock_ms() + ALARM_PAUSE_MS;
+	}
+	if (n->rests && !n->alarm_fd && rlog_clock_ms() >= n->alarm_from_ms) {
+		const int fd = fsd_client_begin(n->query.mount.source,
+						json_pack("{s:s, s:b}", "command", "role",
+							  "await_waking", 1));
+
+		n->alarm_fd = fd > 0 ? fd : 0;
+	}
+	return n->rests && n->alarm_fd ? n->alarm_fd : -1;
 }
 
 bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence)
@@ -143,6 +166,8 @@ void fsd_run_node_close(struct fsd_run_node *n)
 	fsd_query_set_patience(&n->query, SILENT_MIN_MS);
 	json_decref(ask_role(n, FSD_RUN_IDLE, true));
 	fsd_query_close(&n->query);
+	if (n->alarm_fd)
+		close(n->alarm_fd);
 	fsd_run_holder_close(&n->holder);
 }
 

@@ -38,17 +38,25 @@ struct fsd_run_node {
 	enum fsd_run_order order;
 	const char *why_down; /* a constant */
 	bool is_single;	      /* only the leader may write */
+	bool rests;	      /* the node is idle, and can tell when that ends */
 	uint64_t start_order, activity;
 	char outdated
 		[FSD_OUTDATED_SIZE];  /* empty during maintenance, when the list is unfinished */
 	uint64_t led_term;	      /* the last one in which the node was seen to lead */
 	uint64_t believe_from_ms;     /* by rlog_clock_ms() */
 	struct fsd_run_holder holder; /* if the command is `dqlitefs address` */
+
+	int alarm_fd;		/* fsd_run_node_alarm(); 0: none */
+	uint64_t alarm_from_ms; /* no new one before */
 };
 
 /* Returns the node's place. Maintenance and an unmount are like a node that is down. So is, for the holder of a
  * floating address, a leader without that address's network. */
 enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activity activity);
+
+/* Returns a descriptor that becomes readable when the node's rest or its daemon ends; it stays the node's. -1: the node does not
+ * rest, so the caller has to ask often. Some faults end no rest, so a caller with the descriptor still asks once a second. */
+int fsd_run_node_alarm(struct fsd_run_node *n);
 
 /* Begins as all zeros for each stop of the command. */
 struct fsd_run_fence {

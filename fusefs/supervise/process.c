@@ -3,8 +3,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -32,6 +34,7 @@ void fsd_run_prepare(struct fsd_run_processes *p)
 		if (!sigaction(of_images[i], NULL, &inherited) && inherited.sa_handler != SIG_IGN)
 			sigaddset(&p->signals, of_images[i]);
 	sigprocmask(SIG_BLOCK, &p->signals, NULL);
+	p->signal_fd = signalfd(-1, &p->signals, SFD_CLOEXEC);
 }
 
 static _Noreturn void execute(const struct fsd_run_processes *p, char *const *argv, bool is_check)
@@ -177,6 +180,15 @@ void fsd_run_wait(struct fsd_run_processes *p, uint64_t wait_ms)
 	if (signal > 0 && signal != SIGCHLD && !is_resize(&info))
 		take_signal(p, &info);
 	collect(p);
+}
+
+void fsd_run_sleep(struct fsd_run_processes *p, uint64_t wait_ms, int fd)
+{
+	struct pollfd fds[] = {{.fd = p->signal_fd, .events = POLLIN},
+			       {.fd = fd, .events = POLLIN}};
+	const bool has_slept = p->signal_fd >= 0 && poll(fds, 2, (int)wait_ms) >= 0;
+
+	fsd_run_wait(p, has_slept ? 0 : wait_ms);
 }
 
 void fsd_run_kill_check(struct fsd_run_processes *p)

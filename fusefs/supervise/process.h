@@ -23,6 +23,7 @@ struct fsd_run_processes {
 	uint64_t grace_ms;     /* between the stop signal and SIGKILL */
 	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */
 	sigset_t signals;
+	int signal_fd; /* readable while one of them is pending; or -1 */
 };
 
 /* Blocks the signals that fsd_run_wait() handles, and adopts the command's orphans. */
@@ -37,6 +38,9 @@ pid_t fsd_run_fork(struct fsd_run_child *child);
 
 /* Waits for a signal, at most `wait_ms` and FSD_RUN_LOOK_MS, and collects the children that have ended. */
 void fsd_run_wait(struct fsd_run_processes *p, uint64_t wait_ms);
+
+/* As fsd_run_wait(), but for all of `wait_ms`, which is at most INT_MAX. It also ends when `fd` is readable. */
+void fsd_run_sleep(struct fsd_run_processes *p, uint64_t wait_ms, int fd);
 
 /* Kills the health check with its descendants, without waiting. */
 void fsd_run_kill_check(struct fsd_run_processes *p);

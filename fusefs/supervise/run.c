@@ -20,6 +20,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "client/maintenance.h"
 #include "node/identity.h"
@@ -545,14 +546,39 @@ static bool is_watched(const struct run *r)
 	       !r->processes.stop_signal;
 }
 
+/* The time until the command needs attention; UINT64_MAX if nothing is scheduled. */
 static uint64_t wait_ms(const struct run *r)
 {
 	if (!is_watched(r))
-		return FSD_RUN_LOOK_MS;
+		return UINT64_MAX;
 	if (r->is_service && r->report.state != state_of(r))
 		return 0;
 	return needs_checks(r) ? fsd_run_health_wait_ms(&r->health, &r->processes)
 			       : FSD_RUN_LOOK_MS;
+}
+
+/* Is the command where it belongs, with nothing in progress but children, whose end is a signal? */
+static bool is_steady(const struct run *r)
+{
+	if (r->seen == FSD_RUN_DOWN || r->seen != r->acted || r->node.order ||
+	    fsd_run_handles_are_suspect(&r->handles))
+		return false;
+	return !r->is_service ||
+	       (r->reporter.reply == FSD_RUN_NOTED &&
+		(r->report.state == FSD_APP_RUNNING || r->report.state == FSD_APP_STANDBY));
+}
+
+/* Waits FSD_RUN_LOOK_MS at most. While the node rests and the command is steady, it sleeps until the next report instead. */
+static void await_event(struct run *r)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	const uint64_t due_ms = r->is_service ? r->reporter.next_ms : now_ms + FSD_APP_REPORT_MS;
+	const int alarm_fd = is_steady(r) && due_ms > now_ms ? fsd_run_node_alarm(&r->node) : -1;
+
+	if (alarm_fd < 0)
+		fsd_run_wait(&r->processes, wait_ms(r));
+	else
+		fsd_run_sleep(&r->processes, MIN(wait_ms(r), due_ms - now_ms), alarm_fd);
 }
 
 /* Report first. If the reply no longer announces a handover, the role that we read next shows its outcome. */
@@ -575,7 +601,7 @@ static int supervise(struct run *r)
 		follow_node(r);
 		sweep_if_due(r);
 		prove_if_due(r);
-		fsd_run_wait(&r->processes, wait_ms(r));
+		await_event(r);
 		if (command->group && !command->pid && !survives_exit(r)) {
 			SAY('I', "%s has ended with code %d", r->name, command->code);
 			return command->code;
