@@ -356,6 +356,7 @@ fusefs_sources = files(
   'supervise/container_places.c',
   'supervise/container_proof.c',
   'supervise/digests.c',
+  'supervise/docker_cache.c',
   'supervise/dynamic_user.c',
   'supervise/engine.c',
   'supervise/group.c',

@@ -6,6 +6,7 @@
 #include "scope.h"
 #include "supervise/binds.h"
 #include "supervise/compose.h"
+#include "supervise/docker_cache.h"
 #include "supervise/step.h"
 
 static const char *last_name(const char *path)
@@ -171,7 +172,7 @@ int fsd_compose_list(struct fsd_workload *w, json_t **containers)
 	json_t *words = fsd_words(w->engine, "ps", "--all", "--quiet", "--no-trunc", "--filter",
 				  "label=" FSD_COMPOSE_LABEL "project.working_dir", NULL);
 	AUTO_FREE char *text = NULL;
-	int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	int rv = fsd_docker_cache_ask(w, words, &text);
 	json_auto_t *ids = rv ? NULL : fsd_words_of(text, "\n");
 
 	if (json_array_size(ids))

@@ -4,6 +4,7 @@
 #include <string.h>
 #include "node/text.h"
 #include "scope.h"
+#include "supervise/docker_cache.h"
 #include "supervise/engine.h"
 #include "supervise/release.h"
 #include "supervise/step.h"
@@ -15,7 +16,7 @@ void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
 				  "--format={{.SecurityOptions}} {{.DockerRootDir}}", NULL);
 	AUTO_FREE char *text = NULL;
 
-	if (!fsd_step_ask(w, (struct fsd_call){.words = words}, &text))
+	if (!fsd_docker_cache_ask(w, words, &text))
 		snprintf(f->id_map, sizeof(f->id_map), "%s",
 			 strstr(text, "name=userns") ? basename(fsd_text_trim(text)) : "none");
 }
@@ -41,10 +42,8 @@ int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)
 int fsd_container_prove_object(struct fsd_workload *w, const char *type, const char *id,
 			       const char *name)
 {
-	const int rv = fsd_step_ask(w,
-				    (struct fsd_call){.words = fsd_words(w->engine, type, "inspect",
-									 id, NULL)},
-				    NULL);
+	const int rv =
+		fsd_docker_cache_ask(w, fsd_words(w->engine, type, "inspect", id, NULL), NULL);
 
 	if (rv != -EIO)
 		return rv;

@@ -10,6 +10,7 @@
 #include <xxhash.h>
 #include "node/process.h"
 #include "scope.h"
+#include "supervise/docker_cache.h"
 #include "supervise/restart_policy.h"
 #include "supervise/step.h"
 
@@ -62,7 +63,7 @@ int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **container
 {
 	json_t *words = fsd_words_and(fsd_words(w->engine, "container", "inspect", NULL), names);
 	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	const int rv = fsd_docker_cache_ask(w, words, &text);
 
 	if (rv && !strcasestr(w->error, "no such container"))
 		return rv;
