@@ -1,6 +1,8 @@
 #include "address/iproute.h"
 
+#include <ifaddrs.h>
 #include <jansson.h>
+#include <linux/rtnetlink.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
@@ -186,6 +188,28 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
 	return -ENETUNREACH;
 }
 
+/* Is it the last IPv4 address of its device? False if that is unknown. This starts no program. */
+static bool is_listed_last(const struct fsd_floating *a)
+{
+	const size_t len = strlen(a->device);
+	struct ifaddrs *all;
+	bool is_last = false;
+
+	if (getifaddrs(&all))
+		return false;
+	/* An address with a label has that as its name, so any name that is no device's may belong to this one. */
+	for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
+		if (!i->ifa_addr || i->ifa_addr->sa_family != AF_INET)
+			continue;
+		if (!strncmp(i->ifa_name, a->device, len) || !if_nametoindex(i->ifa_name))
+			is_last = !memcmp(&((const struct sockaddr_in *)i->ifa_addr)->sin_addr,
+					  &((const struct sockaddr_in *)&a->ip.any)->sin_addr,
+					  sizeof(struct in_addr));
+	}
+	freeifaddrs(all);
+	return is_last;
+}
+
 /* Is the IPv4 address listed before one of its device's own, as after a new DHCP lease? */
 static bool precedes_own(const struct fsd_floating *a)
 {
@@ -209,12 +233,46 @@ static bool precedes_own(const struct fsd_floating *a)
 	return false;
 }
 
+/* Does for an IPv4 address what `ip address replace` does below, without starting a program. See rtnetlink(7). */
+static bool renew_directly(const struct fsd_floating *a)
+{
+	AUTO_CLOSE const int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);
+	const struct {
+		struct nlmsghdr head;
+		struct ifaddrmsg address;
+		struct rtattr ip_head;
+		struct in_addr ip;
+		struct rtattr lifetimes_head;
+		struct ifa_cacheinfo lifetimes;
+	} request = {.head = {.nlmsg_len = sizeof(request),
+			      .nlmsg_type = RTM_NEWADDR,
+			      .nlmsg_flags =
+				      NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE},
+		     .address = {.ifa_family = AF_INET,
+				 .ifa_prefixlen = (uint8_t)prefix_length(a),
+				 .ifa_index = if_nametoindex(a->device)},
+		     .ip_head = {RTA_LENGTH(sizeof(request.ip)), IFA_LOCAL},
+		     .ip = ((const struct sockaddr_in *)&a->ip.any)->sin_addr,
+		     .lifetimes_head = {RTA_LENGTH(sizeof(request.lifetimes)), IFA_CACHEINFO},
+		     .lifetimes.ifa_valid = FSD_IPROUTE_LIFETIME_S};
+	struct {
+		struct nlmsghdr head;
+		struct nlmsgerr result;
+	} answer;
+
+	return fd >= 0 && send(fd, &request, sizeof(request), 0) == sizeof(request) &&
+	       recv(fd, &answer, sizeof(answer), MSG_DONTWAIT) == sizeof(answer) &&
+	       answer.head.nlmsg_type == NLMSG_ERROR && !answer.result.error;
+}
+
 int fsd_iproute_renew(const struct fsd_floating *a)
 {
 	const bool is_v4 = a->ip.any.sa_family == AF_INET;
 	char error[ERROR_SIZE], prefix[INET6_ADDRSTRLEN + 8], lifetime[8];
 	int rv;
 
+	if (is_v4 && is_listed_last(a) && renew_directly(a))
+		return 0;
 	(void)snprintf(prefix, sizeof(prefix), "%s/%u", a->text, prefix_length(a));
 	(void)snprintf(lifetime, sizeof(lifetime), "%d", FSD_IPROUTE_LIFETIME_S);
 	if (is_v4 && precedes_own(a))
