@@ -1024,6 +1024,7 @@ static int run(struct archive *a)
 					    : "only root may talk to the daemon: run it with sudo");
 		return FSD_EXIT_FAILED;
 	}
+	fsd_client_keep_connection(a->data);
 	report(a, false);
 	follow(a);
 	return end(a) && !a->seam.is_parted ? 0 : FSD_EXIT_FAILED;

@@ -169,7 +169,7 @@ static void tell_members(struct fsd *fs, const struct rlog_status *status,
 	memcpy(note.text, own->cause, sizeof(note.text));
 	for (unsigned i = 0; i < status->member_count; i++)
 		if (status->members[i].id != fs->daemon->identity.node)
-			fsd_note_send(wrep_log(fs->wrep), status->members[i].id, &note);
+			fsd_note_post(wrep_log(fs->wrep), status->members[i].id, &note, note.text);
 }
 
 void fsd_application_told(uint64_t from, const struct fsd_note *note)

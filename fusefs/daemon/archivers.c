@@ -149,7 +149,7 @@ static void pass_on(struct fsd *fs, const char *directory, enum state state)
 	fsd_archivers_told(self, &note);
 	for (unsigned i = 0; i < count; i++)
 		if (members[i].id != self)
-			fsd_note_send(wrep_log(fs->wrep), members[i].id, &note);
+			fsd_note_post(wrep_log(fs->wrep), members[i].id, &note, note.text);
 }
 
 static void schedule_listing(const char *directory)

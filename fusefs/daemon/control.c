@@ -952,6 +952,15 @@ static json_t *answer_drill(struct fsd *fs, const json_t *request)
 						 : fsd_tours_answer(fs, request);
 }
 
+/* A request may have drained the node. Those that `run` and the archiver send every second have not. */
+static void wake_main_thread(struct fsd *fs, const json_t *request)
+{
+	if (!is_command(request, "role") && !is_command(request, "revoked") &&
+	    !is_command(request, "application") && !is_command(request, "archive") &&
+	    !is_command(request, "catch_up") && !is_command(request, "origin"))
+		fsd_stop_wake(fs->stop);
+}
+
 static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
 {
 	json_t *reply;
@@ -1020,7 +1029,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 			"unknown command: the daemon is older than this program; mount "
 			"again");
 	free(to);
-	fsd_stop_wake(fs->stop); /* the node may have been drained */
+	wake_main_thread(fs, request);
 	return reply;
 }
 

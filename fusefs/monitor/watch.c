@@ -600,7 +600,7 @@ static int run(void *arg)
 
 	tell_lead(w);
 	now_ms = rlog_clock_ms();
-	if (now_ms < w->next_look_ms)
+	if (now_ms + LOOK_MS / 10 < w->next_look_ms) /* a periodic task may run a little early */
 		return (int)(w->next_look_ms - now_ms);
 	look(w);
 	w->next_look_ms = rlog_clock_ms() + LOOK_MS;

@@ -9,6 +9,7 @@
 #include <assert.h>
 #include <pthread.h>
 #include <stdbool.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include "clock.h"
 #include "guarded.h"
@@ -17,6 +18,8 @@
  * test open of a database. With one worker more, the daemon works even if it can never create another thread. */
 #define FIRST_WORKERS 4
 #define NEVER UINT64_MAX
+#define EARLY_NS (50 * RLOG_NS_PER_MS)
+#define LATE_NS (100 * RLOG_NS_PER_MS)
 
 TAILQ_HEAD(task_list, fsd_task);
 
@@ -27,12 +30,28 @@ static pthread_cond_t stopped = PTHREAD_COND_INITIALIZER;
 static struct task_list timed GUARDED_BY(lock) = TAILQ_HEAD_INITIALIZER(timed);
 static struct task_list ready GUARDED_BY(lock) = TAILQ_HEAD_INITIALIZER(ready);
 static int spare_workers GUARDED_BY(lock); /* idle workers, less the tasks in `ready` */
+static uint64_t first_beat_ns GUARDED_BY(lock);
 
 static uint64_t time_after(int delay_ms)
 {
 	if (delay_ms <= 0)
 		return delay_ms ? NEVER : 0;
 	return rlog_clock_ns() + (uint64_t)delay_ms * RLOG_NS_PER_MS;
+}
+
+/* The time of a task's next run. Periods of whole seconds end on a common beat, so that an idle daemon wakes once for all of them.
+ * A task that is on the beat stays there, and runs early by the little that its last run took. Any other runs a little late, until it
+ * has reached the beat. */
+static uint64_t time_of_next(int delay_ms) REQUIRES(lock)
+{
+	const uint64_t due_ns = time_after(delay_ms);
+	const uint64_t past_ns = (due_ns - first_beat_ns) % RLOG_NS_PER_S;
+
+	if (delay_ms <= 0 || delay_ms % 1000)
+		return due_ns;
+	if (past_ns < EARLY_NS)
+		return due_ns - past_ns;
+	return due_ns + MIN(RLOG_NS_PER_S - past_ns, LATE_NS);
 }
 
 /* Put a task that is in no list where its time belongs. */
@@ -74,6 +93,7 @@ static void run_task(struct fsd_task *task) REQUIRES(lock)
 {
 	const int workers = task->place == FSD_ON_WORKER;
 	uint64_t next_ns;
+	int delay_ms;
 
 	assert(task->state == (workers ? FSD_TASK_READY : FSD_TASK_WAITS));
 	unlist(task);
@@ -81,8 +101,9 @@ static void run_task(struct fsd_task *task) REQUIRES(lock)
 	task->state = FSD_TASK_RUNS;
 	task->due_ns = NEVER;
 	pthread_mutex_unlock(&lock);
-	next_ns = time_after(task->run(task->arg));
+	delay_ms = task->run(task->arg);
 	pthread_mutex_lock(&lock);
+	next_ns = time_of_next(delay_ms);
 	spare_workers += workers;
 	if (task->state == FSD_TASK_STOPS) {
 		task->state = FSD_TASK_OFF;
@@ -149,6 +170,7 @@ int fsd_tasks_start(void)
 	int rv = 0;
 
 	pthread_mutex_lock(&lock);
+	first_beat_ns = rlog_clock_ns();
 	for (int i = 0; i < FIRST_WORKERS && !rv; i++)
 		rv = add_worker();
 	pthread_mutex_unlock(&lock);

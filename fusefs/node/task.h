@@ -2,7 +2,8 @@
  *
  * A task is a function that runs when it is due, and never twice at the same time. It returns the number of
  * milliseconds until its next run, or FSD_TASK_IDLE to wait for fsd_task_schedule(). Successive runs may be on
- * different threads; each run sees what the previous one wrote.
+ * different threads; each run sees what the previous one wrote. A returned time of whole seconds may end 50 ms early or 100 ms late,
+ * so that periodic tasks run together.
  *
  * Any thread may call these functions while it holds any lock, unless a comment says otherwise.
  */
