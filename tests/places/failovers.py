@@ -91,7 +91,7 @@ class Site:
     # ---- Events. Each is given the machine that serves.
 
     def drill(self, leader):
-        assert "not checked: that clients reach it" in leader.sh(f"dqlitefs drill {DIRECTORY}")
+        assert "checked: that another machine reaches it at port 8080" in leader.sh(f"dqlitefs drill {DIRECTORY}")
         assert not users_of_fossil(leader)
 
     def kill_daemon(self, leader):
