@@ -61,6 +61,7 @@
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
+#include "conditions/conditions.h"
 #include "daemon/application.h"
 #include "daemon/archivers.h"
 #include "daemon/daemon.h"
@@ -175,7 +176,7 @@ static void check_successor(const struct rlog_status *status, const struct fsd_m
 		if (is_follower[i] && !(states[i].bits & FSD_REACHES_FEW))
 			return;
 	}
-	if (healthy <= voters / 2 + 1)
+	if (healthy <= fsd_majority_of(voters))
 		return; /* the missing voters are the cause */
 	for (unsigned i = 0; i < status->member_count; i++)
 		if (is_follower[i])
@@ -267,10 +268,10 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 	}
 	return json_pack("{s:o, s:i, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o}", "split",
 			 fsd_split_json(&status, fs->mountpoint), "voters", voters, "tiebreakers",
-			 tiebreakers, "healthy_servers", healthy_servers, "needed", voters / 2 + 1,
-			 "index", fsd_number_json(index), "unhealthy", unhealthy, "secret_conflict",
-			 secret_conflict(&status, states), "other_locks",
-			 other_locks(fs, &status, states), "differences",
+			 tiebreakers, "healthy_servers", healthy_servers, "needed",
+			 fsd_majority_of(voters), "index", fsd_number_json(index), "unhealthy",
+			 unhealthy, "secret_conflict", secret_conflict(&status, states),
+			 "other_locks", other_locks(fs, &status, states), "differences",
 			 fsd_ask_differences(fs->daemon->questions, &status, states));
 }
 
