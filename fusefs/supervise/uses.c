@@ -3,17 +3,21 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <xxhash.h>
 #include "client/facts.h"
 #include "conditions/inquiry.h"
 #include "conditions/uses.h"
 #include "daemon/facts.h"
+#include "node/text.h"
 #include "node/values.h"
+#include "scope.h"
 #include "supervise/configuration.h"
 #include "supervise/listeners.h"
 #include "supervise/step.h"
 
 #define PATIENCE_MS 2000
+#define BOOT_ID_BYTES 64
 #define TAKEN_MAX 3
 #define PORTS_BYTES 800
 #define ABSENT_BYTES 400
@@ -86,13 +90,35 @@ static void observe_ports(const struct fsd_observation *o, json_t *numbers, json
 	json_object_set(o->memory, "seen", ports);
 }
 
+/* A new string that is equal for all processes that share their ports. */
+static json_t *network_json(void)
+{
+	AUTO_FREE char *boot = NULL;
+	struct stat space;
+
+	if (fsd_text_read_file("/proc/sys/kernel/random/boot_id", BOOT_ID_BYTES, &boot) ||
+	    stat("/proc/self/ns/net", &space))
+		return NULL;
+	return fsd_hex_json(16, XXH64(boot, strlen(boot), space.st_ino));
+}
+
+/* With several nodes on one machine, the holder of a port may be the leader's instance. */
+static bool shares_network(const json_t *status, const json_t *uses)
+{
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (!fsd_is_same_node(member, status) &&
+		    json_equal(fsd_uses_at(status, member, "network"), fsd_at(uses, "network")))
+			return true;
+	return false;
+}
+
 /* While the application runs nowhere, its last ports count. */
 static void compare_ports(const struct fsd_observation *o, const json_t *status, json_t *uses)
 {
 	const json_t *leader = fsd_at(status, "leader");
 	json_auto_t *taken = NULL;
 
-	if (fsd_is_same_node(leader, status))
+	if (fsd_is_same_node(leader, status) || shares_network(status, uses))
 		return;
 	json_object_set_new(o->memory, "wanted", fsd_uses_ports(status, leader));
 	taken = fsd_listeners_taken(fsd_at(o->memory, "wanted"), TAKEN_MAX);
@@ -189,8 +215,7 @@ static void report(const struct fsd_observation *o, struct fsd_query *query, jso
 		json_decref(fsd_query_ask(query, json_pack("{s:s, s:O}", "command", "application",
 							   "uses", uses)));
 	else
-		fsd_facts_report(query, topic, json_object_size(uses) ? uses : NULL,
-				 FSD_USES_VALID_MS);
+		fsd_facts_report(query, topic, uses, FSD_USES_VALID_MS);
 }
 
 bool fsd_uses_observe(const struct fsd_observation *o)
@@ -206,6 +231,7 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 		return false;
 	status = fsd_query_ask(&query, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1,
 						 "partial", 1));
+	json_object_set_new(uses, "network", network_json());
 	if (o->is_proved) {
 		add_absent(w->mentions, uses);
 		compare_files(w, status, numbers, uses);
