@@ -181,6 +181,8 @@ def test_project_needs_its_images_and_files(trio):
     edit = "sed -i s/{}:80/{}:80/ /srv/web/docker-compose.yml".format
     trio.suffers(edit("8080", "10.0.0.1:8080"), "standby-unfit", "published at 10.0.0.1", edit("10.0.0.1:8080", "8080"))
     trio.suffers("systemctl restart nftables", "standby-unfit", "firewall rules", "systemctl restart docker")
+    rival = "systemd-run --unit rival busybox httpd -f -p 8080"
+    trio.suffers(rival, "standby-port-taken", "TCP port 8080 by busybox", "systemctl stop rival")
     trio.suffers("rmdir /srv/web/conf", "standby-unfit", "/srv/web/conf", "mkdir /srv/web/conf")
     trio.suffers("rm /srv/web/web.env", "standby-unfit", "config' fails", variables)
     trio.suffers("echo A=2 >/srv/web/web.env", "standby-differs", "settings", variables)
