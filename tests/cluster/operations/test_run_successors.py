@@ -9,6 +9,7 @@ from conditions import provokes, seen_everywhere
 from harness import PROGRAM, Cluster, run, until
 from processes import has_ended
 from run_successors import pids, supervise, wait_states
+from supervised import states
 
 
 @pytest.fixture
@@ -45,3 +46,21 @@ def test_node_that_has_just_failed_hands_leadership_on_without_a_turn(single):
     run([PROGRAM, "transfer", successor.mnt, "--to", broken.address, "--keep=0"])  # as an election might
     until("it moves again", lambda: broken.log_text().count("the application fails on this node") == 2)
     assert len(pids(broken)) == 1
+
+
+def test_node_on_which_the_application_has_run_again_is_a_standby_at_once(single):
+    """A failure alone makes the node decline leadership for ten seconds, and be avoided for ten minutes."""
+    repaired, other = single.wait_leader(), single.followers()[0]
+    supervise(repaired)
+    wait_states(repaired, dict.fromkeys(single.followers(), "stopped"))
+    os.kill(pids(repaired)[0], signal.SIGKILL)
+    until("it runs again", lambda: len(pids(repaired)) == 2)
+    supervise(other)
+    rest = {node: "stopped" for node in single.followers() if node is not other}
+    wait_states(repaired, rest | {other: "standby"})
+    assert run([PROGRAM, "transfer", other.mnt, "--to", other.address]).code == 0
+    state = until("it has stopped", lambda: {states(repaired)[repaired.address]} & {"standby", "failed"})
+    assert state == {"standby"}
+    wait_states(other, rest | {repaired: "standby"})
+    assert run([PROGRAM, "drain", other.mnt]).code == 0
+    assert single.wait_leader() is repaired

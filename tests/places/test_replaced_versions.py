@@ -1,0 +1,91 @@
+"""`app exec` keeps old packages off migrated data, also if the unit is not theirs, as with a web application."""
+
+import pytest
+from small_app import App, joined, machines_for_setup, refused, stop_all, wait
+
+# NAME owns the directory, and NAME-lib has no tie to the unit at all.
+BUILD = r"""build() {
+    mkdir -p /srv/$1/DEBIAN /srv/$1$2
+    for v in 1 2; do
+        printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: none\n' $1 $v \
+            >/srv/$1/DEBIAN/control
+        dpkg-deb --build /srv/$1 /srv/$1_$v.deb
+    done
+    dpkg -i /srv/$1_1.deb
+}"""
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        yield machines[:2]
+
+
+@pytest.fixture
+def pair(machines):
+    first = App(machines[0])
+    for machine in machines:
+        machine.sh(f"{BUILD}\nbuild {first.name} {first.directory}; build {first.name}-lib")
+    first.start_with_data().set_up("--listen 10.0.0.1")
+    yield first, joined(machines[1], first)[0]
+    stop_all(machines)
+
+
+def install(app, package):
+    """`package` follows the application's name, as "-lib_2" does."""
+    return app.machine.run(f"dqlitefs app exec {app.quoted} -- dpkg -i /srv/{app.name}{package}.deb")
+
+
+def must_install(app, package):
+    result = install(app, package)
+    assert result.code == 0, result
+    return result.err
+
+
+def transfer(app):
+    return app.machine.run(f"dqlitefs transfer {app.quoted} --to {app.status()['address']}")
+
+
+def conditions(app):
+    return {entry["name"]: entry for entry in app.status()["conditions"]}
+
+
+def await_message(app, name, words):
+    wait(f"{name} says {words}", lambda: words in conditions(app).get(name, {}).get("message", ""))
+
+
+def await_refusal(app, part):
+    await_message(app, "standby-unfit", f"application ({app.name}{part})")
+    refused(transfer(app), "has replaced its version")
+
+
+def test_replaced_package_of_the_directory_stays_barred_until_a_rollback(pair):
+    first, second = pair
+    assert "no package, image or program has changed" in must_install(first, "_1")
+    assert "10.0.0.2:7000 still has" in must_install(first, "_2")
+    await_refusal(second, " 1")
+    assert "docker" not in conditions(second)["standby-differs"]["remedy"]
+
+    must_install(second, "_2")
+    wait("all have the new version", lambda: not {"standby-differs", "standby-unfit"} & set(conditions(first)))
+    first.machine.sh(f"dpkg -i /srv/{first.name}_1.deb; systemctl restart {first.unit('dqlitefs-run')}")  # an old image
+    await_refusal(first, " 1")
+
+    refused(install(second, "_1"), "may need its earlier data")
+    second.machine.sh(f"dqlitefs app start {second.quoted}")
+    wait("the old version may run again", lambda: transfer(first).code == 0)
+    assert "the application runs" in must_install(first, "_2")
+    await_refusal(second, " 1")
+
+
+def test_any_replaced_package_bars_a_machine_until_the_operator_forces_it(pair):
+    first, second = pair
+    assert f"still has {first.name}-lib 1 cannot take over" in must_install(first, "-lib_2")
+    await_refusal(second, "-lib 1")
+    first.machine.sh(f"systemctl stop {first.unit('dqlitefs-run')}; dqlitefs app stop {first.quoted}")
+    second.machine.sh(f"dqlitefs transfer {second.quoted} --to 10.0.0.2:7000 --keep 600")
+    second.machine.sh(f"dqlitefs app start {second.quoted} --timeout 0")
+    await_message(second, "application-failed", "may be outdated")
+    assert not second.pid()
+    refused(second.machine.run(f"dqlitefs leads {second.quoted}"), "may be outdated")
+    assert "the application runs" in second.machine.sh(f"dqlitefs app start {second.quoted} --force")
