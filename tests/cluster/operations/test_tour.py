@@ -207,7 +207,7 @@ def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_
     cluster = TwoAndTiebreaker(workspace, ["--mode=single"]).start()
     leader, other = cluster.leader_and_other()
     for node in cluster.servers:
-        workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, *OPTIONS, "--", "sleep", "1000"]))
+        workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, *OPTIONS[:-1], "--", "sleep", "1000"]))
     expected = {leader.address: "running", other.address: "standby"}
     until("it knows the states", lambda: states(cluster.tiebreaker) == expected)
     result = run([PROGRAM, "drill", cluster.tiebreaker.mnt, "--all"], 150)
