@@ -107,6 +107,8 @@ bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE])
 	json_object_del(judged, "application_expected"); /* so that a missing report counts */
 	json_object_set_new(judged, "application_state", json_string("unknown"));
 	fsd_conditions_judge(judged, "/");
+	/* `setup` reports this one itself, because the status may not show its decision yet. */
+	json_object_del(fsd_conditions_find(judged, "state-undecided", NULL), "blocks_failover");
 	if (!fsd_conditions_blocker(judged))
 		return awaits_proof(judged, why);
 	fsd_condition_line(judged, fsd_conditions_blocker(judged), why);
