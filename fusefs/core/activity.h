@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-/* A write request has arrived. Callers leave out appends, because a program that only logs makes no progress. */
+/* Notes a write request. Callers leave out appends, because a program that only logs makes no progress. */
 void fsd_activity_note(void);
 
 /* A number that has grown if there was a write since an earlier call. */

@@ -153,7 +153,7 @@ static int open_path(struct fsd *fs, uint64_t number)
 	return fsd_clone_open_file(fs->clone, number, O_PATH | O_NOFOLLOW | O_CLOEXEC);
 }
 
-/* Sends no request. */
+/* Reads the attributes that the kernel has cached, without a request. */
 static bool read_cached(int fd, struct statx *about)
 {
 	return fd >= 0 &&
@@ -261,7 +261,7 @@ static _Thread_local unsigned depth, ticket; /* how often it is inside; its FSD_
 static _Thread_local unsigned
 	writing_depth; /* of its outermost entry to write, which alone counts; or 0 */
 
-/* A handle knows who opened it; otherwise the caller is asked, which needs walrepl, so only once inside. */
+/* Admits a request. Without `internal`, it is the applier's if it comes from the applier's thread. */
 static bool enter(struct fsd *fs, fuse_req_t req, bool internal, bool to_write)
 {
 	static _Thread_local bool prepared;

@@ -59,7 +59,7 @@ static void drop(struct fsd *fs, uint64_t ino, uint64_t off, uint64_t len)
 	static struct fsd_log_limit limit;
 	int rv = fsd_session_invalidate(fs->session, ino, off, len);
 
-	/* ENOENT: the kernel has nothing of it. The others: it has lost all of it. */
+	/* These errors are harmless: the kernel has nothing of the file (ENOENT), or has lost all of it. */
 	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
 		fsd_log_limited(&limit, 'E',
 				"cannot remove a refused write from the kernel's cache inode=%llu "
@@ -118,7 +118,7 @@ static int answer(void *arg)
 	return FSD_TASK_IDLE;
 }
 
-/* A direct write has succeeded. Its growth shows between two drops, as walrepl/db/files.h explains. */
+/* Drops the pages of a successful direct write. Its growth shows between two drops, as walrepl/db/files.h explains. */
 static void clean_direct(struct fsd_pend *pend)
 {
 	const uint64_t len = pend->op.offset + pend->size - pend->write.stale_from;
@@ -165,8 +165,7 @@ static void clean(struct fsd_pend *pend)
 		return;
 	}
 	answer(pend);
-	/* It cannot be opened: its name means another file by now, or everything ends. No write to it is
-	 * taken any more. */
+	/* The file cannot be opened: another has its name, or the daemon ends. No write to it is accepted any more. */
 	if (readable < 0)
 		drop(fs, pend->ino, last, pend->size - open);
 }
@@ -253,8 +252,8 @@ void fsd_ahead_store(struct fsd_pend *pend)
 	if (spoiled->off &&
 	    fsd_session_fill(session, pend->ino, spoiled->off, spoiled->end, spoiled->byte))
 		drop(pend->fs, pend->ino, spoiled->off, spoiled->end - spoiled->off);
-	/* Not the page in which the write ends: that is locked until the answer. Should the rest fail, the kernel asks as
-	 * it does without. */
+	/* The page in which the write ends is skipped: it is locked until the answer. After a
+	 * failure the kernel just asks more. */
 	fsd_session_store_zeros(session, pend->ino, behind(pend), pend->op.longer);
 	fuse_reply_write(pend->req, pend->size);
 }

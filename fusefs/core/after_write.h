@@ -18,17 +18,17 @@ void fsd_refusals_push(struct fsd_pend *pend, int error);
  * Takes over the request's reference. [any thread; waits for nothing] */
 void fsd_refusals_withdraw(struct fsd_pend *pend);
 
-/* The cleaner. [the task of fs->refusals, see pending.h] */
+/* Drops the pages of a queued write, and answers or repeats it. [the task of fs->refusals, see pending.h] */
 void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */
 
-/* A cached write to a -wal has succeeded, behind which bytes have changed (op.spoiled). Brings the cache up to date, and
- * answers the write. [any thread; waits for nothing] */
+/* Updates the cache where a cached write to a -wal has changed later bytes (op.spoiled), and
+ * answers the write, which has succeeded. [any thread; waits for nothing] */
 void fsd_spoiled_push(struct fsd_pend *pend);
 
-/* Gives the kernel those bytes, or the pages by which the file was made longer behind the write (op.longer), and
- * answers the write. [the task of fs->ahead, see pending.h] */
+/* Stores the changed bytes behind a write (op.spoiled), or the pages by which the file has grown (op.longer),
+ * in the kernel's cache, and answers the write. [the task of fs->ahead, see pending.h] */
 void fsd_ahead_store(struct fsd_pend *pend);
 
 #endif

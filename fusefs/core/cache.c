@@ -165,13 +165,13 @@ static void report(const struct fsd_inode *inode, int rv)
 {
 	static struct fsd_log_limit limit;
 
-	/* ENOENT: the kernel has nothing of it. The others: the mount has gone. */
+	/* These errors are harmless: the kernel has nothing of the file (ENOENT), or the mount has gone. */
 	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
 		fsd_log_limited(&limit, 'E', "invalidation failed inode=%llu error=%s",
 				(unsigned long long)inode->id, strerror(-rv));
 }
 
-/* -1: the file or the mount has gone. */
+/* The file's size in bytes, or -1 if the file or the mount has gone. */
 static off_t size_now(const struct dropper *d)
 {
 	struct stat st;
@@ -184,8 +184,8 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
-/* Also true for a side file. Their writes are not counted here, so a drop beside one could leave the previous content in the
- * cache (after_write.c). */
+/* Is it a database or a side file? Their writes are not counted here, so a drop beside one could
+ * leave the previous content in the cache (after_write.c). */
 static bool is_database(const struct dropper *d)
 {
 	bool is;
@@ -197,7 +197,7 @@ static bool is_database(const struct dropper *d)
 	return is;
 }
 
-/* The kernel's size is at least `raised`. Lowers it to the file's, and returns that; -1 if the kernel may have another. */
+/* Lowers the kernel's size, which is at least `raised`, to the file's. Returns that; -1 if the kernel may have another. */
 static off_t fit_size(const struct dropper *d, off_t raised)
 {
 	const uint64_t number = d->inode->id;
@@ -268,7 +268,7 @@ static bool try_refresh(const struct dropper *d, bool is_awaited, off_t *size)
 	return true;
 }
 
-/* False: it has to be repeated. The kernel's lock of the file may belong to a call whose reply is held, so that is sent first. */
+/* Drops the pages and refreshes the size. False: repeat it. A held reply goes first, as its call may have the file's lock. */
 static bool drop_and_refresh(const struct dropper *d)
 {
 	struct fsd_size_wait *replies = fsd_size_refresh_begin(d->inode);
@@ -311,7 +311,7 @@ static void *dropper_main(void *arg)
 	return NULL;
 }
 
-/* False: there is no memory, descriptor or thread for it. */
+/* Starts the thread that drops the pages. False: there is no memory, descriptor or thread for it. */
 static bool dropper_start(struct fsd *fs, const struct fsd_inode *inode)
 {
 	struct dropper *d = malloc(sizeof(*d));
@@ -390,8 +390,9 @@ static void drop_here(struct fsd *fs, struct fsd_inode *inode)
 	pthread_mutex_unlock(&lock);
 }
 
-/* `may_give_up`: no SQLite relies on the drop. Otherwise the pages must go, but the size need not settle: the kernel's lock may
- * belong to an unlink or rename that waits for the applier, and whose path no longer leads to this file. */
+/* Waits for the drop. With `may_give_up`, for PATIENCE_S: no SQLite relies on it. Otherwise the
+ * pages must go, but the size need not settle: the kernel's lock may belong to an unlink or rename
+ * that waits for the applier, by a path that has changed. */
 static void await_drop(const struct fsd_cache *c, bool may_give_up)
 {
 	struct timespec deadline;
@@ -407,7 +408,7 @@ static void await_drop(const struct fsd_cache *c, bool may_give_up)
 	pthread_mutex_unlock(&lock);
 }
 
-/* The first reader of a file needs the size too. No page can be locked before that reader's open, which waits for the lock. */
+/* Raises the kernel's size for the file's first reader. No page can be locked before its open, which waits for the lock. */
 static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 {
 	const int device_fd = fsd_session_device(fs->session);

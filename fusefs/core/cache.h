@@ -33,9 +33,9 @@ void fsd_cache_init(struct fuse_conn_info *conn);
 /* Can a handle that bypasses the cache still be mapped with MAP_SHARED? Since Linux 6.6. [any thread] */
 bool fsd_cache_maps_direct(void);
 
-/* A handle that can read is being opened. False: the open must make the kernel drop its pages. [any thread] */
+/* Notes the open of a handle that can read. False: the open must make the kernel drop its pages. [any thread] */
 bool fsd_cache_open(struct fsd_inode *inode);
-/* May the file hold a withdrawn write (after_write.h) that the cache lacks? Each open drops the pages meanwhile. [any thread] */
+/* Sets whether the cache may lack a withdrawn write (after_write.h) that the file has; each open then drops it. [any thread] */
 void fsd_cache_set_lacks_write(struct fsd_inode *inode, bool lacks);
 /* Is a write under way on a file that has changed behind the kernel's back? The kernel accepts no new size until it ends, so
  * cached reads would end early, or go on with zeros. [any thread] */
@@ -43,21 +43,21 @@ bool fsd_cache_size_is_frozen(struct fsd_inode *inode);
 /* May the kernel have pages of the file? [any thread] */
 bool fsd_cache_has_pages(struct fsd_inode *inode);
 
-/* A write that holds pages of the cache may wait for the applier from now on. [any thread] */
+/* Counts a write that holds pages of the cache, and may wait for the applier. [any thread] */
 void fsd_cache_write_begin(struct fsd_inode *inode);
-/* The write is about to be answered. True: the cache may be outdated, and has to be dropped first. [any thread] */
+/* Ends that count before the write's answer. True: the cache may be outdated, and has to be dropped first. [any thread] */
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping);
 
-/* A write from a mapping arrives, and has reached the file or failed. The second returns whether no other one is waiting.
- * [any thread] */
+/* Count a write from a mapping, from its arrival until it has reached the file or failed. The
+ * second returns whether no other one is waiting. [any thread] */
 void fsd_cache_write_back_begin(struct fsd_inode *inode);
 bool fsd_cache_write_back_end(struct fsd_inode *inode);
 
-/* The kernel's write of [off, end) has succeeded. Returns from where on the kernel may have zeroed cached bytes in front of
- * it, which it took for a hole behind the end of the file; `off` if it has not. [any thread] */
+/* Notes a successful write of [off, end). Returns from where on the kernel may have zeroed cached bytes in
+ * front of it, which it took for a hole behind the end of the file; `off` if it has not. [any thread] */
 uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end);
 
-/* The kernel's pages differ from the file. They are dropped soon, and by each open until then. Waits for nothing. [any thread] */
+/* Has the kernel's outdated pages dropped soon, and by each open until then. Waits for nothing. [any thread] */
 void fsd_cache_outdate(struct fsd *fs, struct fsd_inode *inode);
 
 /* As fsd_size_holds_open() for a handle of `inode`, and starts the refresh. [any thread] */

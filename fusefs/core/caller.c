@@ -33,7 +33,7 @@ static bool has_ended(pid_t tid)
 	return tid && kill(tid, 0) < 0 && errno == ESRCH;
 }
 
-/* Called under the lock of add(). The ID is hidden first, because the kernel may give it to a new thread at any time. */
+/* Gives `tid` the entry of an ended thread, under add()'s lock. The ID is hidden first: the kernel may reuse it at any time. */
 static bool take_over(struct entry *entry, pid_t tid)
 {
 	struct fsd_caller *caller = &entry->caller;

@@ -75,7 +75,7 @@ bool fsd_opens_is_node_fault(int error)
 	       error == EACCES || error == EIO || error == ENOSYS || error == EOPNOTSUPP;
 }
 
-/* A side file stands for its database: it may not exist, and the database does. */
+/* Notes the database of a failed open. A side file stands for its database, because it may not exist itself. */
 static void note_failure(const struct fsd_pend *pend, const char *name)
 {
 	struct fsd_catch_up *c = pend->fs->catch_up;
@@ -145,7 +145,7 @@ void fsd_fresh_looked_up(pid_t tid, uint64_t ino)
 	atomic_store(&last_lookups[tid % SLOTS], mark(tid, ino));
 }
 
-/* True at most once for each lookup. */
+/* Was the thread's last lookup that of `ino`? True at most once for each lookup. */
 static bool has_looked_up(pid_t tid, uint64_t ino)
 {
 	uint64_t expected = mark(tid, ino);
@@ -163,7 +163,7 @@ void fsd_fresh_resume(struct fsd_pend *pend)
 	fsd_request_run(fsd_pend_ref(pend), pend->kind);
 }
 
-/* raftlog's thread may be the caller, and must not wait for the disk or list a large directory. */
+/* Queues the request for a task: raftlog's thread may be the caller, and must not wait for the disk or list a directory. */
 static void caught_up(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
@@ -179,7 +179,7 @@ static int catch_up_names(struct fsd_pend *pend)
 	return wrep_catch_up(pend->fs->wrep, pend->new_name ? pend->new_name : "", &pend->op);
 }
 
-/* The open of a database waits in walrepl, where the node becomes one of its readers. */
+/* Catches up for the open of a regular file. That of a database waits in walrepl, where the node becomes a reader. */
 static int catch_up_file(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = fsd_inode_find(pend->fs, pend->ino);

@@ -32,12 +32,12 @@ struct fsd_hint {
 
 /* Is that kind still to be given? Cheap. */
 bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind);
-/* The thread `tid` (0: not known) has done that to the file at `path`. */
+/* Gives the hint of that kind about thread `tid` (0: not known) and the file at `path`, if it is due. */
 void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path);
-/* The same in two steps, for a process that may end between them. */
+/* fsd_hint_give() in two steps, for a process that may end between them. */
 void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path);
 void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of);
-/* The thread uses `file` as a lock. Gives the hint if that is a local lock file. */
+/* Gives FSD_HINT_LOCK_FILE if `file`, which the thread uses as a lock, is a local lock file. */
 void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid);
 /* The hint of that kind, which never changes; NULL: there is none. */
 const struct fsd_hint *fsd_hint_given(enum fsd_hint_kind kind);

@@ -75,10 +75,10 @@ struct fsd_inode *fsd_inode_find(struct fsd *fs, uint64_t id);
 
 void fsd_inode_unref(struct fsd *fs, struct fsd_inode *inode);
 
-/* The kernel got, or gave back, references to the number. */
+/* Count the references to the inode that the kernel has got, or has given back. */
 void fsd_inode_looked_up(struct fsd *fs, struct fsd_inode *inode);
 void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups);
-/* Has it any? */
+/* Does the kernel hold a reference to the inode? */
 bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode);
 /* Has a handle or another request a reference, besides the caller? */
 bool fsd_inode_may_be_open(struct fsd *fs, const struct fsd_inode *inode);
@@ -90,11 +90,11 @@ int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);
 
 /* The path that a name in a directory means. */
 
-/* Our own files in the data directory are not there for anybody. */
+/* Is it one of the daemon's own names in the data directory, which no request may see? */
 bool fsd_is_hidden(fuse_ino_t parent, const char *name);
 
-/* The path that `name` in a directory means, room for it and a side file's suffix. 0; -ENOENT, -ESTALE: the
- * directory is gone; -ENOTDIR, -ENAMETOOLONG. Only once inside, and for as long as the caller has wrep_paths_hold(). */
+/* Makes the path of `name` in `parent`, with room for a side file's suffix. 0; -ENOENT, -ESTALE: the directory is gone;
+ * -ENOTDIR, -ENAMETOOLONG. Only after fsd_enter(), and valid for as long as the caller has wrep_paths_hold(). */
 #define FSD_PATH_SIZE (WREP_PATH_MAX + 16)
 int fsd_path(struct fsd *fs, fuse_ino_t parent, const char *name, char path[FSD_PATH_SIZE]);
 

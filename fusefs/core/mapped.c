@@ -70,7 +70,7 @@ static bool may_have_dirty_pages(const struct fsd_pend *pend)
 	return false;
 }
 
-/* 0 or -errno. */
+/* Opens a regular file through the mount, and syncs it. 0 or -errno. */
 static int commit_file(const struct fsd_pend *pend, uint64_t number)
 {
 	int fd, rv;
@@ -99,7 +99,7 @@ static uint64_t mapped_file(const struct fsd *fs, const char *line)
 	return strtoull(end, NULL, 10);
 }
 
-/* 0, or the first error. */
+/* Commits the locked file, and each file that the process has mapped shared. 0, or the first error. */
 static int commit_all(const struct job *job)
 {
 	const uint64_t locked = job->pend->handle->inode->id;
@@ -247,7 +247,7 @@ static int add_name(struct job *job, uint64_t parent, const char *name)
 	return rv;
 }
 
-/* The write-back may wait for the applier, which must not wait for the kernel's lock of this file meanwhile (settle.h). */
+/* Notes that the rename has the file's lock. The applier, which the write-back may await, must not wait for it (settle.h). */
 static void note_locked(struct fsd *fs, uint64_t parent, const char *name)
 {
 	char path[FSD_PATH_SIZE];
@@ -256,7 +256,7 @@ static void note_locked(struct fsd *fs, uint64_t parent, const char *name)
 		fsd_settle_heard_path(fs, path);
 }
 
-/* True once for each loss, so that a program which keeps the file open does not block its rotation for good. */
+/* Logs lost stores. True once for each loss, so that a program which keeps the file open cannot block its rotation for good. */
 static bool reports_lost_stores(struct fsd_inode *inode)
 {
 	const unsigned losses = inode->store_losses;
@@ -269,7 +269,7 @@ static bool reports_lost_stores(struct fsd_inode *inode)
 	return true;
 }
 
-/* 0, or the first error. */
+/* Makes the kernel write back the job's files. 0, or the first error. */
 static int write_back_all(const struct job *job)
 {
 	struct fsd *fs = job->pend->fs;

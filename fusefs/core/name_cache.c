@@ -47,7 +47,7 @@
 #define SUSPEND_MS 1000
 #define SUSPEND_LOOK_US 200
 
-/* NULL: the kernel does not keep the name. */
+/* The record of the name, or NULL if the kernel does not keep it. */
 static struct fsd_kept_name *record_of(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)
 {
 	return fsd_names_find(fsd_names_find_dir(parent), text);
@@ -61,7 +61,7 @@ static void outdate_listing(struct dir *dir) REQUIRES(fsd_names.lock)
 
 /* ---- recalls ------------------------------------------------------------------------------------ */
 
-/* Paths through its directory wait until the name has expired. */
+/* Makes paths through the name's directory wait until the name has expired. */
 static void bar_until_expired(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	if (name->is_barring)
@@ -179,7 +179,7 @@ static struct dir *watched_dir(const struct fsd_look *look) REQUIRES(fsd_names.l
 	return fsd_names_add_dir(look);
 }
 
-/* The same if nothing has happened to a side file since the look. */
+/* The record of the directory, if nothing has happened to a side file since the look; else NULL. */
 static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_names.lock)
 {
 	return look->side_changes == fsd_names.side_changes ? fsd_names_add_dir(look) : NULL;
@@ -218,7 +218,7 @@ static bool is_asked_for_again(struct fsd_inode *inode)
 	return !inode->kept.name || inode->kept.name->state == KEPT;
 }
 
-/* NULL: out of memory, or the directory is gone. */
+/* The path of the name, to be freed. NULL: out of memory, or the directory is gone. */
 static char *path_of(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
 	char path[FSD_PATH_SIZE];
@@ -244,7 +244,7 @@ static bool is_journal(const struct fsd_inode *inode)
 	return inode->file && wrep_file_kind(inode->file) == WREP_JOURNAL;
 }
 
-/* SQLite takes an empty -journal, which journal_mode=TRUNCATE leaves, for a missing one. */
+/* May the kernel keep the name? SQLite takes an empty -journal, which journal_mode=TRUNCATE leaves, for a missing one. */
 static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *name,
 		     struct fsd_inode *inode)
 {
@@ -280,7 +280,7 @@ static bool is_being_changed(fuse_ino_t parent, const char *text) REQUIRES(fsd_n
 	return awaits_retry(parent, text) || fsd_own_change_of(parent, text) != FSD_UNCHANGED;
 }
 
-/* With a `path`, which it takes, the worker is to look the name up. False: the name cannot be kept. */
+/* Records the name as kept. With a `path`, which it takes, the worker is to look it up. False: it cannot be kept. */
 static bool keep_name(const struct fsd_look *look, const char *text, struct fsd_inode *inode,
 		      char *path)
 {
@@ -331,7 +331,7 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 	return false;
 }
 
-/* Most names are missed once, just before they are created. Most calls that create one also ask in spite of a timeout. */
+/* Was the name missed before? Most are missed once, just before a creation, and most of those ask in spite of a timeout. */
 static bool is_missed_again(uint64_t hash) REQUIRES(fsd_names.lock)
 {
 	const uint32_t mark = (uint32_t)(hash / MISSES);
@@ -429,7 +429,7 @@ void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 		name->asker = tid;
 }
 
-/* `tid` has returned from its lookups. */
+/* Has the kernel stopped keeping the name, now that `tid` has returned from its lookups? */
 static bool is_withdrawn(struct fsd_kept_name *name, pid_t tid) REQUIRES(fsd_names.lock)
 {
 	if (name && tid && name->asker == tid)
@@ -552,7 +552,7 @@ void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 	fsd_name_cache_answers(parent, text, result);
 }
 
-/* After these errors the kernel looks the name up again, or nothing has changed. After any other, the change may have been made. */
+/* After the errors that are skipped here, the kernel looks the name up again, or nothing has changed. */
 void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 {
 	struct fsd_kept_name *name;

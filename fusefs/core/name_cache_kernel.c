@@ -32,7 +32,7 @@ void fsd_names_drop_attributes(fuse_ino_t number)
 
 /* ---- the workers -------------------------------------------------------------------------------- */
 
-/* An error means that the kernel does not know the name, or that the mount has gone. */
+/* Expires the directory's first due name. An error means that the kernel does not know it, or that the mount has gone. */
 static void expire_first(struct dir *dir) REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name = dir->current = TAILQ_FIRST(&dir->due);
@@ -98,7 +98,7 @@ static void *worker_main(void *arg)
 	return NULL;
 }
 
-/* False: there is no place, descriptor or thread for it. */
+/* Starts a worker. False: there is no place, descriptor or thread for it. */
 static bool worker_start(struct fsd *fs) REQUIRES(fsd_names.lock)
 {
 	_Atomic pid_t *place = fsd_names.workers;

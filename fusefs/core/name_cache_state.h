@@ -127,7 +127,7 @@ struct fsd_kept_name *fsd_names_find_hash(uint64_t hash) REQUIRES(fsd_names.lock
 struct dir *fsd_names_add_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock);
 struct fsd_kept_name *fsd_names_add(struct dir *dir, const char *text) REQUIRES(fsd_names.lock);
 
-/* The task is to drop its attributes and its listing. */
+/* Has the task drop the directory's attributes and its listing. */
 void fsd_names_outdate_dir(struct dir *dir) REQUIRES(fsd_names.lock);
 /* Pauses the directory for the rename of `name`. NULL ends the pause. */
 void fsd_names_pause_for(struct dir *dir, const struct fsd_kept_name *name)
@@ -135,20 +135,20 @@ void fsd_names_pause_for(struct dir *dir, const struct fsd_kept_name *name)
 /* Frees the directory if the kernel has forgotten it, and nothing is left to do for it. */
 void fsd_names_free_if_unused(struct dir *dir) REQUIRES(fsd_names.lock);
 
-/* Returns the number of the inode that the name has led to before, if that was another one; else 0. */
+/* Points the name to `inode` (may be NULL). Returns the number of its previous inode, if that was another one; else 0. */
 fuse_ino_t fsd_names_point_to(struct fsd_kept_name *name, struct fsd_inode *inode)
 	REQUIRES(fsd_names.lock);
 /* Puts the name into the list of `state`. A WANTED or DUE name makes its directory ready for a worker. */
 void fsd_names_move(struct fsd_kept_name *name, enum name_state state, bool is_first)
 	REQUIRES(fsd_names.lock);
-/* The name is to expire before the others. If it has an inode, its attributes are dropped first. */
+/* Has the name expire before the others. If it has an inode, its attributes are dropped first. */
 void fsd_names_expire_soon(struct fsd_kept_name *name) REQUIRES(fsd_names.lock);
-/* The kernel no longer keeps the name. */
+/* Frees the record of a name that the kernel no longer keeps. */
 void fsd_names_free(struct fsd_kept_name *name) REQUIRES(fsd_names.lock);
-/* The kernel has forgotten the inode. Takes the lock. */
+/* Ends the records of an inode that the kernel has forgotten. Takes the lock. */
 void fsd_names_forget_inode(struct fsd_inode *inode);
 
-/* In name_cache_kernel.c. It needs no lock of the kernel's, so the caller may hold that of the name cache. */
+/* Drops the kernel's attributes of an inode. It needs no lock of the kernel's, so the caller may hold the name cache's. */
 void fsd_names_drop_attributes(fuse_ino_t number);
 
 #endif

@@ -14,11 +14,11 @@
 
 #include "core/pending.h"
 
-/* An attempt is about to take `name` in `parent` from its file; `with_target`: and `new_name` in `new_parent`. */
+/* Notes an attempt to take `name` in `parent` from its file; `with_target`: and `new_name` in `new_parent`. */
 void fsd_own_change_begin(struct fsd_pend *pend, bool with_target);
-/* walrepl has answered the attempt with WREP_PENDING. It may have ended since. */
+/* Notes that walrepl has answered the attempt with WREP_PENDING. It may have ended since. */
 void fsd_own_change_submitted(struct fsd_pend *pend);
-/* The attempt has ended, and is not answered yet. */
+/* Notes the end of the attempt. Call it before the answer. */
 void fsd_own_change_end(struct fsd_pend *pend);
 
 enum fsd_own_change_state {

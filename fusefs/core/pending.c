@@ -143,7 +143,7 @@ static int serve_all(void *arg)
 	return FSD_TASK_IDLE;
 }
 
-/* No other thread knows it yet. */
+/* Takes no lock, because no other thread knows the queue yet. */
 struct fsd_errands *fsd_errands_new(void (*serve)(struct fsd_pend *pend)) UNCHECKED
 {
 	struct fsd_errands *e = calloc(1, sizeof(*e));

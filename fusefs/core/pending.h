@@ -118,18 +118,17 @@ static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)
 
 /* A record with one reference, with the arguments of `args` and with copies of its names. NULL: out of memory. */
 struct fsd_pend *fsd_pend_new(fuse_req_t req, const struct fsd_pend *args);
-/* The same without memory, for a write that has to be refused. NULL: another write uses this one record. */
+/* As fsd_pend_new(), but with the one spare record, for a write that has to be refused. NULL: another write uses it. */
 struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
 
 struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
 void fsd_pend_unref(struct fsd_pend *pend);
 
-/* Does the watchdog count the request? A wait for leadership, a delegation or a lock is not a stuck request
- * (monitor/vitals.c). */
+/* Sets whether the watchdog counts the request. A wait for leadership, a delegation or a lock is
+ * not stuck (monitor/vitals.c). */
 void fsd_pend_count(struct fsd_pend *pend, bool counts);
 
-/* `bytes` lies in libfuse's buffer, which lasts only while the handler runs. Make it a copy, unless it is one. False: out
- * of memory. */
+/* Copies `bytes` out of libfuse's buffer, which lasts only while the handler runs, unless that is done. False: no memory. */
 bool fsd_pend_keep_bytes(struct fsd_pend *pend);
 
 /* Does the request have to be refused with ENOMEM? Each record may keep a buffer for the largest request, and all

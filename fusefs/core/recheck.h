@@ -11,15 +11,15 @@
 
 #include "core/pending.h"
 
-/* Counts the successful ones, for wrep_wait_change(). */
+/* Counts the successful rechecks, for wrep_wait_change(). */
 extern _Atomic uint64_t fsd_rechecks;
 
-/* Begins one for the `path` of a name in `parent`, unless the request has one under way. Only fsd_name_cache_withdraws() tells
- * whether it has worked. If the name has changed, it waits for the lock after all. */
+/* Begins a recheck of the `path` of a name in `parent`, unless the request has one under way. Only
+ * fsd_name_cache_withdraws() tells whether it has worked. If the name has changed, it waits for the lock after all. */
 void fsd_recheck_begin(const struct fsd_pend *pend, fuse_ino_t parent, const char *path);
 /* Is it a request of a recheck? Such a request must not wait for other nodes. */
 bool fsd_recheck_is_own(fuse_req_t req);
-/* A GETATTR has arrived. 0, or the -errno that it is to get. */
+/* Advances the recheck that has sent this GETATTR, if any. 0, or the -errno that the request is to get. */
 int fsd_recheck_getattr(struct fsd *fs, fuse_req_t req);
 
 #endif

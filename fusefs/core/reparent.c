@@ -51,7 +51,7 @@ void fsd_reparent_end(uint64_t number)
 	}
 }
 
-/* 0: no directory has the path. */
+/* The inode number of the directory at `path`, or 0 if there is none. */
 static uint64_t number_at(struct fsd *fs, const char *path)
 {
 	struct wrep_dir *dir;
@@ -99,7 +99,7 @@ static void *drop_main(void *arg)
 	return NULL;
 }
 
-/* A name that another directory has taken stays: programs in that one would lose their path. */
+/* Starts to drop the previous name, unless another directory has taken it: programs in that one would lose their path. */
 static bool start_drop(struct fsd *fs, struct move *m) REQUIRES(lock)
 {
 	pthread_t thread;

@@ -13,10 +13,10 @@
 
 /* As dir_left of struct wrep_host. [applier] */
 void fsd_reparent_begin(struct fsd *fs, struct wrep_dir *dir, const char *from);
-/* The kernel has the directory with that inode number in its new place. [any thread] */
+/* Notes that the kernel has the directory with that inode number in its new place. [any thread] */
 void fsd_reparent_end(uint64_t number);
-/* Thread `tid` has looked the directory up. True: its previous name is being dropped, and the answer should wait.
- * That lasts a second at most, because the drop needs a lock that this very call may hold. [any thread, once inside] */
+/* Should the lookup of the directory by thread `tid` wait while its previous name is dropped? It waits a
+ * second at most, because the drop needs a lock that this very call may hold. [any thread, once inside] */
 bool fsd_reparent_holds_lookup(struct fsd *fs, uint64_t number, pid_t tid);
 
 #endif

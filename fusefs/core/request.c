@@ -38,7 +38,7 @@ static void announce_end(struct fsd_pend *pend)
 		pend->kind->ends(pend);
 }
 
-/* The request has entered. */
+/* Answers a request that has entered with `error`, without an attempt. */
 static void refuse(struct fsd_pend *pend, int error)
 {
 	const struct fsd_inode *inode = pend->handle ? pend->handle->inode : NULL;

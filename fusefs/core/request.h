@@ -54,7 +54,7 @@ struct fsd_request_kind {
 /* Serve a request. `args` has the arguments and nothing else. [request threads] */
 void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
 		       const struct fsd_pend *args);
-/* The same with a record that the caller has made, whose reference it takes. */
+/* As fsd_request_begin(), with a record that the caller has made, whose reference it takes. */
 void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind);
 
 /* The `done` of every attempt: the request waits, or is answered. */

@@ -16,10 +16,10 @@
 
 struct fsd_inode;
 
-/* One more open of the -shm. With passthrough, `fi` gets the backing id. 0 or -errno. [any thread] */
+/* Counts an open of the -shm. With passthrough, `fi` gets the backing id. 0 or -errno. [any thread] */
 int fsd_shm_open(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		 struct fuse_file_info *fi);
-/* Without `req` a backing id stays for the next open, or until the connection ends. */
+/* Ends an open of the -shm. Without `req` a backing id stays for the next open, or until the connection ends. */
 void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode);
 
 /* Answer a request on a -shm without passthrough. */

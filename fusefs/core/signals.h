@@ -5,11 +5,11 @@
 
 #include "core/pending.h"
 
-/* The request is a blocking lock call through `pend->handle`. May be called more than once. */
+/* Lets a handled signal end the wait of a blocking lock call through `pend->handle`. May be called more than once. */
 void fsd_signals_listen(struct fsd_pend *pend);
-/* Must come before any request's answer. Returns `result` (0 or -errno), or -EINTR if a handled signal is its cause. */
+/* Stops listening; call it before any answer. Returns `result` (0 or -errno), or -EINTR if a handled signal is its cause. */
 int fsd_signals_end(struct fsd_pend *pend, int result);
-/* The kernel reports that the caller of request `unique` has got a signal. Only the patched libfuse passes that on. */
+/* Notes the kernel's report that the caller of request `unique` has a signal. Only the patched libfuse passes that on. */
 void fsd_signals_interrupt(uint64_t unique);
 
 /* Is it certain that the calling thread has a signal that ends this wait? */

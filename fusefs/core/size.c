@@ -55,7 +55,7 @@ static bool is_wal_or_journal(const struct fsd_inode *inode)
 	return kind == WREP_WAL || kind == WREP_JOURNAL;
 }
 
-/* A -shm either has no cache, or changes its size only through the kernel. */
+/* Is it a database, -wal or -journal? A -shm either has no cache, or changes its size only through the kernel. */
 static bool has_sqlite_pages(const struct fsd_inode *inode)
 {
 	return wrep_file_kind(inode->file) == WREP_DB || is_wal_or_journal(inode);
@@ -276,7 +276,7 @@ static bool admit(struct fsd_size *size, enum fsd_size_reply kind, pid_t tid, ui
 
 /* ---- held replies ------------------------------------------------------------------------------- */
 
-/* False: a raise may yet take effect after this reply. */
+/* Sets the size in a held reply to SETATTR or LINK. False: a raise may yet take effect after this reply. */
 static bool prepare_change(struct fsd_size_wait *held)
 {
 	struct fsd_size *size = &held->inode->cache.size;
@@ -339,7 +339,7 @@ static bool prepare(struct fsd_size_wait *held)
 	return held->kind == FSD_SIZE_REPORTS ? prepare_report(held) : prepare_change(held);
 }
 
-/* 0 or -errno. */
+/* Sends the held reply. 0 or -errno. */
 static int send_reply(const struct fsd_size_wait *held)
 {
 	const struct fuse_entry_param *entry = &held->entry;
@@ -373,7 +373,7 @@ static void answer(struct fsd_size_wait *held, int error)
 	fsd_leave(fs);
 }
 
-/* lseek(2) holds the kernel's lock of the file, and returns the inode's size instead of the reply's. */
+/* Finds out whether the caller is in lseek(2), which holds the file's lock, and returns the inode's size, not the reply's. */
 static void detect_seek(struct fsd_size_wait *held)
 {
 	if (!fsd_enter_as(held->fs, NULL, true))

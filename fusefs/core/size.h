@@ -56,44 +56,44 @@ enum fsd_size_reply {
 
 /* ---- requests ----------------------------------------------------------------------------------- */
 
-/* An OPEN with O_TRUNC is about to empty the file. The kernel sets its size to 0 later, and forgets any change in between. */
+/* Notes that an OPEN with O_TRUNC will empty the file. The kernel sets its size to 0 later, and forgets changes in between. */
 void fsd_size_emptying(struct fsd_handle *handle);
-/* A write, truncation or allocation has ended. Call it before the reply. */
+/* Notes the end of a write, truncation or allocation. Call it before the reply. */
 void fsd_size_changed(struct fsd_inode *inode);
-/* May such an open have made the kernel's offset of an append wrong? */
+/* May an open with O_TRUNC have made the kernel's offset of an append wrong? */
 bool fsd_size_may_have_raced(const struct fsd_inode *inode);
-/* The creation or truncating open by thread `tid` is about to succeed, and gives the kernel a size of `bytes`. */
+/* Notes that a creation or truncating open by thread `tid` is about to give the kernel a size of `bytes`. */
 void fsd_size_opened(struct fsd *fs, struct fsd_handle *handle, pid_t tid, uint64_t bytes);
-/* Call it after that. True: the request is answered later, its handle is taken, and the caller must start a refresh. `created`: the
- * entry for CREATE, whose lookup has been counted; NULL for OPEN. */
+/* Holds an open's reply while the size is raised; call it after fsd_size_opened(). True: it has taken the handle, and
+ * the caller must start a refresh. `created`: the entry for CREATE, whose lookup has been counted; NULL for OPEN. */
 bool fsd_size_holds_open(fuse_req_t req, const struct fuse_entry_param *created,
 			 const struct fuse_file_info *fi);
-/* May such an open still set the kernel's size? */
+/* May a creation or truncating open still set the kernel's size? */
 bool fsd_size_is_opening(struct fsd_inode *inode);
-/* A system call uses the handle. */
+/* Notes that a system call uses the handle, so its open has returned. */
 void fsd_size_heard_handle(struct fsd_handle *handle);
 /* As fsd_handle_close(), for a handle that may be a file's. All calls through it have returned. */
 void fsd_size_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
-/* Thread `tid` has begun another system call. */
+/* Notes that thread `tid` has begun another system call, so its last change of the size is complete. */
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
-/* A write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
+/* Notes that a write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
 void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached);
-/* The kernel reads `len` bytes at `off` into its cache. */
+/* Notes that the kernel reads `len` bytes at `off` into its cache. */
 void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len);
-/* Such a read ends early, at byte `end`. The kernel may lower its size to that. */
+/* Notes that a read into the cache ends early, at byte `end`. The kernel may lower its size to that. */
 void fsd_size_read_short(struct fsd_inode *inode, uint64_t end);
 /* How many bytes at the end of this write-back are the kernel's zeros, and no program's. Less than `len`. */
 size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len);
-/* A request that holds the kernel's lock of the file is about to set the size. Call it before the size is read. */
+/* Notes that a request with the kernel's lock of the file is about to set the size. Call it before the size is read. */
 void fsd_size_changing(struct fsd_inode *inode);
 /* Gives the kernel the size of the database that is open as `fd`, which saves the next stat(2) a refresh. [applier, while it
  * excludes other writers] */
 void fsd_size_learn(struct fsd_inode *inode, int fd);
-/* The kernel's size may differ from the file's. */
+/* Marks the kernel's size as unknown, because it may differ from the file's. */
 void fsd_size_doubt(struct fsd_inode *inode);
 
-/* True: the request is answered later, and the caller must start a refresh. GETATTR and SETATTR have `reply->ino` 0; otherwise
- * the lookup has been counted. FSD_SIZE_REPORTS needs fsd_enter() first, and the others fsd_size_changing(). */
+/* Holds a reply whose size is not safe; true if so, and the caller must start a refresh. `reply->ino` is 0 for GETATTR and
+ * SETATTR; otherwise the lookup has been counted. FSD_SIZE_REPORTS needs fsd_enter() first, the others fsd_size_changing(). */
 bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			  const struct fuse_entry_param *reply, enum fsd_size_reply kind);
 
@@ -101,16 +101,17 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 
 /* Does a reply wait for the next refresh? */
 bool fsd_size_is_awaited(struct fsd_inode *inode);
-/* A refresh begins, before the file's size is read. Returns the replies for its end, or NULL. */
+/* Begins a refresh, before the file's size is read. Returns the replies for its end, or NULL. */
 struct fsd_size_wait *fsd_size_refresh_begin(struct fsd_inode *inode);
 /* The ticket for fsd_size_raise(). Take it before the file's size is read. */
 unsigned fsd_size_ticket(struct fsd_inode *inode);
 /* Raises the kernel's size to `bytes`, and waits for that page's lock. 0; -EAGAIN: a cut has come since the ticket, or may still
  * be under way; -errno. */
 int fsd_size_raise(struct fsd_inode *inode, int device_fd, unsigned ticket, uint64_t bytes);
-/* The kernel's size is `bytes` now; -1: unknown. Sends and frees the replies. [no thread that serves requests] */
+/* Ends a refresh with the kernel's size at `bytes` (-1: unknown). Sends and frees the replies. [no
+ * thread that serves requests] */
 void fsd_size_refresh_end(struct fsd_inode *inode, off_t bytes, struct fsd_size_wait *replies);
-/* There is no thread for a refresh: the held requests fail with ENOMEM. */
+/* Fails the held requests with ENOMEM, when there is no thread for a refresh. */
 void fsd_size_refresh_failed(struct fsd_inode *inode);
 
 #endif

@@ -66,8 +66,8 @@ static bool knows_leader(struct fsd *fs)
 	return status.view.leader_id;
 }
 
-/* A package's script on a standby would take the directory away from the application that runs on the leader. Other clusters
- * keep the behavior of release 0.5.0, whose setup writes no "options". */
+/* Must this node refuse a new owner? A package's script on a standby would take the directory from the leader's
+ * application. Other clusters keep the behavior of release 0.5.0, whose setup writes no "options". */
 static bool is_standby_of_setup(struct fsd *fs)
 {
 	char value[WREP_SETTING_SIZE];
