@@ -46,7 +46,7 @@ static bool are_siblings(const char *path, const char *other)
 	return len == basename(other) - other && !memcmp(path, other, (size_t)len);
 }
 
-/* Returns a descriptor or -errno. */
+/* Creates `name`, or opens the regular file that has it. Returns a descriptor or -errno. */
 static int create_or_open(int dir_fd, const char *name)
 {
 	const int flags = O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
@@ -152,7 +152,7 @@ void fsd_op_announced_lookup(fuse_req_t req, fuse_ino_t parent, const char *name
 		fsd_op_lookup(req, parent, name);
 }
 
-/* Takes the reference to `inode`. walrepl does not learn of the handle. */
+/* Answers an open or a creation with a handle that walrepl does not learn of. Takes the reference to `inode`. */
 static void reply_opened(fuse_req_t req, struct fsd_inode *inode, int flags)
 {
 	struct fsd *fs = fsd_of(req);

@@ -136,7 +136,7 @@ void fsd_op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, str
 
 /* ---- closing ------------------------------------------------------------------------------------ */
 
-/* An exec has written its mappings back, and /proc/PID/maps would wait for the end of that exec. */
+/* Must this close commit the mappings first? Not in an exec: it has written them back, and /proc/PID/maps would wait for it. */
 bool fsd_fcntl_close_guards_mappings(fuse_req_t req, const struct fsd_handle *handle,
 				     uint64_t owner_id)
 {

@@ -31,7 +31,7 @@ static int start_flock(struct fsd_pend *pend)
 	return wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
 }
 
-/* Programs must not take a lock that holds within one node for one that excludes the others. */
+/* Logs a lock that is refused or holds within one node only, which programs must not take for one that excludes the others. */
 static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, int result)
 {
 	static struct fsd_log_limit limit;
@@ -124,7 +124,7 @@ void fsd_op_flock(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, int
 
 /* ---- other requests ------------------------------------------------------------------------------ */
 
-/* Then reads and fsync wait for the lock, or fail. walrepl refuses writes by itself. */
+/* Has the handle lost its lock? Then reads and fsync wait for it, or fail. walrepl refuses writes by itself. */
 static bool has_lost_lock(fuse_req_t req, const struct fsd_handle *handle)
 {
 	struct fsd *fs = fsd_of(req);
@@ -137,7 +137,7 @@ static bool has_lost_lock(fuse_req_t req, const struct fsd_handle *handle)
 	return is_lost;
 }
 
-/* SQLite would take EIO for a damaged database. */
+/* Waits for a lost lock. If it stays lost: -EIO, or -EBADMSG for a database, as SQLite would take EIO for damage. */
 static int await_lock(struct fsd_pend *pend)
 {
 	const int rv = wrep_flock_await(pend->fs->wrep, &pend->op);
@@ -221,7 +221,7 @@ static void release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	fsd_op_release(req, ino, fi);
 }
 
-/* Nobody waits for a RELEASE. The next msync, fsync or close of a mapped file reports a failure. */
+/* Ends the RELEASE and ignores `result`, for which nobody waits. The next msync, fsync or close of the file reports it. */
 static void resume_release(struct fsd_pend *pend, int result)
 {
 	release(pend->req, pend->ino, &(struct fuse_file_info){.fh = pend->handle->number});

@@ -59,7 +59,7 @@
 /* The threads of an unseen PID namespace cannot be told apart, so their lookups are kept by name. */
 static struct fsd_last_lookup unseen[UNSEEN_SLOTS];
 
-/* NULL: out of memory. Then the thread has found nothing, because fsd_op_lookup() has refused it. */
+/* The thread's last lookups. NULL: out of memory; the thread has then found nothing, because fsd_op_lookup() refused it. */
 static struct fsd_last_lookup *slot_of(pid_t tid, uint64_t name_hash)
 {
 	struct fsd_caller *caller;
@@ -108,7 +108,7 @@ static void forget(_Atomic uint64_t *found, uint64_t id)
 		atomic_compare_exchange_strong(found, &id, 0);
 }
 
-/* A program on this node has renamed the inode `id`, so all threads may find it under its new name. [any thread] */
+/* Forgets that the thread has found the inode `id`, which a program on this node has renamed. [any thread] */
 static void alias_forget(struct fsd_caller *caller, uint64_t id)
 {
 	forget(&caller->lookup.found, id);
@@ -138,7 +138,7 @@ static bool has_former_name(struct fsd *fs, struct fsd_inode *inode, uint64_t pa
 	return false;
 }
 
-/* Counts an alias for such an inode. The limit lets the retry of another call succeed if /proc does not show that call. */
+/* Counts an alias for an inode with a former name. The limit lets the retry of a call succeed that /proc does not show. */
 static bool may_alias_renamed(pid_t tid, const struct fsd_inode *inode)
 {
 	const uint64_t parts[] = {(uint64_t)tid, inode->id, inode->times_kept};
@@ -152,7 +152,7 @@ static bool may_alias_renamed(pid_t tid, const struct fsd_inode *inode)
 	return last->renamed_aliases++ < ALIASES_MAX;
 }
 
-/* The kernel gets the inode under this name. `reaches_unseen`: an unseen thread may use this answer. */
+/* Notes that the kernel gets the inode under this name. `reaches_unseen`: an unseen thread may use this answer. */
 static void note_name(struct fsd_inode *inode, uint64_t parent, const char *name,
 		      bool reaches_unseen)
 {
@@ -287,7 +287,7 @@ static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 		fuse_reply_entry(req, &entry);
 }
 
-/* A rename may also have found its source among the names that the kernel keeps. */
+/* Is the lookup to get an alias (lookup.h)? A rename may also have found its source among the names that the kernel keeps. */
 static bool needs_alias(struct fsd *fs, pid_t tid, fuse_ino_t parent, const char *name,
 			struct fsd_inode *inode)
 {
@@ -313,7 +313,7 @@ static bool is_misled(struct fsd *fs, pid_t tid, fuse_ino_t parent, const struct
 		strcmp(path, waited->new_name) != 0);
 }
 
-/* `found`: NULL if the lookup fails. `moves`: see moved.h. */
+/* Tells moved.h whether the lookup came by a lost path. `found`: NULL if it fails. `moves`: see moved.h. */
 static void note_path(fuse_req_t req, fuse_ino_t parent, struct fsd_inode *found,
 		      const struct fsd_pend *waited, uint32_t moves)
 {
@@ -338,7 +338,7 @@ static int start_reparenting(struct fsd_pend *pend)
 	return waits ? wrep_wait_change(&pend->op, NULL, 0, 1) : 0;
 }
 
-/* True: the lookup is answered later. That of a rename is not: it may hold the lock that the drop needs. */
+/* Parks the lookup of a moved directory; true if so. That of a rename goes on: it may hold the lock that the drop needs. */
 static bool waits_for_reparenting(fuse_req_t req, fuse_ino_t parent, const char *name,
 				  const struct fsd_inode *inode)
 {
@@ -355,7 +355,7 @@ static bool waits_for_reparenting(fuse_req_t req, fuse_ino_t parent, const char 
 	return true;
 }
 
-/* `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
+/* Answers a lookup. `waited`: the request's record if it has waited, else NULL. `look`: NULL unless the answer may be kept. */
 static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		   const struct fsd_pend *waited, const struct fsd_look *look)
 {
@@ -493,7 +493,7 @@ static void reply_caught_up(struct fsd_pend *pend, int result)
 	fsd_leave(pend->fs);
 }
 
-/* False: the name needs no catching up, and the request is still to be answered. */
+/* Answers a lookup after catching up. False: the name needs none, and the request is still to be answered. */
 static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name,
 			     bool is_watched)
 {
@@ -539,8 +539,8 @@ static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *nam
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
 
-/* An SQLite looks for the -journal before it writes to a file: walrepl is to know, where that is about to become a
- * database, or awaits its first query. `new_name` is the path of the -journal. */
+/* Tells walrepl that SQLite looks for the -journal `new_name`, as it does before it writes. That
+ * matters where the file is about to become a database, or awaits its first query. */
 static int start_asking(struct fsd_pend *pend)
 {
 	return wrep_side_asked_for(pend->fs->wrep, pend->new_name, &pend->op);
@@ -570,7 +570,7 @@ static bool has_to_wait(struct fsd *fs, fuse_ino_t parent, const char *name)
 	return !is_kept;
 }
 
-/* The daemon's own names (mount/clone.h), and the files in its directory. False: the request is about neither. */
+/* Answers the lookup of the daemon's own names (mount/clone.h), and of the files in its directory. False: it is neither. */
 static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	static const struct fuse_entry_param directory = {.ino = FSD_BY_NUMBER_ID,
@@ -599,7 +599,7 @@ static bool look_up_by_number(struct fsd *fs, fuse_req_t req, fuse_ino_t parent,
 	return true;
 }
 
-/* The lookup of an application, or of a worker of the name cache. */
+/* Answers the lookup of an application, or of a worker of the name cache. */
 static void answer_or_catch_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	const struct fsd_look look =

@@ -36,7 +36,7 @@ bool fsd_alias_is_due(pid_t tid, uint64_t parent, const char *name, uint64_t fou
  * any unseen thread has last found under that name. [any thread] */
 uint64_t fsd_alias_found(pid_t tid, uint64_t parent, const char *name);
 
-/* The kernel may keep this name of a database, so a rename may find its source without a lookup. [any thread, once inside] */
+/* Notes that the kernel may keep this name of a database, so a rename may need no lookup of it. [any thread, once inside] */
 void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name);
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
@@ -48,9 +48,9 @@ double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory);
  * or -errno: the kernel got an error, or did not take the answer. */
 int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi);
-/* The same with whatever the name means now. */
+/* Answers a request that finds or makes a name with whatever the name means now. */
 void fsd_lookup_reply(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, const char *name);
-/* A program on this node has renamed something to `name`. Call it before the answer: see above. */
+/* Notes a rename to `name` by a program on this node, so that it causes no alias. Call it before the answer. */
 void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name);
 
 /* Does the path lead to a directory now? [any thread, once inside] */

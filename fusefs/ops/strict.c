@@ -148,7 +148,7 @@ static bool is_within_transaction(const struct fsd_pend *pend)
 	return is;
 }
 
-/* Returns as wrep_wait_fresh(), or -EAGAIN. */
+/* Parks the request while the node is stale. Returns as wrep_wait_fresh(), or -EAGAIN for a lock of a -shm. */
 static int await_fresh(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
@@ -183,7 +183,7 @@ static void reply(struct fsd_pend *pend, int result)
 	fuse_reply_err(pend->req, -result);
 }
 
-/* raftlog's thread may be the caller, and must not wait for the disk. */
+/* Queues the request for a task: raftlog's thread may be the caller, and must not wait for the disk. */
 static void caught_up(struct wrep_op *op, int result)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
@@ -198,7 +198,7 @@ static void caught_up(struct wrep_op *op, int result)
 		fsd_request_run(pend, &kind);
 }
 
-/* Returns as wrep_catch_up(). Writers wait for this node to show the names of directories and databases. */
+/* Catches up, as wrep_catch_up(), except for names of directories and databases: writers wait for this node to show those. */
 static int catch_up(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
