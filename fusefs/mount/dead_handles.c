@@ -18,7 +18,7 @@ uint64_t fsd_ticks_now(void)
 	return (uint64_t)t.tv_sec * per_second + (uint64_t)t.tv_nsec * per_second / 1000000000;
 }
 
-/* The process's ID in its own PID namespace is the same for every observer. It ends the line "NSpid". 0: not known. */
+/* The process's ID in its own PID namespace, which is the same for every observer. It ends the line "NSpid". 0: not known. */
 static uint64_t innermost_pid(const struct fsd_process *process)
 {
 	AUTO_CLOSE int fd = openat(process->fd, "status", O_RDONLY | O_CLOEXEC);

@@ -28,8 +28,8 @@ bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
 			const struct fsd_open_file *file);
 /* Removes the handles that `process` holds from an array of descriptions, which may be NULL. True: there was one. */
 bool fsd_dead_handles_take(json_t *handles, const struct fsd_process *process);
-/* A descriptor that was seen at `ticks` may be a sound one that older descriptions do not know. Those in the array then match
- * only their known user. */
+/* Makes the descriptions in the array that are no newer than `ticks` match only their known user. A
+ * descriptor that was seen then may be a sound one that they do not know. */
 void fsd_dead_handles_doubt(json_t *handles, uint64_t ticks);
 
 #endif

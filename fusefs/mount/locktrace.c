@@ -101,8 +101,7 @@ static int open_format(void)
 	return fd >= 0 ? fd : fsd_kernel_open_in("tracefs", TRACEPOINT "/format", O_RDONLY);
 }
 
-/* "	field:unsigned long i_ino;	offset:16;	size:8;	signed:0;": its name is the last word before
- * the first semicolon. */
+/* Parses " field:unsigned long i_ino; offset:16; size:8; signed:0;", if `name` is the last word before the first semicolon. */
 static bool read_field(const char *line, const char *name, struct field *field)
 {
 	const char *end = strchr(line, ';'), *word = end;
@@ -162,7 +161,7 @@ static uint64_t value_of(const uint8_t *bytes, struct field field)
 {
 	uint64_t value = 0;
 
-	/* Little-endian or not: the field as wide as it is, in its own place. */
+	/* Reads the field at its own width, which is right for either byte order. */
 	switch (field.size) {
 	case 1:
 		return bytes[field.offset];
@@ -194,8 +193,8 @@ struct sample {
 	uint8_t bytes[RECORD_BYTES_MAX];
 };
 
-/* The kernel stamps a tracepoint's samples by CLOCK_MONOTONIC, which falls behind rlog_clock_ns() at each suspend. A delay
- * between the two readings makes the difference look smaller, so the largest one counts. */
+/* Converts a sample's CLOCK_MONOTONIC time to rlog_clock_ns(), which gains on it at each suspend. A
+ * delay between the two readings makes the difference look smaller, so the largest one counts. */
 static uint64_t by_own_clock(struct fsd_locktrace *t, uint64_t monotonic_ns) REQUIRES(t->lock)
 {
 	const uint64_t own_ns = rlog_clock_ns();
@@ -240,7 +239,7 @@ static void read_ring(struct fsd_locktrace *t, struct ring *ring) REQUIRES(t->lo
 		struct sample s = {0};
 		size_t at = tail % size, len;
 
-		/* A header does not reach over the end: all are of eights. */
+		/* A header never wraps around, because every record is a multiple of 8 bytes long. */
 		memcpy(&s.header, data + at, sizeof(s.header));
 		if (s.header.size < sizeof(s.header) || s.header.size > head - tail) {
 			lost = true;
@@ -298,7 +297,7 @@ struct fsd_locktrace *fsd_locktrace_new(void)
 	return t;
 }
 
-/* Not on before it is enabled. `wakes`: each record ends a wait. A descriptor; -ENODEV: there is no such CPU now; -errno. */
+/* Opens a disabled event. `wakes`: each record ends a wait. A descriptor; -ENODEV: there is no such CPU now; -errno. */
 static int open_event(const struct layout *layout, int cpu, const char *filter, bool wakes)
 {
 	struct perf_event_attr attr = {
@@ -325,7 +324,7 @@ static int open_event(const struct layout *layout, int cpu, const char *filter, 
 	return rv;
 }
 
-/* 0, or as open_event(). */
+/* Opens and maps the ring of a CPU, and adds it to `waiter`. 0, or as open_event(). */
 static int open_ring(const struct fsd_lockrings *r, int cpu, int waiter, struct ring *ring)
 {
 	const int fd = open_event(&r->layout, cpu, r->filter, true);
@@ -416,7 +415,7 @@ static int switch_on(struct fsd_locktrace *t, unsigned device, const char *filte
 	rv = open_rings(filter, t->waiter, &rings);
 	if (rv)
 		return rv;
-	/* Read from now on, recorded afterwards: no record is older than what is read here. */
+	/* Reading is turned on before recording, so that no record is older than what is set here. */
 	pthread_mutex_lock(&t->lock);
 	t->device = device;
 	t->each = each;
@@ -590,7 +589,7 @@ static void replace_ring(struct fsd_locktrace *t, struct fsd_lockrings *r, unsig
 	close_ring(r, &old);
 }
 
-/* Only this thread changes the rings, so it may use them without the lock. */
+/* Replaces the rings that have stopped. Only this thread changes the rings, so it may use them without the lock. */
 static void renew(struct fsd_locktrace *t)
 {
 	struct fsd_lockrings *r;
@@ -658,7 +657,7 @@ static bool is_checkpointing(const struct fsd_attempts *a, pid_t tid)
 	return false;
 }
 
-/* The thread has turned out to be a reader, so its last refusal does not count. */
+/* Takes back the last refusal of a thread that has turned out to be a reader. */
 static void take_back(struct fsd_attempts *a, pid_t tid)
 {
 	for (unsigned i = a->refused_count; i-- > 0;) {

@@ -17,20 +17,20 @@ struct fsd_locktrace;
 /* Would the kernel tell this process of lock calls? Returns 0 or -errno. It attaches to the tracepoint, and detaching
  * makes the kernel wait for all CPUs. */
 int fsd_locktrace_check(void);
-/* The same without that wait: it checks only that the tracepoint exists, and that this process may watch a whole CPU. */
+/* A quick fsd_locktrace_check(): only whether the tracepoint exists, and this process may watch a whole CPU. */
 int fsd_locktrace_check_rights(void);
 
-/* Off. NULL: out of memory. */
+/* A new trace, which is off. NULL: out of memory. */
 struct fsd_locktrace *fsd_locktrace_new(void);
 void fsd_locktrace_free(struct fsd_locktrace *t);
 
-/* Tell `each` of all calls (or, with NULL: the kernel had no room for some) that touch byte `byte` of a file of the device (its minor number; its major is 0)
- * from now on. 0, or -errno: this kernel does not tell, or not us. One thread at a time calls on, off and wait.
- * `each` may take no lock that is held around fsd_locktrace_read(). */
+/* Starts to report to `each` every lock call on byte `byte` of a file of the device (its minor number; its major is 0).
+ * NULL reports that some were lost. 0, or -errno: the kernel lacks the tracepoint, or denies it. One thread at a time
+ * calls on, off and wait. `each` may take no lock that is held around fsd_locktrace_read(). */
 int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
 		     void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx);
-/* The same, of what tells who would write to an SQLite database and may not (see below): calls that begin at one of
- * the writers' bytes and were refused, and all that begin at that of the checkpointer or of the recovery. */
+/* As fsd_locktrace_on(), for the calls that show a refused writer of a database: refused calls that begin at
+ * one of the writers' bytes, and all that begin at that of the checkpointer or of the recovery. */
 int fsd_locktrace_on_attempts(struct fsd_locktrace *t, unsigned device,
 			      void (*each)(void *ctx, const struct wrep_lock_call *call),
 			      void *ctx);
@@ -40,14 +40,13 @@ int fsd_locktrace_add_granted(struct fsd_locktrace *t, uint64_t number, uint64_t
 void fsd_locktrace_drop_granted(struct fsd_locktrace *t);
 void fsd_locktrace_off(struct fsd_locktrace *t);
 
-/* All calls that had returned when this was called have been told when it returns, while it is on. Does not
- * wait but for another reader. [any thread] */
+/* Reports all lock calls that have returned so far, if the trace is on. Waits only for another reader. [any thread] */
 void fsd_locktrace_read(struct fsd_locktrace *t);
 
-/* The same, after waiting for a call, or for fsd_locktrace_wake(). Negative: without a limit.
- * A CPU that comes online is traced from at most two seconds of waiting later; its calls until then count as lost. */
+/* As fsd_locktrace_read(), after waiting for a call or for fsd_locktrace_wake(). A negative `timeout_ms` is no limit. A
+ * CPU that comes online is traced from at most two seconds of waiting later; its calls until then count as lost. */
 void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms);
-/* Who waits goes on, or does not begin to wait the next time. [any thread] */
+/* Ends the present fsd_locktrace_wait(), or else the next one. [any thread] */
 void fsd_locktrace_wake(struct fsd_locktrace *t);
 
 /* ---- telling writers from readers --------------------------------------------------------------- */
@@ -66,8 +65,8 @@ void fsd_locktrace_wake(struct fsd_locktrace *t);
 
 #define FSD_ATTEMPTS_MAX 64 /* of others nothing is known: they try again */
 
-/* The last one of a thread. Calls of different CPUs are told in any order, so only their times say whether it has ended: one
- * that seemed to go on for ever would keep leadership from that program. */
+/* A thread's last checkpoint. Calls of different CPUs are told in any order, so only their times say whether
+ * it has ended: one that seemed to go on for ever would keep leadership from that program. */
 struct fsd_checkpoint {
 	pid_t tid;
 	uint64_t begun_ns, ended_ns;
@@ -83,10 +82,10 @@ struct fsd_attempts {
 	unsigned checkpoints_next;
 };
 
-/* A call was told; NULL: some were lost. */
+/* Takes a traced lock call into account; NULL: some were lost. */
 void fsd_attempts_call(struct fsd_attempts *a, const struct wrep_lock_call *call);
-/* How often somebody would have written since the last time; so many of `files` stay valid until the next call is
- * told. `*waits`: one of them waits in the kernel for the lock. */
+/* Returns the number of refused writers since the last time; so many of `files` stay valid until
+ * the next fsd_attempts_call(). `*waits`: one of them waits in the kernel for the lock. */
 unsigned fsd_attempts_take(struct fsd_attempts *a, bool *waits);
 
 #endif

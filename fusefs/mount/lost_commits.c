@@ -71,7 +71,7 @@ static uint32_t read_serial(unsigned device)
 	return serial < 0 ? 0 : (uint32_t)serial;
 }
 
-/* The kernel lists a connection until the last file of its mount is closed. In doubt the mount exists. */
+/* Does the record's mount exist? In doubt it does. The kernel lists a connection until its mount's last file is closed. */
 static bool mount_exists(const struct record *r) REQUIRES(lock)
 {
 	char name[16];
@@ -127,15 +127,15 @@ static bool has_setting(DIR *connections, unsigned device, const char *name, con
 	return fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 && !strcmp(text, value);
 }
 
-/* The end of a daemon lifts the first limit (fuse_abort_conn). The second stays at 3/4 of what ops/ops.c has asked for, which
- * rules out most other file systems. */
+/* Is it a dead mount of dqlitefs? The end of a daemon lifts the first limit (fuse_abort_conn). The
+ * second stays at 3/4 of what ops/ops.c has asked for, which rules out most other file systems. */
 static bool is_dead_mount(DIR *connections, unsigned device)
 {
 	return has_setting(connections, device, "max_background", "4294967295\n") &&
 	       has_setting(connections, device, "congestion_threshold", "48\n");
 }
 
-/* Another path alone proves nothing: the data directory may have moved, or the daemon into a container. */
+/* Is the mount another node's? Another path is no proof: the data directory may have moved, or the daemon into a container. */
 static bool is_foreign(unsigned device, const char *data) REQUIRES(lock)
 {
 	return fsd_mountinfo_has_other_source(device, data) &&

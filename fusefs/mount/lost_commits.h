@@ -15,8 +15,7 @@
 /* Reads the records from the state directory, which must stay open. Call it once, before the others. 0 or -errno. */
 int fsd_lost_commits_open(int state_fd);
 
-/* The new mount has that data directory, minor device number and first inode number, and no application sees it yet.
- * Logs a failure. */
+/* Records the new mount's data directory, minor device and first inode number, before applications see it. Logs a failure. */
 void fsd_lost_commits_mounted(const char *data, unsigned device, uint64_t first,
 			      bool has_node_locks);
 

@@ -198,7 +198,7 @@ static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic u
 	}
 }
 
-/* The helper waits in the kernel, and would until the connection's end. False: it has ended. */
+/* Waits for the helper. True: it is stuck in the kernel, until the connection's end. False: it has ended. */
 static bool gets_stuck(pid_t helper, _Atomic uint64_t *begun)
 {
 	const struct timespec pause = {.tv_nsec = LOOK_NS};
@@ -243,7 +243,7 @@ void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device)
 	forget_rest(numbers, device, &begun);
 }
 
-/* `name` in `dir` is a -shm, or a directory of such. */
+/* Invalidates the wal-index of `name` in `dir`, which is a -shm or a directory of such. */
 static void forget_in(int dir, const char *name, bool is_dir)
 {
 	int fd = openat(dir, name, (is_dir ? O_RDONLY : O_RDWR) | O_CLOEXEC | O_NOFOLLOW);

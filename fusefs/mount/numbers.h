@@ -22,7 +22,7 @@
 
 struct fsd_numbers;
 
-/* Before the guard is forked. NULL: out of memory. */
+/* Makes the counters in shared memory. Call it before the guard is forked. NULL: out of memory. */
 struct fsd_numbers *fsd_numbers_new(void);
 
 /* [any thread] */
@@ -34,8 +34,8 @@ uint64_t fsd_numbers_of_databases(const struct fsd_numbers *n, uint64_t *first);
 /* Maps a number of either sort into its mount's range: from that mount's first number to below the next mount's. */
 uint64_t fsd_numbers_place(uint64_t number);
 
-/* The guard also has to name each -shm that is open without passthrough. Put its number into a slot, which is the
- * descriptor of its backing file, or 0 when it is closed. 0, or -EMFILE beyond a million. [one thread at a time] */
+/* Records an open -shm without passthrough, for the guard: `slot` is the descriptor of its backing file, and
+ * `number` is 0 when it is closed. 0, or -EMFILE beyond a million. [one thread at a time] */
 int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
 
 /* ---- emptying the kernel's cache of a mount that has ended -------------------------------------- */
@@ -58,8 +58,8 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
 void fsd_forget_databases(const struct fsd_numbers *numbers, int device);
 void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
 
-/* Newer kernels refuse every notification with EINVAL before INIT and after the connection's end. Returns -ENOTCONN for that,
- * and any other `result` of a notification as it is. The functions below have called it. */
+/* Returns -ENOTCONN for the EINVAL with which newer kernels refuse every notification before INIT and after the
+ * connection's end, and any other `result` as it is. Every notification here but fsd_prune_inode() has called it. */
 int fsd_notify_result(int device, int result);
 
 /* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
@@ -75,14 +75,14 @@ int fsd_prune_inode(int device, uint64_t number);
 /* Make the kernel look a name up at its next use. A name that is still right stays as it is, with what is cached and mounted
  * below it. Takes the lock of the directory, and needs no session. 0 or -errno. */
 int fsd_expire_name(int device, uint64_t parent, const char *name);
-/* The same, but the name goes at once, with all that is below it. */
+/* Make the kernel drop a name at once, with all that is below it. Otherwise as fsd_expire_name(). */
 int fsd_drop_name(int device, uint64_t parent, const char *name);
 
-/* What SQLite has read itself it goes on to use, in WAL mode, as long as the wal-index says so: make that of each
- * -shm invalid. `dir` is the directory of their backing files. */
+/* Invalidates the wal-index in each -shm below `dir`, the directory of their backing files. In WAL
+ * mode SQLite goes on using its own cache for as long as the wal-index is valid. */
 void fsd_forget_wal_indexes(int dir);
 
-/* Without passthrough the wal-index is in the kernel's cache: make that of inode `number` invalid there.
+/* Invalidates the wal-index of inode `number` in the kernel's cache, where it is without passthrough.
  * fsd_forget_databases() does so for all that are open. 0 or -errno; -ENOENT: the kernel does not know the inode. */
 int fsd_forget_cached_wal_index(int device, uint64_t number);
 

@@ -137,7 +137,7 @@ void fsd_users_find(unsigned device, struct fsd_users *out)
 	finish(&out->with_files);
 }
 
-/* No mount table may list the file system any more, but its daemon keeps a directory of the clone open. 0: unknown. */
+/* The device of the daemon's mount; 0: unknown. No mount table may list it, but the daemon keeps a directory there open. */
 static unsigned device_of(pid_t daemon)
 {
 	static const char wanted[] = "/" FSD_BY_NUMBER_NAME;
