@@ -21,7 +21,7 @@ static bool is_one_way(const struct rlog_member *m)
 	       rlog_clock_ms() >= m->one_way_ms;
 }
 
-/* A member that lags may not know this node yet, and then does not dial it. That is harmless beside a leader. */
+/* Do other nodes fail to connect to this one? A member that lags may not know it yet, which is harmless beside a leader. */
 static bool is_own_port_closed(const struct rlog_status *status)
 {
 	bool is_missed = false, is_dialled = false;
@@ -53,7 +53,7 @@ static bool hears_majority(const struct rlog_status *status)
 	return 2 * heard > voters;
 }
 
-/* False: the handshakes work. */
+/* Writes the advice for a refused handshake. False: the handshakes work. */
 static bool advise_on_handshake(const struct rlog_status *status, char out[FSD_ADVICE_SIZE])
 {
 	if (status->invalid_certificate[0])
@@ -69,7 +69,7 @@ static bool advise_on_handshake(const struct rlog_status *status, char out[FSD_A
 	return status->is_refused;
 }
 
-/* False: there is nothing to report of `m`. */
+/* Writes the advice for a fault of the connection to `m`. False: there is nothing to report. */
 static bool advise_on_member(const struct rlog_status *status, const struct rlog_member *m,
 			     char out[FSD_ADVICE_SIZE])
 {

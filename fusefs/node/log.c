@@ -18,8 +18,8 @@
 /* Two paths, and what is said of them. */
 #define TEXT_SIZE (2 * PATH_MAX + 1024)
 
-/* Once it is a file's, it stays that number: fsd_log_reopen() puts another file behind it, so that no line
- * of another thread meets a closed descriptor. */
+/* A log file keeps this number: fsd_log_reopen() puts another file behind it, so that no line of
+ * another thread meets a closed descriptor. */
 static _Atomic int log_fd = STDERR_FILENO;
 static char *log_path; /* NULL: stderr */
 

@@ -13,16 +13,15 @@
 /* Log to the file at `path` (absolute) from now on; to stderr before the first call. 0 or -errno. */
 int fsd_log_to(const char *path);
 
-/* Open that file by its name again, and make it where it is missing: somebody has moved it away. When that
- * fails the log goes on where it was. A line in the new file says so; with stderr the line is all. */
+/* Opens the log file by its name again, and creates it if it was moved away. After a failure the
+ * log goes on where it was. A line reports the outcome; with stderr nothing else happens. */
 void fsd_log_reopen(void);
 
-/* `level` is 'I', 'W' or 'E'. The line is escaped as a whole (escape.h): callers put names and texts of others
- * into it as they are. */
+/* Logs a line; `level` is 'I', 'W' or 'E'. It is escaped as a whole (escape.h), so callers pass names and texts as they are. */
 void fsd_log(char level, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-/* From the handler of a signal that ends the daemon: which one, and the functions that this thread is in, as addresses for
- * addr2line. To be made ready beforehand, since the handler may not allocate memory. */
+/* fsd_log_crash() logs a fatal signal from its handler, with the thread's stack as addresses for addr2line.
+ * Call fsd_log_crash_prepare() beforehand, because the handler may not allocate memory. */
 void fsd_log_crash_prepare(void);
 void fsd_log_crash(int signal);
 

@@ -16,7 +16,7 @@ static int open_directory(const char *path)
 	return open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }
 
-/* 0: there is no such link, or it dangles. */
+/* The process that the link `name` leads to; 0 if there is no such link, or it dangles. */
 static pid_t owner_of(int dir_fd, const char *name)
 {
 	char target[32] = "";

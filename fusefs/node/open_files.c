@@ -8,7 +8,7 @@
 #include <sys/syscall.h>
 #include "scope.h"
 
-/* The result of a failed open. Other errors mean that the process has ended, or that the caller may not inspect it. */
+/* -errno if an open has lacked descriptors or memory. Else 0: the process has ended, or the caller may not inspect it. */
 static int shortage(void)
 {
 	return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? -errno : 0;

@@ -52,7 +52,7 @@ typedef void fsd_file_visitor(const struct fsd_open_file *file, void *arg);
 int fsd_process_descriptors(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
 int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
 
-/* 0 or -errno; -ESRCH: it has ended. */
+/* Sends the signal to the process. 0 or -errno; -ESRCH: it has ended. */
 int fsd_process_signal(const struct fsd_process *process, int signal);
 
 #endif

@@ -17,10 +17,10 @@ struct fsd_origin {
 	uint64_t index;	 /* by this entry of its own, the cluster had all of that state */
 };
 
-/* A cluster keeps its first parent. Only a later state of that parent replaces the record. */
+/* Is `origin` to replace `known`? A cluster keeps its first parent, so only a later state of that parent does. */
 bool fsd_origin_supersedes(const struct fsd_origin *origin, const struct fsd_origin *known);
 
-/* A new object, and the reverse: zeros for NULL or anything else. */
+/* Convert an origin to a new JSON object, and back. NULL or any other JSON gives zeros. */
 json_t *fsd_origin_json(const struct fsd_origin *origin);
 struct fsd_origin fsd_origin_of(const json_t *json);
 

@@ -10,7 +10,7 @@
 
 struct fsd_owners fsd_node_owners;
 
-/* `count` if it is absent. */
+/* The index of `id` in the column, or `count` if it is absent. */
 static unsigned index_of(const uint32_t *column, unsigned count, uint32_t id)
 {
 	unsigned i = 0;
@@ -54,7 +54,7 @@ const char *fsd_ids_parse(struct fsd_ids *ids, const char *text)
 	return fsd_ids_add(ids, parse_id(text), parse_id(colon + 1));
 }
 
-/* A displaced ID ends a chain of pairs, and gets the ID with which that chain begins. */
+/* Maps `id` by the pairs. A displaced ID ends a chain of pairs, and gets the ID with which that chain begins. */
 static uint32_t translate(const uint32_t *from, const uint32_t *to, unsigned count, uint32_t id)
 {
 	unsigned at = index_of(from, count, id);

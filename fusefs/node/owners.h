@@ -44,7 +44,7 @@ void fsd_owners_to_cluster(const struct fsd_owners *owners, struct stat *st);
 
 /* Adds "owners": {"users": [{"cluster": 701, "local": 702}], "groups": []} to a status, unless the table is empty. */
 void fsd_owners_add_to_status(const struct fsd_owners *owners, json_t *status);
-/* The reverse. `status` may be NULL. */
+/* Reads the table from the "owners" of a status. `status` may be NULL. */
 void fsd_owners_of_status(const json_t *status, struct fsd_owners *out);
 
 #endif

@@ -53,7 +53,7 @@ static size_t group_len(const char *at)
 	return 0;
 }
 
-/* An element, or a group. */
+/* The length of the group or the pattern element at `at`. */
 static size_t part_len(const char *at)
 {
 	const size_t len = group_len(at);
@@ -359,7 +359,7 @@ static int read_term(const char **text, struct term *t, const char **why)
 	return 0;
 }
 
-/* 0: the unit is unknown. */
+/* The factor of the term's unit; 0 if that is unknown. */
 static uint64_t factor_of(const struct unit *units, const struct term *t)
 {
 	for (; units->factor; units++)
@@ -379,7 +379,7 @@ static const char *print(const struct unit *units, uint64_t value, char out[FSD_
 	return out;
 }
 
-/* `suffix` may follow the unit. */
+/* As fsd_size_parse(), but `suffix` may follow the unit. */
 static int parse_size(const char *text, const char *suffix, uint64_t *bytes, const char **why)
 {
 	uint64_t factor, value;

@@ -30,8 +30,8 @@ const char *fsd_pattern_doubt(const char *pattern);
 int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size_t max,
 		   const char **why);
 
-/* Replaces each pattern like "*.{a,b}" by those that a shell makes of it, which are allocated and never freed. The order may
- * change. Arguments and results as above, and -ENOMEM. */
+/* Replaces each pattern like "*.{a,b}" by those that a shell makes of it, which are allocated and
+ * never freed. The order may change. Arguments and results as in fsd_list_parse(), and -ENOMEM. */
 int fsd_list_expand_braces(const char **items, size_t max, const char **why);
 
 /* ---- sizes and durations ------------------------------------------------------------------------ */
@@ -52,7 +52,7 @@ int fsd_list_expand_braces(const char **items, size_t max, const char **why);
  * every spelling, as in PostgreSQL. A fraction of a byte is dropped. */
 int fsd_size_parse(const char *text, uint64_t *bytes, const char **why);
 
-/* A size per second: the same forms, optionally followed by "/s". */
+/* Parses a size per second: the forms of fsd_size_parse(), optionally followed by "/s". */
 int fsd_rate_parse(const char *text, uint64_t *bytes_per_s, const char **why);
 
 /* "10", "0.5", "500ms", "5s", "5m", "2 hours", "1h30m", "7d", "2w". A bare number counts
@@ -85,7 +85,7 @@ const char *fsd_duration_text(uint64_t ms, char out[FSD_QUANTITY_SIZE]);
  * Returns 0, or -EINVAL with `*why` set to a constant phrase that names the cause. */
 int fsd_timestamp_parse(const char *text, int64_t *ms, const char **why);
 
-/* The same for a time that is relative to `now_ms`. The forms are:
+/* As fsd_timestamp_parse(), for a time that is relative to `now_ms`. The forms are:
  *
  *   now
  *   90 minutes ago, 1h30m ago, an hour ago, -2h    a duration before now; a day has 24 hours

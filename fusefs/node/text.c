@@ -14,7 +14,7 @@
 #define NO_BREAK_SPACE "\xc2\xa0"
 #define UTF8_MARK "\xef\xbb\xbf"
 
-/* 0: `at` is no blank. */
+/* The length of the blank at `at`, in bytes; 0 if it is none. */
 static size_t blank_len(const char *at)
 {
 	if (isspace((unsigned char)*at))
@@ -45,7 +45,7 @@ char *fsd_text_trim(char *text)
 	return text;
 }
 
-/* 0: `at` is visible, or a space. */
+/* The length of the invisible character at `at`, in bytes; 0 if it is visible, or a space. */
 static size_t invisible_len(const char *at)
 {
 	/* In UTF-8 the order of the bytes is that of the code points. */
@@ -111,7 +111,7 @@ static int convert_utf16(char **bytes, size_t *len)
 	return rv;
 }
 
-/* `text` has a spare byte after its `len`. */
+/* Removes the byte order mark, and ends all lines with LF. `text` has a spare byte after its `len`. 0 or -EILSEQ. */
 static int normalize(char *text, size_t len)
 {
 	const char *from = text;

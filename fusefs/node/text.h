@@ -24,10 +24,10 @@ char *fsd_text_trim_invisible(char *text);
  * Returns 0, -EFBIG if the file has more than `max_bytes`, -EILSEQ if it is no text, or -errno. */
 int fsd_text_read(int fd, size_t max_bytes, char **out);
 
-/* The same for a path. */
+/* As fsd_text_read(), for the file at `path`. */
 int fsd_text_read_file(const char *path, size_t max_bytes, char **out);
 
-/* Describes an error of these two functions. */
+/* Describes an error of fsd_text_read() or fsd_text_read_file(). */
 const char *fsd_text_strerror(int rv);
 
 #endif

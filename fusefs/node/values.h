@@ -20,7 +20,7 @@ json_t *fsd_hex_json(int digits, uint64_t number);
 
 /* The bytes of a string, to be freed; NULL when it is none, or out of memory. */
 char *fsd_bytes_of(const json_t *string);
-/* 0 when it is no number. */
+/* The value of a number, or of a string of digits; 0 for anything else. */
 uint64_t fsd_number_of(const json_t *number);
 
 /* ---- roles -------------------------------------------------------------------------------------- */
