@@ -66,7 +66,7 @@ void fsd_address_facts_told(const json_t *request)
 	h->until_ms = now_ms + (!ends ? SILENT_MS : has_problem(report) ? RESTART_MS : 0);
 }
 
-/* Keeps `list` sorted and without repeats, so that the nodes' lists can be compared. */
+/* Adds the address to `list`, which stays sorted and without repeats, so that the nodes' lists can be compared. */
 static void add_address(json_t *list, const char *address)
 {
 	size_t at = 0;
@@ -89,7 +89,7 @@ static json_t *new_topic(bool is_stopped)
 			 (int)is_stopped);
 }
 
-/* A new object, or NULL if no holder runs. */
+/* Merges the holders' reports into a new topic. NULL: no holder runs. */
 static json_t *merge_reports(void)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -124,7 +124,7 @@ static bool exists(const char *before, const char *instance, const char *after)
 	       !access(path, F_OK);
 }
 
-/* The file alone does not count, because an operator's own script may use it. */
+/* Is a holder's unit configured here? Its .conf alone does not count, because an operator's own script may use it. */
 static bool is_configured(const struct fsd *fs)
 {
 	const char *instance = FSD_UNITS_INSTANCE(fs->mountpoint);

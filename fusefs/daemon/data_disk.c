@@ -77,7 +77,7 @@ bool fsd_data_disk_has_tiebreaker(const char *data)
 	       !fsd_identity_read(fd, &identity, errmsg) && identity.is_tiebreaker;
 }
 
-/* True if the tiebreaker's note knows better than the other one, which it then replaces in `bytes`. */
+/* Replaces `bytes` with the tiebreaker's note, if that names another data directory, which holds a tiebreaker. True if so. */
 static bool recall_tiebreaker(int fd, char bytes[FSD_DATA_NOTE_SIZE])
 {
 	char data[PATH_MAX] = "";
@@ -232,14 +232,14 @@ static int write_strings(int fd, const char *data, const char *options, const ch
 					: fsd_beneath_write_note(fd, note, (size_t)len + 1);
 }
 
-/* ext4 has one block for the attributes of a directory. */
+/* Writes the note, if need be without options and peers: ext4 has one block for the attributes of a directory. */
 static void write_note(int fd, const char *data)
 {
 	if (fd >= 0 && write_strings(fd, data, noted.options, noted.peers))
 		write_strings(fd, data, " " USUAL, "");
 }
 
-/* `peers` ends with NULL. The caller frees the word. */
+/* The word " --join=A,B" for `peers`, which ends with NULL. The caller frees it. */
 static char *join_word(const char *const *peers)
 {
 	char list[FSD_PEERS_MAX * FSD_ADDRESS_SIZE] = "", *word;

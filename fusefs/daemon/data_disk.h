@@ -28,7 +28,7 @@ void fsd_data_disk_recall(const char *place, struct fsd_data_note *out);
 /* Does the directory `data` hold a node? */
 bool fsd_data_disk_has_node(const char *data);
 
-/* Does it hold a tiebreaker, and belong to root? False also for a user who may not look into it. */
+/* Does the directory `data` hold a tiebreaker, and belong to root? False also for a user who may not look into it. */
 bool fsd_data_disk_has_tiebreaker(const char *data);
 
 /* Does `path` name a tiebreaker, running or not, as its mount point or as its data directory? `data` then gets the latter. */
@@ -37,7 +37,8 @@ bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX]);
 /* The data directory of a mount point that remembers none. It may contain links. */
 void fsd_data_disk_default(const char *place, char out[PATH_MAX]);
 
-/* For a start at the mount point `place` without an identity in `data`. 0, or -errno with one line. Changes nothing. */
+/* Refuses a start without an identity in `data` if `place` remembers a node there, and the start
+ * may be a mistake. 0, or -errno with one line. Changes nothing. */
 int fsd_data_disk_check(const struct fsd_options *options, const char *place, const char *data,
 			char errmsg[FSD_ERRMSG_SIZE]);
 

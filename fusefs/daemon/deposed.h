@@ -15,7 +15,7 @@ void fsd_deposed_stop(void);
 /* walrepl's callback `admits_writers`. */
 bool fsd_deposed_has_ended(void *fs, const struct rlog_view *view);
 
-/* Does the node wait for the end of such an instance? */
+/* Does the node wait for the end of a deposed instance? */
 bool fsd_deposed_is_awaited(void);
 
 #endif

@@ -1,6 +1,6 @@
 #include "daemon/drift.h"
 
-/* A member that is new, or was added again, has no share in this period. */
+/* The entries that the member has submitted in this period. 0 if it is new, or was added again. */
 static uint64_t entries_of(const struct fsd_drift *d, const struct rlog_member *m)
 {
 	for (unsigned i = 0; i < d->count; i++)

@@ -37,7 +37,7 @@ static _Atomic bool is_asked; /* a member lacks this node's facts */
 
 /* ---- this node's -------------------------------------------------------------------------------- */
 
-/* NULL: there is no room. */
+/* The slot of the topic, or a free one. NULL: there is no room. */
 static struct topic *topic_named(const char *name) REQUIRES(lock)
 {
 	struct topic *spare = NULL;
@@ -51,7 +51,7 @@ static struct topic *topic_named(const char *name) REQUIRES(lock)
 	return spare;
 }
 
-/* Consumes `object`. Returns whether the facts have changed, or -ENOSPC. */
+/* Sets the topic to `object`, which it consumes. Returns whether the facts have changed, or -ENOSPC. */
 static int store(const char *name, json_t *object, uint64_t valid_ms)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -133,7 +133,7 @@ static void clear_peer(struct peer *p) REQUIRES(lock)
 	*p = (struct peer){0};
 }
 
-/* A new node replaces the one that has been silent longest. */
+/* The slot of the node. A new node replaces the one that has been silent longest. */
 static struct peer *slot_for(uint64_t node) REQUIRES(lock)
 {
 	struct peer *oldest = peers;
@@ -185,7 +185,7 @@ void fsd_facts_told(uint64_t from, const struct fsd_note *head, const struct rlo
 	fsd_task_schedule(&task, 0);
 }
 
-/* To be freed; or NULL. */
+/* A copy of the member's valid facts as JSON text, to be freed; or NULL. */
 static char *text_of(const struct rlog_member *m)
 {
 	LOCK_SCOPE(lock);
@@ -248,7 +248,7 @@ static void ask_if_unknown(struct rlog *log, const struct rlog_member *m)
 	free(text);
 }
 
-/* The member may return with another release, which would never replace its facts. They stay for fsd_facts_last_heard(). */
+/* Expires the member's facts: it may return with a release that never replaces them. They stay for fsd_facts_last_heard(). */
 static void expire(uint64_t node)
 {
 	LOCK_SCOPE(lock);

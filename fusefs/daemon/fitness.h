@@ -14,7 +14,7 @@ struct fsd_fitness {
 	char obstacle[1024]; /* that member's text; empty if it can take over */
 };
 
-/* A member also needs a floating address if the leader has one. */
+/* The fitness of `member`. It also needs a floating address if the leader has one. */
 struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
 				  const struct rlog_member *member);
 
@@ -26,7 +26,7 @@ void fsd_fitness_take_proof(uint64_t id, const json_t *proof, uint64_t valid_ms)
  * Returns the ticket that the new proofs have. [any thread that may wait] */
 uint32_t fsd_fitness_renew(struct rlog *log, bool with_leader);
 
-/* Such an order is a ticket, which this node's `run` gets in the answer to its report, and puts into its next proof. */
+/* Set and get the ticket of fsd_fitness_renew(). This node's `run` gets it in an answer, and puts it into its next proof. */
 void fsd_fitness_order(uint32_t ticket);
 uint32_t fsd_fitness_ticket(void);
 

@@ -113,7 +113,7 @@ void fsd_follow_pin(struct fsd_follow *f, unsigned ms)
 			fsd_note_send(wrep_log(f->fs->wrep), status.members[i].id, &note);
 }
 
-/* Those who do not get it learn why, once for each reason. */
+/* Tells the nodes that have asked for leadership why they do not get it, once for each reason. */
 static void answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f->lock)
 {
 	struct fsd_asker told[RLOG_MEMBERS_MAX];
@@ -128,7 +128,7 @@ static void answer_all(struct fsd_follow *f, enum fsd_answer answer) REQUIRES(f-
 
 /* ---- giving it ---------------------------------------------------------------------------------- */
 
-/* May it go to that node now? 0; -EALREADY: in a moment; -EHOSTUNREACH: not to this one. */
+/* May leadership go to that node now? 0; -EALREADY: in a moment; -EHOSTUNREACH: not to this one. */
 static int may_go(struct fsd_follow *f, uint64_t node)
 {
 	struct rlog_status status;
@@ -149,7 +149,7 @@ static int may_go(struct fsd_follow *f, uint64_t node)
 	return -EHOSTUNREACH;
 }
 
-/* 0; -EBUSY: a transaction did not end; other -errno: the node did not take over. `*begun_ms`: nobody could write since. */
+/* Pauses the writers, from `*begun_ms` on, and hands over. 0; -EBUSY: a transaction did not end; -errno: no takeover. */
 static int move(struct fsd_follow *f, uint64_t node, unsigned patience_ms, uint64_t *begun_ms)
 {
 	int rv = wrep_pause_writers(f->fs->wrep, patience_ms);
@@ -190,7 +190,7 @@ static void give(struct fsd_follow *f, uint64_t node) REQUIRES(f->lock)
 	note_result(f, node, result, begun);
 }
 
-/* Returns when to look again. */
+/* Moves leadership to the node that commits most, if that is due. Returns when to look again. */
 static uint64_t drift(struct fsd_follow *f, uint64_t now) REQUIRES(f->lock)
 {
 	struct rlog *log = wrep_log(f->fs->wrep);

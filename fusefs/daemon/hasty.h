@@ -10,11 +10,11 @@
 
 #define FSD_HASTY_EVERY_MS 10000
 
-/* A sample begins. Times are by rlog_clock_ns(). */
+/* Begins a sample. Times are by rlog_clock_ns(). */
 void fsd_hasty_begin(uint64_t now_ns);
 /* As `each` of fsd_locktrace_on_attempts(). */
 void fsd_hasty_hear(const struct wrep_lock_call *call);
-/* All calls up to `now_ns` have been heard. Returns the milliseconds until the sample's next step; FSD_TASK_IDLE: none is on. */
+/* Advances the sample, with all calls up to `now_ns` heard. Returns the ms until its next step; FSD_TASK_IDLE: none is on. */
 int fsd_hasty_step(uint64_t now_ns);
 
 /* Stores the processes that a recent sample has found and that still exist. Returns their number. [any thread] */

@@ -86,7 +86,7 @@ const char *fsd_mode_name(bool follows_writer, bool has_cluster_locks)
 
 /* ---- the record --------------------------------------------------------------------------------- */
 
-/* Options such as -osuid and --log are not taken from a file that another user could have written. */
+/* Loads the record, unless another user could have written it: it may have options such as -osuid and --log. */
 static json_t *load(int state_fd)
 {
 	AUTO_CLOSE const int fd =

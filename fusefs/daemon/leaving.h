@@ -20,7 +20,7 @@ struct fsd;
  * "runs_command": a `run` of this node may have a command running. */
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request);
 
-/* The node leaves for good, because the daemon is about to end. */
+/* Marks the node as leaving for good, because the daemon is about to end. */
 void fsd_leaving_begin(struct fsd *fs);
 
 #endif

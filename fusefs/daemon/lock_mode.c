@@ -74,7 +74,7 @@ static uint64_t processor_us(void)
 	return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
 }
 
-/* A scan stops all lock calls of the machine while the kernel lists them. */
+/* Scans the kernel's locks for hints, rarely: a scan stops all lock calls of the machine while the kernel lists them. */
 static void scan_locks(struct fsd *fs)
 {
 	static uint64_t next_ms;
@@ -119,7 +119,7 @@ static bool is_other(uint64_t node)
 	return false;
 }
 
-/* Nodes with the default mode send nothing, until a node with the other mode has asked them. */
+/* Finds the members with the other mode. Nodes with the default mode send nothing until one of those has asked them. */
 static void compare_members(struct fsd *fs, const struct rlog_status *status)
 {
 	struct fsd_member_state states[RLOG_MEMBERS_MAX];

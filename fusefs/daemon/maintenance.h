@@ -20,13 +20,14 @@ bool fsd_maintenance_is_set(const struct fsd *fs, enum fsd_reason reason);
 /* When the restore began that is unfinished in this replica, in Unix seconds; 0: there is none. */
 uint64_t fsd_maintenance_restore_began(struct wrep *w);
 
-/* Commits even what this node already shows, because it may be behind. Waits and returns as fsd_setting_set(). */
+/* Turns a reason on or off, even if this node shows that already: it may be behind. Waits and returns as fsd_setting_set(). */
 int fsd_maintenance_set(struct fsd *fs, enum fsd_reason reason, bool is_on);
 
-/* "restore", else "operator", else NULL. */
+/* The reason for the maintenance: "restore", else "operator", else NULL. */
 const char *fsd_maintenance_reason(const struct fsd *fs);
 
-/* A new reference: null, or {"reason": as above, "since": Unix seconds, "node": the address where it was begun}. */
+/* A new reference: null, or {"reason": as fsd_maintenance_reason(), "since": Unix seconds, "node":
+ * the address where it was begun}. */
 json_t *fsd_maintenance_json(const struct fsd *fs);
 
 /* A new string if `app exec` runs on a member other than `except`, which may be NULL; else NULL. */
@@ -36,7 +37,7 @@ json_t *fsd_maintenance_exec_refusal(const struct rlog_status *status,
 /* Orders every `run` to start a unit or container that an operator has stopped. Waits and returns as fsd_setting_set(). */
 int fsd_maintenance_order_start(struct fsd *fs);
 
-/* A number that changes with each such order. */
+/* A number that changes with each fsd_maintenance_order_start(). */
 uint64_t fsd_maintenance_start_order(const struct fsd *fs);
 
 #endif

@@ -26,7 +26,7 @@ static json_t *policy_json(const struct rlog_status *status)
 	return json_pack("{s:i, s:o}", "held", (int)status->format_held, "members", members);
 }
 
-/* Returns 0, or -errno with one line. */
+/* Makes the change that the request asks for, if any. Returns 0, or -errno with one line. */
 static int change(struct fsd *fs, const json_t *request, char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct rlog *log = wrep_log(fs->wrep);

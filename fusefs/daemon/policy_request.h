@@ -15,7 +15,7 @@
 
 #define FSD_POLICY_FILE "policy" /* in the state directory */
 
-/* Returns a new reference. [any thread that may wait] */
+/* Answers the request "policy" with a new reference. [any thread that may wait] */
 json_t *fsd_policy_answer(struct fsd *fs, const json_t *request);
 
 #endif

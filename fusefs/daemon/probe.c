@@ -193,7 +193,7 @@ static uint64_t count_ids(const char *map)
 	return count;
 }
 
-/* No capability lets root give a file to an owner that its user namespace lacks, as in a rootless container. */
+/* Adds a finding if the user namespace lacks IDs, as in a rootless container. No capability lets root give a file to those. */
 static void probe_owners(struct fsd_findings *f)
 {
 	static const char remedy[] =
@@ -377,7 +377,7 @@ json_t *fsd_probe_paths(struct fsd_findings *f, const struct fsd_fuse_support *f
 	return paths_json(shm, transport, log, probe_locks(f));
 }
 
-/* The daemon attaches to the tracepoint only while it needs it. Until that has failed, its rights count. */
+/* Is the tracepoint usable? The daemon attaches to it only while it needs it, so until that has failed, its rights count. */
 static bool has_tracepoint(struct fsd *fs)
 {
 	static _Atomic int known = 1; /* 0 or -errno once it is known */
@@ -410,7 +410,7 @@ json_t *fsd_paths_in_use(struct fsd *fs)
 
 static const struct fsd_outcome unusable = {FSD_FOUND_MISSING, NULL, ELSEWHERE};
 
-/* False: it was "/" already. */
+/* Cuts the last name off `path`. False: it was "/" already. */
 static bool to_parent(char *path)
 {
 	char *slash = strrchr(path, '/');
@@ -476,7 +476,7 @@ bool fsd_probe_data_place(struct fsd_findings *f, const char *data)
 	return true;
 }
 
-/* 0 or a positive errno. */
+/* Tries to create an O_TMPFILE file with these additional flags. 0 or a positive errno. */
 static int try_unnamed(int dir_fd, int flags)
 {
 	const int fd = openat(dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC | flags, 0600);
@@ -487,7 +487,7 @@ static int try_unnamed(int dir_fd, int flags)
 	return 0;
 }
 
-/* Returns whether it works; the other probes need it. */
+/* Adds the finding for O_TMPFILE. Returns whether that works; the other probes need it. */
 static bool probe_tmpfile(struct fsd_findings *f, int dir_fd, const char *data)
 {
 	const int error = try_unnamed(dir_fd, 0);

@@ -56,7 +56,7 @@ struct fsd_fuse_support {
 /* Adds what no node can start without: the kernel's version, root, FUSE, /proc. */
 void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse);
 
-/* The same for a tiebreaker, which needs no FUSE, but the capabilities and IDs with which files get their owners and modes. */
+/* Adds what no tiebreaker can start without: no FUSE, but the capabilities and IDs that give files their owners and modes. */
 void fsd_probe_tiebreaker_needs(struct fsd_findings *f);
 
 /* Adds the capabilities other than CAP_SYS_ADMIN, which fsd_probe_needs() has tried. */
@@ -75,11 +75,11 @@ json_t *fsd_paths_in_use(struct fsd *fs);
 
 /* `data` is an absolute, resolved path. If it does not exist yet, both functions probe its nearest ancestor. */
 
-/* Adds where it lies. Returns false if that rules it out: in a dqlitefs mount, or beneath something that is no
- * directory. Sends no request to a dqlitefs mount. */
+/* Adds where the data directory lies. Returns false if that rules it out: in a dqlitefs mount, or
+ * beneath something that is no directory. Sends no request to a dqlitefs mount. */
 bool fsd_probe_data_place(struct fsd_findings *f, const char *data);
 
-/* Adds what its file system can do: O_TMPFILE, O_DIRECT, the size of its sectors. */
+/* Adds what the data directory's file system can do: O_TMPFILE, O_DIRECT, the size of its sectors. */
 void fsd_probe_data_features(struct fsd_findings *f, const char *data);
 
 #endif

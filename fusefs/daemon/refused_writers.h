@@ -6,14 +6,14 @@
 #include "mount/locktrace.h"
 #include "mount/mount.h"
 
-/* The thread was refused the writers' lock of the file with that number. Begins a sample if one is due. Call it before asking
- * for the delegation, so that no retry can succeed unseen. */
+/* Begins a sample, if one is due, of a thread that was refused the writers' lock of the file with
+ * that number. Call it before asking for the delegation, so that no retry can succeed unseen. */
 void fsd_refused_writer_begin(struct fsd *fs, struct fsd_locktrace *trace, pid_t tid,
 			      uint64_t number);
 /* As `each` of fsd_locktrace_on_attempts(). */
 void fsd_refused_writer_hear(const struct wrep_lock_call *call);
-/* All calls up to `now_ns` have been heard. Returns the milliseconds until the sample's next step, for which the trace has to
- * stay on; FSD_TASK_IDLE: no sample is on. */
+/* Advances the sample, with all calls up to `now_ns` heard. Returns the milliseconds until its next
+ * step, for which the trace has to stay on; FSD_TASK_IDLE: no sample is on. */
 int fsd_refused_writer_step(struct fsd *fs, struct fsd_locktrace *trace, uint64_t now_ns);
 
 #endif

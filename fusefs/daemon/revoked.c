@@ -186,7 +186,7 @@ static int inspect_caller(const struct fsd_process *p, void *arg)
 	return fsd_process_descriptors(p, note_callers_file, arg);
 }
 
-/* A stat also fails for a process that only passes by, such as lsof. That cannot be told if the holders are not visible. */
+/* Is the failed call a holder's? A stat also fails for a passer-by such as lsof, which counts if no holder is visible. */
 static bool is_use(const struct fsd_revoked *r, const struct file *file, pid_t failed_for)
 {
 	struct caller c = {.device = r->mounted.device, .inode = file->inode};
@@ -228,7 +228,7 @@ static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
 	return true;
 }
 
-/* 0 or -ENOMEM. A file that begins to count makes a search of all processes due. */
+/* Lists the revoked files that are open. 0 or -ENOMEM. One that begins to count makes a search of all processes due. */
 static int list_files(struct fsd_revoked *r, const struct handles *open)
 {
 	AUTO_FREE uint64_t *numbers = calloc(open->count + 1, sizeof(*numbers));
@@ -341,7 +341,7 @@ static json_t *describe(const struct fsd_revoked *r, const struct handle *h,
 	return fsd_dead_handle_json(&dead);
 }
 
-/* 0 or -ENOMEM. A handle that begins to count makes a search of all processes due. */
+/* Lists the dead handles. 0 or -ENOMEM. One that begins to count makes a search of all processes due. */
 static int list_dead_handles(struct fsd_revoked *r, struct handles *open, uint64_t listed_ticks)
 {
 	struct handles before = r->dead;
@@ -514,8 +514,8 @@ static bool differ(const struct holders *a, const struct holders *b)
 	return a->count != b->count || a->unnamed_files != b->unnamed_files;
 }
 
-/* A holder that has gone may have left its files to a child, even during the search. So after every change, this look and
- * the next one search all processes. 0, or -errno: the holders stay as they were. */
+/* Updates the holders; after -errno they stay as they were. One that has gone may have left its files to a
+ * child, even during the search. So after every change, this look and the next one search all processes. */
 static int find_holders(struct fsd_revoked *r)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -555,7 +555,7 @@ static json_t *holder_json(const struct holder *h)
 			 "holds", words[h->holds], "in_use", (int)h->is_using);
 }
 
-/* Those that use their files come first, so that the limit cuts off the others. */
+/* Lists the holders. Those that use their files come first, so that the limit cuts off the others. */
 static void name_holders(const struct holders *holders, json_t *named, json_t *restart)
 {
 	for (int is_using = 1; is_using >= 0; is_using--) {
@@ -690,7 +690,7 @@ struct target {
 	struct holder *holder;
 };
 
-/* The check and the signal go through the same pidfd, so they concern the same process. */
+/* Signals the process if it still holds a file. Both steps go through one pidfd, so they concern the same process. */
 static int signal_if_holder(const struct fsd_process *p, void *arg)
 {
 	static struct fsd_log_limit limit;
@@ -726,7 +726,7 @@ static int signal_if_holder(const struct fsd_process *p, void *arg)
 	return 0;
 }
 
-/* Process 1 is spared: the daemon would end with it. */
+/* Signals the holders that are due. Process 1 is spared: the daemon would end with it. */
 static void terminate_due(struct fsd_revoked *r)
 {
 	for (size_t i = 0; i < r->holders.count; i++) {

@@ -14,13 +14,13 @@ struct fsd_revoked;
 /* NULL: out of memory. It lives as long as the process. */
 struct fsd_revoked *fsd_revoked_new(struct fsd *fs);
 
-/* The directory is mounted. Records that for the next mount, names the holders of previous mounts in a notice, and starts
- * the task that repeats the search. The task ends by itself when the daemon stops. [main thread, once] */
+/* Records the new mount for the next one, names the holders of previous mounts in a notice, and starts the
+ * task that repeats the search. The task ends by itself when the daemon stops. [main thread, once] */
 void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options);
 
 /* The others return the result of the last search, and never wait for one. [any thread] */
 
-/* Does a process keep using such handles? */
+/* Does a process keep using handles that can never work again? */
 bool fsd_revoked_in_use(struct fsd *fs);
 
 /* A new object with the keys "revoked" and "restart" of `status --json`. */

@@ -43,7 +43,8 @@ static int tell(const json_t *status, bool with_messages)
 	return fsd_facts_put(FSD_CONDITIONS_TOPIC, told, VALID_MS);
 }
 
-/* Every start and election has these conditions for a moment. Told at once, they would outlive their cause on the other members. */
+/* Has the node a condition that every start and election has for a moment? Told at once, it would
+ * outlive its cause elsewhere. */
 static bool is_settling(const json_t *status)
 {
 	const char *own = fsd_text_at(status, "node");
@@ -53,7 +54,7 @@ static bool is_settling(const json_t *status)
 	       fsd_conditions_find(status, "reads-stale", own);
 }
 
-/* While anything is amiss, each round asks, so that a repair shows soon. */
+/* Makes one round. While anything is amiss, each round asks the voters, so that a repair shows soon. */
 static int go_round(void *arg)
 {
 	const struct fsd_monitor *m = arg;

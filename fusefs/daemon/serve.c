@@ -113,13 +113,13 @@ static int give_up(void *arg)
 	return EXIT_AFTER_S * 1000;
 }
 
-/* From now on. [main thread] */
+/* Starts the deadline for stopping. [main thread] */
 static void deadline_set(struct fsd *fs)
 {
 	fsd_task_start(&task, FSD_ON_TIMER, give_up, fs, ABORT_AFTER_S * 1000);
 }
 
-/* It has ended. [main thread] */
+/* Cancels the deadline, when the shutdown has ended. [main thread] */
 static void deadline_met(void)
 {
 	fsd_task_stop(&task);
@@ -180,7 +180,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 {
 	fsd_log('I', "shutting down");
 	deadline_set(fs);
-	/* This node neither gets the lead any more, nor gives it but for this: */
+	/* From here on the node neither asks for leadership nor passes it on, except in the handover below. */
 	fsd_wish_stop(fs->daemon->wish);
 	fsd_tiebreaker_stop();
 	fsd_application_stop();
@@ -261,7 +261,7 @@ static void stop_application(struct fsd *fs)
 	}
 }
 
-/* The machine's mounts have changed. Is ours still visible? */
+/* Is this node's mount still visible, after a change of the machine's mounts? If not, notes the unmount. */
 static bool look_at_mount(struct fsd *fs)
 {
 	if (fs->daemon->identity.is_tiebreaker || fsd_place_look(fs))

@@ -164,7 +164,7 @@ static void start_sending(struct connection *c)
 	send_more(c);
 }
 
-/* The oldest such request of the user who was served longest ago, or NULL. That user goes to the back. */
+/* Takes the oldest queued request of that kind from the user who was served longest ago, who goes to the back. Or NULL. */
 static struct connection *take_turn(struct fsd_server *s, bool is_quick)
 {
 	struct connection *next = NULL;
@@ -209,7 +209,7 @@ static bool await_request(struct connection *c)
 	return false;
 }
 
-/* Such a connection cannot be evicted, so it must leave workers and the reserve to others. */
+/* May the connection keep its worker? It cannot be evicted then, so it must leave workers and the reserve to others. */
 static bool may_keep(const struct connection *c)
 {
 	const struct fsd_server *s = c->server;
@@ -347,7 +347,7 @@ static unsigned connections_of(struct fsd_server *s, uid_t uid)
 	return count;
 }
 
-/* The user with the most connections loses the one that has been quiet for longest. Returns its slot, or NULL. */
+/* Closes the longest quiet connection of the user who has the most. Returns its slot, or NULL. */
 static struct connection *evict(struct fsd_server *s)
 {
 	struct connection *victim = NULL;
@@ -368,7 +368,7 @@ static struct connection *evict(struct fsd_server *s)
 	return victim;
 }
 
-/* Returns -1 if it has none. Without descriptors it uses the reserve, or that of a quiet connection. */
+/* Accepts a connection, or returns -1. Without descriptors it uses the reserve, or that of a quiet connection. */
 static int accept_connection(struct fsd_server *s)
 {
 	int fd = accept4(s->listen_fd, NULL, NULL, SOCK_CLOEXEC);

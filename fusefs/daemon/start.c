@@ -67,7 +67,7 @@
 #define TOP "top"
 #define TOP_NEW "top.new"
 
-/* Made whole, or not at all. */
+/* Makes the top directory with the owner and mode of the data directory, whole or not at all. 0 or -errno. */
 static int make(const struct fsd *fs)
 {
 	struct stat st;
@@ -171,7 +171,7 @@ static int make_directories(struct fsd_start *st)
 	return 0;
 }
 
-/* Take back what this start made, as long as nothing of the node has got out. */
+/* Removes what this start has made. Call it only while no other node can know of this one. */
 static void unmake(struct fsd_start *st)
 {
 	struct fsd *fs = st->fs;
@@ -211,8 +211,8 @@ static int join(struct fsd_start *st)
 
 	identity->cluster = self.cluster_id;
 	if (rv) {
-		/* These say that it was not added. After others it may have been, under this number:
-		 * keep it for the next try. */
+		/* These errors prove that the node was not added. After others it may have been, so
+		 * it keeps its number for the next try. */
 		if (rv == -EXDEV || rv == -EPROTO || rv == -EADDRINUSE || rv == -EACCES)
 			unmake(st);
 		return rv;
@@ -266,7 +266,7 @@ static int make_node(struct fsd_start *st)
 	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
 	identity->is_tiebreaker = st->options->member.role == FSD_ROLE_TIEBREAKER;
 	note_secret(st->options, identity);
-	/* One that had begun to join may be the one to begin, now that all are known to be empty. */
+	/* A node that had begun to join may found the cluster instead, now that all are known to be empty. */
 	if (!st->has_identity || (!st->has_raft && !st->peer)) {
 		identity->state = st->peer ? FSD_JOINING : FSD_STARTING;
 		identity->cluster = st->peer ? 0 : fsd_identity_random64();
@@ -295,7 +295,7 @@ static int make_node(struct fsd_start *st)
 	return fsd_identity_write(fs->daemon->state_fd, identity, st->errmsg);
 }
 
-/* SIGHUP opens it again by its name, from another working directory. */
+/* Opens the daemon log by an absolute path, because SIGHUP opens it again from another working directory. */
 static int open_log(struct fsd_start *st)
 {
 	const char *name = st->options->log;
@@ -354,7 +354,7 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 		fs->daemon->identity.address);
 }
 
-/* As raftlog has it: 0 is never. */
+/* The value of --replace-after in milliseconds for raftlog, where 0 means never. */
 static unsigned replace_after(const struct fsd_options *options)
 {
 	if (options->member.replace_after_ms == WREP_NEVER)
@@ -363,7 +363,7 @@ static unsigned replace_after(const struct fsd_options *options)
 						: REPLACE_AFTER_MS;
 }
 
-/* Raftlog speaks of a node with peers. To the only one its advice would cost the only copy. */
+/* Adds advice for a node without peers to raftlog's message, whose own advice would cost such a node the only copy. */
 static void spare_only_copy(const struct fsd_start *st)
 {
 	const size_t len = strlen(st->errmsg);
@@ -388,7 +388,7 @@ static enum rlog_compression compression(const struct fsd_options *options)
 	return options->raft.compress == FSD_USE_ON ? RLOG_COMPRESS_ON : RLOG_COMPRESS_OFF;
 }
 
-/* A node that cannot open its log must not join first. */
+/* Checks --io-uring=on early, because a node that cannot open its log must not join first. */
 static int check_log_backend(const struct fsd_start *st)
 {
 	char why[RLOG_ERRMSG_SIZE];
@@ -506,7 +506,7 @@ static int start_replication(struct fsd_start *st)
 	return rv;
 }
 
-/* Who has upgraded may have something that starts where the lead is, or counts on writers being refused elsewhere. */
+/* Says that leadership stays as before an upgrade: a program may start on the leader, or rely on refusals elsewhere. */
 static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 {
 	if (!fs->daemon->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
@@ -523,8 +523,8 @@ static bool knows_itself(const struct fsd *fs, const struct rlog_status *status)
 	return false;
 }
 
-/* How many voters there are to be is the cluster's: its first node has said so, or somebody since. Whoever comes with another
- * number changes nothing, and is told. A node that has just joined gets to know it a moment later. */
+/* Warns if --voters differs from the cluster's number, which its first node or a later command has
+ * set, and which stays. Waits a moment for a node that has just joined to learn it. */
 static void tell_of_voters(const struct fsd *fs, const struct fsd_options *options)
 {
 	struct rlog_status status;
@@ -548,7 +548,7 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 		   options->member.voters, number, fs->mountpoint, options->member.voters);
 }
 
-/* A new log has the first format level, at which calls such as `link` fail. Its leader raises that at once. */
+/* Waits until the leader has raised the format level of a new log, at whose first level calls such as `link` fail. */
 static void await_format_level(const struct fsd *fs, const struct fsd_options *options)
 {
 	struct rlog_status status;
@@ -575,7 +575,7 @@ static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 			"the kernel did not start the file system: see its log (dmesg)");
 }
 
-/* The record comes first: the note tells the next start that it is current. */
+/* Saves the options and the mount point's note, in this order: the note tells the next start that the record is current. */
 static void remember(const struct fsd_start *st, int beneath_fd)
 {
 	if (st->made_cluster)
@@ -590,8 +590,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	struct fsd_start st = {.fs = fs, .options = options, .errmsg = errmsg, .listen_fd = -1};
 	int rv, beneath_fd;
 
-	/* Entries of the log, about a MiB each, go from thread to thread: their memory goes back to the
-	 * system when they go, and not into an arena of whoever allocated them. */
+	/* Log entries of about a MiB pass between threads. This returns their memory to the system,
+	 * not to the allocator's arena. */
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||

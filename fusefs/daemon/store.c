@@ -63,7 +63,7 @@ static int wait_for_command(void *arg, int fd, short events)
 	return poll(&(struct pollfd){fd, events, 0}, 1, SILENCE_MS) ? 0 : -ETIMEDOUT;
 }
 
-/* False: the bytes are no list of files. */
+/* Fills the batch's files from its `size` bytes. False: those are no list of files. */
 static bool decode(struct batch *b, size_t size)
 {
 	const char *at = b->bytes, *end = at + size;
@@ -104,7 +104,7 @@ static void ended(struct wrep_op *op, int result)
 	unref(b);
 }
 
-/* Returns 0 or -errno; -ETIMEDOUT if the kernel has not forgotten the directory. */
+/* Finds the file's directory, and suspends its name cache. 0 or -errno; -ETIMEDOUT if the kernel has not forgotten it. */
 static int prepare_directory(struct fsd *fs, struct file *f)
 {
 	const char *slash = strrchr(f->path, '/');
@@ -121,7 +121,7 @@ static int prepare_directory(struct fsd *fs, struct file *f)
 	return fsd_name_cache_suspend(f->dir_id) ? 0 : -ETIMEDOUT;
 }
 
-/* Returns WREP_PENDING or -errno. */
+/* Begins to store the file. Returns WREP_PENDING or -errno. */
 static int start(struct fsd *fs, struct file *f)
 {
 	int rv;
@@ -136,7 +136,7 @@ static int start(struct fsd *fs, struct file *f)
 	return rv;
 }
 
-/* False: the daemon stops. Files that wait for disk space end only with walrepl, which stops after this thread. */
+/* Waits for the batch. False: the daemon stops. Files that wait for space end only with walrepl, which stops after this. */
 static bool await(struct fsd *fs, struct batch *b)
 {
 	struct timespec until;
@@ -198,7 +198,7 @@ static void *announcer_main(void *batch)
 	return NULL;
 }
 
-/* It takes a thread of its own, because a request that ends only with walrepl may hold a directory's lock. */
+/* Announces the stored files in another thread, because a request that ends only with walrepl may hold a directory's lock. */
 static bool announce_all(struct fsd *fs, struct batch *b)
 {
 	pthread_t thread;

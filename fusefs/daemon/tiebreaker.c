@@ -81,7 +81,7 @@ static uint64_t drained_successor(struct fsd *fs, const struct rlog_status *stat
 	return found;
 }
 
-/* To raftlog, a drained server looks like one without files. But it leads if no other server can. */
+/* Hands over to a drained server if no other server can lead. To raftlog, it looks like one without files. */
 static int yield_to_drained(void *arg)
 {
 	struct fsd *fs = arg;

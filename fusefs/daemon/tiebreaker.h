@@ -22,7 +22,7 @@ bool fsd_member_is_voting_server(const struct rlog_member *member);
 void fsd_tiebreaker_start(struct fsd *fs);
 void fsd_tiebreaker_stop(void);
 
-/* This node's role may have changed. [any thread] */
+/* Wakes the task, because this node's role may have changed. [any thread] */
 void fsd_tiebreaker_look(void);
 
 /* Answers the request "list", in the place of a listing through the mount: {"files": [{"path": "a/b", "bytes": 4096}, ...],
