@@ -59,8 +59,8 @@ static json_t *time_json(uint64_t seconds)
 	return seconds ? fsd_number_json(seconds) : json_null();
 }
 
-/* The monotonic clock measures the lag. Only the time of day can add the time during which the daemon did not run, and an archiver
- * of an earlier release reports nothing else. */
+/* The archive's lag by a report. The monotonic clock measures it, but only the time of day can add the time
+ * during which the daemon did not run, and an archiver of an earlier release reports nothing else. */
 static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
 {
 	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
@@ -71,7 +71,7 @@ static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
 	return 1000 * (now > from + saved ? now - from : saved);
 }
 
-/* A report and a saved object have the same keys. A restarted archiver does not know at first how far the archive is. */
+/* Updates `a` from a report or a saved object. A restarted archiver does not know at first how far the archive is. */
 static void take(struct archive *a, const json_t *report)
 {
 	const json_t *problem = json_object_get(report, "problem");
@@ -106,7 +106,7 @@ static struct archive *find(struct registry *r, const json_t *directory) REQUIRE
 	return NULL;
 }
 
-/* Returns NULL if there is no room. */
+/* Adds an archive. Returns NULL if there is no room. */
 static struct archive *add(struct registry *r, const json_t *directory, uint64_t since)
 	REQUIRES(r->lock)
 {
@@ -212,7 +212,7 @@ static int save(int state_fd)
 	return rv;
 }
 
-/* Returns why the request is refused, or NULL. */
+/* Takes an archiver's report into the registry. Returns why it is refused, or NULL. */
 static const char *change(struct registry *r, const json_t *request, bool is_expected,
 			  bool *must_save) REQUIRES(r->lock)
 {

@@ -36,7 +36,8 @@ static void measure(struct fsd_disk *d)
 	d->size_bytes = (uint64_t)about.f_blocks * about.f_frsize;
 }
 
-/* Changes nothing. The empty write waits for a frozen file system, and the read for the device. An error is an answer too. */
+/* Probes the disk without a change: the empty write waits for a frozen file system, and the read
+ * for the device. An error is an answer too. */
 static int probe(void *arg)
 {
 	_Alignas(BLOCK_BYTES) char block[BLOCK_BYTES] = "";

@@ -55,8 +55,8 @@ static size_t count_servers(const struct rlog_status *status)
 	return count;
 }
 
-/* "stopped" stands for a `run` that has ended, or for a node that has not reported. It implies an application only where the
- * cluster cannot remember one. */
+/* The application's state, or NULL if there is none. A report "stopped" stands for a `run` that has ended, or
+ * for a node that has not reported. It implies an application only where the cluster cannot remember one. */
 static const char *state_of(const struct fsd_expected *e, const struct rlog_status *status)
 {
 	const size_t listed = json_array_size(e->application);

@@ -67,7 +67,7 @@ static struct answer plain(unsigned code, const char *text)
 	return (struct answer){code, "text/plain; charset=utf-8", strdup(text)};
 }
 
-/* A node goes on naming a leader for an election timeout after that one has died, or has removed the node. */
+/* Is a leader known and connected? A node still names one for an election timeout after it has died, or removed the node. */
 static bool has_leader(const struct rlog_status *status)
 {
 	for (unsigned i = 0; i < status->member_count; i++)
@@ -167,7 +167,7 @@ static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 	return a;
 }
 
-/* Asks the other members, so such requests take turns. */
+/* Answers /quorum. That asks the other members, so such requests take turns. */
 static struct answer answer_quorum(const struct fsd_monitor *m, uint64_t index)
 {
 	static pthread_mutex_t asking = PTHREAD_MUTEX_INITIALIZER;

@@ -43,7 +43,7 @@ void fsd_installed_init(void)
 	pthread_mutex_unlock(&lock);
 }
 
-/* `chunk[size]` must be a character that no version has, other than zero. */
+/* Finds the version behind the marker in a chunk. `chunk[size]` must be a character that no version has, other than zero. */
 static bool find_version(const char *chunk, size_t size, char version[RLOG_VERSION_SIZE])
 {
 	const char *at = chunk;
@@ -61,7 +61,7 @@ static bool find_version(const char *chunk, size_t size, char version[RLOG_VERSI
 	return false;
 }
 
-/* False: the file could not be read, so a later call should try again. */
+/* Searches the installed file for its version. False: it could not be read, so a later call should try again. */
 static bool read_version(char version[RLOG_VERSION_SIZE])
 {
 	const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);

@@ -15,9 +15,9 @@ void fsd_readings_stop(void);
 struct fsd_disk *fsd_disk_new(void); /* NULL: out of memory */
 void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd);
 void fsd_disk_stop(struct fsd_disk *d);
-/* For how long it has not answered; 0 below five seconds. Never waits. */
+/* For how many seconds the disk has not answered; 0 below five. Never waits. */
 unsigned fsd_disk_hung_seconds(const struct fsd_disk *d);
-/* As of the last probe. Never waits. */
+/* The disk's size and free space, as of the last probe. Never waits. */
 struct fsd_space fsd_disk_space(const struct fsd_disk *d);
 struct fsd_space fsd_monitor_space(const struct fsd_monitor *m);
 
@@ -25,7 +25,7 @@ struct fsd_space fsd_monitor_space(const struct fsd_monitor *m);
 json_t *fsd_status_of(const struct fsd_monitor *m, const struct fsd_readings *r);
 /* "unlisted" of a brief status: what the last listing found in any database. Never waits. */
 json_t *fsd_monitor_unlisted(const struct fsd_monitor *m);
-/* From the same listing: the longest that a writer on this node had waited for a delegation. */
+/* The longest that a writer on this node had waited for a delegation, as of the last listing of the databases. */
 uint64_t fsd_monitor_longest_wait_ms(const struct fsd_monitor *m);
 
 /* The metrics as text, to be freed; NULL: out of memory. `m` is NULL for a node that is not mounted yet. */
@@ -43,10 +43,10 @@ void fsd_archives_follow(int state_fd, const json_t *archivers);
 /* The watch over the application and the archivers that the cluster expects. */
 struct fsd_expectations *fsd_expectations_new(
 	const struct fsd_monitor *m); /* NULL: out of memory */
-/* Call it once a second. [watch.c's task] */
+/* Checks what the cluster expects to run, and raises events. Call it once a second. [watch.c's task] */
 void fsd_expectations_look(struct fsd_expectations *x, const struct rlog_status *status,
 			   const struct wrep_health *health);
-/* Fills `e`. Clear it afterwards. */
+/* Fills `e` with what the cluster expects to run, and what does. Clear it afterwards. */
 void fsd_expected_read(const struct fsd_monitor *m, const struct rlog_status *status,
 		       const struct wrep_health *health, struct fsd_expected *e);
 void fsd_expected_clear(struct fsd_expected *e);
@@ -58,9 +58,9 @@ struct fsd_installed {
 	bool is_newer;		     /* than the running program */
 };
 
-/* Remembers the path. Call it at the start, before any other thread exists. */
+/* Remembers the path of the program. Call it at the start, before any other thread exists. */
 void fsd_installed_init(void);
-/* Reads the file only if it has changed since the last call. */
+/* Describes the installed program. Reads the file only if it has changed since the last call. */
 void fsd_installed_get(struct fsd_installed *out);
 
 /* The commits of the last hour, for the plots of the web page. */

@@ -44,7 +44,7 @@ static void duration(FILE *out, const char *name, uint64_t ms, const char *help)
 	number(out, full, ms, old_help);
 }
 
-/* As log lines show it (escape.h), with what a label's value must escape itself. */
+/* Writes a label, escaped as in log lines (escape.h) and then as Prometheus requires. */
 static void label(FILE *out, const char *name, const char *bytes)
 {
 	char shown[FSD_ESCAPED_SIZE(WREP_PATH_MAX)];
@@ -149,7 +149,7 @@ static void write_delays(FILE *out, const char *name, const struct rlog_delays *
 	fprintf(out, "dqlitefs_%s_count %" PRIu64 "\n", name, total);
 }
 
-/* The lead follows the writer. */
+/* Writes the metrics of leadership that follows the writer. */
 static void write_follow(FILE *out, const struct fsd_readings *r)
 {
 	count(out, "lead_asked_total", r->wish.asked,
@@ -193,7 +193,7 @@ static void write_member(FILE *out, const char *name, const struct rlog_member *
 	fprintf(out, "} %" PRIu64 "\n", value);
 }
 
-/* A member is missing here until this node has heard from it. */
+/* Writes the members' versions. A member is missing until this node has heard from it. */
 static void write_member_versions(FILE *out, const struct rlog_status *s)
 {
 	const struct rlog_member *const end = s->members + s->member_count;
@@ -381,7 +381,7 @@ static void write_maintenance(FILE *out, const json_t *maintenance)
 	       "The Unix time at which the maintenance began; 0 without one.");
 }
 
-/* An application that the cluster neither expects nor hears of is neither up nor down. */
+/* Writes the application's metrics. One that the cluster neither expects nor hears of is neither up nor down. */
 static void write_application(FILE *out, uint64_t node, const struct fsd_expected *e)
 {
 	const json_t *nodes = e->application;
@@ -417,7 +417,7 @@ static bool have_same_labels(const json_t *a, const json_t *b)
 	return true;
 }
 
-/* A condition can hold several times on a node, as for two archives, but a series may appear only once. */
+/* Has an earlier condition the same labels? One can hold several times, as for two archives, but a series must be unique. */
 static bool is_repeated(const json_t *conditions, size_t index)
 {
 	for (size_t i = 0; i < index; i++)

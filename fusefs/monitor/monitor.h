@@ -33,15 +33,15 @@ struct fsd_monitor {
 	struct fsd_http *http;
 };
 
-/* Call it before any other thread exists. False: out of memory. */
+/* Allocates the monitor's parts. Call it before any other thread exists. False: out of memory. */
 bool fsd_monitor_init(struct fsd_monitor *m);
 /* Start and stop the tasks that watch the node. `tls` may be NULL. `state_fd` is DATA/.dqlitefs. [main thread] */
 void fsd_monitor_start(struct fsd_monitor *m, struct rlog_tls *tls, int state_fd);
 void fsd_monitor_stop(struct fsd_monitor *m);
 
-/* The node's view of the cluster has changed. `asked`: it has become the leader at its own request. [raftlog's thread] */
+/* Notes a change of the node's view of the cluster. `asked`: it has become the leader at its own request. [raftlog's thread] */
 void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, bool asked);
-/* The node is about to hand leadership over. `why` is a constant for the event, or NULL if the handover has failed. */
+/* Notes that the node is about to hand leadership over. `why` is a constant for the event, or NULL if that has failed. */
 void fsd_monitor_gives(struct fsd_monitor *m, const char *why);
 /* Fills `out`, and returns whether there is any trouble. Waits for no lock that a request can hold. */
 bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out);
@@ -54,16 +54,16 @@ void fsd_http_stop(struct fsd_monitor *m);
 
 /* Answers the request "status". May wait for a peer. */
 json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request);
-/* The same without the databases, but with all conditions. Waits for no peer, and only until a hang is noticed. */
+/* The status without the databases, but with all conditions. Waits for no peer, and only until a hang is noticed. */
 json_t *fsd_status_brief(const struct fsd_monitor *m);
-/* Parts of that answer: "leader", one of the "members", and "databases". */
+/* Parts of the status: "leader", one of the "members", and "databases". */
 json_t *fsd_status_leader(const struct rlog_status *status);
 json_t *fsd_status_member(const struct rlog_member *m);
 json_t *fsd_status_databases(struct fsd *fs);
 
 /* Answers an archiver's report with {} or {"error": ...}. `is_expected`: the cluster lists its directory. */
 json_t *fsd_archives_report(int state_fd, const json_t *request, bool is_expected);
-/* Stops watching that archive, and answers in the same way. An unknown one is an error, unless `may_be_unknown`. */
+/* Stops watching that archive. Answers with {} or {"error": ...}; an unknown one is an error, unless `may_be_unknown`. */
 json_t *fsd_archives_forget(int state_fd, const json_t *directory, bool may_be_unknown);
 
 struct fsd_user {

@@ -80,7 +80,7 @@ static bool hangs(const struct fsd_monitor *m, struct fsd_trouble *trouble)
 	       (trouble->disk_hung_seconds || trouble->stuck_seconds);
 }
 
-/* False: the job is abandoned because of `*trouble`. */
+/* Waits for the job. False: it is abandoned, because of `*trouble`. */
 static bool await(struct job *job, struct fsd_trouble *trouble)
 {
 	LOCK_SCOPE(lock);
@@ -110,7 +110,7 @@ static bool is_futile(const struct fsd_monitor *m, const struct fsd_readings *r,
 	return abandoned[r->lists_databases] && hangs(m, trouble);
 }
 
-/* False: `r` is unchanged because of `*trouble`. */
+/* Takes the readings in a thread that can be abandoned. False: `r` is unchanged because of `*trouble`. */
 static bool try_to_take(const struct fsd_monitor *m, struct fsd_readings *r,
 			struct fsd_trouble *trouble)
 {

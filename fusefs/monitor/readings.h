@@ -38,7 +38,7 @@ struct fsd_wish_state {
 	const char *waits_for; /* why, if one waits */
 };
 
-/* Its handovers to a node that asks or commits most, as daemon/follow.c counts them. */
+/* This node's handovers to a node that asks or commits most, as daemon/follow.c counts them. */
 struct fsd_follow_state {
 	uint64_t given, last_node;
 	unsigned last_ms;   /* how long writes paused */

@@ -92,7 +92,7 @@ static bool is_in_group(const struct fsd_user *user, gid_t gid)
 	return user->gid == gid;
 }
 
-/* `wanted` consists of R_OK and X_OK. The mount has no ACLs, so the mode decides. */
+/* Has the user the permissions `wanted`, of R_OK and X_OK? The mount has no ACLs, so the mode decides. */
 static bool permits(const struct stat *st, const struct fsd_user *user, mode_t wanted)
 {
 	const uid_t uid = fsd_id_to_local(&fsd_node_owners.users, st->st_uid);
@@ -183,7 +183,7 @@ static void keep_own_processes(const struct fsd_user *user, json_t *list)
 			json_array_remove(list, i);
 }
 
-/* "held_by" starts with a pid. */
+/* Hides another user's process in "held_by", which starts with a pid. */
 static void redact_holder(const struct fsd_user *user, json_t *db)
 {
 	const char *holder = json_string_value(json_object_get(db, "held_by"));
@@ -192,7 +192,7 @@ static void redact_holder(const struct fsd_user *user, json_t *db)
 		json_object_set_new(db, "held_by", json_string("a process of another user"));
 }
 
-/* "withheld" keeps what `status --check` needs, so that a node has the same health for every user. */
+/* Removes unreadable databases. "withheld" keeps what `status --check` needs, so that every user sees the same health. */
 static void redact_databases(const struct fsd *fs, const struct fsd_user *user, const char *named,
 			     json_t *status)
 {
@@ -231,7 +231,7 @@ static void redact_archives(json_t *archives)
 	}
 }
 
-/* The process may have ended long ago, so its number does not tell whose it was. */
+/* Hides the process and file of every hint. The process may have ended long ago, so its number does not tell whose it was. */
 static void redact_hints(json_t *hints)
 {
 	for (size_t i = 0; i < json_array_size(hints); i++)

@@ -239,7 +239,7 @@ static json_t *tls_json(const struct fsd_readings *r)
 			 r->expiry.warning[0] ? r->expiry.warning : NULL);
 }
 
-/* What was refused of other nodes, and of who is none. */
+/* The numbers of refused messages and connections. */
 static json_t *refused_json(const struct rlog_status *status)
 {
 	return json_pack("{s:o, s:o}", "messages", fsd_number_json(status->refused_messages),

@@ -37,7 +37,7 @@ struct fsd_vitals *fsd_vitals_new(const struct fsd_monitor *m);
 void fsd_vitals_start(struct fsd_vitals *v);
 void fsd_vitals_stop(struct fsd_vitals *v);
 
-/* The part of the work that may wait for walrepl or for the mount. Call it once a second. [watch.c's task] */
+/* Checks progress and failed opens, which may wait for walrepl or the mount. Call it once a second. [watch.c's task] */
 void fsd_vitals_look(struct fsd_vitals *v, const struct rlog_status *status,
 		     const struct wrep_health *health);
 
