@@ -25,7 +25,7 @@ static bool lacks_address(const json_t *status, const json_t *node)
 	       json_is_false(fsd_at(fsd_member_facts(status, node, "address"), "held"));
 }
 
-/* `first` is the status at the start of the wait. */
+/* Sums up the members' reports in `s`. `first` is the status at the start of the wait. */
 static void look(const json_t *status, const json_t *first, bool elsewhere, struct sight *s)
 {
 	const json_t *reports = json_object_get(status, "application");

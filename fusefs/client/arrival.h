@@ -14,8 +14,8 @@ enum fsd_arrival {
 	FSD_ARRIVAL_FAILED,	  /* a line on stderr has the cause */
 };
 
-/* With `elsewhere`, only another node counts, and a leader must also hold its floating address. The wait ends before
- * `timeout_ms` if the application keeps failing on all nodes that count. */
+/* Waits for the application. With `elsewhere`, only another node counts, and a leader must also hold its floating
+ * address. The wait ends before `timeout_ms` if the application keeps failing on all nodes that count. */
 enum fsd_arrival fsd_arrival_await(const char *mountpoint, bool elsewhere, uint64_t timeout_ms);
 
 #endif

@@ -23,7 +23,7 @@
 #define LOCKS "/run/dqlitefs-bindings"
 #define PLACE (O_PATH | O_DIRECTORY)
 
-/* Returns the descriptor that holds it, or -1. */
+/* Takes the lock of the mount point's binds. Returns the descriptor that holds it, or -1. */
 static int take_lock(const char *mountpoint)
 {
 	char path[FSD_UNITS_INSTANCE_SIZE + sizeof(LOCKS)];
@@ -37,7 +37,7 @@ static int take_lock(const char *mountpoint)
 	return fd;
 }
 
-/* A descriptor, or -errno. */
+/* Opens `path` without following a symbolic link. A descriptor, or -errno. */
 static int open_exactly(const char *path, int flags)
 {
 	const int fd = fsd_path_open(path, flags);
@@ -124,9 +124,9 @@ static bool leads_to(const char *path, int source_fd)
 	       is.stx_dev_minor == wanted.stx_dev_minor;
 }
 
-/* The bind of a directory needs a peer group of its own: then it passes its left folders to sandboxes, but not to the mount. It has
- * to leave the mount's group before it is attached, because running sandboxes get their copies at that moment. -ENOSYS before
- * Linux 5.12, and -EPERM under some filters of system calls. */
+/* Binds with a peer group of its own, so that the bind passes its left folders to sandboxes, but not to the
+ * mount. It has to leave the mount's group before it is attached, because running sandboxes get their copies
+ * at that moment. -ENOSYS before Linux 5.12, and -EPERM under some filters of system calls. */
 static int attach_privately(int source_fd, int fd)
 {
 	const uint64_t attributes[4] = {
@@ -275,7 +275,7 @@ int fsd_bindings_ensure(const char *mountpoint, char error[FSD_ERRMSG_SIZE])
 	return rv ? rv : fsd_bindings_check_known(mountpoint, error);
 }
 
-/* A left folder in a dead mount is out of reach, but is detached together with that. */
+/* Unbinds in reverse order. A left folder in a dead mount is out of reach, but is detached together with that. */
 static int unbind_all(const struct fsd_binding *all, int flags)
 {
 	size_t count = 0;

@@ -13,7 +13,7 @@
  * `error` has a line, and it returns -EAGAIN if the node cannot serve that at the moment, or else -EXDEV. */
 int fsd_bindings_ensure(const char *mountpoint, char error[FSD_ERRMSG_SIZE]);
 
-/* Only the part of that which asks whether the cluster has a directory that this machine does not know. */
+/* Fails with -EXDEV and a line in `error` if the cluster has a directory that this machine does not know; else 0. */
 int fsd_bindings_check_known(const char *mountpoint, char error[FSD_ERRMSG_SIZE]);
 
 /* umount2() for a mount and its binds. If the mount stays, they do too. 0 or -errno. */
@@ -25,7 +25,7 @@ void fsd_bindings_detach(const char *mountpoint);
 /* Is a left folder bound directly into the mount? */
 bool fsd_bindings_cover(const char *mountpoint);
 
-/* If so, gives this thread a mount namespace without those, in which it sees only the cluster's files. Best effort. */
+/* Gives this thread a mount namespace without left folders in the mount, so it sees only the cluster's files. Best effort. */
 void fsd_bindings_uncover(const char *mountpoint);
 
 #endif

@@ -67,7 +67,7 @@ static void add_unit(struct fsd_clusters *c, const char *instance)
 		add_resolved(c, path);
 }
 
-/* Only root can read a record. Other users see that a retired one has no configuration file. */
+/* Adds the node of a setup record. Only root can read it; other users see that a retired one has no configuration file. */
 static void add_record(struct fsd_clusters *c, const char *instance)
 {
 	char path[PATH_MAX], file[PATH_MAX];
@@ -92,7 +92,7 @@ static bool find_mount_point(const char *path, char *rest)
 	return fsd_path_is_empty(path) || (!access(path, F_OK) && access(path, R_OK));
 }
 
-/* The file's name needs no escapes, so a dash is ambiguous. With --config, the name may also be unrelated to any path. */
+/* Adds the node of a configuration file. A dash in its name is ambiguous, and with --config the name may fit no path. */
 static void add_configuration(struct fsd_clusters *c, const char *name)
 {
 	char path[PATH_MAX], known[FSD_UNITS_INSTANCE_SIZE];
@@ -109,7 +109,7 @@ static void add_configuration(struct fsd_clusters *c, const char *name)
 		add_resolved(c, path);
 }
 
-/* An operator may have closed /etc/dqlitefs to other users, who still see the units and the mounts. */
+/* Is this error of glob() fatal? Not EACCES: an operator may close /etc/dqlitefs to users, who still see units and mounts. */
 static int is_fatal(const char *directory, int error)
 {
 	if (error == ENOENT || error == ENOTDIR || error == EACCES)
@@ -150,7 +150,7 @@ static void add_fstab(struct fsd_clusters *c)
 	endmntent(table);
 }
 
-/* A bind of a node's previous mount has another device. The data directories of two other containers can have one name. */
+/* Are both mounts one node's? A bind of its previous mount has another device. Two containers' data can have one name. */
 static bool is_same_node(const struct fsd_mountinfo *a, const struct fsd_mountinfo *b)
 {
 	return a->device == b->device ||
@@ -162,7 +162,7 @@ struct mounts {
 	size_t configured_count;
 };
 
-/* The table is in the order of mounting. So a mount precedes its binds, and follows those of the node's previous mount. */
+/* Adds a mount once for each node. The table's order puts a mount before its binds, and after those of the previous mount. */
 static void add_mount(void *arg, const struct fsd_mountinfo *mount)
 {
 	const struct mounts *m = arg;

@@ -32,8 +32,8 @@ void fsd_warn_of_hidden_xattrs(const char *data);
 /* Does that node serve, and know a leader? False when its daemon does not answer. Costs no look at the databases. */
 bool fsd_is_in_touch(const char *data);
 
-/* The daemon's answer to "status" with "ask": would they lose their majority, which there is now, if this node went? Then a line on
- * stderr says the numbers, and `remedy`. */
+/* Would the other voters lose their majority if this node went? `status` is the answer to "status"
+ * with "ask". If so, a line on stderr says the numbers, and `remedy`. */
 bool fsd_leave_stops_others(json_t *status, const char *remedy);
 
 #endif

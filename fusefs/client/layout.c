@@ -159,7 +159,7 @@ bool fsd_layout_find(char path[PATH_MAX], bool at_any_stage)
 	return is_found;
 }
 
-/* Other users than root see only the mount table, and that a record exists. */
+/* Replaces a bound directory with its mount point, for a user who sees only the mount table, and that a record exists. */
 static void find_by_mounts(char path[PATH_MAX])
 {
 	char record[FSD_UNITS_INSTANCE_SIZE + sizeof(RECORDS ".json")];

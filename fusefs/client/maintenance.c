@@ -10,7 +10,7 @@
 #define SILENT_MS 5000	/* for a connected member to answer */
 #define STOP_MS 300000	/* `run` sends SIGKILL after its --grace, usually much sooner */
 
-/* `wish` is a boolean, or NULL to change nothing. Sets `*answer` only on success. */
+/* Sends the request "maintenance". `wish` is a boolean, or NULL to change nothing. Sets `*answer` only on success. */
 static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, json_t **answer)
 {
 	const bool is_restore = reason == FSD_MAINTENANCE_RESTORE;

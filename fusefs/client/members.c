@@ -94,7 +94,7 @@ static bool fits_host(const json_t *member, const struct wanted *w)
 	       (is_host(name, w) || is_host(reported, w) || is_host(host, w));
 }
 
-/* The resolver would take a mistyped "10.3" for 10.0.0.3, and an unknown node ID is no name. */
+/* May the resolver be asked? It would take a mistyped "10.3" for 10.0.0.3, and an unknown node ID is no name. */
 static bool may_resolve(const struct wanted *w)
 {
 	struct in_addr number;

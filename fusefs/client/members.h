@@ -22,7 +22,7 @@ json_t *fsd_members_find(const json_t *status, const char *text, char error[FSD_
  * unescaped, as fsd_complain() takes it. */
 const char *fsd_members_label(const json_t *status, const json_t *entry, char out[FSD_SHOWN_SIZE]);
 
-/* That label, unescaped and escaped for people. The results last until the end of the block. */
+/* The result of fsd_members_label(), unescaped and escaped for people. Both last until the end of the block. */
 #define FSD_MEMBER_LABEL(status, entry) fsd_members_label(status, entry, (char[FSD_SHOWN_SIZE]){0})
 #define FSD_MEMBER_SHOWN(status, entry) \
 	fsd_shown(FSD_MEMBER_LABEL(status, entry), (char[FSD_SHOWN_SIZE]){0})

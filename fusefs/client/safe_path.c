@@ -23,7 +23,7 @@ struct resolution {
 	char link[NAME_MAX + 1]; /* the name of the first such link */
 };
 
-/* Takes the result of an open(). 0 or -errno. */
+/* Moves on to `fd`, the result of an open(). 0 or -errno. */
 static int advance(struct resolution *r, int fd)
 {
 	if (fd < 0)

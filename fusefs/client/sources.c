@@ -37,7 +37,7 @@ static bool has_displaced(const char *top, const char *name)
 	return !list;
 }
 
-/* A `chown -R` or `chmod -R` by root gives the folder away together with the source, so the folder adds no right. */
+/* Does the folder give no user a right that the source does not? A `chown -R` or `chmod -R` by root changes both alike. */
 static bool adds_no_right(const struct stat *folder, const struct stat *source)
 {
 	return (!folder->st_uid || folder->st_uid == source->st_uid) &&

@@ -32,7 +32,8 @@ char *fsd_units_enabled(const char *kind, const char *path)
 	return lstat(link, &st) ? NULL : fsd_units_word(kind, path);
 }
 
-/* An operator's own unit has another name, so only the configuration file of ours counts, in either spelling. */
+/* Did dqlitefs@ run the node last? An operator's unit has another name, so only our configuration
+ * counts, in either spelling. */
 static bool was_run_by_unit(const char *path)
 {
 	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/%s.conf", FSD_UNITS_INSTANCE(path));

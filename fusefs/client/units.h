@@ -22,7 +22,7 @@ char *fsd_units_enabled(const char *kind, const char *path);
 
 /* "systemctl start dqlitefs@var-lib-app". NULL unless that unit is enabled, or ran the node last time. */
 char *fsd_units_start_command(const char *path);
-/* The same with another verb, such as "stop". */
+/* As fsd_units_start_command(), with another verb, such as "stop". */
 char *fsd_units_command(const char *verb, const char *path);
 
 /* A sentence that tells how to finish an interrupted `setup` or `setup --undo`. NULL if there is none, or the caller is not root. */
