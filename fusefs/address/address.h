@@ -18,8 +18,8 @@ int fsd_address_parse(const char *text, struct fsd_floating *out);
  * -EEXIST: the address is one of the machine's own. -ENETUNREACH, -ENODEV: there is no such Ethernet device. */
 int fsd_address_place(struct fsd_floating *a, const char *device);
 
-/* Both of the above. With `must_be_unused` it also asks the segment, for about a second, and returns -EADDRINUSE if another
- * machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
+/* Parses and places an address. With `must_be_unused` it also asks the segment, for about a second, and returns
+ * -EADDRINUSE if another machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
 int fsd_address_check(const char *text, const char *device, bool must_be_unused);
 
 /* Is this numeric address one that a holder has put on this machine? False if that cannot be told. Prints nothing. */

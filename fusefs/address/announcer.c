@@ -140,7 +140,7 @@ static bool has_turn(const struct fsd_announcer *an, const struct announced *a)
 	       (a->owed || a->is_claimed || an->groups > 1 || an->round % 2 == 0);
 }
 
-/* Another machine may have taken over meanwhile, and the link may not carry its answer yet. So this round announces nothing. */
+/* Skips a round after a pause: another machine may have taken over meanwhile, and the link may not carry its answer yet. */
 static void resume_after_pause(struct fsd_announcer *an)
 {
 	an->new_turns = 0;

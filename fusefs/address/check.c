@@ -77,7 +77,7 @@ static int refuse_device(const char *device, int rv)
 	return -ENODEV;
 }
 
-/* `is_held` tells whether this machine has the address now, from a holder that runs or was killed. */
+/* As fsd_address_place(). `is_held` tells whether this machine has the address now, from a holder that runs or was killed. */
 static int place(struct fsd_floating *a, const char *device, bool *is_held)
 {
 	uint8_t mac[ETH_ALEN];
@@ -109,7 +109,7 @@ bool fsd_address_is_floating(const char *text)
 	return fsd_iproute_is_floating(&a);
 }
 
-/* 1 if another machine answers, 0, or -errno after a line. */
+/* Asks the segment who has the address. 1 if another machine answers, 0, or -errno after a line. */
 static int ask_segment(const struct fsd_floating *a)
 {
 	AUTO_CLOSE const int fd = fsd_neighbour_open(a);

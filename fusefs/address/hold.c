@@ -38,7 +38,7 @@ static int add(struct holder *h)
 	return 0;
 }
 
-/* Returns 0 when one of the signals has come. */
+/* Adds the addresses, and keeps renewing and announcing them. Returns 0 when a signal to stop has come. */
 static int keep(struct holder *h, struct fsd_announcer *announcer)
 {
 	uint64_t renewed_ms = rlog_clock_ms();
@@ -68,7 +68,7 @@ static void linger(const struct holder *h)
 	}
 }
 
-/* Returns `rv`, or else the first failure. */
+/* Removes the added addresses. Returns `rv`, or else the first failure. */
 static int release(const struct holder *h, int rv)
 {
 	for (size_t i = 0; i < h->added; i++) {

@@ -75,7 +75,7 @@ static struct sockaddr_ll arp_broadcast(const struct fsd_floating *a)
 	return all;
 }
 
-/* Both are requests for the address. An announcement names it as the sender too, and a probe names no sender. */
+/* Sends an ARP request for the address. An announcement names it as the sender too, and a probe names no sender. */
 static int send_arp(int fd, const struct fsd_floating *a, enum purpose purpose)
 {
 	const struct sockaddr_ll all = arp_broadcast(a);
@@ -138,7 +138,7 @@ static int listen_for_answers(int fd, const struct fsd_floating *a)
 	return 0;
 }
 
-/* It opens a new socket each time, because the device may have been created again. */
+/* Sends an announcement or a probe. It binds the socket again each time, because the device may have been created again. */
 static int send_message(int fd, const struct fsd_floating *a, enum purpose purpose)
 {
 	const int rv = listen_for_answers(fd, a);
@@ -158,7 +158,7 @@ int fsd_neighbour_ask(int fd, const struct fsd_floating *a)
 	return send_message(fd, a, PROBE);
 }
 
-/* A machine with two interfaces on the segment hears itself, and answers its own questions. */
+/* Is it the address of one of this machine's interfaces? With two on the segment, a machine answers its own questions. */
 static bool is_of_this_machine(const uint8_t mac[ETH_ALEN])
 {
 	struct ifaddrs *all;

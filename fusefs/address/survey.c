@@ -132,7 +132,7 @@ static void check_device(struct fsd_survey *s, const struct fsd_floating *a,
 		NOTE(s, "IPv6 is disabled on %s", a->device);
 }
 
-/* The route to an address that the machine has is local. Then only the loss of its subnet shows that the machine has moved. */
+/* Surveys one address. The route to one that the machine has is local, so only the loss of its subnet then shows a move. */
 static void check_address(struct fsd_survey *s, size_t index, const struct ifaddrs *all)
 {
 	struct fsd_floating a = s->addresses[index];
@@ -172,7 +172,7 @@ static bool look(struct fsd_survey *s)
 	return true;
 }
 
-/* Returns a socket, or -1. */
+/* Opens a socket that receives the kernel's changes of links and addresses; or -1. */
 static int watch_changes(void)
 {
 	const struct sockaddr_nl groups = {.nl_family = AF_NETLINK,

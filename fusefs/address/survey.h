@@ -29,10 +29,10 @@ struct fsd_survey {
 	uint64_t due_ms; /* 0: `changes_fd` is not open */
 };
 
-/* Returns whether it has looked again. */
+/* Repeats the survey if the network has changed, or if that is due. Returns whether it has looked again. */
 bool fsd_survey_update(struct fsd_survey *s);
 
-/* Makes it all zeros again. */
+/* Closes the survey's socket, and makes it all zeros again. */
 void fsd_survey_close(struct fsd_survey *s);
 
 #endif
