@@ -1,4 +1,4 @@
-"""In the mode single, one entry of the Raft log carries the name and the content of a small local file that is renamed."""
+"""In the mode single, one log entry carries the name and the content of a small local file that is renamed."""
 
 import pytest
 
