@@ -130,12 +130,12 @@ void fsd_report_result(const struct fsd_job *job)
 			setup, file);
 	else if (job->tour == FSD_TOUR_FAILED)
 		fsd_setup_say("No failover yet: the tour has failed.");
-	else if (fsd_await_lacks_failover(job, status, why))
-		fsd_setup_say("No failover yet: %s.", why);
-	else if (fsd_setup_state_is_undecided(job, status))
+	else if (members > 2 && fsd_setup_state_is_undecided(job, status))
 		fsd_setup_say(
 			"A failover would leave some of the application's data behind. '%s' names it.",
 			fsd_job_command(job, "status"));
+	else if (fsd_await_lacks_failover(job, status, why))
+		fsd_setup_say("No failover yet: %s.", why);
 	else
 		report_readiness(job, status);
 	if (job->plan.of[FSD_PLAN_NOTIFY] &&
