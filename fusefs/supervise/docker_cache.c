@@ -72,7 +72,7 @@ int fsd_docker_cache_ask(struct fsd_workload *w, json_t *words, char **out)
 	json_t *cache = is_kept ? json_object_get(current_cache(w), part) : NULL;
 	AUTO_FREE char *key = cache ? json_dumps(words, JSON_COMPACT) : NULL;
 	const char *known = key ? json_string_value(json_object_get(cache, key)) : NULL;
-	AUTO_FREE char *text = known ? strdup(known) : NULL;
+	char *text = known ? strdup(known) : NULL;
 	int rv = 0;
 
 	if (text)
@@ -82,6 +82,8 @@ int fsd_docker_cache_ask(struct fsd_workload *w, json_t *words, char **out)
 	if (key && !known && !rv)
 		json_object_set_new(cache, key, json_string(text));
 	if (out)
-		*out = TAKE_POINTER(text);
+		*out = text;
+	else
+		free(text);
 	return rv;
 }
