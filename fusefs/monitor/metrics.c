@@ -492,8 +492,7 @@ static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct
 		 "Whether another node could take the application over.");
 	if (json_is_boolean(is_ready))
 		fprintf(out, "dqlitefs_failover_ready %d\n", json_is_true(is_ready));
-	if (fsd_text_at(status, "application_state")[0])
-		write_tour(out, fsd_at(status, "tour"));
+	write_tour(out, fsd_at(status, "tour"));
 }
 
 static void write_program(FILE *out)
