@@ -159,7 +159,7 @@ json_t *fsd_digests_of(const struct fsd_digester *d, const char *path, const cha
 		       bool is_generated)
 {
 	char digests[DIGESTS_MAX * FSD_USES_DIGEST_LEN + 1] = "";
-	AUTO_FREE char *rest = strlen(text) == len ? strdup(text) : NULL;
+	char *rest = strlen(text) == len ? strdup(text) : NULL;
 
 	add_digest(d, path, text, len, digests);
 	if (rest) {
@@ -167,13 +167,13 @@ json_t *fsd_digests_of(const struct fsd_digester *d, const char *path, const cha
 			cut_name(rest, fsd_word(d->own_names, i));
 		add_digest(d, path, rest, strlen(rest), digests);
 	}
-	if (!is_generated)
-		return json_string(digests);
-	if (!rest || strstr(rest, "-----BEGIN ") || fsd_proof_names_a_secret(basename(path))) {
+	if (is_generated &&
+	    (!rest || strstr(rest, "-----BEGIN ") || fsd_proof_names_a_secret(basename(path)))) {
 		add_digest(d, path, "", 0, digests);
-	} else {
+	} else if (is_generated) {
 		cut_secrets(rest);
 		add_digest(d, path, rest, strlen(rest), digests);
 	}
+	free(rest);
 	return json_string(digests);
 }
