@@ -1,10 +1,10 @@
-"""Between drills, a standby compares itself with what the leader's instance uses: its ports, paths and configuration."""
+"""Between drills, a standby compares itself with the ports, paths and configuration of the leader's instance."""
 
 import json
 
 import pytest
 from conditions import provokes
-from proofs import renew_proofs, uses
+from proofs import ask, renew_proofs, uses
 from small_app import App, joined, machines_for_setup, stop_all, wait
 
 LISTENER = """import socket, sys, time
@@ -54,16 +54,18 @@ class Cluster:
         status = app.status()
         return uses(status, status["node"])
 
-    def expect(self, name=None, words=""):
-        """Waits until the second machine has just that condition, beside those of a cluster of two."""
+    def expect(self, name=None, words="", of_all=False):
+        """Waits until the comparison finds just that condition: of the second machine, or of all standbys."""
+        machines = self.machines[1:] if of_all else [self.second]
 
         def agrees():
             self.renew()
             assert all("configuration" in self.uses(app) for app in (self.leader, *self.standbys))
             for app in (self.leader, *self.standbys):
                 found = [c for c in app.status()["conditions"] if c["name"].startswith(("standby", "config"))]
-                assert [c["name"] for c in found] == ([name] if name else []), found
-                assert all(words in c["message"] and c["address"].startswith("10.0.0.2:") for c in found), found
+                seen = sorted((c["name"], c["address"].split(":")[0]) for c in found)
+                assert seen == [(name, machine.address) for machine in machines if name], found
+                assert all(words in c["message"] for c in found), found
             return True
 
         wait(f"the only condition is {name}", agrees)
@@ -122,14 +124,12 @@ def test_configuration_differs(cluster):
     cluster.everywhere(f"""mkdir {folder}; echo password=swordfish | tee /etc/given.conf /etc/variables >{folder}/main
         echo "name $(cat /etc/hostname) at $(ip -4 -o address show host0 | grep -o '10[^/]*')" >{folder}/node
         head -c 9 /dev/urandom | tee {folder}/main~ >{folder}/own""")
-    cluster.set_up(
-        f"EnvironmentFile=-/etc/variables\nExecStart=\nExecStart=/bin/sh /srv/{cluster.name}.sh --config=/etc/given.conf",
-        f"--leave {folder}/own",
-    )
+    command = f"/bin/sh /srv/{cluster.name}.sh --config=/etc/given.conf"
+    cluster.set_up(f"EnvironmentFile=-/etc/variables\nExecStart=\nExecStart={command}", f"--leave {folder}/own")
     cluster.expect()
     for path in (f"{folder}/main", "/etc/given.conf", "/etc/variables"):
         cluster.first.sh(f"cp {path} /srv/kept; echo password=marlin >{path}")
-        cluster.expect("configuration-differs", f"({path})")
+        cluster.expect("configuration-differs", f"({path})", of_all=True)
         assert "marlin" not in json.dumps(cluster.leader.status())
         cluster.first.sh(f"cp /srv/kept {path}")
         cluster.expect()
@@ -138,6 +138,12 @@ def test_configuration_differs(cluster):
     cluster.everywhere(f"cd {folder}; for n in $(seq 1000 1400); do echo $n >z$n; done")
     cluster.expect()
     cluster.suffers(f"echo >>{folder}/z1399", "configuration-differs", "further files", f"echo 1399 >{folder}/z1399")
+    cluster.first.sh("echo NODE=1 >/etc/variables")
+    cluster.leader.must("--leave /etc/variables")
+    for standby in cluster.standbys:
+        assert standby.join(cluster.leader).code == 0
+    cluster.expect()
+    assert len({facts["options"]["digest"] for facts in cluster.leader.status()["facts"].values()}) == 1
 
 
 def test_reverted_unit_is_held_again(cluster):
@@ -160,3 +166,17 @@ def test_covered_directory_is_reported_and_gets_no_application(cluster):
     assert "standby-unfit" in [c["name"] for c in cluster.leader.status()["conditions"]]
     cluster.second.sh(f"umount {cluster.directory}")
     cluster.expect()
+
+
+@pytest.mark.soak
+def test_elected_standby_with_a_newly_covered_directory_hands_over(cluster):
+    cluster.set_up()
+    covered, other = cluster.standbys
+    address = covered.status()["address"]
+    cluster.expect()
+    starts = len(other.starts())
+    cluster.second.sh(f"mount -t tmpfs other {cluster.directory}")
+    ask(cluster.first, cluster.directory, command="transfer", to=address, proved=True)  # no proof precedes an election
+    wait("it runs elsewhere", lambda: len(other.starts()) > starts and (other.pid() or cluster.leader.pid()))
+    assert not covered.pid()
+    cluster.second.sh(f"umount {cluster.directory}")

@@ -1,4 +1,4 @@
-"""Debian's packages, each installed by itself on two machines, have the same configuration despite their generated secrets."""
+"""Debian's packages have the same configuration on two machines, despite the secrets that each has generated."""
 
 import json
 
@@ -24,7 +24,7 @@ APPLICATIONS = {
 @pytest.fixture(scope="module")
 def machines(module_directory):
     system = Stock("trixie")
-    packages = Packages(system, *APPLICATIONS, "roundcube-core", "apache2", "libapache2-mod-php")
+    packages = Packages(system, *APPLICATIONS, "pdns-backend-bind", "roundcube-core", "apache2", "libapache2-mod-php")
     with booted_machines(module_directory, system, 2) as machines:
         for machine in machines:
             packages.install(machine)
