@@ -8,6 +8,7 @@
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/compose.h"
+#include "supervise/docker_cache.h"
 #include "supervise/release.h"
 #include "supervise/yaml.h"
 
@@ -104,7 +105,7 @@ static int inspect_images(struct fsd_workload *w, json_t *images, char **ids)
 {
 	json_t *words = fsd_words(w->engine, "image", "inspect", "--format={{.Id}}", NULL);
 
-	return fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(words, images)}, ids);
+	return fsd_docker_cache_ask(w, fsd_words_and(words, images), ids);
 }
 
 static int name_missing_image(const struct project *p)
