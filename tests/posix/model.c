@@ -552,13 +552,14 @@ static bool follows_store(const struct step *s, unsigned inode)
 	return got(s, EIO) && (inode_at(s, inode)->stored_on >> s->call->node & 1);
 }
 
-/* The kernel keeps the size of an empty file while its first write waits for a commit, although stat(2) shows the new one. */
+/* The kernel keeps the size of an empty file until a write through its cache returns, although stat(2) shows the new one. */
 static bool is_beside_first_write(const struct step *s)
 {
 	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
 	const struct posix_call *writer = &s->history->calls[v->call];
 
 	return s->history->has_one_writer && v->age == 1 && writer->verb == CALL_WRITE &&
+	       (s->history->calls[writer->file].flags & O_ACCMODE) == O_RDWR &&
 	       writer->node == s->call->node && overlaps(s, writer);
 }
 
@@ -1479,6 +1480,29 @@ static bool finds_two_types(struct step *s, unsigned found)
 	return had_other_type && is_given && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 
+/* Is another node removing or replacing the name that the call renames? */
+static bool is_beside_removal_of_source(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if ((c->verb == CALL_RENAME || c->verb == CALL_UNLINK) &&
+		    c->node != s->call->node && overlaps(s, c) &&
+		    !strcmp(c->verb == CALL_RENAME ? c->target : c->path, s->call->path))
+			return true;
+	return false;
+}
+
+/* A rename commits the writes of its node first. A removal that overtakes them is an error only for a database. */
+static bool meets_refused_change(struct step *s, unsigned inode)
+{
+	EACH_FILE(f, s)
+		if (f->inode == inode && f->node == s->call->node && f->written)
+			return got(s, EIO) && is_beside_removal_of_source(s) &&
+			       is_refused_change(s, inode);
+	return false;
+}
+
 static bool rename_name(struct step *s)
 {
 	const uint8_t *at = s->progress->at;
@@ -1494,6 +1518,8 @@ static bool rename_name(struct step *s)
 		return returns(s, s->call->error);
 	if (is_busy(s, moved) || (swaps && is_busy(s, victim)))
 		return returns(s, EBUSY);
+	if (moved && meets_refused_change(s, file_of(s, moved)))
+		return returns(s, EIO);
 	if (!error && swaps && moved != victim && file_of(s, moved) == file_of(s, victim))
 		revoke_renamed(s, moved);
 	if (error || file_of(s, moved) == file_of(s, victim))

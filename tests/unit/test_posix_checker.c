@@ -795,6 +795,37 @@ static void read_may_be_empty_beside_a_truncating_open_of_its_node(void **state)
 	assert_calmly_needs(WAITING_WRITE);
 }
 
+static void read_may_be_empty_beside_the_first_cached_write_of_its_node(void **state)
+{
+	const unsigned writer = opened(0, "a", O_RDWR | O_CREAT);
+	const unsigned reader = opened(0, "a", O_RDONLY);
+	const unsigned slow = ON(0, CALL_WRITE, .file = writer, .tag = 'x');
+
+	history.has_one_writer = true;
+	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, .content.size = 1);
+	ON(0, CALL_READ, .file = reader, TEXT(""));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	history.calls[slow].ended = 1000;
+	assert_calmly_needs(WAITING_WRITE);
+	history.calls[writer].flags = O_WRONLY | O_CREAT;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
+static void rename_of_a_written_database_may_fail_beside_its_removal(void **state)
+{
+	unsigned written;
+
+	make("a", CALL_COPY, 'x');
+	make("b", CALL_WRITE, 'x');
+	written = ON(1, CALL_WRITE, .file = opened(1, "a", O_WRONLY | O_APPEND), .tag = 'y');
+	ON(1, CALL_RENAME, .path = "a", .target = "d", .error = EIO);
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	beside(ON(2, CALL_RENAME, .path = "b", .target = "a"));
+	assert_calmly_needs(WHOLE_DATABASES);
+	history.calls[written].node = history.calls[written - 1].node = 0;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
 static void read_of_a_database_may_fail_only_beside_a_change_of_it(void **state)
 {
 	unsigned file;
@@ -1042,6 +1073,8 @@ int main(void)
 		TEST(moved_directory_may_fail_calls_until_the_node_has_found_it),
 		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
 		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),
+		TEST(read_may_be_empty_beside_the_first_cached_write_of_its_node),
+		TEST(rename_of_a_written_database_may_fail_beside_its_removal),
 		TEST(read_of_a_database_may_fail_only_beside_a_change_of_it),
 		TEST(lock_outlasts_the_rename_of_a_file_or_database),
 		TEST(regular_file_has_none_of_the_refusals_of_a_database),
