@@ -222,8 +222,8 @@ static bool stays_outdated(const struct exec *e)
 	return e->change.stays_outdated || !makes_version_current(e);
 }
 
-/* Says what the command means for another machine. Returns false if only that machine knows, from its packages. */
-static bool describe_machine(const struct exec *e, const char *address, json_t *proof)
+/* Says what the command means for another machine, as far as its proof shows. */
+static void describe_machine(const struct exec *e, const char *address, json_t *proof)
 {
 	json_auto_t *parts = fsd_version_parts(proof);
 	const char *key = fsd_versions_key(proof, e->after);
@@ -246,19 +246,15 @@ static bool describe_machine(const struct exec *e, const char *address, json_t *
 		fsd_complain(
 			"warning: %s has %s, and may start it: if that is old, repeat this command there",
 			address, version);
-	else
-		return !are_alike(e->before, e->after);
-	return true;
 }
 
 static void describe_change(struct exec *e)
 {
-	const char *old = json_object_iter_key(json_object_iter(e->change.old));
-	json_auto_t *status = old || has_new_version(e) ? status_of(e) : NULL;
+	const bool has_changed = json_object_size(e->change.old) || has_new_version(e);
+	json_auto_t *status = has_changed ? status_of(e) : NULL;
 	char text[FSD_SHOWN_SIZE];
-	bool is_told = true;
 
-	if (!old && !has_new_version(e))
+	if (!has_changed)
 		fsd_complain(
 			"%s, so the other machines may still start their version; if you have upgraded the application, do so there too",
 			e->after ? "no package, image or program has changed its version"
@@ -266,13 +262,12 @@ static void describe_change(struct exec *e)
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(status, member) &&
 		    fsd_entry_about(fsd_at(status, "application"), member))
-			is_told &=
-				describe_machine(e, fsd_client_text(member, "address", text),
-						 fsd_member_facts(status, member, "application"));
-	if (old && !is_told)
+			describe_machine(e, fsd_client_text(member, "address", text),
+					 fsd_member_facts(status, member, "application"));
+	if (e->change.minor)
 		fsd_complain(
 			"a machine that still has %s%s cannot take over: repeat this command there",
-			fsd_shown(old, text),
+			fsd_shown(e->change.minor, text),
 			json_object_size(e->change.old) > 1 ? ", or another replaced package,"
 							    : "");
 }

@@ -153,3 +153,17 @@ void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
 	memcpy(replaced, hash, HASH_LEN);
 	replaced[HASH_LEN] = (is_minor ? "RW" : "rw")[standing == FSD_PART_WITHDRAWN];
 }
+
+void fsd_replaced_allow_minors_since(char replaced[FSD_REPLACED_SIZE], const char *part)
+{
+	char hash[HASH_LEN + 1];
+	char *mark = find_mark(replaced, part, hash);
+
+	if (!mark || mark[HASH_LEN] != 'r')
+		return;
+	while (mark - replaced >= FSD_REPLACED_MARK_LEN) {
+		mark -= FSD_REPLACED_MARK_LEN;
+		if (mark[HASH_LEN] == 'R')
+			drop(mark);
+	}
+}

@@ -59,4 +59,7 @@ const char *fsd_replaced_find(const char *replaced, json_t *parts);
 void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
 		      enum fsd_standing standing, bool is_minor);
 
+/* If `part` is replaced and not minor, allows the minor parts that were replaced after it. A rollback to `part` returns to their data. */
+void fsd_replaced_allow_minors_since(char replaced[FSD_REPLACED_SIZE], const char *part);
+
 #endif

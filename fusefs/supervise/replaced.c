@@ -121,10 +121,12 @@ static json_t *changed_packages(const struct fsd_software *one, const struct fsd
 }
 
 /* The parts of `one` that `other` has exchanged. The value is true for a part of the proof, and false for any other package.
- * A part that was only added or removed says nothing about the data. */
+ * A part that was only added or removed says nothing about the data. Nor does a package that the unit has given up, but that stays
+ * installed. */
 static json_t *exchanged(const struct fsd_software *one, const struct fsd_software *other)
 {
-	json_auto_t *only_one = without(one->parts, other->parts);
+	json_auto_t *unused = without(one->parts, other->parts);
+	json_auto_t *only_one = without(unused, other->packages);
 	json_auto_t *only_other = without(other->parts, one->parts);
 	json_t *parts = changed_packages(one, other);
 
@@ -141,17 +143,29 @@ static bool has_standing(const char *replaced, json_t *parts, enum fsd_standing 
 	return false;
 }
 
-static void forbid(char replaced[FSD_REPLACED_SIZE], json_t *parts, enum fsd_standing standing)
+/* Marks up to `max` allowed parts, either those of the proof or the minor ones. Returns the first that it has marked, or NULL. */
+static const char *forbid(char replaced[FSD_REPLACED_SIZE], json_t *parts,
+			  enum fsd_standing standing, bool is_minor, unsigned max)
 {
-	unsigned minors = 0;
+	const char *first = NULL;
 
-	for (const char *part = NULL; (part = next(parts, part));) {
-		const bool is_minor = json_is_false(json_object_get(parts, part));
-
-		if (fsd_replaced_standing(replaced, part) == FSD_PART_ALLOWED &&
-		    (!is_minor || minors++ < MINORS_MAX))
-			fsd_replaced_set(replaced, part, standing, is_minor);
+	for (const char *part = NULL; max && (part = next(parts, part));) {
+		if (json_is_false(json_object_get(parts, part)) != is_minor ||
+		    fsd_replaced_standing(replaced, part) != FSD_PART_ALLOWED)
+			continue;
+		fsd_replaced_set(replaced, part, standing, is_minor);
+		first = first ? first : part;
+		max--;
 	}
+	return first;
+}
+
+static bool has_part_of_proof(json_t *parts)
+{
+	for (const char *part = NULL; (part = next(parts, part));)
+		if (json_is_true(json_object_get(parts, part)))
+			return true;
+	return false;
 }
 
 struct fsd_replacement fsd_replaced_update(char replaced[FSD_REPLACED_SIZE],
@@ -161,19 +175,26 @@ struct fsd_replacement fsd_replaced_update(char replaced[FSD_REPLACED_SIZE],
 {
 	json_auto_t *new = exchanged(after, before);
 	struct fsd_replacement r = {.old = exchanged(before, after)};
+	enum fsd_standing standing;
 
 	r.is_rollback =
 		was_current && (has_standing(replaced, new, FSD_PART_REPLACED) ||
 				(is_downgrade && !has_standing(replaced, new, FSD_PART_WITHDRAWN)));
 	r.follows_rollback = has_standing(replaced, r.old, FSD_PART_WITHDRAWN);
+	standing = r.is_rollback || r.follows_rollback ? FSD_PART_WITHDRAWN : FSD_PART_REPLACED;
+	for (const char *part = NULL; r.is_rollback && (part = next(after->parts, part));)
+		fsd_replaced_allow_minors_since(replaced, part);
 	if (was_current || r.follows_rollback)
 		for (const char *part = NULL; (part = next(new, part));)
 			fsd_replaced_set(replaced, part, FSD_PART_ALLOWED, false);
 	r.stays_outdated = fsd_replaced_find(replaced, after->parts) ||
 			   fsd_replaced_find(replaced, after->packages);
-	if (was_current || !r.stays_outdated)
-		forbid(replaced, r.old,
-		       r.is_rollback || r.follows_rollback ? FSD_PART_WITHDRAWN
-							   : FSD_PART_REPLACED);
+	if (!was_current && r.stays_outdated)
+		return r;
+	forbid(replaced, r.old, standing, false, UINT_MAX);
+	/* The next ordinary update installs a withdrawn library again, and would bar every machine. So a rollback notes minor parts only
+	 * if nothing else bars the machines that have not repeated it. */
+	if (standing == FSD_PART_REPLACED || !has_part_of_proof(r.old))
+		r.minor = forbid(replaced, r.old, standing, true, MINORS_MAX);
 	return r;
 }

@@ -22,8 +22,9 @@ const char *fsd_replaced_here(const char *list, const json_t *proof);
 
 /* What one command has done. */
 struct fsd_replacement {
-	json_t *old;	  /* an object whose keys are the parts that it has exchanged for others */
-	bool is_rollback; /* a current machine has returned to a replaced part */
+	json_t *old;	   /* an object whose keys are the parts that it has exchanged for others */
+	const char *minor; /* a newly forbidden key of `old` that no proof shows; or NULL */
+	bool is_rollback;  /* a current machine has returned to a replaced part */
 	bool follows_rollback; /* the machine has given up a withdrawn part */
 	bool stays_outdated;   /* the machine still has a part that is not allowed */
 };

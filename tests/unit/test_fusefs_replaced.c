@@ -78,6 +78,37 @@ static void rollback_can_be_followed_by_a_second_try(void **state)
 	assert_standing("app 2", ALLOWED);
 }
 
+static void rollback_allows_the_machines_that_were_never_upgraded(void **state)
+{
+	exec(MACHINE("app 0", "lib 4"), MACHINE("app 1", "lib 5"));
+	exec(MACHINE("app 1", "lib 5"), MACHINE("app 2", "lib 6"));
+	assert_true(exec(MACHINE("app 2", "lib 6"), MACHINE("app 1", "lib 6")).is_rollback);
+	assert_standing("lib 5", ALLOWED);
+	assert_standing("lib 4", REPLACED);
+	assert_standing("app 0", REPLACED);
+}
+
+static void library_may_be_updated_after_a_rollback_of_the_application(void **state)
+{
+	exec(MACHINE("app 1", "lib 5"), MACHINE("app 2", "lib 6"));
+	exec(MACHINE("app 2", "lib 6"), MACHINE("app 1", "lib 5"));
+	assert_standing("app 2", WITHDRAWN);
+	assert_standing("lib 6", ALLOWED);
+}
+
+static void rollback_of_another_package_alone_withdraws_it(void **state)
+{
+	exec(MACHINE("web 1", "site 1"), MACHINE("web 1", "site 2"));
+	assert_true(exec(MACHINE("web 1", "site 2"), MACHINE("web 1", "site 1")).is_rollback);
+	assert_standing("site 2", WITHDRAWN);
+}
+
+static void interpreter_that_stays_installed_bars_nobody(void **state)
+{
+	exec(MACHINE("java-17 1", "java-17 1"), MACHINE("java-21 1", "java-17 1, java-21 1"));
+	assert_standing("java-17 1", ALLOWED);
+}
+
 static void many_packages_do_not_displace_the_application(void **state)
 {
 	char part[32];
@@ -112,6 +143,12 @@ int main(void)
 		cmocka_unit_test_setup(only_exchanged_parts_are_forbidden, clear),
 		cmocka_unit_test_setup(repair_of_an_old_machine_is_no_rollback, clear),
 		cmocka_unit_test_setup(rollback_can_be_followed_by_a_second_try, clear),
+		cmocka_unit_test_setup(rollback_allows_the_machines_that_were_never_upgraded,
+				       clear),
+		cmocka_unit_test_setup(library_may_be_updated_after_a_rollback_of_the_application,
+				       clear),
+		cmocka_unit_test_setup(rollback_of_another_package_alone_withdraws_it, clear),
+		cmocka_unit_test_setup(interpreter_that_stays_installed_bars_nobody, clear),
 		cmocka_unit_test_setup(many_packages_do_not_displace_the_application, clear),
 		cmocka_unit_test(older_peer_is_compared_by_its_own_spelling),
 	};
