@@ -1,8 +1,8 @@
 /* A Compose project. Compose starts and stops it, because it knows the order. The engine tells what runs.
  *
  * A start has three steps: create the missing containers, check the binds, and start. Only an operator's `up` applies a changed
- * file to an existing container, unless that container has lost its network. A start neither pulls nor builds an image, because
- * that could fail, or bring another version than the proof has found.
+ * file to an existing container, unless that container has lost its network. A failover neither pulls nor builds an image,
+ * because that could fail, or bring another version than the proof has found. Any other start does so if it cannot do without.
  */
 #include "supervise/compose.h"
 
@@ -93,9 +93,11 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 
 /* ---- starting ----------------------------------------------------------------------------------- */
 
-/* The words of an `up` that only creates, from the images that this machine has. `existing` says what becomes of containers. */
-static json_t *creation(struct fsd_workload *w, const char *existing)
+/* The words of an `up` that only creates. `existing` says what becomes of containers. `fetches`: it may pull and build images. */
+static json_t *creation(struct fsd_workload *w, const char *existing, bool fetches)
 {
+	if (fetches)
+		return fsd_words("up", "--no-start", existing, NULL);
 	return fsd_words("up", "--no-start", "--no-build", existing,
 			 fsd_compose_can_forbid_pull(w) ? "--pull=never" : NULL, NULL);
 }
@@ -106,12 +108,13 @@ static int act(struct fsd_workload *w, const json_t *how, json_t *arguments, jso
 	return fsd_compose_run(w, how, fsd_words_and(arguments, names), FSD_ENGINE_START_MS);
 }
 
-static int scale(struct fsd_workload *w, const json_t *how, const char *name, long count)
+static int scale(struct fsd_workload *w, const json_t *how, const char *name, long count,
+		 bool fetches)
 {
 	json_auto_t *last = json_pack("[s, o, s]", "--no-deps",
 				      json_sprintf("--scale=%s=%ld", name, count), name);
 
-	return act(w, how, creation(w, "--no-recreate"), last);
+	return act(w, how, creation(w, "--no-recreate", fetches), last);
 }
 
 /* Appends to `words`, and returns it. Without these options, `up` removes all containers of a service but any one. */
@@ -127,34 +130,55 @@ static json_t *with_scales(json_t *words, const json_t *how, const json_t *names
 	return words;
 }
 
+struct manner {
+	bool replaces; /* the containers that exist */
+	bool fetches;  /* missing images */
+};
+
 /* Creates the services `names`, or the usual ones if that is NULL. `any` is the name of one service.
  *
  * The first start replaces the containers of a project that was moved or whose file was renamed. They would keep their labels, so no
  * look might see them, and nothing would stop them. */
-static int create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
-		  bool replaces)
+static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
+			 struct manner manner)
 {
 	json_auto_t *own = fsd_compose_own(w);
-	const char *existing = replaces ? "--force-recreate" : "--no-recreate";
+	const char *existing = manner.replaces ? "--force-recreate" : "--no-recreate";
 	struct fsd_sight sight;
-	int rv = fsd_compose_can_forbid_pull(w) ? 0
-						: fsd_compose_refuse_pull(w, how, names, replaces);
+	int rv = manner.fetches || fsd_compose_can_forbid_pull(w)
+			 ? 0
+			 : fsd_compose_refuse_pull(w, how, names, manner.replaces);
 
 	if (rv)
 		return rv;
 	if (json_is_true(json_object_get(w->memory, "is_version_1"))) {
 		/* Its `up --no-start` waits for dependencies to finish, and its `create` makes no networks. */
-		rv = scale(w, how, any, (long)fsd_compose_count(own, any));
+		rv = scale(w, how, any, (long)fsd_compose_count(own, any), manner.fetches);
 		if (!rv)
-			rv = act(w, how, fsd_words("create", "--no-build", existing, NULL), names);
+			rv = act(w, how,
+				 fsd_words("create", existing, manner.fetches ? NULL : "--no-build",
+					   NULL),
+				 names);
 	} else {
-		rv = act(w, how, with_scales(creation(w, existing), how, names), names);
+		rv = act(w, how, with_scales(creation(w, existing, manner.fetches), how, names),
+			 names);
 	}
 	for (size_t i = 0; i < json_array_size(names) && !rv; i++)
 		if (fsd_compose_scale(how, fsd_word(names, i)) > 0)
 			rv = scale(w, how, fsd_word(names, i),
-				   fsd_compose_scale(how, fsd_word(names, i)));
+				   fsd_compose_scale(how, fsd_word(names, i)), manner.fetches);
 	return rv ? rv : look(w, &sight);
+}
+
+static int create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
+		  bool replaces)
+{
+	const int rv =
+		try_to_create(w, how, names, any, (struct manner){replaces, .fetches = false});
+
+	if (!rv || rv == -ECANCELED || fsd_compose_is_failover(w))
+		return rv;
+	return try_to_create(w, how, names, any, (struct manner){replaces, .fetches = true});
 }
 
 /* Creates what is missing. Sets `*names` to the services to start, unless the traits leave that choice to Compose. */

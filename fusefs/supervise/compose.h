@@ -4,7 +4,7 @@
  *   compose_labels.c   reads the containers' labels: which belong to the project, and how Compose was called
  *   compose_call.c     calls Compose, and reads what the project's files define
  *   compose_volumes.c  gives the files' named volumes their names, paths and labels
- *   compose_pull.c     keeps a start from pulling an image
+ *   compose_pull.c     keeps a failover from pulling an image
  *   compose_survey.c   for setup: notes how the project runs, and checks that a machine could run it so
  *   compose_proof.c    for a standby: checks what else a start needs, and takes the fingerprint
  *
@@ -79,6 +79,9 @@ const char *fsd_compose_removal(const struct fsd_workload *w, const json_t *cont
 /* Checks the binds of the containers that the files would make; or of those that exist. */
 int fsd_compose_check_files(struct fsd_workload *w, const json_t *how, json_t *services);
 int fsd_compose_check_containers(struct fsd_workload *w, const json_t *containers);
+
+/* Would a start of `run` take the application over from another machine? Also true if the node does not tell. */
+bool fsd_compose_is_failover(const struct fsd_workload *w);
 
 /* Does `up` accept --pull=never? Compose 1 and podman-compose have no such option. */
 bool fsd_compose_can_forbid_pull(struct fsd_workload *w);

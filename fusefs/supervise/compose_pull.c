@@ -1,7 +1,41 @@
-/* Keeps Compose from pulling an image at a start. See compose.h. */
+/* Keeps Compose from pulling an image at a failover. See compose.h. */
 #include <string.h>
+#include "client/client.h"
+#include "conditions/inquiry.h"
 #include "scope.h"
 #include "supervise/compose.h"
+
+#define PATIENCE_MS 2000
+
+/* Without --on-leader, the other machines keep their instances. */
+static bool still_runs(const json_t *status, const json_t *machine)
+{
+	return fsd_flag_at(fsd_entry_about(fsd_at(status, "members"), machine), "connected") &&
+	       fsd_says_at(fsd_entry_about(fsd_at(status, "application"), machine), "state",
+			   "running");
+}
+
+bool fsd_compose_is_failover(const struct fsd_workload *w)
+{
+	json_auto_t *status = NULL;
+	const json_t *machines;
+	struct fsd_query q;
+
+	if (!w->cancel_fd) /* only a proxy of `run` has one */
+		return false;
+	fsd_query_prepare(&q, w->mountpoint, PATIENCE_MS);
+	if (fsd_query_finds_node(&q))
+		status = fsd_query_ask(&q, fsd_client_brief_status());
+	fsd_query_close(&q);
+	machines = fsd_at(status, "tour.machines");
+	FSD_EACH(machine, machines)
+		if (!fsd_is_same_node(machine, status) && fsd_number_at(machine, "last_ran") &&
+		    fsd_number_at(machine, "last_ran") >=
+			    fsd_number_at(fsd_entry_about(machines, status), "last_ran") &&
+		    !still_runs(status, machine))
+			return true;
+	return !machines;
+}
 
 bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
 {
@@ -54,7 +88,7 @@ int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *n
 		if (rv == -EIO)
 			return fsd_fail(
 				w->error, -ENOENT,
-				"the image %s is missing, and a start pulls none: load or pull it",
+				"the image %s is missing, and a failover pulls none: load or pull it",
 				image);
 		rv = rv ? rv : fsd_compose_check_policy(w, service);
 	}

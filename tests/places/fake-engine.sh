@@ -49,7 +49,9 @@ compose() {
 	version) ;;
 	config) printf 'services:\n  app:\n    image: app\n' ;;
 	'up --pull=never --help') ;;
-	'up --no-start --no-build --force-recreate --pull=never')
+	'up --no-start --no-build --force-recreate --pull=never' | 'up --no-start --force-recreate')
+		[ "$3" = --no-build ] || rm -f no-image
+		[ ! -e no-image ] || { echo 'No such image: app' >&2; exit 1; }
 		stop
 		create "$(printf '"com.docker.compose.%s": "%s", ' project app service app project.working_dir "$project" \
 			project.config_files "$project/compose.yaml")\"com.docker.compose.oneoff\": \"False\""

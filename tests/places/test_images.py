@@ -17,6 +17,9 @@ IMAGE = "127.0.0.1:5000/box"
 PROJECT = f"""services:
   web: {{image: "{IMAGE}:1", pull_policy: always, init: true, network_mode: none, volumes: ["/srv/shop/data:/data"]}}
 """
+BUILT = """services:
+  web: {build: ., init: true, network_mode: none, volumes: ["/srv/blog/data:/data"]}
+"""
 QUADLET = f"[Container]\nImage={IMAGE}:1\nPull=always\nRunInit=true\nNetwork=none\nVolume=/srv/quad:/data\n"
 
 
@@ -82,6 +85,26 @@ def test_compose_project_starts_without_its_registry(machines):
     set_up(machines, "/srv/shop/data", "--compose /srv/shop/compose.yaml --engine docker")
     m1.sh("dqlitefs drill /srv/shop/data")
     assert m2.sh("docker ps --format {{.Names}}") == "shop-web-1"
+
+
+def test_only_a_start_that_is_no_failover_builds_a_missing_image(machines):
+    m1, m2 = machines
+    for m in machines:
+        m.sh("mkdir -p /srv/blog/data; cd /srv/blog; cat >compose.yaml", BUILT)
+        m.sh(f"cd /srv/blog; echo FROM {IMAGE}:1 >Dockerfile; echo data >.dockerignore; docker compose build")
+    m1.sh("cd /srv/blog; docker compose up -d")
+    set_up(machines, "/srv/blog/data", "--compose /srv/blog/compose.yaml --engine docker")
+    remove = "cd /srv/blog; docker compose down --rmi local"
+    m1.sh(f"dqlitefs app stop /srv/blog/data; {remove}; dqlitefs app start /srv/blog/data")
+    assert m1.sh("docker ps --format {{.Names}}") == "blog-web-1"
+
+    wait("its run is noted", lambda: any(m["last_ran"] for m in status(m2, "/srv/blog/data")["tour"]["machines"]))
+    m2.sh(remove)
+    m1.sh("systemctl stop dqlitefs-run@srv-blog-data; dqlitefs app stop /srv/blog/data")
+    m2.sh("dqlitefs transfer /srv/blog/data --to 10.0.0.2:7000 --keep 600")
+    m2.sh("dqlitefs app start /srv/blog/data --timeout 0")
+    wait("it has tried", lambda: "No such image" in m2.sh("journalctl -o cat -u dqlitefs-run@srv-blog-data"))
+    assert not m2.sh("docker images -q blog-web")
 
 
 def test_quadlet_starts_without_its_registry_until_it_is_released(machines):

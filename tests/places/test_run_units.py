@@ -297,6 +297,13 @@ def test_app_start_brings_back_a_project_that_an_operator_has_removed(site):
     assert site.wait_instance(2)["failures"] == 0
 
 
+def test_start_that_is_no_failover_pulls_a_missing_image(site):
+    site.sh("docker create; mkdir /srv/new; touch /srv/new/compose.yaml /srv/engine/no-image")
+    site.supervise("compose = /srv/new\nengine = docker", None)
+    assert site.wait_instance(1)["failures"] == 0
+    assert site.sh("find /srv/engine -name no-image") == ""
+
+
 def test_compose_project_is_adopted_and_stops_without_its_directory(site):
     """The container stems from before the project was moved. Compose's label separates files with commas."""
     project = "/srv/my app, $1"
