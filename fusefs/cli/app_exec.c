@@ -248,13 +248,25 @@ static void describe_machine(const struct exec *e, const char *address, json_t *
 			address, version);
 }
 
+static void describe_failed_repair(const struct exec *e)
+{
+	const char *part = fsd_replaced_here(e->outdated, e->after);
+	char text[FSD_SHOWN_SIZE];
+
+	fsd_complain(
+		"warning: this machine still has %s, and cannot take over: run 'dqlitefs app exec' with a command that replaces it",
+		fsd_shown(part ? part : version_of(e->after), text));
+}
+
 static void describe_change(struct exec *e)
 {
 	const bool has_changed = json_object_size(e->change.old) || has_new_version(e);
 	json_auto_t *status = has_changed ? status_of(e) : NULL;
 	char text[FSD_SHOWN_SIZE];
 
-	if (!has_changed)
+	if (stays_outdated(e))
+		describe_failed_repair(e);
+	else if (!has_changed)
 		fsd_complain(
 			"%s, so the other machines may still start their version; if you have upgraded the application, do so there too",
 			e->after ? "no package, image or program has changed its version"

@@ -35,7 +35,7 @@
 	"another file system is mounted over %s, and hides the cluster's files: unmount that"
 #define OUTDATED                                                                                                     \
 	"'dqlitefs app exec' has replaced its version of the application (%.100s), and may have migrated the data: " \
-	"install the new version, or allow the old one with 'dqlitefs app start --force'"
+	"install the new version through 'dqlitefs app exec', or allow the old one with 'dqlitefs app start --force'"
 
 struct fsd_prover_board {
 	struct result {

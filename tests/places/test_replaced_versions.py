@@ -66,6 +66,7 @@ def test_replaced_package_of_the_directory_stays_barred_until_a_rollback(pair):
     await_refusal(second, " 1")
     assert "docker" not in conditions(second)["standby-differs"]["remedy"]
 
+    assert f"this machine still has {first.name} 1," in must_install(second, "_1")
     must_install(second, "_2")
     wait("all have the new version", lambda: not {"standby-differs", "standby-unfit"} & set(conditions(first)))
     first.machine.sh(f"dpkg -i /srv/{first.name}_1.deb; systemctl restart {first.unit('dqlitefs-run')}")  # an old image
