@@ -181,5 +181,6 @@ int fsd_cmd_drill(int argc, char **argv)
 	fsd_drill_aim(&d, NULL);
 	json_decref(d.status);
 	json_decref(d.targets);
+	json_decref(d.unreached);
 	return code;
 }

@@ -54,8 +54,8 @@ struct fsd_drill {
 	json_t *status; /* the latest, or NULL */
 	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
 	size_t address_count;
-	json_t *targets; /* see fsd_drill_find_targets() */
-	uint32_t lease;	 /* the ID of the tour's lease while it has one, or 0 */
+	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
+	uint32_t lease;		     /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
 	bool reports_progress; /* to the notifiers, with each renewal */
 	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
@@ -137,11 +137,12 @@ uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 
 /* Before the first move: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
  * of {"floating": ADDRESS or null, "port": N, "outcome": enum fsd_reach}. It is empty if there are none, and stays NULL if that
- * could not be found out. */
+ * could not be found out. If it is empty, a tour sets `unreached` to such an array of all the ports. */
 bool fsd_drill_find_targets(struct fsd_drill *d);
 
-/* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them. Sets the
- * move's `reached`, unless there are no targets, or the check itself has failed. Renews the new leader's proof at least once. */
+/* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them; or until
+ * it listens on one of the `unreached`. Sets the move's `reached`, unless it has passed without targets, or the check itself has
+ * failed. Renews the new leader's proof at least once. */
 bool fsd_drill_await_reach(struct fsd_drill *d);
 
 /* ---- drill_visit.c ------------------------------------------------------------------------------ */

@@ -13,6 +13,7 @@
 #include "scope.h"
 
 #define PORTS_MS 5000	 /* for the first report of an instance's ports */
+#define OPENING_MS 30000 /* for the instance before a tour to open its first port */
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 
@@ -65,6 +66,32 @@ static bool try_all(struct fsd_drill *d, json_t *targets, const json_t *member)
 	return true;
 }
 
+/* How an instance listens on a port. Of several sockets, the highest counts. */
+enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING };
+
+static enum listener listener_of(const struct fsd_drill *d, const json_t *target,
+				 const json_t *member)
+{
+	json_auto_t *ports = fsd_uses_ports(d->status, member);
+	/* The `run` of release 0.6.0 observes nothing. */
+	enum listener best =
+		ports || fsd_uses_at(d->status, member, "network") ? NOT_LISTENING : UNREPORTED;
+
+	FSD_EACH(port, ports) {
+		const char *address = fsd_text_at(port, "address");
+
+		if (!fsd_says_at(port, "protocol", "tcp") ||
+		    !json_equal(fsd_at(port, "port"), fsd_at(target, "port")))
+			continue;
+		if (!strncmp(address, "127.", 4) || !strncmp(address, "::ffff:127.", 11) ||
+		    !strcmp(address, "::1"))
+			best = MAX(best, ON_LOOPBACK);
+		else
+			best = MAX(best, fsd_flag_at(port, "published") ? PUBLISHED : LISTENING);
+	}
+	return best;
+}
+
 static void explain_no_witness(struct fsd_drill *d, const json_t *member)
 {
 	fsd_drill_explain(
@@ -109,18 +136,62 @@ static json_t *await_ports(struct fsd_drill *d, const json_t *member)
 	return ports;
 }
 
-bool fsd_drill_find_targets(struct fsd_drill *d)
+/* Tries all TCP ports of the leader's instance. Returns a new array of targets, or NULL with a reason. */
+static json_t *try_leader(struct fsd_drill *d, const json_t *leader)
 {
-	json_auto_t *leader = json_incref(fsd_drill_leader(d)), *ports = await_ports(d, leader);
+	json_auto_t *ports = await_ports(d, leader), *all = json_array();
 	const json_t *floating =
 		fsd_at(fsd_member_facts(d->status, leader, "address"), "addresses");
-	json_auto_t *all = json_array(), *reached = json_array();
 
 	FSD_EACH(address, floating)
 		add_targets(all, ports, address);
 	if (!json_array_size(floating))
 		add_targets(all, ports, NULL);
-	if (!ports || !try_all(d, all, leader))
+	return ports && try_all(d, all, leader) ? TAKE_POINTER(all) : NULL;
+}
+
+/* Without --health, an instance counts as running before it has opened a port. A container's port is published from the start. */
+static bool may_still_open(const struct fsd_drill *d, const json_t *all, const json_t *leader)
+{
+	FSD_EACH(target, all)
+		if (listener_of(d, target, leader) != PUBLISHED ||
+		    (fsd_number_at(target, "found") != FSD_REACH_REFUSED &&
+		     fsd_number_at(target, "found") != FSD_REACH_HUNG_UP))
+			return false;
+	return d->is_tour && !fsd_drill_is_cancelled() &&
+	       !fsd_flag_at(fsd_drill_proof(d, leader), "has_health");
+}
+
+/* As try_leader(), but gives an application that has just started time to open a port. */
+static json_t *await_open_port(struct fsd_drill *d, const json_t *leader)
+{
+	const uint64_t until_ms = rlog_clock_ms() + MIN(OPENING_MS, d->timeout_ms);
+
+	for (bool is_first = true;; is_first = false) {
+		json_auto_t *all = try_leader(d, leader);
+
+		if (!all || !may_still_open(d, all, leader) || rlog_clock_ms() >= until_ms)
+			return TAKE_POINTER(all);
+		if (is_first)
+			fsd_drill_say(d,
+				      "waiting for the application to open a port, if it has one");
+		sleep(1);
+		if (!fsd_drill_renew_proofs(d, leader))
+			return NULL;
+		if (!fsd_drill_is_in_state(d, leader, "running")) {
+			fsd_drill_explain(d, "the application did not keep running on %s",
+					  FSD_DRILL_LABEL(d, leader));
+			return NULL;
+		}
+	}
+}
+
+bool fsd_drill_find_targets(struct fsd_drill *d)
+{
+	json_auto_t *leader = json_incref(fsd_drill_leader(d)), *all = await_open_port(d, leader);
+	json_auto_t *reached = json_array();
+
+	if (!all)
 		return false;
 	FSD_EACH(target, all) {
 		if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
@@ -131,52 +202,35 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 		if (fsd_number_at(target, "found") >= FSD_REACH_HUNG_UP)
 			json_array_append(reached, target);
 	}
+	if (d->is_tour && !json_array_size(reached))
+		d->unreached = TAKE_POINTER(all);
 	d->targets = TAKE_POINTER(reached);
 	return true;
 }
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-/* How the new instance listens on a port. Of several sockets, the highest counts. */
-enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING };
-
-static enum listener listener_of(const struct fsd_drill *d, const json_t *target)
-{
-	json_auto_t *ports = fsd_uses_ports(d->status, d->move.to);
-	enum listener best = ports ? NOT_LISTENING : UNREPORTED;
-
-	FSD_EACH(port, ports) {
-		const char *address = fsd_text_at(port, "address");
-
-		if (!fsd_says_at(port, "protocol", "tcp") ||
-		    !json_equal(fsd_at(port, "port"), fsd_at(target, "port")))
-			continue;
-		if (!strncmp(address, "127.", 4) || !strncmp(address, "::ffff:127.", 11) ||
-		    !strcmp(address, "::1"))
-			best = MAX(best, ON_LOOPBACK);
-		else
-			best = MAX(best, fsd_flag_at(port, "published") ? PUBLISHED : LISTENING);
-	}
-	return best;
-}
-
-/* An answer does not count while it can only have come from another program. */
+/* An answer does not count while it can only have come from another program. Of the `unreached` ports one is enough, because a
+ * helper's may be open only at times. */
 static const json_t *first_missed(const struct fsd_drill *d)
 {
 	FSD_EACH(target, d->targets)
 		if (fsd_number_at(target, "found") < fsd_number_at(target, "outcome") ||
-		    listener_of(d, target) == NOT_LISTENING)
+		    listener_of(d, target, d->move.to) == NOT_LISTENING)
 			return target;
-	return NULL;
+	FSD_EACH(target, d->unreached)
+		if (listener_of(d, target, d->move.to) != NOT_LISTENING)
+			return NULL;
+	return json_array_get(d->unreached, 0);
 }
 
 /* Clients are shut out meanwhile, so only an application that may still be starting gets much time. */
 static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 {
-	const enum listener listener = listener_of(d, target);
+	const enum listener listener = listener_of(d, target, d->move.to);
 
 	if (listener == LISTENING || listener == ON_LOOPBACK ||
-	    fsd_number_at(target, "found") == FSD_REACH_BLOCKED)
+	    (fsd_number_at(target, "found") == FSD_REACH_BLOCKED && !d->unreached))
 		return NETWORK_MS;
 	return !d->is_tour || fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health")
 		       ? MIN(HEALTHY_MS, d->timeout_ms)
@@ -187,7 +241,7 @@ static const char *why_missed(const struct fsd_drill *d, const json_t *target)
 {
 	const bool is_blocked = fsd_number_at(target, "found") == FSD_REACH_BLOCKED;
 
-	switch (listener_of(d, target)) {
+	switch (listener_of(d, target, d->move.to)) {
 	case NOT_LISTENING:
 		return "the application does not listen on it";
 	case ON_LOOPBACK:
@@ -217,7 +271,9 @@ static void explain_miss(struct fsd_drill *d, const json_t *target)
 
 bool fsd_drill_await_reach(struct fsd_drill *d)
 {
-	uint64_t since_ms = 0, limit_ms = 0; /* the time counts anew when the obstacle changes */
+	/* The time counts anew when the obstacle changes, but not beyond `last_ms`: a firewall may refuse and drop in turn. */
+	const uint64_t last_ms = rlog_clock_ms() + d->timeout_ms;
+	uint64_t since_ms = 0, limit_ms = 0;
 
 	for (;; usleep(FSD_DRILL_LOOK_MS * 1000)) {
 		const uint64_t tried_ms = rlog_clock_ms();
@@ -229,7 +285,7 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 		missed = first_missed(d);
 		if (!missed)
 			break;
-		if (!limit_ms || patience_ms(d, missed) != limit_ms) {
+		if (!limit_ms || (patience_ms(d, missed) != limit_ms && tried_ms < last_ms)) {
 			limit_ms = patience_ms(d, missed);
 			since_ms = tried_ms;
 		} else if (rlog_clock_ms() - since_ms >= limit_ms) {

@@ -7,8 +7,8 @@
 #define REPORTS_MS (3 * FSD_APP_REPORT_MS)
 #define REST_MS 25000	/* for a standby that rests after failures, or whose instance still ends */
 #define RETURN_MS 20000 /* for a transfer to succeed, as after an election */
-/* Without a port and a health check, only time shows that an instance does not end at once. */
-#define UNOBSERVED_MS 2000
+/* Many an application opens its port first, and then ends because it lacks a dependency. */
+#define STAY_MS 2000
 
 static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool is_return)
 {
@@ -86,8 +86,9 @@ static bool may_visit(struct fsd_drill *d, json_t *standby)
 
 static bool outlasts_its_start(struct fsd_drill *d)
 {
-	while (!d->move.reached && !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health") &&
-	       fsd_drill_elapsed_ms(d) < fsd_number_of(d->move.down_ms) + UNOBSERVED_MS) {
+	const uint64_t until_ms = rlog_clock_ms() + STAY_MS;
+
+	while (rlog_clock_ms() < until_ms) {
 		usleep(FSD_DRILL_LOOK_MS * 1000);
 		if (!fsd_drill_refresh(d) || !fsd_drill_still_runs(d))
 			return false;

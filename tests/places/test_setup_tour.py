@@ -58,6 +58,7 @@ def test_machines_that_are_added_later_get_no_tour(apps):
 def test_two_servers_tour_without_the_promise(apps):
     result = json.loads(apps[0].set_up("--machine m2 --json"))
     assert result["tour"] == "passed" and PROMISE not in str(result["messages"])
+    assert "has not checked that clients reach" in str(result["messages"])
 
 
 def test_failed_tour_warns_and_undoes_nothing(apps):

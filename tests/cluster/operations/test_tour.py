@@ -16,13 +16,18 @@ from supervised import states
 from tiebreakers import Trio as TwoAndTiebreaker
 
 # Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "host" names where it listens.
-SERVER = """import os, socket, sys
+# "slow" has the seconds before it listens, and "brief" ends it soon afterwards.
+SERVER = """import os, signal, socket, sys, time
 if os.path.exists("broken"):
     sys.exit(3)
+if os.path.exists("slow"):
+    open("up", "w").close()
+    time.sleep(int(open("slow").read()))
 server = socket.create_server((open("host").read() if os.path.exists("host") else "", 8080))
 with open(sys.argv[1], "a") as starts:
     print(os.getcwd(), file=starts)
 open("up", "w").close()
+signal.setitimer(signal.ITIMER_REAL, 1.7 * os.path.exists("brief"))
 while True:
     with server.accept()[0] as client:
         client.recv(1)
@@ -63,12 +68,17 @@ class Trio:
         for process in self.supervisors:
             process.wait(60)
         for node in self.cluster.nodes:
-            for name in "broken", "sick", "host", "up":
+            for name in "broken", "sick", "host", "slow", "brief", "up":
                 (node.dir / name).unlink(missing_ok=True)
 
     def wait_runs_on(self, leader):
         expected = {node.address: "running" if node is leader else "standby" for node in self.cluster.nodes}
         until("all know the states", lambda: all(states(node) == expected for node in self.cluster.nodes))
+
+    def restart(self):
+        for verb in "stop", "start":
+            assert run([PROGRAM, "app", verb, self.home.mnt]).code == 0
+        self.wait_runs_on(self.home)
 
     def starts(self):
         return [next(n for n in self.cluster.nodes if str(n.dir) == line) for line in self.log.read_text().splitlines()]
@@ -98,6 +108,10 @@ def tour(node, *options):
     answer = json.loads(result.out)
     assert result.code == (0 if answer["result"] in ("passed", "skipped") else 1), result
     return answer
+
+
+def worker_of(process):
+    return int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
 
 
 def route(answer):
@@ -143,6 +157,39 @@ def test_listener_on_loopback_fails_a_tour_and_is_a_warning_of_a_single_drill(tr
     assert (answer["result"], answer["reached"]) == ("passed", None), "nothing could be reached before"
 
 
+def test_instance_that_ends_just_after_it_has_opened_its_port_fails_the_visit(trio):
+    (trio.second.dir / "brief").touch()
+    answer = tour(trio.home)
+    assert (route(answer)[1], answer["ended_on"]) == ((trio.second.address, "failed"), trio.home.address)
+
+
+def test_tour_waits_for_the_port_of_an_application_that_has_just_started(trio):
+    (trio.home.dir / "slow").write_text("5")
+    (trio.second.dir / "host").write_text("127.0.0.1")
+    trio.restart()
+    until("it has no port", lambda: "8080" not in json.dumps(trio.home.status()["facts"]))
+    answer = tour(trio.home)
+    assert (answer["result"], [visit["reached"] for visit in answer["visits"]]) == ("failed", [True, False, True])
+
+
+def test_application_on_loopback_must_listen_on_each_standby(trio):
+    for node in trio.cluster.nodes:
+        (node.dir / "host").write_text("127.0.0.1")
+    (trio.second.dir / "slow").write_text("1000")
+    trio.restart()
+    answer = tour(trio.home, "--timeout=8")
+    assert [visit["result"] for visit in answer["visits"]] == ["passed", "failed", "passed"], answer
+    assert "does not listen" in answer["reason"] and answer["visits"][0]["reached"] is None
+
+
+def test_tour_whose_service_is_stopped_takes_the_application_home(trio):
+    with trio.start_tour() as process:
+        for pid in process.pid, worker_of(process):
+            os.kill(pid, signal.SIGTERM)
+        assert "it was interrupted" in process.communicate(timeout=100)[1]
+    assert trio.starts() == [trio.first, trio.home]
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["SIGINT", "SIGKILL"])
 def test_killed_tour_takes_the_application_home(trio, number):
     with trio.start_tour() as process:
@@ -155,8 +202,7 @@ def test_killed_tour_takes_the_application_home(trio, number):
 @pytest.mark.soak
 def test_failover_resumes_after_all_processes_of_a_tour_were_killed(trio):
     with trio.start_tour() as process:
-        worker = int(Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
-        os.kill(worker, signal.SIGKILL)
+        os.kill(worker_of(process), signal.SIGKILL)
         assert "the tour was killed" in process.communicate()[1] and process.returncode == 1
     (trio.first.dir / "broken").touch()
     assert run([PROGRAM, "app", "stop", trio.home.mnt]).code == 0
@@ -210,7 +256,7 @@ def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_
         workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, *OPTIONS[:-1], "--", "sleep", "1000"]))
     expected = {leader.address: "running", other.address: "standby"}
     until("it knows the states", lambda: states(cluster.tiebreaker) == expected)
-    result = run([PROGRAM, "drill", cluster.tiebreaker.mnt, "--all"], 150)
+    result = run([PROGRAM, "drill", cluster.tiebreaker.mnt, "--all", "--timeout=10"], 150)
     assert (result.code, result.err) == (0, "") and "not checked: that clients reach it" in result.out, result
     assert re.findall(r"passed: the application runs on (\S+),", result.out) == [other.address, leader.address]
 
