@@ -55,7 +55,8 @@ struct fsd_drill {
 	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
 	size_t address_count;
 	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
-	uint32_t lease;		     /* the ID of the tour's lease while it has one, or 0 */
+	bool doubts_home; /* it has failed a visit, so what is reached on a standby becomes a target too */
+	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
 	bool reports_progress; /* to the notifiers, with each renewal */
 	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
@@ -135,7 +136,7 @@ uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 
 /* ---- drill_reach.c ------------------------------------------------------------------------------ */
 
-/* Before the first move: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
+/* Between moves: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
  * of {"floating": ADDRESS or null, "port": N, "outcome": enum fsd_reach}. It is empty if there are none, and stays NULL if that
  * could not be found out. If it is empty, a tour sets `unreached` to such an array of all the ports. */
 bool fsd_drill_find_targets(struct fsd_drill *d);

@@ -202,8 +202,9 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 		if (fsd_number_at(target, "found") >= FSD_REACH_HUNG_UP)
 			json_array_append(reached, target);
 	}
-	if (d->is_tour && !json_array_size(reached))
-		d->unreached = TAKE_POINTER(all);
+	json_decref(d->targets);
+	json_decref(d->unreached);
+	d->unreached = d->is_tour && !json_array_size(reached) ? TAKE_POINTER(all) : NULL;
 	d->targets = TAKE_POINTER(reached);
 	return true;
 }

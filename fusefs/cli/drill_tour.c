@@ -142,6 +142,8 @@ static enum fsd_drill_result prepare(struct tour *t)
 	}
 	if (!may_leave_home(t))
 		return FSD_DRILL_FAILED;
+	d->doubts_home =
+		fsd_conditions_find(d->status, "tour-failed", fsd_text_at(t->home, "node"));
 	return fsd_drill_find_targets(d) ? FSD_DRILL_PASSED : FSD_DRILL_REFUSED;
 }
 

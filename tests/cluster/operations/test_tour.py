@@ -157,6 +157,16 @@ def test_listener_on_loopback_fails_a_tour_and_is_a_warning_of_a_single_drill(tr
     assert (answer["result"], answer["reached"]) == ("passed", None), "nothing could be reached before"
 
 
+def test_tour_that_begins_on_a_shut_out_machine_does_not_clear_its_failed_visit(trio):
+    (trio.second.dir / "host").write_text("127.0.0.1")
+    assert tour(trio.home)["result"] == "failed"
+    assert run([PROGRAM, "transfer", trio.home.mnt, "--to", trio.second.address]).code == 0
+    trio.wait_runs_on(trio.second)
+    answer = tour(trio.second)
+    assert route(answer)[2] == (trio.second.address, "failed") and answer["ended_on"] != trio.second.address
+    assert trio.failed_visits() == {trio.second.address}
+
+
 def test_instance_that_ends_just_after_it_has_opened_its_port_fails_the_visit(trio):
     (trio.second.dir / "brief").touch()
     answer = tour(trio.home)
