@@ -85,9 +85,11 @@ static void count_others(char rest[FSD_SHOWN_SIZE], const json_t *status, size_t
 static void sum_up(const json_t *status, char text[FSD_SHOWN_SIZE])
 {
 	const json_t *conditions = fsd_at(status, "conditions");
-	json_t *worst = json_array_get(conditions, 0), *cause = fsd_conditions_blocker(status);
+	json_t *worst = fsd_conditions_worst(conditions), *cause = fsd_conditions_blocker(status);
 	const struct fsd_condition *row = fsd_condition_row(worst);
-	const bool has_cause = row && row->is_consequence && cause && cause != worst;
+	const bool is_consequence =
+		(row && row->is_consequence) || worst != json_array_get(conditions, 0);
+	const bool has_cause = is_consequence && cause && cause != worst;
 	const size_t others = json_array_size(conditions) - 1 - has_cause;
 	char rest[FSD_SHOWN_SIZE] = "", remedy[FSD_SHOWN_SIZE];
 

@@ -51,6 +51,15 @@ json_t *fsd_conditions_failure(const json_t *status, enum fsd_check check)
 	return NULL;
 }
 
+/* An outage matters more than the lost machine that the table lists before it. */
+json_t *fsd_conditions_worst(const json_t *list)
+{
+	FSD_EACH(entry, list)
+		if (fsd_says_at(entry, "name", "application-down"))
+			return entry;
+	return json_array_get(list, 0);
+}
+
 /* The table has each cause before its effect. */
 json_t *fsd_conditions_blocker(const json_t *status)
 {

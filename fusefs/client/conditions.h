@@ -15,6 +15,9 @@ json_t *fsd_conditions_failure(const json_t *status, enum fsd_check check);
 /* The entry of a judged status that best explains why a failover would fail, or NULL. */
 json_t *fsd_conditions_blocker(const json_t *status);
 
+/* The entry of a status' "conditions" that a single line should name, borrowed; or NULL if there is none. */
+json_t *fsd_conditions_worst(const json_t *list);
+
 /* The entry's message for people. "on ADDRESS: " precedes another node's own condition. Returns `line`. */
 const char *fsd_condition_message(const json_t *status, const json_t *entry,
 				  char line[FSD_SHOWN_SIZE]);

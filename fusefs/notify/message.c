@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include "client/client.h"
+#include "client/conditions.h"
 #include "conditions/inquiry.h"
 #include "conditions/labels.h"
 #include "scope.h"
@@ -72,20 +73,11 @@ static json_t *text_json(const char *subject, const char *host, const json_t *li
 	return fclose(out) ? NULL : json_string(text);
 }
 
-/* An outage matters more than the lost machine that the table lists before it. */
-static json_t *headline_of(const json_t *list)
-{
-	for (size_t i = 0; i < json_array_size(list); i++)
-		if (fsd_client_says(json_array_get(list, i), "name", "application-down"))
-			return json_array_get(list, i);
-	return json_array_get(list, 0);
-}
-
 json_t *fsd_notify_message(enum fsd_notify_reason reason, const char *mountpoint,
 			   const json_t *conditions)
 {
 	json_auto_t *list = worst_that_fit(conditions);
-	json_t *worst = headline_of(list);
+	json_t *worst = fsd_conditions_worst(list);
 	const char *verdict = worst ? SHOWN(worst, "severity") : "ok";
 	json_auto_t *subject = json_sprintf("dqlitefs %s: %s%s%s%s",
 					    fsd_shown(mountpoint, (char[FSD_SHOWN_SIZE]){0}),

@@ -78,6 +78,18 @@ def test_application_needs_a_standby(three):
     wait_ok(three)
 
 
+def test_strict_line_names_an_outage_before_the_lost_machine(three):
+    leader, one, two = three
+    for node in three:
+        supervise(node)
+    until("a failover is ready", lambda: one.status()["failover_ready"])
+    for node in (one, two):
+        (node.dir / "broken").touch()
+    leader.kill9()
+    named = r"CRITICAL: \[application-down\] .*; \[member-gone\] .*"
+    until("both are named", lambda: re.match(named, strict(one.mnt)[1]))
+
+
 @provokes("drained", "voter-unhealthy", "member-gone", "majority-at-risk", "no-leader")
 def test_trouble_of_one_member_shows_on_the_others(three):
     leader, one, two = three
