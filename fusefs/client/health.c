@@ -96,7 +96,7 @@ static bool awaits_proof(const json_t *status, char why[FSD_SHOWN_SIZE])
 	return false;
 }
 
-bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE])
+bool fsd_failover_is_missing(json_t *status, const char *mountpoint, char why[FSD_SHOWN_SIZE])
 {
 	json_auto_t *judged = json_copy(status);
 
@@ -106,7 +106,7 @@ bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE])
 	json_object_del(judged, "maintenance");
 	json_object_del(judged, "application_expected"); /* so that a missing report counts */
 	json_object_set_new(judged, "application_state", json_string("unknown"));
-	fsd_conditions_judge(judged, "/");
+	fsd_conditions_judge(judged, mountpoint);
 	/* `setup` reports this one itself, because the status may not show its decision yet. */
 	json_object_del(fsd_conditions_find(judged, "state-undecided", NULL), "blocks_failover");
 	if (!fsd_conditions_blocker(judged))

@@ -15,9 +15,9 @@ void fsd_status_print_split(json_t *status);
 /* Is the cluster in maintenance? Then `line` gets the reason, and the command that ends it. */
 bool fsd_status_is_in_maintenance(json_t *status, const char *mountpoint,
 				  char line[FSD_SHOWN_SIZE]);
-/* Would a condition block a failover, once the application runs, or is a proof unfinished? Then `why` gets a line.
- * `status` may be NULL. */
-bool fsd_failover_is_missing(json_t *status, char why[FSD_SHOWN_SIZE]);
+/* Would a condition block a failover, once the application runs, or is a proof unfinished? Then `why` gets a line, whose
+ * remedy may name `mountpoint`. `status` may be NULL. */
+bool fsd_failover_is_missing(json_t *status, const char *mountpoint, char why[FSD_SHOWN_SIZE]);
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 

@@ -1,5 +1,18 @@
 /* The predicates about tours. They read the status' "tour": daemon/tours.h. */
+#include <string.h>
 #include "conditions/predicates.h"
+
+/* Most causes name the machine themselves. */
+static void report_visit(struct fsd_inquiry *q, const json_t *machine)
+{
+	const char *address = fsd_text_at(machine, "address");
+	const char *cause = fsd_text_at(machine, "failed_visit.cause");
+
+	if (strstr(cause, address))
+		fsd_found(q, machine, "the last tour has failed: %s", cause);
+	else
+		fsd_found(q, machine, "the last tour has failed on %s (%s)", address, cause);
+}
 
 void fsd_find_tour_failed(struct fsd_inquiry *q)
 {
@@ -7,9 +20,7 @@ void fsd_find_tour_failed(struct fsd_inquiry *q)
 
 	FSD_EACH(machine, fsd_at(q->status, "tour.machines"))
 		if (json_is_object(fsd_at(machine, "failed_visit")))
-			fsd_found(q, machine, "the last tour has failed on %s (%s)",
-				  fsd_text_at(machine, "address"),
-				  fsd_text_at(machine, "failed_visit.cause"));
+			report_visit(q, machine);
 	if (cause[0])
 		fsd_found(q, NULL, "the last tour has failed (%s)", cause);
 }

@@ -244,7 +244,7 @@ bool fsd_await_lacks_failover(const struct fsd_job *job, json_t *status, char *w
 	const json_t *blocker;
 
 	if (!status || !fsd_setup_is_bare(job))
-		return fsd_failover_is_missing(status, why);
+		return fsd_failover_is_missing(status, job->mountpoint, why);
 	fsd_conditions_judge(status, job->mountpoint);
 	blocker = fsd_conditions_blocker(status);
 	if (blocker)
@@ -263,6 +263,10 @@ bool fsd_await_failover(struct fsd_job *job)
 		if (json_array_size(json_object_get(status, "members")) < 3 ||
 		    !fsd_await_lacks_failover(job, status, why))
 			break;
+		/* Otherwise a proof from before the change would decide, as after --leave of a file that differs. */
+		if (!fsd_job_is_first(job))
+			json_decref(fsd_client_ask(fsd_job_data(job),
+						   json_pack("{s:s}", "command", "prove")));
 		usleep(LOOK_US);
 	}
 	return true;

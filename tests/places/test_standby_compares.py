@@ -139,9 +139,12 @@ def test_configuration_differs(cluster):
     cluster.expect()
     cluster.suffers(f"echo >>{folder}/z1399", "configuration-differs", "further files", f"echo 1399 >{folder}/z1399")
     cluster.first.sh("echo NODE=1 >/etc/variables")
+    cluster.expect("configuration-differs", "further files", of_all=True)
     cluster.leader.must("--leave /etc/variables")
     for standby in cluster.standbys:
-        assert standby.join(cluster.leader).code == 0
+        joined = standby.join(cluster.leader)
+        assert joined.code == 0
+    assert "differs from the leader's" not in joined.out + joined.err
     cluster.expect()
     assert len({facts["options"]["digest"] for facts in cluster.leader.status()["facts"].values()}) == 1
 

@@ -60,13 +60,13 @@ static void each_cluster_gets_its_own_remedy(void **state)
 
 	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
 		json_auto_t *status = status_of(cases[i].members);
-		const bool is_missing = fsd_failover_is_missing(status, why);
+		const bool is_missing = fsd_failover_is_missing(status, "/app", why);
 
 		if (cases[i].words ? !is_missing || !strstr(why, cases[i].words) : is_missing)
 			fail_msg("%s: %s", cases[i].members,
 				 is_missing ? why : "nothing is missing");
 	}
-	assert_true(fsd_failover_is_missing(NULL, why));
+	assert_true(fsd_failover_is_missing(NULL, "/app", why));
 }
 
 static void silent_member_is_neither_ready_nor_at_fault(void **state)
@@ -87,7 +87,7 @@ static void unfinished_proof_promises_no_failover(void **state)
 
 	json_object_set_new(status, "facts",
 			    json_pack("{s:{s:{s:b}}}", "1", "application", "checked", 0));
-	assert_true(fsd_failover_is_missing(status, why));
+	assert_true(fsd_failover_is_missing(status, "/app", why));
 	assert_non_null(strstr(why, "still checking"));
 }
 
@@ -103,7 +103,17 @@ static void cause_of_a_failed_visit_gets_each_label_once(void **state)
 	fsd_conditions_judge(status, "/");
 	assert_string_equal(fsd_text_at(fsd_conditions_find(status, "tour-failed", NULL),
 					"message"),
-			    "the last tour has failed on m1 (two) (m1 (two) is silent)");
+			    "the last tour has failed: m1 (two) is silent");
+}
+
+static void remedy_names_the_directory(void **state)
+{
+	json_auto_t *status = status_of("rrr");
+	char why[FSD_SHOWN_SIZE];
+
+	json_object_set_new(status, "tour", json_pack("{s:{s:s}}", "last", "cause", "no answer"));
+	assert_true(fsd_failover_is_missing(status, "/app", why));
+	assert_non_null(strstr(why, "'dqlitefs drill /app --all'"));
 }
 
 int main(void)
@@ -111,6 +121,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {cmocka_unit_test(each_cluster_gets_its_own_remedy),
 					   cmocka_unit_test(
 						   cause_of_a_failed_visit_gets_each_label_once),
+					   cmocka_unit_test(remedy_names_the_directory),
 					   cmocka_unit_test(unfinished_proof_promises_no_failover),
 					   cmocka_unit_test(
 						   silent_member_is_neither_ready_nor_at_fault)};
