@@ -469,8 +469,8 @@ const struct fsd_condition fsd_conditions[] = {
 	 .effect = FSD_DISABLES_NODE,
 	 .summary = "the application has not run on a standby since it failed there",
 	 .remedy =
-		 "repair the cause, and move the application there to prove that; a restart of its 'dqlitefs run' only forgets the failure",
-	 .command = "dqlitefs transfer {dir} --to {node}"},
+		 "repair the cause, and prove that with 'dqlitefs drill {dir} --all'; a restart of its 'dqlitefs run' only forgets the failure",
+	 .command = "dqlitefs drill {dir} --all"},
 	{.name = "standby-unfit",
 	 .find = fsd_find_standby_unfit,
 	 .scope = FSD_OF_CLUSTER,

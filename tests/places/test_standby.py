@@ -137,9 +137,8 @@ def test_failed_start_is_remembered_until_the_application_has_run_there(trio):
     trio.standby.machine.sh("touch /srv/broken")
     trio.transfer(trio.standby)
     wait("it is reported", lambda: [c["name"] for c in trio.third.status()["conditions"]] == ["standby-failed"])
-    assert "transfer" in trio.third.status()["conditions"][0]["command"]
-    trio.standby.machine.sh(f"rm /srv/broken; dqlitefs drill {trio.directory} --to {trio.standby.status()['address']}")
-    trio.wait_running(trio.standby)
+    remedy = trio.third.status()["conditions"][0]["command"]
+    trio.standby.machine.sh(f"rm /srv/broken; {remedy}")
     trio.expect()
 
 
