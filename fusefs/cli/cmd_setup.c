@@ -259,11 +259,19 @@ static bool take_directory(struct fsd_setup_request *r, const char *typed)
 	return take_setting(&r->given, FSD_OPT_DIRECTORY, typed);
 }
 
-/* In `--machine m2 m3`, the `word` after the value would count as a directory. Returns the complaint about that, or NULL. */
-static const char *loose_machine(int option, const char *value, const char *word)
+/* In `--machine m2 m3` and `--drill Sun 04:00`, the `word` after the value would count as a directory. Returns the complaint about
+ * that, or NULL. */
+static const char *loose_word(int option, const char *value, const char *word)
 {
-	if ((option != FSD_OPT_MACHINE && option != FSD_OPT_TIEBREAKER) || !value[0] || !word ||
-	    !fsd_ssh_is_destination(word) || strchr(word, '/') || !access(word, F_OK))
+	if (!value || !value[0] || !word || word[0] == '-' || strchr(word, '/') ||
+	    !access(word, F_OK))
+		return NULL;
+	if (option == FSD_OPT_DRILL)
+		return fsd_setup_text(
+			"there is no directory %s: put the schedule in quotes, as in --drill 'Sun 04:00'",
+			word);
+	if ((option != FSD_OPT_MACHINE && option != FSD_OPT_TIEBREAKER) ||
+	    !fsd_ssh_is_destination(word))
 		return NULL;
 	return fsd_setup_text("there is no directory %s: for several machines, write --%s %s,%s",
 			      word, option == FSD_OPT_MACHINE ? "machine" : "tiebreaker", value,
@@ -331,7 +339,7 @@ int fsd_cmd_setup(int argc, char **argv)
 		else if (!take_option(&r, c, optarg))
 			return FSD_EXIT_USAGE;
 		if (!loose)
-			loose = loose_machine(c, optarg, argv[optind]);
+			loose = loose_word(c, optarg, argv[optind]);
 	}
 	/* Without an application, setup creates its one directory. */
 	if (loose && (argc - optind > 1 || fsd_setup_application_key(&r.given) != FSD_PLAN_KEYS)) {

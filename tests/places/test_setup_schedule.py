@@ -40,6 +40,7 @@ def test_bad_schedule_is_refused_before_anything_changes(app):
     before = app.machine_state()
     for schedule, words in (("Sunday at four", "not accept"), ("--help", "not accept"), ("2099-01-01", "not repeat")):
         refused(app.setup(f"--service {app.name} --drill='{schedule}'"), words)
+    refused(app.setup(f"--service {app.name} --drill Sun 04:00"), "put the schedule in quotes", 2)
     refused(app.setup(f"--service {app.name} --mode=all --drill daily"), "remove --drill", 2)
     assert "OnCalendar=Sun 04:00" in app.set_up("--drill 'Sun 04:00' --dry-run")
     assert app.machine_state() == before
