@@ -209,6 +209,7 @@ fusefs_sources = files(
   'daemon/tiebreaker.c',
   'daemon/tour_lease.c',
   'daemon/timers.c',
+  'daemon/tour_results.c',
   'daemon/tours.c',
   'daemon/wish.c',
   'monitor/archives.c',

@@ -17,6 +17,7 @@
 #include "daemon/outdated.h"
 #include "daemon/settings.h"
 #include "daemon/tour_lease.h"
+#include "daemon/tour_results.h"
 #include "guarded.h"
 #include "node/application.h"
 #include "node/owners.h"
@@ -48,6 +49,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is tak
 static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
 static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
 static struct source unfit[SOURCES_MAX] GUARDED_BY(lock);   /* as of the task's last run */
+static struct source suspect[SOURCES_MAX] GUARDED_BY(lock); /* they failed their last visit */
 static struct source avoided[SOURCES_MAX] GUARDED_BY(lock); /* they did not take over */
 static bool was_supervised GUARDED_BY(lock);
 
@@ -269,7 +271,8 @@ bool fsd_application_may_move_to(uint64_t node)
 			      (peers[i].report.failover && is_valid(&peers[i]));
 	pthread_mutex_unlock(&lock);
 	return !fails_over || is_in_maintenance ||
-	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX);
+	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX &&
+		!is_listed(suspect, node));
 }
 
 bool fsd_application_can_start_on(const struct rlog_status *status, const struct rlog_member *m)
@@ -330,7 +333,8 @@ static bool would_serve(const struct rlog_status *status, const struct rlog_memb
 	return fitness.can_take_over && (fitness.has_address || !needs_address);
 }
 
-/* The voter that yielded longest ago, so that each node gets a turn before any gets a second one. 0: none can take over. */
+/* The voter that yielded longest ago, so that each node gets a turn before any gets a second one. Among equals, one that has not
+ * failed its last visit of a tour. 0: none can take over. */
 static uint64_t successor(const struct rlog_status *status,
 			  const struct fsd_application_report *own, bool needs_address)
 {
@@ -347,7 +351,9 @@ static uint64_t successor(const struct rlog_status *status,
 		    m->profile.is_tiebreaker || is_listed(avoided, m->id) ||
 		    !would_serve(status, m, own, needs_address))
 			continue;
-		if (!best.id || peer.report.yielded_ago_s > best.report.yielded_ago_s)
+		if (!best.id || peer.report.yielded_ago_s > best.report.yielded_ago_s ||
+		    (peer.report.yielded_ago_s == best.report.yielded_ago_s &&
+		     is_listed(suspect, best.id)))
 			best = (struct source){.id = m->id, .report = peer.report};
 	}
 	return best.id;
@@ -400,9 +406,10 @@ static bool leads_while_drained(struct fsd *fs, const struct rlog_status *status
 	return has_duty;
 }
 
-/* Raft's thread should not parse facts, so it gets a list. Returns whether this node leads, and cannot hold its address. */
-static bool review_fitness(const struct rlog_status *status)
+/* Raft's thread should not parse facts, so it gets lists. Returns whether this node leads, and cannot hold its address. */
+static bool review_fitness(const struct fsd *fs, const struct rlog_status *status)
 {
+	json_auto_t *tours = fsd_tour_results(fs);
 	bool lacks_address = false;
 
 	for (unsigned i = 0; status->view.role == RLOG_LEADER && i < status->member_count; i++) {
@@ -410,6 +417,8 @@ static bool review_fitness(const struct rlog_status *status)
 		const struct fsd_fitness fitness = fsd_fitness_of(status, m);
 
 		list_for(unfit, m->id, fitness.can_take_over ? 0 : FSD_APP_VALID_MS);
+		list_for(suspect, m->id,
+			 fsd_tour_visit_has_failed(tours, m->id) ? FSD_APP_VALID_MS : 0);
 		lacks_address |= m->is_self && fitness.has_address_problem;
 	}
 	return lacks_address;
@@ -425,7 +434,7 @@ static int tell_and_decide(void *arg)
 	bool lacks_address;
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	lacks_address = review_fitness(&status);
+	lacks_address = review_fitness(fs, &status);
 	is_in_maintenance = fsd_maintenance_reason(fs);
 	if (!is_in_maintenance)
 		fsd_outdated_review(fs, &status);

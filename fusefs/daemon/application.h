@@ -55,8 +55,8 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note);
 /* No failover before that time of rlog_clock_ms(). [under any lock] */
 void fsd_application_pin(uint64_t until_ms);
 
-/* False if `node` is unfit. Also false if any node has `run --failover-after`, and `node` would not take over the application, or has given it up and not
- * run it well since. [under any lock] */
+/* False if `node` is unfit. Also false if any node has `run --failover-after`, and `node` would not take over the application, has given it up and not
+ * run it well since, or has failed its last visit of a tour. [under any lock] */
 bool fsd_application_may_move_to(uint64_t node);
 
 /* On the leader: is this member, or any, another voter that is fit and not drained, and whose `run` reports? */

@@ -8,18 +8,17 @@
 #include "conditions/inquiry.h"
 #include "daemon/run_history.h"
 #include "daemon/settings.h"
+#include "daemon/tour_results.h"
 #include "node/escape.h"
 #include "node/values.h"
 #include "scope.h"
 
-#define SETTING "tour"
 #define CAUSE_BYTES 256
 
 /* The setting as a new object, without the members that were removed. */
 static json_t *load(const struct fsd *fs, const struct rlog_status *status)
 {
-	char text[FSD_SETTING_SIZE];
-	json_auto_t *stored = fsd_setting_get(fs, SETTING, text) ? json_loads(text, 0, NULL) : NULL;
+	json_auto_t *stored = fsd_tour_results(fs);
 	json_t *failed = json_object();
 
 	for (unsigned i = 0; i < status->member_count; i++) {
@@ -118,7 +117,7 @@ static int save(struct fsd *fs, json_t *known)
 		if (!text)
 			return -ENOMEM;
 		if (strlen(text) < FSD_SETTING_SIZE)
-			return fsd_setting_set(fs, SETTING, text);
+			return fsd_setting_set(fs, FSD_TOUR_SETTING, text);
 	}
 	return -E2BIG;
 }
@@ -163,7 +162,7 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 
 int fsd_tours_forget(struct fsd *fs)
 {
-	const int rv = fsd_setting_set(fs, SETTING, NULL);
+	const int rv = fsd_setting_set(fs, FSD_TOUR_SETTING, NULL);
 
 	return rv ? rv : fsd_setting_set(fs, FSD_RUN_HISTORY_SETTING, NULL);
 }

@@ -167,6 +167,21 @@ def test_tour_that_begins_on_a_shut_out_machine_does_not_clear_its_failed_visit(
     assert trio.failed_visits() == {trio.second.address}
 
 
+@pytest.mark.parametrize("cause", ["transfer", "failure"])
+def test_handover_prefers_the_standby_that_has_passed(trio, cause):
+    (trio.first.dir / "host").write_text("127.0.0.1")
+    assert tour(trio.home)["result"] == "failed"
+    until("the cluster remembers it", lambda: trio.failed_visits() == {trio.first.address})
+    trio.wait_ready()
+    if cause == "failure":
+        (trio.home.dir / "broken").touch()
+        (trio.home.dir / "sick").touch()
+    else:
+        assert run([PROGRAM, "transfer", trio.home.mnt], 60).code == 0
+    until("it starts on a standby", trio.starts)
+    assert trio.starts() == [trio.second]
+
+
 def test_instance_that_ends_just_after_it_has_opened_its_port_fails_the_visit(trio):
     (trio.second.dir / "brief").touch()
     answer = tour(trio.home)

@@ -1,0 +1,16 @@
+/* The setting that keeps the results of tours. tours.h has its shape. Nothing here waits. [any thread] */
+#ifndef FUSEFS_DAEMON_TOUR_RESULTS_H
+#define FUSEFS_DAEMON_TOUR_RESULTS_H
+
+#include <jansson.h>
+#include "mount/mount.h"
+
+#define FSD_TOUR_SETTING "tour"
+
+/* The setting as a new object, or NULL if there is none. */
+json_t *fsd_tour_results(const struct fsd *fs);
+
+/* Has member `node` failed its last visit, according to these `results`? They may be NULL. */
+bool fsd_tour_visit_has_failed(const json_t *results, uint64_t node);
+
+#endif
