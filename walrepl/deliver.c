@@ -112,7 +112,7 @@ static void unlock_all(const struct members *m)
 			pthread_mutex_unlock(&m->of[i].db->lock);
 }
 
-/* Nothing comes of the parts (any more). No lock held. */
+/* Drops the parts of all members' transactions, which will not be applied. No lock held. */
 static void drop_all(const struct members *m)
 {
 	for (uint32_t i = 0; i < m->count; i++) {
@@ -121,7 +121,7 @@ static void drop_all(const struct members *m)
 	}
 }
 
-/* It did not lead to its checksum, though it has to: this node's copy differs. No lock held. */
+/* After a checksum mismatch in a committed entry: reports this node's copy as damaged, and requests a repair. No lock held. */
 static void tell_damage(const struct members *m, const struct wrep_change *c)
 {
 	struct wrep_db *db = m->of[c - m->changes].db;
@@ -167,8 +167,8 @@ static void log_refused(const struct members *m) UNCHECKED /* only this thread c
 				  (unsigned long long)m->of[i].db->state.version);
 }
 
-/* It took no effect: `rc`, and `bad`, as change_all() says. WREP_REFUSED; WREP_PAST; -EAGAIN: nothing has happened,
- * and this node's files are unfit. No lock held. */
+/* Ends an entry that took no effect. `rc` and `bad` are from change_all(). Returns WREP_REFUSED or WREP_PAST; or -EAGAIN: nothing
+ * has happened, and this node's files need a repair. No lock held. */
 static int end_without(const struct members *m, uint64_t index, int rc,
 		       const struct wrep_change *bad)
 {
@@ -192,7 +192,7 @@ static int end_without(const struct members *m, uint64_t index, int rc,
 	return WREP_REFUSED;
 }
 
-/* Move the versions, of all of them or none. WREP_TAKES_EFFECT, else for end_without(). All locks held. */
+/* Advances the versions of all members or none. Returns WREP_TAKES_EFFECT, or a code for end_without(). All locks held. */
 static int change_all(const struct members *m, struct wrep_log_position at,
 		      const struct wrep_change **bad) UNCHECKED
 {
@@ -224,7 +224,7 @@ static struct wrep_spool *take_given_up(struct wrep_change *c)
 	return wrep_spool_take(parts);
 }
 
-/* The files that an application here has open are about to be given up (names/rename.c). */
+/* Is a rename about to revoke the files that an application here has open? See names/rename.c. */
 static bool is_moving(struct wrep_db *db)
 {
 	bool moving;
@@ -236,8 +236,8 @@ static bool is_moving(struct wrep_db *db)
 	return moving;
 }
 
-/* A snapshot transfer keeps the files. A commit that an application had on its way is applied like another node's then, and the
- * application gets the error of an unknown outcome, on which it rolls back. */
+/* Does a snapshot transfer keep the database's files? A commit that an application had on its way is then applied like another
+ * node's, and the application gets the error of an unknown outcome, on which it rolls back. */
 static bool is_kept(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
@@ -247,9 +247,9 @@ static bool is_kept(struct wrep_db *db)
 
 /* ---- one database -------------------------------------------------------------------------------- */
 
-/* The commit of an application of this node: `c` holds what was computed when it was captured, and its pages are in
- * the -wal or in the overlay. So `spool` is not needed; but until the overlay is in the file, a restart must find the
- * parts in the log. 0: the files show it; 1: that is for the applier; -errno: this copy lacks it. */
+/* Applies the commit of an application of this node. `c` holds what was computed at its capture, and its pages are in the -wal or
+ * in the overlay. So `spool` is not needed; but until the overlay is in the file, a restart must find the parts in the log. 0:
+ * the files show it; 1: that is for the applier; -errno: this copy lacks it. */
 static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_spool *spool)
 	REQUIRES(db->lock) REQUIRES(db->lock);
 
@@ -279,7 +279,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	return rc;
 }
 
-/* `rc`: as let_through() said; takes both. No lock held. */
+/* By the `rc` of let_through(), answers the application or queues the commit. Takes `c` and `spool`. No lock held. */
 static void end_let_through(struct wrep *w, struct wrep_commit *c, int rc, struct wrep_spool *spool)
 {
 	if (rc == 1) {
@@ -297,9 +297,8 @@ static void end_let_through(struct wrep *w, struct wrep_commit *c, int rc, struc
 	wrep_apply_queue_drop(w, spool);
 }
 
-/* The transaction of an application here changes nothing in the files that it has open: it takes no
- * effect (-EIO), or the database was retired meanwhile, and it is applied to what has taken its place
- * like any other node's (0). */
+/* Ends an application's commit without a change to the files that it has open. `result` is -EIO if it takes no effect, or 0 if
+ * the database was retired meanwhile, and the commit is applied to its successor like another node's. */
 static void deliver_end_own(struct wrep_commit *c, int result)
 {
 	struct wrep_db *db = c->db;
@@ -320,7 +319,7 @@ static void run_expiry(struct wrep *w, struct wrep_work *work)
 	wrep_announce_name(w, work->db->name);
 }
 
-/* The kernel keeps the name of a database, but has to look any other file up at each use: that is when it catches up. */
+/* Makes the kernel forget a former database's name. Any other file must be looked up at each use, so that it catches up. */
 static void expire_name(struct wrep_db *db)
 {
 	static const struct wrep_work_ops ops = {.name = "expire name",
@@ -330,7 +329,7 @@ static void expire_name(struct wrep_db *db)
 	wrep_queue_push(db->w->queue, wrep_db_work_make(sizeof(struct wrep_work), &ops, db));
 }
 
-/* 0; -EAGAIN: nothing has happened, and this node's files are unfit: it is delivered again, after a fetch. */
+/* Delivers a COMMIT. 0; -EAGAIN: nothing has happened, and it is delivered again after a repair of this node's files. */
 static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_commit *asked = (struct wrep_commit *)d->req;
@@ -400,7 +399,7 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 
 /* ---- several databases --------------------------------------------------------------------------- */
 
-/* It took effect: what the applier has to do for it. `dead`: for wrep_apply_queue_drop(). All locks held. */
+/* Makes the applier's work for a GROUP entry that took effect. `dead`: for wrep_apply_queue_drop(). All locks held. */
 static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members *m,
 				   struct wrep_multi_commit *own,
 				   struct wrep_spool **dead) UNCHECKED
@@ -437,7 +436,8 @@ static struct wrep_multi *new_work(struct wrep_delivery *d, const struct members
 	return multi;
 }
 
-/* `own`: of an application here whose files these are, or NULL. As deliver_commit(), or a verdict. */
+/* Advances the versions of all members or none, and queues the work for the applier. `own`: the commit of an application here
+ * that has these files open, or NULL. Returns WREP_TAKES_EFFECT, or as end_without(). */
 static int change_and_queue(struct wrep_delivery *d, const struct members *m,
 			    struct wrep_multi_commit *own)
 {
@@ -462,8 +462,8 @@ static int change_and_queue(struct wrep_delivery *d, const struct members *m,
 	return rc;
 }
 
-/* Find the databases. True: an application's own is to be applied to what has taken the place of its files.
- * `*kept`: or to a difference. */
+/* Finds the databases of a GROUP entry. True: the application's `own` commit must be applied like another node's, because its
+ * files were replaced, or (`*kept`) a snapshot transfer keeps them. */
 static bool find_members(struct wrep_delivery *d, struct members *m,
 			 const struct wrep_multi_commit *own, bool *kept)
 {
@@ -566,7 +566,7 @@ void wrep_deliver_discard_dead(struct wrep *w)
 
 /* ---- each type ----------------------------------------------------------------------------------- */
 
-/* Two at once: the second finds it there. So does who submitted the entry that made it, after a restart. */
+/* Opens the file, or fails, for a CREATE whose file exists: another was first, or this one comes again after a restart. */
 static void open_existing(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_proposal *m = (struct wrep_proposal *)d->req;
@@ -685,7 +685,7 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	return rc;
 }
 
-/* The side file has been played even if its removal is refused. */
+/* Notes that a side file has been played, if the entry says so. That holds even if its removal is refused. */
 static void note_played(const struct wrep_delivery *d, struct wrep_db *side)
 {
 	const struct wrep_tree_node *n;
@@ -740,7 +740,7 @@ static int deliver_rmdir(struct wrep_delivery *d, struct wrep_db *none)
 	return 0;
 }
 
-/* Of a database they are set in any case, once more after a restart: an own transaction may have overtaken them. */
+/* Delivers a SETATTR. For a database it applies again after a restart, because a local transaction may have overtaken it. */
 static int deliver_setattr(struct wrep_delivery *d, struct wrep_db *db)
 {
 	if (db)
@@ -750,7 +750,7 @@ static int deliver_setattr(struct wrep_delivery *d, struct wrep_db *db)
 	return 0;
 }
 
-/* They are in memory alone, so there is nothing to wait for. Also once more after a restart. */
+/* Applies an extended attribute or a setting at once, and again after a restart, because they are only in memory. */
 static int deliver_xattr(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_name_effect effect;
@@ -820,8 +820,7 @@ static int deliver_discard(struct wrep_delivery *d, struct wrep_db *db)
 
 /* ---- any ----------------------------------------------------------------------------------------- */
 
-/* There is no such database any more. Who asked is told so: of a transaction -EIO, which leaves open whether it
- * was committed. */
+/* Skips an entry whose database is gone. A local transaction gets -EIO, which leaves open whether it was committed. */
 static void pass_over(struct wrep_delivery *d)
 {
 	if (!d->req)
@@ -853,7 +852,7 @@ static const struct handler handlers[] = {
 	[WREP_ENTRY_RENAME] = {deliver_rename, false},
 };
 
-/* A holder keeps a recalled delegation for a while if its writers do not pause. */
+/* Notes this node's commit for each of its databases. A holder keeps a recalled delegation a while if its writers do not pause. */
 static void note_own_commit(struct wrep_delivery *d)
 {
 	struct wrep_entry member;

@@ -17,7 +17,7 @@
 
 /* ---- running ip --------------------------------------------------------------------------------- */
 
-/* Returns the wait status, or -errno. The child inherits the blocked signals, so a signal for the process group lets it finish. */
+/* Runs `words`; the wait status, or -errno. The child inherits the blocked signals, so a signal to the group lets it finish. */
 static int run_into(const char *const *words, int out_fd, int error_fd)
 {
 	posix_spawn_file_actions_t actions;
@@ -56,7 +56,7 @@ bool fsd_iproute_is_installed(void)
 	return !access("/sbin/ip", X_OK);
 }
 
-/* `output`, unless NULL, gets the JSON that ip has printed. Returns 0, -EIO if ip has failed, or -errno; then `error` says why. */
+/* Runs ip(8). `output`, unless NULL, gets its JSON. Returns 0, -EIO if ip has failed, or -errno; then `error` says why. */
 static int run_ip(const char *const *words, json_t **output, char error[ERROR_SIZE])
 {
 	AUTO_CLOSE const int out_fd = memfd_create("ip-output", MFD_CLOEXEC);
@@ -98,7 +98,7 @@ static void copy_device(const json_t *object, const char *key, char device[IF_NA
 	(void)snprintf(device, IF_NAMESIZE, "%s", name ? name : "");
 }
 
-/* `info` is an element of "addr_info". A permanent address has the greatest lifetime. */
+/* Has this element of "addr_info" a floating address's prefix and lifetimes? A permanent address has the greatest lifetime. */
 static bool is_floating(const struct fsd_floating *a, const json_t *info)
 {
 	return fsd_client_number(info, "prefixlen") == prefix_length(a) &&
@@ -233,7 +233,7 @@ static bool precedes_own(const struct fsd_floating *a)
 	return false;
 }
 
-/* Does for an IPv4 address what `ip address replace` does below, without starting a program. See rtnetlink(7). */
+/* Renews an IPv4 address as `ip address replace` would, but by rtnetlink(7), without a program. False if that has failed. */
 static bool renew_directly(const struct fsd_floating *a)
 {
 	AUTO_CLOSE const int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);

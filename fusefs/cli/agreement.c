@@ -23,7 +23,7 @@ static bool is_settled(const json_t *member)
 	return json_is_true(json_object_get(member, "has_policy")) || fsd_agreement_ignores(member);
 }
 
-/* A node that has just joined knows no members yet. */
+/* Does `condition` hold for every member of the answer? False if it lists none, as on a node that has just joined. */
 static bool holds_for_all(const json_t *answer, bool (*condition)(const json_t *member))
 {
 	const json_t *members = json_object_get(answer, "members");

@@ -15,7 +15,7 @@ json_t *fsd_agreement_survey(const char *data);
 
 /* Has this member of an answer told its version since the daemon was started? */
 bool fsd_agreement_was_heard(const json_t *member);
-/* Does it run a release without a policy? */
+/* Does the member run a release that knows no policy? */
 bool fsd_agreement_ignores(const json_t *member);
 
 /* Complains of each member that could store the policy and has not. Returns false if there is one. */

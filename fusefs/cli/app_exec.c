@@ -53,7 +53,7 @@ static json_t *status_of(struct exec *e)
 	return fsd_query_call(&e->query, fsd_client_brief_status());
 }
 
-/* 0: this node does not lead. */
+/* The term in which this node leads, or 0. */
 static uint64_t led_term(struct exec *e)
 {
 	json_auto_t *role = fsd_query_ask(&e->query, fsd_client_role());
@@ -84,7 +84,7 @@ static bool claim(struct exec *e)
 	return fsd_facts_report(&e->query, "exec", fact, CLAIM_MS);
 }
 
-/* It also keeps leadership from following another node's writers. */
+/* The request that moves leadership to this node, and keeps it from following another node's writers. */
 static json_t *transfer_request(const struct exec *e)
 {
 	return json_pack("{s:s, s:s, s:i, s:b}", "command", "transfer", "to",
@@ -140,7 +140,7 @@ static bool prove(struct exec *e, json_t **out)
 	return false;
 }
 
-/* `as` is "outdated" or "current". */
+/* Has the cluster count the proof's version `as` "outdated" or "current". False after a line. */
 static bool count_version(struct exec *e, const json_t *proof, const char *as)
 {
 	json_auto_t *answer = NULL;
@@ -157,7 +157,7 @@ static bool was_outdated(const struct exec *e, const json_t *proof)
 	return fsd_outdated_has(e->outdated, version_of(proof));
 }
 
-/* Plug-ins do not count. */
+/* Do two proofs name the same version, apart from plug-ins? */
 static bool are_alike(const json_t *a, const json_t *b)
 {
 	const char *key = fsd_versions_key(a, b);
@@ -196,8 +196,8 @@ static bool record_replaced(struct exec *e)
 	return answer;
 }
 
-/* A repair of an outdated machine does not make its version current. A rollback does, and so does an upgrade that only the
- * release shows, because the replaced parts then bar the other machines. */
+/* Should the cluster count this machine's version as current now? Not after the repair of an outdated machine. It should after a
+ * rollback, and after an upgrade that only the release shows, because the replaced parts then bar the other machines. */
 static bool makes_version_current(const struct exec *e)
 {
 	const struct fsd_replacement *c = &e->change;
@@ -208,7 +208,7 @@ static bool makes_version_current(const struct exec *e)
 		!are_alike(e->before, e->after));
 }
 
-/* Without a proof, `run` supervises a plain command, and checks no version. */
+/* Tells the cluster which version the command has left. Without a proof, `run` supervises a plain command, which has none. */
 static bool record_version(struct exec *e)
 {
 	if (!prove(e, &e->after))
@@ -347,7 +347,7 @@ static bool has_directories(const struct exec *e)
 	return !rv;
 }
 
-/* Changes nothing but the claim. */
+/* May the command run here? Notes the version before it, and changes nothing but the claim. False after a line. */
 static bool may_begin(struct exec *e)
 {
 	json_auto_t *known = NULL;
@@ -379,7 +379,7 @@ static bool may_begin(struct exec *e)
 	return true;
 }
 
-/* Two commands that began at the same moment have heard of each other by now. */
+/* Renews the claim, and checks again for another `app exec`. Two that began at once have heard of each other by now. */
 static bool is_still_alone(struct exec *e)
 {
 	json_auto_t *status = NULL;
@@ -389,7 +389,7 @@ static bool is_still_alone(struct exec *e)
 	return is_alone(e, status);
 }
 
-/* After a command that has succeeded. */
+/* May the application start, now that the command has succeeded? False after a line. */
 static bool may_start(struct exec *e, bool has_led)
 {
 	char text[FSD_SHOWN_SIZE];

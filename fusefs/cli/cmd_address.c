@@ -95,7 +95,7 @@ static bool take_line(void *arg, int option, char *value)
 	return false;
 }
 
-/* The command line's device overrides the file's. */
+/* Reads the addresses of the configuration file. The command line's device overrides the file's. False after a line. */
 static bool take_file(struct given *g)
 {
 	const struct fsd_config file = {.command = fsd_command_find("address"),

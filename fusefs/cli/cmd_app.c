@@ -34,7 +34,7 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	return FSD_EXIT_FAILED;
 }
 
-/* Returns 0; -EOPNOTSUPP if the marker is gone and the format level has no maintenance; or -errno after a line. */
+/* Ends an unfinished restore. 0; -EOPNOTSUPP if the marker is gone and the level has no maintenance; or -errno after a line. */
 static int abandon_restore(const char *mountpoint)
 {
 	char path[PATH_MAX];
@@ -45,7 +45,7 @@ static int abandon_restore(const char *mountpoint)
 	return rv ? rv : fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, NULL);
 }
 
-/* Consumes `request`. False after a line. */
+/* Sends `request`, which is consumed, to the node at `mountpoint`. False after a line. */
 static bool tell_node(const char *mountpoint, json_t *request)
 {
 	json_auto_t *answer = NULL;
@@ -58,7 +58,7 @@ static bool tell_node(const char *mountpoint, json_t *request)
 	return answer;
 }
 
-/* A script may end the maintenance first, and start the `run` afterwards. */
+/* Waits until the application runs, and returns the exit code. A missing `run` only warns: a script may start it afterwards. */
 static int await_start(const char *mountpoint, uint64_t timeout_ms)
 {
 	const enum fsd_arrival arrival = fsd_arrival_await(mountpoint, false, timeout_ms);

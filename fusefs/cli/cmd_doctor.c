@@ -80,7 +80,7 @@ static void print_text(const struct fsd_findings *f)
 	printf("\n%s\n", summary(f));
 }
 
-/* Only a running node knows the other members. */
+/* Adds a finding if another member has the other --locks mode. Only a running node knows the other members. */
 static void probe_lock_mode(struct fsd_findings *f, const char *data)
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
@@ -113,7 +113,7 @@ static bool parse_role(const char *text, bool *is_tiebreaker)
 	return false;
 }
 
-/* Returns the value of "paths". */
+/* Adds the findings about this machine to `f`, and returns the value of "paths". */
 static json_t *probe_machine(struct fsd_findings *f, bool is_tiebreaker)
 {
 	struct fsd_fuse_support fuse;

@@ -80,7 +80,7 @@ static bool is_replaced(struct node *n, const struct options *o)
 	return false;
 }
 
-/* After a failure, this may be the only node on which the application can run. */
+/* Drains the node. If no other node takes over, undoes that unless forced: the application may be able to run only here. */
 static bool drain(struct node *n, const struct options *o)
 {
 	n->is_unproven = true;
@@ -102,7 +102,7 @@ static bool drain(struct node *n, const struct options *o)
 
 /* ---- one node ----------------------------------------------------------------------------------- */
 
-/* Names the other clusters. They do not fail the command, because a script may drain one after the other. */
+/* Warns of each other cluster on this machine. They do not fail the command, because a script may drain one after the other. */
 static bool is_only_cluster(const char *path)
 {
 	FSD_AUTO_CLUSTERS struct fsd_clusters all;
@@ -165,7 +165,7 @@ static bool undo_each(const struct fsd_clusters *all, struct node *nodes)
 	return ok;
 }
 
-/* A node that does not run needs no drain. */
+/* Drains this machine's node of each cluster, also after a failure. A node that does not run needs no drain. */
 static bool force_each(const struct fsd_clusters *all, struct node *nodes, const struct options *o)
 {
 	bool ok = true;
@@ -180,7 +180,7 @@ static bool force_each(const struct fsd_clusters *all, struct node *nodes, const
 	return ok;
 }
 
-/* Nothing moves unless every cluster can spare its node. The last pass finds what has changed during the later moves. */
+/* Drains every cluster's node here, but only if each can be spared. The last pass finds what the later moves have changed. */
 static bool drain_each(const struct fsd_clusters *all, struct node *nodes, const struct options *o)
 {
 	bool ok = true;
@@ -200,7 +200,7 @@ static bool drain_each(const struct fsd_clusters *all, struct node *nodes, const
 	return ok;
 }
 
-/* Returns whether the node is drained. */
+/* Prints whether the node is drained, and who leads. Returns whether it is drained. */
 static bool print_state(const char *path, const struct node *n)
 {
 	json_auto_t *status =

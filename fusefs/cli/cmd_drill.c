@@ -38,7 +38,7 @@ static void warn_of_undecided_state(struct fsd_drill *d)
 		fsd_complain("warning: %s", fsd_condition_line(d->status, entry, line));
 }
 
-/* A transfer needs no spare voter, but a real failover does. */
+/* Warns if the cluster's check fails. A transfer needs no spare voter, but a real failover does. */
 static void warn_of_risk(const struct fsd_drill *d)
 {
 	const json_t *entry = fsd_conditions_failure(d->status, FSD_CHECK_CLUSTER);
@@ -66,7 +66,7 @@ static void explain_way_back(struct fsd_drill *d)
 			  FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
 }
 
-/* A drill that has checked as much as a tour's visit also clears the machine's failed visit. */
+/* Clears the target's failed visit in the cluster's memory, if this drill has checked as much as a tour's visit. */
 static void record_pass(struct fsd_drill *d)
 {
 	const struct fsd_visit visit = {.node = fsd_text_at(d->move.to, "node")};
@@ -79,7 +79,7 @@ static void record_pass(struct fsd_drill *d)
 		fsd_complain("warning: the cluster does not remember this drill: %s", error);
 }
 
-/* These checks only warn. Only a running instance shows which databases its configuration names. */
+/* Warns if the moved application is unreachable, or has undecided data. Only a running instance shows which databases it uses. */
 static void check_new_instance(struct fsd_drill *d)
 {
 	char why_not_reached[sizeof(d->move.reason)];

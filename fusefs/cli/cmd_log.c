@@ -615,7 +615,7 @@ static int show_entry(void *arg, const struct rlog_dump_entry *entry)
 	return err;
 }
 
-/* The end of the output, also of a dump that ended early. */
+/* Prints the end of the output, also for a dump that ended early. */
 static void show_end(struct shown *s, const struct rlog_dump_end *end)
 {
 	s->printer->end(s->history);

@@ -63,7 +63,7 @@ static bool parse(int argc, char **argv, struct fsd_notify_options *o, bool *is_
 	return o->mountpoint;
 }
 
-/* A mount may hang, so it is not touched. Returns 0 or -errno. */
+/* Resolves `given` into `path`, which must exist. A mount may hang, so it is not touched. Returns 0 or -errno. */
 static int find_mountpoint(const char *given, char path[PATH_MAX])
 {
 	struct fsd_mountinfo mount;

@@ -6,7 +6,7 @@
 #include "cli/command.h"
 #include "client/cli.h"
 
-/* Sources have no paths with "..", so such a value finds nothing; but a tree must not be asked for it. */
+/* Takes the value of --only: one relative path, without "..", which a tree must not be asked for. False after a complaint. */
 static bool parse_only(struct fsd_restore_options *a, const char *path)
 {
 	char framed[PATH_MAX];

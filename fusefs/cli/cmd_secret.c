@@ -31,7 +31,7 @@ static bool generate(struct rlog_secret_list *list)
 	return true;
 }
 
-/* Returns 0 or -errno. */
+/* Writes the secrets from `first` on, one to a line. Returns 0 or -errno. */
 static int write_secrets(int fd, const struct rlog_secret_list *list, unsigned first)
 {
 	for (unsigned i = first; i < list->count; i++)
@@ -96,7 +96,7 @@ static int replace_file(const char *path, const struct stat *st,
 	return rlog_draft_finish(AT_FDCWD, aside, target, fd, rv);
 }
 
-/* Returns false after a complaint. */
+/* Reads the secrets of a regular file, and its status into `st`. Returns false after a complaint. */
 static bool read_file(const char *path, struct rlog_secret_list *list, struct stat *st)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];

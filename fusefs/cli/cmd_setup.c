@@ -105,7 +105,7 @@ static const char *path(const char *option, char *text)
 	return NULL;
 }
 
-/* An anonymous volume goes by SERVICE:/TARGET. */
+/* Resolves a path, and returns a volume's name as it is. An anonymous volume goes by SERVICE:/TARGET. */
 static const char *path_or_volume(const char *option, char *text)
 {
 	const char *slash = strchr(text, '/');
@@ -113,7 +113,7 @@ static const char *path_or_volume(const char *option, char *text)
 	return slash && (slash == text || slash[-1] != ':') ? path(option, text) : text;
 }
 
-/* A Compose file that is a link belongs to the directory of that link. */
+/* Resolves a Compose project's path. A file that is a link stays one, because it belongs to the directory of that link. */
 static const char *project(const char *option, char *text)
 {
 	const char *directory;
@@ -308,7 +308,7 @@ static bool take_option(struct fsd_setup_request *r, int option, const char *val
 	return true;
 }
 
-/* The node's unit waits for this, and must also start without a leader. */
+/* Mounts the missing binds, and returns the exit code. The node's unit waits for this, and must also start without a leader. */
 static int bind_again(const char *directory)
 {
 	char mountpoint[PATH_MAX], error[FSD_ERRMSG_SIZE];

@@ -15,7 +15,7 @@ static void print_json(const json_t *status, size_t indent)
 	putchar('\n');
 }
 
-/* Every second, until the daemon ends, or whoever watches does. */
+/* Prints the status every second, until the daemon ends or the output is closed. */
 static int watch(struct fsd_query *q, bool as_json)
 {
 	static char page[1 << 16];
@@ -57,7 +57,6 @@ static int print_once(struct fsd_query *q, bool as_json)
 
 static const char *const scope_names[SCOPES] = {"node", "cluster", "application", "strict"};
 
-/* SCOPES if `text` names none. */
 static enum fsd_check scope_of(const char *text)
 {
 	enum fsd_check scope = FSD_CHECK_NODE;
@@ -67,7 +66,7 @@ static enum fsd_check scope_of(const char *text)
 	return scope;
 }
 
-/* `text` is NULL for a bare --check. */
+/* Parses the value of --check. `text` is NULL for a bare --check. False after a complaint. */
 static bool parse_scope(const char *text, enum fsd_check *scope)
 {
 	*scope = text ? scope_of(text) : FSD_CHECK_NODE;
@@ -91,7 +90,8 @@ static bool complain_of_loose_scope(int argc, char **argv)
 	return false;
 }
 
-/* To a monitoring system, the usual code would mean "critical". The option may follow the mistake, so all words count. */
+/* The exit code for a wrong command line. It is UNKNOWN for the strict check, because monitoring would read the usual code as
+ * "critical". The option may follow the mistake, so all words count. */
 static int misused(int argc, char **argv, bool as_json)
 {
 	for (int i = 1; i < argc; i++) {

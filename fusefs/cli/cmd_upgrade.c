@@ -29,7 +29,7 @@ static unsigned level_of(const json_t *object, const char *key)
 	return (unsigned)fsd_number_of(json_object_get(object, key));
 }
 
-/* The levels are those of docs/upgrading.md. */
+/* Prints the features that a hold at this format level rules out: see docs/upgrading.md. */
 static void print_ruled_out(unsigned level)
 {
 	if (level < 3)
@@ -72,8 +72,8 @@ static int hold_in_file(const char *data, unsigned level, unsigned needed)
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
-/* A node that founds a cluster raises the level at once, so its hold has to be there first. An empty directory gets the
- * place for it. A path that does not exist is more likely a typing error. */
+/* Creates the state directory in an empty data directory, so that a hold can precede the first mount: a node that founds a
+ * cluster raises the level at once. A path that does not exist is more likely a typing error. */
 static void prepare_if_empty(const char *data)
 {
 	const int fd = fsd_path_is_empty(data) ? fsd_path_open(data, O_RDONLY | O_DIRECTORY) : -1;
@@ -106,7 +106,7 @@ static int hold_stopped(const struct arguments *a)
 	return code;
 }
 
-/* The first release has no "format" in its status, and reads level 1. */
+/* Stores the hold for a daemon that ignores holds. The first release has no "format" in its status, and reads level 1. */
 static int hold_beside_old_daemon(const char *data, unsigned level)
 {
 	json_t *status = fsd_client_call(data, fsd_client_brief_status());
@@ -169,7 +169,7 @@ static unsigned default_level(const char *data)
 	return level;
 }
 
-/* Returns false after a complaint. */
+/* Does a hold at `level` take effect on this member? Returns false after a complaint. */
 static bool binds(json_t *member, unsigned level)
 {
 	char address[FSD_SHOWN_SIZE];

@@ -63,8 +63,8 @@ static bool has_started(const char *path)
 	return fsd_query_is_mounted(&q) || q.is_tiebreaker;
 }
 
-/* `*pid` keeps the `dqlitefs mount` that was found. One that already has the FUSE device is either about to mount or was
- * unmounted, so it counts only for the first looks. It also opens the device briefly to probe it, hence the second search. */
+/* Is a node about to mount? `*pid` keeps the `dqlitefs mount` that was found. One that has the FUSE device is about to mount or
+ * was unmounted, so it counts only for the first looks. It also opens the device briefly to probe it, hence the second search. */
 static bool is_starting(const char *path, unsigned looks, pid_t *pid)
 {
 	const char state = *pid ? fsd_process_state(*pid) : '\0';
@@ -126,7 +126,7 @@ static bool parse_version(char *text, struct wish *w)
 	return true;
 }
 
-/* `line` says why not. */
+/* Does `status` show all that the command waits for? Otherwise `line` says why not. */
 static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE])
 {
 	enum fsd_health health = fsd_health_of(status, line);
@@ -157,7 +157,7 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	       fsd_client_number(db, "version") >= w->version + fsd_client_number(db, "behind");
 }
 
-/* A request that waited for a hung disk would also keep the status socket from answering other users. */
+/* The request for a status that may be partial. One that waited for a hung disk would block the status socket for other users. */
 static json_t *status_request(const struct wish *w, bool is_brief)
 {
 	return json_pack("{s:s, s:b, s:b, s:o*}", "command", "status", "partial", 1, "brief",
@@ -165,7 +165,7 @@ static json_t *status_request(const struct wish *w, bool is_brief)
 			 w->database ? fsd_bytes_json(w->database) : NULL);
 }
 
-/* Until it does the databases do not matter, and listing them twenty times a second would slow the node down. */
+/* Has the node a leader, and is it ready? Until then the databases do not matter, and listing them often would slow it down. */
 static bool serves(json_t *status)
 {
 	char line[FSD_SHOWN_SIZE];
@@ -219,7 +219,7 @@ static int wait_for(const struct wish *w, const char *mountpoint, uint64_t until
 	return code;
 }
 
-/* It continues after a failure, so that each node that is not ready gets its line. */
+/* Waits for the node of each cluster, and returns the exit code. It continues after a failure, so that each node gets its line. */
 static int wait_for_all(const struct wish *w, uint64_t until_ms)
 {
 	FSD_AUTO_CLUSTERS struct fsd_clusters all;

@@ -273,7 +273,6 @@ static bool means_never(const char *text)
 	return !strcasecmp(text, "never") || !strcasecmp(text, "off");
 }
 
-/* NULL: the value lies in the range. */
 static const char *range_error(uint64_t value, uint64_t min, uint64_t max, bool may_be_zero)
 {
 	if (value < min && (value || !may_be_zero))

@@ -36,12 +36,11 @@ const struct fsd_command *fsd_command_find(const char *name);
  * the last option, with the other arguments from `optind` on, and '?' after a complaint. */
 int fsd_next_option(int argc, char **argv);
 
-/* The same for a given command. */
+/* As fsd_next_option(), with the options of `command`. */
 int fsd_command_next_option(const struct fsd_command *command, int argc, char **argv);
 
-/* The value `text` of an option, which both functions above have passed through this one. A path loses the invisible
- * characters around it, in place and with a warning. It keeps them if it exists so, because an earlier release may have
- * created it. */
+/* Cleans the value `text` of an option, as fsd_next_option() does. A path loses the invisible characters around it, in place and
+ * with a warning. It keeps them if it exists so, because an earlier release may have created it. */
 char *fsd_command_value(int option, char *text);
 
 /* The name of the command's long option `id`, without dashes, or NULL. */

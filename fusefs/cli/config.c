@@ -138,7 +138,7 @@ static char *bare_value(const char *name, char *text)
 
 /* ---- names --------------------------------------------------------------------------------------- */
 
-/* Ignores letter case, and reads "_" as "-". */
+/* Is `word` the option's `name`, ignoring letter case and reading "_" as "-"? */
 static bool spells(const char *word, const char *name)
 {
 	for (; *word && (*word == '_' ? '-' : tolower((unsigned char)*word)) == *name; word++)
@@ -164,7 +164,7 @@ static bool take(const struct fsd_config *config, int option, char *value)
 	return config->take(config->arg, option, value);
 }
 
-/* The words of a command line. */
+/* Splits `rest` into the words of a command line, and takes their options. False after a complaint. */
 static bool take_words(const struct fsd_config *config, char *rest)
 {
 	static char command[] = "mount";
@@ -206,7 +206,7 @@ static bool take_words(const struct fsd_config *config, char *rest)
 	return good;
 }
 
-/* An option without a value. */
+/* Takes a flag, whose `value` is NULL or a boolean. "no" takes the option no-NAME, if there is one. False after a complaint. */
 static bool take_flag(const struct fsd_config *config, const struct option *option,
 		      const char *value)
 {

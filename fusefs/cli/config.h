@@ -25,8 +25,8 @@ struct fsd_config {
 	const char **path;
 };
 
-/* Hands over what is in the file, in its order. One that need not be there has a minus before its path. False after a
- * complaint, which names the line. */
+/* Passes the file's options to `config->take`, in their order. A minus before `path` means that the file may be missing. False
+ * after a complaint, which names the line. */
 bool fsd_config_read(const struct fsd_config *config, const char *path);
 
 #endif

@@ -83,7 +83,7 @@ json_t *fsd_drill_ask(struct fsd_drill *d, json_t *request);
  * may be NULL. Returns a new object with the replies by node ID. */
 json_t *fsd_drill_call(struct fsd_drill *d, json_t *call, const char *filter, const json_t *node);
 
-/* These replace `status`. The second one also asks the members, adds the "quorum", and judges the conditions. */
+/* These replace `status` with a new one. The second also asks the members, adds the "quorum", and judges the conditions. */
 bool fsd_drill_refresh(struct fsd_drill *d);
 bool fsd_drill_survey(struct fsd_drill *d);
 
@@ -131,7 +131,7 @@ bool fsd_drill_await_arrival(struct fsd_drill *d);
 /* By the latest status: does the application run on the target, without a failure since the move began? */
 bool fsd_drill_still_runs(struct fsd_drill *d);
 
-/* Since the move began. */
+/* The time since the current move began. */
 uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 
 /* ---- drill_reach.c ------------------------------------------------------------------------------ */
@@ -152,7 +152,7 @@ bool fsd_drill_await_reach(struct fsd_drill *d);
  * "visits" in docs/reference/formats.md. It also has the member's "node". */
 json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby);
 
-/* The same for a machine on which the application has worked in this tour. It is neither skipped nor cancelled. */
+/* As fsd_drill_visit(), for a machine on which the application has worked in this tour. It is neither skipped nor cancelled. */
 json_t *fsd_drill_return(struct fsd_drill *d, json_t *member);
 
 /* Adds "last_lines" to a failed visit, if its machine can tell them. */
@@ -180,10 +180,10 @@ void fsd_drill_say(const struct fsd_drill *d, const char *format, ...)
 /* The current move as a new object, with the keys of `drill --json`. */
 json_t *fsd_drill_move_json(const struct fsd_drill *d, enum fsd_drill_result result);
 
-/* If the drill has passed, the reason says why the application was not reached, or why that was not checked. */
+/* Prints the result of a single drill. After a pass, the reason says why the application was not reached, or not checked. */
 void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result result);
 void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit);
-/* The tour's reason is that of the move. `home` may be NULL. */
+/* Prints the result of a tour, whose reason is that of the move. `home` may be NULL. */
 void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result result,
 			  const json_t *home, json_t *visits);
 

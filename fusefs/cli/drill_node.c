@@ -101,7 +101,7 @@ static json_t *lease_call(uint32_t tour, int ms)
 	return json_pack("{s:s, s:I, s:i}", "name", "lease", "tour", (json_int_t)tour, "ms", ms);
 }
 
-/* Does not wait for the members, because one that hangs must not delay the tour. */
+/* Renews the tour's lease if that is due. Does not wait for the members, because one that hangs must not delay the tour. */
 static void renew_lease(struct fsd_drill *d)
 {
 	if (!d->lease || rlog_clock_ms() - d->lease_renewed_ms < RENEW_LEASE_MS)
@@ -171,7 +171,7 @@ bool fsd_drill_survey(struct fsd_drill *d)
 
 /* ---- proofs ------------------------------------------------------------------------------------- */
 
-/* A plain command has no proof, and so no ticket. */
+/* Has the member's proof none of the `tickets` yet? False for a plain command, which has no proof and so no ticket. */
 static bool owes_proof(const struct fsd_drill *d, const json_t *member, const json_t *tickets)
 {
 	const json_t *its = fsd_at(fsd_drill_proof(d, member), "ticket");

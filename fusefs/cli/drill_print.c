@@ -62,7 +62,7 @@ static void say_arrival(const struct fsd_drill *d, const char *verdict)
 		      seconds(d->move.handover_ms));
 }
 
-/* Says what a move or a tour has shown that has passed. */
+/* Prints what a successful move or tour has checked, and what it has not. */
 static void say_checks(const struct fsd_drill *d, bool is_reached)
 {
 	char ports[FSD_SHOWN_SIZE];

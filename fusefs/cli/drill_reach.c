@@ -117,7 +117,7 @@ static void add_targets(json_t *targets, const json_t *ports, json_t *floating)
 	}
 }
 
-/* Returns a new array, or NULL with a reason. */
+/* Waits until the member reports the application's ports. Returns them as a new array, or NULL with a reason. */
 static json_t *await_ports(struct fsd_drill *d, const json_t *member)
 {
 	const uint64_t until_ms = rlog_clock_ms() + (d->is_tour ? PORTS_MS : PORTS_MS / 2);
@@ -225,7 +225,7 @@ static const json_t *first_missed(const struct fsd_drill *d)
 	return json_array_get(d->unreached, 0);
 }
 
-/* Clients are shut out meanwhile, so only an application that may still be starting gets much time. */
+/* How long to wait for a missed target. Clients are shut out meanwhile, so only a starting application gets much time. */
 static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 {
 	const enum listener listener = listener_of(d, target, d->move.to);

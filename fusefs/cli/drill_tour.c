@@ -30,7 +30,7 @@ static bool has_result(const json_t *visit, const char *result)
 
 /* ---- before the first move ---------------------------------------------------------------------- */
 
-/* A member without a vote cannot become the leader, so no failover goes there. */
+/* The voting servers other than the leader, as a new array. A member without a vote cannot lead, so no failover goes there. */
 static json_t *standbys_of(const struct fsd_drill *d)
 {
 	json_t *standbys = json_array();
@@ -100,7 +100,7 @@ static enum fsd_drill_result reserve(struct fsd_drill *d)
 	return may_begin(d) ? FSD_DRILL_PASSED : declined;
 }
 
-/* The application must have all its data wherever it goes, and must be able to come back. */
+/* Would the application have all its data wherever it goes, and could it come back? False with a reason. */
 static bool may_leave_home(struct tour *t)
 {
 	static const char *const obstacles[] = {"state-undecided", "leader-unfit", NULL};
@@ -119,7 +119,7 @@ static bool may_leave_home(struct tour *t)
 	return true;
 }
 
-/* FSD_DRILL_PASSED: the tour may continue. */
+/* Takes the lease, checks the cluster, and finds the standbys and ports. FSD_DRILL_PASSED: the tour may continue. */
 static enum fsd_drill_result prepare(struct tour *t)
 {
 	struct fsd_drill *d = t->drill;
@@ -156,7 +156,7 @@ static bool is_in_maintenance(struct fsd_drill *d)
 	return fsd_status_is_in_maintenance(d->status, d->query.mount.mountpoint, line);
 }
 
-/* Tries the machine at `index` of the trail. */
+/* Moves the application back to the machine at `index` of the trail. That machine becomes the trail's end, or drops out. */
 static void return_to(struct tour *t, size_t index)
 {
 	json_auto_t *member = json_incref(json_array_get(t->trail, index));
@@ -216,7 +216,7 @@ static bool is_complete(const struct tour *t)
 	return !t->interrupted;
 }
 
-/* Leaves the tour's reason in the move. */
+/* Judges the whole tour, and leaves its reason in the move. */
 static enum fsd_drill_result conclude(struct tour *t)
 {
 	struct fsd_drill *d = t->drill;
@@ -246,7 +246,7 @@ static enum fsd_drill_result conclude(struct tour *t)
 	return FSD_DRILL_FAILED;
 }
 
-/* Of several visits to one machine, the last counts. A tour that an operator has ended is no verdict on the other machines. */
+/* Stores the tour. A machine's last visit counts. A tour that an operator has ended is no verdict on the other machines. */
 static void record(struct tour *t, enum fsd_drill_result result)
 {
 	struct fsd_drill *d = t->drill;

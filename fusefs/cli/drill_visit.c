@@ -59,7 +59,7 @@ static uint64_t patience_ms(const struct fsd_drill *d, const struct fsd_obstacle
 	return obstacle->may_end_soon ? REPORTS_MS : 0;
 }
 
-/* Aims the move at the standby. */
+/* Aims the move at the standby, and waits a while until that can take over. False with a reason. */
 static bool may_visit(struct fsd_drill *d, json_t *standby)
 {
 	const uint64_t begun_ms = rlog_clock_ms();
@@ -96,7 +96,7 @@ static bool outlasts_its_start(struct fsd_drill *d)
 	return true;
 }
 
-/* Only a running instance shows which databases its configuration names, so that check comes last. */
+/* Does the moved application run, answer, and have all its data? Only a running instance shows its databases, so that is last. */
 static bool works(struct fsd_drill *d)
 {
 	return fsd_drill_await_arrival(d) && fsd_drill_await_reach(d) && outlasts_its_start(d) &&
@@ -118,7 +118,7 @@ json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)
 	return end_visit(d, has_passed ? FSD_DRILL_PASSED : FSD_DRILL_FAILED, false);
 }
 
-/* A transfer to the leader succeeds at once. */
+/* Moves leadership back to `member`, and retries for up to RETURN_MS. A transfer to the leader succeeds at once. */
 static bool transfer_back(struct fsd_drill *d, json_t *member)
 {
 	const uint64_t until_ms = rlog_clock_ms() + RETURN_MS;

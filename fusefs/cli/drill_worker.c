@@ -12,7 +12,7 @@
 #include <unistd.h>
 #include "cli/drill.h"
 
-/* SIGTERM is always among them, because it tells the child of its parent's end. */
+/* The stop signals that are not ignored. SIGTERM is always among them, because it tells the child of its parent's end. */
 static sigset_t stop_signals(void)
 {
 	static const int others[] = {SIGINT, SIGHUP, SIGQUIT, 0};
@@ -49,7 +49,7 @@ static _Noreturn void work_detached(int (*work)(struct fsd_drill *), struct fsd_
 	_exit(fflush(stdout) && !code ? FSD_EXIT_FAILED : code);
 }
 
-/* A second signal ends the command at once. Returns the first one, or 0. */
+/* Waits for the worker, and sends it SIGTERM at the first signal. A second one ends the wait. Returns the first signal, or 0. */
 static int await_worker(pid_t worker, const sigset_t *awaited, int *status)
 {
 	int received = 0;

@@ -11,7 +11,7 @@ struct fsd_duplicates {
 	bool differs[FSD_OPT_END];
 };
 
-/* `option` is a result of fsd_next_option() other than -1. `value` may be NULL. */
+/* Notes an option, to find repeated ones. `option` is a result of fsd_next_option() other than -1. `value` may be NULL. */
 void fsd_duplicates_note(struct fsd_duplicates *d, int option, const char *value);
 
 /* Prints a line for each option that has lost a value, and clears `d`. It prints no value, which could be a secret. */

@@ -168,7 +168,7 @@ static char *without_quotes(char *text)
 	return text;
 }
 
-/* libfuse splits at every comma that has no backslash before it. The quotes are for the kernel. */
+/* Appends "-oOPTION" with its commas escaped, because libfuse splits at all others. Its quotes stay, for the kernel. */
 static bool add_kernel_option(struct fsd_fstab *line, const char *option)
 {
 	char escaped[2 * PATH_MAX], *to = escaped;
@@ -316,7 +316,7 @@ static int run_mount(struct fsd_fstab line, const char *mountpoint)
 	return fsd_mount_for_fstab(line.argc, line.argv);
 }
 
-/* A restriction that a remount has added stays. */
+/* Appends the mount's present restrictions, such as ro and noexec, so that those of a remount survive a restart. */
 static bool add_restrictions(struct fsd_fstab *line, const char *mountpoint)
 {
 	static const char *const names[] = {"ro", "nosuid", "nodev", "noexec", "nosymfollow"};
@@ -335,7 +335,7 @@ static bool add_restrictions(struct fsd_fstab *line, const char *mountpoint)
 	return good;
 }
 
-/* A restart continues the node that crashed. It never starts an empty one. */
+/* Mounts the crashed node again, and returns the exit code. It never starts an empty node. */
 static int run_mount_again(const struct supervisor *s)
 {
 	struct fsd_fstab line = *s->line;
@@ -355,7 +355,7 @@ static int run_mount_again(const struct supervisor *s)
 	return run_mount(line, s->mountpoint);
 }
 
-/* Until all writers have closed `fd`, which the daemon does once it has mounted. Closes `fd`. */
+/* Copies lines from `fd` to syslog until all writers have closed it, which the daemon does once it has mounted. Closes `fd`. */
 static void copy_to_syslog(int fd)
 {
 	FILE *stream = fdopen(fd, "r");
@@ -389,7 +389,7 @@ static bool mount_again(const struct supervisor *s)
 	return exit_code_of(child) == 0;
 }
 
-/* The device number tells our mount from a later one at the same place. */
+/* Is our mount still there, without its daemon? The device number tells it from a later mount at the same place. */
 static bool has_dead_mount(const struct supervisor *s)
 {
 	struct fsd_mountinfo now;
@@ -398,7 +398,7 @@ static bool has_dead_mount(const struct supervisor *s)
 	       !strcmp(now.source, s->mount.source) && fsd_path_is_dead(s->mountpoint);
 }
 
-/* False: there is no dead mount to replace, or no longer. */
+/* Mounts again after the daemon's death, and retries with growing pauses. False: there is no dead mount, or no longer. */
 static bool replace_dead_mount(const struct supervisor *s)
 {
 	char shown[FSD_SHOWN_SIZE];
@@ -519,7 +519,7 @@ bool fsd_is_mount_helper(const char *program)
 	return !strcmp(name, "mount.dqlitefs") || !strcmp(name, "mount.fuse.dqlitefs");
 }
 
-/* False after a complaint. Flags may follow the two names, and -s may follow the -o that it affects. */
+/* Parses mount(8)'s arguments. Flags may follow the two names, and -s the -o that it affects. False after a complaint. */
 static bool parse(int argc, char **argv, struct request *r)
 {
 	bool good = fsd_fstab_init(&r->line);
@@ -578,7 +578,7 @@ static bool is_served(const char *mountpoint, struct fsd_mountinfo *mount)
 	return !fsd_path_is_dead(mountpoint);
 }
 
-/* `mount -a` recognizes a mounted line only if its source is spelled as in the mount table. */
+/* Is this node mounted there? `mount -a` recognizes a mounted line only if its source is spelled as in the mount table. */
 static bool is_mounted_already(const struct request *r, const char *mountpoint)
 {
 	struct fsd_mountinfo mount;
@@ -589,7 +589,7 @@ static bool is_mounted_already(const struct request *r, const char *mountpoint)
 		(!fsd_path_resolve(r->line.data, data) && !strcmp(data, mount.source)));
 }
 
-/* Only the flags of the visible mount change: the daemon goes on writing through its clone. */
+/* Changes the flags of the visible mount only, and returns the exit code. The daemon goes on writing through its clone. */
 static int remount(const struct request *r, const char *mountpoint)
 {
 	const unsigned long access_times = r->line.flags & MS_NOATIME ? 0 : MS_RELATIME;

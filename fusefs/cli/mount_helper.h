@@ -33,7 +33,7 @@ bool fsd_fstab_add_options(struct fsd_fstab *line, char *list, bool sloppy);
 /* ---- the program -------------------------------------------------------------------------------- */
 
 bool fsd_is_mount_helper(const char *program);
-/* DATA MOUNTPOINT [-o OPTIONS]: as main(). */
+/* The main() of mount(8)'s helper, whose arguments are DATA MOUNTPOINT [-o OPTIONS]. */
 int fsd_mount_helper(int argc, char **argv);
 
 #endif

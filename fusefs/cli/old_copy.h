@@ -8,8 +8,8 @@
 
 #include <stdbool.h>
 
-/* To be called after an import from `dir` into `mountpoint`, which is absolute and resolved. Does nothing unless both are the
- * same directory. Moves the files only if the import `is_complete`, and deletes none. Reports the outcome on stderr. */
+/* After an import from `dir`, moves its files aside if `dir` lies beneath the mount at `mountpoint` (absolute, resolved). Moves
+ * them only if the import `is_complete`, and deletes none. Reports the outcome on stderr. */
 void fsd_old_copy_retire(const char *dir, const char *mountpoint, bool is_complete);
 
 #endif

@@ -48,7 +48,7 @@ static int failure_code(const char *scope)
 	return is_strict(scope) ? FSD_STRICT_UNKNOWN : FSD_EXIT_FAILED;
 }
 
-/* Lower is worse; -1 for a code that `status` does not have. */
+/* The rank of a check's exit code, where lower is worse; -1 for a code that `status` does not have. */
 static int rank(int code, const char *scope)
 {
 	const int *order = is_strict(scope) ? strict_order : usual_order;
@@ -75,7 +75,7 @@ static void begin(struct result *r, const char *scope)
 	_exit(failure_code(scope));
 }
 
-/* Closes `fd`. Returns a new string, or NULL. */
+/* Reads the whole file `fd` into a new string, and closes it. NULL after a failure. */
 static char *take_output(int fd)
 {
 	AUTO_CLOSE const int file = fd;

@@ -31,7 +31,7 @@ static bool takes_value(int option)
 	return o->has_arg != no_argument;
 }
 
-/* Links stay unresolved, because an update may swap one. */
+/* Notes --NAME=PATH with an absolute path. Links stay unresolved, because an update may swap one. */
 static void record_path(struct fsd_options *options, const char *name, const char *path)
 {
 	char directory[PATH_MAX] = "", prefix[PATH_MAX + 64];

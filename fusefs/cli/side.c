@@ -22,7 +22,7 @@
 
 /* ---- stopping and starting ---- */
 
-/* `words` stand in for systemctl's `verb` if no unit has started the node. */
+/* Starts or stops the node: by systemctl's `verb` if a unit has started it, and otherwise by the command `words`. */
 static bool control(const struct fsd_mountinfo *node, const char *verb, const char *const *words)
 {
 	AUTO_FREE char *command = fsd_units_command(verb, node->mountpoint);
@@ -57,7 +57,7 @@ static bool is_contradicted(const json_t *status)
 
 /* ---- rejoin ---- */
 
-/* A recovered node no longer sees the old cluster once that has removed it. */
+/* Does `address` belong to the other side of a split? A recovered node no longer sees the old cluster once that has removed it. */
 static bool is_other_side(const json_t *status, const char *data, const char *address)
 {
 	const json_t *split = json_object_get(status, "split");
@@ -78,7 +78,7 @@ static bool is_other_side(const json_t *status, const char *data, const char *ad
 	return fsd_client_says(split, "kind", "predecessor") || fsd_setup_exists(marker);
 }
 
-/* The mount point's owner and mode are this node's own unless the cluster stores them (daemon/start.c). */
+/* Copies the mount point's owner and mode, which are this node's own unless the cluster stores them (daemon/start.c). */
 static int copy_top(int old_state_fd, int state_fd)
 {
 	AUTO_CLOSE int fd = -1;

@@ -11,7 +11,7 @@ void fsd_status_print(json_t *status);
 /* The node's judged status, which is partial if the node hangs. NULL after a line on stderr. */
 json_t *fsd_status_ask(struct fsd_query *q, bool is_brief);
 
-/* The same for a check: with the voters' present answers, and after a few seconds' wait for what may pass by itself. */
+/* As fsd_status_ask(), for a check: with the voters' present answers, and after a few seconds' wait for what may pass by itself. */
 json_t *fsd_status_settle(struct fsd_query *q, enum fsd_check check);
 
 /* Prints a check's `line`, or with `as_json` adds "check" to `status` and prints that. False: stdout has failed. */

@@ -35,7 +35,7 @@ static bool is_node_sound(const json_t *status)
 	return is_mild(fsd_conditions_failure(status, FSD_CHECK_NODE));
 }
 
-/* The narrowest check's failure counts, unless it is mild and a wider check fails too. */
+/* The entry that fails `check`, or NULL. The narrowest check's failure counts, unless it is mild and a wider check fails too. */
 static json_t *failure_of(const json_t *status, enum fsd_check check)
 {
 	for (enum fsd_check part = FSD_CHECK_NODE; part <= check; part++)
@@ -79,7 +79,7 @@ static bool may_pass(const json_t *status, enum fsd_check check)
 		fsd_conditions_find(status, "voter-unhealthy", NULL));
 }
 
-/* Returns a brief status. */
+/* Waits up to APPLICATION_PATIENCE_S for an application that is down. Returns the last brief status. */
 static json_t *await_application(struct fsd_query *q)
 {
 	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_PATIENCE_S * FSD_SECOND_MS;
@@ -95,7 +95,8 @@ static json_t *await_application(struct fsd_query *q)
 	}
 }
 
-/* A busy cluster's voters always lack the newest entries, so each later question is about the `*index` of the first answer. */
+/* Adds the voters' answers to `status`, and judges it again. A busy cluster's voters always lack the newest entries, so each
+ * later question is about the `*index` of the first answer. */
 static bool ask_voters(struct fsd_query *q, json_t *status, uint64_t *index)
 {
 	json_t *quorum = fsd_query_call(q, json_pack("{s:s, s:o}", "command", "quorum", "index",
@@ -154,7 +155,7 @@ static void append_voters(char line[LINE_SIZE], const json_t *status, const json
 		       fsd_client_text(member, "why", why));
 }
 
-/* The narrow checks only warn of the application, because an application that waits for one could otherwise never start. */
+/* Does `check` warn of the entry? Narrow checks only warn of the application, or one that waits for them could never start. */
 static bool warns_of(const json_t *status, enum fsd_check check, const json_t *entry)
 {
 	const struct fsd_condition *row = fsd_condition_row(entry);

@@ -11,7 +11,7 @@
 #define TEXT_BYTES 230 /* of the conditions in the line, which is to fit a phone's screen */
 #define COUNT_BYTES sizeof("; and 1000 more: ...")
 
-/* `status` may be NULL. */
+/* Prints the check's line or object, and returns `code`, or FSD_STRICT_UNKNOWN if stdout has failed. `status` may be NULL. */
 static enum fsd_strict report(json_t *status, enum fsd_strict code, const char *text, bool as_json)
 {
 	static const char *const words[] = {"OK", "WARNING", "CRITICAL", "UNKNOWN"};
@@ -60,7 +60,7 @@ static void append_problem(char text[FSD_SHOWN_SIZE], const json_t *status, json
 	append(text, part, TEXT_BYTES - COUNT_BYTES);
 }
 
-/* Scripts look for a "[NAME]" in the line, so it lists the names that `text` lacks, as far as they fit. */
+/* Writes "; and N more" to `rest`, with each "[NAME]" that `text` lacks, as far as they fit. Scripts look for those names. */
 static void count_others(char rest[FSD_SHOWN_SIZE], const json_t *status, size_t count,
 			 const char *text)
 {

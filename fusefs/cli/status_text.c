@@ -9,7 +9,6 @@
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
-/* Does the node whose status this is use delegations? */
 static bool delegations_are_on(json_t *status)
 {
 	return fsd_client_flag(json_object_get(status, "delegations"), "on");
@@ -149,7 +148,7 @@ static void print_archives(json_t *status)
 
 /* ---- the node ----------------------------------------------------------------------------------- */
 
-/* A daemon from before the levels says nothing of them. */
+/* Prints the format levels, unless the daemon is too old to report them. */
 static void print_format(json_t *format)
 {
 	if (!json_is_object(format))
@@ -164,8 +163,8 @@ static void print_format(json_t *format)
 	printf("\n");
 }
 
-/* A daemon of release 0.1.0 reports neither its version nor its pid. This program may be newer than the file from which the
- * daemon was started, as in another container. */
+/* Prints the daemon's version and pid, which release 0.1.0 does not report. This program may be newer than the file from which
+ * the daemon was started, as in another container. */
 static void print_program(json_t *status)
 {
 	char running[FSD_SHOWN_SIZE] = "0.1.0";
@@ -192,7 +191,7 @@ static void print_tls(json_t *tls)
 	printf("tls      on, this node's certificate is valid until %s\n", until);
 }
 
-/* An older daemon has no such object. */
+/* Prints whether reads are fresh, unless the daemon is too old to report that. */
 static void print_reads(json_t *reads)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -218,7 +217,7 @@ static void print_reads(json_t *reads)
 		       json_is_string(node) ? json_string_value(node) : "?");
 }
 
-/* An older daemon has no such object. */
+/* Prints the lock mode and the hints, which an older daemon does not report. */
 static void print_locks(json_t *locks)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -240,7 +239,7 @@ static void print_locks(json_t *locks)
 	}
 }
 
-/* An older daemon has no such key. */
+/* Prints the --mode, unless the daemon is too old to report it. */
 static void print_mode(json_t *status)
 {
 	if (fsd_client_says(status, "mode", "single"))
@@ -266,7 +265,7 @@ static void print_handovers(json_t *follow)
 	printf("\n");
 }
 
-/* A daemon from before it says nothing of it. */
+/* Prints how leadership follows the writers, unless the daemon is too old to report that. */
 static void print_follow(json_t *follow, bool delegates)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -341,7 +340,7 @@ static void print_fetch(json_t *fetch)
 	       fsd_client_number(fetch, "fetched_bytes") >> 20);
 }
 
-/* An older daemon does not report them. */
+/* Prints which kernel interfaces the node uses, unless the daemon is too old to report them. */
 static void print_paths(json_t *paths)
 {
 	char shm[FSD_SHOWN_SIZE], fuse[FSD_SHOWN_SIZE], log[FSD_SHOWN_SIZE];
@@ -511,7 +510,7 @@ static void print_databases(json_t *status)
 	}
 }
 
-/* A daemon of release 0.6.0 reports no `machine`. */
+/* Prints when the application last ran on the machine. A daemon of release 0.6.0 reports no `machine`. */
 static void print_last_run(const json_t *machine)
 {
 	char age[FSD_QUANTITY_SIZE];
@@ -569,7 +568,7 @@ static void print_application(json_t *status)
 	print_tour(fsd_at(status, "tour"));
 }
 
-/* One standby is enough for a failover, but "ready" would contradict the conditions of the others. */
+/* Prints "failover ready", or names the standbys that could not take over. One is enough, but "ready" would contradict the rest. */
 static void print_readiness(const json_t *status)
 {
 	size_t count = 0;

@@ -199,7 +199,7 @@ bool fsd_client_is_cut_off(const char *data)
 	return fd == -ENOENT;
 }
 
-/* A socket with a timeout fails with EINTR when the process is stopped and continued, as by Ctrl-Z and fg. */
+/* A recv(2) that retries after EINTR, which a socket with a timeout returns after Ctrl-Z and fg. */
 static size_t receive_some(void *bytes, size_t room, void *fd)
 {
 	return (size_t)TEMP_FAILURE_RETRY(recv(*(int *)fd, bytes, room, 0));
@@ -260,7 +260,7 @@ bool fsd_client_says(const json_t *object, const char *key, const char *text)
 	return value && !strcmp(value, text);
 }
 
-/* NULL: `*error` is -errno, or 0 when it hung up. The request is consumed. */
+/* Connects, sends the request, which is consumed, and returns the answer. NULL: `*error` is -errno, or 0 if the daemon hung up. */
 static json_t *exchange(const char *data, json_t *request, int *error)
 {
 	AUTO_CLOSE const int fd = dial(data);
@@ -322,7 +322,7 @@ const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE])
 	return fsd_client_text(status, "node", out);
 }
 
-/* Older daemons know this request too. It reads nothing, because the page lies beyond the end. */
+/* Asks `node` about a file by a "verify", which older daemons know too. It reads nothing, because the page lies beyond the end. */
 static json_t *describe_file(const char *data, const char *node, const char *path)
 {
 	return fsd_client_ask(data, json_pack("{s:s, s:s, s:o, s:o}", "command", "verify", "to",
@@ -516,7 +516,7 @@ int fsd_client_wants_databases(const struct fsd_mountinfo *mount)
 #define CONNECT_MS 10000
 #define RETRY_MS 50
 
-/* Returns 0 or a positive errno. */
+/* Changes into the mount, and connects `fd` to its status socket. Returns 0 or a positive errno. */
 static int connect_in(const char *mountpoint, int fd)
 {
 	const struct sockaddr_un address = {.sun_family = AF_UNIX, .sun_path = FSD_STATUS_SOCKET};
@@ -580,7 +580,7 @@ static int dial_status(struct fsd_query *q)
 	return rv ? rv : fd;
 }
 
-/* The pause also keeps a caller that wakes at SIGCHLD from spinning. */
+/* Connects if necessary, with a pause after a failure. The pause also keeps a caller that wakes at SIGCHLD from spinning. */
 static bool is_connected(struct fsd_query *q)
 {
 	int rv;
@@ -623,7 +623,7 @@ static void complain(const struct fsd_query *q)
 			     mountpoint, strerror(-q->error));
 }
 
-/* Also true if the data directory was removed beneath the daemon. */
+/* May the caller use the control socket? Also true if the data directory was removed beneath the daemon. */
 static bool may_use_control(const char *data)
 {
 	char path[PATH_MAX + 64];
@@ -653,7 +653,7 @@ int fsd_query_open(struct fsd_query *q, const char *mountpoint)
 	return q->error;
 }
 
-/* A subdirectory of a mount will never be one. */
+/* Is `path` a subdirectory of a dqlitefs mount? Then it will never be a mount itself. */
 static bool lies_in_mount(const char *path)
 {
 	struct fsd_mountinfo mount;
@@ -747,7 +747,7 @@ bool fsd_query_is_overdue(const struct fsd_query *q)
 	return q->overdue_fd >= 0;
 }
 
-/* New connections to a paused daemon would fill its backlog, or hang in its mount. */
+/* Is the late answer still missing? Until it comes, new connections would fill a paused daemon's backlog, or hang in its mount. */
 static bool stays_overdue(struct fsd_query *q)
 {
 	struct pollfd late = {.fd = q->overdue_fd, .events = POLLIN};

@@ -12,7 +12,7 @@
  * name. 0; else a line on stderr and -errno, also where a signal has stopped its daemon. */
 int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out);
 
-/* The same. `advice`: what the line says where something else is; NULL: how a mount is made, or found. */
+/* As fsd_client_find(). `advice` ends the line if no such mount is there; with NULL it says how to make or find one. */
 int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 		       struct fsd_mountinfo *out);
 
@@ -23,7 +23,7 @@ int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinf
 /* Is `path` (absolute, resolved) no mount, but the name of a tiebreaker, running or not? Sets `out` as above. Prints nothing. */
 bool fsd_client_names_tiebreaker(const char *path, struct fsd_mountinfo *out);
 
-/* The same for a `path` that is no mount, also for a user who may not look into the data directory. */
+/* As fsd_client_names_tiebreaker() for a `path` that is no mount, also for a user who may not look into the data directory. */
 bool fsd_client_seems_tiebreaker(const char *path);
 
 /* Is this result of fsd_client_find_node() a tiebreaker? */
@@ -36,7 +36,7 @@ static inline bool fsd_client_is_tiebreaker(const struct fsd_mountinfo *node)
  * line on stderr; an answer that is an error is printed, too. */
 json_t *fsd_client_call(const char *data, json_t *request);
 
-/* The same without a line; NULL when there is no answer. */
+/* As fsd_client_call(), but prints nothing. NULL if there is no answer. */
 json_t *fsd_client_ask(const char *data, json_t *request);
 
 /* From now on, this thread's calls of fsd_client_ask() for `data` share one connection. That saves the daemon a thread for each. */
@@ -56,8 +56,8 @@ const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE]);
 /* Does the daemon say that no replicated file or link has this path? A name does not tell: a replicated file can have that of a
  * local file. False also if it does not answer. Prints nothing. */
 bool fsd_client_is_unreplicated(const char *data, const char *node, const char *path);
-/* Does it say that this is a replicated regular file? A header does not tell: part of a database has one too. 1, 0, or -ENOTCONN if
- * it does not answer. Prints nothing. */
+/* Does the daemon say that this is a replicated regular file? A header does not tell: part of a database has one too. 1, 0, or
+ * -ENOTCONN if it does not answer. Prints nothing. */
 int fsd_client_is_regular(const char *data, const char *node, const char *path);
 
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
@@ -67,7 +67,7 @@ json_t *fsd_client_unless_error(json_t *answer);
  * a time limit, as a call on the mount does. */
 json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size);
 
-/* A connection to that daemon for struct wrep_feed, without a line; -ENOTSUP: it is older than this program; -errno. */
+/* Connects to the daemon of `data` for struct wrep_feed. Prints nothing. -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);
 
 /* The daemon's process ID in this PID namespace. 0: it has none here; -errno. */
@@ -79,13 +79,13 @@ bool fsd_client_is_cut_off(const char *data);
 /* Does that node know of a leader, and leave all writes to it? Prints nothing. */
 bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount);
 
-/* Why a node has but what there was once; NULL: it hears of all that is committed, as far as is known. */
+/* Why the node no longer gets the cluster's commits, as a constant; NULL if it does, as far as is known. */
 const char *fsd_client_why_outdated(const char *data);
-/* Is it a member? 0; else a line on stderr that says what to do, and -ESTALE. */
+/* Is the node still a member? 0; else a line on stderr that says what to do, and -ESTALE. */
 int fsd_client_wants_member(const struct fsd_mountinfo *mount);
 
-/* Can databases be read there, or soon, as they are? 0; else a line on stderr that says what is missing, and -errno. Without
- * that whoever reads them waits for each. */
+/* Waits briefly until the node can serve databases, so that a reader does not wait for each. 0; else a line on stderr that says
+ * what is missing, and -errno. */
 int fsd_client_wants_databases(const struct fsd_mountinfo *mount);
 
 /* The text of an answer under `key`, for people; "-" when there is none. Returns `out`. */
@@ -96,7 +96,7 @@ uint64_t fsd_client_number(const json_t *object, const char *key);
 bool fsd_client_flag(const json_t *object, const char *key);
 bool fsd_client_says(const json_t *object, const char *key, const char *text);
 
-/* The table of members in the daemon's answer to "status". */
+/* Prints the table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);
 
 /* The addresses of the members that refuse this node's handshake, as a borrowed array. NULL from an older daemon. */
@@ -132,12 +132,12 @@ struct fsd_query {
 /* Finds the mount and a socket that the caller may use. Returns 0, also if the daemon does not answer at the moment.
  * Otherwise prints a line on stderr and returns -errno. */
 int fsd_query_open(struct fsd_query *q, const char *mountpoint);
-/* The same for a caller that outlasts the node: an existing directory will do, whatever its daemon does and even if nothing is
- * mounted there yet. */
+/* As fsd_query_open(), for a caller that outlasts the node: an existing directory will do, whatever its daemon does and even if
+ * nothing is mounted there yet. */
 int fsd_query_open_or_wait(struct fsd_query *q, const char *mountpoint);
 void fsd_query_close(struct fsd_query *q);
 
-/* Looks at the mount table. Later requests go to the node that is mounted now, which may have another data directory. */
+/* Does the mount table show a node there? Later requests go to that one, which may have another data directory. */
 bool fsd_query_is_mounted(struct fsd_query *q);
 /* For root's watcher of any node, also of a tiebreaker. The first call never fails, whatever is at `path` (absolute, resolved).
  * The second is as fsd_query_is_mounted(), and comes before each round of requests. */
@@ -149,7 +149,7 @@ const char *fsd_query_why_silent(const struct fsd_query *q);
 /* Sends the request and consumes it. Returns the answer, or NULL after a line on stderr, also for an answer that is an error. */
 json_t *fsd_query_call(struct fsd_query *q, json_t *request);
 
-/* The same without a line. Returns NULL if there is no answer; a later call reaches a new daemon at the same mount point. */
+/* As fsd_query_call(), but prints nothing. NULL if there is no answer; a later call reaches a new daemon at that mount point. */
 json_t *fsd_query_ask(struct fsd_query *q, json_t *request);
 
 /* Sets how long fsd_query_ask() waits for an answer, by default 30 s. */

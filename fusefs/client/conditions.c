@@ -11,7 +11,7 @@
 
 #define SOON_SECONDS (30 * 24 * 3600)
 
-/* The oldest daemons report only the time. */
+/* Adds the warning of an expiring certificate, for the oldest daemons, which report only the time. */
 static void add_tls_warning(json_t *tls)
 {
 	const uint64_t expires = fsd_number_at(tls, "expires"), now = (uint64_t)time(NULL);

@@ -10,7 +10,7 @@ static json_t *report_of(const json_t *status, const json_t *member)
 						 : fsd_member_facts(status, member, "address");
 }
 
-/* A member of release 0.5.0 has no facts, and may well hold the address. */
+/* Is the member a server that reports facts? One of release 0.5.0 has none, and may well hold the address. */
 static bool is_known_server(const json_t *status, const json_t *member)
 {
 	return !fsd_flag_at(member, "tiebreaker") &&
@@ -100,7 +100,7 @@ void fsd_find_address_unit_stopped(struct fsd_inquiry *q)
 				  fsd_text_at(member, "address"));
 }
 
-/* Where there is an application, a node without its `run` needs no address. */
+/* Might clients have to reach this member? Where there is an application, a node without its `run` needs no address. */
 static bool may_get_clients(const json_t *status, const json_t *member)
 {
 	const json_t *run = fsd_entry_about(fsd_at(status, "application"), member);

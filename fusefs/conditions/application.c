@@ -125,7 +125,7 @@ void fsd_find_run_missing(struct fsd_inquiry *q)
 				  fsd_text_at(member, "address"));
 }
 
-/* Also marks the causes among the earlier entries. */
+/* Adds an entry if no standby could take over the application, and marks its causes among the earlier entries. */
 void fsd_find_no_standby(struct fsd_inquiry *q)
 {
 	size_t runs = 0, standbys = 0;

@@ -5,7 +5,7 @@
 #include "node/values.h"
 #include "scope.h"
 
-/* Only root's status has the directory. */
+/* Adds an entry about a stopped archiver. The remedy needs the directory, which only root's status has. */
 static void add_stopped(struct fsd_inquiry *q, const json_t *archive, const char *what)
 {
 	json_t *entry = fsd_found(q, NULL, "the archiver of %s %s",

@@ -57,7 +57,7 @@ void fsd_find_cannot_open(struct fsd_inquiry *q)
 			  fsd_text_at(failure, "error"), fsd_text_at(failure, "name"));
 }
 
-/* The status lists the processes that use their handles first. */
+/* Adds an entry if a process keeps using revoked handles. The status lists such processes first. */
 void fsd_find_revoked_in_use(struct fsd_inquiry *q)
 {
 	const json_t *process = json_array_get(fsd_at(q->status, "revoked.processes"), 0);

@@ -31,7 +31,7 @@ bool fsd_condition_is_own(const json_t *status, const json_t *entry)
 	return fsd_is_same_node(status, entry);
 }
 
-/* A name becomes a metric's label. */
+/* Is `text` a valid name of a condition? It becomes a metric's label. */
 static bool is_name(const char *text)
 {
 	const size_t length = strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-");
@@ -62,7 +62,7 @@ static void add_told(const struct fsd_inquiry *q, const json_t *member)
 	}
 }
 
-/* By severity, and then in the table's order. */
+/* The entries as a new array, by severity and then in the table's order. */
 static json_t *sorted(const json_t *found)
 {
 	json_auto_t *warnings = json_array();
@@ -121,7 +121,7 @@ static json_t *readiness(const json_t *status)
 	return fsd_text_at(status, "unknown_because")[0] ? json_null() : json_true();
 }
 
-/* A node passes the messages of its own conditions to the other members, so those stay as they are. */
+/* Adds the machines' names to an entry. A node passes the messages of its own conditions on, so those stay as they are. */
 static void add_names(const json_t *status, json_t *entry)
 {
 	json_t *name = fsd_label_name(status, fsd_text_at(entry, "address"));

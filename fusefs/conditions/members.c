@@ -46,7 +46,7 @@ void fsd_find_split(struct fsd_inquiry *q)
 		fsd_found(q, NULL, "two histories: %s", fsd_text_at(q->status, "split.message"));
 }
 
-/* Only a warning: without TLS, any host can claim to be a predecessor. */
+/* Adds an entry if the cluster from before a `recover` still runs. Only a warning: without TLS, any host can claim that. */
 void fsd_find_predecessor_runs(struct fsd_inquiry *q)
 {
 	if (fsd_says_at(q->status, "split.kind", "predecessor"))
@@ -188,7 +188,7 @@ void fsd_find_locks_differ(struct fsd_inquiry *q)
 			first, more);
 }
 
-/* Each difference reads "message: remedy". */
+/* Adds an entry for each difference between the members' mount options, which reads "message: remedy". */
 void fsd_find_mounts_differ(struct fsd_inquiry *q)
 {
 	FSD_EACH(difference, fsd_at(q->status, "quorum.differences")) {

@@ -28,7 +28,7 @@ void fsd_find_removed(struct fsd_inquiry *q)
 	fsd_found_if(q, fsd_flag_at(q->status, "removed"));
 }
 
-/* A node still names a leader for an election timeout after that leader has died, or has removed the node. */
+/* Is the node in contact with a leader? It still names one for an election timeout after that has died, or has removed the node. */
 static bool has_leader(const json_t *status)
 {
 	const json_t *leader = fsd_at(status, "leader");
@@ -82,7 +82,7 @@ void fsd_find_disk_low(struct fsd_inquiry *q)
 			  fsd_number_at(q->status, "disk.size_bytes") >> 20);
 }
 
-/* Staleness counts unless an operator has chosen it, or it follows from an earlier row. */
+/* Adds an entry if reads are stale, unless an operator has chosen that, or it follows from an earlier row. */
 void fsd_find_reads_stale(struct fsd_inquiry *q)
 {
 	const json_t *s = q->status;

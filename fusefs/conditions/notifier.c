@@ -6,7 +6,7 @@ static bool has_notifier(const json_t *status, const json_t *member)
 	return fsd_flag_at(fsd_member_facts(status, member, "notify"), "running");
 }
 
-/* Setup's record decides. Without one, a machine needs a notifier if another has one. */
+/* Should this machine have a notifier? Setup's record decides. Without one, it should if another machine has one. */
 static bool needs_notifier(const json_t *status)
 {
 	const json_t *recorded = fsd_at(fsd_member_facts(status, status, "options"), "notifies");

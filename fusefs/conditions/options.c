@@ -37,7 +37,7 @@ static const json_t *find_source(const struct fsd_inquiry *q)
 	return NULL;
 }
 
-/* A member chooses its own address, so only a plain host gets into the command. */
+/* Sets the entry's command to fetch the invitation of `source`. A member chooses its own address, so only a plain host gets in. */
 static void advise_copy(const struct fsd_inquiry *q, json_t *entry, const json_t *source)
 {
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], command[COMMAND_SIZE];

@@ -30,7 +30,7 @@ static const char *options_of(const struct fsd_inquiry *q, const json_t *member)
 	return fsd_text_at(fsd_member_facts(q->status, member, "options"), "digest");
 }
 
-/* One decision serves all machines, so one entry is enough. A standby with other options may merely lack that decision. */
+/* Adds one entry about undecided data: one decision serves all machines. A standby with other options may merely lack it. */
 void fsd_find_state_undecided(struct fsd_inquiry *q)
 {
 	const json_t *leader = fsd_at(q->status, "leader");

@@ -42,7 +42,7 @@ const json_t *fsd_takeover_disability(const json_t *status, const json_t *member
 	return NULL;
 }
 
-/* A planned move asks more than a failover, in which any server with a `run` is better than none. */
+/* What bars a planned move to the member, or NULL. A failover asks less: any server with a `run` is better than none. */
 static const char *why_not_now(const json_t *member, const json_t *report)
 {
 	if (fsd_flag_at(member, "drained"))

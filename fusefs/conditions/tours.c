@@ -25,7 +25,7 @@ void fsd_find_tour_failed(struct fsd_inquiry *q)
 		fsd_found(q, NULL, "the last tour has failed (%s)", cause);
 }
 
-/* A failed tour has the same remedy, and has been reported already. A node that catches up may lack the last tour. */
+/* Reports an overdue tour, unless a failed one has the same remedy, or the node catches up and may lack the last tour. */
 void fsd_find_tour_overdue(struct fsd_inquiry *q)
 {
 	FSD_EACH(entry, q->found)

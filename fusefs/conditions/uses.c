@@ -65,7 +65,7 @@ bool fsd_uses_has_digest(const char *all, const char *digests)
 
 /* ---- the predicates ----------------------------------------------------------------------------- */
 
-/* Observations outlast their `run` by a minute or two, so the member also needs a report. */
+/* Is the member a follower whose `run` stands by or has failed? Observations outlast their `run` by a minute or two. */
 static bool is_standby(const struct fsd_inquiry *q, const json_t *member)
 {
 	const json_t *report = fsd_entry_about(fsd_at(q->status, "application"), member);
@@ -110,7 +110,7 @@ void fsd_find_standby_port_taken(struct fsd_inquiry *q)
 	}
 }
 
-/* A path that the leader lacks too is evidently not needed. */
+/* Adds an entry for each standby that lacks a path of the unit. One that the leader lacks too is evidently not needed. */
 void fsd_find_standby_lacks_path(struct fsd_inquiry *q)
 {
 	const json_t *of_leader = fsd_uses_at(q->status, fsd_at(q->status, "leader"), "absent");
@@ -146,7 +146,7 @@ static void add_unmatched(char names[NAMES_SIZE], const json_t *configuration, c
 	}
 }
 
-/* Other options may leave other files, and another version brings its own. Both have their own conditions. */
+/* Has the member the leader's options and version? Otherwise its files may differ anyway, and another condition reports that. */
 static bool is_comparable(const struct fsd_inquiry *q, const json_t *member)
 {
 	const json_t *leader = fsd_at(q->status, "leader");

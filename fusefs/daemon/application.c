@@ -68,7 +68,7 @@ static struct source *find(struct source *all, uint64_t id) REQUIRES(lock)
 	return NULL;
 }
 
-/* NULL: there is no room. */
+/* The source with this ID, or a new one in a free slot. NULL: there is no room. */
 static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock)
 {
 	struct source *found = find(all, id);
@@ -146,7 +146,7 @@ void fsd_application_disconnected(uint64_t id)
 		s->until_ms = until_ms;
 }
 
-/* A copy; all zeros if that node reports nothing. */
+/* A copy of that node's report; all zeros if it reports nothing. */
 static struct source peer_of(uint64_t node)
 {
 	struct source copy = {0};
@@ -210,7 +210,7 @@ static void expected(struct wrep_op *op, int result)
 	is_expecting = false;
 }
 
-/* Does not wait, so that a missing leader delays no report. */
+/* Records in the cluster that it has an application. Does not wait, so that a missing leader delays no report. */
 static void expect(struct fsd *fs)
 {
 	static struct wrep_op op;
@@ -318,7 +318,7 @@ bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_s
 	return own.failover && !fsd_maintenance_reason(fs) && !fsd_application_has_standby(status);
 }
 
-/* An address also moves in a cluster without --failover-after, or without any `run`. */
+/* Would member `m` take over? A floating address also moves in a cluster without --failover-after, or without any `run`. */
 static bool would_serve(const struct rlog_status *status, const struct rlog_member *m,
 			const struct fsd_application_report *own, bool needs_address)
 {
@@ -498,7 +498,7 @@ static bool parse_request(const json_t *request, struct source *out)
 	return true;
 }
 
-/* False: there is no room. */
+/* Stores a supervisor's report, and wakes the task if its state has changed. False: there is no room. */
 static bool store(struct fsd *fs, const struct source *new)
 {
 	struct source *slot, old = {0};

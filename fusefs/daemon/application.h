@@ -17,7 +17,7 @@
 
 #define FSD_APP_ABSENT_MS 5000 /* for `run` to start or restart on a leader */
 
-/* Stopping waits for a transfer under way. [main thread] */
+/* Start and stop the task that watches the application. Stopping waits for a transfer under way. [main thread] */
 void fsd_application_start(struct fsd *fs, fsd_move_fn *move);
 void fsd_application_stop(void);
 
@@ -25,7 +25,7 @@ void fsd_application_stop(void);
  * directory may. That owner can take the application's files away anyway. */
 bool fsd_application_admits(const struct fsd *fs, uid_t uid);
 
-/* NULL for such a user; else the answer {"error": "...", "denied": true}. */
+/* NULL if fsd_application_admits() the user; else the answer {"error": "...", "denied": true}. */
 json_t *fsd_application_denial(const struct fsd *fs, uid_t uid);
 
 /* Answers the request "application". It has the fields of struct fsd_application_report, the "id" of that `run`, and "busy_ms",
@@ -39,7 +39,7 @@ bool fsd_application_is_expected(const struct fsd *fs);
  * commit. [any thread that may wait] */
 json_t *fsd_application_forget(struct fsd *fs);
 
-/* The cluster's settings or this node's drain may have changed. [under any lock] */
+/* Call it when the cluster's settings or this node's drain may have changed. [under any lock] */
 void fsd_application_review(void);
 
 /* Does a `run` of this node report a command that has not ended? Maintenance knows nothing else of the `run` of an

@@ -68,7 +68,8 @@ static bool has_room_for(const struct fsd *fs, const char *directory)
 	return bytes <= SLOTS_BYTES;
 }
 
-/* After a failure, the archiver's next report tries again. A node that catches up would overwrite what it has yet to learn. */
+/* The task that adds a new archive directory to the cluster's settings. After a failure, the archiver's next report tries again.
+ * It skips a node that catches up, which would overwrite what it has yet to learn. */
 static int add_unlisted(void *arg)
 {
 	char name[SLOT_NAME_SIZE], directory[FSD_SETTING_SIZE];

@@ -13,7 +13,7 @@
 #include "daemon/notes.h"
 #include "mount/mount.h"
 
-/* Stopping waits for a commit under way. [main thread] */
+/* Start and stop the task that records new archives. Stopping waits for a commit under way. [main thread] */
 void fsd_archivers_start(struct fsd *fs);
 void fsd_archivers_stop(void);
 

@@ -281,7 +281,7 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 #define FENCE_MS 2 /* more for each database that is open: its write fence has to be closed */
 #define FENCES_MOST 10000 /* a command waits 30 s for an answer */
 
-/* All databases stand still, until "resume", or for so long. `opened`: how many of them the command has open. */
+/* Pauses all writers until "resume", or for `lasts_ms`. `opened`: how many databases the command has open. */
 static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
 {
 	const unsigned patience_ms =
@@ -321,7 +321,6 @@ static json_t *answer_resume(struct fsd *fs, uint64_t ticket)
 	return json_object();
 }
 
-/* A member named by its node id or its address, or NULL. */
 static const struct rlog_member *find_member(const struct rlog_status *status, const char *name)
 {
 	char id[17];
@@ -360,8 +359,8 @@ static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 	return state.bits & FSD_IS_DRAINED;
 }
 
-/* A follower passes the request on to the leader, but only with the next leader's `id`. A script may run a bare `transfer` on
- * any node, to make sure that this node does not lead. */
+/* Moves leadership to `id`, or to any voter for 0. A follower passes the request on to the leader, but only with an `id`: a
+ * script may run a bare `transfer` on any node, to make sure that this node does not lead. */
 static int transfer_to(struct fsd *fs, uint64_t id, uint64_t term, const char *why,
 		       struct rlog_status *status)
 {
@@ -381,7 +380,7 @@ static bool repeats(const json_t *request)
 	return json_is_true(json_object_get(request, "repeats"));
 }
 
-/* The move must end in the term in which the application began to stop. */
+/* Repeats transfer_to() while the application stops, for a limited time. The move must end in the term in which that stop began. */
 static int await_transfer(struct fsd *fs, const json_t *request, uint64_t id, const char *why,
 			  struct rlog_status *status)
 {
@@ -512,7 +511,7 @@ static json_t *answer_prove(struct fsd *fs)
 			 fsd_number_json(fsd_fitness_renew(wrep_log(fs->wrep), true)));
 }
 
-/* It stays where a person has moved it, also if it was there already. */
+/* Answers "transfer", and pins leadership for `keep_ms`, also if it was on that node already. */
 static json_t *answer_transfer(struct fsd *fs, const json_t *request, const char *to, int keep_ms)
 {
 	json_t *answer;
@@ -588,7 +587,8 @@ static json_t *answer_stand_by(struct fsd *fs, bool stands_by)
 	return json_object();
 }
 
-/* Removing a recovered member is the operator's choice of this cluster, whose members may have waited for that. */
+/* Lets members that a split has stopped elect a leader, and waits a while for one. Call it after the removal of a recovered
+ * member, which is the operator's choice of this cluster. */
 static void continue_after_split(struct fsd *fs, struct rlog_status *status)
 {
 	const uint64_t until_ms = rlog_clock_ms() + 4 * (uint64_t)fs->daemon->election_timeout_ms;
@@ -683,8 +683,8 @@ static bool is_in_transfer(struct fsd *fs)
 	return health.state == WREP_FETCHING;
 }
 
-/* A new node knows no member but the leader until its first snapshot transfer has ended. It accepts the others' connections,
- * but sends them neither answers nor its profile. */
+/* Is the member catching up? A new node knows no member but the leader until its first snapshot transfer has ended. It accepts
+ * the others' connections, but sends them neither answers nor its profile. */
 static bool is_catching_up(struct fsd *fs, const struct rlog_member *member)
 {
 	struct fsd_member_state state;
@@ -708,7 +708,7 @@ static json_t *verify_too_early(const char *address)
 	return json_pack("{s:o}", "fails", fsd_bytes_json(line));
 }
 
-/* Some pages of one file: whoever asks goes on with what the answer says.
+/* Verifies some pages of one file, from `page` on. The answer says where to continue.
  *
  * A node in a snapshot transfer refuses the stream, or has pages that it cannot check yet. During its own transfer this node
  * knows few names, so a file that it does not find need not be gone. */
@@ -739,7 +739,7 @@ static json_t *verify_pages(struct fsd *fs, struct wrep_verifier *by, const json
 			 fsd_number_json(v.version), "checksum", fsd_hex_json(16, v.checksum));
 }
 
-/* After damage the node begins a repair, and cannot be asked for a moment. */
+/* Is this file finished, without damage? After damage the node begins a repair, and cannot be asked for a moment. */
 static bool may_verify_next(const json_t *answer)
 {
 	return json_object_get(answer, "gone") ||
@@ -865,7 +865,7 @@ static json_t *answer_catch_up(struct fsd *fs)
 			 fsd_number_json(reads.age_ms));
 }
 
-/* An archive asks walrepl from now on, when it has read this answer. */
+/* Hands the connection to walrepl, which serves the archiver once that has read this answer. */
 static json_t *answer_feed(struct fsd *fs, int fd)
 {
 	const int own = fcntl(fd, F_DUPFD_CLOEXEC, 0);
@@ -876,7 +876,7 @@ static json_t *answer_feed(struct fsd *fs, int fd)
 	return json_object();
 }
 
-/* NULL for any request but those that change nothing and reveal no secret, and when out of memory. */
+/* Answers the requests that change nothing and reveal no secret. NULL for any other, and when out of memory. */
 static json_t *answer_query(struct fsd *fs, const json_t *request, const struct fsd_caller *caller)
 {
 	const char *command = json_string_value(json_object_get(request, "command"));
@@ -953,7 +953,7 @@ static json_t *answer_drill(struct fsd *fs, const json_t *request)
 						 : fsd_tours_answer(fs, request);
 }
 
-/* A request may have drained the node. Those that `run` and the archiver send every second have not. */
+/* Wakes the main thread after a request that may have drained the node. The frequent ones of `run` and the archiver have not. */
 static void wake_main_thread(struct fsd *fs, const json_t *request)
 {
 	if (!is_command(request, "role") && !is_command(request, "revoked") &&
@@ -1044,7 +1044,7 @@ const struct fsd_service fsd_control_service = {
 
 /* ---- the status socket -------------------------------------------------------------------------- */
 
-/* `dqlitefs run` and the report of a stuck request must not wait for a peer, or for the lock of a database. */
+/* Does the answer wait for no peer and no database's lock? `run` and the report of a stuck request need that. */
 static bool is_quick(const json_t *request)
 {
 	if (is_command(request, "status"))

@@ -6,7 +6,7 @@
 #include "daemon/server.h"
 #include "mount/mount.h"
 
-/* The socket in the state directory. A listening descriptor, or -errno with one line. */
+/* Creates the control socket in the state directory. Returns a listening descriptor, or -errno with a line in `errmsg`. */
 int fsd_control_listen(int state_fd, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* All requests, for root. */

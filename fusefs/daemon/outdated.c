@@ -109,7 +109,7 @@ bool fsd_outdated_excludes_all(const struct fsd *fs, const struct rlog_status *s
 	return c.known && !c.current && (c.replaced == c.known || needs_list(c));
 }
 
-/* After a failure, the next review tries again. */
+/* The setting's write has ended. After a failure, the next review tries again. */
 static void forgotten(struct wrep_op *op, int result)
 {
 	is_forgetting = false;

@@ -91,7 +91,7 @@ static void forget_notes(void)
 	json_object_clear(noted);
 }
 
-/* Below the format level of settings, an application may run although the cluster expects none. */
+/* Follows the runs that the members report. Below the format level of settings, one may run although the cluster expects none. */
 static void observe(const struct fsd *fs, const struct rlog_status *status)
 {
 	static _Atomic bool has_run_unexpected;
@@ -164,14 +164,14 @@ static bool lacks_a_run(const json_t *stored, json_t *wanted, uint64_t tolerance
 	return !stored;
 }
 
-/* After a failure, even the leader waits as long as a follower before it tries again. */
+/* The setting's write has ended. After a failure, even the leader waits as long as a follower before it tries again. */
 static void written(struct wrep_op *op, int result)
 {
 	has_failed_to_write = result;
 	is_writing = false;
 }
 
-/* Every other member will be younger than the history. Only this one may have run the application before. */
+/* Begins the history on a cluster's only member. All others are younger, so only this one may have run the application. */
 static void begin_alone(const struct rlog_member *self)
 {
 	json_auto_t *id = fsd_hex_json(8, self->id);

@@ -38,7 +38,7 @@ struct orders {
 	bool is_leaving, is_moving;
 };
 
-/* It comes before the locks of walrepl and application.c. */
+/* This lock is taken before those of walrepl and application.c. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct run runs[RUNS_MAX] GUARDED_BY(lock);
 static uint64_t others_until_ms GUARDED_BY(lock); /* an ordinary user's command may run */
@@ -122,7 +122,7 @@ static bool runs_earlier_command(void) REQUIRES(lock)
 	return false;
 }
 
-/* NULL: there is no room. */
+/* The slot of the `run` with this ID, or else an expired one. NULL: there is no room. */
 static struct run *slot_of(uint64_t id, uint64_t now_ms) REQUIRES(lock)
 {
 	struct run *spare = NULL;
@@ -136,13 +136,13 @@ static struct run *slot_of(uint64_t id, uint64_t now_ms) REQUIRES(lock)
 	return spare;
 }
 
-/* In a move, the address stays until leadership has gone. */
+/* Must this `run` stop its command before a move? The floating address stays until leadership has gone. */
 static bool moves(const json_t *request)
 {
 	return flag(request, "on_leader") && !flag(request, "last");
 }
 
-/* The `run` of release 0.5.0 does not say so. */
+/* May this `run` hold the floating address? That of release 0.5.0 does not say, so any with --on-leader counts. */
 static bool may_hold_address(const json_t *request)
 {
 	return flag(request, json_object_get(request, "last") ? "last" : "on_leader");

@@ -46,7 +46,7 @@ struct fsd_runs_state {
 	bool runs_moving_command;    /* the same for a command that moves with leadership */
 };
 
-/* A caller that has given an order before misses no permission that preceded the order. */
+/* What this node's `run`s may be doing now. A caller that has given an order misses no permission that preceded the order. */
 struct fsd_runs_state fsd_runs_state(void);
 bool fsd_runs_have_moving_command(void); /* that field of it */
 

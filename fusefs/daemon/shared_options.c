@@ -158,7 +158,7 @@ static json_t *read_setting(const struct fsd *fs)
 	return fsd_setting_get(fs, NAME, value) ? json_loads(value, 0, NULL) : NULL;
 }
 
-/* A member that does not report is taken to have the options that it has recorded. */
+/* Has `node` the options in the setting? A member that does not report is taken to have those that it has recorded. */
 static bool has_recorded(const json_t *setting, const json_t *facts, uint64_t node)
 {
 	json_auto_t *id = fsd_hex_json(8, node);

@@ -68,7 +68,7 @@ static void sum_up(struct listing *l, const struct wrep_db_status *dbs, size_t c
 	l->has_refusal = has_refusal;
 }
 
-/* Those that there are now. NULL: out of memory, or there are none. */
+/* The present databases as a new array, sorted by name. NULL: out of memory, or there are none. */
 static struct known *list(struct listing *l, size_t *count)
 {
 	struct wrep_files_status files;
@@ -107,7 +107,7 @@ static void tell_change(struct listing *l, unsigned *events, const char *kind, c
 			       !strcmp(kind, "database-made") ? "was created" : "was removed");
 }
 
-/* Both are sorted. */
+/* Adds events for the databases that were created, removed or damaged since the last listing. Both listings are sorted. */
 static void compare(struct listing *l, const struct known *now, size_t count)
 {
 	unsigned events = 0;
@@ -133,7 +133,7 @@ static void compare(struct listing *l, const struct known *now, size_t count)
 			       events - EVENTS);
 }
 
-/* The first look takes them as they are. Where there are very many, not each look is one. [one thread] */
+/* Lists the databases, and reports changes since the previous call. After a slow listing, it skips some calls. [one thread] */
 static void listing_look(struct listing *l)
 {
 	const uint64_t begin_ms = rlog_clock_ms();
@@ -166,7 +166,7 @@ static void listing_look(struct listing *l)
 	5 /* a member lags that has lacked for so many what was committed so many before */
 #define TOLD UINT32_MAX
 
-/* As the loop of raftlog has told it last. */
+/* The leadership, as the loop of raftlog has last reported it. */
 struct lead {
 	uint64_t leader, term; /* this node is one when it may write */
 	uint64_t since_ms;
@@ -404,7 +404,7 @@ static void look_at_port(struct fsd_watch *w, struct member *known)
 	fsd_log('W', "%s %s: " FSD_PORT_ADVICE " node=%08" PRIx64, m->address, what, m->id);
 }
 
-/* Does it keep up? The leader knows. */
+/* On the leader, adds an event when the member begins to lag, and when it has caught up. */
 static void look_at_lag(struct fsd_watch *w, struct member *known)
 {
 	const struct rlog_member *m = &known->now;
@@ -489,7 +489,8 @@ static void look_at_databases(struct fsd_watch *w)
 		listing_look(&w->databases);
 }
 
-/* The first period is the node's start, which has its own event. A period may be over before the look that finds it. */
+/* Adds an event when the node becomes stale, and when it is fresh again. The first stale period is the node's start, which has
+ * its own event. A period may be over before the look that finds it. */
 static void look_at_reads(struct fsd_watch *w)
 {
 	struct wrep_reads_status reads;
@@ -546,8 +547,8 @@ static void look_at_certificate(struct fsd_watch *w)
 	w->expires = now;
 }
 
-/* A removed node hears of no commit, so whatever it served would be outdated for ever. A leader may also take a member
- * out for a moment (raftlog/server/members.c): then the node serves again as soon as it follows that leader. */
+/* Stops serving while the node is removed, because it hears of no commit. A leader may also take a member out for a moment
+ * (raftlog/server/members.c): then the node serves again as soon as it follows that leader. */
 static void look_at_membership(struct fsd_watch *w)
 {
 	struct fsd *fs = w->m->fs;

@@ -129,7 +129,7 @@ static void *worker_main(void *arg)
 	return arg;
 }
 
-/* 0 or -errno. */
+/* Starts another worker thread. 0 or -errno. */
 static int add_worker(void) REQUIRES(lock)
 {
 	pthread_t thread;

@@ -38,7 +38,7 @@ static _Noreturn void become_command(const char *command, const json_t *message)
 	_exit(EXIT_NOT_RUN);
 }
 
-/* A killed command may hang on a dead disk, so only a later call collects it. */
+/* Waits for the command. After the timeout, kills it and returns false: it may hang on a dead disk, so a later call collects it. */
 static bool await_end(pid_t pid, uint64_t timeout_ms, int *status)
 {
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;

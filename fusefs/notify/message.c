@@ -34,7 +34,7 @@ static json_t *worst_that_fit(const json_t *conditions)
 	return list;
 }
 
-/* A command must stay as it is to be pasted, so its backslashes are not doubled. */
+/* Prints an escaped command so that it can be pasted: its backslashes are not doubled. */
 static void print_command(FILE *out, const char *escaped)
 {
 	fputs("    ", out);

@@ -68,7 +68,7 @@ static bool send_message(struct notifier *n, enum fsd_notify_reason reason,
 	return true;
 }
 
-/* A restart does not show that the command works again. */
+/* Takes over the previous notifier's error and last test, because a restart does not show that the command works again. */
 static void inherit(struct notifier *n, const json_t *fact)
 {
 	const char *error = json_string_value(json_object_get(fact, "error"));

@@ -14,7 +14,7 @@
 
 /* ---- the problems ------------------------------------------------------------------------------- */
 
-/* NULL: there is no room. */
+/* The track of the problem `key`, which is added if it is new. NULL: there is no room. */
 static struct fsd_notify_track *track_of(struct fsd_notify_policy *p, uint32_t key, uint64_t now_ms)
 {
 	for (unsigned i = 0; i < p->track_count; i++)

@@ -76,7 +76,8 @@ enum fsd_notify_level fsd_notify_level(const json_t *conditions)
 	return FSD_NOTIFY_OK;
 }
 
-/* A rolling upgrade hides the verdict for a while. A failed command gets time to succeed with the next message. */
+/* How many delays a condition must last before it is sent. A rolling upgrade hides the verdict for a while. A failed command gets
+ * time to succeed with the next message. */
 static unsigned delays_of(const json_t *status, const json_t *c)
 {
 	if (fsd_client_says(c, "name", UNKNOWN))
@@ -84,7 +85,7 @@ static unsigned delays_of(const json_t *status, const json_t *c)
 	return !facts_of(status, status) || fsd_client_says(c, "name", FAILED) ? BLIND_DELAYS : 1;
 }
 
-/* All conditions about an unreachable machine are one problem. */
+/* The problem that a condition belongs to. All conditions about an unreachable machine are one problem. */
 static struct fsd_notify_problem problem_of(const json_t *status, const json_t *c)
 {
 	const uint64_t node = node_of(c);

@@ -21,7 +21,7 @@ struct user {
 static struct user *users; /* without root */
 static bool has_users, has_warned;
 
-/* NULL for root, and for a user that is known already. */
+/* Adds a user to the list, and returns it. NULL for root, and for a user that is known already. */
 static struct user *add_user(uid_t uid)
 {
 	struct user *user = users;

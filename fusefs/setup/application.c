@@ -129,7 +129,7 @@ void fsd_setup_application_show(const struct fsd_job *job)
 	}
 }
 
-/* 0.5.0 has recorded the target of a Compose file that is a link, and its invitations have no traits. */
+/* Keeps the recorded Compose path and traits: 0.5.0 has recorded the target of a link, and its invitations have no traits. */
 static void keep_recorded(struct fsd_job *job)
 {
 	const char **of = job->plan.of;
@@ -212,7 +212,7 @@ bool fsd_setup_application_find_if_any(struct fsd_job *job)
 	return true;
 }
 
-/* Stopped containers do not show which services are in use. After the first time, they can only correct the binds. */
+/* Notes how the containers run. Stopped ones do not show the services in use, so later on they only correct the binds. */
 static bool survey(struct fsd_job *job)
 {
 	struct fsd_workload *w = &job->application;
@@ -229,7 +229,8 @@ static bool survey(struct fsd_job *job)
 	return write_traits(job);
 }
 
-/* While setup moves the directory, or the node is down, the project's files may be out of reach. */
+/* Surveys and checks the containers, but only if the command names them, adds directories, or follows an invitation. While setup
+ * moves the directory, or the node is down, the project's files may be out of reach. */
 static bool check_containers(struct fsd_job *job)
 {
 	const bool is_named = fsd_setup_application_key(&job->request->given) != FSD_PLAN_KEYS ||
@@ -249,7 +250,7 @@ static bool is_engine(const struct fsd_workload *w)
 	       !strcmp(w->service, "containerd.service");
 }
 
-/* No refusal: the node is of use as a voter meanwhile, and its `run` notices the remedy. */
+/* Warns if this machine could not start the application. The node is still of use as a voter, and its `run` notices the remedy. */
 static void warn_if_unfit(struct fsd_workload *w)
 {
 	struct fsd_fingerprint unused = {0};
@@ -324,7 +325,7 @@ const char *fsd_setup_application_early_end(struct fsd_job *job)
 	return fsd_setup_text("%s", sight.cause[0] ? sight.cause : "it has stopped");
 }
 
-/* In seconds, for timeout(1). */
+/* The health check's time limit in seconds, for timeout(1). */
 static const char *health_timeout(const struct fsd_job *job)
 {
 	const char *given = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT], *why;

@@ -7,12 +7,12 @@
 /* Which of FSD_PLAN_SERVICE, FSD_PLAN_CONTAINER and FSD_PLAN_COMPOSE is set; FSD_PLAN_KEYS if none. */
 enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan);
 
-/* "app.service", or "the container app". */
+/* The application's name for a message: "app.service", or "the container app". */
 const char *fsd_setup_application_name(const struct fsd_plan *plan);
 
 /* Finds it, and puts its full name and its engine into the plan. On a new first machine, also its user. */
 fsd_step_fn fsd_setup_application_find;
-/* The same for an undo, which continues if the application has been removed. */
+/* Finds the application for an undo, which continues if that has been removed. */
 fsd_step_fn fsd_setup_application_find_if_any;
 
 /* Puts into the plan how its containers run, if the command line names the application. Refuses another user than on the first
@@ -22,7 +22,7 @@ fsd_step_fn fsd_setup_application_check;
 /* A new tiebreaker moves the directory's files aside. Refuses that while the application runs on them. */
 fsd_step_fn fsd_setup_application_check_tiebreaker;
 
-/* Prints how its containers run, as lines of the plan. */
+/* Prints how the application's containers run, as lines of the plan. */
 void fsd_setup_application_show(const struct fsd_job *job);
 
 bool fsd_setup_application_runs(struct fsd_job *job);

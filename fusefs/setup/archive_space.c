@@ -22,7 +22,6 @@ static void ignore(void *ctx, const char *path, int error)
 {
 }
 
-/* Rounded up. */
 static uint64_t tree_mib(const char *path)
 {
 	AUTO_CLOSE const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -33,7 +32,7 @@ static uint64_t tree_mib(const char *path)
 	return (bytes + (1U << 20) - 1) >> 20;
 }
 
-/* At the peak, when a new base is written and the oldest has yet to expire. 0: there is no limit. */
+/* The most base backups that exist at once: when a new one is written, and the oldest has yet to expire. 0: there is no limit. */
 static uint64_t count_bases(const char *keep)
 {
 	uint64_t keep_ms = 0;

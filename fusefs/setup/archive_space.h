@@ -4,7 +4,7 @@
 
 #include "setup/job.h"
 
-/* Prints it as lines of the plan, with the free space. Prints nothing without an archive. */
+/* Prints the archive's expected size and the free space, as lines of the plan. Prints nothing without an archive. */
 void fsd_archive_space_report(const struct fsd_job *job);
 
 #endif

@@ -27,7 +27,6 @@
 #define STEADY_LOOKS \
 	10 /* without --health, "running" only means that the application has started */
 
-/* The entry of the status' list `name` whose `key` is `value`, or NULL. */
 static json_t *entry_of(const json_t *status, const char *name, const char *key,
 			const json_t *value)
 {
@@ -39,7 +38,6 @@ static json_t *entry_of(const json_t *status, const char *name, const char *key,
 	return NULL;
 }
 
-/* The condition of each wait. */
 static bool goes_on(uint64_t until_ms)
 {
 	return !fsd_interrupt_is_pending() && rlog_clock_ms() < until_ms;
@@ -138,8 +136,8 @@ static const char *awaited_state(const struct fsd_job *job)
 	return job->plan.of[FSD_PLAN_HEALTH] ? "is healthy" : "runs";
 }
 
-/* A change that leaves the node and `run` alone can neither start nor stop the application. After an unfinished run, those two may
- * still have options that have never worked. */
+/* Does this change leave the node and `run` alone? Then it can neither start nor stop the application. After an unfinished run,
+ * those two may still have options that have never worked. */
 static bool changes_only_others(const struct fsd_job *job)
 {
 	const char *const *recorded = job->record.of;

@@ -92,7 +92,7 @@ static bool make_placeholder(struct fsd_job *job, const char *path)
 	return true;
 }
 
-/* Even an empty or a missing directory moves, so that the placeholder is never taken for the original. */
+/* Moves a directory aside, and leaves a placeholder. Even an empty or a missing one moves, so that the two are never confused. */
 static bool move_directory(struct fsd_job *job, const char *path)
 {
 	const char *aside = fsd_places_aside(job, path);
@@ -130,7 +130,7 @@ bool fsd_bound_move_aside(struct fsd_job *job)
 
 /* ---- the cluster's files ------------------------------------------------------------------------ */
 
-/* The path of a descriptor still leads to the restored files if their user swaps a folder on the way. */
+/* Imports `files` into `draft`. Restored files are read through a descriptor, in case their user swaps a folder on the way. */
 static bool fill_draft(const struct fsd_job *job, const char *draft, const char *files,
 		       bool are_restored)
 {
@@ -144,7 +144,7 @@ static bool fill_draft(const struct fsd_job *job, const char *draft, const char 
 	       fsd_directory_make_like(draft, files);
 }
 
-/* The mount point's owner can replace the folder of the sources while it is empty, but no longer once the draft is in it. */
+/* Refuses a draft in another user's folder. The mount point's owner can replace that folder only while it is empty. */
 static bool is_in_roots_folder(const char *draft)
 {
 	const char *folder = dirname(fsd_setup_text("%s", draft));
@@ -157,7 +157,7 @@ static bool is_in_roots_folder(const char *draft)
 			      folder);
 }
 
-/* A first setup always imports again: the original is current until its end, and an operator may have used that. */
+/* Imports a directory. A first setup always imports again: the original is current until its end, and may have been used. */
 static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const char *draft = fsd_setup_text("%s" FSD_LAYOUT_DRAFT, b->source);
@@ -174,7 +174,7 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 	       fill_draft(job, draft, files, restored) && fsd_setup_rename(draft, b->source);
 }
 
-/* The folder itself stays, because the other machines bind theirs onto it. */
+/* Moves the files of a left folder from the cluster to this machine. The folder stays: the other machines bind theirs onto it. */
 static bool take_out_of_mount(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const char *draft = fsd_setup_text("%s" FSD_LAYOUT_DRAFT, b->source);

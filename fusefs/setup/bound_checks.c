@@ -57,7 +57,7 @@ bool fsd_bound_check_folder(const struct fsd_binding *b)
 		       folder, b->path);
 }
 
-/* A machine that follows an invitation only binds what the inviting one has checked. */
+/* Checks the folder of the binding's source, unless the machine follows an invitation, whose sender has checked it. */
 static bool check_source(const struct fsd_job *job, const struct fsd_binding *b)
 {
 	return (!b->is_left && job->request->invitation) || fsd_bound_check_folder(b);
@@ -141,7 +141,7 @@ static bool check_left_folder(const struct fsd_job *job, const struct fsd_bindin
 
 /* ---- where the data comes from ------------------------------------------------------------------ */
 
-/* The `run` of release 0.5.0 would start the application without the new directory. Such a member reports no options. */
+/* Refuses unless every member reports its options. The `run` of 0.5.0 would start the application without the new directory. */
 static bool check_members(const struct fsd_job *job, const json_t *status)
 {
 	const json_t *members = json_object_get(status, "members");
@@ -182,8 +182,8 @@ static bool check_cluster(const struct fsd_job *job, const struct fsd_binding *b
 		b->path, fsd_job_command(job, "transfer"), fsd_client_text(status, "address", own));
 }
 
-/* After a failover, a forgotten directory has its real files on the first machine. That machine's dry run, which precedes a
- * change through ssh, can still prevent the import of another's. */
+/* Refuses or warns if a new directory may get the wrong machine's files. After a failover, a forgotten directory has its real
+ * files on the first machine. That machine's dry run, which precedes a change through ssh, can still prevent the import. */
 static bool check_other_copies(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const bool is_first = !job->plan.of[FSD_PLAN_JOIN];
@@ -282,7 +282,7 @@ static bool check_links(const struct fsd_job *job)
 	return true;
 }
 
-/* That option matches the names of files, so it does nothing for those in a folder. */
+/* Warns if the mount option local= names a folder. It matches the names of files, so it does nothing for those in a folder. */
 static void warn_of_local_folders(struct fsd_job *job, const char *option)
 {
 	char *rest = fsd_setup_text("%s", option);

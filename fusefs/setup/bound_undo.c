@@ -20,7 +20,7 @@ static const char *export_of(const struct fsd_binding *b)
 	return fsd_setup_text("%s" FSD_EXPORT_SUFFIX, b->path);
 }
 
-/* The export takes the place of the bind, so it needs the same trust. */
+/* Refuses a source that another user could have replaced. The export takes the place of the bind, so it needs the same trust. */
 static bool check_source(const struct fsd_binding *b)
 {
 	AUTO_CLOSE const int fd = fsd_sources_open(b);
@@ -62,7 +62,7 @@ bool fsd_bound_export(struct fsd_job *job)
 	return true;
 }
 
-/* `files` may be NULL, or in place already. */
+/* Moves `files` to `path`, in place of the placeholder. `files` may be NULL, or in place already. */
 static bool return_directory(struct fsd_job *job, const char *path, const char *files)
 {
 	AUTO_CLOSE const int fd =
@@ -82,7 +82,8 @@ static bool is_without_links(const char *path)
 	return !fsd_path_resolve(path, real) && !strcmp(real, path);
 }
 
-/* The cluster has files there too if a machine ran without the bind, or an older backup was restored. */
+/* Moves this machine's files of a left folder back, or says where they stay. The cluster has files there too if a machine ran
+ * without the bind, or an older backup was restored. */
 static bool return_left_folder(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const bool is_closed = job->stage == FSD_STAGE_LEFT && fsd_setup_is_bare(job);
@@ -101,7 +102,7 @@ static bool return_left_folder(struct fsd_job *job, const struct fsd_binding *b)
 	return true;
 }
 
-/* An imported original is an old state of the cluster's data, so it stays aside. */
+/* The files that return to a bound directory, or NULL. An imported original is outdated, so it stays aside. */
 static const char *files_for(const struct fsd_job *job, const struct fsd_binding *b)
 {
 	if (job->stage == FSD_STAGE_EXPORTED)

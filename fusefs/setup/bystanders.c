@@ -93,7 +93,7 @@ static const char *stopping_units(const struct fsd_job *job, enum occasion occas
 	return occasion == AFTER_STOP ? units : with_application(units, job);
 }
 
-/* `systemctl stop` waits only for the units that it names. A second stop joins the one that is under way. */
+/* Waits for the units that stop with the application. `systemctl stop` does not, but a second stop joins the one under way. */
 static void await_dependents(const struct fsd_job *job)
 {
 	json_auto_t *units = NULL;
@@ -178,13 +178,13 @@ static bool has_started_setup(pid_t pid)
 	return own;
 }
 
-/* Such as `tee` after setup in a pipeline. */
+/* Is the process part of the operator's command line, such as `tee` after setup in a pipeline? */
 static bool is_in_same_command(pid_t pid)
 {
 	return getpgid(pid) == getpgrp() && has_started_setup(fsd_process_parent(pid));
 }
 
-/* A short-lived worker of the application has no unit any more by the time that we ask. */
+/* Has the process ended? A short-lived worker of the application has no unit any more by the time that we ask. */
 static bool has_ended(pid_t pid)
 {
 	return pid && strchr("ZX", fsd_process_state(pid)); /* which also finds NUL */
@@ -321,7 +321,7 @@ static const char *how_to_take_in(const struct survey *s, const struct bystander
 		fsd_members_options(key, fsd_places_join(s->job->plan.of[key], name)));
 }
 
-/* Returns false after a line if setup cannot continue. */
+/* Warns of a process that uses the directory, or returns false after a line if it is in setup's way. */
 static bool judge(struct survey *s, const struct bystander *b)
 {
 	const bool refuses = is_in_the_way(s, b);
@@ -378,7 +378,7 @@ static bool survey(struct fsd_job *job, enum occasion occasion, const char *dire
 
 /* ---- the occasions ------------------------------------------------------------------------------ */
 
-/* An interrupted setup may have moved the directory already, or mounted over an empty one. */
+/* Surveys the users of each original directory. An interrupted setup may have moved it already, or mounted over an empty one. */
 static bool survey_original(struct fsd_job *job, enum occasion occasion)
 {
 	struct fsd_mountinfo mount;

@@ -17,7 +17,7 @@ fsd_step_fn fsd_bystanders_check_again;
 /* Warns of those that would keep the ended mount after an undo. */
 fsd_step_fn fsd_bystanders_check_leaving;
 
-/* The same for the last machine, which also refuses while one has a file open, because its writes could miss the export. */
+/* The check before the last machine's export: it also refuses while a program has a file open, whose writes could miss that. */
 fsd_step_fn fsd_bystanders_check_export;
 
 #endif

@@ -58,7 +58,7 @@ static bool check_directory(struct fsd_job *job)
 	return fsd_directory_can_be_replaced(job->mountpoint);
 }
 
-/* A new application has no data yet, so a wrong directory or a wrong machine gets only a warning. */
+/* Refuses a new cluster's directory if it is missing. A lack of databases only warns, because a new application has no data yet. */
 static bool check_content(struct fsd_job *job)
 {
 	if (!is_new(job) || job->plan.of[FSD_PLAN_JOIN] || fsd_setup_is_bare(job))
@@ -125,7 +125,7 @@ static bool check_kernel(struct fsd_job *job)
 	       fsd_setup_fail("this machine cannot run a node: see the lines 'missing' above");
 }
 
-/* Then the node itself has the new ports. */
+/* Does the node listen at the plan's addresses already? Then the ports that are in use are its own. */
 static bool has_moved_already(const struct fsd_job *job)
 {
 	const char *edited = fsd_job_edited_listen(job), *http = job->record.of[FSD_PLAN_HTTP];
@@ -231,7 +231,8 @@ bool fsd_checks_other_histories(struct fsd_job *job)
 	return true;
 }
 
-/* `run` would restart a sound application for ever. One that has only just started gets a few attempts. */
+/* Refuses a new health command that fails for the running application, which `run` would then restart for ever. An application
+ * that has only just started gets a few attempts. */
 static bool try_health(struct fsd_job *job)
 {
 	if ((!fsd_job_sets(job, FSD_PLAN_HEALTH) && !fsd_job_sets(job, FSD_PLAN_HEALTH_TIMEOUT)) ||
@@ -248,7 +249,7 @@ static bool try_health(struct fsd_job *job)
 	return true;
 }
 
-/* This much shows even while the application is stopped. */
+/* Refuses a health command with a relative path, because it runs in /. This check also works while the application is stopped. */
 static bool check_health_path(const struct fsd_job *job)
 {
 	char *rest = fsd_setup_text("%s", job->plan.of[FSD_PLAN_HEALTH]), path[PATH_MAX];
@@ -274,7 +275,8 @@ bool fsd_checks_invited_health(struct fsd_job *job)
 	       job->stage != FSD_STAGE_MOVED || try_health(job);
 }
 
-/* An engine starts a held container when asked to, and an operator may have put the files back to end the outage. */
+/* Checks that nothing has used the original files since they were moved. An engine starts a held container when asked to, and an
+ * operator may have put the files back to end the outage. */
 bool fsd_checks_unused_since_move(struct fsd_job *job)
 {
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];

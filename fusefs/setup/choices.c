@@ -94,7 +94,7 @@ static bool takes_several_values(const char *option)
 	return sets_mount_option("local\nmatch\nmap-user\nmap-group", option);
 }
 
-/* Setup may have added these itself, and the replicated files need them. */
+/* Is it a mount option that the replicated files need? Setup may have added those itself. */
 static bool is_needed_by_files(const char *option)
 {
 	return sets_mount_option("max-file\nxattrs", option);
@@ -122,7 +122,8 @@ static bool user_keeps(const struct fsd_job *job, const char *dropped)
 	return answer[0] != 'n' && answer[0] != 'N';
 }
 
-/* For a script, the given mount options replace the recorded ones, as in every release, but with a warning. A terminal is asked. */
+/* Merges the given mount options with the recorded ones. A terminal is asked whether to keep those. For a script, the given ones
+ * replace them, as in every release, but with a warning. */
 static void keep_mount_options(struct fsd_job *job)
 {
 	const char *given = job->request->given.of[FSD_PLAN_MOUNT_OPTION];

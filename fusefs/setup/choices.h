@@ -5,7 +5,7 @@
 
 #include "setup/job.h"
 
-/* Returns 0, or an exit code after a line. It leaves this machine's addresses open. */
+/* Builds the plan from the record, invitation and options, except for its addresses. 0, or an exit code after a line. */
 int fsd_choices_merge(struct fsd_job *job);
 
 /* Chooses those addresses, and the members to join. */

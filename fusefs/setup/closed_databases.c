@@ -22,7 +22,7 @@
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */
 
-/* A new array of decimal IDs. */
+/* The users of the application's processes other than root, as a new array of decimal IDs. */
 static json_t *users_of(struct fsd_job *job)
 {
 	json_t *users = json_array();
@@ -34,7 +34,7 @@ static json_t *users_of(struct fsd_job *job)
 	return users;
 }
 
-/* An expression of find(1). */
+/* The directories that the search skips, as an expression of find(1). */
 static const char *skipped_directories(void)
 {
 	json_auto_t *types = fsd_words_of(FSD_SHARED_FILE_SYSTEMS, " ");
@@ -45,7 +45,7 @@ static const char *skipped_directories(void)
 	return expression;
 }
 
-/* Returns false if it took too long. */
+/* Adds the databases of `user` on this machine's disks to `state`. Returns false if the search took too long. */
 static bool search(struct fsd_job *job, const char *user, json_t *state)
 {
 	const char *command = fsd_setup_text(FIND, skipped_directories(), user);

@@ -38,7 +38,7 @@ static bool is_in_use(const json_t *unit)
 	       !strcmp(fsd_unit_property(unit, "ActiveState"), "active");
 }
 
-/* NULL: it is no companion. In the mode `all`, every machine can use the directory. */
+/* Why the unit belongs with the application, or NULL. In the mode `all`, every machine can use the directory. */
 static const char *reason_for(const struct search *s, const json_t *unit)
 {
 	json_auto_t *needed = fsd_unit_related(unit, "Requires Requisite BindsTo PartOf");
@@ -60,7 +60,7 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 		       : NULL;
 }
 
-/* Returns whether it is a new companion. A service goes by the name of its timer or socket. */
+/* Adds the unit if it is a new companion, and returns whether it is. A service goes by the name of its timer or socket. */
 static bool consider(struct search *s, const json_t *unit)
 {
 	json_auto_t *triggers = fsd_unit_related(unit, "TriggeredBy");
@@ -107,14 +107,15 @@ static void warn_of_units(struct search *s)
 
 /* ---- cron --------------------------------------------------------------------------------------- */
 
-/* Debian's cron files look for /run/systemd/system, to leave a job to its timer. */
+/* Does the cron file check whether its job should run? Debian's look for /run/systemd/system, to leave a job to its timer. */
 static bool is_guarded(const char *text)
 {
 	return strstr(text, "dqlitefs ") || strstr(text, "systemctl is-active") ||
 	       strstr(text, "/run/systemd/system");
 }
 
-/* Cron ignores a file in /etc with a dot in its name, such as app.dpkg-old. A user's crontab is named after that user. */
+/* Does this unguarded cron file belong to the application? Cron ignores a file in /etc with a dot in its name, such as
+ * app.dpkg-old. A user's crontab is named after that user. */
 static bool is_related_cron_file(const struct search *s, const char *path, const char *text)
 {
 	const char *name = strrchr(path, '/') + 1;

@@ -8,7 +8,7 @@
 
 #define FSD_DIRECTORY_BLOCK_BYTES 4096U /* what the smallest file takes on a disk */
 
-/* Is it one such as /etc or /var/lib? Prints nothing. */
+/* Is it a directory of the system, such as /etc or /var/lib? Prints nothing. */
 bool fsd_directory_is_of_system(const char *path);
 
 /* Refuses a directory of the system, a file, and the mount point of another file system. It may be missing. */

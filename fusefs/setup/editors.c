@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 #include "supervise/traits.h"
 
-/* In a sticky directory, only the owner can replace a file. */
+/* Can a user other than root change `path`? In a sticky directory, only the owner can replace a file. */
 static bool is_open_to_others(const char *path)
 {
 	struct stat st;
@@ -19,7 +19,7 @@ static bool is_open_to_others(const char *path)
 	return st.st_uid || (st.st_mode & S_IWOTH) || (st.st_gid && (st.st_mode & S_IWGRP));
 }
 
-/* `file` or one of its directories; or NULL. */
+/* `file` or the nearest of its directories that a user other than root can change; or NULL. */
 static const char *open_part(const char *file)
 {
 	for (char *path = fsd_setup_text("%s", file); path[0] && path[1]; path = dirname(path))
@@ -28,7 +28,7 @@ static const char *open_part(const char *file)
 	return NULL;
 }
 
-/* The same, also for where its links lead. */
+/* As open_part(), also for the path that the links in `file` lead to. */
 static const char *open_part_or_target(const char *file)
 {
 	const char *part = open_part(file);
@@ -37,7 +37,7 @@ static const char *open_part_or_target(const char *file)
 	return !part && realpath(file, target) ? open_part(target) : part;
 }
 
-/* Only the first word of a shell command is sure to be run. */
+/* Warns if another user can change the program that root runs for `key`. Only a shell command's first word is sure to be run. */
 static void check_command(struct fsd_job *job, enum fsd_plan_key key)
 {
 	const char *command = fsd_job_sets(job, key) ? job->plan.of[key] : "";

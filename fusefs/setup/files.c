@@ -25,7 +25,7 @@ const char *fsd_setup_file_read(const char *path)
 	return rv ? NULL : fsd_setup_text("%s", text);
 }
 
-/* With its slash, or ".". */
+/* The directory of `path` with its slash, or ".". */
 static const char *parent_of(const char *path)
 {
 	return strchr(path, '/') ? fsd_setup_text("%.*s", (int)(basename(path) - path), path) : ".";

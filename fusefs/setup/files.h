@@ -20,11 +20,11 @@ bool fsd_setup_file_remove(const char *path);
  * client/safe_path.h applies. Returns the descriptor, or -1 after a line. */
 int fsd_setup_parent_open(const char *path);
 
-/* These reach their paths in the same way, and return false after a line. */
+/* These follow the rule of client/safe_path.h, and return false after a line. */
 bool fsd_setup_make_parents(const char *path);
-/* The directory may exist, but not as a symbolic link. */
+/* Creates a directory. It may exist, but not as a symbolic link. */
 bool fsd_setup_make_directory(const char *path, mode_t mode);
-/* Never replaces anything but an empty directory. */
+/* Renames `from`, and never replaces anything but an empty directory. */
 bool fsd_setup_rename(const char *from, const char *to);
 
 /* Is there an entry of that name, even a broken link? */

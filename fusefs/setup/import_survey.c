@@ -95,7 +95,7 @@ static int survey_attributes(struct survey *s, const struct fsd_entry *e)
 	return s->is_refused ? FSD_WALK_STOP : 0;
 }
 
-/* A checkpoint may add all of the -wal to a database that is in use. */
+/* The file's size plus that of its -wal, all of which a checkpoint may add to a database that is in use. */
 static uint64_t size_with_wal(const struct fsd_entry *e)
 {
 	struct stat wal;
@@ -178,7 +178,7 @@ static int survey_entry(void *survey, struct fsd_entry *e)
 	return S_ISLNK(e->st.st_mode) ? 0 : survey_attributes(s, e);
 }
 
-/* The application still runs, so a name may keep changing. */
+/* Refuses an entry that cannot be read. ESTALE does not count: the application still runs, so a name may keep changing. */
 static void fail(void *survey, const char *path, int error)
 {
 	if (error != ESTALE)
@@ -225,7 +225,8 @@ static void add_option(struct fsd_job *job, const char *line)
 		fsd_places_join(job->plan.of[FSD_PLAN_MOUNT_OPTION], line);
 }
 
-/* A default is raised so that the file can still grow by a quarter. The operator's own limit stays. */
+/* Fits a size limit to the largest file. A default is raised so that the file can still grow by a quarter. The operator's own
+ * limit stays, and is refused if it is too small. */
 static bool fit_limit(struct fsd_job *job, const struct limit *limit)
 {
 	const char *given = option_value(job, limit->option), *why, *option;
@@ -265,7 +266,7 @@ static const char *downtime(const struct survey *s)
 			      MIB(s->stored_bytes), s->files, s->files == 1 ? "" : "s");
 }
 
-/* After the move has begun, the files may be in either place, and the import itself judges them. */
+/* Has the import of `path` yet to begin? Once it has, the files may be in either place, and the import itself judges them. */
 static bool is_to_be_imported(const struct fsd_job *job, const char *path)
 {
 	if (job->stage == FSD_STAGE_PLANNED)

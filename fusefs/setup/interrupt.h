@@ -7,13 +7,13 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* From now on, those signals are only noted. */
+/* From now on, SIGINT and SIGTERM are only noted. */
 void fsd_interrupt_catch(void);
 
-/* Has one arrived? False again after fsd_interrupt_ignore(). */
+/* Has SIGINT or SIGTERM been caught? False again after fsd_interrupt_ignore(). */
 bool fsd_interrupt_is_pending(void);
 
-/* From now on, this process and its children ignore them. */
+/* From now on, this process and its children ignore SIGINT and SIGTERM. */
 void fsd_interrupt_ignore(void);
 
 /* A caught signal also ends this child. Call it with 0 when the child has been reaped. */

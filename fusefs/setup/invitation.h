@@ -19,7 +19,7 @@ struct fsd_invitation {
 	const char *members, *secret;
 };
 
-/* Returns the text, which lasts as long as the process. */
+/* Encodes the invitation as a text, which lasts as long as the process. */
 const char *fsd_invitation_text(const struct fsd_invitation *invitation);
 
 /* Reads the file `path`, or standard input for "-". At a terminal it stops after the last line of the invitation. Returns false

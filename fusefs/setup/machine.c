@@ -99,7 +99,6 @@ bool fsd_machine_has_systemd(void)
 	return !access("/run/systemd/system", F_OK); /* as sd_booted(3) */
 }
 
-/* Lines of NAME=VALUE. */
 static const char *states_of(const char *unit)
 {
 	const char *text;
@@ -110,7 +109,7 @@ static const char *states_of(const char *unit)
 	return text;
 }
 
-/* This reads the links on the disk, so it needs no reload. */
+/* Is the unit enabled? This reads the links on the disk, so it needs no reload. */
 static bool is_enabled(const char *unit)
 {
 	return fsd_machine_run(FSD_OUTPUT_DROPPED,
@@ -157,7 +156,7 @@ bool fsd_machine_unit_is_starting(const char *unit)
 	       (strstr(text, "Job=") && !strstr(text, "Job=\n"));
 }
 
-/* Enabling matters only at the next boot. So one reload at the end does, when the application is up again. */
+/* Enables or disables a unit. That matters only at a boot, so one reload does, when the application is up again. */
 static bool change_links(const char *verb, const char *unit)
 {
 	needs_reload = true;

@@ -17,13 +17,13 @@ enum fsd_machine_output {
 /* Runs `words`, which end with NULL. "dqlitefs" is this very program. Returns whether it has exited with 0. */
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
-/* Runs `words` likewise. `*output` gets its output and errors, which last as long as the process. */
+/* As fsd_machine_run(). `*output` gets the program's output and errors, which last as long as the process. */
 bool fsd_machine_capture(const char *const *words, const char **output);
 
 /* As fsd_machine_capture(), but its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output);
 
-/* Runs `words` likewise. Returns its output and errors, which lasts as long as the process; "" if it has failed. */
+/* As fsd_machine_capture(), but returns the output and errors; "" if the program has failed. */
 const char *fsd_machine_ask(const char *const *words);
 
 bool fsd_machine_has_systemd(void);

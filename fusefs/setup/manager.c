@@ -58,7 +58,7 @@ static char *control_group_of(pid_t pid, char text[TEXT_SIZE])
 	return NULL;
 }
 
-/* The group is A.slice/B.slice/UNIT/... A user's systemd is no unit to stop, because it has all of that user's programs. */
+/* The process's service, from A.slice/B.slice/UNIT/...; or NULL. A user's systemd is none: it has all that user's programs. */
 static const char *unit_of(pid_t pid)
 {
 	char text[TEXT_SIZE], *rest = control_group_of(pid, text), *part;
@@ -85,7 +85,7 @@ static const char *id_among_arguments(pid_t pid)
 	return NULL;
 }
 
-/* /proc/PID/stat is "PID (NAME) STATE PARENT GROUP SESSION TERMINAL ...". */
+/* Has the process a controlling terminal? /proc/PID/stat is "PID (NAME) STATE PARENT GROUP SESSION TERMINAL ...". */
 static bool has_terminal(pid_t pid)
 {
 	char text[TEXT_SIZE];

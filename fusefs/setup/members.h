@@ -10,10 +10,10 @@ fsd_step_fn fsd_members_merge;
 /* Stops and releases those that the record has, and the plan no longer. Call it before the plan is saved. */
 fsd_step_fn fsd_members_release_dropped;
 
-/* Those that the plan adds to the record, and that run now, as lines; or NULL. */
+/* The units or containers that the plan adds to the record, and that run now, as lines; or NULL. */
 const char *fsd_members_added_and_running(const struct fsd_job *job);
 
-/* Starts these, which are not held. `lines` may be NULL. False after a line. */
+/* Starts the units or containers in `lines`, which are not held. `lines` may be NULL. False after a line. */
 bool fsd_members_start(const struct fsd_job *job, const char *lines);
 
 /* The list as " --service A --service B". `lines` may be NULL. */

@@ -31,7 +31,7 @@ void fsd_neighbours_read(const struct fsd_job *job)
 	globfree(&records);
 }
 
-/* A machine that has left a cluster only holds its application. */
+/* Has this machine left the cluster of the record `other`? Then it only holds that application. */
 static bool has_left(const struct fsd_plan *other)
 {
 	return fsd_plan_says(other, FSD_PLAN_STAGE, "retired");
@@ -66,7 +66,7 @@ static bool check_port(const struct fsd_job *job, enum fsd_plan_key key)
 			      job->plan.of[key], owner, fsd_plan_name(key));
 }
 
-/* Two supervisors would start and stop it against each other. */
+/* Refuses an application that the cluster `other` has too. Two supervisors would start and stop it against each other. */
 static bool check_application(const struct fsd_job *job, const struct fsd_plan *other)
 {
 	const enum fsd_plan_key key = fsd_setup_application_key(&job->plan);
@@ -87,7 +87,7 @@ static bool check_application(const struct fsd_job *job, const struct fsd_plan *
 	return true;
 }
 
-/* An invitation has the paths as another machine has resolved them. */
+/* Does one directory contain the other? Both are resolved here, because an invitation has another machine's paths. */
 static bool directories_overlap(const char *a, const char *b)
 {
 	char real_a[PATH_MAX], real_b[PATH_MAX];
@@ -121,7 +121,7 @@ static bool check_archive(const struct fsd_job *job, const struct fsd_plan *othe
 	return true;
 }
 
-/* Without a prefix length and a device, and in one spelling. */
+/* The IP address without a prefix length and a device, and in one spelling. */
 static const char *bare_ip(const char *address)
 {
 	const char *ip = fsd_setup_text("%.*s", (int)strcspn(address, "/%@"), address);

@@ -42,7 +42,7 @@ static const char *first_of(const char *members)
 
 /* ---- the host ----------------------------------------------------------------------------------- */
 
-/* Other machines cannot reach the bridges of container engines and hypervisors. */
+/* Might other machines reach this interface? Not if it is down, loopback, or a bridge of a container engine or hypervisor. */
 static bool leads_outside(const struct ifaddrs *a)
 {
 	static const char *const bridges[] = {"docker*", "br-????????????", "podman*", "cni*",
@@ -131,7 +131,7 @@ static int try_listen(const char *option, const char *address, bool is_dialled,
 	return fd < 0 ? fd : 0;
 }
 
-/* If all are in use, the first, so that the check names it. */
+/* HOST:PORT with the first free port from `first` on. If all are in use, `first` itself, so that the check names it. */
 static const char *with_free_port(const char *host, long first)
 {
 	char errmsg[FSD_ERRMSG_SIZE];
@@ -165,7 +165,7 @@ const char *fsd_network_listen(const char *given, const char *members)
 	return with_free_port(chosen, members ? split(first_of(members), host) : FIRST_PORT);
 }
 
-/* RFC 1918, RFC 4193, loopback, and RFC 6598, which VPNs use. */
+/* Is the IP address private? That is RFC 1918, RFC 4193, IPv4's loopback, and RFC 6598, which VPNs use. */
 static bool is_private(const char *host)
 {
 	unsigned char b[sizeof(struct in6_addr)];

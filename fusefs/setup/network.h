@@ -9,7 +9,7 @@
  * members' port or 7000, or the next free one. Returns NULL after a line. */
 const char *fsd_network_listen(const char *given, const char *members);
 
-/* Makes that function choose, of several addresses, the one that leads to the IP address `peer`. The first with a route counts. */
+/* Makes fsd_network_listen() choose the address that leads to the IP address `peer`. The first peer with a route counts. */
 void fsd_network_face(const char *peer);
 
 /* The address for --http that nobody has chosen: on the host of `listen` if that is private, otherwise on loopback. `like` is
@@ -24,7 +24,7 @@ const char *fsd_network_http_moved(const char *http, const char *before, const c
 
 /* Can the node listen at `address`, the value of --`option`? False after a line. */
 bool fsd_network_is_free(const char *option, const char *address, bool is_dialled);
-/* The same for --http. The node may still listen at `before`, unless that is NULL, and will give that address up. */
+/* As fsd_network_is_free(), for --http. The node may still listen at `before`, unless that is NULL, and will give that up. */
 bool fsd_network_http_is_free(const char *http, const char *before);
 
 /* `members` without `own`; "" if none is left. */

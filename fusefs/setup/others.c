@@ -311,8 +311,8 @@ static bool has_moved_to(struct fsd_job *job, struct other *lost, const char *ad
 	return false;
 }
 
-/* After `setup --listen` on another machine, its entry has an address that is no member's, and its new one has no entry. But so it is
- * after one machine has left and another has joined by hand. So only the machine itself can tell. */
+/* Updates the entries of machines whose address has changed by `setup --listen`. The status looks the same after one machine has
+ * left and another has joined by hand, so only the machine itself can tell. */
 static void find_renumbered(struct fsd_job *job, const json_t *status)
 {
 	FSD_EACH(member, json_object_get(status, "members")) {
@@ -328,7 +328,7 @@ static void find_renumbered(struct fsd_job *job, const json_t *status)
 	}
 }
 
-/* A new health command needs the running application. The dry run of an invitation executes nothing, but a typed option is tried. */
+/* Tries a new health command on the leader's running application, as a typed option: an invitation's dry run runs nothing. */
 static void try_health_on_leader(const struct fsd_job *job, const json_t *status)
 {
 	struct other *o = find(fsd_text_at(status, "leader.address"));
@@ -434,7 +434,7 @@ bool fsd_others_check(struct fsd_job *job)
 	       none_is(REFUSING, "the checks have failed on");
 }
 
-/* A machine whose join has failed half way cannot remove itself from the members. */
+/* Removes the machine from the members. One whose join has failed half way cannot do that itself. */
 static void remove_leftover(const struct fsd_job *job, const struct other *o)
 {
 	json_auto_t *status = fsd_job_status(job);
@@ -547,7 +547,7 @@ bool fsd_others_have_failed(void)
 
 /* ---- the ways back ------------------------------------------------------------------------------ */
 
-/* An interrupt ends only this side of ssh, and the setup there continues. */
+/* Runs the remote setup, and waits while another runs there: an interrupt ends only this side of ssh. */
 static bool run_when_free(struct other *o, const char *arguments, const char *input)
 {
 	for (unsigned tries = 0; !fsd_remote_setup_run(&o->remote, arguments, input); tries++) {
@@ -571,7 +571,7 @@ static bool run_undo(const struct fsd_job *job, struct other *o, const char *opt
 	       answers(o, "reason", FSD_REASON_NOT_SET_UP);
 }
 
-/* The second undo releases an application that the first has left held. Release 0.6.0 has no --restart. */
+/* Undoes the setup on `o`. The second undo releases an application that the first has left held. Release 0.6.0 has no --restart. */
 static bool roll_back(const struct fsd_job *job, struct other *o)
 {
 	const bool is_old = o->remote.answers == FSD_REMOTE_PROSE;
@@ -680,7 +680,7 @@ static bool undo(const struct fsd_job *job, struct other *o)
 		o->name);
 }
 
-/* The last of the others could not hand the application over. */
+/* Refuses if this machine could not start the application, because the last of the others could then not hand it over. */
 static bool can_keep_application(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);

@@ -47,7 +47,7 @@ static void map(struct census *c, const struct fsd_account *a)
 								    a->cluster, a->local));
 }
 
-/* The first claim to a name or to an ID of the cluster holds. */
+/* Adds an account to the census. The first claim to a name or to an ID of the cluster holds. */
 static void add(struct census *c, const struct fsd_account *a)
 {
 	const char *kind = fsd_account_kind(a);
@@ -145,7 +145,7 @@ static void add_unit(struct census *c, const json_t *unit)
 		add_id(c, true, user->pw_gid);
 }
 
-/* The IDs of such a unit's files come from an image. That the host has a name for one is an accident. */
+/* Does the unit run a container or an image? Its files' IDs then come from that, and the host's names for them are an accident. */
 static bool runs_an_image(const json_t *unit)
 {
 	const char *text = fsd_setup_text("%s %s %s", fsd_unit_property(unit, "ExecStart"),
@@ -159,7 +159,7 @@ static bool runs_an_image(const json_t *unit)
 	       fsd_unit_property(unit, "RootImage")[0];
 }
 
-/* The units come first, so that an ID which they spell out gets no name. */
+/* Adds the accounts of the application's units and files. The units come first, so that an ID which they spell out gets no name. */
 static bool add_application(struct census *c)
 {
 	struct fsd_workload *w = &c->job->application;
@@ -187,7 +187,7 @@ static bool add_application(struct census *c)
 
 /* ---- the plan ----------------------------------------------------------------------------------- */
 
-/* Where the node may write, usermod(8) has also changed the owner of the user's home directory, for the whole cluster. */
+/* Warns if usermod(8) has changed a replicated directory's owner for the whole cluster, as it does for a user's home directory. */
 static void warn_of_usermod(struct census *c)
 {
 	const char *lines = c->lines;

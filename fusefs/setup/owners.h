@@ -11,7 +11,7 @@
 /* Sets FSD_PLAN_OWNERS and FSD_PLAN_ID_MAP, once the application is found. False after a line. */
 bool fsd_setup_owners_fill(struct fsd_job *job);
 
-/* Then: the ID that FSD_PLAN_USER has on this machine, or NULL. */
+/* After fsd_setup_owners_fill(): the ID that FSD_PLAN_USER has on this machine, or NULL. */
 const char *fsd_setup_owners_user(const struct fsd_job *job);
 
 /* Prints the IDs that differ here, as lines of the plan. */

@@ -125,7 +125,7 @@ static const char *link_of(const char *typed)
 		       : NULL;
 }
 
-/* An added directory is replicated whole, except for what this very command leaves. */
+/* Forgets the left paths in an added directory, which is replicated whole, except for what this very command leaves. */
 static void forget_left_in(struct fsd_job *job, const char *directory)
 {
 	const char **left = &job->plan.of[FSD_PLAN_LEAVE];

@@ -30,7 +30,7 @@ bool fsd_places_is_common(const struct fsd_job *job);
 
 /* All replicated directories, as the application knows them. */
 const char *const *fsd_places_replicated(const struct fsd_job *job);
-/* The same as lines, and as "A, B and C". */
+/* The replicated directories as lines, and as "A, B and C". */
 const char *fsd_places_lines(const struct fsd_job *job);
 const char *fsd_places_name(const struct fsd_job *job);
 
@@ -49,7 +49,7 @@ const struct fsd_binding *fsd_places_bindings(const struct fsd_job *job);
 #define FSD_EACH_BINDING(b, job) \
 	for (const struct fsd_binding *b = fsd_places_bindings(job); (b)->path[0]; (b)++)
 
-/* The paths of those that are not ready, as lines; or NULL. */
+/* The paths of the bindings that are not ready, as lines; or NULL. */
 const char *fsd_places_pending(const struct fsd_job *job);
 
 /* Has an addition to a finished setup begun, but not ended? An undo takes back only that. */

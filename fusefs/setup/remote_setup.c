@@ -23,7 +23,7 @@ static void add(json_t *result, const char *key, const char *text)
 	json_array_append_new(json_object_get(result, key), json_string(text));
 }
 
-/* A warning continues up to the next one, or up to an empty line. */
+/* Fills `result` from the text of a setup without --json. A warning continues up to the next one, or up to an empty line. */
 static void read_lines(json_t *result, const char *output)
 {
 	char *rest = fsd_setup_text("%s\n", output);
@@ -93,7 +93,7 @@ static json_t *result_of_prose(const struct fsd_ssh *ssh)
 
 /* ---- the call ----------------------------------------------------------------------------------- */
 
-/* A login script may print before the object. */
+/* The object that the remote `setup --json` has printed, or NULL. A login script may print before it. */
 static json_t *result_of_json(const struct fsd_ssh *ssh)
 {
 	const char *start = strstr(ssh->output, "{\n  \"ok\"");

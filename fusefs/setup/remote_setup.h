@@ -19,8 +19,8 @@ struct fsd_remote_setup {
 	} answers; /* how it prints results */
 };
 
-/* `arguments` follow "setup", and a shell reads them. The first command must be a dry run, because it may run twice. Returns whether
- * it has succeeded. */
+/* Runs `dqlitefs setup ARGUMENTS` on the machine, through a shell, and returns whether it has succeeded. The first command must
+ * be a dry run, because it may run twice. */
 bool fsd_remote_setup_run(struct fsd_remote_setup *remote, const char *arguments,
 			  const char *input);
 

@@ -20,7 +20,7 @@
 #include "setup/state.h"
 #include "setup/warnings.h"
 
-/* The machines get lines of their own, and these two defaults need no check by the operator. */
+/* Is the option a mere detail of the plan? The machines get lines of their own, and two defaults need no check by the operator. */
 static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 {
 	return fsd_plan_is(key, FSD_KEY_DETAIL) ||
@@ -93,7 +93,7 @@ static bool has_run_everywhere(const json_t *status)
 	return fsd_flag_at(status, "tour.last.passed");
 }
 
-/* For a cluster in which no check objects to a failover. Only a tour shows that one works. */
+/* Says that a machine may fail now, or suggests a tour, which alone shows that. Call it if no check objects to a failover. */
 static void report_readiness(const struct fsd_job *job, const json_t *status)
 {
 	if (!fsd_job_is_single(job) || has_run_everywhere(status))
@@ -159,7 +159,7 @@ void fsd_report_result(const struct fsd_job *job)
 		fsd_setup_say("The cluster is in maintenance: %s", why);
 }
 
-/* The record on the disk counts, because a dry run and an undo leave the job's stage behind. */
+/* The "state" of --json. The record on the disk counts, because a dry run and an undo leave the job's stage behind. */
 static const char *state_of(const struct fsd_job *job)
 {
 	struct fsd_job now = {.request = job->request};

@@ -4,10 +4,10 @@
 
 #include "setup/job.h"
 
-/* The plan, with every command that it will run as root. */
+/* Prints the plan, with every command that it will run as root. */
 void fsd_report_plan(const struct fsd_job *job);
 
-/* What runs now, what is missing for a failover, and the next command. */
+/* Prints what runs now, what is missing for a failover, and the next command. */
 void fsd_report_result(const struct fsd_job *job);
 
 /* Puts the state of the machine after the job into the result of --json. */
@@ -16,7 +16,7 @@ void fsd_report_state(const struct fsd_job *job);
 /* After a failure or a signal: the state of the application, and the ways on and back. NULL if nothing has changed. */
 const char *fsd_report_ways_out(const struct fsd_job *job);
 
-/* The commands that do the same on a machine without systemd. */
+/* Prints the commands that do the work of setup on a machine without systemd. */
 void fsd_report_commands(const struct fsd_job *job);
 
 #endif

@@ -13,7 +13,7 @@
 
 #define NO_MOUNTPOINT FSD_COMMON_MOUNTS "/.none"
 
-/* An undo must work without the application, so this asks no manager. */
+/* Does the record name the plan's application? An undo must work without the application, so this asks no manager. */
 static bool has_application(const struct fsd_plan *record, const struct fsd_plan *plan)
 {
 	const enum fsd_plan_key key = fsd_setup_application_key(plan);
@@ -49,7 +49,7 @@ static const char *recorded_directory(const struct fsd_plan *plan, bool undoes)
 	return directory;
 }
 
-/* The same files can make several projects, and only a directory tells which one is meant. */
+/* Refuses Compose files that have made several projects, because only a directory tells which one is meant. */
 static bool is_one_project(const struct fsd_job *trial)
 {
 	const json_t *containers = trial->plan.of[FSD_PLAN_COMPOSE]

@@ -113,7 +113,7 @@ static int stop_at_file(void *ctx, struct fsd_entry *e)
 	return S_ISDIR(e->st.st_mode) ? 0 : FSD_WALK_STOP;
 }
 
-/* A package may have created empty folders there. */
+/* Refuses a directory with both restored files and its own. Empty folders do not count: a package may have created them. */
 static bool check_directory(const struct fsd_job *job, const char *directory)
 {
 	const char *files = fsd_restored_find(job, directory);

@@ -34,7 +34,7 @@ static json_t *ask(const struct fsd_job *job, const char *command)
 	return fsd_client_ask(fsd_job_data(job), json_pack("{s:s}", "command", command));
 }
 
-/* `known` is the node's answer to "options". Both are false if it knows no current options. */
+/* Has the plan the cluster's current options? `known` is the node's answer to "options". False if that names none. */
 static bool is_current(const json_t *known, const struct fsd_plan *plan)
 {
 	return fsd_client_says(json_object_get(known, "current"), "digest", digest_of(plan));
@@ -64,7 +64,7 @@ static bool stays_without_leader(const struct fsd_job *job)
 	return true;
 }
 
-/* A machine can have the current options under an older revision, after a change was taken back elsewhere. */
+/* The revision that the plan counts as. It can have the current options under an older one, after a change was taken back. */
 static uint64_t rank_of(const json_t *known, const struct fsd_plan *plan)
 {
 	return is_current(known, plan)
@@ -99,7 +99,7 @@ static bool changes(const struct fsd_job *job, enum fsd_plan_key key)
 	return !fsd_plan_says(&job->plan, key, job->record.of[key]);
 }
 
-/* The node's options or its address may be why it has no leader. */
+/* Does the plan change the node's options or its address? Those may be why it has no leader. */
 static bool changes_node(const struct fsd_job *job)
 {
 	return changes(job, FSD_PLAN_MOUNT_OPTION) || changes(job, FSD_PLAN_ELECTION_TIMEOUT) ||
@@ -181,7 +181,7 @@ static bool publish_typed(struct fsd_job *job)
 	return true;
 }
 
-/* The invitation may come from release 0.5.0, which leaves the setting behind. */
+/* Records the invitation's options in the cluster, unless they are there or outdated. Release 0.5.0 records none. */
 static bool publish_invited(const struct fsd_job *job)
 {
 	json_auto_t *known = stays_without_leader(job) ? NULL : ask(job, "options");

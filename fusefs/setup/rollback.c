@@ -61,7 +61,7 @@ static void forget_application(struct fsd_job *job)
 
 /* ---- a first setup ------------------------------------------------------------------------------ */
 
-/* The undo has stopped the application, and could not export its writes. The mount is still current. */
+/* Starts the application on the mount again, after an undo that could not export its writes. The mount is still current. */
 static void resume_on_mount(struct fsd_job *job)
 {
 	fsd_setup_fail(
@@ -125,7 +125,7 @@ static bool undo_all(struct fsd_job *job)
 
 /* ---- a change of options ------------------------------------------------------------------------ */
 
-/* A directory whose files have moved into the cluster stays there. */
+/* Can a rollback restore this option? Not those about directories: one whose files have moved into the cluster stays there. */
 static bool is_revertible(enum fsd_plan_key key)
 {
 	if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE || key == FSD_PLAN_LINK)

@@ -25,10 +25,10 @@ char *fsd_setup_vtext(const char *format, va_list args) __attribute__((format(pr
 		va_end(arguments);                           \
 	} while (0)
 
-/* Zeroed memory that lasts as long. */
+/* Zeroed memory that lasts as long as the process. */
 void *fsd_setup_memory(size_t bytes);
 
-/* `word` as a shell reads it back, as such a text. */
+/* `word`, quoted for a shell. The text lasts as long as the process. */
 const char *fsd_setup_word(const char *word);
 
 /* Begins the output of a run. With `is_verbose`, details are printed. With `is_journaled`, steps and failures also go to the journal. */

@@ -34,8 +34,8 @@ static const char *option_lines(const struct fsd_job *job, enum fsd_plan_key key
 	return lines;
 }
 
-/* Without `data`, the mount point remembers the data directory, and so refuses to start empty if that is lost. With it, `join`
- * or the guard below keeps the node from that. */
+/* The node's configuration. Without `data`, the mount point remembers the data directory, and so refuses to start empty if that
+ * is lost. With it, `join` or the guard below keeps the node from that. */
 static const char *node_lines(const struct fsd_job *job)
 {
 	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_DATA),
@@ -79,7 +79,7 @@ static const char *member_lines(const struct fsd_job *job, enum fsd_plan_key key
 	return lines;
 }
 
-/* Release 0.5.0 refuses needs-setup. It binds nothing, and would start the application on empty directories. */
+/* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds. */
 static const char *run_lines(const struct fsd_job *job)
 {
 	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", member_lines(job, FSD_PLAN_SERVICE),
@@ -112,7 +112,7 @@ const char *fsd_service_archive_directory(const struct fsd_job *job)
 	return fsd_setup_text("%s/%s", archive, own);
 }
 
-/* Every server archives, so the loss of one machine leaves no gap. */
+/* The archiver's configuration, or NULL. Every server archives, so the loss of one machine leaves no gap. */
 static const char *archive_lines(const struct fsd_job *job)
 {
 	if (!job->plan.of[FSD_PLAN_ARCHIVE])
@@ -310,7 +310,7 @@ static bool lists(const json_t *entries, const json_t *directory)
 	return false;
 }
 
-/* The node has never heard of an archive whose archiver could not start. */
+/* Might the node know this archive? It has never heard of one whose archiver could not start. */
 static bool may_be_watched(const struct fsd_job *job, const char *archive)
 {
 	json_auto_t *status = fsd_job_status(job);

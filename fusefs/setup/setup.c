@@ -32,7 +32,7 @@
 
 #define LOCK "/run/dqlitefs-setup.lock"
 
-/* An undo has no way back. */
+/* The signal handler of an undo, which has no way back: says how to finish it, and ends the process. */
 static void on_interrupted_undo(int number)
 {
 	static const char text[] =
@@ -45,7 +45,7 @@ static void on_interrupted_undo(int number)
 	raise(number);
 }
 
-/* A lost connection does not stop the steps, because the application would stay down. */
+/* Changes to /, and sets the signal handlers. A lost connection stops no step, because the application would stay down. */
 static void prepare_process(const struct fsd_job *job)
 {
 	if (chdir("/") || job->request->is_dry_run) /* the working directory may be the mount */
@@ -186,7 +186,7 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 	return fsd_others_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
 }
 
-/* Returns the descriptor that holds it, or -1 after a line. */
+/* Takes the lock that allows one setup per machine. Returns the descriptor that holds it, or -1 after a line. */
 static int take_lock(void)
 {
 	AUTO_CLOSE int fd = open(LOCK, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
@@ -254,7 +254,7 @@ static int run(struct fsd_setup_request *request)
 	return code;
 }
 
-/* Release 0.6.0 pipes an invitation to the other machines, and reads their steps. */
+/* Is each step printed? Also for a piped invitation, because release 0.6.0 reads the steps of the other machines. */
 static bool shows_steps(const struct fsd_setup_request *r)
 {
 	return r->is_verbose || r->is_dry_run ||

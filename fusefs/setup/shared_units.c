@@ -10,7 +10,7 @@
 
 #define PROPERTIES "FragmentPath," FSD_TIES_PROPERTIES
 
-/* A web server starts as root, even if the files belong to its workers. */
+/* Does the member run as a directory's owner other than root? A web server starts as root, even if its workers own the files. */
 static bool runs_as_owner(const struct fsd_job *job, const struct fsd_workload *member)
 {
 	struct stat st;

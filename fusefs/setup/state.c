@@ -47,7 +47,7 @@ static json_t *reported_by(const json_t *status, const json_t *member)
 	return plain;
 }
 
-/* The same for this machine. */
+/* The names that this machine's `run` reports, as a new array. */
 static json_t *reported(const struct fsd_job *job)
 {
 	json_auto_t *status = job->stage == FSD_STAGE_MOVED ? fsd_job_status(job) : NULL;
@@ -66,7 +66,7 @@ json_t *fsd_setup_state_find(struct fsd_job *job)
 	return fsd_state_find(&job->application, earlier, state) ? NULL : json_incref(state);
 }
 
-/* As a new array, in which a directory comes before what it contains. */
+/* The places of `state` as a new array, in which a directory comes before what it contains. */
 static json_t *in_order(json_t *state)
 {
 	json_t *places = json_array(), *place;
@@ -213,7 +213,7 @@ static enum fate ask_about(const struct fsd_job *job, const json_t *place)
 	}
 }
 
-/* Returns whether there was somebody to ask. */
+/* Asks at the terminal about the undecided places, at most once. Returns whether it has asked. */
 static bool ask(struct fsd_job *job, const json_t *places)
 {
 	if (has_asked || job->request->is_dry_run || job->stage == FSD_STAGE_MOVING ||
@@ -233,8 +233,8 @@ static bool ask(struct fsd_job *job, const json_t *places)
 	return true;
 }
 
-/* A named volume or a state directory belongs to the application. A directory of the host may be anybody's, such as a library of
- * films. So the choice is plain only if no other place remains. */
+/* Without a terminal: replicates the named volumes and state directories, which belong to the application. A directory of the
+ * host may be anybody's, such as a library of films. So it chooses nothing if another place remains undecided. */
 static void choose_plainly(struct fsd_job *job, const json_t *places)
 {
 	FSD_EACH(place, places) {
@@ -275,7 +275,7 @@ bool fsd_setup_state_choose(struct fsd_job *job, json_t *state)
 		options_for(job, places));
 }
 
-/* A mistyped name would decide nothing. */
+/* Refuses a volume's name in --leave that matches no place, because a mistyped name would decide nothing. */
 static bool check_left_name(const struct fsd_job *job, const json_t *places, const char *name)
 {
 	if (name[0] == '/' || fsd_places_has(job->record.of[FSD_PLAN_LEAVE], name))
@@ -323,7 +323,8 @@ bool fsd_setup_state_check(struct fsd_job *job)
 	return true;
 }
 
-/* A database may exist on one machine only. Volumes are the same on all, so this machine's check covers them. */
+/* Does a member report a path that the plan leaves undecided? A database may exist on one machine only. Volumes are the same on
+ * all, so this machine's check covers them. */
 static bool omits_reported_path(const struct fsd_job *job, const json_t *status)
 {
 	FSD_EACH(member, fsd_at(status, "members")) {

@@ -14,7 +14,7 @@ bool fsd_setup_state_choose(struct fsd_job *job, json_t *state);
 /* Asks at a terminal about each undecided place, and adds the answers to the plan. Warns of those that remain. */
 fsd_step_fn fsd_setup_state_check;
 
-/* Prints what that check has found, as lines of the plan. */
+/* Prints the places that the check of the application's state has found, as lines of the plan. */
 void fsd_setup_state_show(void);
 
 /* Would a failover leave data behind, by that check or by any member's report? `status` may be NULL. */

@@ -36,7 +36,7 @@ static bool is_moved(const struct fsd_job *job)
 
 /* ---- while the application still runs ----------------------------------------------------------- */
 
-/* Once the node exists, its secret may have been rotated, and an invitation may be older. */
+/* Writes the invitation's secret, or a new one. An existing node keeps its own, which may have been rotated since. */
 static bool write_secret(struct fsd_job *job)
 {
 	const char *path = fsd_job_file(job, "secret"), *invited = job->invitation.secret;
@@ -224,7 +224,7 @@ static bool make_mountpoint_again(struct fsd_job *job)
 	return job->request->is_dry_run || make_mountpoint(job);
 }
 
-/* Waiting does not end a difference in the options. */
+/* Waits until a failover would work, unless the machines' options differ: waiting does not end that. */
 static bool await_failover(struct fsd_job *job)
 {
 	return job->has_published || job->is_outdated || fsd_await_failover(job);

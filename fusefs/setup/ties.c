@@ -64,7 +64,7 @@ bool fsd_ties_is_named_alike(const struct fsd_job *job, const char *name)
 	return false;
 }
 
-/* dpkg may know /usr/lib as /lib, or the reverse. */
+/* `path` without a leading /usr, because dpkg may know /usr/lib as /lib, or the reverse. */
 static const char *without_usr(const char *path)
 {
 	return strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
@@ -109,7 +109,7 @@ void fsd_ties_add_package(struct fsd_job *job, const char *path, json_t *files)
 	}
 }
 
-/* A package's script may have made the directory, and then only the name shows the package. */
+/* Appends the files of the directory's package. A package's script may have made the directory, and then only its name tells. */
 static void add_directory(struct fsd_job *job, const char *path, json_t *files)
 {
 	const size_t before = json_array_size(files);

@@ -23,7 +23,7 @@ void fsd_ties_add_package(struct fsd_job *job, const char *path, json_t *files);
  * unless that holds many applications, as /var/www/html does. */
 json_t *fsd_ties_files_of_directories(struct fsd_job *job);
 
-/* Is `path` among such `files`? */
+/* Is `path` among the `files` of packages, as fsd_ties_add_package() lists them? */
 bool fsd_ties_has_file(const json_t *files, const char *path);
 
 #endif

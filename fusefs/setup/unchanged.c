@@ -68,7 +68,7 @@ static bool has_same_pages(struct wrep_view *view, struct wrep_image *image)
 	return false;
 }
 
-/* The import has merged the side files into the database, so this compares what SQLite would read. */
+/* Would SQLite read the same pages from both databases? The import has merged the side files, so the bytes may differ. */
 static bool is_same_database(const struct comparison *c, const struct fsd_entry *e, int original_fd)
 {
 	AUTO_CLOSE const int temp_fd = open(fsd_job_data(c->job), FSD_OPEN_DIRECTORY);
@@ -87,7 +87,7 @@ static bool is_same_database(const struct comparison *c, const struct fsd_entry 
 	return is_same;
 }
 
-/* A database's time also changes at a checkpoint, and the import gives each of its names a copy. */
+/* Has the file its original's content and time? Not a database's time: checkpoints change it, and each name gets a copy. */
 static bool is_same_file(const struct comparison *c, const struct fsd_entry *e, int original_fd)
 {
 	struct stat st, original;
@@ -133,7 +133,7 @@ static bool has_attributes_of(const char *path, const char *other)
 	return true;
 }
 
-/* With an access control list, the group's bits are its mask, which the import does not copy. */
+/* Have both the same mode, owner and attributes? The group's bits may be an access list's mask, which is not imported. */
 static bool has_same_metadata(int dir_fd, int original_fd, const char *name)
 {
 	char path[FSD_NAME_PATH_SIZE], other[FSD_NAME_PATH_SIZE];
@@ -161,7 +161,7 @@ static bool is_side_file(const struct fsd_entry *e)
 	       wrep_is_database_at(e->dir_fd, fsd_setup_text("%.*s", (int)length, e->name));
 }
 
-/* Neither the import nor the export copies these. */
+/* Is it an entry that neither the import nor the export copies? */
 static bool is_skipped(const struct comparison *c, const struct fsd_entry *e)
 {
 	if (!e->depth && !strcmp(e->name, c->is_in_mount ? FSD_LAYOUT_HIDDEN : "lost+found"))

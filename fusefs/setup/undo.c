@@ -57,7 +57,7 @@ static bool start_node(struct fsd_job *job)
 	       fsd_machine_unit_turn_on(unit, false);
 }
 
-/* The archiver stops after the application, and so gets its last commits. */
+/* Stops the application and all services but the node. The archiver stops last, and so gets the application's last commits. */
 static bool stop_services(struct fsd_job *job)
 {
 	return fsd_schedule_stop(job) && fsd_service_stop(job, FSD_UNIT_NOTIFY) &&
@@ -70,7 +70,7 @@ static bool stop_node(struct fsd_job *job)
 	return fsd_service_stop(job, FSD_UNIT_NODE);
 }
 
-/* A later setup then starts with an empty data directory. This needs what the mount point remembers, so it comes first. */
+/* Moves the data directory aside, so that a later setup starts empty. Call it while the mount point still remembers it. */
 static bool move_data_aside(struct fsd_job *job)
 {
 	const char *data = fsd_job_data(job), *aside = fsd_setup_free_name(data, ".before-undo");
@@ -136,7 +136,7 @@ static void conclude(const struct fsd_job *job, const char *text)
 		      job->request->is_dry_run ? "Afterwards: " : "", text);
 }
 
-/* Beside another cluster's files, it would make `restore` ask for a line of history. */
+/* Says where the archive remains. Beside another cluster's files, it would make `restore` ask for a line of history. */
 static void mention_archive(const struct fsd_job *job)
 {
 	const char *archive = fsd_service_archive_directory(job);
@@ -147,7 +147,6 @@ static void mention_archive(const struct fsd_job *job)
 			      archive);
 }
 
-/* `cause` is NULL if the application still runs. */
 static void warn_of_early_end(const struct fsd_job *job, const char *cause)
 {
 	if (cause)
@@ -212,7 +211,7 @@ static bool hand_over(struct fsd_job *job)
 			       FSD_WORDS("dqlitefs", "transfer", job->mountpoint));
 }
 
-/* The other machines would warn of its archiver for ever. */
+/* Makes the cluster forget an archive that only this machine writes. The others would warn of its archiver for ever. */
 static bool forget_own_archive(struct fsd_job *job)
 {
 	const char *own = job->plan.of[FSD_PLAN_ARCHIVED];
@@ -233,7 +232,7 @@ static bool remove_member(struct fsd_job *job)
 					 fsd_client_text(status, "node", node)));
 }
 
-/* The first machine's original is an old state of the cluster's data, so it stays aside. */
+/* Puts a joined machine's original files back. The first machine's are an old state of the cluster's data, so they stay aside. */
 static bool return_own_files(struct fsd_job *job)
 {
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
@@ -245,7 +244,7 @@ static bool return_own_files(struct fsd_job *job)
 	return fsd_bare_close_mountpoint(job);
 }
 
-/* systemd skips a held unit silently. A held container still starts by hand. */
+/* Prints how to release a held unit without dqlitefs, because systemd skips it silently. A held container still starts by hand. */
 static void tell_release_by_hand(const struct fsd_job *job)
 {
 	char command[FSD_RELEASE_COMMAND_SIZE];
@@ -397,7 +396,7 @@ static bool export_files(struct fsd_job *job)
 	       (fsd_job_save(job) && fsd_bound_export_part(job, "", export_of_mountpoint(job)));
 }
 
-/* The originals take the places of the exports. Until the next stage, the mount is current, and has the same files. */
+/* Renames the unchanged originals to the exports' names. Until the next stage, the mount is current, and has the same files. */
 static bool use_originals(struct fsd_job *job)
 {
 	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
@@ -428,7 +427,7 @@ static bool has_room_for_export(struct fsd_job *job)
 					    0));
 }
 
-/* Nothing may be committed between the start of the export and the end of the node. */
+/* Exports the files, and stops the node. Fails if anything is committed after the export has begun. */
 static bool export_and_stop(struct fsd_job *job)
 {
 	json_auto_t *before = fsd_job_status(job);
@@ -459,7 +458,7 @@ static bool put_export_in_place(struct fsd_job *job)
 	return put_in_place(job, job->plan.of[FSD_PLAN_EXPORT]);
 }
 
-/* A rollback starts only what ran before. */
+/* Does the undo start the application at its end? A rollback starts only what ran before. */
 static bool starts_application(const struct fsd_job *job)
 {
 	return job->application.kind &&

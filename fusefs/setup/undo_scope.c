@@ -22,7 +22,7 @@ static const char *named_machines(const struct fsd_setup_request *r)
 	return servers && servers[0] ? servers : r->given.of[FSD_PLAN_TIEBREAKER];
 }
 
-/* A tiebreaker cannot keep the application, so it can only leave. */
+/* Should the operator be asked what to undo? Not on a tiebreaker, which cannot keep the application, and so can only leave. */
 static bool has_choice(const struct fsd_job *job)
 {
 	const struct fsd_setup_request *r = job->request;
@@ -61,7 +61,7 @@ bool fsd_undo_scope_needs_rejoin(const struct fsd_job *job)
 	       named_machines(job->request);
 }
 
-/* Returns the text, or NULL after the errors of each named machine. */
+/* Reads the invitation from the first named machine that has it. Returns the text, or NULL after the errors of each. */
 static const char *fetch_invitation(const struct fsd_job *job)
 {
 	char *rest = fsd_setup_text("%s", named_machines(job->request));
@@ -82,7 +82,7 @@ static const char *fetch_invitation(const struct fsd_job *job)
 	return text;
 }
 
-/* The machine keeps the addresses and the disk that it had. */
+/* Joins the cluster that this machine has left again, with the addresses and the disk that it had. */
 static bool join(const struct fsd_job *job)
 {
 	const char *words[FSD_PLAN_DATA - FSD_PLAN_LISTEN + 6] = {"dqlitefs", "setup", "--join",

@@ -59,7 +59,7 @@ static bool parse(char *line, struct mount *m)
 	return true;
 }
 
-/* The table of a process that has ended is empty. */
+/* Reads a mountinfo file. The table of a process that has ended is empty. */
 static struct table read_table(int dir_fd, const char *path)
 {
 	AUTO_CLOSE const int fd = openat(dir_fd, path, O_RDONLY | O_CLOEXEC);
@@ -107,7 +107,7 @@ static const struct mount *mount_of(const struct table *table, const char *path)
 	return found;
 }
 
-/* A bind that is itself mounted in the directory, as by ReadWritePaths=, leaves the path together with it. */
+/* Is the bind itself mounted in the directory, as by ReadWritePaths=? Then it leaves the path together with the directory. */
 static bool moves_along(const struct search *s, const struct table *table, const struct mount *m)
 {
 	for (const struct mount *above = table->all; above < table->all + table->count; above++)

@@ -54,7 +54,7 @@ static bool add_target(struct files *files, const struct fsd_process *process, c
 	return true;
 }
 
-/* The mode of a link in /proc/PID/fd is that of the descriptor. */
+/* Adds the files that the process has open. The mode of a link in /proc/PID/fd is that of the descriptor. */
 static void add_descriptors(struct files *files, const struct fsd_process *process)
 {
 	AUTO_CLOSEDIR DIR *dir = NULL;

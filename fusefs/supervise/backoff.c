@@ -8,7 +8,6 @@ struct delay {
 
 static const struct delay restart = {500, 30000}, decline = {10000, 300000};
 
-/* 0 for step 0. */
 static uint64_t delay_ms(const struct delay *delay, unsigned step)
 {
 	uint64_t ms = step ? delay->first_ms : 0;

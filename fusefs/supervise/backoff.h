@@ -23,7 +23,6 @@ struct fsd_backoff {
 /* Counts a failure. */
 void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);
 
-/* Has this turn reached the limit? */
 bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
 
 /* The node does not lead. That ends a turn which has reached the limit. */

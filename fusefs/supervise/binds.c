@@ -51,7 +51,7 @@ static bool find_below(const struct fsd_workload *w, const char *path, char out[
 	return path[0] && fsd_path_within(out, path);
 }
 
-/* A replicated directory itself is not touched, because its daemon may hang. */
+/* Resolves an absolute path into `out`. A replicated directory itself is not touched, because its daemon may hang. */
 static bool resolve(const struct fsd_workload *w, const char *path, char out[PATH_MAX])
 {
 	return (find_below(w, path, out) && !strcmp(path, out)) ||
@@ -127,7 +127,7 @@ bool fsd_binds_mount(const struct fsd_workload *w, const json_t *container)
 	return has_source(w, container, NULL);
 }
 
-/* In a group, a container's name stands for the service. */
+/* The container's Compose service. In a group, the container's name stands for that. */
 static const char *service_of(const struct fsd_workload *w, const json_t *container)
 {
 	return w->members ? fsd_engine_name(container) : fsd_engine_label(container, "service");
@@ -156,7 +156,7 @@ json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 	return binds;
 }
 
-/* A volume can be a bind by its option `device`, and the host can have bound the mount to a second place. */
+/* Does the mount lead to the mount point through a volume's option `device`, or through a second bind on the host? */
 static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 {
 	const char *volume = fsd_engine_text(mount, "Name");

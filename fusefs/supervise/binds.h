@@ -21,10 +21,10 @@ bool fsd_bind_is_valid(const char *text);
 /* The binds that lead to the mount point, as a new array of such values. */
 json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers);
 
-/* Has it such a bind? A path in the mount counts without a look there, so that a stop does not wait for a daemon that hangs. */
+/* Has the container a bind to the mount point? A path in the mount counts without a look, so that a hung daemon delays no stop. */
 bool fsd_binds_mount(const struct fsd_workload *w, const json_t *container);
 
-/* 0, or -EXDEV with the cause and `remedy` in the workload's `error`. In setup, no TARGET may have moved. */
+/* Checks the containers' binds. 0, or -EXDEV with the cause and `remedy` in the `error`. In setup, no TARGET may have moved. */
 int fsd_binds_check(struct fsd_workload *w, const json_t *containers, const char *remedy);
 
 #endif

@@ -16,7 +16,7 @@
 #include "supervise/restart_policy.h"
 #include "supervise/state.h"
 
-/* Consumes `tool`. */
+/* Makes the command `tool`, which is consumed, the workload's Compose. False if it does not run. */
 static bool take_tool(struct fsd_workload *w, json_t *tool)
 {
 	json_auto_t *last = fsd_words("version", NULL);
@@ -40,7 +40,7 @@ static bool find_tool(struct fsd_workload *w)
 	       take_tool(w, fsd_words(program, NULL));
 }
 
-/* A file that is a link stays in the directory of that link, as for Compose. */
+/* Finds the project's directory and file. A file that is a link stays in the directory of that link, as for Compose. */
 static int find_files(struct fsd_workload *w)
 {
 	AUTO_FREE char *directory = NULL;
@@ -102,7 +102,7 @@ static json_t *creation(struct fsd_workload *w, const char *existing, bool fetch
 			 fsd_compose_can_forbid_pull(w) ? "--pull=never" : NULL, NULL);
 }
 
-/* Consumes `arguments`, which the services `names` follow. */
+/* Runs Compose with `arguments`, which are consumed, and then the services `names`. */
 static int act(struct fsd_workload *w, const json_t *how, json_t *arguments, json_t *names)
 {
 	return fsd_compose_run(w, how, fsd_words_and(arguments, names), FSD_ENGINE_START_MS);
@@ -117,7 +117,7 @@ static int scale(struct fsd_workload *w, const json_t *how, const char *name, lo
 	return act(w, how, creation(w, "--no-recreate", fetches), last);
 }
 
-/* Appends to `words`, and returns it. Without these options, `up` removes all containers of a service but any one. */
+/* Appends the services' --scale options to `words`, and returns it. Without them, `up` keeps only one container of a service. */
 static json_t *with_scales(json_t *words, const json_t *how, const json_t *names)
 {
 	for (size_t i = 0; i < json_array_size(names); i++) {
@@ -226,7 +226,7 @@ static bool says_network_is_gone(const char *error)
 	return false;
 }
 
-/* `docker network prune` removes the networks of stopped containers. Those know a network by its ID, so they must be replaced. */
+/* Starts the services. Stopped containers know a network by its ID, so after `docker network prune` it replaces them. */
 static int start_or_replace(struct fsd_workload *w, const json_t *how, json_t *names)
 {
 	json_auto_t *own = fsd_compose_own(w);
@@ -239,7 +239,7 @@ static int start_or_replace(struct fsd_workload *w, const json_t *how, json_t *n
 	return rv ? rv : check_and_start(w, how, names);
 }
 
-/* Reading the files costs Compose 1 half a second, so a project with just the noted services first tries without. */
+/* Starts the project. Reading the files costs Compose 1 half a second, so one with just the noted services first tries without. */
 static int start(struct fsd_workload *w)
 {
 	json_auto_t *own = fsd_compose_own(w);

@@ -24,7 +24,7 @@ fsd_engine_lister fsd_compose_list;
 /* Only the project's own containers, of the last look. */
 json_t *fsd_compose_own(const struct fsd_workload *w);
 
-/* The sorted names of their services. */
+/* The sorted names of the services of `containers`. */
 json_t *fsd_compose_names(const json_t *containers);
 
 /* How many of `containers` belong to the service? */
@@ -33,7 +33,7 @@ size_t fsd_compose_count(const json_t *containers, const char *service);
 /* Sets the name, directory and files in `how` to those of the newest of `containers`. False: a file is gone, and was not set. */
 bool fsd_compose_read_labels(const struct fsd_workload *w, const json_t *containers, json_t *how);
 
-/* The labels of `containers` count first, then the traits, and then what the operator has named. */
+/* How to call Compose. The labels of `containers` count first, then the traits, and then what the operator has named. */
 json_t *fsd_compose_how(struct fsd_workload *w, const json_t *containers);
 
 /* The name of the file that Compose finds by itself in `directory`, or NULL. */

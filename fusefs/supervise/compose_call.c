@@ -265,7 +265,8 @@ static size_t count_binds(struct fsd_workload *w, const json_t *how)
 	return json_array_size(binds);
 }
 
-/* Nothing tells whether the project ran with the override file beside the named one. It did if that leads more binds to the mount. */
+/* Sets the project's files in `how`: the named one, or Compose's defaults if their override file leads more binds to the mount.
+ * Nothing else tells whether the project ran with that. */
 static void choose_files(struct fsd_workload *w, json_t *how, const char *file)
 {
 	const char *directory = fsd_engine_text(w->memory, "directory");

@@ -25,7 +25,7 @@ static bool is_file_in(const char *directory, const char *name, char out[PATH_MA
 	       !stat(out, &about) && !S_ISDIR(about.st_mode);
 }
 
-/* Compose 1 notes a name as it was typed, but not where. The first file normally lies in the project's directory. */
+/* Finds a label's file. Compose 1 notes a name as typed, but not where. The first normally lies in the project's directory. */
 static bool find_file(const struct fsd_workload *w, const json_t *container, const char *name,
 		      char out[PATH_MAX])
 {
@@ -49,7 +49,7 @@ static bool find_file(const struct fsd_workload *w, const json_t *container, con
 	return is_file_in(fsd_engine_text(w->memory, "directory"), name, out);
 }
 
-/* NULL: one is missing. A comma separates the names, but can also be part of one. */
+/* The files that a label lists, as a new array. NULL: one is missing. A comma separates the names, but can also be part of one. */
 static json_t *files_of(const struct fsd_workload *w, const json_t *container, const char *label)
 {
 	const char *rest = fsd_engine_label(container, label);
@@ -68,7 +68,7 @@ static json_t *files_of(const struct fsd_workload *w, const json_t *container, c
 	return *rest ? NULL : json_incref(files);
 }
 
-/* An `up` leaves the old labels on the containers that it need not replace. One that runs counts before one that does not. */
+/* The newest container, preferring those that run. An `up` leaves the old labels on the containers that it need not replace. */
 static const json_t *newest(const json_t *containers)
 {
 	const json_t *best = json_array_get(containers, 0);
@@ -106,7 +106,7 @@ bool fsd_compose_read_labels(const struct fsd_workload *w, const json_t *contain
 
 /* ---- the members -------------------------------------------------------------------------------- */
 
-/* A label has a path as it was typed, perhaps through a link. The path may be gone, or lie in a dead mount. */
+/* Are both paths equal, or do they resolve alike? A label has a path as typed, which may be gone, or lie in a dead mount. */
 static bool is_same(const char *a, const char *b)
 {
 	char real_a[PATH_MAX], real_b[PATH_MAX];
@@ -128,7 +128,7 @@ static bool is_at_home(const struct fsd_workload *w, const json_t *container)
 				   fsd_engine_text(w->memory, "directory"));
 }
 
-/* Through a link, or with another project directory. */
+/* Was the container made from one of the workload's files, even through a link or with another project directory? */
 static bool shares_a_file(const struct fsd_workload *w, const json_t *container)
 {
 	json_auto_t *files = files_of(w, container, "project.config_files");
@@ -142,7 +142,8 @@ static bool shares_a_file(const struct fsd_workload *w, const json_t *container)
 	return false;
 }
 
-/* The same files can make several projects, such as one for staging. Only its binds tell which one is the application. */
+/* Removes the containers of other projects, and one-off ones. The same files can make several projects, such as one for staging.
+ * Only its binds tell which one is the application. */
 static void keep_members(const struct fsd_workload *w, json_t *containers)
 {
 	json_auto_t *projects = fsd_words(fsd_trait(w->traits, FSD_TRAIT_NAME), NULL);

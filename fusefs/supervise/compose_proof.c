@@ -85,7 +85,7 @@ static const json_t *container_in(const json_t *containers, const char *service)
 	return NULL;
 }
 
-/* Compose names an image that it builds after the project and the service. */
+/* The service's image, as a new string. Compose names an image that it builds after the project and the service. */
 static json_t *image_of(const struct project *p, const char *name)
 {
 	const char *image = fsd_engine_text(service_of(p, name), "image");
@@ -162,7 +162,7 @@ static bool uses_network(const struct project *p, const char *key)
 	return false;
 }
 
-/* Compose makes the other networks and volumes itself. */
+/* Fails with -ENOENT if an external network or volume is missing. Compose makes the other ones itself. */
 static int need_external(const struct project *p, const char *section, const char *type)
 {
 	const char *key;
@@ -210,7 +210,7 @@ static void add_variable(struct fsd_fingerprint *f, const json_t *container, con
 	fsd_fingerprint_add(f, "environment", line);
 }
 
-/* Only those that all versions of Compose print alike. */
+/* Adds a service's settings to the fingerprint, but only those that all versions of Compose print alike. */
 static void add_settings(const struct project *p, const char *name, struct fsd_fingerprint *f)
 {
 	static const char *const keys[] = {"image", "command",	    "entrypoint",

@@ -41,7 +41,8 @@ static json_t *in_use(const struct fsd_workload *w, const json_t *containers, bo
 	return used;
 }
 
-/* Compose 2 shows only the enabled services. A profile that is not in use may be broken, so the second attempt names services. */
+/* Reads the services of all profiles, because Compose 2 shows only the enabled ones. A profile that is not in use may be broken,
+ * so the second attempt names the `running` services. */
 static int read_all(struct fsd_workload *w, json_t *how, json_t *running, json_t **services)
 {
 	json_auto_t *with_all = json_copy(how);
@@ -81,7 +82,7 @@ static const char *best_profile(json_t *services, const json_t *profiles, const 
 	return best;
 }
 
-/* A finished job enables its profile only if a running service needs it. It may be a tool that resets the data. */
+/* Sets the profiles in use in `how`. A finished job counts only if a running service needs it: it may reset the data. */
 static int note_profiles(struct fsd_workload *w, json_t *how, const json_t *own, const json_t *used)
 {
 	json_auto_t *running = in_use(w, own, false);

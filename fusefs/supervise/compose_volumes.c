@@ -4,7 +4,7 @@
 #include "supervise/compose.h"
 #include "supervise/volumes.h"
 
-/* Compose 1 prints no name. It takes that of the directory, without the characters that it forbids. */
+/* The project's name. Compose 1 prints none: it takes that of the directory, without the characters that it forbids. */
 static const char *project_of(const json_t *how, const json_t *config, char out[NAME_MAX + 1])
 {
 	size_t len = 0;
@@ -36,7 +36,7 @@ static json_t *name_of(const char *project, const char *key, const json_t *defin
 	return is_external(definition) ? json_string(key) : json_sprintf("%s_%s", project, key);
 }
 
-/* Without them, Compose warns that the volume is not its own. */
+/* The labels that Compose would give a volume, as a new array. Without them, it warns that the volume is not its own. */
 static json_t *labels_of(const char *project, const char *key, const json_t *definition)
 {
 	json_t *labels = json_pack("[s+, s+]", FSD_COMPOSE_LABEL "project=", project,

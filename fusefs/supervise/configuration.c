@@ -132,7 +132,6 @@ static bool is_unread(const struct search *s, const char *name)
 	return false;
 }
 
-/* Adds a file, or all that a folder has. */
 static void add_tree(struct search *s, const char *path)
 {
 	char *roots[] = {(char *)path, NULL};

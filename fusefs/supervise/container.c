@@ -11,7 +11,7 @@
 
 #define SHORT_ID_LEN 12
 
-/* The engine takes a name such as "db" for the start of another container's ID. */
+/* Lists the workload's container. A short name must match exactly: the engine takes "db" for the start of another one's ID. */
 static int list(struct fsd_workload *w, json_t **containers)
 {
 	const char *name = w->id[0] ? w->id : w->name;
@@ -65,7 +65,7 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 	return fsd_engine_look(w, list, out);
 }
 
-/* It cannot be cancelled: the engine would continue without its client. */
+/* Checks and starts the container. That cannot be cancelled: the engine would continue without its client. */
 static int start(struct fsd_workload *w)
 {
 	const int rv = check(w);

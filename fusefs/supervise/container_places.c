@@ -15,7 +15,7 @@ static bool is_anonymous(const char *name)
 	return strspn(name, "0123456789abcdef") == RANDOM_NAME_LEN && !name[RANDOM_NAME_LEN];
 }
 
-/* The mount of a container that is only planned brings its "Volume" along, which counts until the engine has one. */
+/* Adds a volume to the places. A planned container's mount brings its "Volume" along, which counts until the engine has one. */
 static int add_volume(struct fsd_workload *w, const json_t *mount, const char *user, json_t *state)
 {
 	const json_t *planned = json_object_get(mount, "Volume"), *volume;

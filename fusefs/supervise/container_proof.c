@@ -52,7 +52,7 @@ int fsd_container_prove_object(struct fsd_workload *w, const char *type, const c
 			strcmp(id, name) ? ", and then create the container again" : "");
 }
 
-/* Once a container has run, Docker knows its networks by their IDs. */
+/* Fails with -ENOENT if a network of the container is missing. Once a container has run, Docker knows them by their IDs. */
 static int need_networks(struct fsd_workload *w, const json_t *container)
 {
 	json_auto_t *built_in =

@@ -128,7 +128,6 @@ static void cut_name(char *text, const char *name)
 	*to = '\0';
 }
 
-/* A long word with a digit, such as a hash. */
 static bool has_random_word(const char *line)
 {
 	for (size_t len; *(line += strcspn(line, BASE64)); line += len) {

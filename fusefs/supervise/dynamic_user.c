@@ -12,7 +12,7 @@
 #define UNUSED 65533 /* above systemd's dynamic IDs, and reserved by Debian */
 #define NOBODY 65534
 
-/* Only root can enter these, so nobody gains from an owner in them. */
+/* Is `path` in one of systemd's private directories? Only root can enter those, so nobody gains from an owner in them. */
 static bool is_private(const char *path)
 {
 	return fsd_path_within(path, "/var/lib/private") ||

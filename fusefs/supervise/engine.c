@@ -106,7 +106,7 @@ static int describe(struct fsd_workload *w, const json_t *containers)
 	return (int)json_array_size(containers);
 }
 
-/* `docker` may be Podman's script of that name, which shows the same containers. */
+/* Chooses the engine that has the containers, and lists them. `docker` may be Podman's script, which shows the same ones. */
 static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t **containers)
 {
 	json_auto_t *of_podman = NULL;
@@ -164,7 +164,7 @@ bool fsd_engine_is_down(const json_t *c)
 	       has_status(c, "initialized");
 }
 
-/* The engine's number counts only if it is of our PID namespace. The parent, conmon or a shim, then has the ID as an argument. */
+/* The container's main process; 0 in another PID namespace. In ours, its parent (conmon or a shim) has the ID as an argument. */
 static pid_t main_process(const json_t *container)
 {
 	const char *id = fsd_engine_text(container, "Id");
@@ -201,8 +201,8 @@ static bool has_event(struct fsd_workload *w, const json_t *container, const cha
 	return !fsd_step_ask(w, (struct fsd_call){.words = words}, &events) && events[0];
 }
 
-/* Podman does not log every stop. Version 5 has a flag. Version 4 keeps its policy, so it would restart a container that crashed,
- * unless it lost the exit code. `podman kill` looks the same in both. In doubt the container has crashed, and is restarted. */
+/* Was the container stopped on purpose? Podman does not log every stop. Version 5 has a flag. Version 4 would restart a crashed
+ * container by its policy, unless it lost the exit code. `podman kill` looks the same in both. In doubt it has crashed. */
 static bool engine_says_stopped(struct fsd_workload *w, const json_t *container)
 {
 	const char *policy = fsd_engine_text(container, "HostConfig.RestartPolicy.Name");
@@ -228,7 +228,7 @@ static void note(struct fsd_workload *w, const char *key, const json_t *c)
 			    json_string(fsd_engine_text(c, "State.StartedAt")));
 }
 
-/* The answer is kept, because Docker has only its last 256 events, and none after its restart. */
+/* As engine_says_stopped(), but remembers a yes, because Docker has only its last 256 events, and none after its restart. */
 static bool was_stopped(struct fsd_workload *w, const json_t *c)
 {
 	if (!is_noted(w, "stopped", c) && engine_says_stopped(w, c))
@@ -241,7 +241,7 @@ static bool is_new(const json_t *c)
 	return has_status(c, "created") || has_status(c, "initialized");
 }
 
-/* When all containers are down, the one that was created or has ended last tells why. */
+/* The container that was created or has ended last. When all are down, it tells why. */
 static const json_t *last_to_change(const json_t *containers)
 {
 	const json_t *last = NULL;
@@ -259,7 +259,7 @@ static const json_t *last_to_change(const json_t *containers)
 	return last;
 }
 
-/* Unless it is the last, a container may be down without harm: it was not started, or has done its job, such as a migration. */
+/* The container's phase. Unless it `is_last`, it may be down without harm: not started, or a finished job such as a migration. */
 static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_last)
 {
 	if (has_status(c, "stopping") || has_status(c, "removing"))
@@ -370,7 +370,7 @@ uint64_t fsd_engine_stop_ms(const struct fsd_workload *w)
 	return ms;
 }
 
-/* Consumes `words`. */
+/* Runs `words`, which is consumed, on the containers of the last look: those that run, or all with `is_any_status`. */
 static int act_on_all(struct fsd_workload *w, json_t *words, bool is_any_status)
 {
 	const json_t *containers = fsd_engine_containers(w);

@@ -19,7 +19,7 @@ int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **container
 /* A string in a container's description, by a path such as "State.Status"; "" if it is missing. */
 const char *fsd_engine_text(const json_t *container, const char *path);
 const char *fsd_engine_name(const json_t *container);
-/* The same for a label of Compose, such as "service". */
+/* The value of a container's Compose label, such as "service"; "" if it is missing. */
 const char *fsd_engine_label(const json_t *container, const char *name);
 
 /* Is no process of it running, or about to? */
@@ -29,7 +29,7 @@ bool fsd_engine_is_down(const json_t *container);
  * If no engine has any, the engine is one that answers. */
 int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list);
 
-/* Also remembers the containers, for the functions below. */
+/* Lists the containers, and judges them in `out`. Also remembers them: see fsd_engine_containers(). */
 int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_sight *out);
 
 /* The containers of the last look, borrowed. */

@@ -30,7 +30,7 @@ static int pass_up(struct fsd_workload *w, const struct fsd_workload *member, in
 	return rv;
 }
 
-/* Continues after a failure, so that one member cannot keep the others running. */
+/* Calls `act` for each member, the last first. Continues after a failure, so that one member cannot keep the others running. */
 static int for_all_in_reverse(struct fsd_workload *w, int (*act)(struct fsd_workload *member))
 {
 	int result = 0;
@@ -69,7 +69,7 @@ void fsd_group_close(struct fsd_workload *w)
 	w->member_count = 0;
 }
 
-/* A service and its socket are one member, and so are two names of one unit or container. */
+/* Is `found` a member already? Then it is merged: a service with its socket, or two names of one unit or container. */
 static bool is_absorbed(struct fsd_workload *w, const struct fsd_workload *found)
 {
 	FSD_EACH_MEMBER(member, w)
@@ -165,7 +165,7 @@ static int survey_containers(struct fsd_workload *w)
 	return fsd_kind_container.survey(w);
 }
 
-/* Not every container needs the directory, so their binds are judged together. */
+/* Checks each member. Not every container needs the directory, so their binds are judged together. */
 static int check(struct fsd_workload *w)
 {
 	FSD_EACH_MEMBER(member, w) {
@@ -192,7 +192,7 @@ static int prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	return rv;
 }
 
-/* A cause is too short for both the member and the reason. */
+/* Merges a member's state into the group's. The cause names only the member, because it is too short for the reason too. */
 static void add_sight(struct fsd_sight *all, const struct fsd_sight *one, const char *id)
 {
 	if (one->phase > all->phase) {

@@ -20,13 +20,12 @@ struct search {
 	bool is_own, is_found;
 };
 
-/* daemon/revoked.h describes the answer. An older daemon's has none of the keys. */
+/* Asks the daemon for the revoked files: see daemon/revoked.h. An older daemon's answer has none of the keys. */
 static json_t *ask_revoked(struct fsd_run_handles *h)
 {
 	return fsd_query_ask(h->query, json_pack("{s:s}", "command", "revoked"));
 }
 
-/* The size of the array if it lacks the file. */
 static size_t index_of(const json_t *inodes, const struct fsd_open_file *file)
 {
 	size_t i = 0;
@@ -37,7 +36,7 @@ static size_t index_of(const json_t *inodes, const struct fsd_open_file *file)
 	return i;
 }
 
-/* A file that `run` holds itself does not count: the next child would inherit it again. */
+/* Notes whether an open file is revoked. One that `run` holds does not count: the next child would inherit it again. */
 static void note_file(const struct fsd_open_file *file, void *arg)
 {
 	struct search *s = arg;
@@ -102,7 +101,7 @@ static bool holds_revoked(pid_t child, json_t *answer)
 	return s.is_found;
 }
 
-/* The command may have opened the file of another program's dead handle since the daemon looked. Its next look tells. */
+/* Is it sure that the command holds a revoked file? It may have opened it since the daemon looked; the next look tells. */
 static bool surely_holds_revoked(struct fsd_run_handles *h, pid_t child, json_t *answer)
 {
 	json_auto_t *copy = json_deep_copy(answer);
@@ -117,7 +116,7 @@ static bool surely_holds_revoked(struct fsd_run_handles *h, pid_t child, json_t 
 	return holds_revoked(child, answer);
 }
 
-/* `answer` is that of ask_revoked(). */
+/* Does this answer of ask_revoked() come from another mount than the one on which the command started? */
 static bool is_of_later_mount(const struct fsd_run_handles *h, const json_t *answer)
 {
 	const uint64_t mount = fsd_client_number(answer, "mount");

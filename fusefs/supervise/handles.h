@@ -17,7 +17,7 @@ struct fsd_run_handles {
 /* The command is about to start. */
 void fsd_run_handles_begin(struct fsd_run_handles *h);
 
-/* Has the daemon restarted since then? */
+/* Has the daemon restarted since fsd_run_handles_begin()? */
 bool fsd_run_handles_are_of_previous_mount(struct fsd_run_handles *h);
 
 /* A constant that says why the command `child` has to start again now, or NULL. */

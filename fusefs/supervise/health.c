@@ -31,7 +31,7 @@ void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity)
 	h->activity = activity;
 }
 
-/* In the start period the pause grows with the instance's age, so a first success is seen at most a tenth too late. */
+/* The pause between checks. In the start period it grows with the instance's age, so a success is seen at most a tenth too late. */
 static uint64_t pause_ms(const struct fsd_run_health *h, uint64_t now_ms)
 {
 	const uint64_t ms =

@@ -23,7 +23,7 @@ struct fsd_run_health {
 	bool has_passed;   /* once; true without a check */
 };
 
-/* For a command that has just started. */
+/* The initial state of the health checks, for a command that has just started. */
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
 
 /* `activity` changes while programs write to the mount. In the start period, each change begins that period again. */

@@ -58,7 +58,7 @@ static void signal_group(struct keeper *k, int signal)
 		k->group = 0;
 }
 
-/* Returns whether any descendant is left. */
+/* Reaps the children that have ended, and notes the command's code. Returns whether any descendant is left. */
 static bool collect(struct keeper *k)
 {
 	int status;

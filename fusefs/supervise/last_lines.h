@@ -4,8 +4,8 @@
 
 #include "supervise/workload.h"
 
-/* Reads them from the journal or the engine, and delivers them to the node, if that has an order for them. It waits for both, and
- * may change the workload's `error`. [the child of a proof] */
+/* Reads the application's last lines of output from the journal or the engine, and delivers them to the node, if that has an
+ * order for them. It waits for both, and may change the workload's `error`. [the child of a proof] */
 void fsd_last_lines_deliver(struct fsd_workload *w);
 
 #endif

@@ -33,7 +33,7 @@ static json_t *port_json(const char *protocol, const char *address, unsigned lon
 			 fsd_number_json(number), "shared", is_shared);
 }
 
-/* `hex` has one or four words of 32 bits in the machine's byte order. Returns `out`. */
+/* Formats an address of /proc/net, which has one or four words of 32 bits in the machine's byte order. Returns `out`. */
 static const char *address_of(const char *hex, char out[INET6_ADDRSTRLEN])
 {
 	const size_t count = strlen(hex) == 32 ? 4 : 1;
@@ -49,8 +49,8 @@ static const char *address_of(const char *hex, char out[INET6_ADDRSTRLEN])
 	return inet_ntop(count == 1 ? AF_INET : AF_INET6, &address, out, INET6_ADDRSTRLEN);
 }
 
-/* A line is "SLOT: ADDRESS:PORT PEER:PORT STATE TX:RX TIMER:WHEN RETRIES UID TIMEOUT INODE ...". TCP's listeners come before its
- * connections, of which a busy machine has many. */
+/* Appends the listening sockets of a table in /proc/net. A line is "SLOT: ADDRESS:PORT PEER:PORT STATE TX:RX TIMER:WHEN RETRIES
+ * UID TIMEOUT INODE ...". TCP's listeners come before its connections, of which a busy machine has many. */
 static void read_table(const char *protocol, const char *suffix, json_t *sockets)
 {
 	enum { ADDRESS = 1, PORT, STATE = 5, INODE = 13 };
@@ -183,7 +183,7 @@ static bool may_be_random(uint64_t port, const json_t *numbers)
 	       port >= strtoul(range, &high, 10) && port <= strtoul(high, NULL, 10);
 }
 
-/* Consumes `port`. */
+/* Appends `port`, which is consumed, unless it is 0 or listed already. */
 static void add_port(json_t *ports, json_t *port)
 {
 	json_auto_t *added = port;
@@ -224,7 +224,7 @@ void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports)
 	add_of_processes(pids, numbers, ports);
 }
 
-/* A line of a socket unit's "Listen" is "[::]:80 (Stream)", or begins with a path. */
+/* Adds the ports of a socket unit. A line of its "Listen" is "[::]:80 (Stream)", or begins with a path. */
 static void add_of_socket_unit(const json_t *unit, json_t *ports)
 {
 	json_auto_t *lines = fsd_words_of(fsd_unit_property(unit, "Listen"), "\n");
@@ -258,7 +258,7 @@ static int add_of_unit(struct fsd_workload *w, json_t *numbers, json_t *ports, j
 	return rv;
 }
 
-/* Docker leaves a random port empty here. Podman has filled it in. */
+/* Adds the container's published ports, except random ones. Docker leaves those empty here, and Podman has filled them in. */
 static void add_published(const struct fsd_workload *w, const json_t *container, json_t *ports)
 {
 	const char *target;

@@ -18,7 +18,7 @@
 static const char not_serving[] = "this node serves no databases";
 static const char no_network[] = "this machine has no interface for the floating address";
 
-/* `role` is the answer of a daemon at `place`. That of an older daemon lacks the election timeout. */
+/* How long the daemon may be silent. `role` is its answer at `place`; that of an older daemon lacks the election timeout. */
 static unsigned patience_ms(const struct fsd_run_options *o, enum fsd_run_place place,
 			    const json_t *role)
 {

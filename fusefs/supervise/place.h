@@ -72,7 +72,7 @@ struct fsd_run_fence {
  * If no other node can have led meanwhile, a planned stop goes on as usual. */
 bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence);
 
-/* Only tells the daemon. */
+/* Tells the daemon the command's activity, without asking for the node's place. */
 void fsd_run_node_tell(struct fsd_run_node *n, enum fsd_run_activity activity);
 
 /* Tells the daemon that this `run` ends, and closes the query. */

@@ -24,7 +24,8 @@ static bool is_foreign(const char *host)
 	return is_refused;
 }
 
-/* A copied file often names the first machine's address. Without setup, another program may move the address. */
+/* Fails if a port is published at an address that is neither this machine's nor floating, as in a file that was copied from the
+ * first machine. Without setup, another program may move the address. */
 static int need_address(struct fsd_workload *w, const char *host)
 {
 	json_auto_t *record = is_foreign(host) ? fsd_units_record(w->mountpoint) : NULL;
@@ -45,7 +46,7 @@ static int need_address(struct fsd_workload *w, const char *host)
 	"! grep -Eqs 'iptables|firewall-backend|config-file' /etc/docker/daemon.json /proc/$pid/cmdline && " \
 	"iptables -t nat -S OUTPUT && ! iptables -t nat -S DOCKER"
 
-/* Debian's nftables.service flushes all rules, and Docker makes its chains only when it starts. */
+/* Fails if Docker's firewall chain is gone. Debian's nftables.service flushes it, and only Docker's start makes it. */
 static int need_firewall_rules(struct fsd_workload *w)
 {
 	if (strcmp(w->engine, "docker") != 0 ||

@@ -61,7 +61,7 @@ static _Noreturn void execute(const struct fsd_run_processes *p, char *const *ar
 	_exit(EXIT_NOT_FOUND);
 }
 
-/* Returns 0 in the child, which has all signals blocked. */
+/* Forks a child with its own process group and all signals blocked. Returns as fork(2), after a line if that fails. */
 static pid_t fork_child(struct fsd_run_child *child)
 {
 	const pid_t parent = getpid();
@@ -120,16 +120,16 @@ static bool has_terminal(void)
 	return fd >= 0 || isatty(STDIN_FILENO) || isatty(STDOUT_FILENO) || isatty(STDERR_FILENO);
 }
 
-/* The kernel reports a terminal's new size, and programs such as sudo relay that. A container runtime signals from outside
- * the PID namespace, so it has no pid here. */
+/* Is the signal a terminal's change of size? The kernel reports that, and programs such as sudo relay it. A container runtime
+ * signals from outside the PID namespace, so it has no pid here. */
 static bool is_resize(const siginfo_t *info)
 {
 	return info->si_signo == SIGWINCH &&
 	       (info->si_code == SI_KERNEL || (info->si_pid && has_terminal()));
 }
 
-/* SIGUSR1 stops HAProxy, but makes nginx reopen its logs. So the command decides what such a signal means, except in a pod with
- * a shared PID namespace: Kubernetes signals only to stop. `docker kill` sends any signal, but to process 1. */
+/* Should the command decide what this signal means? SIGUSR1 stops HAProxy, but makes nginx reopen its logs. Not in a pod with a
+ * shared PID namespace: Kubernetes signals only to stop. `docker kill` sends any signal, but to process 1. */
 static bool is_ambiguous(const struct fsd_run_processes *p, const siginfo_t *info)
 {
 	if (!info->si_pid && getpid() != 1)

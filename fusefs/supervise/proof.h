@@ -40,7 +40,7 @@ void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, 
 
 /* Adds the words of a setting, such as "NAME=value", of some `part` of the workload. Punctuation and IPv4 addresses do not count. */
 void fsd_fingerprint_add(struct fsd_fingerprint *f, const char *part, const char *setting);
-/* The same for a string, or for an array of words. */
+/* As fsd_fingerprint_add(), for a string or an array of words. */
 void fsd_fingerprint_add_json(struct fsd_fingerprint *f, const char *part, const json_t *value);
 
 /* Can a standby judge this path? Not if it is relative, replicated, or in a place for files that a start makes. */

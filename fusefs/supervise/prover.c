@@ -53,7 +53,7 @@ struct fsd_prover_board {
 
 /* ---- the child ---------------------------------------------------------------------------------- */
 
-/* Checks only the first word of a shell command, and accepts a builtin. */
+/* Fails if the health check's program is missing. Checks only the first word of a shell command, and accepts a builtin. */
 static int need_health_program(struct fsd_workload *w, char *const *argv)
 {
 	const bool is_shell =
@@ -96,7 +96,7 @@ static json_t *load(const char *text)
 	return object ? object : json_object();
 }
 
-/* Forgets an object that does not fit. */
+/* Writes `object` to `text` as JSON, or "" if it does not fit. */
 static void store(const json_t *object, char *text, size_t size)
 {
 	const size_t len = json_dumpb(object, text, size - 1, JSON_COMPACT);
@@ -139,7 +139,7 @@ static bool is_covered(const char *mountpoint)
 	return c.is_mounted && !c.is_visible;
 }
 
-/* Only a container can start while it is held. A unit that this machine has lost cannot be held. */
+/* Must the workload be stopped or held? Only a container can start while it is held. A unit that is lost here cannot be held. */
 static bool needs_sweep(const struct fsd_workload *w, const struct fsd_sight *sight, bool is_fit)
 {
 	if (w->kind->is_container)
@@ -204,7 +204,7 @@ static void prove_and_observe(const struct fsd_prover *p)
 
 /* ---- the fact ----------------------------------------------------------------------------------- */
 
-/* Without setup, another unit may be meant to start them. */
+/* Our units that run but are not enabled, as keys of a new object. None without setup, where another unit may start them. */
 static json_t *disabled_units(const char *mountpoint)
 {
 	static const char *const kinds[] = {"dqlitefs",		"dqlitefs-run",
@@ -225,7 +225,7 @@ static json_t *disabled_units(const char *mountpoint)
 	return disabled;
 }
 
-/* A client's own words may quote a secret of the application's files, so only the log gets them. */
+/* The error for other nodes, as a new string. It omits a client's own words, which may quote a secret: only the log gets those. */
 static json_t *public_text(const char *error)
 {
 	const char *said = strstr(error, "' failed: ");
@@ -243,7 +243,7 @@ static const char *name_of(const struct fsd_workload *w)
 	return w->is_found ? w->id : strchr(w->name, '\n') ? "the application" : w->name;
 }
 
-/* `f` NULL: the proof has failed with `error`, or without that has not ended. */
+/* A proof's fact, as a new object. `f` NULL: the proof has failed with `error`, or without that has not ended. */
 static json_t *fact_of(const struct fsd_workload *w, const char *error,
 		       const struct fsd_fingerprint *f)
 {
@@ -389,7 +389,7 @@ static void begin(struct fsd_prover *p, struct fsd_run_child *child)
 			"no process can be started: free some memory, or raise the limit on tasks");
 }
 
-/* A new instance opens its ports one by one, so its first observations follow each other quickly. */
+/* Brings the next proof forward while the instance is young, because a new one opens its ports one by one. */
 static void follow_instance(struct fsd_prover *p, uint64_t instance)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -402,7 +402,7 @@ static void follow_instance(struct fsd_prover *p, uint64_t instance)
 			MIN(p->next_ms, now_ms + MAX(2 * (now_ms - p->instance_ms), RETRY_MIN_MS));
 }
 
-/* A node counts as down as soon as a start has found its mount covered. */
+/* Brings the next proof forward when the node is back, or is down with its mount covered, as a start may have found. */
 static void follow_node(struct fsd_prover *p, bool is_down)
 {
 	if (is_down && !p->was_down && is_covered(mountpoint_of(p)))

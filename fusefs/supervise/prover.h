@@ -54,7 +54,7 @@ void fsd_prover_hurry(struct fsd_prover *p);
 /* From now on, a proof fails if it finds a version of that list: node/outdated.h. */
 void fsd_prover_exclude(struct fsd_prover *p, const char *outdated);
 
-/* Could a start run one of those versions? That includes the time until a proof has passed. */
+/* Could a start run a version of fsd_prover_exclude()? That includes the time until a proof has passed. */
 bool fsd_prover_forbids_start(const struct fsd_prover *p);
 
 /* Starts, times out or collects a proof, and never waits. Logs only changes. Returns whether a proof has ended.

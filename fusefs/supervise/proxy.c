@@ -57,7 +57,7 @@ static bool is_ordered_to_stop(struct proxy *p, int wait_ms)
 	return poll(p->fds, 1, wait_ms) > 0;
 }
 
-/* Returns early when a process ends, and at SIGTERM if it is `cancellable`. */
+/* Waits for `wait_ms`, or until a process of the workload ends, or until SIGTERM if it `is_cancellable`. */
 static void await_change(struct proxy *p, uint64_t wait_ms, bool is_cancellable)
 {
 	const unsigned first = !is_cancellable;
@@ -92,7 +92,7 @@ bool fsd_proxy_is_present(const struct fsd_workload *w)
 	return false;
 }
 
-/* The lock lasts until the process ends. The proxy of a killed `run` may still be stopping the workload. */
+/* Takes the member's lock until this process ends. It waits, because a killed `run`'s proxy may still be stopping the workload. */
 static int lock(struct proxy *p, const struct fsd_workload *member)
 {
 	const int fd = open_lock(member);
@@ -147,7 +147,7 @@ static int hold(struct proxy *p)
 	return fsd_workload_hold(p->w);
 }
 
-/* A container outlives its engine, but not its main process. */
+/* Signals the main processes, and returns whether all have ended. A container outlives its engine, but not that process. */
 static bool end_without_engine(struct proxy *p)
 {
 	const int signals[] = {SIGTERM, SIGKILL};
@@ -242,7 +242,7 @@ static uint64_t pause_ms(const struct proxy *p)
 	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
 }
 
-/* Returns why the workload has ended; NULL after SIGTERM. */
+/* Waits until the workload ends, and returns why; NULL after SIGTERM. */
 static const char *watch(struct proxy *p)
 {
 	for (bool is_first = true;; is_first = false) {
@@ -266,7 +266,7 @@ static const char *watch(struct proxy *p)
 	}
 }
 
-/* All at once, because a unit may start another. An earlier hold may know a service by any of its triggers. */
+/* Permits all held units to start, at once because one may start another. An earlier hold may know a service by any trigger. */
 static int permit(const struct fsd_workload *w)
 {
 	int rv = 0;

@@ -25,7 +25,7 @@ struct fsd_proxy_board {
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
 };
 
-/* It lasts as long as the process. NULL: out of memory. */
+/* A new board, which lasts as long as the process. NULL: out of memory. */
 struct fsd_proxy_board *fsd_proxy_board_new(void);
 
 /* The life of a proxy, in a process of its own. Returns its exit code, which is 0 if it has done what it was asked. */

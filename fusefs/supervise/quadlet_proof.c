@@ -28,7 +28,7 @@ static int need_source(struct fsd_workload *w, const char *source)
 				: fsd_replicated_volumes_prove(w, source);
 }
 
-/* The hold sets Pull=never in a drop-in (unit.c), which Podman before version 5 ignores. */
+/* Fails if a start would pull the image. The hold sets Pull=never in a drop-in (unit.c), which Podman before version 5 ignores. */
 static int need_no_pull(struct fsd_workload *w, const char *source, const char *policy)
 {
 	char drop_in[PATH_MAX];

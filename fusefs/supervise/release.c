@@ -30,7 +30,7 @@ void fsd_release_add_to_both(struct fsd_fingerprint *f, const char *part)
 	fsd_release_add(f, part);
 }
 
-/* An absent list counts as an empty one. */
+/* Continues `hash` over a list of words. An absent list counts as an empty one. */
 static uint64_t hash_words(const json_t *words, uint64_t hash)
 {
 	for (size_t i = 0; i < json_array_size(words); i++)

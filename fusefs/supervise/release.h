@@ -7,7 +7,7 @@
 /* Adds a part to the "release" only, unless that has the part already, or has no room. */
 void fsd_release_add(struct fsd_fingerprint *f, const char *part);
 
-/* Adds a part to both spellings. */
+/* Adds a part to both the "version" and the "release". */
 void fsd_release_add_to_both(struct fsd_fingerprint *f, const char *part);
 
 /* Adds the image of this `id` to both: its ID to the "version", and a hash of its content to the "release". `service` may be empty.

@@ -13,7 +13,7 @@ struct fsd_software {
 	json_t *packages; /* all that dpkg has installed */
 };
 
-/* The caller releases the result with fsd_software_close(). */
+/* Reads this machine's packages and the proof's parts. The caller releases the result with fsd_software_close(). */
 struct fsd_software fsd_software_read(const json_t *proof);
 void fsd_software_close(struct fsd_software *s);
 

@@ -70,7 +70,7 @@ static int create_in_place(struct fsd_workload *engine, const char *path, const 
 	return rv;
 }
 
-/* A unit does not tell its engine, but only one keeps the volume at that path. */
+/* Creates the volume in the engine that keeps it at `path`. A unit does not tell its engine, but only one has that path. */
 static int create(struct fsd_workload *w, const char *path, const char *name)
 {
 	static const char *const engines[] = {"podman", "docker", NULL};

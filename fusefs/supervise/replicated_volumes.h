@@ -19,7 +19,7 @@ int fsd_replicated_volumes_prove(struct fsd_workload *w, const char *name);
  * this puts a socket into each empty volume. No other node sees a socket. Best effort. */
 void fsd_replicated_volumes_fill(const char *mountpoint);
 
-/* Removes those sockets, before the application runs here. Best effort. */
+/* Removes the sockets of fsd_replicated_volumes_fill(), before the application runs here. Best effort. */
 void fsd_replicated_volumes_unfill(const char *mountpoint);
 
 #endif

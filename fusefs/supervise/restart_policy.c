@@ -91,7 +91,7 @@ static bool can_update(struct fsd_workload *w)
 		strstr(help, "--restart"));
 }
 
-/* An update by Podman 5.1 to 5.3 resets all limits that it is not given: containers/podman#24610. */
+/* Is this Podman 5.1 to 5.3, whose update resets all limits that it is not given? See containers/podman#24610. */
 static bool update_resets_limits(struct fsd_workload *w)
 {
 	AUTO_FREE char *version = NULL;

@@ -15,7 +15,6 @@ bool fsd_policy_is_held(const struct fsd_workload *w, const json_t *container);
 /* Was it meant to run for good, with "always" or "unless-stopped"? */
 bool fsd_policy_was_always(const struct fsd_workload *w, const json_t *container);
 
-/* For an array of containers. */
 int fsd_policy_hold(struct fsd_workload *w, const json_t *containers);
 int fsd_policy_release(struct fsd_workload *w, const json_t *containers);
 

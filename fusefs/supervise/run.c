@@ -162,7 +162,7 @@ static enum fsd_failover failover_of(const struct run *r, enum fsd_application_s
 								       : FSD_FAILOVER_DECLINES;
 }
 
-/* If even SIGKILL does not end the command, the report before its stop expires, and the daemon hands leadership over. */
+/* Reports the state. If even SIGKILL does not end the command, the report expires, and the daemon hands leadership over. */
 static void report(struct run *r, enum fsd_application_state state)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -212,7 +212,7 @@ static void sweep_if_due(struct run *r)
 		fork_proxy(r, &r->processes.sweep, fsd_proxy_sweep);
 }
 
-/* A new instance may be a new version. */
+/* Starts or collects a proof. A new instance makes one due, because it may be a new version. */
 static void prove_if_due(struct run *r)
 {
 	if (!r->prover.board)
@@ -251,7 +251,7 @@ static bool await_workload(struct run *r)
 	return !w || w->is_found;
 }
 
-/* A workload's own time limit may be longer than --grace, so the daemon keeps hearing that it still runs. */
+/* Waits for the proxy's end, and keeps reporting meanwhile, because a workload's own time limit may be longer than --grace. */
 static void await_proxy(struct run *r, const struct fsd_run_child *proxy)
 {
 	struct fsd_workload *w = r->options->workload;
@@ -267,7 +267,7 @@ static void await_proxy(struct run *r, const struct fsd_run_child *proxy)
 	}
 }
 
-/* A proxy that was killed has left its workload running. Returns an exit code. */
+/* Stops the workload through its proxy, or through a sweep if that was killed. Returns an exit code. */
 static int stop_workload(struct run *r)
 {
 	struct fsd_run_processes *p = &r->processes;
@@ -287,7 +287,7 @@ static int stop_workload(struct run *r)
 	return r->board->may_run ? FSD_EXIT_FAILED : 0;
 }
 
-/* Checks also fail while an operator restarts the workload. If the proxy has not seen that yet, only the manager knows. */
+/* Is an operator stopping or restarting the workload? Checks fail then too. Until the proxy sees it, only the manager knows. */
 static bool is_being_replaced(struct run *r)
 {
 	struct fsd_sight sight;
@@ -346,7 +346,7 @@ static void restart(struct run *r, const char *why)
 	r->acted = FSD_RUN_DOWN;
 }
 
-/* The report comes first, so that the daemon can begin a move. */
+/* Counts a failure, and stops the command. The report comes first, so that the daemon can begin a move. */
 static void fail(struct run *r, const char *cause)
 {
 	fsd_backoff_fail(&r->backoff, rlog_clock_ms());
@@ -365,7 +365,7 @@ static void fail(struct run *r, const char *cause)
 	r->acted = FSD_RUN_DOWN;
 }
 
-/* False: not now. */
+/* Starts the command. False if it must wait, or could not start. */
 static bool start(struct run *r)
 {
 	const uint64_t handover_ms = r->reporter.reply == FSD_RUN_HANDS_OVER ? HANDOVER_MS : 0;
@@ -396,7 +396,7 @@ static bool start(struct run *r)
 	return false;
 }
 
-/* False: not now. */
+/* Starts or stops the command to match the node's place, or calls that of --on-change. False: try again later. */
 static bool start_or_stop(struct run *r)
 {
 	static const char *const words[] = {"down", "follower", "leader"};
@@ -413,7 +413,7 @@ static bool start_or_stop(struct run *r)
 	return true;
 }
 
-/* If the move fails, the node still leads, and the command starts again. */
+/* Stops the command for a planned move. If the move fails, the node still leads, and the command starts again. */
 static void stop_for_move(struct run *r)
 {
 	r->acted = FSD_RUN_DOWN;
@@ -449,7 +449,7 @@ static void follow_node(struct run *r)
 	}
 }
 
-/* A fault of the node does not count against the command. Returns whether the command will start again. */
+/* Handles the command's failure, and returns whether it will start again. A fault of the node does not count against it. */
 static bool recover(struct run *r, const char *cause)
 {
 	const char *fault = fault_of_node(r);
@@ -484,7 +484,7 @@ static bool survives_exit(struct run *r)
 	return r->board; /* the loop ends, and makes sure that the workload has */
 }
 
-/* Until the manager has started the workload, a check matters only if its failure would count. */
+/* Should health checks run now? Until the manager has started the workload, a check matters only if its failure would count. */
 static bool needs_checks(const struct run *r)
 {
 	return !r->board ||
@@ -581,7 +581,7 @@ static void await_event(struct run *r)
 		fsd_run_sleep(&r->processes, MIN(wait_ms(r), due_ms - now_ms), alarm_fd);
 }
 
-/* Report first. If the reply no longer announces a handover, the role that we read next shows its outcome. */
+/* The main loop. It reports first: if the reply no longer announces a handover, the role read next shows its outcome. */
 static int supervise(struct run *r)
 {
 	const struct fsd_run_child *command = &r->processes.command;

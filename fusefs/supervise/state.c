@@ -29,7 +29,7 @@ static bool is_within_any(const char *path, const json_t *directories)
 	return false;
 }
 
-/* This does not touch the path, because a share may hang. */
+/* Is the path on a local disk, and outside the system's directories? This does not touch the path, because a share may hang. */
 static bool is_on_own_disk(const char *path)
 {
 	json_auto_t *system = fsd_words_of(SYSTEM_PATHS, " ");
@@ -45,7 +45,7 @@ static bool is_on_own_disk(const char *path)
 	return true;
 }
 
-/* An encrypted database shows only by its log. */
+/* Has the file SQLite's header, or a -wal? An encrypted database shows only by the latter. */
 static bool is_database(const char *path)
 {
 	AUTO_CLOSE const int fd = fsd_path_open(path, O_RDONLY | O_NONBLOCK);

@@ -101,7 +101,7 @@ void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
 		w->warn(text);
 }
 
-/* Keeps what systemd sets for a unit of root. */
+/* Removes all variables from the environment but those that systemd sets for a unit of root. */
 static void drop_variables(void)
 {
 	static const char *const kept[] = {"PATH=",  "HOME=", "USER=", "LOGNAME=",
@@ -169,7 +169,7 @@ static int await_exit(const struct fsd_workload *w, const struct fsd_call *call,
 	return status ? -EIO : 0;
 }
 
-/* NULL: out of memory. */
+/* The whole content of the file, as a new string. NULL: out of memory. */
 static char *content_of(int fd)
 {
 	const off_t size = lseek(fd, 0, SEEK_END);
@@ -225,7 +225,7 @@ int fsd_step_run(struct fsd_workload *w, struct fsd_call call)
 	return 0;
 }
 
-/* Returns whether the change is to be made. */
+/* Announces a change to a file. Returns whether it is to be made, which is false in a dry run. */
 static bool announce_file(const struct fsd_workload *w, const char *verb, const char *path)
 {
 	char step[PATH_MAX + 16];

@@ -42,7 +42,7 @@ void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
  * -ENOENT: it is not installed; -EIO: it failed; -ETIMEDOUT or -ECANCELED: it was killed. */
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out);
 
-/* The same for a program that changes something. */
+/* As fsd_step_ask(), for a program that changes something. */
 int fsd_step_run(struct fsd_workload *w, struct fsd_call call);
 
 bool fsd_step_file_has(const char *path, const char *text);

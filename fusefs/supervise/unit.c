@@ -80,7 +80,7 @@ static bool says(const json_t *unit, const char *property, const char *value)
 	return !strcmp(fsd_unit_property(unit, property), value);
 }
 
-/* `*out` gets the properties of the unit `name`. */
+/* Sets `*out` to the properties of the unit `name`. -ENOENT: this machine lacks it; -EINVAL: it cannot be used; -errno. */
 static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 {
 	json_auto_t *names = fsd_words(name, NULL);
@@ -106,7 +106,7 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 			fsd_unit_property(*out, "LoadState"));
 }
 
-/* A trigger that is loaded, but neither enabled nor running, is not part of the application. */
+/* Adds the service's triggers to the workload's units. One that is neither enabled nor running is not part of the application. */
 static int find_triggers(struct fsd_workload *w, const json_t *service, const char *named)
 {
 	json_auto_t *names = fsd_unit_names(service, "TriggeredBy");
@@ -218,7 +218,7 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 	return rv;
 }
 
-/* Each stop is judged once, so that a later failure of a dependency does not end an operator's stop. */
+/* Corrects `sight` if a dependency caused the stop. It judges each stop once, so no later failure ends an operator's stop. */
 static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_sight *sight)
 {
 	json_t *stop = json_object_get(service, "ActiveExitTimestampMonotonic");
@@ -236,7 +236,8 @@ static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_sight 
 	return 0;
 }
 
-/* A member need not have a lasting process. A job's run is no new instance, which would begin the health check's start period. */
+/* Corrects `sight` for a group's member, which need not have a lasting process. A job's run is no new instance, which would begin
+ * the health check's start period. */
 static void judge_member(const struct fsd_workload *w, const json_t *unit, struct fsd_sight *sight)
 {
 	const bool is_brief = says(unit, "Type", "oneshot") && says(unit, "RemainAfterExit", "no");
@@ -269,7 +270,7 @@ static int look(struct fsd_workload *w, struct fsd_sight *out)
 	return judge_stop(w, json_array_get(found, 0), out);
 }
 
-/* Also clears the start limit and the count of restarts. It fails for a unit that is not loaded, which has neither. */
+/* Clears the units' failed state, start limit and count of restarts. It fails for a unit that is not loaded, which has none. */
 static void reset_failed(struct fsd_workload *w)
 {
 	if (!w->is_dry_run)
@@ -293,7 +294,7 @@ static const char *quadlet_drop_in(const struct fsd_workload *w, char out[PATH_M
 	return source ? out : NULL;
 }
 
-/* The hold of an earlier release lacks the Quadlet's drop-in. */
+/* Holds a Quadlet again if it lacks its drop-in, as after the hold of an earlier release. */
 static int complete_hold(struct fsd_workload *w)
 {
 	char path[PATH_MAX];

@@ -29,7 +29,7 @@ static bool is_part(const json_t *unit, const char *target, const json_t *siblin
 	return true;
 }
 
-/* A part that is a target itself is also appended to `targets`. */
+/* Adds the direct parts of `target` to `parts`. One that is a target itself is also appended to `targets`. */
 static int add_parts(struct fsd_workload *w, const json_t *target, json_t *parts, json_t *targets)
 {
 	json_auto_t *names = fsd_unit_related(target, "Wants Requires BindsTo Upholds");

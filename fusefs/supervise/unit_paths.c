@@ -80,7 +80,7 @@ static bool is_condition(const char *key)
 		is_among(CONDITIONS, key + strlen("Assert")));
 }
 
-/* systemd creates a file for output, but not its directory. */
+/* Notes the paths that a setting needs and this machine lacks. systemd creates a file for output, but not its directory. */
 static void note_setting(struct fsd_workload *w, const json_t *unit, const char *key,
 			 const char *value)
 {
@@ -101,7 +101,7 @@ static void note_setting(struct fsd_workload *w, const json_t *unit, const char 
 	}
 }
 
-/* systemd knows a mount unit only from a file, from /etc/fstab, or while it is mounted. */
+/* Notes the required mount units that are absent. systemd knows one only from a file, from /etc/fstab, or while it is mounted. */
 static int note_mounts(struct fsd_workload *w, const json_t *unit)
 {
 	json_auto_t *required = fsd_unit_related(unit, "Requires Requisite BindsTo");

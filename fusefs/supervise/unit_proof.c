@@ -42,7 +42,7 @@ static char *between(const char *text, const char *before, const char *after, ch
 	return out;
 }
 
-/* An init script counts instead of the unit that systemd makes of it. */
+/* The file that defines the unit. An init script counts instead of the unit that systemd makes of it. */
 static const char *file_of(const json_t *unit)
 {
 	return fsd_unit_property(unit, has(unit, "SourcePath") ? "SourcePath" : "FragmentPath");
@@ -169,7 +169,7 @@ static bool is_condition(const char *key)
 	return begins(key, "Condition") || begins(key, "Assert");
 }
 
-/* An empty value takes back the earlier ones, and for a condition those of all conditions. */
+/* Adds a value to `settings`. An empty one clears the earlier ones, and for a condition those of all conditions. */
 static void add_setting(json_t *settings, const char *key, const char *value)
 {
 	const char *other;
@@ -216,7 +216,7 @@ static int need_files(struct fsd_workload *w, const json_t *paths)
 	return 0;
 }
 
-/* Drop-ins for all services, and the limits of `systemctl set-property`, belong to the machine. */
+/* Reads the unit's files, but not what is the machine's: drop-ins for all services, and limits of `systemctl set-property`. */
 static int read_files(struct fsd_workload *w, const json_t *unit, struct fsd_fingerprint *f)
 {
 	json_auto_t *drop_ins = fsd_unit_names(unit, "DropInPaths");
@@ -236,7 +236,7 @@ static int read_files(struct fsd_workload *w, const json_t *unit, struct fsd_fin
 	return fsd_unit_mention_paths(w, unit, settings);
 }
 
-/* The replicated files belong to a number, so the cluster's ID of the user is part of the version. */
+/* Adds the service's version to `f`, with the cluster's ID of its user, because the replicated files belong to a number. */
 static int describe(struct fsd_workload *w, const json_t *service, struct fsd_fingerprint *f)
 {
 	char code[PATH_MAX];

@@ -91,7 +91,6 @@ static bool is_down(const json_t *unit)
 	return is(unit, "ActiveState", "inactive") || is(unit, "ActiveState", "failed");
 }
 
-/* As a shell gives it. */
 static int exit_code(const json_t *service)
 {
 	const uint64_t how = number(service, "ExecMainCode");
@@ -100,8 +99,9 @@ static int exit_code(const json_t *service)
 	       (how == CLD_KILLED || how == CLD_DUMPED ? EXIT_SIGNAL : 0);
 }
 
-/* On an order, a service leaves the active state before its main process ends. That process may answer SIGTERM with any code, and
- * is killed if it ignores it. A service can also leave that state by STOPPING=1, or by dropping its bus name. Then the code matters.
+/* Was the service stopped on an order? Then it leaves the active state before its main process ends, which may answer SIGTERM
+ * with any code, or be killed. A service can also leave that state by STOPPING=1, or by dropping its bus name: then the code
+ * matters.
  *
  * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted. */
 static bool was_stopped(const json_t *service)

@@ -27,10 +27,10 @@ const char *fsd_unit_property(const json_t *unit, const char *name);
 /* The names that a property lists, as a new array. */
 json_t *fsd_unit_names(const json_t *unit, const char *property);
 
-/* The same for several properties with blanks between. It is sorted. */
+/* As fsd_unit_names(), but sorted, and for several properties with blanks between. */
 json_t *fsd_unit_related(const json_t *unit, const char *properties);
 
-/* `units` has the service first, and then its triggers. */
+/* The state of a workload by its units' properties. `units` has the service first, and then its triggers. */
 struct fsd_sight fsd_unit_judge(const json_t *units);
 
 /* systemd stops a service with a unit that it depends on, and that looks like an operator's stop. Ask right after such a stop.

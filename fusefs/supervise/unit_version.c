@@ -34,7 +34,7 @@ int fsd_unit_find_package(struct fsd_workload *w, const char *path, json_t **nam
 	return rv == -EIO || rv == -ENOENT ? 0 : rv;
 }
 
-/* NULL: it cannot be read. */
+/* "program XXXX" with a hash of the file, as a new string. NULL: it cannot be read. */
 static json_t *checksum_of(const char *program)
 {
 	AUTO_CLOSE const int fd =

@@ -46,7 +46,7 @@ static void set_if_room(json_t *object, const char *key, json_t *value, size_t b
 
 /* ---- ports -------------------------------------------------------------------------------------- */
 
-/* A resolver asks from a high UDP port of its own choice, which is gone by the next observation. */
+/* Is it a high UDP port that was not `seen` before? A resolver asks from such a port, which is gone by the next observation. */
 static bool may_be_passing(const json_t *port, const json_t *seen)
 {
 	FSD_EACH(earlier, seen)
@@ -102,7 +102,7 @@ static json_t *network_json(void)
 	return fsd_hex_json(16, XXH64(boot, strlen(boot), space.st_ino));
 }
 
-/* With several nodes on one machine, the holder of a port may be the leader's instance. */
+/* Is another member in this network namespace? Then the holder of a port may be the leader's instance. */
 static bool shares_network(const json_t *status, const json_t *uses)
 {
 	FSD_EACH(member, fsd_at(status, "members"))
@@ -112,7 +112,7 @@ static bool shares_network(const json_t *status, const json_t *uses)
 	return false;
 }
 
-/* While the application runs nowhere, its last ports count. */
+/* Notes which of the leader's ports are taken on this machine. While the application runs nowhere, its last ports count. */
 static void compare_ports(const struct fsd_observation *o, const json_t *status, json_t *uses)
 {
 	const json_t *leader = fsd_at(status, "leader");

@@ -27,7 +27,7 @@ struct fsd_observation {
 	json_t *memory;		/* an object that the caller keeps for the next observation */
 };
 
-/* Returns whether something is in the application's way that the operator may soon remove. */
+/* Observes what the application uses. Returns whether something is in its way that the operator may soon remove. */
 bool fsd_uses_observe(const struct fsd_observation *o);
 
 #endif

@@ -69,7 +69,7 @@ struct fsd_workload {
 	for (__typeof__(*(w)) *member = (w)->members ? (w)->members : (w); \
 	     member < ((w)->members ? (w)->members + (w)->member_count : (w) + 1); member++)
 
-/* Call it first. -ENOENT: this machine lacks the workload, or its manager; -EINVAL: it cannot be supervised. */
+/* Finds the workload; call it first. -ENOENT: this machine lacks it, or its manager; -EINVAL: it cannot be supervised. */
 int fsd_workload_find(struct fsd_workload *w);
 void fsd_workload_close(struct fsd_workload *w);
 
@@ -80,19 +80,20 @@ int fsd_workload_survey(struct fsd_workload *w);
  * -EXDEV: it would get other data. */
 int fsd_workload_check(struct fsd_workload *w);
 
-/* The same check, and then: has this machine all else that a start needs? Adds to the fingerprint `f`: proof.h. */
+/* Does fsd_workload_check(), and then: has this machine all else that a start needs? Adds to the fingerprint `f`: proof.h. */
 int fsd_workload_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 
 /* 1: some process of it runs, or its manager is about to start one; 0: none; -errno. */
 int fsd_workload_is_running(struct fsd_workload *w);
 
-/* Succeeds only when nothing of it runs any more. A unit's sockets and timers stop too. */
+/* Stops the workload, with a unit's sockets and timers. Succeeds only when nothing of it runs any more. */
 int fsd_workload_stop(struct fsd_workload *w);
 
-/* Returns when the manager has started it. A held unit starts only under `dqlitefs run`, so release it first. */
+/* Starts the workload, and waits for its manager. A held unit starts only under `dqlitefs run`, so release it first. */
 int fsd_workload_start(struct fsd_workload *w);
 
-/* Neither starts or stops anything, and both can be repeated after an interruption. `dqlitefs run` also holds by itself. */
+/* A hold keeps the manager from starting the workload by itself, and a release ends that. Neither starts or stops anything, and
+ * both can be repeated after an interruption. `dqlitefs run` also holds by itself. */
 int fsd_workload_hold(struct fsd_workload *w);
 int fsd_workload_release(struct fsd_workload *w);
 

@@ -67,7 +67,7 @@ void rlog_server_rest(struct rlog_server *s, bool rests)
 	s->rest.is_on = rests;
 }
 
-/* libraft keeps its short heartbeat, and a leader that rests only asks it later. So the heartbeats to all members leave together. */
+/* When libraft's timer is due. A resting leader delays libraft's short heartbeat, so that all heartbeats leave together. */
 static uint64_t raft_deadline(const struct rlog_server *s)
 {
 	uint64_t at = raft_timeout(&s->raft);
@@ -77,8 +77,8 @@ static uint64_t raft_deadline(const struct rlog_server *s)
 	return at > s->timing.raft_rests_until_ms ? at : s->timing.raft_rests_until_ms;
 }
 
-/* A leader's timer counts from its last message to each member, even to a spare that it no longer sends to. Such a timer
- * stays in the past, so libraft is then asked a few times per heartbeat. */
+/* Handles libraft's timer. A leader's counts from its last message to each member, even to a spare that it no longer sends to.
+ * Such a timer stays in the past, so libraft is then asked a few times per heartbeat. */
 static void time_out(struct rlog_server *s)
 {
 	if (rlog_server_abstains(s))

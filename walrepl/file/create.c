@@ -31,7 +31,7 @@
 
 #define SQLITE_WAITS_MS 1000 /* for the right to write, before its busy timeout takes over */
 
-/* A side file springs into being: local to this node. db->lock held. */
+/* Creates a side file, which stays on this node, and sets `*out` to a reference. 0 or -errno. */
 static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struct wrep_new_file *as,
 			    bool internal, struct wrep_file **out) REQUIRES(db->lock)
 {
@@ -151,8 +151,8 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 	return rc;
 }
 
-/* The applier makes the backing file of a new name first, then converts a local file of that name, and then shows the
- * name. A local file that is made between the last two steps is missed. */
+/* Has the applier made the backing file of `name`? It does that first, then converts a local file of that name, and then shows
+ * the name. A local file that is made between the last two steps is missed. */
 static bool is_arriving(struct wrep *w, const char *name)
 {
 	struct stat st;
@@ -190,8 +190,8 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
 	return wrep_database_create(w, name, as, may && wrep_delegating(w) && passes, op);
 }
 
-/* The Raft log decides which file gets a new name. But on a node that cannot write, a program that may be SQLite gets an undecided
- * local file (local/undecided.h), on which its busy timeout works. */
+/* Does this open create its file through the Raft log, which decides who gets a new name? On a node that cannot write, a program
+ * that may be SQLite gets an undecided local file instead (local/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
 	if (!wrep_has_preconditions(w))
@@ -202,7 +202,7 @@ static bool is_created_by_log(struct wrep *w, int flags)
 	return !wrep_opens_as(flags, WREP_ANY_UPDATER) || is_entitled(w);
 }
 
-/* A file of no database. */
+/* Creates a file that belongs to no existing database: a replicated one, or a local one that may be undecided. */
 static int create_of_none(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			  struct wrep_op *op)
 {
@@ -242,7 +242,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 		       : wrep_create(w, name, as, false, op);
 }
 
-/* SQLite makes no side file without its database. */
+/* May this be SQLite, which creates a side file of a database that is gone? It makes none without its database. */
 static bool lacks_database(struct wrep *w, const char *name, int flags)
 {
 	enum wrep_kind kind;
@@ -251,7 +251,8 @@ static bool lacks_database(struct wrep *w, const char *name, int flags)
 	       kind != WREP_STRAY && wrep_side_opener_may_be_sqlite(w, name, flags);
 }
 
-/* Beside an empty file, SQLite begins with a -journal, which some programs' own VFS truncates. */
+/* Does a copier create a file that only has a side file's name? Beside an empty file, SQLite begins with a -journal, which some
+ * programs' own VFS truncates, so that name also needs O_WRONLY. */
 static bool is_namesake(struct wrep *w, const char *name, enum wrep_kind kind, int flags)
 {
 	return kind != WREP_DB && wrep_opens_as(flags, WREP_COPIER) &&

@@ -38,7 +38,7 @@ void wrep_db_file_release(struct wrep_file *f, struct wrep_handle *handle, bool 
 
 /* Bytes that applications leave free, so that uncommitted writes cannot stop the Raft log before it can be cut. */
 #define WREP_LOG_NEEDS (4u << 20)
-/* Does a write of `len` bytes at `off` leave that much? 0 or -ENOSPC. */
+/* Does a write of `len` bytes at `off` leave the Raft log the disk space that it needs? 0 or -ENOSPC. */
 int wrep_file_ask_to_grow(const struct wrep_file *f, size_t len, uint64_t off);
 
 /* ---- attr.c: as wrep_file_stat() and so on, for files that are not local ----------------------- */
@@ -107,7 +107,7 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 
 /* Does a new file of that name reach all nodes, whatever is written to it? */
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
-/* Is it to be on all nodes, though nothing was ever written to it? */
+/* Is the undecided file `f` to be on all nodes by its name, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
 /* Under `name`, would the ordinary local file `f` be a side file with a transaction that another node may need? False below format
  * level 8. */
@@ -142,7 +142,7 @@ int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
 		       struct wrep_op *op);
-/* The rest of that rename, if it has returned WREP_AGAIN after the file got its new `name`. */
+/* Finishes wrep_orphan_rename(), if that has returned WREP_AGAIN after the file got its new `name`. */
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
 /* May a lookup of `name` be the first query beside a played file? No lock held. */
 bool wrep_orphan_watches(struct wrep *w, const char *name);

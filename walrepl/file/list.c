@@ -10,7 +10,7 @@
 #include "local/local.h"
 #include "local/orphan.h"
 
-/* The file may have been renamed, replaced or removed since `one` was taken. It is listed as it was then. */
+/* Lists a file and its side files in the directory `path`, as of when `one` was taken, even if renamed or removed since. */
 static int list_file(const struct wrep_shown *one, const char *path, wrep_list_fn *each, void *arg)
 {
 	struct wrep_db *db = one->db;

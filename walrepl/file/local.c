@@ -118,13 +118,13 @@ static int ordinary_open(struct wrep_file *f, int flags, bool internal, struct w
 	return rc ? rc : wrep_local_open(f, flags, internal);
 }
 
-/* Another file has taken the name of a new one, which no other node has ever had. */
+/* Has another file taken the name of this new one, which no other node has ever had? */
 static bool is_displaced(struct wrep_file *f)
 {
 	return wrep_local_is_revoked(f) && wrep_undecided_name_is_replicated(f->w, f->name);
 }
 
-/* A database has come while a program copied its side file. It hides that file, and nothing would play it. */
+/* Refuses, with -EBUSY, a copied side file whose database has come meanwhile. That hides the file, and nothing would play it. */
 static int admit_hidden(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1];
@@ -146,7 +146,8 @@ static int admit_hidden(struct wrep_file *f)
 	return -EBUSY;
 }
 
-/* Its first write did not show what it is. A database that is copied on another node would open without it. */
+/* Refuses, with -EPERM, a side file that would stay local because its first write did not show what it is. A database that is
+ * copied on another node would open without it. */
 static int admit_unreplicated(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1];
@@ -201,7 +202,7 @@ static int placeholder_open(struct wrep_file *f, int flags, bool internal, struc
 	return wrep_local_open(f, flags, internal);
 }
 
-/* A program that may be SQLite closes it without an error while this node may not write. */
+/* Replicates a placeholder at its close. A program that may be SQLite gets no error while this node may not write. */
 static int placeholder_flush(struct wrep_file *f, struct wrep_op *op)
 {
 	if (wrep_handle_may_write(op->handle) &&
@@ -238,7 +239,7 @@ static int orphan_open(struct wrep_file *f, int flags, bool internal, struct wre
 	return rc ? rc : wrep_local_open(f, flags, internal);
 }
 
-/* The kernel does not know the size of a file that looks empty. */
+/* Writes to an orphaned side file. An append seeks the end, because the kernel does not know the size if it looks empty. */
 static int orphan_write(const struct wrep_write *w)
 {
 	const off_t off = w->op->appends ? lseek(w->file->fd, 0, SEEK_END) : (off_t)w->off;

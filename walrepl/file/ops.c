@@ -114,7 +114,7 @@ int wrep_file_refuse_bytes(struct wrep_file *f, size_t len, int error, struct wr
 	return ops->refuse_bytes ? ops->refuse_bytes(&w, error) : error;
 }
 
-/* truncate(2) comes by a name, and without a handle that pins the database. */
+/* Truncates a file with its database pinned, because truncate(2) comes by a name, without a handle that pins it. */
 static int truncate_pinned(const struct wrep_write *w)
 {
 	struct wrep_file *f = w->file;

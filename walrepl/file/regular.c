@@ -18,8 +18,9 @@
 #include "txn/plain.h"
 #include "txn/unjournaled.h"
 
-/* A reader on a node that may not write gets what is there, unless a part of that is still in a -wal. Nobody gets past a large
- * commit, because locks have not waited for it (base/work.h). If that has failed half-way, the reads fail instead. */
+/* Returns WREP_PENDING if an open must wait for the applier, else 0. A reader on a node that may not write gets what is there,
+ * unless a part of that is still in a -wal. Nobody gets past a large commit, because locks have not waited for it (base/work.h).
+ * If that has failed half-way, the reads fail instead. */
 static int regular_open(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const bool must_be_current = wrep_db_may_begin(db) || db->local.wal_mode ||
@@ -28,7 +29,7 @@ static int regular_open(struct wrep_db *db) REQUIRES(db->lock)
 	return must_be_current && wrep_db_lags(db) ? WREP_PENDING : 0;
 }
 
-/* No close follows truncate(2), so it commits. */
+/* Truncates a regular file. Without a handle it also commits, because no close follows truncate(2). */
 static int regular_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	const int rc = wrep_unseen_change(db, w, wrep_plain_truncate);
@@ -75,7 +76,7 @@ static int regular_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op 
 	return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
 }
 
-/* A write fence may be left from the time when it was empty or a database. */
+/* At the last close, lists the daemon's connection as idle: a fence may be left from when the file was empty or a database. */
 static void regular_release(struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (wrep_db_is_fenced(db))

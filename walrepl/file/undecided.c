@@ -74,7 +74,7 @@ static void became(struct wrep_op *op, int result)
 	finish(b, result);
 }
 
-/* Only for a copy: fusefs logs a -journal that could not be made. */
+/* Returns `rc`, and logs a copy that was refused with -EROFS. Not for SQLite: fusefs logs a -journal that could not be made. */
 static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 {
 	if (rc == -EROFS && wrep_local_tell_once(f))
@@ -138,7 +138,7 @@ static bool is_local_database(struct wrep_file *f)
 	return is_database;
 }
 
-/* The side files of a local database are local too. */
+/* Can a replicated file have this name? Not if it is reserved, or a side file's of a local database, which is local too. */
 static bool is_free(struct wrep *w, const char *name)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -217,7 +217,7 @@ bool wrep_undecided_needs_database(struct wrep_file *f, const char *name)
 	return holds > 0;
 }
 
-/* A connection whose database was removed may write a side file too. */
+/* Does this write begin a copy of a side file? A connection whose database was removed may write one too, and does not count. */
 static bool copies_side_file(const struct wrep_write *change, const char *name)
 {
 	const struct wrep_handle *handle = change->op->handle;

@@ -49,8 +49,8 @@ static uint64_t later(uint64_t a_ms, uint64_t b_ms)
 	return a_ms > b_ms ? a_ms : b_ms;
 }
 
-/* An expired slot is reused last, because its node would then inherit a lease again. NULL: all slots are in use, which takes
- * more nodes than a cluster can have. */
+/* The node's slot, or a new one. An expired slot is reused last, because its node would then inherit a lease again. NULL: all
+ * slots are in use, which takes more nodes than a cluster can have. */
 static struct wrep_lessee *lessee_of(struct wrep_lessor *l, uint64_t node, uint64_t now_ms)
 {
 	struct wrep_lessee *unused = NULL;
@@ -337,7 +337,7 @@ static void release(struct wrep_confirmations *c, struct wrep_confirmation_wait 
 	c->effects.release(c->effects.ctx, w);
 }
 
-/* `passed_ms`: since the last tick, if this is one. */
+/* Releases the waits that lack nothing, or have lacked a waiver too long. `passed_ms`: since the last tick, if this is one. */
 static void release_waits(struct wrep_confirmations *c, struct subject *s, uint64_t now_ms,
 			  unsigned passed_ms)
 {
@@ -422,7 +422,7 @@ static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, 
 	}
 }
 
-/* A node that is joining is a standby, and cannot answer before it has learned who the members are. */
+/* Do writers wait for this reader? Not for a silent standby: a joining node cannot answer before it knows the members. */
 static bool is_awaited(const struct reader *r, const struct rlog_contact *contact)
 {
 	return !r->is_eventual && (r->has_spoken || contact->role == RLOG_VOTER);
@@ -576,7 +576,8 @@ static void tick_debt(struct wrep_confirmations *c, const struct subject *s, str
 	send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED | WREP_CONFIRM_REPEATED);
 }
 
-/* A suspended node catches up with everything by itself, so one debt is enough to remember that it is away. */
+/* Can the debt be dropped? Yes after a wrong guess. Also if its node is suspended and has another debt, because it catches up
+ * with everything by itself, and one debt is enough to remember that it is away. */
 static bool is_void(const struct wrep_confirmations *c, const struct subject *s,
 		    const struct debt *d, uint64_t now_ms)
 {

@@ -169,7 +169,7 @@ void wrep_lessor_begin(struct wrep_lessor *l, unsigned lease_ms, uint64_t now_ms
 
 /* Have all leases of `node` ended, the inherited one too? */
 bool wrep_lessor_has_expired(struct wrep_lessor *l, uint64_t node, uint64_t now_ms);
-/* That was true for the leader of the term just before this one, after its term. Only this node's own grants remain. */
+/* Ends the inherited lease of `node`, which the leader of the term just before has found expired. This node's own grants remain. */
 void wrep_lessor_disinherit(struct wrep_lessor *l, uint64_t node, uint64_t now_ms);
 
 struct wrep_lease_request {

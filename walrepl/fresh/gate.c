@@ -16,7 +16,7 @@
 #include "rest.h"
 #include "sqlite/names.h"
 
-/* It opens when both the op has ended and the wait is released, in either order. */
+/* A gate holds an answer back until both its op has ended and its wait is released, in either order. */
 struct wrep_gate {
 	struct wrep_op op;	     /* first; stands in for `application` */
 	struct wrep_op *application; /* NULL: it has been told of a failure */
@@ -92,7 +92,7 @@ struct wrep_op *wrep_gate_recall(struct wrep *w, const struct wrep_notice *notic
 
 /* ---- commits --------------------------------------------------------------------------------------- */
 
-/* Without a lease, the leader may have admitted readers of which it could not tell this node. */
+/* Is this node's list of the database's readers complete? Without a lease, the leader may have admitted some without telling it. */
 static bool knows_readers(struct wrep *w, uint64_t id)
 {
 	return !wrep_fresh_has_leases(w->fresh) ||
@@ -106,7 +106,7 @@ static bool is_among(uint64_t id, const uint64_t *ids, unsigned count)
 	return count;
 }
 
-/* False: the database has no readers on other nodes. */
+/* Fills `notice` with the database's readers on other nodes, or with all members if they are unknown. False: there are none. */
 static bool find_readers(struct wrep_db *db, struct wrep_notice *notice) REQUIRES(db->lock)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -145,8 +145,8 @@ bool wrep_gate_announce(struct wrep_db *db)
 	return true;
 }
 
-/* An empty local file on any node may have become this database beneath its open handles (local/undecided.h), and that node
- * has had no time to become known as a reader. A name that matches a database pattern is never a local file's. */
+/* May another node read this new database unannounced? An empty local file there may have become it beneath its open handles
+ * (local/undecided.h), too recently to be known. A name that matches a database pattern is never a local file's. */
 static bool may_have_unknown_readers(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	enum wrep_kind kind;

@@ -18,7 +18,7 @@ void wrep_probes_send(struct wrep_probes *p, struct wrep *w, uint64_t term)
 			wrep_fresh_post(w, members[i].id, &note);
 }
 
-/* A new node takes the place of the oldest echo. */
+/* Notes the time of the probe that `node` has echoed. A new node takes the place of the oldest echo. */
 static void note_echo(struct wrep_probes *p, uint64_t node, uint64_t probed_ms)
 {
 	struct wrep_echo *place = p->echoes;

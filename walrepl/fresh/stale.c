@@ -296,7 +296,7 @@ static void catch_up(struct wrep_stale *s)
 
 /* ---- transactions that begin meanwhile ------------------------------------------------------------- */
 
-/* A read index fails after one election timeout, which is before a silent leader has a successor. The waiter then asks again. */
+/* Notes a read index's end. It fails after an election timeout, before a silent leader is replaced; the waiter asks again. */
 static void read_index_ended(struct rlog_sync *sync, int result)
 {
 	struct read_index *r = (struct read_index *)sync;
@@ -316,7 +316,6 @@ static void ask_read_index(struct wrep *w, struct read_index *r)
 		read_index_ended(&r->sync, 0);
 }
 
-/* All zero if the node is no member. */
 static struct rlog_contact contact_of(struct wrep *w, uint64_t node)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -327,7 +326,7 @@ static struct rlog_contact contact_of(struct wrep *w, uint64_t node)
 	return (struct rlog_contact){0};
 }
 
-/* Nobody reports that an announced commit is lost, so the wait for its delivery gives up after an election timeout. */
+/* Is another node's commit announced at `at_ms`? Nobody reports a lost one, so that expires after an election timeout. */
 static bool is_announced(const struct wrep_db *db, uint64_t at_ms) REQUIRES(db->lock)
 {
 	const struct wrep_question *q = &db->extra->question;
@@ -428,8 +427,8 @@ static void take_lease(struct wrep_stale *s, uint64_t from, const struct wrep_fr
 		catch_up(s);
 }
 
-/* The next request gives the lease back, so the writer need not wait for its end. A suspension outlasts its cause, so it
- * starts no second probation right after the first. */
+/* Ends this node's lease, and starts a probation. The next request gives the lease back, so the writer need not wait for its end.
+ * A suspension outlasts its cause, so it starts no second probation right after the first. */
 static void give_up_lease(struct wrep_stale *s)
 {
 	bool begins;
@@ -448,8 +447,8 @@ static void give_up_lease(struct wrep_stale *s)
 
 /* ---- the leader ------------------------------------------------------------------------------------ */
 
-/* A lease that outlasts this leadership holds up the successor's writers, but not its changes to regular files. For those the node
- * relies on this leader's read index. That depends on no clock only if the two nodes are a majority. */
+/* Must the lease end with this leadership? A longer one holds up the successor's writers, but not its changes to regular files.
+ * For those the node relies on this leader's read index, which needs no clock only if the two nodes are a majority. */
 static bool ends_with_leadership(struct wrep *w, uint64_t node, unsigned flags)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -513,7 +512,7 @@ static bool end_lease_of(struct wrep_stale *s, uint64_t node)
 	return false;
 }
 
-/* Its own lease ended before this node was elected, and any older one during its silence. */
+/* Ends a lost writer's inherited lease. Its own ended before this node was elected, and any older one during its silence. */
 static void disinherit_lost_writer(struct wrep_stale *s)
 {
 	const uint64_t node = wrep_delegation_lost_writer(s->w);
@@ -537,7 +536,7 @@ static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fre
 		wrep_fresh_post(s->w, writer, &answer);
 }
 
-/* Only a leader of the very next term can rely on this: between the two, nobody else has granted a lease. */
+/* Tells the next leader whose leases have expired. That holds only for the very next term, before which nobody else granted one. */
 static void brief_successor(struct wrep_stale *s, const struct rlog_view *view)
 {
 	struct wrep_fresh_note note = {.kind = WREP_FRESH_EXPIRED, .version = s->led_term};
@@ -561,7 +560,7 @@ static void take_briefing(struct wrep_stale *s, uint64_t expired)
 
 /* ---- removing a member ----------------------------------------------------------------------------- */
 
-/* The suspension is repeated until the removal has ended. */
+/* On the leader, suspends the member that is being removed. It is repeated until the removal has ended. */
 static void suspend_leaving(struct wrep_stale *s)
 {
 	uint64_t node;

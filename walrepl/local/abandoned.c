@@ -67,7 +67,7 @@ static void move_aside(struct sweep *s)
 			  s->path);
 }
 
-/* `s->path` holds a directory and its slash, `len` bytes. */
+/* Moves the sockets and process files of a tree aside. `s->path` holds its directory and a slash, `len` bytes. */
 static void sweep_directory(struct sweep *s, size_t len)
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(wrep_locals_fd(s->w), len ? s->path : ".");

@@ -27,7 +27,7 @@ static void close_unused(struct wrep_local *one)
 	one->file->fd = -1;
 }
 
-/* The file is open. 0 or -errno. */
+/* Truncates a local file that is open. 0 or -errno. */
 static int cut(struct wrep_locals *l, struct wrep_local *one, uint64_t size) REQUIRES(l->lock)
 {
 	const int rc = wrep_local_will_change(l, one, size);
@@ -59,7 +59,7 @@ static int open_backing(struct wrep_locals *l, struct wrep_local *one, bool inte
 	return 0;
 }
 
-/* SQLite would take a removed empty file for its database, and the side files of the name for those of that. */
+/* May this be SQLite's first open of an empty file? If that is removed, it would use the side files of the name's next database. */
 static bool may_mislead_sqlite(const struct wrep_local *one, int flags)
 {
 	struct stat st;
@@ -122,7 +122,7 @@ bool wrep_local_linger(struct wrep_locals *l, struct wrep_local *one)
 	       (one->file->fd >= 0 || !open_backing(l, one, false)) && !wrep_local_pin(l, one);
 }
 
-/* Was it there only for those who had it open? */
+/* Is the file removed at its last close? That is a placeholder, an unnamed file, or an empty one whose creation was refused. */
 static bool ends_with_last_close(const struct wrep_local *one)
 {
 	struct stat st;
@@ -298,7 +298,7 @@ int wrep_local_truncate(struct wrep_file *f, uint64_t size)
 	return rc;
 }
 
-/* The content changes from `off` on, without the lock. After 0, end_write() follows. */
+/* Admits a write from `off` on, which then runs without the lock. 0, after which end_write() must follow; or -errno. */
 static int begin_write(struct wrep_file *f, uint64_t off)
 {
 	struct wrep_locals *l = f->w->locals;

@@ -106,14 +106,14 @@ struct wrep_local_place {
 /* The name of its note in the state directory, followed by `suffix`. */
 void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
 			  char name[NOTE_NAME_SIZE]);
-/* The content is about to change from `off` on. An orphaned side file is then a copy in progress. 0 or -errno. */
+/* Call it before the content changes from `off` on. An orphaned side file is then a copy in progress. 0 or -errno. */
 int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64_t off)
 	REQUIRES(l->lock);
 /* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
 int wrep_local_backdate_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
-/* Stores durably what a restart has to know of it. 0 or -errno. */
+/* Stores durably what a restart has to know of an orphaned side file. 0 or -errno. */
 int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
-/* Changes its state, and its note if that differs. 0, or -errno from the note; the state changes in both cases. */
+/* Sets an orphaned side file's state, and its note if that differs. 0, or -errno from the note; the state changes anyway. */
 int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
 			 enum wrep_orphan_state state) REQUIRES(l->lock);
 
@@ -123,35 +123,34 @@ int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
 struct wrep_local *wrep_local_entry(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
 /* Takes a reference to its file. NULL: the last reference is gone, and the entry is about to be. */
 struct wrep_file *wrep_local_ref(struct wrep_local *one);
-/* The files of a list that `wants` chooses, as wrep_locals_super_journals(). */
+/* The files of a list that `wants` chooses, for wrep_locals_unref(). NULL: out of memory. */
 struct wrep_file **wrep_local_collect(struct wrep_local_list *list,
 				      bool (*wants)(const struct wrep_local *one));
 /* The file loses its name. An ordinary file's backing file is left to the caller. Any other is removed, and `one` is then
  * valid only if the caller has a reference. */
 void wrep_local_take_out(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* The same with any backing file. 0 or -errno. */
+/* As wrep_local_take_out(), but also removes an ordinary file's backing file. 0 or -errno. */
 int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 
 /* A new orphaned side file, which takes the name from any other file. The caller makes its backing file and its note, or takes
  * it out again. NULL: out of memory. */
 struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path,
 					 enum wrep_orphan_state state) REQUIRES(l->lock);
-/* Makes an empty backing file for it. 0 or -errno. */
+/* Makes an empty backing file for an entry that is not an ordinary file. 0 or -errno. */
 int wrep_local_make_backing(struct wrep_locals *l, struct wrep_local *one,
 			    const struct wrep_new_file *as) REQUIRES(l->lock);
-/* Not for a placeholder, whose backing file has no name. That is open for as long as the placeholder has its own name. */
+/* Where the backing file lies. Not for a placeholder: its backing file has no name, and is open while the placeholder has one. */
 struct wrep_local_place wrep_local_place(const struct wrep_locals *l, const struct wrep_local *one)
 	REQUIRES(l->lock);
 /* Makes a backing file. 0 or -errno; -EEXIST: there is one, and `flags` has O_EXCL. */
 int wrep_local_make_at(struct wrep_local_place at, int flags, const struct wrep_new_file *as);
-/* Are the files with this tag in `held`? */
 bool wrep_local_is_held(enum wrep_local_tag tag);
-/* Takes it out of the table, and leaves the disk alone. */
+/* Takes the entry out of the table, and leaves the disk alone. */
 void wrep_local_unlist(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* Renames it in the table only. Takes `path`, which is allocated. */
+/* Renames the entry in the table only. Takes `path`, which is allocated. */
 void wrep_local_set_path(struct wrep_locals *l, struct wrep_local *one, char *path)
 	REQUIRES(l->lock);
-/* The same with another name of its backing file, also for an entry that has lost its name. 0 or -ENOMEM. */
+/* Gives the entry another name of its backing file, in the table only, also if it has lost its name. 0 or -ENOMEM. */
 int wrep_local_switch_name(struct wrep_locals *l, struct wrep_local *one, const char *name)
 	REQUIRES(l->lock);
 /* Exchanges their names in the table only. */
@@ -176,11 +175,11 @@ struct wrep_file *wrep_local_ordinary(struct wrep_locals *l, const char *path) R
 
 /* The entry of the backing file with that inode number, or NULL. It may have no name at present. */
 struct wrep_local *wrep_local_linked(struct wrep_locals *l, ino_t number) REQUIRES(l->lock);
-/* Aborts without memory, as wrep_work_make() does. */
+/* Registers the entry under its backing file's inode number, for wrep_local_linked(). Aborts without memory. */
 void wrep_local_note_links(struct wrep_locals *l, struct wrep_local *one, ino_t number)
 	REQUIRES(l->lock);
 void wrep_local_forget_links(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* How many names it has in the mount. Those in .dqlitefs/saved do not count (tree.h). */
+/* How many names the backing file has in the mount. Those in .dqlitefs/saved do not count (tree.h). */
 nlink_t wrep_local_count_names(const struct wrep_locals *l, const struct stat *st);
 
 /* ---- start.c --------------------------------------------------------------------------------- */

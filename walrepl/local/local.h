@@ -44,8 +44,8 @@ bool wrep_local_is(const struct wrep_file *f, enum wrep_local_tag tag);
 
 /* The local file `name`, with a reference. 0, -ENOENT or -errno; `*out` is NULL after an error. */
 int wrep_local_find(struct wrep *w, const char *name, struct wrep_file **out);
-/* The same for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is WREP_LOCAL.
- * A socket or a named pipe is also found for WREP_DB, which the caller passes only if no such database exists. */
+/* As wrep_local_find(), for a name that wrep_name_resolve() has found to be a `kind`. Ordinary files are hidden unless that is
+ * WREP_LOCAL. A socket or a named pipe is also found for WREP_DB, which the caller passes only if no such database exists. */
 int wrep_local_lookup(struct wrep *w, const char *name, enum wrep_kind kind,
 		      struct wrep_file **out);
 /* Calls `each` with the last component of each name in the directory `path`, until that returns non-zero, and returns that.
@@ -62,19 +62,19 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 int wrep_local_mknod(struct wrep *w, const char *name, mode_t type, const struct wrep_new_file *as);
 int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		       const struct wrep_new_file *as);
-/* Open handles continue with the file. 0 or -errno; -ENOENT: it has no name. WREP_PENDING: the file is being created on all
- * nodes, and `op` ends with WREP_OUTDATED after that. `op` may be NULL unless the file may be undecided. */
+/* Removes a local file; its open handles continue. 0 or -errno; -ENOENT: it has no name. WREP_PENDING: the file is being created
+ * on all nodes, and `op` ends with WREP_OUTDATED after that. `op` may be NULL unless the file may be undecided. */
 int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op);
-/* The same, for an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. */
+/* Renames an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. Returns as wrep_local_unlink(). */
 int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op);
-/* The same: two ordinary local files exchange their names. -EINVAL: the data directory's file system cannot do that. */
+/* Two ordinary local files exchange their names. Returns as wrep_local_unlink(); -EINVAL: the data directory cannot do that. */
 int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op *op);
 
 /* ---- one file ------------------------------------------------------------------------------------- */
 
-/* `f->fd` is valid until the release. `internal`: the daemon opens it. 0 or -errno; -ESTALE: it has lost its name. */
+/* Opens `f->fd` until the release. `internal`: the daemon opens it. 0 or -errno; -ESTALE: the file has lost its name. */
 int wrep_local_open(struct wrep_file *f, int flags, bool internal);
-/* False: it has become a replicated file, and the caller has to release that. */
+/* Ends a wrep_local_open(). False: the file has become a replicated one, and the caller has to release that. */
 bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
 bool wrep_local_is_special(struct wrep_file *f); /* a socket or a named pipe */
@@ -102,7 +102,7 @@ bool wrep_local_is_idle(struct wrep_file *f, uint64_t ms);
 
 /* ---- super-journals ------------------------------------------------------------------------------- */
 
-/* All of them, for wrep_locals_unref(). NULL: out of memory. */
+/* All super-journals, for wrep_locals_unref(). NULL: out of memory. */
 struct wrep_file **wrep_locals_super_journals(struct wrep *w);
 /* Drops the references in a NULL-terminated array, and frees it. NULL is allowed. */
 void wrep_locals_unref(struct wrep_file **all);

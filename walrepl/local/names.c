@@ -136,7 +136,7 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 
 /* ---- removal and renaming ------------------------------------------------------------------------- */
 
-/* A CREATE entry that is under way would bring the name back. True if `op` now waits for one. */
+/* Makes `op` wait, and returns true, if a CREATE entry for the file is under way: that would bring the name back. */
 static bool awaits_creation(struct wrep_locals *l, struct wrep_local *one, struct wrep_op *op)
 	REQUIRES(l->lock)
 {
@@ -164,7 +164,7 @@ int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 	return rc;
 }
 
-/* The note decides an orphaned side file's name, so it is written before the table changes. */
+/* Renames the backing file, or rewrites an orphaned side file's note. The note decides the name, so this precedes the table. */
 static int rename_on_disk(struct wrep_locals *l, const struct wrep_local *one, char *to,
 			  unsigned flags) REQUIRES(l->lock)
 {

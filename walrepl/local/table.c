@@ -135,7 +135,7 @@ int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one)
 	return 0;
 }
 
-/* The last reference is gone. A held file is out of the table by then, and its last reference may go under the lock. */
+/* Frees the entry after its last reference. A held file is out of the table by then, so that reference may go under the lock. */
 static void forget(struct wrep_file *f)
 {
 	struct wrep_local *one = f->local;
@@ -155,7 +155,7 @@ static void forget(struct wrep_file *f)
 	free(one);
 }
 
-/* Enters it under its path, which any other file loses. */
+/* Adds the entry to the table under its path, which any other file loses. */
 static void enter(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
 	struct wrep_local *replaced = wrep_local_entry(l, one->path);
@@ -406,7 +406,7 @@ bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1])
 	return !one->is_gone && snprintf(name, WREP_PATH_MAX + 1, "%s", one->path) <= WREP_PATH_MAX;
 }
 
-/* A lock file that exists here, for example. While it does not, a replicated directory may have the name. */
+/* Does a local file, such as a lock file, exist at `path`? While none does, a replicated directory may have the name. */
 static bool is_local_file(struct wrep *w, const char *path)
 {
 	struct wrep_file *f;

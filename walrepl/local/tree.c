@@ -92,7 +92,7 @@ int wrep_locals_fd(const struct wrep *w)
 	return w->locals->fd;
 }
 
-/* SQLite syncs the directory in each commit with journal_mode=DELETE, so an unchanged one is skipped. Its time proves that
+/* Syncs a directory unless it is unchanged, because SQLite asks in each commit with journal_mode=DELETE. Its time proves that
  * only once it is old: two changes within a tick of the file system's clock leave the same time. */
 static int sync_dir(struct wrep_locals *l, int fd)
 {
@@ -186,7 +186,7 @@ static int found(void *arg, const char *name, mode_t type)
 	return 1;
 }
 
-/* Super-journals do not count: the daemon removes those by itself. */
+/* Is an orphaned side file below `path`? Super-journals do not count: the daemon removes those by itself. */
 static bool has_orphan_in(struct wrep_locals *l, const char *path)
 {
 	const struct wrep_local *one;
@@ -198,7 +198,7 @@ static bool has_orphan_in(struct wrep_locals *l, const char *path)
 	return false;
 }
 
-/* The rename of a directory can move a local file beyond the limit on paths, where no listing shows it. */
+/* Has the directory a local file that a rename has moved beyond the limit on paths? No listing shows one, so it is logged. */
 static bool has_unreachable_in(struct wrep *w, const char *path)
 {
 	const size_t limit = wrep_has_long_names(w) ? WREP_PATH_MAX : WREP_SHORT_PATH_MAX;
@@ -246,7 +246,6 @@ void wrep_locals_end_in(struct wrep *w, const char *path)
 	wrep_lock_files_gone_below(w, path);
 }
 
-/* Gives the files of a list their new paths. */
 static void move_entries(struct wrep_locals *l, struct wrep_local_list *list,
 			 const struct wrep_move *m) REQUIRES(l->lock)
 {

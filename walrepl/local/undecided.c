@@ -115,7 +115,6 @@ void wrep_local_end_creation(struct wrep_file *f)
 
 enum content { NO_FILE, EMPTY, NOT_EMPTY };
 
-/* Of the ordinary local file or the placeholder of that name. */
 static enum content look(struct wrep_locals *l, const char *name) REQUIRES(l->lock)
 {
 	const struct wrep_local *one = wrep_local_entry(l, name);

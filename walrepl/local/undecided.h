@@ -20,7 +20,6 @@
 
 #include "db/db.h"
 
-/* `f` may be any file. */
 bool wrep_local_is_undecided(struct wrep_file *f);
 /* A CREATE entry for the file is under way between these two calls, and it is neither removed nor renamed. No lock held. */
 void wrep_local_begin_creation(struct wrep_file *f);

@@ -326,7 +326,6 @@ static void paired_done(struct wrep_op *op, int result)
 	free(p);
 }
 
-/* db->lock held. */
 static bool is_unused_copy(const struct wrep_db *db, uint64_t played_index) REQUIRES(db->lock)
 {
 	return wrep_copy_is_recent(db, played_index) && !db->opens;
@@ -469,7 +468,7 @@ static int swap(struct rename_work *r, const char *to, const struct wrep_file *f
 	return rc;
 }
 
-/* The replaced database has lost its name: what unlinking does, but for that. */
+/* Drops the files and the state of a database that a rename has replaced, as a removal does apart from the name. */
 static void let_go(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
@@ -495,7 +494,7 @@ static void let_go(struct wrep_db *db)
 	wrep_difference_abandon(db);
 }
 
-/* NULL: it has none, or is a database, whose opens wait for the applier. */
+/* Pins a replaced file, and returns a reference. NULL: it has none, or is a database, whose opens wait for the applier. */
 static struct wrep_file *keep_file(struct wrep_db *db)
 {
 	struct wrep_file *f = NULL;
@@ -507,7 +506,7 @@ static struct wrep_file *keep_file(struct wrep_db *db)
 	return f;
 }
 
-/* What comes before step 1's copying: nobody has the database any more. As wrep_former_give_up(). */
+/* Begins step 1: revokes the database, and detaches the one that it replaces. Returns as wrep_former_give_up(). */
 static int begin(struct rename_work *r)
 {
 	int rc = wrep_former_give_up(r->work.db, &r->former);
@@ -522,7 +521,7 @@ static int begin(struct rename_work *r)
 	return 0;
 }
 
-/* The kernel learns of the rename from no reply, or the file has taken the place of its hard link. */
+/* Tells the kernel of the rename. It learns of it from no reply, or the file has taken the place of its hard link. */
 static void announce(struct rename_work *r, const char *from)
 {
 	struct wrep_db *db = r->work.db;

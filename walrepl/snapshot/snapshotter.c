@@ -250,7 +250,7 @@ static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
 
 /* ---- syncs ------------------------------------------------------------------------------------- */
 
-/* Every file is synced even after a failure: its marks are gone, and only its descriptor can report an error. */
+/* Syncs every file of the batch, even after a failure: its marks are gone, and only its descriptor can report an error. */
 static int sync_batch(struct point *p)
 {
 	int rc = 0;
@@ -323,7 +323,7 @@ static int sync_all(struct point *p)
 
 /* ---- the manifest ------------------------------------------------------------------------------ */
 
-/* The lock of the manifest held. */
+/* Clears the -wal frames in the draft of each database whose -wal is no longer held. The lock of the manifest held. */
 static void drop_released_frames(struct point *p)
 {
 	for (size_t i = 0; i < p->count; i++) {
@@ -536,7 +536,7 @@ int wrep_snapshotter_take(struct wrep *w, unsigned timeout_ms)
 
 /* ---- the thread ------------------------------------------------------------------------------------ */
 
-/* `oldest`: the first entry that is not carried out yet, or 0. */
+/* Wakes the snapshotter with the barrier's result. `oldest`: the first entry that is not carried out yet, or 0. */
 static void barrier_passed(struct wrep_snapshotter *k, int result, uint64_t oldest)
 {
 	pthread_mutex_lock(&k->lock);
@@ -564,7 +564,7 @@ static bool point_due(struct wrep *w)
 		status.log_bytes > log_bytes / 4 + status.log_bytes_since);
 }
 
-/* Raft's own entries count, too: where the log is full there may be no other since the last snapshot. 0: nothing yet. */
+/* The last delivered index, or 0. Raft's own entries count too: a full log may have no other since the last snapshot. */
 static uint64_t last_delivered(struct wrep *w)
 {
 	const uint64_t own = atomic_load(&w->delivery.last);
@@ -603,7 +603,6 @@ static bool can_point(struct wrep *w)
 	return (wrep_is_ready(w) || transfer_waits(w)) && wrep_goes_on(w);
 }
 
-/* What failed is tried again; the first time is worth a line, and so is its end. */
 static void report(struct wrep_snapshotter *k, int rc)
 {
 	if (rc && !k->failing)
@@ -698,7 +697,7 @@ static void begin_point(struct wrep_snapshotter *k)
 	pthread_mutex_lock(&k->lock);
 }
 
-/* Everything up to k->point_index has been applied, but for `waits_from` and what is behind it (0: nothing). */
+/* Takes a snapshot at k->point_index, or just before `waits_from`, the first entry that is not applied (0: none). 0 or -errno. */
 static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 {
 	struct wrep_point_limit limit = {0};
@@ -719,7 +718,7 @@ static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 	return rc;
 }
 
-/* The barrier is back. k->lock held, let go meanwhile. */
+/* Takes the snapshot once the barrier has passed, and answers those who wait. Releases k->lock meanwhile. */
 static void end_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 
 static void end_point(struct wrep_snapshotter *k)
@@ -738,7 +737,7 @@ static void end_point(struct wrep_snapshotter *k)
 	serve(k, k->serving, rc);
 }
 
-/* What else is looked after now and then. */
+/* The snapshotter's other periodic work: repairs, disk space, and pruning. */
 static void keep_house(struct wrep *w)
 {
 	w->up->repair_noted(w);

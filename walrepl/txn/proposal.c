@@ -132,7 +132,7 @@ static bool knows_leader(struct wrep *w)
 	return knows;
 }
 
-/* 0, or -ENOSPC as from a file system without free inodes. */
+/* Is there room for another name in the mount? 0, or -ENOSPC with a log line, as from a file system without free inodes. */
 static int admit_name(struct wrep *w, const char *name)
 {
 	size_t path_bytes;
@@ -262,8 +262,8 @@ static const struct wrep_work_ops refusal_ops = {
 	.cancel = tell_refusal,
 };
 
-/* The caller acts on the error: it repeats the request, or opens the name that was taken. So it is told when this node shows
- * the names that the entry has met. */
+/* Ends `op` with `error` once this node shows the names that the entry has met. The caller acts on the error: it repeats the
+ * request, or opens the name that was taken. */
 static void finish_refused(struct wrep *w, struct wrep_op *op, int error)
 {
 	struct refusal *r = wrep_work_make(sizeof *r, &refusal_ops);

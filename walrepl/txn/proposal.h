@@ -37,7 +37,6 @@ int wrep_admit_move(struct wrep *w, const char *from, const char *to);
 
 /* ---- proposals ---------------------------------------------------------------------------------- */
 
-/* What a SETATTR of a database or directory says. */
 void wrep_setattr_entry(uint64_t id, const struct wrep_attr *attr, struct wrep_entry *e);
 /* Submit a SETATTR entry: as wrep_propose(). */
 int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct wrep_op *op);
@@ -45,7 +44,7 @@ int wrep_propose_attr(struct wrep_db *db, const struct wrep_attr *attr, struct w
  * about, or NULL: none that there is. O_EXCL in `open_flags` says that the call may serve as a lock, as any rename(2) may. */
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e, int open_flags,
 		 struct wrep_op *op);
-/* Does such an entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
+/* Does a proposed entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
 bool wrep_proposals_are_pending(const struct wrep *w);
 /* A later entry of this node is applied, so no earlier RENAME of `db` can commit any more. Takes the lock. */
 void wrep_proposal_renames_decided(struct wrep_db *db);
