@@ -1,4 +1,4 @@
-/* Would somebody be told? notify/sight.h describes the topic. */
+/* Would somebody be told? notify/cluster_state.h describes the topic. */
 #include "conditions/predicates.h"
 
 static bool has_notifier(const json_t *status, const json_t *member)

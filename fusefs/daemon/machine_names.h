@@ -16,7 +16,7 @@ struct rlog_status;
 void fsd_machine_names_start(void);
 void fsd_machine_names_stop(void);
 
-/* Takes the value of "machines" in the record (setup/others.h), which may be NULL. */
+/* Takes the value of "machines" in the record (setup/remote_machines.h), which may be NULL. */
 void fsd_machine_names_take(const char *machines);
 
 /* A new array with {"machine": TEXT or null, "host": TEXT or null} for each member of `status`, in the same order. `facts` is the

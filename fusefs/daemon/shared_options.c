@@ -63,7 +63,7 @@ static json_t *read_record(const char *config)
 	return json_load_file(path, 0, NULL);
 }
 
-/* The addresses in the record's "machines" (setup/others.h), without the logins; NULL if it has none. */
+/* The addresses in the record's "machines" (setup/remote_machines.h), without the logins; NULL if it has none. */
 static json_t *reached_members(const json_t *record)
 {
 	const char *word = json_string_value(json_object_get(record, "machines"));

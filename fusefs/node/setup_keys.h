@@ -95,7 +95,7 @@ enum fsd_key_trait {
 	ROW(DIRECTORIES, "directories", path, COMMON, VALUE, LINES) \
 	ROW(LEAVE, "leave", path_or_volume, COMMON, VALUE, LINES) \
 	ROW(MOUNT_OPTION, "mount-option", mount_option, COMMON, OR_EMPTY, LINES, SHOWN) \
-	/* setup/revision.h; how ssh reaches the members: setup/others.h. */ \
+	/* setup/revision.h; how ssh reaches the members: setup/remote_machines.h. */ \
 	ROW(REVISION, "changed", NULL, CARRIED) \
 	ROW(MACHINES, "machines", NULL, CARRIED) \
 	/* The databases outside of the cluster: setup/closed_databases.h. */ \

@@ -8,9 +8,9 @@
 #include "client/facts.h"
 #include "client/spare.h"
 #include "node/parse.h"
+#include "notify/cluster_state.h"
 #include "notify/delivery.h"
 #include "notify/message.h"
-#include "notify/sight.h"
 #include "scope.h"
 
 #define LOOK_MS 5000
@@ -85,7 +85,7 @@ static void look(struct notifier *n)
 		json_array_size(conditions) ? fsd_facts_recall(&n->query, FSD_NOTIFY_TOPIC) : NULL;
 	const uint64_t test =
 		fsd_client_number(fsd_notify_own_fact(status, FSD_NOTIFY_TEST_TOPIC), "id");
-	struct fsd_notify_sight sight;
+	struct fsd_notify_cluster_state observed;
 	enum fsd_notify_reason reason;
 
 	if (!n->has_looked)
@@ -93,8 +93,8 @@ static void look(struct notifier *n)
 	n->has_looked = true;
 	n->level = fsd_notify_level(conditions);
 	n->is_drained = fsd_spare_is_drained(status);
-	fsd_notify_see(status, conditions, last, &sight);
-	reason = fsd_notify_decide(&n->policy, &sight, rlog_clock_ms());
+	fsd_notify_see(status, conditions, last, &observed);
+	reason = fsd_notify_decide(&n->policy, &observed, rlog_clock_ms());
 	if (reason != FSD_NOTIFY_NOTHING) {
 		bool is_sent;
 

@@ -33,20 +33,20 @@ static bool flaps(const struct fsd_notify_policy *p, const struct fsd_notify_tra
 	       (t->onsets >= FLAP_ONSETS && t->since_ms - t->first_ms >= FLAP_DELAYS * p->delay_ms);
 }
 
-static void note_absences(struct fsd_notify_policy *p, const struct fsd_notify_sight *sight,
-			  uint64_t now_ms)
+static void note_absences(struct fsd_notify_policy *p,
+			  const struct fsd_notify_cluster_state *observed, uint64_t now_ms)
 {
 	struct fsd_notify_absence away[RLOG_MEMBERS_MAX] = {0};
 
-	for (unsigned i = 0; i < sight->away_count; i++) {
-		away[i] = (struct fsd_notify_absence){sight->away[i], now_ms};
+	for (unsigned i = 0; i < observed->away_count; i++) {
+		away[i] = (struct fsd_notify_absence){observed->away[i], now_ms};
 		for (unsigned k = 0; k < p->away_count; k++)
 			if (p->away[k].node == away[i].node)
 				away[i] = p->away[k];
 	}
 	memcpy(p->away, away, sizeof(away));
-	p->away_count = sight->away_count;
-	if (!sight->is_touring)
+	p->away_count = observed->away_count;
+	if (!observed->is_touring)
 		p->tour_until_ms = 0;
 	else if (!p->tour_until_ms)
 		p->tour_until_ms = now_ms + (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms;
@@ -138,7 +138,8 @@ static void adopt(struct fsd_notify_policy *p, const struct fsd_notify_told *tol
 }
 
 static enum fsd_notify_reason reason_of(const struct fsd_notify_policy *p,
-					const struct fsd_notify_sight *sight, uint64_t now_ms)
+					const struct fsd_notify_cluster_state *observed,
+					uint64_t now_ms)
 {
 	bool is_still_bad = false, is_settled = true;
 
@@ -151,31 +152,32 @@ static enum fsd_notify_reason reason_of(const struct fsd_notify_policy *p,
 		is_settled &= t->is_told;
 	}
 	if (is_settled && (is_still_bad || level_of(p) == FSD_NOTIFY_OK) &&
-	    MAX(level_of(p), sight->others_level) < p->told_level)
+	    MAX(level_of(p), observed->others_level) < p->told_level)
 		return FSD_NOTIFY_RECOVERY;
 	return is_still_bad && now_ms - p->told_ms >= FSD_DAY_MS ? FSD_NOTIFY_REMINDER
 								 : FSD_NOTIFY_NOTHING;
 }
 
 enum fsd_notify_reason fsd_notify_decide(struct fsd_notify_policy *p,
-					 const struct fsd_notify_sight *sight, uint64_t now_ms)
+					 const struct fsd_notify_cluster_state *observed,
+					 uint64_t now_ms)
 {
 	enum fsd_notify_reason reason;
 
-	if (sight->told.serial > p->serial)
-		adopt(p, &sight->told, now_ms);
-	note_absences(p, sight, now_ms);
-	for (unsigned i = 0; i < sight->problem_count; i++)
-		note_problem(p, &sight->problems[i], now_ms);
+	if (observed->told.serial > p->serial)
+		adopt(p, &observed->told, now_ms);
+	note_absences(p, observed, now_ms);
+	for (unsigned i = 0; i < observed->problem_count; i++)
+		note_problem(p, &observed->problems[i], now_ms);
 	end_problems(p, now_ms);
-	reason = reason_of(p, sight, now_ms);
-	if (!sight->problem_count && reason == FSD_NOTIFY_NOTHING)
+	reason = reason_of(p, observed, now_ms);
+	if (!observed->problem_count && reason == FSD_NOTIFY_NOTHING)
 		p->retry_ms = p->failures = 0; /* the outage may have caused the failures */
-	if (reason == FSD_NOTIFY_NOTHING || now_ms < p->retry_ms || sight->other_wins)
+	if (reason == FSD_NOTIFY_NOTHING || now_ms < p->retry_ms || observed->other_wins)
 		p->turn = FSD_NOTIFY_IDLE;
 	else if (p->turn == FSD_NOTIFY_CLAIMS)
 		p->turn = FSD_NOTIFY_SENDS;
-	else if (!sight->other_claims)
+	else if (!observed->other_claims)
 		p->turn = FSD_NOTIFY_CLAIMS;
 	return p->turn == FSD_NOTIFY_SENDS ? reason : FSD_NOTIFY_NOTHING;
 }

@@ -46,7 +46,7 @@ struct fsd_notify_told {
 };
 
 /* What a notifier sees in one look. */
-struct fsd_notify_sight {
+struct fsd_notify_cluster_state {
 	struct fsd_notify_problem problems[FSD_NOTIFY_PROBLEMS];
 	uint64_t away[RLOG_MEMBERS_MAX]; /* the nodes that are drained, or were shut down */
 	unsigned problem_count, away_count;
@@ -60,7 +60,7 @@ struct fsd_notify_sight {
 /* The history of one problem. Private to policy.c. */
 struct fsd_notify_track {
 	uint32_t key;
-	uint64_t first_ms, since_ms, seen_ms; /* the first onset, the latest, and the last sight */
+	uint64_t first_ms, since_ms, seen_ms; /* the first onset, the latest, and the last look */
 	unsigned onsets, lasting_onsets;
 	bool is_present, is_excused, has_lasted, is_told;
 };
@@ -81,7 +81,8 @@ struct fsd_notify_policy {
 
 /* Takes a look at the monotonic time `now_ms`. Unless the result is FSD_NOTIFY_NOTHING, send, and call fsd_notify_sent(). */
 enum fsd_notify_reason fsd_notify_decide(struct fsd_notify_policy *p,
-					 const struct fsd_notify_sight *sight, uint64_t now_ms);
+					 const struct fsd_notify_cluster_state *observed,
+					 uint64_t now_ms);
 void fsd_notify_sent(struct fsd_notify_policy *p, bool has_succeeded, uint64_t now_ms);
 
 /* The last message that this notifier knows of, for the others. */

@@ -315,14 +315,14 @@ bool fsd_setup_application_check_tiebreaker(struct fsd_job *job)
 
 const char *fsd_setup_application_early_end(struct fsd_job *job)
 {
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 
 	if (!job->application.kind || job->request->is_dry_run)
 		return NULL;
 	usleep(EARLY_US);
-	if (fsd_workload_look(&job->application, &sight) || sight.phase < FSD_PHASE_STOPPING)
+	if (fsd_workload_look(&job->application, &observed) || observed.phase < FSD_PHASE_STOPPING)
 		return NULL;
-	return fsd_setup_text("%s", sight.cause[0] ? sight.cause : "it has stopped");
+	return fsd_setup_text("%s", observed.cause[0] ? observed.cause : "it has stopped");
 }
 
 /* The health check's time limit in seconds, for timeout(1). */

@@ -13,25 +13,25 @@
 #include "setup/application.h"
 #include "setup/bare.h"
 #include "setup/bound.h"
-#include "setup/bystanders.h"
 #include "setup/choices.h"
 #include "setup/closed_databases.h"
-#include "setup/companions.h"
 #include "setup/directory.h"
-#include "setup/editors.h"
+#include "setup/directory_users.h"
 #include "setup/files.h"
 #include "setup/import_survey.h"
 #include "setup/machine.h"
-#include "setup/neighbours.h"
 #include "setup/network.h"
+#include "setup/other_clusters.h"
 #include "setup/owners.h"
 #include "setup/php_sessions.h"
 #include "setup/places.h"
+#include "setup/related_units.h"
 #include "setup/schedule.h"
 #include "setup/services.h"
 #include "setup/shared_units.h"
 #include "setup/state.h"
 #include "setup/volumes.h"
+#include "setup/writable_commands.h"
 
 #define HEALTH_ATTEMPTS 3
 #define RIVALS_ADVICE \
@@ -311,11 +311,11 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_setup_volumes_check,
 		fsd_setup_owners_fill,
 		fsd_setup_application_check,
-		fsd_editors_check,
+		fsd_writable_commands_check,
 		check_content,
 		fsd_service_check_daemon,
 		fsd_checks_unused_since_move,
-		fsd_neighbours_check,
+		fsd_other_clusters_check,
 		check_data,
 		fsd_import_survey_check,
 		check_services,
@@ -325,8 +325,8 @@ bool fsd_checks_pass(struct fsd_job *job)
 		check_address,
 		check_health,
 		fsd_shared_units_check,
-		fsd_companions_check,
-		fsd_bystanders_check,
+		fsd_related_units_check,
+		fsd_directory_users_check,
 		NULL,
 	};
 

@@ -136,7 +136,7 @@ static int survey_file(struct survey *s, const struct fsd_entry *e)
 	if (!rv) {
 		count_file(s, e, wrep_image_is_database(image), wrep_image_size(image));
 		wrep_image_close(image);
-	} else if (rv == -EBUSY) { /* bystanders.h finds out whether that program stops */
+	} else if (rv == -EBUSY) { /* directory_users.h finds out whether that program stops */
 		count_file(s, e, true, size_with_wal(e));
 	} else if (fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
 		return refuse(s, e->path, fsd_importable_why_unreadable(rv, 0));

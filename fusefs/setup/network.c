@@ -11,7 +11,7 @@
 #include "address/address.h"
 #include "node/addr.h"
 #include "scope.h"
-#include "setup/neighbours.h"
+#include "setup/other_clusters.h"
 #include "setup/say.h"
 
 #define FIRST_PORT 7000
@@ -137,7 +137,7 @@ static const char *with_free_port(const char *host, long first)
 	char errmsg[FSD_ERRMSG_SIZE];
 
 	for (long port = first; port < first + PORTS_TRIED; port++)
-		if (!fsd_neighbours_port_owner(with_port(host, port)) &&
+		if (!fsd_other_clusters_port_owner(with_port(host, port)) &&
 		    try_listen("http", with_port(host, port), false, errmsg) != -EADDRINUSE)
 			return with_port(host, port);
 	return with_port(host, first);

@@ -10,8 +10,8 @@
 #include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/members.h"
-#include "setup/others.h"
 #include "setup/places.h"
+#include "setup/remote_machines.h"
 #include "setup/result.h"
 #include "setup/retry.h"
 #include "setup/services.h"
@@ -107,7 +107,7 @@ static bool outlive_second_member(struct fsd_job *job)
 static bool undo_all(struct fsd_job *job)
 {
 	const bool was_retired = job->plan.of[FSD_PLAN_WAS_RETIRED];
-	const bool are_others_back = fsd_others_roll_back(job);
+	const bool are_others_back = fsd_remote_machines_roll_back(job);
 
 	if (job->stage == FSD_STAGE_PLANNED &&
 	    (was_retired || !fsd_setup_exists(fsd_job_file(job, "json"))))
@@ -180,7 +180,7 @@ static bool revert(struct fsd_job *job)
 	    !fsd_members_start(job, before.running))
 		return false;
 	job->is_done_here = true;
-	if (!fsd_others_revert(job))
+	if (!fsd_remote_machines_revert(job))
 		return false;
 	fsd_setup_say("The previous options are in effect again.");
 	if (added)
@@ -199,7 +199,8 @@ static bool goes_back(const struct fsd_job *job)
 	if (before.is_first)
 		return before.is_untouched || !job->is_done_here;
 	return before.can_revert && has_changed_options(job) &&
-	       (!job->is_done_here || fsd_interrupt_is_pending() || fsd_others_have_failed());
+	       (!job->is_done_here || fsd_interrupt_is_pending() ||
+		fsd_remote_machines_have_failed());
 }
 
 void fsd_rollback(struct fsd_job *job)

@@ -15,9 +15,9 @@
 #include "setup/choices.h"
 #include "setup/interrupt.h"
 #include "setup/machine.h"
-#include "setup/neighbours.h"
-#include "setup/others.h"
+#include "setup/other_clusters.h"
 #include "setup/places.h"
+#include "setup/remote_machines.h"
 #include "setup/report.h"
 #include "setup/request.h"
 #include "setup/result.h"
@@ -115,7 +115,7 @@ static int build(struct fsd_job *job)
 		fsd_result_blame(FSD_REASON_OTHER_CLUSTER);
 	if (code)
 		return code;
-	fsd_neighbours_read(job);
+	fsd_other_clusters_read(job);
 	if (!fsd_machine_has_systemd() && fsd_places_pending(job)) {
 		fsd_setup_fail(
 			"several directories and --leave need systemd, which does not run here: give one directory that holds all the data");
@@ -129,8 +129,8 @@ static int build(struct fsd_job *job)
 		fsd_report_commands(job);
 		return FSD_EXIT_FAILED;
 	}
-	if (!fsd_others_reach(job) || !fsd_checks_pass(job) || !fsd_revision_begin(job) ||
-	    !fsd_others_check(job))
+	if (!fsd_remote_machines_reach(job) || !fsd_checks_pass(job) || !fsd_revision_begin(job) ||
+	    !fsd_remote_machines_check(job))
 		return FSD_EXIT_FAILED;
 	fsd_setup_tour_plan(job);
 	fsd_report_plan(job);
@@ -139,7 +139,7 @@ static int build(struct fsd_job *job)
 	fsd_rollback_prepare(job);
 	fsd_retry_forget(job);
 	prepare_process(job);
-	if (!fsd_steps_build(job) || !fsd_others_invite(job)) {
+	if (!fsd_steps_build(job) || !fsd_remote_machines_invite(job)) {
 		fsd_rollback(job);
 		return FSD_EXIT_FAILED;
 	}
@@ -183,7 +183,7 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 	if (!fsd_undo_scope_ask(job, request))
 		return FSD_EXIT_FAILED;
 	prepare_process(job);
-	return fsd_others_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
+	return fsd_remote_machines_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
 }
 
 /* Takes the lock that allows one setup per machine. Returns the descriptor that holds it, or -1 after a line. */
@@ -239,7 +239,7 @@ static int run(struct fsd_setup_request *request)
 	if (fsd_undo_scope_needs_rejoin(&job) && !rejoin(&job, &lock_fd))
 		return FSD_EXIT_FAILED;
 	code = request->undoes ? undo(&job, request) : build(&job);
-	fsd_others_close();
+	fsd_remote_machines_close();
 	fsd_machine_reload();
 	if (job.has_changed || !code) /* the steps have scrolled them away */
 		fsd_warnings_print(request->is_verbose && !job.is_rolled_back);

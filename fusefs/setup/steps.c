@@ -13,10 +13,10 @@
 #include "setup/await.h"
 #include "setup/bare.h"
 #include "setup/bound.h"
-#include "setup/bystanders.h"
 #include "setup/checks.h"
 #include "setup/copy.h"
 #include "setup/directory.h"
+#include "setup/directory_users.h"
 #include "setup/files.h"
 #include "setup/interrupt.h"
 #include "setup/machine.h"
@@ -245,7 +245,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		stop_application,
 		fsd_bound_pause,
 		fsd_job_save,
-		fsd_bystanders_check_again,
+		fsd_directory_users_check_again,
 		move_original_aside,
 		make_mountpoint_again,
 		fsd_bound_move_aside,

@@ -13,14 +13,14 @@
 #include "setup/application.h"
 #include "setup/bare.h"
 #include "setup/bound.h"
-#include "setup/bystanders.h"
 #include "setup/checks.h"
 #include "setup/directory.h"
+#include "setup/directory_users.h"
 #include "setup/files.h"
 #include "setup/machine.h"
 #include "setup/network.h"
-#include "setup/others.h"
 #include "setup/places.h"
+#include "setup/remote_machines.h"
 #include "setup/removal.h"
 #include "setup/retry.h"
 #include "setup/schedule.h"
@@ -311,9 +311,9 @@ static bool leave(struct fsd_job *job)
 						  return_own_files, fsd_bound_return,
 						  remove_files,	    NULL};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
-	const char *others = fsd_others_names(job);
+	const char *others = fsd_remote_machines_names(job);
 
-	if (!fsd_bystanders_check_leaving(job))
+	if (!fsd_directory_users_check_leaving(job))
 		return false;
 	if (job->stage != FSD_STAGE_LEFT &&
 	    !(fsd_job_enter(job, FSD_STAGE_LEAVING) && fsd_job_walk(job, as_member) &&
@@ -619,7 +619,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 				is_unused(job)) &&
 			       leave(job);
 		if (!why)
-			return may_dissolve(job) && fsd_bystanders_check_export(job) &&
+			return may_dissolve(job) && fsd_directory_users_check_export(job) &&
 			       dissolve(job);
 		usleep(LOOK_US);
 	}

@@ -9,8 +9,8 @@
 #include "setup/bare.h"
 #include "setup/files.h"
 #include "setup/machine.h"
-#include "setup/others.h"
 #include "setup/places.h"
+#include "setup/remote_machines.h"
 #include "setup/ssh.h"
 
 #define INVITATION "/run/dqlitefs-setup.invitation"
@@ -35,7 +35,7 @@ static bool has_choice(const struct fsd_job *job)
 
 bool fsd_undo_scope_ask(const struct fsd_job *job, struct fsd_setup_request *request)
 {
-	const char *others = has_choice(job) ? fsd_others_names(job) : NULL, *answer;
+	const char *others = has_choice(job) ? fsd_remote_machines_names(job) : NULL, *answer;
 	const char *outcome = fsd_setup_is_bare(job)
 				      ? "The files will be"
 				      : fsd_setup_text("Afterwards, %s runs",

@@ -86,7 +86,7 @@ static int find(struct fsd_workload *w)
 			w->engine, w->engine);
 }
 
-static int look(struct fsd_workload *w, struct fsd_sight *out)
+static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	return fsd_engine_look(w, fsd_compose_list, out);
 }
@@ -144,7 +144,7 @@ static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *name
 {
 	json_auto_t *own = fsd_compose_own(w);
 	const char *existing = manner.replaces ? "--force-recreate" : "--no-recreate";
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 	int rv = manner.fetches || fsd_compose_can_forbid_pull(w)
 			 ? 0
 			 : fsd_compose_refuse_pull(w, how, names, manner.replaces);
@@ -167,7 +167,7 @@ static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *name
 		if (fsd_compose_scale(how, fsd_word(names, i)) > 0)
 			rv = scale(w, how, fsd_word(names, i),
 				   fsd_compose_scale(how, fsd_word(names, i)), manner.fetches);
-	return rv ? rv : look(w, &sight);
+	return rv ? rv : look(w, &observed);
 }
 
 static int create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
@@ -273,12 +273,12 @@ static void stop_in_order(struct fsd_workload *w)
 
 static int stop(struct fsd_workload *w)
 {
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 	int rv;
 
 	json_object_del(w->memory, "before");
-	rv = look(w, &sight);
-	if (rv || sight.is_gone)
+	rv = look(w, &observed);
+	if (rv || observed.is_gone)
 		return rv;
 	/* The engine also stops a container whose service has left the file, or whose file is broken. */
 	if (!w->grace_ms)

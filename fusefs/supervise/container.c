@@ -60,7 +60,7 @@ static int check(struct fsd_workload *w)
 			       "create the container again, with a -v for that directory");
 }
 
-static int look(struct fsd_workload *w, struct fsd_sight *out)
+static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	return fsd_engine_look(w, list, out);
 }

@@ -275,21 +275,21 @@ static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_
 	return was_stopped(w, c) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
 }
 
-static void judge(struct fsd_workload *w, const json_t *c, struct fsd_sight *sight)
+static void judge(struct fsd_workload *w, const json_t *c, struct fsd_instance_state *observed)
 {
 	const enum fsd_phase phase =
-		phase_of(w, c, sight->is_gone && c == last_to_change(fsd_engine_containers(w)));
+		phase_of(w, c, observed->is_gone && c == last_to_change(fsd_engine_containers(w)));
 	const char *started = fsd_engine_text(c, "State.StartedAt");
 	const pid_t pid = fsd_engine_is_down(c) ? 0 : main_process(c);
 
-	sight->instance += XXH64(started, strlen(started), 0);
-	sight->is_held &= fsd_policy_is_held(w, c);
-	if (pid && sight->pid_count < FSD_SIGHT_PIDS)
-		sight->pids[sight->pid_count++] = pid;
-	if (phase > sight->phase)
-		sight->phase = phase;
+	observed->instance += XXH64(started, strlen(started), 0);
+	observed->is_held &= fsd_policy_is_held(w, c);
+	if (pid && observed->pid_count < FSD_INSTANCE_PIDS)
+		observed->pids[observed->pid_count++] = pid;
+	if (phase > observed->phase)
+		observed->phase = phase;
 	if (phase == FSD_PHASE_ENDED && fsd_engine_is_down(c))
-		snprintf(sight->cause, sizeof(sight->cause), "it exited with code %d",
+		snprintf(observed->cause, sizeof(observed->cause), "it exited with code %d",
 			 number(c, "State.ExitCode"));
 }
 
@@ -313,7 +313,7 @@ static bool has_lost_one(const struct fsd_workload *w, const json_t *containers)
 	return count < json_object_size(running);
 }
 
-int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_sight *out)
+int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_instance_state *out)
 {
 	json_auto_t *containers = NULL;
 	const int rv = list(w, &containers);
@@ -322,11 +322,12 @@ int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_
 	if (rv)
 		return rv;
 	json_object_set(w->memory, "containers", containers);
-	*out = (struct fsd_sight){.phase = count ? FSD_PHASE_UP : FSD_PHASE_STOPPED,
-				  .is_gone = true,
-				  .is_held = true,
-				  .instance = 1, /* 0 would mean that no start has ended yet */
-				  .cause = "it exited"};
+	*out = (struct fsd_instance_state){.phase = count ? FSD_PHASE_UP : FSD_PHASE_STOPPED,
+					   .is_gone = true,
+					   .is_held = true,
+					   .instance =
+						   1, /* 0 would mean that no start has ended yet */
+					   .cause = "it exited"};
 	for (size_t i = 0; i < count; i++)
 		out->is_gone &= fsd_engine_is_down(json_array_get(containers, i));
 	for (size_t i = 0; i < count; i++)

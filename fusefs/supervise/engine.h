@@ -30,7 +30,8 @@ bool fsd_engine_is_down(const json_t *container);
 int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list);
 
 /* Lists the containers, and judges them in `out`. Also remembers them: see fsd_engine_containers(). */
-int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_sight *out);
+int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list,
+		    struct fsd_instance_state *out);
 
 /* The containers of the last look, borrowed. */
 json_t *fsd_engine_containers(const struct fsd_workload *w);

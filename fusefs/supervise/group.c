@@ -9,7 +9,7 @@
 #include "supervise/step.h"
 #include "supervise/unit.h"
 
-#define MEMBERS_MAX FSD_SIGHT_PIDS
+#define MEMBERS_MAX FSD_INSTANCE_PIDS
 
 /* Gives the member the group's current settings, and returns it. */
 static struct fsd_workload *briefed(const struct fsd_workload *w, struct fsd_workload *member)
@@ -193,7 +193,8 @@ static int prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 }
 
 /* Merges a member's state into the group's. The cause names only the member, because it is too short for the reason too. */
-static void add_sight(struct fsd_sight *all, const struct fsd_sight *one, const char *id)
+static void add_sight(struct fsd_instance_state *all, const struct fsd_instance_state *one,
+		      const char *id)
 {
 	if (one->phase > all->phase) {
 		all->phase = one->phase;
@@ -202,20 +203,20 @@ static void add_sight(struct fsd_sight *all, const struct fsd_sight *one, const 
 	all->is_gone &= one->is_gone;
 	all->is_held &= one->is_held;
 	all->instance += one->instance;
-	for (unsigned i = 0; i < one->pid_count && all->pid_count < FSD_SIGHT_PIDS; i++)
+	for (unsigned i = 0; i < one->pid_count && all->pid_count < FSD_INSTANCE_PIDS; i++)
 		all->pids[all->pid_count++] = one->pids[i];
 }
 
-static int look(struct fsd_workload *w, struct fsd_sight *out)
+static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
-	*out = (struct fsd_sight){.is_gone = true, .is_held = true, .instance = 1};
+	*out = (struct fsd_instance_state){.is_gone = true, .is_held = true, .instance = 1};
 	FSD_EACH_MEMBER(member, w) {
-		struct fsd_sight sight;
-		const int rv = fsd_workload_look(briefed(w, member), &sight);
+		struct fsd_instance_state observed;
+		const int rv = fsd_workload_look(briefed(w, member), &observed);
 
 		if (rv)
 			return pass_up(w, member, rv);
-		add_sight(out, &sight, member->id);
+		add_sight(out, &observed, member->id);
 	}
 	collect_containers(w);
 	return 0;

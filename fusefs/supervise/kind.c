@@ -26,18 +26,18 @@ int fsd_kind_find(struct fsd_workload *w)
 	return rv;
 }
 
-int fsd_workload_look(struct fsd_workload *w, struct fsd_sight *out)
+int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
-	*out = (struct fsd_sight){0};
+	*out = (struct fsd_instance_state){0};
 	return w->kind->look(w, out);
 }
 
 int fsd_workload_is_running(struct fsd_workload *w)
 {
-	struct fsd_sight sight;
-	const int rv = fsd_workload_look(w, &sight);
+	struct fsd_instance_state observed;
+	const int rv = fsd_workload_look(w, &observed);
 
-	return rv ? rv : !sight.is_gone;
+	return rv ? rv : !observed.is_gone;
 }
 
 int fsd_workload_stop(struct fsd_workload *w)

@@ -9,7 +9,7 @@
 
 /* A held unit starts only while this directory has a living link of its name: node/marks.h. */
 #define FSD_PERMITS FSD_RUNTIME_DIR "/permits"
-#define FSD_SIGHT_PIDS 64
+#define FSD_INSTANCE_PIDS 64
 
 /* Of several containers, the highest counts. */
 enum fsd_phase {
@@ -21,13 +21,13 @@ enum fsd_phase {
 };
 
 /* What the manager says about a workload. */
-struct fsd_sight {
+struct fsd_instance_state {
 	enum fsd_phase phase;
 	bool is_gone; /* nothing of it runs, or is about to */
 	bool is_held;
 	uint64_t instance;		/* differs after each start */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */
-	pid_t pids[FSD_SIGHT_PIDS];	/* main processes, whose end is worth another look */
+	pid_t pids[FSD_INSTANCE_PIDS];	/* main processes, whose end is worth another look */
 	unsigned pid_count;
 };
 
@@ -38,8 +38,9 @@ struct fsd_workload_kind {
 	int (*survey)(struct fsd_workload *w); /* may be NULL; `traits` is NULL */
 	int (*check)(struct fsd_workload *w);  /* may be NULL */
 	int (*prove)(struct fsd_workload *w, struct fsd_fingerprint *f); /* includes `check` */
-	int (*look)(struct fsd_workload *w, struct fsd_sight *out);	 /* `out` is all zeros */
-	int (*places)(struct fsd_workload *w, json_t *state);		 /* state.h */
+	int (*look)(struct fsd_workload *w,
+		    struct fsd_instance_state *out);	      /* `out` is all zeros */
+	int (*places)(struct fsd_workload *w, json_t *state); /* state.h */
 	int (*start)(struct fsd_workload *w);
 	/* The success of these two is no proof that the workload has ended. Only a look is. */
 	int (*stop)(struct fsd_workload *w);
@@ -52,6 +53,6 @@ struct fsd_workload_kind {
 int fsd_kind_find(struct fsd_workload *w);
 
 /* The kind's look. */
-int fsd_workload_look(struct fsd_workload *w, struct fsd_sight *out);
+int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
 #endif

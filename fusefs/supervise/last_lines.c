@@ -48,7 +48,7 @@ static void add_unit(struct fsd_workload *unit, json_t *lines)
 
 static void add_containers(struct fsd_workload *w, json_t *lines)
 {
-	struct fsd_sight unused;
+	struct fsd_instance_state unused;
 
 	if (fsd_workload_look(w, &unused))
 		return;

@@ -140,28 +140,29 @@ static bool is_covered(const char *mountpoint)
 }
 
 /* Must the workload be stopped or held? Only a container can start while it is held. A unit that is lost here cannot be held. */
-static bool needs_sweep(const struct fsd_workload *w, const struct fsd_sight *sight, bool is_fit)
+static bool needs_sweep(const struct fsd_workload *w, const struct fsd_instance_state *observed,
+			bool is_fit)
 {
 	if (w->kind->is_container)
-		return !sight->is_gone || !sight->is_held;
-	return !sight->is_held && (!sight->is_gone || is_fit);
+		return !observed->is_gone || !observed->is_held;
+	return !observed->is_held && (!observed->is_gone || is_fit);
 }
 
 static void prove(const struct fsd_run_options *o, struct fsd_prover_board *board)
 {
 	struct fsd_workload *w = o->workload;
 	struct result *result = &board->result;
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 	int rv = w->is_found ? 0 : fsd_workload_find(w);
 
 	result->is_found = !rv;
 	w->answers = load(board->answers);
 	if (!rv)
-		rv = fsd_workload_look(w, &sight);
+		rv = fsd_workload_look(w, &observed);
 	if (!rv) {
 		rv = fsd_workload_prove(w, &result->fingerprint);
-		result->needs_sweep = needs_sweep(w, &sight, !rv);
-		result->instance = sight.is_gone ? 0 : sight.instance | 1;
+		result->needs_sweep = needs_sweep(w, &observed, !rv);
+		result->instance = observed.is_gone ? 0 : observed.instance | 1;
 	}
 	if (!rv && o->health.argv)
 		rv = need_health_program(w, o->health.argv);

@@ -32,9 +32,9 @@
 struct proxy {
 	struct fsd_workload *w;
 	struct fsd_proxy_board *board;
-	struct fsd_sight sight; /* of the last look that succeeded */
-	/* SIGTERM, and then the sight's processes. One that has ended has the descriptor -1. */
-	struct pollfd fds[1 + FSD_SIGHT_PIDS];
+	struct fsd_instance_state observed; /* of the last look that succeeded */
+	/* SIGTERM, and then the observed processes. One that has ended has the descriptor -1. */
+	struct pollfd fds[1 + FSD_INSTANCE_PIDS];
 	unsigned living;
 	uint64_t changed_ms;
 };
@@ -62,8 +62,8 @@ static void await_change(struct proxy *p, uint64_t wait_ms, bool is_cancellable)
 {
 	const unsigned first = !is_cancellable;
 
-	poll(p->fds + first, 1 + p->sight.pid_count - first, (int)wait_ms);
-	for (unsigned i = 1; i <= p->sight.pid_count; i++)
+	poll(p->fds + first, 1 + p->observed.pid_count - first, (int)wait_ms);
+	for (unsigned i = 1; i <= p->observed.pid_count; i++)
 		if (p->fds[i].fd >= 0 && p->fds[i].revents) {
 			close(TAKE_FD(p->fds[i].fd));
 			p->living--;
@@ -116,12 +116,12 @@ static int lock(struct proxy *p, const struct fsd_workload *member)
 
 static int look(struct proxy *p)
 {
-	struct fsd_sight now;
+	struct fsd_instance_state now;
 	const int rv = fsd_workload_look(p->w, &now);
 
 	if (rv)
 		return rv;
-	for (unsigned i = 1; i <= p->sight.pid_count; i++)
+	for (unsigned i = 1; i <= p->observed.pid_count; i++)
 		if (p->fds[i].fd >= 0)
 			close(p->fds[i].fd);
 	p->living = 0;
@@ -133,15 +133,15 @@ static int look(struct proxy *p)
 			close(TAKE_FD(fd->fd));
 		p->living += fd->fd >= 0;
 	}
-	if (now.phase != p->sight.phase || now.instance != p->sight.instance)
+	if (now.phase != p->observed.phase || now.instance != p->observed.instance)
 		p->changed_ms = rlog_clock_ms();
-	p->sight = now;
+	p->observed = now;
 	return 0;
 }
 
 static int hold(struct proxy *p)
 {
-	if (p->sight.is_held)
+	if (p->observed.is_held)
 		return 0;
 	SAY('I', "%s no longer starts by itself; 'dqlitefs run --release' undoes that", p->w->id);
 	return fsd_workload_hold(p->w);
@@ -156,13 +156,13 @@ static bool end_without_engine(struct proxy *p)
 		const uint64_t until_ms =
 			rlog_clock_ms() + (!s && p->w->grace_ms ? p->w->grace_ms : ORPHAN_GRACE_MS);
 
-		for (unsigned i = 1; i <= p->sight.pid_count; i++)
+		for (unsigned i = 1; i <= p->observed.pid_count; i++)
 			if (p->fds[i].fd >= 0)
 				syscall(SYS_pidfd_send_signal, p->fds[i].fd, signals[s], NULL, 0);
 		while (p->living && rlog_clock_ms() < until_ms)
 			await_change(p, LOOK_MIN_MS, false);
 	}
-	return p->sight.pid_count && !p->living;
+	return p->observed.pid_count && !p->living;
 }
 
 static int stop(struct proxy *p)
@@ -188,9 +188,9 @@ static int clear_the_way(struct proxy *p)
 		rv = look(p);
 	if (rv)
 		return rv;
-	p->board->may_run = !p->sight.is_gone;
+	p->board->may_run = !p->observed.is_gone;
 	held = hold(p);
-	if (p->sight.is_gone)
+	if (p->observed.is_gone)
 		return held;
 	if (held)
 		SAY('W', "%s", p->w->error);
@@ -209,8 +209,8 @@ static void mark(const struct proxy *p)
 		return;
 	}
 	fsd_marks_clear(FSD_MARKS); /* the number of a namespace is soon used again */
-	for (unsigned i = 0; i < p->sight.pid_count; i++)
-		if (fsd_mark_namespace(p->sight.pids[i], its) &&
+	for (unsigned i = 0; i < p->observed.pid_count; i++)
+		if (fsd_mark_namespace(p->observed.pids[i], its) &&
 		    fsd_mark_namespace(getpid(), own) && strcmp(its, own) != 0)
 			fsd_mark_set(FSD_MARKS, its);
 }
@@ -219,16 +219,16 @@ static void publish(struct proxy *p)
 {
 	const enum fsd_proxy_state before = p->board->state;
 	enum fsd_proxy_state state =
-		p->sight.phase == FSD_PHASE_UP ? FSD_PROXY_UP : FSD_PROXY_STARTING;
+		p->observed.phase == FSD_PHASE_UP ? FSD_PROXY_UP : FSD_PROXY_STARTING;
 
-	if (p->sight.phase == FSD_PHASE_STOPPED &&
+	if (p->observed.phase == FSD_PHASE_STOPPED &&
 	    (before == FSD_PROXY_PAUSED || rlog_clock_ms() - p->changed_ms >= PAUSE_AFTER_MS))
 		state = FSD_PROXY_PAUSED;
 	if (state == FSD_PROXY_PAUSED && before != state)
 		SAY('W',
 		    "an operator has stopped %s: it stays stopped until it is started again, as by 'dqlitefs app start', or leadership moves",
 		    p->w->id);
-	p->board->instance = p->sight.instance;
+	p->board->instance = p->observed.instance;
 	p->board->state = state;
 	kill(getppid(), SIGCHLD);
 }
@@ -237,7 +237,7 @@ static uint64_t pause_ms(const struct proxy *p)
 {
 	const uint64_t ms = LOOK_MIN_MS + (rlog_clock_ms() - p->changed_ms) / 4;
 
-	if (p->sight.phase == FSD_PHASE_UP && p->living && p->living == p->sight.pid_count)
+	if (p->observed.phase == FSD_PHASE_UP && p->living && p->living == p->observed.pid_count)
 		return LOOK_CALM_MS;
 	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
 }
@@ -248,11 +248,11 @@ static const char *watch(struct proxy *p)
 	for (bool is_first = true;; is_first = false) {
 		if (look(p)) {
 			SAY('W', "%s", p->w->error);
-			if (is_first || p->living < p->sight.pid_count || !p->living)
+			if (is_first || p->living < p->observed.pid_count || !p->living)
 				return "its manager does not answer";
-		} else if (p->sight.phase == FSD_PHASE_ENDED) {
-			return p->sight.cause;
-		} else if (is_first && p->sight.phase == FSD_PHASE_STOPPED) {
+		} else if (p->observed.phase == FSD_PHASE_ENDED) {
+			return p->observed.cause;
+		} else if (is_first && p->observed.phase == FSD_PHASE_STOPPED) {
 			return "it did not start";
 		} else {
 			mark(p);

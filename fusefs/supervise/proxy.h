@@ -20,7 +20,7 @@ enum fsd_proxy_state {
 struct fsd_proxy_board {
 	_Atomic enum fsd_proxy_state state;
 	_Atomic bool may_run;		/* no look has shown the workload gone */
-	_Atomic uint64_t instance;	/* as in struct fsd_sight */
+	_Atomic uint64_t instance;	/* as in struct fsd_instance_state */
 	bool has_complained;		/* of a sweep that failed */
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
 };

@@ -290,12 +290,12 @@ static int stop_workload(struct run *r)
 /* Is an operator stopping or restarting the workload? Checks fail then too. Until the proxy sees it, only the manager knows. */
 static bool is_being_replaced(struct run *r)
 {
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 
-	if (!r->board || !r->instance || fsd_workload_look(r->options->workload, &sight))
+	if (!r->board || !r->instance || fsd_workload_look(r->options->workload, &observed))
 		return false;
-	return sight.phase == FSD_PHASE_STOPPING || sight.phase == FSD_PHASE_STOPPED ||
-	       sight.instance != r->instance;
+	return observed.phase == FSD_PHASE_STOPPING || observed.phase == FSD_PHASE_STOPPED ||
+	       observed.instance != r->instance;
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
@@ -500,13 +500,13 @@ static void check_anew(struct run *r)
 /* Has `app start` just ended an operator's stop? The proxy may not have reported that stop yet. */
 static bool is_ordered_to_start(struct run *r)
 {
-	struct fsd_sight sight;
+	struct fsd_instance_state observed;
 
 	if (!r->board || r->start_order == r->node.start_order)
 		return false;
 	r->start_order = r->node.start_order;
-	return r->board->instance && !fsd_workload_look(r->options->workload, &sight) &&
-	       sight.phase >= FSD_PHASE_STOPPING;
+	return r->board->instance && !fsd_workload_look(r->options->workload, &observed) &&
+	       observed.phase >= FSD_PHASE_STOPPING;
 }
 
 static void watch_command(struct run *r)

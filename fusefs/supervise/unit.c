@@ -187,9 +187,9 @@ bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other)
 	return true;
 }
 
-/* Corrects `sight` if a dependency of the stopped `unit` has failed. Adds those that were stopped too to `stopped`. */
+/* Corrects `observed` if a dependency of the stopped `unit` has failed. Adds those that were stopped too to `stopped`. */
 static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t *stopped,
-			      struct fsd_sight *sight)
+			      struct fsd_instance_state *observed)
 {
 	static const char *const kinds[] = {"BindsTo", "Requires", "Requisite", "PartOf"};
 	int rv = 0;
@@ -209,8 +209,8 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 				json_array_append(stopped, json_array_get(found, i));
 			if (phase != FSD_PHASE_ENDED && phase != FSD_PHASE_STOPPING)
 				continue;
-			sight->phase = phase;
-			snprintf(sight->cause, sizeof(sight->cause), "%.25s failed",
+			observed->phase = phase;
+			snprintf(observed->cause, sizeof(observed->cause), "%.25s failed",
 				 json_string_value(json_array_get(names, i)));
 			return 0;
 		}
@@ -218,8 +218,8 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 	return rv;
 }
 
-/* Corrects `sight` if a dependency caused the stop. It judges each stop once, so no later failure ends an operator's stop. */
-static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_sight *sight)
+/* Corrects `observed` if a dependency caused the stop. It judges each stop once, so no later failure ends an operator's stop. */
+static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_instance_state *observed)
 {
 	json_t *stop = json_object_get(service, "ActiveExitTimestampMonotonic");
 	json_auto_t *stopped = json_pack("[O]", service);
@@ -227,32 +227,33 @@ static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_sight 
 	if (json_equal(stop, json_object_get(w->memory, "operator_stop")))
 		return 0;
 	for (size_t i = 0; i < json_array_size(stopped) && i < STOPPED_UNITS_MAX; i++) {
-		const int rv = blame_dependencies(w, json_array_get(stopped, i), stopped, sight);
+		const int rv = blame_dependencies(w, json_array_get(stopped, i), stopped, observed);
 
-		if (rv || sight->phase != FSD_PHASE_STOPPED)
+		if (rv || observed->phase != FSD_PHASE_STOPPED)
 			return rv;
 	}
 	json_object_set(w->memory, "operator_stop", stop);
 	return 0;
 }
 
-/* Corrects `sight` for a group's member, which need not have a lasting process. A job's run is no new instance, which would begin
+/* Corrects `observed` for a group's member, which need not have a lasting process. A job's run is no new instance, which would begin
  * the health check's start period. */
-static void judge_member(const struct fsd_workload *w, const json_t *unit, struct fsd_sight *sight)
+static void judge_member(const struct fsd_workload *w, const json_t *unit,
+			 struct fsd_instance_state *observed)
 {
 	const bool is_brief = says(unit, "Type", "oneshot") && says(unit, "RemainAfterExit", "no");
 
 	if (is_brief)
-		sight->instance = 0;
-	if (sight->phase != FSD_PHASE_ENDED)
+		observed->instance = 0;
+	if (observed->phase != FSD_PHASE_ENDED)
 		return;
 	if (is_job(w) || fsd_unit_is(w->service, ".target"))
-		sight->phase = FSD_PHASE_STOPPED;
+		observed->phase = FSD_PHASE_STOPPED;
 	else if (is_brief && says(unit, "Result", "success"))
-		sight->phase = FSD_PHASE_UP;
+		observed->phase = FSD_PHASE_UP;
 }
 
-static int look(struct fsd_workload *w, struct fsd_sight *out)
+static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	json_auto_t *found = NULL;
 	const int rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, units_of(w), &found);

@@ -164,15 +164,15 @@ static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
 		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited with code %d", exit_code(service));
 }
 
-struct fsd_sight fsd_unit_judge(const json_t *units)
+struct fsd_instance_state fsd_unit_judge(const json_t *units)
 {
 	const json_t *service = json_array_get(units, 0);
 	const char *invocation = fsd_unit_property(service, "InvocationID");
-	struct fsd_sight sight = {.is_gone = true,
-				  .is_held = true,
-				  .instance = XXH64(invocation, strlen(invocation), 0),
-				  .pids = {(pid_t)number(service, "MainPID")},
-				  .pid_count = number(service, "MainPID") != 0};
+	struct fsd_instance_state observed = {.is_gone = true,
+					      .is_held = true,
+					      .instance = XXH64(invocation, strlen(invocation), 0),
+					      .pids = {(pid_t)number(service, "MainPID")},
+					      .pid_count = number(service, "MainPID") != 0};
 	bool can_be_triggered = false;
 
 	for (size_t i = 0; i < json_array_size(units); i++) {
@@ -180,12 +180,12 @@ struct fsd_sight fsd_unit_judge(const json_t *units)
 
 		can_be_triggered |= i && is(unit, "ActiveState", "active");
 		/* A stopped unit keeps its control group while processes are left, as with KillMode=process. */
-		sight.is_gone &=
+		observed.is_gone &=
 			is_down(unit) && !number(unit, "Job") && is(unit, "ControlGroup", "");
-		sight.is_held &=
+		observed.is_held &=
 			strstr(fsd_unit_property(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
 	}
-	sight.phase = phase_of(service, can_be_triggered);
-	name_cause(service, sight.cause);
-	return sight;
+	observed.phase = phase_of(service, can_be_triggered);
+	name_cause(service, observed.cause);
+	return observed;
 }

@@ -31,7 +31,7 @@ json_t *fsd_unit_names(const json_t *unit, const char *property);
 json_t *fsd_unit_related(const json_t *unit, const char *properties);
 
 /* The state of a workload by its units' properties. `units` has the service first, and then its triggers. */
-struct fsd_sight fsd_unit_judge(const json_t *units);
+struct fsd_instance_state fsd_unit_judge(const json_t *units);
 
 /* systemd stops a service with a unit that it depends on, and that looks like an operator's stop. Ask right after such a stop.
  * `is_bound`: by BindsTo=. Returns what `dependency` has to do with it:

@@ -25,11 +25,11 @@ static struct {
 	char messages[256];	   /* Problem, Better or Daily */
 } world;
 
-static struct fsd_notify_sight sight_of(unsigned machine, unsigned present)
+static struct fsd_notify_cluster_state sight_of(unsigned machine, unsigned present)
 {
-	struct fsd_notify_sight s = {.away = {world.away},
-				     .away_count = world.away != 0,
-				     .is_touring = world.is_touring};
+	struct fsd_notify_cluster_state s = {.away = {world.away},
+					     .away_count = world.away != 0,
+					     .is_touring = world.is_touring};
 
 	for (unsigned i = 0; i < sizeof(faults) / sizeof(faults[0]); i++)
 		if (present & 1u << i)
@@ -46,10 +46,10 @@ static struct fsd_notify_sight sight_of(unsigned machine, unsigned present)
 	return s;
 }
 
-static void look(unsigned machine, const struct fsd_notify_sight *sight)
+static void look(unsigned machine, const struct fsd_notify_cluster_state *observed)
 {
 	struct fsd_notify_policy *p = &world.policies[machine];
-	const enum fsd_notify_reason reason = fsd_notify_decide(p, sight, world.now_ms);
+	const enum fsd_notify_reason reason = fsd_notify_decide(p, observed, world.now_ms);
 	const bool works = !(world.broken & 1u << machine);
 
 	if (reason == FSD_NOTIFY_NOTHING)
@@ -65,7 +65,7 @@ static void look(unsigned machine, const struct fsd_notify_sight *sight)
 static const char *pass(unsigned seconds, unsigned present)
 {
 	for (unsigned step = 0; step < 2 * seconds / STEP_SECONDS; step++) {
-		struct fsd_notify_sight sights[MACHINES];
+		struct fsd_notify_cluster_state sights[MACHINES];
 
 		/* The look after a claim comes a second later. */
 		world.now_ms += (step % 2 ? 1 : STEP_SECONDS - 1) * UINT64_C(1000);

@@ -19,7 +19,7 @@
 #define NO_MAIN_PROCESS "Type=forking\nActiveExitTimestampMonotonic=10\n"
 #define TRIGGER "\nActiveState=active\n"
 
-static struct fsd_sight judge(const char *properties)
+static struct fsd_instance_state judge(const char *properties)
 {
 	AUTO_FREE char *text = strdup(properties);
 	json_auto_t *units = fsd_unit_parse(text);

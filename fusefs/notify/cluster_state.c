@@ -1,5 +1,5 @@
-/* See sight.h. */
-#include "notify/sight.h"
+/* See cluster_state.h. */
+#include "notify/cluster_state.h"
 
 #include <string.h>
 #include <sys/param.h>
@@ -133,7 +133,7 @@ static void take_if_later(const json_t *told, struct fsd_notify_told *out)
 }
 
 static void see_member(const json_t *status, const json_t *member, const json_t *last,
-		       struct fsd_notify_sight *out)
+		       struct fsd_notify_cluster_state *out)
 {
 	const json_t *live = json_object_get(facts_of(status, member), FSD_NOTIFY_TOPIC);
 	const json_t *known = live ? live : json_object_get(last, text_of(member, "node"));
@@ -151,11 +151,12 @@ static void see_member(const json_t *status, const json_t *member, const json_t 
 }
 
 void fsd_notify_see(const json_t *status, const json_t *conditions, const json_t *last,
-		    struct fsd_notify_sight *out)
+		    struct fsd_notify_cluster_state *out)
 {
 	const json_t *members = json_object_get(status, "members");
 
-	*out = (struct fsd_notify_sight){.is_touring = fsd_flag_at(status, "tour.under_way")};
+	*out = (struct fsd_notify_cluster_state){.is_touring =
+							 fsd_flag_at(status, "tour.under_way")};
 	for (size_t i = 0; i < MIN(json_array_size(conditions), FSD_NOTIFY_PROBLEMS); i++)
 		out->problems[out->problem_count++] =
 			problem_of(status, json_array_get(conditions, i));

@@ -6,35 +6,35 @@
  *
  * The steps stand in their order. They do nothing on a machine that is joining.
  */
-#ifndef FUSEFS_SETUP_OTHERS_H
-#define FUSEFS_SETUP_OTHERS_H
+#ifndef FUSEFS_SETUP_REMOTE_MACHINES_H
+#define FUSEFS_SETUP_REMOTE_MACHINES_H
 
 #include "setup/job.h"
 
 /* Before this machine's checks: logs in to the named machines. A new cluster needs all of them, and listens on the address that
  * leads to them. */
-fsd_step_fn fsd_others_reach;
+fsd_step_fn fsd_remote_machines_reach;
 
 /* After those checks: lets each machine try the plan in a dry run. Fails if one refuses it. */
-fsd_step_fn fsd_others_check;
+fsd_step_fn fsd_remote_machines_check;
 
 /* After this machine's steps: passes the invitation on. Fails if a machine is left without it. */
-fsd_step_fn fsd_others_invite;
+fsd_step_fn fsd_remote_machines_invite;
 
 /* Before this machine's undo: undoes the setup of the machines on the command line. */
-fsd_step_fn fsd_others_undo;
+fsd_step_fn fsd_remote_machines_undo;
 
-/* After a failure of fsd_others_invite(): have the options failed on a member? */
-bool fsd_others_have_failed(void);
+/* After a failure of fsd_remote_machines_invite(): have the options failed on a member? */
+bool fsd_remote_machines_have_failed(void);
 
 /* For rollback.h. On the machines that this run has invited, the first undoes the setup, and the second applies the current
  * invitation. Both try every machine, and fail if one is left. */
-fsd_step_fn fsd_others_roll_back, fsd_others_revert;
+fsd_step_fn fsd_remote_machines_roll_back, fsd_remote_machines_revert;
 
 /* The other members as a value for --machine. NULL if there are none, or the node does not answer. */
-const char *fsd_others_names(const struct fsd_job *job);
+const char *fsd_remote_machines_names(const struct fsd_job *job);
 
 /* Ends the connections. */
-void fsd_others_close(void);
+void fsd_remote_machines_close(void);
 
 #endif

@@ -1,5 +1,5 @@
-/* See companions.h. */
-#include "setup/companions.h"
+/* See related_units.h. */
+#include "setup/related_units.h"
 
 #include <glob.h>
 #include <string.h>
@@ -173,7 +173,7 @@ static void read_package(const struct search *s, const struct fsd_workload *memb
 	}
 }
 
-bool fsd_companions_check(struct fsd_job *job)
+bool fsd_related_units_check(struct fsd_job *job)
 {
 	json_auto_t *taken = json_array();
 	json_auto_t *packaged = json_array();

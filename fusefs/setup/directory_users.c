@@ -1,5 +1,5 @@
-/* See bystanders.h. It finds the uses, keeps the worst of each container, unit or other process, and prints a line for each. */
-#include "setup/bystanders.h"
+/* See directory_users.h. It finds the uses, keeps the worst of each container, unit or other process, and prints a line for each. */
+#include "setup/directory_users.h"
 
 #include <string.h>
 #include "client/cli.h"
@@ -398,12 +398,12 @@ static bool survey_original(struct fsd_job *job, enum occasion occasion)
 	return is_free;
 }
 
-bool fsd_bystanders_check(struct fsd_job *job)
+bool fsd_directory_users_check(struct fsd_job *job)
 {
 	return survey_original(job, BEFORE_STOP);
 }
 
-bool fsd_bystanders_check_again(struct fsd_job *job)
+bool fsd_directory_users_check_again(struct fsd_job *job)
 {
 	if (job->request->is_dry_run)
 		return true;
@@ -411,12 +411,12 @@ bool fsd_bystanders_check_again(struct fsd_job *job)
 	return survey_original(job, AFTER_STOP);
 }
 
-bool fsd_bystanders_check_leaving(struct fsd_job *job)
+bool fsd_directory_users_check_leaving(struct fsd_job *job)
 {
 	return survey(job, LEAVING, job->mountpoint, fsd_places_replicated(job)[0]);
 }
 
-bool fsd_bystanders_check_export(struct fsd_job *job)
+bool fsd_directory_users_check_export(struct fsd_job *job)
 {
 	return survey(job, EXPORT, job->mountpoint, fsd_places_replicated(job)[0]);
 }

@@ -1,5 +1,5 @@
-/* See neighbours.h. */
-#include "setup/neighbours.h"
+/* See other_clusters.h. */
+#include "setup/other_clusters.h"
 
 #include <arpa/inet.h>
 #include <glob.h>
@@ -12,7 +12,7 @@
 static struct fsd_plan *others;
 static size_t other_count;
 
-void fsd_neighbours_read(const struct fsd_job *job)
+void fsd_other_clusters_read(const struct fsd_job *job)
 {
 	glob_t records = {0};
 
@@ -46,7 +46,7 @@ static bool ports_collide(const char *a, const char *b)
 	       (!fsd_addr_is_dialable(a) || !fsd_addr_is_dialable(b) || fsd_addr_same(a, b));
 }
 
-const char *fsd_neighbours_port_owner(const char *address)
+const char *fsd_other_clusters_port_owner(const char *address)
 {
 	for (size_t i = 0; i < other_count; i++)
 		if (!has_left(&others[i]) &&
@@ -59,7 +59,7 @@ const char *fsd_neighbours_port_owner(const char *address)
 static bool check_port(const struct fsd_job *job, enum fsd_plan_key key)
 {
 	const char *owner =
-		fsd_job_sets(job, key) ? fsd_neighbours_port_owner(job->plan.of[key]) : NULL;
+		fsd_job_sets(job, key) ? fsd_other_clusters_port_owner(job->plan.of[key]) : NULL;
 
 	return !owner ||
 	       fsd_setup_fail("the port of %s belongs to the cluster of %s: give --%s another port",
@@ -172,7 +172,7 @@ static bool check_hosts(const struct fsd_job *job, const struct fsd_plan *plan)
 	return true;
 }
 
-bool fsd_neighbours_check(struct fsd_job *job)
+bool fsd_other_clusters_check(struct fsd_job *job)
 {
 	const bool is_server = !fsd_job_is_tiebreaker(job);
 

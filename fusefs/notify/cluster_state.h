@@ -8,8 +8,8 @@
  *
  * Each `status` may be NULL, if the daemon does not answer.
  */
-#ifndef FUSEFS_NOTIFY_SIGHT_H
-#define FUSEFS_NOTIFY_SIGHT_H
+#ifndef FUSEFS_NOTIFY_CLUSTER_STATE_H
+#define FUSEFS_NOTIFY_CLUSTER_STATE_H
 
 #include <jansson.h>
 #include "notify/policy.h"
@@ -28,7 +28,7 @@ enum fsd_notify_level fsd_notify_level(const json_t *conditions);
 
 /* Fills `out`. `last` has the last "notify" fact of each other node, by node ID, and may be NULL. */
 void fsd_notify_see(const json_t *status, const json_t *conditions, const json_t *last,
-		    struct fsd_notify_sight *out);
+		    struct fsd_notify_cluster_state *out);
 
 /* The value of "told", as a new object. */
 json_t *fsd_notify_told_json(const struct fsd_notify_told *told);

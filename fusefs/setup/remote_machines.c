@@ -1,5 +1,5 @@
-/* See others.h. */
-#include "setup/others.h"
+/* See remote_machines.h. */
+#include "setup/remote_machines.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -383,7 +383,7 @@ static bool none_is(unsigned state, const char *problem)
 		       problem, names);
 }
 
-bool fsd_others_reach(struct fsd_job *job)
+bool fsd_remote_machines_reach(struct fsd_job *job)
 {
 	const struct fsd_plan *given = &job->request->given;
 
@@ -402,7 +402,7 @@ bool fsd_others_reach(struct fsd_job *job)
 	return job->stage != FSD_STAGE_PLANNED || none_is(UNREACHED, "cannot run setup on");
 }
 
-bool fsd_others_check(struct fsd_job *job)
+bool fsd_remote_machines_check(struct fsd_job *job)
 {
 	char actual[FSD_ADDRESS_SIZE], errmsg[FSD_ERRMSG_SIZE];
 	json_auto_t *status = NULL;
@@ -491,7 +491,7 @@ static bool has_reached_all(const json_t *status)
 	return count == json_array_size(json_object_get(status, "members"));
 }
 
-bool fsd_others_invite(struct fsd_job *job)
+bool fsd_remote_machines_invite(struct fsd_job *job)
 {
 	json_auto_t *status = others ? fsd_job_status(job) : NULL;
 	const char *missed = NULL, *last_step;
@@ -537,7 +537,7 @@ bool fsd_others_invite(struct fsd_job *job)
 	return !job->has_told_all || fsd_await_failover(job);
 }
 
-bool fsd_others_have_failed(void)
+bool fsd_remote_machines_have_failed(void)
 {
 	for (const struct other *o = others; o; o = o->next)
 		if (o->is_invited && o->state != DONE && !o->is_new)
@@ -595,7 +595,7 @@ static bool roll_back(const struct fsd_job *job, struct other *o)
 }
 
 /* The last one first: it is the one that has failed, and each machine can leave only while all others answer. */
-bool fsd_others_roll_back(struct fsd_job *job)
+bool fsd_remote_machines_roll_back(struct fsd_job *job)
 {
 	bool are_back = true;
 
@@ -611,7 +611,7 @@ bool fsd_others_roll_back(struct fsd_job *job)
 	}
 }
 
-bool fsd_others_revert(struct fsd_job *job)
+bool fsd_remote_machines_revert(struct fsd_job *job)
 {
 	const char *invitation = fsd_setup_file_read(fsd_job_file(job, "invitation"));
 	bool are_back = true;
@@ -632,7 +632,7 @@ bool fsd_others_revert(struct fsd_job *job)
 	return are_back;
 }
 
-const char *fsd_others_names(const struct fsd_job *job)
+const char *fsd_remote_machines_names(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
 	const char *words = job->plan.of[FSD_PLAN_MACHINES], *names = NULL;
@@ -693,7 +693,7 @@ static bool can_keep_application(const struct fsd_job *job)
 		       fsd_client_text(proof, "missing", text));
 }
 
-bool fsd_others_undo(struct fsd_job *job)
+bool fsd_remote_machines_undo(struct fsd_job *job)
 {
 	add_named(&job->request->given);
 	if (job->stage != FSD_STAGE_MOVED || fsd_places_is_adding(job))
@@ -720,7 +720,7 @@ bool fsd_others_undo(struct fsd_job *job)
 	return true;
 }
 
-void fsd_others_close(void)
+void fsd_remote_machines_close(void)
 {
 	while (others) {
 		AUTO_FREE struct other *o = others;

@@ -2,14 +2,14 @@
  *
  * They depend on one of its units, or are tied to its directories (ties.h), or come from the package of its unit. The package
  * of a shared web server does not count. This reads their configuration;
- * bystanders.h finds the processes that use the directory at the moment.
+ * directory_users.h finds the processes that use the directory at the moment.
  */
-#ifndef FUSEFS_SETUP_COMPANIONS_H
-#define FUSEFS_SETUP_COMPANIONS_H
+#ifndef FUSEFS_SETUP_RELATED_UNITS_H
+#define FUSEFS_SETUP_RELATED_UNITS_H
 
 #include "setup/job.h"
 
 /* Warns of them, with the command that takes them in, if the command line names the application. It never fails. */
-fsd_step_fn fsd_companions_check;
+fsd_step_fn fsd_related_units_check;
 
 #endif

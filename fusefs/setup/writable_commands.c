@@ -1,5 +1,5 @@
-/* See editors.h. */
-#include "setup/editors.h"
+/* See writable_commands.h. */
+#include "setup/writable_commands.h"
 
 #include <libgen.h>
 #include <stdlib.h>
@@ -52,7 +52,7 @@ static void check_command(struct fsd_job *job, enum fsd_plan_key key)
 				part, program, fsd_plan_name(key)));
 }
 
-bool fsd_editors_check(struct fsd_job *job)
+bool fsd_writable_commands_check(struct fsd_job *job)
 {
 	const json_t *traits = job->application.traits;
 	const char *directory = fsd_trait(traits, FSD_TRAIT_DIRECTORY), *part = NULL;
