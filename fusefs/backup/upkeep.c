@@ -187,7 +187,8 @@ static bool spool_restores(const struct look *l)
 	       fsd_catalog_reach(&l->local, cluster, position) >= l->written;
 }
 
-/* The files that wait for their upload count too. 1, 0 or -ENOMEM. */
+/* Can the uploaded files, together with those that still wait for their upload, restore the cluster up to entry l->written?
+ * Returns 1, 0 or -ENOMEM. */
 static int store_restores(const struct look *l)
 {
 	const struct fsd_catalog *const both[] = {&l->uploaded, &l->local};

@@ -19,7 +19,9 @@
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t answered = PTHREAD_COND_INITIALIZER;
 
-/* The descriptor is our own: walrepl closes its files while the kernel may still write pages back. */
+/* Opens a -shm without passthrough: duplicates the descriptor of its backing file into inode->backing_id, and records it
+ * for the guard. A duplicate is needed because walrepl closes its files while the kernel may still write pages back.
+ * Returns 0 or -errno. */
 static int open_cached(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
 {
 	int rv, fd = fcntl(wrep_file_fd(inode->file), F_DUPFD_CLOEXEC, 0);

@@ -35,7 +35,9 @@ json_int_t fsd_store_user_namespace(void);
 
 struct fsd;
 
-/* Serves the request on the connection `fd`. Returns the last answer, or NULL when out of memory. [a thread that may wait] */
+/* Serves a "store" request: receives a batch of small files from the connection `fd`, and creates them in the cluster.
+ * Returns the final answer for the caller to send: {"stored": [...]} with a boolean for each file, or {"error": ...}.
+ * NULL when out of memory. [a thread that may wait] */
 json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd);
 
 #endif

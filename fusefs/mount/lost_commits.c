@@ -182,7 +182,8 @@ static int read_records(int state_fd) REQUIRES(lock)
 	return pread(records_fd, records, (size_t)st.st_size, 0) < 0 ? -errno : 0;
 }
 
-/* Has the mount with that first inode number kept records? They name a later one if its daemon was killed during the start. */
+/* Did the mount whose first inode number is `first` maintain the lost-commits file? True if record 0 is from this boot and
+ * names that mount, or a later one whose daemon was killed while starting. Without a boot ID, it must name that very mount. */
 static bool covers(uint64_t first) REQUIRES(lock)
 {
 	return record_count && first && records[0].boot == boot &&
