@@ -66,7 +66,7 @@ static bool try_all(struct fsd_drill *d, json_t *targets, const json_t *member)
 	return true;
 }
 
-/* How an instance listens on a port. Of several sockets, the highest counts. */
+/* How an instance listens on a port. With several sockets, the highest value counts. */
 enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING };
 
 static enum listener listener_of(const struct fsd_drill *d, const json_t *target,
@@ -211,7 +211,7 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-/* An answer does not count while it can only have come from another program. Of the `unreached` ports one is enough, because a
+/* An answer does not count while it can only have come from another program. One of the `unreached` ports is enough, because a
  * helper's may be open only at times. */
 static const json_t *first_missed(const struct fsd_drill *d)
 {
@@ -272,7 +272,7 @@ static void explain_miss(struct fsd_drill *d, const json_t *target)
 
 bool fsd_drill_await_reach(struct fsd_drill *d)
 {
-	/* The time counts anew when the obstacle changes, but not beyond `last_ms`: a firewall may refuse and drop in turn. */
+	/* The wait restarts when the obstacle changes, but not beyond `last_ms`: a firewall may refuse and drop in turn. */
 	const uint64_t last_ms = rlog_clock_ms() + d->timeout_ms;
 	uint64_t since_ms = 0, limit_ms = 0;
 
