@@ -96,6 +96,21 @@ static void check_new_instance(struct fsd_drill *d)
 	record_pass(d);
 }
 
+/* Waits until the moved application is healthy. Without --health, only time tells an instance from one that ends at once; `run`
+ * may then still start a better one. */
+static bool await_healthy(struct fsd_drill *d)
+{
+	while (fsd_drill_await_arrival(d)) {
+		if (fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health") ||
+		    fsd_drill_keeps_running(d))
+			return true;
+		if (fsd_drill_elapsed_ms(d) >= d->timeout_ms)
+			break;
+		d->move.reason[0] = '\0';
+	}
+	return false;
+}
+
 static enum fsd_drill_result perform(struct fsd_drill *d)
 {
 	char why_unchecked[sizeof(d->move.reason)];
@@ -115,7 +130,7 @@ static enum fsd_drill_result perform(struct fsd_drill *d)
 	if (!fsd_drill_transfer(d)) {
 		json_decref(d->status);
 		d->status = fsd_query_ask(&d->query, fsd_client_brief_status());
-	} else if (fsd_drill_await_arrival(d)) {
+	} else if (await_healthy(d)) {
 		check_new_instance(d);
 		if (!d->targets)
 			strcpy(d->move.reason, why_unchecked);

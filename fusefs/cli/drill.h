@@ -131,6 +131,9 @@ bool fsd_drill_await_arrival(struct fsd_drill *d);
 /* By the latest status: does the application run on the target, without a failure since the move began? */
 bool fsd_drill_still_runs(struct fsd_drill *d);
 
+/* Watches the application for two seconds. Does fsd_drill_still_runs() hold all that time? */
+bool fsd_drill_keeps_running(struct fsd_drill *d);
+
 /* The time since the current move began. */
 uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 

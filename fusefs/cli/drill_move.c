@@ -15,6 +15,8 @@
 /* By then the previous holder has let an address go. */
 #define RELEASED_MS (FSD_ADDRESS_LINGER_MS + 1000)
 #define ADDRESS_MS 10000 /* for the next one to take it */
+/* Many an application opens its port first, and then ends because it lacks a dependency. */
+#define STAY_MS 2000
 
 void fsd_drill_aim(struct fsd_drill *d, json_t *to)
 {
@@ -114,6 +116,18 @@ bool fsd_drill_still_runs(struct fsd_drill *d)
 	fsd_drill_explain(d, "the application did not keep running on %s",
 			  FSD_DRILL_LABEL(d, d->move.to));
 	return false;
+}
+
+bool fsd_drill_keeps_running(struct fsd_drill *d)
+{
+	const uint64_t until_ms = rlog_clock_ms() + STAY_MS;
+
+	while (rlog_clock_ms() < until_ms) {
+		usleep(FSD_DRILL_LOOK_MS * 1000);
+		if (!fsd_drill_refresh(d) || !fsd_drill_still_runs(d))
+			return false;
+	}
+	return true;
 }
 
 static bool has_instance(const struct fsd_drill *d, const json_t *node)

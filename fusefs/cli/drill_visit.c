@@ -7,8 +7,6 @@
 #define REPORTS_MS (3 * FSD_APP_REPORT_MS)
 #define REST_MS 25000	/* for a standby that rests after failures, or whose instance still ends */
 #define RETURN_MS 20000 /* for a transfer to succeed, as after an election */
-/* Many an application opens its port first, and then ends because it lacks a dependency. */
-#define STAY_MS 2000
 
 static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool is_return)
 {
@@ -84,23 +82,12 @@ static bool may_visit(struct fsd_drill *d, json_t *standby)
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-static bool outlasts_its_start(struct fsd_drill *d)
-{
-	const uint64_t until_ms = rlog_clock_ms() + STAY_MS;
-
-	while (rlog_clock_ms() < until_ms) {
-		usleep(FSD_DRILL_LOOK_MS * 1000);
-		if (!fsd_drill_refresh(d) || !fsd_drill_still_runs(d))
-			return false;
-	}
-	return true;
-}
-
 /* Does the moved application run, answer, and have all its data? Only a running instance shows its databases, so that is last. */
 static bool works(struct fsd_drill *d)
 {
-	return fsd_drill_await_arrival(d) && fsd_drill_await_reach(d) && outlasts_its_start(d) &&
-	       fsd_drill_survey(d) && fsd_drill_still_runs(d) && has_all_data(d);
+	return fsd_drill_await_arrival(d) && fsd_drill_await_reach(d) &&
+	       fsd_drill_keeps_running(d) && fsd_drill_survey(d) && fsd_drill_still_runs(d) &&
+	       has_all_data(d);
 }
 
 json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)

@@ -106,6 +106,13 @@ def test_start_that_fails_at_once_is_no_run(three):
     assert f"\nfailover possible, but not to {one.address}\n" in leader.text_status()
 
 
+def test_drill_without_a_health_check_fails_if_the_application_soon_ends(three):
+    leader, one, _ = three
+    (one.dir / "brief").touch()
+    result = run([PROGRAM, "drill", leader.mnt, "--to", one.address])
+    assert result.code == 1 and "it exited with code 2" in result.err, result
+
+
 @provokes("tour-failed")
 def test_failed_visit_stays_until_that_machine_passes_or_is_removed(three):
     leader, one, two = three

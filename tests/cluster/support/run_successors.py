@@ -5,7 +5,8 @@ import subprocess
 from harness import PROGRAM, until
 from supervised import states
 
-SCRIPT = "echo $$ >>starts; [ ! -e broken ] || exit 1; trap '' TERM; sleep 200 & echo $! >worker; wait"
+SCRIPT = """echo $$ >>starts; [ ! -e broken ] || exit 1; [ ! -e brief ] || { sleep 0.5; exit 2; }
+trap '' TERM; sleep 200 & echo $! >worker; wait"""
 
 
 def supervise(node):
