@@ -111,7 +111,8 @@ def test_repeated_drills_from_one_node_visit_every_node(single, supervise):
     result = run([PROGRAM, "drill", first.mnt, "--to", visited[0].status()["node"]])
     assert (result.code, result.err) == (0, "")
     assert re.search(rf"^passed: the application runs on {visited[0].address}, and was down for \d", result.out, re.M)
-    assert re.search("^checked: .*--health.*\nnot checked: .*reach.*\nnot checked: .*floating address$", result.out, re.M)
+    checks = "^checked: .*--health.*\nnot checked: .*reach.*\nnot checked: .*floating address$"
+    assert re.search(checks, result.out, re.M)
 
 
 def test_wait_that_gives_up_fails_and_says_where_the_application_is(single, supervise):
