@@ -107,7 +107,7 @@ enum fsd_key_trait {
 	/* Where the directory's files are, or are about to be; where an undo collects the plain files. */ \
 	ROW(ORIGINAL, "original", NULL, PROGRESS) \
 	ROW(EXPORT, "export", NULL, PROGRESS) \
-	/* Of the bound directories: those that have moved, their ORIGINAL, those imported from here. */ \
+	/* The bound directories that have moved, their ORIGINAL, and those imported from here. */ \
 	ROW(BOUND, "bound", NULL, PROGRESS, LINES) \
 	ROW(ASIDE, "aside", NULL, PROGRESS, LINES) \
 	ROW(IMPORTED, "imported", NULL, PROGRESS, LINES) \

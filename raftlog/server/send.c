@@ -20,8 +20,8 @@
 
 /* ---- from libraft to the wire ---- */
 
-/* Converts a message of libraft's for the network. Returns false for an AppendEntries, which send_append() handles. Of a
- * snapshot, the receiver learns only that it needs one (snapshot.c). */
+/* Converts a message of libraft's for the network. Returns false for an AppendEntries, which send_append() handles. An
+ * InstallSnapshot only tells the receiver that it needs a snapshot (snapshot.c). */
 static bool to_wire(const struct raft_message *message, struct rlog_message *m)
 {
 	switch (message->type) {

@@ -343,7 +343,7 @@ static bool covers(const struct wrep_wal_write *w, uint64_t off)
 }
 
 /* Notes that `frame` is appended, because its page follows its header. If it was there before, SQLite went
- * back (ROLLBACK TO). If it is the first, the transaction begins anew or is another one. */
+ * back (ROLLBACK TO). If it is the first, the transaction restarts or is another one. */
 static void follow_append(struct wrep_capture *c, uint64_t frame)
 {
 	uint64_t page = wrep_wal_chain_offset(&c->chain, frame) + WREP_FRAME_HEADER_BYTES;

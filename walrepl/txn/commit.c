@@ -827,7 +827,7 @@ static bool is_older(struct wrep_db *db) REQUIRES(db->lock)
  * A commit usually changes the counter in page 1, but with locking_mode=EXCLUSIVE only the first one does. Then the
  * writes tell. A rollback restores pages that differed before, so without a journal it is a commit if none ever did.
  * With a journal, SQLite writes the header before the pages (syncJournal()). A rollback writes no header, and a
- * recovery opens the journal anew. So it is a commit if no page has differed since the header was written.
+ * recovery reopens the journal. So it is a commit if no page has differed since the header was written.
  *
  * This errs towards a majority if a rolled-back transaction last spilled unchanged pages. It errs the other way only if
  * spilled pages changed back, without a journal or with synchronous=OFF. */

@@ -24,7 +24,7 @@ void wrep_lost_expect_nothing(struct wrep_db *db, struct wrep_handle *writer) RE
 void wrep_lost_add(struct wrep_db *db, const struct wrep_file *journal) REQUIRES(db->lock);
 /* Forgets the losses of a closed handle, or all losses if `handle` is NULL. */
 void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle);
-/* Must the thread's open or creation of the -journal `name` fail? If not, the thread has begun anew, and its record ends. */
+/* Must the thread's open or creation of the -journal `name` fail? If not, the thread has started over, and its record ends. */
 bool wrep_lost_bars_open(struct wrep *w, const char *name, pid_t tid);
 /* Must the thread's removal of the -journal `name` fail? A known thread is refused once: its next removal ends a rollback. */
 bool wrep_lost_bars_removal(struct wrep *w, const char *name, pid_t tid);
