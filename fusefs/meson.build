@@ -249,6 +249,7 @@ fusefs_sources = files(
   'node/fate.c',
   'node/identity.c',
   'node/instance.c',
+  'node/json.c',
   'node/log.c',
   'node/marks.c',
   'node/open_files.c',

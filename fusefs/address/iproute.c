@@ -101,10 +101,10 @@ static void copy_device(const json_t *object, const char *key, char device[IF_NA
 /* Has this element of "addr_info" a floating address's prefix and lifetimes? A permanent address has the greatest lifetime. */
 static bool is_floating(const struct fsd_floating *a, const json_t *info)
 {
-	return fsd_client_number(info, "prefixlen") == prefix_length(a) &&
+	return fsd_number_at(info, "prefixlen") == prefix_length(a) &&
 	       json_object_get(info, "valid_life_time") &&
-	       fsd_client_number(info, "valid_life_time") <= FSD_IPROUTE_LIFETIME_S &&
-	       !fsd_client_number(info, "preferred_life_time");
+	       fsd_number_at(info, "valid_life_time") <= FSD_IPROUTE_LIFETIME_S &&
+	       !fsd_number_at(info, "preferred_life_time");
 }
 
 /* Sets the devices that have the address as a floating one and as their own, or "". Returns as run_ip(). */
@@ -172,12 +172,12 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
 		fsd_complain("cannot find the route to %s: %s", a->text, error);
 		return rv;
 	}
-	if (fsd_client_says(route, "type", "broadcast")) {
+	if (fsd_says_at(route, "type", "broadcast")) {
 		fsd_complain("%s is the broadcast address of its network: choose another", a->text);
 		return -ENETUNREACH;
 	}
 	/* A holder may have added the address since the caller looked. */
-	if (fsd_client_says(route, "type", "local") && !fsd_iproute_find(a, device) && device[0])
+	if (fsd_says_at(route, "type", "local") && !fsd_iproute_find(a, device) && device[0])
 		return 0;
 	copy_device(route, "dev", device);
 	if (device[0] && !json_object_get(route, "gateway") && !json_object_get(route, "via"))
@@ -226,7 +226,7 @@ static bool precedes_own(const struct fsd_floating *a)
 		const json_t *info = json_array_get(infos, i);
 
 		if (is_floating(a, info))
-			is_listed |= fsd_client_says(info, "local", a->text);
+			is_listed |= fsd_says_at(info, "local", a->text);
 		else if (is_listed && json_object_get(info, "local"))
 			return true;
 	}

@@ -36,7 +36,7 @@ static bool is_voter(const json_t *status)
 	for (size_t i = 0; i < json_array_size(members); i++)
 		if (json_equal(json_object_get(json_array_get(members, i), "node"),
 			       json_object_get(status, "node")))
-			return fsd_client_says(json_array_get(members, i), "role", "voter");
+			return fsd_says_at(json_array_get(members, i), "role", "voter");
 	return false;
 }
 
@@ -65,8 +65,8 @@ int fsd_access_check(const struct fsd_mountinfo *mount, const char *what)
 	status = fsd_client_call(mount->source, fsd_client_brief_status());
 	if (!status)
 		return -EIO;
-	fsd_client_text(json_object_get(status, "leader"), "address", leader);
-	if (fsd_client_flag(json_object_get(status, "follow_writer"), "drained"))
+	fsd_client_text(status, "leader.address", leader);
+	if (fsd_flag_at(status, "follow_writer.drained"))
 		fsd_complain("this node is drained, so it may not write: %s on the leader (%s), or "
 			     "run 'dqlitefs drain --undo %s' first",
 			     what, leader, FSD_SHELL_WORD(mount->mountpoint));
@@ -86,7 +86,7 @@ static int pin_ms_for(const json_t *status)
 {
 	const json_t *follow = json_object_get(status, "follow_writer");
 
-	return fsd_client_number(follow, "pinned_ms") > PIN_MS ? 0 : PIN_MS;
+	return fsd_number_at(follow, "pinned_ms") > PIN_MS ? 0 : PIN_MS;
 }
 
 /* The thread that renews the pin while this node leads. It does not fetch back leadership that an election or an operator
@@ -99,7 +99,7 @@ static void *keep_leadership(void *access)
 	do {
 		json_auto_t *status = fsd_client_ask(a->mount->source, fsd_client_brief_status());
 
-		if (fsd_client_says(status, "role", "leader") && pin_ms_for(status))
+		if (fsd_says_at(status, "role", "leader") && pin_ms_for(status))
 			json_decref(fsd_client_ask(a->mount->source,
 						   transfer_request(a->node, PIN_MS)));
 		clock_gettime(CLOCK_MONOTONIC, &until);
@@ -113,7 +113,7 @@ static int wait_until_leading(const struct fsd_access *a)
 	for (int i = 0; i < LEADS_LOOKS; i++) {
 		json_auto_t *role = fsd_client_ask(a->mount->source, fsd_client_role());
 
-		if (fsd_client_flag(role, "leads"))
+		if (fsd_flag_at(role, "leads"))
 			return 0;
 		usleep(LEADS_US);
 	}
@@ -132,15 +132,14 @@ static int take_leadership(struct fsd_access *a)
 
 	if (!status)
 		return -EIO;
-	if (!fsd_client_says(status, "mode", "single") &&
-	    !fsd_client_follows_without_writing(a->mount))
+	if (!fsd_says_at(status, "mode", "single") && !fsd_client_follows_without_writing(a->mount))
 		return 0;
 	fsd_client_text(status, "node", a->node);
 	answer = fsd_client_move(a->mount->source, transfer_request(a->node, pin_ms_for(status)));
 	if (!answer)
 		return -EROFS;
-	if (!fsd_client_says(status, "role", "leader"))
-		fsd_client_text(json_object_get(status, "leader"), "address", a->previous_leader);
+	if (!fsd_says_at(status, "role", "leader"))
+		fsd_client_text(status, "leader.address", a->previous_leader);
 	sem_init(&a->ended, 0, 0);
 	rv = -pthread_create(&a->keeper, NULL, keep_leadership, a);
 	a->has_keeper = !rv;

@@ -10,6 +10,7 @@
 #include "backup/tar.h"
 #include "client/cli.h"
 #include "durable.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 #include "whole.h"
@@ -398,7 +399,7 @@ uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp)
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	json_auto_t *json = fsd_archive_read_json(dir_fd, fsd_stamp_name(stamp, name));
 	json_auto_t *boot = boot_json();
-	const uint64_t ms = fsd_number_of(json_object_get(json, "seen_ms"));
+	const uint64_t ms = fsd_number_at(json, "seen_ms");
 
 	return json_equal(boot, json_object_get(json, "boot")) && ms <= rlog_clock_ms() ? ms : 0;
 }

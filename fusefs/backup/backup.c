@@ -212,7 +212,7 @@ static bool is_database_item(const struct backup *b, const json_t *item)
 {
 	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
 
-	return !fsd_client_says(item, "mode", "file") &&
+	return !fsd_says_at(item, "mode", "file") &&
 	       (!name || is_wanted(b, name)); /* without memory it fails later */
 }
 
@@ -352,7 +352,7 @@ static int try_to_begin(struct backup *b)
 
 	if (!still)
 		return rv;
-	b->index = fsd_client_number(still, "index");
+	b->index = fsd_number_at(still, "index");
 	rv = begins ? each_listed(b, wrep_view_hold) : 0;
 	json_decref(call(b,
 			 json_pack("{s:s, s:O}", "command", "resume", "ticket",
@@ -387,14 +387,14 @@ static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
 static int check_descriptors(const struct backup *b, const json_t *listed)
 {
 	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
-	const uint64_t limit = fsd_client_number(daemon, "descriptor_limit");
+	const uint64_t limit = fsd_number_at(daemon, "descriptor_limit");
 	uint64_t own = OWN_DESCRIPTORS, daemons = DAEMON_DESCRIPTORS;
 	size_t i;
 
 	json_decref(daemon);
 	json_array_foreach(listed, i, item)
 	{
-		const bool is_wal = fsd_client_says(item, "mode", "wal");
+		const bool is_wal = fsd_says_at(item, "mode", "wal");
 
 		if (!is_database_item(b, item))
 			continue;
@@ -1128,17 +1128,16 @@ static int write_all(struct backup *b)
 		return -EIO;
 	fsd_client_text(status, "node", b->node);
 	fsd_owners_of_status(status, &b->owners);
-	b->file_bytes = fsd_client_number(json_object_get(status, "files"), "bytes");
+	b->file_bytes = fsd_number_at(status, "files.bytes");
 	json_array_foreach(listed, i, item)
 	{
 		b->database_bytes +=
-			fsd_client_number(item, "pages") * fsd_client_number(item, "page_size");
+			fsd_number_at(item, "pages") * fsd_number_at(item, "page_size");
 	}
 	b->staleness = fsd_staleness_ask(b->data);
 	fsd_staleness_warn(&b->staleness);
-	rv = b->is_via_copy
-		     ? read_via_copy(b)
-		     : read_through_mount(b, listed, fsd_client_number(status, "applied_index"));
+	rv = b->is_via_copy ? read_via_copy(b)
+			    : read_through_mount(b, listed, fsd_number_at(status, "applied_index"));
 	return rv == DISTURBED ? start_over(b) : rv;
 }
 

@@ -522,7 +522,7 @@ int fsd_restored_record(const struct fsd_restored *restored, const char *data)
 	char errmsg[FSD_ERRMSG_SIZE];
 	int rv = status ? fsd_identity_read(fd, &identity, errmsg) : -ENOTCONN;
 
-	origin.index = fsd_client_number(status, "commit_index");
+	origin.index = fsd_number_at(status, "commit_index");
 	if (!rv && fsd_archive_cluster(identity.cluster) != origin.parent)
 		rv = fsd_origin_write(fd, identity.cluster, &origin);
 	if (rv)

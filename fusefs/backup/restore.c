@@ -403,7 +403,7 @@ static bool is_admitted_with_others(struct restore *r, size_t index)
 	}
 	answer = fsd_client_ask(r->mount.source,
 				json_pack("{s:s, s:o}", "command", "admits_all", "files", files));
-	r->admitted_end = index + fsd_client_number(answer, "admitted");
+	r->admitted_end = index + fsd_number_at(answer, "admitted");
 	return index < r->admitted_end;
 }
 
@@ -753,8 +753,7 @@ static bool refuses_exact(const struct restore *r)
 
 	if (may_be_partial(r))
 		why = "the backup may have only the databases that were named";
-	if (fsd_client_flag(list, FSD_TAR_INCOMPLETE) ||
-	    fsd_client_flag(list, FSD_TAR_HALF_RESTORED))
+	if (fsd_flag_at(list, FSD_TAR_INCOMPLETE) || fsd_flag_at(list, FSD_TAR_HALF_RESTORED))
 		why = "the backup may lack files";
 	if (!is_at_top(r))
 		why = "the destination is only a folder of the mount";
@@ -1002,8 +1001,8 @@ static int has_data(const struct restore *r, bool is_locked)
 	if (!status)
 		return -EIO;
 	for (size_t i = 0; i < json_array_size(locks); i++)
-		is_shared |= fsd_client_says(json_array_get(locks, i), "name", MARKER) &&
-			     fsd_client_says(json_array_get(locks, i), "scope", "cluster");
+		is_shared |= fsd_says_at(json_array_get(locks, i), "name", MARKER) &&
+			     fsd_says_at(json_array_get(locks, i), "scope", "cluster");
 	if (is_locked && !is_shared) {
 		fsd_complain(
 			"--if-empty needs flock across the cluster: use --files=replicate, and "
@@ -1011,7 +1010,7 @@ static int has_data(const struct restore *r, bool is_locked)
 		return -ENOLCK;
 	}
 	return json_array_size(json_object_get(status, "databases")) ||
-	       fsd_client_number(json_object_get(status, "files"), "bytes");
+	       fsd_number_at(status, "files.bytes");
 }
 
 /* Sets r->marker_fd. Returns 0, -EAGAIN if another process has or had the marker, or -errno after a line. */
@@ -1557,9 +1556,9 @@ static int set_top(const struct restore *r)
 static bool warn_of_flaws(const struct restore *r)
 {
 	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
-	const bool is_half = fsd_client_flag(list, FSD_TAR_HALF_RESTORED);
-	const bool is_incomplete = fsd_client_flag(list, FSD_TAR_INCOMPLETE);
-	const bool is_stale = fsd_client_flag(list, FSD_TAR_STALE);
+	const bool is_half = fsd_flag_at(list, FSD_TAR_HALF_RESTORED);
+	const bool is_incomplete = fsd_flag_at(list, FSD_TAR_INCOMPLETE);
+	const bool is_stale = fsd_flag_at(list, FSD_TAR_STALE);
 
 	fsd_progress_clear(r->progress);
 	if (is_half)
@@ -1582,7 +1581,7 @@ static bool warn_of_flaws(const struct restore *r)
 static bool refuses_flaws(const struct restore *r)
 {
 	if (!warn_of_flaws(r) || r->force || r->only ||
-	    !fsd_client_flag(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED))
+	    !fsd_flag_at(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED))
 		return false;
 	fsd_complain("nothing was restored: only 'restore --force' accepts a whole rescue copy");
 	return true;
@@ -1851,7 +1850,7 @@ static int unpack_backup(struct restore *r)
 	if (fsd_staging_end(&staging, !rv) || rv)
 		return FSD_EXIT_FAILED;
 	warn_of_flaws(r);
-	r->is_rescue_copy = fsd_client_flag(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED);
+	r->is_rescue_copy = fsd_flag_at(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED);
 	return 0;
 }
 

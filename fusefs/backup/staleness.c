@@ -46,7 +46,7 @@ struct fsd_staleness fsd_staleness_ask(const char *data)
 
 	for (;; usleep(LOOK_US)) {
 		json_auto_t *answer = catch_up(data);
-		const time_t age_s = (time_t)((fsd_client_number(answer, "age_ms") + 999) / 1000);
+		const time_t age_s = (time_t)((fsd_number_at(answer, "age_ms") + 999) / 1000);
 
 		if (has_caught_up(data, answer))
 			return (struct fsd_staleness){0};
@@ -88,11 +88,11 @@ static bool refuse(const char *shown)
  * rebuilt cluster begin again. */
 static bool is_better(json_t *list, const struct fsd_staleness *s, uint64_t index)
 {
-	const uint64_t its_index = fsd_client_number(list, "index");
+	const uint64_t its_index = fsd_number_at(list, "index");
 	char taken[FSD_SHOWN_SIZE], own[TIME_SIZE];
 
 	if (its_index == index)
-		return !fsd_client_flag(list, FSD_TAR_STALE);
+		return !fsd_flag_at(list, FSD_TAR_STALE);
 	return its_index > index ||
 	       strcmp(fsd_client_text(list, "taken", taken), time_text(s->current_at, own)) > 0;
 }

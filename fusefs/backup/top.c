@@ -37,12 +37,12 @@ static mode_t parse_mode(const char *text)
 struct fsd_saved_top fsd_saved_top_of_list(const json_t *list)
 {
 	const json_t *top = json_object_get(list, FSD_TOP_KEY);
-	const char *mode = json_string_value(json_object_get(top, "mode"));
+	const char *mode = fsd_string_at(top, "mode");
 
 	if (!mode)
 		return (struct fsd_saved_top){0};
-	return (struct fsd_saved_top){true, (uid_t)fsd_client_number(top, "uid"),
-				      (gid_t)fsd_client_number(top, "gid"), parse_mode(mode)};
+	return (struct fsd_saved_top){true, (uid_t)fsd_number_at(top, "uid"),
+				      (gid_t)fsd_number_at(top, "gid"), parse_mode(mode)};
 }
 
 void fsd_saved_top_update(struct fsd_saved_top *top, struct wrep *replayed)
@@ -61,8 +61,7 @@ static bool replicates_top(const struct fsd_mountinfo *mount)
 {
 	json_auto_t *status = fsd_client_ask(mount->source, fsd_client_brief_status());
 
-	return fsd_client_number(json_object_get(status, "format"), "needed") >=
-	       RLOG_FORMAT_SETTINGS;
+	return fsd_number_at(status, "format.needed") >= RLOG_FORMAT_SETTINGS;
 }
 
 static int refuse(const struct fsd_mountinfo *mount)

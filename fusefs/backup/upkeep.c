@@ -130,9 +130,8 @@ static bool majority_lacks(const char *data, uint64_t index)
 	uint64_t count = 0;
 
 	for (size_t i = 0; i < json_array_size(voters); i++)
-		count += fsd_client_says(json_array_get(voters, i), "why",
-					 "lacks committed entries");
-	return count && count >= fsd_client_number(quorum, "needed");
+		count += fsd_says_at(json_array_get(voters, i), "why", "lacks committed entries");
+	return count && count >= fsd_number_at(quorum, "needed");
 }
 
 /* Does the place have entries that the cluster has not committed? A stamp keeps that finding, because the log will grow past them.
@@ -154,7 +153,7 @@ static bool find_reset(const struct look *l, const struct fsd_catalog *place,
 	if (reset.next <= reset.mark.index || !majority_lacks(l->u->data, reset.next))
 		return false;
 	status = fsd_client_ask(l->u->data, fsd_client_brief_status());
-	committed = fsd_client_number(status, "commit_index");
+	committed = fsd_number_at(status, "commit_index");
 	if (committed < reset.mark.index || committed >= reset.next)
 		return false;
 	fsd_stamp_write(l->dir_fd, &reset); /* or the next look does */

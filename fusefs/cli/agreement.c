@@ -14,13 +14,12 @@ bool fsd_agreement_was_heard(const json_t *member)
 
 bool fsd_agreement_ignores(const json_t *member)
 {
-	return fsd_agreement_was_heard(member) &&
-	       !json_is_true(json_object_get(member, "knows_policy"));
+	return fsd_agreement_was_heard(member) && !fsd_flag_at(member, "knows_policy");
 }
 
 static bool is_settled(const json_t *member)
 {
-	return json_is_true(json_object_get(member, "has_policy")) || fsd_agreement_ignores(member);
+	return fsd_flag_at(member, "has_policy") || fsd_agreement_ignores(member);
 }
 
 /* Does `condition` hold for every member of the answer? False if it lists none, as on a node that has just joined. */

@@ -94,7 +94,7 @@ static void probe_lock_mode(struct fsd_findings *f, const char *data)
 						      "programs on the two can hold the same lock",
 						      "mount all nodes with the same --locks"},
 				 "this node has --locks=%s, and %s has the other mode",
-				 fsd_client_says(locks, "mode", "cluster") ? "cluster" : "node",
+				 fsd_says_at(locks, "mode", "cluster") ? "cluster" : "node",
 				 address);
 }
 

@@ -38,7 +38,7 @@ static bool find(struct node *n, const char *mountpoint)
 					 json_pack("{s:s, s:b, s:b}", "command", "status", "brief",
 						   1, "partial", 1));
 	n->is_found = status;
-	n->is_tiebreaker = fsd_client_flag(status, "tiebreaker");
+	n->is_tiebreaker = fsd_flag_at(status, "tiebreaker");
 	n->was_drained = fsd_spare_is_drained(status);
 	return n->is_found;
 }
@@ -56,7 +56,7 @@ static bool set_drained(struct node *n, bool on, bool is_forced)
 		fsd_client_move(n->mount.source, json_pack("{s:s, s:b, s:b}", "command", "drain",
 							   "on", (int)on, "force", (int)is_forced));
 
-	fsd_client_text(json_object_get(answer, "leader"), "address", n->leader);
+	fsd_client_text(answer, "leader.address", n->leader);
 	return answer;
 }
 
@@ -72,8 +72,8 @@ static bool is_replaced(struct node *n, const struct options *o)
 	status = fsd_client_call(n->mount.source, fsd_client_brief_status());
 	if (!status)
 		return false;
-	fsd_client_text(json_object_get(status, "leader"), "address", n->leader);
-	if (!fsd_client_says(status, "role", "leader") &&
+	fsd_client_text(status, "leader.address", n->leader);
+	if (!fsd_says_at(status, "role", "leader") &&
 	    (n->is_tiebreaker || fsd_spare_is_drained(status)))
 		return true;
 	fsd_complain("this node leads again, or is no longer drained: repeat the command");

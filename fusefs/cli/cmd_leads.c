@@ -38,7 +38,7 @@ int fsd_cmd_leads(int argc, char **argv)
 	/* Unlike fsd_client_role(), this request takes maintenance into account. */
 	if (!fsd_query_open(&q, mountpoint))
 		role = fsd_query_call(&q, json_pack("{s:s}", "command", "role"));
-	passes = fsd_client_flag(role, "leads") &&
+	passes = fsd_flag_at(role, "leads") &&
 		 has_current_version(&q, fsd_text_at(role, "outdated"));
 	fsd_query_close(&q);
 	return passes ? 0 : FSD_EXIT_FAILED;

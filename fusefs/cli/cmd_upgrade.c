@@ -26,7 +26,7 @@ struct arguments {
 
 static unsigned level_of(const json_t *object, const char *key)
 {
-	return (unsigned)fsd_number_of(json_object_get(object, key));
+	return (unsigned)fsd_number_at(object, key);
 }
 
 /* Prints the features that a hold at this format level rules out: see docs/upgrading.md. */
@@ -136,7 +136,7 @@ static int hold_beside_old_daemon(const char *data, unsigned level)
 static bool is_old_daemon(const char *data)
 {
 	json_t *answer = fsd_client_ask(data, json_pack("{s:s}", "command", "policy"));
-	const char *error = json_string_value(json_object_get(answer, "error"));
+	const char *error = fsd_string_at(answer, "error");
 	const bool is_old = error && !strncmp(error, "unknown command", strlen("unknown command"));
 
 	json_decref(answer);

@@ -30,20 +30,20 @@ static void show(struct fsd_progress *p, const char *doing, const char *unit, ui
  * node that serves, or whose goal is not known yet. */
 static void show_catching_up(struct fsd_progress *p, const json_t *status)
 {
-	const char *state = json_string_value(json_object_get(status, "state"));
+	const char *state = fsd_string_at(status, "state");
 	const json_t *fetch = json_object_get(status, "fetch");
 
 	if (!state)
 		return;
 	if (!strcmp(state, "catching up"))
-		show(p, "catching up", "entries", fsd_client_number(status, "applied_index"),
-		     fsd_client_number(status, "commit_index"));
-	else if (!strcmp(state, "fetching") && fsd_client_number(fetch, "of_bytes"))
-		show(p, "snapshot transfer", NULL, fsd_client_number(fetch, "compared_bytes"),
-		     fsd_client_number(fetch, "of_bytes"));
+		show(p, "catching up", "entries", fsd_number_at(status, "applied_index"),
+		     fsd_number_at(status, "commit_index"));
+	else if (!strcmp(state, "fetching") && fsd_number_at(fetch, "of_bytes"))
+		show(p, "snapshot transfer", NULL, fsd_number_at(fetch, "compared_bytes"),
+		     fsd_number_at(fetch, "of_bytes"));
 	else if (!strcmp(state, "fetching")) /* release 0.1.0 reports no size */
-		show(p, "snapshot transfer", "files", fsd_client_number(fetch, "files"),
-		     fsd_client_number(fetch, "of_files"));
+		show(p, "snapshot transfer", "files", fsd_number_at(fetch, "files"),
+		     fsd_number_at(fetch, "of_files"));
 }
 
 /* ---- a node that starts ------------------------------------------------------------------------- */
@@ -135,12 +135,12 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	if (health == FSD_NO_LEADER || health == FSD_NOT_READY || health == FSD_REMOVED ||
 	    health == FSD_CANNOT_OPEN || health == FSD_STUCK)
 		return false;
-	if (w->leader && fsd_client_flag(status, "tiebreaker")) {
+	if (w->leader && fsd_flag_at(status, "tiebreaker")) {
 		snprintf(line, FSD_SHOWN_SIZE,
 			 "this node is a tiebreaker, and never stays the leader");
 		return false;
 	}
-	if (w->leader && !fsd_client_says(status, "role", "leader")) {
+	if (w->leader && !fsd_says_at(status, "role", "leader")) {
 		snprintf(line, FSD_SHOWN_SIZE, "another node is the leader");
 		return false;
 	}
@@ -153,8 +153,7 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 	db = fsd_status_database(status, w->database);
 	snprintf(line, FSD_SHOWN_SIZE,
 		 "the database is missing, unreadable for this user, or at an earlier version");
-	return db &&
-	       fsd_client_number(db, "version") >= w->version + fsd_client_number(db, "behind");
+	return db && fsd_number_at(db, "version") >= w->version + fsd_number_at(db, "behind");
 }
 
 /* The request for a status that may be partial. One that waited for a hung disk would block the status socket for other users. */

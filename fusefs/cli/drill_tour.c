@@ -8,6 +8,7 @@
 #include "cli/drill.h"
 #include "client/conditions.h"
 #include "client/tours.h"
+#include "node/json.h"
 #include "scope.h"
 
 struct tour {
@@ -260,7 +261,7 @@ static void record(struct tour *t, enum fsd_drill_result result)
 
 	for (size_t i = json_array_size(t->visits); i-- && all.visit_count < RLOG_MEMBERS_MAX;) {
 		json_t *visit = json_array_get(t->visits, i);
-		const char *failure = json_string_value(fsd_at(visit, "reason"));
+		const char *failure = fsd_string_at(visit, "reason");
 
 		if (visit == t->interrupted || fsd_entry_about(counted, visit) ||
 		    (failure && is_in_maintenance(d)))

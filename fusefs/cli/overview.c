@@ -10,6 +10,7 @@
 #include "cli/status.h"
 #include "client/clusters.h"
 #include "client/conditions.h"
+#include "node/json.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -93,10 +94,10 @@ static void summarize(json_t *status, const char *mountpoint, char line[FSD_SHOW
 
 	len = (size_t)snprintf(line, FSD_SHOWN_SIZE, "%.20s: %.20s",
 			       fsd_client_text(status, "verdict", verdict),
-			       fsd_client_flag(status, "tiebreaker")
+			       fsd_flag_at(status, "tiebreaker")
 				       ? "tiebreaker"
 				       : fsd_client_text(status, "role", text));
-	if (fsd_client_says(status, "application_state", "running"))
+	if (fsd_says_at(status, "application_state", "running"))
 		len += (size_t)snprintf(line + len, FSD_SHOWN_SIZE - len, "; the application runs");
 	if (json_array_size(conditions))
 		len += (size_t)snprintf(line + len, FSD_SHOWN_SIZE - len, "; %.2000s",

@@ -52,7 +52,7 @@ static bool start(const struct fsd_mountinfo *node)
 
 static bool is_contradicted(const json_t *status)
 {
-	return fsd_client_says(json_object_get(status, "split"), "kind", "contradicted");
+	return fsd_says_at(status, "split.kind", "contradicted");
 }
 
 /* ---- rejoin ---- */
@@ -65,7 +65,7 @@ static bool is_other_side(const json_t *status, const char *data, const char *ad
 	char marker[PATH_MAX + 32];
 
 	if (json_array_size(json_object_get(split, "choices")))
-		return fsd_client_says(split, "address", address);
+		return fsd_says_at(split, "address", address);
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		char member[FSD_SHOWN_SIZE];
 
@@ -75,7 +75,7 @@ static bool is_other_side(const json_t *status, const char *data, const char *ad
 	}
 	snprintf(marker, sizeof(marker), "%.*s/" FSD_STATE_DIR "/" FSD_RECOVERED_FILE, PATH_MAX,
 		 data);
-	return fsd_client_says(split, "kind", "predecessor") || fsd_setup_exists(marker);
+	return fsd_says_at(split, "kind", "predecessor") || fsd_setup_exists(marker);
 }
 
 /* Copies the mount point's owner and mode, which are this node's own unless the cluster stores them (daemon/start.c). */

@@ -5,13 +5,14 @@
 #include "client/health.h"
 #include "client/members.h"
 #include "conditions/takeover.h"
+#include "node/json.h"
 #include "node/version.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
 static bool delegations_are_on(json_t *status)
 {
-	return fsd_client_flag(json_object_get(status, "delegations"), "on");
+	return fsd_flag_at(status, "delegations.on");
 }
 
 static void print_waits(json_t *db)
@@ -21,12 +22,11 @@ static void print_waits(json_t *db)
 	size_t i;
 
 	fsd_client_text(db, "name", name);
-	if (fsd_client_number(d, "waits_ms"))
+	if (fsd_number_at(d, "waits_ms"))
 		printf("writes   an application on this node has waited %" PRIu64
 		       " ms to write %s: %s\n",
-		       fsd_client_number(d, "waits_ms"), name,
-		       fsd_client_text(d, "waits_for", text));
-	else if (fsd_client_flag(d, "recalled"))
+		       fsd_number_at(d, "waits_ms"), name, fsd_client_text(d, "waits_for", text));
+	else if (fsd_flag_at(d, "recalled"))
 		printf("writes   another node waits for %s, which this node is writing\n", name);
 	json_array_foreach(json_object_get(d, "waiting"), i, node)
 	{
@@ -46,8 +46,8 @@ static void print_delegations(json_t *status)
 		return;
 	printf("writes   by delegation: this node holds %" PRIu64 ", and has received %" PRIu64
 	       "\n",
-	       fsd_client_number(all, "held"), fsd_client_number(all, "grants"));
-	if (fsd_client_flag(all, "recovering"))
+	       fsd_number_at(all, "held"), fsd_number_at(all, "grants"));
+	if (fsd_flag_at(all, "recovering"))
 		printf("writes   no delegation moves until all members have reported what they hold\n");
 	json_array_foreach(json_object_get(status, "databases"), i, db) print_waits(db);
 }
@@ -82,26 +82,26 @@ static json_t *same_directory(json_t *list, json_t *other)
 /* `archiver`: what the cluster knows of that directory, or NULL. */
 static void print_archive(json_t *status, json_t *archive, json_t *archiver)
 {
-	const uint64_t lag = fsd_client_number(archive, "lag_seconds");
-	const uint64_t unsent = fsd_client_number(archive, "unsent_files");
+	const uint64_t lag = fsd_number_at(archive, "lag_seconds");
+	const uint64_t unsent = fsd_number_at(archive, "unsent_files");
 	char text[FSD_SHOWN_SIZE];
 
 	printf("archive  %s: ", fsd_client_text(archive, "directory", text));
-	if (!fsd_client_flag(archive, "running"))
+	if (!fsd_flag_at(archive, "running"))
 		printf("STOPPED, ");
-	if (fsd_client_flag(archive, "damaged"))
+	if (fsd_flag_at(archive, "damaged"))
 		printf("DAMAGED, the last commits cannot be restored");
-	else if (fsd_client_number(archive, "until"))
+	else if (fsd_number_at(archive, "until"))
 		printf("complete until %" PRIu64 " s ago, log index %" PRIu64, lag,
-		       fsd_client_number(archive, "index"));
+		       fsd_number_at(archive, "index"));
 	else
 		printf("nothing can be restored yet");
 	if (unsent)
 		printf("; %" PRIu64 " file%s to upload", unsent, unsent == 1 ? "" : "s");
 	putchar('\n');
-	if (!fsd_client_flag(archive, "running") && fsd_text_at(archive, "problem")[0])
+	if (!fsd_flag_at(archive, "running") && fsd_text_at(archive, "problem")[0])
 		printf("         %s\n", fsd_client_text(archive, "problem", text));
-	if (fsd_client_flag(archive, "running"))
+	if (fsd_flag_at(archive, "running"))
 		return;
 	if (json_is_string(json_object_get(archiver, "address")))
 		printf("         another archiver runs on %s\n",
@@ -113,12 +113,12 @@ static void print_archiver(json_t *status, json_t *archiver)
 	char text[FSD_SHOWN_SIZE];
 
 	printf("archive  %s: ", fsd_client_text(archiver, "directory", text));
-	if (fsd_client_says(archiver, "state", "running"))
+	if (fsd_says_at(archiver, "state", "running"))
 		printf("its archiver runs on %s\n", FSD_MEMBER_SHOWN(status, archiver));
-	else if (fsd_client_says(archiver, "state", "failing"))
+	else if (fsd_says_at(archiver, "state", "failing"))
 		printf("FAILING or behind: run 'dqlitefs status' on %s\n",
 		       FSD_MEMBER_SHOWN(status, archiver));
-	else if (fsd_client_says(archiver, "state", "stopped"))
+	else if (fsd_says_at(archiver, "state", "stopped"))
 		puts("STOPPED, its archiver runs on no connected node");
 	else
 		puts("this node has not heard of its archiver yet");
@@ -140,8 +140,8 @@ static void print_archives(json_t *status)
 		json_t *archive = same_directory(own, entry);
 
 		/* For an ordinary user, all directories look the same. */
-		if (!archive || (fsd_client_flag(archive, "running") &&
-				 fsd_client_says(entry, "state", "stopped")))
+		if (!archive ||
+		    (fsd_flag_at(archive, "running") && fsd_says_at(entry, "state", "stopped")))
 			print_archiver(status, entry);
 	}
 }
@@ -154,12 +154,12 @@ static void print_format(json_t *format)
 	if (!json_is_object(format))
 		return;
 	printf("format   reads level %" PRIu64 ", the log needs %" PRIu64,
-	       fsd_client_number(format, "reads"), fsd_client_number(format, "needed"));
-	if (fsd_client_number(format, "held"))
+	       fsd_number_at(format, "reads"), fsd_number_at(format, "needed"));
+	if (fsd_number_at(format, "held"))
 		printf("; HELD at level %" PRIu64 " until 'dqlitefs upgrade finalize'",
-		       fsd_client_number(format, "held"));
+		       fsd_number_at(format, "held"));
 	else if (json_is_integer(json_object_get(format, "all_read")))
-		printf(", all members read %" PRIu64, fsd_client_number(format, "all_read"));
+		printf(", all members read %" PRIu64, fsd_number_at(format, "all_read"));
 	printf("\n");
 }
 
@@ -172,17 +172,17 @@ static void print_program(json_t *status)
 	if (json_object_get(status, "program_version"))
 		fsd_client_text(status, "program_version", running);
 	printf("daemon   version %s", running);
-	if (fsd_client_number(status, "pid"))
-		printf(", pid %" PRIu64, fsd_client_number(status, "pid"));
+	if (fsd_number_at(status, "pid"))
+		printf(", pid %" PRIu64, fsd_number_at(status, "pid"));
 	putchar('\n');
-	if (!fsd_client_flag(status, "installed_is_newer") && strverscmp(FSD_VERSION, running) > 0)
+	if (!fsd_flag_at(status, "installed_is_newer") && strverscmp(FSD_VERSION, running) > 0)
 		printf("UPGRADE  this command is of version %s: restart this node with that version\n",
 		       FSD_VERSION);
 }
 
 static void print_tls(json_t *tls)
 {
-	time_t expires = (time_t)fsd_client_number(tls, "expires");
+	time_t expires = (time_t)fsd_number_at(tls, "expires");
 	char until[32];
 
 	if (!json_is_object(tls))
@@ -200,18 +200,18 @@ static void print_reads(json_t *reads)
 
 	if (!json_is_object(reads))
 		return;
-	if (fsd_client_flag(reads, "fresh"))
+	if (fsd_flag_at(reads, "fresh"))
 		printf("reads    fresh\n");
-	else if (fsd_client_says(reads, "mode", "strict"))
+	else if (fsd_says_at(reads, "mode", "strict"))
 		printf("reads    refused on this node, which is stale: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
 	else
 		printf("reads    may be stale on this node: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
-	if (fsd_client_number(reads, "stale_periods") > 1)
+	if (fsd_number_at(reads, "stale_periods") > 1)
 		printf("reads    stale %" PRIu64 " times since the mount, for %.1f s in all\n",
-		       fsd_client_number(reads, "stale_periods"),
-		       (double)fsd_client_number(reads, "stale_ms") / 1000);
+		       fsd_number_at(reads, "stale_periods"),
+		       (double)fsd_number_at(reads, "stale_ms") / 1000);
 	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
 		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
 		       json_is_string(node) ? json_string_value(node) : "?");
@@ -224,12 +224,12 @@ static void print_locks(json_t *locks)
 	json_t *item;
 	size_t i;
 
-	if (fsd_client_says(locks, "mode", "cluster"))
+	if (fsd_says_at(locks, "mode", "cluster"))
 		printf("locks    hold across the cluster (--locks=cluster)\n");
 	json_array_foreach(json_object_get(locks, "hints"), i, item)
 	{
-		if (fsd_client_number(item, "pid"))
-			printf("hint     process %" PRIu64, fsd_client_number(item, "pid"));
+		if (fsd_number_at(item, "pid"))
+			printf("hint     process %" PRIu64, fsd_number_at(item, "pid"));
 		else
 			printf("hint     a process");
 		if (json_string_length(json_object_get(item, "name")))
@@ -242,9 +242,9 @@ static void print_locks(json_t *locks)
 /* Prints the --mode, unless the daemon is too old to report it. */
 static void print_mode(json_t *status)
 {
-	if (fsd_client_says(status, "mode", "single"))
+	if (fsd_says_at(status, "mode", "single"))
 		printf("mode     single: only the leader writes\n");
-	else if (fsd_client_says(status, "mode", "all"))
+	else if (fsd_says_at(status, "mode", "all"))
 		printf("mode     all: every node writes\n");
 	else if (json_object_get(status, "mode"))
 		printf("mode     none: every node writes, but most locks hold on one node (see --mode)\n");
@@ -255,13 +255,13 @@ static void print_handovers(json_t *follow)
 	char text[FSD_SHOWN_SIZE];
 
 	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
-	       fsd_client_number(follow, "asked"), fsd_client_number(follow, "got"));
-	if (fsd_client_number(follow, "got"))
-		printf(" (last after %" PRIu64 " ms)", fsd_client_number(follow, "got_after_ms"));
-	printf(", handed over %" PRIu64, fsd_client_number(follow, "given"));
-	if (fsd_client_number(follow, "given"))
+	       fsd_number_at(follow, "asked"), fsd_number_at(follow, "got"));
+	if (fsd_number_at(follow, "got"))
+		printf(" (last after %" PRIu64 " ms)", fsd_number_at(follow, "got_after_ms"));
+	printf(", handed over %" PRIu64, fsd_number_at(follow, "given"));
+	if (fsd_number_at(follow, "given"))
 		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
-		       fsd_client_number(follow, "given_within_ms"));
+		       fsd_number_at(follow, "given_within_ms"));
 	printf("\n");
 }
 
@@ -274,37 +274,37 @@ static void print_follow(json_t *follow, bool delegates)
 
 	if (!json_is_object(follow))
 		return;
-	if (!fsd_client_flag(follow, "on")) {
+	if (!fsd_flag_at(follow, "on")) {
 		printf("follow   off: this node writes only while it is the leader (see --follow-writer)\n");
 		return;
 	}
 	if (!delegates)
 		print_handovers(follow);
-	if (fsd_client_flag(follow, "deaf"))
+	if (fsd_flag_at(follow, "deaf"))
 		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
-	if (fsd_client_number(follow, "pinned_ms"))
+	if (fsd_number_at(follow, "pinned_ms"))
 		printf("follow   'dqlitefs transfer' has pinned leadership for another %" PRIu64
 		       " s\n",
-		       (fsd_client_number(follow, "pinned_ms") + 999) / 1000);
-	if (fsd_client_number(follow, "waits_ms"))
+		       (fsd_number_at(follow, "pinned_ms") + 999) / 1000);
+	if (fsd_number_at(follow, "waits_ms"))
 		printf("follow   an application on this node has waited %" PRIu64
 		       " ms to write: %s\n",
-		       fsd_client_number(follow, "waits_ms"),
+		       fsd_number_at(follow, "waits_ms"),
 		       fsd_client_text(follow, "waits_for", text));
 	json_array_foreach(json_object_get(follow, "askers"), i, asker)
 	{
 		printf("follow   %s has requested leadership for %" PRIu64 " ms: ",
-		       fsd_client_text(asker, "node", text), fsd_client_number(asker, "waits_ms"));
+		       fsd_client_text(asker, "node", text), fsd_number_at(asker, "waits_ms"));
 		printf("%s\n", fsd_client_text(asker, "answer", text));
 	}
 }
 
 static void print_network(json_t *network)
 {
-	if (fsd_client_number(network, "secrets") > 1)
+	if (fsd_number_at(network, "secrets") > 1)
 		printf("secret   TLS with %" PRIu64 " secrets: a rotation is in progress\n",
-		       fsd_client_number(network, "secrets"));
-	else if (fsd_client_number(network, "secrets"))
+		       fsd_number_at(network, "secrets"));
+	else if (fsd_number_at(network, "secrets"))
 		printf("secret   TLS with the cluster's secret\n");
 }
 
@@ -329,15 +329,15 @@ static void print_setup(json_t *status)
 
 static void print_fetch(json_t *fetch)
 {
-	const uint64_t of_files = fsd_client_number(fetch, "of_files");
+	const uint64_t of_files = fsd_number_at(fetch, "of_files");
 
 	printf("fetch    ");
 	if (of_files) /* the leader has said what there is */
-		printf("%" PRIu64 " of %" PRIu64 " files, ", fsd_client_number(fetch, "files"),
+		printf("%" PRIu64 " of %" PRIu64 " files, ", fsd_number_at(fetch, "files"),
 		       of_files);
 	printf("%" PRIu64 " MiB compared, %" PRIu64 " MiB transferred\n",
-	       fsd_client_number(fetch, "compared_bytes") >> 20,
-	       fsd_client_number(fetch, "fetched_bytes") >> 20);
+	       fsd_number_at(fetch, "compared_bytes") >> 20,
+	       fsd_number_at(fetch, "fetched_bytes") >> 20);
 }
 
 /* Prints which kernel interfaces the node uses, unless the daemon is too old to report them. */
@@ -351,7 +351,7 @@ static void print_paths(json_t *paths)
 		printf("paths    -shm %s, FUSE over %s, log by %s, %slock tracepoint\n",
 		       fsd_client_text(paths, "shm", shm), fsd_client_text(paths, "fuse", fuse),
 		       fsd_client_text(paths, "log", log),
-		       fsd_client_flag(paths, "lock_tracepoint") ? "" : "no ");
+		       fsd_flag_at(paths, "lock_tracepoint") ? "" : "no ");
 }
 
 static void print_tiebreaker(json_t *status)
@@ -381,7 +381,7 @@ static void print_node(json_t *status)
 	print_network(json_object_get(status, "network"));
 	print_setup(status);
 	printf("role     %s in term %" PRIu64 "\n", fsd_client_text(status, "role", a),
-	       fsd_client_number(status, "term"));
+	       fsd_number_at(status, "term"));
 	if (json_is_object(leader))
 		printf("leader   %s at %s\n", fsd_client_text(leader, "node", a),
 		       FSD_MEMBER_SHOWN(status, leader));
@@ -390,13 +390,12 @@ static void print_node(json_t *status)
 	fsd_status_print_split(status);
 	printf("log      committed %" PRIu64 ", applied %" PRIu64 ", kept from %" PRIu64
 	       ", size %" PRIu64 " MiB\n",
-	       fsd_client_number(status, "commit_index"),
-	       fsd_client_number(status, "applied_index"), fsd_client_number(log, "first_index"),
-	       fsd_client_number(log, "bytes") >> 20);
-	if (fsd_client_number(status, "voters_wanted"))
+	       fsd_number_at(status, "commit_index"), fsd_number_at(status, "applied_index"),
+	       fsd_number_at(log, "first_index"), fsd_number_at(log, "bytes") >> 20);
+	if (fsd_number_at(status, "voters_wanted"))
 		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
-		       fsd_client_number(status, "voters_wanted"));
-	if (fsd_client_flag(status, "tiebreaker"))
+		       fsd_number_at(status, "voters_wanted"));
+	if (fsd_flag_at(status, "tiebreaker"))
 		print_tiebreaker(status);
 	else
 		print_access(status);
@@ -409,14 +408,14 @@ static void print_node(json_t *status)
 		printf("waits    opens wait: %s\n", fsd_client_text(status, "waits", b));
 	if (!strcmp(a, "fetching"))
 		print_fetch(json_object_get(status, "fetch"));
-	if (fsd_client_number(damage, "found")) {
-		time_t at = (time_t)fsd_client_number(damage, "last_at");
+	if (fsd_number_at(damage, "found")) {
+		time_t at = (time_t)fsd_number_at(damage, "last_at");
 		char when[32];
 
 		strftime(when, sizeof(when), "%Y-%m-%dT%H:%M:%SZ", gmtime(&at));
 		printf("damage   found %" PRIu64 " time%s, last at %s: %s\n",
-		       fsd_client_number(damage, "found"),
-		       fsd_client_number(damage, "found") == 1 ? "" : "s", when,
+		       fsd_number_at(damage, "found"),
+		       fsd_number_at(damage, "found") == 1 ? "" : "s", when,
 		       fsd_client_text(damage, "last", a));
 	}
 }
@@ -428,28 +427,28 @@ static void print_processes(json_t *list, const char *title, const char *what)
 	size_t i;
 
 	json_array_foreach(list, i, process)
-		printf("%-8s %" PRIu64 " (%s): %s\n", title, fsd_client_number(process, "pid"),
+		printf("%-8s %" PRIu64 " (%s): %s\n", title, fsd_number_at(process, "pid"),
 		       fsd_client_text(process, "name", name), what);
 }
 
 static void print_revoked(json_t *revoked)
 {
 	json_t *processes = json_object_get(revoked, "processes"), *process;
-	const uint64_t count = fsd_client_number(revoked, "count");
-	const uint64_t unnamed = fsd_client_number(revoked, "unnamed_files");
+	const uint64_t count = fsd_number_at(revoked, "count");
+	const uint64_t unnamed = fsd_number_at(revoked, "unnamed_files");
 	char name[FSD_SHOWN_SIZE];
 	size_t i;
 
 	json_array_foreach(processes, i, process)
 	{
-		if (fsd_client_says(process, "holds", "revoked"))
+		if (fsd_says_at(process, "holds", "revoked"))
 			printf("revoked  %" PRIu64 " (%s): %s revoked file handles\n",
-			       fsd_client_number(process, "pid"),
+			       fsd_number_at(process, "pid"),
 			       fsd_client_text(process, "name", name),
-			       fsd_client_flag(process, "in_use") ? "keeps using" : "holds");
-		else if (fsd_client_says(process, "holds", "removed"))
+			       fsd_flag_at(process, "in_use") ? "keeps using" : "holds");
+		else if (fsd_says_at(process, "holds", "removed"))
 			printf("revoked  %" PRIu64 " (%s): holds a removed database\n",
-			       fsd_client_number(process, "pid"),
+			       fsd_number_at(process, "pid"),
 			       fsd_client_text(process, "name", name));
 	}
 	if (count > json_array_size(processes))
@@ -469,12 +468,11 @@ static void print_databases(json_t *status)
 	char name[FSD_SHOWN_SIZE], checksum[FSD_SHOWN_SIZE], mode[FSD_SHOWN_SIZE];
 	size_t i;
 
-	if (fsd_client_number(files, "count"))
+	if (fsd_number_at(files, "count"))
 		printf("\n%" PRIu64 " regular file%s, %" PRIu64 " KiB\n",
-		       fsd_client_number(files, "count"),
-		       fsd_client_number(files, "count") == 1 ? "" : "s",
-		       (fsd_client_number(files, "bytes") + 1023) >> 10);
-	if (!fsd_client_says(status, "state", "serving")) {
+		       fsd_number_at(files, "count"), fsd_number_at(files, "count") == 1 ? "" : "s",
+		       (fsd_number_at(files, "bytes") + 1023) >> 10);
+	if (!fsd_says_at(status, "state", "serving")) {
 		puts("\nthe list of databases is incomplete until this node has caught up");
 		if (!json_array_size(list))
 			return;
@@ -489,17 +487,16 @@ static void print_databases(json_t *status)
 	json_array_foreach(list, i, db)
 	{
 		printf("%-24s %10" PRIu64 "  %-16s %9" PRIu64 " %10" PRIu64 "  %s%s%s",
-		       fsd_client_text(db, "name", name), fsd_client_number(db, "version"),
-		       fsd_client_text(db, "checksum", checksum),
-		       fsd_client_number(db, "page_size"), fsd_client_number(db, "pages"),
-		       fsd_client_text(db, "mode", mode),
-		       fsd_client_flag(db, "damaged") ? " DAMAGED" : "",
-		       fsd_client_flag(db, "uncommitted") ? " UNCOMMITTED" : "");
-		if (fsd_client_number(db, "behind"))
-			printf(" BEHIND by %" PRIu64, fsd_client_number(db, "behind"));
-		if (fsd_client_number(db, "long_wal_bytes"))
+		       fsd_client_text(db, "name", name), fsd_number_at(db, "version"),
+		       fsd_client_text(db, "checksum", checksum), fsd_number_at(db, "page_size"),
+		       fsd_number_at(db, "pages"), fsd_client_text(db, "mode", mode),
+		       fsd_flag_at(db, "damaged") ? " DAMAGED" : "",
+		       fsd_flag_at(db, "uncommitted") ? " UNCOMMITTED" : "");
+		if (fsd_number_at(db, "behind"))
+			printf(" BEHIND by %" PRIu64, fsd_number_at(db, "behind"));
+		if (fsd_number_at(db, "long_wal_bytes"))
 			printf(" LONG -WAL of %" PRIu64 " MiB",
-			       fsd_client_number(db, "long_wal_bytes") >> 20);
+			       fsd_number_at(db, "long_wal_bytes") >> 20);
 		if (json_string_length(json_object_get(db, "held_by")))
 			printf(" held by %s", fsd_client_text(db, "held_by", mode));
 		print_holder(db);
@@ -551,7 +548,7 @@ static void print_application(json_t *status)
 		return; /* forgotten */
 	for (size_t i = 0; i < json_array_size(nodes); i++) {
 		json_t *node = json_array_get(nodes, i);
-		const uint64_t failures = fsd_client_number(node, "failures");
+		const uint64_t failures = fsd_number_at(node, "failures");
 
 		printf("app      %s on %s", fsd_client_text(node, "state", state),
 		       FSD_MEMBER_SHOWN(status, node));
@@ -618,7 +615,7 @@ void fsd_status_print(json_t *status)
 	print_conditions(status);
 	putchar('\n');
 	fsd_print_members(status);
-	if (fsd_client_flag(status, "partial"))
+	if (fsd_flag_at(status, "partial"))
 		puts("\nthe databases cannot be listed while the node is stuck");
 	else
 		print_databases(status);

@@ -37,9 +37,9 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		const uint64_t failures = fsd_number_at(r, "failures");
 		const uint64_t before =
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
-		const bool runs = fsd_client_says(r, "state", "running");
+		const bool runs = fsd_says_at(r, "state", "running");
 
-		if (fsd_client_says(r, "state", "stopped"))
+		if (fsd_says_at(r, "state", "stopped"))
 			continue;
 		s->supervised++;
 		if (elsewhere && fsd_is_same_node(status, r))
@@ -52,10 +52,10 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		} else if (runs) {
 			s->running++;
 			s->failures += failures;
-		} else if (failures > before || fsd_client_says(r, "state", "failed")) {
+		} else if (failures > before || fsd_says_at(r, "state", "failed")) {
 			snprintf(s->why, sizeof(s->why), "it failed on %.300s (%.200s)", address,
 				 fsd_client_text(r, "last_failure", cause));
-		} else if (fsd_client_says(r, "state", "starting")) {
+		} else if (fsd_says_at(r, "state", "starting")) {
 			snprintf(s->why, sizeof(s->why),
 				 "it is still starting on %.300s, and may need a longer --timeout",
 				 address);
@@ -85,7 +85,7 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 		if (!now.running != !last.running || now.failures != last.failures)
 			changed_ms = waited_ms;
 		is_steady = waited_ms - changed_ms >= STEADY_MS &&
-			    !fsd_client_says(status, "application_state", "unknown");
+			    !fsd_says_at(status, "application_state", "unknown");
 		if (is_steady && (now.running || !now.supervised))
 			return now.running ? FSD_ARRIVAL_RUNS : FSD_ARRIVAL_UNSUPERVISED;
 		if ((is_steady && !now.hopeful) || waited_ms >= timeout_ms + STEADY_MS)

@@ -236,28 +236,11 @@ int fsd_client_begin(const char *data, json_t *request)
 	return is_sent || fd < 0 ? TAKE_FD(fd) : -EPIPE;
 }
 
-const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE])
+const char *fsd_client_text(const json_t *object, const char *path, char out[FSD_SHOWN_SIZE])
 {
-	AUTO_FREE char *bytes = fsd_bytes_of(json_object_get(object, key));
+	AUTO_FREE char *bytes = fsd_bytes_of(fsd_at(object, path));
 
 	return fsd_shown(bytes ? bytes : "-", out);
-}
-
-uint64_t fsd_client_number(const json_t *object, const char *key)
-{
-	return fsd_number_of(json_object_get(object, key));
-}
-
-bool fsd_client_flag(const json_t *object, const char *key)
-{
-	return json_is_true(json_object_get(object, key));
-}
-
-bool fsd_client_says(const json_t *object, const char *key, const char *text)
-{
-	const char *value = json_string_value(json_object_get(object, key));
-
-	return value && !strcmp(value, text);
 }
 
 /* Connects, sends the request, which is consumed, and returns the answer. NULL: `*error` is -errno, or 0 if the daemon hung up. */
@@ -334,7 +317,7 @@ bool fsd_client_is_unreplicated(const char *data, const char *node, const char *
 {
 	json_auto_t *answer = describe_file(data, node, path);
 
-	return fsd_client_flag(answer, "gone");
+	return fsd_flag_at(answer, "gone");
 }
 
 /* A file without committed pages may be a database in its first transaction. */
@@ -344,7 +327,7 @@ int fsd_client_is_regular(const char *data, const char *node, const char *path)
 
 	if (!answer || json_object_get(answer, "error"))
 		return -ENOTCONN;
-	return fsd_client_flag(answer, "plain") && fsd_client_number(answer, "pages");
+	return fsd_flag_at(answer, "plain") && fsd_number_at(answer, "pages");
 }
 
 json_t *fsd_client_unless_error(json_t *answer)
@@ -467,14 +450,14 @@ bool fsd_client_follows_without_writing(const struct fsd_mountinfo *mount)
 {
 	json_auto_t *role = fsd_client_ask(mount->source, fsd_client_role());
 
-	return fsd_client_flag(role, "has_leader") && !fsd_client_flag(role, "leads") &&
-	       !fsd_client_flag(role, "forwards");
+	return fsd_flag_at(role, "has_leader") && !fsd_flag_at(role, "leads") &&
+	       !fsd_flag_at(role, "forwards");
 }
 
 const char *fsd_client_why_outdated(const char *data)
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
-	const bool removed = fsd_client_flag(status, "removed");
+	const bool removed = fsd_flag_at(status, "removed");
 
 	return removed ? "this node was removed from the cluster, and receives no updates" : NULL;
 }

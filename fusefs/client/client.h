@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include "client/cli.h"
 #include "mount/mountinfo.h"
+#include "node/json.h"
 #include "node/values.h"
 
 /* The dqlitefs mount at `mountpoint`, which may be dead. `path` (PATH_MAX bytes) gets its absolute
@@ -88,13 +89,13 @@ int fsd_client_wants_member(const struct fsd_mountinfo *mount);
  * what is missing, and -errno. */
 int fsd_client_wants_databases(const struct fsd_mountinfo *mount);
 
-/* The text of an answer under `key`, for people; "-" when there is none. Returns `out`. */
-const char *fsd_client_text(json_t *object, const char *key, char out[FSD_SHOWN_SIZE]);
+/* Returns `out`, which gets the string at `path` (node/json.h) escaped for a terminal, or "-" if there is none. */
+const char *fsd_client_text(const json_t *object, const char *path, char out[FSD_SHOWN_SIZE]);
 
-/* The number under `key`, or 0; whether it is true; and whether it is this string. `object` may be NULL. */
-uint64_t fsd_client_number(const json_t *object, const char *key);
-bool fsd_client_flag(const json_t *object, const char *key);
-bool fsd_client_says(const json_t *object, const char *key, const char *text);
+/* Older names, which only the files in tests/lint.exempt use. */
+#define fsd_client_flag fsd_flag_at
+#define fsd_client_number fsd_number_at
+#define fsd_client_says fsd_says_at
 
 /* Prints the table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);

@@ -121,7 +121,7 @@ bool fsd_is_half_restored(const char *data)
 {
 	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
 
-	return fsd_client_says(json_object_get(status, "maintenance"), "reason", "restore");
+	return fsd_says_at(status, "maintenance.reason", "restore");
 }
 
 bool fsd_is_in_touch(const char *data)
@@ -129,15 +129,14 @@ bool fsd_is_in_touch(const char *data)
 	json_auto_t *role = fsd_client_ask(data, fsd_client_role());
 
 	/* A daemon of release 0.1.0 does not report "has_leader". */
-	return fsd_client_flag(role, "serves") &&
-	       !json_is_false(json_object_get(role, "has_leader"));
+	return fsd_flag_at(role, "serves") && !json_is_false(json_object_get(role, "has_leader"));
 }
 
 void fsd_warn_of_hidden_xattrs(const char *data)
 {
 	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
 
-	if (fsd_client_flag(status, "hidden_xattrs"))
+	if (fsd_flag_at(status, "hidden_xattrs"))
 		fsd_complain("extended attributes are left out: this node is mounted without "
 			     "--xattrs; run the command on a node that has that option");
 }
@@ -148,7 +147,7 @@ void fsd_warn_of_hidden_xattrs(const char *data)
  * of a cluster that has no majority anyway. */
 bool fsd_leave_stops_others(json_t *status, const char *remedy)
 {
-	const char *own = json_string_value(json_object_get(status, "node"));
+	const char *own = fsd_string_at(status, "node");
 	unsigned voters = 0, answering = 0, needed;
 	char full[FSD_SHOWN_SIZE] = "";
 	bool votes = false;
@@ -157,21 +156,21 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
-		const char *role = json_string_value(json_object_get(member, "role"));
-		const char *node = json_string_value(json_object_get(member, "node"));
+		const char *role = fsd_string_at(member, "role");
+		const char *node = fsd_string_at(member, "node");
 
 		if (!own || !role || !node || strcmp(role, "voter"))
 			continue;
 		voters++;
 		if (!strcmp(node, own))
 			votes = true;
-		else if (fsd_client_flag(member, "disk_full"))
+		else if (fsd_flag_at(member, "disk_full"))
 			fsd_client_text(member, "address", full);
-		else if (fsd_client_flag(member, "connected"))
+		else if (fsd_flag_at(member, "connected"))
 			answering++;
 	}
 	needed = fsd_majority_of(voters);
-	if (fsd_client_flag(status, "removed") || fsd_client_flag(status, "disk_full") || !votes ||
+	if (fsd_flag_at(status, "removed") || fsd_flag_at(status, "disk_full") || !votes ||
 	    !answering || answering >= needed || answering + 1 < needed)
 		return false;
 	fsd_complain("without this node the cluster has %u of %u voters%s%s%s, and %u are needed: "

@@ -8,6 +8,7 @@
 #include "client/units.h"
 #include "mount/mountinfo.h"
 #include "node/instance.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
 
@@ -30,13 +31,6 @@ static json_t *read_record(const char *mountpoint)
 	if (assumed.record && !strcmp(mountpoint, assumed.mountpoint))
 		return json_incref(assumed.record);
 	return fsd_units_record(mountpoint);
-}
-
-static const char *text_of(const json_t *record, const char *key)
-{
-	const char *text = json_string_value(json_object_get(record, key));
-
-	return text ? text : "";
 }
 
 /* Takes the first of `lines`. False at their end, where `out` is empty. */
@@ -70,7 +64,7 @@ static size_t count_lines(const char *lines)
 static bool find_around(const char *mountpoint, const json_t *record, const char *path,
 			char out[PATH_MAX])
 {
-	for (const char *lines = text_of(record, "directories"); take_line(&lines, out);)
+	for (const char *lines = fsd_text_at(record, "directories"); take_line(&lines, out);)
 		if (fsd_path_within(path, out))
 			return true;
 	snprintf(out, PATH_MAX, "%s", mountpoint);
@@ -104,12 +98,13 @@ bool fsd_layout_is_common_name(const char *name, const char *path)
 struct fsd_binding *fsd_layout_read(const char *mountpoint)
 {
 	json_auto_t *record = mountpoint[0] ? read_record(mountpoint) : NULL;
-	const char *directories = text_of(record, "directories"), *left = text_of(record, "leave");
+	const char *directories = fsd_text_at(record, "directories"),
+		   *left = fsd_text_at(record, "leave");
 	struct fsd_binding *all =
 		calloc(count_lines(directories) + count_lines(left) + 1, sizeof(*all));
 	struct fsd_binding *b = all;
 
-	if (!all || !strcmp(text_of(record, "role"), "tiebreaker"))
+	if (!all || !strcmp(fsd_text_at(record, "role"), "tiebreaker"))
 		return all;
 	for (; take_line(&directories, b->path); b++) {
 		snprintf(b->source, PATH_MAX, "%s/%s/", mountpoint, fsd_layout_folder(mountpoint));
@@ -127,7 +122,7 @@ struct fsd_binding *fsd_layout_read(const char *mountpoint)
 		b++;
 	}
 	for (b = all; b->path[0]; b++)
-		b->is_ready = has_line(text_of(record, "bound"), b->path);
+		b->is_ready = has_line(fsd_text_at(record, "bound"), b->path);
 	return all;
 }
 
@@ -147,11 +142,11 @@ bool fsd_layout_find(char path[PATH_MAX], bool at_any_stage)
 	glob(RECORDS "*.json", 0, NULL, &files);
 	for (size_t i = 0; !is_found && i < files.gl_pathc; i++) {
 		json_auto_t *record = json_load_file(files.gl_pathv[i], 0, NULL);
-		const char *mountpoint = text_of(record, "directory");
+		const char *mountpoint = fsd_text_at(record, "directory");
 
-		is_found =
-			has_line(text_of(record, "directories"), path) &&
-			(at_any_stage || !has_line("planned\nretired", text_of(record, "stage")));
+		is_found = has_line(fsd_text_at(record, "directories"), path) &&
+			   (at_any_stage ||
+			    !has_line("planned\nretired", fsd_text_at(record, "stage")));
 		if (is_found && fsd_path_resolve(mountpoint, path))
 			snprintf(path, PATH_MAX, "%s", mountpoint);
 	}

@@ -30,7 +30,7 @@ static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, j
 		return 0;
 	}
 	/* An older daemon's error has neither key. */
-	if (fsd_client_flag(reply, "denied"))
+	if (fsd_flag_at(reply, "denied"))
 		rv = -EACCES;
 	else
 		rv = json_is_false(json_object_get(reply, "unsupported")) ? -EIO : -EOPNOTSUPP;
@@ -41,8 +41,8 @@ static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, j
 
 static unsigned reasons_of(const json_t *answer)
 {
-	return (fsd_client_flag(answer, "operator") ? FSD_MAINTENANCE_OPERATOR : 0) |
-	       (fsd_client_flag(answer, "restore") ? FSD_MAINTENANCE_RESTORE : 0);
+	return (fsd_flag_at(answer, "operator") ? FSD_MAINTENANCE_OPERATOR : 0) |
+	       (fsd_flag_at(answer, "restore") ? FSD_MAINTENANCE_RESTORE : 0);
 }
 
 static int ask_once(const char *mountpoint, enum fsd_maintenance reason, json_t *wish,
@@ -122,7 +122,7 @@ static int await_commands(struct fsd_query *q, enum fsd_maintenance reason)
 			fsd_complain(
 				"warning: a command on %s may still be stopping: only a 'dqlitefs run' of root or of the mount point's owner is waited for",
 				first_of(answer, "unawaited"));
-		if (reason == FSD_MAINTENANCE_OPERATOR && !fsd_client_flag(answer, "has_run"))
+		if (reason == FSD_MAINTENANCE_OPERATOR && !fsd_flag_at(answer, "has_run"))
 			fsd_complain("no node has a 'dqlitefs run', so nothing was stopped: stop "
 				     "an application that was started otherwise yourself");
 		return 0;

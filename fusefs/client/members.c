@@ -71,8 +71,8 @@ static bool is_host(const char *host, const struct wanted *w)
 
 static bool fits_exactly(const json_t *member, const struct wanted *w)
 {
-	return fsd_client_says(member, "node", w->text) ||
-	       fsd_client_says(member, "address", w->text);
+	return w->text[0] &&
+	       (fsd_says_at(member, "node", w->text) || fsd_says_at(member, "address", w->text));
 }
 
 static bool fits_name(const json_t *member, const struct wanted *w)

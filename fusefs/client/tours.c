@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 #include "client/facts.h"
+#include "node/json.h"
 
 #define TOPIC "tour"
 #define PROGRESS_MS 5000
@@ -45,7 +46,7 @@ bool fsd_tours_record(struct fsd_query *q, const struct fsd_tour_result *result,
 	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_MS;
 	json_auto_t *answer = fsd_query_ask(q, request_for(result));
 
-	while (fsd_client_flag(answer, "may_retry") && rlog_clock_ms() < until_ms) {
+	while (fsd_flag_at(answer, "may_retry") && rlog_clock_ms() < until_ms) {
 		usleep(PAUSE_US);
 		json_decref(answer);
 		answer = fsd_query_ask(q, request_for(result));

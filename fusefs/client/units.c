@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include "daemon/data_disk.h"
 #include "daemon/last_mount.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -79,7 +80,7 @@ json_t *fsd_units_record(const char *path)
 bool fsd_units_is_set_up(const char *path)
 {
 	json_auto_t *record = fsd_units_record(path);
-	const char *stage = json_string_value(json_object_get(record, "stage"));
+	const char *stage = fsd_string_at(record, "stage");
 
 	return stage && !strcmp(stage, "moved");
 }
@@ -87,7 +88,7 @@ bool fsd_units_is_set_up(const char *path)
 char *fsd_units_unfinished_setup(const char *path)
 {
 	json_auto_t *record = fsd_units_record(path);
-	const char *stage = json_string_value(json_object_get(record, "stage"));
+	const char *stage = fsd_string_at(record, "stage");
 
 	if (!stage || !strcmp(stage, "moved") || !strcmp(stage, "retired"))
 		return NULL;

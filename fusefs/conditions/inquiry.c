@@ -7,41 +7,6 @@
 #include "node/values.h"
 #include "scope.h"
 
-json_t *fsd_at(const json_t *object, const char *path)
-{
-	for (const char *dot; (dot = strchr(path, '.')); path = dot + 1) {
-		char key[64];
-
-		snprintf(key, sizeof(key), "%.*s", (int)(dot - path), path);
-		object = json_object_get(object, key);
-	}
-	return json_object_get(object, path);
-}
-
-const char *fsd_text_at(const json_t *object, const char *path)
-{
-	const char *text = json_string_value(fsd_at(object, path));
-
-	return text ? text : "";
-}
-
-uint64_t fsd_number_at(const json_t *object, const char *path)
-{
-	return fsd_number_of(fsd_at(object, path));
-}
-
-bool fsd_flag_at(const json_t *object, const char *path)
-{
-	const json_t *value = fsd_at(object, path);
-
-	return json_is_true(value);
-}
-
-bool fsd_says_at(const json_t *object, const char *path, const char *text)
-{
-	return !strcmp(fsd_text_at(object, path), text);
-}
-
 bool fsd_is_same_node(const json_t *a, const json_t *b)
 {
 	return json_equal(fsd_at(a, "node"), fsd_at(b, "node"));

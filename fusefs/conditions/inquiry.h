@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include "conditions/conditions.h"
+#include "node/json.h"
 
 struct fsd_inquiry {
 	const json_t *status;
@@ -24,18 +25,6 @@ void fsd_found_if(struct fsd_inquiry *q, bool holds);
 /* Replaces the remedy and the command of `entry`, on this node only. `command` is as in a row, and never a peer's text. */
 void fsd_found_remedy(const struct fsd_inquiry *q, json_t *entry, const char *remedy,
 		      const char *command);
-
-/* The value at `path`, which is keys with dots between them; or NULL, "", 0 and false. */
-json_t *fsd_at(const json_t *object, const char *path);
-const char *fsd_text_at(const json_t *object, const char *path);
-uint64_t fsd_number_at(const json_t *object, const char *path);
-bool fsd_flag_at(const json_t *object, const char *path);
-bool fsd_says_at(const json_t *object, const char *path, const char *text);
-
-/* Declares `item`, and loops over the array `list`. `break` does not end this loop. */
-#define FSD_EACH(item, list)                                                    \
-	for (size_t item##_i = 0; item##_i < json_array_size(list); item##_i++) \
-		for (json_t *item = json_array_get(list, item##_i); item; item = NULL)
 
 /* Do both have the same "node"? */
 bool fsd_is_same_node(const json_t *a, const json_t *b);

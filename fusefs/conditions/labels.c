@@ -6,14 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include "node/addr.h"
+#include "node/json.h"
 #include "scope.h"
-
-static const char *text_of(const json_t *member, const char *key)
-{
-	const char *text = json_string_value(json_object_get(member, key));
-
-	return text ? text : "";
-}
 
 json_t *fsd_label_name(const json_t *status, const char *address)
 {
@@ -22,7 +16,8 @@ json_t *fsd_label_name(const json_t *status, const char *address)
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		const json_t *member = json_array_get(members, i);
 
-		if (!strcmp(text_of(member, "address"), address) && text_of(member, "machine")[0])
+		if (!strcmp(fsd_text_at(member, "address"), address) &&
+		    fsd_text_at(member, "machine")[0])
 			return json_object_get(member, "machine");
 	}
 	return NULL;

@@ -7,6 +7,7 @@
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "node/instance.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "node/task.h"
 #include "node/values.h"
@@ -49,9 +50,8 @@ static struct holder *slot_of(uint64_t id) REQUIRES(lock)
 
 void fsd_address_facts_told(const json_t *request)
 {
-	const uint64_t id = fsd_number_of(json_object_get(request, "run")),
-		       now_ms = rlog_clock_ms();
-	const bool ends = json_is_true(json_object_get(request, "ends"));
+	const uint64_t id = fsd_number_at(request, "run"), now_ms = rlog_clock_ms();
+	const bool ends = fsd_flag_at(request, "ends");
 	const json_t *given = json_object_get(request, "address"),
 		     *report = given ? given : json_null();
 	LOCK_SCOPE(lock);
@@ -146,7 +146,7 @@ static struct {
  * A unit that restarts has no problem. Meanwhile the node has no topic, so the address does not move to it. */
 static bool steady(json_t *topic, bool leads)
 {
-	const bool is_stopped = json_is_true(json_object_get(topic, "stopped"));
+	const bool is_stopped = fsd_flag_at(topic, "stopped");
 	bool has_lasted;
 
 	if (has_problem(topic) != last.is_bad)

@@ -20,6 +20,7 @@
 #include "daemon/tour_results.h"
 #include "guarded.h"
 #include "node/application.h"
+#include "node/json.h"
 #include "node/owners.h"
 #include "node/parse.h"
 #include "node/task.h"
@@ -478,16 +479,16 @@ void fsd_application_stop(void)
 
 static bool parse_request(const json_t *request, struct source *out)
 {
-	const char *cause = json_string_value(json_object_get(request, "cause"));
-	const uint64_t state = fsd_number_of(json_object_get(request, "state"));
-	const uint64_t failover = fsd_number_of(json_object_get(request, "failover"));
-	const uint64_t failures = fsd_number_of(json_object_get(request, "failures"));
-	const uint64_t ago_s = fsd_number_of(json_object_get(request, "yielded_ago_s"));
-	const uint64_t busy_ms = fsd_number_of(json_object_get(request, "busy_ms"));
+	const char *cause = fsd_string_at(request, "cause");
+	const uint64_t state = fsd_number_at(request, "state");
+	const uint64_t failover = fsd_number_at(request, "failover");
+	const uint64_t failures = fsd_number_at(request, "failures");
+	const uint64_t ago_s = fsd_number_at(request, "yielded_ago_s");
+	const uint64_t busy_ms = fsd_number_at(request, "busy_ms");
 
 	if (!cause || state >= FSD_APP_STATES || failover >= FSD_FAILOVERS || busy_ms > FSD_DAY_MS)
 		return false;
-	*out = (struct source){.id = fsd_number_of(json_object_get(request, "id")),
+	*out = (struct source){.id = fsd_number_at(request, "id"),
 			       .report = {.state = (enum fsd_application_state)state,
 					  .failover = (enum fsd_failover)failover,
 					  .failures = (uint32_t)failures,

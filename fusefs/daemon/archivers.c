@@ -11,6 +11,7 @@
 #include "guarded.h"
 #include "node/archive.h"
 #include "node/contact.h"
+#include "node/json.h"
 #include "node/task.h"
 #include "node/values.h"
 #include "scope.h"
@@ -128,12 +129,12 @@ void fsd_archivers_told(uint64_t from, const struct fsd_note *note)
 
 static enum state state_of(const json_t *report)
 {
-	const uint64_t lag_s = fsd_number_of(json_object_get(report, "lag_ms")) / 1000;
-	const uint64_t interval_s = fsd_number_of(json_object_get(report, "interval_seconds"));
-	const bool is_behind = fsd_number_of(json_object_get(report, "until")) &&
-			       lag_s > interval_s + FSD_ARCHIVE_BEHIND_SECONDS;
+	const uint64_t lag_s = fsd_number_at(report, "lag_ms") / 1000;
+	const uint64_t interval_s = fsd_number_at(report, "interval_seconds");
+	const bool is_behind =
+		fsd_number_at(report, "until") && lag_s > interval_s + FSD_ARCHIVE_BEHIND_SECONDS;
 
-	if (!json_is_true(json_object_get(report, "running")))
+	if (!fsd_flag_at(report, "running"))
 		return STOPPED;
 	return is_behind || json_is_string(json_object_get(report, "problem")) ? FAILING : RUNNING;
 }
@@ -189,7 +190,7 @@ json_t *fsd_archivers_answer(struct fsd *fs, const json_t *request)
 
 	if (!directory || !directory[0])
 		return json_pack("{s:s}", "error", "not a request");
-	if (json_is_true(json_object_get(request, "forget")))
+	if (fsd_flag_at(request, "forget"))
 		return forget(fs, request, directory);
 	pass_on(fs, directory, state);
 	is_expected = find_slot(fs, directory) < SLOTS;

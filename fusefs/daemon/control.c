@@ -85,6 +85,7 @@
 #include "daemon/tours.h"
 #include "node/contact.h"
 #include "node/escape.h"
+#include "node/json.h"
 #include "node/log.h"
 #include "node/split.h"
 #include "node/stop.h"
@@ -377,7 +378,7 @@ static int transfer_to(struct fsd *fs, uint64_t id, uint64_t term, const char *w
 
 static bool repeats(const json_t *request)
 {
-	return json_is_true(json_object_get(request, "repeats"));
+	return fsd_flag_at(request, "repeats");
 }
 
 /* Repeats transfer_to() while the application stops, for a limited time. The move must end in the term in which that stop began. */
@@ -386,7 +387,7 @@ static int await_transfer(struct fsd *fs, const json_t *request, uint64_t id, co
 {
 	const uint64_t until_ms =
 		rlog_clock_ms() + (repeats(request) ? STOP_WAIT_MS : ONLY_STOP_WAIT_MS);
-	uint64_t term = fsd_number_of(json_object_get(request, "stopping"));
+	uint64_t term = fsd_number_at(request, "stopping");
 	int rv;
 
 	while ((rv = transfer_to(fs, id, term, why, status)) == -EINPROGRESS &&
@@ -484,14 +485,13 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 				to);
 		if (!json_object_get(request, "stopping"))
 			refusal = fsd_move_refusal(fs, &status, member,
-						   fsd_number_of(
-							   json_object_get(request, "keep_ms")));
+						   fsd_number_at(request, "keep_ms"));
 	} else if (status.view.role == RLOG_LEADER && reaches_only_tiebreakers(&status)) {
 		return error_answer(
 			"only a tiebreaker could take over, and it runs no application: "
 			"start another server first");
 	} else if (status.view.role == RLOG_LEADER && status.member_count > 1 &&
-		   !json_is_true(json_object_get(request, "force"))) {
+		   !fsd_flag_at(request, "force")) {
 		refusal = fsd_move_refusal(fs, &status, NULL, 0);
 	}
 	if (refusal)
@@ -554,7 +554,7 @@ static bool mark_tiebreaker(bool on)
 
 static json_t *answer_drain(struct fsd *fs, const json_t *request)
 {
-	const bool on = json_is_true(json_object_get(request, "on"));
+	const bool on = fsd_flag_at(request, "on");
 	struct rlog_status status;
 	json_t *answer;
 
@@ -744,12 +744,12 @@ static bool may_verify_next(const json_t *answer)
 {
 	return json_object_get(answer, "gone") ||
 	       (json_is_false(json_object_get(answer, "damaged")) &&
-		!fsd_number_of(json_object_get(answer, "page")));
+		!fsd_number_at(answer, "page"));
 }
 
 static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *request)
 {
-	const uint64_t page = fsd_number_of(json_object_get(request, "page"));
+	const uint64_t page = fsd_number_at(request, "page");
 	const uint64_t until_ms = rlog_clock_ms() + VERIFY_MORE_MS;
 	const json_t *names = json_object_get(request, "more");
 	struct wrep_verifier by = {.w = fs->wrep};
@@ -778,8 +778,8 @@ static json_t *answer_verify(struct fsd *fs, const char *node, const json_t *req
 
 static json_t *answer_admits(struct fsd *fs, const char *name, const json_t *request)
 {
-	const uint64_t bytes = fsd_number_of(json_object_get(request, "bytes"));
-	const bool is_database = json_is_true(json_object_get(request, "database"));
+	const uint64_t bytes = fsd_number_at(request, "bytes");
+	const bool is_database = fsd_flag_at(request, "database");
 
 	return json_pack("{s:i}", "refusal", -wrep_admits_copy(fs->wrep, name, bytes, is_database));
 }
@@ -802,7 +802,7 @@ static json_t *answer_admits_all(struct fsd *fs, const json_t *files)
 
 static json_t *answer_token(struct fsd *fs, const json_t *request)
 {
-	const uint64_t minutes = fsd_number_of(json_object_get(request, "minutes"));
+	const uint64_t minutes = fsd_number_at(request, "minutes");
 	const uint64_t expires = (uint64_t)time(NULL) + minutes * 60;
 	struct rlog_status status;
 	struct rlog_token token;
@@ -879,7 +879,7 @@ static json_t *answer_feed(struct fsd *fs, int fd)
 /* Answers the requests that change nothing and reveal no secret. NULL for any other, and when out of memory. */
 static json_t *answer_query(struct fsd *fs, const json_t *request, const struct fsd_caller *caller)
 {
-	const char *command = json_string_value(json_object_get(request, "command"));
+	const char *command = fsd_string_at(request, "command");
 
 	if (!command)
 		return NULL;
@@ -894,7 +894,7 @@ static json_t *answer_query(struct fsd *fs, const json_t *request, const struct 
 	if (!strcmp(command, "revoked"))
 		return fsd_revoked_files_json(fs->daemon->revoked);
 	if (!strcmp(command, "quorum"))
-		return fsd_control_quorum(fs, fsd_number_of(json_object_get(request, "index")));
+		return fsd_control_quorum(fs, fsd_number_at(request, "index"));
 	if (!strcmp(command, "events"))
 		return answer_events(fs, json_object_get(request, "after"));
 	return NULL;
@@ -902,9 +902,7 @@ static json_t *answer_query(struct fsd *fs, const json_t *request, const struct 
 
 static bool is_command(const json_t *request, const char *command)
 {
-	const char *given = json_string_value(json_object_get(request, "command"));
-
-	return given && !strcmp(given, command);
+	return fsd_says_at(request, "command", command);
 }
 
 static bool is_about_application(const json_t *request)
@@ -992,10 +990,9 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "list") && to)
 		reply = fsd_tiebreaker_list(fs, to);
 	else if (!strcmp(command, "stand_by"))
-		reply = answer_stand_by(fs, json_is_true(json_object_get(request, "on")));
+		reply = answer_stand_by(fs, fsd_flag_at(request, "on"));
 	else if (!strcmp(command, "quiesce"))
-		reply = answer_quiesce(fs, lasts_ms,
-				       fsd_number_of(json_object_get(request, "opened")));
+		reply = answer_quiesce(fs, lasts_ms, fsd_number_at(request, "opened"));
 	else if (!strcmp(command, "resume"))
 		reply = answer_resume(fs, fsd_number_of(ticket));
 	else if (!strcmp(command, "policy"))
@@ -1011,7 +1008,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "archive"))
 		reply = fsd_archivers_answer(fs, request);
 	else if (!strcmp(command, "origin"))
-		reply = answer_origin(fs, json_is_true(json_object_get(request, "members")));
+		reply = answer_origin(fs, fsd_flag_at(request, "members"));
 	else if (!strcmp(command, "voters"))
 		reply = answer_voters(fs,
 				      (int)json_integer_value(json_object_get(request, "wanted")));
@@ -1048,8 +1045,7 @@ const struct fsd_service fsd_control_service = {
 static bool is_quick(const json_t *request)
 {
 	if (is_command(request, "status"))
-		return json_is_true(json_object_get(request, "brief")) &&
-		       !json_is_true(json_object_get(request, "ask"));
+		return fsd_flag_at(request, "brief") && !fsd_flag_at(request, "ask");
 	return !is_command(request, "quorum") && !is_command(request, "maintenance") &&
 	       !is_command(request, "forget_application") && !is_command(request, "timers");
 }

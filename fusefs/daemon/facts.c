@@ -7,6 +7,7 @@
 #include <string.h>
 #include "format.h"
 #include "guarded.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "node/task.h"
 #include "node/values.h"
@@ -100,9 +101,9 @@ json_t *fsd_facts_last_heard(const char *topic)
 
 json_t *fsd_facts_answer(const json_t *request)
 {
-	const char *topic = json_string_value(json_object_get(request, "topic"));
+	const char *topic = fsd_string_at(request, "topic");
 	const json_t *value = json_object_get(request, "value");
-	const uint64_t valid_ms = fsd_number_of(json_object_get(request, "valid_ms"));
+	const uint64_t valid_ms = fsd_number_at(request, "valid_ms");
 
 	if (topic && !value)
 		return json_pack("{s:o}", "last", fsd_facts_last_heard(topic));

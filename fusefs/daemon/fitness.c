@@ -9,6 +9,7 @@
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "node/identity.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -24,11 +25,6 @@ struct author {
 static _Atomic uint32_t ordered;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct author current GUARDED_BY(lock);
-
-static const char *text_of(const json_t *object, const char *key)
-{
-	return json_string_value(json_object_get(object, key));
-}
 
 static json_t *facts_of_leader(const struct rlog_status *status)
 {
@@ -49,7 +45,7 @@ struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
 	const char *lack = fsd_takeover_lack(facts, of_leader);
 	struct fsd_fitness f = {.can_take_over = !lack,
 				.has_address = json_is_boolean(json_object_get(address, "held")),
-				.has_address_problem = text_of(address, "problem")};
+				.has_address_problem = fsd_string_at(address, "problem")};
 
 	snprintf(f.obstacle, sizeof(f.obstacle), "%s", lack ? lack : "");
 	return f;
@@ -68,10 +64,10 @@ static bool becomes_current(const struct author *a)
 
 void fsd_fitness_take_proof(uint64_t id, const json_t *proof, uint64_t valid_ms)
 {
-	const char *name = text_of(proof, "name");
+	const char *name = fsd_string_at(proof, "name");
 	struct author a = {.id = id,
 			   .until_ms = rlog_clock_ms() + valid_ms,
-			   .is_fit = !text_of(proof, "missing")};
+			   .is_fit = !fsd_string_at(proof, "missing")};
 
 	if (!name)
 		return;

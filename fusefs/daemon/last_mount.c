@@ -16,6 +16,7 @@
 #include "daemon/notice.h"
 #include "durable.h"
 #include "node/escape.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "node/values.h"
 #include "scope.h"
@@ -116,13 +117,13 @@ static bool unpack(const json_t *record, const struct fsd_identity *identity,
 		.directory = fsd_bytes_of(json_object_get(record, "directory")),
 		.revoked = fsd_bytes_of(json_object_get(record, "revoked")),
 		.mode = fsd_bytes_of(json_object_get(record, "mode")),
-		.was_service = json_is_true(json_object_get(record, "service")),
+		.was_service = fsd_flag_at(record, "service"),
 	};
 	if (!json_is_array(out->words) || !out->directory || !out->revoked || !out->mode) {
 		fsd_last_mount_free(out);
 		return false;
 	}
-	if (json_is_true(json_object_get(record, "listen")))
+	if (fsd_flag_at(record, "listen"))
 		fsd_words_add_address(out->words, identity);
 	return true;
 }

@@ -5,6 +5,7 @@
 #include "daemon/daemon.h"
 #include "daemon/runs.h"
 #include "mount/place.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "rest.h"
 
@@ -12,8 +13,7 @@
 
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 {
-	if (json_is_true(json_object_get(request, "on")) &&
-	    fs->daemon->leaves_until_ms != UINT64_MAX) {
+	if (fsd_flag_at(request, "on") && fs->daemon->leaves_until_ms != UINT64_MAX) {
 		fs->daemon->leaves_until_ms = rlog_clock_ms() + LEASE_MS;
 		rlog_stay_awake(wrep_log(fs->wrep), LEASE_MS);
 	}

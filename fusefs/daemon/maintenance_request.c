@@ -7,6 +7,7 @@
 #include "daemon/outdated.h"
 #include "daemon/questions.h"
 #include "daemon/settings.h"
+#include "node/json.h"
 #include "node/values.h"
 
 static json_t *ask_members(struct fsd *fs)
@@ -62,7 +63,7 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 {
 	const json_t *current = json_object_get(request, "current");
 	const json_t *version = current ? current : json_object_get(request, "outdated");
-	const char *replaced = json_string_value(json_object_get(request, "replaced"));
+	const char *replaced = fsd_string_at(request, "replaced");
 	const json_t *ticket = json_object_get(request, "ticket");
 	const bool starts = json_is_false(json_object_get(request, "operator"));
 	json_t *refusal = starts || json_is_true(current) ? start_refusal(fs, json_is_true(current))

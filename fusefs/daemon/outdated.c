@@ -7,6 +7,7 @@
 #include <string.h>
 #include "daemon/facts.h"
 #include "daemon/settings.h"
+#include "node/json.h"
 #include "node/outdated.h"
 #include "node/values.h"
 
@@ -78,7 +79,7 @@ static struct census count_servers(const struct fsd *fs, const struct rlog_statu
 		json_auto_t *facts = fsd_facts_of(&status->members[i]);
 		json_t *proof = json_object_get(facts, "application");
 		json_auto_t *parts = fsd_version_parts(proof);
-		const char *version = json_string_value(json_object_get(proof, "version")), *key;
+		const char *version = fsd_string_at(proof, "version"), *key;
 		const bool is_outdated = fsd_outdated_has(upgrade, version);
 		const bool is_replaced = fsd_replaced_find(replaced, parts);
 

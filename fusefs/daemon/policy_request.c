@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/values.h"
 #include "policy.h"
 
@@ -34,7 +35,7 @@ static int change(struct fsd *fs, const json_t *request, char errmsg[FSD_ERRMSG_
 	const json_int_t level = json_integer_value(hold);
 	int rv;
 
-	if (!hold && !json_is_true(json_object_get(request, "close")))
+	if (!hold && !fsd_flag_at(request, "close"))
 		return 0;
 	if (hold && (!json_is_integer(hold) || level < 0 || level > RLOG_FORMAT_LEVEL))
 		return fsd_fail(errmsg, -EINVAL, "the daemon knows the format levels 1 to %u",

@@ -14,6 +14,7 @@
 #include "daemon/outdated.h"
 #include "guarded.h"
 #include "node/application.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "node/stop.h"
 #include "node/values.h"
@@ -62,11 +63,6 @@ bool fsd_runs_are_moving(uint64_t term)
 	LOCK_SCOPE(lock);
 
 	return is_moving(term);
-}
-
-static bool flag(const json_t *request, const char *key)
-{
-	return json_is_true(json_object_get(request, key));
 }
 
 static void forget(struct run *r) REQUIRES(lock)
@@ -139,20 +135,20 @@ static struct run *slot_of(uint64_t id, uint64_t now_ms) REQUIRES(lock)
 /* Must this `run` stop its command before a move? The floating address stays until leadership has gone. */
 static bool moves(const json_t *request)
 {
-	return flag(request, "on_leader") && !flag(request, "last");
+	return fsd_flag_at(request, "on_leader") && !fsd_flag_at(request, "last");
 }
 
 /* May this `run` hold the floating address? That of release 0.5.0 does not say, so any with --on-leader counts. */
 static bool may_hold_address(const json_t *request)
 {
-	return flag(request, json_object_get(request, "last") ? "last" : "on_leader");
+	return fsd_flag_at(request, json_object_get(request, "last") ? "last" : "on_leader");
 }
 
 static void note(const json_t *request, const struct fsd_caller *caller, bool may_start)
 	REQUIRES(lock)
 {
-	const uint64_t id = fsd_number_of(json_object_get(request, "run"));
-	const uint64_t busy_ms = fsd_number_of(json_object_get(request, "busy_ms"));
+	const uint64_t id = fsd_number_at(request, "run");
+	const uint64_t busy_ms = fsd_number_at(request, "busy_ms");
 	const uint64_t now_ms = rlog_clock_ms();
 	struct run *slot = busy_ms <= FSD_DAY_MS ? slot_of(id, now_ms) : NULL;
 
@@ -162,10 +158,11 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 			     .until_ms = now_ms + busy_ms + FSD_APP_VALID_MS,
 			     .fd = caller->stays_connected ? caller->fd : -1,
 			     .pid = caller->stays_connected ? 0 : caller->pid,
-			     .may_run = flag(request, "active") || may_start,
-			     .moves = moves(request) && (may_start || !flag(request, "stuck")),
-			     .is_last = flag(request, "last")};
-	if (flag(request, "ends"))
+			     .may_run = fsd_flag_at(request, "active") || may_start,
+			     .moves = moves(request) &&
+				      (may_start || !fsd_flag_at(request, "stuck")),
+			     .is_last = fsd_flag_at(request, "last")};
+	if (fsd_flag_at(request, "ends"))
 		slot->until_ms = 0;
 }
 
@@ -173,20 +170,20 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 static struct orders admit(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
 			   uint64_t led_term, bool is_in_place)
 {
-	const bool is_run = fsd_number_of(json_object_get(request, "run"));
+	const bool is_run = fsd_number_at(request, "run");
 	const bool may_delay = is_run && fsd_application_admits(fs, caller->user.uid);
 	LOCK_SCOPE(lock);
 	struct orders o = {.maintenance = fsd_maintenance_reason(fs),
 			   .is_leaving = rlog_clock_ms() < fs->daemon->leaves_until_ms,
 			   .is_moving = moves(request) && is_moving(led_term)};
 
-	if ((o.maintenance || o.is_leaving) && flag(request, "last") && flag(request, "active") &&
-	    runs_earlier_command())
+	if ((o.maintenance || o.is_leaving) && fsd_flag_at(request, "last") &&
+	    fsd_flag_at(request, "active") && runs_earlier_command())
 		o = (struct orders){0};
 	if (may_delay)
 		note(request, caller,
 		     is_in_place && !o.maintenance && !o.is_leaving && !o.is_moving);
-	else if (is_run && flag(request, "active"))
+	else if (is_run && fsd_flag_at(request, "active"))
 		others_until_ms = rlog_clock_ms() + FSD_APP_VALID_MS;
 	return o;
 }
@@ -213,7 +210,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	uint64_t led_term;
 	bool serves, leads;
 
-	if (flag(request, "await_waking"))
+	if (fsd_flag_at(request, "await_waking"))
 		return await_waking(fs, caller);
 	if (may_hold_address(request) && fsd_application_admits(fs, caller->user.uid))
 		fsd_address_facts_told(request);
@@ -223,8 +220,9 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	leads = status.view.role == RLOG_LEADER && wrep_leads(fs->wrep) &&
 		!rlog_is_silent(wrep_log(fs->wrep)) && !fs->daemon->identity.is_tiebreaker;
 	led_term = leads ? status.view.term : 0;
-	o = admit(fs, request, caller, led_term, leads || (serves && !flag(request, "on_leader")));
-	if (o.is_leaving || (o.maintenance && !flag(request, "of_node")))
+	o = admit(fs, request, caller, led_term,
+		  leads || (serves && !fsd_flag_at(request, "on_leader")));
+	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
 		serves = leads = o.is_moving = false;
 	return json_pack(
 		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b}",

@@ -20,6 +20,7 @@
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
+#include "node/json.h"
 #include "node/log.h"
 
 #define CONNECTIONS_MAX 128	     /* of any service */
@@ -214,9 +215,8 @@ static bool may_keep(const struct connection *c)
 {
 	const struct fsd_server *s = c->server;
 
-	return json_is_true(json_object_get(c->request, "keep_connection")) &&
-	       !s->service->keeps_connections && s->reserve_fd >= 0 &&
-	       s->workers < s->service->workers_max / 4;
+	return fsd_flag_at(c->request, "keep_connection") && !s->service->keeps_connections &&
+	       s->reserve_fd >= 0 && s->workers < s->service->workers_max / 4;
 }
 
 static void *worker_main(void *arg)

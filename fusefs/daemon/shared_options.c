@@ -11,6 +11,7 @@
 #include "daemon/machine_names.h"
 #include "daemon/settings.h"
 #include "guarded.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "node/setup_keys.h"
 #include "node/task.h"
@@ -66,7 +67,7 @@ static json_t *read_record(const char *config)
 /* The addresses in the record's "machines" (setup/remote_machines.h), without the logins; NULL if it has none. */
 static json_t *reached_members(const json_t *record)
 {
-	const char *word = json_string_value(json_object_get(record, "machines"));
+	const char *word = fsd_string_at(record, "machines");
 	json_t *addresses = word ? json_array() : NULL;
 
 	for (; word; word = strchr(word, ' ')) {
@@ -108,7 +109,7 @@ static json_t *report(const struct fsd *fs)
 				  json_object_get(record, "notify") != NULL);
 	json_object_set_new(topic, "drill", schedule_in(record));
 	json_object_set_new(topic, "reaches", reached_members(record));
-	fsd_machine_names_take(json_string_value(json_object_get(record, "machines")));
+	fsd_machine_names_take(fsd_string_at(record, "machines"));
 	fsd_facts_put(NAME, topic, FSD_DAY_MS);
 	return topic;
 }
@@ -182,7 +183,7 @@ static json_t *find_current(const struct fsd *fs, const struct rlog_status *stat
 
 		if (has_recorded(setting, facts, node))
 			return TAKE_POINTER(setting);
-		if (json_is_true(json_object_get(topic, "finished")) &&
+		if (fsd_flag_at(topic, "finished") &&
 		    (!latest || revision_of(topic) > revision_of(latest))) {
 			latest = topic;
 			latest_node = node;

@@ -13,6 +13,7 @@
 #include "mount/clone.h"
 #include "mount/place.h"
 #include "node/file_time.h"
+#include "node/json.h"
 #include "node/log.h"
 #include "node/owners.h"
 #include "node/stop.h"
@@ -226,8 +227,8 @@ json_int_t fsd_store_user_namespace(void)
 json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
 {
 	const struct rlog_waiter waiter = {.wait = wait_for_command};
-	const uint64_t size = fsd_number_of(json_object_get(request, "bytes"));
-	const uint64_t device = fsd_number_of(json_object_get(request, "device"));
+	const uint64_t size = fsd_number_at(request, "bytes");
+	const uint64_t device = fsd_number_at(request, "device");
 	const json_int_t users = json_integer_value(json_object_get(request, "user_namespace"));
 	json_t *stored = NULL;
 	struct batch *b;

@@ -2,13 +2,14 @@
 #include "daemon/timers.h"
 
 #include "daemon/settings.h"
+#include "node/json.h"
 #include "node/values.h"
 
 #define TIMERS "timers" /* the setting */
 
 json_t *fsd_timers_answer(struct fsd *fs, const json_t *request)
 {
-	const char *given = json_string_value(json_object_get(request, "value"));
+	const char *given = fsd_string_at(request, "value");
 	const int rv = given ? fsd_setting_set(fs, TIMERS, given) : 0;
 	char value[FSD_SETTING_SIZE];
 

@@ -17,6 +17,7 @@
 #include "guarded.h"
 #include "monitor/internal.h"
 #include "node/archive.h"
+#include "node/json.h"
 #include "node/log.h"
 #include "node/values.h"
 
@@ -49,11 +50,6 @@ static struct registry registry = {.lock = PTHREAD_MUTEX_INITIALIZER};
 /* Taken before the registry's lock. A status must not wait for the disk. */
 static pthread_mutex_t saving = PTHREAD_MUTEX_INITIALIZER;
 
-static uint64_t number_of(const json_t *object, const char *key)
-{
-	return fsd_number_of(json_object_get(object, key));
-}
-
 static json_t *time_json(uint64_t seconds)
 {
 	return seconds ? fsd_number_json(seconds) : json_null();
@@ -64,10 +60,10 @@ static json_t *time_json(uint64_t seconds)
 static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
 {
 	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
-	const uint64_t saved = number_of(report, "lag_seconds");
+	const uint64_t saved = fsd_number_at(report, "lag_seconds");
 
 	if (json_object_get(report, "lag_ms"))
-		return number_of(report, "lag_ms");
+		return fsd_number_at(report, "lag_ms");
 	return 1000 * (now > from + saved ? now - from : saved);
 }
 
@@ -75,25 +71,25 @@ static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
 static void take(struct archive *a, const json_t *report)
 {
 	const json_t *problem = json_object_get(report, "problem");
-	const char *line = json_string_value(json_object_get(report, "line"));
-	const uint64_t until = number_of(report, "until");
+	const char *line = fsd_string_at(report, "line");
+	const uint64_t until = fsd_number_at(report, "until");
 	const bool has_lag = json_object_get(report, "lag_seconds") ||
 			     (until && (until != a->until || json_object_get(report, "lag_ms")));
 
 	if (until) {
 		a->until = until;
-		a->index = number_of(report, "index");
+		a->index = fsd_number_at(report, "index");
 	}
 	if (has_lag)
 		a->complete_ms = rlog_clock_ms() - lag_ms_of(a, report);
 	snprintf(a->line, sizeof(a->line), "%s", line ? line : "");
-	a->other_lines = number_of(report, "other_lines");
-	a->is_disk_low = json_is_true(json_object_get(report, "disk_low"));
-	a->is_damaged = json_is_true(json_object_get(report, "damaged"));
-	a->has_lost_history = json_is_true(json_object_get(report, "lost_history"));
-	a->base_at = number_of(report, "base_at");
-	a->interval_seconds = number_of(report, "interval_seconds");
-	a->unsent_files = number_of(report, "unsent_files");
+	a->other_lines = fsd_number_at(report, "other_lines");
+	a->is_disk_low = fsd_flag_at(report, "disk_low");
+	a->is_damaged = fsd_flag_at(report, "damaged");
+	a->has_lost_history = fsd_flag_at(report, "lost_history");
+	a->base_at = fsd_number_at(report, "base_at");
+	a->interval_seconds = fsd_number_at(report, "interval_seconds");
+	a->unsent_files = fsd_number_at(report, "unsent_files");
 	json_decref(a->problem);
 	a->problem = json_is_string(problem) ? json_deep_copy(problem) : NULL;
 }
@@ -134,13 +130,13 @@ static void load(struct registry *r, int state_fd) REQUIRES(r->lock)
 		const json_t *object = json_array_get(saved, i);
 		const json_t *directory = json_object_get(object, "directory");
 		struct archive *a = json_is_string(directory) && !find(r, directory)
-					    ? add(r, directory, number_of(object, "since"))
+					    ? add(r, directory, fsd_number_at(object, "since"))
 					    : NULL;
 
 		if (!a)
 			continue;
 		take(a, object);
-		a->was_expected = json_is_true(json_object_get(object, "expected"));
+		a->was_expected = fsd_flag_at(object, "expected");
 	}
 	json_decref(saved);
 }
@@ -217,13 +213,14 @@ static const char *change(struct registry *r, const json_t *request, bool is_exp
 			  bool *must_save) REQUIRES(r->lock)
 {
 	const json_t *directory = json_object_get(request, "directory");
-	const bool runs = json_is_true(json_object_get(request, "running"));
+	const bool runs = fsd_flag_at(request, "running");
 	struct archive *a = find(r, directory);
 
 	if (!json_is_string(directory))
 		return "not a request";
 	*must_save = !a || !runs || (is_expected && !a->was_expected) ||
-		     (!a->until && number_of(request, "until")) || rlog_clock_ms() >= r->save_ms;
+		     (!a->until && fsd_number_at(request, "until")) ||
+		     rlog_clock_ms() >= r->save_ms;
 	a = a ? a : add(r, directory, (uint64_t)time(NULL));
 	if (!a)
 		return "this node watches too many archives: see 'dqlitefs archive --forget'";

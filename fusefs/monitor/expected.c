@@ -7,6 +7,7 @@
 #include <string.h>
 #include "monitor/internal.h"
 #include "node/contact.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -30,19 +31,12 @@ struct fsd_expectations *fsd_expectations_new(const struct fsd_monitor *m)
 	return x;
 }
 
-static bool says(const json_t *object, const char *key, const char *word)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text && !strcmp(text, word);
-}
-
 static size_t count_in_state(const json_t *list, const char *state)
 {
 	size_t count = 0;
 
 	for (size_t i = 0; i < json_array_size(list); i++)
-		count += says(json_array_get(list, i), "state", state);
+		count += fsd_says_at(json_array_get(list, i), "state", state);
 	return count;
 }
 
@@ -109,7 +103,7 @@ static void tell_maintenance(struct fsd_expectations *x, const json_t *now)
 	if (json_equal(json_object_get(now, "reason"),
 		       json_object_get(x->told.maintenance, "reason")))
 		return;
-	if (says(now, "reason", "restore"))
+	if (fsd_says_at(now, "reason", "restore"))
 		tell(x, "maintenance-on",
 		     "the application is stopped until a restore has finished");
 	else if (json_is_object(now))
@@ -137,7 +131,7 @@ static bool was_stopped(const json_t *before, const json_t *archiver)
 	for (size_t i = 0; i < json_array_size(before); i++)
 		if (json_equal(json_object_get(json_array_get(before, i), "directory"),
 			       json_object_get(archiver, "directory")))
-			return says(json_array_get(before, i), "state", "stopped");
+			return fsd_says_at(json_array_get(before, i), "state", "stopped");
 	return false;
 }
 
@@ -145,7 +139,7 @@ static void tell_archivers(struct fsd_expectations *x, const json_t *now)
 {
 	for (size_t i = 0; i < json_array_size(now); i++) {
 		const json_t *archiver = json_array_get(now, i);
-		const bool is_stopped = says(archiver, "state", "stopped");
+		const bool is_stopped = fsd_says_at(archiver, "state", "stopped");
 		const struct fsd_event event = {.kind = is_stopped ? "archiver-gone"
 								   : "archiver-back"};
 		AUTO_FREE char *directory = NULL;

@@ -309,15 +309,13 @@ static void write_revoked(FILE *out, const struct fsd_readings *r)
 	const json_t *revoked = json_object_get(r->revoked, "revoked");
 	const json_t *processes = json_object_get(revoked, "processes");
 
-	number(out, "revoked_in_use", json_is_true(json_object_get(revoked, "in_use")),
+	number(out, "revoked_in_use", fsd_flag_at(revoked, "in_use"),
 	       "Whether a process keeps using revoked file handles or a previous mount.");
-	number(out, "revoked_processes", fsd_number_of(json_object_get(revoked, "count")),
+	number(out, "revoked_processes", fsd_number_at(revoked, "count"),
 	       "Processes that hold revoked file handles or a previous mount.");
-	number(out, "revoked_unnamed_files",
-	       fsd_number_of(json_object_get(revoked, "unnamed_files")),
+	number(out, "revoked_unnamed_files", fsd_number_at(revoked, "unnamed_files"),
 	       "Revoked files that are open in processes that the daemon cannot see.");
-	count(out, "revoked_terminations_total",
-	      fsd_number_of(json_object_get(revoked, "terminations")),
+	count(out, "revoked_terminations_total", fsd_number_at(revoked, "terminations"),
 	      "Processes that got SIGTERM because of --revoked=terminate.");
 	describe(out, "revoked_process_info", "gauge", "One of those processes, as labels.");
 	for (size_t i = 0; i < json_array_size(processes); i++) {
@@ -325,8 +323,7 @@ static void write_revoked(FILE *out, const struct fsd_readings *r)
 		char *name = fsd_bytes_of(json_object_get(process, "name"));
 
 		fprintf(out, "dqlitefs_revoked_process_info{pid=\"%" PRIu64 "\",holds=\"%s\",",
-			fsd_number_of(json_object_get(process, "pid")),
-			json_string_value(json_object_get(process, "holds")));
+			fsd_number_at(process, "pid"), fsd_string_at(process, "holds"));
 		label(out, "name", name ? name : "");
 		fputs("} 1\n", out);
 		free(name);
@@ -343,13 +340,6 @@ static uint64_t open_descriptors(void)
 	if (dir)
 		closedir(dir);
 	return n > 3 ? n - 3 : 0; /* ".", ".." and that of this directory */
-}
-
-static bool says(const json_t *object, const char *key, const char *word)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text && !strcmp(text, word);
 }
 
 static void write_archivers(FILE *out, const json_t *archivers)
@@ -375,9 +365,8 @@ static void write_maintenance(FILE *out, const json_t *maintenance)
 		 "Whether the application is stopped on all nodes for that reason.");
 	for (size_t i = 0; i < sizeof(reasons) / sizeof(reasons[0]); i++)
 		fprintf(out, "dqlitefs_maintenance{reason=\"%s\"} %d\n", reasons[i],
-			says(maintenance, "reason", reasons[i]));
-	number(out, "maintenance_since_seconds",
-	       fsd_number_of(json_object_get(maintenance, "since")),
+			fsd_says_at(maintenance, "reason", reasons[i]));
+	number(out, "maintenance_since_seconds", fsd_number_at(maintenance, "since"),
 	       "The Unix time at which the maintenance began; 0 without one.");
 }
 
@@ -394,8 +383,8 @@ static void write_application(FILE *out, uint64_t node, const struct fsd_expecte
 	describe(out, "application_up", "gauge",
 		 "Whether the application runs on this node, and is healthy.");
 	if (e->is_application_expected || (own && e->application_state))
-		fprintf(out, "dqlitefs_application_up %d\n", says(own, "state", "running"));
-	count(out, "application_failures_total", fsd_number_of(json_object_get(own, "failures")),
+		fprintf(out, "dqlitefs_application_up %d\n", fsd_says_at(own, "state", "running"));
+	count(out, "application_failures_total", fsd_number_at(own, "failures"),
 	      "How often the application has exited or become unhealthy on this node.");
 }
 
@@ -486,7 +475,7 @@ static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct
 
 	describe(out, "node_info", "gauge", "This node's ID, as a label.");
 	fprintf(out, "dqlitefs_node_info{node=\"%08" PRIx32 "\"} 1\n", m->identity->node);
-	write_verdict(out, json_string_value(json_object_get(status, "verdict")));
+	write_verdict(out, fsd_string_at(status, "verdict"));
 	write_conditions(out, json_object_get(status, "conditions"));
 	describe(out, "failover_ready", "gauge",
 		 "Whether another node could take the application over.");

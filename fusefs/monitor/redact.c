@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include "conditions/conditions.h"
 #include "monitor/monitor.h"
+#include "node/json.h"
 #include "node/owners.h"
 #include "node/values.h"
 
@@ -178,15 +179,14 @@ static void keep_public_keys(json_t *status)
 static void keep_own_processes(const struct fsd_user *user, json_t *list)
 {
 	for (size_t i = json_array_size(list); i-- > 0;)
-		if (!owns_process(user,
-				  fsd_number_of(json_object_get(json_array_get(list, i), "pid"))))
+		if (!owns_process(user, fsd_number_at(json_array_get(list, i), "pid")))
 			json_array_remove(list, i);
 }
 
 /* Hides another user's process in "held_by", which starts with a pid. */
 static void redact_holder(const struct fsd_user *user, json_t *db)
 {
-	const char *holder = json_string_value(json_object_get(db, "held_by"));
+	const char *holder = fsd_string_at(db, "held_by");
 
 	if (holder && holder[0] && !owns_process(user, strtoull(holder, NULL, 10)))
 		json_object_set_new(db, "held_by", json_string("a process of another user"));
@@ -206,9 +206,9 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 			redact_holder(user, db);
 			json_array_append(shown, db);
 		} else {
-			damaged |= json_is_true(json_object_get(db, "damaged"));
+			damaged |= fsd_flag_at(db, "damaged");
 			refused |= json_is_string(json_object_get(db, "encryption_refused"));
-			backlog |= fsd_number_of(json_object_get(db, "backlog_bytes")) > 0;
+			backlog |= fsd_number_at(db, "backlog_bytes") > 0;
 		}
 	}
 	/* Deleted first, so that nothing stays if memory runs out. */
@@ -279,7 +279,7 @@ void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t
 	for (size_t i = json_array_size(events); i-- > 0;) {
 		json_t *event = json_array_get(events, i);
 		const json_t *name = json_object_get(event, "database");
-		const char *kind = json_string_value(json_object_get(event, "kind"));
+		const char *kind = fsd_string_at(event, "kind");
 
 		/* "databases-changed" counts databases in all directories. The text of "damage-found" names a file. */
 		if ((json_is_string(name) && !is_listed(fs, user, name)) ||

@@ -6,6 +6,7 @@
 #include "monitor/internal.h"
 #include "monitor/verdict.h"
 #include "node/contact.h"
+#include "node/json.h"
 #include "node/owners.h"
 #include "node/process.h"
 #include "node/split.h"
@@ -458,13 +459,11 @@ json_t *fsd_status_of(const struct fsd_monitor *m, const struct fsd_readings *r)
 
 json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request)
 {
-	const bool brief = json_is_true(json_object_get(request, "brief"));
+	const bool brief = fsd_flag_at(request, "brief");
 	struct fsd_readings r = {.is_for_status = true,
 				 .lists_databases = !brief,
-				 .may_be_partial =
-					 !request ||
-					 json_is_true(json_object_get(request, "partial")),
-				 .asks_members = json_is_true(json_object_get(request, "ask"))};
+				 .may_be_partial = !request || fsd_flag_at(request, "partial"),
+				 .asks_members = fsd_flag_at(request, "ask")};
 	json_t *status;
 
 	fsd_readings_take(m, &r);

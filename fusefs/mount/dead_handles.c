@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "mount/numbers.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -55,27 +56,22 @@ json_t *fsd_dead_handle_json(const struct fsd_dead_handle *handle)
 	return json;
 }
 
-static uint64_t number(const json_t *handle, const char *key)
-{
-	return fsd_number_of(json_object_get(handle, key));
-}
-
 bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
 			const struct fsd_open_file *file)
 {
-	if (file->is_path || file->device != number(handle, "device") ||
-	    (file->inode & ~FSD_LOST_ITS_NAME) != number(handle, "inode") ||
-	    file->is_writable != json_is_true(json_object_get(handle, "writable")))
+	if (file->is_path || file->device != fsd_number_at(handle, "device") ||
+	    (file->inode & ~FSD_LOST_ITS_NAME) != fsd_number_at(handle, "inode") ||
+	    file->is_writable != fsd_flag_at(handle, "writable"))
 		return false;
-	return process->started_ticks < number(handle, "alone_ticks") ||
-	       (process->started_ticks == number(handle, "user_ticks") &&
-		innermost_pid(process) == number(handle, "user_pid"));
+	return process->started_ticks < fsd_number_at(handle, "alone_ticks") ||
+	       (process->started_ticks == fsd_number_at(handle, "user_ticks") &&
+		innermost_pid(process) == fsd_number_at(handle, "user_pid"));
 }
 
 void fsd_dead_handles_doubt(json_t *handles, uint64_t ticks)
 {
 	for (size_t i = 0; i < json_array_size(handles); i++)
-		if (number(json_array_get(handles, i), "alone_ticks") <= ticks)
+		if (fsd_number_at(json_array_get(handles, i), "alone_ticks") <= ticks)
 			json_object_set_new(json_array_get(handles, i), "alone_ticks",
 					    fsd_number_json(0));
 }

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include "durable.h"
+#include "node/json.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -27,10 +28,10 @@ json_t *fsd_origin_json(const struct fsd_origin *origin)
 struct fsd_origin fsd_origin_of(const json_t *json)
 {
 	return (struct fsd_origin){
-		.parent = (uint32_t)fsd_number_of(json_object_get(json, "parent")),
-		.fork = fsd_number_of(json_object_get(json, "fork")),
-		.serial = fsd_number_of(json_object_get(json, "serial")),
-		.index = fsd_number_of(json_object_get(json, "index")),
+		.parent = (uint32_t)fsd_number_at(json, "parent"),
+		.fork = fsd_number_at(json, "fork"),
+		.serial = fsd_number_at(json, "serial"),
+		.index = fsd_number_at(json, "index"),
 	};
 }
 

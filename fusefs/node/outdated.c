@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
+#include "node/json.h"
 
 #define HASH_LEN (FSD_REPLACED_MARK_LEN - 1)
 #define USER_PART "user ID "
@@ -39,7 +40,7 @@ static size_t bare_length(const char *part, const char *end)
 
 json_t *fsd_version_parts(const json_t *proof)
 {
-	const char *part = json_string_value(json_object_get(proof, "release"));
+	const char *part = fsd_string_at(proof, "release");
 	json_t *parts = json_object();
 
 	while (part && *part) {

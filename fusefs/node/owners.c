@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include "node/json.h"
 #include "node/values.h"
 
 #define DIGITS "0123456789"
@@ -113,8 +114,8 @@ static void read_pairs(const json_t *pairs, struct fsd_ids *out)
 	for (size_t i = 0; i < json_array_size(pairs); i++) {
 		const json_t *pair = json_array_get(pairs, i);
 
-		fsd_ids_add(out, (uint32_t)fsd_number_of(json_object_get(pair, "cluster")),
-			    (uint32_t)fsd_number_of(json_object_get(pair, "local")));
+		fsd_ids_add(out, (uint32_t)fsd_number_at(pair, "cluster"),
+			    (uint32_t)fsd_number_at(pair, "local"));
 	}
 }
 

@@ -12,21 +12,14 @@
 /* A notifier without facts cannot know that the others have reported its node. It waits longer, to spare a second message. */
 #define BLIND_DELAYS 3
 
-static const char *text_of(const json_t *object, const char *key)
-{
-	const char *text = json_string_value(json_object_get(object, key));
-
-	return text ? text : "";
-}
-
 static uint64_t node_of(const json_t *object)
 {
-	return strtoull(text_of(object, "node"), NULL, 16);
+	return strtoull(fsd_text_at(object, "node"), NULL, 16);
 }
 
 static json_t *facts_of(const json_t *status, const json_t *subject)
 {
-	return json_object_get(json_object_get(status, "facts"), text_of(subject, "node"));
+	return json_object_get(json_object_get(status, "facts"), fsd_text_at(subject, "node"));
 }
 
 json_t *fsd_notify_own_fact(const json_t *status, const char *topic)
@@ -45,10 +38,10 @@ json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 
 	json_array_foreach(all, i, c)
 	{
-		if (!fsd_client_says(c, "name", FAILED) || node_of(c) != node_of(status))
+		if (!fsd_says_at(c, "name", FAILED) || node_of(c) != node_of(status))
 			json_array_append(list, c);
 	}
-	if (!json_array_size(list) && (!all || fsd_client_says(status, "verdict", "unknown")))
+	if (!json_array_size(list) && (!all || fsd_says_at(status, "verdict", "unknown")))
 		fsd_found_if(&(struct fsd_inquiry){.mountpoint = mountpoint,
 						   .row = fsd_condition_named(
 							   status ? UNKNOWN : "daemon-silent"),
@@ -59,7 +52,7 @@ json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 
 static bool is_critical(const json_t *condition)
 {
-	return fsd_client_says(condition, "severity", "critical");
+	return fsd_says_at(condition, "severity", "critical");
 }
 
 /* Failed commands do not count, so that their machines try to send the good news. */
@@ -70,7 +63,7 @@ enum fsd_notify_level fsd_notify_level(const json_t *conditions)
 
 	json_array_foreach(conditions, i, c)
 	{
-		if (!fsd_client_says(c, "name", FAILED))
+		if (!fsd_says_at(c, "name", FAILED))
 			return is_critical(c) ? FSD_NOTIFY_CRITICAL : FSD_NOTIFY_WARNING;
 	}
 	return FSD_NOTIFY_OK;
@@ -80,9 +73,9 @@ enum fsd_notify_level fsd_notify_level(const json_t *conditions)
  * time to succeed with the next message. */
 static unsigned delays_of(const json_t *status, const json_t *c)
 {
-	if (fsd_client_says(c, "name", UNKNOWN))
+	if (fsd_says_at(c, "name", UNKNOWN))
 		return FSD_NOTIFY_REBOOT_DELAYS;
-	return !facts_of(status, status) || fsd_client_says(c, "name", FAILED) ? BLIND_DELAYS : 1;
+	return !facts_of(status, status) || fsd_says_at(c, "name", FAILED) ? BLIND_DELAYS : 1;
 }
 
 /* The problem that a condition belongs to. All conditions about an unreachable machine are one problem. */
@@ -90,7 +83,8 @@ static struct fsd_notify_problem problem_of(const json_t *status, const json_t *
 {
 	const uint64_t node = node_of(c);
 	const struct fsd_condition *row = fsd_condition_row(c);
-	const char *name = row && row->same_problem_as ? row->same_problem_as : text_of(c, "name");
+	const char *name =
+		row && row->same_problem_as ? row->same_problem_as : fsd_text_at(c, "name");
 
 	if (node && !facts_of(status, c))
 		name = "";
@@ -105,7 +99,7 @@ static struct fsd_notify_problem problem_of(const json_t *status, const json_t *
 
 static enum fsd_notify_level level_in(const json_t *object)
 {
-	return (enum fsd_notify_level)MIN(fsd_client_number(object, "level"), FSD_NOTIFY_CRITICAL);
+	return (enum fsd_notify_level)MIN(fsd_number_at(object, "level"), FSD_NOTIFY_CRITICAL);
 }
 
 json_t *fsd_notify_told_json(const struct fsd_notify_told *told)
@@ -122,10 +116,10 @@ static void take_if_later(const json_t *told, struct fsd_notify_told *out)
 {
 	const json_t *keys = json_object_get(told, "keys");
 
-	if (fsd_client_number(told, "serial") <= out->serial)
+	if (fsd_number_at(told, "serial") <= out->serial)
 		return;
-	out->serial = fsd_client_number(told, "serial");
-	out->age_ms = fsd_client_number(told, "age_ms");
+	out->serial = fsd_number_at(told, "serial");
+	out->age_ms = fsd_number_at(told, "age_ms");
 	out->level = level_in(told);
 	out->key_count = (unsigned)MIN(json_array_size(keys), FSD_NOTIFY_PROBLEMS);
 	for (unsigned i = 0; i < out->key_count; i++)
@@ -136,13 +130,13 @@ static void see_member(const json_t *status, const json_t *member, const json_t 
 		       struct fsd_notify_cluster_state *out)
 {
 	const json_t *live = json_object_get(facts_of(status, member), FSD_NOTIFY_TOPIC);
-	const json_t *known = live ? live : json_object_get(last, text_of(member, "node"));
-	const uint64_t turn = fsd_client_number(live, "turn");
+	const json_t *known = live ? live : json_object_get(last, fsd_text_at(member, "node"));
+	const uint64_t turn = fsd_number_at(live, "turn");
 
 	take_if_later(json_object_get(known, "told"), &out->told);
-	if (fsd_client_flag(known, "away"))
+	if (fsd_flag_at(known, "away"))
 		out->away[out->away_count++] = node_of(member);
-	if (node_of(member) == node_of(status) || !fsd_client_flag(live, "running"))
+	if (node_of(member) == node_of(status) || !fsd_flag_at(live, "running"))
 		return;
 	out->others_level = MAX(out->others_level, level_in(live));
 	out->other_claims |= turn != FSD_NOTIFY_IDLE;

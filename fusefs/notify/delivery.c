@@ -7,16 +7,12 @@
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include "client/cli.h"
+#include "node/json.h"
 #include "scope.h"
 
 #define LOOK_MS 20
 #define EXIT_NOT_RUN 126
 #define EXIT_NOT_FOUND 127
-
-static const char *part(const json_t *message, const char *key)
-{
-	return json_string_value(json_object_get(message, key));
-}
 
 static _Noreturn void become_command(const char *command, const json_t *message)
 {
@@ -28,10 +24,10 @@ static _Noreturn void become_command(const char *command, const json_t *message)
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	signal(SIGPIPE, SIG_DFL);
-	if (json && fd >= 0 && dprintf(fd, "%s", part(message, "text")) > 0 &&
+	if (json && fd >= 0 && dprintf(fd, "%s", fsd_string_at(message, "text")) > 0 &&
 	    !lseek(fd, 0, SEEK_SET) && dup2(fd, STDIN_FILENO) >= 0 &&
-	    !setenv("DQLITEFS_SUBJECT", part(message, "subject"), 1) &&
-	    !setenv("DQLITEFS_VERDICT", part(message, "verdict"), 1) &&
+	    !setenv("DQLITEFS_SUBJECT", fsd_string_at(message, "subject"), 1) &&
+	    !setenv("DQLITEFS_VERDICT", fsd_string_at(message, "verdict"), 1) &&
 	    !setenv("DQLITEFS_JSON", json, 1))
 		execl("/bin/sh", "sh", "-c", command, (char *)NULL);
 	fsd_complain("cannot run the command: %s", strerror(errno));

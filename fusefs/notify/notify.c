@@ -7,6 +7,7 @@
 #include <sys/param.h>
 #include "client/facts.h"
 #include "client/spare.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "notify/cluster_state.h"
 #include "notify/delivery.h"
@@ -63,7 +64,7 @@ static bool send_message(struct notifier *n, enum fsd_notify_reason reason,
 		fsd_complain("no message was sent: the command %s", n->error);
 		return false;
 	}
-	printf("sent: %s\n", json_string_value(json_object_get(message, "subject")));
+	printf("sent: %s\n", fsd_string_at(message, "subject"));
 	fflush(stdout);
 	return true;
 }
@@ -71,10 +72,10 @@ static bool send_message(struct notifier *n, enum fsd_notify_reason reason,
 /* Takes over the previous notifier's error and last test, because a restart does not show that the command works again. */
 static void inherit(struct notifier *n, const json_t *fact)
 {
-	const char *error = json_string_value(json_object_get(fact, "error"));
+	const char *error = fsd_string_at(fact, "error");
 
 	snprintf(n->error, sizeof(n->error), "%s", error ? error : "");
-	n->tested = fsd_client_number(fact, "tested");
+	n->tested = fsd_number_at(fact, "tested");
 }
 
 static void look(struct notifier *n)
@@ -84,7 +85,7 @@ static void look(struct notifier *n)
 	json_auto_t *last =
 		json_array_size(conditions) ? fsd_facts_recall(&n->query, FSD_NOTIFY_TOPIC) : NULL;
 	const uint64_t test =
-		fsd_client_number(fsd_notify_own_fact(status, FSD_NOTIFY_TEST_TOPIC), "id");
+		fsd_number_at(fsd_notify_own_fact(status, FSD_NOTIFY_TEST_TOPIC), "id");
 	struct fsd_notify_cluster_state observed;
 	enum fsd_notify_reason reason;
 
@@ -150,9 +151,9 @@ static json_t *await_test(struct fsd_query *q)
 		json_auto_t *status = status_of(q);
 		json_t *fact = fsd_notify_own_fact(status, FSD_NOTIFY_TOPIC);
 
-		if (fsd_client_number(fact, "tested") >= begun_ms)
+		if (fsd_number_at(fact, "tested") >= begun_ms)
 			return json_incref(fact);
-		if (!fsd_client_flag(fact, "running") &&
+		if (!fsd_flag_at(fact, "running") &&
 		    rlog_clock_ms() - begun_ms > LOOK_MS + CLAIM_MS)
 			break;
 		usleep(TEST_LOOK_MS * 1000);
@@ -163,7 +164,7 @@ static json_t *await_test(struct fsd_query *q)
 static bool test_notifier(struct fsd_query *q, const char *mountpoint)
 {
 	json_auto_t *fact = await_test(q);
-	const char *error = json_string_value(json_object_get(fact, "error"));
+	const char *error = fsd_string_at(fact, "error");
 
 	fsd_facts_report(q, FSD_NOTIFY_TEST_TOPIC, NULL, 0);
 	if (!fact)

@@ -57,7 +57,7 @@ bool fsd_await_node(struct fsd_job *job)
 		json_auto_t *status = fsd_job_status(job);
 		const enum fsd_health health = status ? fsd_health_of(status, line) : FSD_NO_LEADER;
 
-		if (health == FSD_REMOVED || fsd_client_flag(status, "disk_full"))
+		if (health == FSD_REMOVED || fsd_flag_at(status, "disk_full"))
 			break;
 		if (health == FSD_NO_LEADER || !json_is_object(json_object_get(status, "leader")))
 			continue;
@@ -79,7 +79,7 @@ bool fsd_await_node(struct fsd_job *job)
 /* The sentence of the status that says so, if a member of the invitation rejects this node; or NULL. */
 static const char *find_rejection(const struct fsd_job *job, const json_t *status)
 {
-	const char *why = json_string_value(json_object_get(status, "why_no_leader"));
+	const char *why = fsd_string_at(status, "why_no_leader");
 	char *rest = fsd_setup_text("%s", job->invitation.members);
 
 	for (const char *member; why && (member = strsep(&rest, ","));) {
@@ -102,7 +102,7 @@ bool fsd_await_contact(struct fsd_job *job)
 		const char *rejection =
 			job->request->invitation ? find_rejection(job, status) : NULL;
 
-		if (fsd_client_flag(status, "removed"))
+		if (fsd_flag_at(status, "removed"))
 			return fsd_setup_fail(
 				"this machine was removed from the cluster: run '%s --undo', and then join again with another member's invitation",
 				fsd_job_command(job, "setup"));
@@ -123,7 +123,7 @@ bool fsd_await_contact(struct fsd_job *job)
 static bool may_stand_by(const struct fsd_job *job, const json_t *status)
 {
 	return json_is_object(json_object_get(status, "maintenance")) ||
-	       (fsd_job_is_single(job) && !fsd_client_says(status, "role", "leader") &&
+	       (fsd_job_is_single(job) && !fsd_says_at(status, "role", "leader") &&
 		json_is_object(json_object_get(status, "leader")));
 }
 
@@ -175,20 +175,20 @@ bool fsd_await_application(struct fsd_job *job)
 		json_t *own =
 			entry_of(status, "application", "node", json_object_get(status, "node"));
 
-		steady = fsd_client_says(own, "state", "running") ? steady + 1 : 0;
+		steady = fsd_says_at(own, "state", "running") ? steady + 1 : 0;
 		if (steady == needed ||
-		    (fsd_client_says(own, "state", "standby") && may_stand_by(job, status)))
+		    (fsd_says_at(own, "state", "standby") && may_stand_by(job, status)))
 			return true;
 		if (json_is_string(json_object_get(status, "why_no_leader")))
 			fsd_client_text(status, "why_no_leader", why);
-		if (fsd_client_says(own, "state", "starting") && until_ms < latest_ms &&
+		if (fsd_says_at(own, "state", "starting") && until_ms < latest_ms &&
 		    rlog_clock_ms() + PROGRESS_MS >= until_ms) {
 			fsd_setup_say("  %s is still starting", name);
 			until_ms += APPLICATION_MS;
 		}
 		if (first_failures == UINT64_MAX)
-			first_failures = fsd_client_number(own, "failures");
-		if (fsd_client_number(own, "failures") > first_failures + !has_health) {
+			first_failures = fsd_number_at(own, "failures");
+		if (fsd_number_at(own, "failures") > first_failures + !has_health) {
 			fsd_client_text(own, "last_failure", why);
 			break;
 		}
@@ -215,14 +215,14 @@ bool fsd_await_archive(struct fsd_job *job)
 		json_auto_t *status = fsd_job_status(job);
 		json_t *own = entry_of(status, "archives", "directory", name);
 
-		runs = fsd_client_flag(own, "running");
+		runs = fsd_flag_at(own, "running");
 		/* Beside another cluster's files the archive works, and a warning follows. */
 		if (runs && json_is_string(json_object_get(own, "problem")) &&
-		    !fsd_client_says(own, "problem", FSD_RIVALS_TEXT)) {
+		    !fsd_says_at(own, "problem", FSD_RIVALS_TEXT)) {
 			fsd_client_text(own, "problem", problem);
 			runs = false;
 		}
-		if (runs && fsd_client_number(own, "until"))
+		if (runs && fsd_number_at(own, "until"))
 			return true;
 	}
 	if (fsd_interrupt_is_pending())

@@ -170,7 +170,7 @@ static bool check_cluster(const struct fsd_job *job, const struct fsd_binding *b
 	if (!status)
 		return fsd_setup_fail(
 			"the node does not answer: start it, and repeat this command");
-	if (!fsd_job_is_single(job) || fsd_client_says(status, "role", "leader"))
+	if (!fsd_job_is_single(job) || fsd_says_at(status, "role", "leader"))
 		return b->is_left || check_members(job, status);
 	if (!fsd_places_aside(job, b->path) && !(b->is_left && fsd_setup_exists(b->source)))
 		return fsd_setup_fail(

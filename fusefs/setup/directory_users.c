@@ -4,6 +4,7 @@
 #include <string.h>
 #include "client/cli.h"
 #include "mount/mountinfo.h"
+#include "node/json.h"
 #include "node/open_files.h"
 #include "node/process.h"
 #include "scope.h"
@@ -118,8 +119,7 @@ static bool stops_anyway(const struct survey *s, const struct fsd_manager *manag
 					   : NULL;
 
 	for (size_t i = 0; manager->container && i < json_array_size(containers); i++)
-		if (!strcmp(manager->container,
-			    fsd_engine_text(json_array_get(containers, i), "Id")))
+		if (!strcmp(manager->container, fsd_text_at(json_array_get(containers, i), "Id")))
 			return true;
 	return fsd_manager_descends_from(manager->pid, s->stopping_units);
 }

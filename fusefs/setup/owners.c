@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "backup/walk.h"
+#include "node/json.h"
 #include "scope.h"
 #include "setup/places.h"
 #include "supervise/accounts.h"
@@ -137,10 +138,10 @@ static void add_unit(struct census *c, const json_t *unit)
 					    fsd_unit_names(unit, "SupplementaryGroups"));
 	const struct passwd *user;
 
-	add_name(c, false, fsd_unit_property(unit, "User"));
+	add_name(c, false, fsd_text_at(unit, "User"));
 	for (size_t i = 0; i < json_array_size(groups); i++)
 		add_name(c, true, fsd_word(groups, i));
-	user = getpwnam(fsd_unit_property(unit, "User"));
+	user = getpwnam(fsd_text_at(unit, "User"));
 	if (user)
 		add_id(c, true, user->pw_gid);
 }
@@ -148,15 +149,14 @@ static void add_unit(struct census *c, const json_t *unit)
 /* Does the unit run a container or an image? Its files' IDs then come from that, and the host's names for them are an accident. */
 static bool runs_an_image(const json_t *unit)
 {
-	const char *text = fsd_setup_text("%s %s %s", fsd_unit_property(unit, "ExecStart"),
-					  fsd_unit_property(unit, "Requires"),
-					  fsd_unit_property(unit, "BindsTo"));
+	const char *text =
+		fsd_setup_text("%s %s %s", fsd_text_at(unit, "ExecStart"),
+			       fsd_text_at(unit, "Requires"), fsd_text_at(unit, "BindsTo"));
 	json_auto_t *words = fsd_words_of(text, " \n/=.-");
 
 	return fsd_words_have(words, "podman") || fsd_words_have(words, "docker") ||
 	       fsd_words_have(words, "containerd") || fsd_words_have(words, "nspawn") ||
-	       fsd_unit_property(unit, "RootDirectory")[0] ||
-	       fsd_unit_property(unit, "RootImage")[0];
+	       fsd_text_at(unit, "RootDirectory")[0] || fsd_text_at(unit, "RootImage")[0];
 }
 
 /* Adds the accounts of the application's units and files. The units come first, so that an ID which they spell out gets no name. */

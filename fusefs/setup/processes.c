@@ -2,6 +2,7 @@
 #include "setup/processes.h"
 
 #include <string.h>
+#include "node/json.h"
 #include "node/open_files.h"
 #include "setup/files.h"
 #include "setup/places.h"
@@ -18,7 +19,7 @@ static bool has_group(struct fsd_workload *w, const char *groups)
 	const json_t *containers = w->kind->is_container ? fsd_engine_containers(w) : NULL;
 
 	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const char *id = fsd_engine_text(json_array_get(containers, i), "Id");
+		const char *id = fsd_text_at(json_array_get(containers, i), "Id");
 
 		if (id[0] && strstr(groups, id))
 			return true;

@@ -3,6 +3,7 @@
 
 #include <glob.h>
 #include <string.h>
+#include "node/json.h"
 #include "scope.h"
 #include "setup/application.h"
 #include "setup/files.h"
@@ -34,8 +35,7 @@ static bool is_in_use(const json_t *unit)
 {
 	json_auto_t *starters = fsd_unit_related(unit, "WantedBy RequiredBy TriggeredBy");
 
-	return json_array_size(starters) ||
-	       !strcmp(fsd_unit_property(unit, "ActiveState"), "active");
+	return json_array_size(starters) || !strcmp(fsd_text_at(unit, "ActiveState"), "active");
 }
 
 /* Why the unit belongs with the application, or NULL. In the mode `all`, every machine can use the directory. */
@@ -43,7 +43,7 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 {
 	json_auto_t *needed = fsd_unit_related(unit, "Requires Requisite BindsTo PartOf");
 	const char *directory = fsd_ties_directory_of(s->job, unit);
-	const char *id = fsd_unit_property(unit, "Id");
+	const char *id = fsd_text_at(unit, "Id");
 
 	for (size_t i = 0; i < json_array_size(needed); i++)
 		if (fsd_words_have(s->taken, fsd_word(needed, i)))
@@ -53,7 +53,7 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 		return NULL;
 	if (directory)
 		return fsd_setup_text("uses %s, where only the leader can write", directory);
-	if (fsd_ties_has_file(s->packaged, fsd_unit_property(unit, "FragmentPath")))
+	if (fsd_ties_has_file(s->packaged, fsd_text_at(unit, "FragmentPath")))
 		return "comes from the application's package";
 	return fsd_unit_is(id, ".timer") && fsd_ties_is_named_alike(s->job, id)
 		       ? "is named after the directory"
@@ -64,12 +64,12 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 static bool consider(struct search *s, const json_t *unit)
 {
 	json_auto_t *triggers = fsd_unit_related(unit, "TriggeredBy");
-	const char *id = fsd_unit_property(unit, "Id"), *reason;
+	const char *id = fsd_text_at(unit, "Id"), *reason;
 	const char *name = json_array_size(triggers) ? fsd_word(triggers, 0) : id;
 
 	if (fsd_words_have(s->taken, id) || fsd_words_have(s->taken, name) ||
 	    !strncmp(id, "dqlitefs", strlen("dqlitefs")) || !is_in_use(unit) ||
-	    strstr(fsd_unit_property(unit, "FragmentPath"), "/transient/"))
+	    strstr(fsd_text_at(unit, "FragmentPath"), "/transient/"))
 		return false;
 	reason = reason_for(s, unit);
 	if (!reason)
@@ -167,8 +167,8 @@ static void read_package(const struct search *s, const struct fsd_workload *memb
 	for (size_t i = 0; i < json_array_size(s->units); i++) {
 		const json_t *unit = json_array_get(s->units, i);
 
-		if (fsd_words_have(fsd_unit_with_triggers(member), fsd_unit_property(unit, "Id")))
-			fsd_ties_add_package(s->job, fsd_unit_property(unit, "FragmentPath"),
+		if (fsd_words_have(fsd_unit_with_triggers(member), fsd_text_at(unit, "Id")))
+			fsd_ties_add_package(s->job, fsd_text_at(unit, "FragmentPath"),
 					     s->packaged);
 	}
 }

@@ -151,7 +151,7 @@ static json_t *member_at(const json_t *status, const char *address)
 	const json_t *members = json_object_get(status, "members");
 
 	for (size_t i = 0; i < json_array_size(members); i++)
-		if (fsd_client_says(json_array_get(members, i), "address", address))
+		if (fsd_says_at(json_array_get(members, i), "address", address))
 			return json_array_get(members, i);
 	return NULL;
 }
@@ -163,12 +163,12 @@ static bool needs_invitation(const struct fsd_job *job, const json_t *status, co
 
 	if (o->state == DONE || is_named(o))
 		return o->state != DONE;
-	node = json_string_value(json_object_get(member_at(status, o->address), "node"));
+	node = fsd_string_at(member_at(status, o->address), "node");
 	options =
 		json_object_get(json_object_get(json_object_get(status, "facts"), node), "options");
-	return node && (job->plan.of[FSD_PLAN_APPLYING] || !fsd_client_flag(options, "finished") ||
-			(revision &&
-			 fsd_client_number(options, "revision") < strtoull(revision, NULL, 10)));
+	return node &&
+	       (job->plan.of[FSD_PLAN_APPLYING] || !fsd_flag_at(options, "finished") ||
+		(revision && fsd_number_at(options, "revision") < strtoull(revision, NULL, 10)));
 }
 
 /* ---- one machine -------------------------------------------------------------------------------- */
@@ -185,7 +185,7 @@ static void show_errors(const struct other *o)
 
 static bool answers(const struct other *o, const char *key, const char *value)
 {
-	return fsd_client_says(o->remote.result, key, value);
+	return fsd_says_at(o->remote.result, key, value);
 }
 
 static void show_steps(const struct other *o)
@@ -207,7 +207,7 @@ static void note_outcome(const struct other *o, const char *outcome)
 	json_t *machines = json_object_get(fsd_result(), "machines");
 
 	for (size_t i = 0; i < json_array_size(machines); i++)
-		if (fsd_client_says(json_array_get(machines, i), "name", o->name))
+		if (fsd_says_at(json_array_get(machines, i), "name", o->name))
 			json_array_remove(machines, i);
 	json_array_append_new(machines, json_pack("{s:s, s:s?, s:s}", "name", o->name, "address",
 						  o->address, "outcome", outcome));
@@ -346,7 +346,7 @@ static void try_health_on_leader(const struct fsd_job *job, const json_t *status
 	trial = o->remote;
 	trial.result = NULL;
 	if (!fsd_remote_setup_run(&trial, arguments, "") &&
-	    fsd_client_says(trial.result, "reason", FSD_REASON_HEALTH)) {
+	    fsd_says_at(trial.result, "reason", FSD_REASON_HEALTH)) {
 		o->remote.ssh.errors = trial.ssh.errors;
 		o->state = REFUSING;
 	}
@@ -446,7 +446,7 @@ static void remove_leftover(const struct fsd_job *job, const struct other *o)
 
 static void report_invited(const struct other *o)
 {
-	const bool has_changed = fsd_client_flag(o->remote.result, "changed");
+	const bool has_changed = fsd_flag_at(o->remote.result, "changed");
 	const char *line = o->is_new	 ? fsd_setup_text("has joined as %s.", o->address)
 			   : has_changed ? "is up to date now."
 					 : "needed no change.";
@@ -469,11 +469,11 @@ static void invite(struct fsd_job *job, struct other *o)
 	o->is_invited = !is_dry_run;
 	o->state =
 		is_dry_run || join(job, o, invitation ? invitation : "", false) ? DONE : REFUSING;
-	has_changed = fsd_client_flag(o->remote.result, "changed");
+	has_changed = fsd_flag_at(o->remote.result, "changed");
 	job->has_changed |= has_changed;
 	show_steps(o);
 	take_warnings(o);
-	if (fsd_client_flag(o->remote.result, "rolled_back") && o->is_new)
+	if (fsd_flag_at(o->remote.result, "rolled_back") && o->is_new)
 		remove_leftover(job, o);
 	if (o->state != DONE)
 		return;
@@ -580,7 +580,7 @@ static bool roll_back(const struct fsd_job *job, struct other *o)
 			     (o->was_retired || run_undo(job, o, " --force"));
 	json_auto_t *status = fsd_job_status(job);
 
-	if (is_back || !fsd_client_flag(member_at(status, o->address), "connected"))
+	if (is_back || !fsd_flag_at(member_at(status, o->address), "connected"))
 		remove_leftover(job, o);
 	note_outcome(o, is_back ? "undone" : "failed");
 	if (is_back) {

@@ -87,8 +87,8 @@ static bool has_run_everywhere(const json_t *status)
 {
 	FSD_EACH(machine, fsd_at(status, "tour.machines"))
 		if (fsd_flag_at(machine, "never_ran") &&
-		    fsd_client_says(fsd_entry_about(fsd_at(status, "members"), machine), "role",
-				    "voter"))
+		    fsd_says_at(fsd_entry_about(fsd_at(status, "members"), machine), "role",
+				"voter"))
 			return false;
 	return fsd_flag_at(status, "tour.last.passed");
 }

@@ -37,7 +37,7 @@ static json_t *ask(const struct fsd_job *job, const char *command)
 /* Has the plan the cluster's current options? `known` is the node's answer to "options". False if that names none. */
 static bool is_current(const json_t *known, const struct fsd_plan *plan)
 {
-	return fsd_client_says(json_object_get(known, "current"), "digest", digest_of(plan));
+	return fsd_says_at(known, "current.digest", digest_of(plan));
 }
 
 static bool is_outdated(const json_t *known, const struct fsd_plan *plan)
@@ -47,8 +47,7 @@ static bool is_outdated(const json_t *known, const struct fsd_plan *plan)
 
 static bool is_recorded(const json_t *known, const struct fsd_plan *plan)
 {
-	return is_current(known, plan) &&
-	       fsd_client_flag(json_object_get(known, "current"), "recorded");
+	return is_current(known, plan) && fsd_flag_at(known, "current.recorded");
 }
 
 /* Waits until the node has all that the cluster has committed. False also for a node that is stopped, or too old for that request. */
@@ -67,9 +66,8 @@ static bool stays_without_leader(const struct fsd_job *job)
 /* The revision that the plan counts as. It can have the current options under an older one, after a change was taken back. */
 static uint64_t rank_of(const json_t *known, const struct fsd_plan *plan)
 {
-	return is_current(known, plan)
-		       ? fsd_client_number(json_object_get(known, "current"), "revision")
-		       : revision_of(plan);
+	return is_current(known, plan) ? fsd_number_at(known, "current.revision")
+				       : revision_of(plan);
 }
 
 bool fsd_revision_outranks_invitation(const struct fsd_job *job)
@@ -121,7 +119,7 @@ static bool begin_typed(struct fsd_job *job)
 			job,
 			"another machine had newer options than this one. This machine's options replace all of them.");
 	if (fsd_job_has_new_options(job) || job->request->keeps_options ||
-	    (fsd_client_flag(known, "can_record") ? !is_recorded(known, &job->plan) : !known))
+	    (fsd_flag_at(known, "can_record") ? !is_recorded(known, &job->plan) : !known))
 		job->plan.of[FSD_PLAN_APPLYING] = TYPED;
 	return true;
 }
@@ -172,9 +170,9 @@ static bool publish_typed(struct fsd_job *job)
 	if (stays_without_leader(job))
 		return fail_to_record(job, "this node reaches no leader");
 	known = ask(job, "options");
-	revision = MAX(revision_of(&job->plan), fsd_client_number(known, "highest_revision")) + 1;
+	revision = MAX(revision_of(&job->plan), fsd_number_at(known, "highest_revision")) + 1;
 	revision = MAX(revision, now);
-	if ((!known || fsd_client_flag(known, "can_record")) && !record(job, revision))
+	if ((!known || fsd_flag_at(known, "can_record")) && !record(job, revision))
 		return false;
 	job->plan.of[FSD_PLAN_REVISION] = fsd_setup_text("%" PRIu64, revision);
 	job->has_published = true;
@@ -185,9 +183,9 @@ static bool publish_typed(struct fsd_job *job)
 static bool publish_invited(const struct fsd_job *job)
 {
 	json_auto_t *known = stays_without_leader(job) ? NULL : ask(job, "options");
-	const uint64_t current = fsd_client_number(json_object_get(known, "current"), "revision");
+	const uint64_t current = fsd_number_at(known, "current.revision");
 
-	if (!fsd_client_flag(known, "has_setting") || is_recorded(known, &job->plan) ||
+	if (!fsd_flag_at(known, "has_setting") || is_recorded(known, &job->plan) ||
 	    (is_outdated(known, &job->plan) && revision_of(&job->plan) <= current))
 		return true;
 	return record(job, revision_of(&job->plan));

@@ -33,7 +33,7 @@ static bool serves(const struct fsd_job *job)
 	if (!json_is_object(json_object_get(status, "leader")))
 		return false;
 	FSD_EACH(report, json_object_get(status, "application"))
-		if (fsd_client_says(report, "state", "running"))
+		if (fsd_says_at(report, "state", "running"))
 			return true;
 	return fsd_setup_is_bare(job) || json_is_object(json_object_get(status, "maintenance"));
 }

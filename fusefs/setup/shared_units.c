@@ -3,6 +3,7 @@
 
 #include <string.h>
 #include <sys/stat.h>
+#include "node/json.h"
 #include "setup/places.h"
 #include "setup/ties.h"
 #include "supervise/step.h"
@@ -33,9 +34,9 @@ bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member)
 		return false;
 	unit = json_array_get(units, 0);
 	return !fsd_ties_directory_of(job, unit) &&
-	       !strstr(fsd_unit_property(unit, "Environment"), "PODMAN_SYSTEMD_UNIT=") &&
+	       !strstr(fsd_text_at(unit, "Environment"), "PODMAN_SYSTEMD_UNIT=") &&
 	       !fsd_ties_has_file(fsd_ties_files_of_directories(job),
-				  fsd_unit_property(unit, "FragmentPath"));
+				  fsd_text_at(unit, "FragmentPath"));
 }
 
 bool fsd_shared_units_check(struct fsd_job *job)

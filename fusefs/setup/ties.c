@@ -3,6 +3,7 @@
 
 #include <libgen.h>
 #include <string.h>
+#include "node/json.h"
 #include "scope.h"
 #include "setup/directory.h"
 #include "setup/places.h"
@@ -29,8 +30,7 @@ const char *fsd_ties_directory_of(const struct fsd_job *job, const json_t *unit)
 	const char *found = NULL;
 
 	for (size_t i = 0; !found && i < json_array_size(properties); i++)
-		found = fsd_ties_directory_in(job,
-					      fsd_unit_property(unit, fsd_word(properties, i)));
+		found = fsd_ties_directory_in(job, fsd_text_at(unit, fsd_word(properties, i)));
 	for (size_t i = 0; !found && i < json_array_size(states); i++)
 		found = fsd_ties_directory_in(job,
 					      fsd_setup_text("/var/lib/%s", fsd_word(states, i)));

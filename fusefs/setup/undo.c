@@ -205,7 +205,7 @@ static bool hand_over(struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
 
-	return !fsd_client_says(status, "role", "leader") ||
+	return !fsd_says_at(status, "role", "leader") ||
 	       !fsd_job_announce(job, "hand leadership over") ||
 	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
 			       FSD_WORDS("dqlitefs", "transfer", job->mountpoint));
@@ -225,7 +225,7 @@ static bool remove_member(struct fsd_job *job)
 	json_auto_t *status = fsd_job_status(job);
 	char node[FSD_SHOWN_SIZE];
 
-	return fsd_client_flag(status, "removed") ||
+	return fsd_flag_at(status, "removed") ||
 	       !fsd_job_announce(job, "remove this node from the cluster") ||
 	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
 			       FSD_WORDS("dqlitefs", "member", "remove", job->mountpoint,
@@ -538,7 +538,7 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 	for (size_t i = 0; i < json_array_size(members); i++) {
 		json_t *member = json_array_get(members, i);
 
-		if (!is_own(status, member) && !fsd_client_flag(member, "connected"))
+		if (!is_own(status, member) && !fsd_flag_at(member, "connected"))
 			return fsd_setup_text(
 				"%s does not answer: start it, or if it is gone for good, "
 				"run '%s %s'",
@@ -547,11 +547,11 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 	}
 	for (size_t i = 0; fsd_setup_is_bare(job) && i < json_array_size(members); i++)
 		if (!is_own(status, json_array_get(members, i)) &&
-		    !fsd_client_flag(json_array_get(members, i), "tiebreaker"))
+		    !fsd_flag_at(json_array_get(members, i), "tiebreaker"))
 			return NULL;
 	for (size_t i = 0; i < json_array_size(reports); i++)
 		if (!is_own(status, json_array_get(reports, i)) &&
-		    !fsd_client_says(json_array_get(reports, i), "state", "stopped"))
+		    !fsd_says_at(json_array_get(reports, i), "state", "stopped"))
 			return NULL;
 	return fsd_job_is_tiebreaker(job)
 		       ? NULL
@@ -609,7 +609,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 	while (has_started && rlog_clock_ms() < until_ms) {
 		json_auto_t *status = fsd_job_status(job);
 
-		if (fsd_client_flag(status, "removed"))
+		if (fsd_flag_at(status, "removed"))
 			return fsd_job_enter(job, FSD_STAGE_LEFT) && leave(job);
 		if (!status && job->request->is_dry_run)
 			break;

@@ -71,7 +71,7 @@ bool fsd_accounts_ask_node(const char *mountpoint, struct fsd_owners *out)
 int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fingerprint *f)
 {
 	json_auto_t *record = w->mountpoint[0] ? fsd_units_record(w->mountpoint) : NULL;
-	const char *lines = json_string_value(json_object_get(record, "owners"));
+	const char *lines = fsd_string_at(record, "owners");
 	struct fsd_owners table = {0};
 	const bool has_table = !w->is_in_setup && fsd_accounts_ask_node(w->mountpoint, &table);
 	const struct passwd *entry = getpwnam(user);

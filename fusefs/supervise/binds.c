@@ -8,6 +8,7 @@
 #include "client/layout.h"
 #include "mount/mountinfo.h"
 #include "node/escape.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "supervise/engine.h"
@@ -73,11 +74,11 @@ static bool source_at(const struct fsd_workload *w, const json_t *container, con
 	char path[2 * PATH_MAX];
 
 	for (size_t i = 0; i < json_array_size(mounts); i++) {
-		const char *place = fsd_engine_text(json_array_get(mounts, i), "Destination");
+		const char *place = fsd_text_at(json_array_get(mounts, i), "Destination");
 
 		if (strlen(place) > strlen(deepest) && fsd_path_within(target, place)) {
 			deepest = place;
-			source = fsd_engine_text(json_array_get(mounts, i), "Source");
+			source = fsd_text_at(json_array_get(mounts, i), "Source");
 		}
 	}
 	snprintf(path, sizeof(path), "%s%s", source, source[0] ? below(target, deepest) : "");
@@ -93,11 +94,11 @@ static bool leads(const struct fsd_workload *w, const json_t *container, const j
 	char path[PATH_MAX], directory[PATH_MAX];
 	bool is_parent;
 
-	if (!resolve(w, fsd_engine_text(mount, "Source"), path) ||
-	    (!path[1] && !json_is_true(json_object_get(mount, "RW"))))
+	if (!resolve(w, fsd_text_at(mount, "Source"), path) ||
+	    (!path[1] && !fsd_flag_at(mount, "RW")))
 		return false;
 	is_parent = find_below(w, path, directory);
-	snprintf(out->target, sizeof(out->target), "%s%s", fsd_engine_text(mount, "Destination"),
+	snprintf(out->target, sizeof(out->target), "%s%s", fsd_text_at(mount, "Destination"),
 		 is_parent ? below(directory, path) : "");
 	return source_at(w, container, out->target, out->source) &&
 	       fsd_layout_covers(w->mountpoint, out->source);
@@ -122,7 +123,7 @@ bool fsd_binds_mount(const struct fsd_workload *w, const json_t *container)
 
 	for (size_t i = 0; i < json_array_size(mounts); i++)
 		if (fsd_layout_covers(w->mountpoint,
-				      fsd_engine_text(json_array_get(mounts, i), "Source")))
+				      fsd_text_at(json_array_get(mounts, i), "Source")))
 			return true;
 	return has_source(w, container, NULL);
 }
@@ -159,7 +160,7 @@ json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 /* Does the mount lead to the mount point through a volume's option `device`, or through a second bind on the host? */
 static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 {
-	const char *volume = fsd_engine_text(mount, "Name");
+	const char *volume = fsd_text_at(mount, "Name");
 	AUTO_FREE char *text = NULL;
 	json_auto_t *list = NULL;
 	struct fsd_mountinfo own;
@@ -168,7 +169,7 @@ static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 
 	if (!volume[0])
 		return !fsd_mountinfo_at(w->mountpoint, &own) && !strcmp(own.fstype, FSD_FSTYPE) &&
-		       !stat(fsd_engine_text(mount, "Source"), &about) &&
+		       !stat(fsd_text_at(mount, "Source"), &about) &&
 		       about.st_dev == makedev(0, own.device);
 	if (fsd_step_ask(w,
 			 (struct fsd_call){
@@ -176,7 +177,7 @@ static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 			 &text))
 		return false;
 	list = json_loads(text, 0, NULL);
-	return resolve(w, fsd_engine_text(json_array_get(list, 0), "Options.device"), path) &&
+	return resolve(w, fsd_text_at(json_array_get(list, 0), "Options.device"), path) &&
 	       fsd_layout_covers(w->mountpoint, path);
 }
 
@@ -196,8 +197,8 @@ static int check_any(struct fsd_workload *w, const json_t *containers, const cha
 
 			if (leads_indirectly(w, mount))
 				return 0;
-			if (fsd_engine_text(mount, "Source")[0])
-				fsd_words_insert(others, fsd_engine_text(mount, "Source"));
+			if (fsd_text_at(mount, "Source")[0])
+				fsd_words_insert(others, fsd_text_at(mount, "Source"));
 		}
 	}
 	return fsd_fail(w->error, -EXDEV, "%s does not bind %s%s%s: %s", w->id, w->mountpoint,

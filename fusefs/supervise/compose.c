@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/proof.h"
 #include "supervise/restart_policy.h"
@@ -151,7 +152,7 @@ static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *name
 
 	if (rv)
 		return rv;
-	if (json_is_true(json_object_get(w->memory, "is_version_1"))) {
+	if (fsd_flag_at(w->memory, "is_version_1")) {
 		/* Its `up --no-start` waits for dependencies to finish, and its `create` makes no networks. */
 		rv = scale(w, how, any, (long)fsd_compose_count(own, any), manner.fetches);
 		if (!rv)

@@ -2,6 +2,7 @@
 #include <libgen.h>
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/binds.h"
 #include "supervise/compose.h"
@@ -148,15 +149,15 @@ static json_t *mount_of(const json_t *how, const json_t *service, const json_t *
 {
 	json_auto_t *parts = json_is_string(volume)
 				     ? fsd_words_of(json_string_value(volume), ":")
-				     : fsd_words(fsd_engine_text(volume, "source"),
-						 fsd_engine_text(volume, "target"), NULL);
+				     : fsd_words(fsd_text_at(volume, "source"),
+						 fsd_text_at(volume, "target"), NULL);
 	const bool has_source = fsd_word(parts, 1)[0] == '/';
 	const char *source = has_source ? fsd_word(parts, 0) : "";
 	const char *target = fsd_word(parts, has_source);
 	json_t *named = json_object_get(json_object_get(service, FSD_COMPOSE_VOLUMES), source);
 	json_auto_t *flags = fsd_words_of(fsd_word(parts, 1 + has_source), ",");
 	const bool is_writable = !fsd_words_have(flags, "ro") &&
-				 strcmp(fsd_engine_text(volume, "read_only"), "true") != 0;
+				 strcmp(fsd_text_at(volume, "read_only"), "true") != 0;
 	size_t len = strlen(target);
 	char path[2 * PATH_MAX];
 
@@ -164,7 +165,7 @@ static json_t *mount_of(const json_t *how, const json_t *service, const json_t *
 		len--;
 	snprintf(path, sizeof(path), "%s/%s", fsd_trait(how, FSD_TRAIT_DIRECTORY), source);
 	if (named)
-		source = fsd_engine_text(named, "Mountpoint");
+		source = fsd_text_at(named, "Mountpoint");
 	return json_pack("{s:o, s:o, s:b, s:O*, s:O*}", "Source",
 			 json_string_nocheck(source[0] == '.' ? path : source), "Destination",
 			 json_stringn_nocheck(target, len), "RW", (int)is_writable, "Name",
@@ -269,7 +270,7 @@ static size_t count_binds(struct fsd_workload *w, const json_t *how)
  * Nothing else tells whether the project ran with that. */
 static void choose_files(struct fsd_workload *w, json_t *how, const char *file)
 {
-	const char *directory = fsd_engine_text(w->memory, "directory");
+	const char *directory = fsd_text_at(w->memory, "directory");
 	const char *usual = fsd_compose_default_file(directory);
 	const bool is_usual = usual && !strcmp(strrchr(file, '/') + 1, usual) &&
 			      !strcmp(directory, fsd_trait(how, FSD_TRAIT_DIRECTORY));
@@ -283,13 +284,13 @@ static void choose_files(struct fsd_workload *w, json_t *how, const char *file)
 json_t *fsd_compose_how(struct fsd_workload *w, const json_t *containers)
 {
 	json_t *how = w->traits ? json_deep_copy(w->traits) : json_object();
-	const char *file = fsd_engine_text(w->memory, "file");
+	const char *file = fsd_text_at(w->memory, "file");
 
 	if (json_array_size(containers))
 		fsd_compose_read_labels(w, containers, how);
 	if (!fsd_trait(how, FSD_TRAIT_DIRECTORY))
 		json_object_set_new(how, FSD_TRAIT_DIRECTORY,
-				    fsd_words(fsd_engine_text(w->memory, "directory"), NULL));
+				    fsd_words(fsd_text_at(w->memory, "directory"), NULL));
 	if (!fsd_trait(how, FSD_TRAIT_FILE) && file[0])
 		choose_files(w, how, file);
 	return how;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/binds.h"
 #include "supervise/compose.h"
@@ -46,7 +47,7 @@ static bool find_file(const struct fsd_workload *w, const json_t *container, con
 		if (is_file_in(parent, name, out))
 			return true;
 	}
-	return is_file_in(fsd_engine_text(w->memory, "directory"), name, out);
+	return is_file_in(fsd_text_at(w->memory, "directory"), name, out);
 }
 
 /* The files that a label lists, as a new array. NULL: one is missing. A comma separates the names, but can also be part of one. */
@@ -78,8 +79,7 @@ static const json_t *newest(const json_t *containers)
 
 		if (fsd_engine_is_down(c) != fsd_engine_is_down(best)
 			    ? fsd_engine_is_down(best)
-			    : strcmp(fsd_engine_text(c, "Created"),
-				     fsd_engine_text(best, "Created")) > 0)
+			    : strcmp(fsd_text_at(c, "Created"), fsd_text_at(best, "Created")) > 0)
 			best = c;
 	}
 	return best;
@@ -119,13 +119,13 @@ static bool is_same(const char *a, const char *b)
 static bool is_at_home(const struct fsd_workload *w, const json_t *container)
 {
 	json_auto_t *files = fsd_words_of(fsd_engine_label(container, "project.config_files"), ",");
-	const char *file = fsd_engine_text(w->memory, "file");
+	const char *file = fsd_text_at(w->memory, "file");
 	bool has_file = !file[0];
 
 	for (size_t i = 0; i < json_array_size(files) && !has_file; i++)
 		has_file = !strcmp(last_name(fsd_word(files, i)), last_name(file));
 	return has_file && is_same(fsd_engine_label(container, "project.working_dir"),
-				   fsd_engine_text(w->memory, "directory"));
+				   fsd_text_at(w->memory, "directory"));
 }
 
 /* Was the container made from one of the workload's files, even through a link or with another project directory? */

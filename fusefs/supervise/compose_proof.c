@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/compose.h"
@@ -41,7 +42,7 @@ static uint64_t stamp_files(const struct fsd_workload *w, const json_t *own)
 	json_auto_t *labels = json_object();
 	json_auto_t *files = fsd_words(w->id, NULL);
 	const json_t *sources[] = {w->traits, labels};
-	const char *directory = fsd_engine_text(w->memory, "directory");
+	const char *directory = fsd_text_at(w->memory, "directory");
 	uint64_t stamp = 0;
 
 	if (json_array_size(own))
@@ -88,16 +89,16 @@ static const json_t *container_in(const json_t *containers, const char *service)
 /* The service's image, as a new string. Compose names an image that it builds after the project and the service. */
 static json_t *image_of(const struct project *p, const char *name)
 {
-	const char *image = fsd_engine_text(service_of(p, name), "image");
+	const char *image = fsd_text_at(service_of(p, name), "image");
 	const char *project = fsd_trait(p->how, FSD_TRAIT_NAME);
-	const bool is_old = json_is_true(json_object_get(p->w->memory, "is_version_1")) ||
-			    !json_object_get(p->config, "name");
+	const bool is_old =
+		fsd_flag_at(p->w->memory, "is_version_1") || !json_object_get(p->config, "name");
 
 	if (image[0])
 		return json_string_nocheck(image);
 	if (!project)
 		project = is_old ? basename(fsd_trait(p->how, FSD_TRAIT_DIRECTORY))
-				 : fsd_engine_text(p->config, "name");
+				 : fsd_text_at(p->config, "name");
 	return json_sprintf("%s%c%s", project, is_old ? '_' : '-', name);
 }
 
@@ -144,7 +145,7 @@ static int need_images(const struct project *p, struct fsd_fingerprint *f)
 		const json_t *c = container_in(p->own, fsd_word(p->wanted, i));
 
 		rv = fsd_release_add_image(p->w, f, fsd_word(p->wanted, i),
-					   c ? fsd_engine_text(c, "Image") : fsd_word(ids, next++));
+					   c ? fsd_text_at(c, "Image") : fsd_word(ids, next++));
 	}
 	return rv;
 }
@@ -170,11 +171,10 @@ static int need_external(const struct project *p, const char *section, const cha
 
 	json_object_foreach(json_object_get(p->config, section), key, object)
 	{
-		const char *name = fsd_engine_text(object, "external.name");
+		const char *name = fsd_text_at(object, "external.name");
 
-		if (!name[0] && !strcmp(fsd_engine_text(object, "external"), "true"))
-			name = json_object_get(object, "name") ? fsd_engine_text(object, "name")
-							       : key;
+		if (!name[0] && !strcmp(fsd_text_at(object, "external"), "true"))
+			name = json_object_get(object, "name") ? fsd_text_at(object, "name") : key;
 		if (name[0] && (strcmp(type, "network") != 0 || uses_network(p, key)) &&
 		    fsd_container_prove_object(p->w, type, name, name))
 			return -ENOENT;
@@ -189,7 +189,7 @@ static int need_files(const struct project *p, const char *section)
 
 	json_object_foreach(json_object_get(p->config, section), key, object)
 	{
-		if (fsd_proof_need_path(p->w, "file", fsd_engine_text(object, "file")))
+		if (fsd_proof_need_path(p->w, "file", fsd_text_at(object, "file")))
 			return -ENOENT;
 	}
 	return 0;
@@ -225,8 +225,7 @@ static void add_settings(const struct project *p, const char *name, struct fsd_f
 		json_auto_t *parts = fsd_words_of(fsd_word(ports, i), ":");
 
 		fsd_fingerprint_add(f, "port", fsd_word(parts, json_array_size(parts) - 2));
-		fsd_fingerprint_add(f, "port",
-				    fsd_engine_text(json_array_get(ports, i), "published"));
+		fsd_fingerprint_add(f, "port", fsd_text_at(json_array_get(ports, i), "published"));
 	}
 	if (json_is_array(json_object_get(service, "environment")))
 		fsd_fingerprint_add_json(f, "environment", json_object_get(service, "environment"));
@@ -258,8 +257,7 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 		add_settings(p, name, f);
 		for (size_t j = 0; j < json_array_size(mounts); j++)
 			fsd_fingerprint_add(f, name,
-					    fsd_engine_text(json_array_get(mounts, j),
-							    "Destination"));
+					    fsd_text_at(json_array_get(mounts, j), "Destination"));
 	}
 	if (need_external(p, "networks", "network") || need_external(p, "volumes", "volume") ||
 	    need_files(p, "secrets") || need_files(p, "configs"))

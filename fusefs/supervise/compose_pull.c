@@ -43,7 +43,7 @@ bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
 	AUTO_FREE char *help = NULL;
 	int rv;
 
-	if (json_is_true(json_object_get(w->memory, "is_version_1")))
+	if (fsd_flag_at(w->memory, "is_version_1"))
 		return false;
 	if (json_object_get(w->memory, "can_forbid_pull"))
 		return true;
@@ -56,16 +56,15 @@ bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
 /* Compose 1 ignores a policy. */
 int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service)
 {
-	const char *policy = fsd_engine_text(service, "pull_policy");
+	const char *policy = fsd_text_at(service, "pull_policy");
 
 	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
-	    json_is_true(json_object_get(w->memory, "is_version_1")) ||
-	    fsd_compose_can_forbid_pull(w))
+	    fsd_flag_at(w->memory, "is_version_1") || fsd_compose_can_forbid_pull(w))
 		return 0;
 	return fsd_fail(
 		w->error, -EINVAL,
 		"this Compose would pull %s at a start: remove 'pull_policy: %s', or create the containers with 'up --no-start'",
-		fsd_engine_text(service, "image"), policy);
+		fsd_text_at(service, "image"), policy);
 }
 
 int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *names, bool replaces)
@@ -77,7 +76,7 @@ int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *n
 
 	for (size_t i = 0; !rv && i < json_array_size(wanted); i++) {
 		const json_t *service = json_object_get(services, fsd_word(wanted, i));
-		const char *image = fsd_engine_text(service, "image");
+		const char *image = fsd_text_at(service, "image");
 
 		if (!image[0] || (!replaces && fsd_compose_count(own, fsd_word(wanted, i))))
 			continue;

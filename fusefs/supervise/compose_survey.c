@@ -2,6 +2,7 @@
  * that run. See compose.h. */
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/binds.h"
 #include "supervise/compose.h"
@@ -13,7 +14,7 @@
 
 static bool is_finished_job(const struct fsd_workload *w, const json_t *c)
 {
-	return !strcmp(fsd_engine_text(c, "State.Status"), "exited") &&
+	return !strcmp(fsd_text_at(c, "State.Status"), "exited") &&
 	       !json_integer_value(json_object_get(json_object_get(c, "State"), "ExitCode")) &&
 	       !fsd_policy_was_always(w, c);
 }
@@ -106,10 +107,10 @@ static int note_profiles(struct fsd_workload *w, json_t *how, const json_t *own,
 
 static size_t replicas_of(const json_t *service)
 {
-	const char *text = fsd_engine_text(service, "deploy.replicas");
+	const char *text = fsd_text_at(service, "deploy.replicas");
 
 	if (!text[0])
-		text = fsd_engine_text(service, "scale");
+		text = fsd_text_at(service, "scale");
 	return text[0] ? strtoul(text, NULL, 10) : 1;
 }
 
@@ -147,7 +148,7 @@ static const char *difference_of(const json_t *container, const json_t *service)
 	json_t *value;
 
 	/* Podman adds the registry and the tag. */
-	if (!strstr(fsd_engine_text(container, "Config.Image"), fsd_engine_text(service, "image")))
+	if (!strstr(fsd_text_at(container, "Config.Image"), fsd_text_at(service, "image")))
 		return "image";
 	json_object_foreach(json_object_get(service, "environment"), name, value)
 	{

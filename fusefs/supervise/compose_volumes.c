@@ -1,6 +1,7 @@
 /* The named volumes of a project's files, as the engine would have them. See compose.h. */
 #include <ctype.h>
 #include <string.h>
+#include "node/json.h"
 #include "supervise/compose.h"
 #include "supervise/volumes.h"
 
@@ -11,8 +12,8 @@ static const char *project_of(const json_t *how, const json_t *config, char out[
 
 	if (fsd_trait(how, FSD_TRAIT_NAME))
 		return fsd_trait(how, FSD_TRAIT_NAME);
-	if (fsd_engine_text(config, "name")[0])
-		return fsd_engine_text(config, "name");
+	if (fsd_text_at(config, "name")[0])
+		return fsd_text_at(config, "name");
 	for (const char *c = basename(fsd_trait(how, FSD_TRAIT_DIRECTORY)); *c && len < NAME_MAX;
 	     c++)
 		if (isalnum((unsigned char)*c) || strchr("-_", *c))
@@ -24,15 +25,15 @@ static const char *project_of(const json_t *how, const json_t *config, char out[
 static bool is_external(const json_t *definition)
 {
 	return json_object_get(definition, "external") &&
-	       strcmp(fsd_engine_text(definition, "external"), "false") != 0;
+	       strcmp(fsd_text_at(definition, "external"), "false") != 0;
 }
 
 static json_t *name_of(const char *project, const char *key, const json_t *definition)
 {
-	if (fsd_engine_text(definition, "name")[0])
-		return json_string(fsd_engine_text(definition, "name"));
-	if (fsd_engine_text(definition, "external.name")[0])
-		return json_string(fsd_engine_text(definition, "external.name"));
+	if (fsd_text_at(definition, "name")[0])
+		return json_string(fsd_text_at(definition, "name"));
+	if (fsd_text_at(definition, "external.name")[0])
+		return json_string(fsd_text_at(definition, "external.name"));
 	return is_external(definition) ? json_string(key) : json_sprintf("%s_%s", project, key);
 }
 

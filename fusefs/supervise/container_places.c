@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "mount/mountinfo.h"
+#include "node/json.h"
 #include "supervise/engine.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
@@ -19,22 +20,21 @@ static bool is_anonymous(const char *name)
 static int add_volume(struct fsd_workload *w, const json_t *mount, const char *user, json_t *state)
 {
 	const json_t *planned = json_object_get(mount, "Volume"), *volume;
-	const char *name = fsd_engine_text(mount, "Name");
+	const char *name = fsd_text_at(mount, "Name");
 	json_auto_t *present = NULL;
 	struct fsd_mountinfo on;
 	json_t *place;
 	int rv;
 
-	if (!fsd_mountinfo_at(fsd_engine_text(mount, "Source"), &on) &&
-	    !strcmp(on.fstype, FSD_FSTYPE))
+	if (!fsd_mountinfo_at(fsd_text_at(mount, "Source"), &on) && !strcmp(on.fstype, FSD_FSTYPE))
 		return 0; /* saves a call in every proof */
 	rv = fsd_volume_inspect(w, name, &present);
 	if (rv && (rv != -EIO || !planned))
 		return rv;
 	volume = rv ? planned : present;
 	place = fsd_state_add(state,
-			      fsd_engine_text(volume, "Options.device")[0] ? FSD_STATE_BIND
-									   : FSD_STATE_VOLUME,
+			      fsd_text_at(volume, "Options.device")[0] ? FSD_STATE_BIND
+								       : FSD_STATE_VOLUME,
 			      fsd_volume_directory(volume), name, user);
 	json_object_set(place, "labels", json_object_get(planned, "labels"));
 	return 0;
@@ -42,14 +42,13 @@ static int add_volume(struct fsd_workload *w, const json_t *mount, const char *u
 
 static int add_mount(struct fsd_workload *w, const char *owner, const json_t *mount, json_t *state)
 {
-	const char *volume = fsd_engine_text(mount, "Name"),
-		   *source = fsd_engine_text(mount, "Source");
+	const char *volume = fsd_text_at(mount, "Name"), *source = fsd_text_at(mount, "Source");
 	char user[PATH_MAX], name[PATH_MAX];
 
-	if (!json_is_true(json_object_get(mount, "RW")))
+	if (!fsd_flag_at(mount, "RW"))
 		return 0;
-	snprintf(user, sizeof(user), "%s at %s", owner, fsd_engine_text(mount, "Destination"));
-	snprintf(name, sizeof(name), "%s:%s", owner, fsd_engine_text(mount, "Destination"));
+	snprintf(user, sizeof(user), "%s at %s", owner, fsd_text_at(mount, "Destination"));
+	snprintf(name, sizeof(name), "%s:%s", owner, fsd_text_at(mount, "Destination"));
 	if (!volume[0])
 		fsd_state_add(state, FSD_STATE_BIND, source, NULL, user);
 	else if (is_anonymous(volume))

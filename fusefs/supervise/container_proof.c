@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/docker_cache.h"
@@ -28,13 +29,13 @@ int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)
 		json_object_get(json_object_get(container, "HostConfig"), "Devices");
 
 	for (size_t i = 0; i < json_array_size(mounts); i++)
-		if (!fsd_engine_text(json_array_get(mounts, i), "Name")[0] &&
+		if (!fsd_text_at(json_array_get(mounts, i), "Name")[0] &&
 		    fsd_proof_need_path(w, "bind source",
-					fsd_engine_text(json_array_get(mounts, i), "Source")))
+					fsd_text_at(json_array_get(mounts, i), "Source")))
 			return -ENOENT;
 	for (size_t i = 0; i < json_array_size(devices); i++)
 		if (fsd_proof_need_path(w, "device",
-					fsd_engine_text(json_array_get(devices, i), "PathOnHost")))
+					fsd_text_at(json_array_get(devices, i), "PathOnHost")))
 			return -ENOENT;
 	return 0;
 }
@@ -65,7 +66,7 @@ static int need_networks(struct fsd_workload *w, const json_t *container)
 	json_object_foreach(networks, name, network)
 	{
 		const char *id =
-			strcmp(w->engine, "docker") ? "" : fsd_engine_text(network, "NetworkID");
+			strcmp(w->engine, "docker") ? "" : fsd_text_at(network, "NetworkID");
 
 		if (!fsd_words_have(built_in, name) &&
 		    fsd_container_prove_object(w, "network", id[0] ? id : name, name))
@@ -95,11 +96,10 @@ static void add_settings(struct fsd_fingerprint *f, const json_t *container)
 	}
 	for (size_t i = 0; i < json_array_size(mounts); i++)
 		fsd_fingerprint_add(f, "mount",
-				    fsd_engine_text(json_array_get(mounts, i), "Destination"));
+				    fsd_text_at(json_array_get(mounts, i), "Destination"));
 	json_object_foreach(ports, port, bindings)
 	{
-		fsd_fingerprint_add(f, port,
-				    fsd_engine_text(json_array_get(bindings, 0), "HostPort"));
+		fsd_fingerprint_add(f, port, fsd_text_at(json_array_get(bindings, 0), "HostPort"));
 	}
 }
 
@@ -115,7 +115,7 @@ int fsd_container_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	if (!rv && fsd_engine_is_down(container))
 		rv = need_networks(w, container);
 	if (!rv)
-		rv = fsd_release_add_image(w, f, "", fsd_engine_text(container, "Image"));
+		rv = fsd_release_add_image(w, f, "", fsd_text_at(container, "Image"));
 	add_settings(f, container);
 	return rv;
 }

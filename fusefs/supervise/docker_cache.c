@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include "node/json.h"
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
@@ -48,16 +49,16 @@ static json_t *current_cache(struct fsd_workload *w)
 
 	if (!proof)
 		proof = rlog_clock_ns();
-	if (!cache || fsd_number_of(json_object_get(cache, "engine")) != engine) {
+	if (!cache || fsd_number_at(cache, "engine") != engine) {
 		json_object_set_new(w->answers, "docker",
 				    json_pack("{s:o, s:{}}", "engine", fsd_number_json(engine),
 					      "settings"));
 		cache = json_object_get(w->answers, "docker");
 	}
-	if (fsd_number_of(json_object_get(cache, "proof")) == proof)
+	if (fsd_number_at(cache, "proof") == proof)
 		return cache;
 	clock_gettime(CLOCK_REALTIME, &now);
-	if (!has_no_events(w, fsd_number_of(json_object_get(cache, "until_s")), &now))
+	if (!has_no_events(w, fsd_number_at(cache, "until_s"), &now))
 		json_object_set_new(cache, "objects", json_object());
 	json_object_set_new(cache, "proof", fsd_number_json(proof));
 	json_object_set_new(cache, "until_s", json_integer(now.tv_sec));

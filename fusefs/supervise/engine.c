@@ -8,6 +8,7 @@
 #include <string.h>
 #include <time.h>
 #include <xxhash.h>
+#include "node/json.h"
 #include "node/process.h"
 #include "scope.h"
 #include "supervise/docker_cache.h"
@@ -18,28 +19,14 @@
 #define STOP_SLACK_MS 10000
 #define EVENT_DELAY_MS 300 /* Docker logs a stop after the container has ended */
 
-static const json_t *field(const json_t *container, const char *path)
-{
-	for (const char *dot; (dot = strchr(path, '.')); path = dot + 1)
-		container = json_object_getn(container, path, (size_t)(dot - path));
-	return json_object_get(container, path);
-}
-
-const char *fsd_engine_text(const json_t *container, const char *path)
-{
-	const char *text = json_string_value(field(container, path));
-
-	return text ? text : "";
-}
-
 static int number(const json_t *container, const char *path)
 {
-	return (int)json_integer_value(field(container, path));
+	return (int)json_integer_value(fsd_at(container, path));
 }
 
 const char *fsd_engine_name(const json_t *container)
 {
-	const char *name = fsd_engine_text(container, "Name");
+	const char *name = fsd_text_at(container, "Name");
 
 	return name + (name[0] == '/');
 }
@@ -50,7 +37,7 @@ const char *fsd_engine_label(const json_t *container, const char *name)
 	const char *value;
 
 	snprintf(key, sizeof(key), FSD_COMPOSE_LABEL "%s", name);
-	value = json_string_value(json_object_get(field(container, "Config.Labels"), key));
+	value = json_string_value(json_object_get(fsd_at(container, "Config.Labels"), key));
 	return value ? value : "";
 }
 
@@ -77,7 +64,7 @@ int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **container
 
 static uid_t user_of(const json_t *container)
 {
-	const char *user = fsd_engine_text(container, "Config.User");
+	const char *user = fsd_text_at(container, "Config.User");
 	const char after = user[strspn(user, "0123456789")];
 
 	if (!after || after == ':')
@@ -89,8 +76,8 @@ static int describe(struct fsd_workload *w, const json_t *containers)
 {
 	for (size_t i = 0; i < json_array_size(containers); i++) {
 		const json_t *c = json_array_get(containers, i);
-		const bool is_removed = json_is_true(field(c, "HostConfig.AutoRemove"));
-		const char *unit = fsd_engine_text(c, "Config.Labels.PODMAN_SYSTEMD_UNIT");
+		const bool is_removed = fsd_flag_at(c, "HostConfig.AutoRemove");
+		const char *unit = fsd_text_at(c, "Config.Labels.PODMAN_SYSTEMD_UNIT");
 
 		if (is_removed && unit[0])
 			return fsd_fail(w->error, -EINVAL,
@@ -122,8 +109,8 @@ static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t
 	if (podman == -ENOENT && docker == -ENOENT)
 		return fsd_fail(w->error, -ENOENT, "neither podman nor docker is installed");
 	if (json_array_size(of_podman) && json_array_size(of_docker) &&
-	    !json_equal(field(json_array_get(of_podman, 0), "Id"),
-			field(json_array_get(of_docker, 0), "Id")))
+	    !json_equal(fsd_at(json_array_get(of_podman, 0), "Id"),
+			fsd_at(json_array_get(of_docker, 0), "Id")))
 		return fsd_fail(w->error, -EINVAL, "both podman and docker have %s: add --engine",
 				w->name);
 	/* A Podman that fails may have the containers, unless Docker does. */
@@ -154,7 +141,7 @@ int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list)
 
 static bool has_status(const json_t *container, const char *status)
 {
-	return !strcmp(fsd_engine_text(container, "State.Status"), status);
+	return !strcmp(fsd_text_at(container, "State.Status"), status);
 }
 
 bool fsd_engine_is_down(const json_t *c)
@@ -167,7 +154,7 @@ bool fsd_engine_is_down(const json_t *c)
 /* The container's main process; 0 in another PID namespace. In ours, its parent (conmon or a shim) has the ID as an argument. */
 static pid_t main_process(const json_t *container)
 {
-	const char *id = fsd_engine_text(container, "Id");
+	const char *id = fsd_text_at(container, "Id");
 	const pid_t pid = number(container, "State.Pid");
 	AUTO_CLOSE int fd = -1;
 	char text[PATH_MAX];
@@ -194,10 +181,10 @@ static bool has_event(struct fsd_workload *w, const json_t *container, const cha
 
 		snprintf(end, sizeof(end), "--until=%" PRId64 ".%03" PRId64, ms / 1000, ms % 1000);
 	}
-	snprintf(which, sizeof(which), "container=%s", fsd_engine_text(container, "Id"));
+	snprintf(which, sizeof(which), "container=%s", fsd_text_at(container, "Id"));
 	snprintf(what, sizeof(what), "event=%s", event);
 	words = fsd_words(w->engine, "events", "--filter", which, "--filter", what, "--since",
-			  fsd_engine_text(container, "State.StartedAt"), end, NULL);
+			  fsd_text_at(container, "State.StartedAt"), end, NULL);
 	return !fsd_step_ask(w, (struct fsd_call){.words = words}, &events) && events[0];
 }
 
@@ -205,27 +192,26 @@ static bool has_event(struct fsd_workload *w, const json_t *container, const cha
  * container by its policy, unless it lost the exit code. `podman kill` looks the same in both. In doubt it has crashed. */
 static bool engine_says_stopped(struct fsd_workload *w, const json_t *container)
 {
-	const char *policy = fsd_engine_text(container, "HostConfig.RestartPolicy.Name");
+	const char *policy = fsd_text_at(container, "HostConfig.RestartPolicy.Name");
 	const bool would_restart = !strcmp(w->engine, "podman") &&
 				   number(container, "State.ExitCode") >= 0 &&
 				   (!strcmp(policy, "always") || !strcmp(policy, "unless-stopped"));
 
-	if (would_restart || json_is_true(field(container, "State.StoppedByUser")))
+	if (would_restart || fsd_flag_at(container, "State.StoppedByUser"))
 		return !has_event(w, container, "kill");
 	return has_event(w, container, "stop");
 }
 
 static bool is_noted(const struct fsd_workload *w, const char *key, const json_t *c)
 {
-	return json_equal(json_object_get(json_object_get(w->memory, key),
-					  fsd_engine_text(c, "Id")),
-			  field(c, "State.StartedAt"));
+	return json_equal(json_object_get(json_object_get(w->memory, key), fsd_text_at(c, "Id")),
+			  fsd_at(c, "State.StartedAt"));
 }
 
 static void note(struct fsd_workload *w, const char *key, const json_t *c)
 {
-	json_object_set_new(json_object_get(w->memory, key), fsd_engine_text(c, "Id"),
-			    json_string(fsd_engine_text(c, "State.StartedAt")));
+	json_object_set_new(json_object_get(w->memory, key), fsd_text_at(c, "Id"),
+			    json_string(fsd_text_at(c, "State.StartedAt")));
 }
 
 /* As engine_says_stopped(), but remembers a yes, because Docker has only its last 256 events, and none after its restart. */
@@ -249,7 +235,7 @@ static const json_t *last_to_change(const json_t *containers)
 
 	for (size_t i = 0; i < json_array_size(containers); i++) {
 		const json_t *c = json_array_get(containers, i);
-		const char *time = fsd_engine_text(c, is_new(c) ? "Created" : "State.FinishedAt");
+		const char *time = fsd_text_at(c, is_new(c) ? "Created" : "State.FinishedAt");
 
 		if (strcmp(time, latest) >= 0) {
 			last = c;
@@ -279,7 +265,7 @@ static void judge(struct fsd_workload *w, const json_t *c, struct fsd_instance_s
 {
 	const enum fsd_phase phase =
 		phase_of(w, c, observed->is_gone && c == last_to_change(fsd_engine_containers(w)));
-	const char *started = fsd_engine_text(c, "State.StartedAt");
+	const char *started = fsd_text_at(c, "State.StartedAt");
 	const pid_t pid = fsd_engine_is_down(c) ? 0 : main_process(c);
 
 	observed->instance += XXH64(started, strlen(started), 0);
@@ -309,7 +295,7 @@ static bool has_lost_one(const struct fsd_workload *w, const json_t *containers)
 
 	for (size_t i = 0; i < json_array_size(containers); i++)
 		count += !!json_object_get(running,
-					   fsd_engine_text(json_array_get(containers, i), "Id"));
+					   fsd_text_at(json_array_get(containers, i), "Id"));
 	return count < json_object_size(running);
 }
 

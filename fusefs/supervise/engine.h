@@ -16,8 +16,6 @@ typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
 /* Lists the containers of these names or IDs that exist. */
 int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **containers);
 
-/* A string in a container's description, by a path such as "State.Status"; "" if it is missing. */
-const char *fsd_engine_text(const json_t *container, const char *path);
 const char *fsd_engine_name(const json_t *container);
 /* The value of a container's Compose label, such as "service"; "" if it is missing. */
 const char *fsd_engine_label(const json_t *container, const char *name);

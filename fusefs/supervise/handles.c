@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "mount/dead_handles.h"
 #include "mount/numbers.h"
+#include "node/json.h"
 #include "node/marks.h"
 #include "node/open_files.h"
 
@@ -87,7 +88,7 @@ static int search_if_of_command(const struct fsd_process *process, void *arg)
 static bool holds_revoked(pid_t child, json_t *answer)
 {
 	struct search s = {.child = child,
-			   .device = (unsigned)fsd_client_number(answer, "device"),
+			   .device = (unsigned)fsd_number_at(answer, "device"),
 			   .inodes = json_object_get(answer, "inodes"),
 			   .readable = json_object_get(answer, "readable"),
 			   .handles = json_object_get(answer, "handles"),
@@ -119,7 +120,7 @@ static bool surely_holds_revoked(struct fsd_run_handles *h, pid_t child, json_t 
 /* Does this answer of ask_revoked() come from another mount than the one on which the command started? */
 static bool is_of_later_mount(const struct fsd_run_handles *h, const json_t *answer)
 {
-	const uint64_t mount = fsd_client_number(answer, "mount");
+	const uint64_t mount = fsd_number_at(answer, "mount");
 
 	return h->mount && mount && h->mount != mount;
 }
@@ -134,7 +135,7 @@ const char *fsd_run_handles_look(struct fsd_run_handles *h, pid_t child)
 		return NULL;
 	h->next_look_ms = now_ms + HANDLES_LOOK_MS;
 	answer = ask_revoked(h);
-	mount = fsd_client_number(answer, "mount");
+	mount = fsd_number_at(answer, "mount");
 	if (!mount)
 		return NULL;
 	if (is_of_later_mount(h, answer))
@@ -159,7 +160,7 @@ void fsd_run_handles_begin(struct fsd_run_handles *h)
 	json_auto_t *answer = ask_revoked(h);
 
 	h->found_ticks = 0;
-	h->mount = fsd_client_number(answer, "mount");
+	h->mount = fsd_number_at(answer, "mount");
 }
 
 bool fsd_run_handles_are_of_previous_mount(struct fsd_run_handles *h)

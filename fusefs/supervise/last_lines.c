@@ -55,7 +55,7 @@ static void add_containers(struct fsd_workload *w, json_t *lines)
 	FSD_EACH(container, fsd_engine_containers(w))
 		add_output(w,
 			   fsd_words("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
-				     "--tail=" LINES, fsd_engine_text(container, "Id"), NULL),
+				     "--tail=" LINES, fsd_text_at(container, "Id"), NULL),
 			   fsd_engine_name(container), lines);
 }
 

@@ -227,7 +227,7 @@ void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports)
 /* Adds the ports of a socket unit. A line of its "Listen" is "[::]:80 (Stream)", or begins with a path. */
 static void add_of_socket_unit(const json_t *unit, json_t *ports)
 {
-	json_auto_t *lines = fsd_words_of(fsd_unit_property(unit, "Listen"), "\n");
+	json_auto_t *lines = fsd_words_of(fsd_text_at(unit, "Listen"), "\n");
 
 	for (size_t i = 0; i < json_array_size(lines); i++) {
 		const char *line = fsd_word(lines, i), *colon = strrchr(line, ':');
@@ -248,10 +248,10 @@ static int add_of_unit(struct fsd_workload *w, json_t *numbers, json_t *ports, j
 				     fsd_unit_with_triggers(w), &units);
 
 	FSD_EACH(unit, units) {
-		json_auto_t *command = fsd_words_of(fsd_unit_property(unit, "ExecStart"), ";");
+		json_auto_t *command = fsd_words_of(fsd_text_at(unit, "ExecStart"), ";");
 
 		fsd_proof_note_numbers(fsd_word(command, 1), numbers);
-		fsd_proof_note_numbers(fsd_unit_property(unit, "Environment"), numbers);
+		fsd_proof_note_numbers(fsd_text_at(unit, "Environment"), numbers);
 		add_of_socket_unit(unit, ports);
 		fsd_unit_add_pids(unit, pids);
 	}

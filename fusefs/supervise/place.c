@@ -22,7 +22,7 @@ static const char no_network[] = "this machine has no interface for the floating
 static unsigned patience_ms(const struct fsd_run_options *o, enum fsd_run_place place,
 			    const json_t *role)
 {
-	const uint64_t ms = SILENT_ELECTIONS * fsd_client_number(role, "election_timeout_ms");
+	const uint64_t ms = SILENT_ELECTIONS * fsd_number_at(role, "election_timeout_ms");
 
 	if (place != FSD_RUN_LEADER || (!o->on_leader && !o->on_change) || ms > SILENT_MS)
 		return SILENT_MS;
@@ -53,16 +53,16 @@ static enum fsd_run_order order_of(const json_t *answer)
 {
 	if (json_is_string(json_object_get(answer, "maintenance")))
 		return FSD_ORDER_MAINTENANCE;
-	if (fsd_client_flag(answer, "leaving"))
+	if (fsd_flag_at(answer, "leaving"))
 		return FSD_ORDER_UNMOUNT;
-	return fsd_client_flag(answer, "moving") ? FSD_ORDER_MOVE : FSD_ORDER_NONE;
+	return fsd_flag_at(answer, "moving") ? FSD_ORDER_MOVE : FSD_ORDER_NONE;
 }
 
 static const char *why_down(const struct fsd_run_node *n, const json_t *answer)
 {
 	if (!answer)
 		return fsd_query_why_silent(&n->query);
-	if (fsd_client_says(answer, "maintenance", "restore"))
+	if (fsd_says_at(answer, "maintenance", "restore"))
 		return "a restore or an import is running or did not finish; see 'dqlitefs status'";
 	if (n->order == FSD_ORDER_MAINTENANCE)
 		return "the cluster is in maintenance, which 'dqlitefs app start' ends";
@@ -81,20 +81,20 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	if (!n->query.is_unmounted || fsd_query_is_mounted(&n->query))
 		answer = ask_role(n, activity, false);
 	n->order = order_of(answer);
-	n->rests = n->query.uses_control && fsd_client_flag(answer, "rests");
-	if (fsd_client_flag(answer, "leads") || n->order == FSD_ORDER_MOVE)
+	n->rests = n->query.uses_control && fsd_flag_at(answer, "rests");
+	if (fsd_flag_at(answer, "leads") || n->order == FSD_ORDER_MOVE)
 		place = FSD_RUN_LEADER;
-	else if (fsd_client_flag(answer, "serves"))
+	else if (fsd_flag_at(answer, "serves"))
 		place = FSD_RUN_FOLLOWER;
 	if (answer) {
 		fsd_query_set_patience(&n->query, patience_ms(n->options, place, answer));
-		n->is_single = fsd_client_flag(answer, "single");
-		if (fsd_client_number(answer, "led_term"))
-			n->led_term = fsd_client_number(answer, "led_term");
-		n->start_order = fsd_client_number(answer, "start_order");
+		n->is_single = fsd_flag_at(answer, "single");
+		if (fsd_number_at(answer, "led_term"))
+			n->led_term = fsd_number_at(answer, "led_term");
+		n->start_order = fsd_number_at(answer, "start_order");
 		snprintf(n->outdated, sizeof(n->outdated), "%s",
 			 n->order == FSD_ORDER_MAINTENANCE ? "" : fsd_text_at(answer, "outdated"));
-		n->activity = fsd_client_number(answer, "activity");
+		n->activity = fsd_number_at(answer, "activity");
 	} else if (!n->query.is_unmounted) {
 		fsd_query_is_mounted(&n->query);
 	}
@@ -139,9 +139,9 @@ bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence
 	answer = ask_role(n, FSD_RUN_ACTIVE, false);
 	if (answer && !json_object_get(answer, "led_term")) /* an older daemon */
 		return false;
-	term = fsd_client_number(answer, "led_term");
+	term = fsd_number_at(answer, "led_term");
 	/* Another node may have led in between. A restarted daemon does not know that. */
-	if (fsd_client_flag(answer, "deposed") || term > n->led_term + 1)
+	if (fsd_flag_at(answer, "deposed") || term > n->led_term + 1)
 		return true;
 	if (term) {
 		n->led_term = term;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "client/units.h"
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/engine.h"
 #include "supervise/proof.h"
@@ -29,7 +30,7 @@ static bool is_foreign(const char *host)
 static int need_address(struct fsd_workload *w, const char *host)
 {
 	json_auto_t *record = is_foreign(host) ? fsd_units_record(w->mountpoint) : NULL;
-	json_auto_t *floating = fsd_words_of(fsd_engine_text(record, "address"), ",/%@[]");
+	json_auto_t *floating = fsd_words_of(fsd_text_at(record, "address"), ",/%@[]");
 
 	if (!record || w->is_in_setup || fsd_words_have(floating, host))
 		return 0;
@@ -69,7 +70,7 @@ int fsd_container_prove_ports(struct fsd_workload *w, const json_t *container)
 	json_object_foreach(ports, port, bindings)
 	{
 		for (size_t i = 0; i < json_array_size(bindings); i++)
-			if (need_address(w, fsd_engine_text(json_array_get(bindings, i), "HostIp")))
+			if (need_address(w, fsd_text_at(json_array_get(bindings, i), "HostIp")))
 				return -EADDRNOTAVAIL;
 	}
 	return json_object_size(ports) ? need_firewall_rules(w) : 0;
@@ -84,8 +85,8 @@ int fsd_compose_prove_ports(struct fsd_workload *w, const json_t *ports)
 		snprintf(host, sizeof(host), "%s", fsd_word(ports, i));
 		for (int field = 0; field < 2; field++)
 			*(strrchr(host, ':') ? strrchr(host, ':') : host) = '\0';
-		if (need_address(w, host[0] ? host
-					    : fsd_engine_text(json_array_get(ports, i), "host_ip")))
+		if (need_address(w,
+				 host[0] ? host : fsd_text_at(json_array_get(ports, i), "host_ip")))
 			return -EADDRNOTAVAIL;
 	}
 	return json_array_size(ports) ? need_firewall_rules(w) : 0;

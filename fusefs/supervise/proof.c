@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <xxhash.h>
 #include "client/layout.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "node/values.h"
 #include "scope.h"
@@ -153,7 +154,7 @@ uint64_t fsd_proof_stamp(const char *path)
 
 void fsd_proof_expire(struct fsd_workload *w, uint64_t stamp)
 {
-	if (fsd_number_of(json_object_get(w->answers, "stamp")) != stamp)
+	if (fsd_number_at(w->answers, "stamp") != stamp)
 		json_object_clear(w->answers);
 	json_object_set_new(w->answers, "stamp", fsd_number_json(stamp));
 }

@@ -363,7 +363,7 @@ bool fsd_prover_forbids_start(const struct fsd_prover *p)
 	const bool may_try = p->was_current && !fsd_outdated_is_upgrading(p->outdated);
 
 	return p->board && p->options->workload && p->outdated[0] &&
-	       ((p->is_unfit && !may_try) || !json_is_true(json_object_get(p->fact, "checked")) ||
+	       ((p->is_unfit && !may_try) || !fsd_flag_at(p->fact, "checked") ||
 		fsd_replaced_here(p->outdated, p->fact));
 }
 

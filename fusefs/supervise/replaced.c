@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/proof.h"
 
@@ -73,7 +74,7 @@ static const char *find_package(const char *replaced)
 const char *fsd_replaced_here(const char *list, const json_t *proof)
 {
 	static char found[PART_SIZE];
-	const char *version = json_string_value(json_object_get(proof, "version"));
+	const char *version = fsd_string_at(proof, "version");
 	const char *replaced = fsd_outdated_replaced(list);
 	json_auto_t *parts = replaced[0] ? fsd_version_parts(proof) : NULL;
 	const char *part = fsd_replaced_find(replaced, parts);

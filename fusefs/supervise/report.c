@@ -1,5 +1,7 @@
 #include "supervise/report.h"
 
+#include "node/json.h"
+
 static bool is_due(const struct fsd_run_reporter *r, const struct fsd_application_report *report)
 {
 	return rlog_clock_ms() >= r->next_ms || r->reply == FSD_RUN_NO_REPLY ||
@@ -12,8 +14,8 @@ static enum fsd_run_reply reply_of(const json_t *answer)
 	if (!answer)
 		return FSD_RUN_NO_REPLY;
 	if (json_object_get(answer, "error"))
-		return fsd_client_flag(answer, "denied") ? FSD_RUN_DENIED : FSD_RUN_NOT_UNDERSTOOD;
-	return fsd_client_flag(answer, "hands_over") ? FSD_RUN_HANDS_OVER : FSD_RUN_NOTED;
+		return fsd_flag_at(answer, "denied") ? FSD_RUN_DENIED : FSD_RUN_NOT_UNDERSTOOD;
+	return fsd_flag_at(answer, "hands_over") ? FSD_RUN_HANDS_OVER : FSD_RUN_NOTED;
 }
 
 void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_report *report,
@@ -38,7 +40,7 @@ void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_rep
 	r->next_ms = rlog_clock_ms() + FSD_APP_REPORT_MS;
 	r->reply = reply_of(answer);
 	if (json_object_get(answer, "ticket"))
-		r->ticket = (uint32_t)fsd_client_number(answer, "ticket");
+		r->ticket = (uint32_t)fsd_number_at(answer, "ticket");
 	if (r->reply == previous || !json_object_get(answer, "error"))
 		return;
 	fsd_complain("%s: %s",

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/step.h"
@@ -26,7 +27,7 @@ static const char scope_drop_in[] =
 
 static const char *name_of(const json_t *container)
 {
-	const char *name = json_string_value(json_object_get(container, "Name"));
+	const char *name = fsd_string_at(container, "Name");
 
 	return name ? name + (name[0] == '/') : "";
 }
@@ -43,7 +44,7 @@ static bool policy_of(const json_t *container, char out[POLICY_SIZE])
 {
 	const json_t *policy =
 		json_object_get(json_object_get(container, "HostConfig"), "RestartPolicy");
-	const char *name = json_string_value(json_object_get(policy, "Name"));
+	const char *name = fsd_string_at(policy, "Name");
 	const int retries = (int)json_integer_value(json_object_get(policy, "MaximumRetryCount"));
 
 	if (!name || !name[0] || !strcmp(name, "no"))

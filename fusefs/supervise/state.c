@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include "client/units.h"
 #include "mount/mountinfo.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "supervise/engine.h"
@@ -107,10 +108,10 @@ enum fsd_state_type fsd_state_type_of(const json_t *place)
 /* Another machine may have made the choice, and this one may have a link at that path. */
 bool fsd_state_is_among(const json_t *place, const json_t *choices)
 {
-	const char *path = fsd_engine_text(place, "path");
+	const char *path = fsd_text_at(place, "path");
 	char real[PATH_MAX];
 
-	if (fsd_words_have(choices, fsd_engine_text(place, "name")) || is_within_any(path, choices))
+	if (fsd_words_have(choices, fsd_text_at(place, "name")) || is_within_any(path, choices))
 		return true;
 	for (size_t i = 0; i < json_array_size(choices); i++)
 		if (is_on_own_disk(fsd_word(choices, i)) &&
@@ -123,10 +124,10 @@ json_t *fsd_state_undecided(struct fsd_workload *w, json_t *earlier)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
 	json_auto_t *lines =
-		json_sprintf("%s\n%s\n%s", w->mountpoint, fsd_engine_text(record, "directories"),
-			     fsd_engine_text(record, "leave"));
+		json_sprintf("%s\n%s\n%s", w->mountpoint, fsd_text_at(record, "directories"),
+			     fsd_text_at(record, "leave"));
 	json_auto_t *choices = fsd_words_of(lines ? json_string_value(lines) : "", "\n");
-	json_auto_t *known = fsd_words_of(fsd_engine_text(record, "databases"), "\n");
+	json_auto_t *known = fsd_words_of(fsd_text_at(record, "databases"), "\n");
 	json_auto_t *state = json_object();
 	json_t *names, *place;
 	const char *path;
@@ -137,7 +138,7 @@ json_t *fsd_state_undecided(struct fsd_workload *w, json_t *earlier)
 	json_object_foreach(state, path, place)
 	{
 		if (!fsd_state_is_among(place, choices))
-			fsd_words_insert(names, fsd_engine_text(place, "name"));
+			fsd_words_insert(names, fsd_text_at(place, "name"));
 	}
 	return names;
 }

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "node/escape.h"
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/proof.h"
 #include "supervise/state.h"
@@ -44,14 +45,13 @@ json_t *fsd_unit_with_triggers(const struct fsd_workload *w)
 /* Should only its triggers start the service? */
 static bool is_job(const struct fsd_workload *w)
 {
-	return json_array_size(units_of(w)) > 1 &&
-	       json_is_true(json_object_get(w->memory, "is_oneshot"));
+	return json_array_size(units_of(w)) > 1 && fsd_flag_at(w->memory, "is_oneshot");
 }
 
 /* Is this a proxy of `run`, between its start and its stop of the units? Only a proxy has a `cancel_fd`. */
 static bool is_supervised(const struct fsd_workload *w)
 {
-	return w->cancel_fd && json_is_true(json_object_get(w->memory, "should_run"));
+	return w->cancel_fd && fsd_flag_at(w->memory, "should_run");
 }
 
 static json_t *systemctl(const char *verb, json_t *units)
@@ -77,7 +77,7 @@ int fsd_unit_show(struct fsd_workload *w, const char *properties, json_t *names,
 
 static bool says(const json_t *unit, const char *property, const char *value)
 {
-	return !strcmp(fsd_unit_property(unit, property), value);
+	return !strcmp(fsd_text_at(unit, property), value);
 }
 
 /* Sets `*out` to the properties of the unit `name`. -ENOENT: this machine lacks it; -EINVAL: it cannot be used; -errno. */
@@ -98,12 +98,12 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 		return 0;
 	if (says(*out, "LoadState", "not-found"))
 		return fsd_fail(w->error, -ENOENT, "this machine has no unit %s: install it first",
-				fsd_unit_property(*out, "Id"));
+				fsd_text_at(*out, "Id"));
 	/* Debian masks the unit of a removed package. */
 	return fsd_fail(w->error,
 			w->skips_missing && says(*out, "LoadState", "masked") ? -ENOENT : -EINVAL,
-			"the unit %s is %s: see 'systemctl status'", fsd_unit_property(*out, "Id"),
-			fsd_unit_property(*out, "LoadState"));
+			"the unit %s is %s: see 'systemctl status'", fsd_text_at(*out, "Id"),
+			fsd_text_at(*out, "LoadState"));
 }
 
 /* Adds the service's triggers to the workload's units. One that is neither enabled nor running is not part of the application. */
@@ -120,7 +120,7 @@ static int find_triggers(struct fsd_workload *w, const json_t *service, const ch
 		if (!says(unit, "Id", named) &&
 		    (!says(unit, "WantedBy", "") || !says(unit, "RequiredBy", "") ||
 		     says(unit, "ActiveState", "active") ||
-		     strstr(fsd_unit_property(unit, "DropInPaths"), FSD_UNIT_DROP_IN)))
+		     strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN)))
 			json_array_append(units_of(w), json_object_get(unit, "Id"));
 	}
 	return rv;
@@ -128,7 +128,7 @@ static int find_triggers(struct fsd_workload *w, const json_t *service, const ch
 
 static uid_t user_of(const json_t *service)
 {
-	const char *name = fsd_unit_property(service, "User");
+	const char *name = fsd_text_at(service, "User");
 	const struct passwd *entry;
 
 	if (!name[strspn(name, "0123456789")])
@@ -157,8 +157,8 @@ static int find(struct fsd_workload *w)
 		service = json_incref(named);
 	if (rv)
 		return rv;
-	id = fsd_unit_property(service, "Id");
-	snprintf(w->id, sizeof(w->id), "%s", fsd_unit_property(named, "Id"));
+	id = fsd_text_at(service, "Id");
+	snprintf(w->id, sizeof(w->id), "%s", fsd_text_at(named, "Id"));
 	if (!fsd_unit_is(id, ".service") && !fsd_unit_is(w->id, ".target"))
 		return fsd_fail(
 			w->error, -EINVAL,
@@ -171,7 +171,7 @@ static int find(struct fsd_workload *w)
 			    fsd_words(id, service == named ? NULL : w->id, NULL));
 	json_object_set_new(w->memory, "is_oneshot",
 			    json_boolean(says(service, "Type", "oneshot")));
-	if (fsd_unit_is(fsd_unit_property(service, "SourcePath"), ".container"))
+	if (fsd_unit_is(fsd_text_at(service, "SourcePath"), ".container"))
 		json_object_set(w->memory, "source", json_object_get(service, "SourcePath"));
 	return find_triggers(w, service, w->id);
 }
@@ -265,8 +265,7 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 		fsd_timers_share(w, units_of(w));
 	if (w->membership != FSD_ALONE)
 		judge_member(w, json_array_get(found, 0), out);
-	if (out->phase != FSD_PHASE_STOPPED ||
-	    !json_is_true(json_object_get(w->memory, "should_run")))
+	if (out->phase != FSD_PHASE_STOPPED || !fsd_flag_at(w->memory, "should_run"))
 		return 0;
 	return judge_stop(w, json_array_get(found, 0), out);
 }
@@ -288,7 +287,7 @@ static int reload(struct fsd_workload *w)
 /* The path of a Quadlet's own drop-in; NULL for another unit. */
 static const char *quadlet_drop_in(const struct fsd_workload *w, char out[PATH_MAX])
 {
-	const char *source = json_string_value(json_object_get(w->memory, "source"));
+	const char *source = fsd_string_at(w->memory, "source");
 
 	if (source)
 		snprintf(out, PATH_MAX, FSD_QUADLET_DROP_IN, basename(source));

@@ -1,6 +1,7 @@
 /* Which units belong to a target. See unit.h. */
 #include <errno.h>
 #include <string.h>
+#include "node/json.h"
 #include "supervise/step.h"
 #include "supervise/unit.h"
 
@@ -9,7 +10,7 @@
 
 static bool is_of_the_system(const json_t *unit)
 {
-	return strstr(fsd_unit_property(unit, "Documentation"), "man:systemd.special");
+	return strstr(fsd_text_at(unit, "Documentation"), "man:systemd.special");
 }
 
 static bool is_part(const json_t *unit, const char *target, const json_t *siblings)
@@ -17,10 +18,10 @@ static bool is_part(const json_t *unit, const char *target, const json_t *siblin
 	json_auto_t *stoppers = fsd_unit_related(unit, "PartOf BindsTo Requires");
 	json_auto_t *starters = fsd_unit_related(unit, "WantedBy RequiredBy");
 	json_auto_t *types = fsd_words_of(".service .socket .timer .path .target", " ");
-	const char *type = strrchr(fsd_unit_property(unit, "Id"), '.');
+	const char *type = strrchr(fsd_text_at(unit, "Id"), '.');
 
 	if (!type || !fsd_words_have(types, type) || is_of_the_system(unit) ||
-	    strcmp(fsd_unit_property(unit, "LoadState"), "loaded") != 0)
+	    strcmp(fsd_text_at(unit, "LoadState"), "loaded") != 0)
 		return false;
 	for (size_t i = 0; i < json_array_size(starters); i++)
 		if (strcmp(fsd_word(starters, i), target) != 0 &&
@@ -38,10 +39,9 @@ static int add_parts(struct fsd_workload *w, const json_t *target, json_t *parts
 
 	for (size_t i = 0; !rv && i < json_array_size(found); i++) {
 		json_t *unit = json_array_get(found, i);
-		const char *id = fsd_unit_property(unit, "Id");
+		const char *id = fsd_text_at(unit, "Id");
 
-		if (fsd_words_have(parts, id) ||
-		    !is_part(unit, fsd_unit_property(target, "Id"), names))
+		if (fsd_words_have(parts, id) || !is_part(unit, fsd_text_at(target, "Id"), names))
 			continue;
 		fsd_words_insert(parts, id);
 		if (fsd_unit_is(id, ".target"))
@@ -57,7 +57,7 @@ int fsd_unit_parts(struct fsd_workload *w, const char *target, json_t *parts)
 	int rv = fsd_unit_show(w, PROPERTIES, names, &targets);
 	const json_t *named = json_array_get(targets, 0);
 
-	if (rv || strcmp(fsd_unit_property(named, "LoadState"), "loaded") != 0)
+	if (rv || strcmp(fsd_text_at(named, "LoadState"), "loaded") != 0)
 		return rv; /* finding the target tells what is wrong with it */
 	if (is_of_the_system(named))
 		return fsd_fail(

@@ -6,6 +6,7 @@
 #include <libgen.h>
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "supervise/proof.h"
@@ -55,8 +56,8 @@ static void note_sandbox(struct fsd_workload *w, const json_t *unit)
 	json_auto_t *entries = fsd_unit_related(unit, SANDBOX);
 
 	/* A command with a "+" runs outside of the sandbox, and often prepares that. */
-	if (strstr(fsd_unit_property(unit, "ExecStartPreEx"), "privileged") ||
-	    !strcmp(fsd_unit_property(unit, "PermissionsStartOnly"), "yes"))
+	if (strstr(fsd_text_at(unit, "ExecStartPreEx"), "privileged") ||
+	    !strcmp(fsd_text_at(unit, "PermissionsStartOnly"), "yes"))
 		return;
 	for (size_t i = 0; i < json_array_size(entries); i++) {
 		json_auto_t *parts = fsd_words_of(fsd_word(entries, i), ":");
@@ -124,7 +125,7 @@ static int note_mounts(struct fsd_workload *w, const json_t *unit)
 
 static void mention_words(struct fsd_workload *w, const json_t *unit, const char *property)
 {
-	json_auto_t *words = fsd_words_of(fsd_unit_property(unit, property), " \n=,:;\"'");
+	json_auto_t *words = fsd_words_of(fsd_text_at(unit, property), " \n=,:;\"'");
 
 	for (size_t i = 0; i < json_array_size(words); i++)
 		fsd_proof_mention(w, fsd_word(words, i));

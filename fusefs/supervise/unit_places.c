@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/engine.h"
@@ -19,7 +20,7 @@
 static void add_directories(const struct fsd_workload *w, const json_t *unit, json_t *state)
 {
 	json_auto_t *names = fsd_unit_names(unit, "StateDirectory");
-	const bool is_private = !strcmp(fsd_unit_property(unit, "DynamicUser"), "yes");
+	const bool is_private = !strcmp(fsd_text_at(unit, "DynamicUser"), "yes");
 	char path[PATH_MAX];
 
 	for (size_t i = 0; i < json_array_size(names); i++) {
@@ -61,7 +62,7 @@ static void add_group(const char *file, json_t *pids)
 
 void fsd_unit_add_pids(const json_t *unit, json_t *pids)
 {
-	const char *group = fsd_unit_property(unit, "ControlGroup");
+	const char *group = fsd_text_at(unit, "ControlGroup");
 	char top[PATH_MAX], *roots[] = {top, NULL};
 	FTS *tree;
 
@@ -125,9 +126,9 @@ int fsd_unit_places(struct fsd_workload *w, json_t *state)
 	if (rv)
 		return rv;
 	add_directories(w, unit, state);
-	if (!fsd_unit_property(unit, "ControlGroup")[0])
+	if (!fsd_text_at(unit, "ControlGroup")[0])
 		return 0;
-	if (strstr(fsd_unit_property(unit, "Environment"), PODMAN_UNIT))
+	if (strstr(fsd_text_at(unit, "Environment"), PODMAN_UNIT))
 		return add_containers(w, state);
 	add_databases(w, unit, state);
 	return 0;

@@ -3,6 +3,7 @@
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/accounts.h"
@@ -21,7 +22,7 @@
 
 static bool has(const json_t *unit, const char *property)
 {
-	return fsd_unit_property(unit, property)[0];
+	return fsd_text_at(unit, property)[0];
 }
 
 static bool begins(const char *text, const char *start)
@@ -45,7 +46,7 @@ static char *between(const char *text, const char *before, const char *after, ch
 /* The file that defines the unit. An init script counts instead of the unit that systemd makes of it. */
 static const char *file_of(const json_t *unit)
 {
-	return fsd_unit_property(unit, has(unit, "SourcePath") ? "SourcePath" : "FragmentPath");
+	return fsd_text_at(unit, has(unit, "SourcePath") ? "SourcePath" : "FragmentPath");
 }
 
 static bool is_interpreter(const char *program)
@@ -73,7 +74,7 @@ static char *code_of(const char *command, char out[PATH_MAX])
 
 static int need_programs(struct fsd_workload *w, const json_t *unit, const char *property)
 {
-	json_auto_t *commands = fsd_words_of(fsd_unit_property(unit, property), "\n");
+	json_auto_t *commands = fsd_words_of(fsd_text_at(unit, property), "\n");
 	char path[PATH_MAX];
 
 	for (size_t i = 0; i < json_array_size(commands); i++) {
@@ -90,7 +91,7 @@ static int need_programs(struct fsd_workload *w, const json_t *unit, const char 
 
 static int need_environment(struct fsd_workload *w, const json_t *unit)
 {
-	json_auto_t *files = fsd_words_of(fsd_unit_property(unit, "EnvironmentFiles"), "\n");
+	json_auto_t *files = fsd_words_of(fsd_text_at(unit, "EnvironmentFiles"), "\n");
 	char path[PATH_MAX];
 
 	for (size_t i = 0; i < json_array_size(files); i++)
@@ -118,19 +119,19 @@ static int need_accounts(struct fsd_workload *w, const json_t *unit, const char 
 
 static int need_parts(struct fsd_workload *w, const json_t *unit)
 {
-	const char *state = fsd_unit_property(unit, "LoadState");
+	const char *state = fsd_text_at(unit, "LoadState");
 	const bool is_absent = !strcmp(state, "not-found");
 
 	if (strcmp(state, "loaded") != 0)
-		return fsd_fail(w->error, -ENOENT, "the unit %s is %s: %s",
-				fsd_unit_property(unit, "Id"), is_absent ? "missing" : state,
+		return fsd_fail(w->error, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
+				is_absent ? "missing" : state,
 				is_absent ? "install it"
 				: !strcmp(state, "masked")
 					? "install its package again, or unmask it"
 					: "see 'systemctl status'");
 	if (fsd_proof_need_path(w, "unit file", file_of(unit)) || need_environment(w, unit))
 		return -ENOENT;
-	if (strcmp(fsd_unit_property(unit, "DynamicUser"), "yes") != 0 &&
+	if (strcmp(fsd_text_at(unit, "DynamicUser"), "yes") != 0 &&
 	    (need_accounts(w, unit, "User") || need_accounts(w, unit, "Group") ||
 	     need_accounts(w, unit, "SupplementaryGroups")))
 		return -ENOENT;
@@ -142,8 +143,7 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 		return -ENOENT;
 	if (has(unit, "StateDirectory") || has(unit, "CacheDirectory"))
 		return 0;
-	return fsd_proof_need_path(w, "working directory",
-				   fsd_unit_property(unit, "WorkingDirectory"));
+	return fsd_proof_need_path(w, "working directory", fsd_text_at(unit, "WorkingDirectory"));
 }
 
 /* Appends the units that `unit` cannot start without, except those that every service has. */
@@ -241,13 +241,12 @@ static int describe(struct fsd_workload *w, const json_t *service, struct fsd_fi
 {
 	char code[PATH_MAX];
 	int rv = fsd_unit_prove_version(w, file_of(service),
-					code_of(fsd_unit_property(service, "ExecStart"), code), f);
-	const bool is_dynamic = !strcmp(fsd_unit_property(service, "DynamicUser"), "yes");
+					code_of(fsd_text_at(service, "ExecStart"), code), f);
+	const bool is_dynamic = !strcmp(fsd_text_at(service, "DynamicUser"), "yes");
 
 	if (!rv)
 		rv = fsd_configuration_mention_packages(w, file_of(service), code);
-	return rv ? rv
-		  : fsd_accounts_prove(w, is_dynamic ? "" : fsd_unit_property(service, "User"), f);
+	return rv ? rv : fsd_accounts_prove(w, is_dynamic ? "" : fsd_text_at(service, "User"), f);
 }
 
 int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
@@ -277,8 +276,7 @@ int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 			rv = read_files(w, unit, f);
 		if (!rv && !i)
 			rv = fsd_unit_is(file_of(unit), ".container")
-				     ? fsd_quadlet_prove(w, fsd_unit_property(unit, "FragmentPath"),
-							 f)
+				     ? fsd_quadlet_prove(w, fsd_text_at(unit, "FragmentPath"), f)
 				     : describe(w, unit, f);
 	}
 	return rv;

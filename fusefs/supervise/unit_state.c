@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
+#include "node/json.h"
 #include "supervise/step.h"
 
 #define EXIT_SIGNAL 128
@@ -44,19 +45,12 @@ json_t *fsd_unit_parse(char *text)
 	return units;
 }
 
-const char *fsd_unit_property(const json_t *unit, const char *name)
-{
-	const char *value = json_string_value(json_object_get(unit, name));
-
-	return value ? value : "";
-}
-
 /* systemctl quotes a name that has a backslash, and doubles that. */
 json_t *fsd_unit_names(const json_t *unit, const char *property)
 {
 	char text[TEXT_SIZE];
 
-	snprintf(text, sizeof(text), "%s", fsd_unit_property(unit, property));
+	snprintf(text, sizeof(text), "%s", fsd_text_at(unit, property));
 	for (char *at = text; (at = strstr(at, "\\\\")); at++)
 		memmove(at, at + 1, strlen(at));
 	return fsd_words_of(text, " \"");
@@ -78,12 +72,12 @@ json_t *fsd_unit_related(const json_t *unit, const char *properties)
 
 static bool is(const json_t *unit, const char *name, const char *value)
 {
-	return !strcmp(fsd_unit_property(unit, name), value);
+	return !strcmp(fsd_text_at(unit, name), value);
 }
 
 static uint64_t number(const json_t *unit, const char *name)
 {
-	return strtoull(fsd_unit_property(unit, name), NULL, 10);
+	return strtoull(fsd_text_at(unit, name), NULL, 10);
 }
 
 static bool is_down(const json_t *unit)
@@ -109,7 +103,7 @@ static bool was_stopped(const json_t *service)
 	const uint64_t left = number(service, "ActiveExitTimestampMonotonic");
 	const uint64_t ended = number(service, "ExecMainExitTimestampMonotonic");
 	const bool leaves_by_itself =
-		strstr(fsd_unit_property(service, "Type"), "notify") || is(service, "Type", "dbus");
+		strstr(fsd_text_at(service, "Type"), "notify") || is(service, "Type", "dbus");
 
 	if (!left || (ended && ended <= left && !is(service, "Type", "oneshot")) ||
 	    (!ended && is(service, "Type", "forking") && is(service, "RemainAfterExit", "no")))
@@ -125,7 +119,7 @@ static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 	/* A job that a timer starts may fail without harm. */
 	if (can_be_triggered && is(service, "Type", "oneshot"))
 		return FSD_PHASE_UP;
-	if (strstr(fsd_unit_property(service, "SubState"), "auto-restart"))
+	if (strstr(fsd_text_at(service, "SubState"), "auto-restart"))
 		return FSD_PHASE_ENDED;
 	if (is(service, "ActiveState", "deactivating"))
 		return FSD_PHASE_STOPPING;
@@ -167,7 +161,7 @@ static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
 struct fsd_instance_state fsd_unit_judge(const json_t *units)
 {
 	const json_t *service = json_array_get(units, 0);
-	const char *invocation = fsd_unit_property(service, "InvocationID");
+	const char *invocation = fsd_text_at(service, "InvocationID");
 	struct fsd_instance_state observed = {.is_gone = true,
 					      .is_held = true,
 					      .instance = XXH64(invocation, strlen(invocation), 0),
@@ -183,7 +177,7 @@ struct fsd_instance_state fsd_unit_judge(const json_t *units)
 		observed.is_gone &=
 			is_down(unit) && !number(unit, "Job") && is(unit, "ControlGroup", "");
 		observed.is_held &=
-			strstr(fsd_unit_property(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
+			strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
 	}
 	observed.phase = phase_of(service, can_be_triggered);
 	name_cause(service, observed.cause);

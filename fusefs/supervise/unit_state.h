@@ -18,11 +18,9 @@
 /* Does `name` end with a `suffix` such as ".target"? */
 bool fsd_unit_is(const char *name, const char *suffix);
 
-/* The output of `systemctl show`, which this destroys, as a new array with an object of strings for each unit. */
+/* Parses the output of `systemctl show`, which it destroys, into a new array with an object of strings for each unit. A property
+ * that repeats, such as ExecStartPre, has a line for each value. */
 json_t *fsd_unit_parse(char *text);
-
-/* A property's value; "" if the unit lacks it. One that repeats, such as ExecStartPre, has a line for each value. */
-const char *fsd_unit_property(const json_t *unit, const char *name);
 
 /* The names that a property lists, as a new array. */
 json_t *fsd_unit_names(const json_t *unit, const char *property);

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/engine.h"
@@ -27,7 +28,7 @@ int fsd_volume_path(struct fsd_workload *w, const char *name, char out[PATH_MAX]
 			return fsd_fail(w->error, -EIO, "%s does not answer: start it", w->engine);
 		json_object_set_new(known, ROOT, json_string(text));
 	}
-	snprintf(out, PATH_MAX, "%s/%s/_data", fsd_engine_text(known, ROOT), name);
+	snprintf(out, PATH_MAX, "%s/%s/_data", fsd_text_at(known, ROOT), name);
 	return 0;
 }
 
@@ -40,22 +41,22 @@ int fsd_volume_inspect(struct fsd_workload *w, const char *name, json_t **volume
 
 	*volume = json_incref(json_array_get(list, 0));
 	/* Podman also accepts the beginning of a name. */
-	if (!rv && strcmp(fsd_engine_text(*volume, "Name"), name) != 0)
+	if (!rv && strcmp(fsd_text_at(*volume, "Name"), name) != 0)
 		return fsd_fail(w->error, -EIO, "%s has no volume %s", w->engine, name);
 	return rv;
 }
 
 const char *fsd_volume_directory(const json_t *volume)
 {
-	const char *driver = fsd_engine_text(volume, "Driver");
-	const char *device = fsd_engine_text(volume, "Options.device");
+	const char *driver = fsd_text_at(volume, "Driver");
+	const char *device = fsd_text_at(volume, "Options.device");
 
 	if (driver[0] && strcmp(driver, "local") != 0)
 		return "";
-	if (strstr(fsd_engine_text(volume, "Options.o"), "bind"))
+	if (strstr(fsd_text_at(volume, "Options.o"), "bind"))
 		return device;
 	return !device[0] || !strncmp(device, "/dev/", strlen("/dev/"))
-		       ? fsd_engine_text(volume, "Mountpoint")
+		       ? fsd_text_at(volume, "Mountpoint")
 		       : "";
 }
 
