@@ -43,6 +43,7 @@
 
 #define TOKEN_FILE_MAX 4096
 #define REVOKED_GRACE_MS 10000
+#define SETUP_COMMIT_INTERVAL_MS 500 /* writes to an open file are replicated within a second */
 #define SIZE_MAX_BYTES (UINT64_C(1) << 40)
 
 /* The index of `text` in `names`, which has `count` of them; -1 after a complaint. */
@@ -658,6 +659,16 @@ static int take_last_mount(struct parsed *p)
 	return 0;
 }
 
+/* The default of --commit-interval: a short one if `setup` has a record of the mount point, and otherwise 0 for walrepl's.
+ * `setup` writes no line for it, because release 0.6.0 would refuse that configuration file after a rollback. */
+static unsigned default_commit_interval_ms(const char *mountpoint)
+{
+	char path[PATH_MAX];
+	json_auto_t *record = fsd_path_resolve(mountpoint, path) ? NULL : fsd_units_record(path);
+
+	return record ? SETUP_COMMIT_INTERVAL_MS : 0;
+}
+
 /* What the command line leaves open. False after a complaint. */
 static bool take_file_and_defaults(struct parsed *p)
 {
@@ -679,6 +690,8 @@ static bool take_file_and_defaults(struct parsed *p)
 		o->missing_config = p->config + 1;
 	if (p->config)
 		fsd_repeat_record_config(o, o->config ? o->config : p->config);
+	if (!o->replica.commit_interval_ms)
+		o->replica.commit_interval_ms = default_commit_interval_ms(o->mountpoint);
 	if (!o->encryption.secret)
 		o->encryption.secret = fsd_secret_credential();
 	warn_of_globs("match", o->replica.match);

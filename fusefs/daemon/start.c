@@ -493,9 +493,12 @@ static int start_replication(struct fsd_start *st)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
 	/* No line names the cluster's id: without TLS that is what a member proves to know, and a log has more readers
 	 * than the data directory. */
-	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION,
+	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION
+		     " commit_interval_ms=%u",
 		fs->daemon->identity.node, fs->daemon->identity.address,
-		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen);
+		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen,
+		st->options->replica.commit_interval_ms ? st->options->replica.commit_interval_ms
+							: WREP_COMMIT_INTERVAL_DEFAULT_MS);
 	rv = open_replica(st);
 	if (!rv && fs->daemon->drained)
 		wrep_leads_last(fs->wrep, true);

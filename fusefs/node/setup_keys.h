@@ -59,8 +59,6 @@ enum fsd_key_trait {
 	ROW(HTTP, "http", as_it_is, LOCAL, OR_EMPTY, SHOWN, ENDPOINT) \
 	ROW(DATA, "data", path, LOCAL, VALUE, FIXED) \
 	ROW(ROLE, "role", role, LOCAL, VALUE, FIXED) \
-	/* Not shared, because release 0.6.0 lacks that mount option. */ \
-	ROW(COMMIT_INTERVAL, "commit-interval", NULL, LOCAL) \
 	/* map-user=CLUSTER:LOCAL, or map-group. */ \
 	ROW(ID_MAP, "id-map", NULL, LOCAL, LINES) \
 	/* A random ID; the first machine's mount point; the typed paths that cross a symbolic link. */ \

@@ -18,7 +18,6 @@
 #include "setup/revision.h"
 
 #define FAILOVER_AFTER "3"
-#define COMMIT_INTERVAL_S "0.5"	   /* writes to an open file are replicated within a second */
 #define ELECTION_TIMEOUT_MS "2500" /* a snapshot may pause a machine for 2 s */
 
 static bool take_invitation(struct fsd_job *job)
@@ -166,11 +165,6 @@ static void take_defaults(struct fsd_job *job)
 		if (!of[FSD_PLAN_ELECTION_TIMEOUT])
 			of[FSD_PLAN_ELECTION_TIMEOUT] = ELECTION_TIMEOUT_MS;
 	}
-	if (sets_mount_option(of[FSD_PLAN_MOUNT_OPTION], "commit-interval"))
-		of[FSD_PLAN_COMMIT_INTERVAL] = NULL;
-	else if (job->stage == FSD_STAGE_PLANNED ||
-		 sets_mount_option(job->record.of[FSD_PLAN_MOUNT_OPTION], "commit-interval"))
-		of[FSD_PLAN_COMMIT_INTERVAL] = COMMIT_INTERVAL_S;
 	if (has_election_mount_option(job))
 		of[FSD_PLAN_ELECTION_TIMEOUT] = NULL;
 	if (!of[FSD_PLAN_MODE])

@@ -38,14 +38,13 @@ static const char *option_lines(const struct fsd_job *job, enum fsd_plan_key key
  * is lost. With it, `join` or the guard below keeps the node from that. */
 static const char *node_lines(const struct fsd_job *job)
 {
-	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_DATA),
+	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s%s", line(job, NULL, FSD_PLAN_DATA),
 			      line(job, NULL, FSD_PLAN_LISTEN), line(job, NULL, FSD_PLAN_ADVERTISE),
 			      line(job, NULL, FSD_PLAN_JOIN),
 			      fsd_setup_conf_line("secret", fsd_job_file(job, "secret")),
 			      line(job, NULL, FSD_PLAN_HTTP), line(job, NULL, FSD_PLAN_MODE),
 			      line(job, NULL, FSD_PLAN_ROLE),
 			      line(job, NULL, FSD_PLAN_ELECTION_TIMEOUT),
-			      line(job, NULL, FSD_PLAN_COMMIT_INTERVAL),
 			      option_lines(job, FSD_PLAN_ID_MAP),
 			      option_lines(job, FSD_PLAN_MOUNT_OPTION));
 }

@@ -1,10 +1,11 @@
 """The names that `setup` was given work in other commands, and `setup` guards against slips in its options."""
 
 import json
+import re
 
 import debian
 import pytest
-from small_app import App, joined, machines_for_setup, refused, stop_all, wait
+from small_app import App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 from typist import typed
 
@@ -67,30 +68,17 @@ def test_later_mount_option_drops_no_earlier_one_in_silence(app):
     assert options() == {"xattrs"}
 
 
-def test_new_machines_get_a_short_commit_interval_and_older_ones_keep_theirs(machines, app):
-    def intervals(each):
-        lines = each.file("{}.conf").read_text().splitlines()
-        return [line.split()[-1] for line in lines if line.startswith("commit-interval")]
+def test_short_commit_interval_needs_no_line_that_the_previous_release_refuses(app):
+    def interval_ms():
+        log = app.machine.sh(f"journalctl --sync; journalctl -u {app.unit()}")
+        return re.findall(r"commit_interval_ms=(\d+)", log)[-1]
 
     app.set_up()
-    assert intervals(app) == ["0.5"]
+    assert interval_ms() == "500" and "commit-interval" not in app.file("{}.conf").read_text()
     app.must("--mount-option commit-interval=2")
-    assert intervals(app) == ["2"]
+    assert interval_ms() == "2000"
     app.must("--mount-option ''")
-    assert intervals(app) == ["0.5"]
-
-    record = json.loads(app.file("setup/{}.json").read_text())
-    del record["commit-interval"]  # as release 0.6.0 wrote it
-    app.file("setup/{}.json").write_text(json.dumps(record))
-    app.must()
-    second, _ = joined(machines[1], app)
-    assert (intervals(app), intervals(second)) == ([], ["0.5"])
-
-    def digests():
-        return [facts["options"]["digest"] for facts in app.status()["facts"].values() if "options" in facts]
-
-    wait("both have reported", lambda: len(digests()) == 2)
-    assert len(set(digests())) == 1
+    assert interval_ms() == "500"
 
 
 @soak
