@@ -1,4 +1,4 @@
-"""Debian's unchanged MediaWiki behind Apache, with the commands of the guide's section on PHP applications."""
+"""Debian's unchanged MediaWiki behind Apache, with the commands of the manual's sections on PHP applications."""
 
 import json
 import re
@@ -13,9 +13,16 @@ from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
 
+
+def scripts_of(page, heading):
+    """The shell blocks of a section of the manual."""
+    section = (TOP / "docs" / page).read_text().split(f"# {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"```sh\n(.*?)```", section, re.S)
+
+
 DIRECTORY = "/var/lib/mediawiki"
-SECTION = (TOP / "docs/failover.md").read_text().split("### A PHP application")[1].split("\n### ")[0]
-RECIPE, SETUP, SETUP_OF_THE_SERVER = re.findall(r"```sh\n(.*?)```", SECTION, re.S)
+RECIPE, SETUP = scripts_of("failover.md", "A PHP application")
+(SETUP_OF_THE_SERVER,) = scripts_of("reference/setup.md", "Shared units and PHP")
 INSTALL = f"""install -d -o www-data {DIRECTORY}/data; cd {DIRECTORY}
 php maintenance/run.php install --dbtype sqlite --dbpath {DIRECTORY}/data --confpath /etc/mediawiki \
     --server http://localhost --scriptpath /mediawiki --skins Vector --pass 'a long password' Wiki admin
