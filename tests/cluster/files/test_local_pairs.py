@@ -263,7 +263,8 @@ def test_query_without_locks_or_open_flags_ends_a_played_file(held, copy):
 
 
 def test_wal_may_grow_while_the_close_of_a_child_commits_it(workspace):
-    cluster = Cluster(workspace, 2, [LEADER_ONLY]).start(hold=7)
+    # The close syncs the -wal before it commits. However slow that is, the leader must outlast its paused follower.
+    cluster = Cluster(workspace, 2, [LEADER_ONLY, "--election-timeout=60000"]).start(hold=7)
     here, there, files = cluster.leader(), cluster.followers()[0], versions(workspace.base / "source.db")
     here.path("x.db").write_bytes(files["1"])
     with here.path("x.db-wal").open("wb", 0) as file, ThreadPoolExecutor() as pool:
@@ -272,7 +273,8 @@ def test_wal_may_grow_while_the_close_of_a_child_commits_it(workspace):
         there.pause()
         try:
             close = pool.submit(os.close, os.dup(file.fileno()))
-            until("the commit is on its way", lambda: here.status()["log"]["last_index"] > before)
+            until("the commit is on its way", lambda: close.done() or here.status()["log"]["last_index"] > before)
+            assert not close.done(), f"the close did not wait for the follower: {close.exception()}"
             file.write(files["23-wal"].removeprefix(files["2-wal"]))
         finally:
             there.resume()
