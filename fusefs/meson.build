@@ -263,6 +263,7 @@ fusefs_sources = files(
   'node/secret.c',
   'node/split.c',
   'node/stop.c',
+  'node/strv.c',
   'node/task.c',
   'node/text.c',
   'node/values.c',

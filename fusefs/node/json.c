@@ -39,3 +39,18 @@ bool fsd_says_at(const json_t *object, const char *path, const char *text)
 {
 	return !strcmp(fsd_text_at(object, path), text);
 }
+
+const char *fsd_array_text(const json_t *array, size_t index)
+{
+	const char *text = json_string_value(json_array_get(array, index));
+
+	return text ? text : "";
+}
+
+bool fsd_array_has(const json_t *array, const char *text)
+{
+	for (size_t i = 0; i < json_array_size(array); i++)
+		if (!strcmp(fsd_array_text(array, i), text))
+			return true;
+	return false;
+}

@@ -22,6 +22,11 @@ bool fsd_flag_at(const json_t *object, const char *path);
 /* Is the string at `path` equal to `text`? A missing string equals "". */
 bool fsd_says_at(const json_t *object, const char *path, const char *text);
 
+/* Returns the string at `index` of an array, or "". */
+const char *fsd_array_text(const json_t *array, size_t index);
+/* Is `text` among the results of fsd_array_text() for the array's elements? */
+bool fsd_array_has(const json_t *array, const char *text);
+
 /* Declares `item`, and loops over the array `list`. `break` does not end this loop. */
 #define FSD_EACH(item, list)                                                    \
 	for (size_t item##_i = 0; item##_i < json_array_size(list); item##_i++) \
