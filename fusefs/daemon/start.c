@@ -493,8 +493,9 @@ static int start_replication(struct fsd_start *st)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
 	/* No line names the cluster's id: without TLS that is what a member proves to know, and a log has more readers
 	 * than the data directory. */
-	fsd_log('I', "starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION
-		     " commit_interval_ms=%u",
+	fsd_log('I',
+		"starting node=%08" PRIx32 " address=%s%s%s version=" FSD_VERSION
+		" commit_interval_ms=%u",
 		fs->daemon->identity.node, fs->daemon->identity.address,
 		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen,
 		st->options->replica.commit_interval_ms ? st->options->replica.commit_interval_ms
