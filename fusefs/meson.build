@@ -243,6 +243,7 @@ fusefs_sources = files(
   'mount/status_socket.c',
   'mount/users.c',
   'node/addr.c',
+  'node/child.c',
   'node/contact.c',
   'node/dl.c',
   'node/escape.c',

@@ -3,41 +3,26 @@
 #include <ifaddrs.h>
 #include <jansson.h>
 #include <linux/rtnetlink.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include "client/client.h"
+#include "node/child.h"
 #include "scope.h"
 
 #define ERROR_SIZE 256
+#define TIMEOUT_MS 30000
 #define WORDS(...) ((const char *const[]){"ip", __VA_ARGS__, NULL})
 
 /* ---- running ip --------------------------------------------------------------------------------- */
 
-/* Runs `words`; the wait status, or -errno. The child inherits the blocked signals, so a signal to the group lets it finish. */
-static int run_into(const char *const *words, int out_fd, int error_fd)
+/* Runs `words` as fsd_child_run(). The child keeps the blocked signals, so a signal to the group lets it finish. */
+static int run(struct fsd_child *child, const char *program, const char *const *words)
 {
-	posix_spawn_file_actions_t actions;
-	int status, rv = posix_spawn_file_actions_init(&actions);
-	pid_t pid;
-
-	if (rv)
-		return -rv;
-	(void)signal(SIGCHLD, SIG_DFL);
-	rv = posix_spawn_file_actions_adddup2(&actions, out_fd, STDOUT_FILENO);
-	if (!rv)
-		rv = posix_spawn_file_actions_adddup2(&actions, error_fd, STDERR_FILENO);
-	if (!rv)
-		rv = posix_spawnp(&pid, words[0], &actions, NULL, (char *const *)words, environ);
-	if (rv == ENOENT && !strcmp(words[0], "ip")) /* the PATH of cron, or of su, has no sbin */
-		rv = posix_spawn(&pid, "/sbin/ip", &actions, NULL, (char *const *)words, environ);
-	posix_spawn_file_actions_destroy(&actions);
-	if (rv)
-		return -rv;
-	return TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) < 0 ? -errno : status;
+	*child = (struct fsd_child){.argv = words,
+				    .program = program,
+				    .timeout_ms = TIMEOUT_MS,
+				    .keeps_signal_mask = true};
+	return fsd_child_run(child);
 }
 
 bool fsd_iproute_is_installed(void)
@@ -59,25 +44,20 @@ bool fsd_iproute_is_installed(void)
 /* Runs ip(8). `output`, unless NULL, gets its JSON. Returns 0, -EIO if ip has failed, or -errno; then `error` says why. */
 static int run_ip(const char *const *words, json_t **output, char error[ERROR_SIZE])
 {
-	AUTO_CLOSE const int out_fd = memfd_create("ip-output", MFD_CLOEXEC);
-	AUTO_CLOSE const int error_fd = memfd_create("ip-errors", MFD_CLOEXEC);
-	const int rv = out_fd < 0 || error_fd < 0 ? -errno : run_into(words, out_fd, error_fd);
+	FSD_AUTO_CHILD struct fsd_child child = {0};
+	int rv = run(&child, "ip", words);
 
-	memset(error, 0, ERROR_SIZE);
-	if (rv < 0) {
-		(void)snprintf(error, ERROR_SIZE, "cannot run ip: %s%s", strerror(-rv),
+	if (rv == -ENOENT) /* the PATH of cron, or of su, has no sbin */
+		rv = run(&child, "/sbin/ip", words);
+	if (rv == -EIO && child.errors[0])
+		(void)snprintf(error, ERROR_SIZE, "%.*s", (int)strcspn(child.errors, "\n"),
+			       child.errors);
+	else if (rv)
+		(void)snprintf(error, ERROR_SIZE, "ip %s%s", child.failure,
 			       rv == -ENOENT ? ": install iproute2" : "");
+	if (rv || !output)
 		return rv;
-	}
-	if (rv) {
-		if (pread(error_fd, error, ERROR_SIZE - 1, 0) <= 0)
-			(void)snprintf(error, ERROR_SIZE, "ip has failed without a message");
-		error[strcspn(error, "\n")] = '\0';
-		return -EIO;
-	}
-	if (!output)
-		return 0;
-	*output = lseek(out_fd, 0, SEEK_SET) ? NULL : json_loadfd(out_fd, 0, NULL);
+	*output = json_loads(child.output, 0, NULL);
 	if (json_is_array(*output))
 		return 0;
 	(void)snprintf(error, ERROR_SIZE, "ip prints no JSON: install iproute2 5.0 or later");
@@ -291,13 +271,13 @@ int fsd_iproute_renew(const struct fsd_floating *a)
 
 bool fsd_iproute_has_connections(const struct fsd_floating *a)
 {
-	AUTO_CLOSE const int fd = memfd_create("ss-output", MFD_CLOEXEC);
+	FSD_AUTO_CHILD struct fsd_child child = {0};
 	char host[INET6_ADDRSTRLEN + 2];
 	const char *const words[] = {"ss",	   "-Htn", "state", "established", "state",
 				     "close-wait", "src",  host,    NULL};
 
 	(void)snprintf(host, sizeof(host), a->ip.any.sa_family == AF_INET ? "%s" : "[%s]", a->text);
-	return fd >= 0 && !run_into(words, fd, fd) && lseek(fd, 0, SEEK_END) > 0;
+	return !run(&child, "ss", words) && child.output[0];
 }
 
 int fsd_iproute_remove(const struct fsd_floating *a)

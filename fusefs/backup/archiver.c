@@ -857,7 +857,7 @@ static unsigned patience(const struct archive *a)
 {
 	if (a->is_behind)
 		return 0;
-	if (a->courier.child)
+	if (a->courier.child.pid)
 		return COURIER_MS;
 	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
 }

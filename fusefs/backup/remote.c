@@ -6,9 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include "backup/room.h"
 #include "client/cli.h"
 #include "durable.h"
@@ -18,58 +16,40 @@
 
 /* ---- commands ----------------------------------------------------------------------------------- */
 
-pid_t fsd_remote_fork(void)
+#define DELETE_TIMEOUT_MS 3600000
+
+/* Describes `sh -c command` with the parameters $1 and $2, which are never parsed as shell code; a NULL ends them. It shares our
+ * terminal and streams. A transfer or a listing has no time limit, because it grows with the archive. */
+#define SHELL(command, first, second)                                                       \
+	((struct fsd_child){.argv = (const char *const[]){"sh", "-c", command, "sh", first, \
+							  second, NULL},                    \
+			    .program = "/bin/sh",                                           \
+			    .output_fd = STDOUT_FILENO,                                     \
+			    .errors_fd = STDERR_FILENO,                                     \
+			    .timeout_ms = FSD_CHILD_NO_TIMEOUT,                             \
+			    .death_signal = SIGTERM,                                        \
+			    .keeps_input = true})
+
+/* Says why the command has failed, such as "exit code 3". Returns `why`. */
+static const char *failure_of(const struct fsd_child *child, char why[FSD_FAILURE_SIZE])
 {
-	const pid_t parent = getpid(), child = fork();
-	sigset_t none;
-
-	if (child)
-		return child < 0 ? -errno : child;
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	prctl(PR_SET_PDEATHSIG, SIGTERM);
-	if (getppid() != parent)
-		_exit(EXIT_FAILURE);
-	return 0;
-}
-
-static _Noreturn void shell_exec(const char *command, const char *first, const char *second)
-{
-	execl("/bin/sh", "sh", "-c", command, "sh", first, second, (char *)NULL);
-	_exit(127);
-}
-
-/* Starts `sh -c command` with the parameters $1 and $2; a NULL ends them. They are never parsed as shell code. The standard
- * output goes to `output_fd`. Returns the pid, or -errno. */
-static pid_t shell_start(const char *command, const char *first, const char *second, int output_fd)
-{
-	const pid_t child = fsd_remote_fork();
-
-	if (child)
-		return child;
-	if (output_fd == STDOUT_FILENO || dup2(output_fd, STDOUT_FILENO) >= 0)
-		shell_exec(command, first, second);
-	_exit(127);
-}
-
-/* Takes a status of waitpid(2). Returns false for exit code 0; otherwise `why` says "exit code N" or "signal N". */
-static bool shell_has_failed(int status, char why[FSD_FAILURE_SIZE])
-{
-	if (WIFEXITED(status))
-		snprintf(why, FSD_FAILURE_SIZE, "exit code %d", WEXITSTATUS(status));
+	if (child->signal)
+		snprintf(why, FSD_FAILURE_SIZE, "signal %d", child->signal);
+	else if (child->code < 0)
+		snprintf(why, FSD_FAILURE_SIZE, "a shell that %.50s", child->failure);
 	else
-		snprintf(why, FSD_FAILURE_SIZE, "signal %d", WTERMSIG(status));
-	return !WIFEXITED(status) || WEXITSTATUS(status);
+		snprintf(why, FSD_FAILURE_SIZE, "exit code %d", child->code);
+	return why;
 }
 
 int fsd_remote_delete(const char *command, const char *name, char why[FSD_FAILURE_SIZE])
 {
-	const pid_t child = shell_start(command, name, NULL, STDOUT_FILENO);
-	int status;
+	struct fsd_child child = SHELL(command, name, NULL);
 
-	if (child > 0 && waitpid(child, &status, 0) == child)
-		return shell_has_failed(status, why) ? -EIO : 0;
-	snprintf(why, FSD_FAILURE_SIZE, "%s", strerror(child < 0 ? -child : errno));
+	child.timeout_ms = DELETE_TIMEOUT_MS;
+	if (!fsd_child_run(&child))
+		return 0;
+	failure_of(&child, why);
 	return -EIO;
 }
 
@@ -150,19 +130,18 @@ static void note_stamp_sent(struct fsd_courier *c)
 static void end_upload(struct fsd_courier *c)
 {
 	char why[FSD_FAILURE_SIZE], name[FSD_ARCHIVED_NAME_SIZE];
-	int status, rv;
+	int rv = c->child.pid ? fsd_child_poll(&c->child) : -EINPROGRESS;
 
-	if (!c->child || waitpid(c->child, &status, WNOHANG) != c->child)
+	if (rv == -EINPROGRESS)
 		return;
-	c->child = 0;
-	if (shell_has_failed(status, why)) {
-		if (!WIFEXITED(status) || WEXITSTATUS(status) == NOT_READ_BACK)
+	if (rv) {
+		if (c->child.code < 0 || c->child.code == NOT_READ_BACK)
 			c->version = (struct fsd_file_version){0};
 		/* A file that is gone, or was damaged, is no failure of the command. The upkeep reports the loss. */
 		if (c->carries_stamp ||
 		    !faccessat(c->dir_fd, fsd_archived_name(&c->carries, name), F_OK, 0) ||
 		    errno != ENOENT)
-			upload_failed(c, why);
+			upload_failed(c, failure_of(&c->child, why));
 		return;
 	}
 	c->has_uploaded = true;
@@ -186,23 +165,27 @@ static void end_upload(struct fsd_courier *c)
 	c->not_before_ms = 0;
 }
 
+/* In the upload's child: verifies the file. Returns 0, or an exit code if it must not be uploaded. */
+static int read_back(void *courier)
+{
+	struct fsd_courier *c = courier;
+
+	return fsd_read_back(c->dir_fd, &c->carries, &c->version) ? NOT_READ_BACK : 0;
+}
+
 static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp, bool reads_back)
 {
-	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE];
-	pid_t child;
+	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE], why[FSD_FAILURE_SIZE];
 
-	assert(!c->child); /* one upload at a time keeps the order */
+	assert(!c->child.pid); /* one upload at a time keeps the order */
 	snprintf(path, sizeof(path), "%s/%s", c->dir, name);
 	c->carries_stamp = is_stamp;
 	c->not_before_ms = 0;
-	child = fsd_remote_fork();
-	if (!child && reads_back && fsd_read_back(c->dir_fd, &c->carries, &c->version))
-		_exit(NOT_READ_BACK);
-	if (!child)
-		shell_exec(c->command, path, NULL);
-	c->child = child < 0 ? 0 : child;
-	if (child < 0)
-		upload_failed(c, strerror(-child));
+	c->child = SHELL(c->command, path, NULL);
+	c->child.prepare = reads_back ? read_back : NULL;
+	c->child.arg = c;
+	if (fsd_child_start(&c->child))
+		upload_failed(c, failure_of(&c->child, why));
 }
 
 static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
@@ -280,7 +263,7 @@ void fsd_courier_turn(struct fsd_courier *c)
 	if (!c->command)
 		return;
 	end_upload(c);
-	if (c->child || rlog_clock_ms() < c->not_before_ms)
+	if (c->child.pid || rlog_clock_ms() < c->not_before_ms)
 		return;
 	rv = fsd_catalog_add_directory(&spool, c->dir_fd);
 	fsd_catalog_sort(&spool);
@@ -296,7 +279,7 @@ void fsd_courier_hurry(struct fsd_courier *c)
 
 bool fsd_courier_carries_idle_mark(const struct fsd_courier *c)
 {
-	return c->child && c->carries_stamp && c->stamp.kind == FSD_STAMP_IDLE;
+	return c->child.pid && c->carries_stamp && c->stamp.kind == FSD_STAMP_IDLE;
 }
 
 void fsd_courier_offer_idle_mark(struct fsd_courier *c, const struct fsd_stamp *idle)
@@ -332,7 +315,7 @@ const char *fsd_courier_problem(const struct fsd_courier *c)
 
 bool fsd_courier_rests(const struct fsd_courier *c)
 {
-	return !c->command || (!c->child && c->not_before_ms);
+	return !c->command || (!c->child.pid && c->not_before_ms);
 }
 
 /* ---- downloads ---------------------------------------------------------------------------------- */
@@ -375,30 +358,31 @@ static int read_listing(char **listing, int fd)
 }
 
 /* Runs the --list command, and returns its output in `*listing`. Only exit code 0 counts, because a listing that breaks off
- * could hide the newest files. */
+ * could hide the newest files. A pipe, unlike a captured stream, also waits for the command's background jobs. */
 static int run_list(const char *command, char **listing)
 {
+	struct fsd_child child = SHELL(command, NULL, NULL);
 	char why[FSD_FAILURE_SIZE];
-	int ends[2], status = 0, rv = pipe2(ends, O_CLOEXEC) ? -errno : 0;
+	int ends[2], rv = pipe2(ends, O_CLOEXEC) ? -errno : 0;
 
 	if (!rv) {
-		const pid_t child = shell_start(command, NULL, NULL, ends[1]);
-
+		child.output_fd = ends[1];
+		rv = fsd_child_start(&child);
 		close(ends[1]);
-		rv = child < 0 ? child : read_listing(listing, ends[0]);
+		rv = rv ? rv : read_listing(listing, ends[0]);
 		close(ends[0]);
-		if (child > 0 && waitpid(child, &status, 0) != child && !rv)
-			rv = -errno;
 	}
+	if (child.pid)
+		fsd_child_wait(&child);
 	if (rv) {
 		fsd_complain("cannot read the output of the --list command: %s", strerror(-rv));
 		return rv;
 	}
-	if (!shell_has_failed(status, why))
+	if (!child.code)
 		return 0;
 	fsd_complain("the --list command failed with %s: it must print the archive's file names, "
 		     "and exit with 0",
-		     why);
+		     failure_of(&child, why));
 	return -EIO;
 }
 
@@ -424,7 +408,7 @@ int fsd_remote_list(const char *command, struct fsd_catalog *catalog)
 
 struct download {
 	char name[FSD_ARCHIVED_NAME_SIZE]; /* empty: it is done */
-	pid_t child;			   /* 0 between attempts */
+	struct fsd_child child;		   /* has no pid between attempts */
 	unsigned failures;
 	uint64_t not_before_ms;
 };
@@ -452,27 +436,23 @@ static int download_failed(const struct fsd_remote *r, struct download *d, const
 static int advance(const struct fsd_remote *r, struct download *d)
 {
 	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE], why[FSD_FAILURE_SIZE];
-	int status = 0;
-	pid_t pid;
+	int rv;
 
-	if (!d->child) {
+	if (!d->child.pid) {
 		if (rlog_clock_ms() < d->not_before_ms)
 			return 0;
 		if (fsd_room_admit(r->downloads.fd, 0))
 			return -ENOSPC;
 		snprintf(path, sizeof(path), "%s/%s", r->path, d->name);
-		pid = shell_start(r->fetch, d->name, path, STDERR_FILENO);
-		d->child = pid < 0 ? 0 : pid;
-		return pid < 0 ? download_failed(r, d, strerror(-pid)) : 0;
+		d->child = SHELL(r->fetch, d->name, path);
+		d->child.output_fd = STDERR_FILENO;
+		return fsd_child_start(&d->child)
+			       ? download_failed(r, d, failure_of(&d->child, why))
+			       : 0;
 	}
-	pid = waitpid(d->child, &status, WNOHANG);
-	if (!pid)
-		return 0;
-	d->child = 0;
-	if (pid < 0)
-		return download_failed(r, d, strerror(errno));
-	if (shell_has_failed(status, why))
-		return download_failed(r, d, why);
+	rv = fsd_child_poll(&d->child);
+	if (rv)
+		return rv == -EINPROGRESS ? 0 : download_failed(r, d, failure_of(&d->child, why));
 	if (!is_downloaded(r, d->name))
 		return download_failed(r, d, "no file at $2");
 	*d = (struct download){0};
@@ -501,9 +481,9 @@ int fsd_remote_fetch(struct fsd_remote *r, const struct fsd_archived *files, siz
 			usleep(LOOK_US);
 	}
 	/* After a failure: a signal would reach only the shells, whose children would go on writing. */
-	for (const struct download *d = slots; d < slots + AT_ONCE; d++)
-		if (d->child)
-			waitpid(d->child, NULL, 0);
+	for (struct download *d = slots; d < slots + AT_ONCE; d++)
+		if (d->child.pid)
+			fsd_child_wait(&d->child);
 	return rv;
 }
 

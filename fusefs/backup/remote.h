@@ -8,6 +8,7 @@
 #include "backup/read_back.h"
 #include "backup/staging.h"
 #include "client/progress.h"
+#include "node/child.h"
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
 
@@ -23,7 +24,7 @@ struct fsd_courier {
 	uint64_t idle_every_ms;
 	bool notes_gaps; /* nothing lists the store, so a file that is lost before its upload gets a gap stamp */
 	/* private; zeros at first */
-	pid_t child;
+	struct fsd_child child;
 	struct fsd_archived carries;
 	struct fsd_file_version version; /* of that file, at its last attempt */
 	unsigned failures;
@@ -84,9 +85,7 @@ int fsd_remote_fetch_stamp(struct fsd_remote *r, const struct fsd_stamp *stamp);
 
 #define FSD_FAILURE_SIZE 64
 
-/* Like fork(), but returns -errno. The child blocks no signal, and gets SIGTERM if the calling thread ends. */
-pid_t fsd_remote_fork(void);
-/* Runs the delete command, and waits for it. Returns 0, or -EIO with `why`. */
+/* Runs the delete command, and waits up to an hour for it. Returns 0, or -EIO with `why`. */
 int fsd_remote_delete(const char *command, const char *name, char why[FSD_FAILURE_SIZE]);
 
 #endif

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/param.h>
-#include <sys/wait.h>
 #include "backup/ledger.h"
 #include "backup/lines.h"
 #include "backup/remote.h"
@@ -77,6 +76,7 @@ struct look {
 	const struct fsd_upkeep *u;
 	int dir_fd;	  /* or -errno */
 	uint64_t written; /* see fsd_upkeep_turn() */
+	uint64_t horizon; /* see fsd_expire() */
 	struct fsd_catalog local, uploaded;
 	struct fsd_ledger ledger;
 	char why[FSD_FAILURE_SIZE];
@@ -246,9 +246,10 @@ static int audit(struct look *l, struct fsd_catalog *place, struct fsd_findings 
 
 /* The child process: audits the archive, and expires old files. Only the listing of the place decides an expiry, and only
  * when its files have been read back. So the base that stays is really there, and intact. */
-static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon, uint64_t written)
+static int look(void *request)
 {
-	struct look l = {.u = u, .written = written, .why = "the listing failed"};
+	struct look l = *(struct look *)request;
+	const struct fsd_upkeep *u = l.u;
 	struct fsd_catalog *place = u->list ? &l.uploaded : &l.local;
 	struct fsd_findings *found = u->findings;
 	int rv;
@@ -266,14 +267,14 @@ static _Noreturn void look(const struct fsd_upkeep *u, uint64_t horizon, uint64_
 	found->is_reset = found->has_counted && find_reset(&l, place, &l.local);
 	if (found->has_counted && !found->is_reset && !found->has_unread &&
 	    (u->delete || !u->is_uploaded))
-		rv = fsd_expire(place, u->cluster, horizon, remove_expired, &l);
+		rv = fsd_expire(place, u->cluster, l.horizon, remove_expired, &l);
 	fsd_ledger_close(&l.ledger);
 	if (rv && !u->has_failed)
 		fsd_log('W', "cannot %s; trying again error=\"%s\"",
 			found->has_counted ? "delete the expired files"
 					   : "check the archive's files",
 			l.why);
-	_exit(rv ? EXIT_FAILURE : EXIT_SUCCESS);
+	return rv ? EXIT_FAILURE : EXIT_SUCCESS;
 }
 
 /* ---- the parent --------------------------------------------------------------------------------- */
@@ -292,16 +293,16 @@ static void take_verdict(struct fsd_upkeep *u, const struct fsd_findings *found)
 	u->has_hole = found->has_hole;
 }
 
-static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
+static void take_result(struct fsd_upkeep *u, uint64_t now)
 {
 	const struct fsd_findings *found = u->findings;
 	const uint64_t excess_ms = MAX(now - u->begun_ms, QUICK_MS) - QUICK_MS;
 	const uint64_t pause_ms =
 		MIN(excess_ms * PAUSE_FACTOR, u->list ? PAUSE_MAX_MS : LOCAL_PAUSE_MAX_MS);
 
-	if (WIFEXITED(status))
+	if (u->child.code >= 0)
 		take_verdict(u, found);
-	if (WIFEXITED(status) && found->has_counted) {
+	if (u->child.code >= 0 && found->has_counted) {
 		if (found->rivals > u->rivals)
 			fsd_log('W', FSD_RIVALS_TEXT " own_line=%08" PRIx32, u->cluster);
 		if (found->is_reset && !u->is_reset)
@@ -311,8 +312,7 @@ static void take_result(struct fsd_upkeep *u, int status, uint64_t now)
 	}
 	u->is_unchecked = u->was_blind && !found->has_audited;
 	u->was_blind = !found->has_audited;
-	u->has_failed = status;
-	u->child = 0;
+	u->has_failed = u->child.code;
 	if (u->due_ms)
 		u->due_ms = now + u->every_ms + pause_ms;
 }
@@ -329,9 +329,16 @@ static void start_child(struct fsd_upkeep *u, uint64_t horizon, uint64_t written
 	u->findings = shared;
 	*u->findings = (struct fsd_findings){0};
 	u->looked_base_ms = u->base_ms;
-	u->child = fsd_remote_fork();
-	if (!u->child)
-		look(u, horizon, written);
+	u->child = (struct fsd_child){.prepare = look,
+				      .arg = &(struct look){.u = u,
+							    .written = written,
+							    .horizon = horizon,
+							    .why = "the listing failed"},
+				      .output_fd = STDOUT_FILENO,
+				      .errors_fd = STDERR_FILENO,
+				      .timeout_ms = FSD_CHILD_NO_TIMEOUT,
+				      .death_signal = SIGTERM};
+	fsd_child_start(&u->child);
 }
 
 bool fsd_upkeep_needs_base(const struct fsd_upkeep *u, const struct fsd_archived *base)
@@ -343,7 +350,6 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint
 		     bool may_list)
 {
 	uint64_t now, horizon;
-	int status;
 
 	if (!u->aged_ms || u->cluster != base->cluster) {
 		fsd_upkeep_stop(u);
@@ -360,9 +366,9 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint
 	horizon = u->keep_ms ? fsd_ages_horizon(&u->ages, u->keep_ms) : 0;
 	if (now >= u->save_ms)
 		save_ages(u);
-	if (u->child > 0 && waitpid(u->child, &status, WNOHANG) == u->child)
-		take_result(u, status, now);
-	if (u->child > 0 || now < u->due_ms || !may_list)
+	if (u->child.pid && fsd_child_poll(&u->child) != -EINPROGRESS)
+		take_result(u, now);
+	if (u->child.pid || now < u->due_ms || !may_list)
 		return;
 	u->begun_ms = now;
 	u->due_ms = now + u->every_ms;
@@ -371,9 +377,7 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint
 
 void fsd_upkeep_stop(struct fsd_upkeep *u)
 {
-	if (u->child > 0 && !kill(u->child, SIGKILL))
-		waitpid(u->child, NULL, 0);
-	u->child = 0;
+	fsd_child_free(&u->child);
 	if (u->aged_ms)
 		save_ages(u);
 }

@@ -9,6 +9,7 @@
 
 #include <sys/types.h>
 #include "backup/expiry.h"
+#include "node/child.h"
 
 #define FSD_RIVALS_TEXT \
 	"another cluster has archived to the same place, so a restore needs --line: give each cluster its own place; see 'dqlitefs restore --spans'"
@@ -37,7 +38,7 @@ struct fsd_upkeep {
 	uint32_t cluster;
 	struct fsd_ages ages;
 	uint64_t aged_ms, save_ms, begun_ms, due_ms;
-	pid_t child;
+	struct fsd_child child;
 	struct fsd_findings *findings; /* shared with the child */
 	/* The times of three bases: the newest, the newest when the child began, and one that was not enough to restore. */
 	int64_t base_ms, looked_base_ms, failed_base_ms;

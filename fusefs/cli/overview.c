@@ -2,17 +2,16 @@
  * means the same with and without a mount point. */
 #include "cli/overview.h"
 
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/wait.h>
 #include "cli/status.h"
 #include "client/clusters.h"
 #include "client/conditions.h"
+#include "node/child.h"
 #include "node/json.h"
 #include "scope.h"
-#include "whole.h"
+
+#define STATUS_TIMEOUT_MS 120000 /* `status` gives up on a hung node much earlier */
 
 /* Exit codes, from the worst to 0. */
 static const int strict_order[] = {FSD_STRICT_CRITICAL, FSD_STRICT_UNKNOWN, FSD_STRICT_WARNING, 0};
@@ -33,8 +32,8 @@ static const char *const strict_words[] = {"OK", "WARNING", "CRITICAL", "UNKNOWN
 
 struct result {
 	const char *path;
-	pid_t pid;
-	int out_fd, err_fd, code;
+	struct fsd_child child;
+	int code;
 	json_t *status;		   /* NULL: the node has not answered */
 	char line[FSD_SHOWN_SIZE]; /* escaped for people */
 };
@@ -63,27 +62,14 @@ static int rank(int code, const char *scope)
 static void begin(struct result *r, const char *scope)
 {
 	char check[32];
+	const char *const argv[] = {"dqlitefs",		  "status", "--json",
+				    scope ? check : "--", r->path,  NULL};
 
 	snprintf(check, sizeof(check), "--check=%s", scope ? scope : "");
-	r->out_fd = memfd_create("out", MFD_CLOEXEC);
-	r->err_fd = memfd_create("err", MFD_CLOEXEC);
-	r->pid = r->out_fd < 0 || r->err_fd < 0 ? -1 : fork();
-	if (r->pid)
-		return;
-	if (dup2(r->out_fd, STDOUT_FILENO) >= 0 && dup2(r->err_fd, STDERR_FILENO) >= 0)
-		execl("/proc/self/exe", "dqlitefs", "status", "--json", scope ? check : "--",
-		      r->path, NULL);
-	_exit(failure_code(scope));
-}
-
-/* Reads the whole file `fd` into a new string, and closes it. NULL after a failure. */
-static char *take_output(int fd)
-{
-	AUTO_CLOSE const int file = fd;
-	char *text;
-
-	return lseek(file, 0, SEEK_SET) || rlog_stream_read_all(file, SIZE_MAX, &text) < 0 ? NULL
-											   : text;
+	r->child = (struct fsd_child){.argv = argv,
+				      .program = "/proc/self/exe",
+				      .timeout_ms = STATUS_TIMEOUT_MS};
+	fsd_child_start(&r->child);
 }
 
 static void summarize(json_t *status, const char *mountpoint, char line[FSD_SHOWN_SIZE])
@@ -113,26 +99,26 @@ static void summarize(json_t *status, const char *mountpoint, char line[FSD_SHOW
 
 static void finish(struct result *r, const char *scope)
 {
-	int how = 0;
-	const bool has_exited = r->pid > 0 && waitpid(r->pid, &how, 0) > 0 && WIFEXITED(how);
-	AUTO_FREE char *out = take_output(r->out_fd), *err = take_output(r->err_fd);
-	json_auto_t *answer = out ? json_loads(out, 0, NULL) : NULL;
+	const int rv = r->child.pid ? fsd_child_wait(&r->child) : -ECHILD;
+	json_auto_t *answer = json_loads(r->child.output, 0, NULL);
 	AUTO_FREE char *message =
 		fsd_bytes_of(json_object_get(json_object_get(answer, "check"), "message"));
-	const char *cause = err && strchr(err, ' ')
-				    ? strchr(err, ' ') + 1
-				    : "'dqlitefs status' has failed: run it with this mount point";
+	const char *cause = strchr(r->child.errors, ' '); /* after "dqlitefs:" */
 
-	r->code = has_exited && rank(WEXITSTATUS(how), scope) >= 0 ? WEXITSTATUS(how)
-								   : failure_code(scope);
+	r->code = rank(r->child.code, scope) >= 0 ? r->child.code : failure_code(scope);
 	r->status = json_object_get(answer, "node") ? json_incref(answer) : NULL;
 	if (message)
 		snprintf(r->line, sizeof(r->line), "%s", message);
 	else if (r->status)
 		summarize(r->status, r->path, r->line);
-	else
-		snprintf(r->line, sizeof(r->line), "no answer: %.*s", (int)strcspn(cause, "\n"),
+	else if (cause && rv == -EIO)
+		snprintf(r->line, sizeof(r->line), "no answer:%.*s", (int)strcspn(cause, "\n"),
 			 cause);
+	else
+		snprintf(r->line, sizeof(r->line),
+			 "no answer: 'dqlitefs status' %s: run it with this mount point",
+			 r->child.failure);
+	fsd_child_free(&r->child);
 }
 
 static int worst_first(const void *left, const void *right, void *scope)
@@ -215,7 +201,6 @@ int fsd_overview_print(const char *scope, bool as_json)
 	results = calloc(all.count + 1, sizeof(*results));
 	if (!results)
 		abort();
-	signal(SIGCHLD, SIG_DFL); /* if the parent ignored it, waitpid() would get no exit code */
 	for (size_t i = 0; i < all.count; i++) {
 		results[i].path = all.paths[i];
 		begin(&results[i], scope);

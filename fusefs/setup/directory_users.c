@@ -19,6 +19,7 @@
 #include "setup/uses.h"
 #include "supervise/engine.h"
 #include "supervise/step.h"
+#include "supervise/unit_state.h"
 
 enum occasion { BEFORE_STOP, AFTER_STOP, LEAVING, EXPORT };
 
@@ -56,22 +57,16 @@ static const char *with_dependents(const char *units, const char *unit)
 
 	for (size_t i = 0; i < json_array_size(queue); i++) {
 		const char *name = json_string_value(json_array_get(queue, i));
+		json_auto_t *properties = NULL;
 		json_auto_t *more = NULL;
-		char *text;
 
 		if (strstr(units, fsd_setup_text("\n%s\n", name)))
 			continue;
 		units = fsd_setup_text("%s%s\n", units, name);
-		text = fsd_setup_text(
-			"%s",
-			fsd_machine_ask(FSD_WORDS(
-				"systemctl", "show", "--value",
-				"--property=RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo",
-				"--", name)));
-		/* systemctl quotes a name that has a backslash, and doubles that. */
-		for (char *at = text; (at = strstr(at, "\\\\")); at++)
-			memmove(at, at + 1, strlen(at));
-		more = fsd_words_of(text, " \"\n");
+		properties = fsd_machine_unit(
+			name, "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo");
+		more = fsd_unit_related(
+			properties, "RequiredBy RequisiteOf BoundBy ConsistsOf PropagatesStopTo");
 		fsd_words_and(queue, more);
 	}
 	return units;
@@ -107,7 +102,8 @@ static void await_dependents(const struct fsd_job *job)
 		const char *jobs = fsd_machine_ask(FSD_WORDS("systemctl", "list-jobs", "--", unit));
 
 		if (strstr(jobs, " stop "))
-			fsd_machine_ask(FSD_WORDS("systemctl", "stop", "--", unit));
+			fsd_machine_run(FSD_OUTPUT_DROPPED,
+					FSD_WORDS("systemctl", "stop", "--", unit));
 	}
 }
 
@@ -134,28 +130,21 @@ static int find_engine_client(const struct fsd_process *process, void *arg)
 		       : 0;
 }
 
-static bool has_main_process(const char *unit)
-{
-	const char *pid = fsd_machine_ask(
-		FSD_WORDS("systemctl", "show", "--value", "--property=MainPID", "--", unit));
-
-	return strtol(pid, NULL, 10);
-}
-
 /* A unit can wrap a container, or a program in a login session. One without a process can also wrap a program of another unit, as with
  * supervisorctl. Only its stop shows whether this is one of those. */
 static bool may_wrap(struct survey *s, const struct fsd_workload *w,
 		     const struct fsd_manager *manager)
 {
-	const char *properties;
+	json_auto_t *unit = NULL;
+	json_auto_t *signs = NULL;
 
 	if (s->occasion == AFTER_STOP || w->kind != &fsd_kind_unit || !manager->pid ||
-	    (manager->unit && has_main_process(w->service)) || !fsd_setup_application_runs(s->job))
+	    (manager->unit && fsd_machine_unit_pid(w->service)) ||
+	    !fsd_setup_application_runs(s->job))
 		return false;
-	properties = fsd_machine_ask(FSD_WORDS("systemctl", "show", "--value",
-					       "--property=ExecStop,ExecStopPost,PAMName,PIDFile",
-					       "--", w->service));
-	return properties[strspn(properties, "\n")] ||
+	unit = fsd_machine_unit(w->service, "ExecStop,ExecStopPost,PAMName,PIDFile");
+	signs = fsd_unit_related(unit, "ExecStop ExecStopPost PAMName PIDFile");
+	return json_array_size(signs) ||
 	       (manager->container && fsd_process_visit_all(find_engine_client, s));
 }
 

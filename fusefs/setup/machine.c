@@ -5,65 +5,54 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
+#include "node/child.h"
+#include "node/json.h"
+#include "node/parse.h"
 #include "scope.h"
 #include "setup/interrupt.h"
 #include "setup/say.h"
+#include "supervise/step.h"
+#include "supervise/unit.h"
+
+/* systemd and dqlitefs limit their own waits, and a node may need hours to catch up. This ends only what hangs. */
+#define CHANGE_TIMEOUT_MS FSD_DAY_MS
 
 static bool needs_reload;
 
-static _Noreturn void execute(const char *const *words, int output_fd, bool shows_errors)
+/* Runs a program, and sets `*output`, which has its errors too unless they are redirected. Returns whether it has exited with 0.
+ * A program never gets our own stdout, because it would fail there after a lost connection. */
+static bool call(struct fsd_child request, const char **output)
 {
-	const int input_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+	FSD_AUTO_CHILD struct fsd_child child = request;
+	int rv;
 
-	prctl(PR_SET_PDEATHSIG, SIGKILL);
-	dup2(input_fd, STDIN_FILENO);
-	dup2(output_fd, STDOUT_FILENO);
-	if (!shows_errors)
-		dup2(output_fd, STDERR_FILENO);
-	execvp(strcmp(words[0], "dqlitefs") ? words[0] : "/proc/self/exe", (char *const *)words);
-	fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
-	_exit(127);
-}
-
-/* Returns whether the program has exited with 0. `*output` gets what it has printed. A program never gets our own stdout, because
- * it would fail there after a lost connection. */
-static bool capture(const char *const *words, bool shows_errors, bool is_interruptible,
-		    const char **output)
-{
-	AUTO_CLOSE const int fd = memfd_create("output", MFD_CLOEXEC);
-	int status = -1;
-	size_t size;
-	pid_t child;
-	char *text;
-
+	child.program = strcmp(child.argv[0], "dqlitefs") ? NULL : "/proc/self/exe";
+	child.death_signal = SIGKILL;
+	child.errors_fd = child.errors_fd ? child.errors_fd : STDOUT_FILENO;
 	fflush(stdout);
-	child = fork();
-	if (!child && is_interruptible)
-		setsid(); /* or Ctrl-C would reach it twice: from the terminal, and from setup */
-	if (!child)
-		execute(words, fd, shows_errors);
-	fsd_interrupt_watch(is_interruptible ? child : 0);
-	if (child < 0)
-		fsd_setup_fail("cannot run %s: %s", words[0], strerror(errno));
-	else
-		TEMP_FAILURE_RETRY(waitpid(child, &status, 0));
+	rv = fsd_child_start(&child);
+	fsd_interrupt_watch(child.has_own_session ? child.pid : 0);
+	rv = rv ? rv : fsd_child_wait(&child);
 	fsd_interrupt_watch(0);
-	size = fd < 0 ? 0 : (size_t)lseek(fd, 0, SEEK_END);
-	*output = text = fsd_setup_memory(size + 1);
-	return pread(fd, text, size, 0) >= 0 && !status;
+	*output = fsd_setup_text("%s", child.output);
+	if (rv && rv != -EIO)
+		fsd_setup_fail("%s %s", child.argv[0], child.failure);
+	return !rv;
 }
 
 bool fsd_machine_capture(const char *const *words, const char **output)
 {
-	return capture(words, false, false, output);
+	return call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
 }
 
+/* In its own session, or Ctrl-C would reach it twice: from the terminal, and from setup. */
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output)
 {
-	return capture(words, true, true, output);
+	return call((struct fsd_child){.argv = words,
+				       .errors_fd = STDERR_FILENO,
+				       .timeout_ms = CHANGE_TIMEOUT_MS,
+				       .has_own_session = true},
+		    output);
 }
 
 static void show_warnings(const char *text)
@@ -75,7 +64,11 @@ static void show_warnings(const char *text)
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
-	const bool is_good = capture(words, output == FSD_OUTPUT_SHOWN, false, &text);
+	const bool is_good =
+		call((struct fsd_child){.argv = words,
+					.errors_fd = output == FSD_OUTPUT_SHOWN ? STDERR_FILENO : 0,
+					.timeout_ms = CHANGE_TIMEOUT_MS},
+		     &text);
 
 	if (output == FSD_OUTPUT_SHOWN && text[0])
 		fsd_setup_detail("%.*s", (int)strlen(text) - (text[strlen(text) - 1] == '\n'),
@@ -99,14 +92,23 @@ bool fsd_machine_has_systemd(void)
 	return !access("/run/systemd/system", F_OK); /* as sd_booted(3) */
 }
 
-static const char *states_of(const char *unit)
+json_t *fsd_machine_unit(const char *unit, const char *properties)
 {
-	const char *text;
+	struct fsd_workload w = {0};
+	json_auto_t *names = fsd_words(unit, NULL);
+	json_auto_t *found = NULL;
+	const int rv = fsd_unit_show(&w, fsd_setup_text("Id,%s", properties), names, &found);
 
-	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=LoadState,ActiveState", "--",
-				      unit),
-			    &text);
-	return text;
+	if (rv && rv != -EIO)
+		fsd_setup_fail("%s", w.error);
+	return json_incref(json_array_get(found, 0));
+}
+
+const char *fsd_machine_unit_property(const char *unit, const char *property)
+{
+	json_auto_t *found = fsd_machine_unit(unit, property);
+
+	return fsd_setup_text("%s", fsd_text_at(found, property));
 }
 
 /* Is the unit enabled? This reads the links on the disk, so it needs no reload. */
@@ -118,42 +120,32 @@ static bool is_enabled(const char *unit)
 
 bool fsd_machine_unit_exists(const char *unit)
 {
-	return strstr(states_of(unit), "LoadState=loaded\n");
+	return !strcmp(fsd_machine_unit_property(unit, "LoadState"), "loaded");
 }
 
 pid_t fsd_machine_unit_pid(const char *unit)
 {
-	const char *text;
-
-	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=MainPID", "--value", "--",
-				      unit),
-			    &text);
-	return (pid_t)strtol(text, NULL, 10);
+	return (pid_t)strtol(fsd_machine_unit_property(unit, "MainPID"), NULL, 10);
 }
 
 bool fsd_machine_unit_is_on(const char *unit)
 {
-	return strstr(states_of(unit), "ActiveState=active\n") && is_enabled(unit);
+	return !strcmp(fsd_machine_unit_property(unit, "ActiveState"), "active") &&
+	       is_enabled(unit);
 }
 
 bool fsd_machine_unit_is_off(const char *unit)
 {
-	const char *states = states_of(unit);
+	const char *state = fsd_machine_unit_property(unit, "ActiveState");
 
-	return (strstr(states, "ActiveState=inactive\n") ||
-		strstr(states, "ActiveState=failed\n")) &&
-	       !is_enabled(unit);
+	return (!strcmp(state, "inactive") || !strcmp(state, "failed")) && !is_enabled(unit);
 }
 
 bool fsd_machine_unit_is_starting(const char *unit)
 {
-	const char *text;
+	json_auto_t *found = fsd_machine_unit(unit, "ActiveState,Job");
 
-	fsd_machine_capture(FSD_WORDS("systemctl", "show", "--property=ActiveState,Job", "--",
-				      unit),
-			    &text);
-	return strstr(text, "ActiveState=activating\n") ||
-	       (strstr(text, "Job=") && !strstr(text, "Job=\n"));
+	return fsd_says_at(found, "ActiveState", "activating") || fsd_text_at(found, "Job")[0];
 }
 
 /* Enables or disables a unit. That matters only at a boot, so one reload does, when the application is up again. */

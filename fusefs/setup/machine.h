@@ -1,7 +1,9 @@
-/* The programs that setup calls: dqlitefs itself, and systemctl. A program ends with setup, and reads no input. */
+/* The programs that setup calls: dqlitefs itself, and systemctl. A program ends with setup, and reads no input.
+ * One that cannot start, or is killed at its time limit, has failed, and a line on stderr says so. */
 #ifndef FUSEFS_SETUP_MACHINE_H
 #define FUSEFS_SETUP_MACHINE_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <sys/types.h>
 
@@ -10,23 +12,28 @@
 enum fsd_machine_output {
 	FSD_OUTPUT_SHOWN,      /* its errors as they come, and its output as a detail */
 	FSD_OUTPUT_ON_FAILURE, /* on stderr */
-	FSD_OUTPUT_WARNINGS,   /* the same, and after a success the warnings of dqlitefs */
+	FSD_OUTPUT_WARNINGS, /* as FSD_OUTPUT_ON_FAILURE, and after a success the warnings of dqlitefs */
 	FSD_OUTPUT_DROPPED,
 };
 
 /* Runs `words`, which end with NULL. "dqlitefs" is this very program. Returns whether it has exited with 0. */
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
-/* As fsd_machine_run(). `*output` gets the program's output and errors, which last as long as the process. */
+/* As fsd_machine_run(), for a question, which may take 30 s. `*output` gets the program's output and errors, which last as long as the process. */
 bool fsd_machine_capture(const char *const *words, const char **output);
 
-/* As fsd_machine_capture(), but its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */
+/* As fsd_machine_run(), but `*output` gets its output, its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output);
 
 /* As fsd_machine_capture(), but returns the output and errors; "" if the program has failed. */
 const char *fsd_machine_ask(const char *const *words);
 
 bool fsd_machine_has_systemd(void);
+
+/* Asks systemd for the unit's `properties`, which have commas between. Returns a new object of strings, or NULL. */
+json_t *fsd_machine_unit(const char *unit, const char *properties);
+/* Asks systemd for one property of the unit; "" if it has none. The text lasts as long as the process. */
+const char *fsd_machine_unit_property(const char *unit, const char *property);
 
 bool fsd_machine_unit_exists(const char *unit);
 bool fsd_machine_unit_is_on(const char *unit);	/* enabled and active */

@@ -123,9 +123,8 @@ const char *fsd_manager_container_name(const struct fsd_manager *manager)
 	if (!manager->container)
 		return NULL;
 	/* The mark tells the name from the engine's warnings. */
-	name = strstr(fsd_machine_ask(FSD_WORDS("timeout", "30", manager->engine, "container",
-						"inspect", "--format=name:{{.Name}}",
-						manager->container)),
+	name = strstr(fsd_machine_ask(FSD_WORDS(manager->engine, "container", "inspect",
+						"--format=name:{{.Name}}", manager->container)),
 		      "name:");
 	if (!name)
 		return NULL;

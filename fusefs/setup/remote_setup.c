@@ -108,15 +108,14 @@ bool fsd_remote_setup_run(struct fsd_remote_setup *remote, const char *arguments
 
 	json_decref(remote->result);
 	if (remote->answers != FSD_REMOTE_PROSE) {
-		is_good =
-			fsd_ssh_run(ssh, fsd_setup_text("setup %s --json", arguments), input, NULL);
+		is_good = fsd_ssh_run(ssh, fsd_setup_text("setup %s --json", arguments), input);
 		remote->result = result_of_json(ssh);
 		if (remote->result)
 			remote->answers = FSD_REMOTE_JSON;
 		if (remote->answers == FSD_REMOTE_JSON)
 			return is_good && remote->result;
 	}
-	is_good = fsd_ssh_run(ssh, fsd_setup_text("setup %s", arguments), input, NULL);
+	is_good = fsd_ssh_run(ssh, fsd_setup_text("setup %s", arguments), input);
 	if (is_good) /* otherwise the connection may have been the cause, both times */
 		remote->answers = FSD_REMOTE_PROSE;
 	remote->result = result_of_prose(ssh);

@@ -6,17 +6,17 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
-#include <sys/wait.h>
+#include "node/child.h"
 #include "node/escape.h"
+#include "node/parse.h"
 #include "scope.h"
 #include "setup/machine.h"
 #include "setup/plan.h"
 #include "setup/say.h"
 
-#define SSH_FAILED 255
-#define LOOK_US 20000
+#define LOGIN_MS (FSD_HOUR_MS / 4) /* a person may have to type a password, or touch a key */
+#define SETUP_MS FSD_DAY_MS	   /* a node may need hours to catch up */
 #define PASSWORD_ATTEMPTS 3
 /* sudo-rs reads 8 KiB to get the password, and discards the rest of those. So this many blanks separate it from the input. */
 #define PADDING_BYTES 32768
@@ -34,17 +34,39 @@ bool fsd_ssh_is_destination(const char *text)
 
 /* ---- the process -------------------------------------------------------------------------------- */
 
-static bool become(uid_t user)
+/* In the child: takes the identity of the user who runs ssh. Returns 0 or -errno. */
+static int become_user(void *ssh)
 {
-	const struct passwd *entry = getpwuid(user);
+	const struct passwd *entry = getpwuid(((struct fsd_ssh *)ssh)->user);
 
-	return entry && !setenv("HOME", entry->pw_dir, 1) && !setenv("USER", entry->pw_name, 1) &&
-	       !initgroups(entry->pw_name, entry->pw_gid) && !setgid(entry->pw_gid) &&
-	       !setuid(user);
+	if (!entry || setenv("HOME", entry->pw_dir, 1) || setenv("USER", entry->pw_name, 1) ||
+	    initgroups(entry->pw_name, entry->pw_gid) || setgid(entry->pw_gid) ||
+	    setuid(entry->pw_uid))
+		return entry ? -errno : -EINVAL;
+	prctl(PR_SET_PDEATHSIG, SIGTERM); /* setuid() has cleared it */
+	return 0;
 }
 
-static _Noreturn void execute(const struct fsd_ssh *ssh, const char *option, const char *command,
-			      const int fds[3])
+/* Returns the lines of `text`, each made safe for a terminal and ended with a newline. */
+static const char *safe_lines(const char *text)
+{
+	const char *all = "";
+
+	for (char *rest = fsd_setup_text("%s", text); rest && *rest;) {
+		char *line = strsep(&rest, "\n"), *end = line + strlen(line);
+		AUTO_FREE char *shown = NULL;
+
+		while (end > line && end[-1] == '\r')
+			*--end = '\0';
+		shown = fsd_plan_is_text(line) ? strdup(line) : fsd_escaped(FSD_FOR_PEOPLE, line);
+		all = fsd_setup_text("%s%s\n", all, shown ? shown : "");
+	}
+	return all;
+}
+
+/* Runs ssh, and sets `output` and `errors`. Returns whether it has exited with 0. */
+static bool call(struct fsd_ssh *ssh, const char *option, const char *command, const char *input,
+		 uint64_t timeout_ms)
 {
 	const char *const *words =
 		FSD_WORDS("ssh", "-T", option, "-S", fsd_setup_text("%s/socket", ssh->sockets),
@@ -52,92 +74,47 @@ static _Noreturn void execute(const struct fsd_ssh *ssh, const char *option, con
 			  "-oRemoteCommand=none", "-oClearAllForwardings=yes",
 			  ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
 			  ssh->destination, command);
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
+						 .prepare = ssh->user ? become_user : NULL,
+						 .arg = ssh,
+						 .input = input,
+						 .timeout_ms = timeout_ms,
+						 .death_signal = SIGTERM};
+	const int rv = fsd_child_run(&child);
 
-	for (int i = 0; i < 3; i++)
-		dup2(fds[i], i);
-	if (!ssh->user || become(ssh->user)) {
-		prctl(PR_SET_PDEATHSIG, SIGTERM);
-		execvp(words[0], (char *const *)words);
-	}
-	fprintf(stderr, "cannot run ssh (%s): install openssh-client\n", strerror(errno));
-	_exit(SSH_FAILED);
-}
-
-/* Returns the next whole line after `*offset`, made safe for a terminal, or NULL. */
-static const char *next_line(int fd, off_t *offset)
-{
-	char text[16384];
-	const ssize_t len = pread(fd, text, sizeof(text) - 1, *offset);
-	char *end = len > 0 ? memchr(text, '\n', (size_t)len) : NULL;
-	AUTO_FREE char *shown = NULL;
-
-	if (!end && len != sizeof(text) - 1)
-		return NULL;
-	*offset += end ? end - text + 1 : len;
-	text[len] = '\0';
-	text[strcspn(text, "\r\n")] = '\0';
-	if (fsd_plan_is_text(text))
-		return fsd_setup_text("%s", text);
-	shown = fsd_escaped(FSD_FOR_PEOPLE, text);
-	return fsd_setup_text("%s", shown ? shown : "");
-}
-
-/* Returns the exit code. The output goes to files, because the shared connection would keep a pipe open. */
-static int call(struct fsd_ssh *ssh, const char *option, const char *command, const char *input,
-		fsd_ssh_line_fn *on_line)
-{
-	AUTO_CLOSE const int in = memfd_create("input", MFD_CLOEXEC);
-	AUTO_CLOSE const int out = memfd_create("output", MFD_CLOEXEC);
-	AUTO_CLOSE const int err = memfd_create("errors", MFD_CLOEXEC);
-	const pid_t child =
-		out >= 0 && err >= 0 && pwrite(in, input, strlen(input), 0) >= 0 ? fork() : -1;
-	off_t out_at = 0, err_at = 0;
-	int status = -1;
-
-	if (!child)
-		execute(ssh, option, command, (int[]){in, out, err});
-	ssh->output = "";
-	ssh->errors = child < 0 ? fsd_setup_text("cannot run ssh: %s\n", strerror(errno)) : "";
-	for (bool runs = child > 0; runs;) {
-		usleep(LOOK_US);
-		runs = !waitpid(child, &status, WNOHANG);
-		for (const char *line; (line = next_line(out, &out_at));) {
-			ssh->output = fsd_setup_text("%s%s\n", ssh->output, line);
-			if (on_line)
-				on_line(ssh, line);
-		}
-	}
-	for (const char *line; (line = next_line(err, &err_at));)
-		ssh->errors = fsd_setup_text("%s%s\n", ssh->errors, line);
-	return WIFEXITED(status) ? WEXITSTATUS(status) : SSH_FAILED;
+	ssh->output = safe_lines(child.output);
+	ssh->errors = safe_lines(child.errors);
+	if (rv && rv != -EIO)
+		ssh->errors = fsd_setup_text("%sssh %s%s\n", ssh->errors, child.failure,
+					     rv == -ENOENT ? ": install openssh-client" : "");
+	return !rv;
 }
 
 static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *input,
-			fsd_ssh_line_fn *on_line)
+			uint64_t timeout_ms)
 {
 	if (ssh->password)
 		input = fsd_setup_text("%s\n%*s%s", ssh->password, input[0] ? PADDING_BYTES : 0, "",
 				       input);
-	return !call(ssh, "-oControlMaster=no", fsd_setup_text("%s%s", ssh->sudo, command), input,
-		     on_line);
+	return call(ssh, "-oControlMaster=no", fsd_setup_text("%s%s", ssh->sudo, command), input,
+		    timeout_ms);
 }
 
-bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input,
-		 fsd_ssh_line_fn *on_line)
+bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input)
 {
-	return run_as_root(ssh, fsd_setup_text("dqlitefs %s", arguments), input, on_line);
+	return run_as_root(ssh, fsd_setup_text("dqlitefs %s", arguments), input, SETUP_MS);
 }
 
 bool fsd_ssh_read(struct fsd_ssh *ssh, const char *path)
 {
-	return run_as_root(ssh, fsd_setup_text("cat -- %s", fsd_setup_word(path)), "", NULL);
+	return run_as_root(ssh, fsd_setup_text("cat -- %s", fsd_setup_word(path)), "", LOGIN_MS);
 }
 
 void fsd_ssh_close(struct fsd_ssh *ssh)
 {
 	if (!ssh->sockets)
 		return;
-	call(ssh, "-Oexit", NULL, "", NULL);
+	call(ssh, "-Oexit", NULL, "", LOGIN_MS);
 	unlink(fsd_setup_text("%s/socket", ssh->sockets));
 	rmdir(ssh->sockets);
 	*ssh = (struct fsd_ssh){.destination = ssh->destination};
@@ -162,7 +139,7 @@ static bool log_in_as(struct fsd_ssh *ssh, uid_t user, bool may_ask)
 	ssh->sockets = mkdtemp(fsd_setup_text("/run/dqlitefs-ssh.XXXXXX"));
 	if (!ssh->sockets || chown(ssh->sockets, user, (gid_t)-1))
 		return advise(ssh, fsd_setup_text("cannot write in /run: %s", strerror(errno)));
-	call(ssh, "-oControlMaster=yes", GREET, "", NULL);
+	call(ssh, "-oControlMaster=yes", GREET, "", LOGIN_MS);
 	greeting = strstr(ssh->output, GREETING);
 	if (!greeting ||
 	    sscanf(greeting, GREETING " %15s %127s %*s %*s %63s", id, identity, host) < 2)
@@ -207,13 +184,13 @@ static bool succeeds(const struct fsd_ssh *ssh, const char *command)
 {
 	struct fsd_ssh trial = *ssh; /* a copy, so that the last errors stay */
 
-	return !call(&trial, "-oControlMaster=no", command, "", NULL);
+	return call(&trial, "-oControlMaster=no", command, "", LOGIN_MS);
 }
 
 /* Asks for sudo's password until `command` succeeds. Each sudo words its refusals differently, so any failure counts. */
 static bool become_root(struct fsd_ssh *ssh, const char *command)
 {
-	for (unsigned asked = 0; !run_as_root(ssh, command, "", NULL); asked++) {
+	for (unsigned asked = 0; !run_as_root(ssh, command, "", LOGIN_MS); asked++) {
 		const char *typed;
 
 		if (!isatty(STDIN_FILENO) || asked == PASSWORD_ATTEMPTS ||
@@ -232,7 +209,7 @@ static bool become_root(struct fsd_ssh *ssh, const char *command)
 
 static bool find_program(struct fsd_ssh *ssh)
 {
-	if (fsd_ssh_run(ssh, "--version", "", NULL))
+	if (run_as_root(ssh, "dqlitefs --version", "", LOGIN_MS))
 		return true;
 	/* sudo may allow no other program than ours. Where ours seems to be missing, its failure says nothing about sudo. */
 	if (ssh->sudo[0] &&
@@ -240,7 +217,7 @@ static bool find_program(struct fsd_ssh *ssh)
 		return advise(
 			ssh,
 			"cannot become root: log in as root, or as a user who may use sudo; setup asks for a password only at a terminal");
-	return fsd_ssh_run(ssh, "--version", "", NULL) ||
+	return run_as_root(ssh, "dqlitefs --version", "", LOGIN_MS) ||
 	       advise(ssh, "install the dqlitefs package there");
 }
 

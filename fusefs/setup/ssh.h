@@ -27,14 +27,11 @@ bool fsd_ssh_is_destination(const char *text);
 /* Logs in, and checks that dqlitefs runs there as root. On failure, `errors` has the cause and the remedy. */
 bool fsd_ssh_open(struct fsd_ssh *ssh);
 
-typedef void fsd_ssh_line_fn(const struct fsd_ssh *ssh, const char *line);
+/* Runs dqlitefs with `arguments`, which a shell reads. The command may get blanks before its `input`. Returns whether it has
+ * exited with 0. */
+bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input);
 
-/* Runs dqlitefs with `arguments`, which a shell reads. `on_line` gets each line of the output as it arrives, and may be NULL.
- * The command may get blanks before its `input`. Returns whether it has exited with 0. */
-bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input,
-		 fsd_ssh_line_fn *on_line);
-
-/* Reads the whole lines of a text file as root, into `output`. On failure, `errors` has the cause. */
+/* Reads a text file as root, into `output`. On failure, `errors` has the cause. */
 bool fsd_ssh_read(struct fsd_ssh *ssh, const char *path);
 
 /* Ends the connection, if there is one. */

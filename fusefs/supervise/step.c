@@ -1,18 +1,14 @@
-/* A client's output goes to files in memory. The end of a pipe would not come while a container's monitor holds it. */
+/* See step.h. */
 #include "supervise/step.h"
 
 #include <fcntl.h>
 #include <libgen.h>
-#include <poll.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
-#include <sys/wait.h>
 #include "durable.h"
+#include "node/child.h"
 #include "node/escape.h"
 #include "node/text.h"
 #include "raftlog.h"
@@ -115,15 +111,11 @@ static void drop_variables(void)
 	*to = NULL;
 }
 
-static _Noreturn void execute(const struct fsd_call *call, int out_fd, int err_fd)
+/* In the child: sets the environment and the working directory of the call. Returns 0 or -errno. */
+static int prepare(void *arg)
 {
-	const size_t count = json_array_size(call->words);
-	char **argv = calloc(count + 1, sizeof(*argv));
-	sigset_t none;
+	const struct fsd_call *call = arg;
 
-	sigemptyset(&none);
-	sigprocmask(SIG_SETMASK, &none, NULL);
-	setsid();
 	/* With these, Podman leaves a container's monitor in our control group, and lets it speak for our unit. */
 	unsetenv("INVOCATION_ID");
 	unsetenv("NOTIFY_SOCKET");
@@ -131,86 +123,52 @@ static _Noreturn void execute(const struct fsd_call *call, int out_fd, int err_f
 		drop_variables();
 	if (call->directory) /* Compose files often bind ${PWD}/data */
 		setenv("PWD", call->directory, 1);
-	dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
-	dup2(out_fd, STDOUT_FILENO);
-	dup2(err_fd, STDERR_FILENO);
-	for (size_t i = 0; argv && i < count; i++)
-		argv[i] = (char *)json_string_value(json_array_get(call->words, i));
-	if (argv && argv[0] && !chdir(call->directory ? call->directory : "/"))
-		execvp(argv[0], argv);
-	dprintf(STDERR_FILENO, "%s", strerror(errno));
-	_exit(EXIT_NOT_FOUND);
+	return chdir(call->directory ? call->directory : "/") ? -errno : 0;
 }
 
-static int await_exit(const struct fsd_workload *w, const struct fsd_call *call, pid_t pid)
+/* Puts the command and the end of its errors, as one line, into the workload's `error`. Returns `rv`. */
+static int fail_with_output(struct fsd_workload *w, const json_t *words, int rv,
+			    const struct fsd_child *child)
 {
-	const uint64_t until_ms =
-		rlog_clock_ms() + (call->limit_ms ? call->limit_ms : FSD_STEP_QUICK_MS);
-	AUTO_CLOSE const int fd = (int)syscall(SYS_pidfd_open, pid, 0);
-	struct pollfd fds[] = {{.fd = fd, .events = POLLIN},
-			       {.fd = call->is_cancellable && w->cancel_fd ? w->cancel_fd : -1,
-				.events = POLLIN}};
-	int status = 0, rv = 0;
-	pid_t ended;
-
-	while (!(ended = waitpid(pid, &status, rv ? 0 : WNOHANG))) {
-		if (fds[1].revents || rlog_clock_ms() >= until_ms) {
-			rv = fds[1].revents ? -ECANCELED : -ETIMEDOUT;
-			kill(-pid, SIGKILL);
-			kill(pid, SIGKILL);
-		} else {
-			poll(fds, 2, 100);
-		}
-	}
-	if (rv || ended < 0)
-		return rv ? rv : -errno;
-	if (WIFEXITED(status) && WEXITSTATUS(status) == EXIT_NOT_FOUND)
-		return -ENOENT;
-	return status ? -EIO : 0;
-}
-
-/* The whole content of the file, as a new string. NULL: out of memory. */
-static char *content_of(int fd)
-{
-	const off_t size = lseek(fd, 0, SEEK_END);
-	char *text = calloc(size > 0 ? (size_t)size + 1 : 1, 1);
-
-	if (text && size > 0 && pread(fd, text, (size_t)size, 0) < 0)
-		text[0] = '\0';
-	return text;
-}
-
-static int fail_with_output(struct fsd_workload *w, const json_t *words, int rv, int err_fd)
-{
-	AUTO_FREE char *all = content_of(err_fd);
+	AUTO_FREE char *all = strdup(child->errors);
 	char *said = all ? fsd_text_trim(all) : NULL, command[FSD_WORDS_LINE_SIZE];
 	const size_t len = said ? strlen(said) : 0;
 
-	for (char *at = said; at && (at = strchr(at, '\n'));)
+	fsd_words_line(words, command);
+	if (!len || (child->code < 0 && !child->signal))
+		return fsd_fail(w->error, rv, "'%s' failed: it %s", command, child->failure);
+	for (char *at = said; (at = strchr(at, '\n'));)
 		*at = ' ';
-	if (!len || rv == -ETIMEDOUT)
-		said = strerror(-rv);
-	else if (len > FSD_WORDS_LINE_SIZE)
+	if (len > FSD_WORDS_LINE_SIZE)
 		said += len - FSD_WORDS_LINE_SIZE;
-	return fsd_fail(w->error, rv, "'%s' failed: %s", fsd_words_line(words, command), said);
+	return fsd_fail(w->error, rv, "'%s' failed: %s", command, said);
 }
 
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 {
 	json_auto_t *words = call.words;
-	AUTO_CLOSE const int out_fd = memfd_create("stdout", MFD_CLOEXEC);
-	AUTO_CLOSE const int err_fd = memfd_create("stderr", MFD_CLOEXEC);
-	const pid_t pid = out_fd < 0 || err_fd < 0 ? -1 : fork();
+	AUTO_FREE const char **argv = calloc(json_array_size(words) + 1, sizeof(*argv));
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = argv,
+						 .program = fsd_word(words, 0),
+						 .prepare = prepare,
+						 .arg = &call,
+						 .timeout_ms = call.limit_ms ? call.limit_ms
+									     : FSD_STEP_QUICK_MS,
+						 .cancel_fd =
+							 call.is_cancellable ? w->cancel_fd : 0,
+						 .has_own_session = true};
 	int rv;
 
-	if (!pid)
-		execute(&call, out_fd, err_fd);
-	rv = pid < 0 ? -errno : await_exit(w, &call, pid);
-	if (out)
-		*out = content_of(out_fd);
-	if (!rv && out && !*out)
-		rv = -ENOMEM;
-	return rv ? fail_with_output(w, words, rv, err_fd) : 0;
+	if (!argv)
+		abort();
+	for (size_t i = 0; i < json_array_size(words); i++)
+		argv[i] = fsd_word(words, i);
+	rv = fsd_child_run(&child);
+	if (out && !(*out = strdup(child.output)))
+		return fsd_fail(w->error, -ENOMEM, "out of memory");
+	if (child.code == EXIT_NOT_FOUND || rv == -EACCES || rv == -ENOTDIR)
+		rv = -ENOENT;
+	return rv ? fail_with_output(w, words, rv, &child) : 0;
 }
 
 int fsd_step_run(struct fsd_workload *w, struct fsd_call call)

@@ -39,7 +39,7 @@ void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
 	__attribute__((format(printf, 2, 3)));
 
 /* Runs a program that changes nothing. The caller frees its output `*out`, which is also set after a failure; `out` may be NULL.
- * -ENOENT: it is not installed; -EIO: it failed; -ETIMEDOUT or -ECANCELED: it was killed. */
+ * -ENOENT: it is not installed; -EIO: it failed; any other error is one of fsd_child_run(). */
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out);
 
 /* As fsd_step_ask(), for a program that changes something. */

@@ -9,6 +9,7 @@ unit_tests = {
   'test_fusefs_attempts': [fusefs],
   'test_fusefs_backoff': [fusefs],
   'test_fusefs_bare': [fusefs],
+  'test_fusefs_child': [fusefs],
   'test_fusefs_config': [fusefs],
   'test_fusefs_failover': [fusefs],
   'test_fusefs_drift': [fusefs],
