@@ -32,8 +32,8 @@
 #include "db/xattr.h"
 #include "delegation/delegation.h"
 #include "fresh/gate.h"
+#include "fresh/in_doubt.h"
 #include "fresh/reader.h"
-#include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "guarded.h"
 #include "local/lock_file.h"
@@ -896,7 +896,7 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 			    (unsigned long long)d->at.index);
 		return 0;
 	}
-	if (wrep_strays_delivered(w, d->req))
+	if (wrep_in_doubt_delivered(w, d->req))
 		return 0;
 	wrep_watcher_delivering(w, d->buf, &d->e, d->req);
 	h = &handlers[d->e.type];

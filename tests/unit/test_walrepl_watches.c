@@ -230,13 +230,13 @@ static void round_closes_only_the_gaps_before_it(void **state)
 	assert_false(answer(t.watch.subject));
 }
 
-static void gap_stays_open_beside_strays_or_a_member_that_was_not_asked(void **state)
+static void gap_stays_open_beside_changes_in_doubt_or_a_member_that_was_not_asked(void **state)
 {
 	t.view.gaps = 1;
-	t.view.expects_strays = true;
+	t.view.has_changes_in_doubt = true;
 	advance();
 	assert_false(answer(t.watch.subject));
-	t.view.expects_strays = false;
+	t.view.has_changes_in_doubt = false;
 	assert_true(advance());
 	t.other.id++;
 	assert_int_equal(gaps_closed_by_read_index(true), 0);
@@ -254,7 +254,7 @@ int main(void)
 		TEST(directory_that_two_nodes_change_stays_uncached_for_long),
 		TEST(writer_answers_after_the_entries_and_its_own_earlier_changes),
 		TEST(round_closes_only_the_gaps_before_it),
-		TEST(gap_stays_open_beside_strays_or_a_member_that_was_not_asked),
+		TEST(gap_stays_open_beside_changes_in_doubt_or_a_member_that_was_not_asked),
 		TEST(member_counts_as_watching_everything_until_it_says_otherwise),
 	};
 

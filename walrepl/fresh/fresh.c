@@ -10,12 +10,12 @@
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
 #include "fresh/gate.h"
+#include "fresh/in_doubt.h"
 #include "fresh/in_use.h"
 #include "fresh/inside.h"
 #include "fresh/moves.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
-#include "fresh/strays.h"
 #include "fresh/watcher.h"
 #include "reads.h"
 
@@ -44,7 +44,7 @@ int wrep_fresh_new(struct wrep *w)
 	f->gaps = 1;
 	pthread_mutex_init(&f->lock, NULL);
 	w->fresh = f;
-	if (wrep_stale_new(w) || wrep_strays_new(w) || wrep_watcher_new(w))
+	if (wrep_stale_new(w) || wrep_in_doubt_new(w) || wrep_watcher_new(w))
 		return -ENOMEM;
 	return wrep_gates_start(f);
 }
@@ -62,7 +62,7 @@ void wrep_fresh_free(struct wrep *w)
 	wrep_gates_stop(w->fresh);
 	wrep_watcher_free(w);
 	wrep_moves_free(w);
-	wrep_strays_free(w);
+	wrep_in_doubt_free(w);
 	wrep_stale_free(w);
 	pthread_mutex_destroy(&w->fresh->lock);
 	free(w->fresh);
@@ -90,7 +90,7 @@ void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
 	atomic_store(&w->fresh->follows, view->leader_id && view->leader_id != w->node_id);
 	wrep_fresh_opened(w);
 	wrep_stale_viewed(w, view);
-	wrep_strays_viewed(w, view);
+	wrep_in_doubt_viewed(w, view);
 	wrep_gates_viewed(w->fresh, view);
 }
 
@@ -144,7 +144,7 @@ void wrep_fresh_tick(struct wrep *w)
 	greet(f, members, count);
 	wrep_gates_tick(f, members, count);
 	wrep_arrivals_tick(f);
-	wrep_strays_tick(w);
+	wrep_in_doubt_tick(w);
 	wrep_watcher_tick(w);
 }
 

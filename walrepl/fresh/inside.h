@@ -13,7 +13,7 @@ struct wrep_arrival;
 struct wrep_confirmations;
 struct wrep_gate;
 struct wrep_stale;
-struct wrep_strays;
+struct wrep_in_doubt;
 struct wrep_watcher;
 
 struct wrep_fresh {
@@ -21,7 +21,7 @@ struct wrep_fresh {
 	unsigned election_ms;
 	uint64_t started_ms;
 	struct wrep_stale *stale;
-	struct wrep_strays *strays;
+	struct wrep_in_doubt *in_doubt;
 	struct wrep_watcher *watcher;
 	/* The node is stale, and may have missed a recall. Ends all watches, and begins none until it is fresh. True: the kernel has
 	 * forgotten what they covered. [raftlog's thread, no lock held] */

@@ -10,7 +10,7 @@
  *
  * Writers leave out a node without a lease, so each new lease begins with a *gap*: any name may be moving, and calls by all of
  * them catch up. A round of watches.h closes the gap, and needs every member. Below level 8 a member may announce nothing, so
- * the gap stays open. A stray of this node's (strays.h) opens one too.
+ * the gap stays open. A change of this node that is in doubt (in_doubt.h) opens one too.
  *
  * The move of an unreachable writer may still be committed. It becomes a gap once the writer is removed, or its process has
  * ended and a move of that ID is applied. A move that is delivered without an announcement begins as ENDED.

@@ -13,10 +13,10 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "fresh/gate.h"
+#include "fresh/in_doubt.h"
 #include "fresh/inside.h"
 #include "fresh/moves.h"
 #include "fresh/stale.h"
-#include "fresh/strays.h"
 #include "fresh/watches.h"
 #include "reads.h"
 #include "scope.h"
@@ -101,7 +101,7 @@ static void synced(struct rlog_sync *sync, int result);
 /* The changes below this number have ended, also those of earlier processes. 0: none is known to have. */
 static uint64_t oldest_change(struct wrep_watcher *k) REQUIRES(k->lock)
 {
-	if (wrep_strays_may_exist(k->w))
+	if (wrep_in_doubt_may_exist(k->w))
 		return 0;
 	return TAILQ_EMPTY(&k->changes) ? k->next_number : TAILQ_FIRST(&k->changes)->number;
 }
@@ -118,7 +118,7 @@ static void advance(struct wrep_watcher *k)
 	view.delivered = atomic_load(&k->w->delivery.last);
 	view.next_change = k->next_number;
 	view.oldest_change = oldest_change(k);
-	view.expects_strays =
+	view.has_changes_in_doubt =
 		!view.oldest_change || k->committed_members != rlog_members_index(k->w->log);
 	view.gaps = k->is_fresh && k->all_announce ? k->w->fresh->gaps : k->w->fresh->closed_gaps;
 	view.now_ms = wrep_now_ms();
@@ -462,7 +462,7 @@ void wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 	recall(c);
 }
 
-/* Ends the change of `req`. An unknown outcome makes it a stray, which would come without a recall, so all watches end. */
+/* Ends the change of `req`. An unknown outcome leaves it in doubt: it could come without a recall, so all watches end. */
 static void end_change(struct wrep_watcher *k, const struct rlog_request *req, bool is_unknown)
 {
 	LOCK_SCOPE(k->lock);
@@ -474,7 +474,7 @@ static void end_change(struct wrep_watcher *k, const struct rlog_request *req, b
 	if (!c)
 		return;
 	if (is_unknown && c->count) {
-		wrep_strays_add(k->w, req->term);
+		wrep_in_doubt_add(k->w, req->term);
 		k->w->fresh->gaps++;
 		wrep_watches_end_all(k->watches);
 	}
@@ -612,7 +612,7 @@ static void answer_about_move(struct wrep_watcher *k, uint64_t node, uint64_t nu
 					.version = atomic_load(&k->w->delivery.last)};
 	LOCK_SCOPE(k->lock);
 
-	if (wrep_strays_may_exist(k->w))
+	if (wrep_in_doubt_may_exist(k->w))
 		return;
 	if (!TAILQ_EMPTY(&k->changes) && TAILQ_FIRST(&k->changes)->number <= number)
 		ended.subject = TAILQ_FIRST(&k->changes)->number - 1;

@@ -348,7 +348,7 @@ bool wrep_watches_advance(struct wrep_watches *s, const struct wrep_watch_view *
 	if (s->round == APPLYING && view->applied >= s->index) {
 		enter_all(s, ASKED, HELD);
 		/* The read index may have brought other members. */
-		if (!view->expects_strays && all_have_answered(s, view))
+		if (!view->has_changes_in_doubt && all_have_answered(s, view))
 			s->closed_gaps = s->gaps;
 		s->gaps = s->closed_gaps;
 	}
@@ -367,7 +367,7 @@ bool wrep_watches_advance(struct wrep_watches *s, const struct wrep_watch_view *
 	if (s->has_news || (s->round == ASKING && view->now_ms - s->sent_ms >= WREP_WATCH_AGAIN_MS))
 		send_set(s, view);
 	answer_recalls(s);
-	if (s->round != ASKING || view->expects_strays || !all_have_answered(s, view))
+	if (s->round != ASKING || view->has_changes_in_doubt || !all_have_answered(s, view))
 		return false;
 	s->round = SYNCING;
 	return true;

@@ -82,8 +82,8 @@ struct wrep_watch_view {
 	uint64_t delivered, applied; /* the last entry with no gap before it */
 	/* This node's changes are numbered as they begin. Those below `oldest_change` have ended. */
 	uint64_t oldest_change, next_change;
-	bool expects_strays; /* no answer covers all changes that may still be committed */
-	uint64_t gaps;	     /* that are closed, or that a round would close */
+	bool has_changes_in_doubt; /* no answer covers all changes that may still be committed */
+	uint64_t gaps;		   /* that are closed, or that a round would close */
 	uint64_t now_ms;
 };
 

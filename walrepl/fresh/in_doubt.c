@@ -1,5 +1,5 @@
-/* See strays.h. */
-#include "fresh/strays.h"
+/* See in_doubt.h. */
+#include "fresh/in_doubt.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -11,11 +11,11 @@
 #define SUBMIT_AGAIN_MS 1000U
 #define NO_FILE 1U /* an ID is an index, and the first entry lists the members */
 
-struct wrep_strays {
+struct wrep_in_doubt {
 	struct rlog_sync sync; /* first */
 	struct rlog_request request;
 	_Atomic uint64_t added, decided; /* counts */
-	_Atomic uint64_t last_term;	 /* of any stray; written before `added` */
+	_Atomic uint64_t last_term;	 /* of any change in doubt; written before `added` */
 
 	/* Only raftlog's thread uses these. */
 	struct rlog_view view;
@@ -23,23 +23,23 @@ struct wrep_strays {
 	uint64_t submit_at_ms;
 };
 
-void wrep_strays_add(struct wrep *w, uint64_t term)
+void wrep_in_doubt_add(struct wrep *w, uint64_t term)
 {
-	struct wrep_strays *s = w->fresh->strays;
+	struct wrep_in_doubt *s = w->fresh->in_doubt;
 
 	if (s->last_term < term)
 		s->last_term = term;
 	s->added++;
 }
 
-bool wrep_strays_may_exist(const struct wrep *w)
+bool wrep_in_doubt_may_exist(const struct wrep *w)
 {
-	const uint64_t decided = w->fresh->strays->decided;
+	const uint64_t decided = w->fresh->in_doubt->decided;
 
-	return decided != w->fresh->strays->added;
+	return decided != w->fresh->in_doubt->added;
 }
 
-static void end_attempt(struct wrep_strays *s, bool has_decided)
+static void end_attempt(struct wrep_in_doubt *s, bool has_decided)
 {
 	if (has_decided)
 		s->decided = s->deciding;
@@ -48,25 +48,25 @@ static void end_attempt(struct wrep_strays *s, bool has_decided)
 
 static void synced(struct rlog_sync *sync, int result)
 {
-	end_attempt((struct wrep_strays *)sync, !result);
+	end_attempt((struct wrep_in_doubt *)sync, !result);
 }
 
 static void failed(struct rlog_request *req, enum rlog_outcome outcome)
 {
 	(void)outcome;
-	end_attempt((struct wrep_strays *)((char *)req - offsetof(struct wrep_strays, request)),
+	end_attempt((struct wrep_in_doubt *)((char *)req - offsetof(struct wrep_in_doubt, request)),
 		    false);
 }
 
-bool wrep_strays_delivered(struct wrep *w, const struct rlog_request *req)
+bool wrep_in_doubt_delivered(struct wrep *w, const struct rlog_request *req)
 {
-	if (req != &w->fresh->strays->request)
+	if (req != &w->fresh->in_doubt->request)
 		return false;
-	end_attempt(w->fresh->strays, true);
+	end_attempt(w->fresh->in_doubt, true);
 	return true;
 }
 
-static void submit(struct wrep *w, struct wrep_strays *s)
+static void submit(struct wrep *w, struct wrep_in_doubt *s)
 {
 	const struct wrep_entry e = {.type = WREP_ENTRY_DISCARD, .db_id = NO_FILE};
 
@@ -78,14 +78,14 @@ static void submit(struct wrep *w, struct wrep_strays *s)
 	rlog_submit(w->log, &s->request);
 }
 
-void wrep_strays_viewed(struct wrep *w, const struct rlog_view *view)
+void wrep_in_doubt_viewed(struct wrep *w, const struct rlog_view *view)
 {
-	w->fresh->strays->view = *view;
+	w->fresh->in_doubt->view = *view;
 }
 
-void wrep_strays_tick(struct wrep *w)
+void wrep_in_doubt_tick(struct wrep *w)
 {
-	struct wrep_strays *s = w->fresh->strays;
+	struct wrep_in_doubt *s = w->fresh->in_doubt;
 	const uint64_t added = s->added;
 
 	if (s->deciding || s->decided == added || !s->view.leader_id)
@@ -99,19 +99,19 @@ void wrep_strays_tick(struct wrep *w)
 	}
 }
 
-int wrep_strays_new(struct wrep *w)
+int wrep_in_doubt_new(struct wrep *w)
 {
-	struct wrep_strays *s = calloc(1, sizeof *s);
+	struct wrep_in_doubt *s = calloc(1, sizeof *s);
 
 	if (!s)
 		return -ENOMEM;
 	s->sync.done = synced;
 	s->added = 1;
-	w->fresh->strays = s;
+	w->fresh->in_doubt = s;
 	return 0;
 }
 
-void wrep_strays_free(struct wrep *w)
+void wrep_in_doubt_free(struct wrep *w)
 {
-	free(w->fresh->strays);
+	free(w->fresh->in_doubt);
 }
