@@ -138,13 +138,13 @@ struct reader {
 	bool is_connected; /* as of the last tick */
 	bool has_spoken, is_eventual;
 	bool is_slow;			   /* this tick has repeated a question */
-	unsigned late_count, missed_count; /* of its debts */
+	unsigned late_count, missed_count; /* of its pending confirmations */
 	uint64_t waived_until_ms, waiver_asked_ms;
 };
 
 /* What one reader owes of one subject. */
-struct debt {
-	LIST_ENTRY(debt) link;
+struct pending_confirmation {
+	LIST_ENTRY(pending_confirmation) link;
 	struct reader *reader;
 	uint64_t asked, committed, shown; /* versions */
 	uint64_t asked_ms, due_ms;
@@ -158,7 +158,7 @@ struct debt {
 struct subject {
 	uint64_t id;
 	UT_hash_handle hh;
-	LIST_HEAD(, debt) debts;
+	LIST_HEAD(, pending_confirmation) pending;
 	LIST_HEAD(, wrep_confirmation_wait) waits;
 	uint64_t used_ms;
 };
@@ -216,81 +216,81 @@ static struct subject *subject_of(struct wrep_confirmations *c, uint64_t id)
 	return s;
 }
 
-static struct debt *find_debt(const struct subject *s, const struct reader *r)
+static struct pending_confirmation *find_pending(const struct subject *s, const struct reader *r)
 {
-	struct debt *d;
+	struct pending_confirmation *p;
 
-	LIST_FOREACH(d, &s->debts, link)
-		if (d->reader == r)
+	LIST_FOREACH(p, &s->pending, link)
+		if (p->reader == r)
 			break;
-	return d;
+	return p;
 }
 
-static struct debt *debt_of(struct subject *s, struct reader *r)
+static struct pending_confirmation *pending_of(struct subject *s, struct reader *r)
 {
-	struct debt *d = find_debt(s, r);
+	struct pending_confirmation *p = find_pending(s, r);
 
-	if (d)
-		return d;
-	d = must(calloc(1, sizeof *d));
-	d->reader = r;
-	LIST_INSERT_HEAD(&s->debts, d, link);
-	return d;
+	if (p)
+		return p;
+	p = must(calloc(1, sizeof *p));
+	p->reader = r;
+	LIST_INSERT_HEAD(&s->pending, p, link);
+	return p;
 }
 
 static void forget_subject(struct wrep_confirmations *c, struct subject *s)
 {
 	assert(LIST_EMPTY(&s->waits));
-	for (struct debt *d = LIST_FIRST(&s->debts), *next; d; d = next) {
-		next = LIST_NEXT(d, link);
-		free(d);
+	for (struct pending_confirmation *p = LIST_FIRST(&s->pending), *next; p; p = next) {
+		next = LIST_NEXT(p, link);
+		free(p);
 	}
 	HASH_DELETE(hh, c->subjects, s);
 	free(s);
 }
 
-/* ---- one debt -------------------------------------------------------------------------------------- */
+/* ---- one pending confirmation ------------------------------------------------------------------ */
 
-static bool is_owed(const struct debt *d)
+static bool is_owed(const struct pending_confirmation *p)
 {
-	return d->shown < d->committed;
+	return p->shown < p->committed;
 }
 
-static void set_late(struct wrep_confirmations *c, struct debt *d, bool is_late)
+static void set_late(struct wrep_confirmations *c, struct pending_confirmation *p, bool is_late)
 {
-	struct reader *r = d->reader;
+	struct reader *r = p->reader;
 
-	assert(!d->is_missed || d->is_late);
-	assert(r->missed_count <= r->late_count && r->late_count >= d->is_late);
-	assert(!is_late || is_owed(d));
-	if (d->is_late == is_late)
+	assert(!p->is_missed || p->is_late);
+	assert(r->missed_count <= r->late_count && r->late_count >= p->is_late);
+	assert(!is_late || is_owed(p));
+	if (p->is_late == is_late)
 		return;
-	d->is_late = is_late;
-	d->trial = 0;
+	p->is_late = is_late;
+	p->trial = 0;
 	if (is_late ? r->late_count++ == 0 : --r->late_count == 0)
 		c->effects.changed(c->effects.ctx, r->id, is_late);
-	r->missed_count -= d->is_missed;
-	d->is_missed = false;
+	r->missed_count -= p->is_missed;
+	p->is_missed = false;
 }
 
-static void miss(struct wrep_confirmations *c, struct debt *d)
+static void miss(struct wrep_confirmations *c, struct pending_confirmation *p)
 {
-	set_late(c, d, true);
-	d->reader->missed_count += !d->is_missed;
-	d->is_missed = true;
+	set_late(c, p, true);
+	p->reader->missed_count += !p->is_missed;
+	p->is_missed = true;
 }
 
-static void send_question(struct wrep_confirmations *c, uint64_t subject, const struct debt *d,
-			  uint64_t version, unsigned flags)
+static void send_question(struct wrep_confirmations *c, uint64_t subject,
+			  const struct pending_confirmation *p, uint64_t version, unsigned flags)
 {
 	const struct wrep_fresh_note note = {
 		.kind = WREP_FRESH_CONFIRM,
-		.flags = (uint8_t)(flags | (d->is_late ? WREP_CONFIRM_UNAWAITED : 0)),
+		.flags = (uint8_t)(flags | (p->is_late ? WREP_CONFIRM_UNAWAITED : 0)),
 		.subject = subject,
 		.version = version,
 	};
 
-	c->effects.send(c->effects.ctx, d->reader->id, &note);
+	c->effects.send(c->effects.ctx, p->reader->id, &note);
 }
 
 static void ask_for_waiver(struct wrep_confirmations *c, struct reader *r, uint64_t now_ms)
@@ -303,11 +303,11 @@ static void ask_for_waiver(struct wrep_confirmations *c, struct reader *r, uint6
 	r->is_slow = false;
 }
 
-static void cancel_debt(struct wrep_confirmations *c, struct debt *d)
+static void cancel_pending(struct wrep_confirmations *c, struct pending_confirmation *p)
 {
-	set_late(c, d, false);
-	LIST_REMOVE(d, link);
-	free(d);
+	set_late(c, p, false);
+	LIST_REMOVE(p, link);
+	free(p);
 }
 
 enum lack { LACKS_NOTHING, LACKS_WAIVER, LACKS_CONFIRMATION };
@@ -316,14 +316,14 @@ static enum lack lack_of(const struct wrep_confirmations *c, const struct subjec
 			 uint64_t version, uint64_t now_ms)
 {
 	enum lack lack = LACKS_NOTHING;
-	const struct debt *d;
+	const struct pending_confirmation *p;
 
-	LIST_FOREACH(d, &s->debts, link) {
+	LIST_FOREACH(p, &s->pending, link) {
 		// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it does not follow LIST_REMOVE
-		if (d->committed < version || d->shown >= version ||
-		    now_ms < d->reader->waived_until_ms)
+		if (p->committed < version || p->shown >= version ||
+		    now_ms < p->reader->waived_until_ms)
 			continue;
-		if (!d->is_late)
+		if (!p->is_late)
 			return LACKS_CONFIRMATION;
 		if (c->waiver_limit_ms)
 			lack = LACKS_WAIVER;
@@ -393,32 +393,32 @@ void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_noti
 
 	s->used_ms = now_ms;
 	for (unsigned i = 0; i < notice->count; i++) {
-		struct debt *d = debt_of(s, reader_of(c, notice->readers[i].id));
+		struct pending_confirmation *p = pending_of(s, reader_of(c, notice->readers[i].id));
 
-		if (!notice->readers[i].connected || d->shown >= notice->version)
+		if (!notice->readers[i].connected || p->shown >= notice->version)
 			continue;
-		d->asked = notice->version;
-		send_question(c, s->id, d, notice->version, 0);
+		p->asked = notice->version;
+		send_question(c, s->id, p, notice->version, 0);
 	}
 }
 
-static void owe(struct wrep_confirmations *c, struct debt *d, uint64_t version, bool is_connected,
-		uint64_t now_ms)
+static void owe(struct wrep_confirmations *c, struct pending_confirmation *p, uint64_t version,
+		bool is_connected, uint64_t now_ms)
 {
-	assert(d->shown < version);
-	if (!is_owed(d)) {
-		d->asked_ms = now_ms;
-		d->due_ms = now_ms + c->patience_ms;
+	assert(p->shown < version);
+	if (!is_owed(p)) {
+		p->asked_ms = now_ms;
+		p->due_ms = now_ms + c->patience_ms;
 	}
-	if (d->committed < version)
-		d->committed = version;
+	if (p->committed < version)
+		p->committed = version;
 	if (!is_connected)
-		miss(c, d);
-	else if (d->reader->missed_count)
-		set_late(c, d, true);
-	if (d->is_late && (!d->trial || now_ms > d->due_ms)) {
-		d->trial = version;
-		d->due_ms = now_ms + c->patience_ms;
+		miss(c, p);
+	else if (p->reader->missed_count)
+		set_late(c, p, true);
+	if (p->is_late && (!p->trial || now_ms > p->due_ms)) {
+		p->trial = version;
+		p->due_ms = now_ms + c->patience_ms;
 	}
 }
 
@@ -437,20 +437,20 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 	s->used_ms = now_ms;
 	for (unsigned i = 0; i < notice->count; i++) {
 		const struct rlog_contact *contact = &notice->readers[i];
-		struct debt *d = debt_of(s, reader_of(c, contact->id));
+		struct pending_confirmation *p = pending_of(s, reader_of(c, contact->id));
 
-		if (d->shown >= notice->version)
+		if (p->shown >= notice->version)
 			continue;
 		/* A node that is not awaited is still asked, and its answer changes that. */
-		d->is_guess = notice->is_guess && (d->is_guess || !is_owed(d));
-		if (is_awaited(d->reader, contact))
-			owe(c, d, notice->version, contact->connected, now_ms);
-		else if (c->waiver_limit_ms && !d->reader->is_eventual)
-			owe(c, d, notice->version, false, now_ms);
-		ask_for_waiver(c, d->reader, now_ms);
-		if (contact->connected && d->asked < notice->version) {
-			d->asked = notice->version;
-			send_question(c, s->id, d, notice->version, WREP_CONFIRM_COMMITTED);
+		p->is_guess = notice->is_guess && (p->is_guess || !is_owed(p));
+		if (is_awaited(p->reader, contact))
+			owe(c, p, notice->version, contact->connected, now_ms);
+		else if (c->waiver_limit_ms && !p->reader->is_eventual)
+			owe(c, p, notice->version, false, now_ms);
+		ask_for_waiver(c, p->reader, now_ms);
+		if (contact->connected && p->asked < notice->version) {
+			p->asked = notice->version;
+			send_question(c, s->id, p, notice->version, WREP_CONFIRM_COMMITTED);
 		}
 	}
 	if (lack_of(c, s, notice->version, now_ms) == LACKS_NOTHING)
@@ -463,27 +463,28 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 
 /* ---- answers --------------------------------------------------------------------------------------- */
 
-static void confirmed(struct wrep_confirmations *c, struct debt *d, uint64_t version,
-		      uint64_t now_ms)
+static void confirmed(struct wrep_confirmations *c, struct pending_confirmation *p,
+		      uint64_t version, uint64_t now_ms)
 {
-	if (version <= d->shown)
+	if (version <= p->shown)
 		return;
-	d->shown = version;
-	d->is_locked = false;
-	if (!is_owed(d) || (d->trial && version >= d->trial && now_ms <= d->due_ms))
-		set_late(c, d, false);
-	if (!d->is_late)
-		d->due_ms = now_ms + c->patience_ms;
+	p->shown = version;
+	p->is_locked = false;
+	if (!is_owed(p) || (p->trial && version >= p->trial && now_ms <= p->due_ms))
+		set_late(c, p, false);
+	if (!p->is_late)
+		p->due_ms = now_ms + c->patience_ms;
 }
 
-static void cancel_debts(struct wrep_confirmations *c, const struct reader *r, uint64_t now_ms)
+static void cancel_all_pending(struct wrep_confirmations *c, const struct reader *r,
+			       uint64_t now_ms)
 {
 	for (struct subject *s = c->subjects; s; s = s->hh.next) {
-		struct debt *d = find_debt(s, r);
+		struct pending_confirmation *p = find_pending(s, r);
 
-		if (!d)
+		if (!p)
 			continue;
-		cancel_debt(c, d);
+		cancel_pending(c, p);
 		release_waits(c, s, now_ms, 0);
 	}
 }
@@ -493,24 +494,24 @@ void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 {
 	struct reader *r = reader_of(c, node);
 	struct subject *s = find_subject(c, note->subject);
-	struct debt *d = s ? find_debt(s, r) : NULL;
+	struct pending_confirmation *p = s ? find_pending(s, r) : NULL;
 	const bool was_eventual = r->is_eventual;
 
 	r->has_spoken = true;
 	r->is_eventual = note->kind == WREP_FRESH_EVENTUAL;
 	if (r->is_eventual && !was_eventual) {
-		cancel_debts(c, r, now_ms);
-	} else if (d && note->kind == WREP_FRESH_SHOWN) {
-		confirmed(c, d, note->version, now_ms);
+		cancel_all_pending(c, r, now_ms);
+	} else if (p && note->kind == WREP_FRESH_SHOWN) {
+		confirmed(c, p, note->version, now_ms);
 		release_waits(c, s, now_ms, 0);
-	} else if (d && note->kind == WREP_FRESH_ASK_AGAIN) {
-		d->asked = d->committed;
-		if (is_owed(d))
-			send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED);
-	} else if (d && note->kind == WREP_FRESH_LOCKED) {
-		d->is_locked = true;
-	} else if (d && note->kind == WREP_FRESH_PROGRESS && !d->is_late) {
-		d->due_ms = now_ms + c->patience_ms;
+	} else if (p && note->kind == WREP_FRESH_ASK_AGAIN) {
+		p->asked = p->committed;
+		if (is_owed(p))
+			send_question(c, s->id, p, p->committed, WREP_CONFIRM_COMMITTED);
+	} else if (p && note->kind == WREP_FRESH_LOCKED) {
+		p->is_locked = true;
+	} else if (p && note->kind == WREP_FRESH_PROGRESS && !p->is_late) {
+		p->due_ms = now_ms + c->patience_ms;
 	}
 }
 
@@ -538,7 +539,7 @@ static void update_readers(struct wrep_confirmations *c, const struct rlog_conta
 		    !r->is_connected) /* it may come back with another option */
 			r->is_eventual = false;
 		if (!is_member) {
-			cancel_debts(c, r, now_ms);
+			cancel_all_pending(c, r, now_ms);
 			assert(!r->late_count);
 			LIST_REMOVE(r, link);
 			free(r);
@@ -546,46 +547,46 @@ static void update_readers(struct wrep_confirmations *c, const struct rlog_conta
 	}
 }
 
-static void tick_debt(struct wrep_confirmations *c, const struct subject *s, struct debt *d,
-		      struct tick *t)
+static void tick_pending(struct wrep_confirmations *c, const struct subject *s,
+			 struct pending_confirmation *p, struct tick *t)
 {
-	struct reader *r = d->reader;
+	struct reader *r = p->reader;
 
-	assert(is_owed(d));
-	d->due_ms += t->stalled_ms;
+	assert(is_owed(p));
+	p->due_ms += t->stalled_ms;
 	if (!r->is_connected) {
-		miss(c, d);
-		d->asked_ms = 0; /* it is asked as soon as it is back */
+		miss(c, p);
+		p->asked_ms = 0; /* it is asked as soon as it is back */
 		return;
 	}
-	if (!d->is_late && t->now_ms >= d->due_ms) {
+	if (!p->is_late && t->now_ms >= p->due_ms) {
 		c->timeouts++;
-		if (d->is_locked)
-			set_late(c, d, true);
+		if (p->is_locked)
+			set_late(c, p, true);
 		else
-			miss(c, d);
-		d->asked_ms = 0; /* it learns that it is late */
+			miss(c, p);
+		p->asked_ms = 0; /* it learns that it is late */
 	}
-	if (d->asked_ms && t->now_ms - d->asked_ms < (d->is_late ? WREP_CONFIRM_LATE_AGAIN_MS
+	if (p->asked_ms && t->now_ms - p->asked_ms < (p->is_late ? WREP_CONFIRM_LATE_AGAIN_MS
 								 : WREP_CONFIRM_AGAIN_MS))
 		return;
-	if (d->is_late && t->late_questions++ >= LATE_QUESTIONS)
+	if (p->is_late && t->late_questions++ >= LATE_QUESTIONS)
 		return;
-	d->asked_ms = t->now_ms;
+	p->asked_ms = t->now_ms;
 	r->is_slow = true;
-	send_question(c, s->id, d, d->committed, WREP_CONFIRM_COMMITTED | WREP_CONFIRM_REPEATED);
+	send_question(c, s->id, p, p->committed, WREP_CONFIRM_COMMITTED | WREP_CONFIRM_REPEATED);
 }
 
-/* Can the debt be dropped? Yes after a wrong guess. Also if its node is suspended and has another debt, because it catches up
- * with everything by itself, and one debt is enough to remember that it is away. */
+/* Can the pending confirmation be dropped? Yes after a wrong guess. Also if its node is suspended and has another one, because
+ * it catches up with everything by itself, and one is enough to remember that it is away. */
 static bool is_void(const struct wrep_confirmations *c, const struct subject *s,
-		    const struct debt *d, uint64_t now_ms)
+		    const struct pending_confirmation *p, uint64_t now_ms)
 {
-	const struct reader *r = d->reader;
+	const struct reader *r = p->reader;
 
-	if (d->is_guess && !c->effects.may_read(c->effects.ctx, s->id, r->id))
+	if (p->is_guess && !c->effects.may_read(c->effects.ctx, s->id, r->id))
 		return true;
-	return !r->is_connected && now_ms < r->waived_until_ms && r->missed_count > d->is_missed;
+	return !r->is_connected && now_ms < r->waived_until_ms && r->missed_count > p->is_missed;
 }
 
 bool wrep_confirmations_are_idle(const struct wrep_confirmations *c)
@@ -606,12 +607,13 @@ void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_con
 		bool owes = false;
 
 		next = s->hh.next;
-		for (struct debt *d = LIST_FIRST(&s->debts), *after; d; d = after) {
-			after = LIST_NEXT(d, link);
-			if (is_owed(d) && is_void(c, s, d, now_ms)) {
-				cancel_debt(c, d);
-			} else if (is_owed(d)) {
-				tick_debt(c, s, d, &t);
+		for (struct pending_confirmation *p = LIST_FIRST(&s->pending), *after; p;
+		     p = after) {
+			after = LIST_NEXT(p, link);
+			if (is_owed(p) && is_void(c, s, p, now_ms)) {
+				cancel_pending(c, p);
+			} else if (is_owed(p)) {
+				tick_pending(c, s, p, &t);
 				owes = true;
 			}
 		}
