@@ -37,7 +37,7 @@ enum type {
 	MSG_DENIED,
 	MSG_DROPPED,
 	MSG_PROBED, /* `value`: a serial number */
-	MSG_CALL, /* `time_ms`: the leader's clock; `file`, `ticket`: struct wrep_flock_calm; `value`: the edition */
+	MSG_CALL, /* `time_ms`: the leader's clock; `file`, `ticket`: struct wrep_flock_shared_only; `value`: the edition */
 	MSG_LEASE, /* until `time_ms` of the node's clock; `value`: the length of a full lease; `ticket`: that serial */
 	/* About lost locks. Only INQUIRY comes from the leader. */
 	MSG_RECLAIM, /* it was held at the point `term`, `value` */
@@ -561,7 +561,7 @@ static void take_vouch(struct wrep_flock_table *t, const struct message *m)
 	settle(t, f);
 }
 
-/* ---- calm buckets -------------------------------------------------------------------------------- */
+/* ---- shared-only buckets ------------------------------------------------------------------------- */
 
 /* Fills `voters`, and returns their number. A voter that has sent nothing is all zero. */
 static unsigned list_voters(struct wrep_flock_leader *l,
@@ -588,8 +588,8 @@ void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id,
 	l->table.shareable &= ~bucket_of(id);
 }
 
-/* The buckets that were calm under the earlier leaders. */
-static uint64_t reported_calm(struct wrep_flock_leader *l, uint64_t now_ms)
+/* The buckets that were shared-only under the earlier leaders. */
+static uint64_t reported_shared_only(struct wrep_flock_leader *l, uint64_t now_ms)
 {
 	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
 	const unsigned count = list_voters(l, voters);
@@ -599,8 +599,9 @@ static uint64_t reported_calm(struct wrep_flock_leader *l, uint64_t now_ms)
 		unsigned votes = 0;
 
 		for (unsigned i = 0; i < count; i++)
-			votes += voters[i]->calm.members_index == l->calm.members_index &&
-				 (voters[i]->calm.buckets & bucket_of(b));
+			votes += voters[i]->shared_only.members_index ==
+					 l->shared_only.members_index &&
+				 (voters[i]->shared_only.buckets & bucket_of(b));
 		if (votes > count / 2 && now_ms >= l->adopting_until_ms[b])
 			buckets |= bucket_of(b);
 	}
@@ -617,25 +618,25 @@ static void take_editions(struct wrep_flock_leader *l)
 		editions[i] = voters[i]->edition;
 	confirmed = wrep_majority_ms(editions, count);
 	for (unsigned b = 0; b < WREP_FLOCK_BUCKETS; b++)
-		if (confirmed > l->buckets[b].calm_edition)
+		if (confirmed > l->buckets[b].shared_only_edition)
 			buckets |= bucket_of(b);
-	table_announce(&l->table, buckets & ~l->calm.buckets);
+	table_announce(&l->table, buckets & ~l->shared_only.buckets);
 }
 
-/* Notes that the file has an exclusive lock or request, so its bucket is not calm. */
+/* Notes that the file has an exclusive lock or request, so its bucket is not shared-only. */
 static void mark_busy(struct wrep_flock_leader *l, uint64_t file, uint64_t now_ms)
 {
 	l->buckets[file % WREP_FLOCK_BUCKETS].busy_until_ms = now_ms + BUSY_MS;
-	if (!(l->calm.buckets & bucket_of(file)))
+	if (!(l->shared_only.buckets & bucket_of(file)))
 		return;
-	l->calm.buckets &= ~bucket_of(file);
-	l->buckets[file % WREP_FLOCK_BUCKETS].calm_edition = l->edition++;
+	l->shared_only.buckets &= ~bucket_of(file);
+	l->buckets[file % WREP_FLOCK_BUCKETS].shared_only_edition = l->edition++;
 	l->called_ms = 0;
 }
 
-static void find_calm(struct wrep_flock_leader *l, uint64_t now_ms)
+static void find_shared_only(struct wrep_flock_leader *l, uint64_t now_ms)
 {
-	if (l->table.is_frozen || !l->calm.members_index)
+	if (l->table.is_frozen || !l->shared_only.members_index)
 		return;
 	EACH_FILE(f, &l->table)
 		EACH_ROW(r, f)
@@ -643,8 +644,8 @@ static void find_calm(struct wrep_flock_leader *l, uint64_t now_ms)
 				mark_busy(l, f->id, now_ms);
 	for (unsigned b = 0; b < WREP_FLOCK_BUCKETS; b++)
 		if (now_ms >= l->buckets[b].busy_until_ms)
-			l->calm.buckets |= bucket_of(b);
-	l->table.unannounced |= l->calm.buckets;
+			l->shared_only.buckets |= bucket_of(b);
+	l->table.unannounced |= l->shared_only.buckets;
 }
 
 /* ---- leases -------------------------------------------------------------------------------------- */
@@ -686,8 +687,8 @@ static void call(struct wrep_flock_leader *l, const struct wrep_flock_peer *p, u
 	send_to(l, p,
 		&(struct message){.type = MSG_CALL,
 				  .time_ms = now_ms,
-				  .file = l->calm.buckets,
-				  .ticket = l->calm.members_index,
+				  .file = l->shared_only.buckets,
+				  .ticket = l->shared_only.members_index,
 				  .value = l->edition});
 }
 
@@ -699,7 +700,7 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 		renew_leases(l);
 	if (l->table.files ? !is_due : l->called_ms || l->table.is_frozen)
 		return;
-	find_calm(l, now_ms);
+	find_shared_only(l, now_ms);
 	l->called_ms = now_ms;
 	for (const struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
 		if (p->node)
@@ -736,7 +737,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 		must_wait |= !wrep_sessions_is_lost_writer(l->sessions, l->members[i].id);
 	}
 	if (must_wait && now_ms < l->since_ms + l->lease_ms) {
-		table_share(&l->table, reported_calm(l, now_ms));
+		table_share(&l->table, reported_shared_only(l, now_ms));
 		return;
 	}
 	l->called_ms = 0;
@@ -760,11 +761,11 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 	const uint64_t members_index = l->log(l->ctx).members_index;
 
 	assert(count <= RLOG_MEMBERS_MAX);
-	if (members_index != l->calm.members_index)
+	if (members_index != l->shared_only.members_index)
 		l->called_ms = 0;
-	l->calm.members_index = members_index;
+	l->shared_only.members_index = members_index;
 	if (!members_index)
-		table_announce(&l->table, ~l->calm.buckets);
+		table_announce(&l->table, ~l->shared_only.buckets);
 	memcpy(l->members, members, count * sizeof *members);
 	l->member_count = count;
 	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
@@ -819,11 +820,11 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 	case MSG_END:
 		p->is_reporting = false;
 		if (!p->has_reported)
-			p->calm = (struct wrep_flock_calm){m->file, m->ticket};
+			p->shared_only = (struct wrep_flock_shared_only){m->file, m->ticket};
 		p->has_reported = true;
 		table_drop(&l->table, p->node, false);
 		end_grace_if_due(l, now_ms);
-		if (l->table.files || l->calm.buckets)
+		if (l->table.files || l->shared_only.buckets)
 			call(l, p, now_ms);
 		break;
 	case MSG_CLAIM:
@@ -1243,10 +1244,10 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 		if (!c->is_local && c->state != WREP_FLOCK_HELD)
 			report_one(all, c);
 	send_to_leader(all, MSG_END,
-		       &(struct wrep_flock_claim){.file = all->calm.buckets,
-						  .ticket = all->calm.members_index},
+		       &(struct wrep_flock_claim){.file = all->shared_only.buckets,
+						  .ticket = all->shared_only.members_index},
 		       0);
-	all->calm.buckets = 0; /* a leader below format level 8 announces nothing */
+	all->shared_only.buckets = 0; /* a leader below format level 8 announces nothing */
 }
 
 /* Takes a LEASE. Once the leader has seen every CLAIM, it confirms each HELD lock: a DROPPED would have come before it. */
@@ -1268,7 +1269,7 @@ static void renew(struct wrep_flock_claims *all, const struct message *m)
 
 static void echo(struct wrep_flock_claims *all, const struct message *m)
 {
-	all->calm = (struct wrep_flock_calm){m->file, m->ticket};
+	all->shared_only = (struct wrep_flock_shared_only){m->file, m->ticket};
 	send_to_leader(all, MSG_ECHO, &(struct wrep_flock_claim){.ticket = m->value}, m->time_ms);
 }
 

@@ -113,10 +113,11 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
  * empty, only changes are sent.
  *
- * A shared lock need not wait for a missing member. From format level 8, each CALL names the *calm* buckets, which have no
+ * A shared lock need not wait for a missing member. From format level 8, each CALL names the *shared-only* buckets, which have no
  * exclusive lock; a frozen table has none. An exclusive grant is told only when its bucket is *announced*: a majority of the voters
- * has answered a CALL without it. Each node reports the calm buckets of its last CALL, and none after a restart. A bucket that a
- * majority of the same voters reports to a new leader has no exclusive holder, and no earlier leader can announce it any more.
+ * has answered a CALL without it. Each node reports the shared-only buckets of its last CALL, and none after a restart. A bucket
+ * that a majority of the same voters reports to a new leader has no exclusive holder, and no earlier leader can announce it any
+ * more.
  * The exception is an *adopted* lock, which was local and holds before it is announced. Every node learns from the Raft log which
  * files may have one, and as a new leader grants nothing early in their buckets.
  *
@@ -135,23 +136,23 @@ static inline unsigned wrep_flock_lease_ms(unsigned election_timeout_ms)
 	return election_timeout_ms > 1250 ? 4 * election_timeout_ms : 5000;
 }
 
-struct wrep_flock_calm {
+struct wrep_flock_shared_only {
 	uint64_t buckets;
 	uint64_t members_index; /* they count only among these members */
 };
 
 /* By the slots of struct wrep_sessions. */
 struct wrep_flock_peer {
-	uint64_t node;		     /* 0: it has sent nothing */
-	bool is_reporting;	     /* between BEGIN and END */
-	bool has_reported;	     /* to this leader */
-	bool may_have_rows;	     /* in the table */
-	uint64_t heard_ms;	     /* when its last sign of life came ... */
-	uint64_t sent_ms;	     /* ... and when that was sent, by its clock */
-	uint64_t echoed_ms;	     /* the last CALL that it has answered */
-	uint64_t until_ms;	     /* its last LEASE, by its clock */
-	uint64_t edition;	     /* of the last CALL that it has answered */
-	struct wrep_flock_calm calm; /* in its first report */
+	uint64_t node;				   /* 0: it has sent nothing */
+	bool is_reporting;			   /* between BEGIN and END */
+	bool has_reported;			   /* to this leader */
+	bool may_have_rows;			   /* in the table */
+	uint64_t heard_ms;			   /* when its last sign of life came ... */
+	uint64_t sent_ms;			   /* ... and when that was sent, by its clock */
+	uint64_t echoed_ms;			   /* the last CALL that it has answered */
+	uint64_t until_ms;			   /* its last LEASE, by its clock */
+	uint64_t edition;			   /* of the last CALL that it has answered */
+	struct wrep_flock_shared_only shared_only; /* in its first report */
 };
 
 /* What the leader's Raft log says now. */
@@ -168,10 +169,10 @@ struct wrep_flock_leader {
 	struct wrep_flock_log (*log)(void *ctx);
 	void *ctx;
 	struct wrep_flock_table table;
-	struct wrep_flock_calm calm;
-	uint64_t edition; /* grows whenever a bucket stops being calm */
+	struct wrep_flock_shared_only shared_only;
+	uint64_t edition; /* grows whenever a bucket stops being shared-only */
 	struct {
-		uint64_t calm_edition; /* the last one in which it was calm */
+		uint64_t shared_only_edition; /* the last one in which it was shared-only */
 		uint64_t busy_until_ms;
 	} buckets[WREP_FLOCK_BUCKETS];
 	uint64_t adopting_until_ms[WREP_FLOCK_BUCKETS]; /* an adopted lock may be unannounced */
@@ -270,11 +271,11 @@ struct wrep_flock_claims {
 
 	struct wrep_flock_claim *by_ticket;
 	struct wrep_flock_table local;
-	uint64_t until_ms, length_ms; /* of the last lease */
-	uint64_t now_ms;	      /* of the call that is under way */
-	uint64_t lost_ms;	      /* when a lock was last lost; 0: never */
-	uint64_t claimed_seq;	      /* of the last CLAIM in this session */
-	struct wrep_flock_calm calm;  /* of the last CALL */
+	uint64_t until_ms, length_ms;		   /* of the last lease */
+	uint64_t now_ms;			   /* of the call that is under way */
+	uint64_t lost_ms;			   /* when a lock was last lost; 0: never */
+	uint64_t claimed_seq;			   /* of the last CLAIM in this session */
+	struct wrep_flock_shared_only shared_only; /* of the last CALL */
 	bool has_probes;
 };
 
