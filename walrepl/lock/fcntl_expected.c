@@ -13,20 +13,20 @@
 #define READ_MARKS \
 	((struct wrep_bytes){WREP_SHM_READERS, WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1})
 
-static void end_transaction(struct wrep_lock_habit *habit)
+static void end_transaction(struct wrep_lock_pattern *pattern)
 {
-	if (habit->step == WREP_HABIT_WAITED) {
-		habit->step = WREP_HABIT_REPEATS;
-		if (habit->turn_until_ms)
-			habit->turn_until_ms = wrep_now_ms() + REPEAT_MS;
+	if (pattern->step == WREP_PATTERN_WAITED) {
+		pattern->step = WREP_PATTERN_REPEATS;
+		if (pattern->turn_until_ms)
+			pattern->turn_until_ms = wrep_now_ms() + REPEAT_MS;
 		return;
 	}
-	if (habit->step == WREP_HABIT_WRITES)
-		habit->score += habit->score < SCORE_MAX;
+	if (pattern->step == WREP_PATTERN_WRITES)
+		pattern->score += pattern->score < SCORE_MAX;
 	else
-		habit->score = habit->score > EXPECTED ? habit->score - EXPECTED : 0;
-	habit->step = WREP_HABIT_READS;
-	habit->turn_until_ms = 0;
+		pattern->score = pattern->score > EXPECTED ? pattern->score - EXPECTED : 0;
+	pattern->step = WREP_PATTERN_READS;
+	pattern->turn_until_ms = 0;
 }
 
 bool wrep_expected_observe(struct wrep_db *db, const struct wrep_lock_request *r)
@@ -43,14 +43,14 @@ bool wrep_expected_observe(struct wrep_db *db, const struct wrep_lock_request *r
 		const struct wrep_range *mark = wrep_lock_table_meets(own, F_WRLCK, READ_MARKS);
 
 		if (!mark) {
-			begins = own->habit.score >= EXPECTED && r->lock.type == F_RDLCK &&
+			begins = own->pattern.score >= EXPECTED && r->lock.type == F_RDLCK &&
 				 byte >= READ_MARKS.first && byte <= READ_MARKS.last;
 		} else if (r->lock.type == F_WRLCK && byte == WREP_SHM_WRITE) {
-			own->habit.step = WREP_HABIT_WRITES;
+			own->pattern.step = WREP_PATTERN_WRITES;
 		} else if (r->lock.type == F_UNLCK && mark->type == F_RDLCK &&
 			   byte == mark->bytes.first) {
-			ends_turn = own->habit.turn_until_ms;
-			end_transaction(&own->habit);
+			ends_turn = own->pattern.turn_until_ms;
+			end_transaction(&own->pattern);
 		}
 	}
 	pthread_mutex_unlock(&all->lock);
@@ -73,16 +73,16 @@ static enum turn take_turn(struct wrep_db *db, const struct wrep_lock_request *r
 	if (!own)
 		return MISSED;
 	WREP_EACH_HOLDER(h, file)
-		if (h != own && (now_ms < h->habit.turn_until_ms ||
+		if (h != own && (now_ms < h->pattern.turn_until_ms ||
 				 wrep_lock_table_meets(h, F_WRLCK, WREP_BYTE(WREP_SHM_WRITE))))
 			is_free = false;
-	if (!is_free && may_wait && own->habit.step == WREP_HABIT_READS &&
+	if (!is_free && may_wait && own->pattern.step == WREP_PATTERN_READS &&
 	    !wrep_lock_table_is_held(file, F_WRLCK, WREP_BYTE(WREP_SHM_WRITE),
 				     now_ms - WREP_SHORT_MS))
 		return COMES_SOON;
-	if (r->wait.was_parked && own->habit.step == WREP_HABIT_READS)
-		own->habit.step = WREP_HABIT_WAITED;
-	own->habit.turn_until_ms = is_free ? now_ms + WREP_SHORT_MS : 0;
+	if (r->wait.was_parked && own->pattern.step == WREP_PATTERN_READS)
+		own->pattern.step = WREP_PATTERN_WAITED;
+	own->pattern.turn_until_ms = is_free ? now_ms + WREP_SHORT_MS : 0;
 	return is_free ? TAKEN : MISSED;
 }
 

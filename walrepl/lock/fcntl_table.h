@@ -16,12 +16,12 @@ struct wrep_range {
 };
 
 /* What fcntl_expected.c has seen of an owner's transactions. */
-struct wrep_lock_habit {
+struct wrep_lock_pattern {
 	enum {
-		WREP_HABIT_READS,   /* or is in no transaction */
-		WREP_HABIT_WAITED,  /* for its read mark */
-		WREP_HABIT_REPEATS, /* it has released that mark, perhaps to take a newer snapshot */
-		WREP_HABIT_WRITES,  /* it has asked for the write lock */
+		WREP_PATTERN_READS,  /* or is in no transaction */
+		WREP_PATTERN_WAITED, /* for its read mark */
+		WREP_PATTERN_REPEATS, /* it has released that mark, perhaps to take a newer snapshot */
+		WREP_PATTERN_WRITES, /* it has asked for the write lock */
 	} step;
 	unsigned score;
 	uint64_t turn_until_ms;
@@ -38,7 +38,7 @@ struct wrep_lock_holder {
 	bool tried_to_write; /* it has asked for the WAL write lock since its locks last changed */
 	/* Its last read mark has waited for a commit. SQLite takes it again by this time, unless it had seen that commit. */
 	uint64_t repeats_until_ms;
-	struct wrep_lock_habit habit;
+	struct wrep_lock_pattern pattern;
 	struct wrep_range *ranges; /* ascending, disjoint, at least one */
 	size_t count, room;
 };
