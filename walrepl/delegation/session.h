@@ -91,7 +91,7 @@ void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out);
 bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out);
 
 /* Where messages go. `send` may lose a message, but keeps the order, and must not call back. */
-struct wrep_outlet {
+struct wrep_transport {
 	void (*send)(void *ctx, uint64_t to, const struct wrep_message *m);
 	void *ctx;
 };
@@ -99,7 +99,7 @@ struct wrep_outlet {
 /* ---- a node's side ------------------------------------------------------------------------------- */
 
 struct wrep_session {
-	struct wrep_outlet wire;
+	struct wrep_transport wire;
 	uint64_t id;	       /* start it at a random number */
 	uint64_t leader, term; /* 0: there is no session */
 	uint64_t sent, received;
@@ -148,7 +148,7 @@ struct wrep_peer {
 
 /* A member keeps its slot, so a set of members is a mask of slots. */
 struct wrep_sessions {
-	struct wrep_outlet wire;
+	struct wrep_transport wire;
 	uint64_t term;
 	uint64_t previous_term; /* as in struct rlog_view */
 	unsigned timeout_ms;	/* a member that is silent for this long is lost */
