@@ -406,10 +406,10 @@ static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *l
 #define HOLD_MS 10000 /* after a peer has fetched: until its log follows that of the leader */
 
 /* A request that waits for the releaser. */
-struct wal_wish {
+struct wal_waiter {
 	struct wrep_db *db; /* a reference */
 	struct wrep_request *request;
-	STAILQ_ENTRY(wal_wish) link;
+	STAILQ_ENTRY(wal_waiter) link;
 };
 
 struct wrep_snapshotter {
@@ -432,7 +432,7 @@ struct wrep_snapshotter {
 
 	pthread_mutex_t lock;
 	pthread_cond_t wake, told, wake_releaser;
-	STAILQ_HEAD(, wal_wish) wal_wishes; /* guarded by `lock` */
+	STAILQ_HEAD(, wal_waiter) wal_waiters; /* guarded by `lock` */
 	bool stop GUARDED_BY(lock);
 	/* Snapshots asked for, and how many of these requests were served. */
 	unsigned wanted GUARDED_BY(lock), done GUARDED_BY(lock);
@@ -787,33 +787,33 @@ static void *snapshotter_main(void *arg)
 	return NULL;
 }
 
-static void release_wal(struct wrep *w, struct wal_wish *wish, bool stops)
+static void release_wal(struct wrep *w, struct wal_waiter *waiter, bool stops)
 {
-	const int rc = stops ? -EIO : wrep_space_asked(w, wrep_wal_release(wish->db));
+	const int rc = stops ? -EIO : wrep_space_asked(w, wrep_wal_release(waiter->db));
 
 	/* -EBUSY: the -wal holds what the database file does not, as file/wal.c says. */
-	wrep_wait_wake(w, wish->request, rc == -EBUSY ? -EIO : rc);
-	wrep_db_unref(wish->db);
-	free(wish);
+	wrep_wait_wake(w, waiter->request, rc == -EBUSY ? -EIO : rc);
+	wrep_db_unref(waiter->db);
+	free(waiter);
 }
 
 static void *releaser_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
-	struct wal_wish *wish;
+	struct wal_waiter *waiter;
 
 	prctl(PR_SET_NAME, "wal-releaser");
 	pthread_mutex_lock(&k->lock);
-	while ((wish = STAILQ_FIRST(&k->wal_wishes)) || !k->stop) {
+	while ((waiter = STAILQ_FIRST(&k->wal_waiters)) || !k->stop) {
 		const bool stops = k->stop;
 
-		if (!wish) {
+		if (!waiter) {
 			pthread_cond_wait(&k->wake_releaser, &k->lock);
 			continue;
 		}
-		STAILQ_REMOVE_HEAD(&k->wal_wishes, link);
+		STAILQ_REMOVE_HEAD(&k->wal_waiters, link);
 		pthread_mutex_unlock(&k->lock);
-		release_wal(k->w, wish, stops);
+		release_wal(k->w, waiter, stops);
 		pthread_mutex_lock(&k->lock);
 	}
 	pthread_mutex_unlock(&k->lock);
@@ -823,18 +823,19 @@ static void *releaser_main(void *arg)
 int wrep_snapshotter_free_wal(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep_snapshotter *k = db->w->snapshotter;
-	struct wal_wish *wish = malloc(sizeof *wish);
+	struct wal_waiter *waiter = malloc(sizeof *waiter);
 	bool stops;
 
-	if (!wish)
+	if (!waiter)
 		return -ENOMEM;
 	pthread_mutex_lock(&k->lock);
 	stops = k->stop;
 	if (stops) {
-		free(wish);
+		free(waiter);
 	} else {
-		*wish = (struct wal_wish){.db = wrep_db_ref(db), .request = wrep_wait_for_step(op)};
-		STAILQ_INSERT_TAIL(&k->wal_wishes, wish, link);
+		*waiter = (struct wal_waiter){.db = wrep_db_ref(db),
+					      .request = wrep_wait_for_step(op)};
+		STAILQ_INSERT_TAIL(&k->wal_waiters, waiter, link);
 		pthread_cond_signal(&k->wake_releaser);
 	}
 	pthread_mutex_unlock(&k->lock);
@@ -873,7 +874,7 @@ int wrep_snapshotter_new(struct wrep *w)
 	pthread_cond_init(&k->wake, NULL);
 	pthread_cond_init(&k->told, NULL);
 	pthread_cond_init(&k->wake_releaser, NULL);
-	STAILQ_INIT(&k->wal_wishes);
+	STAILQ_INIT(&k->wal_waiters);
 	w->snapshotter = k;
 	return 0;
 }
