@@ -103,10 +103,10 @@ void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */
 	}
 }
 
-enum prospect { STAYS, IS_LISTED, IS_UNKNOWN };
+enum move_state { STAYS, IS_LISTED, IS_UNKNOWN };
 
 /* May `id` be moving? A gap counts only with a lease: without one the node is stale until it has applied a later read index. */
-static enum prospect prospect_of(struct wrep *w, uint64_t id)
+static enum move_state move_state_of(struct wrep *w, uint64_t id)
 {
 	struct wrep_fresh *f = w->fresh;
 	const bool counts_gaps = f->has_peers && wrep_catches_up(w) && wrep_stale_has_lease(w);
@@ -123,14 +123,15 @@ static enum prospect prospect_of(struct wrep *w, uint64_t id)
 bool wrep_moves_concern(struct wrep_file *f)
 {
 	struct wrep_db *db = f->db;
-	const enum prospect prospect = f->kind == WREP_DB ? prospect_of(db->w, db->id) : STAYS;
+	const enum move_state move_state =
+		f->kind == WREP_DB ? move_state_of(db->w, db->id) : STAYS;
 
-	if (prospect == STAYS || (prospect == IS_UNKNOWN && wrep_db_has_links(db)))
+	if (move_state == STAYS || (move_state == IS_UNKNOWN && wrep_db_has_links(db)))
 		return false;
-	if (prospect == IS_LISTED && wrep_fresh_expires_names(db->w))
+	if (move_state == IS_LISTED && wrep_fresh_expires_names(db->w))
 		return true;
 	LOCK_SCOPE(db->lock);
-	return db->files[WREP_DB] == f && (prospect == IS_LISTED || wrep_db_holds_database(db));
+	return db->files[WREP_DB] == f && (move_state == IS_LISTED || wrep_db_holds_database(db));
 }
 
 bool wrep_dir_may_have_moved(struct wrep *w, const char *path)
@@ -140,7 +141,7 @@ bool wrep_dir_may_have_moved(struct wrep *w, const char *path)
 
 	if (wrep_dir_lookup(w, path, &dir))
 		return true;
-	may = prospect_of(w, dir->id) != STAYS;
+	may = move_state_of(w, dir->id) != STAYS;
 	wrep_dir_unref(dir);
 	return may;
 }
