@@ -668,10 +668,10 @@ static int ask_leader(struct wrep_db *db, struct wrep_op *op)
 }
 
 /* What is due when db->lock has been released. */
-enum sequel { NOTHING, REMOVE_SIDE, ASK_LEADER };
+enum next_step { NOTHING, REMOVE_SIDE, ASK_LEADER };
 
-/* Starts the commit that plays the side files, or the one that makes the database (pair.h); or sets `*sequel`. */
-static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel *sequel,
+/* Starts the commit that plays the side files, or the one that makes the database (pair.h); or sets `*next_step`. */
+static int commit_next(struct wrep_db *db, const struct sides *all, enum next_step *next_step,
 		       struct wrep_op *op) REQUIRES(db->lock)
 {
 	const bool has_sides = all->of[JOURNAL].db || all->of[WAL].db || all->of[SHM].db;
@@ -690,7 +690,7 @@ static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel 
 	if (rc <= 0)
 		return rc;
 	if (relies_on_leader(db->w)) {
-		*sequel = ASK_LEADER;
+		*next_step = ASK_LEADER;
 		return has_transaction(all) && !op->notes.has_asked_leader
 			       ? play(db, all, false, op)
 			       : 0;
@@ -698,7 +698,7 @@ static int commit_next(struct wrep_db *db, const struct sides *all, enum sequel 
 	rc = admit_commit(db, op);
 	if (!rc && has_transaction(all))
 		rc = play(db, all, true, op);
-	*sequel = has_sides ? REMOVE_SIDE : NOTHING;
+	*next_step = has_sides ? REMOVE_SIDE : NOTHING;
 	if (rc || has_sides)
 		return rc;
 	step = step_new(db->w, "", op);
@@ -715,7 +715,7 @@ static bool lags(struct wrep_db *db)
 /* Starts the next step of a join. 0: the file is a database, or cannot become one. */
 static int join(struct wrep_db *db, struct wrep_op *op)
 {
-	enum sequel sequel = NOTHING;
+	enum next_step next_step = NOTHING;
 	struct wrep_db *named;
 	struct sides all;
 	int rc = wrep_wait_ready(db->w, op);
@@ -736,11 +736,12 @@ static int join(struct wrep_db *db, struct wrep_op *op)
 		rc = admit_links(db, &all, op);
 	if (!rc && !all.is_barred) {
 		pthread_mutex_lock(&db->lock);
-		rc = commit_next(db, &all, &sequel, op);
+		rc = commit_next(db, &all, &next_step, op);
 		wrep_txn_unlock(db);
 	}
-	if (!rc && sequel)
-		rc = sequel == ASK_LEADER ? ask_leader(db, op) : sides_remove_next(&all, true, op);
+	if (!rc && next_step)
+		rc = next_step == ASK_LEADER ? ask_leader(db, op)
+					     : sides_remove_next(&all, true, op);
 	sides_close(&all);
 	wrep_db_unref(named);
 	return rc;
