@@ -42,13 +42,13 @@
 
 /* ---- the CREATE entry -------------------------------------------------------------------------- */
 
-struct becoming {
+struct creation {
 	struct wrep_op op;	/* first */
 	struct wrep_file *file; /* a reference */
 	struct wrep_request *request;
 };
 
-static void finish(struct becoming *b, int result)
+static void finish(struct creation *b, int result)
 {
 	wrep_local_end_creation(b->file);
 	wrep_wait_wake(b->file->w, b->request, result);
@@ -58,7 +58,7 @@ static void finish(struct becoming *b, int result)
 
 static void became(struct wrep_op *op, int result)
 {
-	struct becoming *b = (struct becoming *)op;
+	struct creation *b = (struct creation *)op;
 	const bool is_local = wrep_file_now(b->file) == b->file;
 
 	/* Its directory was renamed or removed, or the open has met others. The next attempt sees what is left to do. */
@@ -85,7 +85,7 @@ static int refuse_copy(struct wrep_file *f, const char *name, int rc)
 
 int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 {
-	struct becoming *b = malloc(sizeof *b);
+	struct creation *b = malloc(sizeof *b);
 	const bool copies = wrep_opens_as(flags, WREP_COPIER);
 	char name[WREP_PATH_MAX + 1];
 	struct wrep_new_file as;
@@ -94,7 +94,7 @@ int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op)
 
 	if (!b)
 		return -ENOMEM;
-	*b = (struct becoming){{.done = became, .tid = op->tid, .in_vain = op->in_vain},
+	*b = (struct creation){{.done = became, .tid = op->tid, .in_vain = op->in_vain},
 			       wrep_file_ref(f),
 			       wrep_wait_for_step(op)};
 	wrep_local_begin_creation(f);
