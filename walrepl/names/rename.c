@@ -305,16 +305,16 @@ static int submit_alone(struct wrep_db *db, const struct wrep_entry *asked, stru
 }
 
 /* What waited at the new name is to be in the database before it gets that. */
-struct paired {
+struct deferred_rename {
 	struct wrep_op op;  /* first */
 	struct wrep_db *db; /* a reference */
 	struct wrep_entry entry;
 	struct wrep_op *asked;
 };
 
-static void paired_done(struct wrep_op *op, int result)
+static void resume_rename(struct wrep_op *op, int result)
 {
-	struct paired *p = (struct paired *)op;
+	struct deferred_rename *p = (struct deferred_rename *)op;
 
 	/* They do not stay beside the temporary name. */
 	wrep_orphans_move(p->db->w, p->db->name, p->entry.name);
@@ -335,7 +335,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 {
 	const char *to = e->name;
 	struct wrep *w = db->w;
-	struct paired *p;
+	struct deferred_rename *p;
 	bool is_copy, is_open;
 	uint64_t played_index;
 	int rc = wrep_orphans_admit_name(db, to);
@@ -364,7 +364,7 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 	p = calloc(1, sizeof *p);
 	if (!p)
 		return -ENOMEM;
-	p->op = (struct wrep_op){.done = paired_done, .tid = op->tid, .in_vain = op->in_vain};
+	p->op = (struct wrep_op){.done = resume_rename, .tid = op->tid, .in_vain = op->in_vain};
 	p->db = wrep_db_ref(db);
 	p->entry = *e;
 	p->asked = op;
@@ -376,8 +376,8 @@ static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op
 		wrep_txn_unlock(db);
 	}
 	if (rc != WREP_PENDING)
-		paired_done(&p->op, rc);
-	return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): paired_done() frees it
+		resume_rename(&p->op, rc);
+	return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): resume_rename() frees it
 }
 
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
