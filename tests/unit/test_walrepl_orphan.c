@@ -125,5 +125,5 @@ int main(void)
 						teardown),
 	};
 
-	return replica_run("walrepl_stray", tests, sizeof tests / sizeof *tests);
+	return replica_run("walrepl_orphan", tests, sizeof tests / sizeof *tests);
 }
