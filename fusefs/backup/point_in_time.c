@@ -1,7 +1,7 @@
 /* What `restore --to` reads of an archive (archive.h):
  * 1. The names of all files, and the few stamps that have their values inside (source.c).
  * 2. For a time, the parts of the log that may hold it (times.c). choice.c then chooses the line, the entry and the base.
- * 3. A part or a base whose name suggests a second history (twins.c).
+ * 3. A part or a base whose name suggests a second history (divergence.c).
  * 4. The last base that is complete at that entry, and the parts of the log from there up to the entry.
  *
  * Those of step 4 are checked before anything is written. They become a data directory, to which replay.c applies the log.
@@ -19,11 +19,11 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "backup/divergence.h"
 #include "backup/replay.h"
 #include "backup/room.h"
 #include "backup/sink.h"
 #include "backup/tar.h"
-#include "backup/twins.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "feed.h"
@@ -192,7 +192,7 @@ static int choose(struct plan *p)
 			     fsd_line_text(p->choice.line, text));
 	if (!rv && p->moment->has_line && p->moment->kind == FSD_MOMENT_LAST)
 		warn_of_successors(p);
-	return rv ? rv : fsd_twins_check(&p->source, &p->choice, p->moment);
+	return rv ? rv : fsd_divergence_check(&p->source, &p->choice, p->moment);
 }
 
 /* The chosen part of the log that follows a base or a part; NULL after the last. */
@@ -433,7 +433,7 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 	if (!rv)
 		rv = write_base(p, &t);
 	if (!rv)
-		rv = fsd_twins_check_base(&p->source, p->choice.base, t.term);
+		rv = fsd_divergence_check_base(&p->source, p->choice.base, t.term);
 	if (!rv)
 		rv = write_log(p, &t);
 	replay.top = t.top;

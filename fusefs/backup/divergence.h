@@ -1,16 +1,16 @@
 /* Finds two histories in one line. Machines that were reset or copied keep their cluster's ID, and archive other entries under
  * the same indexes. Both functions may download parts of the log, and return 0, or -ENOENT after a line.
  */
-#ifndef FUSEFS_BACKUP_TWINS_H
-#define FUSEFS_BACKUP_TWINS_H
+#ifndef FUSEFS_BACKUP_DIVERGENCE_H
+#define FUSEFS_BACKUP_DIVERGENCE_H
 
 #include "backup/choice.h"
 #include "backup/source.h"
 
 /* Checks the parts, stamps and times up to the chosen entry. */
-int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
-		    const struct fsd_moment *moment);
+int fsd_divergence_check(struct fsd_source *s, const struct fsd_choice *choice,
+			 const struct fsd_moment *moment);
 /* Checks a base after a gap against the last file before the gap. `term` is the Raft term in the base's list. */
-int fsd_twins_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term);
+int fsd_divergence_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term);
 
 #endif

@@ -1,4 +1,4 @@
-#include "backup/twins.h"
+#include "backup/divergence.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -144,8 +144,8 @@ static int check_times(const struct fsd_choice *choice)
 	return leads_to_choice(choice, latest) ? 0 : -ENOENT;
 }
 
-int fsd_twins_check(struct fsd_source *s, const struct fsd_choice *choice,
-		    const struct fsd_moment *moment)
+int fsd_divergence_check(struct fsd_source *s, const struct fsd_choice *choice,
+			 const struct fsd_moment *moment)
 {
 	int rv = check_tips(s, choice);
 
@@ -186,7 +186,7 @@ static uint64_t term_of_base(struct fsd_source *s, const struct fsd_archived *fi
 
 /* In one log, terms never fall. A reset may have set the clocks back too, so a part counts whatever its time. Another base
  * costs a large download, so it is read only if its time is out of order. */
-int fsd_twins_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term)
+int fsd_divergence_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term)
 {
 	const struct fsd_archived *later = NULL, *part = NULL;
 
