@@ -3,7 +3,7 @@
  * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
  * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
  * stores the entries, each database as one transaction, and small new files in batches (batch.h). It skips those that the mount
- * has already (fingerprint.h). With --exact, what the source lacks is removed last (surplus.h).
+ * has already (fingerprint.h). With --exact, what the source lacks is removed last (extraneous.h).
  */
 #include <assert.h>
 #include <fcntl.h>
@@ -16,13 +16,13 @@
 #include "backup/archive.h"
 #include "backup/batch.h"
 #include "backup/destination.h"
+#include "backup/extraneous.h"
 #include "backup/fingerprint.h"
 #include "backup/hard_links.h"
 #include "backup/point_in_time.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
 #include "backup/staleness.h"
-#include "backup/surplus.h"
 #include "backup/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -102,7 +102,7 @@ struct restore {
 	int pairs_fd;	     /* with --check: a temporary directory for databases with side files */
 	int data_fd; /* the data directory, while members are compared with the mount; else -1 */
 	json_t *unsettled; /* meanwhile: the paths that the daemon lists as databases, as damaged or as behind */
-	struct fsd_surplus surplus;
+	struct fsd_extraneous extraneous;
 	size_t asked_end, admitted_end; /* of the members in the last question to the daemon */
 
 	unsigned present, obstacles, busy_looks;
@@ -569,7 +569,7 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 	if (!rv && !has_backing_file(r, m, &st))
 		rv = look_up_next(r, c, m, &st);
 	if (r->is_exact && (rv == -ENOTDIR || (!rv && S_ISDIR(st.st_mode) != S_ISDIR(m->type))))
-		rv = -ENOENT; /* that is surplus, and is removed first */
+		rv = -ENOENT; /* that is extraneous, and is removed first */
 	m->is_new = rv == -ENOENT;
 	m->is_equal = !rv && is_equal(r, m, &c->place, &st);
 	if (m->is_new && fsd_path_within(r->mount.mountpoint, FSD_COMMON_MOUNTS) &&
@@ -781,8 +781,8 @@ static bool ask_unsettled(struct restore *r)
 	return is_complete;
 }
 
-/* Like judge(), once the application has stopped. Also finds the equal members and the surplus. Both need the application's last
- * commits, which it may have made on another node. */
+/* Like judge(), once the application has stopped. Also finds the equal members and the extraneous entries. Both need the
+ * application's last commits, which it may have made on another node. */
 static int judge_finally(struct restore *r)
 {
 	const bool is_current =
@@ -795,15 +795,15 @@ static int judge_finally(struct restore *r)
 	rv = judge(r);
 	r->data_fd = -1;
 	json_decref(TAKE_POINTER(r->unsettled));
-	/* Without --exact the surplus is only named, so an error in its search stops nothing. */
+	/* Without --exact the extraneous entries are only named, so an error in their search stops nothing. */
 	if (!rv && !r->is_exact && !r->only && !may_be_partial(r) && is_at_top(r))
-		fsd_surplus_find(&r->surplus, false);
+		fsd_extraneous_find(&r->extraneous, false);
 	if (rv || !r->is_exact)
 		return rv;
 	if (!is_current)
 		fsd_complain(
 			"this node lags, or does not reach a majority: repeat the command on the leader");
-	rv = is_current ? fsd_surplus_find(&r->surplus, true) : -EAGAIN;
+	rv = is_current ? fsd_extraneous_find(&r->extraneous, true) : -EAGAIN;
 	if (rv)
 		fsd_complain("nothing was changed");
 	return rv;
@@ -811,22 +811,22 @@ static int judge_finally(struct restore *r)
 
 /* Removes what the source lacks, after the members are stored. Keeps it if the source has a damaged database, and so may be
  * worth less. 0, or -errno after a line. */
-static int remove_surplus(struct restore *r)
+static int remove_extraneous(struct restore *r)
 {
 	if (!r->is_exact || !r->unsound)
-		return r->is_exact ? fsd_surplus_remove(&r->surplus) : 0;
+		return r->is_exact ? fsd_extraneous_remove(&r->extraneous) : 0;
 	fsd_complain(
 		"the source has a damaged database, so the files that it lacks were not removed");
 	return 0;
 }
 
 /* Prints, after the summary, which files that the source lacks were removed or remain. Returns the exit code. */
-static int print_surplus(struct restore *r)
+static int print_extraneous(struct restore *r)
 {
 	if (r->is_exact)
-		fsd_surplus_print_removed(&r->surplus);
+		fsd_extraneous_print_removed(&r->extraneous);
 	else
-		fsd_surplus_print_remaining(&r->surplus);
+		fsd_extraneous_print_remaining(&r->extraneous);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 
@@ -1608,8 +1608,8 @@ static int store_source(struct restore *r)
 
 	fsd_each_name(r->mount_fd, remove_draft, r);
 	query_replaced(r);
-	if (set_top(r) || fsd_surplus_remove_obstacles(&r->surplus) || store_members(r) ||
-	    remove_surplus(r) || set_times(r) || record_origin(r)) {
+	if (set_top(r) || fsd_extraneous_remove_obstacles(&r->extraneous) || store_members(r) ||
+	    remove_extraneous(r) || set_times(r) || record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked || r->is_exact ? "" : " with --force");
@@ -1627,7 +1627,7 @@ static int store_source(struct restore *r)
 		return FSD_EXIT_FAILED;
 	r->resumes = false;
 	return release(r, 0) || print_summary("restored", r->databases, r->files, r->taken) ||
-	       print_surplus(r) || r->unsound;
+	       print_extraneous(r) || r->unsound;
 }
 
 /* Ends `--if-empty` on a cluster with data, once no other restore is under way: the application starts after this command.
@@ -1686,7 +1686,7 @@ static int restore_source(struct restore *r)
 		warn_of_users(r);
 	if (!judge_finally(r))
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
-	fsd_surplus_clear(&r->surplus);
+	fsd_extraneous_clear(&r->extraneous);
 	if (outcome == FSD_ACCESS_DONE && !r->only && fsd_restore_abandon_marked(r->mount_fd))
 		outcome = FSD_ACCESS_FAILED;
 	return fsd_access_end(&access, outcome) || outcome != FSD_ACCESS_DONE ? FSD_EXIT_FAILED : 0;
@@ -1994,9 +1994,10 @@ static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, 
 	if (mount_fd < 0 || !ask_owners(r))
 		return FSD_EXIT_FAILED;
 	a->request.target_data = r->mount.source;
-	r->surplus = (struct fsd_surplus){&r->mount, mount_fd,
-					  r->node,   in_source,
-					  r,	     .source = stat_source(a->request.from.dir)};
+	r->extraneous =
+		(struct fsd_extraneous){&r->mount, mount_fd,
+					r->node,   in_source,
+					r,	   .source = stat_source(a->request.from.dir)};
 	if (if_empty)
 		return release(r, restore_if_empty(r, a));
 	return is_archive ? restore_archive(r, &a->request)

@@ -1,9 +1,9 @@
-/* One walk lists the surplus, and the removal follows that list.
+/* One walk lists the extraneous entries, and the removal follows that list.
  *
  * The application's user owns the directories, and can change them at any time. So each name is reached from the top of the mount
  * without following a link, and is removed by itself, never with its content.
  */
-#include "backup/surplus.h"
+#include "backup/extraneous.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -22,7 +22,7 @@
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
 
-struct fsd_surplus_entry {
+struct fsd_extraneous_entry {
 	char *path;
 	uint64_t bytes;
 	bool is_directory;
@@ -34,14 +34,14 @@ struct fsd_surplus_entry {
 /* ---- the search ---------------------------------------------------------------------------------- */
 
 struct search {
-	struct fsd_surplus *surplus;
+	struct fsd_extraneous *extraneous;
 	bool for_removal;
 	struct fsd_binding *layout;
 	json_t *listed; /* the paths of the listed files, as a set */
 	/* For the entered directories, by depth + 1. */
 	struct {
 		bool is_obstacle;
-		bool stays; /* it holds something that is no surplus */
+		bool stays; /* it holds something that is not extraneous */
 	} levels[PATH_MAX / 2 + 2];
 	unsigned refusals, busy_looks;
 };
@@ -51,7 +51,7 @@ static bool is_left_folder(const struct search *f, const char *path)
 {
 	char whole[2 * PATH_MAX], seen[3 * PATH_MAX];
 
-	snprintf(whole, sizeof(whole), "%s/%s", f->surplus->mount->mountpoint, path);
+	snprintf(whole, sizeof(whole), "%s/%s", f->extraneous->mount->mountpoint, path);
 	snprintf(seen, sizeof(seen), "%s", whole);
 	for (const struct fsd_binding *b = f->layout; b->path[0]; b++) {
 		if (!b->is_left && fsd_path_within(whole, b->source))
@@ -65,13 +65,13 @@ static bool is_left_folder(const struct search *f, const char *path)
 static bool is_bound_directory(const struct search *f, const struct fsd_entry *e)
 {
 	return S_ISDIR(e->st.st_mode) && e->depth == 1 &&
-	       fsd_path_within(e->path, fsd_layout_folder(f->surplus->mount->mountpoint));
+	       fsd_path_within(e->path, fsd_layout_folder(f->extraneous->mount->mountpoint));
 }
 
 /* Why an entry stays with all its content, whatever the daemon knows of it; NULL: no reason. */
 static const char *protection(const struct search *f, const struct fsd_entry *e)
 {
-	const struct stat *source = &f->surplus->source;
+	const struct stat *source = &f->extraneous->source;
 	struct statx about;
 
 	if (e->st.st_dev == source->st_dev && e->st.st_ino == source->st_ino)
@@ -104,9 +104,9 @@ static int keep(struct search *f, const struct fsd_entry *e, enum fsd_in_source 
 
 static void list(struct search *f, const struct fsd_entry *e, bool is_in_the_way, bool is_side_file)
 {
-	struct fsd_surplus *s = f->surplus;
+	struct fsd_extraneous *s = f->extraneous;
 	const size_t room = s->count < s->room ? s->room : 2 * s->room + 64;
-	struct fsd_surplus_entry *more = reallocarray(s->entries, room, sizeof(*more));
+	struct fsd_extraneous_entry *more = reallocarray(s->entries, room, sizeof(*more));
 	char *path = more ? strdup(e->path) : NULL;
 
 	if (more) {
@@ -115,13 +115,13 @@ static void list(struct search *f, const struct fsd_entry *e, bool is_in_the_way
 	}
 	if (path)
 		more[s->count++] =
-			(struct fsd_surplus_entry){.path = path,
-						   .bytes = S_ISREG(e->st.st_mode)
-								    ? (uint64_t)e->st.st_size
-								    : 0,
-						   .is_directory = S_ISDIR(e->st.st_mode),
-						   .is_side_file = is_side_file,
-						   .is_obstacle = is_in_the_way};
+			(struct fsd_extraneous_entry){.path = path,
+						      .bytes = S_ISREG(e->st.st_mode)
+								       ? (uint64_t)e->st.st_size
+								       : 0,
+						      .is_directory = S_ISDIR(e->st.st_mode),
+						      .is_side_file = is_side_file,
+						      .is_obstacle = is_in_the_way};
 	else if (!f->refusals++)
 		fsd_complain("out of memory");
 }
@@ -141,7 +141,7 @@ static bool is_open_database(struct search *f, const char *path)
 {
 	for (;; usleep(BUSY_US)) {
 		json_auto_t *answer =
-			fsd_client_ask(f->surplus->mount->source,
+			fsd_client_ask(f->extraneous->mount->source,
 				       json_pack("{s:s, s:o, s:b}", "command", "admits", "to",
 						 fsd_bytes_json(path), "database", true));
 
@@ -155,7 +155,7 @@ static bool is_open_database(struct search *f, const char *path)
 /* Only the daemon can tell a local file from a replicated one. Returns as a visit. */
 static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_source wanted)
 {
-	const char *data = f->surplus->mount->source, *node = f->surplus->node;
+	const char *data = f->extraneous->mount->source, *node = f->extraneous->node;
 	const bool is_local = (!S_ISREG(e->st.st_mode) && !S_ISLNK(e->st.st_mode)) ||
 			      fsd_client_is_unreplicated(data, node, e->path);
 	const int is_regular = is_local ? 0 : fsd_client_is_regular(data, node, e->path);
@@ -177,7 +177,7 @@ static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_s
 static int visit(void *search, struct fsd_entry *e)
 {
 	struct search *f = search;
-	const enum fsd_in_source wanted = f->surplus->in_source(f->surplus->ctx, e->path);
+	const enum fsd_in_source wanted = f->extraneous->in_source(f->extraneous->ctx, e->path);
 	const char *what;
 
 	if (!S_ISDIR(e->st.st_mode) && wanted == FSD_SOURCE_HAS_FILE)
@@ -215,11 +215,11 @@ static void leave(void *search, const struct fsd_entry *e)
 		list(f, e, f->levels[e->depth + 1].is_obstacle, false);
 }
 
-int fsd_surplus_find(struct fsd_surplus *s, bool for_removal)
+int fsd_extraneous_find(struct fsd_extraneous *s, bool for_removal)
 {
 	AUTO_FREE struct fsd_binding *layout = fsd_layout_read(s->mount->mountpoint);
 	json_auto_t *listed = json_object();
-	struct search f = {.surplus = s,
+	struct search f = {.extraneous = s,
 			   .for_removal = for_removal,
 			   .layout = layout,
 			   .listed = listed};
@@ -232,7 +232,7 @@ int fsd_surplus_find(struct fsd_surplus *s, bool for_removal)
 	return -ENOMEM;
 }
 
-void fsd_surplus_clear(struct fsd_surplus *s)
+void fsd_extraneous_clear(struct fsd_extraneous *s)
 {
 	while (s->count)
 		free(s->entries[--s->count].path);
@@ -243,7 +243,7 @@ void fsd_surplus_clear(struct fsd_surplus *s)
 
 /* ---- the removal --------------------------------------------------------------------------------- */
 
-static int remove_entry(struct fsd_surplus *s, struct fsd_surplus_entry *entry)
+static int remove_entry(struct fsd_extraneous *s, struct fsd_extraneous_entry *entry)
 {
 	struct fsd_sink place;
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, s->mount_fd, entry->path, false);
@@ -267,7 +267,7 @@ static int remove_entry(struct fsd_surplus *s, struct fsd_surplus_entry *entry)
 	return 0;
 }
 
-static int remove_entries(struct fsd_surplus *s, bool only_obstacles)
+static int remove_entries(struct fsd_extraneous *s, bool only_obstacles)
 {
 	int rv = 0;
 
@@ -277,32 +277,32 @@ static int remove_entries(struct fsd_surplus *s, bool only_obstacles)
 	return rv;
 }
 
-int fsd_surplus_remove_obstacles(struct fsd_surplus *s)
+int fsd_extraneous_remove_obstacles(struct fsd_extraneous *s)
 {
 	return remove_entries(s, true);
 }
 
-int fsd_surplus_remove(struct fsd_surplus *s)
+int fsd_extraneous_remove(struct fsd_extraneous *s)
 {
 	return remove_entries(s, false);
 }
 
 /* ---- the report ---------------------------------------------------------------------------------- */
 
-void fsd_surplus_print_removed(const struct fsd_surplus *s)
+void fsd_extraneous_print_removed(const struct fsd_extraneous *s)
 {
 	printf("removed %zu file%s (%ju bytes) and %zu director%s that the source lacks\n",
 	       s->removed_files, s->removed_files == 1 ? "" : "s", (uintmax_t)s->removed_bytes,
 	       s->removed_directories, s->removed_directories == 1 ? "y" : "ies");
 }
 
-void fsd_surplus_print_remaining(const struct fsd_surplus *s)
+void fsd_extraneous_print_remaining(const struct fsd_extraneous *s)
 {
 	char shown[FSD_SHOWN_SIZE];
 	size_t count = 0;
 
 	for (size_t i = 0; i < s->count; i++) {
-		const struct fsd_surplus_entry *entry = &s->entries[i];
+		const struct fsd_extraneous_entry *entry = &s->entries[i];
 
 		/* The restore of a database has removed its copied side files. */
 		if (entry->is_directory || entry->is_side_file ||

@@ -1,11 +1,11 @@
-/* The surplus of a mount: the replicated files and the directories that the source of a restore lacks.
+/* The extraneous entries of a mount: the replicated files and the directories that the source of a restore lacks.
  *
- * `restore --exact` removes the surplus, and any other whole restore names it. These are never surplus, nor are the directories
+ * `restore --exact` removes them, and any other whole restore names them. These are never extraneous, nor are the directories
  * that hold them: local files, left folders, other mounts, the cluster's bound directories (client/layout.h), and the source itself.
  * Functions that return int give 0, or -errno after a line on stderr. One thread.
  */
-#ifndef FUSEFS_BACKUP_SURPLUS_H
-#define FUSEFS_BACKUP_SURPLUS_H
+#ifndef FUSEFS_BACKUP_EXTRANEOUS_H
+#define FUSEFS_BACKUP_EXTRANEOUS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -15,7 +15,7 @@
 
 enum fsd_in_source { FSD_SOURCE_LACKS, FSD_SOURCE_HAS_DIRECTORY, FSD_SOURCE_HAS_FILE };
 
-struct fsd_surplus {
+struct fsd_extraneous {
 	const struct fsd_mountinfo *mount;
 	int mount_fd;	  /* the top of the mount */
 	const char *node; /* the ID of its node */
@@ -25,24 +25,24 @@ struct fsd_surplus {
 	struct stat source; /* the file or directory that the user has named; or zeros */
 
 	/* private; zeros at first */
-	struct fsd_surplus_entry *entries; /* a directory follows its content */
+	struct fsd_extraneous_entry *entries; /* a directory follows its content */
 	size_t count, room;
 	size_t removed_files, removed_directories;
 	uint64_t removed_bytes;
 };
 
-/* Lists the surplus, and changes nothing. With `for_removal`, it fails if a database in it is open, or if something that must stay
- * has a name that the source needs for another kind of entry. Call fsd_surplus_clear() in any case. */
-int fsd_surplus_find(struct fsd_surplus *s, bool for_removal);
-void fsd_surplus_clear(struct fsd_surplus *s);
+/* Lists the extraneous entries, and changes nothing. With `for_removal`, it fails if one of them is an open database, or if
+ * something that must stay has a name that the source needs for another kind of entry. Call fsd_extraneous_clear() in any case. */
+int fsd_extraneous_find(struct fsd_extraneous *s, bool for_removal);
+void fsd_extraneous_clear(struct fsd_extraneous *s);
 
 /* Removes only what is in the way: a directory where the source has a file, and the reverse. */
-int fsd_surplus_remove_obstacles(struct fsd_surplus *s);
+int fsd_extraneous_remove_obstacles(struct fsd_extraneous *s);
 /* Removes the rest. */
-int fsd_surplus_remove(struct fsd_surplus *s);
+int fsd_extraneous_remove(struct fsd_extraneous *s);
 
 /* These print to stdout: how much was removed; and the files that stay, if there are any. */
-void fsd_surplus_print_removed(const struct fsd_surplus *s);
-void fsd_surplus_print_remaining(const struct fsd_surplus *s);
+void fsd_extraneous_print_removed(const struct fsd_extraneous *s);
+void fsd_extraneous_print_remaining(const struct fsd_extraneous *s);
 
 #endif
