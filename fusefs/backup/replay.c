@@ -25,7 +25,7 @@ struct node {
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
 	size_t hidden, hidden_databases; /* see is_hidden(); the first includes the second */
-	struct chore *chores;		 /* a directory follows its content */
+	struct fixup *fixups;		 /* a directory follows its content */
 	pthread_mutex_t lock;
 	pthread_cond_t changed;
 	bool is_ready GUARDED_BY(lock), failed GUARDED_BY(lock);
@@ -224,23 +224,23 @@ enum action {
 	SET_TIME, /* of a directory, which those and the removal of side files change */
 };
 
-struct chore {
-	struct chore *next;
+struct fixup {
+	struct fixup *next;
 	enum action action;
 	char *path, *target;
 	struct stat st;
 };
 
-static int note_chore(struct node *n, enum action action, const struct fsd_entry *e,
+static int note_fixup(struct node *n, enum action action, const struct fsd_entry *e,
 		      const char *target)
 {
-	struct chore *chore = calloc(1, sizeof(*chore));
+	struct fixup *fixup = calloc(1, sizeof(*fixup));
 
-	if (!chore)
+	if (!fixup)
 		return -ENOMEM;
-	*chore = (struct chore){n->chores, action, strdup(e->path), strdup(target), e->st};
-	n->chores = chore;
-	return chore->path && chore->target ? 0 : -ENOMEM;
+	*fixup = (struct fixup){n->fixups, action, strdup(e->path), strdup(target), e->st};
+	n->fixups = fixup;
+	return fixup->path && fixup->target ? 0 : -ENOMEM;
 }
 
 /* Copies the extended attributes of a replayed file or directory to the path `to`. */
@@ -273,24 +273,24 @@ static int complete(void *node, struct fsd_entry *e)
 		return 0;
 	if (file && is_hidden(n, e->path)) {
 		n->hidden++;
-		rv = note_chore(n, REMOVE, e, "");
+		rv = note_fixup(n, REMOVE, e, "");
 	} else if (file && strcmp(wrep_file_name(file), e->path) != 0) {
-		rv = note_chore(n, MAKE_HARD_LINK, e, wrep_file_name(file));
+		rv = note_fixup(n, MAKE_HARD_LINK, e, wrep_file_name(file));
 	} else if (file && !wrep_file_readlink(file, target)) {
-		rv = note_chore(n, MAKE_LINK, e, target);
+		rv = note_fixup(n, MAKE_LINK, e, target);
 	} else {
 		const int lost = give_xattrs(file, dir, fsd_name_path(e->dir_fd, e->name, path));
 
 		if (lost)
 			fsd_sink_lost_xattrs(e->path, lost);
-		rv = dir ? note_chore(n, SET_TIME, e, "") : 0;
+		rv = dir ? note_fixup(n, SET_TIME, e, "") : 0;
 	}
 	wrep_file_unref(file);
 	wrep_dir_unref(dir);
 	return rv;
 }
 
-static int do_chore(int data_fd, const struct chore *c)
+static int apply_fixup(int data_fd, const struct fixup *c)
 {
 	const struct timespec times[2] = {c->st.st_atim, c->st.st_mtim};
 
@@ -308,22 +308,22 @@ static int do_chore(int data_fd, const struct chore *c)
 }
 
 /* Creates the links, and sets the attributes, that the replay has collected, unless `rv` is an error. Frees their list. */
-static int do_chores(struct node *n, int rv)
+static int apply_fixups(struct node *n, int rv)
 {
 	for (enum action action = MAKE_LINK; action <= SET_TIME; action++)
-		for (const struct chore *c = n->chores; c && !rv; c = c->next) {
-			rv = c->action == action ? do_chore(n->data_fd, c) : 0;
+		for (const struct fixup *c = n->fixups; c && !rv; c = c->next) {
+			rv = c->action == action ? apply_fixup(n->data_fd, c) : 0;
 			if (rv)
 				fsd_complain("cannot restore %s in %s: %s", c->path, n->r->dir,
 					     strerror(-rv));
 		}
-	while (n->chores) {
-		struct chore *chore = n->chores;
+	while (n->fixups) {
+		struct fixup *fixup = n->fixups;
 
-		n->chores = chore->next;
-		free(chore->path);
-		free(chore->target);
-		free(chore);
+		n->fixups = fixup->next;
+		free(fixup->path);
+		free(fixup->target);
+		free(fixup);
 	}
 	return rv;
 }
@@ -364,7 +364,7 @@ int fsd_replay(struct fsd_replay *r)
 		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
 	if (n.wrep)
 		wrep_close(n.wrep);
-	rv = do_chores(&n, rv);
+	rv = apply_fixups(&n, rv);
 	close_all(&n);
 	r->databases -= n.hidden_databases;
 	r->files -= n.hidden - n.hidden_databases;
