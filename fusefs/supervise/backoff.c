@@ -49,5 +49,10 @@ void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms)
 	else if (!b->calm_since_ms)
 		b->calm_since_ms = now_ms;
 	else if (now_ms - b->calm_since_ms >= CALM_MS)
-		*b = (struct fsd_backoff){.limit = b->limit};
+		*b = (struct fsd_backoff){.limit = b->limit, .yielded_ms = b->yielded_ms};
+}
+
+uint32_t fsd_backoff_yielded_ago_s(const struct fsd_backoff *b, uint64_t now_ms)
+{
+	return b->yielded_ms ? (uint32_t)((now_ms - b->yielded_ms) / 1000) : UINT32_MAX;
 }

@@ -28,7 +28,10 @@ bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
 /* The node does not lead. That ends a turn which has reached the limit. */
 void fsd_backoff_stand_by(struct fsd_backoff *b);
 
-/* `is_calm`: the command is healthy, or stands by. Ten minutes of that clear all failures. */
+/* `is_calm`: the command is healthy, or stands by. Ten minutes of that clear all but `yielded_ms`. */
 void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms);
+
+/* The seconds since `yielded_ms`; UINT32_MAX if that is 0. */
+uint32_t fsd_backoff_yielded_ago_s(const struct fsd_backoff *b, uint64_t now_ms);
 
 #endif

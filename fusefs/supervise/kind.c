@@ -32,6 +32,15 @@ int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out)
 	return w->kind->look(w, out);
 }
 
+bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance)
+{
+	struct fsd_instance_state observed;
+
+	return !fsd_workload_look(w, &observed) &&
+	       (observed.phase == FSD_PHASE_STOPPING || observed.phase == FSD_PHASE_STOPPED ||
+		observed.instance != instance);
+}
+
 int fsd_workload_is_running(struct fsd_workload *w)
 {
 	struct fsd_instance_state observed;

@@ -55,4 +55,7 @@ int fsd_kind_find(struct fsd_workload *w);
 /* The kind's look. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
+/* Does the manager say that it stops `instance`, has stopped it, or runs another one? False if it does not answer. */
+bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance);
+
 #endif

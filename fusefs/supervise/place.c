@@ -128,7 +128,7 @@ int fsd_run_node_alarm(struct fsd_run_node *n)
 	return n->rests && n->alarm_fd ? n->alarm_fd : -1;
 }
 
-bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence)
+static bool must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence)
 {
 	json_auto_t *answer = NULL;
 	uint64_t term;
@@ -156,6 +156,18 @@ bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence
 	return rlog_clock_ms() >= fence->deposed_ms + n->options->grace_ms;
 }
 
+bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence, const char *name)
+{
+	const bool must = must_fence(n, fence);
+
+	if (must && !fence->is_announced)
+		fsd_log('W',
+			"dqlitefs: killing %s: it has not ended since this node lost leadership, and its state is outdated",
+			name);
+	fence->is_announced |= must;
+	return must;
+}
+
 void fsd_run_node_tell(struct fsd_run_node *n, enum fsd_run_activity activity)
 {
 	json_decref(ask_role(n, activity, false));
@@ -176,6 +188,9 @@ void fsd_run_node_explain(struct fsd_run_node *n, enum fsd_run_place place, cons
 	char why[FSD_SHOWN_SIZE];
 	json_auto_t *status = NULL;
 
+	if (n->explained == n->why_down)
+		return;
+	n->explained = n->why_down;
 	if (place == FSD_RUN_FOLLOWER) {
 		fsd_log('I', "dqlitefs: %s starts when this node becomes the leader", name);
 		return;

@@ -46,6 +46,7 @@ struct fsd_run_node {
 	uint64_t believe_from_ms;     /* by rlog_clock_ms() */
 	struct fsd_run_holder holder; /* if the command is `dqlitefs address` */
 
+	const char *explained;	/* the `why_down` of the last fsd_run_node_explain(), or NULL */
 	int alarm_fd;		/* fsd_run_node_alarm(); 0: none */
 	uint64_t alarm_from_ms; /* no new one before */
 };
@@ -65,12 +66,12 @@ struct fsd_run_fence {
 	bool is_announced;
 };
 
-/* Call it while the command stops. Must it be killed now?
+/* Must the stopping command `name` be killed now? Logs the first yes.
  *
  * Where only the leader writes, a deposed instance can save nothing, and some then refuse to end. If its node led again, that
  * instance would overwrite its successor's data. So it gets --grace at most, and no time once its node leads again.
  * If no other node can have led meanwhile, a planned stop goes on as usual. */
-bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence);
+bool fsd_run_node_must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence, const char *name);
 
 /* Tells the daemon the command's activity, without asking for the node's place. */
 void fsd_run_node_tell(struct fsd_run_node *n, enum fsd_run_activity activity);
@@ -78,7 +79,7 @@ void fsd_run_node_tell(struct fsd_run_node *n, enum fsd_run_activity activity);
 /* Tells the daemon that this `run` ends, and closes the query. */
 void fsd_run_node_close(struct fsd_run_node *n);
 
-/* Logs why the command `name` does not run while the node is at `place`. */
+/* Logs why the command `name` does not run while the node is at `place`, unless the reason is `explained`. */
 void fsd_run_node_explain(struct fsd_run_node *n, enum fsd_run_place place, const char *name);
 
 #endif

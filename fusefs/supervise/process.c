@@ -11,13 +11,14 @@
 #include <time.h>
 #include <unistd.h>
 #include "client/cli.h"
+#include "node/paths.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "supervise/keeper.h"
 
 #define EXIT_NOT_FOUND 127
 
-void fsd_run_prepare(struct fsd_run_processes *p)
+bool fsd_run_prepare(struct fsd_run_processes *p, const char *mountpoint)
 {
 	/* Among them those of nginx, Apache, HAProxy and systemd. */
 	const int of_images[] = {SIGQUIT, SIGWINCH, SIGUSR1, SIGUSR2, SIGPWR, SIGRTMIN + 3};
@@ -35,11 +36,14 @@ void fsd_run_prepare(struct fsd_run_processes *p)
 			sigaddset(&p->signals, of_images[i]);
 	sigprocmask(SIG_BLOCK, &p->signals, NULL);
 	p->signal_fd = signalfd(-1, &p->signals, SFD_CLOEXEC);
+	if (!mountpoint || !getcwd(p->directory, sizeof(p->directory)) ||
+	    !fsd_path_within(p->directory, mountpoint))
+		p->directory[0] = '\0';
+	return !p->directory[0] || !chdir("/");
 }
 
 static _Noreturn void execute(const struct fsd_run_processes *p, char *const *argv, bool is_check)
 {
-	const char *directory = p->directory;
 	const int null_fd = is_check ? open("/dev/null", O_RDWR | O_CLOEXEC) : -1;
 	sigset_t none;
 
@@ -54,8 +58,8 @@ static _Noreturn void execute(const struct fsd_run_processes *p, char *const *ar
 			dup2(null_fd, STDERR_FILENO);
 	}
 	/* The working directory may lie in a previous mount. */
-	if (directory && chdir(directory))
-		fsd_complain("cannot change to %s: %s", directory, strerror(errno));
+	if (p->directory[0] && chdir(p->directory))
+		fsd_complain("cannot change to %s: %s", p->directory, strerror(errno));
 	execvp(argv[0], argv);
 	fsd_complain("cannot run %s: %s", argv[0], strerror(errno));
 	_exit(EXIT_NOT_FOUND);

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_SUPERVISE_PROCESS_H
 #define FUSEFS_SUPERVISE_PROCESS_H
 
+#include <limits.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -16,18 +17,19 @@ struct fsd_run_child {
 
 struct fsd_run_processes {
 	struct fsd_run_child command, check, sweep, proof;
-	const char *directory; /* where they start, or NULL */
-	int stop_signal;       /* `run` is to end, and to stop the command with this signal; or 0 */
-	bool mutes_check;      /* the next check has no standard error */
-	bool has_keepers;      /* each child is a keeper: keeper.h */
-	uint64_t grace_ms;     /* between the stop signal and SIGKILL */
+	char directory[PATH_MAX]; /* where they start, or "" */
+	int stop_signal;   /* `run` is to end, and to stop the command with this signal; or 0 */
+	bool mutes_check;  /* the next check has no standard error */
+	bool has_keepers;  /* each child is a keeper: keeper.h */
+	uint64_t grace_ms; /* between the stop signal and SIGKILL */
 	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */
 	sigset_t signals;
 	int signal_fd; /* readable while one of them is pending; or -1 */
 };
 
-/* Blocks the signals that fsd_run_wait() handles, and adopts the command's orphans. */
-void fsd_run_prepare(struct fsd_run_processes *p);
+/* Blocks the signals that fsd_run_wait() handles, and adopts the command's orphans. Leaves a working directory in `mountpoint`,
+ * which may be NULL, so that only the children keep the mount busy. False: it cannot leave that directory. */
+bool fsd_run_prepare(struct fsd_run_processes *p, const char *mountpoint);
 
 /* Starts `child`, which is one of those in `p`. Returns false after a line on stderr. */
 bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv);

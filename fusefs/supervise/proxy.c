@@ -217,17 +217,13 @@ static void mark(const struct proxy *p)
 
 static void publish(struct proxy *p)
 {
-	const enum fsd_proxy_state before = p->board->state;
 	enum fsd_proxy_state state =
 		p->observed.phase == FSD_PHASE_UP ? FSD_PROXY_UP : FSD_PROXY_STARTING;
 
 	if (p->observed.phase == FSD_PHASE_STOPPED &&
-	    (before == FSD_PROXY_PAUSED || rlog_clock_ms() - p->changed_ms >= PAUSE_AFTER_MS))
+	    (p->board->state == FSD_PROXY_PAUSED ||
+	     rlog_clock_ms() - p->changed_ms >= PAUSE_AFTER_MS))
 		state = FSD_PROXY_PAUSED;
-	if (state == FSD_PROXY_PAUSED && before != state)
-		SAY('W',
-		    "an operator has stopped %s: it stays stopped until it is started again, as by 'dqlitefs app start', or leadership moves",
-		    p->w->id);
 	p->board->instance = p->observed.instance;
 	p->board->state = state;
 	kill(getppid(), SIGCHLD);
@@ -297,7 +293,7 @@ static const char *start_and_watch(struct proxy *p)
 	return "it could not start";
 }
 
-/* ---- the two lives ------------------------------------------------------------------------------ */
+/* ---- the child's main functions, which return its exit code ------------------------------------- */
 
 static void begin(struct proxy *p)
 {
@@ -312,7 +308,7 @@ static void begin(struct proxy *p)
 	p->fds[0] = (struct pollfd){.fd = p->w->cancel_fd, .events = POLLIN};
 }
 
-int fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
+static int sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
 {
 	struct proxy p = {.w = w, .board = board};
 	int rv;
@@ -325,7 +321,7 @@ int fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
-int fsd_proxy_run(struct fsd_workload *w, struct fsd_proxy_board *board)
+static int run(struct fsd_workload *w, struct fsd_proxy_board *board)
 {
 	struct proxy p = {.w = w, .board = board};
 	const char *cause = "it could not start";
@@ -345,4 +341,53 @@ int fsd_proxy_run(struct fsd_workload *w, struct fsd_proxy_board *board)
 		SAY('W', "%s", w->error);
 	snprintf(board->cause, sizeof(board->cause), "%s", cause ? cause : "it was stopped");
 	return rv || cause ? FSD_EXIT_FAILED : 0;
+}
+
+/* ---- in `run` itself ---------------------------------------------------------------------------- */
+
+bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
+		     struct fsd_run_child *child)
+{
+	pid_t pid;
+
+	board->state = FSD_PROXY_STARTING;
+	board->instance = 0;
+	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");
+	pid = fsd_run_fork(child);
+	if (!pid)
+		_exit(run(w, board));
+	return pid > 0;
+}
+
+bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
+		     struct fsd_run_child *child)
+{
+	const pid_t pid = fsd_run_fork(child);
+
+	if (!pid)
+		_exit(sweep(w, board));
+	return pid > 0;
+}
+
+static void await_proxies(struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)
+{
+	while (p->command.pid || p->sweep.pid) {
+		meanwhile(arg);
+		fsd_run_wait(p, FSD_RUN_LOOK_MS);
+	}
+}
+
+int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
+		   struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)
+{
+	fsd_run_kill_check(p);
+	if (p->command.pid)
+		kill(p->command.pid, SIGTERM);
+	if (p->sweep.pid) /* that ends only its wait for the lock */
+		kill(p->sweep.pid, SIGTERM);
+	await_proxies(p, meanwhile, arg);
+	if (board->may_run && fsd_proxy_sweep(w, board, &p->sweep))
+		await_proxies(p, meanwhile, arg);
+	p->command.group = 0;
+	return board->may_run ? FSD_EXIT_FAILED : 0;
 }

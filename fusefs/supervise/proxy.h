@@ -9,6 +9,7 @@
 
 #include <stdatomic.h>
 #include "supervise/kind.h"
+#include "supervise/process.h"
 
 enum fsd_proxy_state {
 	FSD_PROXY_STARTING,
@@ -28,9 +29,16 @@ struct fsd_proxy_board {
 /* A new board, which lasts as long as the process. NULL: out of memory. */
 struct fsd_proxy_board *fsd_proxy_board_new(void);
 
-/* The life of a proxy, in a process of its own. Returns its exit code, which is 0 if it has done what it was asked. */
-int fsd_proxy_run(struct fsd_workload *w, struct fsd_proxy_board *board);
-int fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board);
+/* Forks a proxy as `child`: one that starts the workload, or a sweep. False after a line on stderr. */
+bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
+		     struct fsd_run_child *child);
+bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
+		     struct fsd_run_child *child);
+
+/* Stops the workload through its proxy, or through a sweep if that was killed, and calls `meanwhile` until that has ended.
+ * Returns an exit code, which is not 0 if the workload may still run. */
+int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
+		   struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg);
 
 /* Does a proxy supervise the workload at the moment? */
 bool fsd_proxy_is_present(const struct fsd_workload *w);

@@ -50,7 +50,8 @@ static void good_health_clears_failures_but_a_slow_start_does_not(void **state)
 	fsd_backoff_observe(&b, true, NOW + 2 * TEN_MINUTES - 1);
 	assert_true(fsd_backoff_is_at_limit(&b));
 	fsd_backoff_observe(&b, true, NOW + 2 * TEN_MINUTES);
-	assert_int_equal(b.failures + b.turns + b.yielded_ms, 0);
+	assert_int_equal(b.failures + b.turns, 0);
+	assert_int_equal(fsd_backoff_yielded_ago_s(&b, b.yielded_ms + 2000), 2);
 	assert_int_equal(b.limit, 1);
 }
 

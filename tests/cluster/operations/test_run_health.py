@@ -58,6 +58,23 @@ def report(node):
     return entries[0]["state"], entries[0]["failures"], entries[0]["last_failure"]
 
 
+def test_each_change_logs_its_reason_and_a_cycle_of_restarts_takes_two_lines(alone, start, lines, tmp_path):
+    with open(tmp_path / "log", "wb") as log:
+        supervisor = start("--health", "true", *SERVER, stderr=log)
+    for count in 1, 2, 3:
+        until("it is healthy", lambda n=count: len(lines("starts")) == n and report(alone)[:2] == ("running", n - 1))
+        if count < 3:
+            os.kill(int(lines("starts")[-1]), signal.SIGKILL)
+    supervisor.terminate()
+    supervisor.wait(20)
+    starting, restarting = "starting sh: this node serves databases", "restarting sh: it exited with code 137"
+    assert [line.split("dqlitefs: ")[1] for line in (tmp_path / "log").read_text().splitlines()] == [
+        *(starting, "sh has passed its health check"),
+        *(restarting, starting) * 2,
+        *("stopping sh: 'dqlitefs run' got a signal to stop", "sh has stopped with code 143"),
+    ]
+
+
 @provokes("application-down")
 def test_start_period_lasts_until_a_check_passes_and_every_view_shows_the_state(alone, start, lines, tmp_path):
     supervisor = start("--health", "echo . >>checks; [ -e ok ]", "--health-interval=0.1", "--health-retries=1", *SERVER)
