@@ -11,6 +11,7 @@
 #include "client/layout.h"
 #include "client/units.h"
 #include "node/paths.h"
+#include "node/strv.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/proxy.h"
@@ -22,7 +23,7 @@
 struct parsed {
 	struct fsd_run_options options;
 	const char *health, *health_option; /* the latter names an option that needs --health */
-	json_t *health_words;
+	const char **health_words;
 	struct fsd_workload workload;
 	char names[PATH_MAX]; /* of the workload; a line for each */
 	bool has_settle, has_config, stops, releases, needs_setup;
@@ -258,36 +259,11 @@ static char **new_words(size_t count)
 	return words;
 }
 
-static bool is_list_of_words(const json_t *list)
-{
-	const char *first = json_string_value(json_array_get(list, 0));
-
-	for (size_t i = 0; i < json_array_size(list); i++)
-		if (!json_is_string(json_array_get(list, i)))
-			return false;
-	return first && first[0] && strcmp(first, "CMD") != 0 && strcmp(first, "CMD-SHELL") != 0;
-}
-
-/* A JSON array runs without a shell, which some images lack. The shell's own `[` is followed by a blank. */
 static bool take_health(struct parsed *p)
 {
-	const char *shell[] = {"/bin/sh", "-c", p->health};
-	const bool is_bracket = p->health[0] == '[';
-	json_t *list = is_bracket ? json_loads(p->health, 0, NULL) : NULL;
-	const size_t count = list ? json_array_size(list) : sizeof(shell) / sizeof(shell[0]);
-	char **words;
-
-	p->health_words = list;
-	if (list ? !is_list_of_words(list) : is_bracket && !strchr("[" BLANKS, p->health[1])) {
-		fsd_complain("--health %s: give a shell command, or a program and its arguments "
-			     "as a JSON array of strings, such as [\"/app\", \"ping\"]",
-			     p->health);
-		return false;
-	}
-	words = p->options.health.argv = new_words(count);
-	for (size_t i = 0; words && i < count; i++)
-		words[i] = (char *)(list ? json_string_value(json_array_get(list, i)) : shell[i]);
-	return words;
+	p->health_words = fsd_run_health_parse(p->health);
+	p->options.health.argv = (char **)p->health_words;
+	return p->health_words;
 }
 
 static bool take_command(struct fsd_run_options *o, int argc, char **argv)
@@ -394,7 +370,7 @@ int fsd_cmd_run(int argc, char **argv)
 	struct parsed p = {.options = {.settle_ms = 1000,
 				       .grace_ms = 10000,
 				       .health = {.interval_ms = 5000,
-						  .timeout_ms = 5000,
+						  .timeout_ms = FSD_HEALTH_TIMEOUT_MS,
 						  .start_period_ms = 60000,
 .start_period_max_ms = FSD_APP_START_MAX_MS,
 						  .retries = 3}}};
@@ -409,7 +385,6 @@ int fsd_cmd_run(int argc, char **argv)
 		code = p.workload.kind ? run_workload(&p) : fsd_run(&p.options);
 	fsd_workload_close(&p.workload);
 	free(p.options.command);
-	free(p.options.health.argv);
-	json_decref(p.health_words);
+	fsd_strv_clear(&p.health_words);
 	return code;
 }

@@ -1,10 +1,41 @@
 #include "supervise/health.h"
 
+#include <string.h>
 #include <sys/param.h>
+#include "client/cli.h"
+#include "node/strv.h"
 #include "raftlog.h"
 
 #define START_PAUSE_MIN_MS 25
 #define START_PAUSE_MAX_MS 1000
+#define BLANKS " \t\r\n"
+
+/* Is the JSON a program with its arguments? Docker's form, which begins with "CMD", is not. */
+static bool is_list_of_words(const json_t *list)
+{
+	const char *first = json_string_value(json_array_get(list, 0));
+
+	for (size_t i = 0; i < json_array_size(list); i++)
+		if (!json_is_string(json_array_get(list, i)))
+			return false;
+	return first && first[0] && strcmp(first, "CMD") != 0 && strcmp(first, "CMD-SHELL") != 0;
+}
+
+/* A JSON array runs without a shell, which some images lack. The shell's own `[` is followed by a blank. */
+const char **fsd_run_health_parse(const char *command)
+{
+	const char *text = command + strspn(command, BLANKS);
+	json_auto_t *list = text[0] == '[' ? json_loads(text, 0, NULL) : NULL;
+
+	if (is_list_of_words(list))
+		return fsd_strv_of_json(list);
+	if (!list && (text[0] != '[' || strchr("[" BLANKS, text[1])))
+		return fsd_strv_concat(FSD_STRV("/bin/sh", "-c", text), NULL);
+	fsd_complain("--health %s: give a shell command, or a program and its arguments as a JSON "
+		     "array of strings, such as [\"/app\", \"ping\"]",
+		     text);
+	return NULL;
+}
 
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options)
 {

@@ -4,6 +4,8 @@
 
 #include "supervise/process.h"
 
+#define FSD_HEALTH_TIMEOUT_MS 5000 /* the default of --health-timeout */
+
 struct fsd_run_health_options {
 	char **argv; /* NULL: there is no check */
 	uint64_t interval_ms, timeout_ms, start_period_ms;
@@ -22,6 +24,9 @@ struct fsd_run_health {
 	unsigned misses;   /* in a row */
 	bool has_passed;   /* once; true without a check */
 };
+
+/* Returns the program and arguments of a --health command, as a new list (strv.h); NULL after a line on stderr. */
+const char **fsd_run_health_parse(const char *command);
 
 /* The initial state of the health checks, for a command that has just started. */
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
