@@ -25,6 +25,7 @@
 #include "mount/place.h"
 #include "mount/session.h"
 #include "node/log.h"
+#include "node/open_files.h"
 
 #define HANDLES_MAX 1024 /* with more, a thread is faster than a look at each */
 
@@ -85,47 +86,36 @@ static int commit_file(const struct fsd_pend *pend, uint64_t number)
 	return rv;
 }
 
-/* The number of the file of this mount that a line of /proc/PID/maps shows as mapped shared; else 0. The line begins:
- * addresses, "rw-s", offset, major:minor in hexadecimal, inode number. */
-static uint64_t mapped_file(const struct fsd *fs, const char *line)
-{
-	const char *rights = strchr(line, ' ');
-	const char *device = rights && strlen(rights) > 6 ? strchr(rights + 6, ' ') : NULL;
-	char *end;
+struct commits {
+	const struct job *job;
+	uint64_t previous; /* the number of the last file */
+	int rv;		   /* the first error */
+};
 
-	if (!device || rights[4] != 's' || strtoul(device, &end, 16) || *end != ':' ||
-	    strtoul(end + 1, &end, 16) != fsd_place_device(fs->place))
-		return 0;
-	return strtoull(end, NULL, 10);
+/* Commits a mapped file, if it is a shared mapping in this mount and no commit has just covered it. */
+static void commit_mapping(const struct fsd_open_file *file, void *arg)
+{
+	struct commits *c = arg;
+	struct fsd_pend *pend = c->job->pend;
+	int rv;
+
+	if (file->rights[3] != 's' || file->major ||
+	    file->device != fsd_place_device(pend->fs->place) ||
+	    file->inode == pend->handle->inode->id || file->inode == c->previous)
+		return;
+	rv = commit_file(pend, file->inode);
+	c->rv = c->rv ? c->rv : rv;
+	c->previous = file->inode;
 }
 
-/* Commits the locked file, and each file that the process has mapped shared. 0, or the first error. */
+/* Commits the locked file, and each file that the process has mapped shared. 0, or the first error. A process that has ended,
+ * or is hidden from the daemon, has no mappings. */
 static int commit_all(const struct job *job)
 {
-	const uint64_t locked = job->pend->handle->inode->id;
-	int rv = commit_file(job->pend, locked);
-	char path[64], *line = NULL;
-	uint64_t previous = 0;
-	size_t room = 0;
-	FILE *maps;
+	struct commits c = {.job = job, .rv = commit_file(job->pend, job->pend->handle->inode->id)};
+	const int rv = fsd_process_files(job->process, FSD_MAPPINGS, commit_mapping, &c);
 
-	snprintf(path, sizeof(path), "/proc/%d/maps", job->process);
-	maps = fopen(path, "re");
-	if (!maps) /* the process has ended, or is hidden from the daemon */
-		return rv || (errno != EMFILE && errno != ENFILE && errno != ENOMEM) ? rv : -errno;
-	while (getline(&line, &room, maps) > 0) {
-		const uint64_t number = mapped_file(job->pend->fs, line);
-
-		if (number && number != locked && number != previous) {
-			const int result = commit_file(job->pend, number);
-
-			rv = rv ? rv : result;
-			previous = number;
-		}
-	}
-	free(line);
-	fclose(maps);
-	return rv;
+	return c.rv ? c.rv : rv;
 }
 
 static void *job_main(void *arg)

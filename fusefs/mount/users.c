@@ -5,12 +5,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
 #include "node/marks.h"
 #include "node/open_files.h"
 #include "node/process.h"
-#include "scope.h"
 
 #define NAMED_MAX 5
 #define ANCESTORS_MAX 64
@@ -51,19 +51,17 @@ static bool is_our_root(const struct statx *root)
 		own.stx_dev_minor == root->stx_dev_minor);
 }
 
+/* Is the process a `dqlitefs run`? */
 static bool is_run(pid_t pid)
 {
-	char text[PATH_MAX] = "";
-	AUTO_CLOSE int fd = -1;
+	char text[PATH_MAX];
 
 	fsd_process_name(pid, text, sizeof(text));
 	if (strcmp(text, "dqlitefs") != 0)
 		return false;
-	snprintf(text, sizeof(text), "/proc/%d/cmdline", pid);
-	fd = open(text, O_RDONLY | O_CLOEXEC);
-	memset(text, 0, sizeof(text));
-	return fd >= 0 && read(fd, text, sizeof(text) - 2) > 0 &&
-	       !strcmp(text + strlen(text) + 1, "run");
+	const size_t len = fsd_process_read(pid, "cmdline", text, sizeof(text));
+
+	return strlen(text) < len && !strcmp(text + strlen(text) + 1, "run");
 }
 
 static bool is_supervised(const struct fsd_process *process)
@@ -137,33 +135,24 @@ void fsd_users_find(unsigned device, struct fsd_users *out)
 	finish(&out->with_files);
 }
 
-/* The device of the daemon's mount; 0: unknown. No mount table may list it, but the daemon keeps a directory there open. */
-static unsigned device_of(pid_t daemon)
+/* Sets `*device` if the file is the directory that a daemon keeps open in its mount, which no mount table may list. */
+static void note_device(const struct fsd_open_file *file, void *device)
 {
 	static const char wanted[] = "/" FSD_BY_NUMBER_NAME;
-	AUTO_CLOSEDIR DIR *fds = NULL;
-	const struct dirent *entry;
-	struct statx about;
-	char text[32];
+	char text[sizeof(wanted)] = "";
 
-	snprintf(text, sizeof(text), "/proc/%d/fd", daemon);
-	fds = opendir(text);
-	while (fds && (entry = readdir(fds))) {
-		const ssize_t len = readlinkat(dirfd(fds), entry->d_name, text, sizeof(text));
-
-		if (len >= (ssize_t)strlen(wanted) && !strncmp(text, wanted, strlen(wanted)) &&
-		    look_at(dirfd(fds), entry->d_name, &about) && !about.stx_dev_major &&
-		    about.stx_ino == FSD_BY_NUMBER_ID)
-			return about.stx_dev_minor;
-	}
-	return 0;
+	if (!file->major && file->inode == FSD_BY_NUMBER_ID &&
+	    readlinkat(file->dir_fd, file->link, text, sizeof(text) - 1) > 0 &&
+	    !strcmp(text, wanted))
+		*(unsigned *)device = file->device;
 }
 
 bool fsd_users_explain_daemon(pid_t daemon, char *out, size_t size)
 {
-	const unsigned device = device_of(daemon);
 	struct fsd_users users = {0};
+	unsigned device = 0;
 
+	fsd_process_files(daemon, FSD_DESCRIPTORS, note_device, &device);
 	if (device)
 		fsd_users_find(device, &users);
 	if (users.with_files.count)

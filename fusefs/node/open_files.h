@@ -7,6 +7,7 @@
 #ifndef FUSEFS_OPEN_FILES_H
 #define FUSEFS_OPEN_FILES_H
 
+#include <dirent.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -26,15 +27,25 @@ struct fsd_process {
 	char name[FSD_PROCESS_NAME_SIZE]; /* any bytes */
 };
 
-/* A file on a file system without a disk, such as FUSE. */
 struct fsd_open_file {
-	unsigned device; /* the minor number */
+	unsigned major,
+		device; /* `device` is the minor number; `major` is 0 without a disk, as for FUSE */
 	uint64_t inode;
-	uint64_t mount_id; /* never used again; 0 for a mapping, and before Linux 6.8 */
-	bool is_directory;
-	bool is_path;	  /* a regular file's descriptor with O_PATH, which has no handle */
-	bool is_writable; /* by this descriptor; false for a mapping */
+	uint64_t mount_id;	       /* never used again; 0 for a mapping, and before Linux 6.8 */
+	bool is_directory, is_regular; /* false for a mapping */
+	bool is_path; /* a regular file's descriptor with O_PATH, which has no handle */
+	bool is_readable, is_writable; /* by this descriptor; false for a mapping */
+	int dir_fd;
+	const char *
+		link; /* the file's link below `dir_fd`, such as "cwd"; NULL for a private mapping */
+	const char *rights, *path; /* of a mapping, such as "rw-s"; else NULL */
 };
+
+/* Returns the next process in the open directory /proc, or 0 after the last. `proc` may be NULL. It never blocks. */
+pid_t fsd_process_next(DIR *proc);
+
+/* Reads the start of /proc/PID/NAME into `text`, and ends it with NUL. Returns its length, which is 0 if it cannot be read. */
+size_t fsd_process_read(pid_t pid, const char *name, char *text, size_t size);
 
 /* `process` is valid during the call. Returns 0, or -errno to end the walk. */
 typedef int fsd_process_visitor(const struct fsd_process *process, void *arg);
@@ -44,13 +55,17 @@ typedef int fsd_process_visitor(const struct fsd_process *process, void *arg);
 int fsd_process_visit(pid_t pid, fsd_process_visitor *visit, void *arg);
 int fsd_process_visit_all(fsd_process_visitor *visit, void *arg);
 
-/* Call `note` for each open file, perhaps repeatedly. They return 0, or -errno if descriptors or memory ran out.
+/* Call `note` for each open file that lies on no disk, perhaps repeatedly. They return 0, or -errno if descriptors or memory ran out.
  *
  * The list of mappings needs the process's memory lock, which a process can hold while it waits for a hung mount. Such a
  * process is skipped, but one that just begins to wait blocks the caller. */
 typedef void fsd_file_visitor(const struct fsd_open_file *file, void *arg);
 int fsd_process_descriptors(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
 int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *note, void *arg);
+
+/* As the two above, but also for files on disks, and for a process that waits in the kernel. `which` has these flags. */
+enum { FSD_DESCRIPTORS = 1, FSD_MAPPINGS = 2 };
+int fsd_process_files(pid_t pid, unsigned which, fsd_file_visitor *note, void *arg);
 
 /* Sends the signal to the process. 0 or -errno; -ESRCH: it has ended. */
 int fsd_process_signal(const struct fsd_process *process, int signal);

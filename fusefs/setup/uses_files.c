@@ -2,7 +2,6 @@
  * processes, and then looks up each entry of the tree. */
 #include <fcntl.h>
 #include <fts.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -25,6 +24,7 @@ struct file {
 struct files {
 	struct file *all;
 	size_t count, room;
+	pid_t pid; /* whose files are being added */
 };
 
 static void add(struct files *files, struct file file)
@@ -38,84 +38,41 @@ static void add(struct files *files, struct file file)
 	files->all[files->count++] = file;
 }
 
-/* Adds the target of a link in the process's directory. Returns false if it cannot be followed. */
-static bool add_target(struct files *files, const struct fsd_process *process, const char *link,
-		       enum fsd_use_kind kind)
+/* Adds a shared mapping. On Btrfs its device is not the one of stat(2), so its link is better. But the root of a user namespace
+ * may not follow that. */
+static void add_mapping(struct files *files, const struct fsd_open_file *f)
 {
+	struct file file = {makedev(f->major, f->device), f->inode, files->pid,
+			    f->rights[1] == 'w' ? FSD_USE_WRITING : FSD_USE_READING};
 	struct statx st;
 
-	if (statx(process->fd, link, CACHED, STATX_TYPE | STATX_INO, &st))
-		return false;
-	if (S_ISDIR(st.stx_mode) && kind == FSD_USE_READING)
-		kind = FSD_USE_OPEN_DIRECTORY;
-	if (S_ISDIR(st.stx_mode) || S_ISREG(st.stx_mode))
-		add(files, (struct file){makedev(st.stx_dev_major, st.stx_dev_minor), st.stx_ino,
-					 process->pid, kind});
-	return true;
-}
-
-/* Adds the files that the process has open. The mode of a link in /proc/PID/fd is that of the descriptor. */
-static void add_descriptors(struct files *files, const struct fsd_process *process)
-{
-	AUTO_CLOSEDIR DIR *dir = NULL;
-	char path[NAME_MAX + 8];
-	struct stat link;
-
-	snprintf(path, sizeof(path), "/proc/%d/fd", process->pid);
-	dir = opendir(path);
-	for (const struct dirent *entry; dir && (entry = readdir(dir));) {
-		snprintf(path, sizeof(path), "fd/%s", entry->d_name);
-		if (!fstatat(process->fd, path, &link, AT_SYMLINK_NOFOLLOW) &&
-		    S_ISLNK(link.st_mode))
-			add_target(files, process, path,
-				   link.st_mode & S_IWUSR ? FSD_USE_WRITING : FSD_USE_READING);
+	if (!statx(f->dir_fd, f->link, CACHED, STATX_TYPE | STATX_INO, &st)) {
+		if (!S_ISREG(st.stx_mode))
+			return;
+		file.device = makedev(st.stx_dev_major, st.stx_dev_minor);
+		file.inode = st.stx_ino;
 	}
-}
-
-/* `line` is "FROM-TO rwxs OFFSET MAJOR:MINOR INODE PATH". On Btrfs that device is not the one of stat(2), so the mapping's link is
- * better. But the root of a user namespace may not follow it. */
-static void add_mapping(struct files *files, const struct fsd_process *process, char *line)
-{
-	char *range = strsep(&line, " "), *mode = strsep(&line, " "), link[64];
-	struct file file = {.pid = process->pid};
-	unsigned long long from;
-	unsigned major;
-
-	if (!strsep(&line, " ") || !line || mode[3] != 's')
-		return;
-	file.kind = mode[1] == 'w' ? FSD_USE_WRITING : FSD_USE_READING;
-	from = strtoull(range, &range, 16);
-	snprintf(link, sizeof(link), "map_files/%llx-%llx", from, strtoull(range + 1, NULL, 16));
-	if (add_target(files, process, link, file.kind))
-		return;
-	major = (unsigned)strtoul(line, &line, 16);
-	file.device = makedev(major, (unsigned)strtoul(line + 1, &line, 16));
-	file.inode = strtoull(line, NULL, 10);
 	add(files, file);
 }
 
-static void add_shared_mappings(struct files *files, const struct fsd_process *process)
+/* Adds an open file to `files`, if it is a directory, a regular file or a shared mapping. */
+static void add_file(const struct fsd_open_file *f, void *arg)
 {
-	AUTO_FREE char *line = NULL;
-	size_t room = 0;
-	char path[32];
-	FILE *maps;
+	struct files *files = arg;
+	enum fsd_use_kind kind = f->is_writable ? FSD_USE_WRITING : FSD_USE_READING;
 
-	snprintf(path, sizeof(path), "/proc/%d/maps", process->pid);
-	maps = fopen(path, "re");
-	if (!maps)
-		return;
-	while (getline(&line, &room, maps) > 0)
-		add_mapping(files, process, line);
-	fclose(maps);
+	if (f->is_directory)
+		kind = strcmp(f->link, "cwd") ? FSD_USE_OPEN_DIRECTORY : FSD_USE_WORKING_DIRECTORY;
+	if (f->is_directory || f->is_regular)
+		add(files, (struct file){makedev(f->major, f->device), f->inode, files->pid, kind});
+	else if (f->rights && f->link)
+		add_mapping(files, f);
 }
 
-static int add_process(const struct fsd_process *process, void *arg)
+static int add_process(const struct fsd_process *process, void *files)
 {
-	add_target(arg, process, "cwd", FSD_USE_WORKING_DIRECTORY);
-	add_descriptors(arg, process);
-	add_shared_mappings(arg, process);
-	return 0;
+	((struct files *)files)->pid = process->pid;
+	return fsd_process_files(process->pid, FSD_DESCRIPTORS | FSD_MAPPINGS, add_file, files);
 }
 
 static int by_inode(const void *left, const void *right)

@@ -1,25 +1,24 @@
 #include "supervise/sweeps.h"
 
-#include <ctype.h>
 #include <string.h>
 #include <xxhash.h>
 #include "node/marks.h"
+#include "node/open_files.h"
 #include "raftlog.h"
 #include "scope.h"
 
 #define LOOK_MS 2000
 #define BUCKETS 4096
 
+/* Returns a hash of the set of mount namespaces that have a process. */
 static uint64_t hash_namespaces(void)
 {
 	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
-	const struct dirent *entry;
 	char name[FSD_NAMESPACE_SIZE];
 	bool exists[BUCKETS] = {0};
 
-	while (proc && (entry = readdir(proc)))
-		if (isdigit((unsigned char)entry->d_name[0]) &&
-		    fsd_mark_namespace((pid_t)strtol(entry->d_name, NULL, 10), name))
+	for (pid_t pid; (pid = fsd_process_next(proc));)
+		if (fsd_mark_namespace(pid, name))
 			exists[strtoull(name + strlen("mnt:["), NULL, 10) % BUCKETS] = true;
 	return XXH64(exists, sizeof(exists), 0);
 }
