@@ -6,31 +6,37 @@ import shutil
 import subprocess
 import sys
 import time
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 from runner import builds, coverage, quick
-from runner.catalog import SUBJECTS, SWITCHES, Catalog
+from runner.catalog import SOAK_SHARES, SUBJECTS, SWITCHES, Catalog
 from runner.ledger import Ledger, Unreadable
 from runner.run import Run
 from runner.scratch import Scratch
 from runner.soak import KEPT, SEED_VARIABLES, Soak
-from runner.suite import OUT, TOP, processor_seconds
+from runner.suite import OUT, TOP, Suite, processor_seconds
 
-SOAK_ONLY = ("lint", "address", "threads")  # unless they are named
-NOT_IN_SOAK = ("source",)  # unless it is named: it has no long form
+NOT_IN_ALL = ("lint", "address", "threads")
 MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "address", "threads")
 KINDS = ("unit", "source", "lint", "sim", "fuzz", *MOUNTING)
 COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "tools", "compat")  # by --coverage
+INCOMPLETE = 3  # the exit status of a soak that found nothing, but did not run all that it had to
+
+
+class NoSuchSuite(Exception):
+    """The message names the pattern."""
 
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="scripts/test", add_help=False, allow_abbrev=False)
-    for flag in (*KINDS, "coverage", "again"):
+    for flag in (*KINDS, "coverage", "plan", "restart"):
         parser.add_argument(f"--{flag}", action="store_true")
     tiers = parser.add_mutually_exclusive_group()
     for tier in ("all", "rest", "soak"):
         tiers.add_argument(f"--{tier}", action="store_true")
     parser.add_argument("--minutes", type=float, metavar="N")
+    parser.add_argument("--suite", action="append", default=[], metavar="PATTERN")
     parser.add_argument("--results", type=Path, metavar="FILE")
     for switch in SWITCHES:
         parser.add_argument(f"--{switch.replace('_', '-')}", choices=["on", "off"])
@@ -49,10 +55,15 @@ def parse_options() -> argparse.Namespace:
     for kind in KINDS:
         if options.coverage and getattr(options, kind) and kind not in COUNTED:
             parser.error(f"--coverage cannot count --{kind}")
-    if not options.soak and (options.minutes is not None or options.results or options.again):
-        parser.error("--minutes, --results and --again belong to the soak: add --soak")
-    if options.minutes is not None and not options.minutes > 0:
-        parser.error("--minutes wants a number above 0")
+        if options.soak and getattr(options, kind) and kind not in SOAK_SHARES:
+            parser.error(f"--{kind} is no part of the soak: run it without --soak")
+    for word in ("minutes", "plan", "restart", "suite", "results"):
+        if getattr(options, word) and not options.soak:
+            parser.error(f"--{word} belongs to the soak: add --soak")
+    if options.minutes is not None and not options.minutes >= 2:
+        parser.error("--minutes wants 2 or more: the last minute is for cleaning up")
+    if options.plan and options.restart:
+        parser.error("--plan changes nothing, and --restart discards a soak: give only one")
     if options.all and any(getattr(options, word) for word in (*KINDS, "k")):
         parser.error("--all takes no subject, kind or -k: each of those runs all its tests without it")
     options.quick = not any(getattr(options, word) for word in (*KINDS, "k", "coverage", "all", "rest", "soak"))
@@ -66,14 +77,24 @@ def chosen_kinds(options: argparse.Namespace) -> list[str]:
         return ["cluster"]
     if options.coverage:
         return list(COUNTED)
-    return [kind for kind in KINDS if kind not in (NOT_IN_SOAK if options.soak else SOAK_ONLY)]
+    return list(SOAK_SHARES) if options.soak else [kind for kind in KINDS if kind not in NOT_IN_ALL]
 
 
-def ledger_for(options: argparse.Namespace) -> Ledger:
-    """A part of a suite, another program or a given seed makes no suite current."""
-    if options.k or any(map(os.getenv, ("DQLITEFS", *SEED_VARIABLES))):
-        return Ledger(None)
-    return Ledger(options.results or KEPT / "results.json")
+def soak_of(suites: list[Suite], options: argparse.Namespace) -> Soak:
+    """Keeps no results of a part of a suite, of another program or of a given seed."""
+    is_kept = not options.k and not any(map(os.getenv, ("DQLITEFS", *SEED_VARIABLES)))
+    ledger = Ledger((options.results or KEPT / "ledger.json") if is_kept else None)
+    minutes = options.minutes or sum(SOAK_SHARES.values())
+    switches = [os.getenv(variable, "") for variable in (*SWITCHES.values(), "DQLITEFS_LOCKS")]
+    name = " ".join([f"{minutes:g}", *chosen_kinds(options), *sorted(options.subjects + options.suite), *switches])
+    if options.restart:
+        ledger.soaks.pop(name, None)
+    for pattern in options.suite:
+        if not any(fnmatchcase(suite.name, pattern) for suite in suites if not suite.is_step):
+            raise NoSuchSuite(f"no suite matches {pattern!r}: --soak --plan lists them")
+    patterns = options.suite or ["*"]
+    suites = [suite for suite in suites if suite.is_step or any(fnmatchcase(suite.name, each) for each in patterns)]
+    return Soak(suites, options.j, ledger, name, minutes)
 
 
 def why_nothing_mounts() -> str:
@@ -100,25 +121,21 @@ def prepare(options: argparse.Namespace) -> Run:
     hindrance = why_nothing_mounts() if mounting else ""
     options.can_mount = not hindrance
     suites = Catalog(options).suites([kind for kind in kinds if not hindrance or kind not in MOUNTING])
-    run = Run(suites, options.j)
-    if options.soak:
-        run = Soak(suites, options.j, ledger_for(options), options.minutes, options.again)
+    run = soak_of(suites, options) if options.soak else Run(suites, options.j)
     if hindrance:
         run.missing(", ".join(mounting), hindrance)
     return run
 
 
-def print_totals(run: Run, seconds: float, is_quick: bool) -> None:
+def print_totals(run: Run, seconds: float, notes: list[str]) -> None:
     worked = processor_seconds()
     print(f"{run.count} suites, up to {run.jobs} at once, in {seconds:.0f} s; processors worked {worked:.0f} s")
     for name, reasons in run.broken:  # once more, where one looks first
         print(f"failed: {name}")
         for reason in reasons[:10]:
             print(f"     | {reason[:1200]}")
-    if isinstance(run, Soak):
-        print(run.summary())
-    elif is_quick:
-        print(quick.LEFT_OUT)
+    for note in notes:
+        print(note)
     skipped = f", {run.total.skipped} skipped" if run.total.skipped else ""
     print(f"{run.total.passed} passed, {run.total.failed} failed{skipped}", flush=True)
 
@@ -127,9 +144,12 @@ def main() -> int:
     options = parse_options()
     try:
         run = prepare(options)
-    except (quick.StaleEntry, Unreadable, OSError) as error:
+    except (quick.StaleEntry, Unreadable, NoSuchSuite, OSError) as error:
         print(f"test: nothing was run: {error}\n0 passed, 1 failed")
         return 1
+    if isinstance(run, Soak) and options.plan:
+        print(*run.plan(), sep="\n")
+        return 0
     programs = [suite.command[0] for suite in run.waiting if isinstance(suite.command[0], Path)]
     scratch = Scratch(options.soak)
     begun = time.monotonic()
@@ -139,16 +159,18 @@ def main() -> int:
         scratch.remove()
     if not (options.k or options.soak or options.coverage):
         run.keep_times()
-    may_be_idle = isinstance(run, Soak) and run.suites and not options.k  # its suites may be current
-    if (options.k or options.subjects) and not (run.count or run.broken or may_be_idle):
+    if (options.k or options.subjects) and not (run.count or run.broken or options.soak):
         run.missing("cluster", "no test matches")
     if options.coverage and not run.interrupted:
         try:
             coverage.report(programs)
         except (builds.CannotBuild, subprocess.CalledProcessError) as error:
             run.missing("coverage", str(error))
-    print_totals(run, time.monotonic() - begun, options.quick)
-    return 130 if run.interrupted else 1 if run.total.failed else 0
+    notes, is_complete = [quick.LEFT_OUT] * options.quick, True
+    if isinstance(run, Soak):
+        notes, is_complete = run.close(wants_all=bool(options.suite))
+    print_totals(run, time.monotonic() - begun, notes)
+    return 130 if run.interrupted else 1 if run.total.failed else 0 if is_complete else INCOMPLETE
 
 
 sys.exit(main())

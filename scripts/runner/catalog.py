@@ -17,6 +17,12 @@ SEED = "SEED"  # in a command of the soak: stands for the suite's first seed
 SOAK_LIMIT = 600  # seconds for a suite of the soak. Size one for half of that.
 CORE = 3  # the -j places of one core. In the soak, a suite that never waits occupies as many.
 
+# The minutes of each kind in a soak. Builds, and another budget, change all of them in proportion.
+SOAK_SHARES = dict(sim=25, unit=4, fuzz=4, torture=4, tools=3, sweep=7, compat=5)
+SOAK_SHARES |= dict(cluster=27, address=33, threads=5, places=33)
+# How many times its usual guess a pytest suite takes in the soak. The ledger has the real time after its first run.
+SOAK_SLOWER = dict(cluster=6, address=3, threads=4, places=6)
+
 CLUSTER_FILES = sorted(TOP.glob("tests/cluster/**/test_*.py"))
 SUBJECTS = sorted({source.parent.name for source in TOP.glob("tests/cluster/*/test_*.py")})
 
@@ -98,7 +104,7 @@ CORES_IN_SOAK = {
     "test_power_loss": 1,
 }
 
-# The subjects that the soak repeats without passthrough and io_uring.
+# The subjects that the soak also runs without passthrough and io_uring: half of the files.
 FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
 
 # Files of tests/places that need a long preparation, each with the module whose build() caches it.
@@ -123,8 +129,8 @@ FIRST_HIGH_SEED = 10_000_000  # lower seeds draw no tiebreaker and no settings: 
 WORLD = "tests/sim/dqlitefs-world"
 SIMULATORS = {
     "log": Simulator(["dqlitefs-sim"], (4, 8, 1), 6, 2, (350, 40)),
-    "replica": Simulator([WORLD], (16, 64, 2), 8, 8, (170, 30)),
-    "cluster-locks": Simulator([WORLD, "--set", "cluster-locks=1"], (4, 6, 1), 4, 3, (120, 20)),
+    "replica": Simulator([WORLD], (16, 64, 2), 8, 10, (170, 30)),
+    "cluster-locks": Simulator([WORLD, "--set", "cluster-locks=1"], (4, 6, 1), 4, 4, (120, 20)),
 }
 
 # Inputs without --soak: about a second for each fuzzer.
@@ -145,7 +151,7 @@ FUZZ_RUNS = {
     "transfer": 100,
 }
 FUZZ_RUNS_OTHERWISE = 10000
-FUZZ_SOAK_SECONDS = 60
+FUZZ_SOAK_SECONDS = 30
 FUZZERS_THAT_MOUNT = ("control", "http", "page_server")
 
 # The default quarantine of 256 MiB doubles the time of the tests that allocate much.
@@ -180,7 +186,12 @@ class Catalog:
 
     def suites(self, kinds: list[str]) -> list[Suite]:
         """With the steps that they need."""
-        suites = [suite for kind in kinds for suite in getattr(self, kind)()]
+        suites = []
+        for kind in kinds:
+            for suite in getattr(self, kind)():
+                suite.kind = kind
+                suite.guess *= SOAK_SLOWER.get(kind, 1) if self.soak else 1
+                suites.append(suite)
         return [*self.steps.values(), *suites]
 
     def step(self, name: str, command: list[str], guess: int, **env: str) -> Suite:
@@ -205,12 +216,12 @@ class Catalog:
         choice = "--only" if self.options.quick else "--without"
         command += [f"{choice}={test}" for source in sources for test in self.listed.tests.get(source, [])]
         env = self.env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-        return Suite(name, command, count_pytest, self.limit, env=env, sources=sources)
+        return Suite(name, command, count_pytest, self.limit, env=env)
 
     def script(self, name: str, script: str, words: Sequence[str], guess: int, needs: list[Suite]) -> Suite:
         """Runs scripts/SCRIPT, whose code is in tests/SCRIPT."""
         command, env = [f"scripts/{script}", *words], {"DQLITEFS_BUILT": "1"}
-        return Suite(name, command, count_summary, self.limit, guess, needs, env, self.core, [f"tests/{script}"])
+        return Suite(name, command, count_summary, self.limit, guess, needs, env, self.core)
 
     def pytest_folder(self, folder: str, guess: int) -> Iterator[Suite]:
         for source in sorted(TOP.glob(f"tests/{folder}/test_*.py")):
@@ -229,7 +240,7 @@ class Catalog:
         program = directory / "tests" / "unit" / source.stem
         guess = source.stat().st_size / 1500  # they never wait, so they fill the end of a run
         env = self.env | SANITIZERS | {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
-        return Suite(name, [program], count_tap, self.limit, guess, [build], env, self.core, [source])
+        return Suite(name, [program], count_tap, self.limit, guess, [build], env, self.core)
 
     def quick(self) -> Iterator[Suite]:
         """Its unit tests link the libraries that scripts/setup has built, so they need no second compiler."""
@@ -249,20 +260,16 @@ class Catalog:
             yield self.unit_test(source.stem, self.instrumented.directory, self.build(self.instrumented))
 
     def source(self) -> Iterator[Suite]:
-        yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20, sources=["tests/layers.py"])
+        yield Suite("layers", [*PYTHON, "tests/layers.py"], count_summary, guess=20)
         for suite in self.pytest_folder("scripts", 30):
             suite.env |= FAST_MALLOC
             yield suite
 
     def lint(self) -> Iterator[Suite]:
-        if not self.soak:
-            yield Suite("lint", ["scripts/lint", "--quick"], count_summary, 1800, 300, env=FAST_MALLOC)
-            yield from self.pytest_folder("linters", 30)
-            return
-        for number, share in shares(16):
-            suite = Suite(f"lint-{number}", ["scripts/lint", share], count_summary, self.limit, 200, env=FAST_MALLOC)
-            suite.slots, suite.sources = 2 * CORE, ["scripts", "tests"]
-            yield suite
+        yield Suite("lint", ["scripts/lint", "--quick"], count_summary, 1800, 300, env=FAST_MALLOC)
+        changed = ["scripts/lint", "--changed", os.getenv("DQLITEFS_BASE", "")]
+        yield Suite("lint-changed", changed, count_summary, 3600, 300, env=FAST_MALLOC)
+        yield from self.pytest_folder("linters", 30)
 
     def simulation(self, name: str, simulator: Simulator, is_sanitized: bool, first: object, count: int) -> Suite:
         needs = [self.build(self.instrumented)] if is_sanitized or self.options.coverage else []
@@ -270,7 +277,7 @@ class Catalog:
         command = [program, *simulator.command[1:], "--first", first, "--seeds", count]
         limit, guess = (self.limit, 180) if self.soak else (2 * self.limit, 60 + count * (10 if needs else 1))
         suite = Suite(f"simulator/{name}", command, count_summary, limit, guess, needs, SANITIZERS | FAST_MALLOC)
-        suite.slots, suite.sources, suite.seeds = self.core, ["tests/sim", "tests/posix"], count
+        suite.slots, suite.seeds = self.core, count
         return suite
 
     def first_simulations(self, name: str, simulator: Simulator) -> Iterator[Suite]:
@@ -295,7 +302,7 @@ class Catalog:
                 yield self.simulation(f"{name}-sanitized", simulator, True, first, sanitized)
         if not self.options.coverage:
             plants = self.pytest("simulator/plants", [TOP / "tests" / "test_plants.py"])
-            plants.guess, plants.slots, plants.sources = 60, self.core, [*plants.sources, "tests/sim"]
+            plants.guess, plants.slots = 60, self.core
             plants.env |= FAST_MALLOC
             yield plants
 
@@ -315,7 +322,7 @@ class Catalog:
             needs = [self.build(builds.SANITIZED)]
             guess = FUZZ_SOAK_SECONDS if self.soak else 10
             suite = Suite(f"fuzz/{name}", [*command, *words], count_fuzzer, self.limit, guess, needs, SANITIZERS)
-            suite.slots, suite.sources = self.core, [source]
+            suite.slots = self.core
             yield suite
 
     def groups(self, sources: list[Path]) -> Iterator[tuple[str, list[Path]]]:
@@ -357,17 +364,16 @@ class Catalog:
                 yield suite
 
     def cluster(self) -> Iterator[Suite]:
-        """--soak runs some once more at their ordinary length, without passthrough and without io_uring."""
-        yield from self.cluster_suites("cluster", CLUSTER_FILES, {})
-        if self.soak and not self.options.passthrough and not self.options.io_uring:
-            fallbacks = dict.fromkeys(SWITCHES.values(), "off") | {"DQLITEFS_SOAK": "0"}
-            sources = [source for source in CLUSTER_FILES if source.parent.name in FALLBACK_SUBJECTS]
-            yield from self.cluster_suites("fallbacks", sources, fallbacks)
+        return self.cluster_suites("cluster", CLUSTER_FILES, {})
 
     def address(self) -> Iterator[Suite]:
         """Without the leak check: it needs ptrace, and a command leaves its memory to the exit."""
         env = {"DQLITEFS": str(builds.ADDRESS.directory / "dqlitefs"), "DQLITEFS_SOAK": "0", "DQLITEFS_SANITIZED": "1"}
-        for suite in self.cluster_suites("address", CLUSTER_FILES, env):
+        suites = list(self.cluster_suites("address", CLUSTER_FILES, env))
+        if self.soak and not self.options.passthrough and not self.options.io_uring:
+            sources = [source for source in CLUSTER_FILES if source.parent.name in FALLBACK_SUBJECTS]
+            suites += self.cluster_suites("fallbacks", sources, env | dict.fromkeys(SWITCHES.values(), "off"))
+        for suite in suites:
             suite.needs = [*suite.needs, self.build(builds.ADDRESS)]
             options = f"detect_leaks=0:log_path='{suite.log.with_suffix('.report')}'"
             suite.env |= {variable: f"{usual}:{options}" for variable, usual in SANITIZERS.items()}
@@ -389,11 +395,11 @@ class Catalog:
         runs["torture"] += ["--nemesis", "kill,stop,partition,absence,transfer,clients"]
         runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants"]
         if self.soak:
-            long = ["--seconds", "240", "--seed", SEED]
+            long = ["--seconds", "120", "--seed", SEED]
             runs = {f"torture-{nodes}": [*long, "--nodes", nodes] for nodes in ("3", "5")}
             runs["torture-strict"] = [*long, "--locks", "cluster"]
         for name, words in runs.items():
-            suite = self.script(name, "torture", words, 330 if self.soak else 120, self.mounting_needs())
+            suite = self.script(name, "torture", words, 210 if self.soak else 120, self.mounting_needs())
             suite.slots = 2 * CORE if self.soak else 1
             yield suite
 

@@ -1,57 +1,52 @@
-"""The results of the soak, which outlive a run: one JSON file with an entry for each suite, and the next unused seed.
+"""What the soak keeps between runs, in one JSON file."""
 
-A result holds for the sources that it was made with: those of the product, and the suite's own files. They are compared
-by content, so a commit that changes only the manual or another test keeps it, and an edit without a commit does not.
-"""
-
-import hashlib
 import json
 import os
 import random
 from collections import defaultdict
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Iterable, Optional
-
-from .suite import TOP
-
-PRODUCT = """
-    fusefs raftlog walrepl packaging meson.build meson_options.txt scripts/commands scripts/third_party/pins.py
-    scripts/third_party/prepare_libfuse.py scripts/third_party/prepare_sqlite.py
-""".split()
+from typing import Any, Optional
 
 
 class Unreadable(Exception):
     """The message names the cause and the remedy."""
 
 
-def digest_of(paths: Iterable[object]) -> str:
-    """Of the names and contents of these files, and of all files in these folders. Paths may be relative to TOP."""
-    digest = hashlib.sha256()
-    for path in (TOP / str(name) for name in paths):
-        for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
-            if file.is_file() and file.suffix != ".pyc":
-                digest.update(bytes(file.relative_to(TOP)) + hashlib.sha256(file.read_bytes()).digest())
-    return digest.hexdigest()[:16]
+@dataclass
+class Entry:
+    """The history of one suite."""
+
+    # The Unix time at which it last ran to its end. Before that a number below 1, so that each clone has its own order.
+    seen_at: float = field(default_factory=random.random)
+    seconds: float = 0  # what it took then
+    has_failed: bool = False
+    seed: Optional[int] = None  # its first one; kept until it passes, so that no finding is lost
 
 
 @dataclass
-class Entry:
-    # The latest attempt, which may have taken several runs:
-    sources: str = ""
-    is_complete: bool = False  # all of it has passed
-    passed_tests: list[str] = field(default_factory=list)  # of a pytest suite, until it is complete
+class Attempt:
+    """One suite in one soak."""
+
+    tests: list[str] = field(default_factory=list)  # those of a pytest suite that need not run again
+    has_ended: bool = False
+    passed: int = 0
+    failed: int = 0
     skipped: int = 0
     seconds: float = 0
-    processor_seconds: float = 0
-    # On any sources:
-    passed_at: float = 0  # Unix time
-    has_failed: bool = False  # since then
-    seed: Optional[int] = None  # its first one; kept until it passes, so that no finding is lost
+    cost: float = 0  # seconds of the whole machine
+    new_seeds: int = 0
+    failed_seeds: int = 0  # of the new ones
 
-    def begin_attempt(self, sources: str) -> None:
-        self.sources, self.is_complete, self.passed_tests = sources, False, []
-        self.seconds = self.processor_seconds = self.skipped = 0
+
+@dataclass
+class Progress:
+    """One soak, over all its runs."""
+
+    spent: float = 0  # seconds of its budget
+    attempts: dict[str, Attempt] = field(default_factory=dict)
+    findings: list[tuple[str, list[str]]] = field(default_factory=list)  # as Run.broken
+    total: dict[str, Any] = field(default_factory=dict)  # the counts of Run.total
 
 
 class Ledger:
@@ -59,12 +54,16 @@ class Ledger:
         """Without a path, it keeps nothing. Raises Unreadable."""
         self.path = path
         self.entries: dict[str, Entry] = defaultdict(Entry)
+        self.soaks: dict[str, Progress] = defaultdict(Progress)  # by the options that chose their suites and budget
         self.next_seed = random.randrange(10**8, 2 * 10**9)  # so that two clones hardly share a seed
         if path and path.exists():
             try:
                 kept = json.loads(path.read_text())
                 self.next_seed = int(kept["next_seed"])
-                self.entries.update({name: Entry(**entry) for name, entry in kept["suites"].items()})
+                self.entries.update({name: Entry(**entry) for name, entry in kept["entries"].items()})
+                for options, soak in kept["soaks"].items():
+                    soak["attempts"] = {name: Attempt(**attempt) for name, attempt in soak["attempts"].items()}
+                    self.soaks[options] = Progress(**soak)
             except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
                 raise Unreadable(f"{path} holds no results ({error}): name another file with --results") from error
 
@@ -77,9 +76,9 @@ class Ledger:
         if not self.path:
             return
         self.path.parent.mkdir(parents=True, exist_ok=True)
-        suites = {name: asdict(entry) for name, entry in sorted(self.entries.items()) if entry != Entry()}
+        kept = {"next_seed": self.next_seed, "entries": self.entries, "soaks": self.soaks}
         with open(f"{self.path}.new", "w") as new:
-            json.dump({"next_seed": self.next_seed, "suites": suites}, new, indent=1)
+            new.write(json.dumps(kept, default=vars))
             new.flush()
             os.fsync(new.fileno())
         os.replace(new.name, self.path)

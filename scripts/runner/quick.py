@@ -10,7 +10,7 @@ LIST = "tests/quick.list"
 LEFT_OUT = """\
 This was the quick tier. It left out most tests on real mounts, the sanitizers, the fuzzers, containers and systemd.
   ./scripts/test --all     runs those too, in about 20 minutes; it installs clang and a browser
-  ./scripts/test --soak    runs long variants and new seeds, for hours; it resumes after an interruption"""
+  ./scripts/test --soak    runs long variants and new seeds, for 150 minutes; it can be interrupted and continued"""
 
 
 class StaleEntry(Exception):

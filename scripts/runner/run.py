@@ -40,18 +40,18 @@ class Run:
         self.interrupted = False
         self.times = read_times()
 
-    def tell(self, suite: Suite, result: Result, problem: str, goes_on: bool = False) -> None:
-        """Prints one line, and the suite's output if it failed. `goes_on` means that only a part of it has run."""
+    def tell(self, suite: Suite, result: Result, problem: str, partly: str = "") -> None:
+        """Prints one line, and the suite's output if it failed. `partly` is the word for an unfinished one."""
         self.total.passed += result.passed
         self.total.failed += result.failed
         self.total.skipped += result.skipped
         cost = f"({suite.took():.0f} s, works {suite.worked:.0f} s)"
         if suite.is_step and not result.failed:
-            print(f"{'part' if goes_on else 'made'} {suite.name:<63} {cost}", flush=True)
+            print(f"{partly or 'made':<4} {suite.name:<63} {cost}", flush=True)
             return
         self.count += 1
         print(
-            f"{'FAIL' if result.failed else 'part' if goes_on else 'ok':<4} {suite.name:<42} {result.passed:3} passed,"
+            f"{'FAIL' if result.failed else partly or 'ok':<4} {suite.name:<42} {result.passed:3} passed,"
             f" {result.failed} failed"
             + (f", {result.skipped} skipped" if result.skipped else "")
             + f"  {cost}"
@@ -73,11 +73,12 @@ class Run:
         self.broken.append((name, [why]))
         print(f"FAIL {name:<42} - {why}", flush=True)
 
+    def has_slots(self, suite: Suite) -> bool:
+        return not self.running or sum(other.slots for other in self.running) + suite.slots <= self.jobs
+
     def next(self) -> Optional[Suite]:
         suite = next((suite for suite in self.waiting if all(need.ended for need in suite.needs)), None)
-        if suite and self.running and sum(other.slots for other in self.running) + suite.slots > self.jobs:
-            return None
-        return suite
+        return suite if suite and self.has_slots(suite) else None
 
     def fill(self, scratch: Path) -> None:
         while not self.interrupted and (suite := self.next()):

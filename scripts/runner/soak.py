@@ -1,29 +1,31 @@
-"""A run that continues the earlier ones.
+"""A run that spends a budget of time, and that can be interrupted and continued.
 
-A suite is current if it has passed on the present sources (ledger.py). The others run: first those that have failed,
-then those that passed longest ago. A suite that Ctrl-C or the time limit ends has neither passed nor failed.
+Each kind of suite has a share of the budget. The next suite comes from the kind that has used the least of its share,
+so a kind without further suites leaves its time to the others. A share limits no suite's length. Within a kind, the
+failed suites come first, and then those that were unseen for longest.
 
-A pytest suite runs in turns, and the ledger has each of its tests that passed. So a file may be of any length, and only
+A pytest suite runs in turns, and the ledger has each of its tests that ended. So a file may be of any length, and only
 a single test has to fit into the watchdog's time.
 """
 
-import math
 import os
 import time
 from collections import defaultdict
 from pathlib import Path
 from typing import Optional
 
-from .catalog import SEED, SWITCHES
-from .ledger import PRODUCT, Entry, Ledger, digest_of
+from .catalog import SEED, SOAK_SHARES, SWITCHES
+from .ledger import Attempt, Entry, Ledger, Progress
 from .load import Load
 from .results import Result, count_pytest, reports_beside, sanitizer_reports
 from .run import Run
-from .suite import INTERRUPTED, TOP, Suite
+from .suite import GRACE, INTERRUPTED, TOP, Suite
 
 KEPT = TOP / "build" / "soak"
 TURN = 120  # seconds after which pytest begins no further test
+RESERVE = GRACE + 15  # seconds at the end of the budget, in which the suites that it cuts clean up
 SEED_VARIABLES = ("DQLITEFS_SEED", "WREP_TEST_SEED")
+SEEDED = ("sim", "torture", "tools")  # the kinds whose findings each belong to one seed
 
 
 def journal_of(suite: Suite) -> Path:
@@ -40,105 +42,132 @@ def read_journal(suite: Suite) -> dict[str, list[str]]:
 
 
 class Soak(Run):
-    def __init__(self, suites: list[Suite], jobs: int, ledger: Ledger, minutes: Optional[float], again: bool) -> None:
+    def __init__(self, suites: list[Suite], jobs: int, ledger: Ledger, name: str, minutes: float) -> None:
+        """Continues the ledger's soak of this name, if there is one."""
         super().__init__(suites, jobs)
-        self.ledger = ledger
+        self.ledger, self.name, self.budget = ledger, name, 60 * minutes
+        self.progress = ledger.soaks[name]
+        self.broken, self.total = self.progress.findings, Result(**self.progress.total)
+        self.origin = time.monotonic() - self.progress.spent - int(os.getenv("DQLITEFS_SETUP_SECONDS", 0))
         self.load = Load()
-        self.deadline = time.monotonic() + 60 * minutes if minutes else math.inf
+        self.commands = {suite: suite.command for suite in suites}
         self.suites = [suite for suite in suites if not suite.is_step]
-        self.commands = {suite: suite.command for suite in self.suites}
-        self.tried: dict[Suite, list[str]] = defaultdict(list)  # tests of this run that the ledger does not have
-        self.failed: set[Suite] = set()  # in this run
-        product = digest_of(PRODUCT)
-        self.sources = {suite: f"{product} {digest_of(suite.sources)}" for suite in self.suites}
-        for suite in self.suites if again else ():
-            self.entry(suite).begin_attempt(self.sources[suite])
-        ledger.save()
+        self.suites.sort(key=lambda suite: (not self.entry(suite).has_failed, self.entry(suite).seen_at))
+        attempts = self.progress.attempts
+        self.attempts = {suite: attempts.setdefault(suite.name, Attempt()) for suite in self.suites}
+        kinds = dict.fromkeys(suite.kind for suite in suites if not suite.is_step)
+        self.kinds = {kind: [self.attempts[suite] for suite in self.suites if suite.kind == kind] for kind in kinds}
+        self.unbuilt: set[Suite] = set()  # the steps that failed in this run
 
     def entry(self, suite: Suite) -> Entry:
         """A run with other switches has results of its own."""
         switches = [f"{name}={value}" for name in (*SWITCHES.values(), "DQLITEFS_LOCKS") if (value := os.getenv(name))]
         return self.ledger.entries[" ".join([suite.name, *switches])]
 
-    def is_current(self, suite: Suite) -> bool:
-        return self.entry(suite).is_complete and self.entry(suite).sources == self.sources[suite]
+    def seconds_left(self) -> float:
+        return self.budget - RESERVE - (time.monotonic() - self.origin)
 
-    def fits(self, suite: Suite) -> bool:
-        """Whether to begin the suite in the time that is left. An interruption wastes all but the work of pytest."""
-        if suite.is_step or suite.count is count_pytest:
-            return True
-        entry = self.entry(suite)
-        return time.monotonic() + (entry.seconds if entry.is_complete else suite.guess) <= self.deadline
+    def save(self) -> None:
+        self.progress.spent = time.monotonic() - self.origin
+        self.progress.total = {word: getattr(self.total, word) for word in ("passed", "failed", "skipped")}
+        self.ledger.save()
+
+    def estimate(self, suite: Suite) -> float:
+        return self.entry(suite).seconds or suite.guess
+
+    def cost(self, suite: Suite, seconds: float) -> float:
+        """The seconds of the whole machine that the suite occupies in this time."""
+        return seconds * min(1, suite.slots / self.jobs)
+
+    def fits(self, suite: Suite, seconds: float) -> bool:
+        """Whether to begin the suite with that much time left. A cut wastes all its work, unless pytest does it."""
+        return seconds >= (TURN / 4 if suite.count is count_pytest else 1.5 * self.estimate(suite))
+
+    def is_covered(self, kind: str) -> bool:
+        return any(attempt.has_ended and attempt.passed + attempt.failed for attempt in self.kinds[kind])
+
+    def rank(self, kind: str) -> tuple[bool, float]:
+        """The lowest one is next: the kinds that would otherwise be missing, and then by the used part of the share."""
+        running = [self.cost(suite, min(self.estimate(suite), TURN)) for suite in self.running if suite.kind == kind]
+        used = sum(running) + sum(attempt.cost for attempt in self.kinds[kind])
+        return bool(running) or self.is_covered(kind), used / SOAK_SHARES[kind]
 
     def arrange(self) -> None:
-        """A step comes just before the first suite that needs it."""
-        due = [suite for suite in self.suites if not self.is_current(suite) and self.fits(suite)]
-        due.sort(key=lambda suite: (not self.entry(suite).has_failed, self.entry(suite).passed_at, suite.slots))
-        self.waiting = list(dict.fromkeys(each for suite in due for each in (*suite.needs, suite)))
+        steps = [suite for suite in self.waiting if suite.is_step]
+        self.waiting = steps + [suite for suite in self.suites if not self.attempts[suite].has_ended]
+        print(f"{max(0, self.budget - self.progress.spent) / 60:.1f} of {self.budget / 60:g} minutes are left")
+
+    def head(self, kind: str, waiting: list[Suite], seconds: float) -> Optional[Suite]:
+        """The kind's next suite. None runs after its build has failed, which leaves an old program."""
+        suites = (suite for suite in waiting if suite.kind == kind and self.unbuilt.isdisjoint(suite.needs))
+        return next((suite for suite in suites if self.fits(suite, seconds)), None)
 
     def next(self) -> Optional[Suite]:
-        """Many long variants never wait. Several of them on one core would miss their time limits."""
-        return super().next() if self.load.has_room() or len(self.running) < len(self.load.processors) else None
+        """A suite, or a step that it needs. Several busy suites on one core would miss their time limits."""
+        if not self.load.has_room() and len(self.running) >= len(self.load.processors):
+            return None
+        for kind in sorted(self.kinds, key=self.rank):
+            if suite := self.head(kind, self.waiting, self.seconds_left()):
+                suite = next((need for need in suite.needs if not need.ended), suite)
+                if suite not in self.running:
+                    return suite if self.has_slots(suite) else None
+        return None
 
     def start(self, suite: Suite, scratch: Path) -> None:
-        if self.failed.intersection(suite.needs) or not self.fits(suite):  # a failed build leaves an old program
-            return
-        if not suite.is_step:
-            self.resume(suite)
-        super().start(suite, scratch)
-
-    def resume(self, suite: Suite) -> None:
         """Gives the suite its seeds, and tells it which tests to leave out."""
-        entry = self.entry(suite)
-        if entry.sources != self.sources[suite] or not (entry.passed_tests or self.tried[suite]):
-            entry.begin_attempt(self.sources[suite])
-        if not self.tried[suite]:
-            entry.skipped = 0
-        if entry.seed is None:
-            entry.seed = self.ledger.take_seeds(suite.seeds)
-        self.ledger.save()
-        words = [entry.seed if word == SEED else word for word in self.commands[suite]]
-        if suite.env.get("DQLITEFS_SOAK") == "1":
-            suite.env = suite.env | {name: os.getenv(name) or str(entry.seed) for name in SEED_VARIABLES}
-        if suite.count is count_pytest:
-            suite.log.parent.mkdir(parents=True, exist_ok=True)
-            journal_of(suite).write_text("")
-            words += [f"--journal={journal_of(suite)}", f"--turn={TURN}"]
-            words += [f"--without={name}" for name in (*entry.passed_tests, *self.tried[suite])]
-        suite.command = words
+        if not suite.is_step:
+            entry = self.entry(suite)
+            entry.seed = entry.seed or self.ledger.take_seeds(suite.seeds)
+            words = [entry.seed if word == SEED else word for word in self.commands[suite]]
+            if suite.env.get("DQLITEFS_SOAK") == "1":
+                suite.env = suite.env | {name: os.getenv(name) or str(entry.seed) for name in SEED_VARIABLES}
+            if suite.count is count_pytest:
+                suite.log.parent.mkdir(parents=True, exist_ok=True)
+                journal_of(suite).write_text("")
+                words += [f"--journal={journal_of(suite)}", f"--turn={TURN}"]
+                words += [f"--without={name}" for name in self.attempts[suite].tests]
+            suite.command = words
+        self.save()
+        super().start(suite, scratch)
 
     def finish(self, suite: Suite, result: Optional[Result], problem: str) -> None:
         tests = read_journal(suite)
-        is_cut_short = problem == INTERRUPTED and not sanitizer_reports(suite.log)
-        if is_cut_short:
+        is_cut = problem == INTERRUPTED and not sanitizer_reports(suite.log)
+        if is_cut:
             result = Result(len(tests["passed"]), len(tests["failed"]), len(tests["skipped"]), tests["failed"])
-            problem = ""
+            problem, tests["interrupted"] = "", []
         elif result and suite.is_overdue:
             result.passed = len(tests["passed"])  # pytest's report counts the interrupted test too
             result.reasons += [f"{name} hangs, or needs to be divided" for name in tests["interrupted"]]
-        goes_on = is_cut_short or bool(tests["postponed"])
         if result:
-            self.tell(suite, result, problem, goes_on)
+            self.tell(suite, result, problem, "cut" if is_cut else "part" if tests["postponed"] else "")
         if result and result.failed:
-            self.failed.add(suite)
             self.keep_log(suite)
-        if suite.is_step:
-            return
-        entry = self.entry(suite)
-        entry.seconds += round(suite.took())
-        entry.processor_seconds += round(suite.worked)
-        entry.skipped += result.skipped if result else 0
-        self.tried[suite] += tests["failed"] + tests["skipped"] + tests["interrupted"]
-        # Any test of the turn may have caused a sanitizer's report or left a mount behind.
-        (self.tried[suite] if problem else entry.passed_tests).extend(tests["passed"])
-        if suite in self.failed:
-            entry.has_failed = True
-        elif not goes_on:
-            entry.is_complete, entry.has_failed, entry.passed_at = True, False, time.time()
-            entry.passed_tests, entry.seed = [], None
-        self.ledger.save()
+            self.unbuilt |= {suite} if suite.is_step else set()
+        if suite.count is count_pytest or not (suite.is_step or is_cut):  # another suite starts again after a cut
+            self.attempts[suite].tests += tests["passed"] + tests["failed"] + tests["skipped"] + tests["interrupted"]
+            self.record(suite, result or Result(), bool(problem), not is_cut and not tests["postponed"])
         if tests["postponed"]:
             self.waiting.insert(0, suite)
+        self.save()
+
+    def record(self, suite: Suite, result: Result, has_problem: bool, has_ended: bool) -> None:
+        attempt, entry = self.attempts[suite], self.entry(suite)
+        attempt.has_ended = has_ended
+        attempt.passed += result.passed
+        attempt.failed += result.failed
+        attempt.skipped += result.skipped
+        attempt.seconds += suite.took()
+        if not entry.has_failed:  # a repeat has no new seeds, and takes no time from the rotation of its kind
+            attempt.cost += max(self.cost(suite, suite.took()), suite.worked / len(self.load.processors))
+            if suite.kind in SEEDED and SEED in self.commands[suite]:
+                # A problem, such as a sanitizer's report, has counted its seed's failure a second time.
+                attempt.failed_seeds = min(suite.seeds, max(result.failed - has_problem, has_problem))
+                attempt.new_seeds = min(suite.seeds, result.passed + attempt.failed_seeds)
+        entry.has_failed = bool(attempt.failed) or (entry.has_failed and not has_ended)
+        if has_ended:
+            entry.seen_at, entry.seconds = time.time(), attempt.seconds
+            entry.seed = entry.seed if entry.has_failed else None
 
     def keep_log(self, suite: Suite) -> None:
         """The next run overwrites the original."""
@@ -149,23 +178,55 @@ class Soak(Run):
 
     def wait(self) -> None:
         super().wait()
-        if time.monotonic() >= self.deadline and not self.interrupted:
-            self.waiting.clear()
-            for suite in self.running:
-                if not suite.late:
-                    suite.interrupt()
+        if time.monotonic() - self.origin > self.progress.spent + 30:  # the runner may be killed
+            self.save()
+        for suite in self.running if self.seconds_left() <= 0 else ():
+            if not suite.late:
+                suite.interrupt()
 
-    def summary(self) -> str:
-        """Lines that end with "N of M suites are current"."""
-        current = [suite for suite in self.suites if self.ledger.path and self.is_current(suite)]
-        worked = sum(self.entry(suite).processor_seconds for suite in current)
-        lines = [f"the current suites took {worked:.0f} s of processor time"]
-        if skipping := [suite.name for suite in current if self.entry(suite).skipped]:
-            lines += [f"current, but with skipped tests: {', '.join(skipping)}"]
-        if not self.ledger.path:
-            lines += ["the results of a run with -k, --coverage, another program or a given seed are not kept"]
-        elif len(current) < len(self.suites):
-            lines += ["the soak is not complete: run it again to continue, with ten minutes or more and no --again"]
-        elif not self.started:
-            lines += ["nothing was left to run: --again repeats the suites, with new seeds"]
-        return "\n".join([*lines, f"{len(current)} of {len(self.suites)} suites are current"])
+    def plan(self) -> list[str]:
+        """The suites that would run if each took what it last took, or its guess, and the builds took no time."""
+        self.ledger.save()  # the order of the unseen suites
+        self.arrange()
+        used = {kind: sum(attempt.cost for attempt in attempts) for kind, attempts in self.kinds.items()}
+        seconds, lines = self.seconds_left(), []
+        while heads := [suite for kind in used if (suite := self.head(kind, self.waiting, seconds))]:
+            suite = min(heads, key=lambda suite: used[suite.kind] / SOAK_SHARES[suite.kind])
+            self.waiting.remove(suite)
+            used[suite.kind] += self.cost(suite, self.estimate(suite))
+            seconds -= self.cost(suite, self.estimate(suite))
+            lines += [f"plan {suite.name:<50} about {self.estimate(suite):.0f} s"]
+        return [*lines, *self.left_for_later(self.waiting)]
+
+    def left_for_later(self, left: list[Suite]) -> list[str]:
+        names = {kind: [suite.name for suite in left if suite.kind == kind] for kind in self.kinds}
+        return [f"left for later, {len(some)} of --{kind}: {' '.join(some)}" for kind, some in names.items() if some]
+
+    def close(self, wants_all: bool) -> tuple[list[str], bool]:
+        """Ends the soak, unless it was interrupted. Returns its summary, and whether it ran all that it had to:
+        a whole suite of each kind, each suite that had failed before, and with `wants_all` every suite."""
+        left = [suite for suite in self.suites if not self.attempts[suite].has_ended]
+        lines = self.left_for_later(left)
+        if skipping := [suite.name for suite in self.suites if self.attempts[suite].skipped]:
+            lines += [f"with skipped tests: {' '.join(skipping)}"]
+        for kind in (kind for kind in SEEDED if kind in self.kinds):
+            new = sum(attempt.new_seeds for attempt in self.kinds[kind])
+            failed = sum(attempt.failed_seeds for attempt in self.kinds[kind])
+            lines += [f"new seeds of {kind}: {new} ran, {failed} gave a finding"]
+        if failed_suites := [f"--suite={suite.name}" for suite in self.suites if self.attempts[suite].failed]:
+            lines += [f"repeat the failed suites with --soak {' '.join(failed_suites)}"]
+        missing = [f"--{kind}" for kind in self.kinds if not self.is_covered(kind)] if self.kinds else ["any suite"]
+        missing += [suite.name for suite in left if wants_all or self.entry(suite).has_failed]
+        self.save()
+        if self.interrupted:
+            verdict = "was interrupted" + (": the same command continues it" if self.ledger.path else "")
+        else:
+            verdict = "has findings" if self.total.failed else "is incomplete" if missing else "found nothing"
+            lines += [f"had to run, and did not: {' '.join(missing)}"] * bool(missing)
+            # The next soak continues a file that was cut. Else the end of a long one might never run.
+            cut = [suite for suite in left if not self.entry(suite).has_failed and not wants_all]
+            rest = {suite.name: Attempt(tests) for suite in cut if (tests := self.attempts[suite].tests)}
+            self.ledger.soaks[self.name] = Progress(attempts=rest)
+            self.ledger.save()
+        ran = f"{len(self.suites) - len(left)} of {len(self.suites)} suites in {self.progress.spent / 60:.0f} minutes"
+        return [*lines, f"after {ran}, the soak {verdict}"], not missing

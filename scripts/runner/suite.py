@@ -45,7 +45,7 @@ class Suite:
     needs: Sequence["Suite"] = ()  # these have to end first
     env: dict[str, str] = field(default_factory=dict)
     slots: int = 1  # how many of the -j places it occupies
-    sources: Sequence[object] = ()  # its own files and folders: the soak repeats it when they change
+    kind: str = ""  # the option of scripts/test that chooses it; a step has none
     seeds: int = 1  # how many consecutive seeds it uses in the soak
     ended: bool = False
     late: bool = False

@@ -48,8 +48,8 @@ def write_tests(tree, name, **bodies):
 
 
 def write_simulators(tree):
-    """Stand-ins that note their arguments for seen(), and fail while the tree has the file `broken`."""
-    text = '#!/bin/sh\necho "${0##*/} $*" >>seen\n[ ! -e broken ] && echo "1 passed, 0 failed"\n'
+    """Stand-ins that note their arguments for seen()."""
+    text = '#!/bin/sh\necho "${0##*/} $*" >>seen\necho "1 passed, 0 failed"\n'
     for build in ("build", "build/sanitized"):
         for program in ("dqlitefs-sim", "tests/sim/dqlitefs-world"):
             write(tree, f"{build}/{program}", text)

@@ -49,6 +49,6 @@ def test_only_the_quick_tier_installs_nothing_more(tree, words, packages):
     assert subprocess.check_output([tree / "scripts/test", *words.split()], text=True) == packages + "\n"
 
 
-@pytest.mark.parametrize("words", ["--minutes 5", "--again", "--soak --minutes 0", "--all --rest", "--all --lint"])
+@pytest.mark.parametrize("words", ["--plan", "--soak --lint", "--soak --minutes 0", "--all --rest", "--all --lint"])
 def test_options_that_would_have_no_effect_are_refused(tree, words):
     assert run(tree, *words.split()) == (2, [])

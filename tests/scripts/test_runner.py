@@ -45,8 +45,8 @@ def test_last_line_counts_skipped_tests_and_skipped_files(tree):
     "options, expected",
     [
         (["--passthrough=off", "--io-uring=on"], ["None off on"]),
-        (["--soak"], ["0 off off", "1 None None"]),
-        (["--soak", "--io-uring=off"], ["1 None off"]),
+        (["--soak", "--address"], ["0 None None", "0 off off", "1 None None"]),
+        (["--soak", "--address", "--io-uring=off"], ["0 None off", "1 None off"]),
     ],
 )
 def test_switches_reach_the_cluster_tests(tree, options, expected):
@@ -57,6 +57,7 @@ def test_switches_reach_the_cluster_tests(tree, options, expected):
         "    values = [os.environ.get('DQLITEFS_' + name) for name in ('SOAK', 'PASSTHROUGH', 'IO_URING')]\n"
         "    with open('seen', 'a') as seen: print(*values, file=seen)\n"
     )
+    (tree / "scripts/instrument").symlink_to(shutil.which("true"))
     assert run(tree, "--cluster", *options)[0] == 0
     assert sorted((tree / "seen").read_text().splitlines()) == expected
 

@@ -1,4 +1,4 @@
-"""The soak continues where it stopped, and counts a suite as current only if all of it has passed on these sources."""
+"""The soak spends its budget on every kind of suite, in rotation, and calls nothing passed that has not ended."""
 
 import re
 
@@ -6,16 +6,15 @@ import pytest
 from small_tree import needs_root, run, seen, write, write_simulators, write_tests
 
 pytestmark = needs_root
-FAILS_IF_BROKEN = "assert not os.path.exists('broken')"
 HANGS = "[__import__('time').sleep(0.1) for _ in range(9000)]"
 INTERRUPTS_ONCE = f"if not os.path.exists('once'): os.mkdir('once'); os.kill(os.getppid(), signal.SIGINT); {HANGS}"
 
 
-def soak(tree, *options, kind="files"):
-    """(exit status, "N of M", what has run)"""
-    status, lines = run(tree, "--soak", kind, "--io-uring=on", "-j1", *options)
-    assert re.fullmatch(r"\d+ passed, \d+ failed(, \d+ skipped)?", lines[-1])
-    return status, re.fullmatch("(.*) suites are current", lines[-2])[1], seen(tree)
+def soak(tree, *options):
+    """(exit status, what has run, output). Without a kind, it runs the subject `files`."""
+    kinds = [] if {"--sim", "--sweep"} & set(options) else ["files"]
+    status, lines = run(tree, "--soak", *kinds, "-j1", *options)
+    return status, seen(tree), "\n".join(lines)
 
 
 def shorten_turns(tree):
@@ -23,99 +22,116 @@ def shorten_turns(tree):
         source.write("TURN = 0\n")
 
 
-def steer_clock(tree):
-    """The runner's clock is ahead by as many minutes as the file `minutes` has bytes."""
+@pytest.fixture
+def tree(tree):
+    """Unseen suites run in the catalog's order. The clock is ahead by as many minutes as `minutes` has bytes."""
     write(tree, "minutes", "")
     clock = f"time.monotonic = lambda real=time.monotonic: real() + 60 * os.path.getsize({str(tree / 'minutes')!r})"
-    write(tree, "scripts/runner/__init__.py", f"import os, time\n{clock}\n")
+    write(tree, "scripts/runner/__init__.py", f"import os, random, time\nrandom.random = lambda: 0\n{clock}\n")
+    for name, minutes in (("sweep", 2), ("tools", 4)):
+        write(tree, f"scripts/{name}", f"#!/bin/sh\ntruncate -s +{minutes} minutes\necho '1 passed, 0 failed'\n")
+    return tree
 
 
-def test_interrupted_soak_continues_with_the_interrupted_test(tree):
+def suites(word, output):
+    return re.findall(rf"^{word} +(\S+)", output, re.M)
+
+
+def test_kinds_share_the_budget_and_rotate_also_a_suite_longer_than_its_share(tree):
+    words = ["--sweep", "--tools", "--minutes=12"]
+    for expected in (["sweep-1", "tools-1", "sweep-2"], ["sweep-3", "tools-2", "sweep-4"]):
+        status, _, output = soak(tree, *words)
+        assert (status, suites("ok", output)) == (0, expected)
+    assert "left for later, 5 of --tools: tools-3 tools-4 tools-5 tools-6 tools-1\n" in output
+    assert suites("plan", soak(tree, *words, "--plan")[2])[:2] == ["sweep-5", "tools-3"]
+    status, _, output = soak(tree, "--sweep", "--tools", "--minutes=5")
+    assert (status, suites("ok", output)) == (3, ["sweep-5"]) and "had to run, and did not: --tools" in output
+
+
+def test_interrupted_program_stays_first_in_the_continued_soak(tree):
+    write(tree, "scripts/sweep", "#!/bin/sh\nkill -INT $PPID\nexec sleep 900\n")
+    status, _, output = soak(tree, "--sweep", "--tools")
+    assert (status, suites("cut", output)) == (130, ["sweep-1"])
+    assert suites("plan", soak(tree, "--sweep", "--tools", "--plan")[2])[:2] == ["sweep-1", "tools-1"]
+
+
+def test_fresh_clones_differ_in_their_order_and_each_keeps_its_own(tree):
+    write(tree, "scripts/runner/__init__.py", "")
+    first, again, other = (soak(tree, "--sweep", "--plan", f"--results={tree / name}")[2] for name in "aab")
+    assert first == again != other and not (tree / "minutes").read_text()
+
+
+def test_continued_soak_spends_only_the_rest_and_keeps_its_findings(tree):
+    write_tests(tree, "a", a="os.truncate('minutes', 6); assert 0")
+    write_tests(tree, "b", b1="", b2=INTERRUPTS_ONCE, b3="os.truncate('minutes', 7)")
+    write_tests(tree, "c", c=f"os.truncate('minutes', 11); {HANGS}")
+    status, ran, output = soak(tree, "--minutes=12")
+    assert (status, ran, suites("cut", output)) == (130, ["a", "b1", "b2"], ["cluster/test_b"])
+    status, ran, output = soak(tree, "--minutes=12")
+    assert (status, ran, suites("cut", output)) == (1, ["b2", "b3", "c"], ["cluster/test_c"])
+    assert "failed: cluster/test_a" in output and output.endswith("has findings\n3 passed, 1 failed")
+
+
+def test_cut_file_has_not_passed_and_the_next_soak_reaches_its_end(tree):
+    write_tests(tree, "a", a1="", a2=f"if not os.path.getsize('minutes'): os.truncate('minutes', 4); {HANGS}")
+    status, ran, output = soak(tree, "--minutes=5")
+    assert (status, ran, suites("ok", output)) == (3, ["a1", "a2"], [])
+    assert soak(tree, "--minutes=5")[:2] == (0, ["a2"])
+
+
+def test_failed_suites_come_first_and_a_pattern_repeats_only_its_suites(tree):
     write_tests(tree, "a", a="")
-    write_tests(tree, "b", b1="", b2=INTERRUPTS_ONCE, b3="")
-    write_tests(tree, "c", c="")
-    assert soak(tree) == (130, "1 of 3", ["a", "b1", "b2"])
-    assert soak(tree) == (0, "3 of 3", ["b2", "b3", "c"])
-    assert soak(tree) == (0, "3 of 3", [])
-    assert soak(tree, "--again") == (0, "3 of 3", ["a", "b1", "b2", "b3", "c"])
-
-
-def test_changed_product_repeats_failed_suites_first_and_then_the_oldest(tree):
-    write_tests(tree, "a", a="")
-    write_tests(tree, "b", b="")
-    write_tests(tree, "c", c="")
-    assert soak(tree) == (0, "3 of 3", ["a", "b", "c"])
-    write(tree, "docs/page.md", "no source of the product")
-    write_tests(tree, "a", a="pass")
-    write_tests(tree, "c", c1="", c2="assert 0")
-    assert soak(tree) == (1, "2 of 3", ["a", "c1", "c2"])
-    write(tree, "raftlog/log/log.c", "")
-    assert soak(tree) == (1, "2 of 3", ["c1", "c2", "b", "a"])
+    write_tests(tree, "b", b1="", b2="assert 0")
+    assert soak(tree)[:2] == (1, ["a", "b1", "b2"])
+    assert suites("plan", soak(tree, "--plan")[2]) == ["cluster/test_b", "cluster/test_a"]
+    write_tests(tree, "b", b1="", b2="")
+    assert soak(tree, "--suite=*_b")[:2] == (0, ["b1", "b2"])
+    assert soak(tree, "--suite=*_b", "--suite=*_c")[:2] == (1, [])
 
 
 def test_long_file_runs_in_turns_and_a_later_turn_hides_no_failure(tree):
     shorten_turns(tree)
     own_process = "os.mkdir(f'process-{os.getpid()}')"
-    write_tests(tree, "a", a1=own_process, a2=FAILS_IF_BROKEN, a3="pytest.skip()", a4=own_process)
-    write(tree, "broken", "")
-    assert soak(tree) == (1, "0 of 1", ["a1", "a2", "a3", "a4"])
-    (tree / "broken").unlink()
-    assert soak(tree) == (0, "1 of 1", ["a2", "a3"])
+    write_tests(tree, "a", a1=own_process, a2="assert 0", a3="pytest.skip()", a4=own_process)
+    status, ran, output = soak(tree)
+    assert (status, ran) == (1, ["a1", "a2", "a3", "a4"]) and "with skipped tests: cluster/test_a" in output
     (log,) = tree.glob("build/soak/*.log")
     assert "test_a2 FAILED" in log.read_text()
-    assert "current, but with skipped tests: cluster/test_a" in run(tree, "--soak", "files", "--io-uring=on")[1]
-
-
-def test_time_limit_ends_the_run_without_a_failure(tree):
-    steer_clock(tree)
-    write_tests(tree, "a", a1="", a2=f"if not os.path.getsize('minutes'): os.truncate('minutes', 5); {HANGS}")
-    write_tests(tree, "b", b="")
-    assert soak(tree, "--minutes=5") == (0, "0 of 2", ["a1", "a2"])
-    assert soak(tree, "--minutes=5") == (0, "2 of 2", ["a2", "b"])
 
 
 def test_test_of_over_ten_minutes_fails_by_its_name_and_the_others_run(tree):
-    steer_clock(tree)
     shorten_turns(tree)
     write_tests(tree, "a", a1=f"os.truncate('minutes', 10); {HANGS}", a2="")
-    status, lines = run(tree, "--soak", "files", "--io-uring=on")
-    assert (status, lines[-2:], seen(tree)) == (1, ["0 of 1 suites are current", "1 passed, 1 failed"], ["a1", "a2"])
-    assert "test_a.py::test_a1 hangs" in "".join(lines)
+    status, ran, output = soak(tree)
+    assert (status, ran) == (1, ["a1", "a2"]) and "test_a.py::test_a1 hangs" in output
 
 
 @pytest.mark.parametrize("then", ["", INTERRUPTS_ONCE], ids=["ended", "interrupted"])
 def test_tests_beside_a_report_of_a_sanitizer_have_not_passed(tree, then):
     write(tree, "report", "SUMMARY: ThreadSanitizer: data race\n")
     write_tests(tree, "a", a1="os.system('mv report build/test/cluster/test_a.report.1')", a2=then)
-    assert soak(tree) == (130 if then else 1, "0 of 1", ["a1", "a2"])
-    assert soak(tree) == (0, "1 of 1", ["a1", "a2"])
+    assert soak(tree)[:2] == (130 if then else 1, ["a1", "a2"])
+    assert soak(tree, "--restart")[:2] == (0, ["a1", "a2"])
 
 
-def test_failed_build_a_part_or_other_switches_make_no_suite_current(tree):
-    write_tests(tree, "a", a1="", a2="")
+def test_failed_build_runs_no_old_program(tree):
+    write_tests(tree, "a", a="")
     write(tree, "tests/compat/programs.py", "raise SystemExit(1)")
-    assert soak(tree) == (1, "0 of 1", [])
-    write(tree, "tests/compat/programs.py", "")
-    assert soak(tree, "-k", "a1") == (0, "0 of 1", ["a1"])
-    assert soak(tree, "--locks=cluster")[2] == ["a1", "a2"]
-    assert soak(tree) == (0, "1 of 1", ["a1", "a2"])
+    assert soak(tree)[:2] == (1, [])
 
 
-def test_simulators_keep_their_seeds_until_they_pass_and_then_get_unused_ones(tree):
-    def seeds(expected_status):
-        status, _, commands = soak(tree, kind="--sim")
-        assert status == expected_status and commands
+def test_seeds_stay_until_they_pass_and_count_as_new_only_once(tree):
+    def seeds(expected_status, counts):
+        status, commands, output = soak(tree, "--sim", "--suite=*/log-?")
+        assert status == expected_status and f"new seeds of sim: {counts} gave a finding" in output
         runs = (map(int, re.search(r"--first (\d+) --seeds (\d+)", command).groups()) for command in commands)
         return sorted(seed for first, count in runs for seed in range(first, first + count))
 
+    write(tree, "build/dqlitefs-sim", '#!/bin/sh\necho "$*" >>seen\necho "347 passed, 3 failed"\nexit 1\n')
+    failed = seeds(1, "700 ran, 6")
     write_simulators(tree)
-    write(tree, "broken", "")
-    failed = seeds(1)
-    (tree / "broken").unlink()
-    write(tree, "walrepl/a.c", "mended")
-    assert seeds(0) == failed
-    write(tree, "walrepl/a.c", "changed")
-    later = seeds(0)
+    assert seeds(0, "0 ran, 0") == failed
+    later = seeds(0, "2 ran, 0")
     assert min(later) > max(failed) and len({*failed, *later}) == 2 * len(failed)
 
 
