@@ -129,23 +129,20 @@ static const char *project(const char *option, char *text)
 
 static const char *addresses(const char *option, char *text)
 {
-	const char *items[ADDRESSES_MAX + 1] = {NULL}, *why, *list = NULL;
+	const char *items[ADDRESSES_MAX + 1] = {NULL}, *why;
 
 	if (fsd_list_parse(text, FSD_LIST_WORDS, items, ADDRESSES_MAX, &why)) {
 		fsd_complain("--%s: %s", option, why);
 		return NULL;
 	}
-	for (const char **item = items; *item; item++)
-		list = list ? fsd_setup_text("%s,%s", list, *item) : *item;
-	return list;
+	return items[0] ? fsd_setup_join(items, ",") : NULL;
 }
 
 static const char *machines(const char *option, char *text)
 {
 	const char *list = addresses(option, text);
-	char *rest = list ? fsd_setup_text("%s", list) : NULL;
 
-	for (const char *name; (name = strsep(&rest, ","));)
+	FSD_EACH_PART(name, list, ",")
 		if (!fsd_ssh_is_destination(name)) {
 			fsd_complain(
 				"--%s %s: give HOST or USER@HOST, and put options for ssh into ~/.ssh/config",
@@ -255,7 +252,7 @@ static bool fits_together(const struct fsd_setup_request *r)
 
 static bool take_directory(struct fsd_setup_request *r, const char *typed)
 {
-	r->further = fsd_places_join(r->further, typed);
+	r->further = fsd_setup_list(fsd_strv_union(r->further, FSD_STRV(typed)));
 	return take_setting(&r->given, FSD_OPT_DIRECTORY, typed);
 }
 
@@ -283,7 +280,8 @@ static bool take_option(struct fsd_setup_request *r, int option, const char *val
 	if (option == FSD_OPT_JOIN)
 		r->invitation = value;
 	else if (option == FSD_OPT_VOLUME)
-		r->volumes = fsd_places_join(r->volumes, value[0] ? value : "''");
+		r->volumes = fsd_setup_list(
+			fsd_strv_union(r->volumes, FSD_STRV(value[0] ? value : "''")));
 	else if (option == FSD_OPT_DRY_RUN)
 		r->is_dry_run = true;
 	else if (option == FSD_OPT_UNDO)
@@ -291,8 +289,8 @@ static bool take_option(struct fsd_setup_request *r, int option, const char *val
 	else if (option == FSD_OPT_KEEP_OPTIONS)
 		r->keeps_options = true;
 	else if (option == FSD_OPT_DROP)
-		r->dropped = r->dropped ? fsd_setup_text("%s\n%s", r->dropped, value)
-					: fsd_setup_text("%s", value);
+		r->dropped = fsd_setup_list(
+			fsd_strv_union(r->dropped, FSD_STRV(value[0] ? value : NULL)));
 	else if (option == FSD_OPT_FORCE)
 		r->is_forced = true;
 	else if (option == FSD_OPT_RESTART)

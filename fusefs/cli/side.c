@@ -34,7 +34,7 @@ static bool control(const struct fsd_mountinfo *node, const char *verb, const ch
 	fflush(stdout);
 	if (is_known && (command || !is_service))
 		return fsd_machine_run(FSD_OUTPUT_SHOWN,
-				       is_service ? FSD_WORDS("sh", "-c", command) : words);
+				       is_service ? FSD_STRV("sh", "-c", command) : words);
 	fsd_complain("cannot tell how this node is started: stop it yourself, and see \"Two "
 		     "histories\" in the manual's page on managing a cluster");
 	return false;
@@ -42,12 +42,12 @@ static bool control(const struct fsd_mountinfo *node, const char *verb, const ch
 
 static bool stop(const struct fsd_mountinfo *node)
 {
-	return control(node, "stop", FSD_WORDS("dqlitefs", "umount", node->mountpoint, "--force"));
+	return control(node, "stop", FSD_STRV("dqlitefs", "umount", node->mountpoint, "--force"));
 }
 
 static bool start(const struct fsd_mountinfo *node)
 {
-	return control(node, "start", FSD_WORDS("dqlitefs", "mount", node->mountpoint));
+	return control(node, "start", FSD_STRV("dqlitefs", "mount", node->mountpoint));
 }
 
 static bool is_contradicted(const json_t *status)
@@ -210,7 +210,7 @@ int fsd_side_secede(const struct fsd_mountinfo *node)
 		return FSD_EXIT_FAILED;
 	is_recovered =
 		fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-				FSD_WORDS("dqlitefs", "recover", "--data", node->source, "--yes"));
+				FSD_STRV("dqlitefs", "recover", "--data", node->source, "--yes"));
 	if (!start(node) || !is_recovered)
 		return FSD_EXIT_FAILED;
 	printf("this node is now a cluster of its own, and the other nodes still serve their data:\n"

@@ -102,12 +102,34 @@ const char **fsd_strv_split(const char *text, const char *separators)
 	return list;
 }
 
+const char **fsd_strv_copy(const char *const *list)
+{
+	return fsd_strv_concat(list, NULL);
+}
+
 const char **fsd_strv_concat(const char *const *first, const char *const *second)
 {
 	const char **list = NULL;
 
 	fsd_strv_extend(&list, first);
 	fsd_strv_extend(&list, second);
+	return list;
+}
+
+const char **fsd_strv_union(const char *const *first, const char *const *second)
+{
+	AUTO_STRV const char **all = fsd_strv_concat(first, second);
+
+	return fsd_strv_difference(all, NULL);
+}
+
+const char **fsd_strv_difference(const char *const *first, const char *const *second)
+{
+	const char **list = NULL;
+
+	FSD_EACH_STRING(string, first)
+		if (!fsd_strv_contains(second, string))
+			fsd_strv_add_once(&list, string);
 	return list;
 }
 

@@ -59,8 +59,12 @@ json_t *fsd_strv_json(const char *const *list);
 
 /* Returns the parts of `text` between any of the characters in `separators`, without the empty ones. `text` may be NULL. */
 const char **fsd_strv_split(const char *text, const char *separators);
+const char **fsd_strv_copy(const char *const *list);
 /* Returns the strings of `first`, followed by those of `second`. */
 const char **fsd_strv_concat(const char *const *first, const char *const *second);
+/* Return, each once and in their order, the strings that are in either list; or those of `first` that `second` lacks. */
+const char **fsd_strv_union(const char *const *first, const char *const *second);
+const char **fsd_strv_difference(const char *const *first, const char *const *second);
 /* Returns the strings of a JSON array, with "" for an element of another type. */
 const char **fsd_strv_of_json(const json_t *array);
 

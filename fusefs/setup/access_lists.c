@@ -84,8 +84,8 @@ static void find_users(struct fsd_job *job)
 	if (has_users || !job->application.kind)
 		return;
 	has_users = true;
-	for (const char *const *process = fsd_processes_of(&job->application); *process; process++)
-		add_process(*process);
+	FSD_EACH_STRING(process, fsd_processes_of(&job->application))
+		add_process(process);
 	FSD_EACH_MEMBER(member, &job->application)
 		add_account(member->user);
 }

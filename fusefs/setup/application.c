@@ -34,20 +34,12 @@ enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan)
 	return FSD_PLAN_KEYS;
 }
 
-static const char *joined(const json_t *names, const char *separator)
-{
-	const char *text = "";
-
-	for (size_t i = 0; i < json_array_size(names); i++)
-		text = fsd_setup_text("%s%s%s", text, i ? separator : "", fsd_word(names, i));
-	return text;
-}
-
+/* Returns the lines with " + " between them. */
 static const char *in_one_line(const char *lines)
 {
-	json_auto_t *names = fsd_words_of(lines, "\n");
+	AUTO_STRV const char **names = fsd_strv_split(lines, "\n");
 
-	return joined(names, " + ");
+	return fsd_setup_join(names, " + ");
 }
 
 const char *fsd_setup_application_name(const struct fsd_plan *plan)
@@ -75,11 +67,10 @@ static void warn(const char *text)
 
 static int read_traits(struct fsd_job *job)
 {
-	const char *lines = job->plan.of[FSD_PLAN_TRAITS];
-	char *rest = lines ? fsd_setup_text("%s", lines) : NULL;
 	struct fsd_workload *w = &job->application;
 
-	for (char *value; (value = strsep(&rest, "\n"));) {
+	FSD_EACH_STRING(trait, fsd_plan_list(&job->plan, FSD_PLAN_TRAITS)) {
+		char *value = fsd_setup_text("%s", trait);
 		const char *name = strsep(&value, "=");
 		const char *remedy = fsd_trait_add(&w->traits, name, value ? value : "");
 
@@ -95,22 +86,23 @@ static int read_traits(struct fsd_job *job)
 
 static bool write_traits(struct fsd_job *job)
 {
-	const char *lines = NULL, *name;
+	AUTO_STRV const char **lines = NULL;
+	const char *name;
 	json_t *values;
 
 	json_object_foreach(job->application.traits, name, values)
 	{
-		for (size_t i = 0; i < json_array_size(values); i++) {
-			const char *line = fsd_setup_text("%s=%s", name, fsd_word(values, i));
+		FSD_EACH_TEXT(value, values) {
+			const char *line = fsd_setup_text("%s=%s", name, value);
 
 			if (!fsd_plan_is_text(line))
 				return fsd_setup_fail(
 					"the application's %s has a control character, or is no UTF-8: rename it",
 					name);
-			lines = lines ? fsd_setup_text("%s\n%s", lines, line) : line;
+			fsd_strv_add(&lines, line);
 		}
 	}
-	job->plan.of[FSD_PLAN_TRAITS] = lines;
+	fsd_plan_set_list(&job->plan, FSD_PLAN_TRAITS, lines);
 	return true;
 }
 
@@ -124,8 +116,8 @@ void fsd_setup_application_show(const struct fsd_job *job)
 			fsd_setup_say("%-16s %s", "part", member->id);
 	json_object_foreach(job->application.traits, name, values)
 	{
-		for (size_t i = 0; i < json_array_size(values); i++)
-			fsd_setup_say("%-16s %s", name, fsd_word(values, i));
+		FSD_EACH_TEXT(value, values)
+			fsd_setup_say("%-16s %s", name, value);
 	}
 }
 
@@ -192,8 +184,8 @@ bool fsd_setup_application_find(struct fsd_job *job)
 	if (!fsd_plan_is_text(w->id))
 		return fsd_setup_fail("the application's name has a control character, or is no "
 				      "UTF-8: rename it");
-	job->plan.of[fsd_setup_application_key(&job->plan)] =
-		w->members ? joined(fsd_group_names(w), "\n") : fsd_setup_text("%s", w->id);
+	fsd_plan_set_list(&job->plan, fsd_setup_application_key(&job->plan),
+			  w->members ? w->names : FSD_STRV(w->id));
 	job->plan.of[FSD_PLAN_ENGINE] = w->engine ? fsd_setup_text("%s", w->engine) : NULL;
 	if (job->stage == FSD_STAGE_PLANNED && !job->plan.of[FSD_PLAN_JOIN])
 		job->plan.of[FSD_PLAN_USER] = user_of(w);

@@ -71,10 +71,9 @@ void fsd_archive_space_report(const struct fsd_job *job)
 	if (job->stage == FSD_STAGE_MOVED)
 		base_mib = tree_mib(job->mountpoint);
 	else if (!of[FSD_PLAN_JOIN])
-		for (const char *const *path = fsd_places_replicated(job); *path; path++)
-			base_mib +=
-				tree_mib(fsd_places_aside(job, *path) ? fsd_places_aside(job, *path)
-								      : *path);
+		FSD_EACH_STRING(path, fsd_places_replicated(job))
+			base_mib += tree_mib(
+				fsd_places_aside(job, path) ? fsd_places_aside(job, path) : path);
 	if (bases)
 		SAY("up to %" PRIu64 " full copies%s, and all commits between them",
 		    "archive needs", bases, where);

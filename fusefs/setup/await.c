@@ -64,8 +64,8 @@ bool fsd_await_node(struct fsd_job *job)
 		if (health != FSD_NOT_READY)
 			return job->plan.of[FSD_PLAN_JOIN] ||
 			       fsd_machine_run(FSD_OUTPUT_SHOWN,
-					       FSD_WORDS("dqlitefs", "wait", job->mountpoint,
-							 "--leader"));
+					       FSD_STRV("dqlitefs", "wait", job->mountpoint,
+							"--leader"));
 		led_ms = rlog_clock_ms();
 		if (led_ms >= told_ms + PROGRESS_MS) {
 			fsd_setup_say("  %s", line);
@@ -80,9 +80,8 @@ bool fsd_await_node(struct fsd_job *job)
 static const char *find_rejection(const struct fsd_job *job, const json_t *status)
 {
 	const char *why = fsd_string_at(status, "why_no_leader");
-	char *rest = fsd_setup_text("%s", job->invitation.members);
 
-	for (const char *member; why && (member = strsep(&rest, ","));) {
+	FSD_EACH_PART(member, why ? job->invitation.members : NULL, ",") {
 		const char *rejection = fsd_setup_text(FSD_REJECTS_FORMAT, member);
 
 		if (strstr(why, rejection))

@@ -59,7 +59,7 @@ static bool set_order(struct fsd_job *job, bool is_wanted)
 	if (is_wanted ? !fsd_setup_conf_write(path, order) : !fsd_setup_file_remove(path))
 		return false;
 	rmdir(dirname(path)); /* if it is empty now */
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("systemctl", "daemon-reload"));
 }
 
 bool fsd_bare_order_engines(struct fsd_job *job)

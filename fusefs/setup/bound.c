@@ -42,7 +42,7 @@ bool fsd_bound_pause(struct fsd_job *job)
 	bool must_stop;
 	unsigned reasons;
 
-	if (job->stage != FSD_STAGE_MOVED || !fsd_places_pending(job))
+	if (job->stage != FSD_STAGE_MOVED || !*fsd_places_pending(job))
 		return true;
 	must_stop = fsd_setup_application_runs(job);
 	FSD_EACH_BINDING(b, job)
@@ -99,7 +99,7 @@ static bool move_directory(struct fsd_job *job, const char *path)
 
 	if (!aside) {
 		aside = fsd_setup_free_name(path, FSD_ASIDE_SUFFIX);
-		job->plan.of[FSD_PLAN_ASIDE] = fsd_places_join(job->plan.of[FSD_PLAN_ASIDE], aside);
+		fsd_plan_add(&job->plan, FSD_PLAN_ASIDE, FSD_STRV(aside));
 	}
 	if (!fsd_setup_exists(aside) && fsd_job_announce(job, "move %s aside to %s", path, aside) &&
 	    !(fsd_job_save(job) && fsd_setup_make_parents(fsd_setup_text("%s/", path)) &&
@@ -204,20 +204,20 @@ bool fsd_bound_import(struct fsd_job *job)
 /* One write of the record makes the mount current for all directories. */
 bool fsd_bound_finish_move(struct fsd_job *job)
 {
-	const char *pending = fsd_places_pending(job);
+	const char *const *pending = fsd_places_pending(job);
 	char error[FSD_ERRMSG_SIZE];
 	int rv;
 
 	FSD_EACH_BINDING(b, job)
 		if (!b->is_ready)
 			fsd_job_announce(job, "bind %s to %s", b->source, b->path);
-	job->plan.of[FSD_PLAN_BOUND] = fsd_places_join(job->plan.of[FSD_PLAN_BOUND], pending);
-	if ((pending || job->stage != FSD_STAGE_MOVED) && !fsd_job_enter(job, FSD_STAGE_MOVED))
+	fsd_plan_add(&job->plan, FSD_PLAN_BOUND, pending);
+	if ((*pending || job->stage != FSD_STAGE_MOVED) && !fsd_job_enter(job, FSD_STAGE_MOVED))
 		return false;
 	if (job->request->is_dry_run || !fsd_places_bindings(job)->path[0])
 		return true;
 	rv = fsd_bindings_ensure(job->mountpoint, error);
-	if (!rv || (rv == -EAGAIN && !pending)) /* this run may be meant to mend the node */
+	if (!rv || (rv == -EAGAIN && !*pending)) /* this run may be meant to mend the node */
 		return true;
 	fsd_complain("%s", error);
 	return false;

@@ -99,8 +99,8 @@ static bool check_directory(const struct fsd_job *job, const struct fsd_binding 
 static bool is_new(const struct fsd_job *job, const struct fsd_binding *b)
 {
 	return !b->is_ready &&
-	       !fsd_places_has(job->record.of[b->is_left ? FSD_PLAN_LEAVE : FSD_PLAN_DIRECTORIES],
-			       b->path);
+	       !fsd_plan_has(&job->record, b->is_left ? FSD_PLAN_LEAVE : FSD_PLAN_DIRECTORIES,
+			     b->path);
 }
 
 /* Is the directory around it added now? A path that was left while it lay outside may be a file. */
@@ -109,7 +109,7 @@ static bool comes_inside(const struct fsd_job *job, const struct fsd_binding *b)
 	const char *around = fsd_places_around(job, b->path);
 
 	return strcmp(around, job->mountpoint) != 0 &&
-	       !fsd_places_has(job->record.of[FSD_PLAN_DIRECTORIES], around);
+	       !fsd_plan_has(&job->record, FSD_PLAN_DIRECTORIES, around);
 }
 
 static bool check_left_folder(const struct fsd_job *job, const struct fsd_binding *b)
@@ -232,8 +232,7 @@ static bool choose_origin(struct fsd_job *job, const struct fsd_binding *b)
 			return fsd_setup_fail(
 				"%s does not exist: give a directory with the application's data, or create it",
 				b->path);
-		job->plan.of[FSD_PLAN_IMPORTED] =
-			fsd_places_join(job->plan.of[FSD_PLAN_IMPORTED], b->path);
+		fsd_plan_add(&job->plan, FSD_PLAN_IMPORTED, FSD_STRV(b->path));
 	}
 	if (job->stage != FSD_STAGE_MOVED || !fsd_places_imports(job, b))
 		return true;
@@ -248,18 +247,17 @@ static bool check_lists(const struct fsd_job *job)
 	    (given->of[FSD_PLAN_DIRECTORIES] || given->of[FSD_PLAN_LEAVE]))
 		return fsd_setup_fail(
 			"a tiebreaker has no files of the application: give the directories on the leader");
-	for (const char *const *path = fsd_places_split(job->plan.of[FSD_PLAN_BOUND]); *path;
-	     path++)
-		if (!fsd_places_has(job->plan.of[FSD_PLAN_DIRECTORIES], *path) &&
-		    !fsd_places_has(job->plan.of[FSD_PLAN_LEAVE], *path))
+	FSD_EACH_STRING(path, fsd_plan_list(&job->plan, FSD_PLAN_BOUND))
+		if (!fsd_plan_has(&job->plan, FSD_PLAN_DIRECTORIES, path) &&
+		    !fsd_plan_has(&job->plan, FSD_PLAN_LEAVE, path))
 			return fsd_setup_fail(
 				"the invitation lacks %s: run '%s --keep-options' here, and pass this machine's invitation to the others",
-				*path, fsd_job_command(job, "setup"));
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		if (fsd_places_has(given->of[FSD_PLAN_LEAVE], *path))
+				path, fsd_job_command(job, "setup"));
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		if (fsd_plan_has(given, FSD_PLAN_LEAVE, path))
 			return fsd_setup_fail(
 				"%s is replicated as a whole: give --leave a folder inside it",
-				*path);
+				path);
 	return true;
 }
 
@@ -270,12 +268,12 @@ static bool check_links(const struct fsd_job *job)
 	if (!job->request->invitation || fsd_job_is_tiebreaker(job) ||
 	    !fsd_job_sets(job, FSD_PLAN_LINK))
 		return true;
-	for (const char *const *link = fsd_places_split(job->plan.of[FSD_PLAN_LINK]); *link; link++)
-		if (fsd_path_resolve(*link, target) ||
-		    !fsd_places_has(fsd_places_lines(job), target))
+	FSD_EACH_STRING(link, fsd_plan_list(&job->plan, FSD_PLAN_LINK))
+		if (fsd_path_resolve(link, target) ||
+		    !fsd_strv_contains(fsd_places_replicated(job), target))
 			return fsd_setup_fail(
 				"on the first machine %s leads to %s, but not here, so the application could miss the mount: create the same symbolic link, and its target",
-				*link,
+				link,
 				job->plan.of[FSD_PLAN_DIRECTORIES]
 					? "a replicated directory"
 					: job->plan.of[FSD_PLAN_DIRECTORY]);
@@ -304,10 +302,8 @@ static void warn_of_local_folders(struct fsd_job *job, const char *option)
 
 bool fsd_bound_check(struct fsd_job *job)
 {
-	const char *const *option = fsd_places_split(job->request->given.of[FSD_PLAN_MOUNT_OPTION]);
-
-	while (*option)
-		warn_of_local_folders(job, *option++);
+	FSD_EACH_STRING(option, fsd_plan_list(&job->request->given, FSD_PLAN_MOUNT_OPTION))
+		warn_of_local_folders(job, option);
 	if (!check_lists(job) || !check_links(job) || !fsd_restored_check(job))
 		return false;
 	FSD_EACH_BINDING(b, job)

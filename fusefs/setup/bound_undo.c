@@ -141,15 +141,14 @@ static bool has_changed_cluster(const struct fsd_job *job, const struct fsd_bind
 static void forget(struct fsd_job *job, const struct fsd_binding *b)
 {
 	const enum fsd_plan_key key = b->is_left ? FSD_PLAN_LEAVE : FSD_PLAN_DIRECTORIES;
-	const char **of = job->plan.of;
 	char target[PATH_MAX];
 
-	of[FSD_PLAN_ASIDE] = fsd_places_without(of[FSD_PLAN_ASIDE], fsd_places_aside(job, b->path));
-	of[FSD_PLAN_IMPORTED] = fsd_places_without(of[FSD_PLAN_IMPORTED], b->path);
-	of[key] = fsd_places_without(of[key], b->path);
-	for (const char *const *link = fsd_places_split(of[FSD_PLAN_LINK]); *link; link++)
-		if (!fsd_path_resolve(*link, target) && !strcmp(target, b->path))
-			of[FSD_PLAN_LINK] = fsd_places_without(of[FSD_PLAN_LINK], *link);
+	fsd_plan_remove(&job->plan, FSD_PLAN_ASIDE, fsd_places_aside(job, b->path));
+	fsd_plan_remove(&job->plan, FSD_PLAN_IMPORTED, b->path);
+	fsd_plan_remove(&job->plan, key, b->path);
+	FSD_EACH_STRING(link, fsd_plan_list(&job->plan, FSD_PLAN_LINK))
+		if (!fsd_path_resolve(link, target) && !strcmp(target, b->path))
+			fsd_plan_remove(&job->plan, FSD_PLAN_LINK, link);
 }
 
 bool fsd_bound_take_back(struct fsd_job *job)

@@ -68,7 +68,7 @@ static bool check_content(struct fsd_job *job)
 			"%s does not exist: give the directory with the application's "
 			"data, or create it for a new application",
 			job->mountpoint);
-	if (!fsd_directory_has_database(fsd_places_lines(job)))
+	if (!fsd_directory_has_database(fsd_places_replicated(job)))
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
@@ -120,8 +120,8 @@ static bool check_kernel(struct fsd_job *job)
 	const char *role = fsd_job_is_tiebreaker(job) ? "--role=tiebreaker" : NULL;
 
 	return !is_new(job) ||
-	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "doctor", "--data",
-								fsd_job_data(job), role)) ||
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			       FSD_STRV("dqlitefs", "doctor", "--data", fsd_job_data(job), role)) ||
 	       fsd_setup_fail("this machine cannot run a node: see the lines 'missing' above");
 }
 
@@ -156,19 +156,15 @@ static bool check_network(struct fsd_job *job)
 
 static bool check_address(struct fsd_job *job)
 {
-	const char *before = is_new(job) ? NULL : job->record.of[FSD_PLAN_ADDRESS];
 	/* Once the cluster has the address, its leader answers for it. */
 	const char *how = job->request->invitation || !is_new(job) ? "--check" : "--check=unused";
-	char *rest;
 
 	if (fsd_job_is_tiebreaker(job) || !fsd_job_sets(job, FSD_PLAN_ADDRESS))
 		return true;
-	rest = fsd_setup_text("%s", job->plan.of[FSD_PLAN_ADDRESS]);
-	for (const char *address; (address = strsep(&rest, ","));)
-		if (!(before &&
-		      strstr(fsd_setup_text(",%s,", before), fsd_setup_text(",%s,", address))) &&
+	FSD_EACH_STRING(address, fsd_plan_list(&job->plan, FSD_PLAN_ADDRESS))
+		if ((is_new(job) || !fsd_plan_has(&job->record, FSD_PLAN_ADDRESS, address)) &&
 		    !fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-				     FSD_WORDS("dqlitefs", "address", how, "--", address)))
+				     FSD_STRV("dqlitefs", "address", how, "--", address)))
 			return false;
 	return true;
 }

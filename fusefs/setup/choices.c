@@ -54,7 +54,6 @@ static void take_options(struct fsd_job *job)
 {
 	const struct fsd_plan *given = &job->request->given;
 	const char **of = job->plan.of;
-	const char *directories = of[FSD_PLAN_DIRECTORIES], *left = of[FSD_PLAN_LEAVE];
 
 	if (fsd_setup_application_key(given) != FSD_PLAN_KEYS) {
 		of[FSD_PLAN_SERVICE] = of[FSD_PLAN_CONTAINER] = of[FSD_PLAN_COMPOSE] = NULL;
@@ -64,51 +63,52 @@ static void take_options(struct fsd_job *job)
 	if (fsd_plan_says(given, FSD_PLAN_MODE, "all"))
 		of[FSD_PLAN_FAILOVER_AFTER] = NULL;
 	FSD_EACH_KEY(key, FSD_KEY_ANY) {
-		if (given->of[key] || fsd_plan_removes_group(given, key))
+		if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE)
+			fsd_plan_add(&job->plan, key, fsd_plan_list(given, key));
+		else if (given->of[key] || fsd_plan_removes_group(given, key))
 			of[key] = given->of[key] && given->of[key][0] ? given->of[key] : NULL;
 	}
-	of[FSD_PLAN_DIRECTORIES] = fsd_places_join(directories, given->of[FSD_PLAN_DIRECTORIES]);
-	of[FSD_PLAN_LEAVE] = fsd_places_join(left, given->of[FSD_PLAN_LEAVE]);
 }
 
-/* Do the lines `options` set the mount option of `option`, which is NAME or NAME=VALUE? */
-static bool sets_mount_option(const char *options, const char *option)
+/* Do the `options` set the mount option of `option`, which is NAME or NAME=VALUE? */
+static bool sets_mount_option(const char *const *options, const char *option)
 {
 	const size_t length = strcspn(option, "=");
 
-	for (const char *const *each = fsd_places_split(options); *each; each++)
-		if (strcspn(*each, "=") == length && !strncmp(*each, option, length))
+	FSD_EACH_STRING(each, options)
+		if (strcspn(each, "=") == length && !strncmp(each, option, length))
 			return true;
 	return false;
 }
 
 static bool has_election_mount_option(const struct fsd_job *job)
 {
-	return sets_mount_option(job->plan.of[FSD_PLAN_MOUNT_OPTION], "election-timeout");
+	return sets_mount_option(fsd_plan_list(&job->plan, FSD_PLAN_MOUNT_OPTION),
+				 "election-timeout");
 }
 
 /* These mount options may be repeated. A new value of any other option replaces the old value. */
 static bool takes_several_values(const char *option)
 {
-	return sets_mount_option("local\nmatch\nmap-user\nmap-group", option);
+	return sets_mount_option(FSD_STRV("local", "match", "map-user", "map-group"), option);
 }
 
 /* Is it a mount option that the replicated files need? Setup may have added those itself. */
 static bool is_needed_by_files(const char *option)
 {
-	return sets_mount_option("max-file\nxattrs", option);
+	return sets_mount_option(FSD_STRV("max-file", "xattrs"), option);
 }
 
-static const char *as_mount_options(const char *options)
+static const char *as_mount_options(const char *const *options)
 {
 	const char *words = "";
 
-	for (const char *const *each = fsd_places_split(options); *each; each++)
-		words = fsd_setup_text("%s --mount-option %s", words, fsd_setup_word(*each));
+	FSD_EACH_STRING(each, options)
+		words = fsd_setup_text("%s --mount-option %s", words, fsd_setup_word(each));
 	return words;
 }
 
-static bool user_keeps(const struct fsd_job *job, const char *dropped)
+static bool user_keeps(const struct fsd_job *job, const char *const *dropped)
 {
 	const char *answer;
 
@@ -125,34 +125,35 @@ static bool user_keeps(const struct fsd_job *job, const char *dropped)
  * replace them, as in every release, but with a warning. */
 static void keep_mount_options(struct fsd_job *job)
 {
-	const char *given = job->request->given.of[FSD_PLAN_MOUNT_OPTION];
-	const char *all = NULL, *kept = NULL, *dropped = NULL;
+	const char *const *given = fsd_plan_list(&job->request->given, FSD_PLAN_MOUNT_OPTION);
+	AUTO_STRV const char **all = NULL;
+	AUTO_STRV const char **kept = NULL;
+	AUTO_STRV const char **dropped = NULL;
 
-	if (!given || !given[0])
+	if (!*given)
 		return;
-	for (const char *const *each = fsd_places_split(job->record.of[FSD_PLAN_MOUNT_OPTION]);
-	     *each; each++) {
-		const bool is_given = fsd_places_has(given, *each);
+	FSD_EACH_STRING(each, fsd_plan_list(&job->record, FSD_PLAN_MOUNT_OPTION)) {
+		const bool is_given = fsd_strv_contains(given, each);
 
-		if (!is_given && !takes_several_values(*each) && sets_mount_option(given, *each))
+		if (!is_given && !takes_several_values(each) && sets_mount_option(given, each))
 			continue;
-		all = fsd_places_join(all, *each);
-		if (is_given || is_needed_by_files(*each))
-			kept = fsd_places_join(kept, *each);
-		else
-			dropped = fsd_places_join(dropped, *each);
+		fsd_strv_add_once(&all, each);
+		fsd_strv_add_once(is_given || is_needed_by_files(each) ? &kept : &dropped, each);
 	}
-	if (dropped && user_keeps(job, dropped))
-		kept = all;
-	else if (dropped)
+	if (dropped && user_keeps(job, dropped)) {
+		fsd_strv_clear(&kept);
+		fsd_strv_extend(&kept, all);
+	} else if (dropped) {
 		fsd_job_warn(job,
 			     fsd_setup_text(
 				     "the new mount options replace%s.\nTo have both, run: %s%s%s",
 				     as_mount_options(dropped), fsd_job_command(job, "setup"),
 				     as_mount_options(dropped), as_mount_options(given)));
+	}
 	/* The earlier ones keep their order, because another order would count as a change. */
-	if (strcmp(fsd_places_join(given, kept), given) != 0)
-		job->plan.of[FSD_PLAN_MOUNT_OPTION] = fsd_places_join(kept, given);
+	if (*fsd_setup_list(fsd_strv_difference(kept, given)))
+		fsd_plan_set_list(&job->plan, FSD_PLAN_MOUNT_OPTION,
+				  fsd_setup_list(fsd_strv_union(kept, given)));
 }
 
 static void take_defaults(struct fsd_job *job)
@@ -293,7 +294,8 @@ bool fsd_choices_check_changes(struct fsd_job *job)
 				"%s is set up %s --%s%s%s, which cannot change: leave "
 				"that as it is, or run '%s --undo' first",
 				job->mountpoint, before ? "with" : "without", name,
-				before ? " " : "", before ? *fsd_places_split(before) : "",
+				before ? " " : "",
+				fsd_strv_get(fsd_plan_list(&job->record, key), 0),
 				fsd_job_command(job, "setup"));
 	}
 	return true;

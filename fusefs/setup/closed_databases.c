@@ -22,26 +22,25 @@
 #define SMALLEST_PAGE_BYTES 512
 #define FOUND_MAX 8 /* they only have to point to the right directory */
 
-/* The users of the application's processes other than root, as a new array of decimal IDs. */
-static json_t *users_of(struct fsd_job *job)
+/* The users of the application's processes other than root, as a new list of decimal IDs. */
+static const char **users_of(struct fsd_job *job)
 {
-	json_t *users = json_array();
+	const char **users = NULL;
 	struct stat st;
 
-	for (const char *const *process = fsd_processes_of(&job->application); *process; process++)
-		if (!stat(*process, &st) && st.st_uid)
-			fsd_words_insert(users, fsd_setup_text("%u", st.st_uid));
+	FSD_EACH_STRING(process, fsd_processes_of(&job->application))
+		if (!stat(process, &st) && st.st_uid)
+			fsd_strv_add_sorted(&users, fsd_setup_text("%u", st.st_uid));
 	return users;
 }
 
 /* The directories that the search skips, as an expression of find(1). */
 static const char *skipped_directories(void)
 {
-	json_auto_t *types = fsd_words_of(FSD_SHARED_FILE_SYSTEMS, " ");
 	const char *expression = SKIPPED;
 
-	for (size_t i = 0; i < json_array_size(types); i++)
-		expression = fsd_setup_text("%s -o -fstype %s", expression, fsd_word(types, i));
+	FSD_EACH_PART(type, FSD_SHARED_FILE_SYSTEMS, " ")
+		expression = fsd_setup_text("%s -o -fstype %s", expression, type);
 	return expression;
 }
 
@@ -49,13 +48,13 @@ static const char *skipped_directories(void)
 static bool search(struct fsd_job *job, const char *user, json_t *state)
 {
 	const char *command = fsd_setup_text(FIND, skipped_directories(), user);
-	const struct fsd_call call = {.words = fsd_words_of(command, " ")};
+	AUTO_STRV const char **words = fsd_strv_split(command, " ");
 	AUTO_FREE char *text = NULL;
 	char *path;
 	int rv;
 
 	/* It also fails if one of the places is missing. */
-	rv = fsd_step_ask(&job->application, call, &text);
+	rv = fsd_step_ask(&job->application, (struct fsd_call){.words = words}, &text);
 	for (char *rest = text; rest && json_object_size(state) < FOUND_MAX;)
 		if (strtoull(strsep(&rest, "\n"), &path, 10) % SMALLEST_PAGE_BYTES == 0)
 			fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, user);
@@ -66,16 +65,14 @@ bool fsd_closed_databases_find(struct fsd_job *job)
 {
 	const char **of = job->plan.of, *path;
 	json_auto_t *state = json_object();
-	json_auto_t *users = NULL;
 	bool is_in_time = true;
 	json_t *unused;
 
 	if (job->stage != FSD_STAGE_PLANNED || of[FSD_PLAN_JOIN] || !of[FSD_PLAN_SERVICE] ||
-	    fsd_directory_has_database(fsd_places_lines(job)))
+	    fsd_directory_has_database(fsd_places_replicated(job)))
 		return true;
-	users = users_of(job);
-	for (size_t i = 0; is_in_time && i < json_array_size(users); i++)
-		is_in_time = search(job, fsd_word(users, i), state);
+	FSD_EACH_OWNED(user, users_of(job))
+		is_in_time = is_in_time && search(job, user, state);
 	if (!is_in_time || json_object_size(state) == FOUND_MAX)
 		fsd_job_warn(
 			job,
@@ -86,8 +83,7 @@ bool fsd_closed_databases_find(struct fsd_job *job)
 	json_object_foreach(state, path, unused)
 	{
 		if (fsd_plan_is_text(path))
-			of[FSD_PLAN_DATABASES] =
-				fsd_places_join(of[FSD_PLAN_DATABASES], fsd_setup_text("%s", path));
+			fsd_plan_add(&job->plan, FSD_PLAN_DATABASES, FSD_STRV(path));
 	}
 	return true;
 }

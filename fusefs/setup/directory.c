@@ -27,8 +27,8 @@
 #define BCACHEFS_MAGIC 0xca451a4eu
 
 /* Calls `visit` for each entry of the tree, a directory after its content, until it returns false. It leaves out the
- * folders among the lines of `skipped`. */
-static bool walk(const char *path, const char *skipped,
+ * folders `skipped`. */
+static bool walk(const char *path, const char *const *skipped,
 		 bool (*visit)(const FTSENT *entry, void *ctx), void *ctx)
 {
 	char *roots[] = {fsd_setup_text("%s", path), NULL};
@@ -37,7 +37,7 @@ static bool walk(const char *path, const char *skipped,
 
 	for (FTSENT *entry; goes_on && (entry = fts_read(tree));)
 		if ((entry->fts_info == FTS_D || entry->fts_info == FTS_DP) &&
-		    fsd_places_has(skipped, entry->fts_path))
+		    fsd_strv_contains(skipped, entry->fts_path))
 			fts_set(tree, entry, FTS_SKIP);
 		else if (entry->fts_info != FTS_D && entry->fts_info != FTS_NS)
 			goes_on = visit(entry, ctx);
@@ -143,17 +143,15 @@ bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *altern
 			      path, free_bytes >> 20, (bytes >> 20) + 1, alternative);
 }
 
-bool fsd_directory_can_be_copied(const char *paths, const char *skipped, const char *destination,
-				 uint64_t spare_bytes)
+bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
+				 const char *destination, uint64_t spare_bytes)
 {
 	struct survey survey = {.bytes = spare_bytes};
 	struct stat st;
 
-	for (const char *const *path = fsd_places_split(paths); *path; path++) {
-		if (stat(*path, &st))
-			continue;
+	if (!stat(path, &st)) {
 		survey.device = st.st_dev;
-		if (!walk(*path, skipped, survey_entry, &survey))
+		if (!walk(path, skipped, survey_entry, &survey))
 			return false;
 	}
 	return fsd_directory_has_room(destination, survey.bytes, "");
@@ -165,13 +163,12 @@ static bool is_no_database(const FTSENT *entry, void *ctx)
 	       !wrep_is_database_at(AT_FDCWD, entry->fts_path);
 }
 
-bool fsd_directory_has_database(const char *paths)
+bool fsd_directory_has_database(const char *const *paths)
 {
-	const char *const *path = fsd_places_split(paths);
-
-	while (*path && walk(*path, NULL, is_no_database, NULL))
-		path++;
-	return *path;
+	FSD_EACH_STRING(path, paths)
+		if (!walk(path, NULL, is_no_database, NULL))
+			return true;
+	return false;
 }
 
 bool fsd_directory_make_like(const char *path, const char *model)

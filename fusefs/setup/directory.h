@@ -17,10 +17,10 @@ bool fsd_directory_can_be_replaced(const char *path);
 /* Refuses if the disk of `path`, which need not exist, lacks `bytes`. The line ends with `alternative`. */
 bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *alternative);
 
-/* Refuses a tree that `export` would not copy whole, or whose copy and `spare_bytes` have no room at `destination`. `paths` are
- * lines, and so are the folders `skipped`, which may be NULL. */
-bool fsd_directory_can_be_copied(const char *paths, const char *skipped, const char *destination,
-				 uint64_t spare_bytes);
+/* Refuses a tree that `export` would not copy whole, or whose copy and `spare_bytes` have no room at `destination`. The folders
+ * `skipped` do not count. */
+bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
+				 const char *destination, uint64_t spare_bytes);
 
 /* Is it, or would it be, on a file system that no other machine mounts? An unknown kind counts as shared. */
 bool fsd_directory_is_on_own_disk(const char *path);
@@ -28,8 +28,8 @@ bool fsd_directory_is_on_own_disk(const char *path);
 /* Is it a directory with nothing in it, except perhaps lost+found? Prints nothing. */
 bool fsd_directory_is_empty(const char *path);
 
-/* Is there a SQLite database in one of these trees, which are lines? Links do not count. */
-bool fsd_directory_has_database(const char *paths);
+/* Is there a SQLite database in one of these trees? Links do not count. */
+bool fsd_directory_has_database(const char *const *paths);
 
 /* Gives `path` the owner and the mode of `model`, narrowed if that has an access control list. */
 bool fsd_directory_make_like(const char *path, const char *model);

@@ -21,6 +21,9 @@
 #include "supervise/step.h"
 #include "supervise/unit_state.h"
 
+#define DEPENDENTS "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo"
+#define SIGNS_OF_WRAPPER "ExecStop,ExecStopPost,PAMName,PIDFile"
+
 enum occasion { BEFORE_STOP, AFTER_STOP, LEAVING, EXPORT };
 
 struct bystander {
@@ -34,9 +37,9 @@ struct survey {
 	struct fsd_job *job;
 	enum occasion occasion;
 	const char *directory;
-	const char *place;	    /* where the application knows it */
-	const char *stopping_units; /* lines */
-	const char *own_unit;	    /* such as ssh.service, or NULL */
+	const char *place; /* where the application knows it */
+	const char *const *stopping_units;
+	const char *own_unit; /* such as ssh.service, or NULL */
 	bool has_own_shell;
 	struct bystander *first;
 };
@@ -50,60 +53,47 @@ static const char *shown(const char *text)
 
 /* ---- what stops with the application ------------------------------------------------------------ */
 
-/* Appends `unit` to the lines of `units`, and then the units that systemd stops with it. */
-static const char *with_dependents(const char *units, const char *unit)
+/* Appends the application's services to `units`, each followed by the units that systemd stops with it. */
+static void add_application(const char ***units, const struct fsd_job *job)
 {
-	json_auto_t *queue = fsd_words(unit, NULL);
+	size_t next = fsd_strv_length(*units);
 
-	for (size_t i = 0; i < json_array_size(queue); i++) {
-		const char *name = json_string_value(json_array_get(queue, i));
-		json_auto_t *properties = NULL;
-		json_auto_t *more = NULL;
-
-		if (strstr(units, fsd_setup_text("\n%s\n", name)))
-			continue;
-		units = fsd_setup_text("%s%s\n", units, name);
-		properties = fsd_machine_unit(
-			name, "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo");
-		more = fsd_unit_related(
-			properties, "RequiredBy RequisiteOf BoundBy ConsistsOf PropagatesStopTo");
-		fsd_words_and(queue, more);
-	}
-	return units;
-}
-
-static const char *with_application(const char *units, const struct fsd_job *job)
-{
-	FSD_EACH_MEMBER(member, &job->application)
+	FSD_EACH_MEMBER(member, &job->application) {
 		if (member->kind == &fsd_kind_unit)
-			units = with_dependents(units, member->service);
-	return units;
+			fsd_strv_add_once(units, member->service);
+		for (; next < fsd_strv_length(*units); next++) {
+			json_auto_t *unit = fsd_machine_unit((*units)[next], DEPENDENTS);
+
+			FSD_EACH_OWNED(name, fsd_unit_related(unit, DEPENDENTS))
+				fsd_strv_add_once(units, name);
+		}
+	}
 }
 
-static const char *stopping_units(const struct fsd_job *job, enum occasion occasion)
+static const char *const *stopping_units(const struct fsd_job *job, enum occasion occasion)
 {
-	const char *units = "\n";
+	const char **units = NULL;
 
 	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++)
-		units = fsd_setup_text("%s%s\n", units, fsd_service_unit(job, id));
-	return occasion == AFTER_STOP ? units : with_application(units, job);
+		fsd_strv_add(&units, fsd_service_unit(job, id));
+	if (occasion != AFTER_STOP)
+		add_application(&units, job);
+	return fsd_setup_list(units);
 }
 
 /* Waits for the units that stop with the application. `systemctl stop` does not, but a second stop joins the one under way. */
 static void await_dependents(const struct fsd_job *job)
 {
-	json_auto_t *units = NULL;
+	AUTO_STRV const char **units = NULL;
 
-	if (job->stage >= FSD_STAGE_MOVED)
-		return;
-	units = fsd_words_of(with_application("\n", job), "\n");
-	for (size_t i = 1; i < json_array_size(units); i++) {
-		const char *unit = json_string_value(json_array_get(units, i));
-		const char *jobs = fsd_machine_ask(FSD_WORDS("systemctl", "list-jobs", "--", unit));
+	if (job->stage < FSD_STAGE_MOVED)
+		add_application(&units, job);
+	FSD_EACH_STRING(unit, units ? units + 1 : NULL) {
+		const char *jobs = fsd_machine_ask(FSD_STRV("systemctl", "list-jobs", "--", unit));
 
 		if (strstr(jobs, " stop "))
 			fsd_machine_run(FSD_OUTPUT_DROPPED,
-					FSD_WORDS("systemctl", "stop", "--", unit));
+					FSD_STRV("systemctl", "stop", "--", unit));
 	}
 }
 
@@ -136,16 +126,15 @@ static bool may_wrap(struct survey *s, const struct fsd_workload *w,
 		     const struct fsd_manager *manager)
 {
 	json_auto_t *unit = NULL;
-	json_auto_t *signs = NULL;
+	AUTO_STRV const char **signs = NULL;
 
 	if (s->occasion == AFTER_STOP || w->kind != &fsd_kind_unit || !manager->pid ||
 	    (manager->unit && fsd_machine_unit_pid(w->service)) ||
 	    !fsd_setup_application_runs(s->job))
 		return false;
-	unit = fsd_machine_unit(w->service, "ExecStop,ExecStopPost,PAMName,PIDFile");
-	signs = fsd_unit_related(unit, "ExecStop ExecStopPost PAMName PIDFile");
-	return json_array_size(signs) ||
-	       (manager->container && fsd_process_visit_all(find_engine_client, s));
+	unit = fsd_machine_unit(w->service, SIGNS_OF_WRAPPER);
+	signs = fsd_unit_related(unit, SIGNS_OF_WRAPPER);
+	return signs || (manager->container && fsd_process_visit_all(find_engine_client, s));
 }
 
 static bool may_be_wrapped(struct survey *s, const struct fsd_manager *manager)
@@ -206,7 +195,7 @@ static void note_use(const struct fsd_use *use, void *arg)
 	struct fsd_manager manager = fsd_manager_of(use->pid);
 	struct survey *s = arg;
 
-	if (!use->pid && fsd_places_has(s->job->plan.of[FSD_PLAN_BOUND], use->path))
+	if (!use->pid && fsd_plan_has(&s->job->plan, FSD_PLAN_BOUND, use->path))
 		return;
 	if (use->kind == FSD_USE_WORKING_DIRECTORY) {
 		s->has_own_shell |= has_started_setup(use->pid);
@@ -307,7 +296,9 @@ static const char *how_to_take_in(const struct survey *s, const struct bystander
 		return "";
 	return fsd_setup_text(
 		"\n  If it belongs to the application, instead repeat this command with%s",
-		fsd_members_options(key, fsd_places_join(s->job->plan.of[key], name)));
+		fsd_members_options(key,
+				    fsd_setup_list(fsd_strv_union(fsd_plan_list(&s->job->plan, key),
+								  FSD_STRV(name)))));
 }
 
 /* Warns of a process that uses the directory, or returns false after a line if it is in setup's way. */
@@ -373,16 +364,16 @@ static bool survey_original(struct fsd_job *job, enum occasion occasion)
 	struct fsd_mountinfo mount;
 	bool is_free = true;
 
-	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
-		const char *original = fsd_places_aside(job, *path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		const char *original = fsd_places_aside(job, path);
 
-		if (fsd_places_is_moved(job, *path) ||
-		    (fsd_job_is_tiebreaker(job) && strcmp(*path, job->mountpoint) != 0))
+		if (fsd_places_is_moved(job, path) ||
+		    (fsd_job_is_tiebreaker(job) && strcmp(path, job->mountpoint) != 0))
 			continue;
 		if (original && fsd_setup_exists(original))
-			is_free &= survey(job, occasion, original, *path);
-		else if (fsd_mountinfo_at(*path, &mount))
-			is_free &= survey(job, occasion, *path, *path);
+			is_free &= survey(job, occasion, original, path);
+		else if (fsd_mountinfo_at(path, &mount))
+			is_free &= survey(job, occasion, path, path);
 	}
 	return is_free;
 }

@@ -153,7 +153,7 @@ static bool is_left(const struct survey *s, const struct fsd_entry *e)
 	if (!S_ISDIR(e->st.st_mode) || !s->job->plan.of[FSD_PLAN_LEAVE])
 		return false;
 	snprintf(whole, sizeof(whole), "%s/%s", s->place, e->path);
-	return fsd_places_has(s->job->plan.of[FSD_PLAN_LEAVE], whole);
+	return fsd_plan_has(&s->job->plan, FSD_PLAN_LEAVE, whole);
 }
 
 static int survey_entry(void *survey, struct fsd_entry *e)
@@ -209,20 +209,18 @@ static bool survey_tree(struct survey *s, const char *place)
 /* The value of a mount option in the plan; "" if it has none, and NULL if the option is not set. */
 static const char *option_value(const struct fsd_job *job, const char *name)
 {
-	const char *const *line = fsd_places_split(job->plan.of[FSD_PLAN_MOUNT_OPTION]);
 	const size_t len = strlen(name);
 	const char *value = NULL;
 
-	for (; *line; line++)
-		if (!strncmp(*line, name, len) && strchr("=", (*line)[len]))
-			value = *line + len + ((*line)[len] == '=');
+	FSD_EACH_STRING(line, fsd_plan_list(&job->plan, FSD_PLAN_MOUNT_OPTION))
+		if (!strncmp(line, name, len) && strchr("=", line[len]))
+			value = line + len + (line[len] == '=');
 	return value;
 }
 
 static void add_option(struct fsd_job *job, const char *line)
 {
-	job->plan.of[FSD_PLAN_MOUNT_OPTION] =
-		fsd_places_join(job->plan.of[FSD_PLAN_MOUNT_OPTION], line);
+	fsd_plan_add(&job->plan, FSD_PLAN_MOUNT_OPTION, FSD_STRV(line));
 }
 
 /* Fits a size limit to the largest file. A default is raised so that the file can still grow by a quarter. The operator's own
@@ -272,8 +270,7 @@ static bool is_to_be_imported(const struct fsd_job *job, const char *path)
 	if (job->stage == FSD_STAGE_PLANNED)
 		return !job->plan.of[FSD_PLAN_JOIN];
 	return job->stage == FSD_STAGE_MOVED && !fsd_places_is_moved(job, path) &&
-	       fsd_places_has(job->plan.of[FSD_PLAN_IMPORTED], path) &&
-	       !fsd_places_aside(job, path);
+	       fsd_plan_has(&job->plan, FSD_PLAN_IMPORTED, path) && !fsd_places_aside(job, path);
 }
 
 static bool conclude(const struct survey *s)
@@ -307,13 +304,13 @@ bool fsd_import_survey_check(struct fsd_job *job)
 			   .of_databases = {"max-transaction", WREP_TRANSACTION_BYTES_DEFAULT}};
 	bool imports = false;
 
-	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
-		if (!is_to_be_imported(job, *path))
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		if (!is_to_be_imported(job, path))
 			continue;
 		if (temp_fd < 0)
 			return fsd_setup_fail("cannot open %s for temporary files: %s: set TMPDIR",
 					      temp, strerror(temp_error));
-		if (!survey_tree(&s, *path))
+		if (!survey_tree(&s, path))
 			return false;
 		imports = true;
 	}

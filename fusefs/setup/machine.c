@@ -95,9 +95,9 @@ bool fsd_machine_has_systemd(void)
 json_t *fsd_machine_unit(const char *unit, const char *properties)
 {
 	struct fsd_workload w = {0};
-	json_auto_t *names = fsd_words(unit, NULL);
 	json_auto_t *found = NULL;
-	const int rv = fsd_unit_show(&w, fsd_setup_text("Id,%s", properties), names, &found);
+	const int rv =
+		fsd_unit_show(&w, fsd_setup_text("Id,%s", properties), FSD_STRV(unit), &found);
 
 	if (rv && rv != -EIO)
 		fsd_setup_fail("%s", w.error);
@@ -114,8 +114,7 @@ const char *fsd_machine_unit_property(const char *unit, const char *property)
 /* Is the unit enabled? This reads the links on the disk, so it needs no reload. */
 static bool is_enabled(const char *unit)
 {
-	return fsd_machine_run(FSD_OUTPUT_DROPPED,
-			       FSD_WORDS("systemctl", "is-enabled", "--", unit));
+	return fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_STRV("systemctl", "is-enabled", "--", unit));
 }
 
 bool fsd_machine_unit_exists(const char *unit)
@@ -153,7 +152,7 @@ static bool change_links(const char *verb, const char *unit)
 {
 	needs_reload = true;
 	if (!fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			     FSD_WORDS("systemctl", verb, "--no-reload", "--", unit)))
+			     FSD_STRV("systemctl", verb, "--no-reload", "--", unit)))
 		return fsd_setup_fail("cannot %s %s", verb, unit);
 	fsd_machine_sync();
 	return true;
@@ -162,22 +161,22 @@ static bool change_links(const char *verb, const char *unit)
 void fsd_machine_reload(void)
 {
 	if (needs_reload)
-		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("systemctl", "daemon-reload"));
 	needs_reload = false;
 }
 
 static bool systemctl(const char *verb, const char *unit)
 {
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", verb, "--", unit));
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("systemctl", verb, "--", unit));
 }
 
 void fsd_machine_show_journal(const char *unit)
 {
 	const char *text;
 
-	fsd_machine_capture(FSD_WORDS("journalctl", "--sync"), &text);
-	if (fsd_machine_capture(FSD_WORDS("journalctl", "--quiet", "--lines=10", "--output=cat",
-					  "--unit", unit),
+	fsd_machine_capture(FSD_STRV("journalctl", "--sync"), &text);
+	if (fsd_machine_capture(FSD_STRV("journalctl", "--quiet", "--lines=10", "--output=cat",
+					 "--unit", unit),
 				&text))
 		fputs(text, stderr);
 }
@@ -201,7 +200,7 @@ bool fsd_machine_unit_stop(const char *unit)
 {
 	if (!systemctl("stop", unit))
 		return fsd_setup_fail("cannot stop %s", unit);
-	fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--", unit));
+	fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_STRV("systemctl", "reset-failed", "--", unit));
 	return true;
 }
 

@@ -6,8 +6,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include <sys/types.h>
-
-#define FSD_WORDS(...) ((const char *const[]){__VA_ARGS__, NULL})
+#include "node/strv.h"
 
 enum fsd_machine_output {
 	FSD_OUTPUT_SHOWN,      /* its errors as they come, and its output as a detail */

@@ -123,8 +123,8 @@ const char *fsd_manager_container_name(const struct fsd_manager *manager)
 	if (!manager->container)
 		return NULL;
 	/* The mark tells the name from the engine's warnings. */
-	name = strstr(fsd_machine_ask(FSD_WORDS(manager->engine, "container", "inspect",
-						"--format=name:{{.Name}}", manager->container)),
+	name = strstr(fsd_machine_ask(FSD_STRV(manager->engine, "container", "inspect",
+					       "--format=name:{{.Name}}", manager->container)),
 		      "name:");
 	if (!name)
 		return NULL;
@@ -138,12 +138,12 @@ bool fsd_manager_is_engine_client(pid_t pid)
 	return is_named(pid, "docker*") || is_named(pid, "podman*");
 }
 
-bool fsd_manager_descends_from(pid_t pid, const char *units)
+bool fsd_manager_descends_from(pid_t pid, const char *const *units)
 {
 	for (; pid; pid = fsd_process_parent(pid)) {
 		const char *unit = unit_of(pid);
 
-		if (unit && strstr(units, fsd_setup_text("\n%s\n", unit)))
+		if (unit && fsd_strv_contains(units, unit))
 			return true;
 	}
 	return false;

@@ -21,7 +21,7 @@ const char *fsd_manager_container_name(const struct fsd_manager *manager);
 /* Is the process a program such as `docker run`, whose containers lie outside of its own control group? */
 bool fsd_manager_is_engine_client(pid_t pid);
 
-/* Is the process, or one of its ancestors, in one of these units? `units` has a line feed before and after each name. */
-bool fsd_manager_descends_from(pid_t pid, const char *units);
+/* Is the process, or one of its ancestors, in one of these units? */
+bool fsd_manager_descends_from(pid_t pid, const char *const *units);
 
 #endif

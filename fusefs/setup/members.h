@@ -1,4 +1,4 @@
-/* The plan's list of units or containers, which has a line for each, and how it changes. */
+/* The plan's list of units or containers, and how it changes. */
 #ifndef FUSEFS_SETUP_MEMBERS_H
 #define FUSEFS_SETUP_MEMBERS_H
 
@@ -10,13 +10,13 @@ fsd_step_fn fsd_members_merge;
 /* Stops and releases those that the record has, and the plan no longer. Call it before the plan is saved. */
 fsd_step_fn fsd_members_release_dropped;
 
-/* The units or containers that the plan adds to the record, and that run now, as lines; or NULL. */
-const char *fsd_members_added_and_running(const struct fsd_job *job);
+/* The units or containers that the plan adds to the record, and that run now. The list lasts as long as the process. */
+const char *const *fsd_members_added_and_running(const struct fsd_job *job);
 
-/* Starts the units or containers in `lines`, which are not held. `lines` may be NULL. False after a line. */
-bool fsd_members_start(const struct fsd_job *job, const char *lines);
+/* Starts the units or containers `names`, which are not held. False after a line. */
+bool fsd_members_start(const struct fsd_job *job, const char *const *names);
 
-/* The list as " --service A --service B". `lines` may be NULL. */
-const char *fsd_members_options(enum fsd_plan_key key, const char *lines);
+/* The list as " --service A --service B". */
+const char *fsd_members_options(enum fsd_plan_key key, const char *const *names);
 
 #endif

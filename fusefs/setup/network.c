@@ -110,9 +110,9 @@ static const char *own_host(void)
 
 static const char *host_toward(const char *members)
 {
-	char host[FSD_ADDRESS_SIZE], *rest = fsd_setup_text("%s", members);
+	char host[FSD_ADDRESS_SIZE];
 
-	for (const char *member; (member = strsep(&rest, ","));)
+	FSD_EACH_PART(member, members, ",")
 		if (fsd_addr_seen_from(member, host))
 			return fsd_address_is_floating(host) ? own_host()
 							     : fsd_setup_text("%s", host);
@@ -240,20 +240,17 @@ bool fsd_network_http_is_free(const char *http, const char *before)
 
 const char *fsd_network_others(const char *members, const char *own)
 {
-	char *rest = fsd_setup_text("%s", members);
-	const char *others = "";
+	AUTO_STRV const char **all = fsd_strv_split(members, ",");
+	AUTO_STRV const char **others = fsd_strv_difference(all, FSD_STRV(own));
 
-	for (const char *member; (member = strsep(&rest, ","));)
-		if (strcmp(member, own) != 0)
-			others = fsd_setup_text("%s%s%s", others, others[0] ? "," : "", member);
-	return others;
+	return fsd_setup_join(others, ",");
 }
 
 bool fsd_network_reaches(const char *members)
 {
-	char errmsg[FSD_ERRMSG_SIZE], *rest = fsd_setup_text("%s", members);
+	char errmsg[FSD_ERRMSG_SIZE] = "";
 
-	for (const char *member; (member = strsep(&rest, ","));)
+	FSD_EACH_PART(member, members, ",")
 		if (!fsd_addr_probe(member, PROBE_MS, errmsg))
 			return true;
 	return fsd_setup_fail(

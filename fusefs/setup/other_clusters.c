@@ -73,16 +73,16 @@ static bool check_application(const struct fsd_job *job, const struct fsd_plan *
 
 	if (key == FSD_PLAN_KEYS || !fsd_job_sets(job, key) || other->of[FSD_PLAN_ROLE])
 		return true;
-	for (const char *const *name = fsd_places_split(job->plan.of[key]); *name; name++) {
-		if (!fsd_places_has(other->of[key], *name))
+	FSD_EACH_STRING(name, fsd_plan_list(&job->plan, key)) {
+		if (!fsd_plan_has(other, key, name))
 			continue;
 		if (has_left(other))
 			return fsd_setup_fail(
 				"an undone setup still keeps %s from starting on this machine. To end that, run on it: dqlitefs setup %s --undo --force",
-				*name, fsd_setup_word(other->of[FSD_PLAN_DIRECTORY]));
+				name, fsd_setup_word(other->of[FSD_PLAN_DIRECTORY]));
 		return fsd_setup_fail(
 			"%s is already set up with %s, and can follow only one cluster: add a directory to that setup with --directory, or undo it first",
-			*name, other->of[FSD_PLAN_DIRECTORY]);
+			name, other->of[FSD_PLAN_DIRECTORY]);
 	}
 	return true;
 }
@@ -136,21 +136,15 @@ static const char *bare_ip(const char *address)
 
 static bool floats(const struct fsd_plan *plan, const char *address)
 {
-	const char *all = plan->of[FSD_PLAN_ADDRESS];
-	char *rest = all ? fsd_setup_text("%s", all) : NULL;
-
-	while (rest)
-		if (!strcmp(bare_ip(strsep(&rest, ",")), bare_ip(address)))
+	FSD_EACH_STRING(its, fsd_plan_list(plan, FSD_PLAN_ADDRESS))
+		if (!strcmp(bare_ip(its), bare_ip(address)))
 			return true;
 	return false;
 }
 
 static bool check_addresses(const struct fsd_job *job, const struct fsd_plan *other)
 {
-	const char *all = job->plan.of[FSD_PLAN_ADDRESS];
-	char *rest = all ? fsd_setup_text("%s", all) : NULL;
-
-	for (const char *address; (address = strsep(&rest, ","));)
+	FSD_EACH_STRING(address, fsd_plan_list(&job->plan, FSD_PLAN_ADDRESS))
 		if (floats(other, address) && !floats(&job->record, address))
 			return fsd_setup_fail(
 				"%s is the floating address of %s, which may run on another machine: give --address another one%s",

@@ -12,7 +12,7 @@
 #include "setup/places.h"
 #include "supervise/accounts.h"
 #include "supervise/step.h"
-#include "supervise/unit_state.h"
+#include "supervise/unit.h"
 
 #define PROPERTIES \
 	"User,Group,SupplementaryGroups,ExecStart,Requires,BindsTo,RootDirectory,RootImage"
@@ -23,9 +23,8 @@
 struct census {
 	struct fsd_job *job;
 	struct fsd_owners table;
-	json_t *seen;	   /* a set of keys: see is_new() */
-	const char *lines; /* for FSD_PLAN_OWNERS */
-	const char *pairs; /* for FSD_PLAN_ID_MAP */
+	json_t *seen;	       /* a set of keys: see is_new() */
+	struct fsd_plan found; /* only FSD_PLAN_OWNERS and FSD_PLAN_ID_MAP */
 	bool has_failed;
 };
 
@@ -44,8 +43,8 @@ static void map(struct census *c, const struct fsd_account *a)
 			"the %s %s has the ID %u here and %u in the cluster, but %s: give it an ID of its own with '%smod'",
 			kind, a->name, a->local, a->cluster, why, kind);
 	else if (a->cluster != a->local)
-		c->pairs = fsd_places_join(c->pairs, fsd_setup_text("map-%s=%u:%u", kind,
-								    a->cluster, a->local));
+		fsd_plan_add(&c->found, FSD_PLAN_ID_MAP,
+			     FSD_STRV(fsd_setup_text("map-%s=%u:%u", kind, a->cluster, a->local)));
 }
 
 /* Adds an account to the census. The first claim to a name or to an ID of the cluster holds. */
@@ -56,7 +55,8 @@ static void add(struct census *c, const struct fsd_account *a)
 	if (!is_new(c, fsd_setup_text("%s:%s", kind, a->name)) ||
 	    !is_new(c, fsd_setup_text("cluster %s %u", kind, a->cluster)))
 		return;
-	c->lines = fsd_places_join(c->lines, fsd_setup_text("%s:%s:%u", kind, a->name, a->cluster));
+	fsd_plan_add(&c->found, FSD_PLAN_OWNERS,
+		     FSD_STRV(fsd_setup_text("%s:%s:%u", kind, a->name, a->cluster)));
 	if (a->local != FSD_NO_ID)
 		map(c, a);
 	else if (c->job->request->invitation)
@@ -134,13 +134,12 @@ static void add_directory(struct census *c, const char *path)
 
 static void add_unit(struct census *c, const json_t *unit)
 {
-	json_auto_t *groups = fsd_words_and(fsd_unit_names(unit, "Group"),
-					    fsd_unit_names(unit, "SupplementaryGroups"));
 	const struct passwd *user;
 
 	add_name(c, false, fsd_text_at(unit, "User"));
-	for (size_t i = 0; i < json_array_size(groups); i++)
-		add_name(c, true, fsd_word(groups, i));
+	FSD_EACH_STRING(property, FSD_STRV("Group", "SupplementaryGroups"))
+		FSD_EACH_OWNED(group, fsd_unit_names(unit, property))
+			add_name(c, true, group);
 	user = getpwnam(fsd_text_at(unit, "User"));
 	if (user)
 		add_id(c, true, user->pw_gid);
@@ -152,10 +151,10 @@ static bool runs_an_image(const json_t *unit)
 	const char *text =
 		fsd_setup_text("%s %s %s", fsd_text_at(unit, "ExecStart"),
 			       fsd_text_at(unit, "Requires"), fsd_text_at(unit, "BindsTo"));
-	json_auto_t *words = fsd_words_of(text, " \n/=.-");
+	AUTO_STRV const char **words = fsd_strv_split(text, " \n/=.-");
 
-	return fsd_words_have(words, "podman") || fsd_words_have(words, "docker") ||
-	       fsd_words_have(words, "containerd") || fsd_words_have(words, "nspawn") ||
+	return fsd_strv_contains(words, "podman") || fsd_strv_contains(words, "docker") ||
+	       fsd_strv_contains(words, "containerd") || fsd_strv_contains(words, "nspawn") ||
 	       fsd_text_at(unit, "RootDirectory")[0] || fsd_text_at(unit, "RootImage")[0];
 }
 
@@ -163,17 +162,14 @@ static bool runs_an_image(const json_t *unit)
 static bool add_application(struct census *c)
 {
 	struct fsd_workload *w = &c->job->application;
-	json_t *words = fsd_words("systemctl", "show", "--property", "Id," PROPERTIES, "--", NULL);
+	AUTO_STRV const char **names = NULL;
 	json_auto_t *units = NULL;
-	AUTO_FREE char *text = NULL;
 	bool has_image = false;
 
-	FSD_EACH_MEMBER(m, w) {
-		json_array_append_new(words, json_string(m->service));
-	}
-	if (fsd_step_ask(w, (struct fsd_call){.words = words}, &text))
+	FSD_EACH_MEMBER(m, w)
+		fsd_strv_add(&names, m->service);
+	if (fsd_unit_show(w, "Id," PROPERTIES, names, &units))
 		return fsd_setup_fail("%s", w->error);
-	units = fsd_unit_parse(text);
 	for (size_t i = 0; i < json_array_size(units); i++) {
 		if (runs_an_image(json_array_get(units, i)))
 			has_image = true;
@@ -190,7 +186,7 @@ static bool add_application(struct census *c)
 /* Warns if usermod(8) has changed a replicated directory's owner for the whole cluster, as it does for a user's home directory. */
 static void warn_of_usermod(struct census *c)
 {
-	const char *lines = c->lines;
+	const char *lines = c->found.of[FSD_PLAN_OWNERS];
 	struct fsd_owners before;
 	struct stat st;
 
@@ -202,16 +198,16 @@ static void warn_of_usermod(struct census *c)
 		if (a.is_group ||
 		    json_object_get(c->seen, fsd_setup_text("cluster user %u", stored)))
 			continue;
-		for (const char *const *path = fsd_places_replicated(c->job); *path; path++)
-			if (!stat(*path, &st) && st.st_uid == a.local)
+		FSD_EACH_STRING(path, fsd_places_replicated(c->job))
+			if (!stat(path, &st) && st.st_uid == a.local)
 				fsd_job_warn(
 					c->job,
 					fsd_setup_text(
 						"the owner of %s was changed along with the ID of %s. Change it back after setup:\n"
 						"dqlitefs app exec %s -- chown -hR --from=%u %u %s",
-						*path, a.name, fsd_setup_word(*path),
+						path, a.name, fsd_setup_word(path),
 						fsd_id_to_local(&c->table.users, stored), a.local,
-						fsd_setup_word(*path)));
+						fsd_setup_word(path)));
 	}
 }
 
@@ -243,9 +239,10 @@ bool fsd_setup_owners_fill(struct fsd_job *job)
 		if (c.has_failed || (looks_for_names(job) && !add_application(&c)))
 			return false;
 	}
-	job->plan.of[FSD_PLAN_OWNERS] = c.lines;
-	job->plan.of[FSD_PLAN_ID_MAP] = c.pairs;
-	if (job->stage == FSD_STAGE_MOVED && !fsd_plan_says(&job->record, FSD_PLAN_ID_MAP, c.pairs))
+	job->plan.of[FSD_PLAN_OWNERS] = c.found.of[FSD_PLAN_OWNERS];
+	job->plan.of[FSD_PLAN_ID_MAP] = c.found.of[FSD_PLAN_ID_MAP];
+	if (job->stage == FSD_STAGE_MOVED &&
+	    !fsd_plan_says(&job->record, FSD_PLAN_ID_MAP, c.found.of[FSD_PLAN_ID_MAP]))
 		warn_of_usermod(&c);
 	return true;
 }

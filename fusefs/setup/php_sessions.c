@@ -44,12 +44,10 @@ static bool runs_php(struct fsd_workload *member)
 static bool sets_own_path(const struct fsd_workload *member)
 {
 	const char *command =
-		fsd_machine_ask(FSD_WORDS("systemctl", "show", "--value", "--property=ExecStart",
-					  "--", member->service));
-	json_auto_t *words = fsd_words_of(command, " =\n");
+		fsd_machine_ask(FSD_STRV("systemctl", "show", "--value", "--property=ExecStart",
+					 "--", member->service));
 
-	for (size_t i = 0; i < json_array_size(words); i++) {
-		const char *word = fsd_word(words, i);
+	FSD_EACH_PART(word, command, " =\n") {
 		const char *text = strncmp(word, "/etc/", 5) ? word : fsd_setup_file_read(word);
 
 		if (text && strstr(text, SETTING))
@@ -60,14 +58,13 @@ static bool sets_own_path(const struct fsd_workload *member)
 
 static bool offer_directory(struct fsd_job *job)
 {
-	const char **of = job->plan.of, *answer = "";
+	const char *answer = "";
 
 	if (!job->request->is_dry_run && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
 		answer = fsd_setup_ask("Replicate PHP's sessions in " FSD_PHP_SESSIONS
 				       ", so that a failover logs nobody out? [y/N]");
 	if (answer[0] && !strncasecmp(answer, "yes", strlen(answer))) {
-		of[FSD_PLAN_DIRECTORIES] =
-			fsd_places_join(of[FSD_PLAN_DIRECTORIES], FSD_PHP_SESSIONS);
+		fsd_plan_add(&job->plan, FSD_PLAN_DIRECTORIES, FSD_STRV(FSD_PHP_SESSIONS));
 		return fsd_bound_check(job);
 	}
 	if (!answer[0])
@@ -82,7 +79,7 @@ bool fsd_php_sessions_offer(struct fsd_job *job)
 	if (!job->request->given.of[FSD_PLAN_SERVICE] || !job->application.kind ||
 	    job->request->invitation || job->stage == FSD_STAGE_MOVING ||
 	    !fsd_setup_exists(FSD_PHP_SESSIONS) || fsd_places_around(job, FSD_PHP_SESSIONS) ||
-	    fsd_places_has(job->plan.of[FSD_PLAN_LEAVE], FSD_PHP_SESSIONS))
+	    fsd_plan_has(&job->plan, FSD_PLAN_LEAVE, FSD_PHP_SESSIONS))
 		return true;
 	FSD_EACH_MEMBER(member, &job->application) {
 		if (!runs_php(member) || sets_own_path(member))

@@ -6,57 +6,16 @@
 #include "node/paths.h"
 #include "scope.h"
 
-const char *const *fsd_places_split(const char *lines)
-{
-	char *rest = lines && lines[0] ? fsd_setup_text("%s", lines) : NULL;
-	size_t count = 2;
-	const char **list;
-
-	for (const char *c = rest; c && *c; c++)
-		count += *c == '\n';
-	list = (const char **)fsd_setup_memory(count * sizeof(*list));
-	for (size_t i = 0; rest; i++)
-		list[i] = strsep(&rest, "\n");
-	return list;
-}
-
-bool fsd_places_has(const char *lines, const char *line)
-{
-	return lines && strstr(fsd_setup_text("\n%s\n", lines), fsd_setup_text("\n%s\n", line));
-}
-
-const char *fsd_places_join(const char *lines, const char *more)
-{
-	for (const char *const *line = fsd_places_split(more); *line; line++)
-		if (!fsd_places_has(lines, *line))
-			lines = lines ? fsd_setup_text("%s\n%s", lines, *line) : *line;
-	return lines;
-}
-
-const char *fsd_places_without(const char *lines, const char *line)
-{
-	const char *rest = NULL;
-
-	for (const char *const *each = fsd_places_split(lines); *each; each++)
-		if (!line || strcmp(*each, line) != 0)
-			rest = fsd_places_join(rest, *each);
-	return rest;
-}
-
 bool fsd_places_is_common(const struct fsd_job *job)
 {
 	return fsd_path_within(job->mountpoint, FSD_COMMON_MOUNTS);
 }
 
-const char *fsd_places_lines(const struct fsd_job *job)
-{
-	return fsd_places_join(fsd_places_is_common(job) ? NULL : job->mountpoint,
-			       job->plan.of[FSD_PLAN_DIRECTORIES]);
-}
-
 const char *const *fsd_places_replicated(const struct fsd_job *job)
 {
-	return fsd_places_split(fsd_places_lines(job));
+	return fsd_setup_list(
+		fsd_strv_union(FSD_STRV(fsd_places_is_common(job) ? NULL : job->mountpoint),
+			       fsd_plan_list(&job->plan, FSD_PLAN_DIRECTORIES)));
 }
 
 const char *fsd_places_around(const struct fsd_job *job, const char *path)
@@ -94,7 +53,9 @@ const char *fsd_places_mountpoint(const struct fsd_setup_request *request)
 	if (fsd_path_resolve(request->directory, path))
 		return request->directory;
 	if (fsd_layout_find(path, true) || has_record(path) || request->undoes ||
-	    !fsd_places_without(request->given.of[FSD_PLAN_DIRECTORIES], path))
+	    !*fsd_setup_list(
+		    fsd_strv_difference(fsd_plan_list(&request->given, FSD_PLAN_DIRECTORIES),
+					FSD_STRV(path))))
 		return fsd_setup_text("%s", path);
 	/* A volume is .../NAME/_data. */
 	if (!strcmp(strrchr(path, '/'), "/_data") && strrchr(path, '/') != path)
@@ -128,12 +89,10 @@ static const char *link_of(const char *typed)
 /* Forgets the left paths in an added directory, which is replicated whole, except for what this very command leaves. */
 static void forget_left_in(struct fsd_job *job, const char *directory)
 {
-	const char **left = &job->plan.of[FSD_PLAN_LEAVE];
-
-	for (const char *const *path = fsd_places_split(*left); *path; path++)
-		if (fsd_path_within(*path, directory) &&
-		    !fsd_places_has(job->request->given.of[FSD_PLAN_LEAVE], *path))
-			*left = fsd_places_without(*left, *path);
+	FSD_EACH_STRING(path, fsd_plan_list(&job->plan, FSD_PLAN_LEAVE))
+		if (fsd_path_within(path, directory) &&
+		    !fsd_plan_has(&job->request->given, FSD_PLAN_LEAVE, path))
+			fsd_plan_remove(&job->plan, FSD_PLAN_LEAVE, path);
 }
 
 void fsd_places_take(struct fsd_job *job)
@@ -143,18 +102,19 @@ void fsd_places_take(struct fsd_job *job)
 	char first[PATH_MAX];
 
 	if (!of[FSD_PLAN_ID] && !fsd_path_resolve(r->directory, first)) {
-		of[FSD_PLAN_DIRECTORIES] =
-			fsd_places_join(fsd_setup_text("%s", first), of[FSD_PLAN_DIRECTORIES]);
+		const char *const *others = fsd_plan_list(&job->plan, FSD_PLAN_DIRECTORIES);
+
+		fsd_plan_set_list(&job->plan, FSD_PLAN_DIRECTORIES, FSD_STRV(first));
+		fsd_plan_add(&job->plan, FSD_PLAN_DIRECTORIES, others);
 		of[FSD_PLAN_LINK] = link_of(r->directory);
 	}
-	of[FSD_PLAN_DIRECTORIES] = fsd_places_without(of[FSD_PLAN_DIRECTORIES], job->mountpoint);
-	for (const char *const *typed = fsd_places_split(r->further); *typed; typed++)
-		of[FSD_PLAN_LINK] = fsd_places_join(of[FSD_PLAN_LINK], link_of(*typed));
-	for (const char *const *path = fsd_places_split(r->given.of[FSD_PLAN_DIRECTORIES]); *path;
-	     path++)
-		if (!fsd_places_has(job->record.of[FSD_PLAN_DIRECTORIES], *path) &&
-		    strcmp(*path, job->mountpoint) != 0)
-			forget_left_in(job, *path);
+	fsd_plan_remove(&job->plan, FSD_PLAN_DIRECTORIES, job->mountpoint);
+	FSD_EACH_STRING(typed, r->further)
+		fsd_plan_add(&job->plan, FSD_PLAN_LINK, FSD_STRV(link_of(typed)));
+	FSD_EACH_STRING(path, fsd_plan_list(&r->given, FSD_PLAN_DIRECTORIES))
+		if (!fsd_plan_has(&job->record, FSD_PLAN_DIRECTORIES, path) &&
+		    strcmp(path, job->mountpoint) != 0)
+			forget_left_in(job, path);
 }
 
 /* ---- the bindings ------------------------------------------------------------------------------- */
@@ -173,25 +133,25 @@ const struct fsd_binding *fsd_places_bindings(const struct fsd_job *job)
 	return memcpy(fsd_setup_memory(bytes), all, bytes);
 }
 
-const char *fsd_places_pending(const struct fsd_job *job)
+const char *const *fsd_places_pending(const struct fsd_job *job)
 {
-	const char *lines = NULL;
+	const char **paths = NULL;
 
 	FSD_EACH_BINDING(b, job)
 		if (!b->is_ready)
-			lines = fsd_places_join(lines, b->path);
-	return lines;
+			fsd_strv_add_once(&paths, b->path);
+	return fsd_setup_list(paths);
 }
 
 bool fsd_places_is_adding(const struct fsd_job *job)
 {
 	return job->stage == FSD_STAGE_MOVED &&
-	       (fsd_places_pending(job) || job->plan.of[FSD_PLAN_PAUSED]);
+	       (*fsd_places_pending(job) || job->plan.of[FSD_PLAN_PAUSED]);
 }
 
 bool fsd_places_imports(const struct fsd_job *job, const struct fsd_binding *b)
 {
-	return fsd_places_has(job->plan.of[FSD_PLAN_IMPORTED], b->path);
+	return fsd_plan_has(&job->plan, FSD_PLAN_IMPORTED, b->path);
 }
 
 bool fsd_places_is_in_cluster(const struct fsd_job *job, const struct fsd_binding *b)
@@ -205,13 +165,13 @@ bool fsd_places_is_in_cluster(const struct fsd_job *job, const struct fsd_bindin
 bool fsd_places_is_moved(const struct fsd_job *job, const char *directory)
 {
 	return strcmp(directory, job->mountpoint) != 0
-		       ? fsd_places_has(job->plan.of[FSD_PLAN_BOUND], directory)
+		       ? fsd_plan_has(&job->plan, FSD_PLAN_BOUND, directory)
 		       : job->stage >= FSD_STAGE_MOVED;
 }
 
 const char *fsd_places_aside(const struct fsd_job *job, const char *directory)
 {
-	const char *const *aside = fsd_places_split(job->plan.of[FSD_PLAN_ASIDE]);
+	const char *const *aside = fsd_plan_list(&job->plan, FSD_PLAN_ASIDE);
 	const char *start = fsd_setup_text("%s" FSD_ASIDE_SUFFIX, directory);
 
 	if (!strcmp(directory, job->mountpoint))

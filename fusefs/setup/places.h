@@ -3,7 +3,7 @@
  * One directory is the mount point itself. Several get a common mount point in FSD_COMMON_MOUNTS, and each is bound to its old
  * path. A directory that is added later is bound too, whichever the mount point is.
  *
- * Lists end with NULL, and last as long as the process. Paths are absolute and resolved.
+ * Lists (node/strv.h) are never NULL, and last as long as the process. Paths are absolute and resolved.
  */
 #ifndef FUSEFS_SETUP_PLACES_H
 #define FUSEFS_SETUP_PLACES_H
@@ -13,25 +13,13 @@
 
 #define FSD_ASIDE_SUFFIX ".before-setup"
 
-/* The lines of a plan's value, which may be NULL. */
-const char *const *fsd_places_split(const char *lines);
-
-/* Is `line` among them? */
-bool fsd_places_has(const char *lines, const char *line);
-
-/* `lines` with those of `more` that it lacks. Both may be NULL. */
-const char *fsd_places_join(const char *lines, const char *more);
-
-/* `lines` without `line`. Each of the three may be NULL. */
-const char *fsd_places_without(const char *lines, const char *line);
-
 /* Is the mount point a common one, which the application does not know? */
 bool fsd_places_is_common(const struct fsd_job *job);
 
 /* All replicated directories, as the application knows them. */
 const char *const *fsd_places_replicated(const struct fsd_job *job);
-/* The replicated directories as lines, and as "A, B and C". */
-const char *fsd_places_lines(const struct fsd_job *job);
+/* The replicated directories as "A, B and C". */
+
 const char *fsd_places_name(const struct fsd_job *job);
 
 /* The replicated directory that is or contains `path`, or NULL. */
@@ -49,8 +37,8 @@ const struct fsd_binding *fsd_places_bindings(const struct fsd_job *job);
 #define FSD_EACH_BINDING(b, job) \
 	for (const struct fsd_binding *b = fsd_places_bindings(job); (b)->path[0]; (b)++)
 
-/* The paths of the bindings that are not ready, as lines; or NULL. */
-const char *fsd_places_pending(const struct fsd_job *job);
+/* The paths of the bindings that are not ready. */
+const char *const *fsd_places_pending(const struct fsd_job *job);
 
 /* Has an addition to a finished setup begun, but not ended? An undo takes back only that. */
 bool fsd_places_is_adding(const struct fsd_job *job);

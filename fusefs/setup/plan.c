@@ -27,6 +27,42 @@ bool fsd_plan_says(const struct fsd_plan *plan, enum fsd_plan_key key, const cha
 	return plan->of[key] && text ? !strcmp(plan->of[key], text) : plan->of[key] == text;
 }
 
+static const char *separator_of(enum fsd_plan_key key)
+{
+	return fsd_plan_is(key, FSD_KEY_COMMAS) ? "," : "\n";
+}
+
+const char *const *fsd_plan_list(const struct fsd_plan *plan, enum fsd_plan_key key)
+{
+	return fsd_setup_list(fsd_strv_split(plan->of[key], separator_of(key)));
+}
+
+bool fsd_plan_has(const struct fsd_plan *plan, enum fsd_plan_key key, const char *item)
+{
+	AUTO_STRV const char **list = fsd_strv_split(plan->of[key], separator_of(key));
+
+	return fsd_strv_contains(list, item);
+}
+
+void fsd_plan_set_list(struct fsd_plan *plan, enum fsd_plan_key key, const char *const *list)
+{
+	plan->of[key] = fsd_strv_length(list) ? fsd_setup_join(list, separator_of(key)) : NULL;
+}
+
+void fsd_plan_add(struct fsd_plan *plan, enum fsd_plan_key key, const char *const *items)
+{
+	AUTO_STRV const char **list = fsd_strv_union(fsd_plan_list(plan, key), items);
+
+	fsd_plan_set_list(plan, key, list);
+}
+
+void fsd_plan_remove(struct fsd_plan *plan, enum fsd_plan_key key, const char *item)
+{
+	AUTO_STRV const char **list = fsd_strv_difference(fsd_plan_list(plan, key), FSD_STRV(item));
+
+	fsd_plan_set_list(plan, key, list);
+}
+
 bool fsd_plan_removes_group(const struct fsd_plan *given, enum fsd_plan_key key)
 {
 	return (fsd_plan_is(key, FSD_KEY_OF_HEALTH) && fsd_plan_says(given, FSD_PLAN_HEALTH, "")) ||

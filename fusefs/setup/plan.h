@@ -31,6 +31,16 @@ bool fsd_plan_is(enum fsd_plan_key key, int traits);
 /* Is `key` set to `text`? NULL stands for not set. */
 bool fsd_plan_says(const struct fsd_plan *plan, enum fsd_plan_key key, const char *text);
 
+/* The value of a key with the trait LINES or COMMAS is a list, which the record stores as one text. An empty list is not set. Any
+ * other value reads as a list of one item. A returned list is never NULL, and lasts as long as the process. */
+const char *const *fsd_plan_list(const struct fsd_plan *plan, enum fsd_plan_key key);
+bool fsd_plan_has(const struct fsd_plan *plan, enum fsd_plan_key key, const char *item);
+void fsd_plan_set_list(struct fsd_plan *plan, enum fsd_plan_key key, const char *const *list);
+/* Appends those `items` that the key's list lacks. */
+void fsd_plan_add(struct fsd_plan *plan, enum fsd_plan_key key, const char *const *items);
+/* Removes `item`, which may be NULL, from the key's list. */
+void fsd_plan_remove(struct fsd_plan *plan, enum fsd_plan_key key, const char *item);
+
 /* Do the options `given` remove `key` with an empty --health or --archive? */
 bool fsd_plan_removes_group(const struct fsd_plan *given, enum fsd_plan_key key);
 

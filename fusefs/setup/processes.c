@@ -11,7 +11,7 @@
 
 struct search {
 	struct fsd_workload *workload;
-	const char *found; /* lines */
+	const char **found;
 };
 
 static bool has_group(struct fsd_workload *w, const char *groups)
@@ -37,7 +37,7 @@ static int consider(const struct fsd_process *process, void *search)
 	struct search *s = search;
 
 	if (groups && has_group(s->workload, groups))
-		s->found = fsd_places_join(s->found, path);
+		fsd_strv_add(&s->found, path);
 	return 0;
 }
 
@@ -47,5 +47,5 @@ const char *const *fsd_processes_of(struct fsd_workload *w)
 
 	if (w->kind)
 		fsd_process_visit_all(consider, &s);
-	return fsd_places_split(s.found);
+	return fsd_setup_list(s.found);
 }

@@ -22,33 +22,31 @@
 
 struct search {
 	struct fsd_job *job;
-	json_t *units; /* the properties of all loaded ones */
-	json_t *taken; /* the names of the application's units, and of the companions so far */
-	json_t *packaged; /* the files in the packages of the directories, and of the application's own units */
-	const char *names;  /* of the companions; lines */
-	const char *listed; /* the same with the reasons, for people */
+	json_t *units;	    /* the properties of all loaded ones */
+	const char **taken; /* the names of the application's units, and of the companions so far */
+	const char **packaged; /* the files in the packages of its directories and units */
+	const char **names;    /* of the companions */
+	const char *listed;    /* the same with the reasons, for people */
 };
 
 /* ---- units -------------------------------------------------------------------------------------- */
 
 static bool is_in_use(const json_t *unit)
 {
-	json_auto_t *starters = fsd_unit_related(unit, "WantedBy RequiredBy TriggeredBy");
+	AUTO_STRV const char **starters = fsd_unit_related(unit, "WantedBy RequiredBy TriggeredBy");
 
-	return json_array_size(starters) || !strcmp(fsd_text_at(unit, "ActiveState"), "active");
+	return starters || !strcmp(fsd_text_at(unit, "ActiveState"), "active");
 }
 
 /* Why the unit belongs with the application, or NULL. In the mode `all`, every machine can use the directory. */
 static const char *reason_for(const struct search *s, const json_t *unit)
 {
-	json_auto_t *needed = fsd_unit_related(unit, "Requires Requisite BindsTo PartOf");
 	const char *directory = fsd_ties_directory_of(s->job, unit);
 	const char *id = fsd_text_at(unit, "Id");
 
-	for (size_t i = 0; i < json_array_size(needed); i++)
-		if (fsd_words_have(s->taken, fsd_word(needed, i)))
-			return fsd_setup_text("stops with %s, and is not started again",
-					      fsd_word(needed, i));
+	FSD_EACH_OWNED(needed, fsd_unit_related(unit, "Requires Requisite BindsTo PartOf"))
+		if (fsd_strv_contains(s->taken, needed))
+			return fsd_setup_text("stops with %s, and is not started again", needed);
 	if (!fsd_job_is_single(s->job))
 		return NULL;
 	if (directory)
@@ -63,26 +61,27 @@ static const char *reason_for(const struct search *s, const json_t *unit)
 /* Adds the unit if it is a new companion, and returns whether it is. A service goes by the name of its timer or socket. */
 static bool consider(struct search *s, const json_t *unit)
 {
-	json_auto_t *triggers = fsd_unit_related(unit, "TriggeredBy");
+	AUTO_STRV const char **triggers = fsd_unit_related(unit, "TriggeredBy");
 	const char *id = fsd_text_at(unit, "Id"), *reason;
-	const char *name = json_array_size(triggers) ? fsd_word(triggers, 0) : id;
+	const char *name = triggers ? triggers[0] : id;
 
-	if (fsd_words_have(s->taken, id) || fsd_words_have(s->taken, name) ||
+	if (fsd_strv_contains(s->taken, id) || fsd_strv_contains(s->taken, name) ||
 	    !strncmp(id, "dqlitefs", strlen("dqlitefs")) || !is_in_use(unit) ||
 	    strstr(fsd_text_at(unit, "FragmentPath"), "/transient/"))
 		return false;
 	reason = reason_for(s, unit);
 	if (!reason)
 		return false;
-	json_array_append(fsd_words_and(s->taken, triggers), json_object_get(unit, "Id"));
-	s->names = fsd_places_join(s->names, name);
+	fsd_strv_extend(&s->taken, triggers);
+	fsd_strv_add(&s->taken, id);
+	fsd_strv_add_once(&s->names, name);
 	s->listed = fsd_setup_text("%s  %s %s\n", s->listed, name, reason);
 	return true;
 }
 
 static void warn_of_units(struct search *s)
 {
-	const char *own = s->job->plan.of[FSD_PLAN_SERVICE];
+	const char *const *own = fsd_plan_list(&s->job->plan, FSD_PLAN_SERVICE);
 
 	for (bool has_grown = true; has_grown;) {
 		has_grown = false;
@@ -95,14 +94,15 @@ static void warn_of_units(struct search *s)
 		s->job,
 		fsd_setup_text(
 			"these units do not move with the application:\n%s%s", s->listed,
-			own ? fsd_setup_text("To take them in, run: dqlitefs setup %s%s",
-					     fsd_setup_word(*fsd_places_replicated(s->job)),
-					     fsd_members_options(FSD_PLAN_SERVICE,
-								 fsd_places_join(own, s->names)))
-			    : fsd_setup_text(
-				      "To run a job only on the leader, add to its service: ExecCondition=" CRON_GUARD
-				      " %s",
-				      fsd_setup_word(s->job->mountpoint))));
+			*own ? fsd_setup_text("To take them in, run: dqlitefs setup %s%s",
+					      fsd_setup_word(*fsd_places_replicated(s->job)),
+					      fsd_members_options(FSD_PLAN_SERVICE,
+								  fsd_setup_list(fsd_strv_union(
+									  own, s->names))))
+			     : fsd_setup_text(
+				       "To run a job only on the leader, add to its service: ExecCondition=" CRON_GUARD
+				       " %s",
+				       fsd_setup_word(s->job->mountpoint))));
 }
 
 /* ---- cron --------------------------------------------------------------------------------------- */
@@ -152,47 +152,49 @@ static void warn_of_cron(const struct search *s)
 
 static json_t *loaded_units(struct fsd_job *job)
 {
-	json_t *words = fsd_words("systemctl", "show", "--all", "--property", PROPERTIES,
-				  "*.service", "*.timer", "*.socket", "*.path", NULL);
+	const struct fsd_call call =
+		FSD_CALL("systemctl", "show", "--all", "--property", PROPERTIES, "*.service",
+			 "*.timer", "*.socket", "*.path");
 	AUTO_FREE char *text = NULL;
 
-	if (!fsd_step_ask(&job->application, (struct fsd_call){.words = words}, &text))
+	if (!fsd_step_ask(&job->application, call, &text))
 		return fsd_unit_parse(text);
 	fsd_job_warn(job, "systemd has not listed its units, so the application may have more.");
 	return NULL;
 }
 
-static void read_package(const struct search *s, const struct fsd_workload *member)
+static void read_package(struct search *s, const struct fsd_workload *member)
 {
 	for (size_t i = 0; i < json_array_size(s->units); i++) {
 		const json_t *unit = json_array_get(s->units, i);
 
-		if (fsd_words_have(fsd_unit_with_triggers(member), fsd_text_at(unit, "Id")))
+		if (fsd_strv_contains(member->units, fsd_text_at(unit, "Id")))
 			fsd_ties_add_package(s->job, fsd_text_at(unit, "FragmentPath"),
-					     s->packaged);
+					     &s->packaged);
 	}
 }
 
 bool fsd_related_units_check(struct fsd_job *job)
 {
-	json_auto_t *taken = json_array();
-	json_auto_t *packaged = json_array();
 	json_auto_t *units = NULL;
-	struct search s = {.job = job, .taken = taken, .packaged = packaged, .listed = ""};
+	struct search s = {.job = job, .listed = ""};
 
 	if (!job->application.kind ||
 	    fsd_setup_application_key(&job->request->given) == FSD_PLAN_KEYS)
 		return true;
 	units = loaded_units(job);
 	s.units = units;
-	fsd_words_and(packaged, fsd_ties_files_of_directories(job));
+	fsd_strv_extend(&s.packaged, fsd_ties_files_of_directories(job));
 	FSD_EACH_MEMBER(member, &job->application) {
-		fsd_words_and(taken, fsd_unit_with_triggers(member));
+		fsd_strv_extend(&s.taken, member->units);
 		if (!fsd_shared_unit_is(job, member))
 			read_package(&s, member);
 	}
 	warn_of_units(&s);
 	if (fsd_job_is_single(job))
 		warn_of_cron(&s);
+	fsd_strv_clear(&s.taken);
+	fsd_strv_clear(&s.packaged);
+	fsd_strv_clear(&s.names);
 	return true;
 }

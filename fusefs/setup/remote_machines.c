@@ -74,9 +74,9 @@ static bool names_machines(const struct fsd_plan *plan)
 static void add_named(const struct fsd_plan *plan)
 {
 	FSD_EACH_KEY(key, FSD_KEY_PENDING)
-		for (char *rest = fsd_setup_text("%s", plan->of[key] ? plan->of[key] : "");
-		     fsd_plan_is(key, FSD_KEY_COMMAS) && rest && *rest;)
-			add(key, strsep(&rest, ","), NULL);
+		if (fsd_plan_is(key, FSD_KEY_COMMAS))
+			FSD_EACH_STRING(name, fsd_plan_list(plan, key))
+				add(key, name, NULL);
 }
 
 /* The user of the destination `like`, if it has one, at the host of a node's address. */
@@ -175,12 +175,10 @@ static bool needs_invitation(const struct fsd_job *job, const json_t *status, co
 
 static void show_errors(const struct other *o)
 {
-	char *rest = fsd_setup_text("%s", o->remote.ssh.errors ? o->remote.ssh.errors
-							       : "not tried after that failure");
-
-	for (const char *line; (line = strsep(&rest, "\n"));)
-		if (line[0])
-			fprintf(stderr, "  %s: %s\n", o->name, line);
+	FSD_EACH_PART(line,
+		      o->remote.ssh.errors ? o->remote.ssh.errors : "not tried after that failure",
+		      "\n")
+		fprintf(stderr, "  %s: %s\n", o->name, line);
 }
 
 static bool answers(const struct other *o, const char *key, const char *value)
@@ -190,15 +188,14 @@ static bool answers(const struct other *o, const char *key, const char *value)
 
 static void show_steps(const struct other *o)
 {
-	for (const char *const *step = fsd_remote_setup_texts(&o->remote, "steps"); *step; step++)
-		fsd_setup_detail("  %s: %s", o->name, *step);
+	FSD_EACH_STRING(step, fsd_remote_setup_texts(&o->remote, "steps"))
+		fsd_setup_detail("  %s: %s", o->name, step);
 }
 
 static void take_warnings(const struct other *o)
 {
-	for (const char *const *text = fsd_remote_setup_texts(&o->remote, "warnings"); *text;
-	     text++)
-		fsd_warnings_add(o->name, *text);
+	FSD_EACH_STRING(text, fsd_remote_setup_texts(&o->remote, "warnings"))
+		fsd_warnings_add(o->name, text);
 }
 
 /* Adds the machine to the result of --json, or replaces its entry. */
@@ -440,8 +437,8 @@ static void remove_leftover(const struct fsd_job *job, const struct other *o)
 	json_auto_t *status = fsd_job_status(job);
 
 	if (member_at(status, o->address) && json_is_object(json_object_get(status, "leader")))
-		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "member", "remove",
-								 job->mountpoint, o->address));
+		fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "member", "remove",
+								job->mountpoint, o->address));
 }
 
 static void report_invited(const struct other *o)
@@ -451,10 +448,9 @@ static void report_invited(const struct other *o)
 			   : has_changed ? "is up to date now."
 					 : "needed no change.";
 
-	for (const char *const *path = fsd_remote_setup_texts(&o->remote, "unused_files"); *path;
-	     path++)
+	FSD_EACH_STRING(path, fsd_remote_setup_texts(&o->remote, "unused_files"))
 		line = fsd_setup_text("%s Its own files are in %s, and not in the cluster.", line,
-				      *path);
+				      path);
 	fsd_setup_say("%s %s", o->name, line);
 }
 
@@ -662,10 +658,9 @@ static bool undo(const struct fsd_job *job, struct other *o)
 	is_undone = fsd_remote_setup_run(&o->remote, arguments, "");
 	show_steps(o);
 	take_warnings(o);
-	for (const char *const *text = fsd_remote_setup_texts(&o->remote, "messages"); *text;
-	     text++)
-		for (const char *const *line = fsd_places_split(*text); *line; line++)
-			fsd_setup_say("  %s: %s", o->name, *line);
+	FSD_EACH_STRING(text, fsd_remote_setup_texts(&o->remote, "messages"))
+		FSD_EACH_PART(line, text, "\n")
+			fsd_setup_say("  %s: %s", o->name, line);
 	if (is_undone && answers(o, "state", "member") && !job->request->is_dry_run) {
 		note_outcome(o, "failed");
 		return fsd_setup_fail("%s is still a member: repeat this command", o->name);

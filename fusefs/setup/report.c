@@ -32,8 +32,8 @@ void fsd_report_plan(const struct fsd_job *job)
 {
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
 
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		fsd_setup_say("%-16s %s", "directory", *path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		fsd_setup_say("%-16s %s", "directory", path);
 	if (fsd_places_is_common(job))
 		fsd_setup_say("%-16s %s", "mount point", job->mountpoint);
 	fsd_setup_say("%-16s %s", "application",
@@ -45,13 +45,10 @@ void fsd_report_plan(const struct fsd_job *job)
 	fsd_setup_owners_show(job);
 	fsd_setup_say("%-16s %s", "data", fsd_job_data(job));
 	FSD_EACH_KEY(key, FSD_KEY_SHOWN | FSD_KEY_DETAIL | (is_tiebreaker ? 0 : FSD_KEY_SERVERS)) {
-		const char *value = job->plan.of[key];
-		char *rest = value ? fsd_setup_text("%s", value) : NULL;
-
 		if (is_detail(job, key) && !fsd_setup_is_verbose())
 			continue;
-		while (rest)
-			fsd_setup_say("%-16s %s", fsd_plan_name(key), strsep(&rest, "\n"));
+		FSD_EACH_PART(line, job->plan.of[key], "\n")
+			fsd_setup_say("%-16s %s", fsd_plan_name(key), line);
 	}
 	fsd_archive_space_report(job);
 	if (job->downtime)
@@ -71,7 +68,7 @@ static void report_original(const struct fsd_job *job, const char *directory)
 	if (!original || !fsd_setup_exists(original))
 		return;
 	if (strcmp(directory, job->mountpoint) != 0
-		    ? fsd_places_has(job->plan.of[FSD_PLAN_IMPORTED], directory)
+		    ? fsd_plan_has(&job->plan, FSD_PLAN_IMPORTED, directory)
 		    : !job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("The original files are in %s: delete them when all works.",
 			      original);
@@ -116,8 +113,8 @@ void fsd_report_result(const struct fsd_job *job)
 	fsd_setup_say("%s%s %s set up%s.", job->has_changed && fsd_setup_is_verbose() ? "\n" : "",
 		      fsd_places_name(job), job->plan.of[FSD_PLAN_DIRECTORIES] ? "are" : "is",
 		      job->has_changed ? "" : ", and nothing needed a change");
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		report_original(job, *path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		report_original(job, path);
 	if (job->is_outdated)
 		fsd_setup_say(
 			"Another machine has newer options. '%s' shows the command that brings them here.",
@@ -179,8 +176,8 @@ void fsd_report_state(const struct fsd_job *job)
 	fsd_result_set("changed", json_boolean(job->has_changed));
 	fsd_result_set("state", json_string(state_of(job)));
 	fsd_result_set("mountpoint", json_string(job->mountpoint));
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		fsd_result_add("directories", *path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		fsd_result_add("directories", path);
 	fsd_result_set("address", json_string(fsd_job_address(job)));
 	fsd_result_set("failover_ready",
 		       json_boolean(status && !fsd_await_lacks_failover(job, status, why)));
@@ -238,7 +235,8 @@ static void report_application_commands(const struct fsd_job *job)
 		fsd_setup_say("  dqlitefs run %s%s%s%s%s%s%s%s", directory,
 			      fsd_job_is_single(job) ? " --on-leader --settle 0" : "",
 			      option(job, NULL, FSD_PLAN_FAILOVER_AFTER), health,
-			      fsd_members_options(FSD_PLAN_CONTAINER, of[FSD_PLAN_CONTAINER]),
+			      fsd_members_options(FSD_PLAN_CONTAINER,
+						  fsd_plan_list(&job->plan, FSD_PLAN_CONTAINER)),
 			      option(job, NULL, FSD_PLAN_COMPOSE),
 			      option(job, NULL, FSD_PLAN_ENGINE),
 			      of[FSD_PLAN_SERVICE] ? " -- COMMAND" : "");
@@ -262,13 +260,10 @@ void fsd_report_commands(const struct fsd_job *job)
 	const char *secret = fsd_setup_word(fsd_job_file(job, "secret"));
 	const char *original =
 		fsd_setup_word(fsd_setup_free_name(job->mountpoint, ".before-setup"));
-	char *rest =
-		of[FSD_PLAN_MOUNT_OPTION] ? fsd_setup_text("%s", of[FSD_PLAN_MOUNT_OPTION]) : NULL;
 
-	while (rest)
-		options =
-			fsd_setup_text("%s %s", options,
-				       fsd_setup_word(fsd_setup_text("--%s", strsep(&rest, "\n"))));
+	FSD_EACH_STRING(each, fsd_plan_list(&job->plan, FSD_PLAN_MOUNT_OPTION))
+		options = fsd_setup_text("%s %s", options,
+					 fsd_setup_word(fsd_setup_text("--%s", each)));
 	fsd_setup_say("  mkdir -p " FSD_SETUP_ETC "/setup");
 	if (of[FSD_PLAN_JOIN])
 		fsd_setup_say("  # Copy %s from a member to the same path here.", secret);

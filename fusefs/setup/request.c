@@ -21,9 +21,9 @@ static bool has_application(const struct fsd_plan *record, const struct fsd_plan
 
 	if (!recorded)
 		return false;
-	for (const char *const *name = fsd_places_split(plan->of[key]); *name; name++)
-		if (fsd_places_has(recorded, *name) ||
-		    fsd_places_has(recorded, fsd_setup_text("%s.service", *name)))
+	FSD_EACH_STRING(name, fsd_plan_list(plan, key))
+		if (fsd_plan_has(record, key, name) ||
+		    fsd_plan_has(record, key, fsd_setup_text("%s.service", name)))
 			return true;
 	return key == FSD_PLAN_COMPOSE &&
 	       !strcmp(dirname(fsd_setup_text("%s", recorded)), plan->of[key]);
@@ -71,9 +71,8 @@ static bool find_application(struct fsd_job *trial, struct fsd_setup_request *r)
 		return false;
 	trial->plan = trial->stage == FSD_STAGE_PLANNED ? r->given : trial->record;
 	FSD_EACH_KEY(key, FSD_KEY_APPLICATION)
-		trial->plan.of[key] =
-			fsd_places_join(trial->plan.of[key],
-					key == FSD_PLAN_COMPOSE ? NULL : r->given.of[key]);
+		if (key != FSD_PLAN_COMPOSE)
+			fsd_plan_add(&trial->plan, key, fsd_plan_list(&r->given, key));
 	if (!fsd_setup_application_find(trial))
 		return false;
 	if (!trial->application.kind)
@@ -86,12 +85,12 @@ static bool find_application(struct fsd_job *trial, struct fsd_setup_request *r)
 
 static void take_first_directory(struct fsd_setup_request *r)
 {
-	const char *lines = r->given.of[FSD_PLAN_DIRECTORIES];
+	const char *const *directories = fsd_plan_list(&r->given, FSD_PLAN_DIRECTORIES);
 
-	if (r->directory || !lines)
+	if (r->directory || !*directories)
 		return;
-	r->directory = fsd_places_split(lines)[0];
-	r->given.of[FSD_PLAN_DIRECTORIES] = strchr(lines, '\n') ? strchr(lines, '\n') + 1 : NULL;
+	r->directory = directories[0];
+	fsd_plan_set_list(&r->given, FSD_PLAN_DIRECTORIES, directories + 1);
 }
 
 static int add_directories(struct fsd_job *trial, struct fsd_setup_request *r)
@@ -103,13 +102,13 @@ static int add_directories(struct fsd_job *trial, struct fsd_setup_request *r)
 		fsd_complain("%s", trial->application.error);
 		return FSD_EXIT_FAILED;
 	}
-	for (const char *const *name = fsd_places_split(r->volumes); *name; name++) {
-		const char *path = fsd_setup_volume_path(trial, state, *name);
+	FSD_EACH_STRING(name, r->volumes) {
+		const char *path = fsd_setup_volume_path(trial, state, name);
 
 		if (!path)
 			return FSD_EXIT_FAILED;
 		if (strcmp(path, trial->mountpoint) != 0)
-			of[FSD_PLAN_DIRECTORIES] = fsd_places_join(of[FSD_PLAN_DIRECTORIES], path);
+			fsd_plan_add(&r->given, FSD_PLAN_DIRECTORIES, FSD_STRV(path));
 	}
 	if (!r->directory && !r->volumes) {
 		if (!fsd_setup_state_choose(trial, state))

@@ -53,8 +53,8 @@ static const char *folder_in(const struct fsd_job *job, const char *directory)
 
 const char *fsd_restored_find(const struct fsd_job *job, const char *directory)
 {
-	for (const char *const *each = fsd_places_replicated(job); *each; each++) {
-		const char *folder = folder_in(job, *each);
+	FSD_EACH_STRING(each, fsd_places_replicated(job)) {
+		const char *folder = folder_in(job, each);
 		const char *files =
 			folder ? fsd_setup_text("%s/%s", folder, name_of(directory)) : NULL;
 
@@ -95,8 +95,8 @@ static int refuse_unless_given(void *ctx, const char *name)
 
 	if (strstr(name, FSD_LAYOUT_DRAFT))
 		return 0;
-	for (const char *const *each = fsd_places_replicated(look->job); *each; each++)
-		if (!strcmp(name_of(*each), name))
+	FSD_EACH_STRING(each, fsd_places_replicated(look->job))
+		if (!strcmp(name_of(each), name))
 			return 0;
 	return !fsd_setup_fail(
 		"%s has restored files of a directory that the application would not see: add its path, which may be /%s, to this command, or move those files away",
@@ -136,12 +136,12 @@ static bool check_directory(const struct fsd_job *job, const char *directory)
 
 bool fsd_restored_check(struct fsd_job *job)
 {
-	for (const char *const *each = fsd_places_replicated(job); *each; each++) {
-		struct look look = {job, folder_in(job, *each)};
+	FSD_EACH_STRING(each, fsd_places_replicated(job)) {
+		struct look look = {job, folder_in(job, each)};
 		AUTO_CLOSE const int fd = look.folder ? open(look.folder, FSD_OPEN_DIRECTORY) : -1;
 
 		if ((fd >= 0 && fsd_each_name(fd, refuse_unless_given, &look) > 0) ||
-		    !check_directory(job, *each))
+		    !check_directory(job, each))
 			return false;
 	}
 	return true;

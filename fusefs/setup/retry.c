@@ -25,7 +25,7 @@ static const char *find(const char *directory, struct fsd_plan *out)
 
 		if (fsd_plan_of_json(object, FSD_KEY_ANY, out) &&
 		    (fsd_plan_says(out, FSD_PLAN_DIRECTORY, directory) ||
-		     fsd_places_has(out->of[FSD_PLAN_DIRECTORIES], directory)))
+		     fsd_plan_has(out, FSD_PLAN_DIRECTORIES, directory)))
 			found = fsd_setup_text("%s", files.gl_pathv[i]);
 	}
 	globfree(&files);
@@ -64,13 +64,17 @@ void fsd_retry_complete(struct fsd_setup_request *r)
 		return;
 	for (enum fsd_plan_key key = 0; key < FSD_PLAN_KEYS; key++)
 		if (key == FSD_PLAN_DIRECTORIES || key == FSD_PLAN_LEAVE)
-			r->given.of[key] = fsd_places_join(failed.of[key], typed.of[key]);
+			fsd_plan_set_list(&r->given, key,
+					  fsd_setup_list(
+						  fsd_strv_union(fsd_plan_list(&failed, key),
+								 fsd_plan_list(&typed, key))));
 		else if ((fsd_plan_is(key, FSD_KEY_OPTION) || key == FSD_PLAN_THEIR_DATA) &&
 			 !typed.of[key] && !is_superseded(&typed, key))
 			r->given.of[key] = failed.of[key];
-	r->further = fsd_places_join(failed.of[FSD_PLAN_LINK], r->further);
+	r->further =
+		fsd_setup_list(fsd_strv_union(fsd_plan_list(&failed, FSD_PLAN_LINK), r->further));
 	if (failed.of[FSD_PLAN_DIRECTORIES]) /* the first one names the common mount point */
-		r->directory = *fsd_places_split(failed.of[FSD_PLAN_DIRECTORIES]);
+		r->directory = *fsd_plan_list(&failed, FSD_PLAN_DIRECTORIES);
 }
 
 bool fsd_retry_was_member(const struct fsd_job *job)
@@ -82,12 +86,14 @@ bool fsd_retry_was_member(const struct fsd_job *job)
 
 bool fsd_retry_forget(const struct fsd_job *job)
 {
-	const char *lines = fsd_places_join(job->mountpoint, job->plan.of[FSD_PLAN_DIRECTORIES]);
+	AUTO_STRV const char **paths =
+		fsd_strv_union(FSD_STRV(job->mountpoint),
+			       fsd_plan_list(&job->plan, FSD_PLAN_DIRECTORIES));
 	struct fsd_plan failed;
 	bool has_found = false;
 
-	for (const char *const *path = fsd_places_split(lines); *path; path++) {
-		const char *file = find(*path, &failed);
+	FSD_EACH_STRING(path, paths) {
+		const char *file = find(path, &failed);
 
 		has_found |= file != NULL;
 		if (file && !job->request->is_dry_run)

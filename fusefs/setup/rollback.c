@@ -23,7 +23,7 @@ static struct {
 	bool is_untouched;    /* the machine had no unfinished setup */
 	bool is_first;	      /* no earlier run has ended with the application on the mount */
 	bool can_revert;
-	const char *running; /* the units or containers that the run adds, and that ran; lines */
+	const char *const *running; /* the units or containers that the run adds, and that ran */
 } before;
 
 static bool serves(const struct fsd_job *job)
@@ -100,8 +100,8 @@ static bool outlive_second_member(struct fsd_job *job)
 	fsd_setup_say(
 		"The second machine is lost, so this one continues alone. Its undo will need --force.");
 	return fsd_service_stop(job, FSD_UNIT_RUN) && fsd_service_stop(job, FSD_UNIT_NODE) &&
-	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "recover", "--data",
-								fsd_job_data(job), "--yes"));
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "recover", "--data",
+							       fsd_job_data(job), "--yes"));
 }
 
 static bool undo_all(struct fsd_job *job)
@@ -173,8 +173,8 @@ static bool revert(struct fsd_job *job)
 		job->plan.of[FSD_PLAN_MOUNT_OPTION] = job->record.of[FSD_PLAN_MOUNT_OPTION];
 	forget_application(job);
 	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++) /* systemd limits repeated starts */
-		fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_WORDS("systemctl", "reset-failed", "--",
-							      fsd_service_unit(job, id)));
+		fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_STRV("systemctl", "reset-failed", "--",
+							     fsd_service_unit(job, id)));
 	job->is_done_here = false;
 	if (!fsd_setup_application_find(job) || !fsd_steps_build(job) ||
 	    !fsd_members_start(job, before.running))

@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "node/escape.h"
 #include "node/text.h"
+#include "scope.h"
 #include "setup/result.h"
 
 static struct kept {
@@ -36,6 +37,23 @@ char *fsd_setup_text(const char *format, ...)
 
 	FSD_SETUP_FORMAT_INTO(text, format);
 	return text;
+}
+
+const char *const *fsd_setup_list(const char **owned)
+{
+	AUTO_STRV const char **list = owned;
+	const char **kept = fsd_setup_memory((fsd_strv_length(list) + 1) * sizeof(*kept));
+
+	for (size_t i = 0; list && list[i]; i++)
+		kept[i] = fsd_setup_text("%s", list[i]);
+	return kept;
+}
+
+const char *fsd_setup_join(const char *const *list, const char *separator)
+{
+	AUTO_FREE char *text = fsd_strv_join(list, separator);
+
+	return fsd_setup_text("%s", text);
 }
 
 void *fsd_setup_memory(size_t bytes)

@@ -9,6 +9,7 @@
 #include <stdarg.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include "node/strv.h"
 
 #define FSD_SETUP_FORMAT(at) __attribute__((format(printf, at, (at) + 1)))
 
@@ -24,6 +25,12 @@ char *fsd_setup_vtext(const char *format, va_list args) __attribute__((format(pr
 		(text) = fsd_setup_vtext(format, arguments); \
 		va_end(arguments);                           \
 	} while (0)
+
+/* Frees the list `owned`, and returns a copy that lasts as long as the process. That is never NULL. */
+const char *const *fsd_setup_list(const char **owned);
+
+/* As fsd_strv_join(), but the text lasts as long as the process. */
+const char *fsd_setup_join(const char *const *list, const char *separator);
 
 /* Zeroed memory that lasts as long as the process. */
 void *fsd_setup_memory(size_t bytes);

@@ -19,8 +19,8 @@ static time_t longest_pause_s(const char *schedule)
 	const char *output;
 	time_t previous = 0, longest = 0;
 
-	if (!fsd_machine_capture(FSD_WORDS("systemd-analyze", "calendar", ITERATIONS, "--",
-					   schedule),
+	if (!fsd_machine_capture(FSD_STRV("systemd-analyze", "calendar", ITERATIONS, "--",
+					  schedule),
 				 &output)) {
 		fsd_setup_fail(
 			"--drill %s: systemd does not accept that schedule (%.*s). Give one such as 'Sun 04:00', or see 'man systemd.time'",

@@ -21,10 +21,10 @@ static const char *line(const struct fsd_job *job, const char *name, enum fsd_pl
 
 static const char *option_lines(const struct fsd_job *job, enum fsd_plan_key key)
 {
-	const char *options = job->plan.of[key], *lines = "";
-	char *rest = options ? fsd_setup_text("%s", options) : NULL;
+	const char *lines = "";
 
-	for (char *value; (value = strsep(&rest, "\n"));) {
+	FSD_EACH_STRING(option, fsd_plan_list(&job->plan, key)) {
+		char *value = fsd_setup_text("%s", option);
 		const char *name = strsep(&value, "=");
 
 		lines = fsd_setup_text("%s%s", lines,
@@ -49,16 +49,6 @@ static const char *node_lines(const struct fsd_job *job)
 			      option_lines(job, FSD_PLAN_MOUNT_OPTION));
 }
 
-static const char *address_lines(const struct fsd_job *job)
-{
-	const char *addresses = job->plan.of[FSD_PLAN_ADDRESS], *lines = "";
-	char *rest = addresses ? fsd_setup_text("%s", addresses) : NULL;
-
-	for (const char *address; (address = strsep(&rest, ","));)
-		lines = fsd_setup_text("%s%s", lines, fsd_setup_conf_line("address", address));
-	return addresses ? lines : NULL;
-}
-
 static const char *health_lines(const struct fsd_job *job)
 {
 	const char *lines = "";
@@ -68,21 +58,27 @@ static const char *health_lines(const struct fsd_job *job)
 	return lines;
 }
 
-static const char *member_lines(const struct fsd_job *job, enum fsd_plan_key key)
+/* Returns a configuration line for each item of the key's list. */
+static const char *list_lines(const struct fsd_job *job, enum fsd_plan_key key)
 {
 	const char *lines = "";
 
-	for (const char *const *name = fsd_places_split(job->plan.of[key]); *name; name++)
+	FSD_EACH_STRING(name, fsd_plan_list(&job->plan, key))
 		lines = fsd_setup_text("%s%s", lines,
-				       fsd_setup_conf_line(fsd_plan_name(key), *name));
+				       fsd_setup_conf_line(fsd_plan_name(key), name));
 	return lines;
+}
+
+static const char *address_lines(const struct fsd_job *job)
+{
+	return job->plan.of[FSD_PLAN_ADDRESS] ? list_lines(job, FSD_PLAN_ADDRESS) : NULL;
 }
 
 /* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds. */
 static const char *run_lines(const struct fsd_job *job)
 {
-	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", member_lines(job, FSD_PLAN_SERVICE),
-			      member_lines(job, FSD_PLAN_CONTAINER),
+	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", list_lines(job, FSD_PLAN_SERVICE),
+			      list_lines(job, FSD_PLAN_CONTAINER),
 			      line(job, NULL, FSD_PLAN_COMPOSE), line(job, NULL, FSD_PLAN_ENGINE),
 			      option_lines(job, FSD_PLAN_TRAITS),
 			      fsd_job_is_single(job) ? "on-leader\n" : "",
@@ -210,7 +206,7 @@ bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
 
 static bool reload(void)
 {
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("systemctl", "daemon-reload"));
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("systemctl", "daemon-reload"));
 }
 
 /* Removes a drop-in, and its directory if that is empty then. */
@@ -328,7 +324,7 @@ bool fsd_service_forget_archive(struct fsd_job *job, const char *next)
 	    may_be_watched(job, before) &&
 	    fsd_job_announce(job, "stop watching the archive %s, whose files stay", before) &&
 	    !fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			     FSD_WORDS("dqlitefs", "archive", job->mountpoint, before, "--forget")))
+			     FSD_STRV("dqlitefs", "archive", job->mountpoint, before, "--forget")))
 		return false;
 	job->plan.of[FSD_PLAN_ARCHIVED] = next;
 	return fsd_job_save(job);

@@ -75,7 +75,7 @@ static bool open_job(struct fsd_job *job)
 	return !r->directory ||
 	       (!fsd_path_resolve(r->directory, typed) &&
 		(!strcmp(typed, job->mountpoint) ||
-		 fsd_places_has(job->invitation.plan.of[FSD_PLAN_DIRECTORIES], typed))) ||
+		 fsd_plan_has(&job->invitation.plan, FSD_PLAN_DIRECTORIES, typed))) ||
 	       fsd_setup_fail("the invitation is for %s: leave out the directory", invited);
 }
 
@@ -116,7 +116,7 @@ static int build(struct fsd_job *job)
 	if (code)
 		return code;
 	fsd_other_clusters_read(job);
-	if (!fsd_machine_has_systemd() && fsd_places_pending(job)) {
+	if (!fsd_machine_has_systemd() && *fsd_places_pending(job)) {
 		fsd_setup_fail(
 			"several directories and --leave need systemd, which does not run here: give one directory that holds all the data");
 		return FSD_EXIT_FAILED;

@@ -14,12 +14,12 @@
 #include "setup/plan.h"
 
 struct fsd_setup_request {
-	const char *directory;	/* as typed; may be NULL with an invitation or an application */
-	const char *volumes;	/* of --volume, a line for each; or NULL */
-	const char *further;	/* the other directories as typed; lines, or NULL */
-	const char *invitation; /* a path, "-", or NULL */
-	const char *dropped;	/* the values of --drop, a line for each; or NULL */
-	struct fsd_plan given;	/* the options; "" removes one that an earlier run gave */
+	const char *directory;	    /* as typed; may be NULL with an invitation or an application */
+	const char *const *volumes; /* the values of --volume; or NULL */
+	const char *const *further; /* the other directories as typed; or NULL */
+	const char *invitation;	    /* a path, "-", or NULL */
+	const char *const *dropped; /* the values of --drop; or NULL */
+	struct fsd_plan given;	    /* the options; "" removes one that an earlier run gave */
 	bool is_dry_run, undoes, is_forced, keeps_options;
 	bool restarts;	 /* an undo starts the application again on the files from before setup */
 	bool is_verbose; /* print every step */

@@ -16,21 +16,20 @@ static bool runs_as_owner(const struct fsd_job *job, const struct fsd_workload *
 {
 	struct stat st;
 
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		if (member->user && !stat(*path, &st) && st.st_uid == member->user)
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		if (member->user && !stat(path, &st) && st.st_uid == member->user)
 			return true;
 	return false;
 }
 
 bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member)
 {
-	json_auto_t *names = fsd_words(member->service, NULL);
 	json_auto_t *units = NULL;
 	const json_t *unit;
 
 	if (member->kind != &fsd_kind_unit || fsd_ties_is_named_alike(job, member->service) ||
 	    runs_as_owner(job, member) ||
-	    fsd_unit_show(&job->application, PROPERTIES, names, &units))
+	    fsd_unit_show(&job->application, PROPERTIES, FSD_STRV(member->service), &units))
 		return false;
 	unit = json_array_get(units, 0);
 	return !fsd_ties_directory_of(job, unit) &&
@@ -48,7 +47,7 @@ bool fsd_shared_units_check(struct fsd_job *job)
 	FSD_EACH_MEMBER(member, &job->application) {
 		if ((job->stage != FSD_STAGE_PLANNED &&
 		     (!fsd_job_sets(job, FSD_PLAN_SERVICE) ||
-		      fsd_places_has(job->record.of[FSD_PLAN_SERVICE], member->id))) ||
+		      fsd_plan_has(&job->record, FSD_PLAN_SERVICE, member->id))) ||
 		    !fsd_shared_unit_is(job, member) || fsd_workload_is_running(member) <= 0)
 			continue;
 		names = names ? fsd_setup_text("%s and %s", names, member->service)

@@ -69,11 +69,11 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 		 uint64_t timeout_ms)
 {
 	const char *const *words =
-		FSD_WORDS("ssh", "-T", option, "-S", fsd_setup_text("%s/socket", ssh->sockets),
-			  "-oControlPersist=600", "-oConnectTimeout=15", "-oServerAliveInterval=15",
-			  "-oRemoteCommand=none", "-oClearAllForwardings=yes",
-			  ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
-			  ssh->destination, command);
+		FSD_STRV("ssh", "-T", option, "-S", fsd_setup_text("%s/socket", ssh->sockets),
+			 "-oControlPersist=600", "-oConnectTimeout=15", "-oServerAliveInterval=15",
+			 "-oRemoteCommand=none", "-oClearAllForwardings=yes",
+			 ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
+			 ssh->destination, command);
 	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
 						 .prepare = ssh->user ? become_user : NULL,
 						 .arg = ssh,
@@ -146,7 +146,7 @@ static bool log_in_as(struct fsd_ssh *ssh, uid_t user, bool may_ask)
 		return advise(ssh, ssh->output); /* such as a cloud's "Please login as admin" */
 	ssh->sudo = strcmp(id, "0") ? "env LC_ALL=C sudo -n " : "";
 	ssh->host = host[0] ? fsd_setup_text("%s", host) : NULL;
-	ssh->is_this_machine = !strcmp(identity, fsd_machine_ask(FSD_WORDS("sh", "-c", IDENTITY)));
+	ssh->is_this_machine = !strcmp(identity, fsd_machine_ask(FSD_STRV("sh", "-c", IDENTITY)));
 	return true;
 }
 

@@ -32,23 +32,23 @@ static const char *shown(const char *text)
 
 /* ---- the places --------------------------------------------------------------------------------- */
 
-/* The names that this member's `run` reports, as a new array. */
-static json_t *reported_by(const json_t *status, const json_t *member)
+/* The names that this member's `run` reports, as a new list. */
+static const char **reported_by(const json_t *status, const json_t *member)
 {
 	const json_t *names = fsd_at(fsd_member_facts(status, member, "application"), "undecided");
-	json_t *plain = json_array();
+	const char **plain = NULL;
 
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		char *name = fsd_setup_text("%s", fsd_word(names, i));
+	FSD_EACH_TEXT(escaped, names) {
+		char *name = fsd_setup_text("%s", escaped);
 
 		if (!fsd_unescape(name))
-			fsd_words_insert(plain, name);
+			fsd_strv_add_sorted(&plain, name);
 	}
 	return plain;
 }
 
-/* The names that this machine's `run` reports, as a new array. */
-static json_t *reported(const struct fsd_job *job)
+/* The names that this machine's `run` reports, as a new list. */
+static const char **reported(const struct fsd_job *job)
 {
 	json_auto_t *status = job->stage == FSD_STAGE_MOVED ? fsd_job_status(job) : NULL;
 
@@ -57,12 +57,11 @@ static json_t *reported(const struct fsd_job *job)
 
 json_t *fsd_setup_state_find(struct fsd_job *job)
 {
-	json_auto_t *earlier = reported(job);
+	AUTO_STRV const char **earlier = reported(job);
 	json_auto_t *state = json_object();
 
-	for (const char *const *path = fsd_places_split(job->plan.of[FSD_PLAN_DATABASES]); *path;
-	     path++)
-		fsd_words_insert(earlier, *path);
+	FSD_EACH_STRING(path, fsd_plan_list(&job->plan, FSD_PLAN_DATABASES))
+		fsd_strv_add_sorted(&earlier, path);
 	return fsd_state_find(&job->application, earlier, state) ? NULL : json_incref(state);
 }
 
@@ -70,26 +69,26 @@ json_t *fsd_setup_state_find(struct fsd_job *job)
 static json_t *in_order(json_t *state)
 {
 	json_t *places = json_array(), *place;
+	const char **paths = NULL;
 	const char *path;
 
 	json_object_foreach(state, path, place)
 	{
-		fsd_words_insert(places, path);
+		fsd_strv_add_sorted(&paths, path);
 	}
-	for (size_t i = 0; i < json_array_size(places); i++)
-		json_array_set(places, i, json_object_get(state, fsd_word(places, i)));
+	FSD_EACH_OWNED(each, paths)
+		json_array_append(places, json_object_get(state, each));
 	return places;
 }
 
 static enum fate fate_of(const struct fsd_job *job, const json_t *place)
 {
 	const char *around = fsd_places_around(job, fsd_text_at(place, "path"));
-	json_auto_t *left = json_array();
+	AUTO_STRV const char **left = NULL;
 
-	for (const char *const *each = fsd_places_split(job->plan.of[FSD_PLAN_LEAVE]); *each;
-	     each++)
-		if (!around || fsd_path_within(*each, around))
-			fsd_words_insert(left, *each);
+	FSD_EACH_STRING(each, fsd_plan_list(&job->plan, FSD_PLAN_LEAVE))
+		if (!around || fsd_path_within(each, around))
+			fsd_strv_add_sorted(&left, each);
 	if (fsd_state_is_among(place, left))
 		return LEFT;
 	return around ? REPLICATED : UNDECIDED;
@@ -106,8 +105,8 @@ static const char *directory_of(const struct fsd_job *job, const json_t *place)
 	if (type == FSD_STATE_ANONYMOUS || !fsd_plan_is_text(path) ||
 	    fsd_directory_is_of_system(path))
 		return NULL;
-	for (const char *const *each = fsd_places_replicated(job); *each; each++)
-		if (fsd_path_within(*each, path))
+	FSD_EACH_STRING(each, fsd_places_replicated(job))
+		if (fsd_path_within(each, path))
 			return NULL;
 	return path;
 }
@@ -179,14 +178,10 @@ void fsd_setup_state_show(void)
 
 static void decide(struct fsd_job *job, const json_t *place, enum fate fate)
 {
-	const char **of = job->plan.of;
-
 	if (fate == REPLICATED)
-		of[FSD_PLAN_DIRECTORIES] =
-			fsd_places_join(of[FSD_PLAN_DIRECTORIES], directory_of(job, place));
+		fsd_plan_add(&job->plan, FSD_PLAN_DIRECTORIES, FSD_STRV(directory_of(job, place)));
 	else if (fate == LEFT)
-		of[FSD_PLAN_LEAVE] =
-			fsd_places_join(of[FSD_PLAN_LEAVE], fsd_text_at(place, "name"));
+		fsd_plan_add(&job->plan, FSD_PLAN_LEAVE, FSD_STRV(fsd_text_at(place, "name")));
 }
 
 static enum fate ask_about(const struct fsd_job *job, const json_t *place)
@@ -258,11 +253,11 @@ bool fsd_setup_state_choose(struct fsd_job *job, json_t *state)
 			"setup finds no data of %s: give DIR, the directory that has it", name);
 	if (!ask(job, places))
 		choose_plainly(job, places);
-	for (const char *const *each = fsd_places_replicated(job); *each; each++)
-		if (!fsd_setup_exists(*each))
+	FSD_EACH_STRING(each, fsd_places_replicated(job))
+		if (!fsd_setup_exists(each))
 			return fsd_setup_fail(
 				"%s does not exist yet: start %s once, and repeat this command",
-				*each, name);
+				each, name);
 	if (job->plan.of[FSD_PLAN_DIRECTORIES])
 		return true;
 	if (!options_for(job, places)[0])
@@ -278,7 +273,7 @@ bool fsd_setup_state_choose(struct fsd_job *job, json_t *state)
 /* Refuses a volume's name in --leave that matches no place, because a mistyped name would decide nothing. */
 static bool check_left_name(const struct fsd_job *job, const json_t *places, const char *name)
 {
-	if (name[0] == '/' || fsd_places_has(job->record.of[FSD_PLAN_LEAVE], name))
+	if (name[0] == '/' || fsd_plan_has(&job->record, FSD_PLAN_LEAVE, name))
 		return true;
 	FSD_EACH(place, places) {
 		if (fsd_says_at(place, "name", name) && fate_of(job, place) == LEFT)
@@ -305,9 +300,8 @@ bool fsd_setup_state_check(struct fsd_job *job)
 		return true;
 	}
 	places = in_order(state);
-	for (const char *const *name = fsd_places_split(job->plan.of[FSD_PLAN_LEAVE]); *name;
-	     name++)
-		if (!check_left_name(job, places, *name))
+	FSD_EACH_STRING(name, fsd_plan_list(&job->plan, FSD_PLAN_LEAVE))
+		if (!check_left_name(job, places, name))
 			return false;
 	if (ask(job, places) && !fsd_bound_check(job)) /* it has not seen the answers */
 		return false;
@@ -328,14 +322,12 @@ bool fsd_setup_state_check(struct fsd_job *job)
 static bool omits_reported_path(const struct fsd_job *job, const json_t *status)
 {
 	FSD_EACH(member, fsd_at(status, "members")) {
-		json_auto_t *names = reported_by(status, member);
-
 		if (fsd_flag_at(fsd_member_facts(status, member, "application"), "more_undecided"))
 			return true;
-		for (size_t i = 0; i < json_array_size(names); i++) {
-			json_auto_t *place = json_pack("{s:O}", "path", json_array_get(names, i));
+		FSD_EACH_OWNED(name, reported_by(status, member)) {
+			json_auto_t *place = json_pack("{s:o}", "path", json_string_nocheck(name));
 
-			if (fsd_word(names, i)[0] == '/' && fate_of(job, place) == UNDECIDED)
+			if (name[0] == '/' && fate_of(job, place) == UNDECIDED)
 				return true;
 		}
 	}
@@ -355,9 +347,9 @@ bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *statu
 
 bool fsd_setup_state_renew(struct fsd_job *job)
 {
-	json_auto_t *names = job->request->is_dry_run ? NULL : reported(job);
+	AUTO_STRV const char **names = job->request->is_dry_run ? NULL : reported(job);
 
-	if (names && (has_undecided || json_array_size(names)))
+	if (!job->request->is_dry_run && (has_undecided || names))
 		json_decref(
 			fsd_client_ask(fsd_job_data(job), json_pack("{s:s}", "command", "prove")));
 	return true;

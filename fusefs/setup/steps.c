@@ -56,7 +56,7 @@ static bool write_secret(struct fsd_job *job)
 	if (invited)
 		return fsd_setup_file_write(path, invited);
 	return fsd_setup_file_remove(draft) &&
-	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "secret", draft)) &&
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "secret", draft)) &&
 	       fsd_setup_rename(draft, path);
 }
 
@@ -81,8 +81,8 @@ static bool configure_node(struct fsd_job *job)
 	/* A wrong option must not reach the file from which the node starts at the next boot. */
 	is_good =
 		fsd_setup_file_write(trial, lines) &&
-		fsd_machine_run(FSD_OUTPUT_WARNINGS, FSD_WORDS("dqlitefs", "mount", job->mountpoint,
-							       "--check", "--config", trial));
+		fsd_machine_run(FSD_OUTPUT_WARNINGS, FSD_STRV("dqlitefs", "mount", job->mountpoint,
+							      "--check", "--config", trial));
 	if (!fsd_setup_file_remove(trial) || !is_good)
 		return fsd_setup_fail("the node would not start with these options, so %s is "
 				      "unchanged",

@@ -15,43 +15,41 @@
 
 const char *fsd_ties_directory_in(const struct fsd_job *job, const char *text)
 {
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		for (const char *at = text; (at = strstr(at, *path)); at++)
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		for (const char *at = text; (at = strstr(at, path)); at++)
 			if ((at == text || strchr(" \t\n\"'=:/<>-!", at[-1])) &&
-			    strchr(" \t\n\"':/;)", at[strlen(*path)]))
-				return *path;
+			    strchr(" \t\n\"':/;)", at[strlen(path)]))
+				return path;
 	return NULL;
 }
 
 const char *fsd_ties_directory_of(const struct fsd_job *job, const json_t *unit)
 {
-	json_auto_t *properties = fsd_words_of(FSD_TIES_PATH_PROPERTIES, ",");
-	json_auto_t *states = fsd_unit_names(unit, "StateDirectory");
 	const char *found = NULL;
 
-	for (size_t i = 0; !found && i < json_array_size(properties); i++)
-		found = fsd_ties_directory_in(job, fsd_text_at(unit, fsd_word(properties, i)));
-	for (size_t i = 0; !found && i < json_array_size(states); i++)
-		found = fsd_ties_directory_in(job,
-					      fsd_setup_text("/var/lib/%s", fsd_word(states, i)));
+	FSD_EACH_PART(property, FSD_TIES_PATH_PROPERTIES, ",")
+		found = found ? found : fsd_ties_directory_in(job, fsd_text_at(unit, property));
+	FSD_EACH_OWNED(name, fsd_unit_names(unit, "StateDirectory"))
+		found = found ? found
+			      : fsd_ties_directory_in(job, fsd_setup_text("/var/lib/%s", name));
 	return found;
 }
 
 /* The nearest directory, from `path` upward, whose name is no common one. NULL if that belongs to the system. */
 static const char *named_directory(const char *path)
 {
-	json_auto_t *common = fsd_words_of(COMMON_NAMES, " ");
+	AUTO_STRV const char **common = fsd_strv_split(COMMON_NAMES, " ");
 	char *place = fsd_setup_text("%s", path);
 
-	while (place[1] && fsd_words_have(common, strrchr(place, '/') + 1))
+	while (place[1] && fsd_strv_contains(common, strrchr(place, '/') + 1))
 		place = dirname(place);
 	return fsd_directory_is_of_system(place) ? NULL : place;
 }
 
 bool fsd_ties_is_named_alike(const struct fsd_job *job, const char *name)
 {
-	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
-		const char *named = named_directory(*path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		const char *named = named_directory(path);
 		const char *word = named ? strrchr(named, '/') + 1 : NULL;
 
 		if (!word || !strcmp(word, "php")) /* all sites share PHP's sessions */
@@ -70,78 +68,75 @@ static const char *without_usr(const char *path)
 	return strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
 }
 
-/* The lines that dpkg-query prints, as a new array. It is empty without dpkg. */
-static json_t *ask_dpkg(struct fsd_job *job, json_t *words)
+/* Returns the lines that dpkg-query prints, as a new list. It is empty without dpkg. */
+static const char **ask_dpkg(struct fsd_job *job, const char *const *words)
 {
 	AUTO_FREE char *text = NULL;
 
 	fsd_step_ask(&job->application, (struct fsd_call){.words = words}, &text);
-	return fsd_words_of(text ? text : "", "\n");
+	return fsd_strv_split(text, "\n");
 }
 
-static void add_files(struct fsd_job *job, const char *package, json_t *files)
+static void add_files(struct fsd_job *job, const char *package, const char ***files)
 {
-	json_auto_t *lines =
-		ask_dpkg(job, fsd_words("dpkg-query", "--listfiles", "--", package, NULL));
+	AUTO_STRV const char **lines =
+		ask_dpkg(job, FSD_STRV("dpkg-query", "--listfiles", "--", package));
 
-	fsd_words_and(files, lines);
+	fsd_strv_extend(files, lines);
 }
 
-void fsd_ties_add_package(struct fsd_job *job, const char *path, json_t *files)
+void fsd_ties_add_package(struct fsd_job *job, const char *path, const char ***files)
 {
 	const char *bare = without_usr(path);
-	json_auto_t *lines = NULL;
+	AUTO_STRV const char **lines = NULL;
 
 	if (path[0] != '/' || strpbrk(path, "*?[\\")) /* dpkg would take it for a pattern */
 		return;
-	lines = ask_dpkg(job, fsd_words("dpkg-query", "--search", bare,
-					fsd_setup_text("/usr%s", bare), NULL));
-	for (size_t i = 0; i < json_array_size(lines); i++) { /* "A, B: PATH" */
-		char *line = fsd_setup_text("%s", fsd_word(lines, i)), *end = strstr(line, ": /");
-		json_auto_t *packages = NULL;
+	lines = ask_dpkg(job,
+			 FSD_STRV("dpkg-query", "--search", bare, fsd_setup_text("/usr%s", bare)));
+	FSD_EACH_STRING(each, lines) { /* "A, B: PATH" */
+		char *line = fsd_setup_text("%s", each), *end = strstr(line, ": /");
 
 		if (!end || line[strcspn(line, " ,:")] == ' ') /* a line about a diversion */
 			continue;
 		*end = '\0';
-		packages = fsd_words_of(line, ", ");
-		for (size_t k = 0; k < json_array_size(packages); k++)
-			add_files(job, fsd_word(packages, k), files);
+		FSD_EACH_PART(package, line, ", ")
+			add_files(job, package, files);
 	}
 }
 
 /* Appends the files of the directory's package. A package's script may have made the directory, and then only its name tells. */
-static void add_directory(struct fsd_job *job, const char *path, json_t *files)
+static void add_directory(struct fsd_job *job, const char *path, const char ***files)
 {
-	const size_t before = json_array_size(files);
+	const size_t before = fsd_strv_length(*files);
 	const char *named = named_directory(path);
 
-	for (const char *place = named; place && json_array_size(files) == before;
+	for (const char *place = named; place && fsd_strv_length(*files) == before;
 	     place = named_directory(dirname(fsd_setup_text("%s", place))))
 		fsd_ties_add_package(job, place, files);
-	if (named && json_array_size(files) == before &&
+	if (named && fsd_strv_length(*files) == before &&
 	    !strcmp(dirname(fsd_setup_text("%s", named)), "/var/lib"))
 		add_files(job, strrchr(named, '/') + 1, files);
 }
 
-json_t *fsd_ties_files_of_directories(struct fsd_job *job)
+const char *const *fsd_ties_files_of_directories(struct fsd_job *job)
 {
-	static const char *directories = "";
-	static json_t *files;
+	static const char *const *directories;
+	static const char **files;
 
-	if (files && !strcmp(directories, fsd_places_lines(job)))
+	if (fsd_strv_equal(directories, fsd_places_replicated(job)))
 		return files;
-	json_decref(files);
-	files = json_array();
-	directories = fsd_places_lines(job);
-	for (const char *const *path = fsd_places_replicated(job); *path; path++)
-		add_directory(job, *path, files);
+	fsd_strv_clear(&files);
+	directories = fsd_places_replicated(job);
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		add_directory(job, path, &files);
 	return files;
 }
 
-bool fsd_ties_has_file(const json_t *files, const char *path)
+bool fsd_ties_has_file(const char *const *files, const char *path)
 {
 	const char *bare = without_usr(path);
 
-	return path[0] && (fsd_words_have(files, bare) ||
-			   fsd_words_have(files, fsd_setup_text("/usr%s", bare)));
+	return path[0] && (fsd_strv_contains(files, bare) ||
+			   fsd_strv_contains(files, fsd_setup_text("/usr%s", bare)));
 }

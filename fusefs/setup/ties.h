@@ -17,13 +17,13 @@ const char *fsd_ties_directory_of(const struct fsd_job *job, const json_t *unit)
 bool fsd_ties_is_named_alike(const struct fsd_job *job, const char *name);
 
 /* Appends to `files` those of the Debian packages that have `path`. */
-void fsd_ties_add_package(struct fsd_job *job, const char *path, json_t *files);
+void fsd_ties_add_package(struct fsd_job *job, const char *path, const char ***files);
 
 /* The files of the packages that have the directories, borrowed. A directory that no package has counts as part of its parent,
  * unless that holds many applications, as /var/www/html does. */
-json_t *fsd_ties_files_of_directories(struct fsd_job *job);
+const char *const *fsd_ties_files_of_directories(struct fsd_job *job);
 
 /* Is `path` among the `files` of packages, as fsd_ties_add_package() lists them? */
-bool fsd_ties_has_file(const json_t *files, const char *path);
+bool fsd_ties_has_file(const char *const *files, const char *path);
 
 #endif

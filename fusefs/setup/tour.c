@@ -25,8 +25,8 @@ static const char *run_tour(const struct fsd_job *job)
 {
 	const char *output;
 	const bool has_passed =
-		fsd_machine_run_interruptibly(FSD_WORDS("dqlitefs", "drill", job->mountpoint,
-							"--all", "--json"),
+		fsd_machine_run_interruptibly(FSD_STRV("dqlitefs", "drill", job->mountpoint,
+						       "--all", "--json"),
 					      &output);
 	json_auto_t *result = json_loads(output, 0, NULL);
 	char reason[FSD_SHOWN_SIZE];

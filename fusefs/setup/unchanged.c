@@ -172,8 +172,8 @@ static bool is_skipped(const struct comparison *c, const struct fsd_entry *e)
 static bool is_left(const struct comparison *c, const struct fsd_entry *e)
 {
 	return S_ISDIR(e->st.st_mode) &&
-	       fsd_places_has(c->job->plan.of[FSD_PLAN_LEAVE],
-			      fsd_setup_text("%s/%s", c->directory, e->path));
+	       fsd_plan_has(&c->job->plan, FSD_PLAN_LEAVE,
+			    fsd_setup_text("%s/%s", c->directory, e->path));
 }
 
 static void close_from(struct comparison *c, size_t depth)

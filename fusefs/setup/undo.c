@@ -95,8 +95,8 @@ static bool move_data_aside(struct fsd_job *job)
 static bool free_mountpoint(struct fsd_job *job)
 {
 	return job->request->is_dry_run || !fsd_setup_exists(job->mountpoint) ||
-	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_WORDS("dqlitefs", "umount", "--force",
-								"--unprotect", job->mountpoint));
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "umount", "--force",
+							       "--unprotect", job->mountpoint));
 }
 
 static bool put_in_place(struct fsd_job *job, const char *directory)
@@ -208,7 +208,7 @@ static bool hand_over(struct fsd_job *job)
 	return !fsd_says_at(status, "role", "leader") ||
 	       !fsd_job_announce(job, "hand leadership over") ||
 	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			       FSD_WORDS("dqlitefs", "transfer", job->mountpoint));
+			       FSD_STRV("dqlitefs", "transfer", job->mountpoint));
 }
 
 /* Makes the cluster forget an archive that only this machine writes. The others would warn of its archiver for ever. */
@@ -228,8 +228,8 @@ static bool remove_member(struct fsd_job *job)
 	return fsd_flag_at(status, "removed") ||
 	       !fsd_job_announce(job, "remove this node from the cluster") ||
 	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			       FSD_WORDS("dqlitefs", "member", "remove", job->mountpoint,
-					 fsd_client_text(status, "node", node)));
+			       FSD_STRV("dqlitefs", "member", "remove", job->mountpoint,
+					fsd_client_text(status, "node", node)));
 }
 
 /* Puts a joined machine's original files back. The first machine's are an old state of the cluster's data, so they stay aside. */
@@ -399,10 +399,10 @@ static bool export_files(struct fsd_job *job)
 /* Renames the unchanged originals to the exports' names. Until the next stage, the mount is current, and has the same files. */
 static bool use_originals(struct fsd_job *job)
 {
-	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
-		const char *original = fsd_places_aside(job, *path);
-		const char *export = strcmp(*path, job->mountpoint)
-					     ? fsd_setup_text("%s" FSD_EXPORT_SUFFIX, *path)
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		const char *original = fsd_places_aside(job, path);
+		const char *export = strcmp(path, job->mountpoint)
+					     ? fsd_setup_text("%s" FSD_EXPORT_SUFFIX, path)
 					     : export_of_mountpoint(job);
 
 		fsd_job_announce(job, "take %s, because nothing has changed since its import",
@@ -418,11 +418,12 @@ static bool use_originals(struct fsd_job *job)
 static bool has_room_for_export(struct fsd_job *job)
 {
 	const char *hidden = fsd_setup_text("%s/" FSD_LAYOUT_HIDDEN, job->mountpoint);
+	AUTO_STRV const char **skipped =
+		fsd_strv_concat(FSD_STRV(hidden), fsd_plan_list(&job->plan, FSD_PLAN_LEAVE));
 
 	return fsd_bound_check_room(job) &&
 	       (fsd_places_is_common(job) ||
-		fsd_directory_can_be_copied(job->mountpoint,
-					    fsd_places_join(hidden, job->plan.of[FSD_PLAN_LEAVE]),
+		fsd_directory_can_be_copied(job->mountpoint, skipped,
 					    fsd_setup_text("%s" FSD_EXPORT_SUFFIX, job->mountpoint),
 					    0));
 }
@@ -501,8 +502,8 @@ static bool dissolve(struct fsd_job *job)
 			"This machine no longer has the floating address %s. If clients should use "
 			"this machine, give them its own address.",
 			job->plan.of[FSD_PLAN_ADDRESS]);
-	for (const char *const *path = fsd_places_replicated(job); *path; path++) {
-		const char *original = fsd_places_aside(job, *path);
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		const char *original = fsd_places_aside(job, path);
 
 		if (original && fsd_setup_exists(original))
 			fsd_setup_say("The files from before setup are still in %s.", original);

@@ -64,10 +64,11 @@ bool fsd_undo_scope_needs_rejoin(const struct fsd_job *job)
 /* Reads the invitation from the first named machine that has it. Returns the text, or NULL after the errors of each. */
 static const char *fetch_invitation(const struct fsd_job *job)
 {
-	char *rest = fsd_setup_text("%s", named_machines(job->request));
+	const char *const *names =
+		fsd_setup_list(fsd_strv_split(named_machines(job->request), ","));
 	const char *text = NULL, *errors = "";
 
-	for (const char *name; !text && (name = strsep(&rest, ","));) {
+	for (const char *name; !text && (name = *names++);) {
 		struct fsd_ssh ssh = {.destination = name};
 
 		if (fsd_ssh_open(&ssh) && !ssh.is_this_machine &&
@@ -85,10 +86,9 @@ static const char *fetch_invitation(const struct fsd_job *job)
 /* Joins the cluster that this machine has left again, with the addresses and the disk that it had. */
 static bool join(const struct fsd_job *job)
 {
-	const char *words[FSD_PLAN_DATA - FSD_PLAN_LISTEN + 6] = {"dqlitefs", "setup", "--join",
-								  INVITATION};
+	AUTO_STRV const char **words =
+		fsd_strv_copy(FSD_STRV("dqlitefs", "setup", "--join", INVITATION));
 	struct fsd_invitation invitation;
-	size_t count = 4;
 
 	if (!fsd_invitation_read(INVITATION, &invitation))
 		return false;
@@ -98,8 +98,7 @@ static bool join(const struct fsd_job *job)
 	FSD_EACH_KEY(key, FSD_KEY_ANY)
 		if (job->record.of[key] &&
 		    (fsd_plan_is(key, FSD_KEY_ENDPOINT) || key == FSD_PLAN_DATA))
-			words[count++] =
-				fsd_setup_text("--%s=%s", fsd_plan_name(key), job->record.of[key]);
+			fsd_strv_addf(&words, "--%s=%s", fsd_plan_name(key), job->record.of[key]);
 	return job->request->is_dry_run || fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words) ||
 	       fsd_setup_fail(
 		       "this machine could not join again: remove the cause above, and repeat this command");

@@ -65,8 +65,8 @@ static bool check_volume(const struct fsd_job *job, json_t *place, const char *d
 
 static bool may_have_volumes(const struct fsd_job *job)
 {
-	for (const char *const *each = fsd_places_replicated(job); *each; each++)
-		if (strstr(*each, "/_data"))
+	FSD_EACH_STRING(each, fsd_places_replicated(job))
+		if (strstr(each, "/_data"))
 			return true;
 	return false;
 }
@@ -84,9 +84,9 @@ bool fsd_setup_volumes_check(struct fsd_job *job)
 	replicated = json_array();
 	json_object_foreach(state, path, place)
 	{
-		for (const char *const *each = fsd_places_replicated(job); *each; each++)
+		FSD_EACH_STRING(each, fsd_places_replicated(job))
 			if (fsd_state_type_of(place) == FSD_STATE_VOLUME &&
-			    !check_volume(job, place, *each))
+			    !check_volume(job, place, each))
 				return false;
 	}
 	return true;

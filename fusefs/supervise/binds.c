@@ -136,7 +136,7 @@ static const char *service_of(const struct fsd_workload *w, const json_t *contai
 
 json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 {
-	json_t *binds = json_array();
+	AUTO_STRV const char **binds = NULL;
 	struct bind bind;
 	char text[sizeof(bind)];
 
@@ -151,10 +151,10 @@ json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 				continue;
 			snprintf(text, sizeof(text), "%s%s%s:%s", service, service[0] ? ":" : "",
 				 bind.source, bind.target);
-			fsd_words_insert(binds, text);
+			fsd_strv_add_sorted(&binds, text);
 		}
 	}
-	return binds;
+	return fsd_strv_json(binds);
 }
 
 /* Does the mount lead to the mount point through a volume's option `device`, or through a second bind on the host? */
@@ -171,10 +171,7 @@ static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 		return !fsd_mountinfo_at(w->mountpoint, &own) && !strcmp(own.fstype, FSD_FSTYPE) &&
 		       !stat(fsd_text_at(mount, "Source"), &about) &&
 		       about.st_dev == makedev(0, own.device);
-	if (fsd_step_ask(w,
-			 (struct fsd_call){
-				 .words = fsd_words(w->engine, "volume", "inspect", volume, NULL)},
-			 &text))
+	if (fsd_step_ask(w, FSD_CALL(w->engine, "volume", "inspect", volume), &text))
 		return false;
 	list = json_loads(text, 0, NULL);
 	return resolve(w, fsd_text_at(json_array_get(list, 0), "Options.device"), path) &&
@@ -183,8 +180,8 @@ static bool leads_indirectly(struct fsd_workload *w, const json_t *mount)
 
 static int check_any(struct fsd_workload *w, const json_t *containers, const char *remedy)
 {
-	json_auto_t *others = json_array();
-	char line[FSD_WORDS_LINE_SIZE];
+	AUTO_STRV const char **others = NULL;
+	char line[FSD_STRV_LINE_SIZE];
 
 	for (size_t i = 0; i < json_array_size(containers); i++)
 		if (has_source(w, json_array_get(containers, i), NULL))
@@ -198,12 +195,11 @@ static int check_any(struct fsd_workload *w, const json_t *containers, const cha
 			if (leads_indirectly(w, mount))
 				return 0;
 			if (fsd_text_at(mount, "Source")[0])
-				fsd_words_insert(others, fsd_text_at(mount, "Source"));
+				fsd_strv_add_sorted(&others, fsd_text_at(mount, "Source"));
 		}
 	}
 	return fsd_fail(w->error, -EXDEV, "%s does not bind %s%s%s: %s", w->id, w->mountpoint,
-			json_array_size(others) ? ", but " : "", fsd_words_line(others, line),
-			remedy);
+			others ? ", but " : "", fsd_strv_line(others, line), remedy);
 }
 
 static int check_one(struct fsd_workload *w, const json_t *container, const struct bind *bind,
@@ -230,10 +226,10 @@ int fsd_binds_check(struct fsd_workload *w, const json_t *containers, const char
 	const json_t *wanted = json_object_get(w->traits, FSD_TRAIT_BIND);
 	struct bind bind;
 
-	if (fsd_words_have(wanted, "none"))
+	if (fsd_array_has(wanted, "none"))
 		return 0;
-	for (size_t i = 0; i < json_array_size(wanted); i++) {
-		if (!parse(fsd_word(wanted, i), &bind))
+	FSD_EACH_TEXT(value, wanted) {
+		if (!parse(value, &bind))
 			continue;
 		for (size_t j = 0; j < json_array_size(containers); j++) {
 			const json_t *c = json_array_get(containers, j);

@@ -17,15 +17,15 @@
 #include "supervise/restart_policy.h"
 #include "supervise/state.h"
 
-/* Makes the command `tool`, which is consumed, the workload's Compose. False if it does not run. */
-static bool take_tool(struct fsd_workload *w, json_t *tool)
+/* Makes the command `tool` the workload's Compose. False if it does not run. */
+static bool take_tool(struct fsd_workload *w, const char *const *tool)
 {
-	json_auto_t *last = fsd_words("version", NULL);
+	AUTO_STRV const char **words = fsd_strv_concat(tool, FSD_STRV("version"));
 	AUTO_FREE char *version = NULL;
 
-	json_object_set_new(w->memory, "tool", tool);
-	if (fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(json_copy(tool), last)},
-			 &version))
+	fsd_strv_clear(&w->tool);
+	fsd_strv_extend(&w->tool, tool);
+	if (fsd_step_ask(w, (struct fsd_call){.words = words}, &version))
 		return false;
 	json_object_set_new(w->memory, "is_version_1",
 			    json_boolean(strstr(version, "docker-compose version 1.")));
@@ -37,8 +37,7 @@ static bool find_tool(struct fsd_workload *w)
 	char program[32];
 
 	snprintf(program, sizeof(program), "%s-compose", w->engine);
-	return take_tool(w, fsd_words(w->engine, "compose", NULL)) ||
-	       take_tool(w, fsd_words(program, NULL));
+	return take_tool(w, FSD_STRV(w->engine, "compose")) || take_tool(w, FSD_STRV(program));
 }
 
 /* Finds the project's directory and file. A file that is a link stays in the directory of that link, as for Compose. */
@@ -94,41 +93,47 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 
 /* ---- starting ----------------------------------------------------------------------------------- */
 
-/* The words of an `up` that only creates. `existing` says what becomes of containers. `fetches`: it may pull and build images. */
-static json_t *creation(struct fsd_workload *w, const char *existing, bool fetches)
+/* Returns the new arguments of an `up` that only creates. `existing` says what becomes of containers. `fetches`: it may pull and
+ * build images. */
+static const char **creation(struct fsd_workload *w, const char *existing, bool fetches)
 {
-	if (fetches)
-		return fsd_words("up", "--no-start", existing, NULL);
-	return fsd_words("up", "--no-start", "--no-build", existing,
-			 fsd_compose_can_forbid_pull(w) ? "--pull=never" : NULL, NULL);
+	return fsd_strv_concat(FSD_STRV("up", "--no-start"),
+			       fetches ? FSD_STRV(existing)
+				       : FSD_STRV("--no-build", existing,
+						  fsd_compose_can_forbid_pull(w) ? "--pull=never"
+										 : NULL));
 }
 
-/* Runs Compose with `arguments`, which are consumed, and then the services `names`. */
-static int act(struct fsd_workload *w, const json_t *how, json_t *arguments, json_t *names)
+/* Runs Compose with `arguments`, and then the services `names`. */
+static int act(struct fsd_workload *w, const json_t *how, const char *const *arguments,
+	       const char *const *names)
 {
-	return fsd_compose_run(w, how, fsd_words_and(arguments, names), FSD_ENGINE_START_MS);
+	AUTO_STRV const char **all = fsd_strv_concat(arguments, names);
+
+	return fsd_compose_run(w, how, all, FSD_ENGINE_START_MS);
 }
 
 static int scale(struct fsd_workload *w, const json_t *how, const char *name, long count,
 		 bool fetches)
 {
-	json_auto_t *last = json_pack("[s, o, s]", "--no-deps",
-				      json_sprintf("--scale=%s=%ld", name, count), name);
+	AUTO_STRV const char **arguments = creation(w, "--no-recreate", fetches);
 
-	return act(w, how, creation(w, "--no-recreate", fetches), last);
+	fsd_strv_add(&arguments, "--no-deps");
+	fsd_strv_addf(&arguments, "--scale=%s=%ld", name, count);
+	return act(w, how, arguments, FSD_STRV(name));
 }
 
-/* Appends the services' --scale options to `words`, and returns it. Without them, `up` keeps only one container of a service. */
-static json_t *with_scales(json_t *words, const json_t *how, const json_t *names)
+/* Runs an `up` that creates the services `names`. Without the --scale options, it would keep only one container of a service. */
+static int create_by_up(struct fsd_workload *w, const json_t *how, const char *const *names,
+			const char *existing, bool fetches)
 {
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		const long count = fsd_compose_scale(how, fsd_word(names, i));
+	AUTO_STRV const char **arguments = creation(w, existing, fetches);
 
-		if (count > 0)
-			json_array_append_new(words, json_sprintf("--scale=%s=%ld",
-								  fsd_word(names, i), count));
-	}
-	return words;
+	FSD_EACH_STRING(name, names)
+		if (fsd_compose_scale(how, name) > 0)
+			fsd_strv_addf(&arguments, "--scale=%s=%ld", name,
+				      fsd_compose_scale(how, name));
+	return act(w, how, arguments, names);
 }
 
 struct manner {
@@ -140,8 +145,8 @@ struct manner {
  *
  * The first start replaces the containers of a project that was moved or whose file was renamed. They would keep their labels, so no
  * look might see them, and nothing would stop them. */
-static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
-			 struct manner manner)
+static int try_to_create(struct fsd_workload *w, const json_t *how, const char *const *names,
+			 const char *any, struct manner manner)
 {
 	json_auto_t *own = fsd_compose_own(w);
 	const char *existing = manner.replaces ? "--force-recreate" : "--no-recreate";
@@ -157,22 +162,19 @@ static int try_to_create(struct fsd_workload *w, const json_t *how, json_t *name
 		rv = scale(w, how, any, (long)fsd_compose_count(own, any), manner.fetches);
 		if (!rv)
 			rv = act(w, how,
-				 fsd_words("create", existing, manner.fetches ? NULL : "--no-build",
-					   NULL),
+				 FSD_STRV("create", existing, manner.fetches ? NULL : "--no-build"),
 				 names);
 	} else {
-		rv = act(w, how, with_scales(creation(w, existing, manner.fetches), how, names),
-			 names);
+		rv = create_by_up(w, how, names, existing, manner.fetches);
 	}
-	for (size_t i = 0; i < json_array_size(names) && !rv; i++)
-		if (fsd_compose_scale(how, fsd_word(names, i)) > 0)
-			rv = scale(w, how, fsd_word(names, i),
-				   fsd_compose_scale(how, fsd_word(names, i)), manner.fetches);
+	FSD_EACH_STRING(name, names)
+		if (!rv && fsd_compose_scale(how, name) > 0)
+			rv = scale(w, how, name, fsd_compose_scale(how, name), manner.fetches);
 	return rv ? rv : look(w, &observed);
 }
 
-static int create(struct fsd_workload *w, const json_t *how, json_t *names, const char *any,
-		  bool replaces)
+static int create(struct fsd_workload *w, const json_t *how, const char *const *names,
+		  const char *any, bool replaces)
 {
 	const int rv =
 		try_to_create(w, how, names, any, (struct manner){replaces, .fetches = false});
@@ -183,26 +185,26 @@ static int create(struct fsd_workload *w, const json_t *how, json_t *names, cons
 }
 
 /* Creates what is missing. Sets `*names` to the services to start, unless the traits leave that choice to Compose. */
-static int complete(struct fsd_workload *w, const json_t *how, json_t **names)
+static int complete(struct fsd_workload *w, const json_t *how, const char ***names)
 {
 	json_auto_t *own = fsd_compose_own(w);
 	json_auto_t *services = NULL;
-	const int rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
-	json_auto_t *wanted = fsd_compose_wanted(how, services);
+	const int rv = fsd_compose_read(w, how, NULL, &services);
+	AUTO_STRV const char **wanted = fsd_compose_wanted(how, services);
 	const bool is_first = !json_array_size(own);
 	const char *absent = is_first ? json_object_iter_key(json_object_iter(services)) : NULL;
 
 	if (rv)
 		return rv;
 	if (fsd_trait(how, FSD_TRAIT_SERVICE))
-		*names = json_incref(wanted);
-	for (size_t i = 0; i < json_array_size(wanted); i++)
-		if (!fsd_compose_count(own, fsd_word(wanted, i)))
-			absent = fsd_word(wanted, i);
+		fsd_strv_extend(names, wanted);
+	FSD_EACH_STRING(name, wanted)
+		if (!fsd_compose_count(own, name))
+			absent = name;
 	return absent ? create(w, how, *names, absent, is_first) : 0;
 }
 
-static int check_and_start(struct fsd_workload *w, const json_t *how, json_t *names)
+static int check_and_start(struct fsd_workload *w, const json_t *how, const char *const *names)
 {
 	struct pollfd cancel = {.fd = w->cancel_fd, .events = POLLIN};
 	json_auto_t *own = fsd_compose_own(w);
@@ -214,7 +216,7 @@ static int check_and_start(struct fsd_workload *w, const json_t *how, json_t *na
 	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
 		return fsd_fail(w->error, -ECANCELED, "the start of %s was cancelled", w->id);
 	fsd_engine_begin(w);
-	return act(w, how, fsd_words("start", NULL), names);
+	return act(w, how, FSD_STRV("start"), names);
 }
 
 static bool says_network_is_gone(const char *error)
@@ -228,15 +230,15 @@ static bool says_network_is_gone(const char *error)
 }
 
 /* Starts the services. Stopped containers know a network by its ID, so after `docker network prune` it replaces them. */
-static int start_or_replace(struct fsd_workload *w, const json_t *how, json_t *names)
+static int start_or_replace(struct fsd_workload *w, const json_t *how, const char *const *names)
 {
 	json_auto_t *own = fsd_compose_own(w);
-	json_auto_t *present = fsd_compose_names(own);
+	AUTO_STRV const char **present = fsd_compose_names(own);
 	int rv = check_and_start(w, how, names);
 
 	if (rv != -EIO || !says_network_is_gone(w->error))
 		return rv;
-	rv = create(w, how, names, fsd_word(names ? names : present, 0), true);
+	rv = create(w, how, names, fsd_strv_get(names ? names : present, 0), true);
 	return rv ? rv : check_and_start(w, how, names);
 }
 
@@ -245,12 +247,12 @@ static int start(struct fsd_workload *w)
 {
 	json_auto_t *own = fsd_compose_own(w);
 	json_auto_t *how = fsd_compose_how(w, own);
-	json_auto_t *present = fsd_compose_names(own);
-	json_auto_t *noted = fsd_compose_noted(how);
-	json_auto_t *names = NULL;
+	AUTO_STRV const char **present = fsd_compose_names(own);
+	AUTO_STRV const char **noted = fsd_compose_noted(how);
+	AUTO_STRV const char **names = NULL;
 	int first = 0, rv;
 
-	if (json_array_size(own) && json_equal(present, noted)) {
+	if (json_array_size(own) && fsd_strv_equal(present, noted)) {
 		first = start_or_replace(w, how, noted);
 		if (first != -EIO)
 			return first;
@@ -258,7 +260,7 @@ static int start(struct fsd_workload *w)
 	rv = complete(w, how, &names);
 	if (rv)
 		return rv;
-	return first && json_equal(names, noted) ? first : start_or_replace(w, how, names);
+	return first && fsd_strv_equal(names, noted) ? first : start_or_replace(w, how, names);
 }
 
 /* ---- stopping and holding ----------------------------------------------------------------------- */
@@ -269,7 +271,7 @@ static void stop_in_order(struct fsd_workload *w)
 	json_auto_t *how = json_array_size(own) > 1 ? fsd_compose_how(w, own) : NULL;
 
 	if (how)
-		fsd_compose_run(w, how, fsd_words("stop", NULL), fsd_engine_stop_ms(w));
+		fsd_compose_run(w, how, FSD_STRV("stop"), fsd_engine_stop_ms(w));
 }
 
 static int stop(struct fsd_workload *w)

@@ -9,8 +9,8 @@
  *   compose_proof.c    for a standby: checks what else a start needs, and takes the fingerprint
  *
  * `how` says how to call Compose, in the form of a workload's `traits`. `services` is the object of that name in Compose's
- * configuration. The workload's memory has "tool", "is_version_1", and the "directory" and perhaps the "file" that the operator has
- * named. A returned json_t is a new reference. An int is 0, or -errno with a line in the workload's `error`. [main thread]
+ * configuration. The workload's memory has "is_version_1", and the "directory" and perhaps the "file" that the operator has
+ * named. A returned json_t or list is new. An int is 0, or -errno with a line in the workload's `error`. [main thread]
  */
 #ifndef FUSEFS_SUPERVISE_COMPOSE_H
 #define FUSEFS_SUPERVISE_COMPOSE_H
@@ -25,7 +25,7 @@ fsd_engine_lister fsd_compose_list;
 json_t *fsd_compose_own(const struct fsd_workload *w);
 
 /* The sorted names of the services of `containers`. */
-json_t *fsd_compose_names(const json_t *containers);
+const char **fsd_compose_names(const json_t *containers);
 
 /* How many of `containers` belong to the service? */
 size_t fsd_compose_count(const json_t *containers, const char *service);
@@ -39,12 +39,15 @@ json_t *fsd_compose_how(struct fsd_workload *w, const json_t *containers);
 /* The name of the file that Compose finds by itself in `directory`, or NULL. */
 const char *fsd_compose_default_file(const char *directory);
 
-/* These consume `arguments`. The last one sets `*services` to the result of arguments such as "config". */
-json_t *fsd_compose_words(const struct fsd_workload *w, const json_t *how, json_t *arguments);
-int fsd_compose_run(struct fsd_workload *w, const json_t *how, json_t *arguments,
+/* The command line of Compose with these `arguments`; and its call, to change something or to ask. */
+const char **fsd_compose_words(const struct fsd_workload *w, const json_t *how,
+			       const char *const *arguments);
+int fsd_compose_run(struct fsd_workload *w, const json_t *how, const char *const *arguments,
 		    uint64_t limit_ms);
-int fsd_compose_ask(struct fsd_workload *w, const json_t *how, json_t *arguments, char **out);
-int fsd_compose_read(struct fsd_workload *w, const json_t *how, json_t *arguments,
+int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const *arguments,
+		    char **out);
+/* Sets `*services` to what `compose config` prints for the services `names`, or for all if that is NULL. */
+int fsd_compose_read(struct fsd_workload *w, const json_t *how, const char *const *names,
 		     json_t **services);
 
 /* Gives each service of `config` the key FSD_COMPOSE_VOLUMES. That has the project's volumes as volumes.h reads them, with "labels". */
@@ -58,13 +61,13 @@ bool fsd_compose_is_enabled(const json_t *how, const json_t *service);
 long fsd_compose_scale(const json_t *how, const char *name);
 
 /* The sorted names in FSD_TRAIT_SERVICE, without those of count 0. */
-json_t *fsd_compose_noted(const json_t *how);
+const char **fsd_compose_noted(const json_t *how);
 
 /* Does one of the services `names` depend on `name`? */
-bool fsd_compose_is_needed(const json_t *services, const json_t *names, const char *name);
+bool fsd_compose_is_needed(const json_t *services, const char *const *names, const char *name);
 
 /* The sorted names of the enabled services, without those of count 0 that no other one needs. */
-json_t *fsd_compose_wanted(const json_t *how, json_t *services);
+const char **fsd_compose_wanted(const json_t *how, json_t *services);
 
 /* The services as containers, as far as binds.h and state.h read them. It leaves out those that borrow the volumes of others. */
 json_t *fsd_compose_as_containers(const json_t *how, json_t *services);
@@ -74,7 +77,7 @@ json_t *fsd_compose_binds(const struct fsd_workload *w, const json_t *how, json_
 
 /* The shell command that removes `containers`, and keeps their volumes. Returns `out`. */
 const char *fsd_compose_removal(const struct fsd_workload *w, const json_t *containers,
-				char out[FSD_WORDS_LINE_SIZE]);
+				char out[FSD_STRV_LINE_SIZE]);
 
 /* Checks the binds of the containers that the files would make; or of those that exist. */
 int fsd_compose_check_files(struct fsd_workload *w, const json_t *how, json_t *services);
@@ -88,7 +91,7 @@ bool fsd_compose_can_forbid_pull(struct fsd_workload *w);
 
 /* For a Compose without that option: fails if the creation of the services `names` would pull an image. NULL names all wanted ones.
  * `replaces`: the services that have containers are created too. */
-int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *names,
+int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, const char *const *names,
 			    bool replaces);
 
 /* Fails if the service's "pull_policy" would make this Compose pull an image that the machine has. */

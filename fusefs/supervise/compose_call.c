@@ -11,51 +11,55 @@
 
 /* ---- the command -------------------------------------------------------------------------------- */
 
-static void add_option(json_t *words, const char *option, const json_t *values)
+/* Appends `option` with each value of a trait. */
+static void add_option(const char ***words, const char *option, const json_t *how,
+		       const char *trait)
 {
-	for (size_t i = 0; i < json_array_size(values); i++) {
-		json_array_append_new(words, json_string(option));
-		json_array_append(words, json_array_get(values, i));
-	}
+	FSD_EACH_TEXT(value, json_object_get(how, trait))
+		fsd_strv_extend(words, FSD_STRV(option, value));
 }
 
-json_t *fsd_compose_words(const struct fsd_workload *w, const json_t *how, json_t *arguments)
+const char **fsd_compose_words(const struct fsd_workload *w, const json_t *how,
+			       const char *const *arguments)
 {
 	const json_t *files = json_object_get(how, FSD_TRAIT_FILE);
-	json_t *words = json_copy(json_object_get(w->memory, "tool"));
+	const char **words = fsd_strv_copy(w->tool);
 	char first[PATH_MAX];
 
-	add_option(words, "-p", json_object_get(how, FSD_TRAIT_NAME));
-	snprintf(first, sizeof(first), "%s", fsd_word(files, 0));
+	add_option(&words, "-p", how, FSD_TRAIT_NAME);
+	snprintf(first, sizeof(first), "%s", fsd_array_text(files, 0));
 	/* podman-compose lacks this option. */
 	if (first[0] && strcmp(dirname(first), fsd_trait(how, FSD_TRAIT_DIRECTORY)) != 0)
-		add_option(words, "--project-directory", json_object_get(how, FSD_TRAIT_DIRECTORY));
-	add_option(words, "-f", files);
-	add_option(words, "--env-file", json_object_get(how, FSD_TRAIT_ENV_FILE));
-	add_option(words, "--profile", json_object_get(how, FSD_TRAIT_PROFILE));
-	fsd_words_and(words, arguments);
-	json_decref(arguments);
+		add_option(&words, "--project-directory", how, FSD_TRAIT_DIRECTORY);
+	add_option(&words, "-f", how, FSD_TRAIT_FILE);
+	add_option(&words, "--env-file", how, FSD_TRAIT_ENV_FILE);
+	add_option(&words, "--profile", how, FSD_TRAIT_PROFILE);
+	fsd_strv_extend(&words, arguments);
 	return words;
 }
 
-int fsd_compose_run(struct fsd_workload *w, const json_t *how, json_t *arguments, uint64_t limit_ms)
+int fsd_compose_run(struct fsd_workload *w, const json_t *how, const char *const *arguments,
+		    uint64_t limit_ms)
 {
-	return fsd_step_run(w, (struct fsd_call){.words = fsd_compose_words(w, how, arguments),
+	AUTO_STRV const char **words = fsd_compose_words(w, how, arguments);
+
+	return fsd_step_run(w, (struct fsd_call){.words = words,
 						 .directory = fsd_trait(how, FSD_TRAIT_DIRECTORY),
 						 .limit_ms = limit_ms});
 }
 
-int fsd_compose_ask(struct fsd_workload *w, const json_t *how, json_t *arguments, char **out)
+int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const *arguments,
+		    char **out)
 {
-	json_auto_t *words = fsd_compose_words(w, how, arguments);
-	char line[FSD_WORDS_LINE_SIZE];
-	const json_t *known = json_object_get(w->answers, fsd_words_line(words, line));
+	AUTO_STRV const char **words = fsd_compose_words(w, how, arguments);
+	char line[FSD_STRV_LINE_SIZE];
+	const json_t *known = json_object_get(w->answers, fsd_strv_line(words, line));
 	int rv;
 
 	if (known && (*out = strdup(json_string_value(known))))
 		return 0;
 	rv = fsd_step_ask(w,
-			  (struct fsd_call){.words = json_incref(words),
+			  (struct fsd_call){.words = words,
 					    .directory = fsd_trait(how, FSD_TRAIT_DIRECTORY),
 					    .is_as_in_unit = w->is_in_setup},
 			  out);
@@ -66,9 +70,10 @@ int fsd_compose_ask(struct fsd_workload *w, const json_t *how, json_t *arguments
 
 /* ---- the services ------------------------------------------------------------------------------- */
 
-int fsd_compose_read(struct fsd_workload *w, const json_t *how, json_t *arguments,
+int fsd_compose_read(struct fsd_workload *w, const json_t *how, const char *const *names,
 		     json_t **services)
 {
+	AUTO_STRV const char **arguments = fsd_strv_concat(FSD_STRV("config"), names);
 	AUTO_FREE char *text = NULL;
 	const int rv = fsd_compose_ask(w, how, arguments, &text);
 	json_auto_t *config = rv ? NULL : fsd_yaml_read(text);
@@ -81,8 +86,8 @@ bool fsd_compose_is_enabled(const json_t *how, const json_t *service)
 {
 	const json_t *profiles = json_object_get(service, "profiles");
 
-	for (size_t i = 0; i < json_array_size(profiles); i++)
-		if (fsd_words_have(json_object_get(how, FSD_TRAIT_PROFILE), fsd_word(profiles, i)))
+	FSD_EACH_TEXT(profile, profiles)
+		if (fsd_array_has(json_object_get(how, FSD_TRAIT_PROFILE), profile))
 			return true;
 	return service && !json_array_size(profiles);
 }
@@ -93,50 +98,51 @@ long fsd_compose_scale(const json_t *how, const char *name)
 	const size_t len = strlen(name);
 
 	for (size_t i = json_array_size(counts); i-- > 0;)
-		if (!strncmp(fsd_word(counts, i), name, len) && fsd_word(counts, i)[len] == '=')
-			return strtol(fsd_word(counts, i) + len + 1, NULL, 10);
+		if (!strncmp(fsd_array_text(counts, i), name, len) &&
+		    fsd_array_text(counts, i)[len] == '=')
+			return strtol(fsd_array_text(counts, i) + len + 1, NULL, 10);
 	return -1;
 }
 
-json_t *fsd_compose_noted(const json_t *how)
+const char **fsd_compose_noted(const json_t *how)
 {
-	const json_t *counts = json_object_get(how, FSD_TRAIT_SERVICE);
-	json_t *names = json_array();
+	const char **names = NULL;
 
-	for (size_t i = 0; i < json_array_size(counts); i++) {
-		json_auto_t *parts = fsd_words_of(fsd_word(counts, i), "=");
+	FSD_EACH_TEXT(count, json_object_get(how, FSD_TRAIT_SERVICE)) {
+		AUTO_STRV const char **parts = fsd_strv_split(count, "=");
 
-		if (fsd_compose_scale(how, fsd_word(parts, 0)))
-			fsd_words_insert(names, fsd_word(parts, 0));
+		if (fsd_compose_scale(how, fsd_strv_get(parts, 0)))
+			fsd_strv_add_sorted(&names, fsd_strv_get(parts, 0));
 	}
 	return names;
 }
 
-bool fsd_compose_is_needed(const json_t *services, const json_t *names, const char *name)
+bool fsd_compose_is_needed(const json_t *services, const char *const *names, const char *name)
 {
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		const json_t *needs = json_object_get(json_object_get(services, fsd_word(names, i)),
-						      "depends_on");
+	FSD_EACH_STRING(each, names) {
+		const json_t *needs =
+			json_object_get(json_object_get(services, each), "depends_on");
 
-		if (json_object_get(needs, name) || fsd_words_have(needs, name))
+		if (json_object_get(needs, name) || fsd_array_has(needs, name))
 			return true;
 	}
 	return false;
 }
 
-json_t *fsd_compose_wanted(const json_t *how, json_t *services)
+const char **fsd_compose_wanted(const json_t *how, json_t *services)
 {
-	json_t *names = json_array(), *service;
+	const char **names = NULL;
+	json_t *service;
 	const char *name;
 
-	for (size_t before = SIZE_MAX; before != json_array_size(names);) {
-		before = json_array_size(names);
+	for (size_t before = SIZE_MAX; before != fsd_strv_length(names);) {
+		before = fsd_strv_length(names);
 		json_object_foreach(services, name, service)
 		{
 			if (fsd_compose_is_enabled(how, service) &&
 			    (fsd_compose_scale(how, name) ||
 			     fsd_compose_is_needed(services, names, name)))
-				fsd_words_insert(names, name);
+				fsd_strv_add_sorted(&names, name);
 		}
 	}
 	return names;
@@ -147,16 +153,16 @@ json_t *fsd_compose_wanted(const json_t *how, json_t *services)
 /* An element of "volumes", in its long or short form, as one of a container's "Mounts". */
 static json_t *mount_of(const json_t *how, const json_t *service, const json_t *volume)
 {
-	json_auto_t *parts = json_is_string(volume)
-				     ? fsd_words_of(json_string_value(volume), ":")
-				     : fsd_words(fsd_text_at(volume, "source"),
-						 fsd_text_at(volume, "target"), NULL);
-	const bool has_source = fsd_word(parts, 1)[0] == '/';
-	const char *source = has_source ? fsd_word(parts, 0) : "";
-	const char *target = fsd_word(parts, has_source);
+	AUTO_STRV const char **parts =
+		json_is_string(volume) ? fsd_strv_split(json_string_value(volume), ":")
+				       : fsd_strv_copy(FSD_STRV(fsd_text_at(volume, "source"),
+								fsd_text_at(volume, "target")));
+	const bool has_source = fsd_strv_get(parts, 1)[0] == '/';
+	const char *source = has_source ? fsd_strv_get(parts, 0) : "";
+	const char *target = fsd_strv_get(parts, has_source);
 	json_t *named = json_object_get(json_object_get(service, FSD_COMPOSE_VOLUMES), source);
-	json_auto_t *flags = fsd_words_of(fsd_word(parts, 1 + has_source), ",");
-	const bool is_writable = !fsd_words_have(flags, "ro") &&
+	AUTO_STRV const char **flags = fsd_strv_split(fsd_strv_get(parts, 1 + has_source), ",");
+	const bool is_writable = !fsd_strv_contains(flags, "ro") &&
 				 strcmp(fsd_text_at(volume, "read_only"), "true") != 0;
 	size_t len = strlen(target);
 	char path[2 * PATH_MAX];
@@ -205,8 +211,8 @@ json_t *fsd_compose_binds(const struct fsd_workload *w, const json_t *how, json_
 int fsd_compose_check_files(struct fsd_workload *w, const json_t *how, json_t *services)
 {
 	json_auto_t *containers = fsd_compose_as_containers(how, services);
-	json_auto_t *words = fsd_compose_words(w, how, fsd_words("config", NULL));
-	char line[FSD_WORDS_LINE_SIZE], remedy[FSD_WORDS_LINE_SIZE + 128];
+	AUTO_STRV const char **words = fsd_compose_words(w, how, FSD_STRV("config"));
+	char line[FSD_STRV_LINE_SIZE], remedy[FSD_STRV_LINE_SIZE + 128];
 
 	/* Compose 1 does not print the project's name, with which that of a volume begins. */
 	if (!fsd_trait(how, FSD_TRAIT_NAME) && strstr(w->mountpoint, "/volumes/") &&
@@ -214,24 +220,23 @@ int fsd_compose_check_files(struct fsd_workload *w, const json_t *how, json_t *s
 		return 0;
 	snprintf(remedy, sizeof(remedy),
 		 "correct the project's files, including .env, until \"%s\" shows that bind",
-		 fsd_words_line(words, line));
+		 fsd_strv_line(words, line));
 	return fsd_binds_check(w, containers, remedy);
 }
 
 const char *fsd_compose_removal(const struct fsd_workload *w, const json_t *containers,
-				char out[FSD_WORDS_LINE_SIZE])
+				char out[FSD_STRV_LINE_SIZE])
 {
-	json_auto_t *words = fsd_words(w->engine, "rm", "--force", NULL);
+	AUTO_STRV const char **words = fsd_strv_copy(FSD_STRV(w->engine, "rm", "--force"));
 
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		json_array_append_new(words,
-				      json_string(fsd_engine_name(json_array_get(containers, i))));
-	return fsd_words_line(words, out);
+	FSD_EACH(container, containers)
+		fsd_strv_add(&words, fsd_engine_name(container));
+	return fsd_strv_line(words, out);
 }
 
 int fsd_compose_check_containers(struct fsd_workload *w, const json_t *containers)
 {
-	char line[FSD_WORDS_LINE_SIZE], remedy[FSD_WORDS_LINE_SIZE + 128];
+	char line[FSD_STRV_LINE_SIZE], remedy[FSD_STRV_LINE_SIZE + 128];
 
 	snprintf(
 		remedy, sizeof(remedy),
@@ -244,14 +249,13 @@ int fsd_compose_check_containers(struct fsd_workload *w, const json_t *container
 
 const char *fsd_compose_default_file(const char *directory)
 {
-	static const char *const names[] = {"compose.yaml", "compose.yml", "docker-compose.yaml",
-					    "docker-compose.yml", NULL};
 	char path[PATH_MAX + 32];
 
-	for (const char *const *name = names; *name; name++) {
-		snprintf(path, sizeof(path), "%s/%s", directory, *name);
+	FSD_EACH_STRING(name, FSD_STRV("compose.yaml", "compose.yml", "docker-compose.yaml",
+				       "docker-compose.yml")) {
+		snprintf(path, sizeof(path), "%s/%s", directory, name);
 		if (!access(path, F_OK))
-			return *name;
+			return name;
 	}
 	return NULL;
 }
@@ -261,7 +265,7 @@ static size_t count_binds(struct fsd_workload *w, const json_t *how)
 	json_auto_t *services = NULL;
 	json_auto_t *binds = NULL;
 
-	if (!fsd_compose_read(w, how, fsd_words("config", NULL), &services))
+	if (!fsd_compose_read(w, how, NULL, &services))
 		binds = fsd_compose_binds(w, how, services);
 	return json_array_size(binds);
 }
@@ -276,7 +280,7 @@ static void choose_files(struct fsd_workload *w, json_t *how, const char *file)
 			      !strcmp(directory, fsd_trait(how, FSD_TRAIT_DIRECTORY));
 	const size_t with_overrides = is_usual ? count_binds(w, how) : 0;
 
-	json_object_set_new(how, FSD_TRAIT_FILE, fsd_words(file, NULL));
+	fsd_trait_set(how, FSD_TRAIT_FILE, FSD_STRV(file));
 	if (with_overrides && with_overrides > count_binds(w, how))
 		json_object_del(how, FSD_TRAIT_FILE);
 }
@@ -289,8 +293,8 @@ json_t *fsd_compose_how(struct fsd_workload *w, const json_t *containers)
 	if (json_array_size(containers))
 		fsd_compose_read_labels(w, containers, how);
 	if (!fsd_trait(how, FSD_TRAIT_DIRECTORY))
-		json_object_set_new(how, FSD_TRAIT_DIRECTORY,
-				    fsd_words(fsd_text_at(w->memory, "directory"), NULL));
+		fsd_trait_set(how, FSD_TRAIT_DIRECTORY,
+			      FSD_STRV(fsd_text_at(w->memory, "directory")));
 	if (!fsd_trait(how, FSD_TRAIT_FILE) && file[0])
 		choose_files(w, how, file);
 	return how;

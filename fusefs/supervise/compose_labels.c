@@ -91,11 +91,11 @@ bool fsd_compose_read_labels(const struct fsd_workload *w, const json_t *contain
 	json_auto_t *files = files_of(w, c, "project.config_files");
 	json_auto_t *environment = files_of(w, c, "project.environment_file");
 
-	json_object_set_new(how, FSD_TRAIT_NAME, fsd_words(fsd_engine_label(c, "project"), NULL));
+	fsd_trait_set(how, FSD_TRAIT_NAME, FSD_STRV(fsd_engine_label(c, "project")));
 	if (!json_array_size(files))
 		return false;
-	json_object_set_new(how, FSD_TRAIT_DIRECTORY,
-			    fsd_words(fsd_engine_label(c, "project.working_dir"), NULL));
+	fsd_trait_set(how, FSD_TRAIT_DIRECTORY,
+		      FSD_STRV(fsd_engine_label(c, "project.working_dir")));
 	json_object_set(how, FSD_TRAIT_FILE, files);
 	if (json_array_size(environment))
 		json_object_set(how, FSD_TRAIT_ENV_FILE, environment);
@@ -118,12 +118,11 @@ static bool is_same(const char *a, const char *b)
 /* Was it made in the directory that the operator has named, and from the named file? */
 static bool is_at_home(const struct fsd_workload *w, const json_t *container)
 {
-	json_auto_t *files = fsd_words_of(fsd_engine_label(container, "project.config_files"), ",");
 	const char *file = fsd_text_at(w->memory, "file");
 	bool has_file = !file[0];
 
-	for (size_t i = 0; i < json_array_size(files) && !has_file; i++)
-		has_file = !strcmp(last_name(fsd_word(files, i)), last_name(file));
+	FSD_EACH_PART(each, fsd_engine_label(container, "project.config_files"), ",")
+		has_file |= !strcmp(last_name(each), last_name(file));
 	return has_file && is_same(fsd_engine_label(container, "project.working_dir"),
 				   fsd_text_at(w->memory, "directory"));
 }
@@ -134,8 +133,8 @@ static bool shares_a_file(const struct fsd_workload *w, const json_t *container)
 	json_auto_t *files = files_of(w, container, "project.config_files");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(files); i++) {
-		snprintf(path, sizeof(path), "%s", fsd_word(files, i));
+	FSD_EACH_TEXT(file, files) {
+		snprintf(path, sizeof(path), "%s", file);
 		if (is_same(path, w->id) || is_same(dirname(path), w->id))
 			return true;
 	}
@@ -146,22 +145,22 @@ static bool shares_a_file(const struct fsd_workload *w, const json_t *container)
  * Only its binds tell which one is the application. */
 static void keep_members(const struct fsd_workload *w, json_t *containers)
 {
-	json_auto_t *projects = fsd_words(fsd_trait(w->traits, FSD_TRAIT_NAME), NULL);
+	AUTO_STRV const char **projects =
+		fsd_strv_copy(FSD_STRV(fsd_trait(w->traits, FSD_TRAIT_NAME)));
 
 	for (size_t i = 0; i < json_array_size(containers); i++) {
 		const json_t *c = json_array_get(containers, i);
 		const char *project = fsd_engine_label(c, "project");
 
-		if (!fsd_words_have(projects, project) &&
+		if (!fsd_strv_contains(projects, project) &&
 		    (is_at_home(w, c) || shares_a_file(w, c)) && fsd_binds_mount(w, c))
-			fsd_words_insert(projects, project);
+			fsd_strv_add_sorted(&projects, project);
 	}
 	for (size_t i = json_array_size(containers); i-- > 0;) {
 		const json_t *c = json_array_get(containers, i);
 		const bool is_member =
-			json_array_size(projects)
-				? fsd_words_have(projects, fsd_engine_label(c, "project"))
-				: is_at_home(w, c);
+			projects ? fsd_strv_contains(projects, fsd_engine_label(c, "project"))
+				 : is_at_home(w, c);
 
 		if (!is_member || !strcmp(fsd_engine_label(c, "oneoff"), "True"))
 			json_array_remove(containers, i);
@@ -170,13 +169,14 @@ static void keep_members(const struct fsd_workload *w, json_t *containers)
 
 int fsd_compose_list(struct fsd_workload *w, json_t **containers)
 {
-	json_t *words = fsd_words(w->engine, "ps", "--all", "--quiet", "--no-trunc", "--filter",
-				  "label=" FSD_COMPOSE_LABEL "project.working_dir", NULL);
+	const char *const *words =
+		FSD_STRV(w->engine, "ps", "--all", "--quiet", "--no-trunc", "--filter",
+			 "label=" FSD_COMPOSE_LABEL "project.working_dir");
 	AUTO_FREE char *text = NULL;
 	int rv = fsd_docker_cache_ask(w, words, &text);
-	json_auto_t *ids = rv ? NULL : fsd_words_of(text, "\n");
+	AUTO_STRV const char **ids = rv ? NULL : fsd_strv_split(text, "\n");
 
-	if (json_array_size(ids))
+	if (ids)
 		rv = fsd_engine_inspect(w, ids, containers);
 	else
 		*containers = json_array();
@@ -208,11 +208,12 @@ size_t fsd_compose_count(const json_t *containers, const char *service)
 	return count;
 }
 
-json_t *fsd_compose_names(const json_t *containers)
+const char **fsd_compose_names(const json_t *containers)
 {
-	json_t *names = json_array();
+	const char **names = NULL;
 
 	for (size_t i = 0; i < json_array_size(containers); i++)
-		fsd_words_insert(names, fsd_engine_label(json_array_get(containers, i), "service"));
+		fsd_strv_add_sorted(&names,
+				    fsd_engine_label(json_array_get(containers, i), "service"));
 	return names;
 }

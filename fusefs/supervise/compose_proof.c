@@ -23,24 +23,21 @@
 /* ---- noticing a change -------------------------------------------------------------------------- */
 
 /* Appends each word of `text` that names a file. That finds those of env_file, extends and include without a parser. */
-static void add_named(json_t *files, const char *directory, const char *text)
+static void add_named(const char ***files, const char *directory, const char *text)
 {
-	json_auto_t *words = fsd_words_of(text, " \t\n\"',[]{}");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(words); i++) {
-		const char *word = fsd_word(words, i);
-
+	FSD_EACH_PART(word, text, " \t\n\"',[]{}") {
 		snprintf(path, sizeof(path), "%s/%s", word[0] == '/' ? "" : directory, word);
-		if (!strchr(word, ':') && !fsd_words_have(files, path) && fsd_proof_stamp(path))
-			json_array_append_new(files, json_string_nocheck(path));
+		if (!strchr(word, ':') && fsd_proof_stamp(path))
+			fsd_strv_add_once(files, path);
 	}
 }
 
 static uint64_t stamp_files(const struct fsd_workload *w, const json_t *own)
 {
 	json_auto_t *labels = json_object();
-	json_auto_t *files = fsd_words(w->id, NULL);
+	AUTO_STRV const char **files = fsd_strv_copy(FSD_STRV(w->id));
 	const json_t *sources[] = {w->traits, labels};
 	const char *directory = fsd_text_at(w->memory, "directory");
 	uint64_t stamp = 0;
@@ -48,20 +45,21 @@ static uint64_t stamp_files(const struct fsd_workload *w, const json_t *own)
 	if (json_array_size(own))
 		fsd_compose_read_labels(w, own, labels);
 	for (size_t i = 0; i < sizeof(sources) / sizeof(sources[0]); i++) {
-		fsd_words_and(files, json_object_get(sources[i], FSD_TRAIT_FILE));
-		fsd_words_and(files, json_object_get(sources[i], FSD_TRAIT_ENV_FILE));
+		FSD_EACH_STRING(trait, FSD_STRV(FSD_TRAIT_FILE, FSD_TRAIT_ENV_FILE))
+			FSD_EACH_TEXT(file, json_object_get(sources[i], trait))
+				fsd_strv_add(&files, file);
 		if (fsd_trait(sources[i], FSD_TRAIT_DIRECTORY))
 			directory = fsd_trait(sources[i], FSD_TRAIT_DIRECTORY);
 	}
-	add_named(files, directory, USUAL_FILES);
-	for (size_t i = 0; i < json_array_size(files) && i < FILES_MAX; i++) {
-		const char *path = fsd_word(files, i);
+	add_named(&files, directory, USUAL_FILES);
+	for (size_t i = 0; files[i] && i < FILES_MAX; i++) {
+		const char *path = files[i];
 		AUTO_FREE char *text = NULL;
 
 		stamp += fsd_proof_stamp(path);
 		if ((strstr(path, ".yml") || strstr(path, ".yaml")) &&
 		    !fsd_text_read_file(path, FILE_MAX_BYTES, &text))
-			add_named(files, directory, text);
+			add_named(&files, directory, text);
 	}
 	return stamp;
 }
@@ -70,7 +68,8 @@ static uint64_t stamp_files(const struct fsd_workload *w, const json_t *own)
 
 struct project {
 	struct fsd_workload *w;
-	json_t *how, *own, *config, *wanted; /* borrowed */
+	json_t *how, *own, *config; /* borrowed */
+	const char *const *wanted;
 };
 
 static json_t *service_of(const struct project *p, const char *name)
@@ -86,77 +85,81 @@ static const json_t *container_in(const json_t *containers, const char *service)
 	return NULL;
 }
 
-/* The service's image, as a new string. Compose names an image that it builds after the project and the service. */
-static json_t *image_of(const struct project *p, const char *name)
+/* Appends the service's image to `images`. Compose names an image that it builds after the project and the service. */
+static void add_image(const struct project *p, const char *name, const char ***images)
 {
 	const char *image = fsd_text_at(service_of(p, name), "image");
 	const char *project = fsd_trait(p->how, FSD_TRAIT_NAME);
 	const bool is_old =
 		fsd_flag_at(p->w->memory, "is_version_1") || !json_object_get(p->config, "name");
 
-	if (image[0])
-		return json_string_nocheck(image);
+	if (image[0]) {
+		fsd_strv_add(images, image);
+		return;
+	}
 	if (!project)
 		project = is_old ? basename(fsd_trait(p->how, FSD_TRAIT_DIRECTORY))
 				 : fsd_text_at(p->config, "name");
-	return json_sprintf("%s%c%s", project, is_old ? '_' : '-', name);
+	fsd_strv_addf(images, "%s%c%s", project, is_old ? '_' : '-', name);
 }
 
-static int inspect_images(struct fsd_workload *w, json_t *images, char **ids)
+static int inspect_images(struct fsd_workload *w, const char *const *images, char **ids)
 {
-	json_t *words = fsd_words(w->engine, "image", "inspect", "--format={{.Id}}", NULL);
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV(w->engine, "image", "inspect", "--format={{.Id}}"),
+				images);
 
-	return fsd_docker_cache_ask(w, fsd_words_and(words, images), ids);
+	return fsd_docker_cache_ask(w, words, ids);
 }
 
 static int name_missing_image(const struct project *p)
 {
-	char line[FSD_WORDS_LINE_SIZE];
+	char line[FSD_STRV_LINE_SIZE];
 
-	for (size_t i = 0; i < json_array_size(p->wanted); i++) {
-		const char *name = fsd_word(p->wanted, i);
+	FSD_EACH_STRING(name, p->wanted) {
 		const char *verb = json_object_get(service_of(p, name), "build") ? "build" : "pull";
-		json_auto_t *image = json_pack("[o]", image_of(p, name));
-		json_auto_t *remedy = fsd_compose_words(p->w, p->how, fsd_words(verb, NULL));
+		AUTO_STRV const char **image = NULL;
+		AUTO_STRV const char **remedy = fsd_compose_words(p->w, p->how, FSD_STRV(verb));
 
+		add_image(p, name, &image);
 		if (!container_in(p->own, name) && inspect_images(p->w, image, NULL) == -EIO)
 			return fsd_fail(p->w->error, -ENOENT,
 					"the image %s is missing: load it, or get it with \"%s\"",
-					fsd_word(image, 0), fsd_words_line(remedy, line));
+					image[0], fsd_strv_line(remedy, line));
 	}
 	return -EIO;
 }
 
 static int need_images(const struct project *p, struct fsd_fingerprint *f)
 {
-	json_auto_t *images = json_array();
-	json_auto_t *ids = NULL;
+	AUTO_STRV const char **images = NULL;
+	AUTO_STRV const char **ids = NULL;
 	AUTO_FREE char *text = NULL;
 	int rv;
 
-	for (size_t i = 0; i < json_array_size(p->wanted); i++)
-		if (!container_in(p->own, fsd_word(p->wanted, i)))
-			json_array_append_new(images, image_of(p, fsd_word(p->wanted, i)));
-	rv = json_array_size(images) ? inspect_images(p->w, images, &text) : 0;
+	FSD_EACH_STRING(name, p->wanted)
+		if (!container_in(p->own, name))
+			add_image(p, name, &images);
+	rv = images ? inspect_images(p->w, images, &text) : 0;
 	if (rv)
 		return rv == -EIO ? name_missing_image(p) : rv;
-	ids = fsd_words_of(text ? text : "", "\n");
-	for (size_t i = 0, next = 0; !rv && i < json_array_size(p->wanted); i++) {
-		const json_t *c = container_in(p->own, fsd_word(p->wanted, i));
+	ids = fsd_strv_split(text, "\n");
+	for (size_t i = 0, next = 0; !rv && i < fsd_strv_length(p->wanted); i++) {
+		const json_t *c = container_in(p->own, p->wanted[i]);
 
-		rv = fsd_release_add_image(p->w, f, fsd_word(p->wanted, i),
-					   c ? fsd_text_at(c, "Image") : fsd_word(ids, next++));
+		rv = fsd_release_add_image(p->w, f, p->wanted[i],
+					   c ? fsd_text_at(c, "Image") : fsd_strv_get(ids, next++));
 	}
 	return rv;
 }
 
 static bool uses_network(const struct project *p, const char *key)
 {
-	for (size_t i = 0; i < json_array_size(p->wanted); i++) {
-		const json_t *service = service_of(p, fsd_word(p->wanted, i));
+	FSD_EACH_STRING(name, p->wanted) {
+		const json_t *service = service_of(p, name);
 		const json_t *its = json_object_get(service, "networks");
 
-		if (its ? json_object_get(its, key) || fsd_words_have(its, key)
+		if (its ? json_object_get(its, key) || fsd_array_has(its, key)
 			: !strcmp(key, "default") && !json_object_get(service, "network_mode"))
 			return true;
 	}
@@ -201,30 +204,28 @@ static void add_variable(struct fsd_fingerprint *f, const json_t *container, con
 			 const char *value)
 {
 	const json_t *present = json_object_get(json_object_get(container, "Config"), "Env");
-	char line[FSD_WORDS_LINE_SIZE];
+	char line[FSD_STRV_LINE_SIZE];
 
 	snprintf(line, sizeof(line), "%s=%s", name, container ? "" : value);
-	for (size_t i = 0; i < json_array_size(present); i++)
-		if (!strncmp(fsd_word(present, i), line, strlen(name) + 1))
-			snprintf(line, sizeof(line), "%s", fsd_word(present, i));
+	FSD_EACH_TEXT(variable, present)
+		if (!strncmp(variable, line, strlen(name) + 1))
+			snprintf(line, sizeof(line), "%s", variable);
 	fsd_fingerprint_add(f, "environment", line);
 }
 
 /* Adds a service's settings to the fingerprint, but only those that all versions of Compose print alike. */
 static void add_settings(const struct project *p, const char *name, struct fsd_fingerprint *f)
 {
-	static const char *const keys[] = {"image", "command",	    "entrypoint",
-					   "user",  "network_mode", NULL};
 	json_t *service = service_of(p, name), *value;
 	const json_t *ports = json_object_get(service, "ports");
 	const char *variable;
 
-	for (const char *const *key = keys; *key; key++)
-		fsd_fingerprint_add_json(f, *key, json_object_get(service, *key));
+	FSD_EACH_STRING(key, FSD_STRV("image", "command", "entrypoint", "user", "network_mode"))
+		fsd_fingerprint_add_json(f, key, json_object_get(service, key));
 	for (size_t i = 0; i < json_array_size(ports); i++) {
-		json_auto_t *parts = fsd_words_of(fsd_word(ports, i), ":");
+		AUTO_STRV const char **parts = fsd_strv_split(fsd_array_text(ports, i), ":");
 
-		fsd_fingerprint_add(f, "port", fsd_word(parts, json_array_size(parts) - 2));
+		fsd_fingerprint_add(f, "port", fsd_strv_get(parts, fsd_strv_length(parts) - 2));
 		fsd_fingerprint_add(f, "port", fsd_text_at(json_array_get(ports, i), "published"));
 	}
 	if (json_is_array(json_object_get(service, "environment")))
@@ -242,8 +243,7 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 	json_auto_t *planned =
 		fsd_compose_as_containers(p->how, json_object_get(p->config, "services"));
 
-	for (size_t i = 0; i < json_array_size(p->wanted); i++) {
-		const char *name = fsd_word(p->wanted, i);
+	FSD_EACH_STRING(name, p->wanted) {
 		const json_t *present = container_in(p->own, name);
 		const json_t *mounts = json_object_get(container_in(planned, name), "Mounts");
 
@@ -262,9 +262,9 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 	if (need_external(p, "networks", "network") || need_external(p, "volumes", "volume") ||
 	    need_files(p, "secrets") || need_files(p, "configs"))
 		return -ENOENT;
-	for (size_t i = 0; i < json_array_size(p->wanted); i++)
-		if (!container_in(p->own, fsd_word(p->wanted, i)) &&
-		    fsd_compose_check_policy(p->w, service_of(p, fsd_word(p->wanted, i))))
+	FSD_EACH_STRING(name, p->wanted)
+		if (!container_in(p->own, name) &&
+		    fsd_compose_check_policy(p->w, service_of(p, name)))
 			return -EINVAL;
 	return need_images(p, f);
 }
@@ -274,7 +274,7 @@ int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	json_auto_t *own = fsd_compose_own(w);
 	json_auto_t *how = NULL;
 	json_auto_t *config = NULL;
-	json_auto_t *wanted = NULL;
+	AUTO_STRV const char **wanted = NULL;
 	AUTO_FREE char *text = NULL;
 	int rv;
 
@@ -282,7 +282,7 @@ int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	how = fsd_compose_how(w, own);
 	rv = fsd_compose_check(w);
 	if (!rv)
-		rv = fsd_compose_ask(w, how, fsd_words("config", NULL), &text);
+		rv = fsd_compose_ask(w, how, FSD_STRV("config"), &text);
 	if (rv)
 		return rv;
 	config = fsd_yaml_read(text);

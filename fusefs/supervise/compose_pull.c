@@ -47,7 +47,7 @@ bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
 		return false;
 	if (json_object_get(w->memory, "can_forbid_pull"))
 		return true;
-	rv = fsd_compose_ask(w, none, fsd_words("up", "--pull=never", "--help", NULL), &help);
+	rv = fsd_compose_ask(w, none, FSD_STRV("up", "--pull=never", "--help"), &help);
 	if (!rv)
 		json_object_set_new(w->memory, "can_forbid_pull", json_true());
 	return !rv;
@@ -67,23 +67,22 @@ int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service)
 		fsd_text_at(service, "image"), policy);
 }
 
-int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, json_t *names, bool replaces)
+int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, const char *const *names,
+			    bool replaces)
 {
 	json_auto_t *own = fsd_compose_own(w);
 	json_auto_t *services = NULL;
-	int rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
-	json_auto_t *wanted = names ? json_incref(names) : fsd_compose_wanted(how, services);
+	int rv = fsd_compose_read(w, how, NULL, &services);
+	AUTO_STRV const char **wanted =
+		names ? fsd_strv_copy(names) : fsd_compose_wanted(how, services);
 
-	for (size_t i = 0; !rv && i < json_array_size(wanted); i++) {
-		const json_t *service = json_object_get(services, fsd_word(wanted, i));
+	for (size_t i = 0; !rv && wanted && wanted[i]; i++) {
+		const json_t *service = json_object_get(services, wanted[i]);
 		const char *image = fsd_text_at(service, "image");
 
-		if (!image[0] || (!replaces && fsd_compose_count(own, fsd_word(wanted, i))))
+		if (!image[0] || (!replaces && fsd_compose_count(own, wanted[i])))
 			continue;
-		rv = fsd_step_ask(w,
-				  (struct fsd_call){.words = fsd_words(w->engine, "image",
-								       "inspect", image, NULL)},
-				  NULL);
+		rv = fsd_step_ask(w, FSD_CALL(w->engine, "image", "inspect", image), NULL);
 		if (rv == -EIO)
 			return fsd_fail(
 				w->error, -ENOENT,

@@ -44,19 +44,19 @@ static json_t *in_use(const struct fsd_workload *w, const json_t *containers, bo
 
 /* Reads the services of all profiles, because Compose 2 shows only the enabled ones. A profile that is not in use may be broken,
  * so the second attempt names the `running` services. */
-static int read_all(struct fsd_workload *w, json_t *how, json_t *running, json_t **services)
+static int read_all(struct fsd_workload *w, json_t *how, const char *const *running,
+		    json_t **services)
 {
 	json_auto_t *with_all = json_copy(how);
-	AUTO_FREE char *profiles = NULL;
+	AUTO_FREE char *text = NULL;
+	const int rv = fsd_compose_ask(w, how, FSD_STRV("config", "--profiles"), &text);
+	AUTO_STRV const char **profiles = fsd_strv_split(rv ? "*" : text, "\n");
 
-	if (!fsd_compose_ask(w, how, fsd_words("config", "--profiles", NULL), &profiles))
-		json_object_set_new(with_all, FSD_TRAIT_PROFILE, fsd_words_of(profiles, "\n"));
-	else
-		json_object_set_new(with_all, FSD_TRAIT_PROFILE, fsd_words("*", NULL));
-	if (!fsd_compose_read(w, with_all, fsd_words("config", NULL), services) ||
-	    !fsd_compose_read(w, how, fsd_words_and(fsd_words("config", NULL), running), services))
+	fsd_trait_set(with_all, FSD_TRAIT_PROFILE, profiles);
+	if (!fsd_compose_read(w, with_all, NULL, services) ||
+	    !fsd_compose_read(w, how, running, services))
 		return 0;
-	return fsd_compose_read(w, how, fsd_words("config", NULL), services);
+	return fsd_compose_read(w, how, NULL, services);
 }
 
 /* The service's profile whose services match the containers best. */
@@ -71,12 +71,12 @@ static const char *best_profile(json_t *services, const json_t *profiles, const 
 
 		json_object_foreach(services, name, service)
 		{
-			if (fsd_words_have(json_object_get(service, "profiles"),
-					   fsd_word(profiles, i)))
+			if (fsd_array_has(json_object_get(service, "profiles"),
+					  fsd_array_text(profiles, i)))
 				score += fsd_compose_count(used, name) ? 1 : -1;
 		}
 		if (score > best_score) {
-			best = fsd_word(profiles, i);
+			best = fsd_array_text(profiles, i);
 			best_score = score;
 		}
 	}
@@ -87,20 +87,24 @@ static const char *best_profile(json_t *services, const json_t *profiles, const 
 static int note_profiles(struct fsd_workload *w, json_t *how, const json_t *own, const json_t *used)
 {
 	json_auto_t *running = in_use(w, own, false);
-	json_auto_t *names = fsd_compose_names(running);
+	AUTO_STRV const char **names = fsd_compose_names(running);
 	json_auto_t *services = NULL;
+	AUTO_STRV const char **profiles = NULL;
 	const int rv = read_all(w, how, names, &services);
 	const char *name;
 	json_t *service;
 
-	json_object_set_new(how, FSD_TRAIT_PROFILE, json_array());
+	fsd_trait_set(how, FSD_TRAIT_PROFILE, NULL);
 	json_object_foreach(services, name, service)
 	{
 		if (!fsd_compose_is_enabled(how, service) && fsd_compose_count(used, name) &&
-		    (fsd_words_have(names, name) || fsd_compose_is_needed(services, names, name)))
-			fsd_words_insert(json_object_get(how, FSD_TRAIT_PROFILE),
-					 best_profile(services,
-						      json_object_get(service, "profiles"), used));
+		    (fsd_strv_contains(names, name) ||
+		     fsd_compose_is_needed(services, names, name)))
+			fsd_strv_add_sorted(&profiles,
+					    best_profile(services,
+							 json_object_get(service, "profiles"),
+							 used));
+		fsd_trait_set(how, FSD_TRAIT_PROFILE, profiles);
 	}
 	return rv;
 }
@@ -116,8 +120,9 @@ static size_t replicas_of(const json_t *service)
 
 static void note_services(struct fsd_workload *w, json_t *how, json_t *services, const json_t *used)
 {
-	json_auto_t *names = fsd_compose_names(used);
-	json_t *counts = json_array(), *service;
+	AUTO_STRV const char **names = fsd_compose_names(used);
+	AUTO_STRV const char **counts = NULL;
+	json_t *service;
 	char text[NAME_MAX + 32];
 	const char *name;
 
@@ -130,14 +135,14 @@ static void note_services(struct fsd_workload *w, json_t *how, json_t *services,
 		if (!fsd_compose_is_enabled(how, service))
 			continue;
 		snprintf(text, sizeof(text), "%s=%zu", name, count);
-		fsd_words_insert(counts, is_usual ? name : text);
+		fsd_strv_add_sorted(&counts, is_usual ? name : text);
 		if (!count && !is_usual && replicas_of(service))
 			fsd_step_warn(w,
 				      "the service %s does not run, so no machine will start it. "
 				      "If it should run, start it and repeat this command.",
 				      name);
 	}
-	json_object_set_new(how, FSD_TRAIT_SERVICE, counts);
+	fsd_trait_set(how, FSD_TRAIT_SERVICE, counts);
 }
 
 /* "image", or the name of a variable, if the files now give the container another value; otherwise NULL. */
@@ -156,7 +161,7 @@ static const char *difference_of(const json_t *container, const json_t *service)
 					    ? json_sprintf("%s=%s", name, json_string_value(value))
 					    : NULL;
 
-		if (line && !fsd_words_have(present, json_string_value(line)))
+		if (line && !fsd_array_has(present, json_string_value(line)))
 			return name;
 	}
 	return NULL;
@@ -187,16 +192,16 @@ static void warn_of_differences(struct fsd_workload *w, const json_t *services,
 
 static int survey_files(struct fsd_workload *w, json_t *how)
 {
-	json_auto_t *words = fsd_compose_words(w, how, fsd_words("up", NULL));
+	AUTO_STRV const char **words = fsd_compose_words(w, how, FSD_STRV("up"));
 	json_auto_t *services = NULL;
-	char line[FSD_WORDS_LINE_SIZE];
-	const int rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
+	char line[FSD_STRV_LINE_SIZE];
+	const int rv = fsd_compose_read(w, how, NULL, &services);
 
 	fsd_step_warn(
 		w,
 		"the project has no containers, so it will run as with \"%s\". If it needs other "
 		"files or profiles, start it with those and repeat this command.",
-		fsd_words_line(words, line));
+		fsd_strv_line(words, line));
 	json_object_set_new(how, FSD_TRAIT_BIND, fsd_compose_binds(w, how, services));
 	return rv;
 }
@@ -225,7 +230,7 @@ int fsd_compose_survey(struct fsd_workload *w)
 	if (!rv)
 		rv = note_profiles(w, how, own, used);
 	if (!rv)
-		rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
+		rv = fsd_compose_read(w, how, NULL, &services);
 	if (rv)
 		return rv;
 	note_services(w, how, services, used);
@@ -240,14 +245,15 @@ int fsd_compose_places(struct fsd_workload *w, json_t *state)
 	json_auto_t *own = fsd_compose_own(w);
 	json_auto_t *how = fsd_compose_how(w, own);
 	json_auto_t *services = NULL;
-	const int rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
-	json_auto_t *wanted = fsd_compose_wanted(how, services);
+	const int rv = fsd_compose_read(w, how, NULL, &services);
+	AUTO_STRV const char **wanted = fsd_compose_wanted(how, services);
 	json_auto_t *planned = fsd_compose_as_containers(how, services);
 
 	if (rv && !json_array_size(own))
 		return rv;
 	for (size_t i = 0; i < json_array_size(planned); i++)
-		if (fsd_words_have(wanted, fsd_engine_label(json_array_get(planned, i), "service")))
+		if (fsd_strv_contains(wanted,
+				      fsd_engine_label(json_array_get(planned, i), "service")))
 			json_array_append(own, json_array_get(planned, i));
 	return fsd_state_add_mounts(w, own, state);
 }
@@ -256,33 +262,25 @@ int fsd_compose_places(struct fsd_workload *w, json_t *state)
 
 static int check_presence(struct fsd_workload *w, const json_t *how)
 {
-	static const char *const traits[] = {FSD_TRAIT_DIRECTORY, FSD_TRAIT_FILE,
-					     FSD_TRAIT_ENV_FILE, NULL};
-
-	for (const char *const *trait = traits; *trait; trait++) {
-		const json_t *paths = json_object_get(how, *trait);
-
-		for (size_t i = 0; i < json_array_size(paths); i++)
-			if (access(fsd_word(paths, i), F_OK))
+	FSD_EACH_STRING(trait, FSD_STRV(FSD_TRAIT_DIRECTORY, FSD_TRAIT_FILE, FSD_TRAIT_ENV_FILE))
+		FSD_EACH_TEXT(path, json_object_get(how, trait))
+			if (access(path, F_OK))
 				return fsd_fail(
 					w->error, -ENOENT,
 					"the Compose project needs %s: copy that from the first machine",
-					fsd_word(paths, i));
-	}
+					path);
 	return 0;
 }
 
 static void warn_of_missing_services(struct fsd_workload *w, const json_t *how,
 				     const json_t *services)
 {
-	json_auto_t *names = fsd_compose_noted(how);
-
-	for (size_t i = 0; i < json_array_size(names); i++)
-		if (!json_object_get(services, fsd_word(names, i)))
+	FSD_EACH_OWNED(name, fsd_compose_noted(how))
+		if (!json_object_get(services, name))
 			fsd_step_warn(w,
 				      "the project's files on this machine lack the service %s: "
 				      "copy them from the leader.",
-				      fsd_word(names, i));
+				      name);
 }
 
 int fsd_compose_check(struct fsd_workload *w)
@@ -292,11 +290,11 @@ int fsd_compose_check(struct fsd_workload *w)
 	json_auto_t *how = fsd_trait(w->traits, FSD_TRAIT_FILE) ? fsd_compose_how(w, NULL)
 								: json_incref(present);
 	json_auto_t *services = NULL;
-	char line[FSD_WORDS_LINE_SIZE];
+	char line[FSD_STRV_LINE_SIZE];
 	int rv = check_presence(w, how);
 
 	if (!rv)
-		rv = fsd_compose_read(w, how, fsd_words("config", NULL), &services);
+		rv = fsd_compose_read(w, how, NULL, &services);
 	if (!rv) {
 		warn_of_missing_services(w, how, services);
 		rv = fsd_compose_check_files(w, how, services);

@@ -28,6 +28,12 @@
 
 /* ---- what the packages have --------------------------------------------------------------------- */
 
+struct packaged {
+	const char **shipped; /* the packages' paths in /etc */
+	const char **folders; /* those in /etc that are named like a package */
+	uint64_t installed;   /* when the latest package was installed, in seconds since 1970 */
+};
+
 /* Is /etc/`folder` named like the package? The first word is enough, as for roundcube-core or php8.2-fpm. */
 static bool is_named_like(const char *folder, const char *package)
 {
@@ -36,53 +42,57 @@ static bool is_named_like(const char *folder, const char *package)
 	return len && !strncmp(package, folder, len) && !isalpha((unsigned char)package[len]);
 }
 
-static int add_package(struct fsd_workload *w, const char *package, json_t *found)
+static int add_package(struct fsd_workload *w, const char *package, struct packaged *found)
 {
-	json_t *show = fsd_words("dpkg-query", "--show", "--showformat=${db-fsys:Last-Modified} ",
-				 package, NULL);
 	AUTO_FREE char *time = NULL, *list = NULL;
-	json_auto_t *own = json_sprintf("/etc/%s", package);
 
-	if (fsd_step_ask(w, (struct fsd_call){.words = show}, &time) ||
-	    fsd_step_ask(w,
-			 (struct fsd_call){
-				 .words = fsd_words("dpkg-query", "--listfiles", package, NULL)},
-			 &list))
+	if (fsd_step_ask(w,
+			 FSD_CALL("dpkg-query", "--show", "--showformat=${db-fsys:Last-Modified} ",
+				  package),
+			 &time) ||
+	    fsd_step_ask(w, FSD_CALL("dpkg-query", "--listfiles", package), &list))
 		return -EIO;
-	if (strtoull(time, NULL, 10) > fsd_number_at(found, "installed"))
-		json_object_set_new(found, "installed", fsd_number_json(strtoull(time, NULL, 10)));
-	fsd_words_insert(fsd_at(found, "folders"), json_string_value(own));
-	for (char *rest = list, *path; (path = strsep(&rest, "\n"));) {
+	if (strtoull(time, NULL, 10) > found->installed)
+		found->installed = strtoull(time, NULL, 10);
+	fsd_strv_addf(&found->folders, "/etc/%s", package);
+	FSD_EACH_PART(path, list, "\n") {
 		if (strncmp(path, "/etc/", strlen("/etc/")) != 0)
 			continue;
-		fsd_words_insert(fsd_at(found, "shipped"), path);
+		fsd_strv_add_sorted(&found->shipped, path);
 		if (is_named_like(path + strlen("/etc/"), package))
-			fsd_words_insert(fsd_at(found, "folders"), path);
+			fsd_strv_add_once(&found->folders, path);
 	}
 	return 0;
 }
 
-static int find_packages(struct fsd_workload *w, const char *file, const char *program,
-			 json_t *found)
+/* Returns a new object with the fields of struct packaged, for the packages of both files and of the directories. NULL: dpkg failed. */
+static json_t *find_packages(struct fsd_workload *w, const char *file, const char *program)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
-	json_auto_t *directories = fsd_words_of(fsd_text_at(record, "directories"), "\n");
-	json_auto_t *paths =
-		fsd_words_and(fsd_words(file, program, w->mountpoint, NULL), directories);
-	json_auto_t *done = json_array();
+	AUTO_STRV const char **directories =
+		fsd_strv_split(fsd_text_at(record, "directories"), "\n");
+	AUTO_STRV const char **packages = NULL;
+	struct packaged found = {0};
+	json_t *object;
+	int rv = 0;
 
-	for (size_t i = 0; i < json_array_size(paths); i++) {
-		json_auto_t *package = NULL;
+	FSD_EACH_OWNED(path, fsd_strv_concat(FSD_STRV(file, program, w->mountpoint), directories)) {
+		AUTO_FREE char *package = NULL;
 
-		if (fsd_unit_find_package(w, fsd_word(paths, i), &package))
-			return -EIO;
-		if (!package || fsd_words_have(done, fsd_word(package, 0)))
-			continue;
-		fsd_words_insert(done, fsd_word(package, 0));
-		if (add_package(w, fsd_word(package, 0), found))
-			return -EIO;
+		if (fsd_unit_find_package(w, path, &package))
+			return NULL;
+		if (package)
+			fsd_strv_add_once(&packages, package);
 	}
-	return 0;
+	FSD_EACH_STRING(package, packages)
+		rv = rv ? rv : add_package(w, package, &found);
+	object = rv ? NULL
+		    : json_pack("{s:o, s:o, s:o}", "shipped", fsd_strv_json(found.shipped),
+				"folders", fsd_strv_json(found.folders), "installed",
+				fsd_number_json(found.installed));
+	fsd_strv_clear(&found.shipped);
+	fsd_strv_clear(&found.folders);
+	return object;
 }
 
 int fsd_configuration_mention_packages(struct fsd_workload *w, const char *file,
@@ -93,8 +103,8 @@ int fsd_configuration_mention_packages(struct fsd_workload *w, const char *file,
 	if (!w->mentions || !fsd_units_is_set_up(w->mountpoint))
 		return 0;
 	if (!found) {
-		found = json_pack("{s:[], s:[]}", "shipped", "folders");
-		if (find_packages(w, file, program, found))
+		found = find_packages(w, file, program);
+		if (!found)
 			return -EIO;
 		json_object_set(w->answers, "configuration", found);
 	}
@@ -106,28 +116,21 @@ int fsd_configuration_mention_packages(struct fsd_workload *w, const char *file,
 
 struct search {
 	const struct fsd_workload *w;
-	json_t *exempt, *unread; /* paths, and patterns of names */
-	json_t *files;		 /* sorted */
+	const char *const *exempt; /* paths */
+	const char **files;	   /* sorted */
 };
-
-static bool is_within_any(const char *path, const json_t *folders)
-{
-	for (size_t i = 0; i < json_array_size(folders); i++)
-		if (fsd_word(folders, i)[0] == '/' && fsd_path_within(path, fsd_word(folders, i)))
-			return true;
-	return false;
-}
 
 static bool counts(const struct search *s, const char *path)
 {
 	return !strncmp(path, "/etc/", strlen("/etc/")) && path[strlen("/etc/")] &&
-	       !is_within_any(path, s->exempt) && !fsd_layout_covers(s->w->mountpoint, path);
+	       !fsd_proof_is_within_any(path, s->exempt) &&
+	       !fsd_layout_covers(s->w->mountpoint, path);
 }
 
-static bool is_unread(const struct search *s, const char *name)
+static bool is_unread(const char *name)
 {
-	for (size_t i = 0; i < json_array_size(s->unread); i++)
-		if (!fnmatch(fsd_word(s->unread, i), name, 0))
+	FSD_EACH_PART(pattern, UNREAD, " ")
+		if (!fnmatch(pattern, name, 0))
 			return true;
 	return false;
 }
@@ -140,12 +143,11 @@ static void add_tree(struct search *s, const char *path)
 
 	if (!tree)
 		return;
-	for (FTSENT *entry; json_array_size(s->files) < FILES_MAX && (entry = fts_read(tree));) {
-		if (!counts(s, entry->fts_path) ||
-		    (entry->fts_level && is_unread(s, entry->fts_name)))
+	for (FTSENT *entry; fsd_strv_length(s->files) < FILES_MAX && (entry = fts_read(tree));) {
+		if (!counts(s, entry->fts_path) || (entry->fts_level && is_unread(entry->fts_name)))
 			fts_set(tree, entry, FTS_SKIP);
 		else if (entry->fts_info == FTS_F || entry->fts_info == FTS_SL)
-			fsd_words_insert(s->files, entry->fts_path);
+			fsd_strv_add_sorted(&s->files, entry->fts_path);
 	}
 	fts_close(tree);
 }
@@ -162,16 +164,15 @@ static void find_files(struct search *s)
 {
 	const struct fsd_mentions *mentions = s->w->mentions;
 
-	FSD_EACH(path, mentions->paths)
-		add_tree(s, json_string_value(path));
+	FSD_EACH_STRING(path, mentions->paths)
+		add_tree(s, path);
 	FSD_EACH(package, mentions->packages) {
-		FSD_EACH(folder, fsd_at(package, "folders"))
-			add_tree(s, json_string_value(folder));
-		FSD_EACH(path, fsd_at(package, "shipped"))
-			if (counts(s, json_string_value(path)) &&
-			    !strstr(json_string_value(path), "-available/") &&
-			    fsd_proof_stamp(json_string_value(path)))
-				fsd_words_insert(s->files, json_string_value(path));
+		FSD_EACH_TEXT(folder, fsd_at(package, "folders"))
+			add_tree(s, folder);
+		FSD_EACH_TEXT(path, fsd_at(package, "shipped"))
+			if (counts(s, path) && !strstr(path, "-available/") &&
+			    fsd_proof_stamp(path))
+				fsd_strv_add_sorted(&s->files, path);
 	}
 	if (!json_array_size(mentions->packages)) /* a container sees only what it binds */
 		return;
@@ -191,9 +192,9 @@ static bool is_generated(const struct fsd_mentions *mentions, const char *path, 
 
 	snprintf(top, sizeof(top), "/etc/%.*s", (int)strcspn(name, "/"), name);
 	FSD_EACH(package, mentions->packages)
-		if (!fsd_words_have(fsd_at(package, "shipped"), real) &&
-		    (fsd_words_have(fsd_at(package, "shipped"), top) ||
-		     fsd_words_have(fsd_at(package, "folders"), top)) &&
+		if (!fsd_array_has(fsd_at(package, "shipped"), real) &&
+		    (fsd_array_has(fsd_at(package, "shipped"), top) ||
+		     fsd_array_has(fsd_at(package, "folders"), top)) &&
 		    !stat(real, &about) &&
 		    (uint64_t)about.st_mtime <=
 			    fsd_number_at(package, "installed") + INSTALLATION_S)
@@ -221,23 +222,23 @@ static json_t *digests_of(const struct search *s, const struct fsd_digester *d, 
 json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
-	json_auto_t *left = fsd_words_of(fsd_text_at(record, "leave"), "\n");
-	json_auto_t *exempt = fsd_words_and(fsd_words_of(OF_THE_MACHINE, " "), left);
-	json_auto_t *unread = fsd_words_of(UNREAD, " ");
-	json_auto_t *paths = json_array();
-	struct search s = {w, exempt, unread, paths};
+	AUTO_STRV const char **left = fsd_strv_split(fsd_text_at(record, "leave"), "\n");
+	AUTO_STRV const char **exempt = fsd_strv_split(OF_THE_MACHINE, " ");
+	struct search s = {.w = w};
 	struct fsd_digester digester;
 	json_t *files, *key;
 
 	if (!record || !fsd_digester_open(&digester, w->mountpoint, fsd_text_at(record, "address")))
 		return NULL;
+	fsd_strv_extend(&exempt, left);
+	s.exempt = exempt;
 	find_files(&s);
 	files = json_object();
-	for (size_t i = 0; i < json_array_size(paths); i++) {
-		json_auto_t *name = fsd_bytes_json(fsd_word(paths, i));
+	FSD_EACH_OWNED(path, s.files) {
+		json_auto_t *name = fsd_bytes_json(path);
 
 		json_object_set_new(files, json_string_value(name),
-				    digests_of(&s, &digester, fsd_word(paths, i), numbers));
+				    digests_of(&s, &digester, path, numbers));
 	}
 	key = fsd_digests_of(&digester, "", "", 0, false);
 	fsd_digester_close(&digester);

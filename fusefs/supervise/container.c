@@ -15,8 +15,7 @@
 static int list(struct fsd_workload *w, json_t **containers)
 {
 	const char *name = w->id[0] ? w->id : w->name;
-	json_auto_t *names = fsd_words(name, NULL);
-	const int rv = fsd_engine_inspect(w, names, containers);
+	const int rv = fsd_engine_inspect(w, FSD_STRV(name), containers);
 
 	if (!rv && strlen(name) < SHORT_ID_LEN &&
 	    strcmp(fsd_engine_name(json_array_get(*containers, 0)), name) != 0)
@@ -73,9 +72,8 @@ static int start(struct fsd_workload *w)
 	if (rv)
 		return rv;
 	fsd_engine_begin(w);
-	return fsd_step_run(w,
-			    (struct fsd_call){.words = fsd_words(w->engine, "start", w->id, NULL),
-					      .limit_ms = FSD_ENGINE_START_MS});
+	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV(w->engine, "start", w->id),
+						 .limit_ms = FSD_ENGINE_START_MS});
 }
 
 static int hold(struct fsd_workload *w)

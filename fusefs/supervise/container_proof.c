@@ -13,8 +13,8 @@
 /* Docker then appends UID.GID to its directory. */
 void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
-	json_t *words = fsd_words(w->engine, "info",
-				  "--format={{.SecurityOptions}} {{.DockerRootDir}}", NULL);
+	const char *const *words =
+		FSD_STRV(w->engine, "info", "--format={{.SecurityOptions}} {{.DockerRootDir}}");
 	AUTO_FREE char *text = NULL;
 
 	if (!fsd_docker_cache_ask(w, words, &text))
@@ -43,8 +43,7 @@ int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)
 int fsd_container_prove_object(struct fsd_workload *w, const char *type, const char *id,
 			       const char *name)
 {
-	const int rv =
-		fsd_docker_cache_ask(w, fsd_words(w->engine, type, "inspect", id, NULL), NULL);
+	const int rv = fsd_docker_cache_ask(w, FSD_STRV(w->engine, type, "inspect", id), NULL);
 
 	if (rv != -EIO)
 		return rv;
@@ -56,8 +55,8 @@ int fsd_container_prove_object(struct fsd_workload *w, const char *type, const c
 /* Fails with -ENOENT if a network of the container is missing. Once a container has run, Docker knows them by their IDs. */
 static int need_networks(struct fsd_workload *w, const json_t *container)
 {
-	json_auto_t *built_in =
-		fsd_words_of("none host bridge default podman pasta slirp4netns", " ");
+	const char *const *built_in =
+		FSD_STRV("none", "host", "bridge", "default", "podman", "pasta", "slirp4netns");
 	json_t *networks =
 		json_object_get(json_object_get(container, "NetworkSettings"), "Networks");
 	const char *name;
@@ -68,7 +67,7 @@ static int need_networks(struct fsd_workload *w, const json_t *container)
 		const char *id =
 			strcmp(w->engine, "docker") ? "" : fsd_text_at(network, "NetworkID");
 
-		if (!fsd_words_have(built_in, name) &&
+		if (!fsd_strv_contains(built_in, name) &&
 		    fsd_container_prove_object(w, "network", id[0] ? id : name, name))
 			return -ENOENT;
 	}
@@ -77,9 +76,8 @@ static int need_networks(struct fsd_workload *w, const json_t *container)
 
 static void add_settings(struct fsd_fingerprint *f, const json_t *container)
 {
-	json_auto_t *of_engine = fsd_words_of("HOSTNAME HOME TERM PATH container", " ");
+	const char *const *of_engine = FSD_STRV("HOSTNAME", "HOME", "TERM", "PATH", "container");
 	const json_t *config = json_object_get(container, "Config");
-	const json_t *variables = json_object_get(config, "Env");
 	const json_t *mounts = json_object_get(container, "Mounts");
 	json_t *ports = json_object_get(json_object_get(container, "HostConfig"), "PortBindings");
 	const char *port;
@@ -88,11 +86,11 @@ static void add_settings(struct fsd_fingerprint *f, const json_t *container)
 	fsd_fingerprint_add_json(f, "command", json_object_get(config, "Cmd"));
 	fsd_fingerprint_add_json(f, "entrypoint", json_object_get(config, "Entrypoint"));
 	fsd_fingerprint_add_json(f, "user", json_object_get(config, "User"));
-	for (size_t i = 0; i < json_array_size(variables); i++) {
-		json_auto_t *parts = fsd_words_of(fsd_word(variables, i), "=");
+	FSD_EACH_TEXT(variable, json_object_get(config, "Env")) {
+		AUTO_STRV const char **parts = fsd_strv_split(variable, "=");
 
-		if (!fsd_words_have(of_engine, fsd_word(parts, 0)))
-			fsd_fingerprint_add(f, "environment", fsd_word(variables, i));
+		if (!fsd_strv_contains(of_engine, fsd_strv_get(parts, 0)))
+			fsd_fingerprint_add(f, "environment", variable);
 	}
 	for (size_t i = 0; i < json_array_size(mounts); i++)
 		fsd_fingerprint_add(f, "mount",

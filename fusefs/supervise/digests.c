@@ -27,9 +27,9 @@
 #define BASE64 "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+"
 #define DIGESTS_MAX 3
 
-static void add_addresses(json_t *names, const char *floating)
+static void add_addresses(const char ***names, const char *floating)
 {
-	json_auto_t *moving = fsd_words_of(floating, ",/%@[]\n");
+	AUTO_STRV const char **moving = fsd_strv_split(floating, ",/%@[]\n");
 	struct ifaddrs *all;
 	char text[NI_MAXHOST];
 
@@ -39,8 +39,8 @@ static void add_addresses(json_t *names, const char *floating)
 		if (a->ifa_addr && !(a->ifa_flags & IFF_LOOPBACK) &&
 		    !getnameinfo(a->ifa_addr, sizeof(struct sockaddr_in6), text, sizeof(text), NULL,
 				 0, NI_NUMERICHOST) &&
-		    !fsd_words_have(moving, text))
-			json_array_append_new(names, json_string(text));
+		    !fsd_strv_contains(moving, text))
+			fsd_strv_add(names, text);
 	freeifaddrs(all);
 }
 
@@ -63,17 +63,17 @@ bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const cha
 		return false;
 	}
 	gethostname(host, sizeof(host) - 1);
-	d->own_names = fsd_words(host, NULL);
+	fsd_strv_add(&d->own_names, host);
 	*strchrnul(host, '.') = '\0';
-	json_array_append_new(d->own_names, json_string_nocheck(host));
-	add_addresses(d->own_names, floating);
+	fsd_strv_add(&d->own_names, host);
+	add_addresses(&d->own_names, floating);
 	return true;
 }
 
 void fsd_digester_close(struct fsd_digester *d)
 {
 	free(d->secrets);
-	json_decref(d->own_names);
+	fsd_strv_clear(&d->own_names);
 }
 
 ssize_t fsd_digests_read_file(const char *path, char **text)
@@ -162,8 +162,8 @@ json_t *fsd_digests_of(const struct fsd_digester *d, const char *path, const cha
 
 	add_digest(d, path, text, len, digests);
 	if (rest) {
-		for (size_t i = 0; i < json_array_size(d->own_names); i++)
-			cut_name(rest, fsd_word(d->own_names, i));
+		FSD_EACH_STRING(name, d->own_names)
+			cut_name(rest, name);
 		add_digest(d, path, rest, strlen(rest), digests);
 	}
 	if (is_generated &&

@@ -9,7 +9,7 @@
 struct fsd_digester {
 	char *secrets; /* the text of their file */
 	const char *key;
-	json_t *own_names; /* this machine's host names and addresses, the longest first */
+	const char **own_names; /* this machine's host names and addresses, the longest first */
 };
 
 /* Reads the secret that setup has made for the mount point. The `floating` addresses, as in its record, are not this machine's.

@@ -32,8 +32,7 @@ static bool has_no_events(struct fsd_workload *w, uint64_t since_s, const struct
 	snprintf(since, sizeof(since), "--since=%llu", (unsigned long long)since_s - 1);
 	snprintf(until, sizeof(until), "--until=%lld.%09ld", (long long)now->tv_sec, now->tv_nsec);
 	return !fsd_step_ask(w,
-			     (struct fsd_call){.words = fsd_words("docker", "events", since, until,
-								  NULL),
+			     (struct fsd_call){.words = FSD_STRV("docker", "events", since, until),
 					       .limit_ms = EVENTS_MS},
 			     &events) &&
 	       !events[0];
@@ -65,21 +64,17 @@ static json_t *current_cache(struct fsd_workload *w)
 	return cache;
 }
 
-int fsd_docker_cache_ask(struct fsd_workload *w, json_t *words, char **out)
+int fsd_docker_cache_ask(struct fsd_workload *w, const char *const *words, char **out)
 {
-	const bool is_kept =
-		w->answers && !strcmp(fsd_word(words, 0), "docker") && fsd_proof_stamp(PID_FILE);
-	const char *part = strcmp(fsd_word(words, 1), "info") ? "objects" : "settings";
+	const bool is_kept = w->answers && !strcmp(words[0], "docker") && fsd_proof_stamp(PID_FILE);
+	const char *part = strcmp(words[1], "info") ? "objects" : "settings";
 	json_t *cache = is_kept ? json_object_get(current_cache(w), part) : NULL;
-	AUTO_FREE char *key = cache ? json_dumps(words, JSON_COMPACT) : NULL;
+	json_auto_t *array = fsd_strv_json(words);
+	AUTO_FREE char *key = cache ? json_dumps(array, JSON_COMPACT) : NULL;
 	const char *known = key ? json_string_value(json_object_get(cache, key)) : NULL;
 	char *text = known ? strdup(known) : NULL;
-	int rv = 0;
+	const int rv = text ? 0 : fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
 
-	if (text)
-		json_decref(words);
-	else
-		rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
 	if (key && !known && !rv)
 		json_object_set_new(cache, key, json_string(text));
 	if (out)

@@ -9,7 +9,7 @@
 
 #include "supervise/workload.h"
 
-/* As fsd_step_ask(), for `info`, or for a listing or inspection of the engine's objects. Consumes `words`. Failures are not kept. */
-int fsd_docker_cache_ask(struct fsd_workload *w, json_t *words, char **out);
+/* As fsd_step_ask(), for `info`, or for a listing or inspection of the engine's objects. Failures are not kept. */
+int fsd_docker_cache_ask(struct fsd_workload *w, const char *const *words, char **out);
 
 #endif

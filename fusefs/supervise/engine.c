@@ -46,9 +46,10 @@ json_t *fsd_engine_containers(const struct fsd_workload *w)
 	return json_object_get(w->memory, "containers");
 }
 
-int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **containers)
+int fsd_engine_inspect(struct fsd_workload *w, const char *const *names, json_t **containers)
 {
-	json_t *words = fsd_words_and(fsd_words(w->engine, "container", "inspect", NULL), names);
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV(w->engine, "container", "inspect"), names);
 	AUTO_FREE char *text = NULL;
 	const int rv = fsd_docker_cache_ask(w, words, &text);
 
@@ -174,7 +175,6 @@ static bool has_event(struct fsd_workload *w, const json_t *container, const cha
 	char which[128], what[32], end[64] = "--stream=false";
 	AUTO_FREE char *events = NULL;
 	struct timespec now;
-	json_t *words;
 
 	if (strcmp(w->engine, "podman") != 0 && !clock_gettime(CLOCK_REALTIME, &now)) {
 		const int64_t ms = now.tv_sec * 1000 + now.tv_nsec / 1000000 + EVENT_DELAY_MS;
@@ -183,9 +183,11 @@ static bool has_event(struct fsd_workload *w, const json_t *container, const cha
 	}
 	snprintf(which, sizeof(which), "container=%s", fsd_text_at(container, "Id"));
 	snprintf(what, sizeof(what), "event=%s", event);
-	words = fsd_words(w->engine, "events", "--filter", which, "--filter", what, "--since",
-			  fsd_text_at(container, "State.StartedAt"), end, NULL);
-	return !fsd_step_ask(w, (struct fsd_call){.words = words}, &events) && events[0];
+	return !fsd_step_ask(w,
+			     FSD_CALL(w->engine, "events", "--filter", which, "--filter", what,
+				      "--since", fsd_text_at(container, "State.StartedAt"), end),
+			     &events) &&
+	       events[0];
 }
 
 /* Was the container stopped on purpose? Podman does not log every stop. Version 5 has a flag. Version 4 would restart a crashed
@@ -357,22 +359,19 @@ uint64_t fsd_engine_stop_ms(const struct fsd_workload *w)
 	return ms;
 }
 
-/* Runs `words`, which is consumed, on the containers of the last look: those that run, or all with `is_any_status`. */
-static int act_on_all(struct fsd_workload *w, json_t *words, bool is_any_status)
+/* Runs `command` on the containers of the last look: those that run, or all with `is_any_status`. */
+static int act_on_all(struct fsd_workload *w, const char *const *command, bool is_any_status)
 {
-	const json_t *containers = fsd_engine_containers(w);
-	const size_t given = json_array_size(words);
+	AUTO_STRV const char **words = fsd_strv_copy(command);
 
 	json_object_del(w->memory, "before");
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		if (is_any_status || !fsd_engine_is_down(json_array_get(containers, i)))
-			json_array_append_new(words, json_string(fsd_engine_name(
-							     json_array_get(containers, i))));
-	if (json_array_size(words) > given)
-		return fsd_step_run(w, (struct fsd_call){.words = words,
-							 .limit_ms = fsd_engine_stop_ms(w)});
-	json_decref(words);
-	return 0;
+	FSD_EACH(container, fsd_engine_containers(w))
+		if (is_any_status || !fsd_engine_is_down(container))
+			fsd_strv_add(&words, fsd_engine_name(container));
+	if (fsd_strv_equal(words, command))
+		return 0;
+	return fsd_step_run(w,
+			    (struct fsd_call){.words = words, .limit_ms = fsd_engine_stop_ms(w)});
 }
 
 int fsd_engine_stop(struct fsd_workload *w)
@@ -380,14 +379,13 @@ int fsd_engine_stop(struct fsd_workload *w)
 	char seconds[32];
 
 	snprintf(seconds, sizeof(seconds), "%" PRIu64, (w->grace_ms + 999) / 1000);
-	return act_on_all(w, fsd_words(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds, NULL),
-			  true);
+	return act_on_all(w, FSD_STRV(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds), true);
 }
 
 /* After `podman kill`, unlike after a stop, the restart policy can apply. */
 int fsd_engine_kill(struct fsd_workload *w)
 {
-	const int rv = act_on_all(w, fsd_words(w->engine, "stop", "-t", "0", NULL), false);
+	const int rv = act_on_all(w, FSD_STRV(w->engine, "stop", "-t", "0"), false);
 
-	return rv ? act_on_all(w, fsd_words(w->engine, "kill", NULL), false) : 0;
+	return rv ? act_on_all(w, FSD_STRV(w->engine, "kill"), false) : 0;
 }

@@ -14,7 +14,7 @@
 typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
 
 /* Lists the containers of these names or IDs that exist. */
-int fsd_engine_inspect(struct fsd_workload *w, json_t *names, json_t **containers);
+int fsd_engine_inspect(struct fsd_workload *w, const char *const *names, json_t **containers);
 
 const char *fsd_engine_name(const json_t *container);
 /* The value of a container's Compose label, such as "service"; "" if it is missing. */

@@ -1,10 +1,11 @@
-/* See group.h. The memory has "names", and "containers" as in engine.c: those of all members. */
+/* See group.h. The memory has "containers" as in engine.c: those of all members. */
 #include "supervise/group.h"
 
 #include <errno.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <string.h>
+#include "scope.h"
 #include "supervise/engine.h"
 #include "supervise/step.h"
 #include "supervise/unit.h"
@@ -55,15 +56,11 @@ static void collect_containers(struct fsd_workload *w)
 
 /* ---- finding ------------------------------------------------------------------------------------ */
 
-json_t *fsd_group_names(const struct fsd_workload *w)
-{
-	return w->members ? json_object_get(w->memory, "names") : NULL;
-}
-
 void fsd_group_close(struct fsd_workload *w)
 {
 	for (size_t i = 0; i < w->member_count; i++)
-		json_decref(w->members[i].memory);
+		fsd_kind_forget(&w->members[i]);
+	fsd_strv_clear(&w->names);
 	free(w->members);
 	w->members = NULL;
 	w->member_count = 0;
@@ -95,10 +92,10 @@ static int add_member(struct fsd_workload *w, const char *name, enum fsd_members
 	rv = pass_up(w, member, fsd_kind_find(briefed(w, member)));
 	member->name = member->id;
 	w->engine = member->engine;
-	if (!rv && membership == FSD_NAMED && !fsd_words_have(fsd_group_names(w), member->id))
-		json_array_append_new(fsd_group_names(w), json_string_nocheck(member->id));
+	if (!rv && membership == FSD_NAMED)
+		fsd_strv_add_once(&w->names, member->id);
 	if (rv || is_absorbed(w, member))
-		json_decref(member->memory);
+		fsd_kind_forget(member);
 	else
 		w->member_count++;
 	return rv;
@@ -106,22 +103,21 @@ static int add_member(struct fsd_workload *w, const char *name, enum fsd_members
 
 static int add_named(struct fsd_workload *w, const char *name)
 {
-	json_auto_t *parts = json_array();
+	AUTO_STRV const char **parts = NULL;
 	int rv = !w->kind->is_container && fsd_unit_is(name, ".target")
-			 ? fsd_unit_parts(w, name, parts)
+			 ? fsd_unit_parts(w, name, &parts)
 			 : 0;
 
-	for (size_t i = 0; !rv && i < json_array_size(parts); i++)
-		rv = add_member(w, fsd_word(parts, i), FSD_PART_OF_TARGET);
+	for (size_t i = 0; !rv && parts && parts[i]; i++)
+		rv = add_member(w, parts[i], FSD_PART_OF_TARGET);
 	return rv ? rv : add_member(w, name, FSD_NAMED);
 }
 
 static void describe(struct fsd_workload *w)
 {
-	w->id[0] = '\0';
-	for (size_t i = 0; i < json_array_size(fsd_group_names(w)); i++)
-		snprintf(w->id + strlen(w->id), sizeof(w->id) - strlen(w->id), "%s%s",
-			 i ? " + " : "", fsd_word(fsd_group_names(w), i));
+	AUTO_FREE char *id = fsd_strv_join(w->names, " + ");
+
+	snprintf(w->id, sizeof(w->id), "%s", id);
 	FSD_EACH_MEMBER(member, w) {
 		w->user = member == w->members || w->user == member->user ? member->user
 									  : FSD_UNKNOWN_USER;
@@ -132,21 +128,21 @@ static void describe(struct fsd_workload *w)
 
 static int find(struct fsd_workload *w)
 {
-	json_auto_t *names = fsd_words_of(w->name, "\n");
+	AUTO_STRV const char **names = fsd_strv_split(w->name, "\n");
 	int rv = 0;
 
 	fsd_group_close(w);
-	if (json_array_size(names) < 2 && strchr(w->name, '\n'))
+	if (fsd_strv_length(names) < 2 && strchr(w->name, '\n'))
 		return fsd_fail(w->error, -EINVAL, "'' is no name of an application");
 	w->members = calloc(MEMBERS_MAX, sizeof(*w->members));
 	if (!w->members)
 		return fsd_fail(w->error, -ENOMEM, "out of memory");
-	json_object_set_new(w->memory, "names", json_array());
-	for (size_t i = 0; !rv && i < json_array_size(names); i++) {
-		rv = add_named(w, fsd_word(names, i));
+
+	for (size_t i = 0; !rv && names && names[i]; i++) {
+		rv = add_named(w, names[i]);
 		if (rv == -ENOENT && w->skips_missing) {
 			fsd_step_warn(w, "continuing without %s, which this machine lacks.",
-				      fsd_word(names, i));
+				      names[i]);
 			rv = 0;
 		}
 	}

@@ -11,10 +11,7 @@
 /* The kind that a workload of this `kind` and `name` really has: that of a group for several names or a target. */
 const struct fsd_workload_kind *fsd_group_kind_for(const struct fsd_workload *w);
 
-/* The full names of a found group as it was given, borrowed; NULL for any other workload. */
-json_t *fsd_group_names(const struct fsd_workload *w);
-
-/* Frees the members, if any. */
+/* Frees the members and their names, if any. */
 void fsd_group_close(struct fsd_workload *w);
 
 #endif

@@ -26,6 +26,14 @@ int fsd_kind_find(struct fsd_workload *w)
 	return rv;
 }
 
+void fsd_kind_forget(struct fsd_workload *w)
+{
+	fsd_strv_clear(&w->units);
+	fsd_strv_clear(&w->tool);
+	json_decref(w->memory);
+	w->memory = NULL;
+}
+
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	*out = (struct fsd_instance_state){0};

@@ -51,6 +51,8 @@ struct fsd_workload_kind {
 
 /* As fsd_workload_find(), but the workload keeps its kind. */
 int fsd_kind_find(struct fsd_workload *w);
+/* Frees what fsd_kind_find() has allocated, except for a group's members. */
+void fsd_kind_forget(struct fsd_workload *w);
 
 /* The kind's look. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);

@@ -16,8 +16,9 @@
 /* A container's standard error is that of the engine's client. */
 #define MERGED "exec \"$@\" 2>&1"
 
-/* Appends the output of the program `words`, which is consumed. */
-static void add_output(struct fsd_workload *w, json_t *words, const char *source, json_t *lines)
+/* Appends the output of the program `words`. */
+static void add_output(struct fsd_workload *w, const char *const *words, const char *source,
+		       json_t *lines)
 {
 	AUTO_FREE char *output = NULL;
 	char line[LINE_SIZE], *rest;
@@ -37,12 +38,12 @@ static void add_unit(struct fsd_workload *unit, json_t *lines)
 	const char *name = unit->service[0] ? unit->service : unit->id;
 
 	fsd_step_ask(unit,
-		     (struct fsd_call){.words = fsd_words("journalctl", "--sync", NULL),
+		     (struct fsd_call){.words = FSD_STRV("journalctl", "--sync"),
 				       .limit_ms = CALL_MS},
 		     NULL);
 	add_output(unit,
-		   fsd_words("journalctl", "--quiet", "--lines=" LINES, "--output=cat", "--unit",
-			     name, NULL),
+		   FSD_STRV("journalctl", "--quiet", "--lines=" LINES, "--output=cat", "--unit",
+			    name),
 		   unit->membership == FSD_ALONE ? "" : name, lines);
 }
 
@@ -54,8 +55,8 @@ static void add_containers(struct fsd_workload *w, json_t *lines)
 		return;
 	FSD_EACH(container, fsd_engine_containers(w))
 		add_output(w,
-			   fsd_words("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
-				     "--tail=" LINES, fsd_text_at(container, "Id"), NULL),
+			   FSD_STRV("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
+				    "--tail=" LINES, fsd_text_at(container, "Id")),
 			   fsd_engine_name(container), lines);
 }
 

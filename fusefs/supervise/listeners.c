@@ -63,17 +63,17 @@ static void read_table(const char *protocol, const char *suffix, json_t *sockets
 	if (!table)
 		return;
 	for (bool is_heading = true; fgets(line, sizeof(line), table); is_heading = false) {
-		json_auto_t *fields = fsd_words_of(line, " :");
-		const long state = strtol(fsd_word(fields, STATE), NULL, 16);
+		AUTO_STRV const char **fields = fsd_strv_split(line, " :");
+		const long state = strtol(fsd_strv_get(fields, STATE), NULL, 16);
 		json_t *socket;
 
 		if (is_heading || (!is_tcp && state != TCP_CLOSE))
 			continue;
 		if (is_tcp && state != TCP_LISTEN)
 			break;
-		socket = port_json(protocol, address_of(fsd_word(fields, ADDRESS), address),
-				   strtoul(fsd_word(fields, PORT), NULL, 16));
-		json_object_set(socket, "inode", json_array_get(fields, INODE));
+		socket = port_json(protocol, address_of(fsd_strv_get(fields, ADDRESS), address),
+				   strtoul(fsd_strv_get(fields, PORT), NULL, 16));
+		json_object_set_new(socket, "inode", json_string(fsd_strv_get(fields, INODE)));
 		json_array_append_new(sockets, socket);
 	}
 	fclose(table);
@@ -152,8 +152,8 @@ static int note_parent(const struct fsd_process *process, void *parents)
 	return 0;
 }
 
-/* Appends the process `root` and its descendants to `pids`, as words. */
-static void add_family(pid_t root, json_t *pids)
+/* Appends the process `root` and its descendants to `pids`, in decimal. */
+static void add_family(pid_t root, const char ***pids)
 {
 	json_auto_t *parents = json_object();
 	const char *pid;
@@ -167,7 +167,7 @@ static void add_family(pid_t root, json_t *pids)
 		for (int i = 0; i < GENERATIONS_MAX && strtol(ancestor, NULL, 10) != root; i++)
 			ancestor = fsd_text_at(parents, ancestor);
 		if (root > 0 && strtol(ancestor, NULL, 10) == root)
-			json_array_append_new(pids, json_string(pid));
+			fsd_strv_add(pids, pid);
 	}
 }
 
@@ -197,13 +197,13 @@ static void add_port(json_t *ports, json_t *port)
 		json_array_append(ports, added);
 }
 
-static void add_of_processes(const json_t *pids, const json_t *numbers, json_t *ports)
+static void add_of_processes(const char *const *pids, const json_t *numbers, json_t *ports)
 {
 	struct owners own = owners_new();
-	json_auto_t *sockets = json_array_size(pids) ? read_sockets() : NULL;
+	json_auto_t *sockets = pids ? read_sockets() : NULL;
 
-	for (size_t i = 0; i < json_array_size(pids); i++)
-		fsd_process_visit((pid_t)strtol(fsd_word(pids, i), NULL, 10), note_sockets, &own);
+	FSD_EACH_STRING(pid, pids)
+		fsd_process_visit((pid_t)strtol(pid, NULL, 10), note_sockets, &own);
 	FSD_EACH(socket, sockets) {
 		if (!owner_of(&own, socket) ||
 		    may_be_random(fsd_number_at(socket, "port"), numbers))
@@ -218,21 +218,19 @@ static void add_of_processes(const json_t *pids, const json_t *numbers, json_t *
 
 void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports)
 {
-	json_auto_t *pids = json_array();
+	AUTO_STRV const char **pids = NULL;
 
-	add_family(pid, pids);
+	add_family(pid, &pids);
 	add_of_processes(pids, numbers, ports);
 }
 
 /* Adds the ports of a socket unit. A line of its "Listen" is "[::]:80 (Stream)", or begins with a path. */
 static void add_of_socket_unit(const json_t *unit, json_t *ports)
 {
-	json_auto_t *lines = fsd_words_of(fsd_text_at(unit, "Listen"), "\n");
-
-	for (size_t i = 0; i < json_array_size(lines); i++) {
-		const char *line = fsd_word(lines, i), *colon = strrchr(line, ':');
-		json_auto_t *parts = fsd_words_of(line, line[0] == '[' ? "[]" : ":");
-		const char *address = fsd_word(parts, 0);
+	FSD_EACH_PART(line, fsd_text_at(unit, "Listen"), "\n") {
+		const char *colon = strrchr(line, ':');
+		AUTO_STRV const char **parts = fsd_strv_split(line, line[0] == '[' ? "[]" : ":");
+		const char *address = fsd_strv_get(parts, 0);
 		struct in6_addr unused;
 
 		if (colon && inet_pton(line[0] == '[' ? AF_INET6 : AF_INET, address, &unused) == 1)
@@ -241,16 +239,17 @@ static void add_of_socket_unit(const json_t *unit, json_t *ports)
 	}
 }
 
-static int add_of_unit(struct fsd_workload *w, json_t *numbers, json_t *ports, json_t *pids)
+static int add_of_unit(struct fsd_workload *w, json_t *numbers, json_t *ports, const char ***pids)
 {
 	json_auto_t *units = NULL;
-	const int rv = fsd_unit_show(w, "Id,ControlGroup,Listen,ExecStart,Environment",
-				     fsd_unit_with_triggers(w), &units);
+	const int rv =
+		fsd_unit_show(w, "Id,ControlGroup,Listen,ExecStart,Environment", w->units, &units);
 
 	FSD_EACH(unit, units) {
-		json_auto_t *command = fsd_words_of(fsd_text_at(unit, "ExecStart"), ";");
+		AUTO_STRV const char **command =
+			fsd_strv_split(fsd_text_at(unit, "ExecStart"), ";");
 
-		fsd_proof_note_numbers(fsd_word(command, 1), numbers);
+		fsd_proof_note_numbers(fsd_strv_get(command, 1), numbers);
 		fsd_proof_note_numbers(fsd_text_at(unit, "Environment"), numbers);
 		add_of_socket_unit(unit, ports);
 		fsd_unit_add_pids(unit, pids);
@@ -286,11 +285,11 @@ static void add_published(const struct fsd_workload *w, const json_t *container,
 
 int fsd_listeners_of_workload(struct fsd_workload *w, json_t *numbers, json_t *ports)
 {
-	json_auto_t *pids = json_array();
+	AUTO_STRV const char **pids = NULL;
 
 	FSD_EACH_MEMBER(member, w) {
 		const int rv =
-			w->kind->is_container ? 0 : add_of_unit(member, numbers, ports, pids);
+			w->kind->is_container ? 0 : add_of_unit(member, numbers, ports, &pids);
 
 		if (rv)
 			return rv;
@@ -299,7 +298,7 @@ int fsd_listeners_of_workload(struct fsd_workload *w, json_t *numbers, json_t *p
 		if (fsd_engine_is_down(container))
 			continue;
 		if (fsd_says_at(container, "HostConfig.NetworkMode", "host"))
-			add_family((pid_t)fsd_number_at(container, "State.Pid"), pids);
+			add_family((pid_t)fsd_number_at(container, "State.Pid"), &pids);
 		else
 			add_published(w, container, ports);
 	}

@@ -30,9 +30,9 @@ static bool is_foreign(const char *host)
 static int need_address(struct fsd_workload *w, const char *host)
 {
 	json_auto_t *record = is_foreign(host) ? fsd_units_record(w->mountpoint) : NULL;
-	json_auto_t *floating = fsd_words_of(fsd_text_at(record, "address"), ",/%@[]");
+	AUTO_STRV const char **floating = fsd_strv_split(fsd_text_at(record, "address"), ",/%@[]");
 
-	if (!record || w->is_in_setup || fsd_words_have(floating, host))
+	if (!record || w->is_in_setup || fsd_strv_contains(floating, host))
 		return 0;
 	return fsd_fail(w->error, -EADDRNOTAVAIL,
 			"a port is published at %s, which is no address of this machine: publish "
@@ -51,10 +51,7 @@ static int need_address(struct fsd_workload *w, const char *host)
 static int need_firewall_rules(struct fsd_workload *w)
 {
 	if (strcmp(w->engine, "docker") != 0 ||
-	    fsd_step_ask(w,
-			 (struct fsd_call){
-				 .words = fsd_words("/bin/sh", "-c", LACKS_DOCKER_CHAIN, NULL)},
-			 NULL))
+	    fsd_step_ask(w, FSD_CALL("/bin/sh", "-c", LACKS_DOCKER_CHAIN), NULL))
 		return 0;
 	return fsd_fail(w->error, -ENOENT,
 			"Docker's firewall rules were flushed, so it cannot publish a port: run "
@@ -82,7 +79,7 @@ int fsd_compose_prove_ports(struct fsd_workload *w, const json_t *ports)
 	for (size_t i = 0; i < json_array_size(ports); i++) {
 		char host[NI_MAXHOST];
 
-		snprintf(host, sizeof(host), "%s", fsd_word(ports, i));
+		snprintf(host, sizeof(host), "%s", fsd_array_text(ports, i));
 		for (int field = 0; field < 2; field++)
 			*(strrchr(host, ':') ? strrchr(host, ':') : host) = '\0';
 		if (need_address(w,

@@ -38,14 +38,12 @@ bool fsd_proof_names_a_secret(const char *text)
 	       strcasestr(text, "token") || strcasestr(text, "key");
 }
 
-static uint16_t hash_words(const char *part, const json_t *words, const char *host)
+static uint16_t hash_words(const char *part, const char *const *words, const char *host)
 {
 	uint64_t hash = XXH64(part, strlen(part), 0);
 	struct in_addr unused;
 
-	for (size_t i = 0; i < json_array_size(words); i++) {
-		const char *word = fsd_word(words, i);
-
+	FSD_EACH_STRING(word, words) {
 		if (strcspn(word, ".") == strlen(host) && !strncmp(word, host, strlen(host)))
 			word += strlen(host);
 		if (inet_pton(AF_INET, word, &unused) != 1)
@@ -58,10 +56,10 @@ static uint16_t hash_words(const char *part, const json_t *words, const char *ho
 
 void fsd_fingerprint_add(struct fsd_fingerprint *f, const char *part, const char *setting)
 {
-	json_auto_t *words = fsd_words_of(setting, PUNCTUATION);
+	AUTO_STRV const char **words = fsd_strv_split(setting, PUNCTUATION);
 	char host[HOST_NAME_MAX + 1] = "";
 
-	if (!json_array_size(words))
+	if (!words)
 		return;
 	gethostname(host, sizeof(host) - 1);
 	*strchrnul(host, '.') = '\0';
@@ -71,20 +69,26 @@ void fsd_fingerprint_add(struct fsd_fingerprint *f, const char *part, const char
 
 void fsd_fingerprint_add_json(struct fsd_fingerprint *f, const char *part, const json_t *value)
 {
-	char line[FSD_WORDS_LINE_SIZE];
+	char line[FSD_STRV_LINE_SIZE];
 
 	snprintf(line, sizeof(line), "%s", json_is_string(value) ? json_string_value(value) : "");
-	for (size_t i = 0; i < json_array_size(value); i++)
-		snprintf(line + strlen(line), sizeof(line) - strlen(line), "%s ",
-			 fsd_word(value, i));
+	FSD_EACH_TEXT(word, value)
+		snprintf(line + strlen(line), sizeof(line) - strlen(line), "%s ", word);
 	fsd_fingerprint_add(f, part, line);
+}
+
+bool fsd_proof_is_within_any(const char *path, const char *const *folders)
+{
+	FSD_EACH_STRING(folder, folders)
+		if (folder[0] == '/' && fsd_path_within(path, folder))
+			return true;
+	return false;
 }
 
 bool fsd_proof_covers(const struct fsd_workload *w, const char *path)
 {
 	return path[0] == '/' && !fsd_layout_covers(w->mountpoint, path) &&
-	       !fsd_path_within(path, "/run") && !fsd_path_within(path, "/var/run") &&
-	       !fsd_path_within(path, "/tmp");
+	       !fsd_proof_is_within_any(path, FSD_STRV("/run", "/var/run", "/tmp"));
 }
 
 void fsd_proof_mention(struct fsd_workload *w, const char *path)
@@ -96,7 +100,7 @@ void fsd_proof_mention(struct fsd_workload *w, const char *path)
 	snprintf(trimmed, sizeof(trimmed), "%s", path);
 	while (trimmed[strlen(trimmed) - 1] == '/')
 		trimmed[strlen(trimmed) - 1] = '\0';
-	fsd_words_insert(w->mentions->paths, trimmed);
+	fsd_strv_add_sorted(&w->mentions->paths, trimmed);
 }
 
 void fsd_proof_note_numbers(const char *text, json_t *numbers)
@@ -123,11 +127,10 @@ int fsd_proof_need_path(struct fsd_workload *w, const char *what, const char *pa
 
 static bool is_in_path(const char *name, const char *list)
 {
-	json_auto_t *directories = fsd_words_of(list ? list : "", ":");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(directories); i++) {
-		snprintf(path, sizeof(path), "%s/%s", fsd_word(directories, i), name);
+	FSD_EACH_PART(directory, list, ":") {
+		snprintf(path, sizeof(path), "%s/%s", directory, name);
 		if (!access(path, X_OK))
 			return true;
 	}

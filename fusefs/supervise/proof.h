@@ -19,11 +19,11 @@ struct fsd_fingerprint {
 	uint16_t nameless_checksum; /* the same without this machine's host name */
 };
 
-/* What a proof has come across, for the comparison with other machines: uses.h. Each is an array. */
+/* What a proof has come across, for the comparison with other machines: uses.h. */
 struct fsd_mentions {
-	json_t *paths;	  /* under /etc, which the workload names */
-	json_t *packages; /* configuration.c */
-	json_t *absent;	  /* paths and mount units that a unit names, and this machine lacks */
+	const char **paths;  /* under /etc, which the workload names */
+	json_t *packages;    /* an array of objects: configuration.c */
+	const char **absent; /* paths and mount units that a unit names, and this machine lacks */
 };
 
 /* Adds a path to the workload's `mentions` if it is under /etc. */
@@ -42,6 +42,9 @@ void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, 
 void fsd_fingerprint_add(struct fsd_fingerprint *f, const char *part, const char *setting);
 /* As fsd_fingerprint_add(), for a string or an array of words. */
 void fsd_fingerprint_add_json(struct fsd_fingerprint *f, const char *part, const json_t *value);
+
+/* Is `path` at or below one of the absolute paths among `folders`? */
+bool fsd_proof_is_within_any(const char *path, const char *const *folders);
 
 /* Can a standby judge this path? Not if it is relative, replicated, or in a place for files that a start makes. */
 bool fsd_proof_covers(const struct fsd_workload *w, const char *path);
@@ -72,8 +75,8 @@ int fsd_unit_mention_paths(struct fsd_workload *w, const json_t *unit, json_t *s
 /* For the service of a Quadlet, whose `generated` file repeats the settings of the container. Its version is its image. */
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f);
 
-/* Unless `*name` is set, makes it a new array whose first word is the Debian package of `path`. It stays NULL without a package. */
-int fsd_unit_find_package(struct fsd_workload *w, const char *path, json_t **name);
+/* Unless `*name` is set, sets it to the Debian package of `path`, which the caller frees. It stays NULL without a package. */
+int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name);
 
 /* Adds the version of a service: that of the package of its unit's `file`, or else of its `program`. Fails if that package is
  * removed. */

@@ -58,33 +58,29 @@ static int need_health_program(struct fsd_workload *w, char *const *argv)
 {
 	const bool is_shell =
 		!strcmp(argv[0], "/bin/sh") && argv[1] && !strcmp(argv[1], "-c") && argv[2];
-	json_auto_t *words =
-		is_shell ? fsd_words_of(argv[2], " \t\n;|&") : fsd_words(argv[0], NULL);
-	const char *name = fsd_word(words, 0);
+	AUTO_STRV const char **words =
+		is_shell ? fsd_strv_split(argv[2], " \t\n;|&") : fsd_strv_copy(FSD_STRV(argv[0]));
+	const char *name = fsd_strv_get(words, 0);
 
 	if (is_shell && (strpbrk(name, "=$`'\"\\(<>*?~#") || strstr(argv[2], "||")))
 		return 0;
 	if (is_shell && !strchr(name, '/') &&
-	    !fsd_step_ask(w,
-			  (struct fsd_call){.words = fsd_words("/bin/sh", "-c", "command -v \"$0\"",
-							       name, NULL)},
-			  NULL))
+	    !fsd_step_ask(w, FSD_CALL("/bin/sh", "-c", "command -v \"$0\"", name), NULL))
 		return 0;
 	return fsd_proof_need_program(w, "health check's program", name);
 }
 
 static void note_undecided(struct fsd_workload *w, struct fsd_prover_board *board)
 {
-	json_auto_t *earlier = fsd_words_of(board->undecided, "\n");
-	json_auto_t *names = fsd_state_undecided(w, earlier);
+	AUTO_STRV const char **earlier = fsd_strv_split(board->undecided, "\n");
+	AUTO_STRV const char **names = fsd_state_undecided(w, earlier);
 	char *end = board->undecided;
 
 	*end = '\0';
 	board->has_more_undecided = false;
-	for (size_t i = 0; i < json_array_size(names); i++)
-		if (strlen(board->undecided) + strlen(fsd_word(names, i)) + 1 <
-		    sizeof(board->undecided))
-			end = stpcpy(stpcpy(end, fsd_word(names, i)), "\n");
+	FSD_EACH_STRING(name, names)
+		if (strlen(board->undecided) + strlen(name) + 1 < sizeof(board->undecided))
+			end = stpcpy(stpcpy(end, name), "\n");
 		else
 			board->has_more_undecided = true;
 }
@@ -182,7 +178,7 @@ static void prove_and_observe(const struct fsd_prover *p)
 	prctl(PR_SET_NAME, "fsd-prover");
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	if (w) {
-		mentions = (struct fsd_mentions){json_array(), json_array(), json_array()};
+		mentions = (struct fsd_mentions){.packages = json_array()};
 		w->mentions = &mentions;
 		prove(p->options, p->board);
 		if (p->is_ordered && result->is_found)
@@ -263,10 +259,10 @@ static json_t *fact_of(const struct fsd_workload *w, const char *error,
 
 static void add_undecided(json_t *fact, const struct fsd_prover_board *board)
 {
-	json_t *names = fsd_words_of(board->undecided, "\n");
+	json_t *names = json_array();
 
-	for (size_t i = 0; i < json_array_size(names); i++)
-		json_array_set_new(names, i, fsd_bytes_json(fsd_word(names, i)));
+	FSD_EACH_PART(name, board->undecided, "\n")
+		json_array_append_new(names, fsd_bytes_json(name));
 	json_object_set_new(fact, "undecided", names);
 	json_object_set_new(fact, "more_undecided", json_boolean(board->has_more_undecided));
 }
@@ -288,7 +284,8 @@ static const char *describe(struct fsd_prover *p, const char *error, char barred
 		error = barred;
 		json_object_set_new(p->fact, "missing", fsd_bytes_json(error));
 	}
-	json_object_set(p->fact, "members", fsd_group_names(w));
+	if (w->members)
+		json_object_set_new(p->fact, "members", fsd_strv_json(w->names));
 	json_object_set_new(p->fact, "ticket", fsd_number_json(p->ticket));
 	json_object_set_new(p->fact, "has_health", json_boolean(p->options->health.argv));
 	add_undecided(p->fact, p->board);
@@ -337,7 +334,8 @@ bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options
 	if (!w)
 		return true;
 	p->fact = fact_of(w, "", NULL);
-	json_object_set(p->fact, "members", fsd_group_names(w));
+	if (w->members)
+		json_object_set_new(p->fact, "members", fsd_strv_json(w->names));
 	json_object_set_new(p->fact, "ticket", json_integer(0));
 	if (!w->is_found)
 		publish(p, w->error);

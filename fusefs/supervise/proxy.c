@@ -268,8 +268,8 @@ static int permit(const struct fsd_workload *w)
 	int rv = 0;
 
 	FSD_EACH_MEMBER(member, w)
-		for (size_t i = 0; !rv && i < json_array_size(fsd_unit_with_triggers(member)); i++)
-			rv = fsd_mark_set(FSD_PERMITS, fsd_word(fsd_unit_with_triggers(member), i));
+		FSD_EACH_STRING(unit, member->units)
+			rv = rv ? rv : fsd_mark_set(FSD_PERMITS, unit);
 	return rv;
 }
 

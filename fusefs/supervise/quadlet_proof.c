@@ -12,9 +12,10 @@
 
 static int need_image(struct fsd_workload *w, const char *image, struct fsd_fingerprint *f)
 {
-	json_t *words = fsd_words("podman", "image", "inspect", "--format={{.Id}}", image, NULL);
+	const struct fsd_call call =
+		FSD_CALL("podman", "image", "inspect", "--format={{.Id}}", image);
 	AUTO_FREE char *id = NULL;
-	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &id);
+	const int rv = fsd_step_ask(w, call, &id);
 
 	if (rv == -EIO)
 		return fsd_fail(w->error, -ENOENT, "the image %s is missing: run 'podman pull %s'",

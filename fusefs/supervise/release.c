@@ -33,8 +33,8 @@ void fsd_release_add_to_both(struct fsd_fingerprint *f, const char *part)
 /* Continues `hash` over a list of words. An absent list counts as an empty one. */
 static uint64_t hash_words(const json_t *words, uint64_t hash)
 {
-	for (size_t i = 0; i < json_array_size(words); i++)
-		hash = XXH64(fsd_word(words, i), strlen(fsd_word(words, i)), hash);
+	FSD_EACH_TEXT(word, words)
+		hash = XXH64(word, strlen(word), hash);
 	return hash + 1;
 }
 
@@ -64,9 +64,9 @@ int fsd_release_add_image(struct fsd_workload *w, struct fsd_fingerprint *f, con
 	char part[sizeof(f->release)];
 
 	if (!hash && id[0]) {
-		json_t *words = fsd_words(w->kind->is_container ? w->engine : "podman", "image",
-					  "inspect", id, NULL);
-		const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+		const struct fsd_call call = FSD_CALL(w->kind->is_container ? w->engine : "podman",
+						      "image", "inspect", id);
+		const int rv = fsd_step_ask(w, call, &text);
 
 		if (rv && rv != -EIO)
 			return rv;

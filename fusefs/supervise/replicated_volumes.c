@@ -17,11 +17,11 @@
 
 static void add_if_volume(json_t *volumes, const char *path)
 {
-	json_auto_t *parts = fsd_words_of(path, "/");
-	const size_t count = json_array_size(parts);
+	AUTO_STRV const char **parts = fsd_strv_split(path, "/");
+	const size_t count = fsd_strv_length(parts);
 
-	if (count > 2 && !strcmp(fsd_word(parts, count - 1), "_data"))
-		json_object_set_nocheck(volumes, path, json_array_get(parts, count - 2));
+	if (count > 2 && !strcmp(parts[count - 1], "_data"))
+		json_object_set_new_nocheck(volumes, path, json_string_nocheck(parts[count - 2]));
 }
 
 /* A new object with the name of each volume under its path. */
@@ -76,8 +76,8 @@ static int create(struct fsd_workload *w, const char *path, const char *name)
 	static const char *const engines[] = {"podman", "docker", NULL};
 	char its[PATH_MAX];
 
-	for (const char *const *each = engines; *each; each++) {
-		struct fsd_workload engine = {.engine = *each,
+	FSD_EACH_STRING(each, engines) {
+		struct fsd_workload engine = {.engine = each,
 					      .announce = w->announce,
 					      .is_dry_run = w->is_dry_run};
 

@@ -84,12 +84,8 @@ static bool can_update(struct fsd_workload *w)
 {
 	AUTO_FREE char *help = NULL;
 
-	return !is_podman(w) ||
-	       (!fsd_step_ask(w,
-			      (struct fsd_call){
-				      .words = fsd_words("podman", "update", "--help", NULL)},
-			      &help) &&
-		strstr(help, "--restart"));
+	return !is_podman(w) || (!fsd_step_ask(w, FSD_CALL("podman", "update", "--help"), &help) &&
+				 strstr(help, "--restart"));
 }
 
 /* Is this Podman 5.1 to 5.3, whose update resets all limits that it is not given? See containers/podman#24610. */
@@ -97,25 +93,21 @@ static bool update_resets_limits(struct fsd_workload *w)
 {
 	AUTO_FREE char *version = NULL;
 
-	return is_podman(w) &&
-	       !fsd_step_ask(w, (struct fsd_call){.words = fsd_words("podman", "--version", NULL)},
-			     &version) &&
+	return is_podman(w) && !fsd_step_ask(w, FSD_CALL("podman", "--version"), &version) &&
 	       (strstr(version, " 5.1.") || strstr(version, " 5.2.") || strstr(version, " 5.3."));
 }
 
 static int update(struct fsd_workload *w, const json_t *container, const char *policy)
 {
-	return fsd_step_run(w, (struct fsd_call){.words = fsd_words(w->engine, "update",
-								    "--restart", policy,
-								    name_of(container), NULL)});
+	return fsd_step_run(w,
+			    FSD_CALL(w->engine, "update", "--restart", policy, name_of(container)));
 }
 
 static int reload(struct fsd_workload *w)
 {
 	if (access("/run/systemd/system", F_OK))
 		return 0;
-	return fsd_step_run(w, (struct fsd_call){.words = fsd_words("systemctl", "daemon-reload",
-								    NULL),
+	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV("systemctl", "daemon-reload"),
 						 .limit_ms = FSD_STEP_NO_LIMIT});
 }
 

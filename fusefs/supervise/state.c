@@ -11,6 +11,7 @@
 #include "node/paths.h"
 #include "scope.h"
 #include "supervise/engine.h"
+#include "supervise/proof.h"
 #include "supervise/step.h"
 
 #define SYSTEM_PATHS                                                                              \
@@ -21,28 +22,19 @@
 
 /* ---- what counts -------------------------------------------------------------------------------- */
 
-static bool is_within_any(const char *path, const json_t *directories)
-{
-	for (size_t i = 0; i < json_array_size(directories); i++)
-		if (fsd_word(directories, i)[0] == '/' &&
-		    fsd_path_within(path, fsd_word(directories, i)))
-			return true;
-	return false;
-}
-
 /* Is the path on a local disk, and outside the system's directories? This does not touch the path, because a share may hang. */
 static bool is_on_own_disk(const char *path)
 {
-	json_auto_t *system = fsd_words_of(SYSTEM_PATHS, " ");
-	json_auto_t *others = fsd_words_of(OTHER_FILE_SYSTEMS, " ");
+	AUTO_STRV const char **system = fsd_strv_split(SYSTEM_PATHS, " ");
+	AUTO_STRV const char **others = fsd_strv_split(OTHER_FILE_SYSTEMS, " ");
 	struct fsd_mountinfo mount;
 	char parent[PATH_MAX];
 
-	if (path[0] != '/' || is_within_any(path, system))
+	if (path[0] != '/' || fsd_proof_is_within_any(path, system))
 		return false;
 	for (snprintf(parent, sizeof(parent), "%s", path); parent[0]; *strrchr(parent, '/') = '\0')
 		if (!fsd_mountinfo_at(parent, &mount))
-			return !fsd_words_have(others, mount.fstype);
+			return !fsd_strv_contains(others, mount.fstype);
 	return true;
 }
 
@@ -83,7 +75,7 @@ json_t *fsd_state_add(json_t *state, enum fsd_state_type type, const char *path,
 	return json_object_get(state, real);
 }
 
-int fsd_state_find(struct fsd_workload *w, const json_t *earlier, json_t *state)
+int fsd_state_find(struct fsd_workload *w, const char *const *earlier, json_t *state)
 {
 	FSD_EACH_MEMBER(member, w) {
 		const int rv = member->kind->places(member, state);
@@ -93,8 +85,8 @@ int fsd_state_find(struct fsd_workload *w, const json_t *earlier, json_t *state)
 			return rv;
 		}
 	}
-	for (size_t i = 0; !w->kind->is_container && i < json_array_size(earlier); i++)
-		fsd_state_add(state, FSD_STATE_DATABASE, fsd_word(earlier, i), NULL, w->id);
+	FSD_EACH_STRING(path, w->kind->is_container ? NULL : earlier)
+		fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, w->id);
 	return 0;
 }
 
@@ -106,39 +98,41 @@ enum fsd_state_type fsd_state_type_of(const json_t *place)
 }
 
 /* Another machine may have made the choice, and this one may have a link at that path. */
-bool fsd_state_is_among(const json_t *place, const json_t *choices)
+bool fsd_state_is_among(const json_t *place, const char *const *choices)
 {
 	const char *path = fsd_text_at(place, "path");
 	char real[PATH_MAX];
 
-	if (fsd_words_have(choices, fsd_text_at(place, "name")) || is_within_any(path, choices))
+	if (fsd_strv_contains(choices, fsd_text_at(place, "name")) ||
+	    fsd_proof_is_within_any(path, choices))
 		return true;
-	for (size_t i = 0; i < json_array_size(choices); i++)
-		if (is_on_own_disk(fsd_word(choices, i)) &&
-		    !fsd_path_resolve(fsd_word(choices, i), real) && fsd_path_within(path, real))
+	FSD_EACH_STRING(choice, choices)
+		if (is_on_own_disk(choice) && !fsd_path_resolve(choice, real) &&
+		    fsd_path_within(path, real))
 			return true;
 	return false;
 }
 
-json_t *fsd_state_undecided(struct fsd_workload *w, json_t *earlier)
+const char **fsd_state_undecided(struct fsd_workload *w, const char *const *earlier)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
 	json_auto_t *lines =
 		json_sprintf("%s\n%s\n%s", w->mountpoint, fsd_text_at(record, "directories"),
 			     fsd_text_at(record, "leave"));
-	json_auto_t *choices = fsd_words_of(lines ? json_string_value(lines) : "", "\n");
-	json_auto_t *known = fsd_words_of(fsd_text_at(record, "databases"), "\n");
+	AUTO_STRV const char **choices = fsd_strv_split(json_string_value(lines), "\n");
+	AUTO_STRV const char **known = fsd_strv_split(fsd_text_at(record, "databases"), "\n");
 	json_auto_t *state = json_object();
-	json_t *names, *place;
+	const char **names = NULL;
+	json_t *place;
 	const char *path;
 
-	if (record && fsd_state_find(w, fsd_words_and(known, earlier), state))
-		return json_incref(earlier);
-	names = json_array();
+	fsd_strv_extend(&known, earlier);
+	if (record && fsd_state_find(w, known, state))
+		return fsd_strv_copy(earlier);
 	json_object_foreach(state, path, place)
 	{
 		if (!fsd_state_is_among(place, choices))
-			fsd_words_insert(names, fsd_text_at(place, "name"));
+			fsd_strv_add_sorted(&names, fsd_text_at(place, "name"));
 	}
 	return names;
 }

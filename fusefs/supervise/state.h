@@ -33,16 +33,16 @@ enum fsd_state_type {
 
 /* Adds the workload's places to `state`. An application may open a database only now and then, so the databases among the names
  * `earlier`, which may be NULL, count as long as they exist. */
-int fsd_state_find(struct fsd_workload *w, const json_t *earlier, json_t *state);
+int fsd_state_find(struct fsd_workload *w, const char *const *earlier, json_t *state);
 
 enum fsd_state_type fsd_state_type_of(const json_t *place);
 
 /* Does one of `choices`, which are paths and names, cover the place? */
-bool fsd_state_is_among(const json_t *place, const json_t *choices);
+bool fsd_state_is_among(const json_t *place, const char *const *choices);
 
 /* The sorted names of the places that setup's record neither replicates nor leaves, as a new array. It is empty without a record,
  * and `earlier` again if the manager does not answer. */
-json_t *fsd_state_undecided(struct fsd_workload *w, json_t *earlier);
+const char **fsd_state_undecided(struct fsd_workload *w, const char *const *earlier);
 
 /* ---- for the kinds ------------------------------------------------------------------------------ */
 

@@ -17,74 +17,6 @@
 #define EXIT_NOT_FOUND 127
 #define FILE_MAX_BYTES 65536
 
-json_t *fsd_words(const char *first, ...)
-{
-	json_t *words = json_array();
-	va_list rest;
-
-	va_start(rest, first);
-	for (const char *word = first; word; word = va_arg(rest, const char *))
-		json_array_append_new(words, json_string_nocheck(word));
-	va_end(rest);
-	return words;
-}
-
-json_t *fsd_words_of(const char *text, const char *separators)
-{
-	json_t *words = json_array();
-
-	while (*(text += strspn(text, separators))) {
-		const size_t len = strcspn(text, separators);
-
-		json_array_append_new(words, json_stringn_nocheck(text, len));
-		text += len;
-	}
-	return words;
-}
-
-json_t *fsd_words_and(json_t *words, json_t *more)
-{
-	json_array_extend(words, more);
-	return words;
-}
-
-const char *fsd_word(const json_t *words, size_t index)
-{
-	const char *word = json_string_value(json_array_get(words, index));
-
-	return word ? word : "";
-}
-
-bool fsd_words_have(const json_t *words, const char *word)
-{
-	for (size_t i = 0; i < json_array_size(words); i++)
-		if (!strcmp(fsd_word(words, i), word))
-			return true;
-	return false;
-}
-
-void fsd_words_insert(json_t *words, const char *word)
-{
-	size_t at = 0;
-
-	while (at < json_array_size(words) && strcmp(fsd_word(words, at), word) < 0)
-		at++;
-	if (!fsd_words_have(words, word))
-		json_array_insert_new(words, at, json_string_nocheck(word));
-}
-
-const char *fsd_words_line(const json_t *words, char out[FSD_WORDS_LINE_SIZE])
-{
-	size_t len = 0;
-
-	out[0] = '\0';
-	for (size_t i = 0; i < json_array_size(words) && len < FSD_WORDS_LINE_SIZE; i++)
-		len += (size_t)snprintf(out + len, FSD_WORDS_LINE_SIZE - len, "%s%s", i ? " " : "",
-					FSD_SHELL_WORD(
-						json_string_value(json_array_get(words, i))));
-	return out;
-}
-
 void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
 {
 	char text[FSD_ERRMSG_SIZE];
@@ -105,8 +37,8 @@ static void drop_variables(void)
 	char **to = environ;
 
 	for (char **from = environ; *from; from++)
-		for (const char *const *name = kept; *name; name++)
-			if (!strncmp(*from, *name, strlen(*name)))
+		FSD_EACH_STRING(name, kept)
+			if (!strncmp(*from, name, strlen(name)))
 				*to++ = *from;
 	*to = NULL;
 }
@@ -127,29 +59,27 @@ static int prepare(void *arg)
 }
 
 /* Puts the command and the end of its errors, as one line, into the workload's `error`. Returns `rv`. */
-static int fail_with_output(struct fsd_workload *w, const json_t *words, int rv,
+static int fail_with_output(struct fsd_workload *w, const char *const *words, int rv,
 			    const struct fsd_child *child)
 {
 	AUTO_FREE char *all = strdup(child->errors);
-	char *said = all ? fsd_text_trim(all) : NULL, command[FSD_WORDS_LINE_SIZE];
+	char *said = all ? fsd_text_trim(all) : NULL, command[FSD_STRV_LINE_SIZE];
 	const size_t len = said ? strlen(said) : 0;
 
-	fsd_words_line(words, command);
+	fsd_strv_line(words, command);
 	if (!len || (child->code < 0 && !child->signal))
 		return fsd_fail(w->error, rv, "'%s' failed: it %s", command, child->failure);
 	for (char *at = said; (at = strchr(at, '\n'));)
 		*at = ' ';
-	if (len > FSD_WORDS_LINE_SIZE)
-		said += len - FSD_WORDS_LINE_SIZE;
+	if (len > FSD_STRV_LINE_SIZE)
+		said += len - FSD_STRV_LINE_SIZE;
 	return fsd_fail(w->error, rv, "'%s' failed: %s", command, said);
 }
 
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 {
-	json_auto_t *words = call.words;
-	AUTO_FREE const char **argv = calloc(json_array_size(words) + 1, sizeof(*argv));
-	FSD_AUTO_CHILD struct fsd_child child = {.argv = argv,
-						 .program = fsd_word(words, 0),
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = call.words,
+						 .program = call.words[0],
 						 .prepare = prepare,
 						 .arg = &call,
 						 .timeout_ms = call.limit_ms ? call.limit_ms
@@ -159,28 +89,21 @@ int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 						 .has_own_session = true};
 	int rv;
 
-	if (!argv)
-		abort();
-	for (size_t i = 0; i < json_array_size(words); i++)
-		argv[i] = fsd_word(words, i);
 	rv = fsd_child_run(&child);
 	if (out && !(*out = strdup(child.output)))
 		return fsd_fail(w->error, -ENOMEM, "out of memory");
 	if (child.code == EXIT_NOT_FOUND || rv == -EACCES || rv == -ENOTDIR)
 		rv = -ENOENT;
-	return rv ? fail_with_output(w, words, rv, &child) : 0;
+	return rv ? fail_with_output(w, call.words, rv, &child) : 0;
 }
 
 int fsd_step_run(struct fsd_workload *w, struct fsd_call call)
 {
-	char command[FSD_WORDS_LINE_SIZE];
+	char command[FSD_STRV_LINE_SIZE];
 
 	if (w->announce)
-		w->announce(fsd_words_line(call.words, command));
-	if (!w->is_dry_run)
-		return fsd_step_ask(w, call, NULL);
-	json_decref(call.words);
-	return 0;
+		w->announce(fsd_strv_line(call.words, command));
+	return w->is_dry_run ? 0 : fsd_step_ask(w, call, NULL);
 }
 
 /* Announces a change to a file. Returns whether it is to be made, which is false in a dry run. */

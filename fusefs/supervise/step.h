@@ -10,29 +10,17 @@
 
 #define FSD_STEP_QUICK_MS 30000 /* for a call that waits for no application */
 #define FSD_STEP_NO_LIMIT UINT32_MAX
-#define FSD_WORDS_LINE_SIZE 2048
 
 struct fsd_call {
-	json_t *words;	       /* an array of the program and its arguments; consumed */
-	const char *directory; /* NULL: the root */
-	uint64_t limit_ms;     /* 0: FSD_STEP_QUICK_MS */
-	bool is_cancellable;   /* by the workload's `cancel_fd` */
-	bool is_as_in_unit;    /* without the variables of the operator's shell */
+	const char *const *words; /* the program and its arguments */
+	const char *directory;	  /* NULL: the root */
+	uint64_t limit_ms;	  /* 0: FSD_STEP_QUICK_MS */
+	bool is_cancellable;	  /* by the workload's `cancel_fd` */
+	bool is_as_in_unit;	  /* without the variables of the operator's shell */
 };
 
-/* An array of the strings up to NULL, which may hold any bytes. */
-json_t *fsd_words(const char *first, ...) __attribute__((sentinel));
-/* An array of the parts of `text` between any of the `separators`. */
-json_t *fsd_words_of(const char *text, const char *separators);
-/* Appends the array `more` to `words`, and returns `words`. `more` stays the caller's. */
-json_t *fsd_words_and(json_t *words, json_t *more);
-/* The word at `index`, borrowed; "" if there is none. */
-const char *fsd_word(const json_t *words, size_t index);
-bool fsd_words_have(const json_t *words, const char *word);
-/* Adds `word` to a sorted array, unless it is there. */
-void fsd_words_insert(json_t *words, const char *word);
-/* The words as a shell reads them back. Returns `out`. */
-const char *fsd_words_line(const json_t *words, char out[FSD_WORDS_LINE_SIZE]);
+/* A call of these words, with the defaults. */
+#define FSD_CALL(...) ((struct fsd_call){.words = FSD_STRV(__VA_ARGS__)})
 
 /* Calls the workload's `warn`. */
 void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)

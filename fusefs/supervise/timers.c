@@ -64,13 +64,13 @@ static void write_stamp(const char *path, time_t seconds)
 			strerror(errno));
 }
 
-void fsd_timers_adopt(struct fsd_workload *w, const json_t *units)
+void fsd_timers_adopt(struct fsd_workload *w, const char *const *units)
 {
 	json_auto_t *list = NULL;
 	char key[KEY_LEN + 1], path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(units); i++) {
-		const char *timer = fsd_word(units, i), *entry;
+	FSD_EACH_STRING(timer, units) {
+		const char *entry;
 		time_t seconds;
 
 		if (!fsd_unit_is(timer, ".timer") || (!list && !(list = exchange(w, NULL))))
@@ -103,12 +103,11 @@ static bool store(const struct fsd_workload *w, const char *timer, time_t second
 	return stored;
 }
 
-void fsd_timers_share(struct fsd_workload *w, const json_t *units)
+void fsd_timers_share(struct fsd_workload *w, const char *const *units)
 {
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(units); i++) {
-		const char *timer = fsd_word(units, i);
+	FSD_EACH_STRING(timer, units) {
 		const time_t seconds = fsd_unit_is(timer, ".timer") ? read_stamp(timer, path) : 0;
 
 		if (seconds <= json_integer_value(json_object_get(w->memory, timer)))

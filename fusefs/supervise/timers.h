@@ -12,9 +12,9 @@
 #include "supervise/workload.h"
 
 /* Advances this machine's stamps to the cluster's. Call it before the timers start. */
-void fsd_timers_adopt(struct fsd_workload *w, const json_t *units);
+void fsd_timers_adopt(struct fsd_workload *w, const char *const *units);
 
 /* Stores the stamps that have changed since the last call, and waits for that commit. Call it only if the timers have run here. */
-void fsd_timers_share(struct fsd_workload *w, const json_t *units);
+void fsd_timers_share(struct fsd_workload *w, const char *const *units);
 
 #endif

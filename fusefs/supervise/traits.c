@@ -48,6 +48,11 @@ const char *fsd_trait(const json_t *traits, const char *name)
 	return json_string_value(json_array_get(values, json_array_size(values) - 1));
 }
 
+void fsd_trait_set(json_t *traits, const char *name, const char *const *values)
+{
+	json_object_set_new(traits, name, fsd_strv_json(values));
+}
+
 const char *fsd_trait_add(json_t **traits, const char *name, const char *value)
 {
 	const struct rule *rule = rules;

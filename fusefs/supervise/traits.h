@@ -18,6 +18,9 @@
 /* The last value, borrowed; NULL if there is none. */
 const char *fsd_trait(const json_t *traits, const char *name);
 
+/* Replaces the values of a trait, without a check. */
+void fsd_trait_set(json_t *traits, const char *name, const char *const *values);
+
 /* Appends a value to `*traits`, which may be NULL at first. Returns NULL, or a static text that says what to give instead. */
 const char *fsd_trait_add(json_t **traits, const char *name, const char *value);
 

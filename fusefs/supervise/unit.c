@@ -4,7 +4,7 @@
  * boot and a package's scripts succeed. Masking would fail those scripts, and disabling would not stop them.
  * A Quadlet gets one more drop-in, so that its start pulls no image.
  *
- * The memory has "units", the names with the service first, and "is_oneshot" for the type of that service, and a Quadlet's "source".
+ * The memory has "is_oneshot" for the type of the service, and a Quadlet's "source".
  * "should_run" is set between our start and our stop, and "operator_stop" has the time of the last stop that no dependency explained.
  */
 #include "supervise/unit.h"
@@ -32,20 +32,10 @@
 #define TEXT_SIZE 16384
 #define STOPPED_UNITS_MAX 16 /* dependencies can form a cycle */
 
-static json_t *units_of(const struct fsd_workload *w)
-{
-	return json_object_get(w->memory, "units");
-}
-
-json_t *fsd_unit_with_triggers(const struct fsd_workload *w)
-{
-	return units_of(w);
-}
-
 /* Should only its triggers start the service? */
 static bool is_job(const struct fsd_workload *w)
 {
-	return json_array_size(units_of(w)) > 1 && fsd_flag_at(w->memory, "is_oneshot");
+	return fsd_strv_length(w->units) > 1 && fsd_flag_at(w->memory, "is_oneshot");
 }
 
 /* Is this a proxy of `run`, between its start and its stop of the units? Only a proxy has a `cancel_fd`. */
@@ -54,54 +44,60 @@ static bool is_supervised(const struct fsd_workload *w)
 	return w->cancel_fd && fsd_flag_at(w->memory, "should_run");
 }
 
-static json_t *systemctl(const char *verb, json_t *units)
+/* Runs `call` with the workload's `units`, from the last down to index `first`, as further words. That order matters because a
+ * socket refuses to start after its service. */
+static int run_on_units(struct fsd_workload *w, struct fsd_call call, size_t first)
 {
-	return fsd_words_and(fsd_words("systemctl", verb, NULL), units);
+	AUTO_STRV const char **words = fsd_strv_copy(call.words);
+
+	for (size_t i = fsd_strv_length(w->units); i-- > first;)
+		fsd_strv_add(&words, w->units[i]);
+	call.words = words;
+	return fsd_step_run(w, call);
 }
 
-int fsd_unit_show(struct fsd_workload *w, const char *properties, json_t *names, json_t **out)
+int fsd_unit_show(struct fsd_workload *w, const char *properties, const char *const *names,
+		  json_t **out)
 {
-	json_t *words = fsd_words("systemctl", "show", "--property", properties, "--", NULL);
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV("systemctl", "show", "--property", properties, "--"),
+				names);
 	AUTO_FREE char *text = NULL;
-	const int rv =
-		fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(words, names)}, &text);
+	const int rv = fsd_strv_length(names)
+			       ? fsd_step_ask(w, (struct fsd_call){.words = words}, &text)
+			       : 0;
 
 	if (rv)
 		return rv;
 	*out = fsd_unit_parse(text);
-	if (json_array_size(*out) != json_array_size(names))
+	if (json_array_size(*out) != fsd_strv_length(names))
 		return fsd_fail(w->error, -EINVAL, "systemd does not describe %s",
-				fsd_word(names, 0));
+				fsd_strv_get(names, 0));
 	return 0;
-}
-
-static bool says(const json_t *unit, const char *property, const char *value)
-{
-	return !strcmp(fsd_text_at(unit, property), value);
 }
 
 /* Sets `*out` to the properties of the unit `name`. -ENOENT: this machine lacks it; -EINVAL: it cannot be used; -errno. */
 static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 {
-	json_auto_t *names = fsd_words(name, NULL);
 	json_auto_t *found = NULL;
 	int rv;
 
 	if (strpbrk(name, "*?[/ \t\n"))
 		return fsd_fail(w->error, -EINVAL, "'%s' is no name of a unit, such as app.service",
 				name);
-	rv = fsd_unit_show(w, FIND_PROPERTIES, names, &found);
+	rv = fsd_unit_show(w, FIND_PROPERTIES, FSD_STRV(name), &found);
 	if (rv)
 		return rv;
 	*out = json_incref(json_array_get(found, 0));
-	if (says(*out, "LoadState", "loaded"))
+	if (fsd_says_at(*out, "LoadState", "loaded"))
 		return 0;
-	if (says(*out, "LoadState", "not-found"))
+	if (fsd_says_at(*out, "LoadState", "not-found"))
 		return fsd_fail(w->error, -ENOENT, "this machine has no unit %s: install it first",
 				fsd_text_at(*out, "Id"));
 	/* Debian masks the unit of a removed package. */
 	return fsd_fail(w->error,
-			w->skips_missing && says(*out, "LoadState", "masked") ? -ENOENT : -EINVAL,
+			w->skips_missing && fsd_says_at(*out, "LoadState", "masked") ? -ENOENT
+										     : -EINVAL,
 			"the unit %s is %s: see 'systemctl status'", fsd_text_at(*out, "Id"),
 			fsd_text_at(*out, "LoadState"));
 }
@@ -109,19 +105,18 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 /* Adds the service's triggers to the workload's units. One that is neither enabled nor running is not part of the application. */
 static int find_triggers(struct fsd_workload *w, const json_t *service, const char *named)
 {
-	json_auto_t *names = fsd_unit_names(service, "TriggeredBy");
+	AUTO_STRV const char **names = fsd_unit_names(service, "TriggeredBy");
 	json_auto_t *found = NULL;
-	const int rv =
-		json_array_size(names) ? fsd_unit_show(w, FIND_PROPERTIES, names, &found) : 0;
+	const int rv = fsd_unit_show(w, FIND_PROPERTIES, names, &found);
 
 	for (size_t i = 0; !rv && i < json_array_size(found); i++) {
 		const json_t *unit = json_array_get(found, i);
 
-		if (!says(unit, "Id", named) &&
-		    (!says(unit, "WantedBy", "") || !says(unit, "RequiredBy", "") ||
-		     says(unit, "ActiveState", "active") ||
+		if (!fsd_says_at(unit, "Id", named) &&
+		    (!fsd_says_at(unit, "WantedBy", "") || !fsd_says_at(unit, "RequiredBy", "") ||
+		     fsd_says_at(unit, "ActiveState", "active") ||
 		     strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN)))
-			json_array_append(units_of(w), json_object_get(unit, "Id"));
+			fsd_strv_add(&w->units, fsd_text_at(unit, "Id"));
 	}
 	return rv;
 }
@@ -141,7 +136,7 @@ static int find(struct fsd_workload *w)
 {
 	json_auto_t *named = NULL;
 	json_auto_t *service = NULL;
-	json_auto_t *triggered = NULL;
+	AUTO_STRV const char **triggered = NULL;
 	const char *id;
 	int rv;
 
@@ -151,8 +146,8 @@ static int find(struct fsd_workload *w)
 	if (rv)
 		return rv;
 	triggered = fsd_unit_names(named, "Triggers");
-	if (json_array_size(triggered))
-		rv = find_one(w, json_string_value(json_array_get(triggered, 0)), &service);
+	if (triggered)
+		rv = find_one(w, triggered[0], &service);
 	else
 		service = json_incref(named);
 	if (rv)
@@ -166,11 +161,11 @@ static int find(struct fsd_workload *w)
 			w->id);
 	snprintf(w->service, sizeof(w->service), "%s", id);
 	w->user = user_of(service);
-	w->has_dynamic_user = says(service, "DynamicUser", "yes");
-	json_object_set_new(w->memory, "units",
-			    fsd_words(id, service == named ? NULL : w->id, NULL));
+	w->has_dynamic_user = fsd_says_at(service, "DynamicUser", "yes");
+	fsd_strv_clear(&w->units);
+	fsd_strv_extend(&w->units, FSD_STRV(id, service == named ? NULL : w->id));
 	json_object_set_new(w->memory, "is_oneshot",
-			    json_boolean(says(service, "Type", "oneshot")));
+			    json_boolean(fsd_says_at(service, "Type", "oneshot")));
 	if (fsd_unit_is(fsd_text_at(service, "SourcePath"), ".container"))
 		json_object_set(w->memory, "source", json_object_get(service, "SourcePath"));
 	return find_triggers(w, service, w->id);
@@ -180,8 +175,7 @@ bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other)
 {
 	if (strcmp(w->service, other->service) != 0)
 		return false;
-	if (!fsd_words_have(units_of(w), other->id))
-		json_array_append_new(units_of(w), json_string_nocheck(other->id));
+	fsd_strv_add_once(&w->units, other->id);
 	if (other->membership == FSD_NAMED)
 		w->membership = FSD_NAMED;
 	return true;
@@ -195,12 +189,10 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 	int rv = 0;
 
 	for (size_t kind = 0; !rv && kind < sizeof(kinds) / sizeof(kinds[0]); kind++) {
-		json_auto_t *names = fsd_unit_names(unit, kinds[kind]);
+		AUTO_STRV const char **names = fsd_unit_names(unit, kinds[kind]);
 		json_auto_t *found = NULL;
 
-		rv = json_array_size(names)
-			     ? fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, names, &found)
-			     : 0;
+		rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, names, &found);
 		for (size_t i = 0; !rv && i < json_array_size(found); i++) {
 			const enum fsd_phase phase =
 				fsd_unit_blame(unit, json_array_get(found, i), kind == 0);
@@ -211,7 +203,7 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 				continue;
 			observed->phase = phase;
 			snprintf(observed->cause, sizeof(observed->cause), "%.25s failed",
-				 json_string_value(json_array_get(names, i)));
+				 names[i]);
 			return 0;
 		}
 	}
@@ -241,7 +233,8 @@ static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_instan
 static void judge_member(const struct fsd_workload *w, const json_t *unit,
 			 struct fsd_instance_state *observed)
 {
-	const bool is_brief = says(unit, "Type", "oneshot") && says(unit, "RemainAfterExit", "no");
+	const bool is_brief =
+		fsd_says_at(unit, "Type", "oneshot") && fsd_says_at(unit, "RemainAfterExit", "no");
 
 	if (is_brief)
 		observed->instance = 0;
@@ -249,20 +242,20 @@ static void judge_member(const struct fsd_workload *w, const json_t *unit,
 		return;
 	if (is_job(w) || fsd_unit_is(w->service, ".target"))
 		observed->phase = FSD_PHASE_STOPPED;
-	else if (is_brief && says(unit, "Result", "success"))
+	else if (is_brief && fsd_says_at(unit, "Result", "success"))
 		observed->phase = FSD_PHASE_UP;
 }
 
 static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	json_auto_t *found = NULL;
-	const int rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, units_of(w), &found);
+	const int rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, w->units, &found);
 
 	if (rv)
 		return rv;
 	*out = fsd_unit_judge(found);
 	if (is_supervised(w))
-		fsd_timers_share(w, units_of(w));
+		fsd_timers_share(w, w->units);
 	if (w->membership != FSD_ALONE)
 		judge_member(w, json_array_get(found, 0), out);
 	if (out->phase != FSD_PHASE_STOPPED || !fsd_flag_at(w->memory, "should_run"))
@@ -273,14 +266,16 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 /* Clears the units' failed state, start limit and count of restarts. It fails for a unit that is not loaded, which has none. */
 static void reset_failed(struct fsd_workload *w)
 {
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV("systemctl", "reset-failed"), w->units);
+
 	if (!w->is_dry_run)
-		fsd_step_ask(w, (struct fsd_call){.words = systemctl("reset-failed", units_of(w))},
-			     NULL);
+		fsd_step_ask(w, (struct fsd_call){.words = words}, NULL);
 }
 
 static int reload(struct fsd_workload *w)
 {
-	return fsd_step_run(w, (struct fsd_call){.words = systemctl("daemon-reload", NULL),
+	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV("systemctl", "daemon-reload"),
 						 .limit_ms = FSD_STEP_NO_LIMIT});
 }
 
@@ -306,60 +301,56 @@ static int complete_hold(struct fsd_workload *w)
 
 static int start(struct fsd_workload *w)
 {
-	json_auto_t *units = json_array();
 	const size_t first = is_job(w) || w->membership == FSD_PART_OF_TARGET;
 
-	/* A socket refuses to start after its service. */
-	for (size_t i = json_array_size(units_of(w)); i-- > first;)
-		json_array_append(units, json_array_get(units_of(w), i));
 	reset_failed(w);
 	json_object_set_new(w->memory, "should_run", json_true());
 	if (is_supervised(w))
-		fsd_timers_adopt(w, units_of(w));
+		fsd_timers_adopt(w, w->units);
 	if (is_supervised(w) && complete_hold(w))
 		return -EIO;
-	if (!json_array_size(units))
+	if (fsd_strv_length(w->units) <= first)
 		return 0;
-	return fsd_step_run(w, (struct fsd_call){.words = systemctl("start", units),
-						 .limit_ms = FSD_STEP_NO_LIMIT,
-						 .is_cancellable = true});
+	return run_on_units(w,
+			    (struct fsd_call){.words = FSD_STRV("systemctl", "start"),
+					      .limit_ms = FSD_STEP_NO_LIMIT,
+					      .is_cancellable = true},
+			    first);
 }
 
 static int stop(struct fsd_workload *w)
 {
-	json_auto_t *units = json_array();
 	const bool was_supervised = is_supervised(w);
 	int rv;
 
 	json_object_del(w->memory, "should_run");
-	for (size_t i = json_array_size(units_of(w)); i-- > 0;)
-		json_array_append(units, json_array_get(units_of(w), i));
-	rv = fsd_step_run(w, (struct fsd_call){.words = systemctl("stop", units),
-					       .limit_ms = w->grace_ms ? w->grace_ms
-								       : FSD_STEP_NO_LIMIT});
+	rv = run_on_units(w,
+			  (struct fsd_call){.words = FSD_STRV("systemctl", "stop"),
+					    .limit_ms =
+						    w->grace_ms ? w->grace_ms : FSD_STEP_NO_LIMIT},
+			  0);
 	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
 		reset_failed(w);
 	if (was_supervised)
-		fsd_timers_share(w, units_of(w));
+		fsd_timers_share(w, w->units);
 	return rv;
 }
 
 static int kill_all(struct fsd_workload *w)
 {
-	fsd_step_run(w, (struct fsd_call){.words = fsd_words_and(fsd_words("systemctl", "stop",
-									   "--no-block", NULL),
-								 units_of(w))});
-	return fsd_step_run(w, (struct fsd_call){.words = fsd_words("systemctl", "kill",
-								    "--signal=KILL", w->service,
-								    NULL)});
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV("systemctl", "stop", "--no-block"), w->units);
+
+	fsd_step_run(w, (struct fsd_call){.words = words});
+	return fsd_step_run(w, FSD_CALL("systemctl", "kill", "--signal=KILL", w->service));
 }
 
 /* The drop-in of unit `i`, or after the last unit that of the slice. */
 static const char *drop_in(const struct fsd_workload *w, size_t i, char out[PATH_MAX])
 {
-	const char *unit = json_string_value(json_array_get(units_of(w), i));
+	const char *unit = fsd_strv_get(w->units, i);
 
-	if (unit)
+	if (unit[0])
 		snprintf(out, PATH_MAX, UNITS "/%s.d/" FSD_UNIT_DROP_IN, unit);
 	else
 		snprintf(out, PATH_MAX, UNITS "/system.slice.d/dqlitefs-%s.conf", w->service);
@@ -373,7 +364,7 @@ const char *fsd_unit_release_command(const struct fsd_workload *w,
 
 	strcpy(out, "rm");
 	FSD_EACH_MEMBER(member, w) {
-		for (size_t i = 0; i <= json_array_size(units_of(member)); i++)
+		for (size_t i = 0; i <= fsd_strv_length(member->units); i++)
 			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
 				 FSD_SHELL_WORD(drop_in(member, i, path)));
 		if (quadlet_drop_in(member, path))
@@ -387,7 +378,7 @@ const char *fsd_unit_release_command(const struct fsd_workload *w,
 
 static int hold(struct fsd_workload *w)
 {
-	const size_t count = json_array_size(units_of(w));
+	const size_t count = fsd_strv_length(w->units);
 	char path[PATH_MAX], text[TEXT_SIZE], by_hand[FSD_RELEASE_COMMAND_SIZE];
 	size_t len;
 	int rv = 0;
@@ -404,8 +395,7 @@ static int hold(struct fsd_workload *w)
 		"[Unit]\n# This reference keeps a stopped unit loaded, so that systemd remembers how it ended.\n",
 		FSD_SHELL_WORD(w->id), by_hand);
 	for (size_t i = 0; i < count && len < sizeof(text); i++)
-		len += (size_t)snprintf(text + len, sizeof(text) - len, "Before=%s\n",
-					json_string_value(json_array_get(units_of(w), i)));
+		len += (size_t)snprintf(text + len, sizeof(text) - len, "Before=%s\n", w->units[i]);
 	if (!rv)
 		rv = fsd_step_write(w, drop_in(w, count, path), text);
 	if (!rv && quadlet_drop_in(w, path))
@@ -418,7 +408,7 @@ static int release(struct fsd_workload *w)
 	char path[PATH_MAX];
 	int rv = 0;
 
-	for (size_t i = 0; i <= json_array_size(units_of(w)) && !rv; i++)
+	for (size_t i = 0; i <= fsd_strv_length(w->units) && !rv; i++)
 		rv = fsd_step_remove(w, drop_in(w, i, path));
 	if (!rv && quadlet_drop_in(w, path))
 		rv = fsd_step_remove(w, path);

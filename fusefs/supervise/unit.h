@@ -4,20 +4,18 @@
 
 #include "supervise/unit_state.h"
 
-/* `*out` gets a new array with an object of `properties` for each of the `names`. */
-int fsd_unit_show(struct fsd_workload *w, const char *properties, json_t *names, json_t **out);
+/* `*out` gets a new array with an object of `properties` for each of the `names`, which may be empty. */
+int fsd_unit_show(struct fsd_workload *w, const char *properties, const char *const *names,
+		  json_t **out);
 
-/* The names of a found service and of its triggers, borrowed; NULL for another kind. */
-json_t *fsd_unit_with_triggers(const struct fsd_workload *w);
-
-/* Appends to `pids`, as words, the processes in the control group of a `unit` with the property ControlGroup. */
-void fsd_unit_add_pids(const json_t *unit, json_t *pids);
+/* Appends to `pids`, in decimal, the processes in the control group of a `unit` with the property ControlGroup. */
+void fsd_unit_add_pids(const json_t *unit, const char ***pids);
 
 /* If both have the same service, adds the triggers of `other` to `w`, and returns true. */
 bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other);
 
-/* Adds the parts of a target to the sorted array `parts`. A part is a unit that the target starts, and that either stops with it
+/* Adds the parts of a target to the sorted list `parts`. A part is a unit that the target starts, and that either stops with it
  * or is started by nothing else. -EINVAL: it has none, or is a target of the system. */
-int fsd_unit_parts(struct fsd_workload *w, const char *target, json_t *parts);
+int fsd_unit_parts(struct fsd_workload *w, const char *target, const char ***parts);
 
 #endif

@@ -13,48 +13,47 @@ static bool is_of_the_system(const json_t *unit)
 	return strstr(fsd_text_at(unit, "Documentation"), "man:systemd.special");
 }
 
-static bool is_part(const json_t *unit, const char *target, const json_t *siblings)
+static bool is_part(const json_t *unit, const char *target, const char *const *siblings)
 {
-	json_auto_t *stoppers = fsd_unit_related(unit, "PartOf BindsTo Requires");
-	json_auto_t *starters = fsd_unit_related(unit, "WantedBy RequiredBy");
-	json_auto_t *types = fsd_words_of(".service .socket .timer .path .target", " ");
+	AUTO_STRV const char **stoppers = fsd_unit_related(unit, "PartOf BindsTo Requires");
+	const char *const *types = FSD_STRV(".service", ".socket", ".timer", ".path", ".target");
 	const char *type = strrchr(fsd_text_at(unit, "Id"), '.');
 
-	if (!type || !fsd_words_have(types, type) || is_of_the_system(unit) ||
+	if (!type || !fsd_strv_contains(types, type) || is_of_the_system(unit) ||
 	    strcmp(fsd_text_at(unit, "LoadState"), "loaded") != 0)
 		return false;
-	for (size_t i = 0; i < json_array_size(starters); i++)
-		if (strcmp(fsd_word(starters, i), target) != 0 &&
-		    !fsd_words_have(siblings, fsd_word(starters, i)))
-			return fsd_words_have(stoppers, target);
+	FSD_EACH_OWNED(starter, fsd_unit_related(unit, "WantedBy RequiredBy"))
+		if (strcmp(starter, target) != 0 && !fsd_strv_contains(siblings, starter))
+			return fsd_strv_contains(stoppers, target);
 	return true;
 }
 
 /* Adds the direct parts of `target` to `parts`. One that is a target itself is also appended to `targets`. */
-static int add_parts(struct fsd_workload *w, const json_t *target, json_t *parts, json_t *targets)
+static int add_parts(struct fsd_workload *w, const json_t *target, const char ***parts,
+		     json_t *targets)
 {
-	json_auto_t *names = fsd_unit_related(target, "Wants Requires BindsTo Upholds");
+	AUTO_STRV const char **names = fsd_unit_related(target, "Wants Requires BindsTo Upholds");
 	json_auto_t *found = NULL;
-	const int rv = json_array_size(names) ? fsd_unit_show(w, PROPERTIES, names, &found) : 0;
+	const int rv = fsd_unit_show(w, PROPERTIES, names, &found);
 
 	for (size_t i = 0; !rv && i < json_array_size(found); i++) {
 		json_t *unit = json_array_get(found, i);
 		const char *id = fsd_text_at(unit, "Id");
 
-		if (fsd_words_have(parts, id) || !is_part(unit, fsd_text_at(target, "Id"), names))
+		if (fsd_strv_contains(*parts, id) ||
+		    !is_part(unit, fsd_text_at(target, "Id"), names))
 			continue;
-		fsd_words_insert(parts, id);
+		fsd_strv_add_sorted(parts, id);
 		if (fsd_unit_is(id, ".target"))
 			json_array_append(targets, unit);
 	}
 	return rv;
 }
 
-int fsd_unit_parts(struct fsd_workload *w, const char *target, json_t *parts)
+int fsd_unit_parts(struct fsd_workload *w, const char *target, const char ***parts)
 {
-	json_auto_t *names = fsd_words(target, NULL);
 	json_auto_t *targets = NULL;
-	int rv = fsd_unit_show(w, PROPERTIES, names, &targets);
+	int rv = fsd_unit_show(w, PROPERTIES, FSD_STRV(target), &targets);
 	const json_t *named = json_array_get(targets, 0);
 
 	if (rv || strcmp(fsd_text_at(named, "LoadState"), "loaded") != 0)
@@ -66,7 +65,7 @@ int fsd_unit_parts(struct fsd_workload *w, const char *target, json_t *parts)
 			target);
 	for (size_t i = 0; !rv && i < json_array_size(targets); i++)
 		rv = add_parts(w, json_array_get(targets, i), parts, targets);
-	if (rv || json_array_size(parts))
+	if (rv || *parts)
 		return rv;
 	return fsd_fail(
 		w->error, -EINVAL,

@@ -19,13 +19,11 @@
 
 static void add_directories(const struct fsd_workload *w, const json_t *unit, json_t *state)
 {
-	json_auto_t *names = fsd_unit_names(unit, "StateDirectory");
 	const bool is_private = !strcmp(fsd_text_at(unit, "DynamicUser"), "yes");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		snprintf(path, sizeof(path), "/var/lib/%s%s", is_private ? "private/" : "",
-			 fsd_word(names, i));
+	FSD_EACH_OWNED(name, fsd_unit_names(unit, "StateDirectory")) {
+		snprintf(path, sizeof(path), "/var/lib/%s%s", is_private ? "private/" : "", name);
 		fsd_state_add(state, FSD_STATE_OF_UNIT, path, NULL, w->service);
 	}
 }
@@ -51,16 +49,16 @@ static void add_open_files(const char *pid, json_t *paths)
 	}
 }
 
-static void add_group(const char *file, json_t *pids)
+static void add_group(const char *file, const char ***pids)
 {
 	AUTO_FREE char *text = NULL;
-	json_auto_t *its =
-		fsd_text_read_file(file, PIDS_MAX_BYTES, &text) ? NULL : fsd_words_of(text, "\n");
 
-	json_array_extend(pids, its);
+	if (!fsd_text_read_file(file, PIDS_MAX_BYTES, &text))
+		FSD_EACH_PART(pid, text, "\n")
+			fsd_strv_add(pids, pid);
 }
 
-void fsd_unit_add_pids(const json_t *unit, json_t *pids)
+void fsd_unit_add_pids(const json_t *unit, const char ***pids)
 {
 	const char *group = fsd_text_at(unit, "ControlGroup");
 	char top[PATH_MAX], *roots[] = {top, NULL};
@@ -79,14 +77,14 @@ void fsd_unit_add_pids(const json_t *unit, json_t *pids)
 
 static void add_databases(const struct fsd_workload *w, const json_t *unit, json_t *state)
 {
-	json_auto_t *pids = json_array();
+	AUTO_STRV const char **pids = NULL;
 	json_auto_t *paths = json_object();
 	const char *path;
 	json_t *unused;
 
-	fsd_unit_add_pids(unit, pids);
-	for (size_t i = 0; i < json_array_size(pids); i++)
-		add_open_files(fsd_word(pids, i), paths);
+	fsd_unit_add_pids(unit, &pids);
+	FSD_EACH_STRING(pid, pids)
+		add_open_files(pid, paths);
 	json_object_foreach(paths, path, unused)
 	{
 		fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, w->service);
@@ -98,17 +96,14 @@ static int add_containers(struct fsd_workload *w, json_t *state)
 	struct fsd_workload podman = {.kind = w->kind, .engine = "podman"};
 	char filter[sizeof(w->service) + 64];
 	json_auto_t *containers = NULL;
-	json_auto_t *ids = NULL;
+	AUTO_STRV const char **ids = NULL;
 	AUTO_FREE char *text = NULL;
 	int rv;
 
 	snprintf(filter, sizeof(filter), "--filter=label=" PODMAN_UNIT "%s", w->service);
-	rv = fsd_step_ask(&podman,
-			  (struct fsd_call){
-				  .words = fsd_words("podman", "ps", "--quiet", filter, NULL)},
-			  &text);
-	ids = rv ? NULL : fsd_words_of(text, "\n");
-	if (json_array_size(ids))
+	rv = fsd_step_ask(&podman, FSD_CALL("podman", "ps", "--quiet", filter), &text);
+	ids = rv ? NULL : fsd_strv_split(text, "\n");
+	if (ids)
 		rv = fsd_engine_inspect(&podman, ids, &containers);
 	if (!rv)
 		rv = fsd_state_add_mounts(&podman, containers, state);
@@ -117,9 +112,9 @@ static int add_containers(struct fsd_workload *w, json_t *state)
 
 int fsd_unit_places(struct fsd_workload *w, json_t *state)
 {
-	json_t *words = fsd_words("systemctl", "show", PROPERTIES, "--", w->service, NULL);
+	const struct fsd_call call = FSD_CALL("systemctl", "show", PROPERTIES, "--", w->service);
 	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	const int rv = fsd_step_ask(w, call, &text);
 	json_auto_t *units = rv ? NULL : fsd_unit_parse(text);
 	const json_t *unit = json_array_get(units, 0);
 

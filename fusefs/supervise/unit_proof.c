@@ -10,7 +10,7 @@
 #include "supervise/configuration.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
-#include "supervise/unit_state.h"
+#include "supervise/unit.h"
 
 #define PROPERTIES                                                                                \
 	"Id,LoadState,FragmentPath,SourcePath,DropInPaths,Requires,Requisite,BindsTo,User,Group," \
@@ -51,18 +51,19 @@ static const char *file_of(const json_t *unit)
 
 static bool is_interpreter(const char *program)
 {
-	json_auto_t *names = fsd_words_of("sh bash dash env python perl ruby node php java", " ");
-	json_auto_t *parts = fsd_words_of(program, "/.0123456789");
+	const char *const *names = FSD_STRV("sh", "bash", "dash", "env", "python", "perl", "ruby",
+					    "node", "php", "java");
+	AUTO_STRV const char **parts = fsd_strv_split(program, "/.0123456789");
 
-	return fsd_words_have(names, fsd_word(parts, json_array_size(parts) - 1));
+	return fsd_strv_contains(names, fsd_strv_get(parts, fsd_strv_length(parts) - 1));
 }
 
 /* The program of a command as systemctl shows it, or the script that it interprets; empty if that is unknown. Returns `out`. */
 static char *code_of(const char *command, char out[PATH_MAX])
 {
-	json_auto_t *words = fsd_words_of(between(command, "argv[]=", " ; ", out), " ");
-	const size_t at = strcmp(fsd_word(words, 1), "-jar") ? 1 : 2;
-	const char *script = fsd_word(words, at), *next = fsd_word(words, at + 1);
+	AUTO_STRV const char **words = fsd_strv_split(between(command, "argv[]=", " ; ", out), " ");
+	const size_t at = strcmp(fsd_strv_get(words, 1), "-jar") ? 1 : 2;
+	const char *script = fsd_strv_get(words, at), *next = fsd_strv_get(words, at + 1);
 	/* systemctl does not quote a path that has a blank. */
 	const bool is_whole = !next[0] || strchr("-/", next[0]) || strchr(script, '.');
 
@@ -74,12 +75,9 @@ static char *code_of(const char *command, char out[PATH_MAX])
 
 static int need_programs(struct fsd_workload *w, const json_t *unit, const char *property)
 {
-	json_auto_t *commands = fsd_words_of(fsd_text_at(unit, property), "\n");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(commands); i++) {
-		const char *command = fsd_word(commands, i);
-
+	FSD_EACH_PART(command, fsd_text_at(unit, property), "\n") {
 		if (strstr(command, "ignore_errors=no") &&
 		    between(command, "path=", " ; ", path)[0] &&
 		    (fsd_proof_need_program(w, "program", path) ||
@@ -91,11 +89,10 @@ static int need_programs(struct fsd_workload *w, const json_t *unit, const char 
 
 static int need_environment(struct fsd_workload *w, const json_t *unit)
 {
-	json_auto_t *files = fsd_words_of(fsd_text_at(unit, "EnvironmentFiles"), "\n");
 	char path[PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(files); i++)
-		if (!strpbrk(between(fsd_word(files, i), "", " (ignore_errors=no)", path), "*?[") &&
+	FSD_EACH_PART(file, fsd_text_at(unit, "EnvironmentFiles"), "\n")
+		if (!strpbrk(between(file, "", " (ignore_errors=no)", path), "*?[") &&
 		    fsd_proof_need_path(w, "environment file", path))
 			return -ENOENT;
 	return 0;
@@ -103,12 +100,9 @@ static int need_environment(struct fsd_workload *w, const json_t *unit)
 
 static int need_accounts(struct fsd_workload *w, const json_t *unit, const char *property)
 {
-	json_auto_t *names = fsd_unit_names(unit, property);
 	const bool is_user = !strcmp(property, "User");
 
-	for (size_t i = 0; i < json_array_size(names); i++) {
-		const char *name = fsd_word(names, i);
-
+	FSD_EACH_OWNED(name, fsd_unit_names(unit, property)) {
 		if (name[strspn(name, "0123456789")] &&
 		    (is_user ? !getpwnam(name) : !getgrnam(name)))
 			return fsd_fail(w->error, -ENOENT, "the %s %s is missing: add it",
@@ -147,21 +141,13 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 }
 
 /* Appends the units that `unit` cannot start without, except those that every service has. */
-static void add_required(const json_t *unit, json_t *names)
+static void add_required(const json_t *unit, const char ***names)
 {
-	static const char *const kinds[] = {"Requires", "Requisite", "BindsTo", NULL};
-
-	for (const char *const *kind = kinds; *kind; kind++) {
-		json_auto_t *required = fsd_unit_names(unit, *kind);
-
-		for (size_t i = 0; i < json_array_size(required); i++) {
-			const char *name = fsd_word(required, i);
-
-			if (!fsd_words_have(names, name) && strcmp(name, "sysinit.target") != 0 &&
-			    !strstr(name, ".slice") && !strstr(name, ".mount"))
-				json_array_append(names, json_array_get(required, i));
-		}
-	}
+	FSD_EACH_STRING(kind, FSD_STRV("Requires", "Requisite", "BindsTo"))
+		FSD_EACH_OWNED(name, fsd_unit_names(unit, kind))
+			if (strcmp(name, "sysinit.target") != 0 && !strstr(name, ".slice") &&
+			    !strstr(name, ".mount"))
+				fsd_strv_add_once(names, name);
 }
 
 static bool is_condition(const char *key)
@@ -209,9 +195,8 @@ static void read_file(const char *path, struct fsd_fingerprint *f, json_t *setti
 
 static int need_files(struct fsd_workload *w, const json_t *paths)
 {
-	for (size_t i = 0; i < json_array_size(paths); i++)
-		if (!strchr(fsd_word(paths, i), '%') &&
-		    fsd_proof_need_path(w, "file", fsd_word(paths, i)))
+	FSD_EACH_TEXT(path, paths)
+		if (!strchr(path, '%') && fsd_proof_need_path(w, "file", path))
 			return -ENOENT;
 	return 0;
 }
@@ -219,13 +204,10 @@ static int need_files(struct fsd_workload *w, const json_t *paths)
 /* Reads the unit's files, but not what is the machine's: drop-ins for all services, and limits of `systemctl set-property`. */
 static int read_files(struct fsd_workload *w, const json_t *unit, struct fsd_fingerprint *f)
 {
-	json_auto_t *drop_ins = fsd_unit_names(unit, "DropInPaths");
 	json_auto_t *settings = json_object();
 
 	read_file(file_of(unit), f, settings);
-	for (size_t i = 0; i < json_array_size(drop_ins); i++) {
-		const char *path = fsd_word(drop_ins, i);
-
+	FSD_EACH_OWNED(path, fsd_unit_names(unit, "DropInPaths")) {
 		if (!strstr(path, "/" FSD_UNIT_DROP_IN) && !strstr(path, "/service.d/") &&
 		    !strstr(path, "/system.control/"))
 			read_file(path, f, settings);
@@ -251,24 +233,20 @@ static int describe(struct fsd_workload *w, const json_t *service, struct fsd_fi
 
 int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
-	json_auto_t *names = json_copy(json_object_get(w->memory, "units"));
-	const size_t own = json_array_size(names);
+	AUTO_STRV const char **names = fsd_strv_copy(w->units);
+	const size_t own = fsd_strv_length(names);
 	struct fsd_mentions *const mentions = w->mentions;
 	int rv = 0;
 
-	for (size_t i = 0; !rv && i < json_array_size(names) && i < UNITS_MAX; i++) {
-		json_t *words = fsd_words("systemctl", "show", "--property", PROPERTIES, "--",
-					  fsd_word(names, i), NULL);
-		AUTO_FREE char *text = NULL;
+	for (size_t i = 0; !rv && i < fsd_strv_length(names) && i < UNITS_MAX; i++) {
 		json_auto_t *found = NULL;
 		const json_t *unit;
 
-		rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+		rv = fsd_unit_show(w, PROPERTIES, FSD_STRV(names[i]), &found);
 		if (rv)
 			return rv;
-		found = fsd_unit_parse(text);
 		unit = json_array_get(found, 0);
-		add_required(unit, names);
+		add_required(unit, &names);
 		w->mentions = i < own ? mentions : NULL; /* a dependency belongs to its machine */
 		rv = need_parts(w, unit);
 		w->mentions = mentions;

@@ -46,50 +46,37 @@ json_t *fsd_unit_parse(char *text)
 }
 
 /* systemctl quotes a name that has a backslash, and doubles that. */
-json_t *fsd_unit_names(const json_t *unit, const char *property)
+const char **fsd_unit_names(const json_t *unit, const char *property)
 {
 	char text[TEXT_SIZE];
 
 	snprintf(text, sizeof(text), "%s", fsd_text_at(unit, property));
 	for (char *at = text; (at = strstr(at, "\\\\")); at++)
 		memmove(at, at + 1, strlen(at));
-	return fsd_words_of(text, " \"");
+	return fsd_strv_split(text, " \"");
 }
 
-json_t *fsd_unit_related(const json_t *unit, const char *properties)
+const char **fsd_unit_related(const json_t *unit, const char *properties)
 {
-	json_auto_t *keys = fsd_words_of(properties, " ");
-	json_t *all = json_array();
+	const char **all = NULL;
 
-	for (size_t key = 0; key < json_array_size(keys); key++) {
-		json_auto_t *names = fsd_unit_names(unit, fsd_word(keys, key));
-
-		for (size_t i = 0; i < json_array_size(names); i++)
-			fsd_words_insert(all, fsd_word(names, i));
-	}
+	FSD_EACH_PART(property, properties, " ,")
+		FSD_EACH_OWNED(name, fsd_unit_names(unit, property))
+			fsd_strv_add_sorted(&all, name);
 	return all;
-}
-
-static bool is(const json_t *unit, const char *name, const char *value)
-{
-	return !strcmp(fsd_text_at(unit, name), value);
-}
-
-static uint64_t number(const json_t *unit, const char *name)
-{
-	return strtoull(fsd_text_at(unit, name), NULL, 10);
 }
 
 static bool is_down(const json_t *unit)
 {
-	return is(unit, "ActiveState", "inactive") || is(unit, "ActiveState", "failed");
+	return fsd_says_at(unit, "ActiveState", "inactive") ||
+	       fsd_says_at(unit, "ActiveState", "failed");
 }
 
 static int exit_code(const json_t *service)
 {
-	const uint64_t how = number(service, "ExecMainCode");
+	const uint64_t how = fsd_number_at(service, "ExecMainCode");
 
-	return (int)number(service, "ExecMainStatus") +
+	return (int)fsd_number_at(service, "ExecMainStatus") +
 	       (how == CLD_KILLED || how == CLD_DUMPED ? EXIT_SIGNAL : 0);
 }
 
@@ -100,36 +87,39 @@ static int exit_code(const json_t *service)
  * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted. */
 static bool was_stopped(const json_t *service)
 {
-	const uint64_t left = number(service, "ActiveExitTimestampMonotonic");
-	const uint64_t ended = number(service, "ExecMainExitTimestampMonotonic");
-	const bool leaves_by_itself =
-		strstr(fsd_text_at(service, "Type"), "notify") || is(service, "Type", "dbus");
+	const uint64_t left = fsd_number_at(service, "ActiveExitTimestampMonotonic");
+	const uint64_t ended = fsd_number_at(service, "ExecMainExitTimestampMonotonic");
+	const bool leaves_by_itself = strstr(fsd_text_at(service, "Type"), "notify") ||
+				      fsd_says_at(service, "Type", "dbus");
 
-	if (!left || (ended && ended <= left && !is(service, "Type", "oneshot")) ||
-	    (!ended && is(service, "Type", "forking") && is(service, "RemainAfterExit", "no")))
+	if (!left || (ended && ended <= left && !fsd_says_at(service, "Type", "oneshot")) ||
+	    (!ended && fsd_says_at(service, "Type", "forking") &&
+	     fsd_says_at(service, "RemainAfterExit", "no")))
 		return false;
-	return is(service, "Result", "success") ||
-	       (is(service, "Result", "exit-code") &&
+	return fsd_says_at(service, "Result", "success") ||
+	       (fsd_says_at(service, "Result", "exit-code") &&
 		(!leaves_by_itself || exit_code(service) == EXIT_SIGNAL + SIGTERM)) ||
-	       (is(service, "Result", "timeout") && exit_code(service) == EXIT_SIGNAL + SIGKILL);
+	       (fsd_says_at(service, "Result", "timeout") &&
+		exit_code(service) == EXIT_SIGNAL + SIGKILL);
 }
 
 static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 {
 	/* A job that a timer starts may fail without harm. */
-	if (can_be_triggered && is(service, "Type", "oneshot"))
+	if (can_be_triggered && fsd_says_at(service, "Type", "oneshot"))
 		return FSD_PHASE_UP;
 	if (strstr(fsd_text_at(service, "SubState"), "auto-restart"))
 		return FSD_PHASE_ENDED;
-	if (is(service, "ActiveState", "deactivating"))
+	if (fsd_says_at(service, "ActiveState", "deactivating"))
 		return FSD_PHASE_STOPPING;
-	if (!is_down(service) && number(service, "NRestarts"))
+	if (!is_down(service) && fsd_number_at(service, "NRestarts"))
 		return FSD_PHASE_ENDED;
 	if (!is_down(service))
-		return is(service, "ActiveState", "activating") ? FSD_PHASE_STARTING : FSD_PHASE_UP;
-	if (number(service, "Job"))
+		return fsd_says_at(service, "ActiveState", "activating") ? FSD_PHASE_STARTING
+									 : FSD_PHASE_UP;
+	if (fsd_number_at(service, "Job"))
 		return FSD_PHASE_STARTING;
-	if (can_be_triggered && (is(service, "Result", "success") || was_stopped(service)))
+	if (can_be_triggered && (fsd_says_at(service, "Result", "success") || was_stopped(service)))
 		return FSD_PHASE_UP;
 	return was_stopped(service) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
 }
@@ -137,22 +127,22 @@ static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 /* Only BindsTo= passes an exit on. The other dependencies pass on the restart that follows it, which stops the service first. */
 enum fsd_phase fsd_unit_blame(const json_t *service, const json_t *dependency, bool is_bound)
 {
-	const bool is_related = (is_bound && !is(dependency, "ActiveState", "active")) ||
-				number(dependency, "StateChangeTimestampMonotonic") >=
-					number(service, "ActiveExitTimestampMonotonic");
+	const bool is_related = (is_bound && !fsd_says_at(dependency, "ActiveState", "active")) ||
+				fsd_number_at(dependency, "StateChangeTimestampMonotonic") >=
+					fsd_number_at(service, "ActiveExitTimestampMonotonic");
 
 	/* A target or a slice has no result, and cannot crash. */
-	return is_related && !is(dependency, "Result", "") ? phase_of(dependency, false)
-							   : FSD_PHASE_UP;
+	return is_related && !fsd_says_at(dependency, "Result", "") ? phase_of(dependency, false)
+								    : FSD_PHASE_UP;
 }
 
 static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
 {
-	if (!is_down(service) && number(service, "MainPID"))
+	if (!is_down(service) && fsd_number_at(service, "MainPID"))
 		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited");
-	else if (is(service, "ConditionResult", "no"))
+	else if (fsd_says_at(service, "ConditionResult", "no"))
 		snprintf(out, FSD_APP_CAUSE_SIZE, "a condition of its unit is unmet");
-	else if (is(service, "Result", "watchdog"))
+	else if (fsd_says_at(service, "Result", "watchdog"))
 		snprintf(out, FSD_APP_CAUSE_SIZE, "its watchdog expired");
 	else
 		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited with code %d", exit_code(service));
@@ -165,17 +155,17 @@ struct fsd_instance_state fsd_unit_judge(const json_t *units)
 	struct fsd_instance_state observed = {.is_gone = true,
 					      .is_held = true,
 					      .instance = XXH64(invocation, strlen(invocation), 0),
-					      .pids = {(pid_t)number(service, "MainPID")},
-					      .pid_count = number(service, "MainPID") != 0};
+					      .pids = {(pid_t)fsd_number_at(service, "MainPID")},
+					      .pid_count = fsd_number_at(service, "MainPID") != 0};
 	bool can_be_triggered = false;
 
 	for (size_t i = 0; i < json_array_size(units); i++) {
 		const json_t *unit = json_array_get(units, i);
 
-		can_be_triggered |= i && is(unit, "ActiveState", "active");
+		can_be_triggered |= i && fsd_says_at(unit, "ActiveState", "active");
 		/* A stopped unit keeps its control group while processes are left, as with KillMode=process. */
-		observed.is_gone &=
-			is_down(unit) && !number(unit, "Job") && is(unit, "ControlGroup", "");
+		observed.is_gone &= is_down(unit) && !fsd_number_at(unit, "Job") &&
+				    fsd_says_at(unit, "ControlGroup", "");
 		observed.is_held &=
 			strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
 	}

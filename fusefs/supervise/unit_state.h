@@ -22,11 +22,11 @@ bool fsd_unit_is(const char *name, const char *suffix);
  * that repeats, such as ExecStartPre, has a line for each value. */
 json_t *fsd_unit_parse(char *text);
 
-/* The names that a property lists, as a new array. */
-json_t *fsd_unit_names(const json_t *unit, const char *property);
+/* Returns the names that a property lists, as a new list. */
+const char **fsd_unit_names(const json_t *unit, const char *property);
 
-/* As fsd_unit_names(), but sorted, and for several properties with blanks between. */
-json_t *fsd_unit_related(const json_t *unit, const char *properties);
+/* As fsd_unit_names(), but sorted, and for several properties with blanks or commas between. */
+const char **fsd_unit_related(const json_t *unit, const char *properties);
 
 /* The state of a workload by its units' properties. `units` has the service first, and then its triggers. */
 struct fsd_instance_state fsd_unit_judge(const json_t *units);

@@ -14,23 +14,20 @@
 #define OWNERS_MAX 3	  /* a directory that more packages share is the system's */
 
 /* dpkg may know /usr/lib as /lib, or the reverse. */
-int fsd_unit_find_package(struct fsd_workload *w, const char *path, json_t **name)
+int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name)
 {
 	const char *bare = strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
 	char merged[PATH_MAX + 8];
 	AUTO_FREE char *text = NULL;
 	int rv;
 
-	if (path[0] != '/' || json_array_size(*name))
+	if (path[0] != '/' || *name)
 		return 0;
 	snprintf(merged, sizeof(merged), "/usr%s", bare);
-	rv = fsd_step_ask(w,
-			  (struct fsd_call){
-				  .words = fsd_words("dpkg-query", "--search", bare, merged, NULL)},
-			  &text);
+	rv = fsd_step_ask(w, FSD_CALL("dpkg-query", "--search", bare, merged), &text);
 	for (char *rest = text, *line; !*name && (line = strsep(&rest, "\n"));)
 		if (line[strcspn(line, " :")] == ':') /* unlike a line about a diversion */
-			*name = fsd_words_of(line, ":");
+			*name = strndup(line, strcspn(line, ":"));
 	return rv == -EIO || rv == -ENOENT ? 0 : rv;
 }
 
@@ -54,35 +51,35 @@ static json_t *checksum_of(const char *program)
 static int add_plugins(struct fsd_workload *w, const char *package, json_t **version)
 {
 	json_auto_t *pattern = json_sprintf("%.*s*", (int)strcspn(package, "-"), package);
-	json_t *words = fsd_words("dpkg-query", "--show",
-				  "--showformat=${db:Status-Status} ${Package} ${Depends}\\n",
-				  json_string_value(pattern), NULL);
+	const struct fsd_call call =
+		FSD_CALL("dpkg-query", "--show",
+			 "--showformat=${db:Status-Status} ${Package} ${Depends}\\n",
+			 json_string_value(pattern));
 	AUTO_FREE char *text = NULL;
 
-	if (fsd_step_ask(w, (struct fsd_call){.words = words}, &text))
+	if (fsd_step_ask(w, call, &text))
 		return -EIO;
 	for (char *rest = text, *line; *version && (line = strsep(&rest, "\n"));) {
-		json_auto_t *its = fsd_words_of(line, " ,:");
+		AUTO_STRV const char **its = fsd_strv_split(line, " ,:");
 		json_auto_t *before = NULL;
 
-		if (!strcmp(fsd_word(its, 0), "config-files") ||
-		    !strcmp(fsd_word(its, 1), package) || !fsd_words_have(its, package))
+		if (!strcmp(fsd_strv_get(its, 0), "config-files") ||
+		    !strcmp(fsd_strv_get(its, 1), package) || !fsd_strv_contains(its, package))
 			continue;
 		if (json_string_length(*version) > PLUGINS_BYTES)
 			break;
 		before = *version;
-		*version = json_sprintf("%s + %s", json_string_value(before), fsd_word(its, 1));
+		*version = json_sprintf("%s + %s", json_string_value(before), fsd_strv_get(its, 1));
 	}
 	return 0;
 }
 
 static int find_version(struct fsd_workload *w, const char *file, const char *program, json_t **out)
 {
-	json_auto_t *package = NULL;
-	json_auto_t *state = NULL;
+	AUTO_FREE char *package = NULL;
+	AUTO_STRV const char **state = NULL;
 	AUTO_FREE char *text = NULL;
 	bool is_packaged; /* otherwise the package may be that of an interpreter */
-	json_t *words;
 
 	if (fsd_unit_find_package(w, file, &package))
 		return -EIO;
@@ -93,34 +90,35 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 		*out = checksum_of(program);
 		return 0;
 	}
-	words = fsd_words("dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version} ",
-			  fsd_word(package, 0), NULL);
-	if (fsd_step_ask(w, (struct fsd_call){.words = words}, &text))
+	if (fsd_step_ask(w,
+			 FSD_CALL("dpkg-query", "--show",
+				  "--showformat=${db:Status-Status} ${Version} ", package),
+			 &text))
 		return -EIO;
-	state = fsd_words_of(text, " ");
-	if (!strcmp(fsd_word(state, 0), "config-files"))
+	state = fsd_strv_split(text, " ");
+	if (!strcmp(fsd_strv_get(state, 0), "config-files"))
 		return fsd_fail(w->error, -ENOENT, "the package %s was removed: install it again",
-				fsd_word(package, 0));
-	*out = json_sprintf("%s %s", fsd_word(package, 0), fsd_word(state, 1));
-	return is_packaged ? add_plugins(w, fsd_word(package, 0), out) : 0;
+				package);
+	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 1));
+	return is_packaged ? add_plugins(w, package, out) : 0;
 }
 
-/* Adds the names of the packages that own `directory` to the sorted array `names`. */
-static int add_owners(struct fsd_workload *w, const char *directory, json_t *names)
+/* Adds the names of the packages that own `directory` to the sorted list `names`. */
+static int add_owners(struct fsd_workload *w, const char *directory, const char ***names)
 {
-	json_t *words = fsd_words("dpkg-query", "--search", directory, NULL);
+	const struct fsd_call call = FSD_CALL("dpkg-query", "--search", directory);
 	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	const int rv = fsd_step_ask(w, call, &text);
 	char *end = rv ? NULL : strstr(text, ": /");
-	json_auto_t *owners = NULL;
+	AUTO_STRV const char **owners = NULL;
 
 	if (!end)
 		return rv == -EIO || rv == -ENOENT ? 0 : rv;
 	*end = '\0';
-	owners = fsd_words_of(text, ", ");
-	for (size_t i = 0; json_array_size(owners) <= OWNERS_MAX && i < json_array_size(owners);
-	     i++)
-		fsd_words_insert(names, fsd_word(owners, i));
+	owners = fsd_strv_split(text, ", ");
+	if (fsd_strv_length(owners) <= OWNERS_MAX)
+		FSD_EACH_STRING(owner, owners)
+			fsd_strv_add_sorted(names, owner);
 	return 0;
 }
 
@@ -128,25 +126,25 @@ static int add_owners(struct fsd_workload *w, const char *directory, json_t *nam
 static int find_owners(struct fsd_workload *w, json_t **out)
 {
 	AUTO_FREE struct fsd_binding *bindings = fsd_layout_read(w->mountpoint);
-	json_auto_t *names = json_array();
+	AUTO_STRV const char **names = NULL;
+	AUTO_STRV const char **versions = NULL;
 	AUTO_FREE char *text = NULL;
-	int rv = w->mountpoint[0] ? add_owners(w, w->mountpoint, names) : 0;
+	int rv = w->mountpoint[0] ? add_owners(w, w->mountpoint, &names) : 0;
 
 	for (const struct fsd_binding *b = bindings; !rv && b && b->path[0] && !b->is_left; b++)
-		rv = add_owners(w, b->path, names);
-	if (!rv && json_array_size(names)) {
-		json_t *words =
-			fsd_words("dpkg-query", "--show",
-				  "--showformat=${db:Status-Status} ${Package} ${Version}\\n",
-				  NULL);
+		rv = add_owners(w, b->path, &names);
+	if (!rv && names) {
+		AUTO_STRV const char **words = fsd_strv_concat(
+			FSD_STRV("dpkg-query", "--show",
+				 "--showformat=${db:Status-Status} ${Package} ${Version}\\n"),
+			names);
 
-		rv = fsd_step_ask(w, (struct fsd_call){.words = fsd_words_and(words, names)},
-				  &text);
+		rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
 	}
-	*out = json_array();
 	for (char *rest = text, *line; !rv && (line = strsep(&rest, "\n"));)
 		if (strcmp(strsep(&line, " "), "config-files") != 0 && line)
-			fsd_words_insert(*out, line);
+			fsd_strv_add_sorted(&versions, line);
+	*out = fsd_strv_json(versions);
 	return rv;
 }
 
@@ -157,8 +155,8 @@ static int prove_owners(struct fsd_workload *w, struct fsd_fingerprint *f)
 
 	if (!rv)
 		json_object_set(w->answers, "owners", owners);
-	for (size_t i = 0; !rv && i < json_array_size(owners); i++)
-		fsd_release_add(f, fsd_word(owners, i));
+	FSD_EACH_TEXT(owner, owners)
+		fsd_release_add(f, owner);
 	return rv;
 }
 

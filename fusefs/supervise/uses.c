@@ -191,8 +191,8 @@ static void add_absent(const struct fsd_mentions *mentions, json_t *uses)
 {
 	json_t *absent = json_object();
 
-	FSD_EACH(path, mentions->absent) {
-		json_auto_t *name = fsd_bytes_json(json_string_value(path));
+	FSD_EACH_STRING(path, mentions->absent) {
+		json_auto_t *name = fsd_bytes_json(path);
 
 		set_if_room(absent, json_string_value(name), json_true(), ABSENT_BYTES);
 	}

@@ -19,8 +19,7 @@ int fsd_volume_path(struct fsd_workload *w, const char *name, char out[PATH_MAX]
 	AUTO_FREE char *text = NULL;
 
 	if (!json_object_get(known, ROOT)) {
-		const struct fsd_call call = {.words = fsd_words(w->engine, "info", format, NULL)};
-		const int rv = fsd_step_ask(w, call, &text);
+		const int rv = fsd_step_ask(w, FSD_CALL(w->engine, "info", format), &text);
 
 		if (rv)
 			return rv;
@@ -34,9 +33,9 @@ int fsd_volume_path(struct fsd_workload *w, const char *name, char out[PATH_MAX]
 
 int fsd_volume_inspect(struct fsd_workload *w, const char *name, json_t **volume)
 {
-	json_t *words = fsd_words(w->engine, "volume", "inspect", "--", name, NULL);
+	const struct fsd_call call = FSD_CALL(w->engine, "volume", "inspect", "--", name);
 	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
+	const int rv = fsd_step_ask(w, call, &text);
 	json_auto_t *list = rv ? NULL : json_loads(text, 0, NULL);
 
 	*volume = json_incref(json_array_get(list, 0));
@@ -64,13 +63,13 @@ int fsd_volume_create(struct fsd_workload *w, const char *name, const json_t *la
 {
 	json_auto_t *present = NULL;
 	const int rv = fsd_volume_inspect(w, name, &present);
-	json_t *words;
+	AUTO_STRV const char **words = NULL;
 
 	if (rv != -EIO)
 		return rv;
-	words = fsd_words(w->engine, "volume", "create", NULL);
-	for (size_t i = 0; i < json_array_size(labels); i++)
-		json_array_append_new(words, json_sprintf("--label=%s", fsd_word(labels, i)));
-	json_array_append_new(words, json_string(name));
+	fsd_strv_extend(&words, FSD_STRV(w->engine, "volume", "create"));
+	FSD_EACH_TEXT(label, labels)
+		fsd_strv_addf(&words, "--label=%s", label);
+	fsd_strv_add(&words, name);
 	return fsd_step_run(w, (struct fsd_call){.words = words});
 }

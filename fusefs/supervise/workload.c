@@ -17,9 +17,9 @@ int fsd_workload_find(struct fsd_workload *w)
 void fsd_workload_close(struct fsd_workload *w)
 {
 	fsd_group_close(w);
-	json_decref(w->memory);
+	fsd_kind_forget(w);
 	json_decref(w->traits);
-	w->memory = w->traits = NULL;
+	w->traits = NULL;
 }
 
 int fsd_workload_survey(struct fsd_workload *w)

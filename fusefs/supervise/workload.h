@@ -13,6 +13,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 #include "node/log.h"
+#include "node/strv.h"
 #include "supervise/traits.h"
 
 #define FSD_UNKNOWN_USER ((uid_t)-1)
@@ -54,6 +55,9 @@ struct fsd_workload {
 		     1]; /* of a unit: the service, which a socket or timer of that `id` starts */
 	uid_t user; /* FSD_UNKNOWN_USER: only the image knows the number, or there are several */
 	bool has_dynamic_user; /* DynamicUser=: the number can differ with each start */
+	const char **units;    /* of a unit: the service, and then its triggers */
+	const char **tool;     /* of a project: the command that runs Compose */
+	const char **names;    /* of a group: the full names, as they were given */
 	/* Of a group: its units or containers, in the order of their start. */
 	struct fsd_workload *members;
 	size_t member_count;

@@ -87,6 +87,16 @@ static void add_sorted_makes_a_sorted_set(void **state)
 	assert_false(fsd_strv_equal(list, NULL));
 }
 
+static void union_and_difference_keep_the_order(void **state)
+{
+	AUTO_STRV const char **both = fsd_strv_union(FSD_STRV("c", "a", "c"), FSD_STRV("b", "a"));
+	AUTO_STRV const char **rest = fsd_strv_difference(both, FSD_STRV("a", "x"));
+
+	assert_list(both, "c|a|b");
+	assert_list(rest, "c|b");
+	assert_null(fsd_strv_difference(rest, both));
+}
+
 static void loops_nest_and_break(void **state)
 {
 	AUTO_STRV const char **list = NULL;
@@ -117,6 +127,7 @@ int main(void)
 		cmocka_unit_test(any_bytes_survive_copies_and_json),
 		cmocka_unit_test(additions_keep_their_order_and_copy),
 		cmocka_unit_test(add_sorted_makes_a_sorted_set),
+		cmocka_unit_test(union_and_difference_keep_the_order),
 		cmocka_unit_test(loops_nest_and_break),
 		cmocka_unit_test(line_quotes_and_stays_in_its_buffer),
 	};
