@@ -46,7 +46,7 @@
 #define SEAM "%08" PRIx32 "-seam"
 #define SEAM_REACH 32 /* indexes before a base: elections and joins take some, without an entry */
 #define LOOK_MS 1000
-#define COURIER_MS 200
+#define UPLOADER_MS 200
 #define RETRY_MS 1000
 #define DISK_RETRY_MS 10000
 #define BASE_RETRY_MS 30000 /* the log is kept for ten seconds after each attempt */
@@ -96,7 +96,7 @@ struct archive {
 	int dir_fd;
 	uint64_t interval_ms, base_every_ms;
 	struct fsd_upkeep upkeep;
-	struct fsd_courier courier;
+	struct fsd_uploader uploader;
 	struct fsd_archive_report report;	   /* without `data`, the node gets none */
 	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
 	void *ctx;
@@ -218,7 +218,7 @@ static void report(struct archive *a, bool is_last)
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
 	if (a->report.data)
-		fsd_archive_report_send(&a->report, &a->courier, is_last);
+		fsd_archive_report_send(&a->report, &a->uploader, is_last);
 }
 
 /* ---- stamps -------------------------------------------------------------------------------------- */
@@ -285,7 +285,7 @@ static void write_idle_mark(struct archive *a)
 {
 	struct fsd_stamp idle;
 
-	if (fsd_courier_carries_idle_mark(&a->courier) || a->part.bytes || !a->part.mark_count ||
+	if (fsd_uploader_sends_idle_mark(&a->uploader) || a->part.bytes || !a->part.mark_count ||
 	    !a->base.at_ms || !a->seam.is_sure || a->is_behind ||
 	    (rlog_clock_ms() < a->idle_ms && !a->is_to_end))
 		return;
@@ -295,7 +295,7 @@ static void write_idle_mark(struct archive *a)
 	     (idle.mark.to_ms && idle.mark.to_ms != a->idle.mark.to_ms)) &&
 	    !fsd_stamp_write(a->dir_fd, &idle)) {
 		rotate_idle_marks(a, &idle);
-		fsd_courier_offer_idle_mark(&a->courier, &idle);
+		fsd_uploader_offer_idle_mark(&a->uploader, &idle);
 	}
 	a->idle_ms = rlog_clock_ms() + MIN(a->interval_ms, IDLE_MS);
 }
@@ -568,9 +568,9 @@ static int go_on(struct archive *a, uint64_t *looked_ms)
 {
 	int rv = a->feed ? 0 : -EIO;
 
-	if (!rv && rlog_clock_ms() - *looked_ms >= COURIER_MS) {
+	if (!rv && rlog_clock_ms() - *looked_ms >= UPLOADER_MS) {
 		rv = look(a, 0);
-		fsd_courier_turn(&a->courier);
+		fsd_uploader_turn(&a->uploader);
 		report(a, false);
 		take_signal(a, 0);
 		*looked_ms = rlog_clock_ms();
@@ -650,7 +650,7 @@ static int complete(struct archive *a, struct fsd_archived *file, uint64_t until
 	int rv = 0;
 
 	for (bool waits = false; !rv && a->next && (a->next <= until || !waits); waits = true)
-		rv = look(a, waits ? COURIER_MS : 0);
+		rv = look(a, waits ? UPLOADER_MS : 0);
 	if (!rv)
 		rv = !a->next ? -ECANCELED : finish_part(a);
 	/* No file holds the indexes of elections after the last entry, so they would look like a gap before this base. */
@@ -722,8 +722,8 @@ static int take_base(struct archive *a)
 		rv ? rlog_clock_ms() + (a->base_failures > 1 ? BASE_RETRY_MS : RETRY_MS) : 0;
 	if (!rv) {
 		fsd_log('I', "%s file=%s",
-			a->courier.command ? "a base backup is written, and waits for its upload"
-					   : "all files are archived",
+			a->uploader.command ? "a base backup is written, and waits for its upload"
+					    : "all files are archived",
 			fsd_archived_name(&a->base, name));
 		a->repair_not_before_ms =
 			rlog_clock_ms() + (REPAIR_MS << MIN(a->repairs, REPAIR_DOUBLINGS));
@@ -857,8 +857,8 @@ static unsigned patience(const struct archive *a)
 {
 	if (a->is_behind)
 		return 0;
-	if (a->courier.child.pid)
-		return COURIER_MS;
+	if (a->uploader.child.pid)
+		return UPLOADER_MS;
 	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
 }
 
@@ -902,7 +902,7 @@ static void keep_up(struct archive *a)
 	/* After a gap, only expiry may make room for the next base. */
 	if (a->base.at_ms || (a->last_base.at_ms && a->told[TROUBLE_BASE] == NO_ROOM))
 		fsd_upkeep_turn(&a->upkeep, &a->last_base, a->base.at_ms ? last_written(a) : 0,
-				fsd_courier_has_place(&a->courier));
+				fsd_uploader_has_place(&a->uploader));
 	if (a->upkeep.is_damaged || a->told[TROUBLE_DISK] == -ENOENT)
 		renew_directory(a);
 	if (was_damaged == a->upkeep.is_damaged)
@@ -936,7 +936,7 @@ static void follow(struct archive *a)
 			rv = look(a, patience(a));
 		write_origin(a);
 		write_idle_mark(a);
-		fsd_courier_turn(&a->courier);
+		fsd_uploader_turn(&a->uploader);
 		keep_up(a);
 		report(a, false);
 		take_signal(a, a->told[TROUBLE_DISK] ? DISK_RETRY_MS
@@ -945,14 +945,14 @@ static void follow(struct archive *a)
 	}
 }
 
-static void wait_for_courier(struct archive *a, uint64_t until_ms)
+static void wait_for_uploader(struct archive *a, uint64_t until_ms)
 {
-	fsd_courier_hurry(&a->courier);
+	fsd_uploader_hurry(&a->uploader);
 	do {
-		fsd_courier_turn(&a->courier);
-		if (!fsd_courier_rests(&a->courier))
+		fsd_uploader_turn(&a->uploader);
+		if (!fsd_uploader_is_idle(&a->uploader))
 			usleep(10000);
-	} while (!fsd_courier_rests(&a->courier) && rlog_clock_ms() < until_ms);
+	} while (!fsd_uploader_is_idle(&a->uploader) && rlog_clock_ms() < until_ms);
 }
 
 /* Returns 0 only if the files then hold all that the node has committed. */
@@ -993,11 +993,11 @@ static bool end(struct archive *a)
 			"lags; see 'dqlitefs status', and start the archiver again");
 	fsd_upkeep_stop(&a->upkeep);
 	write_origin(a);
-	if (fsd_courier_carries_idle_mark(&a->courier))
-		wait_for_courier(a, until_ms);
+	if (fsd_uploader_sends_idle_mark(&a->uploader))
+		wait_for_uploader(a, until_ms);
 	write_idle_mark(a);
-	wait_for_courier(a, until_ms);
-	unsent = fsd_courier_backlog(&a->courier, &oldest);
+	wait_for_uploader(a, until_ms);
+	unsent = fsd_uploader_backlog(&a->uploader, &oldest);
 	if (unsent)
 		fsd_log('W', "files are not uploaded yet; the next start uploads them files=%zu",
 			unsent);
@@ -1071,11 +1071,11 @@ int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_moun
 			    .delete = o->delete,
 			    .every_ms = MIN(IDLE_UPLOAD_INTERVALS * o->interval_ms, UPKEEP_MS),
 			    .keep_ms = o->keep_ms},
-		 .courier = {.command = o->command,
-			     .dir = dir,
-			     .dir_fd = dir_fd,
-			     .notes_gaps = !o->list,
-			     .idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
+		 .uploader = {.command = o->command,
+			      .dir = dir,
+			      .dir_fd = dir_fd,
+			      .notes_gaps = !o->list,
+			      .idle_every_ms = IDLE_UPLOAD_INTERVALS * o->interval_ms},
 		 .report = {.data = mount->source, .dir = dir, .interval_ms = o->interval_ms}};
 	int code;
 

@@ -62,15 +62,15 @@ int fsd_remote_delete(const char *command, const char *name, char why[FSD_FAILUR
 #define EMPTY "empty" FSD_ARCHIVE_PART
 
 /* Empties an uploaded file. Only the newest base and the newest part of the log keep their names. */
-static int note_sent(const struct fsd_courier *c)
+static int note_sent(const struct fsd_uploader *c)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE], sent[FSD_ARCHIVED_NAME_SIZE + 8];
 	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count;
 	int fd, rv;
 
-	assert(!c->carries.is_sent && !c->carries_stamp);
-	fsd_archived_name(&c->carries, name);
+	assert(!c->file.is_sent && !c->sends_stamp);
+	fsd_archived_name(&c->file, name);
 	snprintf(sent, sizeof(sent), "%s" FSD_ARCHIVE_SENT, name);
 	if (renameat(c->dir_fd, name, c->dir_fd, sent))
 		return -errno;
@@ -82,8 +82,8 @@ static int note_sent(const struct fsd_courier *c)
 	if (rv)
 		return rv;
 	for (size_t i = 0; i < count; i++) {
-		if (!all[i].is_sent || all[i].is_base != c->carries.is_base ||
-		    all[i].cluster != c->carries.cluster || all[i].last >= c->carries.last)
+		if (!all[i].is_sent || all[i].is_base != c->file.is_base ||
+		    all[i].cluster != c->file.cluster || all[i].last >= c->file.last)
 			continue;
 		snprintf(sent, sizeof(sent), "%s" FSD_ARCHIVE_SENT,
 			 fsd_archived_name(&all[i], name));
@@ -92,12 +92,12 @@ static int note_sent(const struct fsd_courier *c)
 	return fsync(c->dir_fd) ? -errno : 0;
 }
 
-static void upload_failed(struct fsd_courier *c, const char *why)
+static void upload_failed(struct fsd_uploader *c, const char *why)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	uint64_t ms = RETRY_MS << (c->failures < 6 ? c->failures : 6);
 
-	if (c->carries_stamp) {
+	if (c->sends_stamp) {
 		if (!c->stamp_fails)
 			fsd_log('W', "the upload command failed for a mark file=%s error=\"%s\"",
 				fsd_stamp_name(&c->stamp, name), why);
@@ -112,11 +112,11 @@ static void upload_failed(struct fsd_courier *c, const char *why)
 		fsd_log('W',
 			"the upload command failed for a file; trying again file=%s "
 			"error=\"%s\"",
-			fsd_archived_name(&c->carries, name), why);
+			fsd_archived_name(&c->file, name), why);
 	c->not_before_ms = rlog_clock_ms() + (ms < RETRY_MAX_MS ? ms : RETRY_MAX_MS);
 }
 
-static void note_stamp_sent(struct fsd_courier *c)
+static void note_stamp_sent(struct fsd_uploader *c)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE], sent[FSD_ARCHIVED_NAME_SIZE + 8];
 
@@ -127,7 +127,7 @@ static void note_stamp_sent(struct fsd_courier *c)
 		c->stamp_fails = false;
 }
 
-static void end_upload(struct fsd_courier *c)
+static void end_upload(struct fsd_uploader *c)
 {
 	char why[FSD_FAILURE_SIZE], name[FSD_ARCHIVED_NAME_SIZE];
 	int rv = c->child.pid ? fsd_child_poll(&c->child) : -EINPROGRESS;
@@ -138,14 +138,14 @@ static void end_upload(struct fsd_courier *c)
 		if (c->child.code < 0 || c->child.code == NOT_READ_BACK)
 			c->version = (struct fsd_file_version){0};
 		/* A file that is gone, or was damaged, is no failure of the command. The upkeep reports the loss. */
-		if (c->carries_stamp ||
-		    !faccessat(c->dir_fd, fsd_archived_name(&c->carries, name), F_OK, 0) ||
+		if (c->sends_stamp ||
+		    !faccessat(c->dir_fd, fsd_archived_name(&c->file, name), F_OK, 0) ||
 		    errno != ENOENT)
 			upload_failed(c, failure_of(&c->child, why));
 		return;
 	}
 	c->has_uploaded = true;
-	if (c->carries_stamp) {
+	if (c->sends_stamp) {
 		note_stamp_sent(c);
 		return;
 	}
@@ -156,9 +156,9 @@ static void end_upload(struct fsd_courier *c)
 	}
 	if (c->failures)
 		fsd_log('I', "the upload command works again");
-	if (c->carries.is_base)
+	if (c->file.is_base)
 		fsd_log('I', "the upload command accepted a base backup file=%s",
-			fsd_archived_name(&c->carries, name));
+			fsd_archived_name(&c->file, name));
 	if (c->failures)
 		c->stamp_not_before_ms = 0;
 	c->failures = 0;
@@ -166,20 +166,20 @@ static void end_upload(struct fsd_courier *c)
 }
 
 /* In the upload's child: verifies the file. Returns 0, or an exit code if it must not be uploaded. */
-static int read_back(void *courier)
+static int read_back(void *uploader)
 {
-	struct fsd_courier *c = courier;
+	struct fsd_uploader *c = uploader;
 
-	return fsd_read_back(c->dir_fd, &c->carries, &c->version) ? NOT_READ_BACK : 0;
+	return fsd_read_back(c->dir_fd, &c->file, &c->version) ? NOT_READ_BACK : 0;
 }
 
-static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp, bool reads_back)
+static void start_upload(struct fsd_uploader *c, const char *name, bool is_stamp, bool reads_back)
 {
 	char path[PATH_MAX + FSD_ARCHIVED_NAME_SIZE], why[FSD_FAILURE_SIZE];
 
 	assert(!c->child.pid); /* one upload at a time keeps the order */
 	snprintf(path, sizeof(path), "%s/%s", c->dir, name);
-	c->carries_stamp = is_stamp;
+	c->sends_stamp = is_stamp;
 	c->not_before_ms = 0;
 	c->child = SHELL(c->command, path, NULL);
 	c->child.prepare = reads_back ? read_back : NULL;
@@ -188,7 +188,7 @@ static void start_upload(struct fsd_courier *c, const char *name, bool is_stamp,
 		upload_failed(c, failure_of(&c->child, why));
 }
 
-static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
+static void start_stamp(struct fsd_uploader *c, const struct fsd_stamp *stamp)
 {
 	char name[FSD_ARCHIVED_NAME_SIZE];
 
@@ -198,7 +198,7 @@ static void start_stamp(struct fsd_courier *c, const struct fsd_stamp *stamp)
 
 /* Writes a gap stamp if `file` does not continue the uploaded log. Its upload removes the name of the previous part, which
  * would hide that a part between them is missing. */
-static int note_gap(const struct fsd_courier *c, const struct fsd_catalog *spool,
+static int note_gap(const struct fsd_uploader *c, const struct fsd_catalog *spool,
 		    const struct fsd_archived *file)
 {
 	const uint64_t position = fsd_catalog_upload_position(spool, file->cluster);
@@ -211,18 +211,18 @@ static int note_gap(const struct fsd_courier *c, const struct fsd_catalog *spool
 }
 
 /* Begins the upload of a file. While the store is away, an unchanged file is not read back again for each attempt. */
-static void start_file(struct fsd_courier *c, const struct fsd_catalog *spool,
+static void start_file(struct fsd_uploader *c, const struct fsd_catalog *spool,
 		       const struct fsd_archived *file)
 {
 	const int rv = note_gap(c, spool, file);
-	bool is_read = !fsd_archived_compare(file, &c->carries);
+	bool is_read = !fsd_archived_compare(file, &c->file);
 	char name[FSD_ARCHIVED_NAME_SIZE];
 	struct stat st = {0};
 
 	is_read &= !fstatat(c->dir_fd, fsd_archived_name(file, name), &st, 0) &&
 		   fsd_file_version_equals(c->version, fsd_file_version_of(&st));
-	c->carries = *file;
-	c->carries_stamp = false;
+	c->file = *file;
+	c->sends_stamp = false;
 	c->version = rv ? (struct fsd_file_version){0} : fsd_file_version_of(&st);
 	if (rv)
 		upload_failed(c, strerror(-rv));
@@ -231,7 +231,7 @@ static void start_file(struct fsd_courier *c, const struct fsd_catalog *spool,
 }
 
 /* Begins the next upload. Returns false if nothing is due. */
-static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
+static bool start_next(struct fsd_uploader *c, const struct fsd_catalog *spool)
 {
 	const uint64_t now = rlog_clock_ms();
 
@@ -255,7 +255,7 @@ static bool start_next(struct fsd_courier *c, const struct fsd_catalog *spool)
 	return true;
 }
 
-void fsd_courier_turn(struct fsd_courier *c)
+void fsd_uploader_turn(struct fsd_uploader *c)
 {
 	struct fsd_catalog spool = {0};
 	int rv;
@@ -272,28 +272,28 @@ void fsd_courier_turn(struct fsd_courier *c)
 	fsd_catalog_clear(&spool);
 }
 
-void fsd_courier_hurry(struct fsd_courier *c)
+void fsd_uploader_hurry(struct fsd_uploader *c)
 {
 	c->not_before_ms = c->idle_not_before_ms = c->stamp_not_before_ms = 0;
 }
 
-bool fsd_courier_carries_idle_mark(const struct fsd_courier *c)
+bool fsd_uploader_sends_idle_mark(const struct fsd_uploader *c)
 {
-	return c->child.pid && c->carries_stamp && c->stamp.kind == FSD_STAMP_IDLE;
+	return c->child.pid && c->sends_stamp && c->stamp.kind == FSD_STAMP_IDLE;
 }
 
-void fsd_courier_offer_idle_mark(struct fsd_courier *c, const struct fsd_stamp *idle)
+void fsd_uploader_offer_idle_mark(struct fsd_uploader *c, const struct fsd_stamp *idle)
 {
 	c->has_idle_mark = true;
 	c->idle = *idle;
 }
 
-bool fsd_courier_has_place(const struct fsd_courier *c)
+bool fsd_uploader_has_place(const struct fsd_uploader *c)
 {
 	return !c->command || c->has_uploaded;
 }
 
-size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest)
+size_t fsd_uploader_backlog(const struct fsd_uploader *c, uint64_t *oldest)
 {
 	AUTO_FREE struct fsd_archived *all = NULL;
 	size_t count, unsent = 0;
@@ -308,12 +308,12 @@ size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest)
 	return unsent;
 }
 
-const char *fsd_courier_problem(const struct fsd_courier *c)
+const char *fsd_uploader_problem(const struct fsd_uploader *c)
 {
 	return c->failures ? c->problem : NULL;
 }
 
-bool fsd_courier_rests(const struct fsd_courier *c)
+bool fsd_uploader_is_idle(const struct fsd_uploader *c)
 {
 	return !c->command || (!c->child.pid && c->not_before_ms);
 }

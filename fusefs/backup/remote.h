@@ -12,12 +12,12 @@
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
 
-/* The courier uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
+/* The uploader uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
  * file becomes empty, and its name tells a later start where the archive ends. Stamps of steps and origins go first. When no
- * file waits, the courier uploads the idle mark now and then. The failure of a stamp delays no other file.
+ * file waits, the uploader uploads the idle mark now and then. The failure of a stamp delays no other file.
  *
  * Each file is read back before its upload, so a damaged one never reaches the store. */
-struct fsd_courier {
+struct fsd_uploader {
 	const char *command; /* for sh, with the file as $1; NULL: nothing is uploaded */
 	const char *dir;     /* absolute */
 	int dir_fd;
@@ -25,35 +25,35 @@ struct fsd_courier {
 	bool notes_gaps; /* nothing lists the store, so a file that is lost before its upload gets a gap stamp */
 	/* private; zeros at first */
 	struct fsd_child child;
-	struct fsd_archived carries;
+	struct fsd_archived file;
 	struct fsd_file_version version; /* of that file, at its last attempt */
 	unsigned failures;
 	uint64_t not_before_ms;
 	char problem[128];
-	bool has_idle_mark, carries_stamp, stamp_fails, has_uploaded;
-	struct fsd_stamp idle, stamp; /* the offered one, and the carried one */
+	bool has_idle_mark, sends_stamp, stamp_fails, has_uploaded;
+	struct fsd_stamp idle, stamp; /* the offered one, and the one that is being sent */
 	uint64_t idle_not_before_ms, stamp_not_before_ms;
 };
 
 /* Takes the result of a command that has ended, and starts the next one. Does not wait. */
-void fsd_courier_turn(struct fsd_courier *c);
+void fsd_uploader_turn(struct fsd_uploader *c);
 /* Is every file uploaded, or has the last attempt failed? */
-bool fsd_courier_rests(const struct fsd_courier *c);
+bool fsd_uploader_is_idle(const struct fsd_uploader *c);
 /* Makes the next turn act at once, whatever pause it was in. */
-void fsd_courier_hurry(struct fsd_courier *c);
+void fsd_uploader_hurry(struct fsd_uploader *c);
 
 /* Is the idle mark being uploaded? It must not be removed then. */
-bool fsd_courier_carries_idle_mark(const struct fsd_courier *c);
+bool fsd_uploader_sends_idle_mark(const struct fsd_uploader *c);
 /* The directory has this new idle mark. */
-void fsd_courier_offer_idle_mark(struct fsd_courier *c, const struct fsd_stamp *idle);
+void fsd_uploader_offer_idle_mark(struct fsd_uploader *c, const struct fsd_stamp *idle);
 /* Is it known that the store exists? True without an upload command, or after its first success. */
-bool fsd_courier_has_place(const struct fsd_courier *c);
+bool fsd_uploader_has_place(const struct fsd_uploader *c);
 
 /* Returns the number of files that wait, and the lowest of their last entries in `*oldest`: UINT64_MAX if none waits, 0 if the
  * directory cannot be read. */
-size_t fsd_courier_backlog(const struct fsd_courier *c, uint64_t *oldest);
+size_t fsd_uploader_backlog(const struct fsd_uploader *c, uint64_t *oldest);
 /* Why the last upload failed, or NULL. */
-const char *fsd_courier_problem(const struct fsd_courier *c);
+const char *fsd_uploader_problem(const struct fsd_uploader *c);
 
 /* ---- downloads ---------------------------------------------------------------------------------- */
 

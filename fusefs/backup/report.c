@@ -27,10 +27,10 @@ static bool is_disk_low(const char *dir)
 							(uint64_t)disk.f_blocks * disk.f_frsize);
 }
 
-void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_courier *courier,
+void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_uploader *uploader,
 			     bool is_last)
 {
-	const char *problem = r->problem ? r->problem : fsd_courier_problem(courier);
+	const char *problem = r->problem ? r->problem : fsd_uploader_problem(uploader);
 	uint64_t oldest_unsent;
 	json_t *json;
 	size_t unsent;
@@ -43,7 +43,7 @@ void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_cour
 		problem = FSD_RIVALS_TEXT;
 	if (!problem && r->is_unchecked)
 		problem = FSD_UNCHECKED_TEXT;
-	unsent = fsd_courier_backlog(courier, &oldest_unsent);
+	unsent = fsd_uploader_backlog(uploader, &oldest_unsent);
 	if (!r->is_damaged)
 		advance(r, oldest_unsent);
 	json = json_pack("{s:s, s:o, s:b, s:o*}", "command", "archive", "directory",

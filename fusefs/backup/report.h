@@ -33,7 +33,7 @@ struct fsd_archive_report {
 };
 
 /* Reports, at most once a second unless `is_last`. A daemon that is away or too old is no error. */
-void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_courier *courier,
+void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_uploader *uploader,
 			     bool is_last);
 
 #endif
