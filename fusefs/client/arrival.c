@@ -13,7 +13,7 @@
 #define STEADY_MS FSD_APP_REPORT_MS
 #define FAILURES_MAX 2 /* on each node */
 
-struct sight {
+struct summary {
 	unsigned supervised, hopeful, running; /* numbers of nodes */
 	uint64_t failures;
 	char why[FSD_SHOWN_SIZE];
@@ -26,12 +26,12 @@ static bool lacks_address(const json_t *status, const json_t *node)
 }
 
 /* Sums up the members' reports in `s`. `first` is the status at the start of the wait. */
-static void look(const json_t *status, const json_t *first, bool elsewhere, struct sight *s)
+static void look(const json_t *status, const json_t *first, bool elsewhere, struct summary *s)
 {
 	const json_t *reports = json_object_get(status, "application");
 	char address[FSD_SHOWN_SIZE], cause[FSD_SHOWN_SIZE];
 
-	*s = (struct sight){.why = "no 'dqlitefs run' starts it"};
+	*s = (struct summary){.why = "no 'dqlitefs run' starts it"};
 	for (size_t i = 0; i < json_array_size(reports); i++) {
 		json_t *r = json_array_get(reports, i);
 		const uint64_t failures = fsd_number_at(r, "failures");
@@ -68,7 +68,7 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 	const uint64_t begin_ms = rlog_clock_ms();
 	uint64_t changed_ms = 0; /* since `begin_ms` */
 	json_auto_t *first = NULL;
-	struct sight now, last = {0};
+	struct summary now, last = {0};
 
 	for (bool is_explained = false;; usleep(LOOK_US), last = now) {
 		json_auto_t *status = fsd_query_call(q, fsd_client_brief_status());
