@@ -9,8 +9,8 @@
 #include "client/arrival.h"
 #include "client/client.h"
 #include "client/clusters.h"
+#include "client/may_stop.h"
 #include "client/move.h"
-#include "client/spare.h"
 #include "client/units.h"
 #include "scope.h"
 
@@ -39,15 +39,15 @@ static bool find(struct node *n, const char *mountpoint)
 						   1, "partial", 1));
 	n->is_found = status;
 	n->is_tiebreaker = fsd_flag_at(status, "tiebreaker");
-	n->was_drained = fsd_spare_is_drained(status);
+	n->was_drained = fsd_status_is_drained(status);
 	return n->is_found;
 }
 
 static bool may_go(const struct node *n, const struct options *o)
 {
-	const enum fsd_spare spare = fsd_spare_ask(&n->mount);
+	const enum fsd_may_stop answer = fsd_may_stop_ask(&n->mount);
 
-	return spare == FSD_SPARE_YES || (spare == FSD_SPARE_AT_RISK && o->is_forced);
+	return answer == FSD_MAY_STOP_YES || (answer == FSD_MAY_STOP_AT_RISK && o->is_forced);
 }
 
 static bool set_drained(struct node *n, bool on, bool is_forced)
@@ -74,7 +74,7 @@ static bool is_replaced(struct node *n, const struct options *o)
 		return false;
 	fsd_client_text(status, "leader.address", n->leader);
 	if (!fsd_says_at(status, "role", "leader") &&
-	    (n->is_tiebreaker || fsd_spare_is_drained(status)))
+	    (n->is_tiebreaker || fsd_status_is_drained(status)))
 		return true;
 	fsd_complain("this node leads again, or is no longer drained: repeat the command");
 	return false;
@@ -206,7 +206,7 @@ static bool print_state(const char *path, const struct node *n)
 	json_auto_t *status =
 		n->is_found ? fsd_client_ask(n->mount.source, fsd_client_brief_status()) : NULL;
 	json_t *leader = json_object_get(status, "leader");
-	const bool is_drained = fsd_spare_is_drained(status);
+	const bool is_drained = fsd_status_is_drained(status);
 	char shown[FSD_SHOWN_SIZE];
 
 	printf("%s: ", fsd_shown(path, shown));

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include "client/facts.h"
-#include "client/spare.h"
+#include "client/may_stop.h"
 #include "node/json.h"
 #include "node/parse.h"
 #include "notify/cluster_state.h"
@@ -93,7 +93,7 @@ static void look(struct notifier *n)
 		inherit(n, fsd_notify_own_fact(status, FSD_NOTIFY_TOPIC));
 	n->has_looked = true;
 	n->level = fsd_notify_level(conditions);
-	n->is_drained = fsd_spare_is_drained(status);
+	n->is_drained = fsd_status_is_drained(status);
 	fsd_notify_see(status, conditions, last, &observed);
 	reason = fsd_notify_decide(&n->policy, &observed, rlog_clock_ms());
 	if (reason != FSD_NOTIFY_NOTHING) {

@@ -1,6 +1,6 @@
-/* See spare.h. The voters that stay must be a majority. A drained voter does not stay, because its operator was told that it
+/* See may_stop.h. The voters that stay must be a majority. A drained voter does not stay, because its operator was told that it
  * may go. The daemon asks each voter now, so that the drain of a moment ago counts too. */
-#include "client/spare.h"
+#include "client/may_stop.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -18,7 +18,7 @@ static bool is_drained(const json_t *status, const json_t *node, const char *key
 	return fsd_flag_at(node, key);
 }
 
-bool fsd_spare_is_drained(json_t *status)
+bool fsd_status_is_drained(json_t *status)
 {
 	return is_drained(status, status, "follow_writer.drained");
 }
@@ -85,7 +85,7 @@ static void complain_of_majority(const json_t *status, const struct fsd_voters *
 		     causes[0] ? "repair that" : "add a node");
 }
 
-static enum fsd_spare decide(const json_t *status, const struct fsd_voters *v)
+static enum fsd_may_stop decide(const json_t *status, const struct fsd_voters *v)
 {
 	const bool votes =
 		fsd_says_at(fsd_entry_about(fsd_at(status, "members"), status), "role", "voter");
@@ -93,21 +93,21 @@ static enum fsd_spare decide(const json_t *status, const struct fsd_voters *v)
 	if (votes && v->count == 1) {
 		fsd_complain("no other node can become the leader: add one with --join, or stop "
 			     "this node without draining");
-		return FSD_SPARE_IMPOSSIBLE;
+		return FSD_MAY_STOP_NO;
 	}
 	if (!fsd_at(status, "leader.node")) {
 		fsd_complain(
 			"there is no leader now: start the nodes that 'dqlitefs status' misses");
-		return FSD_SPARE_IMPOSSIBLE;
+		return FSD_MAY_STOP_NO;
 	}
 	/* A node with a full disk is no help to the others. */
 	if (!votes || v->healthy >= v->needed || fsd_flag_at(status, "disk_full"))
-		return FSD_SPARE_YES;
+		return FSD_MAY_STOP_YES;
 	complain_of_majority(status, v);
-	return FSD_SPARE_AT_RISK;
+	return FSD_MAY_STOP_AT_RISK;
 }
 
-enum fsd_spare fsd_spare_ask(const struct fsd_mountinfo *node)
+enum fsd_may_stop fsd_may_stop_ask(const struct fsd_mountinfo *node)
 {
 	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_MS;
 
@@ -116,7 +116,7 @@ enum fsd_spare fsd_spare_ask(const struct fsd_mountinfo *node)
 		const struct fsd_voters v = fsd_voters_of(status);
 
 		if (!status)
-			return FSD_SPARE_IMPOSSIBLE;
+			return FSD_MAY_STOP_NO;
 		if (!may_recover || rlog_clock_ms() >= until_ms ||
 		    (v.healthy >= v.needed && fsd_at(status, "leader.node")))
 			return decide(status, &v);
