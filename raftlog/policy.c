@@ -14,7 +14,8 @@ struct policy_call {
 	int result;
 };
 
-/* The call ends late in the same turn, so that the caller finds the new policy in the status. */
+/* Changes the policy on the loop's thread: ends open joining, or sets the hold. The call ends late in the same turn, so that
+ * the caller finds the new policy in the status. */
 static int begin_call(struct rlog *l, struct rlog_call *call)
 {
 	struct policy_call *c = (struct policy_call *)call;

@@ -21,11 +21,11 @@
 
 #define LINE_BYTES 128
 
-/* The hold's serial is the time, which orders the decisions of nodes that have not heard of each other's. */
 struct rlog_policy rlog_policy_with_hold(struct rlog_policy policy, unsigned level)
 {
 	const uint64_t now = (uint64_t)time(NULL);
 
+	/* The hold's serial is the time, which orders the decisions of nodes that have not heard of each other's. */
 	if (policy.hold_serial < RLOG_HOLD_SERIAL_MAX)
 		policy.hold_serial = policy.hold_serial < now ? now : policy.hold_serial + 1;
 	policy.hold_level = (uint16_t)level;

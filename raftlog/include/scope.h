@@ -53,7 +53,7 @@ static inline void rlog_scope_closedir(DIR *const *dir)
 	errno = error;
 }
 
-/* `variable` is the address of a pointer of any type. */
+/* Frees the pointer at the address `variable`, which may be of any type, and keeps errno. */
 static inline void rlog_scope_free(const void *variable)
 {
 	const int error = errno;

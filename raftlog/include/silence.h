@@ -1,4 +1,4 @@
-/* A loop that is held up, as by a disk, sends nothing and publishes no new view. */
+/* Tells whether this node's Raft loop is held up, as by a disk. It then sends nothing, and publishes no new view. */
 #ifndef RAFTLOG_SILENCE_H
 #define RAFTLOG_SILENCE_H
 

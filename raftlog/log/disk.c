@@ -197,8 +197,6 @@ static int real_sync_dir(struct rlog_disk *d)
 
 #define EXT4_KEEPS 4096 /* blocks, or a fiftieth of all if that is less: nobody gets them */
 
-/* Counts the superuser's reserve, because the daemon is root. Does not count what ext4 keeps for itself, although ext4
- * reports that as free. A file system without blocks (tmpfs with size=0) has no limit. */
 uint64_t rlog_free_bytes(int fd)
 {
 	struct statvfs about;
@@ -206,6 +204,8 @@ uint64_t rlog_free_bytes(int fd)
 
 	if (fstatvfs(fd, &about) < 0 || about.f_blocks == 0)
 		return UINT64_MAX;
+	/* The superuser's reserve counts, because the daemon is root. What ext4 keeps for itself does not, although ext4
+	 * reports that as free. */
 	keeps = about.f_blocks / 50 < EXT4_KEEPS ? about.f_blocks / 50 : EXT4_KEEPS;
 	blocks = about.f_bfree > keeps ? about.f_bfree - keeps : 0;
 	return (blocks > about.f_bavail ? blocks : about.f_bavail) * about.f_frsize;

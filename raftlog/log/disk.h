@@ -25,8 +25,9 @@ struct rlog_disk {
 	int (*allocate)(struct rlog_disk *d, int handle, uint64_t bytes);
 	/* Wait until what a process that was killed had begun to write to the file is written, and make that durable. */
 	int (*settle)(struct rlog_disk *d, int handle);
-	int (*rename)(struct rlog_disk *d, const char *from, const char *to);  /* -EEXIST */
-	int (*replace)(struct rlog_disk *d, const char *from, const char *to); /* or in its place */
+	/* If `to` exists, the first returns -EEXIST, and the second replaces it. */
+	int (*rename)(struct rlog_disk *d, const char *from, const char *to);
+	int (*replace)(struct rlog_disk *d, const char *from, const char *to);
 	int (*unlink)(struct rlog_disk *d, const char *name);
 	int (*sync_dir)(struct rlog_disk *d);
 	/* Bytes that are free, or NULL: not known. */

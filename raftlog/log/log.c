@@ -60,7 +60,7 @@ struct rlog_log {
 
 	struct rlog_index index;
 	uint64_t durable, placed, delivered, committed;
-	uint64_t spread;	/* no member is known to lack those up to here */
+	uint64_t spread;	/* every answering member has the entries up to here */
 	uint64_t truncate_from; /* of the truncation that is staged; 0: none */
 
 	/* Payloads of [first, index.last], at their index modulo the room. */
@@ -338,7 +338,7 @@ static uint64_t next_bytes(const struct rlog_log *l)
 	return bytes;
 }
 
-/* Chooses the file for the next segment. */
+/* Chooses the file for the next segment: an old segment of the same size if one was kept, or else a new name. */
 static void spare_fill(struct rlog_log *l, struct rlog_log_spare *s, uint64_t bytes)
 {
 	assert(bytes % RLOG_BLOCK == 0);
@@ -361,7 +361,7 @@ static void surplus_remove(struct rlog_log *l)
 	}
 }
 
-/* Frees the old segments, because other files need the space more. */
+/* Removes the files of old segments that were kept for reuse, because other files need the space more. */
 static void give_used_back(struct rlog_log *l)
 {
 	while (l->spares.used_count > 0)
@@ -703,7 +703,8 @@ static uint64_t choose_batch(struct rlog_log *l, size_t *bytes)
 	return last;
 }
 
-/* A direct write hands each run of physical pages to the disk separately, so a large one is much faster from huge pages. */
+/* Allocates an aligned buffer for a direct write, from huge pages if it is large; NULL without memory. Such a write hands
+ * each run of physical pages to the disk separately, so huge pages make it much faster. */
 static uint8_t *stage_alloc(size_t bytes)
 {
 	const size_t huge_bytes = bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES;
@@ -1325,7 +1326,6 @@ int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image)
 	return 0;
 }
 
-/* Where space is plentiful, the file is kept for a later segment, or its removal is left to rlog_log_spare_make(). */
 bool rlog_log_removal_begin(struct rlog_log *l, struct rlog_log_removal *r)
 {
 	const struct rlog_log_segment *first = &l->segments[0];
@@ -1339,6 +1339,7 @@ bool rlog_log_removal_begin(struct rlog_log *l, struct rlog_log_removal *r)
 	}
 	*r = (struct rlog_log_removal){.kept.bytes = first->bytes};
 	rlog_segment_name(r->name, first->seq);
+	/* Where space is plentiful, the file is kept for a later segment, or its removal is left to rlog_log_spare_make(). */
 	if (!has_space(l->d, RLOG_USED_MAX * first->bytes)) {
 		give_used_back(l);
 	} else if (l->spares.used_count < RLOG_USED_MAX && first->bytes == l->opt.segment_bytes) {
@@ -1725,7 +1726,7 @@ static void remove_spares(struct rlog_log *l)
 		l->d->unlink(l->d, s.names[i]);
 }
 
-/* The snapshot and the log must belong together:
+/* Checks that the log continues the snapshot, and completes an installation that a crash has cut short. 0 or -errno.
  *
  *   the log                              | what that is
  *   -------------------------------------+----------------------------------------------------------

@@ -55,11 +55,11 @@ int rlog_log_flush(struct rlog_log *l);
 
 /* ---- the term, the vote and the entries ---- */
 
-/* Term and vote: one block write, two checksummed slots used in turn, durable on return.
+/* Do the term and the vote still have to be stored, because the disk was full?
  *
- * On a copy-on-write file system even an overwrite needs space. After -ENOSPC the log keeps the new values in memory
- * and owes them to the disk: rlog_log_write_begin() stores them before it hands out another write. Until then the owner
- * must not send any message. */
+ * They are one block, written to two checksummed slots in turn, and normally durable when they are set. But on a
+ * copy-on-write file system even an overwrite needs space. After -ENOSPC the log keeps the new values in memory, and
+ * rlog_log_write_begin() stores them before it hands out another write. Until then the owner must not send any message. */
 bool rlog_log_owes_meta(const struct rlog_log *l);
 void rlog_log_meta(const struct rlog_log *l, uint64_t *term, uint64_t *voted_for);
 int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for);
@@ -68,7 +68,7 @@ int rlog_log_set_meta(struct rlog_log *l, uint64_t term, uint64_t voted_for);
 bool rlog_log_is_contradicted(const struct rlog_log *l);
 int rlog_log_set_contradicted(struct rlog_log *l, bool is_contradicted);
 
-/* The entries up to `index` are committed. That costs no write: the records of later entries carry it. */
+/* Notes that the entries up to `index` are committed. That costs no write: the records of later entries carry it. */
 void rlog_log_note_committed(struct rlog_log *l, uint64_t index);
 /* The highest index that rlog_log_note_committed() has noted, or that was found when the log was opened; 0: none. */
 uint64_t rlog_log_committed(const struct rlog_log *l);
@@ -111,10 +111,11 @@ void rlog_log_write_end(struct rlog_log *l, int64_t result);
 /* Has a write, a restart of the log, or the term and vote, found the disk full and not succeeded since? */
 bool rlog_log_is_stalled(const struct rlog_log *l);
 
-/* Entries up to `index` are delivered: their payloads may leave memory, oldest first, when the cache
- * is over its bound. Others are always kept. */
+/* Notes that the entries up to `index` are delivered. Only such payloads leave memory, oldest first, when the cache is over
+ * its bound. */
 void rlog_log_delivered(struct rlog_log *l, uint64_t index);
-/* Every answering member has the entries up to `index`, so they will rarely be read again. */
+/* Notes that every answering member has the entries up to `index`. They will rarely be read again, so they leave the cache
+ * early. */
 void rlog_log_spread(struct rlog_log *l, uint64_t index);
 
 /* ---- spare segments, and room ---- */
@@ -152,7 +153,8 @@ struct rlog_log_next {
 };
 bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next);
 void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next);
-/* Returns 0, -ENOSPC or -ENOMEM (nothing has changed), or -EIO (the log accepts no more writes). */
+/* Makes the segment that `next` has created the one that is written. Returns 0, -ENOSPC or -ENOMEM (nothing has changed), or
+ * -EIO (the log accepts no more writes). */
 int rlog_log_segment_end(struct rlog_log *l, const struct rlog_log_next *next);
 
 /* What may still be staged so that rlog_log_write_begin() will not fail for lack of space. */
@@ -208,8 +210,8 @@ int rlog_places_read(struct rlog_disk *d, const struct rlog_places *places, rlog
 
 /* The log's newest snapshot, or NULL. */
 const struct rlog_snapshot *rlog_log_snapshot(const struct rlog_log *l);
-/* `image` has been stored (rlog_snapshot_store()) and is the snapshot from now on; a reference is taken.
- * 0, or -errno when it is not one of this cluster. */
+/* Makes `image`, which rlog_snapshot_store() has stored, the log's snapshot, and takes a reference. Returns 0, or -errno if
+ * it is not one of this cluster. */
 int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image);
 /* Removes segments from the front whose entries the snapshot covers, as long as `keep_bytes` of segments remain. A file
  * that cannot be removed stays, with the later ones, until the next call. */

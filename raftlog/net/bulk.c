@@ -32,7 +32,6 @@ void rlog_bulk_push(struct rlog_bulk *b, struct rlog_frame *f)
 	b->last = f;
 }
 
-/* A socket that does not tell gets the largest quantum. */
 void rlog_bulk_measure(struct rlog_bulk *b, int fd)
 {
 	struct tcp_info info = {0};
@@ -42,6 +41,7 @@ void rlog_bulk_measure(struct rlog_bulk *b, int fd)
 	if (b->taken < smaller(b->quantum, MEASURE_BYTES))
 		return;
 	b->taken = 0;
+	/* A socket that does not tell gets the largest quantum. */
 	if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0)
 		quantum = smaller((size_t)info.tcpi_snd_cwnd * info.tcpi_snd_mss / 2, quantum);
 	if (quantum < RLOG_QUANTUM_MIN)
@@ -141,7 +141,6 @@ bool rlog_slice_begins(const uint8_t *bytes)
 	return memcmp(bytes, magic, sizeof magic) == 0;
 }
 
-/* The buffer grows as the bytes arrive, so that a claimed length allocates nothing. */
 int rlog_slices_add(struct rlog_slices *s, const uint8_t *at, size_t have, size_t *need)
 {
 	struct reader r = {.at = at + sizeof magic, .left = RLOG_SLICE_HEADER - sizeof magic};
@@ -154,6 +153,7 @@ int rlog_slices_add(struct rlog_slices *s, const uint8_t *at, size_t have, size_
 	*need = RLOG_SLICE_HEADER + len;
 	if (have < *need)
 		return -EAGAIN;
+	/* The buffer grows as the bytes arrive, so that a claimed length allocates nothing. */
 	if (before + len > s->room) {
 		const size_t room = before + len + smaller(before + len, missing);
 		uint8_t *bytes = realloc(s->bytes, room);

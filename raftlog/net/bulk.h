@@ -35,7 +35,7 @@ struct rlog_bulk {
 
 /* Queues the frame `f`, and takes it over. */
 void rlog_bulk_push(struct rlog_bulk *b, struct rlog_frame *f);
-/* Keeps the quantum in step with the TCP socket `fd`. */
+/* Adjusts the quantum, the most that is handed to the kernel at once, to the congestion window of the TCP socket `fd`. */
 void rlog_bulk_measure(struct rlog_bulk *b, int fd);
 /* Returns the next frame or slice to send, when `unsent` bytes are still queued before it; NULL: nothing yet, or out of
  * memory. A slice points into its frame, so the last slice has that frame as its `next`, with no bytes. The caller frees

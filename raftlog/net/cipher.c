@@ -102,12 +102,12 @@ static bool write_records(struct rlog_cipher *c, const uint8_t *bytes, size_t le
 	return true;
 }
 
-/* Small pieces are collected, so that they share a record. */
 size_t rlog_cipher_seal(struct rlog_cipher *c, const struct iovec *iov, unsigned count)
 {
 	uint8_t record[RECORD_BYTES];
 	size_t collected = 0, total = 0;
 
+	/* Small pieces are collected, so that they share a record. */
 	for (unsigned i = 0; i < count && total < BATCH_BYTES; i++) {
 		const uint8_t *at = iov[i].iov_base;
 		size_t left = smaller(iov[i].iov_len, BATCH_BYTES - total);
@@ -189,7 +189,8 @@ bool rlog_cipher_is_within_record(const struct rlog_cipher *c)
 
 /* ---- life --------------------------------------------------------------------------------- */
 
-/* Takes over an encrypted session without a socket, also on failure. Returns NULL when out of memory. */
+/* Creates a cipher for an encrypted session without a socket. Takes the session over, also on failure. Returns NULL when out
+ * of memory. */
 static struct rlog_cipher *cipher_new(struct rlog_session *session)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;

@@ -14,7 +14,7 @@
 
 struct rlog_cipher;
 
-/* NULL is allowed. */
+/* Frees the cipher and its TLS session. NULL is allowed. */
 void rlog_cipher_free(struct rlog_cipher *c);
 
 /* Encrypts the beginning of `iov`, after the previous output has been sent. Returns the number of bytes taken from
@@ -22,7 +22,7 @@ void rlog_cipher_free(struct rlog_cipher *c);
 size_t rlog_cipher_seal(struct rlog_cipher *c, const struct iovec *iov, unsigned count);
 /* The encrypted bytes that are not sent yet. */
 struct iovec rlog_cipher_output(struct rlog_cipher *c);
-/* The first `bytes` of the output have been sent. True if that was all of it. */
+/* Notes that the first `bytes` of the output have been sent. Returns true if that was all of it. */
 bool rlog_cipher_sent(struct rlog_cipher *c, size_t bytes);
 /* Sends the closure alert on the socket `fd`, if the socket has room. No send may be in progress. */
 void rlog_cipher_end_output(struct rlog_cipher *c, int fd);
@@ -51,16 +51,16 @@ int rlog_cipher_to_relay(struct rlog_cipher *c, int fd);
 
 struct rlog_handshake;
 
-/* Takes over the connected socket `fd`, also on failure. `accepted`: the other side dialled. Returns -errno, or the
- * signal: a socket of the caller's that reports end of file when the handshake has ended. A shutdown of the signal
- * aborts the handshake. */
+/* Starts a TLS handshake on a thread of its own. Takes over the connected socket `fd`, also on failure. `accepted`: the
+ * other side dialled. Returns -errno, or the signal: a socket of the caller's that reports end of file when the handshake
+ * has ended. A shutdown of the signal aborts the handshake. */
 int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted);
 
-/* Call it once, after the signal. Returns the blocking TCP socket and its cipher, which are the caller's, or -errno.
- * `*cipher` is NULL if the peer uses plain TCP and this node allows that. */
+/* Takes the result of a TLS handshake. Call it once, after the signal. Returns the blocking TCP socket and its cipher, which
+ * are the caller's, or -errno. `*cipher` is NULL if the peer uses plain TCP and this node allows that. */
 int rlog_handshake_result(struct rlog_handshake *h, struct rlog_cipher **cipher);
 
-/* Does not wait for the thread. NULL is allowed. */
+/* Releases the handshake, without waiting for its thread. NULL is allowed. */
 void rlog_handshake_free(struct rlog_handshake *h);
 
 #endif

@@ -18,7 +18,8 @@ struct rlog_compressor {
 	} recent[RLOG_COMPRESSOR_FRAMES];
 };
 
-/* Takes over `f`, and returns the frame to send on `c` instead, which may be `f`. */
+/* Compresses `f` for the connection `c`, if that pays. Takes over `f`, and returns the frame to send instead, which may be
+ * `f`. */
 struct rlog_frame *rlog_compressor_apply(struct rlog_compressor *z, const struct rlog_conn *c,
 					 struct rlog_frame *f);
 /* Releases the recent frames. Call it in every turn of the loop, and at the end. */

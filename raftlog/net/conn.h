@@ -139,7 +139,7 @@ bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f);
 void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f);
 /* Put what is queued into the ring. */
 void rlog_conn_flush(struct rlog_conn *c);
-/* Everything has been sent: tell the other side that nothing follows. */
+/* Tells the other side that no more bytes follow. Everything must have been sent. */
 void rlog_conn_end_output(struct rlog_conn *c);
 void rlog_conn_close(struct rlog_conn *c);
 /* Closes the connection, and returns a duplicate of its socket; negative on failure. With TLS it returns the plain end of a

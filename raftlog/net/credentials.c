@@ -73,7 +73,8 @@ static void measure(STACK_OF(X509) * chain, struct chain_life *life)
 	}
 }
 
-/* `life` changes only on success. */
+/* Verifies the certificate chain of `ctx` for `purpose` at the time `at`. Returns X509_V_OK and stores the chain's validity
+ * in `life`, or an X509_V_ERR_ code. */
 static int verify(SSL_CTX *ctx, int purpose, int64_t at, struct chain_life *life)
 {
 	X509_STORE_CTX *check = X509_STORE_CTX_new();
@@ -337,7 +338,8 @@ static bool shake_hands(SSL *client, SSL *server)
 	return SSL_is_init_finished(server);
 }
 
-/* A valid certificate can have a key with which TLS 1.3 cannot sign. So the node shakes hands with itself, in memory. */
+/* Tests the certificate by a TLS handshake with itself, in memory: a valid one can have a key with which TLS 1.3 cannot
+ * sign. Returns false with a line in `errmsg`. */
 static bool check_handshake(SSL_CTX *ctx, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	BIO *one = NULL, *other = NULL;
@@ -358,7 +360,8 @@ static bool check_handshake(SSL_CTX *ctx, const struct files *f, char errmsg[RLO
 			      f->paths[CERT], reason != NULL ? reason : "no reason is given");
 }
 
-/* Returns NULL with a line in `errmsg` if peers would reject the files at any time. */
+/* Loads the certificate files into a new context. Returns NULL with a line in `errmsg` if peers would reject them at any
+ * time. */
 static SSL_CTX *load(const struct files *f, struct chain_life *life, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
@@ -440,7 +443,8 @@ static bool is_valid(const struct chain_life *life, int64_t now)
 	return life->begins <= now && now < life->expires;
 }
 
-/* Returns false with a line in `errmsg` if the context in use stays. */
+/* Loads the changed files, and replaces the context in use. Returns false with a line in `errmsg` if they are unusable, or
+ * are not valid now while the old ones are. */
 static bool renew(struct rlog_credentials *c, const struct files *f, char errmsg[RLOG_ERRMSG_SIZE])
 	REQUIRES(c->lock)
 {
@@ -505,7 +509,8 @@ void rlog_credentials_expiry(struct rlog_credentials *c, struct rlog_tls_expiry 
 
 /* ---- life ---------------------------------------------------------------------------------- */
 
-/* The daemon changes its working directory. Links stay unresolved, because a renewal may swap one. */
+/* Makes `dir` an absolute path, because the daemon changes its working directory. Links stay unresolved, because a renewal
+ * may swap one. Returns false with a line in `errmsg`. */
 static bool make_absolute(const char *dir, char out[PATH_MAX], char errmsg[RLOG_ERRMSG_SIZE])
 {
 	char cwd[PATH_MAX] = "";
@@ -547,7 +552,7 @@ int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_c
 	return 0;
 }
 
-/* Needs no lock, because no other thread knows `c` any more. */
+/* Frees the credentials. Needs no lock, because no other thread knows `c` any more. */
 UNCHECKED void rlog_credentials_free(struct rlog_credentials *c)
 {
 	if (c == NULL)

@@ -13,10 +13,11 @@ struct rlog_credentials;
 /* Reads the files in `config->dir`. Returns 0, or -errno with one line in `errmsg`. */
 int rlog_credentials_open(struct rlog_credentials **out, const struct rlog_tls_config *config,
 			  char errmsg[RLOG_ERRMSG_SIZE]);
-/* NULL is allowed. */
+/* Frees the credentials. NULL is allowed. */
 void rlog_credentials_free(struct rlog_credentials *c);
 
-/* Sets what every connection between nodes needs, with or without certificates, whatever openssl.cnf says. */
+/* Makes the connection require TLS 1.3 and an authenticated peer, and use no tickets, whatever openssl.cnf says. Returns
+ * false on failure. */
 bool rlog_credentials_set_protocol(SSL *ssl);
 
 /* Both functions first read the files again if they have changed. */

@@ -70,7 +70,7 @@ static size_t block_max(size_t bytes)
 	return bytes - bytes / 8;
 }
 
-/* Compresses a sample from the middle of each quarter. */
+/* Is the frame worth compressing? Judges by a sample from the middle of each quarter. */
 static bool looks_compressible(const struct rlog_frame *f)
 {
 	char samples[SAMPLES * SAMPLE_BYTES], block[sizeof samples];

@@ -115,7 +115,7 @@ static inline bool rlog_net_is_member(const struct rlog_net *net, uint64_t id)
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));
-/* Allows one line a minute. */
+/* May a log line be written now? `lines` allows one a minute. */
 bool rlog_net_may_log(const struct rlog_net *net, struct rlog_allowance *lines);
 /* Counts that the connection `fd` is closed for the reason `why`, and logs at most one line a minute. `id` is the node that
  * it claimed to be, or 0. */
@@ -123,7 +123,7 @@ void rlog_net_refuse(struct rlog_net *net, int fd, uint64_t id, const char *why)
 /* Like rlog_net_refuse() for the `error` of the callback `closed` in conn.h. Does nothing if that is 0. */
 void rlog_net_refuse_content(struct rlog_net *net, int fd, uint64_t id, int error);
 
-/* Put this node's levels into a message of its own. */
+/* Puts the format levels that this node reads and needs into a message that it sends. */
 void rlog_net_stamp(const struct rlog_net *net, struct rlog_message *m);
 /* Can the sender of a greeting read the format level of this node's log? */
 bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message *m);
@@ -153,13 +153,13 @@ void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *memb
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
 /* Is `address` on a host that rlog_links_ask_at() has named, and that has been dialled? */
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
-/* Node `id` listens there, whatever the members' list says. */
+/* Notes that node `id` listens at `address`, whatever the members' list says, and dials it there. */
 void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
 /* The address of the other member `id` in the members' list; empty if it is not known. */
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
 /* Member `id` has reconnected, perhaps after a reboot. Checks the link to it, or dials it, at once. */
 void rlog_links_revive(struct rlog_net *net, uint64_t id);
-/* Node `id` has greeted this node, so its link no longer counts as lost. */
+/* Notes that node `id` has greeted this node, so that its link no longer counts as lost. */
 void rlog_links_lives(struct rlog_net *net, uint64_t id);
 /* Reports that all connections which node `id` has made are closed. */
 void rlog_links_silent(struct rlog_net *net, uint64_t id);

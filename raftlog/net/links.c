@@ -610,8 +610,6 @@ bool rlog_net_removed(const struct rlog_net *net)
 	return net->removed && !is_member_again(net);
 }
 
-/* A machine that has lost power closes nothing. The link would look sound until its next use, and a dial would wait for its
- * next attempt, for longer than a leader waits for a silent member. Any message makes the rebooted host reset the link. */
 void rlog_links_revive(struct rlog_net *net, uint64_t id)
 {
 	struct rlog_link *link = link_find(net, id);
@@ -619,6 +617,9 @@ void rlog_links_revive(struct rlog_net *net, uint64_t id)
 	if (link == NULL)
 		return;
 	turned(link, true);
+	/* A machine that has lost power closes nothing. The link would look sound until its next use, and a dial would wait
+	 * for its next attempt, for longer than a leader waits for a silent member. Any message makes the rebooted host
+	 * reset the link. */
 	if (link->conn == NULL || link->conn->state == CONN_DIALING ||
 	    rlog_conn_backs_off(link->conn))
 		dial_again(link);

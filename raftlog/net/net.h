@@ -117,7 +117,8 @@ void rlog_net_describe_refusals(const struct rlog_net *net, struct rlog_status *
 /* Takes the leader and `is_contradicted` from `status`, tells the members of a change, and sets `awaits_operator` and
  * `predecessor`. Call it whenever the status may have changed. */
 void rlog_net_review_split(struct rlog_net *net, struct rlog_status *status);
-/* The first returns `awaits_operator` of struct rlog_status. The second ends that wait, as rlog_continue() does. */
+/* rlog_net_awaits_operator() tells whether this node stays out of elections until an operator decides (split.c). The second
+ * function ends that wait, as rlog_continue() does. */
 bool rlog_net_awaits_operator(const struct rlog_net *net);
 void rlog_net_continue(struct rlog_net *net);
 /* Has a leader said that this node is no member, and has the node followed no leader since? */

@@ -28,7 +28,7 @@ struct relay {
 	struct flow out, in;
 };
 
-/* Notes what a failed call of OpenSSL waits for. False: the call has failed for good. */
+/* Notes what a failed call of OpenSSL waits for, and returns true. Returns false if the call has failed for good. */
 static bool only_waits(struct relay *r, int result)
 {
 	const short events = rlog_session_awaits(r->session, result);

@@ -67,7 +67,7 @@ static bool derive(const char *secret, const char *label, uint8_t *out, size_t o
 	return good;
 }
 
-/* Returns false with a line in `errmsg`. */
+/* Reads the shared secrets, and derives a pre-shared key from each, newest first. Returns false with a line in `errmsg`. */
 static bool read_keys(const struct rlog_tls_config *config, struct rlog_keyring *out,
 		      char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -145,7 +145,7 @@ void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out)
 	pthread_mutex_unlock(&s->lock);
 }
 
-/* Returns `count` if no key has that name. */
+/* Returns the position of the key with that name, or `count` if there is none. */
 static unsigned find_key(const struct rlog_key *keys, unsigned count, const uint8_t *name)
 {
 	unsigned i = 0;

@@ -25,13 +25,14 @@ struct rlog_keyring {
 /* Calls `config->read_secrets`. Returns 0, or -errno with one line in `errmsg`. */
 int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *config,
 		      char errmsg[RLOG_ERRMSG_SIZE]);
-/* NULL is allowed. */
+/* Frees the secrets. NULL is allowed. */
 void rlog_secrets_free(struct rlog_secrets *s);
 
 /* These two functions first read the secrets again, unless that was done a moment ago. */
-/* The caller wipes `out` with OPENSSL_cleanse() when it is done. */
+/* Copies the current keys to `out`, after reading the secrets again if that is due. The caller wipes `out` with
+ * OPENSSL_cleanse(). */
 void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out);
-/* Sets `secret_count`, `fingerprints` and `secret_warning`. */
+/* Fills in the part of the TLS state about the shared secrets: `secret_count`, `fingerprints` and `secret_warning`. */
 void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out);
 
 /* Is the chosen key of `ring` still one of the secrets? Waits for no file, so the loop may call it. */

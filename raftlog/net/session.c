@@ -34,7 +34,7 @@ struct rlog_tls {
 	_Atomic uint64_t refused;
 };
 
-/* Sessions run on detached threads, so OpenSSL must not free its state at exit. Only its first call can say that. */
+/* Keeps OpenSSL from freeing its state at exit, because sessions run on detached threads. Only its first call can say that. */
 __attribute__((constructor)) static void keep_openssl_at_exit(void)
 {
 	OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
@@ -112,7 +112,7 @@ uint64_t rlog_tls_refused(const struct rlog_tls *tls)
 
 /* ---- failures ----------------------------------------------------------------------------- */
 
-/* The reason of the last error of this thread. */
+/* The text of this thread's last OpenSSL error. */
 static const char *reason(void)
 {
 	const char *text = ERR_reason_error_string(ERR_peek_last_error());
@@ -129,7 +129,7 @@ static const char *remedy(const struct rlog_tls *tls)
 		       : "both nodes need the same secret, or certificates of one authority";
 }
 
-/* The other side has gone without a word, as a killed process does. */
+/* Has the call of OpenSSL failed because the peer closed the connection without an alert, as a killed process does? */
 static bool has_vanished(const struct rlog_session *s, int result)
 {
 	return SSL_get_error(s->ssl, result) == SSL_ERROR_SYSCALL ||
@@ -171,7 +171,7 @@ void rlog_session_log_read_error(struct rlog_session *s, int result)
 
 /* ---- the handshake ------------------------------------------------------------------------ */
 
-/* False: the time is over, or the owner has given up. */
+/* Waits until the socket has one of `events`. Returns false if the time is over, or the owner has given up. */
 static bool wait_for_net(const struct rlog_session *s, short events, uint64_t until_ms)
 {
 	struct pollfd at[2] = {{.fd = s->fd, .events = events}, {.fd = s->owner_fd}};
@@ -339,12 +339,12 @@ bool rlog_session_is_revoked(struct rlog_session *s)
 
 /* ---- sending ------------------------------------------------------------------------------ */
 
-/* OpenSSL refuses a key update while a write waits to be repeated, and a shutdown while an update waits to be sent. So an
- * update comes right before the write that follows a successful one. */
 int rlog_session_write(struct rlog_session *s, const void *bytes, int len)
 {
 	int rv;
 
+	/* OpenSSL refuses a key update while a write waits to be repeated, and a shutdown while an update waits to be sent.
+	 * So an update comes right before the write that follows a successful one. */
 	if (s->records >= RLOG_RECORDS_PER_KEY &&
 	    SSL_key_update(s->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1)
 		s->records = 0;

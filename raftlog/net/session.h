@@ -30,9 +30,9 @@ struct rlog_session {
 	unsigned records; /* sent with the current key */
 };
 
-/* Takes over the connected socket `fd`. Returns NULL, with `fd` closed, when out of memory. */
+/* Creates a session on the connected socket `fd`, and takes that over. Returns NULL, with `fd` closed, when out of memory. */
 struct rlog_session *rlog_session_new(struct rlog_tls *tls, int fd, bool accepted);
-/* NULL is allowed. */
+/* Frees the session. NULL is allowed. */
 void rlog_session_free(struct rlog_session *s);
 
 /* Makes `fd` non-blocking and starts the detached thread `run(arg)`, which uses the session from then on. Returns the

@@ -59,7 +59,8 @@ static int result_of(ssize_t returned)
 	return errno == EINTR || errno == EINPROGRESS ? -EAGAIN : -errno;
 }
 
-/* accept() and connect() have no MSG_DONTWAIT, so the socket is non-blocking for the duration of the call. */
+/* Calls accept() or connect() without blocking. They have no MSG_DONTWAIT, so the socket is non-blocking for the duration of
+ * the call. */
 static int accept_or_connect(const struct rlog_io *io)
 {
 	const int flags = fcntl(io->fd, F_GETFL);
@@ -185,7 +186,7 @@ static int cancel(struct rlog_poller *p, const struct rlog_op *target)
 	return 0;
 }
 
-/* Returns the result of an operation that ends at once, or -EAGAIN. */
+/* Starts an operation. Returns its result if it ends at once, or else -EAGAIN. */
 static int begin(struct rlog_poller *p, const struct rlog_io *io)
 {
 	switch (io->kind) {

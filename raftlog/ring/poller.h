@@ -7,7 +7,7 @@
 
 struct rlog_poller;
 
-/* Returns 0 or -errno. */
+/* Creates a poller. Returns 0 or -errno. */
 int rlog_poller_open(struct rlog_poller **out);
 void rlog_poller_close(struct rlog_poller *p);
 void rlog_poller_queue(struct rlog_poller *p, struct rlog_op *op, const struct rlog_io *io);

@@ -22,7 +22,8 @@ struct rlog_uring {
 
 /* ---- is it usable? ------------------------------------------------------------------------- */
 
-/* Returns 0, -EOPNOTSUPP if an operation is missing, or the -errno of io_uring_register(). */
+/* Checks that the kernel's io_uring has all needed features and operations. 0, -EOPNOTSUPP, or the -errno of
+ * io_uring_register(). */
 static int check_operations(struct io_uring *ring)
 {
 	/* liburing implements a timed wait with TIMEOUT before Linux 5.11. */
@@ -135,14 +136,14 @@ static void *check_main(void *arg)
 	return NULL;
 }
 
-/* The kernel tears a ring down later, and then interrupts a system call of each thread that used the ring. A thread
- * that has exited by then spares the caller this EINTR. */
 int rlog_io_uring_check(char why[RLOG_ERRMSG_SIZE])
 {
 	struct check check = {.why = why};
 	pthread_t thread;
 
 	why[0] = 0;
+	/* The kernel tears a ring down later, and then interrupts a system call of each thread that used the ring. A thread
+	 * that has exited by then spares the caller this EINTR. */
 	if (pthread_create(&thread, NULL, check_main, &check) == 0)
 		pthread_join(thread, NULL);
 	else

@@ -86,8 +86,9 @@ bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
 	return true;
 }
 
-/* A raise is due only while the leader hears every member but the spares: a silent one may be going back to the previous release.
- * It is never due before rlog_server_limit_format(), because without a limit this node exchanges no profiles, and would miss a hold. */
+/* Should this leader raise the log's format level now? That is due only while the leader hears every member but the spares:
+ * a silent one may be going back to the previous release. It is never due before rlog_server_limit_format(), because without
+ * a limit this node exchanges no profiles, and would miss a hold. */
 bool rlog_server_format_is_due(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;

@@ -74,7 +74,7 @@ static bool has_room(const struct rlog_server *s, const struct peer *leader)
 	return s->io.room(s->io.ctx, leader->id, leader->address) > 0;
 }
 
-/* Returns false if some have to wait for room. */
+/* Sends the leader again the requests that it has lost. Returns false if some have to wait for room. */
 static bool send_lost(struct rlog_server *s, const struct peer *leader)
 {
 	if (s->forward.cursor > s->forward.last)
@@ -197,6 +197,7 @@ int rlog_server_forward_barrier(struct rlog_server *s, uint64_t index, size_t le
 #define STREAMS_MAX 4096 /* in one term; each start of a member's daemon adds one */
 #define HAND_OVER_MS 1000
 
+/* A FORWARD of another member that waits in the leader's queue. */
 struct guest {
 	STAILQ_ENTRY(guest) entry;
 	uint64_t from;
@@ -322,7 +323,8 @@ static unsigned level_of(const struct guest *g)
 							   : RLOG_FORMAT_DELEGATIONS;
 }
 
-/* Returns false if this node may not append now. */
+/* Appends a forwarded entry to the leader's log, after a barrier with its tag. Returns false if this node may not append
+ * now. */
 static bool append(struct rlog_server *s, struct peer *p, const struct guest *g,
 		   struct stream *stream)
 {
@@ -382,7 +384,8 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 	return true;
 }
 
-/* Returns false if the message has to wait. */
+/* Handles a queued FORWARD: appends its entry if that is the next of its stream, and reports a gap or a refusal to the
+ * sender. Returns false if the message has to wait. */
 static bool handle(struct rlog_server *s, const struct guest *g)
 {
 	const struct rlog_forward *f = &g->forward;

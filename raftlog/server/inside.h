@@ -315,9 +315,10 @@ void rlog_server_members_changed(struct rlog_server *s);
 uint64_t rlog_server_missing(struct rlog_server *s);
 /* Returns the first entry that the files of member `id` lack. Without a report, returns the first that its log lacks. */
 uint64_t rlog_server_missing_of(const struct rlog_server *s, uint64_t id);
-/* Asks the callback `suits_as_leader`. */
+/* Does the owner think that member `id` would be a good leader? True if it has no callback `suits_as_leader`. */
 bool rlog_server_suits_as_leader(const struct rlog_server *s, uint64_t id);
-/* Have this node's files lagged for a while? The second does not ask the owner again. */
+/* Have this node's files lagged behind its log for a while? rlog_server_was_behind() gives the last answer, without asking
+ * the owner again. */
 bool rlog_server_is_behind(struct rlog_server *s);
 bool rlog_server_was_behind(const struct rlog_server *s);
 
@@ -361,9 +362,10 @@ void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_m
 void rlog_server_send_held(struct rlog_server *s, struct peer *p);
 /* Sends the held-back entries of every peer whose batch is due. */
 void rlog_server_send_turn(struct rlog_server *s);
-/* A program on `p` waits for entries, so none are held back from it for a while. */
+/* Holds no entries back from `p` for a while, because a program there waits for them. */
 void rlog_server_thrift_exempt(struct rlog_server *s, struct peer *p);
-/* Call when libraft has taken an AppendEntries result of `p`. */
+/* Notes the order in which members acknowledge new entries, which decides from whom entries are held back. Call it when
+ * libraft has taken an AppendEntries result of `p`. */
 void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p);
 /* Returns when the entries that are held back from `p` are due, or NEVER. */
 uint64_t rlog_server_thrift_deadline(const struct rlog_server *s, const struct peer *p);
@@ -378,11 +380,12 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 /* Submits the first `count` records of the scratch, whose type and buf are set. Returns 0, or -EAGAIN if this
  * server may not append now. */
 int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *first_index);
-/* This node does not lead, and has learned outside libraft that its log is committed up to `index`. */
+/* Advances a follower's commit index to `index`, which it has learned outside libraft. */
 void rlog_server_commit(struct rlog_server *s, uint64_t index);
-/* Call when libraft's timer has run out. */
+/* Passes the end of its timer to libraft, which then sends heartbeats, starts an election or steps down. */
 void rlog_server_timeout(struct rlog_server *s);
-/* Returns the leader that a patient follower should give up now, or 0. */
+/* Returns the ID of this follower's leader if it has been silent for too long, or else 0. Only for a follower with fixed
+ * election timers: see is_patient() in step.c. */
 uint64_t rlog_server_overdue_leader(const struct rlog_server *s);
 /* Starts a pre-vote at once. This node must not lead, and must have stored all its entries. */
 void rlog_server_stand(struct rlog_server *s);
@@ -417,7 +420,7 @@ bool rlog_server_others_have(const struct rlog_server *s, uint64_t index);
 bool rlog_server_pace_told(struct rlog_server *s, uint64_t from, const struct rlog_note *note);
 /* Times the leader's entries. Call it in every turn, after the submissions. */
 void rlog_server_pace_turn(struct rlog_server *s);
-/* A write of the Raft log has ended after `write_ms`. */
+/* Notes that a write of the Raft log has taken `write_ms`. After a slow one, a leader asks the voters for their times. */
 void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms);
 /* If this leader is too slow, tells the voters so, sets `*reason` to a constant, and returns its successor. Otherwise 0. */
 uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason);
@@ -457,7 +460,8 @@ void rlog_server_disk_full(struct rlog_server *s);
 void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome);
 /* Appends `req`, whose term is set, to the requests in flight. */
 void rlog_server_launch(struct rlog_server *s, struct rlog_request *req);
-/* Is forwarding switched on, and does the log's level allow it? */
+/* May a follower forward `req` to the leader? Forwarding must be on, or the request must ask for it, and the log's level
+ * must allow it. */
 bool rlog_server_forwards(const struct rlog_server *s, const struct rlog_request *req);
 /* Must new requests wait, because an earlier one of a past term may have to be submitted again? */
 bool rlog_server_awaits_old_term(const struct rlog_server *s);
@@ -467,7 +471,7 @@ int rlog_server_room_for(struct rlog_server *s, uint64_t bytes);
 void rlog_server_submit_waiting(struct rlog_server *s);
 void rlog_server_expire(struct rlog_server *s);
 void rlog_server_end_all(struct rlog_server *s);
-/* Entries up to `index` will not be delivered, so the outcome of their requests is unknown. */
+/* Ends the requests for entries up to `index` as RLOG_UNKNOWN, because those entries will not be delivered. */
 void rlog_server_end_passed_over(struct rlog_server *s, uint64_t index);
 /* Unlinks and returns the request that made entry (index, term), or NULL. `*behind` is its predecessor. */
 struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uint64_t term,
@@ -505,12 +509,12 @@ void rlog_server_sync_asked(struct rlog_server *s, struct peer *p, const struct 
 void rlog_server_sync_answered(struct rlog_server *s, const struct rlog_committed *notice);
 /* Asks the leader for the calls that have no index yet. */
 void rlog_server_sync_turn(struct rlog_server *s);
-/* A piece of a large message has arrived from the leader. The calls wait while the node makes progress. */
+/* Extends the time of the waiting rlog_sync() calls, because a piece of a large message has arrived from the leader. */
 void rlog_server_sync_arriving(struct rlog_server *s);
 /* Ends the calls whose index is delivered, or whose time is over. */
 void rlog_server_sync_settle(struct rlog_server *s);
 uint64_t rlog_server_sync_deadline(const struct rlog_server *s);
-/* Ends all calls with -EIO. */
+/* Ends all waiting rlog_sync() calls with -EIO. */
 void rlog_server_sync_end(struct rlog_server *s);
 
 /* ---- members.c ---- */

@@ -92,15 +92,16 @@ static struct tally count(const struct rlog_server *s)
 	return t;
 }
 
-/* May a substitute give up its vote? Those that are no longer needed all do, if an odd number of voters remains, or none
- * does. */
+/* May the standbys by choice that vote in place of missing voters give their votes up? Those that are no longer needed all
+ * do, if an odd number of voters remains, or none does. */
 static bool may_stand_by_again(const struct tally *t)
 {
 	return t->waiting == 0 && t->substitutes > t->missing &&
 	       (t->voters - (t->substitutes - t->missing)) % 2 != 0;
 }
 
-/* May this member vote? It must have the membership that tells it so: see the votes of standbys in step.c. */
+/* Is this member's log recent enough to give it a vote? It must have the membership that tells it so: see the votes of
+ * standbys in step.c. */
 static bool has_the_log(const struct rlog_server *s, uint64_t id)
 {
 	const uint64_t match = rlog_server_match(s, id);

@@ -84,7 +84,7 @@ static bool is_ahead(const struct rlog_server *s, const struct peer *p, const st
 	return match > other || (match == other && p->matched_order < of->matched_order);
 }
 
-/* Do this node and the voters that are ahead of `p` form a majority? */
+/* Can entries commit without `p`? They can if this node and the voters that are ahead of `p` form a majority. */
 static bool is_spare(struct rlog_server *s, const struct peer *p)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -153,7 +153,8 @@ void rlog_server_thrift_answered(struct rlog_server *s, struct peer *p)
 	p->matched = match;
 }
 
-/* Call in every turn. True: a commit is late, so nothing may be held back any longer. */
+/* Is a commit late, so that no entries may be held back from members any longer? Also true if is_calm() is not. Call it in
+ * every turn. */
 static bool thrift_is_late(struct rlog_server *s)
 {
 	if (s->raft.last_stored <= s->raft.commit_index)

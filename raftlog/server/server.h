@@ -63,7 +63,7 @@ struct rlog_server_config {
 	void *ctx;
 };
 
-/* The log stays the caller's and must outlive the server. 0 or -errno with `errmsg`. */
+/* Creates a server on `log`. The log stays the caller's and must outlive the server. 0 or -errno with `errmsg`. */
 int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *config,
 		    struct rlog_log *log, uint64_t now_ms, char errmsg[RLOG_ERRMSG_SIZE]);
 /* End pending requests as UNKNOWN, those never submitted to Raft as REFUSED. Nothing goes on after. */
@@ -72,7 +72,8 @@ void rlog_server_free(struct rlog_server *s); /* and that */
 
 /* NULL, or one line that says why the node cannot go on. */
 const char *rlog_server_failure(const struct rlog_server *s);
-/* Something outside failed for good (a send queue out of memory, a ring that broke). */
+/* Stops the server for good, and records the reason for rlog_server_failure(). For failures outside it, such as a ring that
+ * broke. */
 void rlog_server_fail(struct rlog_server *s, const char *fmt, ...)
 	__attribute__((format(printf, 2, 3)));
 
@@ -86,38 +87,39 @@ void rlog_server_tick(struct rlog_server *s);
 
 /* rlog_rest_period_ms() for this server's election timeout. */
 unsigned rlog_server_rest_period_ms(const struct rlog_server *s);
-/* False while this server lacks a leader, or leads and has a reason for the short heartbeat. */
+/* May this server slow its heartbeats down (rest.h)? Not while it lacks a leader, or leads and a transfer runs or a member
+ * lags. */
 bool rlog_server_may_rest(const struct rlog_server *s);
-/* While it rests, a leader sends its heartbeats only once in that period. Its other timers stay. */
+/* Begins or ends a rest, in which a leader sends heartbeats only once in rlog_server_rest_period_ms(). Its other timers
+ * stay. */
 void rlog_server_rest(struct rlog_server *s, bool rests);
 
-/* A message for members (wire/message.h) from node `from`, which listens at `address`.
- * Consumes what the message owns. */
+/* Handles a message (wire/message.h) of node `from`, which listens at `address`. Consumes what the message owns. */
 void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *address,
 			 struct rlog_message *m);
-/* Bytes of a message of node `from` have come, but not all: so it lives. Without this a large entry
- * on a slow network would cost its leader the leadership, on both sides. */
+/* Counts a partly received message of node `from` as a sign of life. Without this, a large entry on a slow network would
+ * cost its leader the leadership, on both sides. */
 void rlog_server_hears(struct rlog_server *s, uint64_t from, const char *address);
 /* Reports that the process of node `id` has ended. If it led, a campaign begins at once. A wrong report does no harm. */
 void rlog_server_gone(struct rlog_server *s, uint64_t id);
-/* The write given to io.write has ended: its byte count or -errno. */
+/* Reports that the write given to io.write has ended. `result` is its byte count or -errno. */
 void rlog_server_written(struct rlog_server *s, int64_t result);
 /* Reports that the read which io.probe began has ended, with or without success. */
 void rlog_server_probed(struct rlog_server *s);
 void rlog_server_extended(struct rlog_server *s);
-/* A greeting of node `id`, at `address`, said up to which level it reads. */
+/* Notes the highest format level that node `id`, at `address`, reads, from its greeting. */
 void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, unsigned level);
 /* As the leader, this node writes no entry above `level`, unless its log already needs that. */
 void rlog_server_limit_format(struct rlog_server *s, unsigned level);
-/* Member `id` says where it listens: the leader has the members' list follow. */
+/* Notes the address at which member `id` says that it listens. A leader then updates the members' list. */
 void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address);
 /* Reports that the connection to node `id` has opened or has room again, so that waiting entries are sent. */
 void rlog_server_room(struct rlog_server *s, uint64_t id);
 
 void rlog_server_submit(struct rlog_server *s, struct rlog_request *req);
-/* As rlog_forward() says. */
+/* Switches the forwarding of this node's requests to the leader on or off: see rlog_forward(). */
 void rlog_server_forward(struct rlog_server *s, bool on);
-/* As rlog_sync() says, but `done` is always called. */
+/* Ends `sync` once everything that was committed before this call is delivered: see rlog_sync(). `done` is always called. */
 void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync);
 /* Returns the time until which rlog_sync() has nothing to wait for, unless an event comes first; 0 if it must wait now. */
 uint64_t rlog_server_synced_until(const struct rlog_server *s);
@@ -127,10 +129,10 @@ uint64_t rlog_server_members_index(const struct rlog_server *s); /* see rlog_mem
 void rlog_server_resume(struct rlog_server *s);
 uint64_t rlog_server_delivered(const struct rlog_server *s); /* the last entry */
 
-/* As rlog_stand_by() says. */
+/* Sets whether this node prefers to be a standby, without a vote: see rlog_stand_by(). */
 void rlog_server_stand_by(struct rlog_server *s, bool stands_by);
 
-/* As rlog_tell() says. */
+/* Sends a note to node `id`. Returns as rlog_tell(). */
 int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note);
 
 /* Begin to hand leadership to `id` (0: the most up-to-date voter). 0, -EALREADY (not the leader),
@@ -152,8 +154,8 @@ int rlog_server_add(struct rlog_server *s, uint64_t id, const char *address, uin
 int rlog_server_remove(struct rlog_server *s, uint64_t id, struct rlog_quorum *left,
 		       uint64_t *index, uint64_t *term);
 
-/* The cluster wants so many voters from entry `*index` of term `*term` on; 0: it does not say. 0, -EALREADY (this node
- * does not lead), -EAGAIN: busy, -EINVAL. */
+/* Sets the number of voters that the cluster wants (0: no number), by entry `*index` of term `*term`. Returns 0, -EALREADY
+ * (this node does not lead), -EAGAIN (busy) or -EINVAL. */
 int rlog_server_want_voters(struct rlog_server *s, unsigned voters, uint64_t *index,
 			    uint64_t *term);
 
@@ -164,8 +166,8 @@ int rlog_server_image(struct rlog_server *s, uint64_t index, const struct rlog_b
 /* Makes `image` the log's snapshot, and compacts the log down to `keep_bytes`. The image must be the last that was stored.
  * Returns 0 or -errno. */
 int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t keep_bytes);
-/* What rlog_install() says. Not while rlog_server_writing(), nor while a spare segment is being made.
- * Stores the snapshot itself. */
+/* Stores and installs the leader's snapshot after a snapshot transfer: see rlog_install(). Not while rlog_server_writing(),
+ * nor while a spare segment is being made. */
 int rlog_server_install(struct rlog_server *s, struct rlog_disk *d, struct rlog_buf *image,
 			const struct rlog_buf *payload);
 

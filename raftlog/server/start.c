@@ -20,8 +20,8 @@
  * does not notice that it has a newer snapshot than the one that it told the follower of. */
 #define INSTALL_TIMEOUT_MS 1000
 
-/* The state on disk, as RAFT_START wants it: all entries, with a payload only where libraft looks at
- * it. */
+/* Fills the RAFT_START event with the state on disk: term, vote and all entries, with a payload only where libraft looks at
+ * it. 0 or -errno. */
 static int load(struct rlog_server *s, struct raft_event *event, struct rlog_buf ***bufs,
 		size_t *buf_count, char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -112,7 +112,7 @@ static bool starts_alone(const struct rlog_server *s, const struct raft_event *e
 	       rlog_configuration_sole_voter(&event->start.metadata->configuration, s->raft.id);
 }
 
-/* What libraft wants to know of the snapshot. It takes the membership over with the START step. */
+/* Fills in the snapshot's metadata for libraft, which takes the membership over with the START step. */
 static int load_snapshot(const struct rlog_snapshot *snapshot,
 			 struct raft_snapshot_metadata *metadata)
 {

@@ -81,7 +81,7 @@ static void stage(struct rlog_server *s, uint64_t index, const struct rlog_recor
 		rlog_server_fail(s, "cannot append to the log: %s", strerror(-rv));
 }
 
-/* libraft's own barrier, which it appends when it starts to lead over uncommitted entries. */
+/* Stages the barrier entry that libraft appends itself, when it starts to lead over uncommitted entries. */
 static void stage_barrier(struct rlog_server *s, uint64_t index)
 {
 	struct rlog_record rec = {.index = index,
@@ -100,7 +100,7 @@ static void stage_barrier(struct rlog_server *s, uint64_t index)
 	s->raft.barrier.batch = NULL;
 }
 
-/* Every new leadership begins with a barrier: what came before it is committed when it is. */
+/* Appends the barrier with which every new leadership begins: all earlier entries are committed when it is. */
 static void submit_barrier(struct rlog_server *s)
 {
 	struct rlog_record rec = {.term = s->raft.current_term, .type = RAFT_BARRIER};
@@ -172,9 +172,12 @@ void rlog_server_commit(struct rlog_server *s, uint64_t index)
 	follow_commit_index(s);
 }
 
-/* Where only the leader writes, a raised election timeout T is meant to outlast pauses. But TCP doubles its wait after each
- * loss, so a pause of the network silences a connection for up to twice as long. And random timers of that length make a
- * failover take up to 2 T, or 4 T if the wrong node asks last. Such a *patient* node therefore uses fixed times:
+/* Does this node use fixed election timers? It does if only the leader writes, and the election timeout is above the
+ * default.
+ *
+ * There, a raised election timeout T is meant to outlast pauses. But TCP doubles its wait after each loss, so a pause of the
+ * network silences a connection for up to twice as long. And random timers of that length make a failover take up to 2 T, or
+ * 4 T if the wrong node asks last. Such a *patient* node therefore uses fixed times:
  *
  *	T        the leader's lease ends, as always
  *	1.7 T    a leader without a majority steps down
@@ -348,7 +351,9 @@ static bool is_majority_held_up(const struct rlog_server *s)
 	return alive > voters / 2;
 }
 
-/* A leader's election timer restarts whenever a majority has answered since its start, and the leader steps down when it
+/* Passes RAFT_TIMEOUT to libraft, without letting a leader step down early. Returns libraft's code.
+ *
+ * A leader's election timer restarts whenever a majority has answered since its start, and the leader steps down when it
  * runs out. libraft also counts a follower's silence from that start. So a running timer is set back for this step. */
 static int step_timeout(struct rlog_server *s)
 {

@@ -67,11 +67,11 @@ static void answer(struct rlog_server *s, struct peer *p)
 	p->question.serial = 0;
 }
 
-/* The answer to a member's latest question serves its earlier ones too. */
 void rlog_server_sync_asked(struct rlog_server *s, struct peer *p, const struct rlog_question *q)
 {
 	if (q->term != s->lead.term)
 		return;
+	/* The answer to a member's latest question serves its earlier ones too. */
 	p->question = *q;
 	s->sync.is_asked = true;
 }
@@ -171,18 +171,18 @@ static void prolong(struct rlog_server *s)
 		sync->deadline_ms = s->now + s->timing.election_timeout_ms;
 }
 
-/* A leader also repeats entries that this node cannot store or acknowledge, so bytes alone count only for a while. */
 void rlog_server_sync_arriving(struct rlog_server *s)
 {
 	if (s->sync.arriving_ms == 0)
 		s->sync.arriving_ms = s->now;
+	/* A leader also repeats entries that this node cannot store or acknowledge, so bytes alone count only for a while. */
 	if (s->now <
 	    s->sync.arriving_ms + (uint64_t)ARRIVAL_TIMEOUTS * s->timing.election_timeout_ms)
 		prolong(s);
 }
 
-/* No leader answers, this node may not ask, or the call needs an entry that the disk cannot store. The leader repeats such
- * an entry, which only looks like progress. */
+/* Is it useless for this rlog_sync() call to wait? It is if no leader answers, if this node may not ask, or if the call needs
+ * an entry that the disk cannot store. The leader repeats such an entry, which only looks like progress. */
 static bool is_hopeless(const struct rlog_server *s, const struct rlog_sync *sync)
 {
 	if (sync->index == UNPLACED)

@@ -37,7 +37,8 @@ static void note_space(struct rlog_server *s)
 	rlog_server_log(s, 'I', "the log can grow again");
 }
 
-/* Handles the log's answer to a request for room. */
+/* Handles the result `rv` of extending the log: waits for space after -ENOSPC, and fails the server after another error.
+ * Returns whether the log has grown. */
 static bool has_grown(struct rlog_server *s, int rv)
 {
 	if (rv == -ENOSPC)

@@ -14,7 +14,7 @@ struct rlog_wire_profile {
 };
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out);
-/* Returns false if the note is not a sound profile. */
+/* Decodes a note as a profile. Returns false if it is not a sound one. */
 bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *out);
 
 #endif
