@@ -214,7 +214,8 @@ static int change_all(const struct members *m, struct wrep_log_position at,
 	return rc;
 }
 
-/* The parts of a transaction that the COMMIT shows to be given up, for wrep_apply_queue_drop(). */
+/* Takes away the stored parts of an earlier transaction that this COMMIT shows to be given up, for wrep_apply_queue_drop();
+ * or NULL. */
 static struct wrep_spool *take_given_up(struct wrep_change *c)
 {
 	struct wrep_parts *parts = c->e.part ? NULL : c->parts;
@@ -279,7 +280,8 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	return rc;
 }
 
-/* By the `rc` of let_through(), answers the application or queues the commit. Takes `c` and `spool`. No lock held. */
+/* Answers the application, or queues the commit for the applier, according to the result `rc` of let_through(). Takes `c`
+ * and `spool`. No lock held. */
 static void end_let_through(struct wrep *w, struct wrep_commit *c, int rc, struct wrep_spool *spool)
 {
 	if (rc == 1) {
@@ -599,7 +601,8 @@ static bool opens_like_sqlite(const struct wrep_delivery *d)
 	return wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
 }
 
-/* The new file begins at version 1. The job that makes it also writes the content. Returns as deliver_commit(). */
+/* Delivers the first commit that a CREATE entry carries. The new file begins at version 1, and the job that makes it also
+ * writes the content. Returns as deliver_commit(). */
 static int create_with_content(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_change c = {0};
@@ -621,8 +624,8 @@ static int create_with_content(struct wrep_delivery *d, struct wrep_db *db)
 	return 0;
 }
 
-/* The CREATE of a file that the manifest names comes again. Its content is an ordinary commit then, which the file may have
- * already. Returns as deliver_commit(). */
+/* Delivers again, after a restart, the CREATE of a file that the manifest names. Its content is an ordinary commit then,
+ * which the file may have already. Returns as deliver_commit(). */
 static int redo_create(struct wrep_delivery *d, struct wrep_db *db)
 {
 	struct wrep_delivery first = {.w = d->w, .at = d->at};
@@ -685,7 +688,8 @@ static int deliver_create(struct wrep_delivery *d, struct wrep_db *none)
 	return rc;
 }
 
-/* Notes that a side file has been played, if the entry says so. That holds even if its removal is refused. */
+/* If the entry removes a side file whose content was merged into its database, fails the programs that still write either
+ * file (txn/joined.h). That holds even if the removal is refused. */
 static void note_played(const struct wrep_delivery *d, struct wrep_db *side)
 {
 	const struct wrep_tree_node *n;

@@ -4,7 +4,7 @@
 
 #include "base/wrep.h"
 
-/* As struct rlog_callbacks' `apply`; `ctx` is a struct wrep. Takes w->delivery. */
+/* Processes a committed entry: the callback `apply` of struct rlog_callbacks. `ctx` is a struct wrep. Takes w->delivery. */
 int wrep_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf *buf,
 		 struct rlog_request *req);
 /* Submits a DISCARD for each open transaction whose term is older or whose delegation is vacant: no

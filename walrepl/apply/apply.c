@@ -128,9 +128,6 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
 }
 
-/* A brief reader may be found first. So the lookup is repeated, and keeps its last answer while that process
- * has a lock. That is soon the one that stays, because new readers are kept out at first. In WAL mode every
- * process that has the database open has a lock on the -shm, and counts only if nobody writes. */
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 {
 	static const struct wrep_bytes writers = {WREP_SHM_WRITE, WREP_SHM_READERS - 1},
@@ -147,6 +144,9 @@ void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])
 		wrep_file_ref(f);
 	known = db->extra->holder;
 	pthread_mutex_unlock(&db->lock);
+	/* A brief reader may be found first. So the lookup is repeated, and keeps its last answer while that process has a
+	 * lock. That is soon the one that stays, because new readers are kept out at first. In WAL mode every process that
+	 * has the database open has a lock on the -shm, and counts only if nobody writes. */
 	if (f && f->kind == WREP_SHM)
 		holder = host->blocker(ctx, f, &writers, known, process);
 	if (f && !holder)
@@ -196,10 +196,10 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 			db->name, process, (double)waited_ms / 1000);
 }
 
-/* A gap between attempts counts for LATE_MS at most. In a longer one the machine or its disk stood still, and
- * the applications with it; or they released the database, and happen to use it again. */
 uint64_t wrep_busy_for_ms(struct wrep_retrying *t, uint64_t now_ms)
 {
+	/* A gap between attempts counts for LATE_MS at most. In a longer one the machine or its disk stood still, and the
+	 * applications with it; or they released the database, and happen to use it again. */
 	if (!t->since)
 		t->since = now_ms;
 	else if (now_ms - t->tried_ms > LATE_MS)
@@ -299,7 +299,7 @@ static void let_readers_in(struct wrep_db *db, int rc, const struct wrep_retryin
 
 /* ---- files that a snapshot transfer keeps ---- */
 
-/* The difference that collects the database's transactions instead of its files, or NULL. */
+/* The difference into which the database's transactions go during a snapshot transfer, instead of its files; or NULL. */
 static struct wrep_difference *collector(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_difference *d = db->extra->difference;
@@ -393,14 +393,15 @@ static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t 
 
 /* ---- order ------------------------------------------------------------------------------------------ */
 
-/* No transaction is applied on top of a gap. It takes effect in the replicated state only on the version
- * before it (state/state.c), and is queued then. So unless one was skipped, the files are at that version
- * when it reaches the head of the queue. That also holds after a restart or a fetch: the pages may be newer,
- * but both versions begin at the manifest's.
+/* Is the transaction still to be applied? Asserts that the files are then at `base_version`.
  *
- * The reason for a skip lasts until the database is gone, so all later transactions are skipped too. The
- * database is removed or retired. Or its file is gone, no other node has a copy, and an earlier one was
- * skipped for that (wrep_cannot_apply()), even if somebody has put the file back since. */
+ * No transaction is applied on top of a gap. It takes effect in the replicated state only on the version before it
+ * (state/state.c), and is queued then. So unless one was skipped, the files are at that version when it reaches the head of
+ * the queue. That also holds after a restart or a fetch: the pages may be newer, but both versions begin at the manifest's.
+ *
+ * The reason for a skip lasts until the database is gone, so all later transactions are skipped too. The database is removed
+ * or retired. Or its file is gone, no other node has a copy, and an earlier one was skipped for that (wrep_cannot_apply()),
+ * even if somebody has put the file back since. */
 bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
 {
 	bool takes;
@@ -454,9 +455,9 @@ int wrep_gathered_record(struct wrep_db *db, uint64_t base_version, uint64_t ind
 	return 0;
 }
 
-/* The entries were checked when they were delivered (state/version.c). */
 int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool, struct wrep_gathered *g)
 {
+	/* The entries were checked when they were delivered (state/version.c). */
 	memset(g, 0, sizeof *g);
 	g->mode = e->commit_mode;
 	g->txn.page_size = e->page_size;
@@ -532,8 +533,9 @@ static bool is_moving(const struct wrep_gathered *g)
 	return g->spool && g->spool->is_moving;
 }
 
-/* No application has the database open, and opens come through this thread. After a failure half-way, no open succeeds
- * until the transaction is complete. Programs can read a regular file meanwhile, but not after a failure. */
+/* Writes the pages straight into the file, without SQLite's locks. That is safe because no application has the database
+ * open, and opens come through this thread. After a failure half-way, no open succeeds until the transaction is complete.
+ * Programs can read a regular file meanwhile, but not after a failure. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);
@@ -911,8 +913,8 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 		wrep_db_detach(db);
 }
 
-/* This and all later transactions are skipped: the node stops, or gets its files from the leader;
- * or the database is removed; or it stays behind for good, because nobody has its file. */
+/* Gives up a transaction after the lasting error `rc`. This and all later transactions are skipped: the node stops, or gets
+ * its files from the leader; or the database is removed; or it stays behind for good, because nobody has its file. */
 void wrep_cannot_apply(struct wrep_db *db, int rc)
 {
 	char failure[WREP_CONN_FAILURE_MAX] = "";
@@ -1176,7 +1178,7 @@ static bool merge_allows(const struct wrep_gathered *before, const struct wrep_g
 	       next->txn.page_count >= before->txn.page_count;
 }
 
-/* By page number, and the newest image of a page first. */
+/* Orders page images for qsort(): by page number, and the newest image of a page first. */
 static int compare(const void *one, const void *other)
 {
 	const struct image *a = one, *b = other;
@@ -1244,7 +1246,7 @@ struct transaction_work {
 	struct wrep_work work;	  /* first; without `buf` once the entry is in the backlog */
 	struct wrep_spool *spool; /* or NULL */
 	uint64_t base_version;
-	bool changes_nothing; /* but the version */
+	bool changes_nothing; /* only the version rises */
 	/* From the first attempt on: */
 	bool is_gathered;
 	struct wrep_gathered gathered;

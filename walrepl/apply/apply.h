@@ -56,7 +56,7 @@ struct wrep_gathered {
 	uint32_t *pgnos;
 	const void **images;
 	bool sets_wal_mode, wal_mode;
-	bool changes_nothing; /* but the version */
+	bool changes_nothing; /* only the version rises */
 	bool was_written;     /* completely, by an attempt that failed in another database */
 	bool only_free_pages; /* wrep_apply_make_ready() has found that it writes no other page */
 	bool needs_locks;     /* the last attempt came as far as SQLite's locks on a database */

@@ -411,7 +411,7 @@ static void run_idle(struct wrep *w, struct wrep_work *work)
 		wrep_fences_trim(w, IDLE_CONNS);
 }
 
-/* It overtakes other jobs, which may be waiting for its descriptors. */
+/* Lets the job that closes idle connections overtake all others, which may be waiting for its descriptors. */
 static bool idle_overtakes(const struct wrep_work *work)
 {
 	(void)work;
@@ -514,12 +514,12 @@ static void run_prepare(struct wrep *w, struct wrep_work *work)
 	end_prepare(w, work);
 }
 
-/* The job is in no lane: a transaction ahead of it might wait for the lock of the SQLite that asks. */
 int wrep_fence_prepare_later(struct wrep_db *db, struct wrep_op *op)
 {
 	static const struct wrep_work_ops ops = {.name = "fence",
 						 .run = run_prepare,
 						 .cancel = end_prepare};
+	/* The job is in no lane: a transaction ahead of it might wait for the lock of the SQLite that asks. */
 	struct wrep_work *work = wrep_db_work_make(sizeof *work, &ops, db);
 
 	work->op = op;
@@ -616,7 +616,8 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 	return 0;
 }
 
-/* Is a WAL commit worth waiting for while writers pause? Its lock is free once it has its answer, which needs no applier. */
+/* While writers pause: is a WAL commit under way, whose lock is worth waiting for? That is free once the commit has its
+ * answer, which needs no applier. */
 static bool is_awaited(struct wrep_db *db)
 {
 	bool commits;
@@ -732,10 +733,10 @@ static uint64_t view_sequence(struct wrep *w)
 	return sequence;
 }
 
-/* An open is admitted under its database's lock, and listed as a use only then. So the first look after a change takes the
- * lock of every database; from then on, those in use are all that can lack a fence. */
 void wrep_fences_settle_anew(struct wrep *w)
 {
+	/* An open is admitted under its database's lock, and listed as a use only then. So the first look after a change
+	 * takes the lock of every database; from then on, those in use are all that can lack a fence. */
 	w->applier->fences_sequence = view_sequence(w);
 	settle(w, wrep_db_all);
 }

@@ -137,8 +137,8 @@ static void look(struct wrep *w, uint64_t id, unsigned attempts, unsigned pause_
 	wrep_db_unref(db);
 }
 
-/* Each step is a new work at the end of the queue. A work about everything waits for all earlier ones, and the commit that
- * the handover waits for may be behind it. */
+/* Runs one step of a file's handover, and queues the next if one is due. Each step is a new job at the end of the queue: a
+ * job about everything waits for all earlier ones, and the commit that the handover waits for may be behind it. */
 static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct handover *h = (struct handover *)work;
@@ -170,7 +170,8 @@ void wrep_handover_accept(struct wrep_db *db)
 		wrep_handover_look(db->w, db->id);
 }
 
-/* Takes a step right behind a commit. With a rollback journal the applier answers that, and the writer then unlocks. */
+/* Takes a step of a file's handover right after its commit. With a rollback journal the applier answers that commit, and the
+ * writer then unlocks. */
 static void run_behind_commit(struct wrep *w, struct wrep_work *work)
 {
 	const uint64_t id = ((struct handover *)work)->id;

@@ -36,7 +36,8 @@ struct wrep_witness {
 
 /* ---- one file ------------------------------------------------------------------------------------ */
 
-/* The report for an undecided commit. A large one is not in the Raft log before its last part, so any progress counts. */
+/* The WREP_REPORT_* reason with which a delegation is renewed during an undecided commit, or 0. A large commit is not in the
+ * Raft log before its last part, so any progress counts. */
 static uint8_t reason_of_commit(const struct wrep_db *db, bool has_advanced) REQUIRES(db->lock)
 {
 	const struct wrep_outgoing *out = db->pending->sending.out;
@@ -112,7 +113,7 @@ void wrep_witness_applies(struct wrep *w, uint64_t bytes)
 
 /* ---- the thread ---------------------------------------------------------------------------------- */
 
-/* Waits until a probe is due. False: the witness stops. */
+/* Waits until the next probe of the disk is due. Returns false if the thread has to stop. */
 static bool await_turn(struct wrep_witness *t)
 {
 	bool goes_on;

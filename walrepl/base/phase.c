@@ -1,4 +1,4 @@
-/* How far this node has come, and whether it goes on: two states, and the changes of each that are allowed. */
+/* The replica's life cycle (phase.h): two states, and the changes of each that are allowed. */
 #include "base/phase.h"
 
 #include <assert.h>

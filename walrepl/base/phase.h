@@ -1,4 +1,5 @@
-/* How far this node has come, and whether it goes on. Any thread may ask, under any lock: its own is a leaf.
+/* The replica's life cycle: how far it has caught up, and whether it still runs. Any thread may ask, under any lock: its own
+ * is a leaf.
  *
  *	OPENING ──→ CATCHING_UP ──→ SERVING              RUNNING ──→ FAILED
  *	   │             │  ↑          │                    │           │
@@ -45,7 +46,7 @@ void wrep_phase_opened(struct wrep *w);
 void wrep_phase_wait_opened(struct wrep *w); /* or until the node stops */
 /* Moves from CATCHING_UP to SERVING. False: a fetch is due instead. */
 bool wrep_phase_serve(struct wrep *w);
-/* Can a fetch become due? Not while one is due or running, nor when the node stops. */
+/* May a snapshot transfer be requested now? Not while one is due or running, nor when the node stops. */
 bool wrep_phase_can_be_unfit(struct wrep *w);
 bool wrep_phase_unfit(struct wrep *w);		      /* makes a fetch due; false: it cannot */
 bool wrep_phase_fetch(struct wrep *w);		      /* begins the fetch; false: the node stops */
@@ -54,7 +55,7 @@ void wrep_phase_wait_fetched(struct wrep *w);	      /* waits for a running fetch
 bool wrep_phase_fail(struct wrep *w);		      /* false: it had failed before */
 void wrep_phase_close(struct wrep *w);
 
-/* wrep_is_ready() tells whether the node has caught up. */
+/* Has wrep_open() finished? Whether the node has also caught up is told by wrep_is_ready(). */
 bool wrep_opened(struct wrep *w);
 bool wrep_phase_has_failed(struct wrep *w);
 bool wrep_fetching(struct wrep *w); /* a fetch is due, or goes on: what is queued comes again */

@@ -1,4 +1,4 @@
-/* A thread that waits in a writer's lock has to run before that writer takes the lock again. */
+/* Raises a thread's scheduling priority. One that waits for a writer's lock has to run before that writer takes it again. */
 #ifndef WALREPL_BASE_PRIORITY_H
 #define WALREPL_BASE_PRIORITY_H
 

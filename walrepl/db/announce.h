@@ -9,7 +9,8 @@
 #include "base/path.h"
 #include "db/db.h"
 
-/* Sets whether a rename is unannounced: true before it is visible, false once announced. See wrep_rename_is_unannounced(). */
+/* Sets whether the host has yet to be told of a rename: true before that is visible, and false afterwards. See
+ * wrep_rename_is_unannounced(). */
 void wrep_announce_set_due(struct wrep *w, bool is_due);
 /* Tells the host that `path` now leads to something else, or to nothing. Its directory still exists. */
 void wrep_announce_name(struct wrep *w, const char *path);

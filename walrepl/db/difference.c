@@ -403,7 +403,7 @@ int wrep_difference_read(struct wrep_difference *d, uint32_t first, uint32_t cou
 
 /* ---- the seal ---------------------------------------------------------------------------------- */
 
-/* Is the page to be written, unless the base happens to have the same? */
+/* Must this page be compared with the base, and written if it differs? */
 static bool may_differ(const struct wrep_difference *d, uint32_t pgno)
 {
 	const bool covers_base = (uint64_t)(pgno - 1) * d->page_size < d->base.bytes;

@@ -34,17 +34,18 @@ struct wrep_difference_txn {
 	int64_t mtime_ns; /* PLAIN */
 };
 
-/* Keeps the database, and gives it a difference. An existing one keeps its pages, unless it is
- * sealed. 0; -ESTALE: its name no longer leads to its backing file; -errno. */
+/* Marks the database as kept through a snapshot transfer, and gives it a difference to collect the new pages. An existing
+ * one keeps its pages, unless it is sealed. 0; -ESTALE: its name no longer leads to its backing file; -errno. */
 int wrep_difference_begin(struct wrep_db *db);
 /* Frees the database's difference, if it has one. It is then no longer kept. [also for the last reference] */
 void wrep_difference_end(struct wrep_db *db) REQUIRES(db->lock);
 /* The database's difference, or NULL if it is not kept. Takes its lock. */
 struct wrep_difference *wrep_difference_of(struct wrep_db *db);
 struct wrep_difference_target *wrep_difference_target(struct wrep_difference *d);
-/* The index of the last entry that the base may include. */
+/* The index of the last entry that the file's previous content, the base of the difference, may include. */
 uint64_t wrep_difference_base_index(const struct wrep_difference *d);
-/* Can one transaction lead from the base of this kept database to db->state? Takes its lock. */
+/* Can the difference be applied as one transaction, from the content that was kept through the snapshot transfer to
+ * db->state? Takes the database's lock. */
 bool wrep_difference_can_apply(struct wrep_db *db);
 /* Forgets all pages of its difference, if it has one, and frees their disk space. Takes its lock. */
 void wrep_difference_abandon(struct wrep_db *db);

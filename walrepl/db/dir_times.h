@@ -17,7 +17,8 @@ struct wrep_dir_times {
 	} shown, actual; /* `shown` is reported while the backing directory has `actual` */
 };
 
-/* These two enclose a brief change to the directory that holds `path`. They take w->lock. [applier] */
+/* Call these two before and after a brief change to the directory that holds `path`, so that applications go on seeing its
+ * earlier times. They take w->lock. [applier] */
 void wrep_dir_times_freeze(struct wrep *w, const char *path);
 void wrep_dir_times_thaw(struct wrep *w, const char *path);
 

@@ -77,7 +77,7 @@ struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id)
 	return d;
 }
 
-/* w->lock held. */
+/* The shown directory whose path is the first `len` bytes of `path`, without a reference; or NULL. */
 static struct wrep_dir *find_shown(struct wrep *w, const char *path, size_t len) REQUIRES(w->lock)
 {
 	struct wrep_dir *d;
@@ -128,7 +128,7 @@ static void enter(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 	wrep_children_add(&w->tables->dirs_by_dir, path, &d->in_dir);
 }
 
-/* w->lock held. */
+/* Removes the directory from the tables of paths. */
 static void leave(struct wrep *w, struct wrep_dir *d) REQUIRES(w->lock)
 {
 	assert(find_shown(w, d->path, strlen(d->path)));

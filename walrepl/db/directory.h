@@ -80,8 +80,9 @@ void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path));
 /* The ID of the directory that has this path, or had it before it was retired; or 0. */
 uint64_t wrep_dir_id_at(struct wrep *w, const char *path);
-/* The label that the local tree at `path` needs, or 0. `written`: what this thread has just given it, or 0. The directory may have
- * been removed and made again meanwhile, and then that was wrong. */
+/* The directory ID with which the local files' directory at `path` has yet to be labelled (local/tree.h), or 0. `written`:
+ * the label that this thread has just given it, or 0. The directory may have been removed and made again meanwhile, and then
+ * that was wrong. */
 uint64_t wrep_dir_due_label(struct wrep *w, const char *path, uint64_t written);
 /* Calls `each` for every directory, with no lock held. [applier] */
 void wrep_dirs_each(struct wrep *w, void (*each)(struct wrep *w, const char *path));

@@ -80,8 +80,8 @@ struct wrep_extra {
 	struct wrep_journal_author author;
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
 	struct {
-		uint64_t index; /* of the COMMIT of what was copied here over it */
-		bool strays;	/* with what lay beside it */
+		uint64_t index; /* of the COMMIT of the last copy over it on this node */
+		bool strays;	/* that commit included orphaned side files */
 	} copied;
 	struct {
 		uint32_t count;	  /* how often it was played, or had a side file played into it */

@@ -244,6 +244,7 @@ struct wrep_capture *wrep_db_take_capture(struct wrep_db *db)
 #define RESERVE 128  /* descriptors that applications cannot use up, or half of what there is */
 #define LOG_MS 60000 /* between two lines that say that there are none left */
 
+/* A removed file that stays open for the calls that have already looked it up. */
 struct wrep_linger {
 	struct wrep_file *file; /* no reference */
 	bool is_late;
@@ -696,7 +697,8 @@ static bool try_ref(struct wrep_file *f)
 	return refs;
 }
 
-/* A lingering file whose time was over at `now_ms`, with a reference; or NULL. Its time begins again. */
+/* Returns a removed file that has been kept open for longer than its time at `now_ms`, with a reference; or NULL. Its time
+ * begins again. */
 static struct wrep_file *next_overdue(struct wrep_pins *pins, uint64_t now_ms)
 {
 	LOCK_SCOPE(pins->lock);

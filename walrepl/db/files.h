@@ -85,14 +85,18 @@ bool wrep_db_revoke_removed(struct wrep_db *db);
  * An inotify watch keeps it from forgetting, so a minute is the limit. A later call gets ESTALE, and the kernel repeats it.
  */
 
-/* Is it removed, and no database? The kernel keeps a database's name, and only ESTALE tells it of the removal. */
+/* May this removed file stay open for calls that have found it just before? Only a sound file that is no database may. The
+ * kernel keeps a database's name, and only ESTALE tells it of the removal. */
 bool wrep_db_may_linger(const struct wrep_db *db) REQUIRES(db->lock);
-/* Keeps the backing file open before it loses its name. `is_late`: a stale lookup may have found it after its removal had
- * returned elsewhere, so it admits no change. Does nothing if descriptors or memory are scarce. Takes the lock. [applier] */
+/* Keeps the backing file of a file that is being removed open, so that it *lingers* for calls that have already looked it
+ * up. `is_late`: a stale lookup may have found it after its removal had returned elsewhere, so it admits no change. Does
+ * nothing if descriptors or memory are scarce. Takes the lock. [applier] */
 void wrep_db_linger(struct wrep_db *db, bool is_late);
-/* May a call that has found the file by a path go on? `changes`: it may write, or set attributes. */
+/* Is the file removed but still kept open, so that a call which has found it by a path may go on? `changes`: the call may
+ * write, or set attributes. */
 bool wrep_file_lingers(const struct wrep_file *f, bool changes) REQUIRES(f->db->lock);
-/* Asks the kernel to forget the lingering files that are due, or closes them. No lock held. [snapshotter] */
+/* Asks the kernel to forget the removed files that have been kept open for long enough, or closes them. No lock held.
+ * [snapshotter] */
 void wrep_lingering_prune(struct wrep *w);
 
 /* ---- growth ------------------------------------------------------------------------------------- */
@@ -109,7 +113,7 @@ void wrep_lingering_prune(struct wrep *w);
 /* The size as applications here have written it, with what is not committed. 0 if it cannot be read. The database is pinned,
  * and db->lock held. */
 uint64_t wrep_growth_size(const struct wrep_db *db) REQUIRES(db->lock);
-/* The file appears no longer than `size_bytes` until wrep_growth_show(). Calls may overlap. */
+/* Makes the file appear no longer than `size_bytes` until wrep_growth_show(). Calls may overlap. */
 void wrep_growth_hide(struct wrep_db *db, uint64_t size_bytes) REQUIRES(db->lock);
 void wrep_growth_show(struct wrep_db *db); /* any thread; takes no lock */
 /* Lowers the size in `st` to the one that wrep_growth_hide() shows, while that is in force. */

@@ -13,16 +13,16 @@
 int wrep_namesakes_new(struct wrep *w); /* 0 or -ENOMEM */
 void wrep_namesakes_free(struct wrep *w);
 
-/* A replicated file gets or loses the name `path`. Both calls take the same pointer, which is valid in between. They ignore names
- * without a suffix. Adding aborts without memory. */
+/* Record that a replicated file gets or loses the name `path`, if that ends like a side file's. Both calls take the same
+ * pointer, which is valid in between. Adding aborts without memory. */
 void wrep_namesakes_add(struct wrep *w, const char *path);
 void wrep_namesakes_remove(struct wrep *w, const char *path);
 
-/* Does a namesake have this name? */
+/* Does a replicated file or directory have this name, which ends like a side file's? */
 bool wrep_is_namesake(struct wrep *w, const char *path);
-/* Does a namesake have the name of the side file `kind` of `db`? False for WREP_DB. */
+/* Does a replicated file or directory have the name of the side file `kind` of `db`? False for WREP_DB. */
 bool wrep_side_is_taken(struct wrep *w, const char *db, enum wrep_kind kind);
-/* True if a namesake has the name of the -wal, -shm or -journal of `db`. */
+/* Does a replicated file or directory have the name of the -wal, -shm or -journal of `db`? */
 bool wrep_any_side_is_taken(struct wrep *w, const char *db);
 
 #endif

@@ -31,7 +31,8 @@ struct wrep_children; /* a table; NULL: an empty one */
 /* The struct of `type` whose field `member` is `child`. */
 #define WREP_CHILD_OWNER(child, type, member) ((type *)((char *)(child)-offsetof(type, member)))
 
-/* `path` is that of the child, and the same for both calls. Adding aborts without memory, as wrep_work_make() does. */
+/* Add a child to the list of its directory, or remove it. `path` is that of the child, and the same for both calls. Adding
+ * aborts without memory, as wrep_work_make() does. */
 void wrep_children_add(struct wrep_children **table, const char *path, struct wrep_child *child);
 void wrep_children_remove(struct wrep_children **table, const char *path, struct wrep_child *child);
 /* The oldest child of the directory `path` ("": the top), or NULL; `next` leads to the others. `*count`: all of them. */
@@ -48,7 +49,7 @@ struct wrep_db *wrep_db_by_name(struct wrep *w, const char *name); /* a referenc
 /* As wrep_db_by_name(), but returns a hard link itself (links.h), which is what an entry about that name needs. */
 struct wrep_db *wrep_db_record(struct wrep *w, const char *name);
 struct wrep_db *wrep_db_by_id(struct wrep *w, uint64_t id);
-/* Enter a database into the table of ids, or take it out (no entry finds it then). */
+/* Create a database and enter it into the table of IDs (NULL: out of memory), or take it out, so that no entry finds it. */
 struct wrep_db *wrep_db_new(struct wrep *w, const char *name, uint64_t id); /* NULL: no memory */
 void wrep_db_remove(struct wrep_db *db);
 /* Add the database to the names that applications see, or remove it, as of entry `index`. Both may be repeated. [applier] */

@@ -25,7 +25,8 @@ void wrep_users_set_role(struct wrep_db *db, struct wrep_handle *handle, enum wr
 /* Notes that thread `tid` has opened the database read-only as `handle`. NULL: the noted handle is gone. */
 void wrep_users_note_reader(struct wrep_db *db, const struct wrep_handle *handle, pid_t tid)
 	REQUIRES(db->lock);
-/* Is it open, and only by byte writers? They cache no pages, so they outlast another node's copy. */
+/* Is the file open, and only by handles that write as SQLite never would? They cache no pages, so they stay valid through
+ * another node's copy. */
 bool wrep_users_only_write_bytes(const struct wrep_db *db) REQUIRES(db->lock);
 /* May another handle than `own`, which may be NULL, be an SQLite connection? */
 bool wrep_users_have_other_sqlite(const struct wrep_db *db, const struct wrep_handle *own)

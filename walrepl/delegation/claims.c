@@ -40,7 +40,8 @@
 #define EXPECTED_MS 20 /* for a transaction that has read to begin writing */
 #define FEW_FAILURES 2 /* after so many in a row, a writer is taken to retry until it succeeds */
 
-/* All zero at first. */
+/* The timing of a file's writers on this node, which decides when it asks for the delegation and for how long it keeps it.
+ * All zero at first. */
 struct turn {
 	enum wrep_wish wish;
 	uint64_t since_ms, tried_ms; /* the first and the last attempt of the waiting writers */
@@ -528,8 +529,6 @@ void wrep_claims_closed(struct wrep_claims *c, uint64_t id)
 	settle_use(c, claim);
 }
 
-/* No other node can open the file before this one has confirmed it. Such an open may hold the kernel's lock on its directory,
- * so the delay stays below a quarter of `timeout_ms`, after which a wait for that lock makes a node stale. */
 void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit)
 {
 	struct wrep_claim *claim = find_or_add(c, id);
@@ -538,6 +537,9 @@ void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit
 	enter(c, claim, WREP_CLAIM_HELD);
 	claim->reader_count = 0;
 	claim->use |= WREP_USE_WRITABLE;
+	/* No other node can open the file before this one has confirmed it. Such an open may hold the kernel's lock on its
+	 * directory, so the delay stays below a quarter of `timeout_ms`, after which a wait for that lock makes a node
+	 * stale. */
 	if (expects_commit)
 		claim->first_commit_until_ms =
 			c->now_ms + lesser(c->timeout_ms / 8, FIRST_COMMIT_MAX_MS);
@@ -652,7 +654,7 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	set_readers(claim, m);
 }
 
-/* Lets the opens and the fence go on whose entries have been delivered. */
+/* Lets the waiting opens and the write fence of the claim go on, once the entry that they wait for has been delivered. */
 static void check_index(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	if (claim->open_until_ms && claim->is_answered &&
@@ -720,9 +722,9 @@ void wrep_claims_report_all(struct wrep_claims *c)
 	}
 }
 
-/* The delay is longer than a new leader waits for a silent member, and shorter than an open waits for the leader. */
 void wrep_claims_doubt_readers(struct wrep_claims *c)
 {
+	/* The delay is longer than a new leader waits for a silent member, and shorter than an open waits for the leader. */
 	for (struct wrep_claim *claim = c->by_id; claim; claim = claim->hh.next)
 		if (claim->reader_count >= 0 && !claim->readers_until_ms)
 			claim->readers_until_ms = c->now_ms + c->timeout_ms * 3 / 4;

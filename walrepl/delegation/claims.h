@@ -160,9 +160,9 @@ struct wrep_claim_status {
 	unsigned waits_ms;     /* how long a writer has waited, at least 1; 0: none waits */
 };
 struct wrep_claim_status wrep_claims_status(const struct wrep_claims *c, uint64_t id);
-/* The largest `waits_ms` of all files. */
+/* The longest time, in ms, for which a writer on this node has been waiting for any file's delegation. */
 unsigned wrep_claims_longest_wait_ms(const struct wrep_claims *c);
-/* The largest `waits_ms` of the files that are `is_behind`. */
+/* The longest wait of a writer, in ms, among the files of which this node has yet to apply the last holder's commits. */
 unsigned wrep_claims_behind_wait_ms(const struct wrep_claims *c);
 
 #endif

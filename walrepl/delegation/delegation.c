@@ -126,7 +126,8 @@ void wrep_delegations_free(struct wrep *w) UNCHECKED
 
 /* ---- around every event -------------------------------------------------------------------------- */
 
-/* As leave(), where no other lock is held: the applier and the waiting opens learn what has changed. */
+/* Releases the lock as leave() does, and tells the applier and the waiting opens which claims have changed. No other lock
+ * may be held. */
 static void leave_and_tell(struct wrep *w, struct wrep_delegations *d) RELEASES(d->lock)
 {
 	uint64_t id;
@@ -323,7 +324,8 @@ static void note_levels(struct wrep_delegations *d, const struct rlog_status *st
 				p->renews = status->members[i].format_reads >= WREP_FORMAT_RENEWALS;
 }
 
-/* The sole writer that this leader deposed, or 0. A leader that hands over at once, like a tiebreaker, passes its own on. */
+/* The previous leader, if it was the only node that could write when this one replaced it; or 0. A leader that hands over at
+ * once, like a tiebreaker, passes its own on. */
 static uint64_t deposed_writer(const struct wrep *w, const struct wrep_delegations *d,
 			       uint64_t term) REQUIRES(d->lock)
 {

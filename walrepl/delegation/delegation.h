@@ -75,7 +75,7 @@ unsigned wrep_delegation_session_ms(const struct wrep *w);
 /* On the leader: for how long `node` is certain to stay on the lists of readers; otherwise 0. With `is_new`, it is also 0
  * until all holders know the node. */
 unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new);
-/* On the leader: the node for which wrep_sessions_is_lost_writer() holds, or 0. */
+/* On the leader: the previous leader, if it was the only writer, and has ended or fallen silent; or 0. */
 uint64_t wrep_delegation_lost_writer(const struct wrep *w);
 /* Notes the previous leader's word that `node` has no read lease. If that leader had just deposed
  * it as the sole writer, its silence counts from before that election. */

@@ -177,7 +177,7 @@ void wrep_sessions_excuse(struct wrep_sessions *s, uint64_t now_ms);
 /* Backdates the silence of member `node`, which has no session yet, to `heard_ms`. */
 void wrep_sessions_heard(struct wrep_sessions *s, uint64_t node, uint64_t heard_ms);
 
-/* Is `node` the `deposed_writer`, and has it ended or been silent for the timeout? */
+/* Is `node` the previous leader that was the only writer, and has it ended or been silent for the timeout? */
 bool wrep_sessions_is_lost_writer(const struct wrep_sessions *s, uint64_t node);
 
 bool wrep_sessions_recover(const struct wrep_sessions *s);

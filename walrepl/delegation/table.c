@@ -147,7 +147,7 @@ static void set_holder(struct wrep_table *t, struct wrep_table_entry *e, int slo
 
 /* ---- decisions ----------------------------------------------------------------------------------- */
 
-/* The first of `slots` behind the latest holder, so that nodes take turns. */
+/* Returns the first of `slots` after the latest holder, in a circle, so that nodes take turns; or NOBODY. */
 static int next_of(const struct wrep_table_entry *e, uint32_t slots)
 {
 	const int latest = e->holder != NOBODY ? e->holder : e->last_holder;

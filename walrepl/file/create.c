@@ -62,8 +62,9 @@ static int create_side_file(struct wrep_db *db, enum wrep_kind kind, const struc
 	return 0;
 }
 
-/* A program that makes a side file without having the database open copies that file: 1. 0: the file is the database's own.
- * WREP_AGAIN: an application has the database open, perhaps not for long; -EBUSY, with a log line: it keeps it open. */
+/* Judges a program that creates a side file of `db`. 0: it is SQLite, and the file is the database's own. 1: it is copying
+ * the file. WREP_AGAIN: it is copying, and an application has the database open, perhaps not for long; -EBUSY, with a log
+ * line: it keeps it open. */
 static int admit_side_creator(struct wrep_db *db, const char *name, int flags, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
@@ -170,15 +171,18 @@ static bool is_local(struct wrep *w, const char *name)
 	return is;
 }
 
-/* Does at most a pause, or the applier's queue, keep this node's writers waiting? */
+/* Has this node the right to write, if a pause of the writers and the applier's queue are disregarded? */
 static bool is_entitled(struct wrep *w)
 {
 	return wrep_delegating(w) ? wrep_delegations_standing(w) == WREP_WRITERS_WELCOME
 				  : w->up->leads(w);
 }
 
-/* As mkdir, the entry passes a pause that still waits for a transaction: that may be the caller's, or need the directory which
- * the kernel has locked for this call. A copier passes only such a pause of a backup, and then waits in its first write. */
+/* Creates a replicated file through the Raft log. Returns as wrep_database_create().
+ *
+ * As with mkdir, the entry passes a pause that still waits for a transaction: that may be the caller's, or need the
+ * directory which the kernel has locked for this call. A copier passes only such a pause of a backup, and then waits in its
+ * first write. */
 static int create_by_log(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			 struct wrep_op *op)
 {

@@ -4,7 +4,7 @@
 
 #include "walrepl.h"
 
-/* wrep_rename() with RENAME_EXCHANGE. */
+/* Exchanges the names `from` and `to` atomically, as wrep_rename() with RENAME_EXCHANGE. */
 int wrep_exchange(struct wrep *w, const char *from, const char *to, struct wrep_op *op);
 
 #endif

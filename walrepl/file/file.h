@@ -17,8 +17,9 @@
 int wrep_file_cannot_open(struct wrep_db *db, int rc);
 /* wrep_db_unpin(), with no lock held. */
 void wrep_file_unpin_db(struct wrep_db *db);
-/* A program writes while the overlay waits for Raft. After a commit by close, the next writer may be at work already, and has
- * to wait: WREP_AGAIN. Under a journal and in fsync SQLite itself waits, so the writer is another program: -EIO. */
+/* Decides a write that comes while the database's commit waits for Raft. After a commit by close, the next writer may be at
+ * work already, and has to wait: WREP_AGAIN. Under a journal and in fsync SQLite itself waits, so the writer is another
+ * program: -EIO. */
 int wrep_file_write_later(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Has another program removed the file? A transaction that ended there would count as committed, and no other connection
  * would ever see it. */
@@ -28,8 +29,8 @@ bool wrep_file_is_unlinked(const struct wrep_file *f) REQUIRES(f->db->lock);
 bool wrep_file_rollback_pending(const struct wrep_db *db) REQUIRES(db->lock);
 /* May an application open this file of a database? 0, -ESTALE or -EBADMSG. */
 int wrep_file_admit_open(struct wrep_file *f) REQUIRES(f->db->lock);
-/* Comes before -ESTALE, which the kernel retries only once. While the database is being renamed, a stale node would find the
- * previous name again, so the request waits for up to a second. 0 or WREP_AGAIN. */
+/* Makes a request wait, for up to a second, while the database is being renamed. 0 or WREP_AGAIN. Call it before answering
+ * -ESTALE: the kernel retries only once, and a stale node would find the previous name again. */
 int wrep_file_await_rename(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
 /* Ends a handle of a database's file. `first`, unless it is NULL, runs under db->lock before. No lock held. */
 typedef void wrep_release_fn(struct wrep_file *f, struct wrep_handle *handle, bool internal);
@@ -63,8 +64,8 @@ bool wrep_file_is_incomplete(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* ---- stale_name.c ------------------------------------------------------------------------------ */
 
-/* Come before an application's open (`f` may be NULL), and before a change through its handle. They return as
- * wrep_file_check_name(), the second also -EIO. No lock held. */
+/* Check that the name by which an application found the file is still current: before its open for writing (`f` may be
+ * NULL), and before a change through its handle. They return as wrep_file_check_name(), the second also -EIO. No lock held. */
 int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_stale_admit_change(struct wrep_file *f, struct wrep_op *op);
 
@@ -83,12 +84,14 @@ int wrep_link_create(struct wrep *w, const struct wrep_link *link, const struct 
 
 /* ---- shared_name.c ----------------------------------------------------------------------------- */
 
-/* `name` has led to `db`. Returns the id that an entry about that name needs: of a hard link, or else of `db`. */
+/* The ID that an entry about `name`, which has led to `db`, must carry: that of the hard link of this name, or else that of
+ * `db`. */
 uint64_t wrep_name_id(struct wrep_db *db, const char *name);
 /* Submits the UNLINK `e` of `name`, a name of `db`, or the entry that has its effect. As wrep_propose(). */
 int wrep_name_remove(struct wrep_db *db, const char *name, struct wrep_entry *e,
 		     struct wrep_op *op);
-/* Comes before `from` is renamed over `to`. 0 unless that is the first of several names of another file; WREP_AGAIN; -errno. */
+/* Prepares the rename of `from` over `to`: if `to` is the first of several names of another file, exchanges it with one of
+ * that file's hard links. 0: nothing to do; WREP_AGAIN; -errno. */
 int wrep_name_vacate(struct wrep *w, const char *from, const char *to, struct wrep_op *op);
 
 /* ---- rename.c ---------------------------------------------------------------------------------- */
@@ -98,8 +101,8 @@ int wrep_name_admit(struct wrep *w, const char *to, unsigned flags);
 
 /* ---- undecided.c: an empty local file becomes a replicated one --------------------------------- */
 
-/* The empty local file `f` becomes a database, because of the request `op`. `flags` are those by which such a request would
- * have opened it. WREP_AGAIN or -errno. */
+/* Has the Raft log create the empty local file `f` on all nodes, and makes the request `op` wait for that. `flags` are those
+ * by which such a request would have opened it. WREP_AGAIN or -errno. */
 int wrep_become(struct wrep_file *f, int flags, struct wrep_op *op);
 
 /* The kind that a write or a new size gives an undecided file. WREP_IS_REFUSED is logged. */
@@ -109,8 +112,8 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is the undecided file `f` to be on all nodes by its name, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
-/* Under `name`, would the ordinary local file `f` be a side file with a transaction that another node may need? False below format
- * level 8. */
+/* Would the ordinary local file `f`, if it were called `name`, be a side file with a transaction that another node may need?
+ * False below format level 8. */
 bool wrep_undecided_needs_database(struct wrep_file *f, const char *name);
 
 /* The undecided file whose -journal, -wal or super-journal is `name`, with a reference, if SQLite may open that name with `flags`
@@ -135,20 +138,25 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
 
-/* May `f` be opened? 0; -ESTALE: the file is played, and a program that may be SQLite must not see it. */
+/* May the orphaned side file `f` be opened? 0; -ESTALE: its content is in the database already, and a program that may be
+ * SQLite must not see it. */
 int wrep_orphan_admit_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
-/* As wrep_file_flush(). */
+/* Handles a writer's close of an orphaned side file: syncs it, and plays it into its database if that is there. Returns as
+ * wrep_file_flush(). */
 int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
 		       struct wrep_op *op);
 /* Finishes wrep_orphan_rename(), if that has returned WREP_AGAIN after the file got its new `name`. */
 int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
-/* May a lookup of `name` be the first query beside a played file? No lock held. */
+/* Is `name` a side file of an open database into which a copied side file was played? Its lookup may then be SQLite's first
+ * query, and needs wrep_orphan_note_lookup(). No lock held. */
 bool wrep_orphan_watches(struct wrep *w, const char *name);
-/* The thread `tid` (0: unseen) looks `name` up. Such a query ends the played file. No lock held. */
+/* Notes that thread `tid` (0: unseen) looks up the side file `name`. If that is SQLite's first query, the copied side file
+ * that was played into the database is removed. No lock held. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid);
-/* A write or truncation of `db`. 0, or -EBUSY with a log line: `handle` could pass for SQLite, but no query has ended a played file. */
+/* Admits a write or truncation of `db`. 0, or -EBUSY with a log line: `handle` could pass for SQLite, but a copied side file
+ * was played into the database, and no query has ended it. */
 int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle, bool empties)
 	REQUIRES(db->lock);
 
@@ -164,7 +172,7 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 
 /* ---- wal.c: what a checkpoint may do to the database file -------------------------------------- */
 
-/* A checkpoint copies committed pages into the database file. 0 if the write holds only such pages, else -EPERM. */
+/* Checks a checkpoint's write to the database file. 0 if it holds only committed pages, else -EPERM. */
 int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
 	REQUIRES(db->lock);
 /* May a checkpoint cut the file to `size` bytes? */

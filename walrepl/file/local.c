@@ -93,7 +93,7 @@ static int deciding_allocate(const struct wrep_write *w, bool keeps_size)
 	return kind == WREP_IS_REFUSED ? -EPERM : -EOPNOTSUPP;
 }
 
-/* A new file is closed or synced without content: `touch`, or a mark. It is created on all nodes, and the request is repeated.
+/* Creates on all nodes a new file that is closed or synced without content, as by `touch`, and has the request repeated.
  * -EROFS where another node leads: the mount repeats the request when this one does. */
 static int replicate_empty(struct wrep_file *f, struct wrep_op *op)
 {

@@ -22,8 +22,8 @@ static struct wrep_file *seen(struct wrep_db *db, enum wrep_kind kind)
 	return wrep_db_seen(db, kind);
 }
 
-/* `f` was found as `name`, which is not its first name. False: no hard link to it has that name any more. The note comes before the
- * last look, so an applier that moves the link afterwards finds it (names/hard_link.h). */
+/* Notes that a lookup has found `f` by its hard link `name`. False: no hard link to it has that name any more. The note
+ * comes before the last look, so an applier that moves the link afterwards finds it (names/hard_link.h). */
 static bool note_hard_link(struct wrep_file *f, const char *name)
 {
 	struct wrep_db *db = f->db, *link = wrep_db_record(db->w, name), *still = NULL;

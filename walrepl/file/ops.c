@@ -44,7 +44,8 @@ int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 	return wrep_file_ops_of(f)->open(f, flags, internal, op);
 }
 
-/* SQLite writes the header of a journal or of a WAL frame alone. Returns the side file that begins so, or WREP_DB. */
+/* Returns the kind of side file whose header the write looks like, or else WREP_DB. SQLite writes the header of a journal or
+ * of a WAL frame alone. */
 static enum wrep_kind side_begun_by(const struct wrep_write *w)
 {
 	struct wrep_journal_header h;
@@ -57,8 +58,9 @@ static enum wrep_kind side_begun_by(const struct wrep_write *w)
 										    : WREP_DB;
 }
 
-/* A VFS that opens its side files as a copier does gets a file that is no database's own. If its database is a previous one
- * (db/previous.h), its commit and its rollback fail, and that file would be played into the next copy. 0, or -EIO with a log line. */
+/* Refuses, with -EIO and a log line, a write that begins a journal or a WAL frame of a previous database (db/previous.h);
+ * else 0. A VFS that opens its side files as a copier does gets a file that is no database's own. Its commit and its
+ * rollback would fail, and the file would be played into the next copy. */
 static int admit_copied_side(const struct wrep_write *w)
 {
 	char local[WREP_PATH_MAX + 1], base[WREP_PATH_MAX + 1];
@@ -154,7 +156,6 @@ int wrep_file_truncate(struct wrep_file *f, uint64_t size, struct wrep_op *op)
 	return has_met_successor(w.file, rc) ? wrep_file_truncate(f, size, op) : rc;
 }
 
-/* After -EOPNOTSUPP the C library writes zeros, which the usual rules judge. */
 int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struct wrep_op *op)
 {
 	const struct wrep_write w = {.file = wrep_file_now(f),
@@ -162,6 +163,7 @@ int wrep_file_allocate(struct wrep_file *f, uint64_t end, bool keeps_size, struc
 				     .op = op,
 				     .only_grows = true};
 	const struct wrep_file_ops *ops = wrep_file_ops_of(w.file);
+	/* After -EOPNOTSUPP the C library writes zeros, which the usual rules judge. */
 	const int rc = ops->allocate ? ops->allocate(&w, keeps_size) : -EOPNOTSUPP;
 
 	return has_met_successor(w.file, rc) ? wrep_file_allocate(f, end, keeps_size, op) : rc;

@@ -48,7 +48,7 @@ struct wrep_content_ops {
 extern const struct wrep_file_ops wrep_replicated_ops, wrep_wal_ops, wrep_shm_ops, wrep_journal_ops;
 extern const struct wrep_content_ops wrep_database_ops, wrep_regular_ops;
 
-/* The table of any file, and of a local one. Neither follows wrep_file_now(). */
+/* The table of operations for any file, and for a local one. Neither follows wrep_file_now(). */
 const struct wrep_file_ops *wrep_file_ops_of(const struct wrep_file *f);
 const struct wrep_file_ops *wrep_local_ops_of(const struct wrep_file *f);
 

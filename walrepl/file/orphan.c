@@ -61,7 +61,8 @@ int wrep_orphan_admit_open(struct wrep_file *f, int flags, bool internal, struct
 	return -ESTALE; /* SQLite then finds no such file */
 }
 
-/* The database of the side file `name`, with a reference, if it is open beside a late file; else NULL. */
+/* The database of the side file `name`, with a reference, if it is open, and a side file that was played into it still lies
+ * beside it; else NULL. */
 static struct wrep_db *watched_base(struct wrep *w, const char *name)
 {
 	struct wrep_db *db = NULL;
@@ -85,7 +86,6 @@ bool wrep_orphan_watches(struct wrep *w, const char *name)
 	return db;
 }
 
-/* A lookup of a side file may be SQLite's first query. Before version 3.31, its open flags do not identify SQLite. */
 void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 {
 	struct wrep_db *db = watched_base(w, name);
@@ -98,6 +98,7 @@ void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid)
 	const bool locks = wrep_users_include(db, tid, true);
 	const bool holds = wrep_users_include(db, tid, false);
 
+	/* A lookup of a side file may be SQLite's first query. Before version 3.31, its open flags do not identify SQLite. */
 	if (locks || (holds && db->users.connections))
 		wrep_orphans_consume(db, locks);
 	else if (holds && !db->txn.kind && (kind == WREP_WAL || kind == WREP_JOURNAL))

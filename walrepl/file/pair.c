@@ -168,7 +168,8 @@ static int await_queries(struct wrep_db *db, struct wrep_op *op)
 	return step_result(step, rc);
 }
 
-/* Refuses to replace an unqueried file, before the request has changed anything. The Raft log decides (state/unqueried.h). */
+/* Refuses to replace a database that was joined with its copied side files and has had no query since, before the request
+ * has changed anything. The Raft log decides (state/unqueried.h). */
 static int admit_replacement(struct wrep_db *db, struct wrep_op *op)
 {
 	const int rc = await_queries(db, op);
@@ -588,7 +589,8 @@ static struct wrep_db *name_with_sides(struct wrep_db *db)
 	return found ? found : wrep_db_ref(db);
 }
 
-/* 0 if the side files of `name`, another name of `db`, add nothing to `all`. */
+/* Refuses a join if `name`, another name of `db`, has side files with a transaction that are not those in `all`. 0,
+ * WREP_AGAIN or -errno. */
 static int admit_other_name(struct wrep_db *db, const struct sides *all, const char *name,
 			    struct wrep_op *op)
 {
@@ -712,7 +714,8 @@ static bool lags(struct wrep_db *db)
 	return !db->pending && wrep_db_lags(db);
 }
 
-/* Starts the next step of a join. 0: the file is a database, or cannot become one. */
+/* Starts the next step of merging a copied database with its side files (pair.h). 0: the file is a database, or cannot
+ * become one. */
 static int join(struct wrep_db *db, struct wrep_op *op)
 {
 	enum next_step next_step = NOTHING;
@@ -989,7 +992,6 @@ static int open_by_any_name(struct wrep_file *f, int flags, struct wrep_op *op)
 	return rc;
 }
 
-/* SQLite removes its side files by name, also if its database has been replaced. */
 int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -999,6 +1001,7 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 
 	if (rc || !wrep_names_is_side(name) || !wrep_names_split(name, &kind, base))
 		return rc;
+	/* SQLite removes its side files by name, also if its database has been replaced. */
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 

@@ -28,10 +28,12 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags);
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
 /* Before any file `f` gets the name `to` by a rename or link: if that forms a pair, makes its database a regular file. */
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
-/* Refuses a rename over `name` while its file is unqueried. */
+/* Refuses a rename over `name` if that database was joined with its copied side files, and has had no query since. */
 int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op);
 
-/* These refuse what would damage a pair. SQLite's open or write of a replicated file, or its create of any file, joins one. */
+/* Check an open, create, removal, write or truncation before it is carried out, and refuse what would damage a database that
+ * was copied with its side files. SQLite's open or write of a replicated file, or its create of any file, first joins such a
+ * pair. */
 int wrep_pair_before_open(struct wrep_file *f, int flags, struct wrep_op *op);
 int wrep_pair_before_create(struct wrep *w, const char *name, int flags, struct wrep_op *op);
 int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op *op);

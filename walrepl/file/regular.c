@@ -39,7 +39,8 @@ static int regular_truncate(struct wrep_db *db, const struct wrep_write *w) REQU
 	return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, w->op);
 }
 
-/* The file grows as by ftruncate, but never shrinks: only the holder of its delegation knows its size. */
+/* Serves fallocate(2) on a regular file. The file grows as by ftruncate, but never shrinks: only the holder of its
+ * delegation knows its size. */
 static int regular_allocate(struct wrep_db *db, const struct wrep_write *w, bool keeps_size)
 	REQUIRES(db->lock)
 {

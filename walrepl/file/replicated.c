@@ -35,7 +35,8 @@ static const struct wrep_content_ops *ops_of(const struct wrep_db *db) REQUIRES(
 	return wrep_db_is_plain(db) || db->txn.is_promoted ? &wrep_regular_ops : &wrep_database_ops;
 }
 
-/* The table of the kind that the file has with the change `w`. */
+/* The table of operations for the change `w`: that of regular files if the file is one or becomes one, and otherwise that of
+ * databases. */
 static const struct wrep_content_ops *ops_with(const struct wrep_write *w)
 	REQUIRES(w->file->db->lock)
 {
@@ -91,7 +92,7 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 	return rc ? rc : wrep_propose(w, NULL, &e, as->flags, op);
 }
 
-/* Is there nothing that the applier has to do first? */
+/* Can the file be opened at once, without any work of the applier first? */
 static bool opens_at_once(struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (wrep_db_has_links(db) && wrep_db_holds_database(db)) /* see names/hard_link.h */
@@ -204,7 +205,7 @@ static int try_truncate(const struct wrep_write *w)
 	return rc;
 }
 
-/* Makes the change, if necessary again with the writer's lock known. */
+/* Makes a write or truncation by calling `attempt`. If that needs to know the writer's lock, looks it up and calls again. */
 static int change(int (*attempt)(const struct wrep_write *w), struct wrep_write w)
 {
 	const int rc = attempt(&w);

@@ -1,4 +1,6 @@
-/* A hole is a page that nobody has written: it has no hash, and is not in the overlay. The backing file is not asked. It may have
+/* Finds the holes of a replicated file, for SEEK_DATA and SEEK_HOLE.
+ *
+ * A hole is a page that nobody has written: it has no hash, and is not in the overlay. The backing file is not asked. It may have
  * lost a page by damage, which only a read would notice. */
 #include "seek.h"
 

@@ -14,8 +14,9 @@
 #include "file/pair.h"
 #include "txn/waits.h"
 
-/* What a stranger copies there would count as the applications' transactions. If it is an SQLite, it takes the file for that of
- * another database: it would play the journal back, and remove it. */
+/* Refuses the open of a side file by a program that does not have its database open. What that copies there would count as
+ * the applications' transactions. If it is an SQLite, it takes the file for that of another database: it would play the
+ * journal back, and remove it. */
 int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, struct wrep_op *op)
 {
 	struct wrep_db *db = f->db;

@@ -86,7 +86,8 @@ static int find_place(struct wrep *w, const char *path, struct place *out)
 	return wrep_dir_lookup(w, above, &out->dir) ? WREP_OUTDATED : 0;
 }
 
-/* Has `f` the name `p`? Then the next change of `f` is about that name. `path` gets the path of `p` in any case. */
+/* If `p` is a name of the local file `f`, makes it the one that the next change of `f` is about, and returns true. `path`
+ * gets the path of `p` in any case. */
 static bool choose(struct wrep_file *f, const struct place *p, char path[PLACE_PATH_SIZE])
 {
 	char chosen[WREP_PATH_MAX + 1];

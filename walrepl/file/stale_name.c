@@ -54,7 +54,8 @@ static void release(struct wrep_work *work)
 	wrep_arrivals_count_request(((struct catch_up *)work)->w, -1);
 }
 
-/* Must the call wait for the applier? Only for a second lookup. On a full disk the applier may await this very truncation. */
+/* Must a call that has found the file as `path` wait for the applier, because a rename or removal is under way? Only a
+ * second lookup needs that. On a full disk the applier may await this very truncation. */
 static bool needs_applier(struct wrep_db *db, const char *path)
 {
 	LOCK_SCOPE(db->lock);

@@ -397,7 +397,8 @@ static bool awaits_sqlite(struct wrep_file *f)
 	return awaits;
 }
 
-/* An SQLite has the empty file open. `op` waits until the daemon's lock keeps it from writing, if it may not. */
+/* Notes that an SQLite has the empty file open. If this node may not write, `op` waits until the daemon's lock keeps that
+ * SQLite from writing. 0 or WREP_PENDING. */
 static int fence_sqlite(struct wrep_file *f, struct wrep_op *op)
 {
 	const bool is_unreserved = f->kind == WREP_LOCAL && !wrep_local_note_sqlite(f);

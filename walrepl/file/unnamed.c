@@ -8,7 +8,6 @@
 #include "links.h"
 #include "local/local.h"
 
-/* The name is random, so that no other user can reach the file of a private directory. */
 int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op)
 {
 	char name[sizeof WREP_UNNAMED_PREFIX + 16];
@@ -16,6 +15,7 @@ int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct w
 
 	if (!w->config.replicates_files || rlog_format_needed(w->log) < RLOG_FORMAT_NAMES)
 		return -EOPNOTSUPP;
+	/* The name is random, so that no other user can reach the file of a private directory. */
 	if (getrandom(&number, sizeof number, 0) < 0)
 		return -errno;
 	(void)snprintf(name, sizeof name, WREP_UNNAMED_PREFIX "%" PRIx64, number);

@@ -17,8 +17,8 @@
 enum { NOTE_QUERIED = 0x91, NOTE_BYTES = 17 };
 enum { LOOK_MS = 2, RESEND_MS = 200, LEADERLESS_MS = 1000 };
 
-/* The unqueried file whose -journal or -wal is `name`, with a reference; or NULL. While a side file is left, the query has yet to
- * finish the join, and then looks again. */
+/* The file whose -journal or -wal is `name`, with a reference, if it awaits its first query; or NULL. While a side file is
+ * left, the query has yet to finish the join, and then looks again. */
 static struct wrep_db *watched_base(struct wrep *w, const char *name, enum wrep_kind *kind)
 {
 	char base[WREP_PATH_MAX + 1];
@@ -51,7 +51,6 @@ bool wrep_unqueried_watches(struct wrep *w, const char *name)
 	return db;
 }
 
-/* SQLite's lock may be missing or unseen. Only a query's first lookup counts then, because applications watch the size of the -wal. */
 int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op)
 {
 	enum wrep_kind kind;
@@ -60,6 +59,8 @@ int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op)
 	if (!db)
 		return 0;
 	pthread_mutex_lock(&db->lock);
+	/* SQLite's lock may be missing or unseen. Only a query's first lookup counts then, because applications watch the
+	 * size of the -wal. */
 	const bool is_first = kind == WREP_JOURNAL || !wrep_names_has_room(db->name, WREP_JOURNAL);
 	const bool is_query = wrep_users_include(db, op->tid, !is_first || !db->users.connections);
 
@@ -70,7 +71,8 @@ int wrep_unqueried_look_up(struct wrep *w, const char *name, struct wrep_op *op)
 	return rc;
 }
 
-/* Sends the note if that is due. Returns since when this node reports this version to this leader, which may be 0. */
+/* Sends the leader the note that the database was queried, if that is due. Returns since when this node reports this version
+ * to this leader, which may be 0. */
 static uint64_t tell(struct wrep_db *db, uint64_t leader)
 {
 	struct rlog_note note = {.len = NOTE_BYTES, .bytes = {NOTE_QUERIED}};
@@ -90,7 +92,6 @@ static uint64_t tell(struct wrep_db *db, uint64_t leader)
 	return r->since_ms;
 }
 
-/* All queries share one wait, or each would be slow on a node without a majority. */
 int wrep_unqueried_report(struct wrep_db *db, struct wrep_op *op)
 {
 	struct wrep *w = db->w;
@@ -102,6 +103,7 @@ int wrep_unqueried_report(struct wrep_db *db, struct wrep_op *op)
 	pthread_mutex_lock(&w->lock);
 	leader = w->leadership.view.leader_id;
 	pthread_mutex_unlock(&w->lock);
+	/* All queries share one wait, or each would be slow on a node without a majority. */
 	until_ms = tell(db, leader) + (leader ? limit_ms : LEADERLESS_MS);
 	/* A snapshot transfer may wait for the reader's lock. */
 	if (!op->request || !wrep_is_ready(w) || wrep_now_ms() >= until_ms ||

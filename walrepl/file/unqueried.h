@@ -9,7 +9,7 @@
 
 #include "db/db.h"
 
-/* Is the file live, and marked as unqueried as far as this node knows? */
+/* Was this live database joined with its copied side files, and has it had no query since, as far as this node knows? */
 bool wrep_db_is_unqueried(struct wrep_db *db);
 /* May a lookup of `name`, which is any path, begin the first query of a joined database? */
 bool wrep_unqueried_watches(struct wrep *w, const char *name);

@@ -18,10 +18,10 @@
 #include "txn/upload.h"
 #include "txn/waits.h"
 
-/* An empty file counts, because the connection that creates a database may be closed long after. */
 bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
 {
 	f = wrep_file_now(f);
+	/* An empty file counts, because the connection that creates a database may be closed long after. */
 	return f->kind == WREP_DB && !f->db->w->config.cluster_locks &&
 	       wrep_opens_as(flags, WREP_SQLITE) && !wrep_file_is_regular(f);
 }
@@ -98,7 +98,7 @@ static void note_first_page(struct wrep_db *db, const struct wrep_write *w) REQU
 		wrep_users_set_role(db, handle, WREP_ROLE_SQLITE, true);
 }
 
-/* Why no part of this copy may be committed; or NULL. */
+/* Returns why no part of a copy over the file may be committed now, with the remedy; or NULL. */
 static const char *obstacle(struct wrep_db *db) REQUIRES(db->lock)
 {
 	uint64_t readers[RLOG_MEMBERS_MAX];
@@ -148,7 +148,6 @@ static bool discards_writes(const struct wrep_db *db) REQUIRES(db->lock)
 	return db->txn.state == WREP_TXN_ABORTING && !keeps;
 }
 
-/* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for it. */
 int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 		       int (*change)(struct wrep_db *db, const struct wrep_write *w))
 {
@@ -156,6 +155,8 @@ int wrep_unseen_change(struct wrep_db *db, const struct wrep_write *w,
 	struct wrep_op *op = w->op;
 	int rc;
 
+	/* The request does not wait for the abort of a refused commit, which may need a page that the kernel has locked for
+	 * it. */
 	if (op->notes.has_written) {
 		const bool is_lost = wrep_txn_reports_loss(db, w->file, op, true);
 

@@ -69,9 +69,9 @@ int wrep_wal_check_checkpoint(struct wrep_db *db, const uint8_t *buf, size_t len
 	return 0;
 }
 
-/* A checkpoint gives the file the size that the database had at its last frame, or more with SQLITE_FCNTL_CHUNK_SIZE. The
- * database may have grown since. But a page beyond the end of any transaction in this -wal came with a later transaction, so
- * the -wal has it too. */
+/* May a checkpoint cut the database file to `size` bytes? It gives the file the size that the database had at its last
+ * frame, or more with SQLITE_FCNTL_CHUNK_SIZE. The database may have grown since. But a page beyond the end of any
+ * transaction in this -wal came with a later transaction, so the -wal has it too. */
 bool wrep_wal_is_checkpoint_size(struct wrep_db *db, uint64_t size)
 {
 	uint64_t whole = db->state.sum.page_size ? size / db->state.sum.page_size : 0;
@@ -163,8 +163,9 @@ static int refuse_commit(struct wrep_db *db, const char *why)
 	return -EIO;
 }
 
-/* SQLite uses a -wal that it finds, whatever page 1 says. So where the -wal has stayed, it commits the end of WAL mode into
- * it, and goes on with it, while the other nodes write the database file. 0; -EPROTO: `txn` is such a commit; -errno. */
+/* Checks that a transaction in the -wal does not end WAL mode. 0; -EPROTO: it does; -errno. SQLite uses a -wal that it
+ * finds, whatever page 1 says. So where the -wal has stayed, it would go on with it, while the other nodes write the
+ * database file. */
 static int check_mode(struct wrep_capture *capture, const struct wrep_wal_txn *txn)
 {
 	if (!txn->image_count || txn->images[0].pgno != 1)

@@ -49,7 +49,7 @@ static void note_result(struct wrep *w, bool is_request, int rc)
 		wrep_stale_declare(w, WREP_STALE_GAVE_UP);
 }
 
-/* Ends the arrival, unless `rc` says that it waits. */
+/* Ends a request's catching up with the result `rc`, and frees `a`. Does nothing if `rc` is WREP_PENDING. */
 static void go_on(struct wrep_arrival *a, int rc)
 {
 	if (rc == WREP_PENDING)
@@ -94,7 +94,8 @@ static const struct wrep_work_ops turn_ops = {
 	.is_no_progress = true,
 };
 
-/* Waits for the applier in `lane`. WREP_PENDING; -ETIMEDOUT: an earlier arrival has given up there, and is still queued. */
+/* Makes a request that catches up wait for the applier's earlier jobs in `lane`. WREP_PENDING; -ETIMEDOUT: an earlier
+ * request has given up there, and is still queued. */
 static int wait_in_lane(struct wrep_arrival *a, uint64_t lane)
 {
 	struct wrep_fresh *f = a->w->fresh;

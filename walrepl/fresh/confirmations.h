@@ -62,7 +62,7 @@
 #define WREP_SUBJECT_NAMES (UINT64_C(1) << 63)
 #define WREP_SUBJECT_FIRST (UINT64_C(3) << 62) /* includes WREP_SUBJECT_NAMES */
 
-/* The ID in a subject, or 0. */
+/* The ID of the file or directory that a subject of a confirmation names, or 0. */
 static inline uint64_t wrep_subject_id(uint64_t subject)
 {
 	return subject & ~WREP_SUBJECT_FIRST;
@@ -129,7 +129,7 @@ struct wrep_fresh_note {
 /* Does the first byte belong to these messages, also to kinds that a later release adds? */
 bool wrep_fresh_note_is_ours(const struct rlog_note *bytes);
 void wrep_fresh_note_encode(const struct wrep_fresh_note *note, struct rlog_note *out);
-/* False: the bytes are not a message that this release knows. */
+/* Decodes a note about fresh reads. False: the bytes are not a message that this release knows. */
 bool wrep_fresh_note_decode(const struct rlog_note *bytes, struct wrep_fresh_note *out);
 
 /* ---- read leases -------------------------------------------------------------------------------- */
@@ -158,13 +158,13 @@ struct wrep_lessee {
 	uint64_t wants_until_ms;   /* it counts as asking for a lease until then */
 };
 
-/* Zero it. */
+/* The leader's record of the read leases that it has granted. Zero it. */
 struct wrep_lessor {
 	uint64_t inherited_until_ms; /* a lease of an earlier leader may last until then */
 	struct wrep_lessee lessees[RLOG_MEMBERS_MAX];
 };
 
-/* This node has become the leader. A lease of an earlier leader may last `lease_ms` more. */
+/* Begins to manage read leases, when this node has become the leader. A lease of an earlier leader may last `lease_ms` more. */
 void wrep_lessor_begin(struct wrep_lessor *l, unsigned lease_ms, uint64_t now_ms);
 
 /* Have all leases of `node` ended, the inherited one too? */
@@ -179,7 +179,8 @@ struct wrep_lease_request {
 	unsigned lease_ms; /* the most that it may get; may be 0 */
 };
 
-/* True: the node has a lease for `lease_ms` from now. False: it is suspended, or wants none. */
+/* Handles a node's request for a read lease. True: it has one for `lease_ms` from now. False: it is suspended, or wants
+ * none. */
 bool wrep_lessor_renew(struct wrep_lessor *l, const struct wrep_lease_request *request,
 		       uint64_t now_ms);
 
@@ -234,7 +235,8 @@ struct wrep_confirmation_counts {
 	uint64_t late[RLOG_MEMBERS_MAX]; /* IDs of nodes */
 };
 
-/* NULL: out of memory. The other functions abort then, like wrep_work_make(). */
+/* Creates the state of a writer's waits for its readers. NULL: out of memory. The other functions abort then, like
+ * wrep_work_make(). */
 struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
 						  const struct wrep_confirmation_effects *effects);
 /* Releases all waits. Accepts NULL. */
@@ -242,23 +244,25 @@ void wrep_confirmations_free(struct wrep_confirmations *c);
 
 /* From now on a late reader holds up a wait until there is a waiver, for at most `limit_ms`, which is not 0. */
 void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms);
-/* A waiver has arrived, which is valid before `until_ms`. */
+/* Notes the leader's word that `node` has no read lease before `until_ms`, so that waits for that late reader may end. */
 void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,
 			       uint64_t now_ms);
 void wrep_confirmations_forget_waivers(struct wrep_confirmations *c);
 
-/* The change is submitted. Asking now saves a message's delay after the commit. */
+/* Asks the readers to confirm a change that has just been submitted. Asking now saves a message's delay after the commit. */
 void wrep_confirmations_ask(struct wrep_confirmations *c, const struct wrep_notice *notice,
 			    uint64_t now_ms);
-/* The change is committed. True: `wait` will be released; false: there is nothing to wait for. */
+/* Begins the wait until the readers have confirmed a committed change. True: `wait` will be released; false: there is
+ * nothing to wait for. */
 bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_notice *notice,
 			      struct wrep_confirmation_wait *wait, uint64_t now_ms);
-/* A reader's message has arrived. */
+/* Handles a message of the reader `node`, such as its confirmation of a version. */
 void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 			      const struct wrep_fresh_note *note, uint64_t now_ms);
-/* True: nothing has been owed for a while, so a tick may be late. */
+/* Has no confirmation been pending for a while? A tick may then be late. */
 bool wrep_confirmations_are_idle(const struct wrep_confirmations *c);
-/* To be called every RLOG_TICK_MS, with all members. */
+/* Repeats questions, marks readers as late, and releases the waits that are over. Call it every RLOG_TICK_MS, with all
+ * members. */
 void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
 			     unsigned count, uint64_t now_ms);
 

@@ -18,7 +18,8 @@ void wrep_fresh_stop(
 	struct wrep *w); /* raftlog has stopped: no answer waits for a reader any more */
 void wrep_fresh_free(struct wrep *w);
 
-/* As raftlog's callbacks `view`, `tick` and `told`. The last returns false for a note of another folder. */
+/* Pass raftlog's callbacks `view`, `tick` and `told` on to the parts of fresh reads. The last returns false for a note of
+ * another folder. */
 void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_fresh_tick(struct wrep *w);
 bool wrep_fresh_told(struct wrep *w, uint64_t from, const struct rlog_note *bytes);

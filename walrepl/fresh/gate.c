@@ -360,7 +360,7 @@ void wrep_gates_stop(struct wrep_fresh *f)
 	unlock_and_answer(f);
 }
 
-/* A new leader knows of no suspension. */
+/* Forgets the waivers when the leader or the term changes, because a new leader knows of no suspension. */
 void wrep_gates_viewed(struct wrep_fresh *f, const struct rlog_view *view)
 {
 	pthread_mutex_lock(&f->lock);

@@ -64,7 +64,8 @@ static void ask_all(struct wrep *w, struct wrep_use_query *q)
 			wrep_fresh_post(w, members[i].id, &note);
 }
 
-/* The request's result, or WREP_PENDING. */
+/* The result of the question whether another node uses the file, by the answers so far: as in wrep_in_use_ask(), or
+ * WREP_PENDING. */
 static int outcome(struct wrep_fresh *f, const struct wrep_use_query *q) REQUIRES(f->lock)
 {
 	bool has_leader = false, has_all = true;

@@ -105,7 +105,9 @@ void wrep_moves_free(struct wrep *w) UNCHECKED /* no other thread is left */
 
 enum move_state { STAYS, IS_LISTED, IS_UNKNOWN };
 
-/* May `id` be moving? A gap counts only with a lease: without one the node is stale until it has applied a later read index. */
+/* May the directory or database `id` be losing its name? It is listed as moving, or that is unknown because an announcement
+ * may have been missed. The latter counts only with a lease: without one the node is stale until it has applied a later read
+ * index. */
 static enum move_state move_state_of(struct wrep *w, uint64_t id)
 {
 	struct wrep_fresh *f = w->fresh;
@@ -119,7 +121,6 @@ static enum move_state move_state_of(struct wrep *w, uint64_t id)
 	return counts_gaps && f->closed_gaps != f->gaps ? IS_UNKNOWN : STAYS;
 }
 
-/* Once the kernel has lost the name of a removed file, a request for it has come by a descriptor. */
 bool wrep_moves_concern(struct wrep_file *f)
 {
 	struct wrep_db *db = f->db;
@@ -130,6 +131,7 @@ bool wrep_moves_concern(struct wrep_file *f)
 		return false;
 	if (move_state == IS_LISTED && wrep_fresh_expires_names(db->w))
 		return true;
+	/* Once the kernel has lost the name of a removed file, a request for it has come by a descriptor. */
 	LOCK_SCOPE(db->lock);
 	return db->files[WREP_DB] == f && (move_state == IS_LISTED || wrep_db_holds_database(db));
 }

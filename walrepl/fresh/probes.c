@@ -39,10 +39,11 @@ static uint64_t echoed_ms(const struct wrep_probes *p, uint64_t node)
 	return 0;
 }
 
-/* A follower's election timer starts at a heartbeat, which may be the period of a resting leader older than the probe. */
 uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wrep *w)
 {
 	const unsigned session_ms = wrep_delegation_session_ms(w);
+	/* A follower's election timer starts at a heartbeat, which may be the period of a resting leader older than the
+	 * probe. */
 	const unsigned timeout_ms = session_ms - rlog_rest_period_ms(session_ms);
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
 	uint64_t times_ms[RLOG_MEMBERS_MAX], best_ms;

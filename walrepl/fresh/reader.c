@@ -155,7 +155,8 @@ void wrep_readers_unbar_all(struct wrep *w)
 	}
 }
 
-/* Bars a database that a transaction over several has not reached, because that waits for a reader of another one. */
+/* Keeps new readers out of a database that a transaction over several has not reached, because that waits for a reader of
+ * another one. */
 static void run_bar(struct wrep *w, struct wrep_work *work)
 {
 	wrep_reader_bar(work->db, WREP_CONFIRM_AGAIN_MS);

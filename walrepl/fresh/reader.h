@@ -23,22 +23,25 @@ void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 
 /* The applier calls the next seven, with no lock held. */
 
-/* Confirms the version after db->local.version, which applications see already. */
+/* Confirms to a waiting writer the version after db->local.version, which applications here see already. */
 void wrep_reader_published(struct wrep_db *db);
 /* Tells a waiting writer that another piece of a large transaction is done, so that it goes on waiting. */
 void wrep_reader_progress(struct wrep_db *db);
-/* Bars the database, whose transaction has waited `busy_ms` for readers, if this node wants fresh reads. */
+/* Keeps new readers out of the database by SQLite's PENDING lock, if this node wants fresh reads. Its transaction has waited
+ * `busy_ms` for the present readers. */
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
 /* Notes that an application's lock has just kept a transaction out. */
 void wrep_reader_note_lock(struct wrep_db *db);
-/* End the bar if the files have caught up, or if `gives_up`: they will not do so soon, so the node is stale. */
+/* Lets new readers into the database again if its files have caught up, or if `gives_up`: they will not do so soon, so the
+ * node is stale. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
 /* Makes the node stale when the first open of a database passes a deferred transaction: no writer has waited for that. */
 void wrep_reader_overtakes(struct wrep_db *db);
-/* Ends every bar, because the disk is full, and any database may wait behind what has no room. */
+/* Lets new readers into all databases again, because the disk is full, and any of them may wait behind what has no room. */
 void wrep_readers_unbar_all(struct wrep *w);
 
-/* Answers a repeated question with WREP_FRESH_LOCKED if that is true of the database that it is about. No lock held. */
+/* Answers a writer's repeated question with WREP_FRESH_LOCKED, if an application's lock keeps the commit out of that
+ * database. No lock held. */
 void wrep_reader_excuse(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note);
 
 /* Answers a WREP_FRESH_CONFIRM of a database's content, now or once the version shows. False: that

@@ -201,7 +201,7 @@ void wrep_stale_describe(struct wrep *w, struct wrep_reads_status *out)
 
 /* ---- catching up ----------------------------------------------------------------------------------- */
 
-/* False: the node is not at the step `from`, or has fallen behind since. */
+/* Moves a stale node's catching up from the step `from` to `to`. False: it is not at `from`, or has fallen behind since. */
 static bool advance(struct wrep_stale *s, enum step from, enum step to)
 {
 	bool may;
@@ -230,8 +230,9 @@ static bool is_barred(struct wrep *w, uint64_t lane)
 	return is;
 }
 
-/* A barred database admits no new reader, which is enough on a fresh node too (reader.h). With strict reads the node must not
- * wait for the old reader: that may need a directory which the kernel has locked for a lookup that waits for the node. */
+/* Do the files lack entries up to the target only in barred databases? Those admit no new reader, which is enough on a fresh
+ * node too (reader.h). With strict reads the node must not wait for the old reader: that may need a directory which the
+ * kernel has locked for a lookup that waits for the node. */
 static bool lags_only_where_barred(struct wrep_stale *s)
 {
 	uint64_t lane = WREP_LANE_NAMES;
@@ -345,7 +346,8 @@ static bool expects_late_commit(struct wrep_db *db, uint64_t arrived_ms, bool wa
 	return is_announced(db, arrived_ms) && !contact_of(db->w, writer).connected;
 }
 
-/* A read index covers only what is committed, so an announced commit counts too. `*version` never rises once it is set. */
+/* Do the files lack the newest version that is delivered or announced? A read index covers only what is committed, so an
+ * announced commit counts too. `*version` gets that version, and never rises once it is set. */
 static bool lacks_version(struct wrep_db *db, uint64_t *version)
 {
 	LOCK_SCOPE(db->lock);
@@ -503,7 +505,7 @@ static void grant(struct wrep_stale *s, uint64_t node, const struct wrep_fresh_n
 		wrep_fresh_post(s->w, node, &answer);
 }
 
-/* True: the node has no lease any more. Otherwise it is asked to give it back. */
+/* Suspends the read lease of `node`. True: it has none any more. Otherwise it is asked to give it back. */
 static bool end_lease_of(struct wrep_stale *s, uint64_t node)
 {
 	if (wrep_lessor_suspend(&s->lessor, node, contact_of(s->w, node).is_gone, wrep_now_ms()))
@@ -512,7 +514,8 @@ static bool end_lease_of(struct wrep_stale *s, uint64_t node)
 	return false;
 }
 
-/* Ends a lost writer's inherited lease. Its own ended before this node was elected, and any older one during its silence. */
+/* Ends the read lease that the previous leader may have, if it was the only writer and is lost. Its own ended before this
+ * node was elected, and any older one during its silence. */
 static void disinherit_lost_writer(struct wrep_stale *s)
 {
 	const uint64_t node = wrep_delegation_lost_writer(s->w);

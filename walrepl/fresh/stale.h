@@ -47,7 +47,8 @@ bool wrep_stale_has_lease(struct wrep *w);
 /* May a lookup have answered with an outdated name since the node was last fresh? [any thread, no lock but wrep->paths] */
 bool wrep_stale_now(struct wrep *w);
 
-/* 0 if the node is fresh. Otherwise the time of the first such call since it became stale. [any thread, no lock held] */
+/* Returns when a caller first waited for this stale node to become fresh, which is now if none has yet; 0 if it is fresh.
+ * [any thread, no lock held] */
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
 
 /* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would

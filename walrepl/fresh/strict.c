@@ -9,9 +9,10 @@
 #define FIRST_READ_LOCK (WREP_SHM_WRITE + 3)
 #define READ_LOCKS 5
 
-/* In WAL mode, SQLite compares the wal-index header again once it has the lock. So it sees what was applied during a wait. */
 bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start)
 {
+	/* In WAL mode, SQLite compares the wal-index header again once it has the lock. So it sees what was applied during a
+	 * wait. */
 	if (wrep_file_kind(f) == WREP_SHM)
 		return start >= FIRST_READ_LOCK && start < FIRST_READ_LOCK + READ_LOCKS;
 	return start == WREP_PENDING_BYTE;

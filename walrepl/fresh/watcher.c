@@ -98,7 +98,8 @@ static uint64_t last_applied(struct wrep *w)
 
 static void synced(struct rlog_sync *sync, int result);
 
-/* The changes below this number have ended, also those of earlier processes. 0: none is known to have. */
+/* The number of this node's oldest change that has not ended, or else of its next one. 0 while a change is in doubt, such as
+ * one of an earlier process. */
 static uint64_t oldest_change(struct wrep_watcher *k) REQUIRES(k->lock)
 {
 	if (wrep_in_doubt_may_exist(k->w))

@@ -196,7 +196,6 @@ void wrep_watches_changed_here(struct wrep_watches *s, unsigned slot, uint64_t n
 		wrep_watches_end(s, slot);
 }
 
-/* A recall that has to be repeated is urgent: the host may be waiting for a call that waits for the asking node. */
 void wrep_watches_recalled(struct wrep_watches *s, uint64_t node,
 			   const struct wrep_fresh_note *note, uint64_t now_ms)
 {
@@ -210,6 +209,7 @@ void wrep_watches_recalled(struct wrep_watches *s, uint64_t node,
 	if (r == s->recalls + s->recall_count)
 		s->recalls[s->recall_count++] = (struct recall){node, note->subject, 0, false};
 	r->version = note->version;
+	/* A recall that has to be repeated is urgent: the host may be waiting for a call that waits for the asking node. */
 	r->is_urgent |= (note->flags & WREP_CONFIRM_REPEATED) != 0;
 }
 

@@ -33,7 +33,7 @@ struct wrep_watch_set {
 	uint8_t bits[(WREP_WATCH_SLOTS + 7) / 8];
 };
 
-/* A WATCH is the note of confirmations.h, followed by the set. False: the bytes are too few. */
+/* Encode and decode a WATCH, which is the note of confirmations.h followed by the set. False: the bytes are too few. */
 void wrep_watch_note_encode(const struct wrep_fresh_note *note, const struct wrep_watch_set *set,
 			    struct rlog_note *out);
 bool wrep_watch_note_decode(const struct rlog_note *bytes, struct wrep_watch_set *out);
@@ -54,7 +54,8 @@ static inline uint64_t wrep_recall_name(uint64_t subject)
 	return subject & WREP_ALL_NAMES;
 }
 
-/* A recall that announces a move (moves.h) has an ID for its name. Earlier releases take it for a plain recall of the slot. */
+/* The subject of the recall that announces the move of `id` (moves.h). Earlier releases take it for a plain recall of the
+ * slot. */
 static inline uint64_t wrep_move_subject(unsigned slot, uint64_t id)
 {
 	return wrep_recall_subject(WREP_WATCH_SLOTS + slot, id);
@@ -101,7 +102,8 @@ void wrep_watches_synced(struct wrep_watches *s, bool has_read_index, uint64_t d
 
 /* ---- as a watcher ---- */
 
-/* The view's `gaps` at the beginning of the last complete round. */
+/* How many gaps in the announcements of moves (moves.h) are closed: the view's `gaps` at the beginning of the last complete
+ * round. */
 uint64_t wrep_watches_closed_gaps(const struct wrep_watches *s);
 enum wrep_watch wrep_watches_hold(const struct wrep_watches *s, unsigned slot, uint64_t now_ms);
 /* Counts an application's look at a slot. True: that has made it wanted. */

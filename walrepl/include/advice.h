@@ -1,4 +1,4 @@
-/* Words for log lines that depend on the state of the cluster. */
+/* The cause and the remedy of a refused write, for log lines. Both depend on the state of the cluster. */
 #ifndef WALREPL_ADVICE_H
 #define WALREPL_ADVICE_H
 

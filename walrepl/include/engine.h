@@ -2,7 +2,7 @@
 #ifndef WALREPL_ENGINE_H
 #define WALREPL_ENGINE_H
 
-/* Returns a constant text such as "3.50.4". */
+/* The version of the daemon's own SQLite, as a constant text such as "3.50.4". */
 const char *wrep_sqlite_version(void);
 
 #endif

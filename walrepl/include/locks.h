@@ -143,9 +143,9 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 /* Ends a lock request. Call it before the request is answered, with whatever result. */
 void wrep_lease_end(struct wrep *w, struct wrep_lock_request *r);
 
-/* A process closes a descriptor; `owner` is the process. The first function comes before wrep_file_flush(), with the
- * thread that closes. The second comes after its outcome, and ends the process's POSIX locks on the file, except those
- * of another SQLite connection (closes.h). */
+/* End the POSIX locks of the process `owner` on a file of which it closes a descriptor, except those of another SQLite
+ * connection (closes.h). The first function prepares that before wrep_file_flush(), with the thread that closes. The second
+ * does it, after the flush's outcome. */
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid);
 void wrep_locks_close(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);
@@ -160,13 +160,16 @@ bool wrep_lease_may_close(struct wrep *w, uint64_t number, const struct wrep_loc
 
 /* ---- questions about fcntl locks, under any lock ------------------------------------------------ */
 
-/* The answers of wrep_host's lock_holder and blocker. */
+/* The process that has a write lock on this byte of the file: -1 if it is unknown, and 0 if there is no such lock. This and
+ * the next function serve wrep_host's lock_holder and blocker. */
 pid_t wrep_locks_holder(struct wrep *w, uint64_t number, uint64_t byte);
 pid_t wrep_locks_blocker(struct wrep *w, uint64_t number, const struct wrep_bytes *bytes,
 			 pid_t known);
-/* The answer of wrep_host's hold_of, for a process that has the file open: WREP_HOLD_OPEN or more. */
+/* How a process that has the file open holds SQLite's EXCLUSIVE lock; WREP_HOLD_OPEN if it does not. Serves wrep_host's
+ * hold_of. */
 enum wrep_hold wrep_locks_hold(struct wrep *w, uint64_t number, pid_t process);
-/* The answer of wrep_host's has_lock. The processes that the daemon cannot see count as one, which is 0. */
+/* Has the process a write lock on any of these bytes of the file, or with `or_read` any lock? Serves wrep_host's has_lock.
+ * The processes that the daemon cannot see count as one, which is 0. */
 bool wrep_locks_has_lock(struct wrep *w, uint64_t number, pid_t process,
 			 const struct wrep_bytes *bytes, bool or_read);
 /* Stores the numbers of the files on which the process has a lock, as far as there is room, and returns how many. */

@@ -13,12 +13,13 @@ struct wrep_whole_file {
 	const void *content;   /* it is copied */
 };
 
-/* The file appears complete on every node, or not at all, and replaces nothing. This node reads it back before it shows the name.
- * The host makes the kernel forget the directory, and calls this under wrep_paths_hold(). Nothing waits for a leader.
+/* Creates a small replicated regular file from memory, with one entry of the Raft log. The file appears complete on every
+ * node, or not at all, and replaces nothing. This node reads it back before it shows the name. The host makes the kernel
+ * forget the directory, and calls this under wrep_paths_hold(). Nothing waits for a leader.
  *
- * Returns WREP_PENDING; -EEXIST; -ENOSPC if the disk is nearly full; -EOPNOTSUPP for a database, a set-ID program, a larger file,
- * a name with rules of its own, or below format level 9; or -errno. `op` ends with 0 or an error; -EIO leaves open whether
- * the file appears. [any thread] */
+ * Returns WREP_PENDING; -EEXIST; -ENOSPC if the disk is nearly full; -EOPNOTSUPP for a database, a set-ID program, a larger
+ * file, a name with rules of its own, or below format level 9; or -errno. `op` ends with 0 or an error; -EIO leaves open
+ * whether the file appears. [any thread] */
 int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op);
 
 #endif

@@ -130,7 +130,7 @@ int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64
 		     unsigned within_ms);
 /* Has the parked requests check their conditions, one of which may have come true. [any thread] */
 void wrep_waits_look(struct wrep *w);
-/* 0 if this node has caught up; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
+/* Makes a request wait until this node has caught up. 0 if it has; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);
 /* Notes whether the node has made progress in catching up. The host calls it now and then. [any thread] */
 void wrep_note_progress(struct wrep *w);

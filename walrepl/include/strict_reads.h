@@ -5,9 +5,9 @@
 
 #include "walrepl.h"
 
-/* 0 if this node is fresh now; -ENOTCONN when it stops; otherwise WREP_AGAIN (requests.h). The request then waits until the node
- * is fresh, or ends with -ETIMEDOUT after the commit timeout. That time begins with the first wait of a stale period, because
- * SQLite and the kernel each repeat a refused call many times. */
+/* Makes a request wait until this node is fresh. 0 if it is now; -ENOTCONN when it stops; otherwise WREP_AGAIN (requests.h).
+ * The request then waits until the node is fresh, or ends with -ETIMEDOUT after the commit timeout. That time begins with
+ * the first wait of a stale period, because SQLite and the kernel each repeat a refused call many times. */
 int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
 
 /* Is a read lock that begins at this byte of the file the first lock of one of SQLite's read transactions? */

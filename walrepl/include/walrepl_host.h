@@ -50,6 +50,7 @@ struct wrep_process_watch {
 	int fd; /* the host's */
 };
 
+/* Whether a watched process still runs, and if not, how it has ended. */
 enum wrep_fate {
 	WREP_FATE_UNKNOWN,
 	WREP_FATE_ALIVE,

@@ -99,7 +99,6 @@ static enum wrep_role_verdict judge_writer(const struct wrep_evidence *e, const 
 	return s->may_hold_lock;
 }
 
-/* A case that breaks leaves the verdict to judge_writer(). */
 enum wrep_role_verdict wrep_role_judge(enum wrep_purpose purpose, const struct wrep_evidence *e)
 {
 	const struct signs s = signs_of(e);
@@ -111,6 +110,7 @@ enum wrep_role_verdict wrep_role_judge(enum wrep_purpose purpose, const struct w
 	const bool may_spill = s.may_be_connection && has_shape;
 	const bool is_first = purpose == WREP_FOR_NEW_COPY;
 
+	/* A case that breaks leaves the verdict to judge_writer(). */
 	switch (purpose) {
 	case WREP_FOR_SHAPE:
 		return has_shape;

@@ -27,7 +27,8 @@ struct sweep {
 	char path[WREP_PATH_MAX + 1];
 };
 
-/* Frees the directory NEWEST, at the cost of the oldest one. A failed rename only mixes two crashes in one directory. */
+/* Makes room for the files of a new crash: removes the oldest directory of abandoned files, and shifts the other two. A
+ * failed rename only mixes two crashes in one directory. */
 static void rotate(int state_fd)
 {
 	wrep_remove_tree(state_fd, DIRECTORY "/3");

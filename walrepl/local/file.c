@@ -372,9 +372,9 @@ int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 	return wrep_space_asked(f->w, rc);
 }
 
-/* The file shares its disk with the Raft log, which must keep some room. */
 int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size)
 {
+	/* The file shares its disk with the Raft log, which must keep some room. */
 	int rc = wrep_room_admit_allocation(f->w, f->name, f->fd, end);
 
 	if (rc || keeps_size)

@@ -106,7 +106,8 @@ struct wrep_local_place {
 /* The name of its note in the state directory, followed by `suffix`. */
 void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
 			  char name[NOTE_NAME_SIZE]);
-/* Call it before the content changes from `off` on. An orphaned side file is then a copy in progress. 0 or -errno. */
+/* Notes that a local file's content is about to change from `off` on. An orphaned side file then counts as a copy in
+ * progress. 0 or -errno. */
 int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64_t off)
 	REQUIRES(l->lock);
 /* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
@@ -126,8 +127,8 @@ struct wrep_file *wrep_local_ref(struct wrep_local *one);
 /* The files of a list that `wants` chooses, for wrep_locals_unref(). NULL: out of memory. */
 struct wrep_file **wrep_local_collect(struct wrep_local_list *list,
 				      bool (*wants)(const struct wrep_local *one));
-/* The file loses its name. An ordinary file's backing file is left to the caller. Any other is removed, and `one` is then
- * valid only if the caller has a reference. */
+/* Takes the local file's name away. An ordinary file's backing file is left to the caller. Any other is removed, and `one`
+ * is then valid only if the caller has a reference. */
 void wrep_local_take_out(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 /* As wrep_local_take_out(), but also removes an ordinary file's backing file. 0 or -errno. */
 int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
@@ -156,7 +157,8 @@ int wrep_local_switch_name(struct wrep_locals *l, struct wrep_local *one, const 
 /* Exchanges their names in the table only. */
 void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct wrep_local *b)
 	REQUIRES(l->lock);
-/* A new entry. Its one reference is the table's if it is held, and else the caller's. NULL: out of memory. */
+/* Adds a new local file to the table. Its one reference is the table's if files of that tag are held, and else the caller's.
+ * NULL: out of memory. */
 struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum wrep_local_tag tag)
 	REQUIRES(l->lock);
 /* As wrep_local_add_orphan(), with the backing file stray-`number`. */
@@ -193,13 +195,13 @@ const char *wrep_local_parse_number(const char *text, const char *prefix, uint64
  * WREP_APPEND_UNKNOWN. */
 int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 			     struct wrep_op *op);
-/* As wrep_local_open(). */
+/* Opens a local file's backing file, as wrep_local_open() does, with the table's lock held. */
 int wrep_local_open_locked(struct wrep_locals *l, struct wrep_local *one, int flags, bool internal)
 	REQUIRES(l->lock);
 /* Pins a file that is about to lose its name. If it does, the pin stays until the kernel forgets the file, so a call
  * that has looked it up goes on. Returns whether it is pinned. */
 bool wrep_local_linger(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
-/* As wrep_local_open() and wrep_local_release() by the daemon. */
+/* Open and release a local file's backing file for the daemon itself, as wrep_local_open() and wrep_local_release() do. */
 int wrep_local_pin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 void wrep_local_unpin(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock);
 

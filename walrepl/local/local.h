@@ -67,7 +67,8 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op);
 /* Renames an ordinary local file or an orphaned side file. `flags` is 0 or RENAME_NOREPLACE. Returns as wrep_local_unlink(). */
 int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struct wrep_op *op);
-/* Two ordinary local files exchange their names. Returns as wrep_local_unlink(); -EINVAL: the data directory cannot do that. */
+/* Exchanges the names of two ordinary local files. Returns as wrep_local_unlink(); -EINVAL: the data directory cannot do
+ * that. */
 int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op *op);
 
 /* ---- one file ------------------------------------------------------------------------------------- */
@@ -79,22 +80,24 @@ bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);
 bool wrep_local_is_special(struct wrep_file *f); /* a socket or a named pipe */
 bool wrep_local_is_revoked(struct wrep_file *f);
-/* -EINVAL: it is no symbolic link. */
+/* Reads the target of a local symbolic link. 0, or -EINVAL if it is none. */
 int wrep_local_readlink(struct wrep_file *f, char target[WREP_LINK_MAX + 1]);
 
-/* These four return 0 or -errno; -EAGAIN: it has become a replicated file, and the caller has to ask that. The last two need
- * the file open. */
+/* Change the attributes, size, allocation or content of a local file. All four return 0 or -errno; -EAGAIN: it has become a
+ * replicated file, and the caller has to ask that. The last two need the file open. */
 int wrep_local_setattr(struct wrep_file *f, const struct wrep_attr *attr);
 int wrep_local_truncate(struct wrep_file *f, uint64_t size);
 int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size);
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		     struct wrep_op *op);
-/* A write has failed before it reached wrep_local_write(). */
+/* Marks an orphaned side file as incomplete, after a write has failed before it reached wrep_local_write(). Ignores other
+ * files. */
 void wrep_local_write_failed(struct wrep_file *f);
 
-/* An entry that depends on the content is about to be submitted, so the content must not change until wrep_local_thaw(). The
- * kernel holds back write(2) and truncation during a rename or removal. What it lets through is refused: the writeback of a
- * mapping with -EBUSY, an open with O_TRUNC with -ESTALE. 0; -EBUSY: a write is under way, or the file is frozen already. */
+/* Forbids changes to the file's content until wrep_local_thaw(), because an entry that depends on it is about to be
+ * submitted. The kernel holds back write(2) and truncation during a rename or removal. What it lets through is refused: the
+ * writeback of a mapping with -EBUSY, an open with O_TRUNC with -ESTALE. 0; -EBUSY: a write is under way, or the file is
+ * frozen already. */
 int wrep_local_freeze(struct wrep_file *f);
 void wrep_local_thaw(struct wrep_file *f);
 /* Has no application had the file open for `ms` milliseconds, and is it not frozen? */

@@ -50,7 +50,8 @@ struct wrep_lock_watch {
 		char path[WREP_PATH_MAX + 1];
 	} names[2];
 };
-/* Before and after entry `e` is applied to the replicated state. [raftlog's thread, w->delivery.lock held] */
+/* Call these before and after entry `e` is applied to the replicated state. They update the lock files whose target it
+ * changes. [raftlog's thread, w->delivery.lock held] */
 void wrep_lock_files_before(struct wrep *w, const struct wrep_entry *e,
 			    struct wrep_lock_watch *watch);
 void wrep_lock_files_after(struct wrep *w, const struct wrep_lock_watch *watch, uint64_t index,

@@ -11,7 +11,6 @@
 #include "local/tree.h"
 #include "scope.h"
 
-/* A directory has the times of its backing directory, where no local file lies. A failure leaves them as they are. */
 void wrep_local_touch_parent(struct wrep *w, const char *path)
 {
 	static const struct timespec now[] = {{.tv_nsec = UTIME_OMIT}, {.tv_nsec = UTIME_NOW}};
@@ -20,11 +19,12 @@ void wrep_local_touch_parent(struct wrep *w, const char *path)
 
 	if (slash)
 		(void)snprintf(parent, sizeof parent, "%.*s", (int)(slash - path), path);
+	/* A directory has the times of its backing directory, where no local file lies. A failure leaves them as they are. */
 	(void)utimensat(w->config.data_fd, parent, now, AT_SYMLINK_NOFOLLOW);
 }
 
-/* These two return 0, or -EEXIST if the file was there, with a reference in `*out`; or -errno, and `*out` is NULL or a
- * reference. */
+/* Creates an ordinary local file. Returns 0, or -EEXIST if it was there, with a reference in `*out`; or -errno, and `*out`
+ * is NULL or a reference. The next function returns the same. */
 static int make_ordinary(struct wrep_locals *l, const char *name, const struct wrep_new_file *as,
 			 struct wrep_file **out) REQUIRES(l->lock)
 {

@@ -89,7 +89,8 @@ static void save(struct wrep_locals *l, const struct wrep_local *one, const char
 		  is_saved ? ".dqlitefs/" : "", is_saved ? saved : "no");
 }
 
-/* Removes a side file of `db`. `is_used`: SQLite reads `db`, which ends the file on a local disk too. */
+/* Removes an orphaned side file of `db`, and first saves a played one whose transaction the database may lack. `is_used`:
+ * SQLite reads `db`, which ends the file on a local disk too. */
 static void retire(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db, bool is_used)
 	REQUIRES(l->lock) REQUIRES(db->lock)
 {
@@ -414,7 +415,7 @@ bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_d
 	return fits;
 }
 
-/* Marks a whole copy without a transaction, such as any -shm, as played. */
+/* Marks a completely copied side file as played if it holds no transaction, as any -shm does not. */
 static void skip_if_void(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
 	REQUIRES(l->lock)
 {
@@ -738,7 +739,8 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	return rc;
 }
 
-/* Makes a late file wait again, because its database was copied again, and it may belong to either copy. */
+/* Marks a played side file as not played again, with a log line: its database was copied again, and it may belong to either
+ * copy. */
 static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
 	if (!is_played_late(one))

@@ -36,11 +36,11 @@
 
 /* ---- how they come -------------------------------------------------------------------------------- */
 
-/* Syncs the content of a side file that is about to be left, so that little remains to do under the locks. 0, also without
- * such a file, or -errno. [applier] */
+/* Syncs the content of a side file that is about to lose its database, so that little remains to do under the locks. 0, also
+ * without such a file, or -errno. [applier] */
 int wrep_orphan_sync(struct wrep_db *db, enum wrep_kind kind) EXCLUDES(db->lock);
-/* Leaves the side file `kind` of a database that entry `index` has removed, unless it is hidden
- * (db/sides.h) or `sync_result`, from wrep_orphan_sync(), is an error. [applier] */
+/* Keeps the side file `kind` as an orphaned one, after entry `index` has removed its database. Not if it is hidden
+ * (db/sides.h), or if `sync_result`, from wrep_orphan_sync(), is an error. [applier] */
 void wrep_orphan_leave(struct wrep_db *db, enum wrep_kind kind, uint64_t index, int sync_result)
 	REQUIRES(db->lock);
 /* Leaves an empty file with the attributes `st`, in place of a side file that the database's rename removed. [applier] */
@@ -105,9 +105,10 @@ void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
 bool wrep_orphans_may_exist(struct wrep *w);
 /* Does an orphaned file have the name of this side file of `db`? */
 bool wrep_orphan_exists(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
-/* Does a late side file lie beside `db`? */
+/* Does a copied -wal or -journal whose transaction was played into `db` still lie beside it? */
 bool wrep_orphans_are_late(struct wrep_db *db) REQUIRES(db->lock);
-/* Ends the late side files of `db`, because SQLite reads it. They are saved unless that `is_certain`. */
+/* Removes the copied side files whose transactions were played into `db`, because SQLite reads it now. They are saved first
+ * unless that `is_certain`. */
 void wrep_orphans_consume(struct wrep_db *db, bool is_certain) REQUIRES(db->lock);
 /* Notes that a possible SQLite looks for the -journal or -wal. A late -journal no longer looks hot. A copier
  * would not ask for the name that is missing, so that ends the late file, which is saved. */

@@ -39,8 +39,8 @@ static void name_aside(char *aside, const char *path, unsigned attempt)
 	memcpy(mempcpy(aside, path, kept), suffix, strlen(suffix) + 1);
 }
 
-/* A replicated directory may hide an ordinary local file, until it gets local files of its own. Then that file is renamed.
- * 0 or -errno. */
+/* Renames an ordinary local file at `path` aside, because the replicated directory of that name gets local files of its own.
+ * Until then the directory only hides it. 0 or -errno. */
 static int give_way(struct wrep_locals *l, const char *path) REQUIRES(l->lock)
 {
 	struct wrep_local *one = wrep_local_entry(l, path);
@@ -120,7 +120,6 @@ static int sync_dir(struct wrep_locals *l, int fd)
 	return 0;
 }
 
-/* Its parents here were made for its first local file, which no program could sync. */
 int wrep_locals_sync(struct wrep *w, const char *path)
 {
 	char dir[WREP_PATH_MAX + 3], *slash;
@@ -129,6 +128,7 @@ int wrep_locals_sync(struct wrep *w, const char *path)
 	if (!w->config.all_local && !(w->config.local_names && w->config.local_names[0]))
 		return -ENOSYS;
 	snprintf(dir, sizeof dir, *path ? "./%s" : ".%s", path);
+	/* The directory's parents here were made for its first local file. No program could sync them, so this does. */
 	do {
 		const int fd = openat(w->locals->fd, dir[1] ? dir + strlen("./") : dir,
 				      O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);

@@ -147,8 +147,8 @@ struct users {
 	bool has_sqlite;
 };
 
-/* From now on, requests for the local file go to `successor`. They wait for its database's lock, which the caller holds
- * until adopt_all() has counted them. */
+/* Makes `successor` serve all requests for the local file, and returns that file's users. The requests wait for the
+ * database's lock, which the caller holds until adopt_all() has counted them. */
 static struct users turn_into(struct wrep_locals *l, struct wrep_local *one,
 			      struct wrep_file *successor) REQUIRES(l->lock)
 {
@@ -165,7 +165,8 @@ static struct users turn_into(struct wrep_locals *l, struct wrep_local *one,
 	return (struct users){one->opens, one->pins, one->by_sqlite};
 }
 
-/* Without the table's lock, because an open of a database looks for orphaned side files. */
+/* Passes the opens and pins of a former local file to `successor`. The table's lock must not be held, because an open of a
+ * database looks for orphaned side files. */
 static void adopt_all(struct wrep_file *successor, struct users users, wrep_local_adopt_fn *adopt)
 	REQUIRES(successor->db->lock)
 {
@@ -242,7 +243,8 @@ static bool is_side_file(const struct wrep_locals *l, const char *name)
 	return content == WREP_CONTENT_SIDE_FILE || content == WREP_CONTENT_ZEROS;
 }
 
-/* The replaced file may have been a database of this node. Its side files belong to no other. */
+/* Removes the local side files of `name`, whose file was replaced. That may have been a database of this node, and they
+ * belong to no other. */
 static void remove_side_files(struct wrep_locals *l, const char *name) REQUIRES(l->lock)
 {
 	char side[WREP_FILE_NAME_SIZE];

@@ -21,32 +21,32 @@
 #include "db/db.h"
 
 bool wrep_local_is_undecided(struct wrep_file *f);
-/* A CREATE entry for the file is under way between these two calls, and it is neither removed nor renamed. No lock held. */
+/* Mark the begin and the end of a CREATE entry for the file. In between, it is neither removed nor renamed. No lock held. */
 void wrep_local_begin_creation(struct wrep_file *f);
 void wrep_local_end_creation(struct wrep_file *f);
 /* The undecided file of that name, with a reference, if an application has it open; or NULL. */
 struct wrep_file *wrep_local_open_and_empty(struct wrep *w, const char *name);
-/* The write that keeps the file local. 0 or -errno; -EAGAIN: it has become a database; -ESTALE: another file has its name. */
+/* Makes the first write to an undecided file, which keeps it local. 0 or -errno; -EAGAIN: it has become a database; -ESTALE:
+ * another file has its name. */
 int wrep_local_write_first(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 			   struct wrep_op *op);
 /* Is a log line about the file due? Once for each file, and not too often for all of them. */
 bool wrep_local_tell_once(struct wrep_file *f);
-/* The file was to be replicated, but its creation was refused or has an unknown outcome. If it is still empty when the last
+/* Notes that the file's creation on all nodes was refused, or has an unknown outcome. If it is still empty when the last
  * application closes it, it is removed. */
 void wrep_local_refused(struct wrep_file *f);
 
 /* Counts an open by an application, or by the daemon, as one of the replicated file `db`. It cannot fail. db->lock held. */
 typedef void wrep_local_adopt_fn(struct wrep_file *db, bool internal);
-/* `db` is the file of a database that was just made, and that no lookup finds yet. The undecided file of its name turns into it,
- * or is revoked if its owner has no access to `db` (sharing.h).
- * Returns whether applications have it open. `*reserved_fd` gets the file's write fence, which the caller then owns, or -1.
- * [applier] */
+/* Turns the undecided file of the same name into `db`, the file of a new database that no lookup finds yet. Revokes it
+ * instead if its owner has no access to `db` (sharing.h). Returns whether applications have it open. `*reserved_fd` gets the
+ * file's write fence, which the caller then owns, or -1. [applier] */
 bool wrep_local_becomes(struct wrep_file *db, wrep_local_adopt_fn *adopt, int *reserved_fd)
 	REQUIRES(db->db->lock);
-/* An existing database gets the name. An undecided file of that name goes. A file with content is hidden; with `is_replaced` it
- * goes too, and so do the side files that SQLite has made for it. */
+/* Clears the local file `name` away, because an existing database gets that name. An undecided file is removed. A file with
+ * content is only hidden; with `is_replaced` it is removed too, and so are the side files that SQLite has made for it. */
 void wrep_local_yield(struct wrep *w, const char *name, bool is_replaced);
-/* A copy of the frozen file `f` is committed under its final name (file/promotion.c), and `f` loses its own. Its open handles
+/* Removes the frozen local file `f`, whose copy is committed under its final name (file/promotion.c). Its open handles
  * continue with `successor`, whose database is locked and pinned; with NULL they are revoked. 0, or -errno and nothing has
  * changed. */
 int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
@@ -54,9 +54,9 @@ int wrep_local_hand_over(struct wrep_file *f, struct wrep_file *successor,
 
 /* The rest is for the write fence (apply/fence.c). */
 
-/* An SQLite has the file open, and will ask for RESERVED. Returns whether the daemon holds that. */
+/* Notes that an SQLite has the undecided file open, and will ask for RESERVED. Returns whether the daemon holds that lock. */
 bool wrep_local_note_sqlite(struct wrep_file *f);
-/* Is it undecided, and does an SQLite have it open? */
+/* Does the local file need the write fence, because it may still become a database, and an SQLite has it open? */
 bool wrep_local_wants_fence(struct wrep_file *f);
 /* Sets the descriptor that holds RESERVED, or -1, and returns the previous one. [applier] */
 int wrep_local_set_reserved(struct wrep_file *f, int fd);

@@ -155,7 +155,8 @@ static bool is_spare(struct wrep_leases *all, const struct wrep_lease *l, int st
 	return strongest == F_UNLCK;
 }
 
-/* A lease that is stronger than it needs to be, with a reference and its next state; or NULL. */
+/* Finds a lease on the file that is stronger than its owner's locks need, and marks it as being lowered or ended. Returns it
+ * with a reference, and the flock operation in `*operation`; or NULL. */
 static struct wrep_lease *take_excess(struct wrep *w, uint64_t number, int *operation)
 {
 	struct wrep_leases *all = w->leases;
@@ -192,7 +193,7 @@ void wrep_leases_trim(struct wrep *w, uint64_t number)
 	}
 }
 
-/* The request lets go of r->lease, and withdraws it if it is still asking. */
+/* Drops the request's reference to r->lease, and withdraws that lease if it has not been granted yet. */
 static void let_go(struct wrep *w, struct wrep_lock_request *r)
 {
 	struct wrep_lease *l = r->lease;
@@ -270,7 +271,7 @@ static struct wrep_lease *best_held(struct wrep *w, const struct wrep_lock_reque
 	return best;
 }
 
-/* The request takes over the reference of `l`, if that is held and at least as strong as `type`. */
+/* Pins the lease `l` for the request, which takes over the reference. False: it is not held, or is weaker than `type`. */
 static bool pin(struct wrep_lease *l, struct wrep_lock_request *r, int type)
 {
 	LOCK_SCOPE(l->w->leases->lock);
@@ -420,7 +421,7 @@ static int meet_revoked_holder(struct wrep *w, struct wrep_lock_request *r, stru
 						    : wrep_wait_change(op, NULL, 0, SIGNALS_MS);
 }
 
-/* Pins a lease, or begins to get one. */
+/* Pins a lease that covers the request's lock, or begins to get one. */
 static int find_lease(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	struct wrep_lease *l = best_held(w, r);

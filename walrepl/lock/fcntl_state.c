@@ -51,7 +51,6 @@ static bool has_other_holder(struct wrep_locks *all, uint64_t number,
 	return false;
 }
 
-/* A process is one owner, so its locks under any other owner's ID are OFD locks. */
 void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner,
 			pid_t tid)
 {
@@ -61,6 +60,7 @@ void wrep_locks_closing(struct wrep *w, uint64_t number, const struct wrep_lock_
 		return;
 	process = w->config.host.process_of(w->config.host_ctx, tid);
 	LOCK_SCOPE(w->locks->lock);
+	/* A process is one owner, so its locks under any other owner's ID are OFD locks. */
 	WREP_EACH_HOLDER(h, wrep_lock_table_file(&w->locks->table, number))
 		h->is_ofd |= h->owner.id != owner->id && h->process == process;
 }
@@ -114,7 +114,6 @@ static struct wrep_lock_holder *holder_through(const struct wrep_locked_file *fi
 	return NULL;
 }
 
-/* A process that has locked through the handle has closed it by now, so only OFD locks are left. */
 void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handle *handle)
 {
 	struct wrep_locked_file *file;
@@ -122,6 +121,7 @@ void wrep_locks_release(struct wrep *w, uint64_t number, const struct wrep_handl
 	bool had_shared = false;
 
 	pthread_mutex_lock(&w->locks->lock);
+	/* A process that has locked through the handle has closed it by now, so only OFD locks are left. */
 	while ((file = wrep_lock_table_file(&w->locks->table, number)) &&
 	       (holder = holder_through(file, handle)))
 		had_shared |= drop(w, file, holder);

@@ -52,7 +52,8 @@ enum wrep_lock_question {
 	WREP_ASK_USES, /* has an application SQLite's SHARED lock? */
 };
 
-/* Asks `node` about `db`. While `r` is listed, a "yes" sets `is_refused`, and a "no" to USES counts in `noes`. [any thread] */
+/* Asks `node` whether its applications write or use `db`, for the lock request `r`. While `r` is listed, a "yes" sets
+ * `is_refused`, and a "no" to USES counts in `noes`. [any thread] */
 void wrep_locks_ask(const struct wrep_db *db, uint64_t node, enum wrep_lock_question kind,
 		    const struct wrep_lock_request *r);
 

@@ -106,10 +106,11 @@ struct wrep_locked_file *wrep_lock_table_file(const struct wrep_lock_table *t, u
 	return file;
 }
 
-/* The ID of an OFD lock's owner is an address in the kernel, which the next open file may get before the RELEASE arrives. */
 struct wrep_lock_holder *wrep_lock_table_holder(const struct wrep_locked_file *file,
 						const struct wrep_lock_owner *owner)
 {
+	/* The ID of an OFD lock's owner is an address in the kernel, which the next open file may get before the RELEASE
+	 * arrives. */
 	WREP_EACH_HOLDER(h, file)
 		if (h->owner.id == owner->id && (!h->is_ofd || h->owner.handle == owner->handle))
 			return h;

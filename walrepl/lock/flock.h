@@ -150,7 +150,7 @@ void wrep_flock_free(struct wrep_flock *l);
 void wrep_flock_note_written(struct wrep_flock *l, uint64_t id, uint64_t since_ns);
 /* Frees the set, and leaves it empty. */
 void wrep_written_clear(struct wrep_written **set);
-/* Has l->written grown so far that an audit should remove the committed files? */
+/* Has the set of files that were written under the lock grown so far that the committed ones should be removed from it? */
 bool wrep_flock_needs_audit(const struct wrep_flock *l);
 
 /* ---- flock_calls.c ------------------------------------------------------------------------------- */

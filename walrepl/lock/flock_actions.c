@@ -90,7 +90,8 @@ static struct wrep_db *db_of(const struct wrep_flock *l)
 	return wrep_file_now(l->file)->db;
 }
 
-/* Notes whether writes were rolled back after `since_ns`. The file stays in l->written if it has uncommitted ones. */
+/* Notes in the lock whether writes to `db` were rolled back after `since_ns`. The file stays in l->written if it has
+ * uncommitted ones. */
 static void audit(struct wrep_flock *l, struct wrep_db *db, uint64_t since_ns)
 {
 	pthread_mutex_lock(&db->lock);

@@ -83,7 +83,7 @@ static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l
 	       (!l->loss || rlog_clock_ms() < l->suspended_ms + all->claims.lease_ms);
 }
 
-/* Is there an awaited lock of `handle` or, with `cluster_locks`, of `process` (0: any)? */
+/* Is a lost lock of `handle` about to be regained, or, with `cluster_locks`, one of `process` (0: any)? */
 static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t process)
 {
 	LOCK_SCOPE(*w->flocks->lock);

@@ -37,9 +37,9 @@ void wrep_locks_advance(struct wrep *w);
 
 /* Expects adopted locks on the file `id`, which may just have replaced a locked local file on some node. No db->lock held. */
 void wrep_flocks_expect_adoption(struct wrep *w, uint64_t id);
-/* The applier cannot write `db` because process `holder` has it locked. Ends with -EDEADLK a blocking call that waits for
- * the applier, if its process or an ancestor has such a lock.
- * All processes that the daemon cannot see count as one, number 0. [applier, no lock held] */
+/* Breaks a deadlock in which the applier cannot write `db`, because process `holder` has it locked. Ends with -EDEADLK a
+ * blocking call that waits for the applier, if its process or an ancestor has such a lock. All processes that the daemon
+ * cannot see count as one, number 0. [applier, no lock held] */
 void wrep_flocks_break_deadlock(struct wrep_db *db, pid_t holder);
 /* May `op` write the regular file `db`? Not if its handle has lost its lock, or, with `cluster_locks`, its
  * process has lost an exclusive one; nor if the file has changed under an unfenced lock. */

@@ -246,7 +246,7 @@ static bool has_conflicting_holders(const struct wrep_flock_file *f)
 	return false;
 }
 
-/* Grants what can be granted. Frees `f` if it has no rows. */
+/* Grants the file's waiting requests that no lock conflicts with. Frees `f` if it has no rows. */
 static void settle(struct wrep_flock_table *t, struct wrep_flock_file *f)
 {
 	EACH_ROW(r, f) {
@@ -501,7 +501,8 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 
 /* ---- reclaims ------------------------------------------------------------------------------------ */
 
-/* From where on the leader of `term` has to vouch for the reclaim. */
+/* The point from which the leader of `term` must confirm that it has granted nothing that conflicts with the reclaimed lock
+ * `r`. */
 static struct wrep_history_point doubtful_since(const struct wrep_flock_row *r, uint64_t term)
 {
 	return term == r->held.term ? r->held : (struct wrep_history_point){.term = term};
@@ -707,7 +708,8 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
-/* Raises `doubt`. It begins with the term, so every later leader uses higher numbers. */
+/* Raises the leader's counter `doubt`, which makes the next exclusive holder of a file fence late commits off. The counter
+ * begins with the term, so every later leader uses higher numbers. */
 static void raise_doubt(struct wrep_flock_leader *l)
 {
 	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
@@ -926,7 +928,8 @@ static struct wrep_flock_claim *find(struct wrep_flock_claims *all, uint64_t tic
 	return c;
 }
 
-/* Does this node hold a lock while its disk stalls? It lets its lease run down: its Raft loop may soon send no release. */
+/* Should this node stop renewing its lease, because it holds a lock while its disk stalls? Its Raft loop may soon be unable
+ * to send a release. */
 static bool keeps_silent(const struct wrep_flock_claims *all)
 {
 	if (all->session->stalled_ms < all->lease_ms / 10)
@@ -1202,11 +1205,11 @@ static void adopt_those(struct wrep_flock_claims *all, uint64_t number, uint64_t
 	}
 }
 
-/* The holders come first, and the frozen table does not pass their locks on. */
 void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
 			     uint64_t now_ms)
 {
 	all->now_ms = now_ms;
+	/* The holders come first, and the frozen table does not pass their locks on. */
 	all->local.is_frozen = true;
 	adopt_those(all, number, id, WREP_FLOCK_HELD);
 	adopt_those(all, number, id, WREP_FLOCK_ASKING);

@@ -294,7 +294,7 @@ void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_cl
 /* Ends the lock or the request, in any state. `changed` is not called for this claim. */
 void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			       uint64_t now_ms);
-/* The local claims of `number` hold across the cluster from now on, as those of the file `id`. */
+/* Turns this node's local locks and requests on the file `number` into cluster-wide ones on the file `id`. */
 void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
 			     uint64_t now_ms);
 /* Is it LOST or being reclaimed, or will it be LOST at the next call that names this time? */

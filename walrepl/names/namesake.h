@@ -5,8 +5,8 @@
 #include "base/work.h"
 #include "db/db.h"
 
-/* Orders `work`, for the name entry that has just been delivered, with the commits of the file beside a
- * namesake that it concerns. That file may be a database before or afterwards. [raftlog's thread] */
+/* Orders `work`, the job of the name entry that has just been delivered, with the commits of the file whose side file's name
+ * the entry gives or takes. That file may be a database before or afterwards. [raftlog's thread] */
 void wrep_namesake_order(struct wrep *w, struct wrep_work *work);
 
 /* Reserves `path`, which may be any name, for the file of entry `index`: a side file of that name ends, and no other is made.

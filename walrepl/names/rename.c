@@ -392,7 +392,8 @@ int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_o
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
 
-/* Steps 1 to 3. What finds no space, or no file, can be done again. */
+/* Carries out steps 1 to 3 of a rename (see the top): syncs the file, moves it to moved-ID, and records the new name in the
+ * manifest. 0 or -errno. It can be repeated after finding no space, or no file. */
 static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *to,
 		      const struct wrep_db *replaced, uint64_t index)
 {
@@ -521,7 +522,8 @@ static int begin(struct rename_work *r)
 	return 0;
 }
 
-/* Tells the kernel of the rename. It learns of it from no reply, or the file has taken the place of its hard link. */
+/* Tells the kernel of the renamed file's old name, and of the new one if it has replaced a file. It learns of these from no
+ * reply, or the file has taken the place of its hard link. */
 static void announce(struct rename_work *r, const char *from)
 {
 	struct wrep_db *db = r->work.db;
@@ -533,7 +535,8 @@ static void announce(struct rename_work *r, const char *from)
 		wrep_announce_name(db->w, db->name);
 }
 
-/* Steps 1 to 4. What finds no space can be done again. Its caller holds the snapshotter's lock. */
+/* Carries out all four steps of a rename on the disk (see the top). 0 or -errno; it can be repeated after finding no space.
+ * The caller holds the snapshotter's lock. */
 static int move(struct wrep *w, struct rename_work *r, const char *to)
 {
 	struct wrep_former *old = &r->former;

@@ -852,8 +852,6 @@ static int index_frames(struct wrep_capture *c)
 	return 0;
 }
 
-/* The -wal decides which image of a page is the newest. The replicated state cannot: if the files
- * lag, it is ahead, and may be back at the content of an older frame. */
 bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum)
 {
 	bool copied = true;
@@ -870,6 +868,8 @@ bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wre
 	seen = calloc(page_count / 8 + 1, 1);
 	if (page == NULL || seen == NULL)
 		copied = false;
+	/* The -wal decides which image of a page is the newest. The replicated state cannot: if the files lag, it is ahead,
+	 * and may be back at the content of an older frame. */
 	for (uint32_t i = c->chain.committed; i > 0 && copied; i--) {
 		const struct wrep_wal_chain_frame *f = &c->chain.frames[i - 1];
 		uint8_t bit = (uint8_t)(1u << f->pgno % 8);
@@ -977,7 +977,7 @@ bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count)
 #define STAMP_BYTES 8
 #define RESERVED_AT 20 /* in page 1: SQLite's file format, section 1.3.4 */
 
-/* Has the page a valid stamp? cksmCompute() is the checksum of the -wal, little-endian. */
+/* Does the page end with a valid checksum of SQLite's cksumvfs? cksmCompute() is the checksum of the -wal, little-endian. */
 static bool is_stamped(const uint8_t *page, uint32_t page_size)
 {
 	const uint8_t *stamp = page + page_size - STAMP_BYTES;
@@ -987,7 +987,8 @@ static bool is_stamped(const uint8_t *page, uint32_t page_size)
 	return rlog_get32(stamp) == sum[0] && rlog_get32(stamp + 4) == sum[1];
 }
 
-/* Do the pages need stamps: has the database any, or does `txn` make room for them? 1, 0 or -errno. `page` is scratch space. */
+/* Must the pages carry cksumvfs's checksums: has the database any, or does `txn` make room for them? 1, 0 or -errno. `page`
+ * is scratch space. */
 static int wants_stamps(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd,
 			uint8_t *page)
 {

@@ -43,7 +43,7 @@ void wrep_capture_close(struct wrep_capture *c);
  * Every valid chain through a commit frame counts as committed. Not while a transaction is undecided. */
 void wrep_capture_forget(struct wrep_capture *c);
 
-/* An application is about to write `len` bytes at `off`; the backing file does not hold them yet.
+/* Judges an application's write of `len` bytes at `off` to the -wal; the backing file does not hold them yet.
  * A write that holds several commit frames makes one transaction, which leads to the last of them; what it holds
  * behind that frame belongs to the next.
  * Returns
@@ -157,9 +157,9 @@ bool wrep_wal_content_fits(struct wrep_capture *c, uint32_t page_count);
  * writes pages that the VFS then rejects. The transaction must therefore not commit.
  */
 
-/* Checks the undecided transaction `txn` of `c`, whose database file is `db_fd`. -ENOTSUP if a page
- * of `txn` lacks a valid stamp, and either page 1 of the file has one or `txn` reserves the 8
- * bytes. Otherwise 0, -ENOMEM, or the -errno of a read. */
+/* Checks cksumvfs's page checksums in the undecided transaction `txn` of `c`, whose database file is `db_fd`. -ENOTSUP if a
+ * page of `txn` lacks a valid one, and either page 1 of the file has one or `txn` reserves the 8 bytes. Otherwise 0,
+ * -ENOMEM, or the -errno of a read. */
 int wrep_wal_stamps_check(struct wrep_capture *c, const struct wrep_wal_txn *txn, int db_fd);
 
 #endif

@@ -94,7 +94,7 @@
 
 #define WREP_FETCH_SYNC_BATCH 32
 
-/* One thread at a time. */
+/* The fetched files that have yet to be synced. One thread at a time. */
 struct wrep_fetch_sync {
 	int file_system_fd; /* for syncfs(); -1: each file is synced */
 	int fds[WREP_FETCH_SYNC_BATCH];
@@ -886,7 +886,7 @@ static uint64_t shown_index(struct wrep *w)
 	return index;
 }
 
-/* Do applications have it open, and are its files in one piece? */
+/* Can the database stay open through a snapshot transfer? It must have applications, and files that are in one piece. */
 static bool is_worth_keeping(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
@@ -1121,9 +1121,9 @@ static int copy_image(struct wrep_fetch *f, struct rlog_buf **out)
 	return 0;
 }
 
-/* Installs only the image, if the leader has not caught up itself and so sends no pages. It may need this node's log
- * for a majority, which goes on from the image. The mark stays, and a later attempt gets the files. Nothing is at risk:
- * this node never counted for the entries that it lacks, so a majority of the others has them. */
+/* Installs only the leader's snapshot record, without files, if the leader has not caught up itself and so sends no pages.
+ * It may need this node's log for a majority, which goes on from the image. The mark stays, and a later attempt gets the
+ * files. Nothing is at risk: this node never counted for the entries that it lacks, so a majority of the others has them. */
 static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t index,
 		       struct rlog_buf *manifest)
 {
@@ -1382,7 +1382,7 @@ static const struct wrep_work_ops drain_ops = {.name = "drain", .run = run_drain
 
 /* ---- wanting it ------------------------------------------------------------------------------------ */
 
-/* Does this node lead, with no other that could take over, because all of them fetch or are away? */
+/* Does this node lead, while no other could take over, because all of them are in a snapshot transfer or away? */
 static bool is_last(struct wrep *w)
 {
 	struct rlog_status status;

@@ -497,7 +497,8 @@ static bool is_regular(struct wrep_db *db) REQUIRES(db->lock)
 		!wrep_names_kind(db->w->config.match, db->name, &kind, NULL));
 }
 
-/* 0 if the node is known to understand VERIFY. A member that was never heard counts as level 1, but is not an old one. */
+/* Checks that the node understands VERIFY. 0; or -ENOTSUP or -ENOTCONN, with a line in `errmsg`. A member that was never
+ * heard counts as level 1, but is not an old one. */
 static int check_level(struct wrep *w, const struct rlog_member *node,
 		       char errmsg[RLOG_ERRMSG_SIZE])
 {

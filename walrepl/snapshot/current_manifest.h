@@ -60,7 +60,7 @@ bool wrep_current_manifest_has_backlog(const struct wrep *w);
 /* The manifest's encoded size, or 0 before this process has written one. [any thread] */
 size_t wrep_current_manifest_bytes(const struct wrep *w);
 
-/* Between lock and unlock nobody else writes a manifest. The lock comes before all others of
+/* Take and release the manifest's lock, under which nobody else writes a manifest. It comes before all other locks of
  * walrepl. A snapshot does not hold it while it syncs files. */
 void wrep_current_manifest_lock(struct wrep *w);
 void wrep_current_manifest_unlock(struct wrep *w);

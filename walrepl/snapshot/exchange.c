@@ -63,7 +63,7 @@ static int rotate(struct wrep *w, int fd, const struct wrep_move *m)
 	return rc;
 }
 
-/* The one direction that is needed in a tree that has only `from`, or else only `to`. */
+/* The plain move that an exchange comes to in a tree that has only `from`, or else only `to`. */
 static struct wrep_move one_way(const struct wrep_move *m, bool has_from)
 {
 	return wrep_move_for(has_from ? m->from : m->to, m);

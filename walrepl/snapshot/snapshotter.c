@@ -205,7 +205,7 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 	return 0;
 }
 
-/* The snapshot may not pass the first part of a transaction that is not applied. */
+/* Lowers the snapshot's index to just before the first part of the database's unapplied transaction, which it must not pass. */
 static void stop_before_parts(struct point *p, struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t first = wrep_db_is_passed_over(db) ? 0 : wrep_parts_first_index(db);
@@ -367,8 +367,9 @@ static void touch(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 }
 
-/* All entries up to `index` have been applied. Returns 0, -EAGAIN (a database is being renamed or repaired), or -errno.
- * Blocks on the disk. No lock held. [snapshotter, inside wrep_current_manifest_begin_draft()] */
+/* Takes a snapshot at `index`, up to which all entries are applied: syncs the changed files, and publishes the manifest.
+ * Returns 0, -EAGAIN (a database is being renamed or repaired), or -errno. Blocks on the disk. No lock held. [snapshotter,
+ * inside wrep_current_manifest_begin_draft()] */
 static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *limit)
 {
 	struct point p = {.w = w, .index = index, .limit = limit};
@@ -424,8 +425,8 @@ struct wrep_snapshotter {
 	uint64_t not_before_ms;
 	/* The open transaction that the last snapshot stopped at: its database and its first entry; 0: none. */
 	uint64_t held_by, held_from;
-	/* The entry that it stopped at, since that was not carried out yet; 0: none. And so did the snapshot before, though what
-	 * waits was recorded since (db/backlog.h)? */
+	/* The unapplied entry at which the last snapshot stopped, or 0. `waits_again`: the snapshot before stopped there too,
+	 * although the deferred entries were moved into backlogs in between (db/backlog.h). */
 	uint64_t waits_from;
 	bool waits_again;
 	bool failing; /* the last snapshot failed, and a line says so */
@@ -452,7 +453,7 @@ static uint64_t in_ms(unsigned ms)
 
 /* ---- requests ------------------------------------------------------------------------------------ */
 
-/* Tell those who asked for a snapshot, up to the `until`-th, what became of it. k->lock held. */
+/* Gives the result `rc` to the requests for a snapshot, up to the `until`-th, and wakes them. */
 static void serve(struct wrep_snapshotter *k, unsigned until, int rc) REQUIRES(k->lock)
 {
 	if ((int)(until - k->done) <= 0)
@@ -462,7 +463,7 @@ static void serve(struct wrep_snapshotter *k, unsigned until, int rc) REQUIRES(k
 	pthread_cond_broadcast(&k->told);
 }
 
-/* Wait until the `ticket`-th request for a snapshot is served. k->lock held. */
+/* Waits until the `ticket`-th request for a snapshot is served. */
 static int wait_served(struct wrep_snapshotter *k, unsigned ticket, unsigned timeout_ms)
 	REQUIRES(k->lock)
 {
@@ -574,7 +575,7 @@ static uint64_t last_delivered(struct wrep *w)
 	return own && status.delivered_index > own ? status.delivered_index : own;
 }
 
-/* Would a snapshot come to the same entry as the last one? */
+/* Is what limited the last snapshot still there, so that a new one would end at the same entry? */
 static bool still_held(struct wrep_snapshotter *k)
 {
 	struct wrep_db *db = k->held_by ? wrep_db_by_id(k->w, k->held_by) : NULL;
@@ -622,7 +623,8 @@ struct barrier_work {
 		waits_from; /* the entry that the last snapshot stopped at, since it was not carried out */
 };
 
-/* The snapshotter's barrier. What the daemon's SQLite can still copy out of a -wal need not be held there. */
+/* Runs on the applier before a snapshot: finds the first entry that is not applied, checkpoints the -wals behind closed
+ * fences so that the manifest need not rely on them, and wakes the snapshotter. */
 static void run_barrier(struct wrep *w, struct wrep_work *work)
 {
 	struct barrier_work *barrier = (struct barrier_work *)work;
@@ -661,8 +663,8 @@ static const struct wrep_work_ops barrier_ops = {
 	.follows_log = true,
 };
 
-/* Send the barrier through the applier's queue: when it comes out, all that was delivered by now is in
- * the files, or put off. k->lock held, let go meanwhile. */
+/* Begins a snapshot, if one is wanted or due, by sending a barrier through the applier's queue. When that comes out, all
+ * that was delivered by now is in the files, or put off. Releases k->lock meanwhile. */
 static void begin_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 
 static void begin_point(struct wrep_snapshotter *k)

@@ -18,7 +18,6 @@
 #define INDEX_LEAF 10
 #define TABLE_LEAF 13
 
-/* Pearson's chi-squared test. */
 bool wrep_cipher_looks_random(const uint8_t *bytes, size_t len)
 {
 	uint32_t counts[VALUES] = {0};
@@ -28,6 +27,7 @@ bool wrep_cipher_looks_random(const uint8_t *bytes, size_t len)
 		counts[bytes[i]]++;
 	for (size_t i = 0; i < VALUES; i++)
 		squares += (uint64_t)counts[i] * counts[i];
+	/* Pearson's chi-squared test. */
 	return len >= VALUES && squares * VALUES <= (uint64_t)len * (len + CHI_SQUARED_MAX);
 }
 
@@ -50,7 +50,6 @@ static bool has_nonce(const uint8_t *reserved)
 	return zeros < NONCE_BYTES / 2;
 }
 
-/* A plain page 1 has SQL text at the end of its usable bytes, or zeros. */
 bool wrep_cipher_page1_is_encrypted(const uint8_t *page, uint32_t page_size)
 {
 	uint32_t usable, from;
@@ -58,6 +57,7 @@ bool wrep_cipher_page1_is_encrypted(const uint8_t *page, uint32_t page_size)
 	if (!wrep_cipher_header_has_room(page) || wrep_page1_page_size(page) != page_size)
 		return false;
 	usable = page_size - page[WREP_DB_RESERVED_AT];
+	/* A plain page 1 has SQL text at the end of its usable bytes, or zeros. */
 	from = usable - SCHEMA_SAMPLE_BYTES;
 	if (from < PLAINTEXT_BYTES_MAX)
 		from = PLAINTEXT_BYTES_MAX;

@@ -38,7 +38,7 @@
 #define WREP_SHARED_FIRST (WREP_PENDING_BYTE + 2) /* an EXCLUSIVE lock covers the same bytes */
 #define WREP_SHARED_BYTES 510
 
-/* A power of two from 512 to 65,536. */
+/* Is this a page size that SQLite allows: a power of two from 512 to 65,536? */
 bool wrep_page_size_valid(uint32_t page_size);
 /* The page size that the first 18 bytes of page 1 name, valid or not. */
 uint32_t wrep_page1_page_size(const uint8_t *page1);

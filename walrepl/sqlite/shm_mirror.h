@@ -19,7 +19,7 @@ struct wrep_shm_mirror;
 
 /* Makes a mirror of the mounted -shm `fd`, which stays the caller's. NULL: out of memory. */
 struct wrep_shm_mirror *wrep_shm_mirror_new(int fd);
-/* NULL is allowed. */
+/* Frees the mirror. NULL is allowed. */
 void wrep_shm_mirror_free(struct wrep_shm_mirror *m);
 
 /* Read the next region of the file, of `bytes` like all others. `*out` is valid until the mirror is freed. */

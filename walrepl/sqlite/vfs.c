@@ -322,7 +322,7 @@ static struct flock bytes(short type, off_t start, off_t len)
 	return (struct flock){.l_type = type, .l_whence = SEEK_SET, .l_start = start, .l_len = len};
 }
 
-/* type: F_RDLCK, F_WRLCK, F_UNLCK. 0, -EBUSY, -errno; never waits. */
+/* Sets an OFD lock of `type` (F_RDLCK, F_WRLCK or F_UNLCK) on a range of bytes, without waiting. 0, -EBUSY or -errno. */
 static int byte_lock(int fd, short type, off_t start, off_t len)
 {
 	struct flock l = bytes(type, start, len);
@@ -441,9 +441,9 @@ unsigned wrep_vfs_held(const struct wrep_vfs *v)
 
 /* ---- SQLite's locks on the database ---- */
 
-/* SHARED is all that this connection ever needs, since it writes through the -wal only. SQLite asks for
- * more to roll back a journal, to leave WAL mode, to delete the -wal with the last close. None of
- * that is this connection's business: busy. */
+/* SQLite's xLock: takes the SHARED lock, and answers SQLITE_BUSY for any higher level. This connection writes through the
+ * -wal only. SQLite asks for more to roll back a journal, to leave WAL mode, or to delete the -wal at the last close, and
+ * none of that is this connection's business. */
 static int vfs_lock(sqlite3_file *file, int level)
 {
 	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
@@ -738,7 +738,7 @@ int wrep_vfs_shm_result(struct wrep_vfs *v)
 	return r ? wrep_vfs_fails(v, "use the -shm", -r, SQLITE_IOERR_SHMLOCK) : SQLITE_OK;
 }
 
-/* Never deletes the -shm: only an application's last close may. */
+/* SQLite's xShmUnmap: detaches from the -shm, but never deletes it. Only an application's last close may. */
 static int vfs_shm_unmap(sqlite3_file *file, int delete_it)
 {
 	(void)delete_it;

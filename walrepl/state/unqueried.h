@@ -13,9 +13,10 @@
 
 #include "state/state.h"
 
-/* Would `e`, which is no transaction, remove, rename or replace an unqueried file? */
+/* Would `e`, which is no transaction, remove, rename or replace a database that was joined with its side files and has had
+ * no query since? */
 bool wrep_unqueried_bars_name(const struct wrep_replicated *s, const struct wrep_entry *e);
-/* Is this COMMIT a copy over an unqueried file? */
+/* Is this COMMIT a copy over a database that was joined with its side files, and has had no query since? */
 bool wrep_unqueried_bars_commit(const struct wrep_change *c);
 
 #endif

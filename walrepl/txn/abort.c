@@ -322,7 +322,7 @@ static void cancel(struct wrep *w, struct wrep_work *work)
 	tell(a, -EIO);
 }
 
-/* An abort overtakes other work, which may wait for the lock of the writer that awaits it. */
+/* Lets an abort overtake all other jobs, which may wait for the lock of the writer that awaits it. */
 static bool overtakes(const struct wrep_work *work)
 {
 	return true;
@@ -468,11 +468,11 @@ static const struct wrep_work_ops unmounted_ops = {
 	.run = run_unmounted,
 };
 
-/* Is called repeatedly, because a commit that is undecided when the mount goes may be refused later. */
 void wrep_txns_abort_unmounted(struct wrep *w)
 {
 	struct wrep_work *work;
 
+	/* This is called repeatedly, because a commit that is undecided when the mount goes may be refused later. */
 	if (!atomic_load(&w->standing.unmounted) || wrep_queue_holds(w->queue, unmounted_ops.name))
 		return;
 	work = wrep_work_make(sizeof *work, &unmounted_ops);

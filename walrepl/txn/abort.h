@@ -45,7 +45,7 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(d
 bool wrep_db_revoke(struct wrep_db *db);
 /* As wrep_db_revoke(), but also if a removal is delivered and not yet applied. */
 bool wrep_db_revoke_shown(struct wrep_db *db);
-/* As wrep_db_revoke(), only if there is a transaction. */
+/* Revokes the database's handles, as wrep_db_revoke(), but only if it has a transaction that is not committing. */
 bool wrep_db_revoke_writer(struct wrep_db *db);
 
 /* Aborts every unjournaled transaction that is not committing, when the daemon stops. Only an abort

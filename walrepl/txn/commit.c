@@ -949,8 +949,6 @@ int wrep_commit_journaled(struct wrep_db *db, const struct wrep_commit *like, st
 	return wrep_commit_overlay(db, c);
 }
 
-/* Frames are a little longer than pages, so WAL mode may refuse a transaction of exactly the limit.
- * No larger one passes. */
 int wrep_refuse_large(struct wrep_db *db)
 {
 	wrep_logf(db->w, 'W',

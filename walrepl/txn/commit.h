@@ -141,10 +141,11 @@ enum wrep_commit_refusal {
 };
 void wrep_commit_log_refused(struct wrep_db *db, enum wrep_commit_refusal refusal)
 	REQUIRES(db->lock);
-/* As wrep_commit_log_refused(), with no lock held. */
+/* Logs why a commit was refused, as wrep_commit_log_refused(), with no lock held. */
 void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal refusal);
 
-/* Logs that a transaction exceeds --max-transaction. Returns -ENOSPC. */
+/* Logs that a transaction exceeds --max-transaction, and returns -ENOSPC. Frames are a little longer than pages, so WAL mode
+ * may refuse a transaction of exactly the limit. */
 int wrep_refuse_large(struct wrep_db *db);
 
 /* ---- several databases -------------------------------------------------------------------------- */

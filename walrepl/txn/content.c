@@ -33,7 +33,7 @@ static uint64_t checksum_of(const uint8_t *content, size_t size, uint32_t page_c
 				    page_count, changes, page_count);
 }
 
-/* NULL: out of memory. */
+/* Encodes the whole content of a small new file as a COMMIT entry. NULL: out of memory. */
 static struct rlog_buf *encode_content(const struct wrep_whole_file *file)
 {
 	const struct timespec mtime = file->st->st_mtim;

@@ -27,13 +27,13 @@ void wrep_fate_watch(struct wrep_db *db)
 						 db->txn.process);
 }
 
-/* Tracks commits only for the locking styles whose unlock cannot be traced. */
 void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	const struct wrep_txn *t = &db->txn;
 	bool commits = db->writing->commit_end && off >= db->writing->commit_end;
 	struct wrep_base_header before;
 
+	/* Commits are tracked only for the locking styles whose unlock cannot be traced. */
 	if (t->kind != WREP_TXN_UNJOURNALED || t->lock == WREP_HOLD_POSIX ||
 	    t->lock == WREP_HOLD_OFD)
 		return;

@@ -39,9 +39,9 @@ void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id)
 	wrep_db_unref(base);
 }
 
-/* A handle that was opened after the join is barred too, if its open found the removed file. */
 bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
 {
+	/* A handle that was opened after the join is barred too, if its open found the removed file. */
 	return handle && db->extra->joined.count &&
 	       (handle->joins != db->extra->joined.count ||
 		(db->life == WREP_REMOVED && db->state.version == db->extra->joined.version));
@@ -84,7 +84,6 @@ static bool may_write_unqueried(struct wrep_db *db, const struct wrep_write *w) 
 	       wrep_writer_is_sqlite(db, w, WREP_FOR_JOINED);
 }
 
-/* A join bars no writer after SQLite's next commit: on a local disk too, SQLite would have consumed the side file by then. */
 int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;
@@ -96,6 +95,8 @@ int wrep_joined_admit(struct wrep_db *db, const struct wrep_write *w)
 		return 0;
 	if (!wrep_opens_as(handle->flags, WREP_LOCKER) || wrep_has_role(handle, WREP_ROLE_UPLOADER))
 		return wrep_joined_bars(db, handle) ? wrep_joined_refuse(db) : 0;
+	/* A join bars no writer after SQLite's next commit: on a local disk too, SQLite would have consumed the side file by
+	 * then. */
 	if (db->state.version > db->extra->joined.version + 1 ||
 	    !(wrep_opens_as(handle->flags, WREP_SQLITE) || wrep_joined_bars(db, handle)))
 		return 0;

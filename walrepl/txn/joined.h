@@ -12,7 +12,8 @@
 /* Bars the present writers of the played side file `side`, which a join's entry removes, and of its
  * database `base_id` (0: none). No lock held. [delivery] */
 void wrep_joined_delivered(struct wrep_db *side, uint64_t base_id);
-/* Has a join overtaken this handle, which may be NULL? */
+/* Was the file's copy, which this handle writes, interrupted because SQLite's open has merged the side files into the
+ * database (file/pair.h)? `handle` may be NULL. */
 bool wrep_joined_bars(const struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock);
 /* Logs that a write is refused because a join has overtaken its copy. Returns -EBUSY. */

@@ -61,23 +61,23 @@ bool wrep_journal_author_syncs(const struct wrep_db *db)
 	return has_author(db) && db->extra->author.handle->was_synced;
 }
 
-/* A child's close of an inherited descriptor may look like the author's own, until the author's next write. */
 void wrep_journal_note_close(struct wrep_db *db, const struct wrep_handle *handle,
 			     const struct wrep_op *flush)
 {
 	if (!handle || db->extra->author.handle != handle)
 		return;
 	wrep_db_extra(db)->author.is_at_work = false;
+	/* A child's close of an inherited descriptor may look like the author's own, until the author's next write. */
 	if (!flush || (flush->tid && flush->tid == db->txn.tid))
 		wrep_db_extra(db)->author.handle = NULL;
 }
 
-/* A dying process loses its locks before it closes the journal, so the next writer waits for that close in
- * its open. It cannot wait in a write, because the close needs the kernel's lock on the file. */
 int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op)
 {
 	if (!is_in_use(db))
 		return 0;
+	/* A dying process loses its locks before it closes the journal, so the next writer waits for that close in its open.
+	 * It cannot wait in a write, because the close needs the kernel's lock on the file. */
 	return wrep_wait_is_late(op) ? refuse(db, "a second writer of the -journal", error)
 				     : wrep_wait_change(op, NULL, 0, LOOK_MS);
 }
@@ -201,7 +201,6 @@ int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len,
 	return op->handle->began_journal ? refuse_outdated(db) : 0;
 }
 
-/* SQLite ignores the result of this close, so a mistake costs only the log line. */
 int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *handle)
 {
 	struct wrep_journal_header h;
@@ -210,6 +209,7 @@ int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *hand
 	    wrep_journal_read_header(f->fd, 0, &h) <= 0 || !h.page_count ||
 	    handle->journal_end < (uint64_t)h.sector + h.page_size)
 		return 0;
+	/* SQLite ignores the result of this close, so a mistake costs only the log line. */
 	wrep_logf(
 		f->db->w, 'W',
 		"not committed: a program has copied the -journal while it had the database open; "
@@ -258,13 +258,14 @@ static int discard(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 		      wrep_txn_abort_journaled(db, op));
 }
 
-/* A connection with journal_mode MEMORY or OFF can overlook the journal of a dead writer. It takes this sync for its commit. */
 int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op)
 {
 	int rc;
 
 	if (db->pending || !db->files[WREP_DB] || (has_author(db) && !db->txn.is_taken_over))
 		return 0;
+	/* A connection with journal_mode MEMORY or OFF can overlook the journal of a dead writer. It takes this sync for its
+	 * commit. */
 	rc = is_settled(db);
 	if (rc)
 		return rc < 0 ? rc : 0;

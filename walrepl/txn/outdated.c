@@ -53,7 +53,6 @@ static bool has_doubted_cache(struct wrep_db *db, const struct wrep_handle *owne
 					  before.counter == owner->doubted_counter);
 }
 
-/* A commit writes page 1 first. A rollback follows other writes or a refusal, unless only freed pages were spilled. */
 bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	struct wrep_handle *owner = wrep_txn_owner(db);
@@ -71,6 +70,7 @@ bool wrep_outdated_refuses_write(struct wrep_db *db, const uint8_t *bytes, size_
 		owner->counter = wrep_db_counter(bytes);
 		return false;
 	}
+	/* A commit writes page 1 first. A rollback follows other writes or a refusal, unless only freed pages were spilled. */
 	return !wrep_overlay_dirty(db->overlay) && !owner->refused &&
 	       may_have_missed_a_commit(db) && !is_current(db, wrep_db_counter(bytes)) &&
 	       refuse(db);
@@ -93,7 +93,6 @@ void wrep_outdated_note_journal(struct wrep_db *db)
 		wrep_txn_owner(db)->counter = after.counter;
 }
 
-/* This also refuses the pages that a dead writer has spilled, or that a ROLLBACK with journal_mode=OFF leaves behind. */
 bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
 {
 	struct wrep_base_header after;
@@ -104,6 +103,8 @@ bool wrep_outdated_refuses_commit(struct wrep_db *db, bool is_synced)
 		wrep_txn_owner(db)->counter = after.counter;
 		return false;
 	}
+	/* This also refuses the pages that a dead writer has spilled, or that a ROLLBACK with journal_mode=OFF leaves
+	 * behind. */
 	if (wrep_base_is_restored(db) <= 0)
 		return refuse(db);
 	if (!wrep_overlay_holds(db->overlay, 0) || db->txn.differs || !may_have_missed_a_commit(db))

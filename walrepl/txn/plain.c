@@ -528,13 +528,13 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 /* ---- its end --------------------------------------------------------------------------------------- */
 
-/* The overlay's file has each image where the spool would put it, if the commit sends every page once and in order. */
 void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool)
 {
 	const struct wrep_commit *c = db->pending;
 
 	if (wrep_db_is_kept(db)) /* the commit will not be installed from the overlay */
 		return;
+	/* The overlay's file has each image where the spool would put it, if the commit sends every page once and in order. */
 	if (c && c->mode == WREP_COMMIT_PLAIN && !c->sending.guessed &&
 	    c->change_count == c->page_count &&
 	    wrep_spool_is_of(spool, db->w->origin, c->sending.out->sequence)) {
@@ -592,7 +592,7 @@ bool wrep_plain_settle(struct wrep_db *db)
 /* Each commit stops the writer, so an upload that has gathered this much keeps the default interval. */
 #define BULK_BYTES (16U << 20)
 
-/* Is the timer's commit due? */
+/* Has the commit interval of the regular file's writes passed, and may they be committed now? */
 static bool is_late(struct wrep_db *db, uint64_t now_ms) REQUIRES(db->lock)
 {
 	uint64_t interval_ms = db->w->config.commit_interval_ms;

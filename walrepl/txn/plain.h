@@ -56,7 +56,7 @@ void wrep_kept_attr_end(struct wrep_db *db);
 enum wrep_content_kind wrep_kind_of_first_write(struct wrep *w, const struct wrep_write *change,
 						struct wrep_kind_facts facts);
 
-/* Is it a regular file, or does the change make it one? */
+/* Is the write or truncation `w` one of a regular file, or does it make the file one? */
 bool wrep_plain_takes(const struct wrep_write *w) REQUIRES(w->file->db->lock);
 /* Is it a regular file, or an empty and unused one that an open with these `flags` truncates? */
 bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->lock);

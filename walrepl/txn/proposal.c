@@ -179,7 +179,8 @@ int wrep_admit_move(struct wrep *w, const char *from, const char *to)
 	return -ENOSPC;
 }
 
-/* Makes the Raft log check the target that the caller has pinned. False: the entry needs no condition for that. */
+/* Adds to the RENAME `e` the condition that its target is still the file that the caller has found. False: the entry needs
+ * no condition for that. */
 static bool pin_target(struct wrep_entry *e, const struct wrep_pinned_name *target)
 {
 	if (!target->is_set || !e->precondition.is_set || e->condition.is_set)

@@ -25,11 +25,11 @@ bool wrep_has_preconditions(struct wrep *w);
 /* `*id` gets the directory that `path` is in; 0 is the top. Returns 0, or WREP_OUTDATED if there is no such directory. */
 int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id);
 
-/* The UNLINK, RMDIR or RENAME `e` is about what is called `path`. Returns 0, or WREP_OUTDATED if the directory of that
- * path has just been removed. */
+/* Adds to the UNLINK, RMDIR or RENAME `e` the precondition that its file is still called `path`. Returns 0, or WREP_OUTDATED
+ * if the directory of that path has just been removed. */
 int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e);
-/* The CREATE, MKDIR or RENAME `e` makes `e->name` in the directory that has this path now. For a RENAME, call
- * wrep_assume_source() first. Returns as that does. */
+/* Adds to the CREATE, MKDIR or RENAME `e` the precondition that `e->name` lies in the directory that has this path now. For
+ * a RENAME, call wrep_assume_source() first. Returns as that does, or -ENAMETOOLONG. */
 int wrep_assume_target(struct wrep *w, struct wrep_entry *e);
 
 /* Do all paths together stay within their limit if `from` becomes `to`? 0, -ENOSPC after a log line, or -ENOMEM. */
@@ -46,9 +46,10 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 		 struct wrep_op *op);
 /* Does a proposed entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
 bool wrep_proposals_are_pending(const struct wrep *w);
-/* A later entry of this node is applied, so no earlier RENAME of `db` can commit any more. Takes the lock. */
+/* Notes that no earlier RENAME of `db` can commit any more, because a later entry of this node is applied. Takes the lock. */
 void wrep_proposal_renames_decided(struct wrep_db *db);
-/* A request as it comes back to deliver.c: the kind is told by which struct it heads. */
+/* The request for an entry about a name or an attribute. deliver.c gets `request` back, and knows by the entry's type that it
+ * heads this struct. */
 struct wrep_proposal {
 	struct rlog_request request; /* first */
 	struct wrep *w;
@@ -60,10 +61,12 @@ struct wrep_proposal {
 /* End the request of a CREATE, UNLINK, SETATTR, MKDIR, RMDIR or RENAME; NULL: it was another node's. A refused one ends when
  * what the log had done to names before is done here. */
 void wrep_proposal_finish(struct rlog_request *req, int result);
-/* `work` gets the op of `req`, and is awaited from now on. Takes `req`; NULL: the entry was another node's. */
+/* Moves the application's op from the request `req` to the applier's job `work`, which is awaited from now on. Frees `req`;
+ * NULL: the entry was another node's. */
 void wrep_proposal_take_op(struct rlog_request *req, struct wrep_work *work, int *open_flags);
-/* The running `work` makes `name`. Returns 0, or -EIO after a log line if that may grant a lock and a starved
- * work may hold back what the previous holder wrote. Waiting instead would block the removal that frees space. */
+/* Checks that the running `work`, which creates `name`, may report success. Returns 0, or -EIO after a log line if the name
+ * may serve as a lock, and a job that lacks space or descriptors may hold back what the previous holder wrote. Waiting
+ * instead would block the removal that frees space. */
 int wrep_proposal_confirm_exclusive(struct wrep *w, const struct wrep_work *work, const char *name);
 /* Has the running `work` a caller on this node, for whom that returns 0? The answer holds throughout one run. */
 bool wrep_proposal_succeeds(struct wrep *w, const struct wrep_work *work);

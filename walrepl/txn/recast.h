@@ -24,8 +24,8 @@ int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op) REQUIRES(db-
 int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
 		     const struct wrep_input *wal, struct wrep_op *op) REQUIRES(db->lock);
 
-/* The Raft log has refused the copy `c`, because a file has just taken the name of one of its side files. Commits it as a regular
- * file instead, and takes `c`. False: `c` is no application's copy. No lock held. */
+/* Commits the copy `c` again as a regular file, after the Raft log has refused it as a database because a file has just
+ * taken the name of one of its side files. Takes `c`. False: `c` is no application's copy. No lock held. */
 bool wrep_recast_refused_copy(struct wrep_commit *c);
 
 #endif

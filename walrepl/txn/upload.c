@@ -15,11 +15,11 @@
 #include "txn/waits.h"
 #include "whole.h"
 
-/* Any program can have SQLite's open flags, and a connection knows nothing of an empty file before its first query. But its
- * open has not joined the side files that were copied ahead. A waiting side file is played at the commit, so no commit may come
- * before the end of the copy. */
 bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w)
 {
+	/* Any program can have SQLite's open flags, and a connection knows nothing of an empty file before its first query.
+	 * But its open has not joined the side files that were copied ahead. A waiting side file is played at the commit, so
+	 * no commit may come before the end of the copy. */
 	if (wrep_users_have_other_sqlite(db, w->op->handle) &&
 	    (db->users.by_sqlite || wrep_any_side_is_taken(db->w, db->name)))
 		return false;
@@ -61,7 +61,6 @@ bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w)
 		(handle->closes_unseen || meets_only_zeros(w)));
 }
 
-/* Looking for the writer's lock is slow, so only a write that waits or meets a database pays for it. */
 void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w)
 {
 	struct wrep_handle *handle = w->op->handle;
@@ -69,6 +68,7 @@ void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w)
 	if (!handle || wrep_has_role(handle, WREP_ROLE_BYTE_WRITER | WREP_ROLE_SQLITE) ||
 	    db->files[WREP_JOURNAL])
 		return;
+	/* Looking for the writer's lock is slow, so only a write that waits or meets a database pays for it. */
 	if (!wrep_writer_is_sqlite(db, w, WREP_FOR_SHAPE) ||
 	    (w->len > db->state.sum.page_size && w->op->tid &&
 	     (db->state.is_copy || !wrep_db_may_write(db)) &&
@@ -96,13 +96,14 @@ static bool is_under_way(struct wrep_db *db) REQUIRES(db->lock)
 	       !wrep_opens_as(writer->flags, WREP_SQLITE);
 }
 
-/* After a refusal SQLite tries again read-only. Any other read-only open may be that of `cp -a`, which gets the bytes. */
 int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	const bool only_reads = (flags & O_ACCMODE) == O_RDONLY;
 
 	if (!wrep_opens_as(flags, WREP_SQLITE))
 		return 0;
+	/* After a refusal SQLite tries again read-only. Any other read-only open may be that of `cp -a`, which gets the
+	 * bytes. */
 	if (only_reads && wrep_users_retries(db, op->tid) && is_under_way(db))
 		return -EBUSY;
 	if (!is_under_way(db))

@@ -16,7 +16,7 @@
 #include "db/db.h"
 #include "txn/writer.h"
 
-/* `w` writes a database header into an empty file. Does that begin an upload? */
+/* Does `w`, which writes a database header into an empty file, begin an upload: a copy by another program than SQLite? */
 bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* Is it a copied database without a transaction, which another program than SQLite changes by `w`? */
 bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
@@ -27,8 +27,8 @@ bool wrep_upload_continues(struct wrep_db *db, const struct wrep_write *w) REQUI
 void wrep_upload_note_attempt(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* Makes the handle of `w` an uploader, before its copy is committed as it is. An incomplete copy becomes a regular file. */
 void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* An open with SQLite's flags waits for the uncommitted beginning of an upload, which SQLite would report as a damaged database.
- * 0, WREP_AGAIN, or -EBUSY if the upload takes too long. */
+/* Makes an open with SQLite's flags wait while another program has written only the uncommitted beginning of a database,
+ * which SQLite would report as damaged. 0, WREP_AGAIN, or -EBUSY if that takes too long. */
 int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
 
 #endif
