@@ -46,7 +46,8 @@ int fsd_access_await_others(const struct fsd_mountinfo *mount);
 /* Has the mount's daemon ended? Then that is the cause of a command's errors. */
 bool fsd_mount_is_dead(const struct fsd_mountinfo *mount);
 
-/* Returns 0 when this node may write; fsd_access_end() must follow. Otherwise undoes its steps, and returns -errno after a line. */
+/* Gets this node the right to write, as the top of this file describes. Returns 0, and fsd_access_end() must follow.
+ * Otherwise undoes its steps, and returns -errno after a line. */
 int fsd_access_begin(struct fsd_access *a);
 
 /* Undoes the steps of fsd_access_begin(). A command that has nothing to write may also call it alone. Prints a line if the

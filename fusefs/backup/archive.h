@@ -34,7 +34,8 @@ struct fsd_archived {
 	int64_t at_ms;	      /* since 1970 */
 };
 
-/* The first returns the field CLUSTER of the archive's file names, and the second their field HASH. */
+/* The hashes in the names of an archive's files: the first function returns the field CLUSTER, and the second the field
+ * HASH. */
 uint32_t fsd_archive_cluster(uint64_t cluster_id);
 uint32_t fsd_archive_hash(const struct rlog_kept *entry);
 /* Writes the name of an archived file, without .sent. Returns `name`. */
@@ -67,7 +68,8 @@ struct fsd_log_part {
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
 /* Reads a part of the log, and checks all of it. `part` is empty, or that of another call. 0, or -errno after a line. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
-/* Both append a copy, and return 0 or -ENOMEM. A mark of the same run as the last one, and no later index, only extends that. */
+/* Append a copy of a mark, and return 0 or -ENOMEM. A mark of the same run as the last one, and no later index, only extends
+ * that. */
 int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark);
 int fsd_log_part_add_entries(struct fsd_log_part *part, const uint8_t *entries, size_t bytes);
 /* Appends a mark whatever its index. 0 or -ENOMEM. */
@@ -88,7 +90,8 @@ json_t *fsd_archive_read_json(int dir_fd, const char *name);
 int fsd_stamp_write(int dir_fd, const struct fsd_stamp *stamp);
 /* Completes a stamp whose values are inside its file. False if that cannot be read. */
 bool fsd_stamp_read(int dir_fd, struct fsd_stamp *stamp);
-/* The `seen_ms` of a written stamp; 0 unless it is of this machine since its last boot. */
+/* When a stamp was seen, on the monotonic clock: the `seen_ms` in its file. 0 unless it is of this machine since its last
+ * boot. */
 uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp);
 /* The index in the gap stamp of that cluster; 0 if there is no such stamp, or it has none. */
 uint64_t fsd_stamp_gap_index(int dir_fd, uint32_t cluster);

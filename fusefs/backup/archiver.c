@@ -223,7 +223,8 @@ static void report(struct archive *a, bool is_last)
 
 /* ---- stamps -------------------------------------------------------------------------------------- */
 
-/* Knowing a leader is no proof, because the entries that the node has missed may still be on their way. */
+/* Asks the node, when that is due, whether it has all of the cluster's commits, and trusts it for a while if so. Knowing a
+ * leader is no proof, because the entries that the node has missed may still be on their way. */
 static void confirm_node(struct archive *a)
 {
 	const uint64_t asked_ms = rlog_clock_ms();
@@ -234,7 +235,8 @@ static void confirm_node(struct archive *a)
 	a->confirm_ms = rlog_clock_ms() + CONFIRM_MS;
 }
 
-/* A node that is cut off or lags may miss commits, so its marks have 0 for TO. */
+/* Makes the mark of time for the daemon's last answer `log`. A node that is cut off or lags may miss commits, so its marks
+ * have 0 for TO. */
 static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *log)
 {
 	struct fsd_mark mark = {log->committed, log->after_ms, 0, a->run, rlog_clock_ms()};
@@ -246,7 +248,8 @@ static struct fsd_mark mark_of(struct archive *a, const struct wrep_feed_log *lo
 	return mark;
 }
 
-/* No mark spans a step of the clock, and the step gets a stamp. 0 or -errno. */
+/* Adds the mark for the daemon's last answer to the next part of the log. No mark spans a step of the clock, and the step
+ * gets a stamp. 0 or -errno. */
 static int add_mark(struct archive *a, const struct wrep_feed_log *log)
 {
 	struct fsd_stamp step = {.cluster = a->cluster, .kind = FSD_STAMP_STEP};
@@ -280,7 +283,8 @@ static void rotate_idle_marks(struct archive *a, const struct fsd_stamp *newest)
 	a->idle = *newest;
 }
 
-/* If the mark cannot be written, the archive only ends sooner. A new mark is a sign of life, so an unchanged one is not written. */
+/* Writes a new idle mark, if one is due and the files hold everything. If it cannot be written, the archive only ends
+ * sooner. A new mark is a sign of life, so an unchanged one is not written. */
 static void write_idle_mark(struct archive *a)
 {
 	struct fsd_stamp idle;
@@ -300,7 +304,8 @@ static void write_idle_mark(struct archive *a)
 	a->idle_ms = rlog_clock_ms() + MIN(a->interval_ms, IDLE_MS);
 }
 
-/* A restore can end at any time, and on any member. */
+/* Asks the node, and now and then all members, from which state the cluster was restored. A restore can end at any time, and
+ * on any member. */
 static void ask_for_origin(struct archive *a)
 {
 	const uint64_t now = rlog_clock_ms();
@@ -320,7 +325,8 @@ static void ask_for_origin(struct archive *a)
 		a->members_ms = now + (a->upkeep.rivals ? MEMBER_MS : ORIGIN_MS);
 }
 
-/* The line continues its parent only once its files hold the whole restore. After a failure, the next call tries again. */
+/* Writes the line's origin stamp, if it is missing or outdated. The line continues its parent only once its files hold the
+ * whole restore. After a failure, the next call tries again. */
 static void write_origin(struct archive *a)
 {
 	struct fsd_stamp stamp = {.cluster = a->cluster, .kind = FSD_STAMP_ORIGIN};
@@ -347,7 +353,8 @@ static void write_origin(struct archive *a)
 
 /* ---- the log ------------------------------------------------------------------------------------- */
 
-/* The file's last mark is also the next file's first, because it holds until the next commit. */
+/* Writes the collected entries as a file of the archive, if there are any. 0 or -errno. The file's last mark is also the
+ * next file's first, because it holds until the next commit. */
 static int finish_part(struct archive *a)
 {
 	const struct fsd_archived file = {.cluster = a->cluster,
@@ -392,8 +399,8 @@ static bool part_is_due(const struct archive *a)
 	       part_gives_first_coverage(a);
 }
 
-/* Compacted entries are lost to the archive, which continues with a new base. That base is due until it is written,
- * also after a failed attempt or a restart. */
+/* Records a gap, because entries were compacted before they were archived. 0 or -errno. The archive continues with a new
+ * base, which is due until it is written, also after a failed attempt or a restart. */
 static int miss(struct archive *a)
 {
 	const struct fsd_stamp gap = {.cluster = a->cluster,
@@ -531,7 +538,8 @@ static int look(struct archive *a, unsigned wait_ms)
 
 /* ---- a base -------------------------------------------------------------------------------------- */
 
-/* While the log continues an earlier base, the log is worth more than another base. */
+/* The free bytes that a new base may take. While the log continues an earlier base, the log is worth more than another base,
+ * so the larger reserve applies. */
 static uint64_t room_for_base(const struct archive *a)
 {
 	return fsd_room_spare_bytes(a->dir_fd, a->base.at_ms && !a->upkeep.is_damaged
@@ -539,8 +547,8 @@ static uint64_t room_for_base(const struct archive *a)
 						       : FSD_RESERVE_COMMITS);
 }
 
-/* An entry must follow the last base: elections change no file. The time of day also counts the time without an archiver. If it
- * is wrong, that costs one base. */
+/* Is it time for a new base? A periodic one needs an entry after the last base, because elections change no file. The time
+ * of day also counts the time without an archiver. If it is wrong, that costs one base. */
 static bool base_is_due(const struct archive *a)
 {
 	if (rlog_clock_ms() < a->awaited_until_ms && room_for_base(a) < a->awaited_bytes)
@@ -563,7 +571,7 @@ static bool is_empty(const struct archive *a)
 	       log.next > log.committed;
 }
 
-/* The log is archived while a base is read, too. */
+/* Keeps archiving and uploading the log while a base is being read. 0; -ECANCELED: the base is to be given up; -errno. */
 static int go_on(struct archive *a, uint64_t *looked_ms)
 {
 	int rv = a->feed ? 0 : -EIO;
@@ -739,7 +747,8 @@ static int take_base(struct archive *a)
 	return rv;
 }
 
-/* A base bears the present time, so a node that is cut off must not write one. */
+/* Writes a base, if the node has all of the cluster's commits; otherwise -ESTALE. A base bears the present time, so a node
+ * that is cut off must not write one. */
 static int take_base_if_fit(struct archive *a)
 {
 	if (fsd_is_current(a->data))
@@ -816,7 +825,8 @@ static int find_position(struct archive *a)
 	return a->seam.last && idle->index == last ? fsd_log_part_add_mark(&a->part, idle) : rv;
 }
 
-/* The node may be another one by now, and of another cluster. */
+/* Reads the node's cluster ID, and switches to that cluster's files if it has changed: the node may be another one by now. 0
+ * or -errno. */
 static int find_cluster(struct archive *a)
 {
 	char path[PATH_MAX + 16], errmsg[FSD_ERRMSG_SIZE];
@@ -862,7 +872,8 @@ static unsigned patience(const struct archive *a)
 	return a->interval_ms < LOOK_MS ? (unsigned)a->interval_ms : LOOK_MS;
 }
 
-/* What is committed without this node is missing from the archive, until it is mounted again as a member. */
+/* Checks now and then that the node still gets the cluster's commits. 0 or -ESTALE. What is committed without this node is
+ * missing from the archive, until it is mounted again as a member. */
 static int look_for_membership(struct archive *a)
 {
 	const uint64_t now = rlog_clock_ms();
@@ -955,7 +966,8 @@ static void wait_for_uploader(struct archive *a, uint64_t until_ms)
 	} while (!fsd_uploader_is_idle(&a->uploader) && rlog_clock_ms() < until_ms);
 }
 
-/* Returns 0 only if the files then hold all that the node has committed. */
+/* Archives the node's remaining entries, for as long as `until_ms` allows. Returns 0 only if the files then hold all that
+ * the node has committed. */
 static int write_last_commits(struct archive *a, uint64_t until_ms)
 {
 	int rv = a->feed ? 0 : connect_feed(a);

@@ -75,8 +75,8 @@ struct backup {
 	const char *mountpoint, *data;
 	char node[FSD_SHOWN_SIZE];
 	int root_fd;	    /* of the mount, or of the temporary copy */
-	bool is_via_copy;   /* the second way */
-	char why[PATH_MAX]; /* the first way was given up; or "" */
+	bool is_via_copy;   /* it reads a temporary copy, instead of the mount */
+	char why[PATH_MAX]; /* the reason why it stopped reading the mount; or "" */
 	char **wanted;	    /* names of databases, then NULL; none: all, and the other files */
 	json_t *wanted_set; /* the same names */
 	struct fsd_staleness staleness; /* at the start */
@@ -467,7 +467,8 @@ static bool can_start_over(struct backup *b)
 	       !access(fsd_temporary_directory(), W_OK);
 }
 
-/* A file of the moment is not in the backup as it was. Returns DISTURBED, or 0 after a warning. */
+/* Handles a file that existed at the backup's moment, but was changed or removed before it was read. Returns DISTURBED if
+ * the backup can start over; otherwise warns, marks it as incomplete, and returns 0. */
 static int lose_file(struct backup *b, const char *path, const char *how)
 {
 	if (can_start_over(b))
@@ -576,7 +577,7 @@ static void take_time_from_start(const struct backup *b, struct fsd_entry *e)
 		e->st.st_mtim = (struct timespec){(time_t)seconds, (long)nanoseconds};
 }
 
-/* Begins a member. */
+/* Begins the tar member of an entry, and notes it as written. `map`: its holes, or NULL. 0 or -errno. */
 static int add(struct backup *b, const struct fsd_entry *e, const struct fsd_data_map *map)
 {
 	struct fsd_entry member = *e;
@@ -713,8 +714,8 @@ static int stop_unless_ok(struct backup *b, int rv)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
-/* The file is open and begins like a database. The backup lists it if it is none, so that `restore` reports no damage.
- * 1: it is a regular file; 0; -errno after a line. */
+/* Adds an open file that begins like a database to the list of regular files, if it is none, so that `restore` reports no
+ * damage. 1: it is a regular file; 0; -errno after a line. */
 static int note_if_regular(struct backup *b, const struct fsd_entry *e)
 {
 	const int rv = b->is_via_copy
@@ -884,7 +885,7 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	return 0;
 }
 
-/* Lists the files that the backup owes, before its moment. Returns as walk(). */
+/* Lists, before the backup's moment, the files that it has to contain. Returns as walk(). */
 static int list_files(struct backup *b)
 {
 	int rv;
@@ -1141,8 +1142,8 @@ static int write_all(struct backup *b)
 	return rv == DISTURBED ? start_over(b) : rv;
 }
 
-/* A database that was copied with a side file is a regular file until it is opened as SQLite does it. find_wanted() reports a
- * failure. */
+/* Opens each named database that is still a regular file as SQLite would, which makes it a database: one that was copied
+ * with a side file needs that. find_wanted() reports a failure. */
 static void open_copied(struct backup *b)
 {
 	for (char **name = b->wanted; *name; name++) {

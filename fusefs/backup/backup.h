@@ -101,7 +101,7 @@ struct fsd_part {
 	bool is_for_setup; /* which has stopped the application, and copies each bound directory by itself */
 };
 
-/* These print their result, and return the command's exit code. */
+/* The commands `restore`, `import` and `export`. Each prints its result, and returns its exit code. */
 int fsd_restore(struct fsd_restore_options a);
 int fsd_import(const char *dir, const struct fsd_mountinfo *mount, struct fsd_part part);
 int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_part part);
@@ -112,7 +112,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 /* Is a restore or an import unfinished in that mount, whose data directory is `data`? Prints nothing. */
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data);
 
-/* Removes that file, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after a line. */
+/* Removes FSD_RESTORE_MARKER, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after a line. */
 int fsd_restore_abandon_marked(int mount_fd);
 
 #endif

@@ -11,8 +11,8 @@ struct fsd_batch;
  * that is not stored is left to this function. Returns 0, or FSD_WALK_STOP, which drops the files after it. */
 typedef int fsd_batch_fn(void *ctx, struct fsd_entry *e, bool is_stored);
 
-/* `root_fd` is the top of `mount`, which must outlive the batch. Release it with free(). NULL: out of memory, or the mount takes
- * no batches. The functions below accept NULL. */
+/* Creates an empty batch. `root_fd` is the top of `mount`, which must outlive the batch. Release it with free(). NULL: out
+ * of memory, or the mount takes no batches. The functions below accept NULL. */
 struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
 				fsd_batch_fn *finish, void *ctx);
 

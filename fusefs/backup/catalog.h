@@ -11,7 +11,8 @@ struct fsd_catalog {
 	size_t file_count, stamp_count;
 };
 
-/* These three return 0 or -errno. A name that does not belong to an archive is ignored. */
+/* Add a name, a stamp, or all names of a directory to the catalog. 0 or -errno. A name that does not belong to an archive is
+ * ignored. */
 int fsd_catalog_add(struct fsd_catalog *c, const char *name);
 int fsd_catalog_add_stamp(struct fsd_catalog *c, const struct fsd_stamp *stamp);
 int fsd_catalog_add_directory(struct fsd_catalog *c, int dir_fd);

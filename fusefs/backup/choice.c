@@ -160,7 +160,8 @@ int fsd_choose_from(struct fsd_choice *c, const struct fsd_archived *base, uint6
 		      fsd_time_text(c->line->last_ms, when), reach);
 }
 
-/* Machines that were copied keep their cluster's ID. Returns the first entry of which the names show two versions, or 0. */
+/* Returns the first entry of which the files' names show two versions, or 0. That happens if machines were copied, because
+ * they keep their cluster's ID. */
 static uint64_t first_conflict(const struct fsd_choice *c)
 {
 	const struct fsd_archived *previous = NULL;

@@ -156,7 +156,8 @@ int fsd_divergence_check(struct fsd_source *s, const struct fsd_choice *choice,
 	return rv;
 }
 
-/* These two return the Raft term of a file, or 0 if it cannot be read. */
+/* Returns the Raft term of the last entry in a part of the log, or 0 if that cannot be read. The next function does so for a
+ * base. */
 static uint64_t term_of_part(struct fsd_source *s, const struct fsd_archived *file)
 {
 	const struct fsd_log_part *part;
@@ -184,12 +185,12 @@ static uint64_t term_of_base(struct fsd_source *s, const struct fsd_archived *fi
 	return term;
 }
 
-/* In one log, terms never fall. A reset may have set the clocks back too, so a part counts whatever its time. Another base
- * costs a large download, so it is read only if its time is out of order. */
 int fsd_divergence_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term)
 {
 	const struct fsd_archived *later = NULL, *part = NULL;
 
+	/* In one log, terms never fall. A reset may have set the clocks back too, so a part counts whatever its time.
+	 * Another base costs a large download, so it is read only if its time is out of order. */
 	for (const struct fsd_archived *a = s->catalog.files; a < base; a++) {
 		if (a->cluster != base->cluster || a->last >= base->first ||
 		    fsd_catalog_part(&s->catalog, a->cluster, a->last + 1))

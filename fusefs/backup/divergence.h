@@ -7,10 +7,10 @@
 #include "backup/choice.h"
 #include "backup/source.h"
 
-/* Checks the parts, stamps and times up to the chosen entry. */
+/* Refuses an archive whose parts, stamps or times show two histories up to the chosen entry. */
 int fsd_divergence_check(struct fsd_source *s, const struct fsd_choice *choice,
 			 const struct fsd_moment *moment);
-/* Checks a base after a gap against the last file before the gap. `term` is the Raft term in the base's list. */
+/* Refuses a base after a gap if the last file before the gap has a later Raft term. `term` is that in the base's list. */
 int fsd_divergence_check_base(struct fsd_source *s, const struct fsd_archived *base, uint64_t term);
 
 #endif

@@ -152,7 +152,8 @@ static bool is_open_database(struct search *f, const char *path)
 	}
 }
 
-/* Only the daemon can tell a local file from a replicated one. Returns as a visit. */
+/* Lists a file that is no directory as extraneous, unless it is a local one, which only the daemon can tell. Returns as a
+ * visit. */
 static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_source wanted)
 {
 	const char *data = f->extraneous->mount->source, *node = f->extraneous->node;

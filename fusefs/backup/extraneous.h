@@ -38,7 +38,7 @@ void fsd_extraneous_clear(struct fsd_extraneous *s);
 
 /* Removes only what is in the way: a directory where the source has a file, and the reverse. */
 int fsd_extraneous_remove_obstacles(struct fsd_extraneous *s);
-/* Removes the rest. */
+/* Removes the extraneous entries that fsd_extraneous_remove_obstacles() has left. */
 int fsd_extraneous_remove(struct fsd_extraneous *s);
 
 /* These print to stdout: how much was removed; and the files that stay, if there are any. */

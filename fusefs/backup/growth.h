@@ -15,8 +15,8 @@
 struct fsd_growth;
 struct fsd_growing; /* one tracked file */
 
-/* The caller keeps `root_fd`, the top of the mount. `has_read` gets the size of each piece that is read. NULL: out of memory; the
- * functions below accept that. */
+/* Creates a tracker of growing files. The caller keeps `root_fd`, the top of the mount. `has_read` gets the size of each
+ * piece that is read. NULL: out of memory; the functions below accept that. */
 struct fsd_growth *fsd_growth_new(int root_fd, void (*has_read)(void *ctx, size_t bytes),
 				  void *ctx);
 void fsd_growth_free(struct fsd_growth *g);

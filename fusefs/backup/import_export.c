@@ -844,7 +844,7 @@ static void forget_counts(char *head)
 
 enum likeness { SAME_BYTES, SAME_CONTENT, SAME_START };
 
-/* 1: the file in the mount is what the image holds; 0: it is not; -errno. */
+/* Compares the file in the mount with the image, as closely as `likeness` says. 1: equal; 0: not; -errno. */
 static int is_equal(const struct fsd_sink *place, struct wrep_image *image, enum likeness likeness)
 {
 	static char ours[PIECE_BYTES], theirs[PIECE_BYTES];

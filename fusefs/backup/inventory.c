@@ -50,6 +50,7 @@ bool fsd_inventory_matches(const json_t *inventory, const char *path, const stru
 
 /* ---- late files ---------------------------------------------------------------------------------- */
 
+/* The search of the Raft log for files that got their names between the walk and the moment. */
 struct late {
 	json_t *inventory;
 	json_t *paths; /* at the moment, by file ID */

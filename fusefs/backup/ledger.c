@@ -159,7 +159,8 @@ static int note_present(struct fsd_ledger *l, struct fsd_ledger_entry *entry,
 	return 0;
 }
 
-/* Returns 0 if the file counts as present, -ENOENT if it does not, or another -errno if that is unknown. */
+/* Compares an archived file with the ledger, and reads it back if it is new or has changed, unless `until_ms` has passed.
+ * Returns 0 if it counts as present, -ENOENT if it does not, or another -errno if that is unknown. */
 static int compare_file(struct fsd_ledger *l, const struct fsd_archived *file, uint64_t until_ms)
 {
 	struct fsd_ledger_entry *entry = find(l, file);
@@ -215,13 +216,13 @@ static void judge_unseen(struct fsd_ledger *l, const struct fsd_catalog *c)
 			lost, name);
 }
 
-/* The newest files come first, because a restore most likely needs those. */
 int fsd_ledger_compare(struct fsd_ledger *l, struct fsd_catalog *c, uint64_t budget_ms)
 {
 	int rv = load(l);
 	const uint64_t until_ms = rlog_clock_ms() + budget_ms;
 	size_t kept = c->file_count; /* the files that stay gather at the end */
 
+	/* The newest files come first, because a restore most likely needs those. */
 	for (size_t i = c->file_count; i--;) {
 		const struct fsd_archived file = c->files[i];
 		int result = 0;

@@ -29,7 +29,7 @@ struct fsd_ledger {
  * begins no further one after `budget_ms`. Removes those that fail from the catalog, and logs losses. Call it once. 0 or -errno. */
 int fsd_ledger_compare(struct fsd_ledger *l, struct fsd_catalog *c, uint64_t budget_ms);
 
-/* The file of that name has expired, so it is no loss. */
+/* Drops the file of that name from the ledger, because it has expired and so is no loss. */
 void fsd_ledger_forget(struct fsd_ledger *l, const char *name);
 
 /* Saves the changes, and frees the entries. After a failure, the next comparison reads the same files again. */

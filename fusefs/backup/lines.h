@@ -23,9 +23,10 @@ struct fsd_lines {
 	size_t count;
 };
 
-/* `now_ms` is the time of day: later times in the archive are not believed. Returns 0 or -ENOMEM. */
+/* Finds the lines of history in the catalog, and their parents. `now_ms` is the time of day: later times in the archive are
+ * not believed. Returns 0 or -ENOMEM. */
 int fsd_lines_find(const struct fsd_catalog *c, int64_t now_ms, struct fsd_lines *out);
-/* Returns NULL if there is no such line. */
+/* Returns the line with this ID, or NULL. */
 struct fsd_line *fsd_lines_get(const struct fsd_lines *lines, uint32_t id);
 
 bool fsd_line_continues_parent(const struct fsd_line *line);
@@ -36,7 +37,7 @@ size_t fsd_line_rivals(const struct fsd_lines *lines, const struct fsd_line *lin
 const struct fsd_line *fsd_lines_successor(const struct fsd_lines *lines, int64_t ms);
 
 #define FSD_LINE_TEXT_SIZE 160
-/* "line 0a1b2c3d forks from 4e5f6a7b at log index 12". Returns `out`. */
+/* Describes a line's origin for people, as in "line 0a1b2c3d forks from 4e5f6a7b at log index 12". Returns `out`. */
 const char *fsd_line_text(const struct fsd_line *line, char out[FSD_LINE_TEXT_SIZE]);
 
 #endif

@@ -39,7 +39,7 @@ bool fsd_output_is_file(const struct fsd_output *out);
 bool fsd_output_rewind(struct fsd_output *out);
 bool fsd_output_can_rewind(const struct fsd_output *out);
 
-/* Everything is written: make it durable, and give it its name. 0, or -errno after a line on stderr. */
+/* Syncs the finished output, and gives it its name. 0, or -errno after a line on stderr. */
 int fsd_output_commit(struct fsd_output *out);
 
 /* Closes the output, and discards a regular file that was not committed. */

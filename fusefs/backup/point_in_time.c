@@ -90,8 +90,8 @@ static const struct fsd_line *own_line(const struct plan *p, const char *data)
 	return fsd_lines_get(&p->lines, fsd_archive_cluster(identity.cluster));
 }
 
-/* A cluster that was set up again finds its predecessor's files in the archive, and a time tells the two apart. Returns the later
- * line if the time lies in it, and NULL if it does not or if there is no choice. */
+/* Returns the line that had replaced its rivals by the requested time; NULL if none had, or if there is no choice. A cluster
+ * that was set up again finds its predecessor's files in the archive, and a time tells the two apart. */
 static const struct fsd_line *line_of_time(const struct plan *p)
 {
 	const struct fsd_line *line = NULL;
@@ -583,7 +583,6 @@ static int check_line(struct plan *p, const struct fsd_line *line, fsd_inspect_f
 	return rv;
 }
 
-/* An archive from which the same restore would be refused fails, also for a fork. */
 int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn *inspect, void *ctx)
 {
 	struct plan p;
@@ -593,6 +592,7 @@ int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn 
 	for (size_t i = 0; is_whole && i < p.lines.count; i++)
 		if (check_line(&p, &p.lines.all[i], inspect, ctx))
 			rv = -EBADMSG;
+	/* An archive from which the same restore would be refused fails the check, also for a fork. */
 	if (!rv)
 		rv = choose(&p);
 	if (!rv && !is_whole)

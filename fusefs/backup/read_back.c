@@ -22,7 +22,7 @@ bool fsd_file_version_equals(struct fsd_file_version a, struct fsd_file_version 
 	return a.bytes == b.bytes && a.mtime_ns == b.mtime_ns;
 }
 
-/* Returns 0 if the disk delivers the whole file, or -errno. */
+/* Reads the whole file without decoding it. Returns 0 if the disk delivers it, or -errno. */
 static int read_raw(int fd)
 {
 	static char block[BLOCK_BYTES];

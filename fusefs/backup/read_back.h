@@ -8,7 +8,7 @@
 /* A damaged file gets this suffix. No restore, upload or expiry touches it then. */
 #define FSD_ARCHIVE_DAMAGED ".damaged"
 
-/* A write or a truncation changes these values. */
+/* A file's size and modification time, which show whether it was written or truncated since. */
 struct fsd_file_version {
 	uint64_t bytes, mtime_ns;
 };

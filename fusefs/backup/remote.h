@@ -12,7 +12,7 @@
 
 /* ---- uploads ------------------------------------------------------------------------------------ */
 
-/* The uploader uploads the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
+/* The uploader sends the finished files of an archive one at a time, and repeats the command until it succeeds. An uploaded
  * file becomes empty, and its name tells a later start where the archive ends. Stamps of steps and origins go first. When no
  * file waits, the uploader uploads the idle mark now and then. The failure of a stamp delays no other file.
  *
@@ -44,7 +44,7 @@ void fsd_uploader_hurry(struct fsd_uploader *c);
 
 /* Is the idle mark being uploaded? It must not be removed then. */
 bool fsd_uploader_sends_idle_mark(const struct fsd_uploader *c);
-/* The directory has this new idle mark. */
+/* Notes that the directory has this new idle mark, so that it is uploaded when no file waits. */
 void fsd_uploader_offer_idle_mark(struct fsd_uploader *c, const struct fsd_stamp *idle);
 /* Is it known that the store exists? True without an upload command, or after its first success. */
 bool fsd_uploader_has_place(const struct fsd_uploader *c);
@@ -66,7 +66,8 @@ struct fsd_remote {
 	char path[PATH_MAX]; /* of the downloads, valid in other processes too */
 };
 
-/* All but close return 0, or -errno after a line on stderr. The command must outlive the struct. */
+/* Makes the temporary directory for downloads by the command `fetch`, which must outlive the struct. This and the other
+ * functions with a result return 0, or -errno after a line on stderr. */
 int fsd_remote_open(struct fsd_remote *r, const char *fetch);
 void fsd_remote_close(struct fsd_remote *r);
 
@@ -78,7 +79,7 @@ int fsd_remote_list(const char *command, struct fsd_catalog *catalog);
 int fsd_remote_fetch(struct fsd_remote *r, const struct fsd_archived *files, size_t count,
 		     struct fsd_progress *progress);
 
-/* Like fsd_remote_fetch() for one stamp. */
+/* Downloads one stamp, as fsd_remote_fetch() does files. */
 int fsd_remote_fetch_stamp(struct fsd_remote *r, const struct fsd_stamp *stamp);
 
 /* ---- removals ----------------------------------------------------------------------------------- */

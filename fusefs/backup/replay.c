@@ -188,7 +188,8 @@ static bool is_hidden(const struct node *n, const char *path)
 	       wrep_list(n->wrep, "", is_name, (void *)path) == 0;
 }
 
-/* Is everything applied, and sound? */
+/* Checks that every replayed database matches the Raft log, and counts the databases and files. 0, -EUCLEAN after a line, or
+ * -errno. */
 static int check(struct node *n)
 {
 	struct wrep_files_status files;

@@ -1,4 +1,4 @@
-/* A data directory applies its log, without a mount and without peers. */
+/* Applies the Raft log of a data directory to its files, without a mount and without peers. */
 #ifndef FUSEFS_REPLAY_H
 #define FUSEFS_REPLAY_H
 
@@ -23,8 +23,8 @@ struct fsd_replay {
 #define FSD_REPLAY_NODE 1u
 #define FSD_REPLAY_ADDRESS "127.0.0.1:1" /* nobody is told */
 
-/* All that the log holds is in the files then, and each has the checksum that its last entry names. Symbolic links are
- * links. 0, or -errno after a line. */
+/* Applies the Raft log of the data directory `r->dir` to its files, and makes its links real ones. Each file then has the
+ * checksum that its last entry names. 0, or -errno after a line. */
 int fsd_replay(struct fsd_replay *r);
 
 #endif

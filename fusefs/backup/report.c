@@ -8,7 +8,8 @@
 
 #define REPORT_MS 1000
 
-/* Under steady writes the uploads never catch up with `written`, so they are measured against an earlier value of it. */
+/* Advances `r->safe`, the point up to which everything is uploaded. Under steady writes the uploads never catch up with
+ * `written`, so they are measured against an earlier value of it. */
 static void advance(struct fsd_archive_report *r, uint64_t oldest_unsent)
 {
 	if (oldest_unsent > r->uploading.index) {

@@ -958,7 +958,8 @@ static int store_via_draft(const struct restore *r, const struct member *m,
 	return end_draft(r, &draft, to, rv);
 }
 
-/* As fsd_hard_link_store(). */
+/* Makes the member a hard link to `first`. An existing file is replaced through a draft, by one rename. Returns as
+ * fsd_hard_link_store(). */
 static int link_via_draft(const struct restore *r, const struct member *m,
 			  const struct fsd_sink *to, const struct fsd_sink *first)
 {
@@ -1013,7 +1014,8 @@ static int has_data(const struct restore *r, bool is_locked)
 	       fsd_number_at(status, "files.bytes");
 }
 
-/* Sets r->marker_fd. Returns 0, -EAGAIN if another process has or had the marker, or -errno after a line. */
+/* Creates and locks the marker file of a restore, and sets r->marker_fd. Returns 0, -EAGAIN if another process has or had
+ * the marker, or -errno after a line. */
 static int lock_marker(struct restore *r)
 {
 	const int flags = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
@@ -1035,8 +1037,9 @@ static int lock_marker(struct restore *r)
 	return 0;
 }
 
-/* Returns 0 if this process is to restore, 1 if the cluster has data, or -errno after a line. On a node that may not write, the
- * first call sets r->defers and returns 0, and the second call waits. */
+/* Decides which of several processes restores into an empty cluster, by locking the marker. Returns 0 if this process is to
+ * restore, 1 if the cluster has data, or -errno after a line. On a node that may not write, the first call sets r->defers
+ * and returns 0, and the second call waits. */
 static int claim(struct restore *r)
 {
 	const bool is_first = !r->defers;
@@ -1118,12 +1121,12 @@ static int stop_application(struct restore *r)
 	return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
 }
 
-/* Under `run`, and below format level 9, only the marker shows it. */
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
 {
 	AUTO_CLOSE const int fd = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
 	struct stat st;
 
+	/* Under `run`, and below format level 9, only the marker shows it. */
 	return fsd_is_half_restored(data) ||
 	       (fd >= 0 && !fstatat(fd, MARKER, &st, AT_SYMLINK_NOFOLLOW) && st.st_size > 0);
 }

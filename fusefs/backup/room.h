@@ -15,8 +15,8 @@ enum fsd_reserve {
 /* Returns the bytes that are free beyond the reserve on the file system of `fd`; UINT64_MAX if it needs no reserve. */
 uint64_t fsd_room_spare_bytes(int fd, enum fsd_reserve reserve);
 
-/* Call it before writing `bytes` to the file system of `fd`. Small writes are checked only now and then, and 0 bytes always.
- * Returns 0, or -ENOSPC if they would use up FSD_RESERVE_COMMITS. The first refusal prints a line on stderr. */
+/* Checks for room before `bytes` are written to the file system of `fd`. Small writes are checked only now and then, and 0
+ * bytes always. Returns 0, or -ENOSPC if they would use up FSD_RESERVE_COMMITS. The first refusal prints a line on stderr. */
 int fsd_room_admit(int fd, uint64_t bytes);
 
 #endif

@@ -230,7 +230,6 @@ void fsd_source_drop_downloads(struct fsd_source *s)
 		fsd_each_name(s->remote.downloads.fd, remove_download, &s->remote);
 }
 
-/* An intact file can still be another one than its name says, if it was copied or downloaded wrongly. */
 int fsd_source_read_part(void *source, const struct fsd_archived *file,
 			 const struct fsd_log_part **out)
 {
@@ -244,6 +243,7 @@ int fsd_source_read_part(void *source, const struct fsd_archived *file,
 	*out = &s->part;
 	if (rv)
 		return rv;
+	/* An intact file can still be another one than its name says, if it was copied or downloaded wrongly. */
 	while ((rv = wrep_feed_entry(s->part.entries, s->part.bytes, &at, &entry)) > 0)
 		last = entry;
 	if (!rv && last.index == file->last && fsd_archive_hash(&last) == file->last_hash)

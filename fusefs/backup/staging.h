@@ -27,17 +27,19 @@ struct fsd_staging {
 	int remover_fd; /* the remover acts when this is closed */
 };
 
-/* Begin in `dir`, which has to be empty or missing. Waits for another restore into it. 0, or -errno after a line on stderr. */
+/* Makes the private directory for a restore into `dir`, which has to be empty or missing. Waits for another restore into it.
+ * 0, or -errno after a line on stderr. */
 int fsd_staging_begin(struct fsd_staging *s, const char *dir);
 
-/* Begin in the directory for temporary files, for a tree that is not to stay. 0, or -errno after a line on stderr. */
+/* Makes a private directory in that for temporary files, for a tree that is not to stay. 0, or -errno after a line on
+ * stderr. */
 int fsd_staging_begin_temporary(struct fsd_staging *s);
 
 /* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
  * made durable. Without it, or when that fails, everything is removed. 0, or -errno after a line on stderr. */
 int fsd_staging_end(struct fsd_staging *s, bool keep);
 
-/* $TMPDIR, or /var/tmp. */
+/* The directory for temporary files: $TMPDIR, or /var/tmp. */
 const char *fsd_temporary_directory(void);
 
 #endif

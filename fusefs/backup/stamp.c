@@ -93,9 +93,9 @@ struct fsd_origin fsd_stamp_origin(const struct fsd_stamp *s)
 	return (struct fsd_origin){s->parent, s->fork, s->serial, s->mark.index};
 }
 
-/* The serial follows the clock where it can, so that it also grows when an archiver has lost its directory. */
 struct fsd_stamp fsd_stamp_idle(const struct fsd_stamp *previous, struct fsd_mark mark)
 {
+	/* The serial follows the clock where it can, so that it also grows when an archiver has lost its directory. */
 	const uint64_t by_clock = (uint64_t)mark.to_ms;
 
 	return (struct fsd_stamp){
@@ -106,10 +106,10 @@ struct fsd_stamp fsd_stamp_idle(const struct fsd_stamp *previous, struct fsd_mar
 	};
 }
 
-/* Nothing tells when between the readings a clock jumped ahead. So it may have shown the times near either reading. */
 bool fsd_clock_has_stepped(int64_t first_ms, int64_t second_ms, int64_t elapsed_ms,
 			   struct fsd_stamp *step)
 {
+	/* Nothing tells when between the readings a clock jumped ahead. So it may have shown the times near either reading. */
 	const int64_t margin_ms = second_ms < first_ms ? 0 : elapsed_ms;
 
 	step->left_ms = first_ms + margin_ms;

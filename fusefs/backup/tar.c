@@ -577,8 +577,8 @@ static bool note_true_name(struct fsd_tar *t, char *read, char *listed)
 
 // NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 
-/* Release 0.1.0 did not mark the members whose names a conversion changes. Its list has their true names, in the order
- * of the members. */
+/* Do the sums of the members that were read equal those in the list? Release 0.1.0 did not mark the members whose names a
+ * conversion changes. Its list has their true names, in the order of the members, and this notes them. */
 static bool is_as_listed(struct fsd_tar *t, json_t *list)
 {
 	json_t *listed = json_object_get(list, "sha256");
@@ -626,7 +626,7 @@ struct list_reader {
 	size_t start; /* where the sums were in the remaining text; 0: not found yet */
 };
 
-/* False: `c` ends the sums. */
+/* Adds the next character `c` of the list's sums to their digest. False: it ends the sums. */
 static bool digest_listed(struct list_reader *r, char c)
 {
 	if (!r->is_in_string && (c == ' ' || c == '\n'))
@@ -649,7 +649,8 @@ static bool ends_list(const char *text, size_t len)
 	return (len == 2 && !memcmp(text, "}}", len)) || (len == 3 && !memcmp(text, "}\n}", len));
 }
 
-/* `*list` is NULL if the member is no JSON, or if omitted sums were not its last value. */
+/* Reads the tar file's list into `*list`, which stays NULL if the member is no JSON, or if omitted sums were not its last
+ * value. 0 or -errno. */
 static int read_list(struct fsd_tar *t, struct fsd_entry *e, json_t **list)
 {
 	static const char opening[] = " \"sha256\": {";

@@ -44,7 +44,8 @@ int fsd_tar_finish(struct fsd_tar *t, json_t *about);
 /* Begins to read a tar file. The caller keeps `fd`, which must be seekable. `progress` may be NULL. */
 struct fsd_tar *fsd_tar_read(int fd, struct fsd_progress *progress);
 
-/* A read error then names `source`, which the caller keeps, and a remedy. `t` may be NULL. */
+/* Sets the name, which the caller keeps, by which a read error calls the tar file. The error then also names a remedy. `t`
+ * may be NULL. */
 void fsd_tar_name_source(struct fsd_tar *t, const char *source);
 
 /* Visits all members from the beginning, as the progress phase `doing`, and then compares them with the list. So a visit sees

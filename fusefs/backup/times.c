@@ -259,7 +259,8 @@ static void look_between(const struct scan *s, const struct stretch *a, const st
 		add_point(s, &point);
 }
 
-/* Two stretches of a run share a time if it is the instant of the commit, or if only an election parts them. */
+/* Do two stretches show the searched time at the same point? Within one run they do if it is the instant of the commit, or
+ * if only an election parts them. */
 static bool is_same_point(const struct scan *s, const struct stretch *a, const struct stretch *b)
 {
 	return a->around.to_ms && (a->run == b->run || a->run == NO_RUN || b->run == NO_RUN) &&

@@ -25,7 +25,7 @@ struct fsd_saved_top {
 /* The value for FSD_TOP_KEY from the node of the data directory `data`, as a new reference. NULL if that cannot be read. */
 json_t *fsd_saved_top_json(const char *data);
 
-/* What the list of a tar file has. */
+/* The mount point's owner and mode as the list of a tar file has them; unknown if it has none. */
 struct fsd_saved_top fsd_saved_top_of_list(const json_t *list);
 
 /* Overrides a known `top` with what a replayed Raft log has set. */

@@ -42,11 +42,12 @@ struct fsd_upkeep {
 	struct fsd_findings *findings; /* shared with the child */
 	/* The times of three bases: the newest, the newest when the child began, and one that was not enough to restore. */
 	int64_t base_ms, looked_base_ms, failed_base_ms;
-	bool has_failed, was_blind; /* the last look */
+	bool has_failed, was_blind; /* the last look has failed; it could not examine the files */
 };
 
-/* Call it regularly, with the newest base. `written` is the last entry that the files should restore, or 0 after a gap. Before the
- * first upload, there may be no place to list. Does not wait, and logs its errors. */
+/* Ages the bases, takes the result of the child that checks and expires the archive, and starts the next one when it is due.
+ * Call it regularly, with the newest base. `written` is the last entry that the files should restore, or 0 after a gap.
+ * Before the first upload, there may be no place to list. Does not wait, and logs its errors. */
 void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint64_t written,
 		     bool may_list);
 /* Has a look that began after `base` was written found the archive damaged? */

@@ -222,7 +222,8 @@ struct step {
 	bool is_visited;
 };
 
-/* One attempt, with what s->entry.st describes. A directory is listed first, so the visit sees the one that is entered. */
+/* Calls the walk's visit once for the entry, as s->entry.st describes it. A directory is listed first, so the visit sees the
+ * one that is entered. */
 static int visit_once(const struct walker *w, struct step *s)
 {
 	struct fsd_entry *e = &s->entry;

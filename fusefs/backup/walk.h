@@ -79,7 +79,8 @@ struct fsd_entry {
  * target is valid until the next call. Returns 0, -ESTALE if the name has changed, or -errno. */
 int fsd_entry_open(struct fsd_entry *e);
 
-/* A `read` for the descriptor e->fd, which may be a pipe. */
+/* Reads the next piece from e->fd, which may be a pipe, and points `*bytes` to it. Returns its length, 0 at the end, or
+ * -errno. It serves as an entry's `read`. */
 ssize_t fsd_entry_read_fd(struct fsd_entry *e, const void **bytes);
 
 /* Calls `each` for the extended attributes that a mount can have, user.*, until it returns other than 0. Returns that, 0, or

@@ -14,7 +14,8 @@
 #define FAILURES_MAX 2 /* on each node */
 
 struct summary {
-	unsigned supervised, hopeful, running; /* numbers of nodes */
+	/* How many nodes have a supervisor; run the application, or have not failed too often yet; and run it. */
+	unsigned supervised, hopeful, running;
 	uint64_t failures;
 	char why[FSD_SHOWN_SIZE];
 };

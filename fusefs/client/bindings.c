@@ -241,7 +241,6 @@ static bool is_known(const struct fsd_binding *all, const char *name)
 	return !strcmp(name, ".") || !strcmp(name, "..") || strstr(name, FSD_LAYOUT_DRAFT);
 }
 
-/* It reads the data directory, so an application with one directory never waits for its daemon here. */
 int fsd_bindings_check_known(const char *mountpoint, char error[FSD_ERRMSG_SIZE])
 {
 	AUTO_FREE struct fsd_binding *all = fsd_layout_read(mountpoint);
@@ -251,6 +250,7 @@ int fsd_bindings_check_known(const char *mountpoint, char error[FSD_ERRMSG_SIZE]
 
 	if (!is_ours(mountpoint, &whole))
 		return 0;
+	/* This reads the data directory, so an application with one directory never waits for its daemon here. */
 	snprintf(path, sizeof(path), "%s/%s", whole.source, fsd_layout_folder(mountpoint));
 	folder = fdopendir(open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
 	for (const struct dirent *entry; folder && (entry = readdir(folder));)

@@ -122,7 +122,8 @@ pid_t fsd_client_pid(const char *data)
 	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &daemon, &size) ? -errno : daemon.pid;
 }
 
-/* A command that touches the mount of a stopped daemon hangs, and cannot even be killed. 0; else a line and -EAGAIN. */
+/* Refuses, with a line and -EAGAIN, a mount whose daemon a signal has stopped; else 0. A command that touches that mount
+ * would hang, and could not even be killed. */
 static int refuse_stopped(const struct fsd_mountinfo *mount)
 {
 	const pid_t pid = fsd_client_pid(mount->source);
@@ -320,13 +321,13 @@ bool fsd_client_is_unreplicated(const char *data, const char *node, const char *
 	return fsd_flag_at(answer, "gone");
 }
 
-/* A file without committed pages may be a database in its first transaction. */
 int fsd_client_is_regular(const char *data, const char *node, const char *path)
 {
 	json_auto_t *answer = describe_file(data, node, path);
 
 	if (!answer || json_object_get(answer, "error"))
 		return -ENOTCONN;
+	/* A file without committed pages may be a database in its first transaction. */
 	return fsd_flag_at(answer, "plain") && fsd_number_at(answer, "pages");
 }
 
@@ -513,8 +514,8 @@ static int connect_in(const char *mountpoint, int fd)
 	return connect(fd, (const struct sockaddr *)&address, sizeof(address)) ? errno : 0;
 }
 
-/* A path into the mount of a frozen daemon blocks without a time limit. A child process therefore connects the socket that
- * it shares with this process, and exits with the errno. Returns 0 or -errno. */
+/* Connects `fd` to the mount's status socket from a child process, with a time limit. Returns 0 or -errno. A path into the
+ * mount of a frozen daemon blocks for ever, so only the child, which shares the socket, takes that risk. */
 static int connect_by_child(const char *mountpoint, int fd)
 {
 	struct pollfd exit_watch = {.events = POLLIN};

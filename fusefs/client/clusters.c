@@ -50,7 +50,7 @@ static void add_resolved(struct fsd_clusters *c, const char *path)
 
 /* ---- files that are named after a mount point --------------------------------------------------- */
 
-/* The reverse of fsd_units_instance(). */
+/* Turns the instance name of a systemd unit back into its path: the reverse of fsd_units_instance(). False if it is none. */
 static bool path_of(const char *instance, char path[PATH_MAX])
 {
 	snprintf(path, PATH_MAX, "/%s", instance);

@@ -11,8 +11,8 @@ struct fsd_clusters {
 	size_t count;
 };
 
-/* Works for every user, and asks no daemon. Returns 0, also for an empty list; or -errno after a line on stderr, if the list
- * could be incomplete. Free `out` in either case. */
+/* Lists the mount points of this machine's nodes, sorted. Works for every user, and asks no daemon. Returns 0, also for an
+ * empty list; or -errno after a line on stderr, if the list could be incomplete. Free `out` in either case. */
 int fsd_clusters_find(struct fsd_clusters *out);
 void fsd_clusters_free(struct fsd_clusters *clusters);
 

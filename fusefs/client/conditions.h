@@ -22,7 +22,7 @@ json_t *fsd_conditions_worst(const json_t *list);
 const char *fsd_condition_message(const json_t *status, const json_t *entry,
 				  char line[FSD_SHOWN_SIZE]);
 
-/* That message, a colon and the remedy. Returns `line`. */
+/* The entry's message for people, a colon, and the remedy. Returns `line`. */
 const char *fsd_condition_line(const json_t *status, const json_t *entry,
 			       char line[FSD_SHOWN_SIZE]);
 

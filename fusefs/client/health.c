@@ -143,8 +143,6 @@ void fsd_warn_of_hidden_xattrs(const char *data)
 
 /* ---- before a node leaves ----------------------------------------------------------------------- */
 
-/* A voter counts if this node has a connection to it and its disk is not full. A standby may always leave, and so may any node
- * of a cluster that has no majority anyway. */
 bool fsd_leave_stops_others(json_t *status, const char *remedy)
 {
 	const char *own = fsd_string_at(status, "node");
@@ -154,6 +152,8 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 	json_t *member;
 	size_t i;
 
+	/* A voter counts if this node has a connection to it and its disk is not full. A standby may always leave, and so
+	 * may any node of a cluster that has no majority anyway. */
 	json_array_foreach(json_object_get(status, "members"), i, member)
 	{
 		const char *role = fsd_string_at(member, "role");

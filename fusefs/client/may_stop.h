@@ -12,7 +12,8 @@ enum fsd_may_stop {
 	FSD_MAY_STOP_NO,      /* no other node can lead, or the daemon does not answer */
 };
 
-/* Asks the node's daemon, as root. Prints a line on stderr unless the result is FSD_MAY_STOP_YES. */
+/* Can the cluster do without this node for a while? Asks the node's daemon, as root. Prints a line on stderr unless the
+ * result is FSD_MAY_STOP_YES. */
 enum fsd_may_stop fsd_may_stop_ask(const struct fsd_mountinfo *node);
 
 /* Has an operator drained the node of this status? A tiebreaker avoids leadership even without that. */

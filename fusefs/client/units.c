@@ -69,7 +69,6 @@ char *fsd_units_start_command(const char *path)
 	return fsd_units_command("start", path);
 }
 
-/* setup/job.h explains the record and its stages. */
 json_t *fsd_units_record(const char *path)
 {
 	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path));

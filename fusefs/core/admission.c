@@ -104,7 +104,6 @@ static bool is_opener(struct fsd_admission *a, pid_t tid)
 	return is;
 }
 
-/* The daemon's own threads reach their files through the mount, too. */
 bool fsd_is_internal(struct fsd *fs, fuse_req_t req)
 {
 	pid_t tid = fuse_req_ctx(req)->pid;

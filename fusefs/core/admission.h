@@ -42,7 +42,7 @@ enum fsd_admits {
 	FSD_ADMITS_NONE,    /* walrepl is closed */
 };
 
-/* NULL: out of memory. */
+/* Creates the state of admission. NULL: out of memory. */
 struct fsd_admission *fsd_admission_new(void);
 
 struct fsd *fsd_of(fuse_req_t req);

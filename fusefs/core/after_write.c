@@ -81,7 +81,7 @@ static uint64_t open_bytes(const struct fsd_pend *pend)
 	return pend->off < last ? last - pend->off : 0;
 }
 
-/* The end of the last page of the write. */
+/* The offset at which the last page of the write ends. */
 static uint64_t behind(const struct fsd_pend *pend)
 {
 	return (pend->off + pend->size + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;

@@ -154,7 +154,7 @@ uint64_t fsd_cache_written(struct fsd_inode *inode, uint64_t off, uint64_t end)
 
 /* ---- the thread that drops ------------------------------------------------------------------------- */
 
-/* It may outlive the session, so it has its own descriptor. */
+/* A thread that drops a file's pages. It may outlive the session, so it has its own descriptor. */
 struct dropper {
 	struct fsd *fs;
 	struct fsd_inode *inode; /* a reference */

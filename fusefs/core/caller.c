@@ -27,7 +27,8 @@ static struct entry *find(pid_t tid)
 	return entry;
 }
 
-/* Linux accepts the ID of any thread here, and needs neither /proc nor a privilege for this error. */
+/* Has the thread `tid` ended? kill(2) accepts the ID of any thread on Linux, and needs neither /proc nor a privilege for
+ * this error. */
 static bool has_ended(pid_t tid)
 {
 	return tid && kill(tid, 0) < 0 && errno == ESRCH;

@@ -11,7 +11,7 @@
 struct fsd_catch_up;
 struct fsd_pend;
 
-/* NULL: out of memory. */
+/* Creates the state of the requests that wait for the node to catch up. NULL: out of memory. */
 struct fsd_catch_up *fsd_catch_up_new(void);
 
 /* Parks a lookup or listing until the node has caught up. `is_known`: an earlier answer exists.
@@ -50,7 +50,7 @@ void fsd_fresh_names(fuse_req_t req, const struct fsd_request_kind *kind,
 void fsd_fresh_open(fuse_req_t req, const struct fsd_request_kind *kind,
 		    const struct fsd_pend *args);
 
-/* The `start` of a kind that has nothing to wait for once it has caught up. */
+/* Does nothing, and returns 0. It is the `start` of a kind of request that has nothing to wait for once it has caught up. */
 int fsd_fresh_start(struct fsd_pend *pend);
 
 /* Serves the queue fs->caught_up. */

@@ -34,7 +34,8 @@ struct fsd_hint {
 bool fsd_hint_is_open(const struct fsd *fs, enum fsd_hint_kind kind);
 /* Gives the hint of that kind about thread `tid` (0: not known) and the file at `path`, if it is due. */
 void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const char *path);
-/* fsd_hint_give() in two steps, for a process that may end between them. */
+/* The first function records the process and the file of a hint, and the second gives it: fsd_hint_give() in two steps, for
+ * a process that may end between them. */
 void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path);
 void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of);
 /* Gives FSD_HINT_LOCK_FILE if `file`, which the thread uses as a lock, is a local lock file. */

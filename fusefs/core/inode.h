@@ -55,7 +55,7 @@ struct fsd_inode {
 	unsigned backing_opens;
 };
 
-/* NULL: out of memory. */
+/* Creates an empty table of inodes. NULL: out of memory. */
 struct fsd_inodes *fsd_inodes_new(void);
 
 /* From now on `leaves` is called for each inode that leaves the table, under its lock: before another one can have the number. */

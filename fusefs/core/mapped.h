@@ -1,4 +1,6 @@
-/* What a program has stored into shared mappings is committed before its lock across the cluster ends, and before a rename
+/* Commits shared mappings.
+ *
+ * What a program has stored into shared mappings is committed before its lock across the cluster ends, and before a rename
  * publishes the file. */
 #ifndef FUSEFS_CORE_MAPPED_H
 #define FUSEFS_CORE_MAPPED_H

@@ -111,11 +111,11 @@ bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 	return !slot->outdated && (!name || name->is_barring);
 }
 
-/* The recall voids the earlier looks, and later ones see the suspension. */
 bool fsd_name_cache_suspend(uint64_t dir_id)
 {
 	const uint64_t until_ms = rlog_clock_ms() + SUSPEND_MS;
 
+	/* The recall voids the earlier looks, and later ones see the suspension. */
 	slot_of(dir_id)->suspensions++;
 	while (!fsd_name_cache_recall(wrep_watch_slot(dir_id), WREP_ALL_NAMES, false)) {
 		if (rlog_clock_ms() >= until_ms)
@@ -132,7 +132,8 @@ void fsd_name_cache_resume(uint64_t dir_id)
 
 /* ---- names -------------------------------------------------------------------------------------- */
 
-/* A look that tells only which directory it is. */
+/* Returns a look that has only the directory's number and ID, and says nothing of a watch. Its number is 0 if nothing may be
+ * kept. */
 static struct fsd_look identify_directory(struct fsd *fs, fuse_ino_t directory)
 {
 	struct fsd_look look = {
@@ -308,7 +309,6 @@ static bool keep_name(const struct fsd_look *look, const char *text, struct fsd_
 	return name;
 }
 
-/* In a directory with the sticky bit, a removal relies on its own lookup (ops/name.c). */
 bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look,
 			  const char *name, struct fsd_inode *inode)
 {
@@ -320,6 +320,7 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 	is_first = !fsd_inode_is_looked_up(fs, inode);
 	if (fsd_name_cache_is_own(req))
 		return grant_to_worker(fuse_req_ctx(req)->pid, look, name, inode);
+	/* In a directory with the sticky bit, a removal relies on its own lookup (ops/name.c). */
 	if ((!is_first && !is_asked_for_again(inode)) ||
 	    (fsd_directory_mode(fs, look->number, NULL) & S_ISVTX))
 		return false;
@@ -414,8 +415,6 @@ void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 	name->may_hide = false;
 }
 
-/* The answer for an outdated name has no timeout. The kernel uses the previous one until the asking thread has run, which only that
- * thread's next request proves. A retry and a recheck ask while the directory is locked, so no first lookup sets its timeout later. */
 void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid, bool is_recheck)
 {
 	LOCK_SCOPE(fsd_names.lock);
@@ -423,6 +422,9 @@ void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 
 	if (!name || name->state < OUTDATED || is_being_granted(name))
 		return;
+	/* The answer for an outdated name has no timeout. The kernel uses the previous one until the asking thread has run,
+	 * which only that thread's next request proves. A retry and a recheck ask while the directory is locked, so no first
+	 * lookup sets its timeout later. */
 	name->was_asked = true;
 	if (is_recheck ||
 	    (tid && has_hint(fsd_names.retriers, wrep_watch_name((uint64_t)tid, text))))
@@ -507,22 +509,22 @@ void fsd_name_cache_unpause(fuse_ino_t parent)
 		fsd_names_pause_for(dir, NULL);
 }
 
-/* A request that arrives after the rename's answer may hold the lock that the expiry needs. */
 bool fsd_name_cache_is_paused(fuse_ino_t directory, uint64_t arrived_ms)
 {
 	const uint64_t now_ms = rlog_clock_ms();
 	LOCK_SCOPE(fsd_names.lock);
 	const struct dir *dir = fsd_names_find_dir(directory);
 
+	/* A request that arrives after the rename's answer may hold the lock that the expiry needs. */
 	return dir && dir->paused_for && now_ms < dir->paused_until_ms &&
 	       (arrived_ms < dir->answered_ms || now_ms < dir->answered_ms + PAUSE_TAIL_MS);
 }
 
-/* A lookup that has found the previous name may be answered later still. */
 void fsd_name_cache_changed(struct fsd *fs, fuse_ino_t parent)
 {
 	const struct fsd_look look = identify_directory(fs, parent);
 
+	/* A lookup that has found the previous name may be answered later still. */
 	if (look.number)
 		slot_of(look.dir_id)->recalls++;
 }
@@ -552,12 +554,12 @@ void fsd_name_cache_change_ends(fuse_ino_t parent, const char *text, pid_t tid, 
 	fsd_name_cache_answers(parent, text, result);
 }
 
-/* After the errors that are skipped here, the kernel looks the name up again, or nothing has changed. */
 void fsd_name_cache_answers(fuse_ino_t parent, const char *text, int result)
 {
 	struct fsd_kept_name *name;
 	struct dir *dir;
 
+	/* After the errors that are skipped here, the kernel looks the name up again, or nothing has changed. */
 	if (!fsd_names.fs || !result || result == -EEXIST || result == -ENOENT ||
 	    result == -ENOTEMPTY)
 		return;
@@ -658,11 +660,11 @@ enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode)
 	return inode->kept.doubt ? FSD_IN_DOUBT : FSD_NOT_KEPT;
 }
 
-/* A call that has used the name began before the name expired. So it needs nothing that was committed after that. */
 bool fsd_name_cache_doubt_may_end(struct fsd_inode *inode)
 {
 	LOCK_SCOPE(fsd_names.lock);
 
+	/* A call that has used the name began before the name expired. So it needs nothing that was committed after that. */
 	if (!inode->kept.name && inode->kept.doubt)
 		inode->kept.doubt = DOUBT_MAY_END;
 	return !inode->kept.name;
@@ -685,12 +687,12 @@ bool fsd_name_cache_attributes(const struct fsd_look *look)
 
 /* ---- listings ----------------------------------------------------------------------------------- */
 
-/* A recall makes the listing unknown. */
 uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi)
 {
 	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = fsd_names_find_dir(directory);
 
+	/* A recall makes the listing unknown. */
 	if (!dir || dir->listing == LISTING_UNKNOWN || dir->old_handles)
 		return 0;
 	dir->handles++;
@@ -711,12 +713,12 @@ void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 		dir->old_handles--;
 }
 
-/* The open of a handle has emptied the cache, unless that was current. */
 void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits)
 {
 	LOCK_SCOPE(fsd_names.lock);
 	struct dir *dir = suits ? watched_dir(look) : NULL;
 
+	/* The open of a handle has emptied the cache, unless that was current. */
 	if (!dir)
 		outdate_listing(fsd_names_find_dir(look->number));
 	else if (generation == dir->generation)

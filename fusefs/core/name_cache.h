@@ -27,7 +27,8 @@ void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn);
 /* Resumes the requests that wait here, and holds no further one. The session must still answer requests. [main thread] */
 void fsd_name_cache_stop(struct fsd *fs);
 
-/* As `recall` of struct wrep_host. */
+/* Makes the kernel forget a name of a watched directory, or all names of the slot, because another node is about to change
+ * it. Returns whether that is complete. It serves as `recall` of struct wrep_host. */
 bool fsd_name_cache_recall(unsigned slot, uint64_t name, bool is_urgent);
 /* Makes the kernel keep nothing of a directory, in which the daemon is about to create a name, until fsd_name_cache_resume().
  * That must follow in any case. False: it has not forgotten within a second. [a thread that may wait] */
@@ -112,7 +113,8 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 bool fsd_name_cache_is_barred(fuse_ino_t directory);
 /* The longest wait at a barred directory: half an election timeout. */
 unsigned fsd_name_cache_hold_ms(const struct fsd *fs);
-/* True: the GETATTR `pend` of a directory waits, and is resumed through fs->caught_up. Takes `pend` in any case. */
+/* Parks the GETATTR `pend` of a directory while a recalled name in it has yet to expire. True: it waits, and is resumed
+ * through fs->caught_up. Takes `pend` in any case. */
 bool fsd_name_cache_holds(struct fsd_pend *pend);
 /* May the kernel keep the attributes that a request has read after this look? */
 bool fsd_name_cache_attributes(const struct fsd_look *look);

@@ -217,7 +217,8 @@ static void resume_released(struct fsd *fs) REQUIRES(fsd_names.lock)
 
 /* ---- the task ----------------------------------------------------------------------------------- */
 
-/* Each directory that is ready gets a worker, because any other one may be waiting for a lock. */
+/* Starts a worker for each directory that has names to expire or look up, because any other worker may be waiting for a
+ * lock. */
 static void start_workers(struct fsd *fs) REQUIRES(fsd_names.lock)
 {
 	struct dir *dir = TAILQ_FIRST(&fsd_names.ready);

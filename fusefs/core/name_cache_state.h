@@ -83,7 +83,7 @@ struct retry {
 	pid_t tid;	   /* 0: unseen, or several */
 };
 
-/* Another trace of a retry. One that needs its place displaces it. */
+/* A further record of an expected retry, in a table of fixed size. A newer one that needs its slot overwrites it. */
 struct retry_hint {
 	uint64_t hash;
 	uint64_t until_ms;
@@ -118,12 +118,12 @@ static inline struct slot *slot_of(uint64_t dir_id)
 	return &fsd_names.slots[wrep_watch_slot(dir_id)];
 }
 
-/* These return NULL if there is no such record. `dir` may be NULL, and `hash` is a wrep_watch_name(). */
+/* Find the record of a directory or a name, or return NULL. `dir` may be NULL, and `hash` is a wrep_watch_name(). */
 struct dir *fsd_names_find_dir(fuse_ino_t number) REQUIRES(fsd_names.lock);
 struct fsd_kept_name *fsd_names_find(const struct dir *dir, const char *text)
 	REQUIRES(fsd_names.lock);
 struct fsd_kept_name *fsd_names_find_hash(uint64_t hash) REQUIRES(fsd_names.lock);
-/* These add the record unless it is there. NULL: out of memory, or another name has its hash. */
+/* Find the record of a directory or a name, or add it. NULL: out of memory, or another name has its hash. */
 struct dir *fsd_names_add_dir(const struct fsd_look *look) REQUIRES(fsd_names.lock);
 struct fsd_kept_name *fsd_names_add(struct dir *dir, const char *text) REQUIRES(fsd_names.lock);
 

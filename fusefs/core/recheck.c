@@ -48,7 +48,7 @@ static void finish(struct recheck *r)
 	free(r);
 }
 
-/* It may outlive the session. */
+/* The thread of a recheck: calls statx(2) on the path, which makes the kernel look its names up. It may outlive the session. */
 static void *recheck_main(void *arg)
 {
 	struct recheck *r = arg;

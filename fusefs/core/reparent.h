@@ -11,7 +11,8 @@
 
 #include "mount/mount.h"
 
-/* As dir_left of struct wrep_host. [applier] */
+/* Notes that another node has moved the directory away from the path `from`, so that its previous name can be dropped. It
+ * serves as dir_left of struct wrep_host. [applier] */
 void fsd_reparent_begin(struct fsd *fs, struct wrep_dir *dir, const char *from);
 /* Notes that the kernel has the directory with that inode number in its new place. [any thread] */
 void fsd_reparent_end(uint64_t number);

@@ -147,7 +147,9 @@ static int check_parent(struct fsd_pend *pend, enum wrep_subject what, bool wait
 	return rv;
 }
 
-/* The Raft log checks the whole path of a new name, so only the loss of a replicated name has to wait. */
+/* Checks that the request's directories still have the paths by which it has found them. 0, -ESTALE, or as
+ * wrep_file_check_name(). The Raft log checks the whole path of a new name, so only the loss of a replicated name has to
+ * wait. */
 static int check_parents(struct fsd_pend *pend, const char *path)
 {
 	struct wrep_pinned_name source = {0};

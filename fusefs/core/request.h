@@ -57,7 +57,7 @@ void fsd_request_begin(fuse_req_t req, const struct fsd_request_kind *kind,
 /* As fsd_request_begin(), with a record that the caller has made, whose reference it takes. */
 void fsd_request_run(struct fsd_pend *pend, const struct fsd_request_kind *kind);
 
-/* The `done` of every attempt: the request waits, or is answered. */
+/* Ends an attempt of a request with `result`: the request waits, or is answered. It is the `done` of every attempt's op. */
 void fsd_request_done(struct wrep_op *op, int result);
 
 /* As wrep_file_check_name() with a wait, for the request's inode. */

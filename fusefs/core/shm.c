@@ -36,7 +36,8 @@ static int open_cached(struct fsd *fs, struct fsd_inode *inode) REQUIRES(lock)
 	return rv;
 }
 
-/* All opens of a -shm share one backing id: the kernel wants that. */
+/* Opens a -shm with FUSE passthrough, and puts its backing ID into `fi`. The kernel wants all opens to share one ID. 0, or
+ * -EIO with a log line. */
 static int pass_through(fuse_req_t req, struct fsd_inode *inode, struct fuse_file_info *fi)
 	REQUIRES(lock)
 {

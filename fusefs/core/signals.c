@@ -50,8 +50,9 @@ void fsd_signals_listen(struct fsd_pend *pend)
 			pend->flock.is_interrupted = true;
 }
 
-/* A restarted call asks the cluster from the beginning. Under a timer that is faster than the cluster's answer it would never get
- * even a free lock. So each interruption in a row gives the handle's next call more time. */
+/* Doubles the time for which the handle's next lock call ignores signals, after one has ended with -EINTR; any other result
+ * resets it. A restarted call asks the cluster from the beginning, so under a fast timer it would never get even a free
+ * lock. */
 static void adjust_patience(struct fsd_handle *handle, int result)
 {
 	const unsigned longer_ms = 2 * handle->lock_patience_ms + PATIENCE_STEP_MS;
@@ -75,8 +76,9 @@ int fsd_signals_end(struct fsd_pend *pend, int result)
 	return result;
 }
 
-/* The kernel turns the EINTR of a lock call into a restart, and a thread without a signal would see that as errno 512. Its
- * interrupt is proof. Over io_uring it sends none for a signal that came before the request left. */
+/* Is it certain that the caller of a lock request has a signal? The kernel turns the EINTR of a lock call into a restart,
+ * and a thread without a signal would see that as errno 512. Its interrupt is proof. Over io_uring it sends none for a
+ * signal that came before the request left. */
 static bool is_interrupted(struct fsd_pend *pend)
 {
 #ifndef FUSE_HAS_INTERRUPT_OP

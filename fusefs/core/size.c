@@ -195,7 +195,6 @@ void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 	fsd_settle_heard(fs, inode);
 }
 
-/* During a cached write that extends the file, the kernel accepts no attributes. During a direct one it does. */
 void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached)
 {
 	struct fsd_size *size = &inode->cache.size;
@@ -209,6 +208,7 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 		return;
 	size->bytes = end;
 	size->mover = tid;
+	/* During a cached write that extends the file, the kernel accepts no attributes. During a direct one it does. */
 	if (is_tracked(size) && !size->openings)
 		size->state = is_cached ? KNOWN : EXPECTED;
 	else if (size->openings || !is_cached)

@@ -1,4 +1,6 @@
-/* The kernel's size of a file never grows while the kernel may still cut its cache at an earlier size.
+/* Tracks the size that the kernel has for each file, and holds back the replies that would change it unsafely.
+ *
+ * The kernel's size of a file never grows while the kernel may still cut its cache at an earlier size.
  *
  * After a reply with a new size, the calling thread cuts the cache there (truncate_pagecache), however late it runs. If the file
  * has grown by then, that zeroes cached bytes and discards stores, and the write-back of a mapping commits the zeros. SQLite

@@ -13,7 +13,7 @@
  * it changes only this node. [after fsd_enter()] */
 int fsd_top_change(struct fsd *fs, struct wrep_attr *attr, struct wrep_op *op);
 
-/* Copies the settings to `top_fd`. [as wrep_host's settings_changed] */
+/* Gives the top directory `top_fd` the owner and mode that the cluster's settings name. [as wrep_host's settings_changed] */
 void fsd_top_follow(const struct fsd *fs, struct wrep *w);
 
 #endif

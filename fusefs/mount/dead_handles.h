@@ -18,10 +18,10 @@ struct fsd_dead_handle {
 	uint64_t alone_ticks;
 };
 
-/* The clock of `started_ticks` in struct fsd_process. */
+/* The present time, on the clock of `started_ticks` in struct fsd_process. */
 uint64_t fsd_ticks_now(void);
 
-/* A new description; NULL: out of memory. */
+/* Describes a dead handle as a new JSON object. NULL: out of memory. */
 json_t *fsd_dead_handle_json(const struct fsd_dead_handle *handle);
 /* Is `file`, a descriptor of `process`, the described handle? */
 bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,

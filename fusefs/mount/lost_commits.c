@@ -48,7 +48,8 @@ static uint64_t read_boot(void)
 	return len > 0 ? XXH3_64bits(text, (size_t)len) : 0;
 }
 
-/* Each FUSE mount has a directory in sysfs, whose inode numbers only grow. Returns that number, or -errno. */
+/* Returns a number that tells this mount from earlier ones on the same device, or -errno. It is the inode number of the
+ * mount's directory in sysfs, and those only grow. */
 static int64_t find_serial(unsigned device)
 {
 	char path[48];

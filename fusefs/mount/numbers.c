@@ -97,9 +97,9 @@ static int invalidate(int device, uint64_t number)
 	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
 }
 
-/* No inode has the number 0, so a live connection answers ENOENT. */
 int fsd_notify_result(int device, int result)
 {
+	/* No inode has the number 0, so a live connection answers ENOENT. */
 	return result == -EINVAL && invalidate(device, 0) == -EINVAL ? -ENOTCONN : result;
 }
 
@@ -108,8 +108,6 @@ int fsd_forget_inode(int device, uint64_t number)
 	return fsd_notify_result(device, invalidate(device, number));
 }
 
-/* fuse_notify_store() raises the size before it copies. The one byte has no address, so the copy fails: a real byte could
- * overwrite a newer one in a mapping. */
 int fsd_raise_size(int device, uint64_t number, uint64_t size)
 {
 	struct {
@@ -117,6 +115,8 @@ int fsd_raise_size(int device, uint64_t number, uint64_t size)
 		struct fuse_notify_store_out store;
 	} note = {{.len = sizeof(note) + 1, .error = FUSE_NOTIFY_STORE},
 		  {.nodeid = number, .offset = size - 1, .size = 1}};
+	/* fuse_notify_store() raises the size before it copies. The one byte has no address, so the copy fails: a real byte
+	 * could overwrite a newer one in a mapping. */
 	const struct iovec parts[] = {{&note, sizeof(note)}, {NULL, 1}};
 
 	return writev(device, parts, 2) < 0 && errno != EFAULT ? fsd_notify_result(device, -errno)
@@ -161,7 +161,6 @@ int fsd_drop_name(int device, uint64_t parent, const char *name)
 	return invalidate_name(device, parent, name, 0);
 }
 
-/* Its pages are changed, not dropped: a process that has them mapped would get SIGBUS. */
 int fsd_forget_cached_wal_index(int device, uint64_t number)
 {
 	struct __attribute__((packed)) {
@@ -171,6 +170,7 @@ int fsd_forget_cached_wal_index(int device, uint64_t number)
 	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_STORE},
 		     .store = {.nodeid = number, .size = 1}};
 
+	/* The pages are changed, not dropped: a process that has them mapped would get SIGBUS. */
 	for (unsigned copy = 0; copy < 2; copy++) {
 		message.store.offset = WREP_WAL_INDEX_INIT_BYTE(copy);
 		if (write(device, &message, sizeof(message)) < 0)

@@ -25,10 +25,10 @@ struct fsd_numbers;
 /* Makes the counters in shared memory. Call it before the guard is forked. NULL: out of memory. */
 struct fsd_numbers *fsd_numbers_new(void);
 
-/* [any thread] */
+/* Returns a new inode number, from the databases' range or from that of all other files. [any thread] */
 uint64_t fsd_numbers_next(struct fsd_numbers *n, bool database);
 
-/* The databases' numbers run from `*first` to below the result. */
+/* Returns the end of the range of inode numbers that databases have got, and its beginning in `*first`. */
 uint64_t fsd_numbers_of_databases(const struct fsd_numbers *n, uint64_t *first);
 
 /* Maps a number of either sort into its mount's range: from that mount's first number to below the next mount's. */

@@ -26,7 +26,8 @@ struct fsd_users {
 	bool has_container; /* among `others`; its engine hides who has started it */
 };
 
-/* `device` is the minor number of the file system. A process that /proc does not show is missing. */
+/* Lists the processes that use the file system with the minor number `device`. A process that /proc does not show is
+ * missing. */
 void fsd_users_find(unsigned device, struct fsd_users *out);
 
 /* Writes why the daemon of an unmounted node still runs, and a safe remedy, into `out` (FSD_USERS_SIZE bytes suffice).

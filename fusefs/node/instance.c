@@ -22,11 +22,11 @@ const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZ
 	return out;
 }
 
-/* A message doubles each backslash, so an instance that has one could not be copied from it. */
 char *fsd_units_word(const char *kind, const char *path)
 {
 	const char *instance = FSD_UNITS_INSTANCE(path);
 	char *word;
+	/* A message doubles each backslash, so an instance that has one could not be copied from it. */
 	const int rv = strchr(instance, '\\') ? asprintf(&word, "%s@$(systemd-escape --path %s)",
 							 kind, FSD_SHELL_WORD(path))
 					      : asprintf(&word, "%s@%s", kind, instance);

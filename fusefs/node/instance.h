@@ -13,7 +13,8 @@
 #define FSD_UNITS_INSTANCE(path) fsd_units_instance(path, (char[FSD_UNITS_INSTANCE_SIZE]){0})
 const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZE]);
 
-/* "dqlitefs-run@var-lib-app" for `kind` "dqlitefs-run", as a word for a shell. The caller frees it. NULL: out of memory. */
+/* The unit's name as a word for a shell: "dqlitefs-run@var-lib-app" for `kind` "dqlitefs-run". The caller frees it. NULL:
+ * out of memory. */
 char *fsd_units_word(const char *kind, const char *path);
 
 #endif

@@ -558,7 +558,7 @@ static const char *read_offset(const char *text, struct written *w)
 	return rest;
 }
 
-/* An offset, a name, or an offset and its name as Go prints them. Returns the rest, or NULL. */
+/* Reads a time zone into `w`: an offset, a name, or an offset and its name as Go prints them. Returns the rest, or NULL. */
 static const char *read_zone(const char *text, struct written *w)
 {
 	size_t len = 0;
@@ -675,7 +675,7 @@ static const char *after_word(const char *text, const char *word)
 		       : fsd_text_skip_blanks(text + len);
 }
 
-/* `text` is a duration with units, or "an hour". */
+/* Sets `*ms` to the time that lies `text` before `now_ms`. `text` is a duration with units, or "an hour". 0 or -EINVAL. */
 static int parse_age(const char *text, int64_t now_ms, int64_t *ms, const char **why)
 {
 	const char *unit = after_word(text, "a") ? after_word(text, "a") : after_word(text, "an");
@@ -693,7 +693,7 @@ static int parse_age(const char *text, int64_t now_ms, int64_t *ms, const char *
 	return 0;
 }
 
-/* `text` is a time of day, `days` before the day that its own zone has now. */
+/* Sets `*ms` to the time of day `text`, `days` before the day that its own zone has now. 0 or -EINVAL. */
 static int parse_time_of_day(const char *text, int days, int64_t now_ms, int64_t *ms,
 			     const char **why)
 {
@@ -718,7 +718,7 @@ static int parse_time_of_day(const char *text, int days, int64_t now_ms, int64_t
 			    : 0;
 }
 
-/* `rest` follows "today" or "yesterday". */
+/* Parses "today" (`days` 0) or "yesterday" (1) into `*ms`. `rest` is the text after that word. 0 or -EINVAL. */
 static int parse_day(const char *rest, int days, int64_t now_ms, int64_t *ms, const char **why)
 {
 	if (*rest)

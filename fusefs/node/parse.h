@@ -48,14 +48,14 @@ int fsd_list_expand_braces(const char **items, size_t max, const char **why);
 #define FSD_HOUR_MS (60 * FSD_MINUTE_MS)
 #define FSD_DAY_MS (24 * FSD_HOUR_MS)
 
-/* "4096", "64M", "1.5 GiB", "1gb". A bare number counts bytes. K, M, G and T are powers of 1024 in
+/* Parses a size, such as "4096", "64M", "1.5 GiB" or "1gb". A bare number counts bytes. K, M, G and T are powers of 1024 in
  * every spelling, as in PostgreSQL. A fraction of a byte is dropped. */
 int fsd_size_parse(const char *text, uint64_t *bytes, const char **why);
 
 /* Parses a size per second: the forms of fsd_size_parse(), optionally followed by "/s". */
 int fsd_rate_parse(const char *text, uint64_t *bytes_per_s, const char **why);
 
-/* "10", "0.5", "500ms", "5s", "5m", "2 hours", "1h30m", "7d", "2w". A bare number counts
+/* Parses a duration, such as "10", "0.5", "500ms", "5s", "5m", "2 hours", "1h30m", "7d" or "2w". A bare number counts
  * `bare_unit_ms`. The result is rounded to a millisecond, but never down to 0.
  *
  * "M" is refused because it can mean months. So is "m" where a bare number counts days. */

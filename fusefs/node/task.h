@@ -45,10 +45,10 @@ int fsd_tasks_start(void);
 void fsd_task_start(struct fsd_task *task, enum fsd_task_place place, int (*run)(void *arg),
 		    void *arg, int delay_ms);
 
-/* The task begins a run in `delay_ms` at the latest, or after its current run. Does nothing to a task that is off. */
+/* Makes the task run in `delay_ms` at the latest, or after its current run. Does nothing to a task that is off. */
 void fsd_task_schedule(struct fsd_task *task, int delay_ms);
 
-/* Switch it off, and wait for the end of a current run. Afterwards its memory may be freed. [not the task itself, and
+/* Switches a task off, and waits for the end of a current run. Afterwards its memory may be freed. [not the task itself, and
  * under no lock that it takes] */
 void fsd_task_stop(struct fsd_task *task);
 

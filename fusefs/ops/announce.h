@@ -9,11 +9,13 @@
 
 #include "mount/fuse.h"
 
-/* `paths` are relative to `top_fd`, the top of the clone. A file that has lost its path meanwhile is skipped. Returns 0, or the
- * last other -errno. Waits for the kernel's locks of the directories. [a thread that neither the mount nor a shutdown waits for] */
+/* Raises inotify's events for files that the daemon has created. `paths` are relative to `top_fd`, the top of the clone. A
+ * file that has lost its path meanwhile is skipped. Returns 0, or the last other -errno. Waits for the kernel's locks of the
+ * directories. [a thread that neither the mount nor a shutdown waits for] */
 int fsd_announce(int top_fd, const char *const *paths, unsigned count);
 
-/* These pass the requests of all other threads on to the handlers in ops.h. */
+/* Handlers that answer the announcing thread's requests without changing anything. They pass those of all other threads on
+ * to the handlers in ops.h. */
 void fsd_op_announced_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
 void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
 			     struct fuse_file_info *fi);

@@ -77,7 +77,8 @@ static void reply_uncommitted(struct fsd_pend *pend, int result)
 	reply_lock(pend, result ? result : -EIO);
 }
 
-/* If the mappings could not be committed, the call takes effect and fails, as it does for other writes. */
+/* Continues an fcntl lock call after its process's mappings were committed with `result`. After an error the call takes
+ * effect and fails, as it does for other writes. */
 static void resume_lock(struct fsd_pend *pend, int result)
 {
 	static const struct fsd_request_kind fails = {.enters = FSD_ENTERS_ITSELF,

@@ -81,7 +81,8 @@ static void reply_uncommitted(struct fsd_pend *pend, int result)
 
 static const struct fsd_request_kind flocks = {.start = start_flock, .reply = reply_flock};
 
-/* If the mappings could not be committed, the lock ends with an error, as it does for other writes. */
+/* Continues an flock call after its process's mappings were committed with `result`. After an error the lock ends, and the
+ * call fails, as it does for other writes. */
 static void resume_flock(struct fsd_pend *pend, int result)
 {
 	static const struct fsd_request_kind fails = {.start = start_flock,

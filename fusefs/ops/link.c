@@ -21,7 +21,7 @@ static int start_link(struct fsd_pend *pend, const char *path)
 	return rv ? rv : wrep_link_any(pend->fs->wrep, pend->inode->file, path, &pend->op);
 }
 
-/* The link is made, so the call succeeds even if another node has removed the file since. */
+/* Answers a LINK request. If the link was made, the call succeeds even if another node has removed the file since. */
 static void reply_link(struct fsd_pend *pend, int result)
 {
 	struct fuse_entry_param entry = {.ino = pend->ino};

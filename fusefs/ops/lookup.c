@@ -179,10 +179,10 @@ static bool may_alias_unseen(struct fsd *fs, struct fsd_inode *inode, uint64_t p
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
 
-/* The kernel checks a directory's mode right after it has looked it up. This saves that request: it is rounded up to one
- * jiffy. Another node's change of the mode ends it sooner (moved.c). */
 double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory)
 {
+	/* The kernel checks a directory's mode right after it has looked it up. This timeout, which is rounded up to one
+	 * jiffy, saves that request. Another node's change of the mode ends it sooner (moved.c). */
 	return fs->strict_reads || fsd_name_cache_is_barred(directory) ? 0 : 1e-6;
 }
 
@@ -241,7 +241,9 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 	return rv;
 }
 
-/* The kernel may not keep the attributes of a new inode. Until it has taken the answer in, it does not know the inode and
+/* Answers a LOOKUP or CREATE with the inode, whose name the kernel may keep for `timeout_s`. 0 or -errno.
+ *
+ * The kernel may not keep the attributes of a new inode. Until it has taken the answer in, it does not know the inode and
  * ignores the applier's invalidations of it. It asks again by GETATTR, whose answer an invalidation overrides. */
 static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		       const struct fuse_file_info *fi, double timeout_s)
@@ -437,7 +439,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 	fsd_inode_unref(fs, inode);
 }
 
-/* After a time-out the node answers with what it knows. */
+/* Answers a lookup that has waited. After a time-out the node answers with what it knows. */
 static void reply_lookup(struct fsd_pend *pend, int result)
 {
 	if (result && result != -ETIMEDOUT)
@@ -513,7 +515,8 @@ static bool answer_caught_up(struct fsd *fs, fuse_req_t req, fuse_ino_t parent, 
 	return true;
 }
 
-/* The node is ready as of its first contact with the leader, which may be older than the lookup. */
+/* Continues a lookup that has waited for the node to be ready: catches up if the name needs that, and answers. The node is
+ * ready as of its first contact with the leader, which may be older than the lookup. */
 static void reply_ready(struct fsd_pend *pend, int result)
 {
 	if (result || !answer_caught_up(pend->fs, pend->req, pend->parent, pend->name, false))
@@ -645,8 +648,8 @@ static void reply_beside_change(struct fsd_pend *pend, int result)
 		serve_application(pend->fs, pend->req, pend->parent, pend->name);
 }
 
-/* A node that has not caught up does not know yet which names there are: "no such file" would be a
- * wrong answer, on which SQLite makes a new database. */
+/* Handles LOOKUP. It waits on a node that has not caught up, which does not know yet which names there are: "no such file"
+ * would be a wrong answer, on which SQLite makes a new database. */
 void fsd_op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
 	static const struct fsd_request_kind meets_change = {.enters = FSD_ENTERS_TO_READ,

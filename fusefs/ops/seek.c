@@ -9,7 +9,8 @@
 #include "core/request.h"
 #include "seek.h"
 
-/* The offset, or -errno. The kernel writes no dirty page back before it asks, so a mapping may have filled any hole. */
+/* The offset of the next data or hole from `off` on, or -errno. The kernel writes no dirty page back before it asks, so a
+ * file that may be mapped counts as having no holes. */
 static int64_t seek(struct fsd *fs, struct fsd_inode *inode, off_t off, bool finds_data)
 {
 	struct stat st;

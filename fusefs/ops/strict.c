@@ -164,8 +164,9 @@ static int await_fresh(struct fsd_pend *pend)
 	return rv;
 }
 
-/* When the lookup of a known name fails, the kernel detaches all mounts beneath it. So a directory is always found, and the
- * request for its attributes fails instead. */
+/* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. When the
+ * lookup of a known name fails, the kernel detaches all mounts beneath it. So a directory is always found, and the request
+ * for its attributes fails instead. */
 static void reply(struct fsd_pend *pend, int result)
 {
 	static struct fsd_log_limit limit;
@@ -367,7 +368,7 @@ static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	admit(req, &(struct fsd_pend){.ino = ino}, &(struct call){.op = OPEN}, fi);
 }
 
-/* The later reads continue the listing of the first. */
+/* Makes the first READDIR of a listing wait until the node is fresh. The later ones only continue that listing. */
 static void op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		       struct fuse_file_info *fi)
 {
@@ -378,7 +379,7 @@ static void op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		      &(struct call){.op = READDIR}, fi);
 }
 
-/* The kernel names a lock owner only in a read that bypasses the page cache. */
+/* Makes a READ that bypasses the page cache wait until the node is fresh. The kernel names a lock owner only in such a read. */
 static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi)
 {
@@ -389,7 +390,8 @@ static void op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		      &(struct call){.op = READ}, fi);
 }
 
-/* SQLite takes ETIMEDOUT for a lock that is busy, so it knows that nothing has happened. */
+/* Makes a request for a read lock wait until the node is fresh. SQLite takes ETIMEDOUT for a lock that is busy, so it knows
+ * that nothing has happened. */
 static void op_setlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock,
 		     int sleeps)
 {
