@@ -97,13 +97,10 @@ static int list_devices(const struct fsd_floating *a, char floating[IF_NAMESIZE]
 	floating[0] = own[0] = '\0';
 	if (rv)
 		return rv;
-	for (size_t i = 0; i < json_array_size(links); i++) {
-		const json_t *link = json_array_get(links, i);
+	FSD_EACH(link, links) {
 		const json_t *infos = json_object_get(link, "addr_info");
 
-		for (size_t k = 0; k < json_array_size(infos); k++) {
-			const json_t *info = json_array_get(infos, k);
-
+		FSD_EACH(info, infos) {
 			if (json_object_get(info, "local")) /* the filter leaves empty objects */
 				copy_device(link, "ifname", is_floating(a, info) ? floating : own);
 		}
@@ -202,9 +199,7 @@ static bool precedes_own(const struct fsd_floating *a)
 		   error))
 		return false;
 	infos = json_object_get(json_array_get(links, 0), "addr_info");
-	for (size_t i = 0; i < json_array_size(infos); i++) {
-		const json_t *info = json_array_get(infos, i);
-
+	FSD_EACH(info, infos) {
 		if (is_floating(a, info))
 			is_listed |= fsd_says_at(info, "local", a->text);
 		else if (is_listed && json_object_get(info, "local"))

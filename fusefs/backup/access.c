@@ -33,10 +33,9 @@ static bool is_voter(const json_t *status)
 {
 	const json_t *members = json_object_get(status, "members");
 
-	for (size_t i = 0; i < json_array_size(members); i++)
-		if (json_equal(json_object_get(json_array_get(members, i), "node"),
-			       json_object_get(status, "node")))
-			return fsd_says_at(json_array_get(members, i), "role", "voter");
+	FSD_EACH(member, members)
+		if (json_equal(json_object_get(member, "node"), json_object_get(status, "node")))
+			return fsd_says_at(member, "role", "voter");
 	return false;
 }
 

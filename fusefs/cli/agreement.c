@@ -65,11 +65,11 @@ bool fsd_agreement_is_complete(json_t *answer)
 	const json_t *members = json_object_get(answer, "members");
 	char address[FSD_SHOWN_SIZE];
 
-	for (size_t i = 0; i < json_array_size(members); i++)
-		if (!is_settled(json_array_get(members, i)))
+	FSD_EACH(member, members)
+		if (!is_settled(member))
 			fsd_complain(
 				"this node has stored the change, but %s has not confirmed it: "
 				"that member gets it when it is back; repeat the command then",
-				fsd_client_text(json_array_get(members, i), "address", address));
+				fsd_client_text(member, "address", address));
 	return holds_for_all(answer, is_settled);
 }

@@ -101,8 +101,7 @@ static void finish(struct result *r, const char *scope)
 {
 	const int rv = r->child.pid ? fsd_child_wait(&r->child) : -ECHILD;
 	json_auto_t *answer = json_loads(r->child.output, 0, NULL);
-	AUTO_FREE char *message =
-		fsd_bytes_of(json_object_get(json_object_get(answer, "check"), "message"));
+	AUTO_FREE char *message = fsd_bytes_of(fsd_at(answer, "check.message"));
 	const char *cause = strchr(r->child.errors, ' '); /* after "dqlitefs:" */
 
 	r->code = rank(r->child.code, scope) >= 0 ? r->child.code : failure_code(scope);

@@ -10,6 +10,7 @@
 #include "node/instance.h"
 #include "node/json.h"
 #include "node/paths.h"
+#include "node/strv.h"
 #include "scope.h"
 
 #define RECORDS FSD_UNITS_ETC "/setup/"
@@ -33,40 +34,21 @@ static json_t *read_record(const char *mountpoint)
 	return fsd_units_record(mountpoint);
 }
 
-/* Takes the first of `lines`. False at their end, where `out` is empty. */
-static bool take_line(const char **lines, char out[PATH_MAX])
+/* Returns the lines that the record stores under `key`, as a new list. */
+static const char **list_of(const json_t *record, const char *key)
 {
-	const size_t len = strcspn(*lines, "\n");
-
-	snprintf(out, PATH_MAX, "%.*s", (int)len, *lines);
-	*lines += len + ((*lines)[len] == '\n');
-	return len;
-}
-
-static bool has_line(const char *lines, const char *wanted)
-{
-	for (char line[PATH_MAX]; take_line(&lines, line);)
-		if (!strcmp(line, wanted))
-			return true;
-	return false;
-}
-
-static size_t count_lines(const char *lines)
-{
-	size_t count = 0;
-
-	for (char line[PATH_MAX]; take_line(&lines, line);)
-		count++;
-	return count;
+	return fsd_strv_split(fsd_text_at(record, key), "\n");
 }
 
 /* Finds the replicated directory that is or contains `path`. */
 static bool find_around(const char *mountpoint, const json_t *record, const char *path,
 			char out[PATH_MAX])
 {
-	for (const char *lines = fsd_text_at(record, "directories"); take_line(&lines, out);)
-		if (fsd_path_within(path, out))
+	FSD_EACH_OWNED(directory, list_of(record, "directories"))
+		if (fsd_path_within(path, directory)) {
+			snprintf(out, PATH_MAX, "%s", directory);
 			return true;
+		}
 	snprintf(out, PATH_MAX, "%s", mountpoint);
 	return fsd_path_within(path, mountpoint);
 }
@@ -98,31 +80,35 @@ bool fsd_layout_is_common_name(const char *name, const char *path)
 struct fsd_binding *fsd_layout_read(const char *mountpoint)
 {
 	json_auto_t *record = mountpoint[0] ? read_record(mountpoint) : NULL;
-	const char *directories = fsd_text_at(record, "directories"),
-		   *left = fsd_text_at(record, "leave");
+	AUTO_STRV const char **directories = list_of(record, "directories");
+	AUTO_STRV const char **left = list_of(record, "leave");
+	AUTO_STRV const char **bound = list_of(record, "bound");
 	struct fsd_binding *all =
-		calloc(count_lines(directories) + count_lines(left) + 1, sizeof(*all));
+		calloc(fsd_strv_length(directories) + fsd_strv_length(left) + 1, sizeof(*all));
 	struct fsd_binding *b = all;
 
-	if (!all || !strcmp(fsd_text_at(record, "role"), "tiebreaker"))
+	if (!all || fsd_says_at(record, "role", "tiebreaker"))
 		return all;
-	for (; take_line(&directories, b->path); b++) {
+	FSD_EACH_STRING(path, directories) {
+		snprintf(b->path, PATH_MAX, "%s", path);
 		snprintf(b->source, PATH_MAX, "%s/%s/", mountpoint, fsd_layout_folder(mountpoint));
 		append_flat(b->source, b->path + 1);
+		b++;
 	}
-	while (take_line(&left, b->path)) {
-		const bool is_inside = find_around(mountpoint, record, b->path, b->source);
+	FSD_EACH_STRING(path, left) {
+		const bool is_inside = find_around(mountpoint, record, path, b->source);
 		const size_t len = strlen(b->source);
 
-		if (!is_inside || !b->path[len])
+		if (!is_inside || !path[len])
 			continue;
+		snprintf(b->path, PATH_MAX, "%s", path);
 		snprintf(b->source + len, PATH_MAX - len, ".local/");
-		append_flat(b->source, b->path + len + 1);
+		append_flat(b->source, path + len + 1);
 		b->is_left = true;
 		b++;
 	}
 	for (b = all; b->path[0]; b++)
-		b->is_ready = has_line(fsd_text_at(record, "bound"), b->path);
+		b->is_ready = fsd_strv_contains(bound, b->path);
 	return all;
 }
 
@@ -143,10 +129,11 @@ bool fsd_layout_find(char path[PATH_MAX], bool at_any_stage)
 	for (size_t i = 0; !is_found && i < files.gl_pathc; i++) {
 		json_auto_t *record = json_load_file(files.gl_pathv[i], 0, NULL);
 		const char *mountpoint = fsd_text_at(record, "directory");
+		AUTO_STRV const char **directories = list_of(record, "directories");
 
-		is_found = has_line(fsd_text_at(record, "directories"), path) &&
-			   (at_any_stage ||
-			    !has_line("planned\nretired", fsd_text_at(record, "stage")));
+		is_found = fsd_strv_contains(directories, path) &&
+			   (at_any_stage || !fsd_strv_contains(FSD_STRV("planned", "retired"),
+							       fsd_text_at(record, "stage")));
 		if (is_found && fsd_path_resolve(mountpoint, path))
 			snprintf(path, PATH_MAX, "%s", mountpoint);
 	}

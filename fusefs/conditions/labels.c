@@ -13,11 +13,8 @@ json_t *fsd_label_name(const json_t *status, const char *address)
 {
 	const json_t *members = json_object_get(status, "members");
 
-	for (size_t i = 0; i < json_array_size(members); i++) {
-		const json_t *member = json_array_get(members, i);
-
-		if (!strcmp(fsd_text_at(member, "address"), address) &&
-		    fsd_text_at(member, "machine")[0])
+	FSD_EACH(member, members) {
+		if (fsd_says_at(member, "address", address) && fsd_text_at(member, "machine")[0])
 			return json_object_get(member, "machine");
 	}
 	return NULL;

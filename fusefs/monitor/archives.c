@@ -126,8 +126,7 @@ static void load(struct registry *r, int state_fd) REQUIRES(r->lock)
 	close(fd);
 	if (!json_is_array(saved))
 		fsd_log('W', "cannot read the list of archives; running archivers report again");
-	for (size_t i = 0; i < json_array_size(saved); i++) {
-		const json_t *object = json_array_get(saved, i);
+	FSD_EACH(object, saved) {
 		const json_t *directory = json_object_get(object, "directory");
 		struct archive *a = json_is_string(directory) && !find(r, directory)
 					    ? add(r, directory, fsd_number_at(object, "since"))
@@ -279,9 +278,8 @@ json_t *fsd_archives_forget(int state_fd, const json_t *directory, bool may_be_u
 
 static bool is_listed(const json_t *archivers, const json_t *directory)
 {
-	for (size_t i = 0; i < json_array_size(archivers); i++)
-		if (json_equal(json_object_get(json_array_get(archivers, i), "directory"),
-			       directory))
+	FSD_EACH(archiver, archivers)
+		if (json_equal(json_object_get(archiver, "directory"), directory))
 			return true;
 	return false;
 }

@@ -137,8 +137,7 @@ static bool was_stopped(const json_t *before, const json_t *archiver)
 
 static void tell_archivers(struct fsd_expectations *x, const json_t *now)
 {
-	for (size_t i = 0; i < json_array_size(now); i++) {
-		const json_t *archiver = json_array_get(now, i);
+	FSD_EACH(archiver, now) {
 		const bool is_stopped = fsd_says_at(archiver, "state", "stopped");
 		const struct fsd_event event = {.kind = is_stopped ? "archiver-gone"
 								   : "archiver-back"};

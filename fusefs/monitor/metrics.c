@@ -279,8 +279,7 @@ static void write_archive_field(FILE *out, const json_t *archives, const char *f
 
 	snprintf(name, sizeof(name), "archive_%s", field);
 	describe(out, name, "gauge", help);
-	for (size_t i = 0; i < json_array_size(archives); i++) {
-		const json_t *archive = json_array_get(archives, i);
+	FSD_EACH(archive, archives) {
 		const json_t *value = json_object_get(archive, field);
 		char *directory = fsd_bytes_of(json_object_get(archive, "directory"));
 
@@ -318,8 +317,7 @@ static void write_revoked(FILE *out, const struct fsd_readings *r)
 	count(out, "revoked_terminations_total", fsd_number_at(revoked, "terminations"),
 	      "Processes that got SIGTERM because of --revoked=terminate.");
 	describe(out, "revoked_process_info", "gauge", "One of those processes, as labels.");
-	for (size_t i = 0; i < json_array_size(processes); i++) {
-		const json_t *process = json_array_get(processes, i);
+	FSD_EACH(process, processes) {
 		char *name = fsd_bytes_of(json_object_get(process, "name"));
 
 		fprintf(out, "dqlitefs_revoked_process_info{pid=\"%" PRIu64 "\",holds=\"%s\",",
@@ -346,8 +344,7 @@ static void write_archivers(FILE *out, const json_t *archivers)
 {
 	describe(out, "archiver_up", "gauge",
 		 "Whether an archiver that the cluster expects runs on any connected node.");
-	for (size_t i = 0; i < json_array_size(archivers); i++) {
-		const json_t *archiver = json_array_get(archivers, i);
+	FSD_EACH(archiver, archivers) {
 		char *directory = fsd_bytes_of(json_object_get(archiver, "directory"));
 
 		fputs("dqlitefs_archiver_up{", out);

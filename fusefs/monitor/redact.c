@@ -222,9 +222,7 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 
 static void redact_archives(json_t *archives)
 {
-	for (size_t i = 0; i < json_array_size(archives); i++) {
-		json_t *archive = json_array_get(archives, i);
-
+	FSD_EACH(archive, archives) {
 		json_object_set_new(archive, "directory", json_string(HIDDEN));
 		if (json_is_string(json_object_get(archive, "problem")))
 			json_object_set_new(archive, "problem", json_string(HIDDEN));
@@ -234,10 +232,9 @@ static void redact_archives(json_t *archives)
 /* Hides the process and file of every hint. The process may have ended long ago, so its number does not tell whose it was. */
 static void redact_hints(json_t *hints)
 {
-	for (size_t i = 0; i < json_array_size(hints); i++)
-		json_object_update_new(json_array_get(hints, i),
-				       json_pack("{s:n, s:s, s:s}", "pid", "name", HIDDEN, "file",
-						 HIDDEN));
+	FSD_EACH(hint, hints)
+		json_object_update_new(hint, json_pack("{s:n, s:s, s:s}", "pid", "name", HIDDEN,
+						       "file", HIDDEN));
 }
 
 void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
@@ -257,8 +254,8 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	redact_archives(json_object_get(status, "archivers"));
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
-	redact_hints(json_object_get(json_object_get(status, "locks"), "hints"));
-	keep_own_processes(user, json_object_get(json_object_get(status, "revoked"), "processes"));
+	redact_hints(fsd_at(status, "locks.hints"));
+	keep_own_processes(user, fsd_at(status, "revoked.processes"));
 	if (json_string_length(json_object_get(damage, "last")))
 		json_object_set_new(damage, "last", json_string(HIDDEN));
 	if (json_is_object(failure) && !is_listed(fs, user, json_object_get(failure, "name")))

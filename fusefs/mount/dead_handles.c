@@ -70,10 +70,9 @@ bool fsd_dead_handle_is(const json_t *handle, const struct fsd_process *process,
 
 void fsd_dead_handles_doubt(json_t *handles, uint64_t ticks)
 {
-	for (size_t i = 0; i < json_array_size(handles); i++)
-		if (fsd_number_at(json_array_get(handles, i), "alone_ticks") <= ticks)
-			json_object_set_new(json_array_get(handles, i), "alone_ticks",
-					    fsd_number_json(0));
+	FSD_EACH(handle, handles)
+		if (fsd_number_at(handle, "alone_ticks") <= ticks)
+			json_object_set_new(handle, "alone_ticks", fsd_number_json(0));
 }
 
 struct taking {

@@ -111,9 +111,7 @@ void fsd_owners_add_to_status(const struct fsd_owners *owners, json_t *status)
 static void read_pairs(const json_t *pairs, struct fsd_ids *out)
 {
 	out->count = 0;
-	for (size_t i = 0; i < json_array_size(pairs); i++) {
-		const json_t *pair = json_array_get(pairs, i);
-
+	FSD_EACH(pair, pairs) {
 		fsd_ids_add(out, (uint32_t)fsd_number_at(pair, "cluster"),
 			    (uint32_t)fsd_number_at(pair, "local"));
 	}

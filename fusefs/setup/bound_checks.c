@@ -147,9 +147,7 @@ static bool check_members(const struct fsd_job *job, const json_t *status)
 	const json_t *members = json_object_get(status, "members");
 	char text[FSD_SHOWN_SIZE];
 
-	for (size_t i = 0; i < json_array_size(members); i++) {
-		json_t *member = json_array_get(members, i);
-
+	FSD_EACH(member, members) {
 		if (!json_object_get(json_object_get(json_object_get(status, "facts"),
 						     fsd_client_text(member, "node", text)),
 				     "options"))

@@ -18,8 +18,8 @@ static bool has_group(struct fsd_workload *w, const char *groups)
 {
 	const json_t *containers = w->kind->is_container ? fsd_engine_containers(w) : NULL;
 
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const char *id = fsd_text_at(json_array_get(containers, i), "Id");
+	FSD_EACH(container, containers) {
+		const char *id = fsd_text_at(container, "Id");
 
 		if (id[0] && strstr(groups, id))
 			return true;

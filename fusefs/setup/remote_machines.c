@@ -150,9 +150,9 @@ static json_t *member_at(const json_t *status, const char *address)
 {
 	const json_t *members = json_object_get(status, "members");
 
-	for (size_t i = 0; i < json_array_size(members); i++)
-		if (fsd_says_at(json_array_get(members, i), "address", address))
-			return json_array_get(members, i);
+	FSD_EACH(member, members)
+		if (fsd_says_at(member, "address", address))
+			return member;
 	return NULL;
 }
 

@@ -536,9 +536,7 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 			       : NULL;
 	if (job->is_rolling_back && !job->plan.of[FSD_PLAN_JOIN])
 		return "other machines are still members, so the application stays in the cluster";
-	for (size_t i = 0; i < json_array_size(members); i++) {
-		json_t *member = json_array_get(members, i);
-
+	FSD_EACH(member, members) {
 		if (!is_own(status, member) && !fsd_flag_at(member, "connected"))
 			return fsd_setup_text(
 				"%s does not answer: start it, or if it is gone for good, "
@@ -550,9 +548,8 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 		if (!is_own(status, json_array_get(members, i)) &&
 		    !fsd_flag_at(json_array_get(members, i), "tiebreaker"))
 			return NULL;
-	for (size_t i = 0; i < json_array_size(reports); i++)
-		if (!is_own(status, json_array_get(reports, i)) &&
-		    !fsd_says_at(json_array_get(reports, i), "state", "stopped"))
+	FSD_EACH(report, reports)
+		if (!is_own(status, report) && !fsd_says_at(report, "state", "stopped"))
 			return NULL;
 	return fsd_job_is_tiebreaker(job)
 		       ? NULL

@@ -73,12 +73,12 @@ static bool source_at(const struct fsd_workload *w, const json_t *container, con
 	const char *deepest = "", *source = "";
 	char path[2 * PATH_MAX];
 
-	for (size_t i = 0; i < json_array_size(mounts); i++) {
-		const char *place = fsd_text_at(json_array_get(mounts, i), "Destination");
+	FSD_EACH(mount, mounts) {
+		const char *place = fsd_text_at(mount, "Destination");
 
 		if (strlen(place) > strlen(deepest) && fsd_path_within(target, place)) {
 			deepest = place;
-			source = fsd_text_at(json_array_get(mounts, i), "Source");
+			source = fsd_text_at(mount, "Source");
 		}
 	}
 	snprintf(path, sizeof(path), "%s%s", source, source[0] ? below(target, deepest) : "");
@@ -110,9 +110,8 @@ static bool has_source(const struct fsd_workload *w, const json_t *container, co
 	const json_t *mounts = json_object_get(container, "Mounts");
 	struct bind bind;
 
-	for (size_t i = 0; i < json_array_size(mounts); i++)
-		if (leads(w, container, json_array_get(mounts, i), &bind) &&
-		    (!source || !strcmp(bind.source, source)))
+	FSD_EACH(mount, mounts)
+		if (leads(w, container, mount, &bind) && (!source || !strcmp(bind.source, source)))
 			return true;
 	return false;
 }
@@ -121,9 +120,8 @@ bool fsd_binds_mount(const struct fsd_workload *w, const json_t *container)
 {
 	const json_t *mounts = json_object_get(container, "Mounts");
 
-	for (size_t i = 0; i < json_array_size(mounts); i++)
-		if (fsd_layout_covers(w->mountpoint,
-				      fsd_text_at(json_array_get(mounts, i), "Source")))
+	FSD_EACH(mount, mounts)
+		if (fsd_layout_covers(w->mountpoint, fsd_text_at(mount, "Source")))
 			return true;
 	return has_source(w, container, NULL);
 }
@@ -140,14 +138,13 @@ json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 	struct bind bind;
 	char text[sizeof(bind)];
 
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const json_t *c = json_array_get(containers, i);
+	FSD_EACH(c, containers) {
 		const json_t *mounts = json_object_get(c, "Mounts");
 		const char *service =
 			w->kind->is_project || w->member_count > 1 ? service_of(w, c) : "";
 
-		for (size_t j = 0; j < json_array_size(mounts); j++) {
-			if (!leads(w, c, json_array_get(mounts, j), &bind))
+		FSD_EACH(mount, mounts) {
+			if (!leads(w, c, mount, &bind))
 				continue;
 			snprintf(text, sizeof(text), "%s%s%s:%s", service, service[0] ? ":" : "",
 				 bind.source, bind.target);
@@ -183,15 +180,13 @@ static int check_any(struct fsd_workload *w, const json_t *containers, const cha
 	AUTO_STRV const char **others = NULL;
 	char line[FSD_STRV_LINE_SIZE];
 
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		if (has_source(w, json_array_get(containers, i), NULL))
+	FSD_EACH(container, containers)
+		if (has_source(w, container, NULL))
 			return 0;
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const json_t *mounts = json_object_get(json_array_get(containers, i), "Mounts");
+	FSD_EACH(container, containers) {
+		const json_t *mounts = json_object_get(container, "Mounts");
 
-		for (size_t j = 0; j < json_array_size(mounts); j++) {
-			const json_t *mount = json_array_get(mounts, j);
-
+		FSD_EACH(mount, mounts) {
 			if (leads_indirectly(w, mount))
 				return 0;
 			if (fsd_text_at(mount, "Source")[0])
@@ -231,9 +226,7 @@ int fsd_binds_check(struct fsd_workload *w, const json_t *containers, const char
 	FSD_EACH_TEXT(value, wanted) {
 		if (!parse(value, &bind))
 			continue;
-		for (size_t j = 0; j < json_array_size(containers); j++) {
-			const json_t *c = json_array_get(containers, j);
-
+		FSD_EACH(c, containers) {
 			if ((!bind.service[0] || !strcmp(bind.service, service_of(w, c))) &&
 			    check_one(w, c, &bind, remedy))
 				return -EXDEV;

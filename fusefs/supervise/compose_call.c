@@ -162,8 +162,8 @@ static json_t *mount_of(const json_t *how, const json_t *service, const json_t *
 	const char *target = fsd_strv_get(parts, has_source);
 	json_t *named = json_object_get(json_object_get(service, FSD_COMPOSE_VOLUMES), source);
 	AUTO_STRV const char **flags = fsd_strv_split(fsd_strv_get(parts, 1 + has_source), ",");
-	const bool is_writable = !fsd_strv_contains(flags, "ro") &&
-				 strcmp(fsd_text_at(volume, "read_only"), "true") != 0;
+	const bool is_writable =
+		!fsd_strv_contains(flags, "ro") && !fsd_says_at(volume, "read_only", "true");
 	size_t len = strlen(target);
 	char path[2 * PATH_MAX];
 
@@ -188,9 +188,8 @@ json_t *fsd_compose_as_containers(const json_t *how, json_t *services)
 		const json_t *volumes = json_object_get(service, "volumes");
 		json_auto_t *mounts = json_array();
 
-		for (size_t i = 0; i < json_array_size(volumes); i++)
-			json_array_append_new(mounts,
-					      mount_of(how, service, json_array_get(volumes, i)));
+		FSD_EACH(volume, volumes)
+			json_array_append_new(mounts, mount_of(how, service, volume));
 		if (!json_object_get(service, "volumes_from"))
 			json_array_append_new(containers,
 					      json_pack("{s:s+, s:O, s:{s:{s:s}}}", "Name",

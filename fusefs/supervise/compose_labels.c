@@ -148,8 +148,7 @@ static void keep_members(const struct fsd_workload *w, json_t *containers)
 	AUTO_STRV const char **projects =
 		fsd_strv_copy(FSD_STRV(fsd_trait(w->traits, FSD_TRAIT_NAME)));
 
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const json_t *c = json_array_get(containers, i);
+	FSD_EACH(c, containers) {
 		const char *project = fsd_engine_label(c, "project");
 
 		if (!fsd_strv_contains(projects, project) &&
@@ -192,9 +191,9 @@ json_t *fsd_compose_own(const struct fsd_workload *w)
 
 	if (!name)
 		name = fsd_engine_label(newest(containers), "project");
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		if (!strcmp(fsd_engine_label(json_array_get(containers, i), "project"), name))
-			json_array_append(own, json_array_get(containers, i));
+	FSD_EACH(container, containers)
+		if (!strcmp(fsd_engine_label(container, "project"), name))
+			json_array_append(own, container);
 	return own;
 }
 
@@ -202,9 +201,8 @@ size_t fsd_compose_count(const json_t *containers, const char *service)
 {
 	size_t count = 0;
 
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		count += !strcmp(fsd_engine_label(json_array_get(containers, i), "service"),
-				 service);
+	FSD_EACH(container, containers)
+		count += !strcmp(fsd_engine_label(container, "service"), service);
 	return count;
 }
 
@@ -212,8 +210,7 @@ const char **fsd_compose_names(const json_t *containers)
 {
 	const char **names = NULL;
 
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		fsd_strv_add_sorted(&names,
-				    fsd_engine_label(json_array_get(containers, i), "service"));
+	FSD_EACH(container, containers)
+		fsd_strv_add_sorted(&names, fsd_engine_label(container, "service"));
 	return names;
 }

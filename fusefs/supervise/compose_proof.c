@@ -79,9 +79,9 @@ static json_t *service_of(const struct project *p, const char *name)
 
 static const json_t *container_in(const json_t *containers, const char *service)
 {
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		if (!strcmp(fsd_engine_label(json_array_get(containers, i), "service"), service))
-			return json_array_get(containers, i);
+	FSD_EACH(container, containers)
+		if (!strcmp(fsd_engine_label(container, "service"), service))
+			return container;
 	return NULL;
 }
 
@@ -176,7 +176,7 @@ static int need_external(const struct project *p, const char *section, const cha
 	{
 		const char *name = fsd_text_at(object, "external.name");
 
-		if (!name[0] && !strcmp(fsd_text_at(object, "external"), "true"))
+		if (!name[0] && fsd_says_at(object, "external", "true"))
 			name = json_object_get(object, "name") ? fsd_text_at(object, "name") : key;
 		if (name[0] && (strcmp(type, "network") != 0 || uses_network(p, key)) &&
 		    fsd_container_prove_object(p->w, type, name, name))
@@ -203,7 +203,7 @@ static int need_files(const struct project *p, const char *section)
 static void add_variable(struct fsd_fingerprint *f, const json_t *container, const char *name,
 			 const char *value)
 {
-	const json_t *present = json_object_get(json_object_get(container, "Config"), "Env");
+	const json_t *present = fsd_at(container, "Config.Env");
 	char line[FSD_STRV_LINE_SIZE];
 
 	snprintf(line, sizeof(line), "%s=%s", name, container ? "" : value);
@@ -255,9 +255,8 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 									    "ports")))
 			return -EADDRNOTAVAIL;
 		add_settings(p, name, f);
-		for (size_t j = 0; j < json_array_size(mounts); j++)
-			fsd_fingerprint_add(f, name,
-					    fsd_text_at(json_array_get(mounts, j), "Destination"));
+		FSD_EACH(mount, mounts)
+			fsd_fingerprint_add(f, name, fsd_text_at(mount, "Destination"));
 	}
 	if (need_external(p, "networks", "network") || need_external(p, "volumes", "volume") ||
 	    need_files(p, "secrets") || need_files(p, "configs"))

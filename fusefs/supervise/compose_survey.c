@@ -14,15 +14,14 @@
 
 static bool is_finished_job(const struct fsd_workload *w, const json_t *c)
 {
-	return !strcmp(fsd_text_at(c, "State.Status"), "exited") &&
-	       !json_integer_value(json_object_get(json_object_get(c, "State"), "ExitCode")) &&
-	       !fsd_policy_was_always(w, c);
+	return fsd_says_at(c, "State.Status", "exited") &&
+	       !json_integer_value(fsd_at(c, "State.ExitCode")) && !fsd_policy_was_always(w, c);
 }
 
 static bool are_down(const json_t *containers)
 {
-	for (size_t i = 0; i < json_array_size(containers); i++)
-		if (!fsd_engine_is_down(json_array_get(containers, i)))
+	FSD_EACH(container, containers)
+		if (!fsd_engine_is_down(container))
 			return false;
 	return true;
 }
@@ -33,9 +32,7 @@ static json_t *in_use(const struct fsd_workload *w, const json_t *containers, bo
 	const bool is_stopped = are_down(containers);
 	json_t *used = json_array();
 
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		json_t *c = json_array_get(containers, i);
-
+	FSD_EACH(c, containers) {
 		if (is_finished_job(w, c) ? with_jobs : is_stopped || !fsd_engine_is_down(c))
 			json_array_append(used, c);
 	}
@@ -148,7 +145,7 @@ static void note_services(struct fsd_workload *w, json_t *how, json_t *services,
 /* "image", or the name of a variable, if the files now give the container another value; otherwise NULL. */
 static const char *difference_of(const json_t *container, const json_t *service)
 {
-	const json_t *present = json_object_get(json_object_get(container, "Config"), "Env");
+	const json_t *present = fsd_at(container, "Config.Env");
 	const char *name;
 	json_t *value;
 
@@ -170,8 +167,7 @@ static const char *difference_of(const json_t *container, const json_t *service)
 static void warn_of_differences(struct fsd_workload *w, const json_t *services,
 				const json_t *running)
 {
-	for (size_t i = 0; i < json_array_size(running); i++) {
-		const json_t *c = json_array_get(running, i);
+	FSD_EACH(c, running) {
 		const json_t *service = json_object_get(services, fsd_engine_label(c, "service"));
 		const char *difference = difference_of(c, service);
 

@@ -25,7 +25,7 @@ static const char *project_of(const json_t *how, const json_t *config, char out[
 static bool is_external(const json_t *definition)
 {
 	return json_object_get(definition, "external") &&
-	       strcmp(fsd_text_at(definition, "external"), "false") != 0;
+	       !fsd_says_at(definition, "external", "false");
 }
 
 static json_t *name_of(const char *project, const char *key, const json_t *definition)

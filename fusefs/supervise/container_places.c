@@ -62,8 +62,7 @@ int fsd_state_add_mounts(struct fsd_workload *w, const json_t *containers, json_
 {
 	int rv = 0;
 
-	for (size_t i = 0; i < json_array_size(containers); i++) {
-		const json_t *c = json_array_get(containers, i);
+	FSD_EACH(c, containers) {
 		const json_t *mounts = json_object_get(c, "Mounts");
 		const char *owner =
 			w->kind->is_project ? fsd_engine_label(c, "service") : fsd_engine_name(c);

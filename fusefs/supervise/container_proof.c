@@ -25,17 +25,14 @@ void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
 int fsd_container_prove_sources(struct fsd_workload *w, const json_t *container)
 {
 	const json_t *mounts = json_object_get(container, "Mounts");
-	const json_t *devices =
-		json_object_get(json_object_get(container, "HostConfig"), "Devices");
+	const json_t *devices = fsd_at(container, "HostConfig.Devices");
 
-	for (size_t i = 0; i < json_array_size(mounts); i++)
-		if (!fsd_text_at(json_array_get(mounts, i), "Name")[0] &&
-		    fsd_proof_need_path(w, "bind source",
-					fsd_text_at(json_array_get(mounts, i), "Source")))
+	FSD_EACH(mount, mounts)
+		if (!fsd_text_at(mount, "Name")[0] &&
+		    fsd_proof_need_path(w, "bind source", fsd_text_at(mount, "Source")))
 			return -ENOENT;
-	for (size_t i = 0; i < json_array_size(devices); i++)
-		if (fsd_proof_need_path(w, "device",
-					fsd_text_at(json_array_get(devices, i), "PathOnHost")))
+	FSD_EACH(device, devices)
+		if (fsd_proof_need_path(w, "device", fsd_text_at(device, "PathOnHost")))
 			return -ENOENT;
 	return 0;
 }
@@ -57,8 +54,7 @@ static int need_networks(struct fsd_workload *w, const json_t *container)
 {
 	const char *const *built_in =
 		FSD_STRV("none", "host", "bridge", "default", "podman", "pasta", "slirp4netns");
-	json_t *networks =
-		json_object_get(json_object_get(container, "NetworkSettings"), "Networks");
+	json_t *networks = fsd_at(container, "NetworkSettings.Networks");
 	const char *name;
 	json_t *network;
 
@@ -79,7 +75,7 @@ static void add_settings(struct fsd_fingerprint *f, const json_t *container)
 	const char *const *of_engine = FSD_STRV("HOSTNAME", "HOME", "TERM", "PATH", "container");
 	const json_t *config = json_object_get(container, "Config");
 	const json_t *mounts = json_object_get(container, "Mounts");
-	json_t *ports = json_object_get(json_object_get(container, "HostConfig"), "PortBindings");
+	json_t *ports = fsd_at(container, "HostConfig.PortBindings");
 	const char *port;
 	json_t *bindings;
 
@@ -92,9 +88,8 @@ static void add_settings(struct fsd_fingerprint *f, const json_t *container)
 		if (!fsd_strv_contains(of_engine, fsd_strv_get(parts, 0)))
 			fsd_fingerprint_add(f, "environment", variable);
 	}
-	for (size_t i = 0; i < json_array_size(mounts); i++)
-		fsd_fingerprint_add(f, "mount",
-				    fsd_text_at(json_array_get(mounts, i), "Destination"));
+	FSD_EACH(mount, mounts)
+		fsd_fingerprint_add(f, "mount", fsd_text_at(mount, "Destination"));
 	json_object_foreach(ports, port, bindings)
 	{
 		fsd_fingerprint_add(f, port, fsd_text_at(json_array_get(bindings, 0), "HostPort"));

@@ -60,14 +60,14 @@ static int need_firewall_rules(struct fsd_workload *w)
 
 int fsd_container_prove_ports(struct fsd_workload *w, const json_t *container)
 {
-	json_t *ports = json_object_get(json_object_get(container, "HostConfig"), "PortBindings");
+	json_t *ports = fsd_at(container, "HostConfig.PortBindings");
 	const char *port;
 	json_t *bindings;
 
 	json_object_foreach(ports, port, bindings)
 	{
-		for (size_t i = 0; i < json_array_size(bindings); i++)
-			if (need_address(w, fsd_text_at(json_array_get(bindings, i), "HostIp")))
+		FSD_EACH(binding, bindings)
+			if (need_address(w, fsd_text_at(binding, "HostIp")))
 				return -EADDRNOTAVAIL;
 	}
 	return json_object_size(ports) ? need_firewall_rules(w) : 0;

@@ -42,8 +42,7 @@ static const char *note_of(const struct fsd_workload *w, const json_t *container
 /* As the value of --restart. False: there is none. */
 static bool policy_of(const json_t *container, char out[POLICY_SIZE])
 {
-	const json_t *policy =
-		json_object_get(json_object_get(container, "HostConfig"), "RestartPolicy");
+	const json_t *policy = fsd_at(container, "HostConfig.RestartPolicy");
 	const char *name = fsd_string_at(policy, "Name");
 	const int retries = (int)json_integer_value(json_object_get(policy, "MaximumRetryCount"));
 

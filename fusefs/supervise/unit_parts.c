@@ -20,7 +20,7 @@ static bool is_part(const json_t *unit, const char *target, const char *const *s
 	const char *type = strrchr(fsd_text_at(unit, "Id"), '.');
 
 	if (!type || !fsd_strv_contains(types, type) || is_of_the_system(unit) ||
-	    strcmp(fsd_text_at(unit, "LoadState"), "loaded") != 0)
+	    !fsd_says_at(unit, "LoadState", "loaded"))
 		return false;
 	FSD_EACH_OWNED(starter, fsd_unit_related(unit, "WantedBy RequiredBy"))
 		if (strcmp(starter, target) != 0 && !fsd_strv_contains(siblings, starter))
@@ -56,7 +56,7 @@ int fsd_unit_parts(struct fsd_workload *w, const char *target, const char ***par
 	int rv = fsd_unit_show(w, PROPERTIES, FSD_STRV(target), &targets);
 	const json_t *named = json_array_get(targets, 0);
 
-	if (rv || strcmp(fsd_text_at(named, "LoadState"), "loaded") != 0)
+	if (rv || !fsd_says_at(named, "LoadState", "loaded"))
 		return rv; /* finding the target tells what is wrong with it */
 	if (is_of_the_system(named))
 		return fsd_fail(

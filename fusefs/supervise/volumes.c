@@ -40,7 +40,7 @@ int fsd_volume_inspect(struct fsd_workload *w, const char *name, json_t **volume
 
 	*volume = json_incref(json_array_get(list, 0));
 	/* Podman also accepts the beginning of a name. */
-	if (!rv && strcmp(fsd_text_at(*volume, "Name"), name) != 0)
+	if (!rv && !fsd_says_at(*volume, "Name", name))
 		return fsd_fail(w->error, -EIO, "%s has no volume %s", w->engine, name);
 	return rv;
 }
