@@ -14,7 +14,8 @@ static int shortage(void)
 	return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? -errno : 0;
 }
 
-/* /proc/PID/stat is "PID (NAME) STATE PARENT GROUP ...", with the start time as its 22nd field. NAME may hold any byte. */
+/* Fills `p` from the text of /proc/PID/stat: "PID (NAME) STATE PARENT GROUP ...", with the start time as its 22nd field.
+ * NAME may hold any byte. False if it is malformed. */
 static bool parse_stat(char *text, struct fsd_process *p)
 {
 	const char *name = strchr(text, '(');
@@ -89,7 +90,7 @@ struct walk {
 	void *arg;
 };
 
-/* The mode of a link in /proc/PID/fd is the access mode of the descriptor. */
+/* The access mode of a descriptor, as S_IRUSR and S_IWUSR, from the mode of its link `name` in /proc/PID/fd; or 0. */
 static mode_t access_of(int dir_fd, const char *name)
 {
 	struct stat link;
