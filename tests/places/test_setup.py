@@ -37,6 +37,24 @@ def app(machines):
 # ---- one machine ---------------------------------------------------------------------------------
 
 
+def test_restart_of_the_node_renews_only_services_of_a_replaced_program(machines):
+    app = App(machines[0], "/srv/my-app").start_with_data()  # its instance name has an escape
+    app.set_up("--notify true")
+    units = " ".join(app.unit(f"dqlitefs-{kind}") for kind in ("run", "notify"))
+
+    def pids_after_restart():
+        app.machine.sh(f"systemctl restart {app.unit()}")
+        wait("no job is left", lambda: not app.machine.sh("systemctl list-jobs --no-legend"))
+        return app.machine.sh(f"systemctl show -P MainPID {units}").split()
+
+    before = app.machine.sh(f"systemctl show -P MainPID {units}").split()
+    assert pids_after_restart() == before
+    app.machine.sh("cd /usr/sbin; cp dqlitefs new; mv new dqlitefs")
+    for pid in pids_after_restart():
+        assert pid not in before and app.machine.sh(f"readlink /proc/{pid}/exe") == "/usr/sbin/dqlitefs"
+    wait("the application runs", app.pid)
+
+
 def test_dry_run_and_refusals_change_nothing(app):
     m = app.machine
     m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used
