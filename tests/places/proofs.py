@@ -8,7 +8,7 @@ import socket
 
 def ask(machine, directory, **request):
     """Sends a request to the control socket of the machine's node on `directory`."""
-    data = machine.sh(f"findmnt -n -t fuse.dqlitefs -o SOURCE {directory}")
+    data = machine.sh(f"findmnt -n --nofsroot -t fuse.dqlitefs -o SOURCE {directory}")
     state = os.open(f"{machine.root}{data}/.dqlitefs", os.O_PATH)
     with contextlib.ExitStack() as stack, socket.socket(socket.AF_UNIX) as control:
         stack.callback(os.close, state)

@@ -29,7 +29,7 @@ RELEASES = {
     6: "5d3525b16f54bc79dd7dff4305b87310600842b6",  # the last one without preconditions and range locks
     7: "84ed6f490ec54c98734466156dbd18fbe57a3413",  # the last one without hard links and long names
     8: "908bd8b874b936b511b8ff41502e54dea4cf93ea",  # the last one without the cluster's settings
-    9: "930a4d5957d0fa2dea95875950a743c502d48cdd",  # 0.5.0, the first one with setup
+    9: "737df24bfe157525434a5cbf24bfa2b1d014f3a3",  # 0.6.0
 }
 NEWEST = 8  # of those that read a lower level than this tree
 BUILT = TOP / "build" / "former"
