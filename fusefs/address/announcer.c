@@ -21,7 +21,7 @@ struct announced {
 	int fd;
 	int error; /* of the last message, so that each is logged once */
 	unsigned group;
-	unsigned owed;	  /* announcements */
+	unsigned owed;	  /* announcements still to be sent */
 	bool is_claimed;  /* by another machine, since this address's last turn */
 	bool is_silenced; /* in its last turn, by such a claim */
 };
@@ -33,8 +33,8 @@ struct fsd_announcer {
 	unsigned groups;
 	unsigned new_turns; /* for how many turns an address is announced without asking */
 	uint64_t round, due_ms;
-	uint64_t
-		decided_ms; /* before the last round's announcements, during which a pause can begin too */
+	/* When the last round was decided. That precedes its announcements, during which a pause can begin too. */
+	uint64_t decided_ms;
 };
 
 static bool is_v4(const struct fsd_floating *a)
@@ -80,7 +80,8 @@ void fsd_announcer_close(struct fsd_announcer *announcer)
 	free(announcer);
 }
 
-/* Notes the claims of other machines. Returns false if the holder has to stop. */
+/* Listens until `until_ms`, and marks each address that another machine shows to have. Returns false if the holder has to
+ * stop. */
 static bool listen_until(struct fsd_announcer *an, uint64_t until_ms)
 {
 	struct pollfd fds[FSD_ADDRESSES_MAX + 1];
@@ -140,7 +141,8 @@ static bool has_turn(const struct fsd_announcer *an, const struct announced *a)
 	       (a->owed || a->is_claimed || an->groups > 1 || an->round % 2 == 0);
 }
 
-/* Skips a round after a pause: another machine may have taken over meanwhile, and the link may not carry its answer yet. */
+/* Replaces the round after a pause of this process: announces nothing yet, and makes each address ask before its next
+ * announcements. Another machine may have taken over meanwhile, and the link may not carry its answer yet. */
 static void resume_after_pause(struct fsd_announcer *an)
 {
 	an->new_turns = 0;

@@ -22,7 +22,7 @@
 struct holder {
 	const struct fsd_floating *addresses;
 	size_t count;
-	size_t added; /* the first so many */
+	size_t added; /* how many of them were added, from the first on */
 };
 
 static int add(struct holder *h)

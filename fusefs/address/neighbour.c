@@ -44,7 +44,6 @@ int fsd_neighbour_own_mac(const struct fsd_floating *a, uint8_t mac[ETH_ALEN])
 	return request.ifr_hwaddr.sa_family == ARPHRD_ETHER ? 0 : -EMEDIUMTYPE;
 }
 
-/* Until it has sent a message, neither kind of socket receives anything. */
 int fsd_neighbour_open(const struct fsd_floating *a)
 {
 	const int flags = SOCK_CLOEXEC | SOCK_NONBLOCK, hops = HOP_LIMIT;
@@ -56,6 +55,7 @@ int fsd_neighbour_open(const struct fsd_floating *a)
 	if (fd < 0)
 		return -errno;
 	ICMP6_FILTER_SETBLOCKALL(&nothing);
+	/* Until it has sent a message, neither kind of socket receives anything. */
 	if (!is_v4(a) &&
 	    (setsockopt(fd, IPPROTO_IPV6, IPV6_MULTICAST_HOPS, &hops, sizeof(hops)) ||
 	     setsockopt(fd, IPPROTO_IPV6, IPV6_MULTICAST_LOOP, &loops, sizeof(loops)) ||
@@ -96,7 +96,8 @@ static int send_arp(int fd, const struct fsd_floating *a, enum purpose purpose)
 	return 0;
 }
 
-/* An advertisement goes to all nodes, and a solicitation to the address's solicited-node group. The kernel adds the checksum. */
+/* Sends an IPv6 neighbour advertisement to all nodes, or for a probe a solicitation to the address's solicited-node group.
+ * The kernel adds the checksum. */
 static int send_discovery(int fd, const struct fsd_floating *a, enum purpose purpose)
 {
 	struct sockaddr_in6 to = {.sin6_family = AF_INET6,

@@ -147,11 +147,11 @@ bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_
 	return *count;
 }
 
-/* This machine's addresses may be the outdated ones, so the command names none. */
 void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[FSD_SHOWN_SIZE])
 {
 	const size_t used = strlen(why);
 
+	/* This machine's addresses may be the outdated ones, so the command names none. */
 	if (fsd_units_is_set_up(mountpoint))
 		snprintf(
 			why + used, FSD_SHOWN_SIZE - used,

@@ -96,8 +96,8 @@ static void check_new_instance(struct fsd_drill *d)
 	record_pass(d);
 }
 
-/* Waits until the moved application is healthy. Without --health, only time tells an instance from one that ends at once; `run`
- * may then still start a better one. */
+/* Waits until the moved application is healthy. Without --health, it must keep running for a while; if it does not, `run`
+ * gets the rest of the time limit to start it again. */
 static bool await_healthy(struct fsd_drill *d)
 {
 	while (fsd_drill_await_arrival(d)) {

@@ -32,7 +32,8 @@ int fsd_cmd_export(int argc, char **argv)
 	return fsd_export(&mount, arguments[1], (struct fsd_part){.below = ""});
 }
 
-/* Where an import goes: into the bound directory that was `named`, unless `from` is an export of the whole mount. */
+/* The part of the mount that an import fills: the bound directory that was `named`, or all if `from` is an export of the
+ * whole mount. */
 static struct fsd_part part_for(const char *from, const char *named, const char *mountpoint)
 {
 	AUTO_FREE struct fsd_binding *all = fsd_layout_read(mountpoint);

@@ -1,11 +1,9 @@
 /* dqlitefs log --data DIR [--json]: what the Raft log of a stopped node holds, entry by entry.
  *
- * The log is dumped, printed as it is read, so that any size of it can be looked at; nothing is
- * written. The node's lock is held meanwhile, so that no daemon starts to write into what is read.
- * Damage ends the dump: it is told behind everything that could be read in front of it, and again in
- * one line on stderr.
+ * The log is printed as it is read, so it may have any size. Nothing is written, and the node's lock keeps a daemon from
+ * starting meanwhile. Damage ends the dump. It is reported after all that could be read, and again in one line on stderr.
  *
- * With --json every line is an object; its "kind" says of what:
+ * With --json every line is an object; its "kind" is one of these:
  *
  *   node      node, address, cluster, term, voted_for (or null), torn
  *   snapshot  index, term, members: [{node, address, role}],
@@ -49,7 +47,7 @@
 #include "node/values.h"
 #include "walrepl.h"
 
-/* Counted on the way. */
+/* The counts for the summary. */
 struct log_totals {
 	uint64_t segments, entries, first_index, last_index, terms, first_term, last_term;
 };
@@ -58,13 +56,13 @@ struct log_totals {
 struct log_printer {
 	/* `address` is "-" when it is not known. */
 	int (*node)(const struct rlog_dump_node *node, const char *address);
-	/* `history` was started with it. */
+	/* `history` has the snapshot's files. */
 	int (*snapshot)(const struct rlog_dump_node *node, struct wrep_history *history);
 	int (*segment)(const struct rlog_dump_segment *segment);
-	/* `d`: NULL, or what a command says; `effect`: what wrep_history_add() said of it. */
+	/* `d` is the decoded command, or NULL. `effect` is the result of wrep_history_add() for it. */
 	int (*entry)(const struct rlog_dump_entry *entry, const struct wrep_description *d,
 		     int effect);
-	/* All that is there at the end of what was read. */
+	/* Prints the databases and directories that exist after the last entry. */
 	void (*end)(struct wrep_history *history);
 	int (*summary)(const struct log_totals *totals, uint64_t torn_bytes);
 	int (*damage)(const char *file, uint64_t offset, const char *message, uint64_t unread);
@@ -540,7 +538,7 @@ struct shown {
 	bool has_identity, other_node;
 	struct wrep_history *history;
 	struct log_totals totals;
-	bool bad_manifest; /* the snapshot's payload is none */
+	bool bad_manifest; /* the snapshot has no manifest that this version reads */
 	/* the first entry that this version does not understand */
 	char strange_file[32];
 	uint64_t strange_offset, strange_index;

@@ -75,7 +75,8 @@ static bool parse_scope(const char *text, enum fsd_check *scope)
 	return *scope != SCOPES;
 }
 
-/* `--check cluster` leaves the scope as a second argument. A single argument is always the mount point. */
+/* Complains and returns true if a scope stands among two arguments, as in `--check cluster`. A single one is the mount
+ * point. */
 static bool complain_of_loose_scope(int argc, char **argv)
 {
 	if (argc - optind != 2)

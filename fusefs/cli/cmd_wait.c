@@ -1,4 +1,4 @@
-/* dqlitefs wait: until the node is what a script needs it to be. */
+/* dqlitefs wait: waits until the node serves, leads, or has a version of a database. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -51,7 +51,7 @@ static void show_catching_up(struct fsd_progress *p, const json_t *status)
 #define START_LOOK_MS 250
 #define DOUBT_LOOKS 8
 
-/* Can fsd_query_open() give its final answer? Only root can query a tiebreaker. */
+/* Is the node at `path` mounted, or running as a tiebreaker? Then fsd_query_open() gives its final answer. */
 static bool has_started(const char *path)
 {
 	struct fsd_query q = {.fd = -1, .overdue_fd = -1};
@@ -81,7 +81,7 @@ static bool is_starting(const char *path, unsigned looks, pid_t *pid)
 	return start && fsd_machine_has_systemd() && fsd_machine_unit_is_starting(unit);
 }
 
-/* Returns false if the node is still starting at `until_ms`. It does not wait for a node that nothing is about to start. */
+/* Waits until the node is mounted, unless nothing is about to start it. False if it is still starting at `until_ms`. */
 static bool await_start(const char *mountpoint, uint64_t until_ms)
 {
 	char path[PATH_MAX];

@@ -259,8 +259,8 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	return false;
 }
 
-/* Release 0.1.0 took no-break spaces around a value for a part of it, and may have created a data directory of that name.
- * Returns a copy of that reading, for the life of the process, if only it names something with content; otherwise NULL. */
+/* Returns the value `text` with the no-break spaces around it, in a static buffer, if only that spelling names something
+ * with content; otherwise NULL. Release 0.1.0 kept those spaces, and may have created a data directory of that name. */
 static char *as_first_release_read_it(const char *text)
 {
 	static char kept[PATH_MAX];

@@ -6,7 +6,7 @@
  *   match  = *.data            ; again where the option may be repeated
  *   match  = "a #1.data"       # in quotes: as it stands
  *   insecure                   # without a value; or with yes or no
- *   OPTIONS=--log-size 1G      # words of a command line, as the service's file had them before there were others
+ *   OPTIONS=--log-size 1G      # words of a command line, as in the service's file of earlier releases
  *
  * A comment starts with # or ; at the start of a line or after a blank. node/text.h lists the accepted encodings.
  */
@@ -18,7 +18,7 @@
 
 struct fsd_config {
 	const struct fsd_command *command; /* each of its options is a key, the short ones too */
-	/* `value` stays for as long as the process. False: it is no good, and a line has said so. */
+	/* Takes one option. `value` lasts as long as the process. Returns false after a complaint. */
 	bool (*take)(void *arg, int option, char *value);
 	void *arg;
 	/* If not NULL, it gets the path of the file that is read, or NULL if an optional one is missing. */

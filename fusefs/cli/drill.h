@@ -55,7 +55,7 @@ struct fsd_drill {
 	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
 	size_t address_count;
 	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
-	bool doubts_home; /* it has failed a visit, so what is reached on a standby becomes a target too */
+	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
 	bool reports_progress; /* to the notifiers, with each renewal */
@@ -83,8 +83,9 @@ json_t *fsd_drill_ask(struct fsd_drill *d, json_t *request);
  * may be NULL. Returns a new object with the replies by node ID. */
 json_t *fsd_drill_call(struct fsd_drill *d, json_t *call, const char *filter, const json_t *node);
 
-/* These replace `status` with a new one. The second also asks the members, adds the "quorum", and judges the conditions. */
+/* Replaces `d->status` with the node's present status. */
 bool fsd_drill_refresh(struct fsd_drill *d);
+/* As fsd_drill_refresh(), but also asks the members, adds the "quorum", and judges the conditions. */
 bool fsd_drill_survey(struct fsd_drill *d);
 
 /* Has all members repeat their proofs, and waits for that of `node`, or with NULL for all. Then refreshes the status. */
@@ -94,7 +95,7 @@ bool fsd_drill_renew_proofs(struct fsd_drill *d, const json_t *node);
 int fsd_drill_take_lease(struct fsd_drill *d);
 void fsd_drill_end_lease(struct fsd_drill *d);
 
-/* These read `status`, and return borrowed values or NULL. */
+/* These return the leader, the report of a node's `run`, and its proof from `d->status`: borrowed, or NULL. */
 json_t *fsd_drill_leader(const struct fsd_drill *d);
 json_t *fsd_drill_report(const struct fsd_drill *d, const json_t *node);
 json_t *fsd_drill_proof(const struct fsd_drill *d, const json_t *node);
@@ -109,7 +110,7 @@ uint64_t fsd_drill_new_failures(const struct fsd_drill *d);
  * and aims the move at it. */
 bool fsd_drill_await_start(struct fsd_drill *d, bool chooses);
 
-/* Can this caller move the application and check its addresses? Sets `addresses`. */
+/* Checks that this caller may move the application, and reads this machine's floating addresses into `d->addresses`. */
 bool fsd_drill_prepare(struct fsd_drill *d);
 
 /* Appends the member's name, and what keeps it from taking over. */

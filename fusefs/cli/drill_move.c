@@ -88,7 +88,7 @@ static bool explain_departure(struct fsd_drill *d)
 	return false;
 }
 
-/* Has an operator ended the wait? */
+/* Has an operator interrupted the tour, or begun maintenance? True with a reason. */
 static bool is_called_off(struct fsd_drill *d)
 {
 	char line[FSD_SHOWN_SIZE];
@@ -137,7 +137,8 @@ static bool has_instance(const struct fsd_drill *d, const json_t *node)
 	       fsd_drill_is_in_state(d, node, "stopping");
 }
 
-/* Without --timeout, a first start extends `*limit_ms` for as long as `run` waits for it. */
+/* Has the move taken `*limit_ms`? True with a reason. Without --timeout, the limit grows while `run` waits for a first
+ * start. */
 static bool is_overdue(struct fsd_drill *d, uint64_t *limit_ms)
 {
 	const struct fsd_drill_move *m = &d->move;
@@ -206,7 +207,8 @@ static bool pause_and_refresh(struct fsd_drill *d)
 	return fsd_drill_refresh(d);
 }
 
-/* The previous holder may keep the address for a while. A third machine cannot tell it from the next one, unless that reports. */
+/* Could the machine that answers for a floating address still be the previous leader? That may keep the address for a while,
+ * and a third machine cannot tell the two apart until the new holder reports. */
 static bool is_holder_ambiguous(const struct fsd_drill *d)
 {
 	const struct fsd_drill_move *m = &d->move;

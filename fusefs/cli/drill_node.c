@@ -171,7 +171,7 @@ bool fsd_drill_survey(struct fsd_drill *d)
 
 /* ---- proofs ------------------------------------------------------------------------------------- */
 
-/* Has the member's proof none of the `tickets` yet? False for a plain command, which has no proof and so no ticket. */
+/* Is the member's last proof older than all the orders in `tickets`? False for a plain command, which has no proof. */
 static bool owes_proof(const struct fsd_drill *d, const json_t *member, const json_t *tickets)
 {
 	const json_t *its = fsd_at(fsd_drill_proof(d, member), "ticket");

@@ -150,7 +150,8 @@ static json_t *try_leader(struct fsd_drill *d, const json_t *leader)
 	return ports && try_all(d, all, leader) ? TAKE_POINTER(all) : NULL;
 }
 
-/* Without --health, an instance counts as running before it has opened a port. A container's port is published from the start. */
+/* Should a tour wait for the leader's instance to open a port? Without --health, it counts as running before it has one. A
+ * container's published port does not count while it refuses connections or hangs up. */
 static bool may_still_open(const struct fsd_drill *d, const json_t *all, const json_t *leader)
 {
 	FSD_EACH(target, all)
@@ -211,8 +212,8 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-/* An answer does not count while it can only have come from another program. One of the `unreached` ports is enough, because a
- * helper's may be open only at times. */
+/* The first target that the moved application does not listen on, or that is harder to reach than before; or NULL. Of the
+ * `unreached` ports one is enough, because a helper's may be open only at times. */
 static const json_t *first_missed(const struct fsd_drill *d)
 {
 	FSD_EACH(target, d->targets)

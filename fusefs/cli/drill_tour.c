@@ -83,7 +83,7 @@ static bool may_begin(struct fsd_drill *d)
 	return fsd_drill_await_start(d, false) && (!d->is_scheduled || (leads(d) && is_whole(d)));
 }
 
-/* Takes the lease. FSD_DRILL_PASSED: the tour may continue. */
+/* Checks that the tour may begin, and takes its lease. FSD_DRILL_PASSED: the tour may continue. */
 static enum fsd_drill_result reserve(struct fsd_drill *d)
 {
 	const enum fsd_drill_result declined =
@@ -247,7 +247,8 @@ static enum fsd_drill_result conclude(struct tour *t)
 	return FSD_DRILL_FAILED;
 }
 
-/* Stores the tour. A machine's last visit counts. A tour that an operator has ended is no verdict on the other machines. */
+/* Stores the tour's result in the cluster, with each machine's last visit. Of a tour that an operator has ended, only the
+ * visits count. */
 static void record(struct tour *t, enum fsd_drill_result result)
 {
 	struct fsd_drill *d = t->drill;

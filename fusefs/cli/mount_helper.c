@@ -102,7 +102,7 @@ static const struct flag_option *find_flag(const char *option)
 	return NULL;
 }
 
-/* Its name if it is an option of `dqlitefs mount`, else NULL. */
+/* The name of `option`, which is NAME or NAME=VALUE, if `dqlitefs mount` has such an option; else NULL. */
 static const char *node_option_name(const char *option)
 {
 	const size_t len = strcspn(option, "=");
@@ -447,7 +447,8 @@ static void detach(void)
 		close(null_fd);
 }
 
-/* Writes one byte to `ready_fd` once the first mount has succeeded. Returns an exit code. */
+/* The supervisor's process: mounts the node, writes one byte to `ready_fd`, and mounts again after each crash. Returns an
+ * exit code. */
 static int supervisor_main(struct supervisor *s, int ready_fd)
 {
 	pid_t child;
@@ -550,7 +551,7 @@ static bool parse(int argc, char **argv, struct request *r)
 	return good;
 }
 
-/* `name` is a process ID or the file of a mount namespace. False after a complaint. */
+/* Enters the mount namespace `name`, which is a process ID or a namespace's file. False after a complaint. */
 static bool enter_namespace(const char *name)
 {
 	char path[PATH_MAX];

@@ -4,7 +4,8 @@
 
 #include <stdbool.h>
 
-/* `scope` is the valid value of --check in lower case, or NULL for no check. Prints the result, and returns the exit code. */
+/* Prints the status or the check of each cluster on this machine, and returns the worst exit code. `scope` is the valid
+ * value of --check in lower case, or NULL for no check. */
 int fsd_overview_print(const char *scope, bool as_json);
 
 #endif

@@ -14,9 +14,9 @@
 
 /* ---- recording ---------------------------------------------------------------------------------- */
 
-/* A member finds its cluster without --join, which would also undo its removal, or fail after a `recover`. */
 bool fsd_repeat_omits(int option)
 {
+	/* A member finds its cluster without --join, which would also undo its removal, or fail after a `recover`. */
 	return option == FSD_OPT_DATA || option == FSD_OPT_JOIN || option == FSD_OPT_TOKEN ||
 	       option == FSD_OPT_VOTERS || option == FSD_OPT_START_EMPTY ||
 	       option == FSD_OPT_FOREGROUND || option == FSD_OPT_CHECK;

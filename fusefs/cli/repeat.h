@@ -1,7 +1,7 @@
 /* A bare `dqlitefs mount MOUNTPOINT` repeats that mount point's last mount.
  *
  * The mount point remembers the data directory (daemon/data_disk.h), and the data directory remembers the command line
- * (daemon/last_mount.h). This file decides which of its options last. A configuration file is read again, so that a change to
+ * (daemon/last_mount.h). This file decides which options are repeated. A configuration file is read again, so that a change to
  * it counts. `option` is a value of fsd_next_option(). [main thread]
  */
 #ifndef FUSEFS_CLI_REPEAT_H
@@ -12,7 +12,8 @@
 /* Is the option left out of a repeated mount, also where a configuration file has it? */
 bool fsd_repeat_omits(int option);
 
-/* Notes an option of the command line in `options`, if it lasts. `value` is ignored for a flag. Not for --config. */
+/* Notes an option of the command line in `options`, if a bare `mount` is to repeat it. A flag ignores `value`. Not for
+ * --config. */
 void fsd_repeat_record(struct fsd_options *options, int option, const char *value);
 
 /* Notes the configuration file: the one that was read, or "-/PATH" if an optional one was missing. */

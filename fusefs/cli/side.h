@@ -8,7 +8,7 @@
 /* `member rejoin`: renames the data directory, and joins the cluster at `address` as a new, empty node. */
 int fsd_side_rejoin(const struct fsd_mountinfo *node, const char *address);
 
-/* `member secede`: recovers a node that the leader contradicts. */
+/* `member secede`: makes a node that the leader contradicts a cluster of its own, by `recover`. */
 int fsd_side_secede(const struct fsd_mountinfo *node);
 
 #endif

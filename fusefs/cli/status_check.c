@@ -109,9 +109,9 @@ static bool ask_voters(struct fsd_query *q, json_t *status, uint64_t *index)
 	return true;
 }
 
-/* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
 json_t *fsd_status_settle(struct fsd_query *q, enum fsd_check check)
 {
+	/* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
 	json_auto_t *brief =
 		check == FSD_CHECK_APPLICATION ? await_application(q) : fsd_status_ask(q, true);
 	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_S * FSD_SECOND_MS;

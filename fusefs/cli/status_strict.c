@@ -161,13 +161,13 @@ static bool joins_in_time(pthread_t thread)
 	return true;
 }
 
-/* Another thread asks, because only the end of the process interrupts a call into the mount of a paused daemon. */
 enum fsd_strict fsd_status_check_strictly(const char *mountpoint, bool as_json)
 {
 	struct question question = {.mountpoint = mountpoint};
 	json_auto_t *status = NULL;
 	pthread_t thread;
 
+	/* Another thread asks, because only the end of the process interrupts a call into the mount of a paused daemon. */
 	if (pthread_create(&thread, NULL, ask, &question))
 		return report(NULL, FSD_STRICT_UNKNOWN, "cannot start a thread", as_json);
 	if (!joins_in_time(thread))

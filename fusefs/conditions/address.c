@@ -34,7 +34,8 @@ static bool has_address(const json_t *status, const json_t *member)
 	return json_is_boolean(held);
 }
 
-/* The member whose addresses count: the leader, unless only others name any. NULL: the cluster has no floating address. */
+/* The member whose floating addresses the others should have too: the leader, unless only others name any. NULL: there are
+ * none. */
 static json_t *model_of(const json_t *status)
 {
 	json_t *model = leader_of(status);

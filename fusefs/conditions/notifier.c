@@ -1,4 +1,4 @@
-/* Would somebody be told? notify/cluster_state.h describes the topic. */
+/* The predicates about the notifiers: would a problem be reported? notify/cluster_state.h describes their topic. */
 #include "conditions/predicates.h"
 
 static bool has_notifier(const json_t *status, const json_t *member)

@@ -2,7 +2,7 @@
 #include <string.h>
 #include "conditions/predicates.h"
 
-/* Most causes name the machine themselves. */
+/* Adds an entry for the machine's failed visit of a tour. The message names the machine, unless the cause does. */
 static void report_visit(struct fsd_inquiry *q, const json_t *machine)
 {
 	const char *address = fsd_text_at(machine, "address");

@@ -138,10 +138,11 @@ static bool is_configured(const struct fsd *fs)
 static struct {
 	json_t *problem; /* the published one, or NULL */
 	uint64_t changed_ms;
-	bool is_bad; /* since then */
+	bool is_bad; /* there has been a problem since `changed_ms` */
 } last;
 
-/* Delays the beginning or the end of the problem in `topic`. Returns whether there is anything to publish.
+/* Debounces the "problem" in `topic`: delays its beginning on a leader, and its end elsewhere. Returns whether to publish
+ * the topic.
  *
  * A unit that restarts has no problem. Meanwhile the node has no topic, so the address does not move to it. */
 static bool steady(json_t *topic, bool leads)

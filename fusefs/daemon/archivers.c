@@ -201,7 +201,8 @@ json_t *fsd_archivers_answer(struct fsd *fs, const json_t *request)
 
 /* ---- the status --------------------------------------------------------------------------------- */
 
-/* The best state that a connected member reports, and that member; NULL if none reports. */
+/* Returns the connected member that reports the best state for the archiver with this `hash`, and sets `*state`. NULL: none
+ * reports. */
 static const struct rlog_member *best_report(const struct rlog_status *status, uint32_t hash,
 					     enum state *state)
 {

@@ -8,11 +8,13 @@
 
 #include "mount/mount.h"
 
-/* `runs_command` tells whether a command that moves with leadership may be running on this node. */
+/* Start and stop the task that waits for the end of a deposed instance. `runs_command` tells whether a command that moves
+ * with leadership may be running on this node. */
 void fsd_deposed_start(struct fsd *fs, bool (*runs_command)(void));
 void fsd_deposed_stop(void);
 
-/* walrepl's callback `admits_writers`. */
+/* May this leader admit writers? Not while an instance from before another node led may still run. walrepl's
+ * `admits_writers`. */
 bool fsd_deposed_has_ended(void *fs, const struct rlog_view *view);
 
 /* Does the node wait for the end of a deposed instance? */

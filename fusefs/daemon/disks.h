@@ -7,7 +7,7 @@
 
 struct fsd;
 
-/* [main thread] */
+/* Start and stop the task that tells the other members of this node's free space. [main thread] */
 void fsd_disks_start(struct fsd *fs);
 void fsd_disks_stop(void);
 

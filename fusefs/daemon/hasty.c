@@ -38,7 +38,7 @@ static bool is_named(const struct named *n, uint64_t now_ns)
 	return now_ns < n->until_ns && (!kill(n->pid, 0) || errno != ESRCH);
 }
 
-/* Has `status` name the process from now on. False: it does so already, or has no room. */
+/* Lists the process as hasty in `status` for NAMED_MS from now. False: it was listed already, or there is no room. */
 static bool name_process(pid_t pid, uint64_t now_ns)
 {
 	const struct named entry = {pid, now_ns + NAMED_MS * RLOG_NS_PER_MS};

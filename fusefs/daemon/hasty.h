@@ -12,7 +12,7 @@
 
 /* Begins a sample. Times are by rlog_clock_ns(). */
 void fsd_hasty_begin(uint64_t now_ns);
-/* As `each` of fsd_locktrace_on_attempts(). */
+/* Counts the call in the sample if it is a refused write lock. The callback `each` of fsd_locktrace_on_attempts(). */
 void fsd_hasty_hear(const struct wrep_lock_call *call);
 /* Advances the sample, with all calls up to `now_ns` heard. Returns the ms until its next step; FSD_TASK_IDLE: none is on. */
 int fsd_hasty_step(uint64_t now_ns);

@@ -7,7 +7,7 @@
 #include <jansson.h>
 #include "daemon/start.h"
 
-/* [main thread] */
+/* Start and stop the task that looks for such locks and members. [main thread] */
 void fsd_lock_mode_start(struct fsd *fs);
 void fsd_lock_mode_stop(void);
 

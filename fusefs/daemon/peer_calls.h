@@ -15,7 +15,7 @@
 #include "daemon/notes.h"
 #include "mount/mount.h"
 
-/* [main thread] */
+/* Start and stop the task that answers calls. [main thread] */
 void fsd_peer_calls_start(struct fsd *fs);
 void fsd_peer_calls_stop(void);
 

@@ -50,7 +50,7 @@ static enum host_kind kind_of(struct fsd *fs, const char *host)
 	return UNKNOWN_HOST;
 }
 
-/* The route to an address of this machine has that address as its source. */
+/* Is it an address of this machine? The route to such an address has that address as its source. */
 static bool is_own(const struct addrinfo *ai)
 {
 	AUTO_CLOSE const int fd = socket(ai->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);

@@ -10,7 +10,7 @@
  * that number. Call it before asking for the delegation, so that no retry can succeed unseen. */
 void fsd_refused_writer_begin(struct fsd *fs, struct fsd_locktrace *trace, pid_t tid,
 			      uint64_t number);
-/* As `each` of fsd_locktrace_on_attempts(). */
+/* Adds the call to the sample if it is the sampled thread's. The callback `each` of fsd_locktrace_on_attempts(). */
 void fsd_refused_writer_hear(const struct wrep_lock_call *call);
 /* Advances the sample, with all calls up to `now_ns` heard. Returns the milliseconds until its next
  * step, for which the trace has to stay on; FSD_TASK_IDLE: no sample is on. */

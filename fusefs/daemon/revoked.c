@@ -62,7 +62,7 @@ struct file {
 	uint64_t inode; /* first: the key */
 	uint64_t used_until_ms;
 	enum wrep_validity validity;
-	bool counts; /* the last look saw it too */
+	bool counts; /* the previous look saw it too, so its holders are named */
 	bool is_used, has_holder, has_writer;
 };
 
@@ -186,7 +186,8 @@ static int inspect_caller(const struct fsd_process *p, void *arg)
 	return fsd_process_descriptors(p, note_callers_file, arg);
 }
 
-/* Is the failed call a holder's? A stat also fails for a passer-by such as lsof, which counts if no holder is visible. */
+/* Does the call that has failed for process `failed_for` show that a holder uses the revoked file? A stat also fails for a
+ * passer-by such as lsof, which counts only if no holder is visible. */
 static bool is_use(const struct fsd_revoked *r, const struct file *file, pid_t failed_for)
 {
 	struct caller c = {.device = r->mounted.device, .inode = file->inode};
@@ -197,7 +198,7 @@ static bool is_use(const struct fsd_revoked *r, const struct file *file, pid_t f
 	return c.holds;
 }
 
-/* Fills `file` in. False: its handles are valid. */
+/* Are the handles of the inode `number` revoked? Then it fills `file` in, and continues what the last look has found. */
 static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
 {
 	const struct file *known = find_file(r, number);
@@ -228,7 +229,8 @@ static bool examine(struct fsd_revoked *r, uint64_t number, struct file *file)
 	return true;
 }
 
-/* Lists the revoked files that are open. 0 or -ENOMEM. One that begins to count makes a search of all processes due. */
+/* Lists the revoked files that are open. 0 or -ENOMEM. One that is seen for the second time makes a search of all processes
+ * due. */
 static int list_files(struct fsd_revoked *r, const struct handles *open)
 {
 	AUTO_FREE uint64_t *numbers = calloc(open->count + 1, sizeof(*numbers));
@@ -264,7 +266,7 @@ static struct handle *find_handle(const struct handles *handles, uint64_t number
 			    : NULL;
 }
 
-/* 0 or -ENOMEM. */
+/* Appends a copy of `handle`. 0 or -ENOMEM. */
 static int add_handle(struct handles *handles, const struct handle *handle)
 {
 	struct handle *grown = grow(handles->all, handles->count, sizeof(*grown));
@@ -341,7 +343,8 @@ static json_t *describe(const struct fsd_revoked *r, const struct handle *h,
 	return fsd_dead_handle_json(&dead);
 }
 
-/* Lists the dead handles. 0 or -ENOMEM. One that begins to count makes a search of all processes due. */
+/* Lists the handles that can never work again. 0 or -ENOMEM. One that is seen for the second time makes a search of all
+ * processes due. */
 static int list_dead_handles(struct fsd_revoked *r, struct handles *open, uint64_t listed_ticks)
 {
 	struct handles before = r->dead;
@@ -366,7 +369,7 @@ static int list_dead_handles(struct fsd_revoked *r, struct handles *open, uint64
 	return rv;
 }
 
-/* 0 or -ENOMEM. */
+/* Updates the lists of revoked files and dead handles from all open handles. 0 or -ENOMEM. */
 static int list_all(struct fsd_revoked *r)
 {
 	const uint64_t listed_ticks = fsd_ticks_now();
@@ -432,7 +435,7 @@ static void note_descriptor(const struct fsd_open_file *open_file, void *arg)
 	}
 }
 
-/* Fills `s->one` in. The daemon and its guard hold nothing. 0 or -errno. */
+/* Notes in `s->one` which revoked files or previous mounts the process holds. Skips the daemon and its guard. 0 or -errno. */
 static int inspect(const struct fsd_process *p, struct search *s)
 {
 	int rv;
@@ -630,7 +633,8 @@ json_t *fsd_revoked_files_json(struct fsd_revoked *r)
 	return json_deep_copy(r->listed);
 }
 
-/* Writes an event and a line in the daemon log. With `options`, the line also goes to the user who mounts. */
+/* Reports holders of revoked handles in an event and in the daemon log. With `options`, the line also goes to the user who
+ * mounts. */
 static void tell_held(struct fsd_revoked *r, const struct fsd_options *options, const char *what,
 		      const char *who)
 {
@@ -726,7 +730,7 @@ static int signal_if_holder(const struct fsd_process *p, void *arg)
 	return 0;
 }
 
-/* Signals the holders that are due. Process 1 is spared: the daemon would end with it. */
+/* Sends SIGTERM or SIGKILL to each holder whose time has come. Process 1 is spared: the daemon would end with it. */
 static void terminate_due(struct fsd_revoked *r)
 {
 	for (size_t i = 0; i < r->holders.count; i++) {
@@ -779,7 +783,6 @@ static pid_t own_pid_in_proc(void)
 								  : getpid();
 }
 
-/* The first search leaves the mappings out, so that nothing can block the start. */
 void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options)
 {
 	struct fsd *fs = r->fs;
@@ -803,6 +806,7 @@ void fsd_revoked_start(struct fsd_revoked *r, const struct fsd_options *options)
 	}
 	fsd_former_save(r->former, fs->daemon->state_fd);
 	publish(r);
+	/* The first search has left the mappings out, so that nothing can block the start. */
 	r->reads_mappings = true;
 	fsd_task_start(&r->task, FSD_ON_WORKER, look, r, LOOK_MS);
 }

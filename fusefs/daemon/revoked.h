@@ -11,7 +11,7 @@
 
 struct fsd_revoked;
 
-/* NULL: out of memory. It lives as long as the process. */
+/* Creates the registry, which lives as long as the process. NULL: out of memory. */
 struct fsd_revoked *fsd_revoked_new(struct fsd *fs);
 
 /* Records the new mount for the next one, names the holders of previous mounts in a notice, and starts the

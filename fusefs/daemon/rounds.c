@@ -54,7 +54,8 @@ static bool is_settling(const json_t *status)
 	       fsd_conditions_find(status, "reads-stale", own);
 }
 
-/* Makes one round. While anything is amiss, each round asks the voters, so that a repair shows soon. */
+/* Judges this node, and tells its conditions to the members. While anything is amiss, each round asks the voters, so that a
+ * repair shows soon. */
 static int go_round(void *arg)
 {
 	const struct fsd_monitor *m = arg;

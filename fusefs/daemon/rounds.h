@@ -5,7 +5,7 @@
 
 #include "mount/mount.h"
 
-/* Call both while the monitor runs. [main thread] */
+/* Start and stop the task that judges this node every second. Call both while the monitor runs. [main thread] */
 void fsd_rounds_start(struct fsd *fs);
 void fsd_rounds_stop(void);
 

@@ -38,7 +38,8 @@ void fsd_run_history_note(const char *node)
 	note(node, (uint64_t)time(NULL));
 }
 
-/* Returns the entry of `runs` for a report that says "running", as a new reference. */
+/* Continues the run of a report that says "running", or begins a new one after a failure. Notes it in the history once it
+ * has lasted STEADY_MS. Returns its entry for `runs`, as a new reference. */
 static json_t *continue_run(const json_t *report) REQUIRES(lock)
 {
 	const char *node = fsd_text_at(report, "node");
@@ -117,7 +118,7 @@ static json_t *load(const struct fsd *fs)
 								  : NULL;
 }
 
-/* What the setting should be, as a new object. */
+/* Merges the `stored` setting with the runs that this node has noted: the later time for each member, as a new object. */
 static json_t *merge(const json_t *stored, const struct rlog_status *status)
 {
 	json_t *all = json_object();
@@ -171,7 +172,7 @@ static void written(struct wrep_op *op, int result)
 	is_writing = false;
 }
 
-/* Begins the history on a cluster's only member. All others are younger, so only this one may have run the application. */
+/* Begins the history on a cluster's only member, with the time 0 for itself: it may have run the application before. */
 static void begin_alone(const struct rlog_member *self)
 {
 	json_auto_t *id = fsd_hex_json(8, self->id);

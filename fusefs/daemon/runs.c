@@ -166,7 +166,8 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 		slot->until_ms = 0;
 }
 
-/* Reads the orders and notes the permission under one lock. `is_in_place`: without an order, the command may start. */
+/* Returns the orders to stop for this `run`, and notes under the same lock whether its command may start. `is_in_place`: it
+ * may, unless there is an order. */
 static struct orders admit(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
 			   uint64_t led_term, bool is_in_place)
 {

@@ -32,7 +32,7 @@
  * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that. */
 json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller);
 
-/* A connection to the status socket ends. */
+/* Forgets the `run` of a connection to the status socket, which has ended. */
 void fsd_runs_hung_up(const struct fsd_caller *caller);
 
 /* Gives the order "moving" for so long, while this node leads in `term`. It replaces an earlier one; term 0 ends that. */

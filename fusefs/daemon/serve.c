@@ -1,19 +1,21 @@
 /* The daemon's main loop, and its end.
  *
- * The loop sleeps until a signal asks it to stop, the table of mounts changes, or somebody wakes it. It ends when the visible mount is gone and
- * no application has a file open: `umount` refuses while one has, `umount -l` does not, and then the
- * applications go on until they close their files, but not as the leader's (handover.c), nor with what they
- * were writing under a rollback journal (wrep_unmounted()).
+ * The loop sleeps until a signal asks it to stop, the table of mounts changes, or somebody wakes it. It ends when the
+ * visible mount is gone and no application has a file open. After `umount -l`, applications go on until they close their files.
+ * But the node hands leadership over (handover.c), and their transactions with a rollback journal end (wrep_unmounted()).
  *
- * The end, in order: `run` stops the application; leadership goes to another node, so that the others do not wait for an election;
- * the control socket closes; what applications change is refused; walrepl stops, while the session still
- * answers its own requests, and those that read; then the visible mount goes; then these are refused as well,
- * walrepl closes, and the clone and the session go.
+ * The shutdown, in order:
+ *
+ *   1. `run` stops the application.
+ *   2. Leadership goes to another node, so that the others do not wait for an election.
+ *   3. The control socket closes, and applications' changes are refused.
+ *   4. walrepl stops. The FUSE session still answers walrepl's own requests, and applications' reads.
+ *   5. The visible mount goes, and all requests are refused.
+ *   6. walrepl closes, and the clone and the session go.
  *
  * The visible mount goes that late because of rollback journals. SQLite finds them by their path. A reader
- * that does not see a -journal takes what a writer left half done for committed, and a writer whose -journal is
- * not where he made it cannot finish. So the names stay until walrepl has taken back whatever is not
- * committed.
+ * that does not see a -journal takes what a writer left half done for committed, and a writer whose -journal has gone cannot
+ * finish. So the names stay until walrepl has rolled back whatever is not committed.
  */
 #include "daemon/serve.h"
 
@@ -127,7 +129,7 @@ static void deadline_met(void)
 
 /* ---- the loop ----------------------------------------------------------------------------------- */
 
-/* What the loop has beside the mount. */
+/* The sockets that the daemon serves besides the mount. */
 struct serving {
 	int control_fd;
 	struct fsd_server *control, *status;

@@ -4,8 +4,8 @@
 
 #include "mount/mount.h"
 
-/* Serve until a signal, an unmount or a failure ends it, then shut down in order. The process's
- * exit code. SIGTERM, SIGINT and SIGHUP are blocked in all threads. */
+/* Serves until a signal, an unmount or a failure, and then shuts down in order. Returns the process's exit code. SIGTERM,
+ * SIGINT and SIGHUP must be blocked in all threads. */
 int fsd_serve(struct fsd *fs, int control_fd);
 
 #endif

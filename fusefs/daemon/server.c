@@ -95,7 +95,7 @@ static void hang_up(struct connection *c)
 
 /* ---- answering ------------------------------------------------------------------------------------ */
 
-/* Replaces the request by the text of its answer, which is NULL when out of memory. */
+/* Answers the connection's request, and leaves the answer in `c->text`, which is NULL when out of memory. */
 static void work(struct connection *c)
 {
 	const struct fsd_service *service = c->server->service;

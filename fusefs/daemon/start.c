@@ -94,7 +94,8 @@ static int open_top(const struct fsd *fs)
 	return openat(fs->daemon->state_fd, TOP, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 }
 
-/* Open fs->top_fd, and see to it that the data directory is root's alone. 0 or -errno with one line. [while it starts] */
+/* Opens `fs->top_fd`, creating that directory if it is missing, and restricts the data directory to root. 0, or -errno with
+ * one line. [while it starts] */
 static int top_open(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 {
 	int rv = 0;
@@ -238,7 +239,7 @@ static int begin_cluster(struct fsd_start *st)
 	return rv;
 }
 
-/* Sets what checks.c demands of the next start. */
+/* Notes in `identity` whether later starts require a secret (checks.c). Warns if --insecure ends that. */
 static void note_secret(const struct fsd_options *options, struct fsd_identity *identity)
 {
 	if (identity->had_secret && options->encryption.insecure)
@@ -510,7 +511,8 @@ static int start_replication(struct fsd_start *st)
 	return rv;
 }
 
-/* Says that leadership stays as before an upgrade: a program may start on the leader, or rely on refusals elsewhere. */
+/* Tells the user if leadership does not follow writers because the node is from before that option. Its programs may rely on
+ * that. */
 static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 {
 	if (!fs->daemon->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)

@@ -27,14 +27,14 @@ enum fsd_role { FSD_ROLE_UNSET, FSD_ROLE_VOTER, FSD_ROLE_STANDBY, FSD_ROLE_TIEBR
 
 /* How the node takes part in its cluster. */
 struct fsd_member_options {
-	const char *listen;    /* NULL: not given */
-	const char *advertise; /* where others dial what listens at `listen`; NULL: there */
+	const char *listen;		     /* NULL: not given */
+	const char *advertise;		     /* the address that other nodes dial; NULL: `listen` */
 	const char *join[FSD_PEERS_MAX + 1]; /* NULL-terminated */
 	struct rlog_token token;	     /* `expires` 0: none */
 	enum fsd_role role;
 	uint64_t replace_after_ms; /* 0: the default; WREP_NEVER */
 	const char *zone;	   /* NULL: it is not known */
-	unsigned voters;	   /* how many a cluster that this node begins is to have; 0: all */
+	unsigned voters;	   /* of a cluster that this node founds; 0: all members vote */
 };
 
 /* How its connections to other nodes are protected (encryption.h). */
@@ -42,7 +42,7 @@ struct fsd_encryption_options {
 	const char *tls;    /* the directory of the certificates, or NULL */
 	const char *secret; /* the file with the cluster's secret, or NULL */
 	bool tls_also_plain;
-	bool insecure; /* plain TCP between machines is what is wanted */
+	bool insecure; /* the operator accepts plain TCP between machines */
 };
 
 /* What is passed on to walrepl. */
@@ -97,9 +97,8 @@ struct fsd_options {
 	struct fsd_raft_options raft;
 };
 
-/* Check everything, then make what is missing, then mount. 0: serve.c may run, with `*control_fd`.
- * -errno with one line that names the remedy: nothing is mounted, and if a check failed nothing was
- * changed on disk. */
+/* Starts the node: checks everything, creates what is missing, and mounts. 0: fsd_serve() may run, with `*control_fd`.
+ * Otherwise -errno with one line that names the remedy: nothing is mounted, and a failed check has changed nothing on disk. */
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE]);
 

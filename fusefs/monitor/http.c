@@ -135,7 +135,7 @@ static struct answer json(char *text)
 	return (struct answer){MHD_HTTP_OK, "application/json", text};
 }
 
-/* Consumes `value`. */
+/* An answer with `value` as its JSON body. Consumes `value`. */
 static struct answer dumped(json_t *value)
 {
 	char *text = json_dumps(value, JSON_COMPACT);
@@ -214,7 +214,7 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 					 "/status, /quorum, /events or /history\n");
 }
 
-/* As MHD_AccessHandlerCallback. */
+/* Answers one HTTP request: libmicrohttpd's MHD_AccessHandlerCallback. Only GET and HEAD are allowed. */
 static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connection,
 				       const char *url, const char *method, const char *version,
 				       const char *data, size_t *data_size, void **state)

@@ -26,12 +26,12 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct stat known_file GUARDED_BY(lock);
 static struct fsd_installed known GUARDED_BY(lock);
 
-/* The path given to exec is better where it stays valid: an upgrade may switch a symbolic link in it. */
 void fsd_installed_init(void)
 {
 	// NOLINTNEXTLINE(performance-no-int-to-ptr): getauxval() returns an address as a number
 	const char *given = (const char *)getauxval(AT_EXECFN);
 
+	/* The path given to exec is better where it stays valid: an upgrade may switch a symbolic link in it. */
 	if (given && given[0] == '/' && strncmp(given, "/proc/", strlen("/proc/")) != 0)
 		snprintf(path, sizeof(path), "%s", given);
 	else if (readlink("/proc/self/exe", path, sizeof(path) - 1) < 0)

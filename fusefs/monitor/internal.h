@@ -11,7 +11,8 @@ void fsd_readings_clear(struct fsd_readings *r);
 /* Waits for the readings that were abandoned, and abandons no more. [main thread] */
 void fsd_readings_stop(void);
 
-/* The watch over the disk of the data directory. `state_fd` is DATA/.dqlitefs. [start and stop: main thread] */
+/* Create, start and stop the task that watches whether the data directory's disk answers. `state_fd` is DATA/.dqlitefs.
+ * [start and stop: main thread] */
 struct fsd_disk *fsd_disk_new(void); /* NULL: out of memory */
 void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd);
 void fsd_disk_stop(struct fsd_disk *d);
@@ -40,7 +41,7 @@ json_t *fsd_archives_json(int state_fd);
  * up-to-date status. */
 void fsd_archives_follow(int state_fd, const json_t *archivers);
 
-/* The watch over the application and the archivers that the cluster expects. */
+/* Creates the state for fsd_expectations_look(), which watches the application and the archivers. */
 struct fsd_expectations *fsd_expectations_new(
 	const struct fsd_monitor *m); /* NULL: out of memory */
 /* Checks what the cluster expects to run, and raises events. Call it once a second. [watch.c's task] */

@@ -31,7 +31,7 @@ static void count(FILE *out, const char *name, uint64_t value, const char *help)
 	fprintf(out, "dqlitefs_%s %" PRIu64 "\n", name, value);
 }
 
-/* A duration under its conventional name NAME_seconds, and as NAME_milliseconds, which release 0.1.0 has. */
+/* Writes a duration as the metric NAME_seconds, and also as NAME_milliseconds, which release 0.1.0 has. */
 static void duration(FILE *out, const char *name, uint64_t ms, const char *help)
 {
 	char full[64], old_help[128];
@@ -59,7 +59,7 @@ static void label(FILE *out, const char *name, const char *bytes)
 	fputc('"', out);
 }
 
-/* The metrics that a node has from its start. */
+/* Writes the metrics "leader", "leader_known" and "ready", which a node has from its start. */
 static void write_readiness(FILE *out, const struct rlog_view *view, bool ready)
 {
 	number(out, "leader", view->role == RLOG_LEADER, "Whether this node is the leader.");
@@ -179,7 +179,7 @@ static void write_delegations(FILE *out, const struct fsd_readings *r)
 	      "Write delegations that this node has recalled as the leader.");
 }
 
-/* The name and the member's labels, without the closing brace. */
+/* Writes the metric's name and the member's labels, without the closing brace. */
 static void start_member(FILE *out, const char *name, const struct rlog_member *m)
 {
 	fprintf(out, "dqlitefs_%s{node=\"%08" PRIx64 "\",", name, m->id);
@@ -271,7 +271,7 @@ static void write_databases(FILE *out, const struct fsd_readings *r)
 	}
 }
 
-/* One field of each archive, as dqlitefs_archive_FIELD. */
+/* Writes one field of each archive, as the metric dqlitefs_archive_FIELD. */
 static void write_archive_field(FILE *out, const json_t *archives, const char *field,
 				const char *help)
 {
@@ -302,7 +302,7 @@ static void write_archives(FILE *out, const json_t *archives)
 		"Lines of history in the same place that this cluster does not continue.");
 }
 
-/* The status names a limited number of processes, which bounds the number of series. */
+/* Writes the metrics of revoked handles. The status names a limited number of processes, which bounds the number of series. */
 static void write_revoked(FILE *out, const struct fsd_readings *r)
 {
 	const json_t *revoked = json_object_get(r->revoked, "revoked");
@@ -432,7 +432,7 @@ static void write_conditions(FILE *out, const json_t *conditions)
 	}
 }
 
-/* `verdict` is that of the status; NULL: unknown. */
+/* Writes a series for each verdict, with 1 for the status' `verdict`. NULL stands for "unknown". */
 static void write_verdict(FILE *out, const char *verdict)
 {
 	static const char *const verdicts[] = {"ok", "warning", "critical", "unknown"};
@@ -443,7 +443,7 @@ static void write_verdict(FILE *out, const char *verdict)
 			!strcmp(verdict ? verdict : "unknown", verdicts[i]));
 }
 
-/* `tour` is that of the status. A time that is unknown has no series. */
+/* Writes the metrics of the status' `tour`: its result, and when the application last ran on each member, if that is known. */
 static void write_tour(FILE *out, const json_t *tour)
 {
 	describe(

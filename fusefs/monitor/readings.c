@@ -102,7 +102,7 @@ static bool await(struct job *job, struct fsd_trouble *trouble)
 	return false;
 }
 
-/* Would one more thread only join those that wait? */
+/* Does the node still hang, while an abandoned thread waits for the same readings? Another one would only wait too. */
 static bool is_futile(const struct fsd_monitor *m, const struct fsd_readings *r,
 		      struct fsd_trouble *trouble)
 {

@@ -162,7 +162,7 @@ static json_t *log_json(const struct rlog_status *status)
 			 fsd_number_json(status->log_bytes));
 }
 
-/* Levels of formats (format.h); what all members read is known to the leader. */
+/* The status' "format": the format levels (format.h). Only the leader knows which one all members read. */
 static json_t *format_json(const struct rlog_status *status)
 {
 	return json_pack("{s:o, s:o, s:o, s:o}", "reads", fsd_number_json(status->format_reads),

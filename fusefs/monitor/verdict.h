@@ -9,7 +9,7 @@
 void fsd_verdict_add(json_t *status, const char *mountpoint);
 /* Forgets the conditions that the judged `status` does not list. */
 void fsd_verdict_forget_others(const json_t *status);
-/* Consumes an answer to "quorum". */
+/* Keeps an answer to "quorum", which it consumes, for later calls of fsd_verdict_add(). */
 void fsd_verdict_keep_quorum(json_t *quorum);
 
 #endif

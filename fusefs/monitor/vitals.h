@@ -15,8 +15,8 @@
 #define FSD_STUCK_BUSY_SECONDS 50u
 
 struct fsd_stall {
-	unsigned handler_s; /* a handler has run for so long */
-	unsigned pending_s; /* a request has been pending for so long */
+	unsigned handler_s; /* the longest that a handler has been running */
+	unsigned pending_s; /* the longest that a request has been pending */
 	/* The node has been idle for so long: it serves, has a leader and disk space, waits for no majority, and yet
 	 * neither receives nor applies anything. */
 	unsigned idle_s;
@@ -30,7 +30,7 @@ unsigned fsd_stall_seconds(const struct fsd_stall *s);
 
 /* ---- the watchdog ------------------------------------------------------------------------------- */
 
-/* NULL: out of memory. */
+/* Creates the watchdog, and does not start it. NULL: out of memory. */
 struct fsd_vitals *fsd_vitals_new(const struct fsd_monitor *m);
 
 /* Start and stop the watchdog. [main thread] */

@@ -1,7 +1,7 @@
 /* Looks at the node every second, and tells what has changed (events.h): who leads, the members, the databases, the disk,
  * damage, the certificate. It also stops a node from serving once that was removed from the cluster.
  *
- * Changes of the lead are told at once. Where it moves many times a minute, as the writers do, one event stands for several.
+ * A change of leader is told at once. Where leadership follows writers many times a minute, one event stands for several.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -168,18 +168,18 @@ static void listing_look(struct listing *l)
 
 /* The leadership, as the loop of raftlog has last reported it. */
 struct lead {
-	uint64_t leader, term; /* this node is one when it may write */
+	uint64_t leader, term; /* this node counts as the leader once it may write */
 	uint64_t since_ms;
-	uint64_t last;	     /* the last one that was one */
-	unsigned moves;	     /* to another one, since the last event */
-	const char *given;   /* why this node hands it over; NULL: it does not */
-	bool asked, forsook; /* a program here wanted it; a majority did not answer this node */
+	uint64_t last;	     /* the latest leader, also while there is none */
+	unsigned moves;	     /* changes of leader since the last event */
+	const char *given;   /* why this node hands over; NULL: it does not */
+	bool asked, forsook; /* this node asked to lead; it stepped down without a majority */
 };
 
 struct member {
 	struct rlog_member now;
-	unsigned gone, lags; /* for so many looks; TOLD: and that was told */
-	bool is_closed;	     /* its port, as last told */
+	unsigned gone, lags; /* for how many looks in a row; TOLD once there was an event */
+	bool is_closed;	     /* its port was closed, by the last event */
 };
 
 struct fsd_watch {

@@ -29,13 +29,13 @@ json_t *fsd_notify_own_fact(const json_t *status, const char *topic)
 
 /* ---- conditions --------------------------------------------------------------------------------- */
 
-/* This machine's own failure is left out, because a message that arrives has ended it. */
 json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 {
 	const json_t *all = json_object_get(status, "conditions");
 	json_t *list = json_array(), *c;
 	size_t i;
 
+	/* This machine's own failure is left out, because a message that arrives has ended it. */
 	json_array_foreach(all, i, c)
 	{
 		if (!fsd_says_at(c, "name", FAILED) || node_of(c) != node_of(status))
@@ -55,12 +55,12 @@ static bool is_critical(const json_t *condition)
 	return fsd_says_at(condition, "severity", "critical");
 }
 
-/* Failed commands do not count, so that their machines try to send the good news. */
 enum fsd_notify_level fsd_notify_level(const json_t *conditions)
 {
 	json_t *c;
 	size_t i;
 
+	/* Failed commands do not count, so that their machines try to send the good news. */
 	json_array_foreach(conditions, i, c)
 	{
 		if (!fsd_says_at(c, "name", FAILED))

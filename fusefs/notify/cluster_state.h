@@ -26,7 +26,8 @@ json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint);
 /* The worst of these conditions, for the key "level". */
 enum fsd_notify_level fsd_notify_level(const json_t *conditions);
 
-/* Fills `out`. `last` has the last "notify" fact of each other node, by node ID, and may be NULL. */
+/* Fills `out` with the problems and the other notifiers' state. `last` has the last "notify" fact of each other node, by
+ * node ID, and may be NULL. */
 void fsd_notify_see(const json_t *status, const json_t *conditions, const json_t *last,
 		    struct fsd_notify_cluster_state *out);
 

@@ -79,7 +79,8 @@ struct fsd_notify_policy {
 	enum fsd_notify_level told_level;
 };
 
-/* Takes a look at the monotonic time `now_ms`. Unless the result is FSD_NOTIFY_NOTHING, send, and call fsd_notify_sent(). */
+/* Decides whether this machine has to send a message at the monotonic time `now_ms`, and returns why. Unless that is
+ * FSD_NOTIFY_NOTHING, send it, and call fsd_notify_sent(). */
 enum fsd_notify_reason fsd_notify_decide(struct fsd_notify_policy *p,
 					 const struct fsd_notify_cluster_state *observed,
 					 uint64_t now_ms);

@@ -90,7 +90,6 @@ static const char *find_rejection(const struct fsd_job *job, const json_t *statu
 	return NULL;
 }
 
-/* `recover` makes a new cluster, but the invitation keeps its ID. */
 bool fsd_await_contact(struct fsd_job *job)
 {
 	const uint64_t until_ms = rlog_clock_ms() + CONTACT_MS;
@@ -105,6 +104,7 @@ bool fsd_await_contact(struct fsd_job *job)
 			return fsd_setup_fail(
 				"this machine was removed from the cluster: run '%s --undo', and then join again with another member's invitation",
 				fsd_job_command(job, "setup"));
+		/* `recover` makes a new cluster, but the invitation keeps its ID. */
 		if (rejection)
 			return fsd_setup_fail(
 				"%s. If you have recovered the cluster there, this machine still has the "
@@ -135,8 +135,8 @@ static const char *awaited_state(const struct fsd_job *job)
 	return job->plan.of[FSD_PLAN_HEALTH] ? "is healthy" : "runs";
 }
 
-/* Does this change leave the node and `run` alone? Then it can neither start nor stop the application. After an unfinished run,
- * those two may still have options that have never worked. */
+/* Does this change of options leave those of the node and of `run` alone? Then it can neither start nor stop the
+ * application. False after an unfinished run, because those two may still have options that have never worked. */
 static bool changes_only_others(const struct fsd_job *job)
 {
 	const char *const *recorded = job->record.of;

@@ -1,4 +1,4 @@
-/* The way there of bound.h. */
+/* Moves directories into the mount, and binds them to their paths. See bound.h. */
 #include "setup/bound.h"
 
 #include <fcntl.h>
@@ -201,7 +201,6 @@ bool fsd_bound_import(struct fsd_job *job)
 	return true;
 }
 
-/* One write of the record makes the mount current for all directories. */
 bool fsd_bound_finish_move(struct fsd_job *job)
 {
 	const char *const *pending = fsd_places_pending(job);
@@ -212,6 +211,7 @@ bool fsd_bound_finish_move(struct fsd_job *job)
 		if (!b->is_ready)
 			fsd_job_announce(job, "bind %s to %s", b->source, b->path);
 	fsd_plan_add(&job->plan, FSD_PLAN_BOUND, pending);
+	/* One write of the record makes the mount current for all directories. */
 	if ((*pending || job->stage != FSD_STAGE_MOVED) && !fsd_job_enter(job, FSD_STAGE_MOVED))
 		return false;
 	if (job->request->is_dry_run || !fsd_places_bindings(job)->path[0])

@@ -1,4 +1,4 @@
-/* The checks of bound.h. */
+/* Checks the directories that are to be bound, before anything moves. See bound.h. */
 #include <libgen.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -103,7 +103,8 @@ static bool is_new(const struct fsd_job *job, const struct fsd_binding *b)
 			     b->path);
 }
 
-/* Is the directory around it added now? A path that was left while it lay outside may be a file. */
+/* Does this run add the replicated directory that contains the left path `b`? A path that was left while it lay outside may
+ * be a file. */
 static bool comes_inside(const struct fsd_job *job, const struct fsd_binding *b)
 {
 	const char *around = fsd_places_around(job, b->path);

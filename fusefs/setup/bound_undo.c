@@ -1,4 +1,6 @@
-/* The ways back of bound.h. Each export lies beside its directory, so one rename puts it in place on any file system. */
+/* Returns the bound directories and the left folders to their paths, for an undo. See bound.h.
+ *
+ * Each export lies beside its directory, so one rename puts it in place on any file system. */
 #include <fcntl.h>
 #include <libgen.h>
 #include <string.h>

@@ -1,5 +1,5 @@
-/* Makes the plan of a run from the machine's record, the invitation, the options and the defaults, in rising rank except for
- * the defaults. So a later run needs only the options that change. */
+/* Makes the plan of a run. The options override the invitation, and that overrides the machine's record. Defaults fill the
+ * rest. So a later run needs only the options that change. */
 #ifndef FUSEFS_SETUP_CHOICES_H
 #define FUSEFS_SETUP_CHOICES_H
 

@@ -14,8 +14,6 @@
 #include "scope.h"
 #include "setup/interrupt.h"
 
-/* In a child, because a copy may change its mount namespace. The child does not get our stdout, because it would fail there
- * after a lost connection. */
 bool fsd_setup_copy(const struct fsd_job *job, const char *below, const char *plain, bool imports)
 {
 	const struct fsd_part part = {fsd_setup_text("%s%s", below, below[0] ? "/" : ""), true};
@@ -29,6 +27,8 @@ bool fsd_setup_copy(const struct fsd_job *job, const char *below, const char *pl
 	if (fsd_client_find(job->mountpoint, path, &mount))
 		return false;
 	fflush(stdout);
+	/* A child copies, because that may change its mount namespace. The child does not get our stdout, because it would
+	 * fail there after a lost connection. */
 	pid = fork();
 	if (!pid) {
 		prctl(PR_SET_PDEATHSIG, SIGKILL);

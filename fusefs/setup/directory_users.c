@@ -120,8 +120,9 @@ static int find_engine_client(const struct fsd_process *process, void *arg)
 		       : 0;
 }
 
-/* A unit can wrap a container, or a program in a login session. One without a process can also wrap a program of another unit, as with
- * supervisorctl. Only its stop shows whether this is one of those. */
+/* Might the application's unit be a wrapper that has started this process? A unit can wrap a container, or a program in a
+ * login session. One without a process can also wrap a program of another unit, as with supervisorctl. Only its stop shows
+ * that. */
 static bool may_wrap(struct survey *s, const struct fsd_workload *w,
 		     const struct fsd_manager *manager)
 {
@@ -285,7 +286,7 @@ static struct wording wording_of(const struct survey *s, const struct bystander 
 			: "restart it."};
 }
 
-/* A further line, if the bystander could be a member of the application. */
+/* A line of advice on adding the process's unit or container to the application; "" if that is not possible. */
 static const char *how_to_take_in(const struct survey *s, const struct bystander *b)
 {
 	const enum fsd_plan_key key = b->manager.container ? FSD_PLAN_CONTAINER : FSD_PLAN_SERVICE;

@@ -12,7 +12,7 @@
 /* The content, which lasts as long as the process; NULL with errno set. */
 const char *fsd_setup_file_read(const char *path);
 
-/* These return false after a line. Writing creates the missing directories above the file. */
+/* Replace a file atomically, creating its missing directories; or remove it. Both return false after a line. */
 bool fsd_setup_file_write(const char *path, const char *text);
 bool fsd_setup_file_remove(const char *path);
 
@@ -20,7 +20,8 @@ bool fsd_setup_file_remove(const char *path);
  * client/safe_path.h applies. Returns the descriptor, or -1 after a line. */
 int fsd_setup_parent_open(const char *path);
 
-/* These follow the rule of client/safe_path.h, and return false after a line. */
+/* Creates the missing directories above `path`. This and the next two follow client/safe_path.h, and return false after a
+ * line. */
 bool fsd_setup_make_parents(const char *path);
 /* Creates a directory. It may exist, but not as a symbolic link. */
 bool fsd_setup_make_directory(const char *path, mode_t mode);
@@ -42,15 +43,15 @@ const char *fsd_setup_conf_checksum(const char *lines);
 enum fsd_setup_conf {
 	FSD_CONF_MISSING,
 	FSD_CONF_CURRENT,	  /* setup wrote these lines */
-	FSD_CONF_CURRENT_EDITED,  /* it did, and an operator has edited them since */
+	FSD_CONF_CURRENT_EDITED,  /* setup wrote these lines, and an operator has edited them */
 	FSD_CONF_OUTDATED,	  /* setup wrote other lines */
-	FSD_CONF_OUTDATED_EDITED, /* the same, edited */
-	FSD_CONF_FOREIGN,	  /* or unreadable */
+	FSD_CONF_OUTDATED_EDITED, /* setup wrote other lines, and an operator has edited them */
+	FSD_CONF_FOREIGN,	  /* setup did not write it, or cannot read it */
 };
 
 enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines);
 
-/* Returns false after a line. */
+/* Writes a configuration file: a first line with the checksum of `lines`, and then those. Returns false after a line. */
 bool fsd_setup_conf_write(const char *path, const char *lines);
 
 #endif

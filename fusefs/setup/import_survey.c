@@ -185,7 +185,8 @@ static void fail(void *survey, const char *path, int error)
 		refuse(survey, path, strerror(error));
 }
 
-/* The directory may be missing. False after a line. */
+/* Checks and counts the files of the replicated directory `place`, or its restored ones. It may be missing. False after a
+ * line. */
 static bool survey_tree(struct survey *s, const char *place)
 {
 	const char *restored = fsd_restored_find(s->job, place),

@@ -43,14 +43,15 @@ const char *const *fsd_places_pending(const struct fsd_job *job);
 /* Has an addition to a finished setup begun, but not ended? An undo takes back only that. */
 bool fsd_places_is_adding(const struct fsd_job *job);
 
-/* Is this the machine that moves its files into the cluster, or out of it? */
+/* Is this the machine whose files of `b` move into the cluster, or out of it? */
 bool fsd_places_imports(const struct fsd_job *job, const struct fsd_binding *b);
 
 /* Does this node's copy have the complete source of that directory? */
 bool fsd_places_is_in_cluster(const struct fsd_job *job, const struct fsd_binding *b);
 
-/* For a replicated directory: are the mount's files the current ones, and where is the original, if anywhere? */
+/* Has the replicated directory moved into the mount, so that the mount's files are the current ones? */
 bool fsd_places_is_moved(const struct fsd_job *job, const char *directory);
+/* Where the original of a replicated directory was moved aside, if anywhere. */
 const char *fsd_places_aside(const struct fsd_job *job, const char *directory);
 
 /* A replicated path other than the mount point, relative to the top of the mount. */

@@ -79,7 +79,7 @@ static void add_named(const struct fsd_plan *plan)
 				add(key, name, NULL);
 }
 
-/* The user of the destination `like`, if it has one, at the host of a node's address. */
+/* An ssh destination for the node at `address`: its host, with the user of the destination `like` if that has one. */
 static const char *destination_at(const char *address, const char *like)
 {
 	char host[FSD_ADDRESS_SIZE] = "", port[FSD_ADDRESS_SIZE];
@@ -89,7 +89,8 @@ static const char *destination_at(const char *address, const char *like)
 	return fsd_setup_text("%.*s%s", at ? (int)(at + 1 - like) : 0, like, host);
 }
 
-/* The destination of a machine whose address has changed. It stays, unless it is the previous address itself. */
+/* The ssh destination of a machine whose node has moved from `previous` to `address`: `name`, unless that is the previous
+ * host. */
 static const char *renamed(const char *name, const char *previous, const char *address)
 {
 	return strcmp(name, destination_at(previous, name)) ? name : destination_at(address, name);
@@ -235,7 +236,7 @@ static bool join(const struct fsd_job *job, struct other *o, const char *invitat
 	return fsd_remote_setup_run(&o->remote, arguments, invitation);
 }
 
-/* The invitation as it will be, but without the secret. */
+/* The invitation for a dry run on another machine: as it will be, but without the secret. */
 static const char *draft(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
@@ -290,7 +291,7 @@ static void check(struct fsd_job *job, struct other *o)
 	take_warnings(o);
 }
 
-/* Is the machine that `lost` was at now the member at `address`? Then it becomes that one's entry. */
+/* Asks the member at `address` through ssh whether it is the machine `lost` with a new address. If so, updates that entry. */
 static bool has_moved_to(struct fsd_job *job, struct other *lost, const char *address)
 {
 	const struct other kept = *lost;
@@ -364,7 +365,7 @@ static void warn_of_default_disk(struct fsd_job *job, const struct other *o)
 
 /* ---- the steps ---------------------------------------------------------------------------------- */
 
-/* Fails if a machine is in that state, after the errors of each. */
+/* Checks that no machine is in `state`. Otherwise prints the errors of each, and a line with `problem`, and returns false. */
 static bool none_is(unsigned state, const char *problem)
 {
 	const char *names = NULL;
@@ -590,11 +591,11 @@ static bool roll_back(const struct fsd_job *job, struct other *o)
 			      fsd_job_command(job, "setup"));
 }
 
-/* The last one first: it is the one that has failed, and each machine can leave only while all others answer. */
 bool fsd_remote_machines_roll_back(struct fsd_job *job)
 {
 	bool are_back = true;
 
+	/* The last one goes first: it is the one that has failed, and each machine can leave only while all others answer. */
 	for (;;) {
 		struct other *last = NULL;
 

@@ -80,7 +80,7 @@ static int remove_socket(void *ctx, struct fsd_entry *e)
 	return 0;
 }
 
-/* The copy that follows reports what cannot be read. */
+/* Ignores an entry that cannot be read, because the copy that follows reports it. */
 static void ignore(void *ctx, const char *path, int error)
 {
 }

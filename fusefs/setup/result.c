@@ -53,13 +53,13 @@ int fsd_result_take_stdout(void)
 	return null_fd < 0 || output_fd < 0 || dup2(null_fd, STDOUT_FILENO) < 0 ? -errno : 0;
 }
 
-/* Short lines of ASCII pass ssh.h unchanged. */
 int fsd_result_print(int code)
 {
 	AUTO_FREE char *text = NULL;
 
 	fsd_result_set("ok", json_boolean(!code));
 	fsd_result_set("reason", code ? json_string(blamed ? blamed : "failed") : NULL);
+	/* Short lines of ASCII pass ssh.h unchanged. */
 	text = json_dumps(fsd_result(), JSON_INDENT(2) | JSON_ENSURE_ASCII);
 	if (!text)
 		return -ENOMEM;

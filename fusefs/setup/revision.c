@@ -50,7 +50,8 @@ static bool is_recorded(const json_t *known, const struct fsd_plan *plan)
 	return is_current(known, plan) && fsd_flag_at(known, "current.recorded");
 }
 
-/* Waits until the node has all that the cluster has committed. False also for a node that is stopped, or too old for that request. */
+/* Waits up to LEADER_MS until the node has all that the cluster has committed. True if it still has not. False also for a
+ * node that is stopped, or too old for that request. */
 static bool stays_without_leader(const struct fsd_job *job)
 {
 	for (const uint64_t until_ms = rlog_clock_ms() + LEADER_MS; rlog_clock_ms() < until_ms;
@@ -63,7 +64,8 @@ static bool stays_without_leader(const struct fsd_job *job)
 	return true;
 }
 
-/* The revision that the plan counts as. It can have the current options under an older one, after a change was taken back. */
+/* The revision by which the plan ranks: the cluster's if it has the current options, as after a change was taken back; else
+ * its own. */
 static uint64_t rank_of(const json_t *known, const struct fsd_plan *plan)
 {
 	return is_current(known, plan) ? fsd_number_at(known, "current.revision")

@@ -43,7 +43,7 @@ static time_t longest_pause_s(const char *schedule)
 	return longest;
 }
 
-/* An older node neither reports the schedule nor counts it as one of the options. */
+/* Refuses if a member runs a release without --drill, which neither reports the schedule nor counts it as an option. */
 static bool all_nodes_know_schedules(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);

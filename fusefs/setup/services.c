@@ -332,7 +332,7 @@ bool fsd_service_forget_archive(struct fsd_job *job, const char *next)
 
 /* ---- the guard ---------------------------------------------------------------------------------- */
 
-/* One word of a unit's command that has the prefix ":". */
+/* Quotes `text` as one word of a unit's command that has the prefix ":". */
 static const char *unit_word(const char *text)
 {
 	const char *word = "";

@@ -37,8 +37,9 @@ bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id);
 /* Makes the unit run with the plan's configuration, or takes it away if the plan has none. */
 bool fsd_service_apply(struct fsd_job *job, enum fsd_service_id id);
 
-/* These two leave a service alone whose configuration file is not setup's. Removing keeps an edited file under another name. */
+/* Disables and stops the service, unless its configuration file is not setup's. */
 bool fsd_service_stop(struct fsd_job *job, enum fsd_service_id id);
+/* Removes the service's configuration file if it is setup's. An edited one is kept under another name. */
 bool fsd_service_remove(struct fsd_job *job, enum fsd_service_id id);
 
 /* Records that this machine now archives to `next`, which may be NULL, and makes the cluster forget the previous directory. */

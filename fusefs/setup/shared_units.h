@@ -8,7 +8,8 @@
 
 #include "setup/job.h"
 
-/* Does nothing tie this member of the application to the directories? False for a container. */
+/* Might this unit of the application serve something else too? Yes if nothing ties it to the directories. False for a
+ * container. */
 bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member);
 
 /* Warns of each such unit that runs, before this machine holds it for the first time. It never fails. */

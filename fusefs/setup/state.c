@@ -94,7 +94,7 @@ static enum fate fate_of(const struct fsd_job *job, const json_t *place)
 	return around ? REPLICATED : UNDECIDED;
 }
 
-/* The directory that would have to be replicated for it. NULL: there is none that could be. */
+/* The directory that would have to be replicated to cover `place`. NULL: there is none that could be. */
 static const char *directory_of(const struct fsd_job *job, const json_t *place)
 {
 	const enum fsd_state_type type = fsd_state_type_of(place);

@@ -207,7 +207,7 @@ static int compare_entry(void *comparison, struct fsd_entry *e)
 	return 0;
 }
 
-/* The walk's result tells of the failure, and the export then reports it. */
+/* Ignores an entry that cannot be read. The walk's result tells of the failure, and the export then reports it. */
 static void ignore(void *ctx, const char *path, int error)
 {
 }

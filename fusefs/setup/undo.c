@@ -264,9 +264,9 @@ static bool has_shared_unit(struct fsd_job *job)
 	return false;
 }
 
-/* Is the machine as before setup once it has left? That starts a second instance on old files, so it needs a reason: a rollback,
- * --restart, or a unit that also serves something else. Imported directories stay empty, and an earlier undo may have held the
- * application. After --force, a restore may be next. */
+/* Should the application run on this machine's own files again once it has left? That starts a second instance on old files,
+ * so it needs a reason: a rollback, --restart, or a unit that also serves something else. Imported directories stay empty,
+ * and an earlier undo may have held the application. After --force, a restore may be next. */
 static bool returns_to_own_files(struct fsd_job *job)
 {
 	const char *const *of = job->plan.of;

@@ -22,7 +22,7 @@ struct mount {
 	char *id, *parent, *device, *root, *point;
 	bool is_writable;
 	bool is_shared; /* it passes new mounts on */
-	bool receives;	/* new mounts */
+	bool receives;	/* it gets the new mounts of another */
 };
 
 struct table {

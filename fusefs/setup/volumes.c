@@ -71,9 +71,9 @@ static bool may_have_volumes(const struct fsd_job *job)
 	return false;
 }
 
-/* If the places cannot be told, the check of the application says why. */
 bool fsd_setup_volumes_check(struct fsd_job *job)
 {
+	/* If the places cannot be told, the check of the application says why. */
 	json_auto_t *state =
 		job->application.kind && job->request->invitation && may_have_volumes(job)
 			? fsd_setup_state_find(job)

@@ -4,10 +4,12 @@
 
 #include <stdbool.h>
 
-/* `machine` is NULL for this one. Both texts must last as long as the process. A repetition is ignored. */
+/* Adds a warning about `machine`, or with NULL about this one, unless it is there. Both texts must last as long as the
+ * process. */
 void fsd_warnings_add(const char *machine, const char *text);
 
-/* Prints those that are new since the last call, and adds them to the result. With `repeats`, it prints the earlier ones too. */
+/* Prints the warnings that are new since the last call, and adds them to the result. With `repeats`, it prints the earlier
+ * ones too. */
 void fsd_warnings_print(bool repeats);
 
 #endif

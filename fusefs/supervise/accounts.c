@@ -67,12 +67,12 @@ bool fsd_accounts_ask_node(const char *mountpoint, struct fsd_owners *out)
 	return json_object_get(status, "node");
 }
 
-/* A node that does not answer is another condition's matter. Setup is about to rewrite the table. */
 int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fingerprint *f)
 {
 	json_auto_t *record = w->mountpoint[0] ? fsd_units_record(w->mountpoint) : NULL;
 	const char *lines = fsd_string_at(record, "owners");
 	struct fsd_owners table = {0};
+	/* No check in setup, which is about to rewrite the table, or of a silent node, which another condition reports. */
 	const bool has_table = !w->is_in_setup && fsd_accounts_ask_node(w->mountpoint, &table);
 	const struct passwd *entry = getpwnam(user);
 	uint32_t id = entry ? fsd_id_to_cluster(&table.users, entry->pw_uid) : FSD_NO_ID;

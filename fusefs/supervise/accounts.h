@@ -20,7 +20,7 @@ struct fsd_account {
 /* "user" or "group". */
 const char *fsd_account_kind(const struct fsd_account *a);
 
-/* The half of `owners` for that kind. */
+/* The table of user IDs or of group IDs in `owners`, whichever the account belongs to. */
 struct fsd_ids *fsd_account_ids(const struct fsd_account *a, struct fsd_owners *owners);
 
 /* This machine's ID for a name, or FSD_NO_ID. */

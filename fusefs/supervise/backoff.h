@@ -25,10 +25,12 @@ void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);
 
 bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
 
-/* The node does not lead. That ends a turn which has reached the limit. */
+/* Notes that the node does not lead. If the failures have reached the limit, their count and the wait for a restart are
+ * cleared. */
 void fsd_backoff_stand_by(struct fsd_backoff *b);
 
-/* `is_calm`: the command is healthy, or stands by. Ten minutes of that clear all but `yielded_ms`. */
+/* Notes whether the command `is_calm`: healthy, or standing by. Ten minutes of that clear the back-off, except for
+ * `yielded_ms`. */
 void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms);
 
 /* The seconds since `yielded_ms`; UINT32_MAX if that is 0. */

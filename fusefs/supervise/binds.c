@@ -87,7 +87,8 @@ static bool source_at(const struct fsd_workload *w, const json_t *container, con
 	return deepest[0];
 }
 
-/* Does this element of "Mounts" lead to the mount point? The whole host, read-only, is how a monitoring agent looks. */
+/* Does this element of "Mounts" lead to the mount point? Then it fills `out`. A read-only bind of / is a monitoring agent's,
+ * and does not count. */
 static bool leads(const struct fsd_workload *w, const json_t *container, const json_t *mount,
 		  struct bind *out)
 {
@@ -104,7 +105,7 @@ static bool leads(const struct fsd_workload *w, const json_t *container, const j
 	       fsd_layout_covers(w->mountpoint, out->source);
 }
 
-/* `source` NULL: any path of the mount. */
+/* Does the container bind `source`, or with NULL any path of the mount? */
 static bool has_source(const struct fsd_workload *w, const json_t *container, const char *source)
 {
 	const json_t *mounts = json_object_get(container, "Mounts");

@@ -137,8 +137,8 @@ static int create_by_up(struct fsd_workload *w, const json_t *how, const char *c
 }
 
 struct manner {
-	bool replaces; /* the containers that exist */
-	bool fetches;  /* missing images */
+	bool replaces; /* it creates existing containers again */
+	bool fetches;  /* it may pull or build missing images */
 };
 
 /* Creates the services `names`, or the usual ones if that is NULL. `any` is the name of one service.

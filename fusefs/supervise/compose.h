@@ -21,7 +21,7 @@
 /* The project's containers, and those of a second project that the same files have made on the mount. Those must stop too. */
 fsd_engine_lister fsd_compose_list;
 
-/* Only the project's own containers, of the last look. */
+/* The containers of the last look that have the project's name, as a new array. */
 json_t *fsd_compose_own(const struct fsd_workload *w);
 
 /* The sorted names of the services of `containers`. */
@@ -39,9 +39,10 @@ json_t *fsd_compose_how(struct fsd_workload *w, const json_t *containers);
 /* The name of the file that Compose finds by itself in `directory`, or NULL. */
 const char *fsd_compose_default_file(const char *directory);
 
-/* The command line of Compose with these `arguments`; and its call, to change something or to ask. */
+/* The command line of Compose with these `arguments`, as a new list. */
 const char **fsd_compose_words(const struct fsd_workload *w, const json_t *how,
 			       const char *const *arguments);
+/* These run Compose with `arguments`: to change something, as fsd_step_run(); or to ask, as fsd_step_ask(). */
 int fsd_compose_run(struct fsd_workload *w, const json_t *how, const char *const *arguments,
 		    uint64_t limit_ms);
 int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const *arguments,
@@ -97,8 +98,9 @@ int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, const cha
 /* Fails if the service's "pull_policy" would make this Compose pull an image that the machine has. */
 int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service);
 
-/* The kind's survey and check. */
+/* Sets the workload's traits to how the project runs here, and checks its binds. See fsd_workload_survey(). */
 int fsd_compose_survey(struct fsd_workload *w);
+/* Would the project start here as the traits say? See fsd_workload_check(). */
 int fsd_compose_check(struct fsd_workload *w);
 
 #endif

@@ -7,7 +7,7 @@
 
 #define PATIENCE_MS 2000
 
-/* Without --on-leader, the other machines keep their instances. */
+/* Is the application running on this connected machine? Without --on-leader, the other machines keep their instances. */
 static bool still_runs(const json_t *status, const json_t *machine)
 {
 	return fsd_flag_at(fsd_entry_about(fsd_at(status, "members"), machine), "connected") &&
@@ -53,11 +53,11 @@ bool fsd_compose_can_forbid_pull(struct fsd_workload *w)
 	return !rv;
 }
 
-/* Compose 1 ignores a policy. */
 int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service)
 {
 	const char *policy = fsd_text_at(service, "pull_policy");
 
+	/* Compose 1 ignores a policy. */
 	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
 	    fsd_flag_at(w->memory, "is_version_1") || fsd_compose_can_forbid_pull(w))
 		return 0;

@@ -235,7 +235,6 @@ int fsd_compose_survey(struct fsd_workload *w)
 	return 0;
 }
 
-/* The files count too, because a machine without the containers follows them. If they are broken, the check says so. */
 int fsd_compose_places(struct fsd_workload *w, json_t *state)
 {
 	json_auto_t *own = fsd_compose_own(w);
@@ -243,6 +242,7 @@ int fsd_compose_places(struct fsd_workload *w, json_t *state)
 	json_auto_t *services = NULL;
 	const int rv = fsd_compose_read(w, how, NULL, &services);
 	AUTO_STRV const char **wanted = fsd_compose_wanted(how, services);
+	/* The files count too: a machine without the containers follows them. If they are broken, the check says so. */
 	json_auto_t *planned = fsd_compose_as_containers(how, services);
 
 	if (rv && !json_array_size(own))

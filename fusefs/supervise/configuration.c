@@ -202,7 +202,8 @@ static bool is_generated(const struct fsd_mentions *mentions, const char *path, 
 	return false;
 }
 
-/* A link counts as the file that it leads to, unless that is outside of /etc or exempt. NULL: there is no such file. */
+/* The digests of the configuration file `path`, as a new string; NULL if there is none. Adds the file's numbers to
+ * `numbers`. A link counts as the file that it leads to, unless that is outside of /etc or exempt. */
 static json_t *digests_of(const struct search *s, const struct fsd_digester *d, const char *path,
 			  json_t *numbers)
 {

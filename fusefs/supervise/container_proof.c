@@ -10,13 +10,13 @@
 #include "supervise/release.h"
 #include "supervise/step.h"
 
-/* Docker then appends UID.GID to its directory. */
 void fsd_container_add_id_map(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
 	const char *const *words =
 		FSD_STRV(w->engine, "info", "--format={{.SecurityOptions}} {{.DockerRootDir}}");
 	AUTO_FREE char *text = NULL;
 
+	/* With userns-remap, Docker appends UID.GID to its directory. */
 	if (!fsd_docker_cache_ask(w, words, &text))
 		snprintf(f->id_map, sizeof(f->id_map), "%s",
 			 strstr(text, "name=userns") ? basename(fsd_text_trim(text)) : "none");

@@ -21,7 +21,8 @@
 #define PID_FILE "/run/docker.pid"
 #define EVENTS_MS 5000 /* leaves the proof time to name the call that hangs */
 
-/* The interval begins a second early, because Docker dates an event before it lists it. */
+/* Has Docker had no event from `since_s` until `now`? It looks a second further back, because Docker dates an event before
+ * it lists it. */
 static bool has_no_events(struct fsd_workload *w, uint64_t since_s, const struct timespec *now)
 {
 	AUTO_FREE char *events = NULL;
@@ -38,7 +39,7 @@ static bool has_no_events(struct fsd_workload *w, uint64_t since_s, const struct
 	       !events[0];
 }
 
-/* Discards what may be outdated, once in each proof. */
+/* Returns the cache of Docker's answers, borrowed. The first call in each proof discards those that may be outdated. */
 static json_t *current_cache(struct fsd_workload *w)
 {
 	static uint64_t proof;

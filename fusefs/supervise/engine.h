@@ -40,7 +40,7 @@ void fsd_engine_begin(struct fsd_workload *w);
 /* How long a client's stop may take. */
 uint64_t fsd_engine_stop_ms(const struct fsd_workload *w);
 
-/* These act on the containers of the last look. */
+/* These stop the containers of the last look: the first with the grace period, and the second at once. */
 int fsd_engine_stop(struct fsd_workload *w);
 int fsd_engine_kill(struct fsd_workload *w);
 

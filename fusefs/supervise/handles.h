@@ -14,7 +14,7 @@ struct fsd_run_handles {
 	uint64_t next_look_ms, search_again_ms;
 };
 
-/* The command is about to start. */
+/* Notes the daemon's present mount. Call it just before the command starts. */
 void fsd_run_handles_begin(struct fsd_run_handles *h);
 
 /* Has the daemon restarted since fsd_run_handles_begin()? */

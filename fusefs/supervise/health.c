@@ -21,10 +21,10 @@ static bool is_list_of_words(const json_t *list)
 	return first && first[0] && strcmp(first, "CMD") != 0 && strcmp(first, "CMD-SHELL") != 0;
 }
 
-/* A JSON array runs without a shell, which some images lack. The shell's own `[` is followed by a blank. */
 const char **fsd_run_health_parse(const char *command)
 {
 	const char *text = command + strspn(command, BLANKS);
+	/* A JSON array runs without a shell, which some images lack. The shell's own `[` is followed by a blank. */
 	json_auto_t *list = text[0] == '[' ? json_loads(text, 0, NULL) : NULL;
 
 	if (is_list_of_words(list))
@@ -83,7 +83,8 @@ uint64_t fsd_run_health_wait_ms(const struct fsd_run_health *h, const struct fsd
 	return due_ms > now_ms ? due_ms - now_ms : 0;
 }
 
-/* A check has ended. `cause` is NULL if it has passed. */
+/* Counts a check that has ended; `cause` is NULL if it has passed. Returns `cause` if too many have failed in a row, else
+ * NULL. */
 static const char *judge(struct fsd_run_health *h, const char *cause, uint64_t now_ms)
 {
 	if (!cause) {

@@ -17,9 +17,10 @@ struct fsd_run_health_options {
 struct fsd_run_health {
 	const struct fsd_run_health_options *options;
 	uint64_t began_ms;
-	uint64_t counts_from_ms; /* a check that begins earlier may fail */
+	uint64_t counts_from_ms; /* the start period's end: earlier failures do not count */
 	uint64_t last_ms;	 /* when the current check began, or the last one ended */
-	uint64_t heard_ms; /* in the start period, one check in a second may print its errors */
+	uint64_t
+		heard_ms; /* when a check could last print its errors; the start period limits that */
 	uint64_t activity; /* as last observed */
 	unsigned misses;   /* in a row */
 	bool has_passed;   /* once; true without a check */

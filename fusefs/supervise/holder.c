@@ -43,11 +43,11 @@ static void log_change(const json_t *before, const json_t *now)
 		fsd_log('I', "dqlitefs: this machine can hold the floating address again");
 }
 
-/* The command reads its file when it starts, so an edit counts only while it does not run. */
 void fsd_run_holder_update(struct fsd_run_holder *h, const struct fsd_run_options *o, bool is_idle)
 {
 	json_auto_t *before = NULL;
 
+	/* The command reads its file when it starts, so an edit counts only while it does not run. */
 	if (is_idle && (!h->report || has_config_changed(h))) {
 		fsd_survey_close(&h->survey);
 		o->read_addresses(o, h);

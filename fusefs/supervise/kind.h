@@ -54,7 +54,7 @@ int fsd_kind_find(struct fsd_workload *w);
 /* Frees what fsd_kind_find() has allocated, except for a group's members. */
 void fsd_kind_forget(struct fsd_workload *w);
 
-/* The kind's look. */
+/* Asks the manager for the workload's state. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
 /* Does the manager say that it stops `instance`, has stopped it, or runs another one? False if it does not answer. */

@@ -43,7 +43,7 @@ struct fsd_run_node {
 	char outdated
 		[FSD_OUTDATED_SIZE];  /* empty during maintenance, when the list is unfinished */
 	uint64_t led_term;	      /* the last one in which the node was seen to lead */
-	uint64_t believe_from_ms;     /* by rlog_clock_ms() */
+	uint64_t believe_from_ms;     /* after a late answer, the node counts as down until then */
 	struct fsd_run_holder holder; /* if the command is `dqlitefs address` */
 
 	const char *explained;	/* the `why_down` of the last fsd_run_node_explain(), or NULL */

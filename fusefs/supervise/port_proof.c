@@ -73,13 +73,13 @@ int fsd_container_prove_ports(struct fsd_workload *w, const json_t *container)
 	return json_object_size(ports) ? need_firewall_rules(w) : 0;
 }
 
-/* Compose 1 prints ADDRESS:PUBLISHED:TARGET, and later versions an object. */
 int fsd_compose_prove_ports(struct fsd_workload *w, const json_t *ports)
 {
 	for (size_t i = 0; i < json_array_size(ports); i++) {
 		char host[NI_MAXHOST];
 
 		snprintf(host, sizeof(host), "%s", fsd_array_text(ports, i));
+		/* Compose 1 prints ADDRESS:PUBLISHED:TARGET, and later versions an object. */
 		for (int field = 0; field < 2; field++)
 			*(strrchr(host, ':') ? strrchr(host, ':') : host) = '\0';
 		if (need_address(w,

@@ -202,9 +202,6 @@ void fsd_run_kill_check(struct fsd_run_processes *p)
 	p->check = (struct fsd_run_child){0};
 }
 
-/* Processes that outlive the command would keep their handles, and write beside the next instance on this node.
- *
- * An image's stop signal goes to the command alone, as from a container runtime: to a worker it may mean something else. */
 int fsd_run_stop(struct fsd_run_processes *p, bool (*ends_grace)(void *arg), void *arg)
 {
 	uint64_t until_ms = rlog_clock_ms() + p->grace_ms;
@@ -215,6 +212,8 @@ int fsd_run_stop(struct fsd_run_processes *p, bool (*ends_grace)(void *arg), voi
 	fsd_run_kill_check(p);
 	if (!group)
 		return 0;
+	/* An image's stop signal goes to the command alone, as from a container runtime: to a worker it may mean something
+	 * else. */
 	if (is_of_image)
 		kill(pid, p->stop_signal);
 	else
@@ -230,6 +229,7 @@ int fsd_run_stop(struct fsd_run_processes *p, bool (*ends_grace)(void *arg), voi
 	}
 	if (is_of_image)
 		kill(-group, SIGTERM);
+	/* Processes that outlive the command would keep their handles, and write beside the next instance on this node. */
 	while (!kill(-group, 0)) {
 		if (rlog_clock_ms() >= until_ms) {
 			kill(-group, SIGKILL);

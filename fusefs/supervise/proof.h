@@ -61,7 +61,7 @@ uint64_t fsd_proof_stamp(const char *path);
 /* The workload's `answers` save expensive calls. This forgets them if `stamp` differs from that of the last call. */
 void fsd_proof_expire(struct fsd_workload *w, uint64_t stamp);
 
-/* The kinds' functions. */
+/* Could the unit, container or project start on this machine? Each also adds its version and settings to `f`. */
 int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 int fsd_container_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
@@ -72,7 +72,7 @@ int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 	"ConfigurationDirectory,Environment,ExecStartPreEx,PermissionsStartOnly"
 int fsd_unit_mention_paths(struct fsd_workload *w, const json_t *unit, json_t *settings);
 
-/* For the service of a Quadlet, whose `generated` file repeats the settings of the container. Its version is its image. */
+/* Could the service of a Quadlet start? Its `generated` file repeats the settings of the container. Adds its image to `f`. */
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f);
 
 /* Unless `*name` is set, sets it to the Debian package of `path`, which the caller frees. It stays NULL without a package. */

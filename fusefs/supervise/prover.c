@@ -411,7 +411,6 @@ static void follow_node(struct fsd_prover *p, bool is_down)
 	p->was_down = is_down;
 }
 
-/* A child that hangs in the kernel keeps its place, so such children do not pile up. */
 bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool is_down,
 			uint32_t ticket)
 {
@@ -434,6 +433,7 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 	p->is_void |= is_down;
 	if (child->pid && rlog_clock_ms() - p->began_ms < LIMIT_MS)
 		return false;
+	/* A child that hangs in the kernel keeps its place, so such children do not pile up. */
 	if (child->pid) {
 		kill(child->pid, SIGKILL);
 		p->began_ms = rlog_clock_ms();

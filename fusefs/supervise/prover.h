@@ -45,7 +45,7 @@ struct fsd_prover {
 	bool needs_sweep; /* the workload runs, or is not held */
 };
 
-/* False: out of memory. */
+/* Prepares the prover, with the memory that it shares with its children. False: out of memory. */
 bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options);
 
 /* Makes the next proof due now. */

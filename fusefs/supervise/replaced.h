@@ -1,4 +1,4 @@
-/* Holds this machine's software against the versions that `app exec` has replaced, and notes what a command has replaced.
+/* Compares this machine's software with the versions that `app exec` has replaced, and notes what a command has replaced.
  *
  * node/outdated.h explains lists and parts. A `proof` is this machine's fact "application" (prover.h), or NULL. [main thread]
  */

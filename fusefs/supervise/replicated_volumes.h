@@ -15,8 +15,8 @@ int fsd_replicated_volumes_create(struct fsd_workload *w);
 /* Does Podman keep the volume `name` in the replicated directory that has this name, if there is one? Returns as above. */
 int fsd_replicated_volumes_prove(struct fsd_workload *w, const char *name);
 
-/* When Docker creates a container, it copies the image's files into an empty volume, which a follower refuses. So on such a node,
- * this puts a socket into each empty volume. No other node sees a socket. Best effort. */
+/* On a follower, puts a socket into each empty replicated volume. Otherwise Docker would copy an image's files into it when
+ * it creates a container, which a follower refuses. No other node sees a socket. Best effort. */
 void fsd_replicated_volumes_fill(const char *mountpoint);
 
 /* Removes the sockets of fsd_replicated_volumes_fill(), before the application runs here. Best effort. */

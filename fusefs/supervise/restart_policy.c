@@ -39,7 +39,7 @@ static const char *note_of(const struct fsd_workload *w, const json_t *container
 	return out;
 }
 
-/* As the value of --restart. False: there is none. */
+/* Writes the container's restart policy to `out`, as a value of --restart. False: it has none. */
 static bool policy_of(const json_t *container, char out[POLICY_SIZE])
 {
 	const json_t *policy = fsd_at(container, "HostConfig.RestartPolicy");

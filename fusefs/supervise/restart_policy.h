@@ -12,7 +12,7 @@
 
 bool fsd_policy_is_held(const struct fsd_workload *w, const json_t *container);
 
-/* Was it meant to run for good, with "always" or "unless-stopped"? */
+/* Is the container's restart policy "always" or "unless-stopped", or was it before the hold? */
 bool fsd_policy_was_always(const struct fsd_workload *w, const json_t *container);
 
 int fsd_policy_hold(struct fsd_workload *w, const json_t *containers);

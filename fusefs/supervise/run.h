@@ -1,4 +1,4 @@
-/* `dqlitefs run`: a program that runs where the databases are, or where they are written. */
+/* `dqlitefs run`: runs a command or a workload while its node serves, or only while it leads. */
 #ifndef FUSEFS_SUPERVISE_RUN_H
 #define FUSEFS_SUPERVISE_RUN_H
 

@@ -97,7 +97,6 @@ enum fsd_state_type fsd_state_type_of(const json_t *place)
 	return (enum fsd_state_type)json_integer_value(json_object_get(place, "type"));
 }
 
-/* Another machine may have made the choice, and this one may have a link at that path. */
 bool fsd_state_is_among(const json_t *place, const char *const *choices)
 {
 	const char *path = fsd_text_at(place, "path");
@@ -106,6 +105,7 @@ bool fsd_state_is_among(const json_t *place, const char *const *choices)
 	if (fsd_strv_contains(choices, fsd_text_at(place, "name")) ||
 	    fsd_proof_is_within_any(path, choices))
 		return true;
+	/* Another machine may have made the choice, and this one may have a link at that path. */
 	FSD_EACH_STRING(choice, choices)
 		if (is_on_own_disk(choice) && !fsd_path_resolve(choice, real) &&
 		    fsd_path_within(path, real))

@@ -83,7 +83,8 @@ void fsd_timers_adopt(struct fsd_workload *w, const char *const *units)
 	}
 }
 
-/* Puts the entry first, so that the timers of an earlier application drop out. */
+/* Stores in the cluster that `timer` elapsed at `seconds`, unless it has a later time. False: that has failed. The entry
+ * goes first, so that the timers of an earlier application drop out. */
 static bool store(const struct fsd_workload *w, const char *timer, time_t seconds)
 {
 	json_auto_t *known = exchange(w, NULL);

@@ -210,7 +210,8 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 	return rv;
 }
 
-/* Corrects `observed` if a dependency caused the stop. It judges each stop once, so no later failure ends an operator's stop. */
+/* Corrects `observed` if a dependency has stopped the service. It judges each stop once, so no later failure ends an
+ * operator's stop. */
 static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_instance_state *observed)
 {
 	json_t *stop = json_object_get(service, "ActiveExitTimestampMonotonic");
@@ -345,7 +346,7 @@ static int kill_all(struct fsd_workload *w)
 	return fsd_step_run(w, FSD_CALL("systemctl", "kill", "--signal=KILL", w->service));
 }
 
-/* The drop-in of unit `i`, or after the last unit that of the slice. */
+/* Writes the path of the drop-in that holds unit `i` to `out`, and returns it. After the last unit, it is that of the slice. */
 static const char *drop_in(const struct fsd_workload *w, size_t i, char out[PATH_MAX])
 {
 	const char *unit = fsd_strv_get(w->units, i);

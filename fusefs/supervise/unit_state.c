@@ -45,12 +45,12 @@ json_t *fsd_unit_parse(char *text)
 	return units;
 }
 
-/* systemctl quotes a name that has a backslash, and doubles that. */
 const char **fsd_unit_names(const json_t *unit, const char *property)
 {
 	char text[TEXT_SIZE];
 
 	snprintf(text, sizeof(text), "%s", fsd_text_at(unit, property));
+	/* systemctl quotes a name that has a backslash, and doubles that. */
 	for (char *at = text; (at = strstr(at, "\\\\")); at++)
 		memmove(at, at + 1, strlen(at));
 	return fsd_strv_split(text, " \"");
@@ -124,9 +124,10 @@ static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 	return was_stopped(service) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
 }
 
-/* Only BindsTo= passes an exit on. The other dependencies pass on the restart that follows it, which stops the service first. */
 enum fsd_phase fsd_unit_blame(const json_t *service, const json_t *dependency, bool is_bound)
 {
+	/* Only BindsTo= passes an exit on. The other dependencies pass on the restart that follows it, which stops the
+	 * service first. */
 	const bool is_related = (is_bound && !fsd_says_at(dependency, "ActiveState", "active")) ||
 				fsd_number_at(dependency, "StateChangeTimestampMonotonic") >=
 					fsd_number_at(service, "ActiveExitTimestampMonotonic");

@@ -13,7 +13,6 @@
 #define PLUGINS_BYTES 160 /* a fingerprint has little room */
 #define OWNERS_MAX 3	  /* a directory that more packages share is the system's */
 
-/* dpkg may know /usr/lib as /lib, or the reverse. */
 int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name)
 {
 	const char *bare = strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
@@ -23,6 +22,7 @@ int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name)
 
 	if (path[0] != '/' || *name)
 		return 0;
+	/* dpkg may know /usr/lib as /lib, or the reverse. */
 	snprintf(merged, sizeof(merged), "/usr%s", bare);
 	rv = fsd_step_ask(w, FSD_CALL("dpkg-query", "--search", bare, merged), &text);
 	for (char *rest = text, *line; !*name && (line = strsep(&rest, "\n"));)

@@ -96,7 +96,7 @@ int fsd_workload_stop(struct fsd_workload *w);
 /* Starts the workload, and waits for its manager. A held unit starts only under `dqlitefs run`, so release it first. */
 int fsd_workload_start(struct fsd_workload *w);
 
-/* A hold keeps the manager from starting the workload by itself, and a release ends that. Neither starts or stops anything, and
+/* These keep the manager from starting the workload by itself, and allow that again. Neither starts or stops anything, and
  * both can be repeated after an interruption. `dqlitefs run` also holds by itself. */
 int fsd_workload_hold(struct fsd_workload *w);
 int fsd_workload_release(struct fsd_workload *w);

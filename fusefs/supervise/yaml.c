@@ -1,4 +1,5 @@
-/* The position is always the start of a line. The dash of an item is overwritten with a blank, which leaves an indented block. */
+/* See yaml.h. The reader's position is always the start of a line. It overwrites the dash of an item with a blank, which
+ * leaves an indented block. */
 #include "supervise/yaml.h"
 
 #include <stdbool.h>
@@ -65,7 +66,8 @@ static json_t *scalar(const char *from, const char *end)
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
-/* A scalar that begins at `from` continues on the lines that are indented by more than `indent`. */
+/* Reads the scalar that begins at `from`, and advances `*line` past it. It continues on lines indented by more than
+ * `indent`. */
 static json_t *read_scalar(char **line, const char *from, size_t indent)
 {
 	do

@@ -1,20 +1,21 @@
-/* Why these times. A move takes some 10 ms, and SQLite's busy handler then sleeps up to 100 ms more, at first less: a node
- * that keeps the lead for 250 ms loses a fifth to that. Where more than two want it each has it for a shorter time, so
- * that everybody's turn comes within half a second or so; a busy timeout is seconds. Where a move takes long, because the
- * network does, it has to pay as well. */
+/* How long a leader keeps leadership while other nodes ask for it. See leadership.h.
+ *
+ * A handover takes about 10 ms, and SQLite's busy handler then sleeps up to 100 ms more. So a tenure of 250 ms loses about a
+ * fifth to that. If several nodes ask, tenures are shorter, so that each gets its turn within about half a second: a busy
+ * timeout lasts seconds. On a slow network they are longer, so that a handover still pays. */
 #include "daemon/leadership/leadership.h"
 
 #define KEEP_MIN_MS 50u
 #define KEEP_MAX_MS 250u
-#define ROUND_MS 500u	   /* everybody's turn comes within that, about */
-#define MOVES_PAY 4u	   /* keeps it so many times as long as a move takes ... */
+#define ROUND_MS 500u	   /* each node gets its turn within about this time */
+#define MOVES_PAY 4u	   /* a tenure lasts this many times as long as a handover ... */
 #define KEEP_SLOW_MS 1000u /* ... but not longer than that */
-#define WRITING_MS 30u	   /* who wrote within that is at it */
-#define IN_USE_MS 1000u	   /* who wrote within that will go on, mostly */
-#define LATE_MS 50u	   /* what a program, and its message, may be late */
-#define SLEEPS_MS 150u	   /* SQLite's busy handler, at most, and what it is late */
+#define WRITING_MS 30u	   /* a leader that wrote within this time is writing now */
+#define IN_USE_MS 1000u	   /* one that wrote within this time will probably write again */
+#define LATE_MS 50u	   /* how late a program's retry and its message may be */
+#define SLEEPS_MS 150u	   /* the longest sleep of SQLite's busy handler, plus LATE_MS */
 #define SLEEPS_LONG_MS 300u
-#define EARLY_MS 150u /* before it wakes: mostly enough for a move */
+#define EARLY_MS 150u /* a handover begins this long before a program wakes */
 #define BUSY_MIN_MS 10u
 #define BUSY_MAX_MS 250u
 #define PATIENCE_MAX_MS 100u
@@ -44,7 +45,7 @@ unsigned fsd_askers_prune(struct fsd_asker *askers, unsigned count, uint64_t now
 	return left;
 }
 
-/* From the beginning of its tenure on. */
+/* How long a leader keeps leadership while `askers` nodes want it, from the beginning of its tenure. */
 static unsigned keeps_ms(const struct fsd_tenure *t, unsigned askers, uint64_t now_ms)
 {
 	unsigned turn = within(ROUND_MS / askers, KEEP_MIN_MS, KEEP_MAX_MS);
@@ -54,9 +55,10 @@ static unsigned keeps_ms(const struct fsd_tenure *t, unsigned askers, uint64_t n
 	return (unsigned)later(turn, within((uint64_t)t->move_ms * MOVES_PAY, 0, KEEP_SLOW_MS));
 }
 
-/* Nobody gets it before; 0: it can go. Who has written need not be the one that it came for, who sleeps for up to 100 ms:
- * were it gone by then, again and again, he would never have his turn. (He may have tried once more since then, a moment
- * before he might write.) */
+/* The time before which the leader does not hand over; 0: it may at once.
+ *
+ * The program for which this node became the leader may sleep for 100 ms. So the node waits for that even if another program
+ * has written, or the first one might never get its turn. */
 static uint64_t keeps_until(const struct fsd_tenure *t, unsigned askers, uint64_t now_ms)
 {
 	const uint64_t slept_ms = t->expects_until_ms ? t->since_ms + SLEEPS_MS : 0;
@@ -66,14 +68,16 @@ static uint64_t keeps_until(const struct fsd_tenure *t, unsigned askers, uint64_
 				       : t->since_ms + keeps_ms(t, askers, now_ms));
 }
 
-/* A program that tried once may have given up: that interrupts nobody. */
+/* Should the request be ignored, because its program has tried only once while applications here write? It may have given
+ * up. */
 static bool is_stray(const struct fsd_tenure *t, const struct fsd_asker *a, uint64_t now_ms)
 {
 	return a->attempts < 2 && t->wrote_ms && now_ms - t->wrote_ms < IN_USE_MS;
 }
 
-/* Not before. Nobody could write while the lead waits for a program that sleeps for long, as a busy handler that only knows
- * whole seconds. A node says a little more than how long it slept the last time (wish.c). */
+/* The earliest time at which `a` may get leadership. While applications here write, a program that sleeps for long gets it
+ * only just before it wakes, because nobody could write meanwhile. Its `pause_ms` is a little more than its last sleep
+ * (wish.c). */
 static uint64_t not_before(const struct fsd_tenure *t, const struct fsd_asker *a, uint64_t now_ms)
 {
 	const bool sleeps = a->attempts != FSD_WAITS && a->pause_ms > SLEEPS_LONG_MS;
@@ -84,7 +88,7 @@ static uint64_t not_before(const struct fsd_tenure *t, const struct fsd_asker *a
 					       within(a->pause_ms / 5, 0, FSD_LATER_MS) - EARLY_MS);
 }
 
-/* Of those whose asking counts now, or NULL. */
+/* The node that has waited longest, of those that may get leadership now; or NULL. */
 static const struct fsd_asker *who_waits_longest(const struct fsd_tenure *t,
 						 const struct fsd_asker *askers, unsigned count,
 						 uint64_t now_ms)
@@ -99,7 +103,7 @@ static const struct fsd_asker *who_waits_longest(const struct fsd_tenure *t,
 	return first;
 }
 
-/* Until one of those may have it who may not yet. */
+/* The next time at which a postponed request becomes due, or FSD_NEVER. */
 static uint64_t next_chance(const struct fsd_tenure *t, const struct fsd_asker *askers,
 			    unsigned count, uint64_t now_ms)
 {
@@ -137,9 +141,10 @@ struct fsd_verdict fsd_tenure_judge(const struct fsd_tenure *t, const struct fsd
 					    to ? now_ms : next_chance(t, askers, count, now_ms)};
 }
 
-/* In proportion to how long it has lasted: applications of other databases wait while an attempt is made. */
 void fsd_tenure_busy(struct fsd_tenure *t, uint64_t since_ms, uint64_t now_ms)
 {
+	/* The pause grows with the time since the first attempt, because each attempt holds up the writers of other
+	 * databases. */
 	t->not_before_ms = now_ms + within((now_ms - since_ms) / 2, BUSY_MIN_MS, BUSY_MAX_MS);
 	t->why_not = FSD_ANSWER_TRANSACTION;
 }
