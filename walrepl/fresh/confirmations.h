@@ -242,9 +242,11 @@ struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
 /* Releases all waits. Accepts NULL. */
 void wrep_confirmations_free(struct wrep_confirmations *c);
 
-/* From now on a late reader holds up a wait until there is a waiver, for at most `limit_ms`, which is not 0. */
+/* From now on, a wait for a reader that does not confirm also needs a waiver: the leader's word that the reader has no read
+ * lease. Without one it is abandoned after `limit_ms`, which is not 0. */
 void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms);
-/* Notes the leader's word that `node` has no read lease before `until_ms`, so that waits for that late reader may end. */
+/* Notes the leader's word that `node` has no read lease before `until_ms`, so that writers may stop waiting for its
+ * confirmation. */
 void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,
 			       uint64_t now_ms);
 void wrep_confirmations_forget_waivers(struct wrep_confirmations *c);
@@ -261,8 +263,8 @@ void wrep_confirmations_heard(struct wrep_confirmations *c, uint64_t node,
 			      const struct wrep_fresh_note *note, uint64_t now_ms);
 /* Has no confirmation been pending for a while? A tick may then be late. */
 bool wrep_confirmations_are_idle(const struct wrep_confirmations *c);
-/* Repeats questions, marks readers as late, and releases the waits that are over. Call it every RLOG_TICK_MS, with all
- * members. */
+/* Repeats questions, gives up on readers that have not confirmed in time, and releases the waits that are over. Call it
+ * every RLOG_TICK_MS, with all members. */
 void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_contact *members,
 			     unsigned count, uint64_t now_ms);
 

@@ -155,8 +155,8 @@ void wrep_readers_unbar_all(struct wrep *w)
 	}
 }
 
-/* Keeps new readers out of a database that a transaction over several has not reached, because that waits for a reader of
- * another one. */
+/* The applier's job that calls wrep_reader_bar(). It keeps new readers out of a database that a transaction over several has
+ * not reached, because that waits for a reader of another one. */
 static void run_bar(struct wrep *w, struct wrep_work *work)
 {
 	wrep_reader_bar(work->db, WREP_CONFIRM_AGAIN_MS);
@@ -169,7 +169,7 @@ static const struct wrep_work_ops bar_ops = {
 	.is_no_progress = true,
 };
 
-/* Queues run_bar() in no lane: it is needed because the database's lane is held up. */
+/* Queues the job that keeps new readers out of `db`. The job is in no lane, because the database's lane is held up. */
 static void bar_soon(struct wrep_db *db)
 {
 	wrep_queue_push(db->w->queue, wrep_db_work_make(sizeof(struct wrep_work), &bar_ops, db));

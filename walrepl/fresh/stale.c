@@ -230,9 +230,9 @@ static bool is_barred(struct wrep *w, uint64_t lane)
 	return is;
 }
 
-/* Do the files lack entries up to the target only in barred databases? Those admit no new reader, which is enough on a fresh
- * node too (reader.h). With strict reads the node must not wait for the old reader: that may need a directory which the
- * kernel has locked for a lookup that waits for the node. */
+/* Do the files lack entries up to the target only in databases where the daemon keeps new readers out? That is enough on a
+ * fresh node too (reader.h). With strict reads the node must not wait for the old reader: that may need a directory which
+ * the kernel has locked for a lookup that waits for the node. */
 static bool lags_only_where_barred(struct wrep_stale *s)
 {
 	uint64_t lane = WREP_LANE_NAMES;

@@ -53,7 +53,7 @@ static bool is_in(const struct wrep_local *one, enum wrep_orphan_state state)
 	return one && one->orphan.state == state;
 }
 
-/* Is it a copy that has not been played? */
+/* Is it a copied side file that has not been played into its database yet? */
 static bool is_pending(const struct wrep_local *one)
 {
 	return one && !is_in(one, WREP_ORPHAN_LEFT) && !is_in(one, WREP_ORPHAN_PLAYED);
@@ -107,7 +107,7 @@ static int holds(int fd, enum wrep_kind kind)
 	return kind == WREP_WAL ? wrep_playback_wal_holds(fd) : wrep_playback_journal_holds(fd);
 }
 
-/* Does it hold a transaction? A file that cannot be read may. */
+/* Does the side file hold a transaction? True if it cannot be read. */
 static bool has_transaction(struct wrep_locals *l, struct wrep_local *one, enum wrep_kind kind)
 	REQUIRES(l->lock)
 {
@@ -627,7 +627,9 @@ static uint64_t sum_of(struct wrep_db *db) REQUIRES(db->lock)
 	return is_read ? sum : 0;
 }
 
-/* May the pinned `db` replace the database that the late file `one` was played into? 0; -EBUSY, with a log line; -errno. */
+/* May the pinned `db` replace the database that the side file `one` was played into? Yes if `db` contains `one` or cannot
+ * belong to it; also if it equals the database from before, and then `one` is to be played again. 0; -EBUSY, with a log
+ * line; -errno. */
 static int admit_copy(struct wrep_locals *l, struct wrep_local *one, struct wrep_db *db)
 	REQUIRES(l->lock) REQUIRES(db->lock)
 {
@@ -846,7 +848,8 @@ uint64_t wrep_orphan_played_index(struct wrep_file *f)
 	return f->local->orphan.played_index;
 }
 
-/* Frees the name of a played side file; a late one stays behind the daemon's file. False: there is none of that kind. */
+/* Frees the name of a played side file for the daemon's own. One that held a transaction stays behind that, for a further
+ * copy of the database. False: there is no played file of that kind. */
 static bool give_way(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock)
 {
 	struct wrep_locals *l = db->w->locals;

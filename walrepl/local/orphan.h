@@ -53,7 +53,7 @@ void wrep_orphan_yield(struct wrep *w, const char *name, uint64_t index);
 
 /* ---- while they wait ------------------------------------------------------------------------------ */
 
-/* Notes an application's close of `f`. 1: it is whole now, and may be played; 0: nothing is left to
+/* Notes an application's close of the copied side file `f`. 1: it is whole now, and may be played; 0: nothing is left to
  * play; -EIO: a write to it has failed. `is_repeated`: this close has returned 1 before. */
 int wrep_orphan_close(struct wrep_file *f, bool is_repeated);
 /* Would SQLite take anything from `f` as a side file of `kind`? True if it cannot be read. */
@@ -66,19 +66,22 @@ void wrep_orphan_withdraw(struct wrep_file *f, enum wrep_kind kind);
 bool wrep_orphan_awaits_close(struct wrep_file *f);
 /* Undoes wrep_orphan_close(), because the close will be repeated from its beginning. */
 void wrep_orphan_reopen(struct wrep_file *f);
-/* May `f`, which has come after the copy of `db`, belong to that? Then it is marked as late, if it holds a transaction. */
+/* May the side file `f`, which was copied after `db`, belong to it? If so and it holds a transaction, any further copy of
+ * the database is checked against it. */
 bool wrep_orphan_follows(struct wrep_file *f, enum wrep_kind kind, struct wrep_db *db)
 	REQUIRES(db->lock);
-/* Does `f` begin with all of the late side file that `db` contains? Then it can be played on top of that. */
+/* Does `f` begin with all of the side file that was last played into `db`? Then it can be played on top of that. */
 bool wrep_orphan_extends(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
-/* May `db` get the name `to`? 0, and a late side file of that name may wait again; -EBUSY, with a log line; -errno. */
+/* May `db` get the name `to`, given the side files that were played into an earlier copy there? 0, and such a file may have
+ * to be played again; -EBUSY, with a log line: it may belong to either copy; -errno. */
 int wrep_orphans_admit_name(struct wrep_db *db, const char *to) EXCLUDES(db->lock);
-/* Admits an application's open of the database with `flags`. 0; -EBUSY, with a log line: a side file waits. */
+/* Admits an application's open of the database with `flags`. 0; -EBUSY, with a log line: a copied side file has yet to be
+ * played. */
 int wrep_orphans_admit(struct wrep_db *db, int flags) REQUIRES(db->lock);
-/* Would a database that gets the name `db` meet a side file that waits? */
+/* Would a database that gets the name `db` meet a copied side file that has yet to be played? */
 bool wrep_orphans_wait(struct wrep *w, const char *db);
-/* Moves the copied side files of the name `from` to the name `to`, which their database is about to
- * get. 0 or -errno; -EBUSY: a side file of `to` waits already. */
+/* Moves the copied side files of the name `from` to the name `to`, which their database is about to get. 0 or -errno;
+ * -EBUSY: `to` has a side file that has yet to be played. */
 int wrep_orphans_move(struct wrep *w, const char *from, const char *to);
 
 /* ---- played --------------------------------------------------------------------------------------- */
@@ -89,15 +92,15 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content) REQUIRES(db->lock);
 /* Marks the side files as played, after entry `index` has committed them. 0, or -EIO if a restart may find them orphaned. */
 int wrep_orphans_played(struct wrep_db *db, uint64_t index) REQUIRES(db->lock);
 bool wrep_orphan_is_played(struct wrep_file *f);
-/* The COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
+/* The index of the COMMIT that `f` was played with, if it has at most been appended to since; else 0. */
 uint64_t wrep_orphan_played_index(struct wrep_file *f);
-/* As wrep_orphan_played_index(), for the side file that waits beside the name `db`. */
+/* As wrep_orphan_played_index(), for the -wal or -journal that has yet to be played into the database named `db`. */
 uint64_t wrep_orphans_played_index(struct wrep *w, const char *db);
-/* Makes a late side file of `db` wait to be copied again or removed, when the file `id` is renamed
- * to `db`. It has come since wrep_orphans_admit_name(), and may belong to that file. [applier] */
+/* Marks the side files of the name `db` that were played into another file than `id` as not played, when `id` is renamed to
+ * `db`. They must then be copied again or removed: they have come since wrep_orphans_admit_name(), and may belong to `id`.
+ * [applier] */
 void wrep_orphans_doubt(struct wrep *w, const char *db, uint64_t id);
-/* Counts a doubted `f` as played again, if `db` is still the version that it was played into.
- * Returns whether it does. */
+/* Undoes wrep_orphans_doubt() for `f`, if `db` is still the version that `f` was played into. Returns whether it has. */
 bool wrep_orphan_rejoin(struct wrep_file *f, struct wrep_db *db) REQUIRES(db->lock);
 /* Frees the names of played side files, for the -wal and -shm that the daemon makes. [applier] */
 void wrep_orphans_make_way(struct wrep_db *db) EXCLUDES(db->lock);
@@ -110,8 +113,9 @@ bool wrep_orphans_are_late(struct wrep_db *db) REQUIRES(db->lock);
 /* Removes the copied side files whose transactions were played into `db`, because SQLite reads it now. They are saved first
  * unless that `is_certain`. */
 void wrep_orphans_consume(struct wrep_db *db, bool is_certain) REQUIRES(db->lock);
-/* Notes that a possible SQLite looks for the -journal or -wal. A late -journal no longer looks hot. A copier
- * would not ask for the name that is missing, so that ends the late file, which is saved. */
+/* Notes that a program, perhaps SQLite, looks for the -journal or -wal. A played -journal then looks empty, so it is not
+ * hot. If the name is missing, the played file of the other kind is saved and removed, because a copier would not ask for
+ * that name. */
 void wrep_orphans_note_search(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Makes played files look empty after a while, and removes those whose database was written since. No lock held. */
 void wrep_orphans_tidy(struct wrep *w);

@@ -251,9 +251,9 @@ static bool blocks_applier_anywhere(const struct attempt *a) REQUIRES(a->w->lock
 	return false;
 }
 
-/* With strict reads: is the database barred while the caller's process blocks the applier on another one? A
- * commit over both may then wait for that process, which never passes the bar. SQLite's busy handler counts
- * only its own sleeps, so a wait here would multiply the time of the deadlock. */
+/* With strict reads: does the daemon keep new readers out of the database, while the caller's process blocks the applier on
+ * another one? A commit over both may then wait for that process, which never gets in. SQLite's busy handler counts only its
+ * own sleeps, so a wait here would multiply the time of the deadlock. */
 static bool may_deadlock_at_bar(const struct attempt *a)
 {
 	bool is_barred;
@@ -413,7 +413,7 @@ static void note_blockers(const struct attempt *a) REQUIRES(a->w->locks->lock)
 	wrep_locks_wake(a->w, r->number, true);
 }
 
-/* Takes the lock if nothing is in the way, and unless `is_barred`. DECIDED: `*rc` is the answer. */
+/* Takes the lock if no other is in the way. `is_barred` blocks it like a lock of the daemon. DECIDED: `*rc` is the answer. */
 static enum outcome try_table(const struct attempt *a, enum intent intent, bool is_barred, int *rc)
 {
 	struct wrep_locks *all = a->w->locks;
@@ -464,9 +464,9 @@ static bool strict_read_skips_pending(struct wrep *w, const struct wrep_lock_req
 	return !wrep_lock_table_meets(own, F_WRLCK, of_readers);
 }
 
-/* With strict reads: releases the read lock just taken, with -EAGAIN, if the database may be out of date; else 0. The node may
- * have been fresh only because it barred readers here, and the applier declares it stale before it lifts such a bar. The
- * process that the applier waits for is refused too: its call may begin a new transaction on another connection. */
+/* With strict reads: releases the read lock just taken, with -EAGAIN, if the database may be out of date; else 0. The node
+ * may have been fresh only because it kept new readers out, and the applier declares it stale before it lets them in again.
+ * The process that the applier waits for is refused too: its call may begin a new transaction on another connection. */
 static int confirm_strict_read(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -591,7 +591,8 @@ static int decide(const struct attempt *a)
 	return rc ? rc : confirm_strict_read(a);
 }
 
-/* Tells the node's claim whether SQLite will sleep and try again. It does so after a lock, too, if its snapshot is outdated. */
+/* Tells the file's write delegation whether SQLite will sleep and try again. It does so after a lock, too, if its snapshot
+ * is outdated. */
 static void end_wish(const struct attempt *a, int result)
 {
 	bool fails = result != 0;

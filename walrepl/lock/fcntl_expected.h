@@ -12,7 +12,8 @@
 
 #include "lock/fcntl_state.h"
 
-/* Learns from the call, before the table changes. True: it begins a transaction of an expected writer. */
+/* Learns from the call which connections usually write, before the table changes. True: it begins a transaction of such a
+ * one. */
 bool wrep_expected_observe(struct wrep_db *db, const struct wrep_lock_request *r);
 /* Takes the turn for an expected writer's call, if it is free. True: the call has to wait, which needs `may_wait`. */
 bool wrep_expected_awaits_turn(struct wrep_db *db, const struct wrep_lock_request *r,

@@ -121,7 +121,7 @@ struct wrep_flock_action {
 
 /* ---- scope.c ------------------------------------------------------------------------------------- */
 
-/* Is it one of SQLite's side files? Locks on those need no lease, and a lost lock does not bar their names. */
+/* Is it one of SQLite's side files? Locks on those need no lease, and a lost lock does not forbid changes to their names. */
 bool wrep_kind_is_side_file(enum wrep_kind kind);
 /* Makes sure that a lock on the file can hold across the cluster, if its name says so. 0, or as wrep_flock(); never
  * WREP_PENDING. */

@@ -184,7 +184,8 @@ static void set_late_version(struct wrep_flock *l, uint64_t version)
 	l->late_version = version;
 }
 
-/* Commits the file unchanged if it has no commit after entry `index`, unless the node may not write: a standby may never. */
+/* Commits the file unchanged if it has no commit after entry `index`, so that a previous holder's commit that is still under
+ * way fails. Not if the node may not write: a standby may never. */
 static void fence(struct wrep_flock *l, uint64_t index)
 {
 	struct wrep_db *db = db_of(l);

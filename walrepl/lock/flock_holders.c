@@ -47,7 +47,8 @@ bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle
 	return lost;
 }
 
-/* Does a lost exclusive lock bar all writes of its process? A program that never writes the locked file would not notice. */
+/* Is it a lost exclusive lock that forbids all writes of its process? A program that never writes the locked file would not
+ * notice. */
 static bool bars_process(const struct wrep_flocks *all, const struct wrep_flock *l)
 	REQUIRES(*all->lock)
 {
@@ -55,7 +56,7 @@ static bool bars_process(const struct wrep_flocks *all, const struct wrep_flock 
 	       is_lost(all, l);
 }
 
-/* Does a lost lock bar `process`, or with 0 any process? */
+/* Must the writes of `process`, or with 0 of any process, fail because it has lost an exclusive lock? */
 static bool is_barred(struct wrep *w, pid_t process)
 {
 	bool is = false;
@@ -75,7 +76,7 @@ bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
 	       is_barred(w, wrep_flock_process_of(w, tid));
 }
 
-/* Is it lost, but may be regained soon? */
+/* Is the lock lost, but may be regained soon? */
 static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l)
 	REQUIRES(*all->lock)
 {
@@ -97,7 +98,7 @@ static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t proce
 	return false;
 }
 
-/* May any lock be awaited? A quick test, which spares each request a walk over all locks. */
+/* May any lost lock be about to be regained? A quick test, which spares each request a walk over all locks. */
 static bool may_have_awaited(struct wrep_flocks *all)
 {
 	const uint64_t now_ms = rlog_clock_ms();

@@ -130,8 +130,8 @@ static void begin(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flo
 	}
 }
 
-/* Begins the commit of the unchanged file that makes a previous holder's late commit fail. This node has caught up since the
- * grant, so it has delivered the version on which that commit is built. */
+/* Begins the commit of the unchanged file that makes a previous holder's unfinished commit fail. This node has caught up
+ * since the grant, so it has delivered the version on which that commit is built. */
 static void begin_fence(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock)
 {

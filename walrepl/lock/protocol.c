@@ -501,8 +501,8 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 
 /* ---- reclaims ------------------------------------------------------------------------------------ */
 
-/* The point from which the leader of `term` must confirm that it has granted nothing that conflicts with the reclaimed lock
- * `r`. */
+/* The point from which the leader of `term` must confirm that it has granted nothing that conflicts with `r`, a lost lock
+ * that its node wants back. */
 static struct wrep_history_point doubtful_since(const struct wrep_flock_row *r, uint64_t term)
 {
 	return term == r->held.term ? r->held : (struct wrep_history_point){.term = term};
@@ -522,7 +522,8 @@ static void inquire(struct wrep_flock_leader *l, const struct wrep_flock_row *r)
 			send_to(l, p, &m);
 }
 
-/* Denies, inquires about or grants each reclaim. This leader's history still grows, so its check and the grant are one step. */
+/* Denies, inquires about or grants each request to get a lost lock back. This leader's history still grows, so its check and
+ * the grant are one step. */
 static void review_reclaims(struct wrep_flock_leader *l, struct wrep_flock_file *f)
 {
 	bool has_denied = false;
@@ -589,7 +590,8 @@ void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id,
 	l->table.shareable &= ~bucket_of(id);
 }
 
-/* The buckets that were shared-only under the earlier leaders. */
+/* The buckets of files that had no exclusive lock or request under the earlier leaders, by the reports of a majority of the
+ * voters. */
 static uint64_t reported_shared_only(struct wrep_flock_leader *l, uint64_t now_ms)
 {
 	const struct wrep_flock_peer *voters[RLOG_MEMBERS_MAX];
@@ -708,8 +710,8 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
-/* Raises the leader's counter `doubt`, which makes the next exclusive holder of a file fence late commits off. The counter
- * begins with the term, so every later leader uses higher numbers. */
+/* Raises the leader's counter `doubt`, which makes the next exclusive holder of a file fence off the previous one's
+ * unfinished commits. The counter begins with the term, so every later leader uses higher numbers. */
 static void raise_doubt(struct wrep_flock_leader *l)
 {
 	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
@@ -905,7 +907,7 @@ static bool is_listed(const struct wrep_flock_claim *c)
 	return c->state != WREP_FLOCK_NONE && c->state != WREP_FLOCK_LOST;
 }
 
-/* Takes the claim off the list, into `state`, which is NONE or LOST. */
+/* Takes the lock or request `c` off this node's list, into `state`, which is NONE or LOST. */
 static void leave(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 		  enum wrep_flock_state state)
 {
@@ -946,7 +948,7 @@ static bool extends_lease(const struct wrep_flock_claims *all, enum type type)
 	return (type != MSG_ASK && type != MSG_RELEASE && type != MSG_KEPT) || !keeps_silent(all);
 }
 
-/* Sends a message about the claim `c`, which may be NULL. */
+/* Sends the leader a message about the lock or request `c`, which may be NULL. */
 static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 			   const struct wrep_flock_claim *c, uint64_t value)
 {
@@ -1002,7 +1004,8 @@ bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct 
 		now_ms >= c->adopted_until_ms);
 }
 
-/* Ends a claim of the cluster against its owner's will. */
+/* Ends a cluster-wide lock or request against its owner's will, and tells the leader and the owner. With -EIO it becomes
+ * LOST. */
 static void fail(struct wrep_flock_claims *all, struct wrep_flock_claim *c, int error)
 {
 	assert(is_listed(c));
@@ -1025,7 +1028,7 @@ static void expire(struct wrep_flock_claims *all)
 			fail(all, c, -EIO);
 }
 
-/* Makes a granted claim HELD, if it is local or over half a lease is left. A shorter rest would not last until its renewal. */
+/* Makes a granted lock HELD, if it is local or over half a lease is left. A shorter rest would not last until its renewal. */
 static void hold_if_leased(struct wrep_flock_claims *all, struct wrep_flock_claim *c)
 {
 	if (c->state != WREP_FLOCK_UNLEASED ||
@@ -1069,7 +1072,7 @@ static void tell_local(void *ctx, const struct wrep_flock_row *row, enum wrep_fl
 	take_verdict(ctx, find(ctx, row->key.ticket), verdict, row->serial);
 }
 
-/* The next claim whose probe is to be answered now. */
+/* The next lock for which the answer to a probe, whether it is still held, is due now; or NULL. */
 static struct wrep_flock_claim *next_probed(struct wrep_flock_claims *all)
 {
 	all->has_probes = false;
@@ -1253,7 +1256,8 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 	all->shared_only.buckets = 0; /* a leader below format level 8 announces nothing */
 }
 
-/* Takes a LEASE. Once the leader has seen every CLAIM, it confirms each HELD lock: a DROPPED would have come before it. */
+/* Extends this node's lease by the message LEASE. Once the leader has seen the report of every lock, that also confirms each
+ * HELD one: a DROPPED would have come before it. */
 static void renew(struct wrep_flock_claims *all, const struct message *m)
 {
 	const bool confirms = all->session->acked >= all->claimed_seq;
@@ -1326,7 +1330,7 @@ void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_
 	answer_probes(all);
 }
 
-/* The next lock with which the node has made no progress. */
+/* The next held lock on which this node has made no progress for most of a lease; or NULL. */
 static struct wrep_flock_claim *next_stuck(struct wrep_flock_claims *all)
 {
 	const uint64_t patience_ms = (uint64_t)all->lease_ms * 3 / 4;
@@ -1356,7 +1360,8 @@ static void give_up(struct wrep_flock_claims *all, struct wrep_flock_claim *stuc
 			fail(all, c, -ENOLCK);
 }
 
-/* Has a try or a reclaim waited too long for a verdict? A reclaim waits without a limit while no leader is heard. */
+/* Has a non-blocking request, or one for a lost lock, waited too long for the leader? The latter has no limit while none is
+ * heard. */
 static bool is_overdue(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c)
 {
 	const uint64_t due_ms = c->asked_ms + all->lease_ms + TRY_PATIENCE_MS;

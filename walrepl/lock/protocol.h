@@ -279,7 +279,7 @@ struct wrep_flock_claims {
 	bool has_probes;
 };
 
-/* Requests the lock; the claim is NONE, or HELD and to be converted. `changed` may be called before this returns. */
+/* Requests the lock `c`, which is NONE, or HELD and to be converted. `changed` may be called before this returns. */
 void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			   uint64_t now_ms);
 /* Asks for a LOST lock again, which must have `held.serial`. Does nothing while the node's disk stalls. */
@@ -291,13 +291,13 @@ void wrep_flock_claims_forfeit(struct wrep_flock_claims *all, struct wrep_flock_
 /* Makes a HELD range lease shared. There is no moment without the lease, and no answer. */
 void wrep_flock_claims_lower(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			     uint64_t now_ms);
-/* Ends the lock or the request, in any state. `changed` is not called for this claim. */
+/* Ends the lock or the request `c`, in any state. `changed` is not called for it. */
 void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			       uint64_t now_ms);
 /* Turns this node's local locks and requests on the file `number` into cluster-wide ones on the file `id`. */
 void wrep_flock_claims_adopt(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
 			     uint64_t now_ms);
-/* Is it LOST or being reclaimed, or will it be LOST at the next call that names this time? */
+/* Is the lock LOST or being asked for again, or will it be LOST at the next call that names this time? */
 bool wrep_flock_claim_is_lost(const struct wrep_flock_claims *all, const struct wrep_flock_claim *c,
 			      uint64_t now_ms);
 
@@ -306,7 +306,7 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms);
 /* Handles a message from the leader. Ignores those that are not about flock. */
 void wrep_flock_claims_receive(struct wrep_flock_claims *all, const struct wrep_message *message,
 			       uint64_t now_ms);
-/* Ends the claims that have expired or are stuck, and answers probes. Call it several times a second. */
+/* Ends this node's locks and requests that have expired or are stuck, and answers probes. Call it several times a second. */
 void wrep_flock_claims_tick(struct wrep_flock_claims *all, uint64_t now_ms);
 
 #endif

@@ -111,7 +111,8 @@ static bool is_same_file(const struct wrep_flock *a, const struct wrep_flock *b)
 	       (f->kind == WREP_DB && g->kind == WREP_DB && f->db->id == g->db->id);
 }
 
-/* Does the claim fix the scope of the file? A lost one that may be regained does, or the leader would miss its rival. */
+/* Does this lock or request fix whether the file's locks are local or cluster-wide? A lost one that may be regained does, or
+ * the leader would miss its rival. */
 static bool sets_scope(const struct wrep_flock_claim *c)
 {
 	return c->state == WREP_FLOCK_LOST ? c->held.serial > 0 : c->state != WREP_FLOCK_NONE;
