@@ -180,7 +180,9 @@ static bool check_archive(struct fsd_job *job)
 		return fsd_setup_fail("the archive %s must lie outside of %s and of its data "
 				      "directory: give --archive another directory",
 				      archive, job->mountpoint);
-	if (begins_cluster(job) && fsd_setup_exists(archive) && !fsd_directory_is_empty(archive))
+	job->has_warned_of_archive = begins_cluster(job) && fsd_setup_exists(archive) &&
+				     !fsd_directory_is_empty(archive);
+	if (job->has_warned_of_archive)
 		fsd_job_warn(job,
 			     fsd_setup_text("%s had files before setup. If they are the archive of "
 					    "an earlier cluster,\n" RIVALS_ADVICE,
@@ -200,13 +202,13 @@ static bool check_archive(struct fsd_job *job)
 bool fsd_checks_other_histories(struct fsd_job *job)
 {
 	const char *archive = job->plan.of[FSD_PLAN_ARCHIVED];
-	const bool has_warned = job->warnings && strstr(job->warnings, RIVALS_ADVICE);
 	struct fsd_catalog catalog = {0};
 	struct fsd_lines lines = {0};
 	struct fsd_identity identity;
 	AUTO_CLOSE int fd = -1;
 
-	if (!archive || has_warned || fsd_plan_says(&job->record, FSD_PLAN_ARCHIVED, archive) ||
+	if (!archive || job->has_warned_of_archive ||
+	    fsd_plan_says(&job->record, FSD_PLAN_ARCHIVED, archive) ||
 	    !fsd_job_identity(job, &identity))
 		return true;
 	fd = open(archive, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

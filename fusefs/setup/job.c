@@ -38,7 +38,6 @@ bool fsd_job_announce(struct fsd_job *job, const char *format, ...)
 
 void fsd_job_warn(struct fsd_job *job, const char *text)
 {
-	job->warnings = fsd_setup_text("%sWarning: %s\n", job->warnings ? job->warnings : "", text);
 	fsd_warnings_add(NULL, text);
 }
 

@@ -52,13 +52,13 @@ struct fsd_job {
 	enum fsd_setup_tour tour;
 	struct fsd_invitation invitation; /* all NULL without --join */
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
-	const char *warnings;		  /* this machine's, as lines; or NULL */
 	const char *step;		  /* the one that was announced last, or NULL */
 	const char *downtime;		  /* of the import, in words; or NULL */
 	bool has_changed;		  /* or would have, in a dry run */
 	bool has_published;		  /* this run has made its options the current ones */
 	bool is_outdated;		  /* it has ended with others than those */
 	bool is_done_here;		  /* only other machines are left to set up */
+	bool has_warned_of_archive;	  /* that it may have the files of another cluster */
 	bool has_told_all;		  /* all members have got the invitation from this run */
 	/* rollback.h */
 	bool was_down;		/* the cluster did not serve the application before this run */

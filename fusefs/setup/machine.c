@@ -55,12 +55,6 @@ bool fsd_machine_run_interruptibly(const char *const *words, const char **output
 		    output);
 }
 
-static void show_warnings(const char *text)
-{
-	for (; (text = strstr(text, "dqlitefs: warning: ")); text += strcspn(text, "\n"))
-		fprintf(stderr, "%.*s\n", (int)strcspn(text, "\n"), text);
-}
-
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
@@ -73,10 +67,8 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 	if (output == FSD_OUTPUT_SHOWN && text[0])
 		fsd_setup_detail("%.*s", (int)strlen(text) - (text[strlen(text) - 1] == '\n'),
 				 text);
-	if (!is_good && (output == FSD_OUTPUT_ON_FAILURE || output == FSD_OUTPUT_WARNINGS))
+	if (!is_good && output == FSD_OUTPUT_ON_FAILURE)
 		fputs(text, stderr);
-	else if (output == FSD_OUTPUT_WARNINGS)
-		show_warnings(text);
 	return is_good;
 }
 

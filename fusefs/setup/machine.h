@@ -11,7 +11,6 @@
 enum fsd_machine_output {
 	FSD_OUTPUT_SHOWN,      /* its errors as they come, and its output as a detail */
 	FSD_OUTPUT_ON_FAILURE, /* on stderr */
-	FSD_OUTPUT_WARNINGS, /* as FSD_OUTPUT_ON_FAILURE, and after a success the warnings of dqlitefs */
 	FSD_OUTPUT_DROPPED,
 };
 

@@ -79,10 +79,9 @@ static bool configure_node(struct fsd_job *job)
 	    fsd_plan_says(&job->plan, FSD_PLAN_NODE_SUM, fsd_setup_conf_checksum(lines)))
 		return fsd_service_configure(job, FSD_UNIT_NODE);
 	/* A wrong option must not reach the file from which the node starts at the next boot. */
-	is_good =
-		fsd_setup_file_write(trial, lines) &&
-		fsd_machine_run(FSD_OUTPUT_WARNINGS, FSD_STRV("dqlitefs", "mount", job->mountpoint,
-							      "--check", "--config", trial));
+	is_good = fsd_setup_file_write(trial, lines) &&
+		  fsd_machine_run(FSD_OUTPUT_SHOWN, FSD_STRV("dqlitefs", "mount", job->mountpoint,
+							     "--check", "--config", trial));
 	if (!fsd_setup_file_remove(trial) || !is_good)
 		return fsd_setup_fail("the node would not start with these options, so %s is "
 				      "unchanged",
