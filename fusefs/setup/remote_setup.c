@@ -2,6 +2,7 @@
 #include "setup/remote_setup.h"
 
 #include <string.h>
+#include "client/cli.h"
 #include "node/escape.h"
 #include "scope.h"
 #include "setup/plan.h"
@@ -112,11 +113,12 @@ bool fsd_remote_setup_run(struct fsd_remote_setup *remote, const char *arguments
 		remote->result = result_of_json(ssh);
 		if (remote->result)
 			remote->answers = FSD_REMOTE_JSON;
-		if (remote->answers == FSD_REMOTE_JSON)
+		/* Only a release without --json refuses the command line. After any other failure, the release is still unknown. */
+		if (remote->answers == FSD_REMOTE_JSON || ssh->code != FSD_EXIT_USAGE)
 			return is_good && remote->result;
 	}
 	is_good = fsd_ssh_run(ssh, fsd_setup_text("setup %s", arguments), input);
-	if (is_good) /* otherwise the connection may have been the cause, both times */
+	if (is_good) /* otherwise the other arguments may have been refused, both times */
 		remote->answers = FSD_REMOTE_PROSE;
 	remote->result = result_of_prose(ssh);
 	return is_good;

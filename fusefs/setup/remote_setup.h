@@ -19,8 +19,7 @@ struct fsd_remote_setup {
 	} answers; /* how it prints results */
 };
 
-/* Runs `dqlitefs setup ARGUMENTS` on the machine, through a shell, and returns whether it has succeeded. The first command must
- * be a dry run, because it may run twice. */
+/* Runs `dqlitefs setup ARGUMENTS` on the machine, through a shell, and returns whether it has succeeded. */
 bool fsd_remote_setup_run(struct fsd_remote_setup *remote, const char *arguments,
 			  const char *input);
 

@@ -82,6 +82,7 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 						 .death_signal = SIGTERM};
 	const int rv = fsd_child_run(&child);
 
+	ssh->code = child.code;
 	ssh->output = safe_lines(child.output);
 	ssh->errors = safe_lines(child.errors);
 	if (rv && rv != -EIO)

@@ -15,6 +15,7 @@ struct fsd_ssh {
 	const char *host;	 /* the IP address at which that machine was reached, or NULL */
 	bool is_open, is_this_machine;
 	const char *output, *errors; /* of the last command */
+	int code; /* its exit code; 255 if the connection has failed, -1 if ssh has not exited */
 	/* Private. */
 	uid_t user;
 	bool may_ask;

@@ -65,6 +65,20 @@ def test_sentences_that_release_0_6_0_matches_stay(machines, app):
 
 
 @pytest.mark.soak
+def test_machine_whose_first_call_drops_is_not_taken_for_an_older_release(machines, app):
+    allow_ssh(machines)
+    App(machines[1], like=app)
+    drops_once = 'case "$*" in *"dqlitefs setup"*) mkdir /srv/lost 2>&- && echo Connection lost >&2 && exit 255; esac'
+    app.machine.sh("mkdir /srv/stand-ins")
+    app.machine.write("/srv/stand-ins/ssh", f'#!/bin/sh\n{drops_once}\nexec /usr/bin/ssh "$@"\n')
+    app.machine.sh("chmod +x /srv/stand-ins/ssh")
+    options = f"{app.quoted} --service {app.name} --machine m2 --drill 'Sun 04:00' --dry-run"
+    setup = f"PATH=/srv/stand-ins:$PATH dqlitefs setup {options}"
+    refused(app.machine.run(setup), "m2: Connection lost")
+    app.machine.sh(setup)
+
+
+@pytest.mark.soak
 def test_command_of_the_guide_prints_at_most_25_lines(machines, app):
     allow_ssh(machines)
     for machine in machines[1:]:
