@@ -10,16 +10,15 @@
 
 #include <errno.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 #include "client/bindings.h"
 #include "client/facts.h"
 #include "client/maintenance.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
+#include "node/child.h"
 #include "node/identity.h"
 #include "supervise/replaced.h"
 #include "supervise/replicated_volumes.h"
@@ -287,52 +286,49 @@ static void describe_change(struct exec *e)
 /* ---- the command -------------------------------------------------------------------------------- */
 
 /* The terminal signals the command by itself. A lost connection does not end this process, so a command that survives it is followed
- * to its end. Returns an exit code. */
-static int await_command(struct exec *e, pid_t child, const sigset_t *signals)
+ * to its end. Returns as fsd_child_wait(). */
+static int await_command(struct exec *e, struct fsd_child *child, const sigset_t *signals)
 {
-	int status = 0;
+	int rv;
 
-	while (!waitpid(child, &status, WNOHANG)) {
+	while ((rv = fsd_child_poll(child)) == -EINPROGRESS) {
 		siginfo_t info;
 		const int number = sigtimedwait(signals, &info, &(struct timespec){.tv_sec = 1});
 
 		if (number == SIGTERM || (number == SIGINT && info.si_code != SI_KERNEL))
-			kill(child, number);
+			kill(child->pid, number);
 		claim(e);
 		json_decref(fsd_query_ask(&e->query, transfer_request(e)));
 	}
-	return WIFEXITED(status) ? WEXITSTATUS(status) : EXIT_SIGNALLED + WTERMSIG(status);
+	return rv;
 }
 
+/* Runs the operator's command in the foreground. Returns its exit code, as a shell gives it. */
 static int run(struct exec *e, char *const *command)
 {
 	static const int numbers[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
-	posix_spawnattr_t attributes;
+	struct fsd_child child = {.argv = (const char *const *)command,
+				  .output_fd = STDOUT_FILENO,
+				  .errors_fd = STDERR_FILENO,
+				  .timeout_ms = FSD_CHILD_NO_TIMEOUT,
+				  .keeps_input = true};
 	sigset_t signals, previous;
-	pid_t child;
-	int error, code;
+	int rv;
 
 	sigemptyset(&signals);
 	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
 		sigaddset(&signals, numbers[i]);
-	signal(SIGCHLD, SIG_DFL);
 	sigprocmask(SIG_BLOCK, &signals, &previous);
-	posix_spawnattr_init(&attributes);
-	posix_spawnattr_setsigmask(&attributes, &previous);
-	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-	error = posix_spawnp(&child, command[0], NULL, &attributes, command, environ);
-	posix_spawnattr_destroy(&attributes);
+	rv = fsd_child_start(&child);
 	signal(SIGHUP, SIG_IGN);
 	signal(SIGPIPE, SIG_IGN);
-	e->has_run = !error;
-	if (error) {
-		fsd_complain("cannot run %s: %s", command[0], strerror(error));
-		code = error == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
-	} else {
-		code = await_command(e, child, &signals);
-	}
+	rv = rv ? rv : await_command(e, &child, &signals);
 	sigprocmask(SIG_SETMASK, &previous, NULL);
-	return code;
+	e->has_run = child.code >= 0 || child.signal;
+	if (e->has_run)
+		return child.signal ? EXIT_SIGNALLED + child.signal : child.code;
+	fsd_complain("cannot run %s: %s", command[0], strerror(-rv));
+	return rv == -ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_RUNNABLE;
 }
 
 /* ---- the steps ---------------------------------------------------------------------------------- */

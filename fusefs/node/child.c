@@ -47,11 +47,20 @@ static int execute(const struct fsd_child *c, int input_fd, pid_t parent)
 	return -errno;
 }
 
+/* Moves `fd` above the standard streams, whose numbers are free if the caller has closed them. Returns it, or -1. */
+static int above_streams(int fd)
+{
+	AUTO_CLOSE const int low = fd;
+
+	return low < 0 ? -1 : fcntl(low, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+}
+
 int fsd_child_start(struct fsd_child *c)
 {
 	const pid_t parent = getpid();
-	AUTO_CLOSE const int input_fd = c->input ? memfd_create("input", MFD_CLOEXEC)
-						 : open("/dev/null", O_RDONLY | O_CLOEXEC);
+	AUTO_CLOSE const int input_fd =
+		above_streams(c->input ? memfd_create("input", MFD_CLOEXEC)
+				       : open("/dev/null", O_RDONLY | O_CLOEXEC));
 	int rv = input_fd < 0 ? -errno : 0;
 	struct sigaction action;
 
@@ -62,7 +71,7 @@ int fsd_child_start(struct fsd_child *c)
 	if (!rv && c->input)
 		rv = rlog_write_all(input_fd, c->input, strlen(c->input), 0);
 	for (int i = 0; i <= START_ERROR; i++)
-		if ((c->fds[i] = memfd_create("output", MFD_CLOEXEC)) < 0)
+		if ((c->fds[i] = above_streams(memfd_create("output", MFD_CLOEXEC))) < 0)
 			rv = -errno;
 	/* An ignored SIGCHLD discards exit codes. An unconditional reset would discard a pending SIGCHLD. */
 	if (!sigaction(SIGCHLD, NULL, &action) && action.sa_handler == SIG_IGN)

@@ -15,7 +15,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#define FSD_CHILD_NO_TIMEOUT UINT32_MAX	 /* for work that grows with the data */
+#define FSD_CHILD_NO_TIMEOUT INT64_MAX	 /* for work that grows with the data */
 #define FSD_CHILD_OUTPUT_MAX (64U << 20) /* bytes, for each captured stream */
 #define FSD_AUTO_CHILD __attribute__((cleanup(fsd_child_free)))
 

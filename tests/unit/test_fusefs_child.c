@@ -143,6 +143,21 @@ static void blocked_and_ignored_signals_of_the_caller_do_no_harm(void **state)
 	assert_int_equal(child.code, -1);
 }
 
+static void closed_streams_of_the_caller_lose_no_output(void **state)
+{
+	CHILD(SHELL("cat"), .input = "text", .timeout_ms = PATIENCE_MS);
+	AUTO_CLOSE const int in = dup(STDIN_FILENO), out = dup(STDOUT_FILENO);
+	int rv;
+
+	close(STDIN_FILENO);
+	close(STDOUT_FILENO);
+	rv = fsd_child_run(&child);
+	dup2(in, STDIN_FILENO);
+	dup2(out, STDOUT_FILENO);
+	assert_int_equal(rv, 0);
+	assert_string_equal(child.output, "text");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -156,6 +171,7 @@ int main(void)
 		cmocka_unit_test(missing_program_differs_from_exit_code_127),
 		cmocka_unit_test(lost_exit_code_is_no_success),
 		cmocka_unit_test(blocked_and_ignored_signals_of_the_caller_do_no_harm),
+		cmocka_unit_test(closed_streams_of_the_caller_lose_no_output),
 	};
 
 	return cmocka_run_group_tests_name("fusefs_child", tests, NULL, NULL);
