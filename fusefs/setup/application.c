@@ -1,10 +1,12 @@
 /* See application.h. */
 #include "setup/application.h"
 
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 #include "client/cli.h"
+#include "node/child.h"
 #include "node/escape.h"
 #include "node/parse.h"
 #include "node/paths.h"
@@ -17,11 +19,13 @@
 #include "supervise/binds.h"
 #include "supervise/engine.h"
 #include "supervise/group.h"
+#include "supervise/health.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
 
-#define HEALTH_TIMEOUT_MS 5000 /* the default of `run --health-timeout` */
-#define HEALTH_WORDS_MAX 256
+/* Runs its arguments in the directory and with the variables that systemd gives to `run`. systemctl quotes those for bash. */
+#define AS_IN_UNIT \
+	"cd /; set -a; eval \"$(systemctl show-environment)\"; HOME=~root USER=root LOGNAME=root; exec -- \"$@\""
 #define EARLY_US 1000000
 
 static struct fsd_job *announcing; /* the workload's callback has no argument */
@@ -317,35 +321,24 @@ const char *fsd_setup_application_early_end(struct fsd_job *job)
 	return fsd_setup_text("%s", observed.cause[0] ? observed.cause : "it has stopped");
 }
 
-/* The health check's time limit in seconds, for timeout(1). */
-static const char *health_timeout(const struct fsd_job *job)
-{
-	const char *given = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT], *why;
-	uint64_t ms;
-
-	if (!given || fsd_duration_parse(given, FSD_SECOND_MS, &ms, &why))
-		ms = HEALTH_TIMEOUT_MS;
-	return fsd_setup_text("%.3f", (double)ms / FSD_SECOND_MS);
-}
-
-/* It runs in the directory and with the variables that systemd gives to `run`. systemctl quotes those for bash. */
 bool fsd_setup_application_is_healthy(const struct fsd_job *job)
 {
-	const char *health = job->plan.of[FSD_PLAN_HEALTH];
-	json_auto_t *list = json_loads(health, 0, NULL);
-	const size_t count = json_array_size(list);
-	const char *script =
-		"cd /; set -a; eval \"$(systemctl show-environment)\"; HOME=~root USER=root LOGNAME=root; "
-		"exec timeout --signal=KILL \"$0\" \"$@\"";
-	const char *words[HEALTH_WORDS_MAX + 7] = {"env", "-i",	  "bash",
-						   "-c",  script, health_timeout(job),
-						   "sh",  "-c",	  health};
+	const char *timeout = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT], *why;
+	AUTO_STRV const char **check = fsd_run_health_parse(job->plan.of[FSD_PLAN_HEALTH]);
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV("env", "-i", "bash", "-c", AS_IN_UNIT, "bash"), check);
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
+						 .errors_fd = STDOUT_FILENO,
+						 .death_signal = SIGKILL,
+						 .has_own_session = true};
 	bool is_healthy;
 
-	if (count <= HEALTH_WORDS_MAX && json_is_string(json_array_get(list, 0)))
-		for (size_t i = 0; i <= count; i++)
-			words[6 + i] = json_string_value(json_array_get(list, i));
-	is_healthy = fsd_machine_run(FSD_OUTPUT_ON_FAILURE, words);
+	if (!timeout || fsd_duration_parse(timeout, FSD_SECOND_MS, &child.timeout_ms, &why) ||
+	    !child.timeout_ms)
+		child.timeout_ms = FSD_HEALTH_TIMEOUT_MS;
+	is_healthy = check && !fsd_child_run(&child);
+	if (check && !is_healthy)
+		fputs(child.output, stderr);
 	fsd_result_blame(is_healthy ? NULL : FSD_REASON_HEALTH);
 	return is_healthy;
 }

@@ -175,6 +175,8 @@ def test_what_works_only_in_the_operators_shell_is_refused(app):
     refused(app.setup(f"--service {app.name} --health ./check", shell), "write /root/bin/check instead")
     health = """--health 'check || test -e check || test "$PORT"'"""
     refused(app.setup(f"--service {app.name} {health}", shell), "without your shell's variables")
+    refused(app.setup(f"--service {app.name} --health 'sleep 600' --health-timeout 0.2"), "fails or hangs")
+    refused(app.setup(f"""--service {app.name} --health '["CMD", "true"]'"""), "as a JSON array of strings")
     for name in ("a$$b", "a${b}"):
         refused(machine.run(f"dqlitefs setup '/srv/{name}' --service {app.name}"), "systemd would expand")
     assert app.machine_state() == before
