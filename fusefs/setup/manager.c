@@ -1,32 +1,16 @@
 /* See manager.h. */
 #include "setup/manager.h"
 
-#include <fcntl.h>
 #include <fnmatch.h>
-#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include "node/open_files.h"
 #include "node/process.h"
-#include "scope.h"
 #include "setup/machine.h"
 #include "setup/say.h"
 
 #define TEXT_SIZE 8192
 #define ID_LEN 64
-
-/* Reads the start of a file in /proc/PID, and ends it with NUL. Returns its length, which is 0 if the process has ended. */
-static size_t read_about(pid_t pid, const char *name, char text[TEXT_SIZE])
-{
-	AUTO_CLOSE int fd = -1;
-	ssize_t len;
-
-	snprintf(text, TEXT_SIZE, "/proc/%d/%s", pid, name);
-	fd = open(text, O_RDONLY | O_CLOEXEC);
-	len = fd < 0 ? 0 : read(fd, text, TEXT_SIZE - 1);
-	len = len < 0 ? 0 : len;
-	text[len] = '\0';
-	return (size_t)len;
-}
 
 static bool is_named(pid_t pid, const char *pattern)
 {
@@ -42,7 +26,7 @@ static char *control_group_of(pid_t pid, char text[TEXT_SIZE])
 {
 	char of_systemd[TEXT_SIZE], *end, *top;
 
-	read_about(1, "cgroup", of_systemd);
+	fsd_process_read(1, "cgroup", of_systemd, TEXT_SIZE);
 	/* The hierarchies of single controllers have not every unit. */
 	top = strstr(of_systemd, ":name=systemd:/");
 	end = strstr(top ? top : of_systemd, "/init.scope\n");
@@ -51,7 +35,7 @@ static char *control_group_of(pid_t pid, char text[TEXT_SIZE])
 	end[1] = '\0';
 	top = strrchr(of_systemd, '\n');
 	top = top ? top + 1 : of_systemd;
-	read_about(pid, "cgroup", text);
+	fsd_process_read(pid, "cgroup", text, TEXT_SIZE);
 	for (char *line; (line = strsep(&text, "\n"));)
 		if (!strncmp(line, top, strlen(top)))
 			return line + strlen(top);
@@ -77,7 +61,7 @@ static const char *unit_of(pid_t pid)
 static const char *id_among_arguments(pid_t pid)
 {
 	char text[TEXT_SIZE];
-	const size_t len = read_about(pid, "cmdline", text);
+	const size_t len = fsd_process_read(pid, "cmdline", text, TEXT_SIZE);
 
 	for (const char *word = text; word < text + len; word += strlen(word) + 1)
 		if (strspn(word, "0123456789abcdef") == ID_LEN && !word[ID_LEN])
@@ -91,7 +75,7 @@ static bool has_terminal(pid_t pid)
 	char text[TEXT_SIZE];
 	const char *at;
 
-	read_about(pid, "stat", text);
+	fsd_process_read(pid, "stat", text, TEXT_SIZE);
 	at = strrchr(text, ')');
 	for (int field = 0; at && field < 5; field++)
 		at = strchr(at + 1, ' ');

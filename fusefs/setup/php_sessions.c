@@ -2,12 +2,11 @@
  * is offered only for a unit that all sites move with. The application's own unit gets the advice to use another directory. */
 #include "setup/php_sessions.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "scope.h"
+#include "node/open_files.h"
 #include "setup/bound.h"
 #include "setup/files.h"
 #include "setup/machine.h"
@@ -18,36 +17,28 @@
 
 #define SETTING "session.save_path"
 
-/* Does the process map PHP's program, or Apache's module of it? */
-static bool has_php(const char *process)
+/* Sets `*is_php` if the mapped file is PHP's program, or Apache's module of it. */
+static void note_php(const struct fsd_open_file *file, void *is_php)
 {
-	FILE *maps = fopen(fsd_setup_text("%s/maps", process), "re");
-	AUTO_FREE char *line = NULL;
-	bool is_found = false;
-	size_t room = 0;
-
-	while (maps && !is_found && getline(&line, &room, maps) > 0)
-		is_found = strstr(line, "bin/php-") || strstr(line, "/libphp");
-	if (maps)
-		fclose(maps);
-	return is_found;
+	*(bool *)is_php |= strstr(file->path, "bin/php-") || strstr(file->path, "/libphp");
 }
 
+/* Is the member a unit whose first process has PHP loaded? */
 static bool runs_php(struct fsd_workload *member)
 {
-	const char *const *process = fsd_processes_of(member);
+	const char *process = *fsd_processes_of(member);
+	bool is_php = false;
 
-	return member->kind == &fsd_kind_unit && *process && has_php(*process);
+	if (member->kind == &fsd_kind_unit && process)
+		fsd_process_files((pid_t)strtol(basename(process), NULL, 10), FSD_MAPPINGS,
+				  note_php, &is_php);
+	return is_php;
 }
 
 /* Looks at the unit's command, and at the files under /etc that the command names. */
 static bool sets_own_path(const struct fsd_workload *member)
 {
-	const char *command =
-		fsd_machine_ask(FSD_STRV("systemctl", "show", "--value", "--property=ExecStart",
-					 "--", member->service));
-
-	FSD_EACH_PART(word, command, " =\n") {
+	FSD_EACH_PART(word, fsd_machine_unit_property(member->service, "ExecStart"), " =\n") {
 		const char *text = strncmp(word, "/etc/", 5) ? word : fsd_setup_file_read(word);
 
 		if (text && strstr(text, SETTING))

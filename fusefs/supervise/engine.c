@@ -9,6 +9,7 @@
 #include <time.h>
 #include <xxhash.h>
 #include "node/json.h"
+#include "node/open_files.h"
 #include "node/process.h"
 #include "scope.h"
 #include "supervise/docker_cache.h"
@@ -157,16 +158,12 @@ static pid_t main_process(const json_t *container)
 {
 	const char *id = fsd_text_at(container, "Id");
 	const pid_t pid = number(container, "State.Pid");
-	AUTO_CLOSE int fd = -1;
 	char text[PATH_MAX];
-	ssize_t len;
+	const size_t len =
+		pid > 0 ? fsd_process_read(fsd_process_parent(pid), "cmdline", text, sizeof(text))
+			: 0;
 
-	if (pid <= 0)
-		return 0;
-	snprintf(text, sizeof(text), "/proc/%d/cmdline", fsd_process_parent(pid));
-	fd = open(text, O_RDONLY | O_CLOEXEC);
-	len = fd < 0 ? -1 : read(fd, text, sizeof(text));
-	return len > 0 && memmem(text, (size_t)len, id, strlen(id)) ? pid : 0;
+	return len && memmem(text, len, id, strlen(id)) ? pid : 0;
 }
 
 /* Has the engine logged an event of this name since the container's start? */

@@ -79,7 +79,6 @@ static int fail_with_output(struct fsd_workload *w, const char *const *words, in
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 {
 	FSD_AUTO_CHILD struct fsd_child child = {.argv = call.words,
-						 .program = call.words[0],
 						 .prepare = prepare,
 						 .arg = &call,
 						 .timeout_ms = call.limit_ms ? call.limit_ms
@@ -87,9 +86,8 @@ int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 						 .cancel_fd =
 							 call.is_cancellable ? w->cancel_fd : 0,
 						 .has_own_session = true};
-	int rv;
+	int rv = fsd_child_run(&child);
 
-	rv = fsd_child_run(&child);
 	if (out && !(*out = strdup(child.output)))
 		return fsd_fail(w->error, -ENOMEM, "out of memory");
 	if (child.code == EXIT_NOT_FOUND || rv == -EACCES || rv == -ENOTDIR)

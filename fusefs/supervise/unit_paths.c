@@ -11,6 +11,7 @@
 #include "scope.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
+#include "supervise/unit.h"
 #include "supervise/unit_state.h"
 
 /* systemctl shows these, with their specifiers replaced. A path with a "-" before it is optional. */
@@ -95,15 +96,13 @@ static void note_setting(struct fsd_workload *w, const json_t *unit, const char 
 static int note_mounts(struct fsd_workload *w, const json_t *unit)
 {
 	FSD_EACH_OWNED(name, fsd_unit_related(unit, "Requires Requisite BindsTo")) {
-		AUTO_FREE char *state = NULL;
+		json_auto_t *found = NULL;
 
 		if (!fsd_unit_is(name, ".mount") || !strcmp(name, "-.mount"))
 			continue;
-		if (fsd_step_ask(w,
-				 FSD_CALL("systemctl", "show", "--property=LoadState", "--", name),
-				 &state))
+		if (fsd_unit_show(w, "LoadState", FSD_STRV(name), &found))
 			return -EIO;
-		if (!strstr(state, "=loaded"))
+		if (!fsd_says_at(json_array_get(found, 0), "LoadState", "loaded"))
 			fsd_strv_add_sorted(&w->mentions->absent, name);
 	}
 	return 0;

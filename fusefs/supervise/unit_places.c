@@ -1,11 +1,11 @@
 /* The places of a unit: its StateDirectory=, the databases that its processes write, and the mounts of a Quadlet. See state.h. */
-#include <dirent.h>
 #include <fcntl.h>
 #include <fts.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "node/json.h"
+#include "node/open_files.h"
 #include "node/text.h"
 #include "scope.h"
 #include "supervise/engine.h"
@@ -13,7 +13,7 @@
 #include "supervise/step.h"
 #include "supervise/unit.h"
 
-#define PROPERTIES "--property=StateDirectory,DynamicUser,ControlGroup,Environment"
+#define PROPERTIES "StateDirectory,DynamicUser,ControlGroup,Environment"
 #define PODMAN_UNIT "PODMAN_SYSTEMD_UNIT="
 #define PIDS_MAX_BYTES (1 << 20)
 
@@ -28,25 +28,14 @@ static void add_directories(const struct fsd_workload *w, const json_t *unit, js
 	}
 }
 
-/* Adds to `paths` what the process has open for reading and writing. A link's mode tells that without a look at the file. */
-static void add_open_files(const char *pid, json_t *paths)
+/* Adds the file's path to the set `paths`, if it is open for reading and writing. */
+static void add_if_written(const struct fsd_open_file *file, void *paths)
 {
-	AUTO_CLOSEDIR DIR *links = NULL;
-	char path[PATH_MAX];
-	struct stat link;
+	char path[PATH_MAX] = "";
 
-	snprintf(path, sizeof(path), "/proc/%s/fd", pid);
-	links = opendir(path);
-	for (const struct dirent *entry; links && (entry = readdir(links));) {
-		const ssize_t len = readlinkat(dirfd(links), entry->d_name, path, sizeof(path) - 1);
-
-		if (len <= 0 || path[0] != '/' ||
-		    fstatat(dirfd(links), entry->d_name, &link, AT_SYMLINK_NOFOLLOW) ||
-		    !(link.st_mode & S_IRUSR) || !(link.st_mode & S_IWUSR))
-			continue;
-		path[len] = '\0';
+	if (file->is_readable && file->is_writable &&
+	    readlinkat(file->dir_fd, file->link, path, sizeof(path) - 1) > 0)
 		json_object_set_new_nocheck(paths, path, json_true());
-	}
 }
 
 static void add_group(const char *file, const char ***pids)
@@ -84,7 +73,8 @@ static void add_databases(const struct fsd_workload *w, const json_t *unit, json
 
 	fsd_unit_add_pids(unit, &pids);
 	FSD_EACH_STRING(pid, pids)
-		add_open_files(pid, paths);
+		fsd_process_files((pid_t)strtol(pid, NULL, 10), FSD_DESCRIPTORS, add_if_written,
+				  paths);
 	json_object_foreach(paths, path, unused)
 	{
 		fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, w->service);
@@ -112,10 +102,8 @@ static int add_containers(struct fsd_workload *w, json_t *state)
 
 int fsd_unit_places(struct fsd_workload *w, json_t *state)
 {
-	const struct fsd_call call = FSD_CALL("systemctl", "show", PROPERTIES, "--", w->service);
-	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, call, &text);
-	json_auto_t *units = rv ? NULL : fsd_unit_parse(text);
+	json_auto_t *units = NULL;
+	const int rv = fsd_unit_show(w, PROPERTIES, FSD_STRV(w->service), &units);
 	const json_t *unit = json_array_get(units, 0);
 
 	if (rv)
