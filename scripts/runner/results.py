@@ -9,6 +9,14 @@ from typing import Callable, Optional
 USAGE_ERROR = 4  # pytest's exit status when it refused its arguments
 NO_TESTS = 5  # pytest's exit status when it ran none
 
+# The lines with which suites report a finding before their end. A fuzzer ends at its first one.
+EARLY_FINDINGS = (
+    r"(FINDING|FAIL|FAILED) ",  # sweep and torture, compat, tools
+    r"seed \d+(:| FAILED)",  # the simulators
+    r"not ok\b(?!.*# *SKIP)",  # cmocka
+    r"AssertionError: .* has crashed:",  # the harness, as it cleans up
+)
+
 
 @dataclass
 class Result:
@@ -101,3 +109,8 @@ def sanitizer_reports(log: Path) -> list[str]:
     """One line for each different report."""
     texts = map(text_of, [log, *reports_beside(log)])
     return list(dict.fromkeys(line for text in texts for line in re.findall(r"^SUMMARY: \w+Sanitizer.*", text, re.M)))
+
+
+def early_findings(log: Path) -> list[str]:
+    """The lines with findings in the output of a suite that was ended before it could count them."""
+    return [line for line in text_of(log).splitlines() if re.match("|".join(EARLY_FINDINGS), line)]

@@ -17,7 +17,7 @@ from typing import Optional
 from .catalog import SEED, SOAK_SHARES, SWITCHES
 from .ledger import Attempt, Entry, Ledger, Progress
 from .load import Load
-from .results import Result, count_pytest, reports_beside, sanitizer_reports
+from .results import Result, count_pytest, early_findings, reports_beside, sanitizer_reports
 from .run import Run
 from .suite import GRACE, INTERRUPTED, TOP, Suite
 
@@ -132,13 +132,16 @@ class Soak(Run):
 
     def finish(self, suite: Suite, result: Optional[Result], problem: str) -> None:
         tests = read_journal(suite)
-        is_cut = problem == INTERRUPTED and not sanitizer_reports(suite.log)
+        findings = early_findings(suite.log) if suite.late else []
+        is_cut = problem == INTERRUPTED and not findings and not sanitizer_reports(suite.log)
         if is_cut:
             result = Result(len(tests["passed"]), len(tests["failed"]), len(tests["skipped"]), tests["failed"])
             problem, tests["interrupted"] = "", []
-        elif result and suite.is_overdue:
+        elif result and suite.late:
             result.passed = len(tests["passed"])  # pytest's report counts the interrupted test too
-            result.reasons += [f"{name} hangs, or needs to be divided" for name in tests["interrupted"]]
+            result.reasons += [line for line in findings if line not in result.reasons]
+            if suite.is_overdue:
+                result.reasons += [f"{name} hangs, or needs to be divided" for name in tests["interrupted"]]
         if result:
             self.tell(suite, result, problem, "cut" if is_cut else "part" if tests["postponed"] else "")
         if result and result.failed:

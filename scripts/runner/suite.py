@@ -90,6 +90,7 @@ class Suite:
         self.next_signal = time.monotonic() + GRACE
         if self.late:
             os.killpg(self.process.pid, signal.SIGKILL)
+            self.kill_processes()  # a process cannot die while it waits for the answer of a hanging FUSE daemon
         else:
             self.is_overdue = self.took() >= self.seconds
             os.kill(self.process.pid, signal.SIGINT)  # send_signal() would reap it before end()
@@ -130,18 +131,23 @@ class Suite:
             result.failed += 1
         return result, problem
 
-    def clean(self) -> str:
-        """Removes what the suite left behind, and returns a line that names it."""
-        left = []
+    def kill_processes(self) -> list[str]:
+        """Kills the processes that have the suite's directory in their command line, and names them."""
+        killed = []
         for entry in Path("/proc").iterdir():
             if entry.name.isdigit():
                 try:
                     mine = os.fsencode(self.tmp) + b"/" in (entry / "cmdline").read_bytes()
                     if mine and not has_ended(entry.name):
                         os.kill(int(entry.name), signal.SIGKILL)
-                        left.append(f"process {entry.name}")
+                        killed.append(f"process {entry.name}")
                 except OSError:
                     continue
+        return killed
+
+    def clean(self) -> str:
+        """Removes what the suite left behind, and returns a line that names it."""
+        left = self.kill_processes()
         for line in reversed(Path("/proc/self/mountinfo").read_text().splitlines()):
             before, after = line.split(" - ", 1)
             point = before.split()[4].encode().decode("unicode_escape")

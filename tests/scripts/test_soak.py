@@ -1,6 +1,7 @@
 """The soak spends its budget on every kind of suite, in rotation, and calls nothing passed that has not ended."""
 
 import re
+from pathlib import Path
 
 import pytest
 from small_tree import needs_root, run, seen, write, write_simulators, write_tests
@@ -8,6 +9,20 @@ from small_tree import needs_root, run, seen, write, write_simulators, write_tes
 pytestmark = needs_root
 HANGS = "[__import__('time').sleep(0.1) for _ in range(9000)]"
 INTERRUPTS_ONCE = f"if not os.path.exists('once'): os.mkdir('once'); os.kill(os.getppid(), signal.SIGINT); {HANGS}"
+DEAF_DAEMON = """#!/usr/bin/python3
+import os, select, struct, subprocess, sys
+fd = os.open("/dev/fuse", os.O_RDWR)
+os.mkdir(sys.argv[1])
+options = f"fd={fd},rootmode=40000,user_id=0,group_id=0"
+subprocess.run(["mount", "-ic", "-t", "fuse", "-o", options, "deaf", sys.argv[1]], pass_fds=[fd], check=True)
+unique = os.read(fd, 1 << 20)[8:16]
+os.write(fd, struct.pack("Ii8s6I", 40, 0, unique, 7, 22, 0, 0, 0, 4096))  # the answer to FUSE_INIT
+print(flush=True)
+while select.select([fd], [], [], 30)[0]:
+    os.read(fd, 1 << 20)
+    os.truncate("minutes", os.path.getsize("minutes") + 10)
+print("the daemon gave up", file=open("seen", "a"))
+"""
 
 
 def soak(tree, *options):
@@ -53,6 +68,31 @@ def test_interrupted_program_stays_first_in_the_continued_soak(tree):
     status, _, output = soak(tree, "--sweep", "--tools")
     assert (status, suites("cut", output)) == (130, ["sweep-1"])
     assert suites("plan", soak(tree, "--sweep", "--tools", "--plan")[2])[:2] == ["sweep-1", "tools-1"]
+
+
+@pytest.mark.parametrize("line", ["FINDING lost", "FAIL a case", "FAILED a tool", "seed 7: lost", "seed 7 FAILED at 1"])
+def test_finding_of_a_program_counts_though_the_budget_cuts_it(tree, line):
+    write(tree, "scripts/tools", f"#!/bin/sh\necho '{line}'\ntruncate -s 9 minutes\nexec sleep 900\n")
+    status, _, output = soak(tree, "--sweep", "--tools", "--minutes=10")
+    assert (status, suites("FAIL", output)) == (1, ["tools-1"]) and f"| interrupted\n     | {line}\n" in output
+
+
+def test_crash_that_the_cleanup_of_a_cut_file_reports_is_a_finding(tree):
+    fixture = "@pytest.fixture(autouse=True)\ndef nodes():\n    yield\n    assert 0, 'n1 has crashed:'\n"
+    write(tree, "tests/cluster/files/conftest.py", f"import pytest\n{fixture}")
+    write_tests(tree, "a", a=f"os.truncate('minutes', 4); {HANGS}")
+    status, _, output = soak(tree, "--minutes=5")
+    assert status == 1 and output.endswith("has findings\n0 passed, 1 failed")
+
+
+def test_suite_that_hangs_in_a_request_to_its_daemon_is_ended(tree):
+    """SIGKILL alone does not end it. Each request that the daemon ignores takes ten minutes."""
+    write(tree, "daemon", DEAF_DAEMON)
+    start = "subprocess.Popen(['./daemon', point], stdout=subprocess.PIPE, start_new_session=True).stdout.readline()"
+    write_tests(tree, "a", a=f"import subprocess; point = os.getenv('TMPDIR') + '/mnt'; {start}; os.stat(point)")
+    status, ran, output = soak(tree)
+    assert (status, ran) == (1, ["a"]) and "did not end within 600 s" in output
+    assert str(tree) not in Path("/proc/self/mountinfo").read_text()
 
 
 def test_fresh_clones_differ_in_their_order_and_each_keeps_its_own(tree):
