@@ -338,7 +338,7 @@ static uint64_t next_bytes(const struct rlog_log *l)
 	return bytes;
 }
 
-/* Chooses the file for the next segment: an old segment of the same size if one was kept, or else a new name. */
+/* Chooses the file for the next segment: the old segment that was kept last, if it has that size, or else a new name. */
 static void spare_fill(struct rlog_log *l, struct rlog_log_spare *s, uint64_t bytes)
 {
 	assert(bytes % RLOG_BLOCK == 0);

@@ -471,7 +471,8 @@ int rlog_server_room_for(struct rlog_server *s, uint64_t bytes);
 void rlog_server_submit_waiting(struct rlog_server *s);
 void rlog_server_expire(struct rlog_server *s);
 void rlog_server_end_all(struct rlog_server *s);
-/* Ends the requests for entries up to `index` as RLOG_UNKNOWN, because those entries will not be delivered. */
+/* Ends the requests for entries up to `index` as RLOG_UNKNOWN, because those entries will not be delivered. It also
+ * ends the forwarded requests whose index is not known yet. */
 void rlog_server_end_passed_over(struct rlog_server *s, uint64_t index);
 /* Unlinks and returns the request that made entry (index, term), or NULL. `*behind` is its predecessor. */
 struct rlog_request *rlog_server_take(struct rlog_server *s, uint64_t index, uint64_t term,

@@ -18,7 +18,8 @@ void wrep_witness_tick(struct wrep *w);
 /* Notes that the applier begins to write a transaction of `bytes` in one go, or with 0 that it has finished.
  * Meanwhile idle delegations are renewed too, for as long as a slow disk would need. [applier] */
 void wrep_witness_applies(struct wrep *w, uint64_t bytes);
-/* Stop the renewing thread and wait for it, and free it. Both accept one that was never started or made. */
+/* The first function stops the renewing thread and waits for it; the second frees the stopped witness. Both accept a
+ * witness that was never started or made. */
 void wrep_witness_stop(struct wrep *w);
 void wrep_witness_free(struct wrep *w);
 

@@ -741,8 +741,8 @@ int wrep_orphans_play(struct wrep_db *db, bool *has_content)
 	return rc;
 }
 
-/* Marks a played side file as not played again, with a log line: its database was copied again, and it may belong to either
- * copy. */
+/* Makes a side file that was played late wait again, with a log line: its database was copied again, and it may belong to
+ * either copy. Leaves any other file alone. */
 static void doubt(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l->lock)
 {
 	if (!is_played_late(one))

@@ -24,8 +24,8 @@ void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 	REQUIRES(db->lock);
 /* Notes a stat of the file by thread `tid`. The writer's own stat ends the writes of its commit. */
 void wrep_fate_note_stat(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
-/* Tells whether the process of the transaction's writer is alive, has exited, or was killed. Call it only if
- * wrep_fate_is_unseen(). */
+/* Tells whether the process of the transaction's writer is alive, has exited, or was killed; WREP_FATE_UNKNOWN if it is not
+ * watched. Call it only if wrep_fate_is_unseen(). */
 enum wrep_fate wrep_fate_of_writer(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Did the writer lose its lock or its handle in the middle of its work? False unless wrep_fate_is_unseen(). */
