@@ -480,22 +480,29 @@ void rlog_server_regain(struct rlog_server *s)
 
 #define TIMEOUT_MS 1000 /* for the other to take over */
 
-/* Returns the answering voter whose files, or log, reach furthest and at least to `index`; 0 if there is none. */
+/* Chooses among the answering voters whose files, or log, reach at least to `index`: those that suit the owner go first, and
+ * among them the one that reaches furthest. Returns 0 if there is none. */
 static uint64_t furthest_voter(const struct rlog_server *s, uint64_t index, bool files)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
-	uint64_t best = 0;
+	uint64_t best = 0, best_has = 0;
+	bool best_suits = false;
 
 	for (unsigned i = 0; i < conf->n; i++) {
 		const uint64_t id = conf->servers[i].id;
 		const uint64_t has =
 			files ? rlog_server_missing_of(s, id) - 1 : rlog_server_match(s, id);
+		bool suits;
 
 		if (id == s->id || conf->servers[i].role != RAFT_VOTER ||
-		    !rlog_server_heard(s, id) || has < index || (best != 0 && has == index))
+		    !rlog_server_heard(s, id) || has < index)
+			continue;
+		suits = rlog_server_suits_as_leader(s, id);
+		if (best != 0 && (suits == best_suits ? has <= best_has : best_suits))
 			continue;
 		best = id;
-		index = has;
+		best_has = has;
+		best_suits = suits;
 	}
 	return best;
 }

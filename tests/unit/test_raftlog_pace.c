@@ -242,6 +242,21 @@ static void slow_leader_yields_only_to_a_voter_that_suits_the_owner(void **state
 	assert_int_equal(work(r, 4000, slow_disk), OTHER);
 }
 
+static void tiebreaker_prefers_the_server_that_suits_the_owner(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->cb.suits_as_leader = suits;
+	r->server->members.is_tiebreaker = true;
+	acknowledge(r);
+	for (suitable = 0; suitable <= THIRD; suitable++) {
+		r->server->transfer.is_on = false;
+		step(r);
+		assert_true(r->server->transfer.is_on);
+		assert_int_equal(r->server->transfer.to, suitable == THIRD ? THIRD : OTHER);
+	}
+}
+
 static void surveyed_voter_reports_its_trip_to_a_majority(void **state)
 {
 	struct rig *r = *state;
@@ -273,6 +288,7 @@ int main(void)
 		TEST(large_writes_of_a_sole_writer_move_nothing),
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
 		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
+		TEST(tiebreaker_prefers_the_server_that_suits_the_owner),
 		TEST(surveyed_voter_reports_its_trip_to_a_majority),
 	};
 
