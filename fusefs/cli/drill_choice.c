@@ -50,13 +50,15 @@ void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 				  fsd_text_at(obstacle->condition, "remedy"));
 }
 
-/* Takes the first fit member after the leader, so that repeated drills visit every node. */
+/* Aims the drill at the first member after the leader that can take over, so that repeated drills visit every node. A last
+ * resort is chosen only if no other member can. */
 static enum verdict choose(struct fsd_drill *d)
 {
 	const json_t *members = fsd_at(d->status, "members");
 	const size_t count = json_array_size(members);
 	char error[FSD_ERRMSG_SIZE];
 	const json_t *wanted = d->wanted ? fsd_members_find(d->status, d->wanted, error) : NULL;
+	json_t *last_resort = NULL;
 	enum verdict verdict = NOT_READY;
 	size_t leader = 0, unfit = 0;
 
@@ -71,9 +73,13 @@ static enum verdict choose(struct fsd_drill *d)
 
 		if (d->wanted ? member != wanted : fsd_is_same_node(member, d->move.from))
 			continue;
-		if (!obstacle.why) {
+		if (!obstacle.why && !fsd_conditions_is_last_resort(d->status, member)) {
 			fsd_drill_aim(d, member);
 			return READY;
+		}
+		if (!obstacle.why) {
+			last_resort = last_resort ? last_resort : member;
+			continue;
 		}
 		if (!d->wanted)
 			fsd_drill_explain(d, "%s",
@@ -82,6 +88,10 @@ static enum verdict choose(struct fsd_drill *d)
 		if (obstacle.may_end_soon)
 			verdict = NOT_YET;
 		unfit++;
+	}
+	if (last_resort) {
+		fsd_drill_aim(d, last_resort);
+		return READY;
 	}
 	if (!unfit && d->wanted)
 		fsd_drill_explain(d, "%s", error);

@@ -31,6 +31,17 @@ bool fsd_condition_is_own(const json_t *status, const json_t *entry)
 	return fsd_is_same_node(status, entry);
 }
 
+bool fsd_conditions_is_last_resort(const json_t *status, const json_t *member)
+{
+	json_auto_t *found = json_array();
+	struct fsd_inquiry q = {.status = status, .mountpoint = "/", .found = found};
+
+	for (q.row = fsd_conditions; q.row->name; q.row++)
+		if (q.row->is_last_resort)
+			q.row->find(&q);
+	return fsd_entry_about(found, member);
+}
+
 /* Is `text` a valid name of a condition? It becomes a metric's label. */
 static bool is_name(const char *text)
 {
@@ -39,6 +50,7 @@ static bool is_name(const char *text)
 	return length && length <= NAME_BYTES && !text[length];
 }
 
+/* Adds an entry for each condition that another member reports of itself. */
 static void add_told(const struct fsd_inquiry *q, const json_t *member)
 {
 	json_t *all = fsd_member_facts(q->status, member, FSD_CONDITIONS_TOPIC), *told;
@@ -82,6 +94,7 @@ static json_t *sorted(const json_t *found)
 	return list;
 }
 
+/* Returns the value of "unknown_because": which report the node still lacks for a verdict, or null. */
 static json_t *why_unknown(const json_t *status)
 {
 	if (fsd_says_at(status, "application_state", "unknown"))
@@ -111,6 +124,7 @@ static json_t *why_unknown(const json_t *status)
 	return json_null();
 }
 
+/* Returns the value of "failover_ready": true, false, or null without an application or a complete verdict. */
 static json_t *readiness(const json_t *status)
 {
 	if (!fsd_text_at(status, "application_state")[0] || fsd_flag_at(status, "removed"))

@@ -3,6 +3,7 @@
 
 #include "conditions/inquiry.h"
 
+/* Does the machine with these facts supervise the unit or container `name`? */
 static bool covers(const json_t *facts, const json_t *name)
 {
 	FSD_EACH(own, fsd_at(facts, "application.members"))
@@ -11,7 +12,8 @@ static bool covers(const json_t *facts, const json_t *name)
 	return false;
 }
 
-const char *fsd_takeover_lack(const json_t *facts, const json_t *of_leader)
+/* Returns what a member lacks by its own facts (daemon/facts.h), or NULL. Either argument may be NULL. */
+static const char *lack_of(const json_t *facts, const json_t *of_leader)
 {
 	if (json_is_string(fsd_at(facts, "application.missing")))
 		return fsd_text_at(facts, "application.missing");
@@ -42,7 +44,7 @@ const json_t *fsd_takeover_disability(const json_t *status, const json_t *member
 	return NULL;
 }
 
-/* What bars a planned move to the member, or NULL. A failover asks less: any server with a `run` is better than none. */
+/* Returns why a drill must not move to the member, or NULL. A failover asks less: any server with a `run` is better than none. */
 static const char *why_not_now(const json_t *member, const json_t *report)
 {
 	if (fsd_flag_at(member, "drained"))
@@ -60,7 +62,9 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 {
 	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
 	const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
-	const bool is_planned = purpose != FSD_TAKEOVER_FAILOVER;
+	const json_t *facts = facts_of(status, member);
+	const char *lack = lack_of(facts, facts_of(status, fsd_at(status, "leader")));
+	const bool is_planned = purpose == FSD_TAKEOVER_DRILL || purpose == FSD_TAKEOVER_RETRY;
 	const bool lacks_run = !report || fsd_says_at(report, "state", "stopped");
 	struct fsd_obstacle o = {.may_end_soon = lacks_run && !fsd_flag_at(member, "tiebreaker")};
 
@@ -74,18 +78,18 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 		o.why = "is a tiebreaker";
 	else if (is_planned && why_not_now(member, report))
 		o.why = why_not_now(member, report);
-	else if (lacks_run)
+	else if (lacks_run && purpose != FSD_TAKEOVER_LEADERSHIP)
 		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
 	else if (fsd_takeover_disability(status, member, purpose))
 		o = (struct fsd_obstacle){.why = "is not ready",
 					  .condition =
 						  fsd_takeover_disability(status, member, purpose),
 					  .may_end_soon = true};
-	else if (facts_of(status, member) &&
-		 fsd_takeover_lack(facts_of(status, member),
-				   facts_of(status, fsd_at(status, "leader"))))
+	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
+	else if (lack && (facts || purpose != FSD_TAKEOVER_FAILOVER))
 		o = (struct fsd_obstacle){
 			.why = "is not set up like the leader (see 'dqlitefs status')",
+			.lack = lack,
 			.may_end_soon = true};
 	return o;
 }

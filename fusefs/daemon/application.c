@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "conditions/inquiry.h"
+#include "conditions/takeover.h"
 #include "conditions/uses.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
@@ -19,6 +21,7 @@
 #include "daemon/tour_lease.h"
 #include "daemon/tour_results.h"
 #include "guarded.h"
+#include "monitor/monitor.h"
 #include "node/application.h"
 #include "node/json.h"
 #include "node/owners.h"
@@ -49,9 +52,9 @@ static _Atomic bool is_in_maintenance;			 /* as of the task's last run */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
 static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
-static struct source unfit[SOURCES_MAX] GUARDED_BY(lock);   /* as of the task's last run */
-static struct source suspect[SOURCES_MAX] GUARDED_BY(lock); /* they failed their last visit */
-static struct source avoided[SOURCES_MAX] GUARDED_BY(lock); /* they did not take over */
+static struct source unfit[SOURCES_MAX] GUARDED_BY(lock);	 /* as of the task's last run */
+static struct source last_resorts[SOURCES_MAX] GUARDED_BY(lock); /* as of the task's last run */
+static struct source avoided[SOURCES_MAX] GUARDED_BY(lock);	 /* they did not take over */
 static bool was_supervised GUARDED_BY(lock);
 
 /* ---- reports ------------------------------------------------------------------------------------ */
@@ -82,6 +85,7 @@ static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock
 	return found;
 }
 
+/* Keeps `id` in the list `all` for `duration_ms` from now. 0 removes it. */
 static void list_for(struct source *all, uint64_t id, uint64_t duration_ms)
 {
 	LOCK_SCOPE(lock);
@@ -161,6 +165,7 @@ static struct source peer_of(uint64_t node)
 	return copy;
 }
 
+/* Sends this node's report to all other members. */
 static void tell_members(struct fsd *fs, const struct rlog_status *status,
 			 const struct fsd_application_report *own)
 {
@@ -264,7 +269,7 @@ bool fsd_application_may_move_to(uint64_t node)
 	const struct fsd_application_report its = peer_of(node).report;
 	bool fails_over = false;
 
-	if (!is_in_maintenance && is_listed(unfit, node))
+	if (!is_in_maintenance && (is_listed(unfit, node) || is_listed(last_resorts, node)))
 		return false;
 	pthread_mutex_lock(&lock);
 	for (unsigned i = 0; i < SOURCES_MAX; i++)
@@ -272,17 +277,54 @@ bool fsd_application_may_move_to(uint64_t node)
 			      (peers[i].report.failover && is_valid(&peers[i]));
 	pthread_mutex_unlock(&lock);
 	return !fails_over || is_in_maintenance ||
-	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX &&
-		!is_listed(suspect, node));
+	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX);
 }
 
-bool fsd_application_can_start_on(const struct rlog_status *status, const struct rlog_member *m)
+json_t *fsd_application_candidates(const struct fsd *fs, const struct rlog_status *status)
 {
-	return m->role == RLOG_VOTER && m->connected && m->missing != 1 &&
-	       peer_of(m->id).report.state != FSD_APP_STOPPED &&
-	       fsd_fitness_of(status, m).can_take_over;
+	json_auto_t *tours = fsd_tour_results(fs), *members = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		json_t *member = fsd_status_member(&status->members[i]);
+
+		json_object_set(member, "failed_visit",
+				json_object_get(fsd_at(tours, "failed"),
+						fsd_text_at(member, "node")));
+		json_array_append_new(members, member);
+	}
+	return json_pack("{s:o, s:O, s:{s:O}, s:o, s:o}", "leader", fsd_status_leader(status),
+			 "members", members, "tour", "machines", members, "facts",
+			 fsd_facts_json(status), "application", fsd_application_json(fs, status));
 }
 
+/* Returns the entry of member `m` among the `candidates`, borrowed. */
+static const json_t *candidate(const json_t *candidates, const struct rlog_member *m)
+{
+	json_auto_t *wanted = json_pack("{s:o}", "node", fsd_hex_json(8, m->id));
+
+	return fsd_entry_about(fsd_at(candidates, "members"), wanted);
+}
+
+const char *fsd_application_lack_on(const json_t *candidates, const struct rlog_member *m)
+{
+	return fsd_takeover_obstacle(candidates, candidate(candidates, m), FSD_TAKEOVER_LEADERSHIP)
+		.lack;
+}
+
+/* Could member `m` take over now? Only the leader knows `missing`, which is 1 for a member that is drained or cannot serve. */
+static bool can_take_over(const json_t *candidates, const struct rlog_member *m,
+			  enum fsd_takeover purpose)
+{
+	return m->connected && m->missing != 1 &&
+	       !fsd_takeover_obstacle(candidates, candidate(candidates, m), purpose).why;
+}
+
+bool fsd_application_can_start_on(const json_t *candidates, const struct rlog_member *m)
+{
+	return can_take_over(candidates, m, FSD_TAKEOVER_HANDOVER);
+}
+
+/* Returns the report of any member, including this node. */
 static struct fsd_application_report report_of(const struct fsd *fs, uint64_t node)
 {
 	struct fsd_application_report report = peer_of(node).report;
@@ -303,40 +345,41 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
 }
 
-bool fsd_application_has_standby(const struct rlog_status *status)
+bool fsd_application_has_standby(const struct rlog_status *status, const json_t *candidates)
 {
 	for (unsigned i = 0; i < status->member_count; i++)
-		if (fsd_application_can_start_on(status, &status->members[i]))
+		if (fsd_application_can_start_on(candidates, &status->members[i]))
 			return true;
 	return false;
 }
 
-bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status)
+bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status,
+				       const json_t *candidates)
 {
 	struct fsd_application_report own;
 
 	own_report(fs, &own);
-	return own.failover && !fsd_maintenance_reason(fs) && !fsd_application_has_standby(status);
+	return own.failover && !fsd_maintenance_reason(fs) &&
+	       !fsd_application_has_standby(status, candidates);
 }
 
-/* Would member `m` take over? A floating address also moves in a cluster without --failover-after, or without any `run`. */
-static bool would_serve(const struct rlog_status *status, const struct rlog_member *m,
-			const struct fsd_application_report *own, bool needs_address)
+/* Would member `m` accept the handover? A floating address also moves in a cluster without --failover-after, or without any `run`. */
+static bool accepts(const json_t *candidates, const struct rlog_member *m,
+		    const struct fsd_application_report *own, bool needs_address)
 {
 	const struct fsd_application_report its = peer_of(m->id).report;
-	struct fsd_fitness fitness;
+	const json_t *address = fsd_member_facts(candidates, candidate(candidates, m), "address");
 
-	if (its.failover != FSD_FAILOVER_ACCEPTS &&
-	    (!needs_address || own->failover || its.failover || its.state == FSD_APP_FAILED ||
-	     (its.state == FSD_APP_STOPPED && own->state != FSD_APP_STOPPED)))
+	if (needs_address && !json_is_boolean(fsd_at(address, "held")))
 		return false;
-	fitness = fsd_fitness_of(status, m);
-	return fitness.can_take_over && (fitness.has_address || !needs_address);
+	return its.failover == FSD_FAILOVER_ACCEPTS ||
+	       (needs_address && !own->failover && !its.failover && its.state != FSD_APP_FAILED &&
+		(its.state != FSD_APP_STOPPED || own->state == FSD_APP_STOPPED));
 }
 
-/* The voter that yielded longest ago, so that each node gets a turn before any gets a second one. Among equals, one that has not
- * failed its last visit of a tour. 0: none can take over. */
-static uint64_t successor(const struct rlog_status *status,
+/* Chooses the next leader: the voter that yielded longest ago, so that each node gets a turn before any gets a second one. Among
+ * equals, a last resort comes last. Returns 0 if none can take over. */
+static uint64_t successor(const struct rlog_status *status, const json_t *candidates,
 			  const struct fsd_application_report *own, bool needs_address)
 {
 	struct source best = {0};
@@ -348,13 +391,12 @@ static uint64_t successor(const struct rlog_status *status,
 		const struct rlog_member *m = &status->members[i];
 		const struct source peer = peer_of(m->id);
 
-		if (m->role != RLOG_VOTER || !m->connected || m->missing == 1 || m->is_self ||
-		    m->profile.is_tiebreaker || is_listed(avoided, m->id) ||
-		    !would_serve(status, m, own, needs_address))
+		if (!can_take_over(candidates, m, FSD_TAKEOVER_LEADERSHIP) ||
+		    is_listed(avoided, m->id) || !accepts(candidates, m, own, needs_address))
 			continue;
 		if (!best.id || peer.report.yielded_ago_s > best.report.yielded_ago_s ||
 		    (peer.report.yielded_ago_s == best.report.yielded_ago_s &&
-		     is_listed(suspect, best.id)))
+		     is_listed(last_resorts, best.id)))
 			best = (struct source){.id = m->id, .report = peer.report};
 	}
 	return best.id;
@@ -374,6 +416,7 @@ static int move_in_time(struct fsd *fs, uint64_t node, const char *why)
 	return rv;
 }
 
+/* Begins or continues a move to `node`, unless that is 0. A node that fails to take over is avoided for RETRY_MS. [the task] */
 static void hand_over(struct fsd *fs, uint64_t node, const char *why)
 {
 	const int rv = node ? move_in_time(fs, node, why) : -EALREADY;
@@ -407,24 +450,29 @@ static bool leads_while_drained(struct fsd *fs, const struct rlog_status *status
 	return has_duty;
 }
 
-/* Raft's thread should not parse facts, so it gets lists. Returns whether this node leads, and cannot hold its address. */
-static bool review_fitness(const struct fsd *fs, const struct rlog_status *status)
+/* Lists the members that are unfit or a last resort, for Raft's thread, which should not parse facts. Followers keep the lists too,
+ * because a tiebreaker or a drained node hands over right after its election. */
+static void rate_members(const struct rlog_status *status, const json_t *candidates)
 {
-	json_auto_t *tours = fsd_tour_results(fs);
-	bool lacks_address = false;
-
-	for (unsigned i = 0; status->view.role == RLOG_LEADER && i < status->member_count; i++) {
+	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
-		const struct fsd_fitness fitness = fsd_fitness_of(status, m);
+		const bool is_last_resort =
+			fsd_conditions_is_last_resort(candidates, candidate(candidates, m));
 
-		list_for(unfit, m->id, fitness.can_take_over ? 0 : FSD_APP_VALID_MS);
-		list_for(suspect, m->id,
-			 fsd_tour_visit_has_failed(tours, m->id) ? FSD_APP_VALID_MS : 0);
-		lacks_address |= m->is_self && fitness.has_address_problem;
+		list_for(unfit, m->id,
+			 fsd_application_lack_on(candidates, m) ? FSD_APP_VALID_MS : 0);
+		list_for(last_resorts, m->id, is_last_resort ? FSD_APP_VALID_MS : 0);
 	}
-	return lacks_address;
 }
 
+/* Is the leader unable to hold the floating address? */
+static bool lacks_address(const json_t *candidates)
+{
+	return fsd_string_at(fsd_member_facts(candidates, fsd_at(candidates, "leader"), "address"),
+			     "problem");
+}
+
+/* The task: sends this node's report, and hands leadership over if the application cannot stay here. */
 static int tell_and_decide(void *arg)
 {
 	static uint64_t absent_since_ms; /* this node leads without `run --failover-after`; or 0 */
@@ -432,10 +480,12 @@ static int tell_and_decide(void *arg)
 	struct fsd_application_report own;
 	const bool is_known = own_report(fs, &own);
 	struct rlog_status status;
-	bool lacks_address;
+	json_auto_t *candidates = NULL;
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	lacks_address = review_fitness(fs, &status);
+	candidates = fsd_application_candidates(fs, &status);
+	if (status.view.leader_id)
+		rate_members(&status, candidates);
 	is_in_maintenance = fsd_maintenance_reason(fs);
 	if (!is_in_maintenance)
 		fsd_outdated_review(fs, &status);
@@ -445,21 +495,21 @@ static int tell_and_decide(void *arg)
 		own.failover = FSD_FAILOVER_DECLINES;
 	if (is_known)
 		tell_members(fs, &status, &own);
-	if (own.failover || !successor(&status, &own, false))
+	if (own.failover || !successor(&status, candidates, &own, false))
 		absent_since_ms = 0;
 	else if (!absent_since_ms)
 		absent_since_ms = rlog_clock_ms();
 	if (leads_while_drained(fs, &status, own.failover))
-		hand_over(fs, successor(&status, &own, false),
+		hand_over(fs, successor(&status, candidates, &own, false),
 			  "handed over because this node is drained");
 	else if (own.failover == FSD_FAILOVER_YIELDS)
-		hand_over(fs, successor(&status, &own, false),
+		hand_over(fs, successor(&status, candidates, &own, false),
 			  "handed over because the application fails on this node");
 	else if (absent_since_ms && rlog_clock_ms() - absent_since_ms >= FSD_APP_ABSENT_MS)
-		hand_over(fs, successor(&status, &own, false),
+		hand_over(fs, successor(&status, candidates, &own, false),
 			  "handed over because this node has no 'run --failover-after'");
-	else if (lacks_address)
-		hand_over(fs, successor(&status, &own, true),
+	else if (lacks_address(candidates))
+		hand_over(fs, successor(&status, candidates, &own, true),
 			  "handed over because this node cannot hold the floating address");
 	return FSD_APP_REPORT_MS;
 }
@@ -546,6 +596,7 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct source source;
+	json_auto_t *candidates = NULL;
 	bool hands_over;
 
 	/* The mount point's owner may not set facts, so it gets one topic for what its `run` observes: supervise/uses.h. */
@@ -560,8 +611,9 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 	fsd_fitness_take_proof(source.id, json_object_get(request, "proof"),
 			       source.until_ms ? FSD_APP_VALID_MS : 0);
 	rlog_status(wrep_log(fs->wrep), &status);
-	hands_over = source.report.failover == FSD_FAILOVER_YIELDS &&
-		     successor(&status, &source.report, false);
+	if (source.report.failover == FSD_FAILOVER_YIELDS)
+		candidates = fsd_application_candidates(fs, &status);
+	hands_over = candidates && successor(&status, candidates, &source.report, false);
 	if (hands_over)
 		fsd_task_schedule(&task, 0);
 	return json_pack("{s:b, s:o}", "hands_over", hands_over, "ticket",

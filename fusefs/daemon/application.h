@@ -3,7 +3,7 @@
  * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
  * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
  * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: supervise/backoff.h.
- * A leader that cannot hold its floating address hands over too. No handover goes to a node that is unfit: fitness.h.
+ * A leader that cannot hold its floating address hands over too. conditions/takeover.h decides which members can take over.
  *
  * No function waits for a peer or a disk. Any thread may call, unless a comment names one.
  */
@@ -55,21 +55,29 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note);
 /* No failover before that time of rlog_clock_ms(). [under any lock] */
 void fsd_application_pin(uint64_t until_ms);
 
-/* False if `node` is unfit. Also false if any node has `run --failover-after`, and `node` would not take over the application, has given it up and not
- * run it well since, or has failed its last visit of a tour. [under any lock] */
+/* Is `node` a good choice as the next leader? Not if it lacks something or is a last resort (conditions/conditions.h). Where any node
+ * has `run --failover-after`, `node` must also accept the application, and have run it well since it last gave it up. In
+ * maintenance, every node is a good choice. [under any lock] */
 bool fsd_application_may_move_to(uint64_t node);
 
-/* On the leader: is this member, or any, another voter that is fit and not drained, and whose `run` reports? */
-bool fsd_application_can_start_on(const struct rlog_status *status,
-				  const struct rlog_member *member);
-bool fsd_application_has_standby(const struct rlog_status *status);
+/* Returns the current parts of the status that conditions/takeover.h reads, as a new object. It has no "conditions", because the
+ * daemon prefers a doubtful standby to none. The functions below take it as `candidates`. */
+json_t *fsd_application_candidates(const struct fsd *fs, const struct rlog_status *status);
+
+/* Returns what this follower lacks for the application or its floating address, borrowed from `candidates`; or NULL. */
+const char *fsd_application_lack_on(const json_t *candidates, const struct rlog_member *member);
+
+/* On the leader: could this member, or any, start the application? That needs another voter with a `run` that is not drained. */
+bool fsd_application_can_start_on(const json_t *candidates, const struct rlog_member *member);
+bool fsd_application_has_standby(const struct rlog_status *status, const json_t *candidates);
 
 /* Does the application run on the leader with --failover-after, while this connected voter is known to have no `run`? */
 bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status *status,
 				  const struct rlog_member *member);
 
 /* Has this node a `run --failover-after`, while no other voter could start the application? False in maintenance. */
-bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status);
+bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status,
+				       const json_t *candidates);
 
 /* The status' "application", as a new reference. */
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status);

@@ -5,7 +5,6 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
-#include "conditions/takeover.h"
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "node/identity.h"
@@ -16,6 +15,7 @@
 #define RENEW_MS 4000
 #define RENEW_LOOK_US 50000
 
+/* The `run` whose proof is this node's fact. */
 struct author {
 	uint64_t id, until_ms;
 	bool is_fit;
@@ -26,31 +26,7 @@ static _Atomic uint32_t ordered;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct author current GUARDED_BY(lock);
 
-static json_t *facts_of_leader(const struct rlog_status *status)
-{
-	json_auto_t *facts = NULL;
-
-	for (unsigned i = 0; !facts && i < status->member_count; i++)
-		if (status->members[i].id == status->view.leader_id)
-			facts = fsd_facts_of(&status->members[i]);
-	return TAKE_POINTER(facts);
-}
-
-struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
-				  const struct rlog_member *member)
-{
-	json_auto_t *facts = fsd_facts_of(member);
-	json_auto_t *of_leader = facts_of_leader(status);
-	const json_t *address = json_object_get(facts, "address");
-	const char *lack = fsd_takeover_lack(facts, of_leader);
-	struct fsd_fitness f = {.can_take_over = !lack,
-				.has_address = json_is_boolean(json_object_get(address, "held")),
-				.has_address_problem = fsd_string_at(address, "problem")};
-
-	snprintf(f.obstacle, sizeof(f.obstacle), "%s", lack ? lack : "");
-	return f;
-}
-
+/* Makes `a` the author of the node's fact, unless another `run` with a valid proof takes precedence. Returns whether it did. */
 static bool becomes_current(const struct author *a)
 {
 	LOCK_SCOPE(lock);
@@ -86,7 +62,7 @@ uint32_t fsd_fitness_ticket(void)
 	return ordered;
 }
 
-/* Returns whether the member still owes that proof. The order is repeated, because a note may get lost. */
+/* Orders a proof with `ticket` from the member, unless it has one. Returns whether it still owes it. The order may get lost. */
 static bool order_from(struct rlog *log, const struct rlog_member *m, uint32_t ticket)
 {
 	json_auto_t *facts = fsd_facts_of(m);

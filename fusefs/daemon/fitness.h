@@ -1,22 +1,11 @@
-/* Could a member take the application over? Its facts tell: "application" has the proof of its `run` (supervise/prover.h), and
- * "address" the report of its address holder. A member without facts, as one of an earlier release, counts as fit.
- * [any thread]
+/* The proofs that a machine is fit to start the application (supervise/prover.h): this node publishes its own as the fact
+ * "application", and can order new ones from all members. conditions/takeover.h judges them. [any thread]
  */
 #ifndef FUSEFS_DAEMON_FITNESS_H
 #define FUSEFS_DAEMON_FITNESS_H
 
 #include <jansson.h>
 #include "raftlog.h"
-
-struct fsd_fitness {
-	bool can_take_over;
-	bool has_address, has_address_problem;
-	char obstacle[1024]; /* that member's text; empty if it can take over */
-};
-
-/* The fitness of `member`. It also needs a floating address if the leader has one. */
-struct fsd_fitness fsd_fitness_of(const struct rlog_status *status,
-				  const struct rlog_member *member);
 
 /* Makes the proof of the `run` with this ID a fact for `valid_ms`. Among several applications on this node, one that could not
  * start counts first, and then the first name. */

@@ -564,6 +564,7 @@ struct wrep_host fsd_host_tiebreaker_calls(void)
 		.view = view,
 		.told = told,
 		.settings_changed = settings_changed,
+		.suits_as_leader = suits_as_leader,
 	};
 
 	fsd_mountless_complete(&calls);

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include "daemon/application.h"
-#include "daemon/fitness.h"
 #include "daemon/handover.h"
 #include "daemon/maintenance.h"
 #include "daemon/questions.h"
@@ -19,13 +18,14 @@
 
 static _Atomic uint64_t chosen; /* the target of the current move, if its caller has named none */
 
+/* Returns the message that refuses a move, as a new string. `m` may be NULL. `is_last`: no other member could take over either. */
 static json_t *refusal(const struct fsd *fs, const struct rlog_member *m, const char *why,
 		       bool is_last)
 {
 	char text[FSD_ERRMSG_SIZE];
 
 	snprintf(text, sizeof(text),
-		 "%s%s%s%s; to go on without the application, first run: dqlitefs app stop %s",
+		 "%s%s%s%.1023s; to go on without the application, first run: dqlitefs app stop %s",
 		 is_last ? "no other node could start the application, so it stays here: " : "",
 		 m ? m->address : "", m ? " cannot take over: " : "", why,
 		 FSD_SHELL_WORD(fs->mountpoint));
@@ -35,20 +35,20 @@ static json_t *refusal(const struct fsd *fs, const struct rlog_member *m, const 
 json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,
 			 const struct rlog_member *to, uint64_t keep_ms)
 {
+	json_auto_t *candidates = fsd_application_candidates(fs, status);
 	json_t *busy = fsd_maintenance_exec_refusal(status, to);
 
 	if (busy)
 		return busy;
 	if (to ? fsd_maintenance_reason(fs) != NULL
-	       : !fsd_application_would_be_stranded(fs, status))
+	       : !fsd_application_would_be_stranded(fs, status, candidates))
 		return NULL;
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
-		const struct fsd_fitness fitness = fsd_fitness_of(status, m);
+		const char *lack = fsd_application_lack_on(candidates, m);
 
-		if ((to ? m->id == to->id : !m->is_self && fsd_member_is_voting_server(m)) &&
-		    !fitness.can_take_over)
-			return refusal(fs, m, fitness.obstacle, !to);
+		if (lack && (!to || m->id == to->id))
+			return refusal(fs, m, lack, !to);
 	}
 	if (!to)
 		return refusal(fs, NULL,
@@ -59,7 +59,7 @@ json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,
 	return NULL;
 }
 
-/* Could a transfer succeed now? A frozen node keeps its connections, so it must answer. */
+/* Asks member `m` whether it could lead now, because a frozen node keeps its connections. Returns 0, -EHOSTUNREACH or -EAGAIN. */
 static int check_target(struct fsd *fs, const struct rlog_member *m, bool may_be_drained)
 {
 	const uint32_t unfit = FSD_IS_FULL | FSD_IS_STUCK | FSD_IS_CATCHING_UP |
@@ -75,14 +75,15 @@ static int check_target(struct fsd *fs, const struct rlog_member *m, bool may_be
 /* Checks node `to`, or looks for a target if that is 0. Sets `chosen`, which stays 0 if any voter will do. */
 static int find_target(struct fsd *fs, const struct rlog_status *status, uint64_t to)
 {
-	const bool needs_run = !to && fsd_application_has_standby(status);
+	json_auto_t *candidates = fsd_application_candidates(fs, status);
+	const bool needs_run = !to && fsd_application_has_standby(status, candidates);
 	int rv = -ENOENT;
 
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
 
 		if (m->is_self || !fsd_member_is_voting_server(m) || (to && m->id != to) ||
-		    (needs_run && !fsd_application_can_start_on(status, m)))
+		    (needs_run && !fsd_application_can_start_on(candidates, m)))
 			continue;
 		rv = check_target(fs, m, !needs_run);
 		if (!rv && needs_run)

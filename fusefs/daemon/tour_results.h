@@ -10,7 +10,4 @@
 /* The setting as a new object, or NULL if there is none. */
 json_t *fsd_tour_results(const struct fsd *fs);
 
-/* Has member `node` failed its last visit, according to these `results`? They may be NULL. */
-bool fsd_tour_visit_has_failed(const json_t *results, uint64_t node);
-
 #endif

@@ -80,6 +80,10 @@ class Trio:
             assert run([PROGRAM, "app", verb, self.home.mnt]).code == 0
         self.wait_runs_on(self.home)
 
+    def break_home(self):
+        for name in "broken", "sick":
+            (self.home.dir / name).touch()
+
     def starts(self):
         return [next(n for n in self.cluster.nodes if str(n.dir) == line) for line in self.log.read_text().splitlines()]
 
@@ -167,19 +171,52 @@ def test_tour_that_begins_on_a_shut_out_machine_does_not_clear_its_failed_visit(
     assert trio.failed_visits() == {trio.second.address}
 
 
-@pytest.mark.parametrize("cause", ["transfer", "failure"])
+@pytest.mark.parametrize("cause", ["transfer", "failure", "drill"])
 def test_handover_prefers_the_standby_that_has_passed(trio, cause):
     (trio.first.dir / "host").write_text("127.0.0.1")
     assert tour(trio.home)["result"] == "failed"
     until("the cluster remembers it", lambda: trio.failed_visits() == {trio.first.address})
     trio.wait_ready()
     if cause == "failure":
-        (trio.home.dir / "broken").touch()
-        (trio.home.dir / "sick").touch()
+        trio.break_home()
     else:
-        assert run([PROGRAM, "transfer", trio.home.mnt], 60).code == 0
+        assert run([PROGRAM, cause, trio.home.mnt], 60).code == 0
     until("it starts on a standby", trio.starts)
     assert trio.starts() == [trio.second]
+
+
+def test_standby_that_has_failed_its_visit_gets_the_application_if_no_other_can(trio):
+    for node in trio.first, trio.second:
+        (node.dir / "host").write_text("127.0.0.1")
+    assert tour(trio.home)["result"] == "failed"
+    until("the cluster remembers it", lambda: trio.failed_visits() == {trio.first.address, trio.second.address})
+    trio.wait_ready()
+    trio.break_home()
+    [there] = until("it starts on a standby", trio.starts)
+    until("it is healthy", lambda: states(there)[there.address] == "running")
+    other = trio.second if there is trio.first else trio.first
+    assert run([PROGRAM, "drain", trio.home.mnt]).code == 0
+    try:
+        assert run([PROGRAM, "drill", there.mnt], 60).code == 0 and trio.starts() == [there, other]
+    finally:
+        assert run([PROGRAM, "drain", trio.home.mnt, "--undo"]).code == 0
+
+
+def test_handover_avoids_the_standby_whose_port_is_taken(trio):
+    assert tour(trio.home)["result"] == "passed"
+    rival = "import socket, time; server = socket.create_server(('', 8080)); print(flush=True); time.sleep(600)"
+    index = trio.cluster.nodes.index(trio.first)
+    trio.supervisors.append(trio.segment.start(index, "/usr/bin/python3", "-Sc", rival, stdout=subprocess.PIPE))
+    trio.supervisors[-1].stdout.readline()
+    trio.wait_ready()
+    trio.supervisors[index].terminate()  # a new `run` compares the ports at once
+    trio.supervisors[index].wait(60)
+    trio.supervisors[index] = trio.supervise(trio.first)
+    until("the leader knows", lambda: "standby-port-taken" in json.dumps(trio.home.status()["conditions"]))
+    known = len(trio.home.log_text())
+    trio.break_home()
+    until("it starts on the other standby", lambda: trio.starts() == [trio.second])
+    assert f"to={trio.second.status()['node']}" in trio.home.log_text()[known:]
 
 
 def test_instance_that_ends_just_after_it_has_opened_its_port_fails_the_visit(trio):
