@@ -6,7 +6,6 @@
 #include "client/members.h"
 #include "conditions/takeover.h"
 #include "node/json.h"
-#include "node/version.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
@@ -36,7 +35,7 @@ static void print_waits(json_t *db)
 	}
 }
 
-/* The lines about the node, and one for each database that a writer waits for. */
+/* Prints the node's delegations, and a line for each database that a writer waits for. */
 static void print_delegations(json_t *status)
 {
 	json_t *all = json_object_get(status, "delegations"), *db;
@@ -52,7 +51,7 @@ static void print_delegations(json_t *status)
 	json_array_foreach(json_object_get(status, "databases"), i, db) print_waits(db);
 }
 
-/* The end of a database's row. */
+/* Prints which node holds the database's delegation, at the end of its row. */
 static void print_holder(json_t *db)
 {
 	json_t *d = json_object_get(db, "delegation");
@@ -79,7 +78,7 @@ static json_t *same_directory(json_t *list, json_t *other)
 	return NULL;
 }
 
-/* `archiver`: what the cluster knows of that directory, or NULL. */
+/* Prints one of this node's archives. `archiver` is what the cluster knows of that directory, or NULL. */
 static void print_archive(json_t *status, json_t *archive, json_t *archiver)
 {
 	const uint64_t lag = fsd_number_at(archive, "lag_seconds");
@@ -124,7 +123,7 @@ static void print_archiver(json_t *status, json_t *archiver)
 		puts("this node has not heard of its archiver yet");
 }
 
-/* One entry for each directory. This node's own record goes first: on another machine, the same path may be another disk. */
+/* Prints each archive once. This node's own record goes first: on another machine, the same path may be another disk. */
 static void print_archives(json_t *status)
 {
 	json_t *own = json_object_get(status, "archives"), *entry;
@@ -163,8 +162,7 @@ static void print_format(json_t *format)
 	printf("\n");
 }
 
-/* Prints the daemon's version and pid, which release 0.1.0 does not report. This program may be newer than the file from which
- * the daemon was started, as in another container. */
+/* Prints the daemon's version and pid, which release 0.1.0 does not report. */
 static void print_program(json_t *status)
 {
 	char running[FSD_SHOWN_SIZE] = "0.1.0";
@@ -175,9 +173,6 @@ static void print_program(json_t *status)
 	if (fsd_number_at(status, "pid"))
 		printf(", pid %" PRIu64, fsd_number_at(status, "pid"));
 	putchar('\n');
-	if (!fsd_flag_at(status, "installed_is_newer") && strverscmp(FSD_VERSION, running) > 0)
-		printf("UPGRADE  this command is of version %s: restart this node with that version\n",
-		       FSD_VERSION);
 }
 
 static void print_tls(json_t *tls)
@@ -359,7 +354,7 @@ static void print_tiebreaker(json_t *status)
 	printf("mode     tiebreaker: votes and stores all files, but has no mount\n");
 }
 
-/* How applications read, write and lock on this node. */
+/* Prints how applications read, write and lock on this node. */
 static void print_access(json_t *status)
 {
 	print_mode(status);

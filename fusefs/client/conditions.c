@@ -8,6 +8,7 @@
 #include "client/client.h"
 #include "client/members.h"
 #include "conditions/labels.h"
+#include "node/version.h"
 
 #define SOON_SECONDS (30 * 24 * 3600)
 
@@ -23,12 +24,19 @@ static void add_tls_warning(json_t *tls)
 							       : "expires within 30 days"));
 }
 
+/* Is the daemon of that status older than this program? */
+static bool is_older(const json_t *status)
+{
+	return strverscmp(FSD_VERSION, fsd_text_at(status, "program_version")) > 0;
+}
+
 json_t *fsd_conditions_of(json_t *status, const char *mountpoint)
 {
 	if (status && !fsd_at(status, "conditions")) {
 		add_tls_warning(fsd_at(status, "tls"));
 		fsd_conditions_judge(status, mountpoint);
-	} else if (status && !fsd_at(status, "notices")) { /* release 0.6.0 */
+	} else if (status && (!fsd_at(status, "notices") || is_older(status))) {
+		/* An older daemon knows fewer notices, and one of release 0.6.0 none. */
 		json_auto_t *judged = json_copy(status);
 
 		fsd_conditions_judge(judged, mountpoint);

@@ -3,8 +3,8 @@
 #include "conditions/predicates.h"
 #include "node/contact.h"
 
-/* Why a connected voter does not count, or "". */
-static const char *ailment_of(const json_t *status, const json_t *member)
+/* Returns why a connected voter is not healthy, or "". */
+static const char *why_unhealthy(const json_t *status, const json_t *member)
 {
 	const json_t *answer = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
 
@@ -20,7 +20,7 @@ struct fsd_voters fsd_voters_of(const json_t *status)
 	FSD_EACH(member, fsd_at(status, "members")) {
 		const bool votes = fsd_says_at(member, "role", "voter");
 		const bool is_healthy = votes && fsd_member_is_present(status, member) &&
-					!ailment_of(status, member)[0];
+					!why_unhealthy(status, member)[0];
 
 		v.members++;
 		v.count += votes;
@@ -32,6 +32,7 @@ struct fsd_voters fsd_voters_of(const json_t *status)
 	return v;
 }
 
+/* Is the member's address in the array at `path` of the status? */
 static bool is_listed(const json_t *status, const char *path, const json_t *member)
 {
 	FSD_EACH(address, fsd_at(status, path))
@@ -135,9 +136,9 @@ void fsd_find_handshake_refused(struct fsd_inquiry *q)
 void fsd_find_voter_unhealthy(struct fsd_inquiry *q)
 {
 	FSD_EACH(member, fsd_at(q->status, "members"))
-		if (ailment_of(q->status, member)[0])
+		if (why_unhealthy(q->status, member)[0])
 			fsd_found(q, member, "%s %s", fsd_text_at(member, "address"),
-				  ailment_of(q->status, member));
+				  why_unhealthy(q->status, member));
 }
 
 void fsd_find_tiebreaker_leads(struct fsd_inquiry *q)
@@ -199,4 +200,30 @@ void fsd_find_mounts_differ(struct fsd_inquiry *q)
 			fsd_found_remedy(q, fsd_found(q, NULL, "%.*s", (int)(colon - text), text),
 					 colon + 2, NULL);
 	}
+}
+
+void fsd_find_commit_unconfirmed(struct fsd_inquiry *q)
+{
+	fsd_found_if(q, json_array_size(fsd_at(q->status, "reads.late_nodes")));
+}
+
+/* Adds one entry, about the first member whose known version differs from this node's. */
+void fsd_find_versions_differ(struct fsd_inquiry *q)
+{
+	const char *own = fsd_text_at(q->status, "program_version");
+
+	FSD_EACH(member, fsd_at(q->status, "members")) {
+		const char *its = fsd_text_at(member, "program_version");
+
+		if (!own[0] || !its[0] || !strcmp(own, its))
+			continue;
+		fsd_found(q, NULL, "%s runs version %s, and this node %s",
+			  fsd_text_at(member, "address"), its, own);
+		return;
+	}
+}
+
+void fsd_find_format_held(struct fsd_inquiry *q)
+{
+	fsd_found_if(q, fsd_number_at(q->status, "format.held"));
 }

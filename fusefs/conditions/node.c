@@ -1,7 +1,9 @@
 /* The predicates about a node's daemon, its disk and its configuration. */
+#include <string.h>
 #include "conditions/predicates.h"
 #include "format.h"
 #include "node/secret.h"
+#include "node/version.h"
 
 #define WRITER_WAITS_MS 10000
 
@@ -136,4 +138,23 @@ void fsd_find_restart_pending(struct fsd_inquiry *q)
 	if (fsd_flag_at(q->status, "installed_is_newer"))
 		fsd_found(q, NULL, "version %s is installed",
 			  fsd_text_at(q->status, "installed_version"));
+}
+
+/* Adds an entry if the program that judges the status is newer than the daemon, and than the daemon's file: it may be in another
+ * container. Release 0.1.0 reports no version. */
+void fsd_find_daemon_older(struct fsd_inquiry *q)
+{
+	const char *reported = fsd_string_at(q->status, "program_version");
+	const char *running = reported ? reported : "0.1.0";
+
+	if (fsd_at(q->status, "members") && !fsd_flag_at(q->status, "installed_is_newer") &&
+	    strverscmp(FSD_VERSION, running) > 0)
+		fsd_found(q, NULL, "this command is of version %s, and the daemon of %s",
+			  FSD_VERSION, running);
+}
+
+void fsd_find_no_lock_tracing(struct fsd_inquiry *q)
+{
+	fsd_found_if(q, fsd_flag_at(q->status, "follow_writer.on") &&
+				fsd_flag_at(q->status, "follow_writer.deaf"));
 }

@@ -38,6 +38,9 @@ void fsd_find_writes_uncommitted(struct fsd_inquiry *q);
 void fsd_find_cannot_open(struct fsd_inquiry *q);
 void fsd_find_revoked_in_use(struct fsd_inquiry *q);
 void fsd_find_revoked_held(struct fsd_inquiry *q);
+void fsd_find_retry_loop(struct fsd_inquiry *q);
+void fsd_find_assumes_one_machine(struct fsd_inquiry *q);
+void fsd_find_damage_found(struct fsd_inquiry *q);
 
 /* members.c */
 void fsd_find_split(struct fsd_inquiry *q);
@@ -54,6 +57,9 @@ void fsd_find_plain_tcp(struct fsd_inquiry *q);
 void fsd_find_secrets_conflict(struct fsd_inquiry *q);
 void fsd_find_locks_differ(struct fsd_inquiry *q);
 void fsd_find_mounts_differ(struct fsd_inquiry *q);
+void fsd_find_commit_unconfirmed(struct fsd_inquiry *q);
+void fsd_find_versions_differ(struct fsd_inquiry *q);
+void fsd_find_format_held(struct fsd_inquiry *q);
 
 /* notifier.c */
 void fsd_find_notifier_stopped(struct fsd_inquiry *q);
@@ -75,6 +81,8 @@ void fsd_find_secret_unusable(struct fsd_inquiry *q);
 void fsd_find_drained(struct fsd_inquiry *q);
 void fsd_find_config_missing(struct fsd_inquiry *q);
 void fsd_find_restart_pending(struct fsd_inquiry *q);
+void fsd_find_daemon_older(struct fsd_inquiry *q);
+void fsd_find_no_lock_tracing(struct fsd_inquiry *q);
 
 /* options.c */
 void fsd_find_options_differ(struct fsd_inquiry *q);

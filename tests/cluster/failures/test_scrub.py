@@ -7,6 +7,7 @@ import struct
 from contextlib import closing
 
 import pytest
+from conditions import check_notice, provokes
 from fetching import PAGE, fill
 from harness import Node, flip, until
 
@@ -48,6 +49,7 @@ def node(workspace):
     return node
 
 
+@provokes("damage-found")
 def test_restart_continues_the_pass_and_then_the_period(node):
     size = node.path("a.db").stat().st_size
     assert scrub_reads(node) == 0
@@ -69,6 +71,7 @@ def test_restart_continues_the_pass_and_then_the_period(node):
 
     log = restart(node, "--scrub-period=1s")
     until("the next pass finds the damage", lambda: DAMAGED in log() and FINISHED in log())
+    check_notice(node, "damage-found")
 
     log = restart(node)
     until("a restart finds the damage again, within the period", lambda: DAMAGED in log())

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from children import python, start
-from conditions import provokes, seen_everywhere
+from conditions import check_notice, provokes, seen_everywhere
 from harness import LEADER_ONLY, PROGRAM, Cluster, Workspace, run, sql, until
 from lock_agents import DONE, Agent, start_cluster
 
@@ -52,6 +52,7 @@ def assert_told_once(node, kind, process, file):
     assert shown in run([PROGRAM, "status", node.mnt]).out
 
 
+@provokes("assumes-one-machine")
 def test_each_lock_that_holds_on_one_node_is_told_once(three):
     node, other, quiet = three.nodes
     sql(node, "guarded.db", "CREATE TABLE t(x)", busy_ms=60000)
@@ -68,6 +69,8 @@ def test_each_lock_that_holds_on_one_node_is_told_once(three):
     python(other, "open('index.lock', 'x')")
     assert hint(other, "lock-file")["file"] == "index.lock"
     assert quiet.status()["locks"] == {"mode": "node", "differs_on": [], "hints": []}
+    check_notice(node, "assumes-one-machine")
+    assert not quiet.status()["notices"]
 
 
 def test_no_hints_where_only_the_leader_writes(workspace):

@@ -6,7 +6,7 @@ import shutil
 import urllib.error
 from pathlib import Path
 
-from conditions import provokes, seen_everywhere
+from conditions import check_notice, provokes, seen_everywhere
 from harness import PROGRAM, Cluster, LossyDisk, Network, Node, free_port, run, sql, until
 from monitoring import get
 
@@ -150,7 +150,7 @@ def test_node_reports_its_version_and_a_newer_installed_program(workspace):
     running = node.start().status()["program_version"]
     assert node.status()["pid"] == node.process.pid and node.status()["installed_version"] == running
     text = node.text_status()
-    assert f"daemon   version {running}, pid {node.process.pid}\n" in text and "UPGRADE" not in text
+    assert f"daemon   version {running}, pid {node.process.pid}\n" in text and "NOTICE" not in text
     assert f'\ndqlitefs_build_info{{version="{running}"}} 1\n' in get(port, "/metrics")[1]
 
     def install(content):
@@ -173,6 +173,7 @@ def test_node_reports_its_version_and_a_newer_installed_program(workspace):
     seen_everywhere([node], "restart-pending", as_user=False)
 
 
+@provokes("format-held")
 def test_follower_shows_the_versions_of_all_members_and_the_hold(workspace):
     cluster = Cluster(workspace)
     node, port = cluster.nodes[2], free_port()
@@ -191,4 +192,5 @@ def test_follower_shows_the_versions_of_all_members_and_the_hold(workspace):
     assert result.code == 0, result
     held = until("the hold has arrived", lambda: node.status()["format"]["held"])
     assert values("format_held") == [("", str(held))] and f"HELD at level {held}" in node.text_status()
+    check_notice(node, "format-held")
     assert len(re.findall(rf" voter .* {re.escape(version)} +{level}\b", node.text_status())) == 3

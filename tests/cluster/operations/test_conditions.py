@@ -5,12 +5,13 @@ import os
 import re
 import sys
 import time
+from pathlib import Path
 
 import pytest
 
 from archives import Archiver
-from conditions import provokes, seen_everywhere, strict
-from harness import PROGRAM, TOP, Cluster, Connection, run, sql, until
+from conditions import check_notice, provokes, seen_everywhere, strict
+from harness import PROGRAM, PYTHON, TOP, WORKERS, Cluster, Connection, run, sql, until
 from monitoring import with_http
 from run_successors import supervise
 from tiebreakers import Tiebreaker
@@ -53,6 +54,28 @@ def test_every_row_has_a_test_that_provokes_it():
     provoked = re.findall(r'"([a-z-]+)"', "".join(re.findall(r"^@provokes\(([^)]*)\)", tests, re.M)))
     rows = re.findall(r'\.name = "(.*?)"', (TOP / "fusefs/conditions/table.c").read_text())
     assert sorted(rows) == sorted(set(provoked))
+
+
+@provokes("daemon-older", "versions-differ", "no-lock-tracing")
+def test_notices_fail_no_check(workspace):
+    cluster = Cluster(workspace)
+    current, _, old = cluster.nodes
+    version = run([PROGRAM, "--version"]).out.split()[1]
+    old.program = workspace.base / "older"
+    old.program.write_bytes(Path(PROGRAM).read_bytes().replace(f"{version}\0".encode(), b"0.1.9\0"))
+    old.program.chmod(0o755)
+    old.prefix += [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
+    cluster.start()
+    old.program = PROGRAM
+    sql(current, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    with Connection(old, "a.db") as connection:
+        until("it has the table", lambda: connection.value("SELECT count(*) FROM sqlite_master"))
+        until("it has tried to trace locks", lambda: old.status()["follow_writer"]["deaf"])
+    wait_ok(cluster.nodes)
+    check_notice(old, "no-lock-tracing")
+    check_notice(current, "versions-differ")
+    assert "NOTICE   daemon-older on this node\n" in run([PROGRAM, "status", old.mnt]).out
+    assert "daemon-older" not in current.text_status()
 
 
 @provokes("no-standby", "run-missing", "maintenance")

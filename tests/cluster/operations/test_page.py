@@ -80,7 +80,8 @@ def test_overview_answers_first_and_text_stays_text(node):
             tour = {"machines": [other | known], "last": {"at": 700, "passed": True}}
             assert shown_for(tab, wider | {"now": 1000, "tour": tour}, "#members td:nth-child(6)") == ["now", words]
         assert tab.evaluate(TEXTS.format("#overview b"))[-2:] == ["Possible", "Passed 5 min ago"]
-        assert MARKUP in shown_for(tab, status | {"hasty": [{"pid": 7, "name": MARKUP}]}, "#hasty")[0]
+        notice = {"name": "retry-loop", "severity": "notice", "message": MARKUP}
+        assert shown_for(tab, status | {"notices": [notice]}, "#conditions .soft b") == [MARKUP]
         assert shown_for(tab, status, "img, code") == [MARKUP]
         start, label_width = tab.evaluate(CURVES_START)
         assert label_width < start < 2 * label_width

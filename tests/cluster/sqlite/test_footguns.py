@@ -81,6 +81,7 @@ def test_reader_that_keeps_replication_out_is_named(shared_cluster, db):
 
 @pytest.mark.leader_only
 @pytest.mark.limit(240)
+@provokes("retry-loop")
 def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, db):
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     script = """
@@ -112,6 +113,7 @@ def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, d
     until("status names those that do not wait", lambda: named() == pids, timeout=120)
     for pid in pids:
         assert f"hasty    {pid} (" in follower.text_status()
+    check_notice(follower, "retry-loop")
     for process in hasty:
         process.kill()
         process.wait()

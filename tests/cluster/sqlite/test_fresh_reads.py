@@ -10,6 +10,7 @@ from contextlib import closing
 import pytest
 
 import local_connections
+from conditions import provokes
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
 from local_connections import counter, value
@@ -190,6 +191,7 @@ def test_commit_without_readers_waits_for_nobody(shared_cluster, db, connect):
     assert reads(leader)["waits"] == waits
 
 
+@provokes("commit-unconfirmed")
 def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
     leader, follower, _ = fresh_nodes(cluster)
     follower_id = follower.status()["node"]
@@ -213,6 +215,7 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
         until("the reader is late", lambda: reads(leader)["late_nodes"] == [follower_id])
         assert reads(leader)["timeouts"] == 1
         assert f"reads    may be stale on {follower_id}" in leader.text_status()
+        assert "commit-unconfirmed" in [each["name"] for each in leader.status()["notices"]]
     finally:
         follower.resume()
     until("the reader knows", lambda: reads(follower)["stale_because"] == "it has not confirmed a commit in time")
