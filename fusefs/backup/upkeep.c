@@ -11,6 +11,7 @@
 #include "backup/lines.h"
 #include "backup/remote.h"
 #include "client/client.h"
+#include "node/frozen_texts.h"
 #include "node/log.h"
 #include "node/values.h"
 
@@ -126,11 +127,12 @@ static bool majority_lacks(const char *data, uint64_t index)
 {
 	json_auto_t *quorum = fsd_client_ask(data, json_pack("{s:s, s:o}", "command", "quorum",
 							     "index", fsd_number_json(index)));
-	const json_t *voters = json_object_get(quorum, "unhealthy");
 	uint64_t count = 0;
 
-	for (size_t i = 0; i < json_array_size(voters); i++)
-		count += fsd_says_at(json_array_get(voters, i), "why", "lacks committed entries");
+	FSD_EACH(voter, fsd_at(quorum, "unhealthy"))
+		count += fsd_at(voter, "code") /* missing in release 0.6.0 and older */
+				 ? fsd_says_at(voter, "code", "lacks-entries")
+				 : fsd_says_at(voter, "why", FSD_TEXT_LACKS_ENTRIES);
 	return count && count >= fsd_number_at(quorum, "needed");
 }
 

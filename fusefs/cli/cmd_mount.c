@@ -781,8 +781,7 @@ static int run(const struct fsd_options *options, int ready_fd)
 	}
 	if (rv) {
 		fsd_complain("%s", errmsg[0] ? errmsg : strerror(-rv));
-		if (rv == -ENODEV && strstr(errmsg, "holds no node") &&
-		    fsd_units_is_set_up(options->mountpoint))
+		if (rv == -ENOMEDIUM && fsd_units_is_set_up(options->mountpoint))
 			fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
 				     "setup --join' with another member's invitation instead");
 		return FSD_EXIT_FAILED;

@@ -14,6 +14,7 @@
 #include "cli/stopped.h"
 #include "client/client.h"
 #include "daemon/policy_request.h"
+#include "node/frozen_texts.h"
 #include "node/paths.h"
 #include "node/text.h"
 #include "policy.h"
@@ -133,11 +134,13 @@ static int hold_beside_old_daemon(const char *data, unsigned level)
 	return 0;
 }
 
+/* Is the daemon of `data` of a release without holds? Such a daemon gives no code for an unknown request. */
 static bool is_old_daemon(const char *data)
 {
 	json_t *answer = fsd_client_ask(data, json_pack("{s:s}", "command", "policy"));
 	const char *error = fsd_string_at(answer, "error");
-	const bool is_old = error && !strncmp(error, "unknown command", strlen("unknown command"));
+	const bool is_old = error && !strncmp(error, FSD_TEXT_UNKNOWN_COMMAND,
+					      strlen(FSD_TEXT_UNKNOWN_COMMAND));
 
 	json_decref(answer);
 	return is_old;

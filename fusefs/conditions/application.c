@@ -2,7 +2,7 @@
 #include <time.h>
 #include "conditions/predicates.h"
 #include "conditions/takeover.h"
-#include "node/application.h"
+#include "node/frozen_texts.h"
 
 static size_t count_in_state(const json_t *status, const char *state)
 {
@@ -26,10 +26,19 @@ static bool is_down(const json_t *status)
 	return json_array_size(fsd_at(status, "application")) && !count_in_state(status, "running");
 }
 
+/* Has an operator stopped the application of this report? Release 0.6.0 and older report only the text. */
+static bool is_stopped_by_operator(const json_t *report)
+{
+	const json_t *flag = fsd_at(report, "stopped_by_operator");
+
+	return json_is_boolean(flag) ? json_is_true(flag)
+				     : fsd_says_at(report, "last_failure", FSD_TEXT_OPERATOR_STOP);
+}
+
+/* Makes `app start` the remedy of `entry` if an operator has stopped the application of `report`. */
 static void advise_start_if_stopped(struct fsd_inquiry *q, json_t *entry, const json_t *report)
 {
-	if (fsd_says_at(report, "state", "failed") &&
-	    fsd_says_at(report, "last_failure", FSD_APP_CAUSE_OPERATOR))
+	if (fsd_says_at(report, "state", "failed") && is_stopped_by_operator(report))
 		fsd_found_remedy(q, entry,
 				 "when the work is done, start it with 'dqlitefs app start {dir}'",
 				 "dqlitefs app start {dir}");
@@ -60,6 +69,7 @@ void fsd_find_application_down(struct fsd_inquiry *q)
 			"systemctl enable --now dqlitefs-run@{instance}");
 }
 
+/* Adds the entry "`what` at TIME on NODE`effect`" for the cluster's maintenance. */
 static void find_maintenance(struct fsd_inquiry *q, const char *what, const char *effect)
 {
 	const time_t since = (time_t)fsd_number_at(q->status, "maintenance.since");

@@ -2,6 +2,7 @@
 #include <string.h>
 #include "conditions/predicates.h"
 #include "node/contact.h"
+#include "node/frozen_texts.h"
 
 /* Returns why a connected voter is not healthy, or "". */
 static const char *why_unhealthy(const json_t *status, const json_t *member)
@@ -189,17 +190,28 @@ void fsd_find_locks_differ(struct fsd_inquiry *q)
 			first, more);
 }
 
-/* Adds an entry for each difference between the members' mount options, which reads "message: remedy". */
-void fsd_find_mounts_differ(struct fsd_inquiry *q)
+/* Adds an entry for each sentence of "differences", which is all that a daemon of release 0.6.0 or older reports. */
+static void find_older_differences(struct fsd_inquiry *q)
 {
 	FSD_EACH(difference, fsd_at(q->status, "quorum.differences")) {
 		const char *text = json_string_value(difference);
-		const char *colon = text ? strstr(text, ": ") : NULL;
+		const char *end = text ? strstr(text, FSD_TEXT_BEFORE_REMEDY) : NULL;
 
-		if (colon)
-			fsd_found_remedy(q, fsd_found(q, NULL, "%.*s", (int)(colon - text), text),
-					 colon + 2, NULL);
+		if (end)
+			fsd_found_remedy(q, fsd_found(q, NULL, "%.*s", (int)(end - text), text),
+					 end + strlen(FSD_TEXT_BEFORE_REMEDY), NULL);
 	}
+}
+
+void fsd_find_mounts_differ(struct fsd_inquiry *q)
+{
+	const json_t *differences = fsd_at(q->status, "quorum.mount_differences");
+
+	FSD_EACH(difference, differences)
+		fsd_found_remedy(q, fsd_found(q, NULL, "%s", fsd_text_at(difference, "message")),
+				 fsd_text_at(difference, "remedy"), NULL);
+	if (!differences)
+		find_older_differences(q);
 }
 
 void fsd_find_commit_unconfirmed(struct fsd_inquiry *q)

@@ -9,6 +9,7 @@ static const json_t *proof_of(const struct fsd_inquiry *q, const json_t *member)
 	return fsd_member_facts(q->status, member, "application");
 }
 
+/* Adds the entry "ADDRESS `what` (CAUSE)" for the leader, or for each other member, whose proof has failed. */
 static void find_unfit(struct fsd_inquiry *q, bool of_leader, const char *what)
 {
 	FSD_EACH(member, fsd_at(q->status, "members")) {
@@ -42,20 +43,19 @@ void fsd_find_standby_failed(struct fsd_inquiry *q)
 				  fsd_text_at(report, "last_failure"));
 }
 
+/* Do both proofs have a text at `key`, and are these different? */
 static bool differ(const json_t *a, const json_t *b, const char *key)
 {
 	return fsd_text_at(a, key)[0] && fsd_text_at(b, key)[0] &&
 	       !fsd_says_at(a, key, fsd_text_at(b, key));
 }
 
-static const char *version_remedy(const char *version)
-{
-	if (!strncmp(version, "image ", strlen("image ")) || strstr(version, " image "))
-		return "copy the image with 'save' and 'load' of Docker or Podman, and replace the containers of the old image";
-	if (!strncmp(version, "program ", strlen("program ")))
-		return "install the same program on both";
-	return "install the same versions of these packages on both";
-}
+static const char *const version_remedies[] = {
+	[FSD_VERSION_OF_PACKAGES] = "install the same versions of these packages on both",
+	[FSD_VERSION_OF_IMAGES] =
+		"copy the image with 'save' and 'load' of Docker or Podman, and replace the containers of the old image",
+	[FSD_VERSION_OF_PROGRAM] = "install the same program on both",
+};
 
 void fsd_find_standby_differs(struct fsd_inquiry *q)
 {
@@ -73,7 +73,7 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 					  "%s has another version of %s (%s) than the leader (%s)",
 					  address, fsd_text_at(its, "name"), fsd_text_at(its, key),
 					  fsd_text_at(leader, key)),
-				version_remedy(fsd_text_at(leader, key)), NULL);
+				version_remedies[fsd_version_kind(fsd_text_at(leader, key))], NULL);
 		else if (differ(its, leader, "id_map"))
 			fsd_found_remedy(
 				q,

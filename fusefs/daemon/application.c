@@ -115,8 +115,10 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 
 		if (!is_valid(&supervisors[i]))
 			continue;
-		if (r->cause[0] && (!own->cause[0] || r->state > own->state))
+		if (r->cause[0] && (!own->cause[0] || r->state > own->state)) {
 			memcpy(own->cause, r->cause, sizeof(own->cause));
+			own->operator_stop = r->operator_stop;
+		}
 		if (r->state > own->state)
 			own->state = r->state;
 		if (r->failover > own->failover)
@@ -170,7 +172,7 @@ static void tell_members(struct fsd *fs, const struct rlog_status *status,
 			 const struct fsd_application_report *own)
 {
 	struct fsd_note note = {.kind = FSD_NOTE_APPLICATION,
-				.a = own->state | own->failover << 8,
+				.a = own->state | own->failover << 8 | own->operator_stop << 16,
 				.b = own->failures,
 				.c = own->yielded_ago_s};
 
@@ -184,6 +186,7 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note)
 {
 	struct fsd_application_report report = {.state = note->a & 0xff,
 						.failover = note->a >> 8 & 0xff,
+						.operator_stop = note->a >> 16 & 0xff,
 						.failures = note->b,
 						.yielded_ago_s = note->c};
 	struct source *peer;
@@ -527,6 +530,7 @@ void fsd_application_stop(void)
 
 /* ---- answers ------------------------------------------------------------------------------------ */
 
+/* Fills `out` from the request "application". False: the request is malformed. */
 static bool parse_request(const json_t *request, struct source *out)
 {
 	const char *cause = fsd_string_at(request, "cause");
@@ -541,6 +545,8 @@ static bool parse_request(const json_t *request, struct source *out)
 	*out = (struct source){.id = fsd_number_at(request, "id"),
 			       .report = {.state = (enum fsd_application_state)state,
 					  .failover = (enum fsd_failover)failover,
+					  .operator_stop =
+						  (uint8_t)fsd_number_at(request, "operator_stop"),
 					  .failures = (uint32_t)failures,
 					  .yielded_ago_s = (uint32_t)ago_s}};
 	snprintf(out->report.cause, sizeof(out->report.cause), "%s", cause);
@@ -620,15 +626,20 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 			 fsd_number_json(fsd_fitness_ticket()));
 }
 
+/* Returns a member's entry of the status' "application", as a new object. */
 static json_t *member_json(const struct rlog_member *m, const struct fsd_application_report *r)
 {
 	static const char *const states[FSD_APP_STATES] = {"stopped",  "standby",  "running",
 							   "starting", "stopping", "failed"};
+	const bool is_unknown = r->cause[0] && r->operator_stop == FSD_OPERATOR_STOP_UNKNOWN;
 
-	return json_pack("{s:o, s:o, s:s, s:o, s:o}", "node", fsd_hex_json(8, m->id), "address",
-			 fsd_bytes_json(m->address), "state", states[r->state], "failures",
-			 fsd_number_json(r->failures), "last_failure",
-			 r->cause[0] ? fsd_bytes_json(r->cause) : json_null());
+	return json_pack("{s:o, s:o, s:s, s:o, s:o, s:o}", "node", fsd_hex_json(8, m->id),
+			 "address", fsd_bytes_json(m->address), "state", states[r->state],
+			 "failures", fsd_number_json(r->failures), "last_failure",
+			 r->cause[0] ? fsd_bytes_json(r->cause) : json_null(),
+			 "stopped_by_operator",
+			 is_unknown ? json_null()
+				    : json_boolean(r->operator_stop == FSD_OPERATOR_STOP_YES));
 }
 
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status)

@@ -85,6 +85,7 @@
 #include "daemon/tours.h"
 #include "node/contact.h"
 #include "node/escape.h"
+#include "node/frozen_texts.h"
 #include "node/json.h"
 #include "node/log.h"
 #include "node/split.h"
@@ -138,31 +139,58 @@ static json_t *error_answer(const char *format, ...)
  * reports on itself, and the result is the same on every node.
  */
 
-/* Why the cluster cannot count on this voter; NULL if it can. Release 0.1.0 reports only a full disk. */
-static const char *why_unhealthy(const struct rlog_member *member,
-				 const struct fsd_member_state *state, uint64_t index)
+enum voter_health {
+	HEALTHY,
+	PORT_CLOSED,
+	NOT_CONNECTED,
+	SILENT,
+	DISK_FULL,
+	STUCK,
+	NO_LEADER,
+	CATCHING_UP,
+	LACKS_ENTRIES,
+	REACHES_FEW,
+};
+
+/* Programs decide by the code. For people, `why` follows the voter's address. */
+static const struct {
+	const char *code, *why;
+} unhealthy_texts[] = {
+	[PORT_CLOSED] = {"port-closed", "runs, but its port cannot be reached"},
+	[NOT_CONNECTED] = {"not-connected", "is not connected"},
+	[SILENT] = {"silent", "does not answer"},
+	[DISK_FULL] = {"disk-full", "has a full disk"},
+	[STUCK] = {"request-stuck", "has a stuck request"},
+	[NO_LEADER] = {"no-leader", "has no connection to a leader"},
+	[CATCHING_UP] = {"catching-up", "is catching up"},
+	[LACKS_ENTRIES] = {"lacks-entries", FSD_TEXT_LACKS_ENTRIES},
+	[REACHES_FEW] = {"reaches-few", "does not reach the other followers"},
+};
+
+/* Returns why the cluster cannot count on this voter, or HEALTHY. Release 0.1.0 reports only a full disk. */
+static enum voter_health health_of(const struct rlog_member *member,
+				   const struct fsd_member_state *state, uint64_t index)
 {
 	if (!member->connected)
-		return member->is_heard ? "runs, but its port cannot be reached"
-					: "is not connected";
+		return member->is_heard ? PORT_CLOSED : NOT_CONNECTED;
 	if (!state->replied)
-		return "does not answer";
+		return SILENT;
 	if (state->bits & FSD_IS_FULL)
-		return "has a full disk";
+		return DISK_FULL;
 	if (state->bits & FSD_IS_STUCK)
-		return "has a stuck request";
+		return STUCK;
 	if (state->bits & FSD_HAS_NO_LEADER)
-		return "has no connection to a leader";
+		return NO_LEADER;
 	if (state->bits & FSD_IS_CATCHING_UP)
-		return "is catching up";
+		return CATCHING_UP;
 	if ((state->bits & FSD_TELLS_INDEX) && (int32_t)(state->durable_low - (uint32_t)index) < 0)
-		return "lacks committed entries";
-	return NULL;
+		return LACKS_ENTRIES;
+	return HEALTHY;
 }
 
 /* If the leader fails, a healthy follower must reach a majority without it. Marks the followers if none does. */
 static void check_successor(const struct rlog_status *status, const struct fsd_member_state *states,
-			    const char **why)
+			    enum voter_health *why)
 {
 	bool is_follower[RLOG_MEMBERS_MAX];
 	unsigned voters = 0, healthy = 0;
@@ -181,7 +209,7 @@ static void check_successor(const struct rlog_status *status, const struct fsd_m
 		return; /* the missing voters are the cause */
 	for (unsigned i = 0; i < status->member_count; i++)
 		if (is_follower[i])
-			why[i] = "does not reach the other followers";
+			why[i] = REACHES_FEW;
 }
 
 /* If the members' new secrets differ: the first member that has one, and those that have another. */
@@ -223,12 +251,25 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
 	return addresses;
 }
 
+/* Returns each difference of fsd_ask_differences() as one sentence, in a new array. */
+static json_t *sentences_of(const json_t *differences)
+{
+	json_t *sentences = json_array();
+
+	FSD_EACH(difference, differences)
+		json_array_append_new(sentences, json_sprintf("%s" FSD_TEXT_BEFORE_REMEDY "%s",
+							      fsd_text_at(difference, "message"),
+							      fsd_text_at(difference, "remedy")));
+	return sentences;
+}
+
 /* Asks every voter, and returns a new object, or NULL when out of memory:
  *
- *   {"voters": 3, "needed": 2, "index": 17, "unhealthy": [{"node": "...", "address": "...", "connected": true, "why": "..."}]}
+ *   {"voters": 3, "needed": 2, "index": 17, "unhealthy": [{"node": "...", "address": "...", "code": "...", "why": "..."}]}
  *
  * "secret_conflict" also lists the addresses of members whose new secrets differ during a rotation, or none.
- * "other_locks" lists those of the members that have the other --locks mode. "differences": see fsd_ask_differences().
+ * "other_locks" lists those of the members that have the other --locks mode.
+ * "mount_differences" is the result of fsd_ask_differences(), and "differences" has a sentence for each.
  * "tiebreakers" counts those among the voters, and "healthy_servers" the healthy voters that are none. "split" is as in the status.
  *
  * A healthy voter has stored the Raft log up to "index". That is `index`, or the current commit index if `index` is 0. On a
@@ -237,8 +278,8 @@ static json_t *other_locks(const struct fsd *fs, const struct rlog_status *statu
 json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 {
 	struct fsd_member_state states[RLOG_MEMBERS_MAX];
-	const char *why[RLOG_MEMBERS_MAX] = {NULL};
-	json_t *unhealthy = json_array();
+	enum voter_health why[RLOG_MEMBERS_MAX] = {HEALTHY};
+	json_t *unhealthy = json_array(), *differences;
 	struct rlog_status status;
 	int voters = 0, tiebreakers = 0, healthy_servers = 0;
 
@@ -252,7 +293,7 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 		if (status.members[i].role != RLOG_VOTER)
 			continue;
 		voters++;
-		why[i] = why_unhealthy(&status.members[i], &states[i], index);
+		why[i] = health_of(&status.members[i], &states[i], index);
 	}
 	check_successor(&status, states, why);
 	for (unsigned i = 0; i < status.member_count; i++) {
@@ -262,18 +303,21 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 		healthy_servers += fsd_member_is_voting_server(m) && !why[i];
 		if (why[i])
 			json_array_append_new(unhealthy,
-					      json_pack("{s:o, s:o, s:b, s:s}", "node",
+					      json_pack("{s:o, s:o, s:b, s:s, s:s}", "node",
 							fsd_hex_json(8, m->id), "address",
 							fsd_bytes_json(m->address), "connected",
-							(int)m->connected, "why", why[i]));
+							(int)m->connected, "code",
+							unhealthy_texts[why[i]].code, "why",
+							unhealthy_texts[why[i]].why));
 	}
-	return json_pack("{s:o, s:i, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o}", "split",
+	differences = fsd_ask_differences(fs->daemon->questions, &status, states);
+	return json_pack("{s:o, s:i, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o, s:o}", "split",
 			 fsd_split_json(&status, fs->mountpoint), "voters", voters, "tiebreakers",
 			 tiebreakers, "healthy_servers", healthy_servers, "needed",
 			 fsd_majority_of(voters), "index", fsd_number_json(index), "unhealthy",
 			 unhealthy, "secret_conflict", secret_conflict(&status, states),
 			 "other_locks", other_locks(fs, &status, states), "differences",
-			 fsd_ask_differences(fs->daemon->questions, &status, states));
+			 sentences_of(differences), "mount_differences", differences);
 }
 
 /* ---- commands ----------------------------------------------------------------------------------- */
@@ -1023,9 +1067,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else
 		reply = answer_query(fs, request, caller);
 	if (!reply)
-		reply = error_answer(
-			"unknown command: the daemon is older than this program; mount "
-			"again");
+		reply = error_answer(FSD_TEXT_UNKNOWN_COMMAND
+				     ": the daemon is older than this program; mount again");
 	free(to);
 	wake_main_thread(fs, request);
 	return reply;

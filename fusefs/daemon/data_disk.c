@@ -172,7 +172,7 @@ int fsd_data_disk_check(const struct fsd_options *options, const char *place, co
 	/* A disk that is mounted in a new place on the way to it is a new disk, not a missing one. */
 	if (strlen(now.mountpoint) < strlen(note.disk))
 		return fsd_fail(
-			errmsg, -ENODEV,
+			errmsg, -ENOMEDIUM,
 			"the data directory %s holds no node, and the file system that held "
 			"it last time is not mounted at %s: mount it, or give --start-empty "
 			"to start a new, empty node; if the disk is lost, mount a new one there, "
@@ -182,7 +182,7 @@ int fsd_data_disk_check(const struct fsd_options *options, const char *place, co
 		       (!strcmp(now.mountpoint, note.disk) && !strcmp(now.id, note.disk_id));
 	if (options->member.join[0] || (is_same_disk && options->data))
 		return 0;
-	return fsd_fail(errmsg, -ENODEV,
+	return fsd_fail(errmsg, -ENOMEDIUM,
 			"the data directory %s holds no node, %s: check what is mounted at %s; "
 			"--start-empty would start a separate, empty cluster; if the data is lost "
 			"and other members still run, join them again: %s",

@@ -38,7 +38,7 @@ bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX]);
 void fsd_data_disk_default(const char *place, char out[PATH_MAX]);
 
 /* Refuses a start without an identity in `data` if `place` remembers a node there, and the start
- * may be a mistake. 0, or -errno with one line. Changes nothing. */
+ * may be a mistake. Returns 0, or -ENOMEDIUM with one line. Changes nothing. */
 int fsd_data_disk_check(const struct fsd_options *options, const char *place, const char *data,
 			char errmsg[FSD_ERRMSG_SIZE]);
 

@@ -15,6 +15,7 @@
 #include "locks.h"
 #include "mount/locks.h"
 #include "mount/place.h"
+#include "node/json.h"
 #include "node/log.h"
 #include "node/task.h"
 #include "node/values.h"
@@ -26,6 +27,7 @@
 #define SCAN_MS 5000u
 #define SCAN_SHARE 10000u /* scans take at most one in so many parts of the time */
 
+/* Gives a hint if this lock of the kernel, on inode `number`, excludes no program on another node. */
 static void judge_lock(void *arg, uint64_t number, pid_t pid, const struct wrep_bytes *bytes)
 {
 	struct fsd *fs = arg;
@@ -176,14 +178,12 @@ static bool is_contact_settled(const struct fsd *fs, const struct rlog_status *s
 static bool differs_in_lead(struct fsd *fs, const struct rlog_status *status,
 			    const struct fsd_member_state *states)
 {
-	json_t *differences = fsd_ask_differences(fs->daemon->questions, status, states);
-	bool differs = false;
+	json_auto_t *differences = fsd_ask_differences(fs->daemon->questions, status, states);
 
-	for (size_t i = 0; i < json_array_size(differences); i++)
-		differs |=
-			strstr(json_string_value(json_array_get(differences, i)), "--mode") != NULL;
-	json_decref(differences);
-	return differs;
+	FSD_EACH(difference, differences)
+		if (fsd_says_at(difference, "code", "mode"))
+			return true;
+	return false;
 }
 
 void fsd_lock_mode_tell(struct fsd *fs, const struct fsd_options *options)
@@ -220,6 +220,7 @@ void fsd_lock_mode_tell(struct fsd *fs, const struct fsd_options *options)
 
 /* ---- all together -------------------------------------------------------------------------------- */
 
+/* The task: records the members, compares their lock modes, and scans the kernel's locks. */
 static int look(void *arg)
 {
 	struct fsd *fs = arg;

@@ -514,7 +514,8 @@ static bool probe_tmpfile(struct fsd_findings *f, int dir_fd, const char *data)
 
 static void probe_direct(struct fsd_findings *f, int dir_fd)
 {
-	char why[RLOG_ERRMSG_SIZE], *remedy;
+	char why[RLOG_ERRMSG_SIZE];
+	const char *remedy;
 
 	if (try_unnamed(dir_fd, O_DIRECT) != 0) {
 		fsd_findings_add(
@@ -530,12 +531,8 @@ static void probe_direct(struct fsd_findings *f, int dir_fd)
 		fsd_findings_add(f, "sectors", ok, "direct writes of 4096 bytes are accepted");
 		return;
 	}
-	remedy = strstr(why, ": ");
-	if (remedy)
-		*remedy = '\0';
-	fsd_findings_add(f, "sectors",
-			 (struct fsd_outcome){FSD_FOUND_MISSING, NULL, remedy ? remedy + 2 : NULL},
-			 "%s", why);
+	remedy = cut(why, ": ");
+	fsd_findings_add(f, "sectors", missing(remedy), "%s", why);
 }
 
 void fsd_probe_data_features(struct fsd_findings *f, const char *data)

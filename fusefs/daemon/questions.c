@@ -256,6 +256,14 @@ static void put_setup(const struct fsd *fs, struct fsd_note *reply)
 		 (int)fs->follow_writer);
 }
 
+/* Appends an object to `differences`, and consumes `message`. */
+static void add_difference(json_t *differences, const char *code, json_t *message,
+			   const char *remedy)
+{
+	json_array_append_new(differences, json_pack("{s:s, s:o, s:s}", "code", code, "message",
+						     message, "remedy", remedy));
+}
+
 static void compare_setup(const struct fsd_note *own, const struct asked *other,
 			  const char *address, json_t *differences)
 {
@@ -263,16 +271,16 @@ static void compare_setup(const struct fsd_note *own, const struct asked *other,
 		return;
 	if (other->result != own->b || other->more != own->c ||
 	    strncmp(other->text, own->text, SETUP_FOLLOW) != 0)
-		json_array_append_new(
-			differences,
-			json_sprintf("the mount point has owner %u:%u and permissions %.4s on %s, "
-				     "but %u:%u and %.4s here: make them equal with chown and chmod",
-				     other->result, other->more, other->text, address, own->b,
-				     own->c, own->text));
+		add_difference(differences, "mount-point",
+			       json_sprintf("the mount point has owner %u:%u and permissions %.4s on "
+					    "%s, but %u:%u and %.4s here",
+					    other->result, other->more, other->text, address, own->b,
+					    own->c, own->text),
+			       "make them equal with chown and chmod");
 	if (other->text[SETUP_FOLLOW] != own->text[SETUP_FOLLOW])
-		json_array_append_new(differences,
-				      json_sprintf("only one of %s and this node has --mode=single: "
-						   "give all nodes the same mode", address));
+		add_difference(differences, "mode",
+			       json_sprintf("only one of %s and this node has --mode=single", address),
+			       "give all nodes the same mode");
 }
 
 json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,

@@ -57,8 +57,8 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 		    struct fsd_member_state *states);
 
 /* Compares what is set on each node separately: the mount point's owner and permissions, and --follow-writer. `states` is from
- * fsd_ask_states(). Returns a new array with a sentence for each difference from this node. Waits for a moment. [any thread that
- * may wait] */
+ * fsd_ask_states(). Returns a new array with {"code": "mount-point" or "mode", "message": TEXT, "remedy": TEXT} for each
+ * difference from this node. Waits for a moment. [any thread that may wait] */
 json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,
 			    const struct fsd_member_state *states);
 

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-/* Both enums are on the wire, so their numbers stay. With several applications on one node, the highest number counts. */
+/* These enums are on the wire, so their numbers stay. With several applications on one node, the highest number counts. */
 enum fsd_application_state {
 	FSD_APP_STOPPED, /* `run` has ended, or reports no longer */
 	FSD_APP_STANDBY, /* it waits for its node to serve or to lead */
@@ -23,15 +23,22 @@ enum fsd_failover {
 	FSD_FAILOVERS,
 };
 
+/* Has an operator stopped the application, as with `systemctl stop`? */
+enum fsd_operator_stop {
+	FSD_OPERATOR_STOP_UNKNOWN, /* the report has passed through a process of release 0.6.0 or older */
+	FSD_OPERATOR_STOP_NO,
+	FSD_OPERATOR_STOP_YES,
+};
+
 #define FSD_APP_REPORT_MS 1000	     /* between reports that say the same */
 #define FSD_APP_VALID_MS 5000	     /* how long a report counts */
 #define FSD_APP_START_MAX_MS 3600000 /* the default limit of a start that makes progress */
 #define FSD_APP_CAUSE_SIZE 33
-#define FSD_APP_CAUSE_OPERATOR "an operator has stopped it" /* other nodes compare this text */
 
 struct fsd_application_report {
 	enum fsd_application_state state;
 	enum fsd_failover failover;
+	enum fsd_operator_stop operator_stop;
 	uint32_t failures;		/* since `run` started */
 	uint32_t yielded_ago_s;		/* UINT32_MAX: not lately */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of the last failure, any bytes; or empty */

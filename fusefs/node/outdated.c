@@ -9,8 +9,18 @@
 
 #define HASH_LEN (FSD_REPLACED_MARK_LEN - 1)
 #define USER_PART "user ID "
+#define IMAGE_PART "image "
+#define PROGRAM_PART "program "
 
 /* ---- versions ----------------------------------------------------------------------------------- */
+
+enum fsd_version_kind fsd_version_kind(const char *version)
+{
+	if (!strncmp(version, IMAGE_PART, strlen(IMAGE_PART)) || strstr(version, " " IMAGE_PART))
+		return FSD_VERSION_OF_IMAGES;
+	return strncmp(version, PROGRAM_PART, strlen(PROGRAM_PART)) ? FSD_VERSION_OF_PACKAGES
+								    : FSD_VERSION_OF_PROGRAM;
+}
 
 const char *fsd_versions_key(const json_t *a, const json_t *b)
 {

@@ -29,6 +29,11 @@ enum fsd_standing {
 	FSD_PART_WITHDRAWN, /* by a rollback */
 };
 
+enum fsd_version_kind { FSD_VERSION_OF_PACKAGES, FSD_VERSION_OF_IMAGES, FSD_VERSION_OF_PROGRAM };
+
+/* Returns what a proof's "version" or "release" names. The parts "[SERVICE ]image HASH" and "program HASH" are stored formats. */
+enum fsd_version_kind fsd_version_kind(const char *version);
+
 /* The key under which two proofs can be compared: "release" if both have it, and otherwise "version". */
 const char *fsd_versions_key(const json_t *a, const json_t *b);
 

@@ -26,6 +26,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 #include "client/maintenance.h"
+#include "node/frozen_texts.h"
 #include "node/identity.h"
 #include "node/log.h"
 #include "supervise/backoff.h"
@@ -224,8 +225,9 @@ static void report(struct run *r, enum fsd_application_state state)
 	r->report.failover = failover_of(r, state);
 	r->report.yielded_ago_s = fsd_backoff_yielded_ago_s(&r->backoff, now_ms);
 	sent = r->report;
+	sent.operator_stop = is_paused(r) ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO;
 	if (is_paused(r))
-		snprintf(sent.cause, sizeof(sent.cause), FSD_APP_CAUSE_OPERATOR);
+		snprintf(sent.cause, sizeof(sent.cause), FSD_TEXT_OPERATOR_STOP);
 	else if (state == FSD_APP_FAILED && is_outdated(r))
 		snprintf(sent.cause, sizeof(sent.cause), "its version may be outdated");
 	fsd_run_report(&r->reporter, &sent, is_stopping ? r->options->grace_ms : 0);

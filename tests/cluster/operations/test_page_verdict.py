@@ -53,10 +53,11 @@ def test_quorum_route_names_the_voter_that_lacks_an_entry(workspace):
     index = leader.status()["commit_index"]
 
     def causes(after):
-        return [each["why"] for each in json.loads(get(leader.http, f"/quorum?after={after}")[1])["unhealthy"]]
+        voters = json.loads(get(leader.http, f"/quorum?after={after}")[1])["unhealthy"]
+        return [(each["code"], each["why"]) for each in voters]
 
     until("both have the entry", lambda: causes(index) == [])
-    assert causes(index + 1000) == ["lacks committed entries"] * 2
+    assert causes(index + 1000) == [("lacks-entries", "lacks committed entries")] * 2
 
 
 def test_node_that_returns_alone_or_late_shows_no_false_emptiness_and_no_false_burst(workspace):
