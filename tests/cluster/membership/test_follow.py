@@ -11,6 +11,7 @@ import time
 import pytest
 
 from counters import MODES, SCHEMA, acknowledged, check_order, counting, stop_counting, strike
+from conditions import check_notice, provokes
 from harness import PROGRAM, PYTHON, WORKERS, Cluster, Connection, Network, SqlError, Workspace, run, sql, until
 from members import wipe
 
@@ -162,6 +163,7 @@ def test_emptied_node_joins_while_two_others_write_in_turns(cluster):
     cluster.check_sound("WAL.db")
 
 
+@provokes("no-lock-tracing")
 def test_node_that_hears_of_no_locks_says_so_and_works_as_before(cluster):
     node = cluster.followers()[0]
     node.stop()
@@ -173,6 +175,7 @@ def test_node_that_hears_of_no_locks_says_so_and_works_as_before(cluster):
         connection.execute("SELECT * FROM counter")
         until("a line says what to allow", lambda: "allow perf_event_open()" in node.log_text())
         assert follow(node)["deaf"]
+        check_notice(node, "no-lock-tracing")
         with pytest.raises(SqlError) as error:
             connection.execute("UPDATE counter SET value = value + 1")
         assert error.value.code == LOCKED

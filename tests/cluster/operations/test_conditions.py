@@ -11,7 +11,7 @@ import pytest
 
 from archives import Archiver
 from conditions import check_notice, provokes, seen_everywhere, strict
-from harness import PROGRAM, PYTHON, TOP, WORKERS, Cluster, Connection, run, sql, until
+from harness import PROGRAM, TOP, Cluster, Connection, run, sql, until
 from monitoring import with_http
 from run_successors import supervise
 from tiebreakers import Tiebreaker
@@ -56,7 +56,7 @@ def test_every_row_has_a_test_that_provokes_it():
     assert sorted(rows) == sorted(set(provoked))
 
 
-@provokes("daemon-older", "versions-differ", "no-lock-tracing")
+@provokes("daemon-older", "versions-differ")
 def test_notices_fail_no_check(workspace):
     cluster = Cluster(workspace)
     current, _, old = cluster.nodes
@@ -64,15 +64,9 @@ def test_notices_fail_no_check(workspace):
     old.program = workspace.base / "older"
     old.program.write_bytes(Path(PROGRAM).read_bytes().replace(f"{version}\0".encode(), b"0.1.9\0"))
     old.program.chmod(0o755)
-    old.prefix += [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
     cluster.start()
     old.program = PROGRAM
-    sql(current, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
-    with Connection(old, "a.db") as connection:
-        until("it has the table", lambda: connection.value("SELECT count(*) FROM sqlite_master"))
-        until("it has tried to trace locks", lambda: old.status()["follow_writer"]["deaf"])
     wait_ok(cluster.nodes)
-    check_notice(old, "no-lock-tracing")
     check_notice(current, "versions-differ")
     assert "NOTICE   daemon-older on this node\n" in run([PROGRAM, "status", old.mnt]).out
     assert "daemon-older" not in current.text_status()
