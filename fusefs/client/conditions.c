@@ -59,20 +59,20 @@ json_t *fsd_conditions_failure(const json_t *status, enum fsd_check check)
 	return NULL;
 }
 
-/* An outage matters more than the lost machine that the table lists before it. */
 json_t *fsd_conditions_worst(const json_t *list)
 {
+	/* An outage matters more than the lost machine that the table lists before it. */
 	FSD_EACH(entry, list)
 		if (fsd_says_at(entry, "name", "application-down"))
 			return entry;
 	return json_array_get(list, 0);
 }
 
-/* The table has each cause before its effect. */
 json_t *fsd_conditions_blocker(const json_t *status)
 {
 	const bool lacks_voters = fsd_conditions_find(status, "majority-at-risk", NULL);
 
+	/* The table has each cause before its effect. */
 	for (const struct fsd_condition *row = fsd_conditions; row->name; row++)
 		FSD_EACH(entry, fsd_at(status, "conditions"))
 			if (fsd_says_at(entry, "name", row->name) &&

@@ -49,7 +49,7 @@ bool rlog_server_disk_hangs(const struct rlog_server *s)
 	       (s->disk.probing && s->now - s->disk.probe_ms >= patience);
 }
 
-/* Is it time to yield to a node with a better disk? */
+/* Has this leader's disk hung for so long that it should hand leadership over? */
 static bool must_leave_disk(const struct rlog_server *s)
 {
 	if (!rlog_server_disk_hangs(s))
@@ -348,7 +348,7 @@ bool rlog_server_campaign_if_overdue(struct rlog_server *s)
 	return true;
 }
 
-/* Is there no leader yet, and no vote, since the one that has gone? */
+/* Is the campaign still undecided? It is while it has time left, and there is no new leader and no new term. */
 static bool is_open(const struct rlog_server *s)
 {
 	const struct raft *r = &s->raft;
