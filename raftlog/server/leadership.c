@@ -222,7 +222,9 @@ static void fire(struct rlog_server *s, uint64_t target)
 			     (unsigned long long)target);
 }
 
-/* An attempt holds submissions back for at most an election timeout, in which a live target takes over. They then
+/* Continues or ends a transfer of leadership.
+ *
+ * An attempt holds submissions back for at most an election timeout, in which a live target takes over. They then
  * continue for as long, and the next attempt follows until the transfer's time is over. A target that falls silent ends
  * the transfer at once, unless it has been told to start an election. It may then be writing its vote to a slow disk,
  * and has until the end of the attempt. */
