@@ -198,7 +198,7 @@ static char **copy_words(char *const *words, size_t count)
 	return copy;
 }
 
-void fsd_addresses_of_command(const struct fsd_run_options *options, struct fsd_run_holder *out)
+void fsd_addresses_of_command(const struct fsd_run_options *options, struct fsd_run_address *out)
 {
 	/* The parser changes its words. */
 	AUTO_FREE char **argv = copy_words(options->command + 1, options->words - 1);

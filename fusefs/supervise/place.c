@@ -46,7 +46,7 @@ static json_t *ask_role(struct fsd_run_node *n, enum fsd_run_activity activity, 
 				       (int)holds_address(o), "active", activity != FSD_RUN_IDLE,
 				       "stuck", activity == FSD_RUN_STUCK, "busy_ms",
 				       fsd_number_json(o->grace_ms), "ends", (int)ends, "address",
-				       n->holder.report, "keep_connection", 1));
+				       n->address.report, "keep_connection", 1));
 }
 
 static enum fsd_run_order order_of(const json_t *answer)
@@ -77,7 +77,7 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	enum fsd_run_place place = FSD_RUN_DOWN;
 
 	if (holds_address(n->options))
-		fsd_run_holder_update(&n->holder, n->options, activity == FSD_RUN_IDLE);
+		fsd_run_address_update(&n->address, n->options, activity == FSD_RUN_IDLE);
 	if (!n->query.is_unmounted || fsd_query_is_mounted(&n->query))
 		answer = ask_role(n, activity, false);
 	n->order = order_of(answer);
@@ -100,7 +100,7 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	}
 	n->why_down = why_down(n, answer);
 	/* The command would fail and end `run`, which has to go on reporting. */
-	if (place == FSD_RUN_LEADER && n->holder.survey.lacks_network && !n->holder.survey.held) {
+	if (place == FSD_RUN_LEADER && n->address.survey.lacks_network && !n->address.survey.held) {
 		place = FSD_RUN_DOWN;
 		n->why_down = no_network;
 	}
@@ -180,7 +180,7 @@ void fsd_run_node_close(struct fsd_run_node *n)
 	fsd_query_close(&n->query);
 	if (n->alarm_fd)
 		close(n->alarm_fd);
-	fsd_run_holder_close(&n->holder);
+	fsd_run_address_close(&n->address);
 }
 
 void fsd_run_node_explain(struct fsd_run_node *n, enum fsd_run_place place, const char *name)

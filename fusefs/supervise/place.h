@@ -8,7 +8,7 @@
 
 #include "client/client.h"
 #include "node/outdated.h"
-#include "supervise/holder.h"
+#include "supervise/address_report.h"
 #include "supervise/run.h"
 
 enum fsd_run_place { FSD_RUN_DOWN, FSD_RUN_FOLLOWER, FSD_RUN_LEADER };
@@ -41,10 +41,10 @@ struct fsd_run_node {
 	bool rests;	      /* the node is idle, and can tell when that ends */
 	uint64_t start_order, activity;
 	char outdated
-		[FSD_OUTDATED_SIZE];  /* empty during maintenance, when the list is unfinished */
-	uint64_t led_term;	      /* the last one in which the node was seen to lead */
-	uint64_t believe_from_ms;     /* after a late answer, the node counts as down until then */
-	struct fsd_run_holder holder; /* if the command is `dqlitefs address` */
+		[FSD_OUTDATED_SIZE]; /* empty during maintenance, when the list is unfinished */
+	uint64_t led_term;	     /* the last one in which the node was seen to lead */
+	uint64_t believe_from_ms;    /* after a late answer, the node counts as down until then */
+	struct fsd_run_address address; /* if the command is `dqlitefs address` */
 
 	const char *explained;	/* the `why_down` of the last fsd_run_node_explain(), or NULL */
 	int alarm_fd;		/* fsd_run_node_alarm(); 0: none */

@@ -5,7 +5,7 @@
 #include "supervise/health.h"
 #include "supervise/workload.h"
 
-struct fsd_run_holder;
+struct fsd_run_address;
 
 struct fsd_run_options {
 	const char *mountpoint;
@@ -13,7 +13,7 @@ struct fsd_run_options {
 	char **command;		       /* with room for a word after it */
 	size_t words;
 	/* For the command `dqlitefs address`: sets the addresses and the file of `out`. */
-	void (*read_addresses)(const struct fsd_run_options *options, struct fsd_run_holder *out);
+	void (*read_addresses)(const struct fsd_run_options *options, struct fsd_run_address *out);
 	bool on_leader, on_change;
 	uint64_t settle_ms, grace_ms;
 	struct fsd_run_health_options health;

@@ -1,5 +1,5 @@
-/* See holder.h. */
-#include "supervise/holder.h"
+/* See address_report.h. */
+#include "supervise/address_report.h"
 
 #include <string.h>
 #include <sys/stat.h>
@@ -9,7 +9,7 @@
 
 #define CONFIG_MS 1000
 
-static bool has_config_changed(struct fsd_run_holder *h)
+static bool has_config_changed(struct fsd_run_address *h)
 {
 	const struct timespec before = h->config_changed;
 	struct stat st;
@@ -43,7 +43,8 @@ static void log_change(const json_t *before, const json_t *now)
 		fsd_log('I', "dqlitefs: this machine can hold the floating address again");
 }
 
-void fsd_run_holder_update(struct fsd_run_holder *h, const struct fsd_run_options *o, bool is_idle)
+void fsd_run_address_update(struct fsd_run_address *h, const struct fsd_run_options *o,
+			    bool is_idle)
 {
 	json_auto_t *before = NULL;
 
@@ -59,7 +60,7 @@ void fsd_run_holder_update(struct fsd_run_holder *h, const struct fsd_run_option
 	log_change(json_object_get(before, "problem"), json_object_get(h->report, "problem"));
 }
 
-void fsd_run_holder_close(struct fsd_run_holder *h)
+void fsd_run_address_close(struct fsd_run_address *h)
 {
 	fsd_survey_close(&h->survey);
 	json_decref(h->report);

@@ -1,6 +1,6 @@
 /* What the `run` of `dqlitefs address` reports to its node, on the leader and elsewhere: daemon/address.h. [main thread] */
-#ifndef FUSEFS_SUPERVISE_HOLDER_H
-#define FUSEFS_SUPERVISE_HOLDER_H
+#ifndef FUSEFS_SUPERVISE_ADDRESS_REPORT_H
+#define FUSEFS_SUPERVISE_ADDRESS_REPORT_H
 
 #include <jansson.h>
 #include <limits.h>
@@ -9,7 +9,7 @@
 #include "supervise/run.h"
 
 /* Begins as all zeros. */
-struct fsd_run_holder {
+struct fsd_run_address {
 	struct fsd_survey survey; /* without addresses, the command line or its file is invalid */
 	char config[PATH_MAX];	  /* that file, or "" */
 	struct timespec config_changed;
@@ -18,8 +18,9 @@ struct fsd_run_holder {
 };
 
 /* Brings the survey and the report up to date, and logs a new problem. `is_idle`: the command does not run. */
-void fsd_run_holder_update(struct fsd_run_holder *h, const struct fsd_run_options *o, bool is_idle);
+void fsd_run_address_update(struct fsd_run_address *h, const struct fsd_run_options *o,
+			    bool is_idle);
 
-void fsd_run_holder_close(struct fsd_run_holder *h);
+void fsd_run_address_close(struct fsd_run_address *h);
 
 #endif
