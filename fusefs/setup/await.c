@@ -11,10 +11,10 @@
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/files.h"
 #include "setup/interrupt.h"
 #include "setup/machine.h"
+#include "setup/mount_only.h"
 #include "setup/services.h"
 
 #define APPLICATION_MS 120000 /* not counting a start, which `run` limits */
@@ -157,7 +157,7 @@ bool fsd_await_application(struct fsd_job *job)
 	char why[FSD_SHOWN_SIZE] = "it has not become healthy in time";
 	uint64_t first_failures = UINT64_MAX;
 
-	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job) || fsd_setup_is_bare(job))
+	if (job->request->is_dry_run || fsd_job_is_tiebreaker(job) || fsd_setup_is_mount_only(job))
 		return true;
 	if (job->was_down && changes_only_others(job)) {
 		fsd_job_warn(
@@ -240,7 +240,7 @@ bool fsd_await_lacks_failover(const struct fsd_job *job, json_t *status, char *w
 {
 	const json_t *blocker;
 
-	if (!status || !fsd_setup_is_bare(job))
+	if (!status || !fsd_setup_is_mount_only(job))
 		return fsd_failover_is_missing(status, job->mountpoint, why);
 	fsd_conditions_judge(status, job->mountpoint);
 	blocker = fsd_conditions_blocker(status);

@@ -10,10 +10,10 @@
 #include "mount/beneath.h"
 #include "node/paths.h"
 #include "scope.h"
-#include "setup/bare.h"
 #include "setup/bound.h"
 #include "setup/directory.h"
 #include "setup/files.h"
+#include "setup/mount_only.h"
 #include "setup/places.h"
 #include "setup/removal.h"
 
@@ -88,7 +88,7 @@ static bool is_without_links(const char *path)
  * without the bind, or an older backup was restored. */
 static bool return_left_folder(struct fsd_job *job, const struct fsd_binding *b)
 {
-	const bool is_closed = job->stage == FSD_STAGE_LEFT && fsd_setup_is_bare(job);
+	const bool is_closed = job->stage == FSD_STAGE_LEFT && fsd_setup_is_mount_only(job);
 	const bool has_place = job->request->is_dry_run ||
 			       (fsd_setup_exists(b->path)
 					? fsd_path_is_empty(b->path)

@@ -11,7 +11,6 @@
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/bound.h"
 #include "setup/choices.h"
 #include "setup/closed_databases.h"
@@ -20,6 +19,7 @@
 #include "setup/files.h"
 #include "setup/import_survey.h"
 #include "setup/machine.h"
+#include "setup/mount_only.h"
 #include "setup/network.h"
 #include "setup/other_clusters.h"
 #include "setup/owners.h"
@@ -61,7 +61,7 @@ static bool check_directory(struct fsd_job *job)
 /* Refuses a new cluster's directory if it is missing. A lack of databases only warns, because a new application has no data yet. */
 static bool check_content(struct fsd_job *job)
 {
-	if (!is_new(job) || job->plan.of[FSD_PLAN_JOIN] || fsd_setup_is_bare(job))
+	if (!is_new(job) || job->plan.of[FSD_PLAN_JOIN] || fsd_setup_is_mount_only(job))
 		return true;
 	if (!fsd_places_is_common(job) && !fsd_setup_exists(job->mountpoint))
 		return fsd_setup_fail(

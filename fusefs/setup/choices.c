@@ -11,8 +11,8 @@
 #include "node/parse.h"
 #include "node/paths.h"
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/members.h"
+#include "setup/mount_only.h"
 #include "setup/network.h"
 #include "setup/places.h"
 #include "setup/revision.h"
@@ -182,7 +182,7 @@ static bool fits_together(const struct fsd_job *job)
 	const char *const *of = job->plan.of, *why;
 	uint64_t keep_ms;
 
-	if (fsd_setup_is_bare(job) && !fsd_bare_fits(job))
+	if (fsd_setup_is_mount_only(job) && !fsd_mount_only_fits(job))
 		return false;
 	if (of[FSD_PLAN_ENGINE] && of[FSD_PLAN_SERVICE])
 		return fsd_setup_fail("--engine belongs to --container or --compose: remove it");

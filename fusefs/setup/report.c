@@ -9,10 +9,10 @@
 #include "setup/application.h"
 #include "setup/archive_space.h"
 #include "setup/await.h"
-#include "setup/bare.h"
 #include "setup/directory.h"
 #include "setup/files.h"
 #include "setup/members.h"
+#include "setup/mount_only.h"
 #include "setup/owners.h"
 #include "setup/places.h"
 #include "setup/result.h"
@@ -37,9 +37,9 @@ void fsd_report_plan(const struct fsd_job *job)
 	if (fsd_places_is_common(job))
 		fsd_setup_say("%-16s %s", "mount point", job->mountpoint);
 	fsd_setup_say("%-16s %s", "application",
-		      is_tiebreaker	       ? "none: this machine is a tiebreaker"
-		      : fsd_setup_is_bare(job) ? "none: every machine gets only the mount"
-					       : fsd_setup_application_name(&job->plan));
+		      is_tiebreaker		     ? "none: this machine is a tiebreaker"
+		      : fsd_setup_is_mount_only(job) ? "none: every machine gets only the mount"
+						     : fsd_setup_application_name(&job->plan));
 	fsd_setup_application_show(job);
 	fsd_setup_state_show();
 	fsd_setup_owners_show(job);
@@ -142,7 +142,7 @@ void fsd_report_result(const struct fsd_job *job)
 	if (members == 1)
 		fsd_setup_say(
 			"Install dqlitefs%s on two more machines, and run this here:\n  %s --machine HOST2 --machine HOST3",
-			fsd_setup_is_bare(job) ? "" : " and the application", setup);
+			fsd_setup_is_mount_only(job) ? "" : " and the application", setup);
 	if (members == 2)
 		fsd_setup_say(
 			"Run this here for a third server:\n  %s --machine HOST\n"
@@ -206,7 +206,7 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 		return fsd_setup_text(
 			"Nothing is lost%s.\nTo finish the setup:  %s\nTo undo it:           %s --undo\n"
 			"If an option is the cause, add it to the first command with another value, or with '' to remove it.\n",
-			fsd_job_is_tiebreaker(job) || fsd_setup_is_bare(job)
+			fsd_job_is_tiebreaker(job) || fsd_setup_is_mount_only(job)
 				? ""
 				: fsd_setup_text(", but %s may be stopped here", name),
 			setup, setup);
@@ -231,7 +231,7 @@ static void report_application_commands(const struct fsd_job *job)
 		health = fsd_setup_text("%s%s", health, option(job, NULL, key));
 	fsd_setup_say(
 		"  # Let your init system keep these running, and run the mount at every boot:");
-	if (!fsd_setup_is_bare(job))
+	if (!fsd_setup_is_mount_only(job))
 		fsd_setup_say("  dqlitefs run %s%s%s%s%s%s%s%s", directory,
 			      fsd_job_is_single(job) ? " --on-leader --settle 0" : "",
 			      option(job, NULL, FSD_PLAN_FAILOVER_AFTER), health,

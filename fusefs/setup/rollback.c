@@ -4,12 +4,12 @@
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/bound.h"
 #include "setup/files.h"
 #include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/members.h"
+#include "setup/mount_only.h"
 #include "setup/places.h"
 #include "setup/remote_machines.h"
 #include "setup/result.h"
@@ -35,7 +35,8 @@ static bool serves(const struct fsd_job *job)
 	FSD_EACH(report, json_object_get(status, "application"))
 		if (fsd_says_at(report, "state", "running"))
 			return true;
-	return fsd_setup_is_bare(job) || json_is_object(json_object_get(status, "maintenance"));
+	return fsd_setup_is_mount_only(job) ||
+	       json_is_object(json_object_get(status, "maintenance"));
 }
 
 void fsd_rollback_prepare(struct fsd_job *job)

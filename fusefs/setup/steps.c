@@ -11,7 +11,6 @@
 #include "daemon/data_disk.h"
 #include "setup/application.h"
 #include "setup/await.h"
-#include "setup/bare.h"
 #include "setup/bound.h"
 #include "setup/checks.h"
 #include "setup/copy.h"
@@ -21,6 +20,7 @@
 #include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/members.h"
+#include "setup/mount_only.h"
 #include "setup/places.h"
 #include "setup/removal.h"
 #include "setup/revision.h"
@@ -238,7 +238,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		fsd_setup_volumes_create,
 		make_mountpoint,
 		configure_node,
-		fsd_bare_order_engines,
+		fsd_mount_only_order_engines,
 		/* the move */
 		fsd_members_release_dropped,
 		stop_application,
@@ -254,7 +254,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		fsd_bound_import,
 		fsd_bound_finish_move,
 		/* on the mount */
-		fsd_bare_drop_empty_original,
+		fsd_mount_only_drop_empty_original,
 		start_address,
 		start_supervisor,
 		fsd_bound_resume,

@@ -11,13 +11,13 @@
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/bound.h"
 #include "setup/checks.h"
 #include "setup/directory.h"
 #include "setup/directory_users.h"
 #include "setup/files.h"
 #include "setup/machine.h"
+#include "setup/mount_only.h"
 #include "setup/network.h"
 #include "setup/places.h"
 #include "setup/remote_machines.h"
@@ -120,7 +120,7 @@ static bool remove_files(struct fsd_job *job)
 		    !fsd_setup_file_remove(path))
 			return false;
 	}
-	return fsd_bare_unorder_engines(job) && fsd_service_unguard_node(job);
+	return fsd_mount_only_unorder_engines(job) && fsd_service_unguard_node(job);
 }
 
 static bool remove_record(struct fsd_job *job)
@@ -237,11 +237,11 @@ static bool return_own_files(struct fsd_job *job)
 {
 	const char *original = job->plan.of[FSD_PLAN_ORIGINAL];
 
-	if (!fsd_setup_is_bare(job))
+	if (!fsd_setup_is_mount_only(job))
 		return !job->plan.of[FSD_PLAN_JOIN] || return_original(job);
 	if (original && fsd_setup_exists(original))
 		fsd_setup_say("The files from before setup are still in %s.", original);
-	return fsd_bare_close_mountpoint(job);
+	return fsd_mount_only_close_mountpoint(job);
 }
 
 /* Prints how to release a held unit without dqlitefs, because systemd skips it silently. A held container still starts by hand. */
@@ -275,7 +275,7 @@ static bool returns_to_own_files(struct fsd_job *job)
 	    of[FSD_PLAN_WAS_RETIRED])
 		return false;
 	if (job->is_rolling_back)
-		return !fsd_setup_is_bare(job);
+		return !fsd_setup_is_mount_only(job);
 	return of[FSD_PLAN_WAS_RUNNING] && (job->request->restarts || has_shared_unit(job));
 }
 
@@ -333,7 +333,7 @@ static bool leave(struct fsd_job *job)
 			"If you meant to end the cluster, and to keep the data on this machine:\n  %s --undo --machine %s",
 			fsd_job_command(job, "setup"), fsd_setup_word(others));
 	mention_archive(job);
-	if (!is_tiebreaker && fsd_setup_is_bare(job))
+	if (!is_tiebreaker && fsd_setup_is_mount_only(job))
 		fsd_setup_say("To make %s an ordinary, empty directory here:\n  %s --undo --force",
 			      job->mountpoint, fsd_job_command(job, "setup"));
 	else if (!is_tiebreaker)
@@ -355,7 +355,7 @@ static bool release(struct fsd_job *job)
 		tell_release_by_hand(job);
 		return true;
 	}
-	if (fsd_setup_is_bare(job) && !free_mountpoint(job))
+	if (fsd_setup_is_mount_only(job) && !free_mountpoint(job))
 		return false;
 	if (!remove_files(job) || !fsd_setup_application_release(job) || !remove_record(job))
 		return false;
@@ -544,7 +544,7 @@ static const char *why_not_leave(const struct fsd_job *job, json_t *status)
 				fsd_client_text(member, "address", text),
 				fsd_job_command(job, "member remove"), text);
 	}
-	for (size_t i = 0; fsd_setup_is_bare(job) && i < json_array_size(members); i++)
+	for (size_t i = 0; fsd_setup_is_mount_only(job) && i < json_array_size(members); i++)
 		if (!is_own(status, json_array_get(members, i)) &&
 		    !fsd_flag_at(json_array_get(members, i), "tiebreaker"))
 			return NULL;
@@ -613,7 +613,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 			break;
 		why = status ? why_not_leave(job, status) : why;
 		if (!why && count_members(status) > 1)
-			return (!fsd_setup_is_bare(job) || job->request->is_forced ||
+			return (!fsd_setup_is_mount_only(job) || job->request->is_forced ||
 				is_unused(job)) &&
 			       leave(job);
 		if (!why)

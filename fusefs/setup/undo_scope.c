@@ -6,9 +6,9 @@
 #include <strings.h>
 #include <unistd.h>
 #include "setup/application.h"
-#include "setup/bare.h"
 #include "setup/files.h"
 #include "setup/machine.h"
+#include "setup/mount_only.h"
 #include "setup/places.h"
 #include "setup/remote_machines.h"
 #include "setup/ssh.h"
@@ -36,7 +36,7 @@ static bool has_choice(const struct fsd_job *job)
 bool fsd_undo_scope_ask(const struct fsd_job *job, struct fsd_setup_request *request)
 {
 	const char *others = has_choice(job) ? fsd_remote_machines_names(job) : NULL, *answer;
-	const char *outcome = fsd_setup_is_bare(job)
+	const char *outcome = fsd_setup_is_mount_only(job)
 				      ? "The files will be"
 				      : fsd_setup_text("Afterwards, %s runs",
 						       fsd_setup_application_name(&job->plan));

@@ -1,5 +1,5 @@
-/* See bare.h. */
-#include "setup/bare.h"
+/* See mount_only.h. */
+#include "setup/mount_only.h"
 
 #include <libgen.h>
 #include <string.h>
@@ -16,17 +16,17 @@ static const char order[] =
 	"Before=docker.service containerd.service crio.service podman.service podman-restart.service\n"
 	"Before=nomad.service kubelet.service k3s.service k3s-agent.service\n";
 
-bool fsd_setup_is_bare(const struct fsd_job *job)
+bool fsd_setup_is_mount_only(const struct fsd_job *job)
 {
 	return fsd_setup_application_key(&job->plan) == FSD_PLAN_KEYS;
 }
 
-static bool has_bare_mount(const struct fsd_job *job)
+static bool has_only_a_mount(const struct fsd_job *job)
 {
-	return fsd_setup_is_bare(job) && !fsd_job_is_tiebreaker(job);
+	return fsd_setup_is_mount_only(job) && !fsd_job_is_tiebreaker(job);
 }
 
-bool fsd_bare_fits(const struct fsd_job *job)
+bool fsd_mount_only_fits(const struct fsd_job *job)
 {
 	static const enum fsd_plan_key unused[] = {FSD_PLAN_HEALTH, FSD_PLAN_ENGINE};
 
@@ -62,29 +62,29 @@ static bool set_order(struct fsd_job *job, bool is_wanted)
 	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("systemctl", "daemon-reload"));
 }
 
-bool fsd_bare_order_engines(struct fsd_job *job)
+bool fsd_mount_only_order_engines(struct fsd_job *job)
 {
-	return set_order(job, has_bare_mount(job));
+	return set_order(job, has_only_a_mount(job));
 }
 
-bool fsd_bare_unorder_engines(struct fsd_job *job)
+bool fsd_mount_only_unorder_engines(struct fsd_job *job)
 {
 	return set_order(job, false);
 }
 
-bool fsd_bare_drop_empty_original(struct fsd_job *job)
+bool fsd_mount_only_drop_empty_original(struct fsd_job *job)
 {
-	if (has_bare_mount(job) && job->plan.of[FSD_PLAN_ORIGINAL] && !job->request->is_dry_run)
+	if (has_only_a_mount(job) && job->plan.of[FSD_PLAN_ORIGINAL] && !job->request->is_dry_run)
 		rmdir(job->plan.of[FSD_PLAN_ORIGINAL]);
 	return true;
 }
 
-bool fsd_bare_close_mountpoint(struct fsd_job *job)
+bool fsd_mount_only_close_mountpoint(struct fsd_job *job)
 {
 	AUTO_CLOSE int fd = -1;
 	int rv;
 
-	if (!has_bare_mount(job) ||
+	if (!has_only_a_mount(job) ||
 	    !fsd_job_announce(job, "keep programs from writing to the empty %s", job->mountpoint))
 		return true;
 	fd = fsd_beneath_open(job->mountpoint);
